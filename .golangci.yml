@@ -1,6 +1,6 @@
 version: "2"
 run:
-  allow-parallel-runners: true # of several checkouts
+  allow-parallel-runners: true # for several checkouts
   build-tags: [slow, external, browser, soak]
 linters:
   default: standard
@@ -10,6 +10,7 @@ linters:
     - errorlint
     - forbidigo
     - gocritic
+    - lll
     - misspell
     - nilerr
     - noctx
@@ -18,16 +19,19 @@ linters:
     - unconvert
     - unparam
   settings:
+    lll:
+      line-length: 140
+      tab-width: 4
     misspell:
       ignore-rules: [mosquitto] # the MQTT broker
     staticcheck:
       checks: [all, "-QF*", "-ST1000", "-ST1003", "-ST1005", "-ST1020", "-ST1021", "-ST1022"]
     gocritic:
-      disabled-checks: [captLocal] # L is what everybody calls a Lua thread
+      disabled-checks: [captLocal] # L is the conventional name of a Lua state
     forbidigo:
       forbid:
         - pattern: ^L\.(Check|Opt)(Int|Int64|Number|String)$
-          msg: the library converts texts and numbers as Go does; framework/luahost/internal/engine/arguments.go does it as Lua
+          msg: gopher-lua converts strings and numbers by Go's rules; use framework/luahost/internal/engine/arguments.go
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -36,7 +40,7 @@ linters:
         - name: exported
         - name: package-comments
         - name: error-strings
-          disabled: true # what people read is a sentence
+          disabled: true # user-facing errors are full sentences
         - name: indent-error-flow
         - name: receiver-naming
         - name: unused-parameter
@@ -46,7 +50,7 @@ linters:
         - fmt.Fprintln
         - fmt.Fprintf
         - fmt.Fprint
-        - (github.com/dbbasic/station/plugins/storage-tsv/vfs.File).Close # what must last was synced before
+        - (github.com/dbbasic/station/plugins/storage-tsv/vfs.File).Close # durable data is synced before Close
   exclusions:
     generated: strict
     rules:

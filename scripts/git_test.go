@@ -12,27 +12,27 @@ import (
 	"github.com/dbbasic/station/scripts"
 )
 
-// TestAllAreInside: every script and text of the repository is in the program, and nothing else.
-// Git says which these are, since people save their own in this folder.
-func TestAllAreInside(t *testing.T) {
+// TestEmbeddedFiles checks that the binary embeds exactly the scripts and assets that are in the repository.
+// It gets the list from git, because developers also save their own scripts in this folder.
+func TestEmbeddedFiles(t *testing.T) {
 	out, err := exec.Command("git", "ls-files", "--", ":!*.go", ":!*.md").Output()
 	if err != nil {
 		t.Fatalf("this test needs git and a git checkout: %v", err)
 	}
-	ours := strings.Fields(string(out))
-	slices.Sort(ours)
-	var inside []string
+	tracked := strings.Fields(string(out))
+	slices.Sort(tracked)
+	var embedded []string
 	err = fs.WalkDir(scripts.Files, ".", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
-			inside = append(inside, name)
+			embedded = append(embedded, name)
 		}
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	slices.Sort(inside)
-	if len(ours) == 0 || !slices.Equal(ours, inside) {
-		t.Errorf("scripts.go names %v; the repository has %v", inside, ours)
+	slices.Sort(embedded)
+	if len(tracked) == 0 || !slices.Equal(tracked, embedded) {
+		t.Errorf("embedded files: got %v, want %v", embedded, tracked)
 	}
 }

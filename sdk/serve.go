@@ -27,7 +27,7 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// Serve runs a plugin until the kernel stops it. It never returns, and is all that a plugin's main function needs:
+// Serve runs a plugin until the kernel stops it. Serve never returns, and is the only call that a plugin's main function needs:
 //
 //	func main() { sdk.Serve(mystore.New(sdk.Log())) }
 //
@@ -42,7 +42,7 @@ func Serve(p plugin.Plugin) {
 }
 
 func serve(p plugin.Plugin) error {
-	var link *net.UnixConn // nil if no station started this process, which goplugin.Serve reports
+	var link *net.UnixConn // nil if this process was not started by a station; goplugin.Serve reports that case
 	if os.Getenv(kernelside.Handshake.MagicCookieKey) == kernelside.Handshake.MagicCookieValue {
 		if err := watchLifeline(); err != nil {
 			return err
@@ -68,10 +68,10 @@ func serve(p plugin.Plugin) error {
 	case cluster.Cluster:
 		set[clusterrpc.PluginName] = &clusterrpc.Plugin{Impl: impl}
 	default:
-		return fmt.Errorf("%T implements none of the contracts storage.Storage, transport.Transport and cluster.Cluster", p)
+		return fmt.Errorf("%T does not implement storage.Storage, transport.Transport or cluster.Cluster", p)
 	}
-	heap.Spare()
-	go heap.Tend(context.Background()) // runs for the lifetime of the process
+	heap.AllocBallast()
+	go heap.ReleaseWhenIdle(context.Background()) // runs for the lifetime of the process
 	goplugin.Serve(&goplugin.ServeConfig{
 		HandshakeConfig:  kernelside.Handshake,
 		VersionedPlugins: map[int]goplugin.PluginSet{kernelside.ProtocolVersion: set},
@@ -81,8 +81,8 @@ func serve(p plugin.Plugin) error {
 	return nil
 }
 
-// keepStdout reserves the original standard output for go-plugin, which reads only one line from it. Direct writes to
-// descriptor 1, from a C library for example, are redirected to the station's log. Otherwise they would block forever.
+// keepStdout reserves the original standard output for go-plugin, which reads only one line from it. Direct writes to file
+// descriptor 1 (by a C library, for example) are redirected to the station's log, because they would otherwise block forever.
 func keepStdout() error {
 	out, err := unix.Dup(1)
 	if err != nil {
@@ -105,7 +105,7 @@ func Log() *slog.Logger {
 			switch a.Key { // use the keys that go-plugin expects
 			case slog.TimeKey:
 				if a.Value.Kind() != slog.KindTime {
-					break // an attribute of the plugin with the same key
+					break // the plugin logged its own attribute with this key
 				}
 				// go-plugin does not parse the line as a log record unless the time has this format.
 				a = slog.String("@timestamp", a.Value.Time().Format("2006-01-02T15:04:05.000000Z07:00"))
@@ -143,7 +143,7 @@ func openLink() (*net.UnixConn, error) {
 		return nil, err
 	}
 	if f == nil {
-		return nil, fmt.Errorf("the station passed no link (%s): plugin and station are of different versions", kernelside.LinkEnv)
+		return nil, fmt.Errorf("%s is not set: the plugin and station versions do not match", kernelside.LinkEnv)
 	}
 	conn, err := pluginrpc.OpenLink(f)
 	if err != nil {
@@ -160,8 +160,8 @@ func passed(env string) (*os.File, error) {
 	}
 	n, err := strconv.ParseUint(v, 10, 31)
 	if err != nil {
-		return nil, fmt.Errorf("%s is %q, which is no file descriptor", env, v)
+		return nil, fmt.Errorf("%s: invalid file descriptor %q", env, v)
 	}
-	syscall.CloseOnExec(int(n)) // child processes must not keep it open
+	syscall.CloseOnExec(int(n)) // child processes must not keep the descriptor open
 	return os.NewFile(uintptr(n), env), nil
 }

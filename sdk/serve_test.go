@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestLogOwnTime: a plugin may log a field of the name that the time has.
-func TestLogOwnTime(t *testing.T) {
+// TestLogTimeAttribute checks that a plugin can log its own attribute named "time".
+func TestLogTimeAttribute(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -19,9 +19,9 @@ func TestLogOwnTime(t *testing.T) {
 	os.Stderr = w
 	Log().Info("elected", slog.Duration("time", time.Second))
 	os.Stderr = stderr
-	_ = w.Close() // the line has left
+	_ = w.Close() // the line is already in the pipe
 	line, err := io.ReadAll(r)
 	if err != nil || !bytes.Contains(line, []byte(`"@timestamp":"20`)) || !bytes.Contains(line, []byte(`"time":1000000000`)) {
-		t.Errorf("the line is %s, %v", line, err)
+		t.Errorf("got %s, %v; want both @timestamp and time", line, err)
 	}
 }

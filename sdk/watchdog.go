@@ -17,7 +17,7 @@ func watchLifeline() error {
 		return err
 	}
 	if f == nil {
-		return fmt.Errorf("the station passed no lifeline (%s): plugin and station are of different versions", kernelside.LifelineEnv)
+		return fmt.Errorf("%s is not set: the plugin and station versions do not match", kernelside.LifelineEnv)
 	}
 	go func() {
 		// The kernel never writes to the pipe, so Copy returns only when the kernel has exited.

@@ -1,4 +1,4 @@
-// Cluster-raft is the bundled cluster plugin as a program of its own.
+// Cluster-raft runs the bundled cluster plugin as a standalone program.
 package main
 
 import (

@@ -19,8 +19,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// addressFile is the file in a data folder that holds the operator address of its station. The station keeps it locked
-// while it runs, because the port of a stopped station may have been reused by another.
+// addressFile is the file in a data folder that holds the station's operator address. A running station keeps the file
+// locked. An unlocked file cannot be trusted, because another station may have reused the port.
 const addressFile = "address"
 
 // writeAddress writes and locks addressFile, so that other commands can find the station. Closing the returned file
@@ -54,11 +54,11 @@ func writeAddress(c *config.Config, at []net.Addr) (*os.File, error) {
 	return f, nil
 }
 
-// ownStation returns the address of the station that runs on the configured data folder, and the file that it read the
-// address from. It never returns the station of another folder.
+// ownStation returns the address of the station that uses the configured data folder, and the path of the address file.
+// It never returns the address of a station that uses a different data folder.
 func ownStation(cmd *cobra.Command) (at, from string, err error) {
 	over := map[string]config.Override{}
-	// Ignore the flags: --data of "station run" is the request body. No other setting matters here.
+	// Ignore the flags: in "station run", --data is the request body. No other setting matters here.
 	if data := os.Getenv("STATION_DATA"); data != "" {
 		over["data"] = config.Override{Value: data, From: config.Variable, At: "STATION_DATA"}
 	}
@@ -74,21 +74,21 @@ func ownStation(cmd *cobra.Command) (at, from string, err error) {
 	}
 	switch {
 	case err == nil || errors.Is(err, fs.ErrNotExist):
-		return "", "", cli.Exit(cli.Unreachable,
-			fmt.Errorf("no station runs on the data folder %s: start one with \"station serve\", or name another with --url, such as http://%s",
-				c.Data, config.DefaultListen))
+		const format = `no station is running on the data folder %s; start one with "station serve", or set --url (for example, http://%s)`
+		return "", "", cli.Exit(cli.Unreachable, fmt.Errorf(format, c.Data, config.DefaultListen))
 	case !errors.Is(err, syscall.EWOULDBLOCK):
-		return "", "", fmt.Errorf("which station runs on the data folder cannot be seen; name it with --url: %w", err)
+		return "", "", fmt.Errorf("cannot find the station for this data folder (set its address with --url): %w", err)
 	}
 	text, err := io.ReadAll(f)
-	if at = strings.TrimSpace(string(text)); err == nil && at == "" {
-		err = cli.Usage("the station on the data folder %s has no transport \"http\" for you: say with --url where it answers", c.Data)
+	at = strings.TrimSpace(string(text))
+	if err == nil && at == "" {
+		err = cli.Usage("the station on the data folder %s has no HTTP operator listener; set its address with --url", c.Data)
 	}
 	return at, from, err
 }
 
-// siteAddress returns the local URL of an object's site. It uses the port of the running station or, if there is none,
-// the configured port.
+// siteAddress returns the local URL of an object's site. It uses the running station's port, or the configured port if
+// no station is running.
 func siteAddress(cmd *cobra.Command, object id.Object) (string, error) {
 	at, _, err := ownStation(cmd)
 	if err != nil {

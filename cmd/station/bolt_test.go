@@ -9,10 +9,10 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// boltScripts are those scripts of TestScripts that write and read what storage keeps, of every kind.
+// boltScripts lists the test scripts that together exercise every kind of stored data.
 var boltScripts = []string{"data", "exported", "follow", "logquery", "logs", "nested", "restored", "saves", "states", "stored"}
 
-// TestScriptsOnBolt runs scripts of TestScripts on the example storage plugin.
+// TestScriptsOnBolt runs a subset of the test scripts against the example storage plugin.
 func TestScriptsOnBolt(t *testing.T) {
 	var files []string
 	for _, name := range boltScripts {

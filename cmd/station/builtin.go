@@ -31,7 +31,7 @@ var builtins = map[string]func() plugin.Plugin{
 func bundled() (map[plugin.Kind]map[string]config.Bundled, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("cannot find this program to start its plugins: %w", err)
+		return nil, fmt.Errorf("cannot locate the station executable to start plugins: %w", err)
 	}
 	all := map[plugin.Kind]map[string]config.Bundled{plugin.Cluster: {}, plugin.Storage: {}, plugin.Transport: {}}
 	for full, make := range builtins {
@@ -47,12 +47,12 @@ func bundled() (map[plugin.Kind]map[string]config.Bundled, error) {
 func pluginServeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "plugin-serve NAME",
-		Short:  "Run a bundled plugin; the station does this itself",
+		Short:  "Run a bundled plugin (used internally)",
 		Hidden: true,
 		RunE: func(_ *cobra.Command, args []string) error {
 			make, ok := builtins[args[0]]
 			if !ok {
-				return cli.Usage("no bundled plugin is called %q; there are %s", args[0],
+				return cli.Usage("unknown bundled plugin %q; the available plugins are %s", args[0],
 					strings.Join(slices.Sorted(maps.Keys(builtins)), ", "))
 			}
 			sdk.Serve(make())

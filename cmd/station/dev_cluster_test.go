@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,8 +15,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestDev runs a cluster in one terminal, twice in one folder. A file that is saved is one new
-// version on all of its stations, and all end with the process, also if that is killed.
+// TestDev runs "station dev" twice in the same folder. It checks that saving a file creates one new version on every
+// station, and that all stations exit with the parent process, even if the parent is killed.
 func TestDev(t *testing.T) {
 	t.Parallel()
 	path, err := stationtest.Binary()
@@ -23,7 +24,7 @@ func TestDev(t *testing.T) {
 		t.Fatal(err)
 	}
 	work, scripts := stationtest.WorkDir(t)
-	for _, end := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
+	for i, end := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
 		cmd := exec.Command(path, "dev", "-n", "3", "--data", "here")
 		cmd.Dir = work
 		d, urls := launchDev(t, cmd, 3)
@@ -31,26 +32,27 @@ func TestDev(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(scripts, "shared.lua"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		version := map[syscall.Signal]string{syscall.SIGINT: `"version":1`, syscall.SIGKILL: `"version":2`}[end]
+		version := `"version":` + strconv.Itoa(i+1)
 		for _, url := range urls {
 			stationtest.Until(t, "the file is live at "+url, func() bool {
-				a := stationtest.Get(t.Context(), http.DefaultClient, url+"/api/objects/shared/source") // a call is answered by one of them for all
+				// Request the source, because a call would be forwarded to the object's home.
+				a := stationtest.Get(t.Context(), http.DefaultClient, url+"/api/objects/shared/source")
 				return strings.Contains(a.Body, end.String()) && strings.Contains(a.Body, version)
 			})
 		}
 		all, err := stationtest.Children(d.Cmd.Process.Pid)
 		if err != nil || len(all) < 3 {
-			t.Fatalf("there are the processes %v, %v", all, err)
+			t.Fatalf("child processes = %v, %v; want at least 3", all, err)
 		}
 		if err := d.Signal(end); err != nil {
 			t.Fatal(err)
 		}
 		<-d.Done
 		if code := d.Cmd.ProcessState.ExitCode(); end == syscall.SIGINT && code != 0 {
-			t.Errorf("an interrupt gives the exit code %d", code)
+			t.Errorf("exit code after an interrupt = %d, want 0", code)
 		}
 		for _, p := range all {
-			stationtest.Until(t, "all processes have ended", func() bool { return stationtest.Exited(p.PID) })
+			stationtest.Until(t, "all processes have exited", func() bool { return stationtest.Exited(p.PID) })
 		}
 	}
 }

@@ -12,35 +12,35 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestDevOfOne: a cluster may have one station. Its scripts read the variables that the settings name.
-func TestDevOfOne(t *testing.T) {
+// TestDevSingleStation checks that "station dev" works with one station and makes the --env variables available to scripts.
+func TestDevSingleStation(t *testing.T) {
 	path, err := stationtest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(path, "dev", "-n", "1", "--env", "NAMED")
 	cmd.Dir = t.TempDir()
-	cmd.Env = append(os.Environ(), "NAMED=what env names")
+	cmd.Env = append(os.Environ(), "NAMED=value from env")
 	d, urls := launchDev(t, cmd, 1)
-	stationtest.Until(t, "the bundled objects answer", func() bool {
+	stationtest.Until(t, "the bundled objects respond", func() bool {
 		return stationtest.Get(t.Context(), http.DefaultClient, urls[0]+"/objects/tutorial_03_counter").Status == http.StatusOK
 	})
 	if d.Logs.String() != "" {
-		t.Errorf("a first start in an empty folder has more to say:\n%s", d.Logs)
+		t.Errorf("unexpected log output on the first start:\n%s", d.Logs)
 	}
 	script := filepath.Join(cmd.Dir, "dev", "station1", "data", "scripts", "named.lua")
 	if err := os.WriteFile(script, []byte(`function GET() return env.get("NAMED") end`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stationtest.Until(t, "its scripts read what the settings name", func() bool {
-		return strings.Contains(stationtest.Get(t.Context(), http.DefaultClient, urls[0]+"/objects/named").Body, "what env names")
+	stationtest.Until(t, "the script reads the variable", func() bool {
+		return strings.Contains(stationtest.Get(t.Context(), http.DefaultClient, urls[0]+"/objects/named").Body, "value from env")
 	})
 	if err := d.Stop(); err != nil {
 		t.Error(err)
 	}
 }
 
-// launchDev runs a cluster of n stations until the test ends, and gives their addresses.
+// launchDev runs a cluster of n stations until the test ends, and returns their addresses.
 func launchDev(t *testing.T, cmd *exec.Cmd, n int) (*stationtest.Process, []string) {
 	t.Helper()
 	d := &stationtest.Process{Cmd: cmd, Done: make(chan struct{}), Logs: &stationtest.LockedBuffer{}}
@@ -51,7 +51,7 @@ func launchDev(t *testing.T, cmd *exec.Cmd, n int) (*stationtest.Process, []stri
 	}
 	go func() {
 		defer close(d.Done)
-		_ = cmd.Wait() // how it ended is the tests' business
+		_ = cmd.Wait() // the tests check the exit status
 	}()
 	t.Cleanup(func() {
 		d.Kill()
@@ -67,8 +67,9 @@ func launchDev(t *testing.T, cmd *exec.Cmd, n int) (*stationtest.Process, []stri
 		}
 		return len(urls) == n
 	})
-	if lines := strings.Split(strings.TrimSpace(ready.String()), "\n"); len(lines) != n+2 || !strings.HasSuffix(lines[1], " export STATION_URL="+urls[0]) {
-		t.Errorf("dev prints %q", lines)
+	lines := strings.Split(strings.TrimSpace(ready.String()), "\n")
+	if len(lines) != n+2 || !strings.HasSuffix(lines[1], " export STATION_URL="+urls[0]) {
+		t.Errorf("got output %q, want %d lines with STATION_URL in the second", lines, n+2)
 	}
 	return d, urls
 }

@@ -9,24 +9,24 @@ import (
 	"sync"
 )
 
-// devLog prints the output of the "station dev" stations, with the station's name before each line. Startup is verbose
-// and has transient warnings, so its output is buffered and printed only if a station fails to become ready.
+// devLog prints the output of the stations that "station dev" runs, prefixing each line with the station's name. Startup
+// output is verbose and includes transient warnings, so it is buffered and printed only if a station fails to become ready.
 type devLog struct {
 	ready chan struct{} // closed once all stations are ready
 
-	mu    sync.Mutex
-	to    io.Writer
-	urls  []string // by station index; empty until that station is ready
-	left  int      // number of stations that are not ready
-	kept  []string
-	tells bool // lines are printed instead of buffered in kept
+	mu       sync.Mutex
+	to       io.Writer
+	urls     []string // by station index; empty until that station is ready
+	pending  int      // number of stations that are not ready
+	buffered []string
+	printing bool // lines are printed instead of buffered in kept
 }
 
 func newDevLog(to io.Writer, n int) *devLog {
-	return &devLog{ready: make(chan struct{}), to: to, urls: make([]string, n), left: n}
+	return &devLog{ready: make(chan struct{}), to: to, urls: make([]string, n), pending: n}
 }
 
-// copy logs the output of the station with index i until it ends.
+// copy logs the output of station i until EOF.
 func (l *devLog) copy(i int, from io.Reader) {
 	lines := bufio.NewReader(from)
 	for {
@@ -48,28 +48,29 @@ func (l *devLog) add(i int, line string) {
 	defer l.mu.Unlock()
 	if _, url, ok := strings.Cut(line, " is ready at "); ok && l.urls[i] == "" {
 		l.urls[i] = url
-		if l.left--; l.left == 0 {
-			l.kept, l.tells = nil, true
+		l.pending--
+		if l.pending == 0 {
+			l.buffered, l.printing = nil, true
 			close(l.ready)
 		}
 		return
 	}
 	named := fmt.Sprintf("%s | %s\n", stationName(i), line)
 	switch {
-	case !l.tells:
-		l.kept = append(l.kept, named)
-	// The other stations would only repeat the first one's lines about scripts.
-	case l.left > 0, !strings.Contains(line, " level=INFO "), i == 0 && aboutScripts.MatchString(line):
+	case !l.printing:
+		l.buffered = append(l.buffered, named)
+	// The other stations would only repeat the first station's log lines about scripts.
+	case l.pending > 0, !strings.Contains(line, " level=INFO "), i == 0 && aboutScripts.MatchString(line):
 		fmt.Fprint(l.to, named)
 	}
 }
 
-// release prints the buffered log lines, and prints later ones directly until the stations are ready.
+// release prints the buffered log lines, and turns off buffering for the rest of startup.
 func (l *devLog) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	fmt.Fprint(l.to, strings.Join(l.kept, ""))
-	l.kept, l.tells = nil, true
+	fmt.Fprint(l.to, strings.Join(l.buffered, ""))
+	l.buffered, l.printing = nil, true
 }
 
 // addresses returns a message that lists the stations' URLs.
@@ -77,7 +78,7 @@ func (l *devLog) addresses() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	first := l.urls[0][:strings.IndexAny(l.urls[0]+",", ",;")] // drop the rest of the readiness line
-	text := "Commands in another terminal ask the first one after: export STATION_URL=" + first + "\n"
+	text := "To use the first station from another terminal, run: export STATION_URL=" + first + "\n"
 	for i, url := range l.urls {
 		text += fmt.Sprintf("%s is ready at %s\n", stationName(i), url)
 	}

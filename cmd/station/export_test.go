@@ -1,4 +1,4 @@
 package main
 
-// RootCommand gives the commands to the tests of the whole program.
+// RootCommand exports the command tree for the external tests.
 var RootCommand = rootCommand

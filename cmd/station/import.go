@@ -21,7 +21,7 @@ import (
 func runImport(cmd *cobra.Command, args []string) error {
 	info, err := os.Stat(args[0])
 	if errors.Is(err, fs.ErrNotExist) && args[0] != "-" {
-		return fmt.Errorf("there is no file or folder %s", args[0])
+		return fmt.Errorf("%s: no such file or folder", args[0])
 	}
 	if args[0] == "-" || err == nil && !info.IsDir() {
 		if err := onlyFor(cmd, "DIR", "data", "station-id"); err != nil {
@@ -39,17 +39,17 @@ func runImport(cmd *cobra.Command, args []string) error {
 	return importFolder(cmd, args[0], settings)
 }
 
-// onlyFor returns a usage error if one of the flags is set. They apply only to the kind of import that what names.
+// onlyFor returns a usage error if any of the flags is set. The what argument names the only kind of import that the flags apply to.
 func onlyFor(cmd *cobra.Command, what string, flags ...string) error {
 	for _, f := range flags {
 		if cmd.Flags().Changed(f) {
-			return cli.Usage("--%s is for an import of %s (see %s --help)", f, what, cmd.CommandPath())
+			return cli.Usage("--%s applies only when importing a %s (see %s --help)", f, what, cmd.CommandPath())
 		}
 	}
 	return nil
 }
 
-// importFolder starts the storage plugin and imports a data folder of the Python prototype into it.
+// importFolder starts the storage plugin and uses it to import a data folder written by the Python prototype.
 func importFolder(cmd *cobra.Command, dir string, settings *config.Config) error {
 	data, err := filepath.Abs(settings.Data)
 	if err != nil {
@@ -58,12 +58,12 @@ func importFolder(cmd *cobra.Command, dir string, settings *config.Config) error
 	from, err1 := os.Stat(dir)
 	to, err2 := os.Stat(data)
 	if err1 == nil && err2 == nil && os.SameFile(from, to) {
-		return cli.Usage("%s is also the station's own data folder: name another with --data", dir)
+		return cli.Usage("cannot import %s into itself; choose a different data folder with --data", dir)
 	}
 	if err := importer.Check(dir); err != nil {
 		return err
 	}
-	plugins, err := pluginhost.New(complaints(cmd))
+	plugins, err := pluginhost.New(pluginLogger(cmd))
 	if err != nil {
 		return err
 	}
@@ -74,14 +74,14 @@ func importFolder(cmd *cobra.Command, dir string, settings *config.Config) error
 		store.Use(plugin.Config{Station: settings.Station, DataDir: data, Options: settings.Storage.Options}))
 	if err != nil {
 		if errs.From(err).CodeOf() == "folder_in_use" {
-			err = fmt.Errorf("%w End the station that runs on it first, or name another folder with --data", err)
+			err = fmt.Errorf("%w Stop the running station first, or choose a different folder with --data", err)
 		}
 		return err
 	}
 	defer running.Stop()
 	left, err := importer.Run(cmd.Context(), dir, &store, settings.Station, cmd.OutOrStdout())
 	if err == nil && left > 0 {
-		err = fmt.Errorf("not all was taken: the list above names what was left out (%d)", left)
+		err = fmt.Errorf("the import skipped %s; see the list above", cli.Counted(left, "item", "items"))
 	}
 	return err
 }

@@ -19,15 +19,14 @@ import (
 // scriptsFolder is the folder where init writes the bundled objects and serve looks for scripts.
 const scriptsFolder = "scripts"
 
-// writeInit writes the configuration file and the bundled scripts if they are missing, and prints the outcome.
+// writeInit writes the settings file and the bundled scripts if they are missing, and prints the outcome.
 func writeInit(cmd *cobra.Command, args []string) error {
 	stdout, dir := cmd.OutOrStdout(), folderOf(args)
 	folder := filepath.Join(dir, scriptsFolder)
 	if cli.Is(cmd, "lib") {
-		// Creating the folder would hide the scripts in a station's data folder.
+		// Do not create the scripts folder: it would take precedence over the scripts in the station's data folder.
 		if _, err := os.Stat(folder); err != nil {
-			return fmt.Errorf("there is no folder %s to write lib into: without --lib, \"station init\" makes one with all bundled scripts",
-				folder)
+			return fmt.Errorf(`the folder %s does not exist; run "station init" without --lib to create it`, folder)
 		}
 		return errors.Join(writeBundled(stdout, scripts.Files, "lib", folder))
 	}
@@ -38,7 +37,7 @@ func writeInit(cmd *cobra.Command, args []string) error {
 		map[string]string{"log_retention": "90d"})
 	left := writeOwn(stdout, dir, config.FileName, example, never)
 	files := fs.FS(scripts.Files)
-	served := filepath.Join(dir, "data", scriptsFolder) // prefer the scripts that a station has served, which may have changed
+	served := filepath.Join(dir, "data", scriptsFolder) // prefer the station's copies, which may have been edited
 	if _, err := os.Stat(served); err == nil {
 		files = os.DirFS(served)
 	}
@@ -46,10 +45,10 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	return errors.Join(left, changed, err)
 }
 
-// writeBundled copies the missing files below root into folder, and prints how many it wrote. It leaves files with
-// different content unchanged, and reports each as errOtherContent in left.
+// writeBundled copies the missing files under root into folder, and prints how many it wrote. Existing files with
+// different content are not changed; the left result contains an errDifferentContent for each of them.
 func writeBundled(stdout io.Writer, files fs.FS, root, folder string) (left, failed error) {
-	count := map[bool]int{} // number of files, by whether they were written
+	written, unchanged := 0, 0
 	failed = fs.WalkDir(files, root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -59,17 +58,24 @@ func writeBundled(stdout io.Writer, files fs.FS, root, folder string) (left, fai
 			return err
 		}
 		wrote, err := writeFile(folder, filepath.FromSlash(name), text, never)
-		if errors.Is(err, errOtherContent) {
+		if errors.Is(err, errDifferentContent) {
 			left = errors.Join(left, err)
 			return nil
 		}
-		if err == nil {
-			count[wrote]++
+		switch {
+		case err != nil:
+		case wrote:
+			written++
+		default:
+			unchanged++
 		}
 		return err
 	})
-	for wrote, n := range count {
-		fmt.Fprintln(stdout, outcome(wrote), cli.Counted(n, "file", "files"), "in", filepath.Join(folder, root))
+	if written > 0 {
+		fmt.Fprintln(stdout, "wrote", cli.Counted(written, "file", "files"), "in", filepath.Join(folder, root))
+	}
+	if unchanged > 0 {
+		fmt.Fprintln(stdout, "kept", cli.Counted(unchanged, "unchanged file", "unchanged files"), "in", filepath.Join(folder, root))
 	}
 	return left, failed
 }
@@ -80,7 +86,7 @@ func folderOf(args []string) string { return append(args, ".")[0] }
 // never is a mayReplace function that always refuses.
 func never([]byte) bool { return false }
 
-var errOtherContent = errors.New("has other content and was left as it is")
+var errDifferentContent = errors.New("already exists with different content and was not overwritten")
 
 // outcome describes the result of writeFile.
 func outcome(wrote bool) string {
@@ -99,8 +105,8 @@ func writeOwn(stdout io.Writer, dir, name string, text []byte, mayReplace func(o
 	return err
 }
 
-// writeFile writes a file below dir, unless it already contains text. Symbolic links cannot lead outside dir. A file
-// with different content is replaced only if mayReplace allows it.
+// writeFile writes text to a file under dir, unless the file already has that content. Symbolic links cannot lead outside
+// dir. A file with different content is replaced only if mayReplace returns true.
 func writeFile(dir, name string, text []byte, mayReplace func(old []byte) bool) (wrote bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -112,7 +118,7 @@ func writeFile(dir, name string, text []byte, mayReplace func(old []byte) bool) 
 	case err == nil && bytes.Equal(old, text):
 		return false, nil
 	case err == nil && !mayReplace(old):
-		return false, fmt.Errorf("%s %w", filepath.Join(dir, name), errOtherContent)
+		return false, fmt.Errorf("%s %w", filepath.Join(dir, name), errDifferentContent)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return false, err
 	}
@@ -120,7 +126,7 @@ func writeFile(dir, name string, text []byte, mayReplace func(old []byte) bool) 
 		return false, err
 	}
 	if err := root.WriteFile(name, text, 0o644); err != nil {
-		return false, errors.Join(err, root.Remove(name)) // a partial script would be served
+		return false, errors.Join(err, root.Remove(name)) // otherwise a station would serve the partial script
 	}
 	return true, nil
 }

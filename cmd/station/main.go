@@ -1,4 +1,4 @@
-// Station runs objects: Lua scripts with state, a log and an address.
+// Station serves Lua scripts as objects, each with its own state, log and URL.
 package main
 
 import (
@@ -20,16 +20,16 @@ func run() int {
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP so that the process outlives its terminal
 		signal.Notify(signals, syscall.SIGHUP)
 	}
-	go endBy(signals, stop)
+	go handleSignals(signals, stop)
 	return execute(ctx, os.Args[1:], os.Stdout, os.Stderr)
 }
 
-// endBy calls stop on the first signal. A second signal gets its default action and kills the process, however soon it
-// arrives. SIGHUP never counts as the second: when a terminal closes, both the system and the shell send one.
-func endBy(signals chan os.Signal, stop context.CancelFunc) {
+// handleSignals calls stop on the first signal. A second signal kills the process, no matter how soon that signal arrives.
+// SIGHUP never counts as the second signal, because both the system and the shell send SIGHUP when a terminal closes.
+func handleSignals(signals chan os.Signal, stop context.CancelFunc) {
 	<-signals
 	signal.Ignore(syscall.SIGHUP)
-	signal.Stop(signals) // before stop, so that a signal sent during shutdown kills the process
+	signal.Stop(signals) // do this before calling stop, so that a signal sent during shutdown kills the process
 	stop()
 	for len(signals) > 0 { // resend the signals that arrived before signal.Stop
 		again := <-signals

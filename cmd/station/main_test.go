@@ -7,6 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	stationtest.Helper("on-a-terminal", onATerminal)
+	stationtest.Helper("on-a-terminal", runOnTerminal)
 	stationtest.Main(m)
 }

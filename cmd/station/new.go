@@ -27,7 +27,7 @@ var (
 	sitePage string
 )
 
-// writeStarter writes the script of a new object and prints the next steps.
+// writeStarter writes a new object's script and prints the next steps.
 func writeStarter(cmd *cobra.Command, args []string) error {
 	s, err := scriptsOnDisk(cmd, nil)
 	if err != nil {
@@ -40,12 +40,12 @@ func writeStarter(cmd *cobra.Command, args []string) error {
 	}
 	site := cli.Is(cmd, "site")
 	if site && !api.IsHostName(string(object)) {
-		return fmt.Errorf("%s can be no website: choose a name of at most 63 characters without a dot", object)
+		return fmt.Errorf("%s is not a valid site name; choose a name of at most 63 characters without a dot", object)
 	}
 	if _, err := os.Stat(s.Folder); errors.Is(err, fs.ErrNotExist) {
-		fmt.Fprintf(stdout,
-			"made the folder %s, in which a station looks at its next start; \"station init\" writes the bundled objects into it\n",
-			s.Folder)
+		const format = "created the folder %s; if a station is running, restart it to use this folder " +
+			"(to add the bundled objects, run \"station init\")\n"
+		fmt.Fprintf(stdout, format, s.Folder)
 	}
 	if err := os.MkdirAll(s.Folder, 0o755); err != nil {
 		return err
@@ -53,7 +53,7 @@ func writeStarter(cmd *cobra.Command, args []string) error {
 	text := console.Starter // also uses the placeholder OBJECT
 	if site {
 		text = siteStarter
-		if err := writeTexts(stdout, s.Folder, strings.TrimSuffix(below, ".lua")); err != nil {
+		if err := writeSiteFiles(stdout, s.Folder, strings.TrimSuffix(below, ".lua")); err != nil {
 			return err
 		}
 	}
@@ -64,18 +64,22 @@ func writeStarter(cmd *cobra.Command, args []string) error {
 	}
 	if site {
 		address, err := siteAddress(cmd, object)
-		fmt.Fprintf(stdout,
-			"It is the website %s: open it in a browser while a station runs.\nIts tests run with:\n  station test %s\n", address, file)
+		const format = "While the station is running, open the site at %s\nRun its tests with:\n  station test %s\n"
+		fmt.Fprintf(stdout, format, address, file)
 		return err
 	}
-	fmt.Fprintf(stdout,
-		"It is the object %s. Call it in a running station:\n  station run %[1]s\n  station run %[1]s POST text=\"Buy milk\"\nand run its tests:\n  station test %s\n",
-		object, file)
+	const format = `Created the object %s. While the station is running, call it with:
+  station run %[1]s
+  station run %[1]s POST text="Buy milk"
+Run its tests with:
+  station test %s
+`
+	fmt.Fprintf(stdout, format, object, file)
 	return nil
 }
 
-// writeTexts writes the files that a new site embeds: its page and any missing library files.
-func writeTexts(stdout io.Writer, folder, own string) error {
+// writeSiteFiles writes the files that a new site embeds: its page and any missing library files.
+func writeSiteFiles(stdout io.Writer, folder, own string) error {
 	if _, err := writeBundled(stdout, scripts.Files, "lib", folder); err != nil { // keep library files that the user has edited
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestScriptWithNginx runs the one script that needs other programs.
+// TestScriptWithNginx runs the only test script that needs external programs.
 func TestScriptWithNginx(t *testing.T) {
 	testenv.Program(t, "nginx")
 	testenv.Program(t, "curl")

@@ -24,7 +24,7 @@ func consoleAt(transports []config.Plugin, at []net.Addr) string {
 // openConsole opens the console in the user's browser. A failure is only logged.
 func openConsole(ctx context.Context, log *slog.Logger, address string) {
 	if address == "" {
-		log.Warn("--open opens nothing: a browser needs the transport \"http\" at an address such as 127.0.0.1:8001")
+		log.Warn("ignoring --open: the console needs an HTTP listener on a TCP address such as 127.0.0.1:8001")
 		return
 	}
 	program := "xdg-open"
@@ -35,7 +35,7 @@ func openConsole(ctx context.Context, log *slog.Logger, address string) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keep Ctrl-C from also killing the browser
 	go func() {
 		if err := cmd.Run(); err != nil {
-			log.Warn("no browser has opened the console: open it yourself", "address", address, "error", err)
+			log.Warn("cannot open the console in a browser", "address", address, "error", err)
 		}
 	}()
 }

@@ -21,16 +21,16 @@ const modulePath = "github.com/dbbasic/station"
 // exampleOf maps a plugin kind to the plugin in sdk/examples that serves as its template.
 var exampleOf = map[string]string{"storage": "bolt", "transport": "https"}
 
-// pluginName matches a name that is valid in the configuration, as a Go module and as a folder.
+// pluginName matches a name that is valid in the configuration, as a Go module name and as a folder name.
 var pluginName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
 
 func newPlugin(cmd *cobra.Command, args []string) error {
 	kind, name, sdk := args[0], args[1], cli.Text(cmd, "sdk")
 	if exampleOf[kind] == "" {
-		return cli.Usage("a plugin is a storage or a transport, not a %q (see %s --help)", kind, cmd.CommandPath())
+		return cli.Usage("the plugin kind must be storage or transport, not %q (see %s --help)", kind, cmd.CommandPath())
 	}
 	if !pluginName.MatchString(name) {
-		return cli.Usage("%q cannot be the name of a plugin: use up to 31 of a-z, 0-9 and '-', beginning with a letter", name)
+		return cli.Usage("%q is not a valid plugin name; use up to 31 characters (a-z, 0-9 and '-'), starting with a letter", name)
 	}
 	dir := append(args, kind+"-"+name)[2]
 	module, err := pluginModule(kind+"-"+name, sdk)
@@ -41,21 +41,21 @@ func newPlugin(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	out := cmd.OutOrStdout()
-	fmt.Fprintf(out, "wrote %s, a %s plugin that works. Go on with:\n  cd %[1]s\n", dir, kind)
+	fmt.Fprintf(out, "wrote %s, a working %s plugin. Next, run:\n  cd %[1]s\n", dir, kind)
 	if sdk == "" && publishedVersion() == "" {
-		fmt.Fprintf(out, "  go mod edit -replace %s=CHECKOUT   # this station was built from one: its folder\n", modulePath)
+		fmt.Fprintf(out, "  go mod edit -replace %s=CHECKOUT   # the source folder that this station was built from\n", modulePath)
 	}
-	fmt.Fprintf(out,
-		"  go mod tidy\n  go test ./...\n  go build -o %s-%s .\nand name it in station.hcl, as its README.md says.\n", kind, name)
+	fmt.Fprintf(out, "  go mod tidy\n  go test ./...\n  go build -o %s-%s .\n", kind, name)
+	fmt.Fprintln(out, "Then add the plugin to station.hcl, as described in the plugin's README.md.")
 	return nil
 }
 
 // writePlugin writes a renamed copy of the example plugin for kind into dir, which must be empty or missing.
 func writePlugin(dir, kind, name, module string) error {
 	if there, _ := os.ReadDir(dir); len(there) > 0 {
-		return fmt.Errorf("the folder %s has files and was left as it is: name another one", dir)
+		return fmt.Errorf("the folder %s is not empty; choose a different folder", dir)
 	}
-	old := exampleOf[kind] // replaced only in context, because it also occurs in words such as "bbolt"
+	old := exampleOf[kind] // replaced only in context, because this name also occurs in words such as "bbolt"
 	rename := strings.NewReplacer("-"+old, "-"+name, kind+` "`+old, kind+` "`+name, `Name: "`+old, `Name: "`+name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -87,7 +87,7 @@ func pluginModule(name, sdk string) (string, error) {
 	}
 	mod, err := os.ReadFile(filepath.Join(folder, "go.mod"))
 	if err != nil || !strings.HasPrefix(string(mod), "module "+modulePath+"\n") {
-		return "", fmt.Errorf("--sdk names %s, which is no checkout of the station: it has no go.mod of %s", sdk, modulePath)
+		return "", fmt.Errorf("--sdk: %s is not a station source checkout (no go.mod for %s)", sdk, modulePath)
 	}
 	return text + fmt.Sprintf("\nreplace %s => %q\n", modulePath, folder), nil
 }

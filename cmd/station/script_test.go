@@ -29,7 +29,7 @@ import (
 	"github.com/dbbasic/station/scripts"
 )
 
-// scriptAwait polls, since a file that was saved is live a little later.
+// scriptAwait polls until a response matches, because a saved file takes a moment to go live.
 func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: await METHOD PATH PATTERN")
@@ -44,7 +44,7 @@ func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {
 			return
 		}
 	}
-	ts.Fatalf("%s %s gave no %q, but at last\n%s", args[0], args[1], args[2], last)
+	ts.Fatalf("%s %s never matched %q; last response:\n%s", args[0], args[1], args[2], last)
 }
 
 func scriptWaitFile(ts *testscript.TestScript, neg bool, args []string) {
@@ -64,7 +64,7 @@ func scriptWaitFile(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// exchange gives status, headers and body of an answer as one text.
+// exchange sends a request and returns the response's status, headers and body as one string.
 func exchange(method, url string) (string, error) {
 	req, err := http.NewRequest(method, url, nil)
 	if err != nil {
@@ -74,46 +74,45 @@ func exchange(method, url string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = resp.Body.Close() }() // it was read to its end, or the connection is lost
+	defer func() { _ = resp.Body.Close() }() // read-only
 	body, err := io.ReadAll(resp.Body)
 	var header strings.Builder
-	_ = resp.Header.Write(&header) // to memory
+	_ = resp.Header.Write(&header) // never fails
 	return fmt.Sprintf("%d\n%s\n%s", resp.StatusCode, header.String(), body), err
 }
 
-// scriptMailServer is the command mailserver.
+// scriptMailServer implements the mailserver command.
 func scriptMailServer(ts *testscript.TestScript, _ bool, args []string) {
 	refuse, err := strconv.Atoi(cmp.Or(append(args, "0")...))
 	ts.Check(err)
-	s, err := stationtest.StartMailServer(ts.MkAbs("mails"), refuse)
+	s, err := stationtest.StartMailServer(ts.MkAbs("emails"), refuse)
 	ts.Check(err)
 	ts.Defer(func() { ts.Check(s.Close()) })
 	ts.Setenv("STATION_SMTP", s.URL)
 	ts.Setenv("STATION_MAIL_FROM", "Shop <shop@example.com>")
 }
 
-// TestScripts runs testdata/script/*.txtar, each a session in a folder of its
-// own. A PATH such as //shop.localhost/cart is one of the site that the object shop is.
-// Beside testscript's commands they have
+// TestScripts runs each of testdata/script/*.txtar in its own folder. A PATH such as //shop.localhost/cart addresses
+// the site of the object "shop". In addition to testscript's built-in commands, the scripts can use:
 //
-//	serve [flag...]             start a station with these flags and a free port; sets URL, and DOOR where visitors are served
-//	halt                        end it as an interrupt does; it must exit with 0
+//	serve [flag...]             start a station on a free port; sets URL, and PUBLIC_URL if there is a public listener
+//	halt                        interrupt the station, which must exit with 0
 //	kill9 kernel|PLUGIN         kill -9
 //	http METHOD PATH [-H 'Name: value']... [BODY]
-//	                            send a request; status, headers and body are its stdout. unix:FILE:PATH sends it to a socket
+//	                            send a request and print the response to stdout; unix:FILE:PATH sends the request to a socket
 //	upload METHOD PATH FIELD=VALUE|FIELD=@FILE...
-//	                            the same with a form, as curl -F sends it
+//	                            like http, but send a multipart form, as curl -F does
 //	submit PATH FIELD=VALUE|FIELD=@FILE...
-//	                            load a page and submit its form that has these fields as a browser does; see submit_test.go
-//	keep NAME PATTERN           set a variable to what the first group matches in stdout
-//	await METHOD PATH PATTERN   send a request again and again until status, headers and body match
-//	waitfile FILE [PATTERN]     wait until there is a file, and its text matches
-//	exits CODE PROGRAM [arg...] run a program, which must exit with this code
+//	                            load a page and submit the form with these fields, as a browser does; see submit_test.go
+//	keep NAME PATTERN           set a variable to the first group that matches in stdout
+//	await METHOD PATH PATTERN   repeat a request until the response matches
+//	waitfile FILE [PATTERN]     wait until the file exists and its content matches
+//	exits CODE PROGRAM [arg...] run a program and check its exit code
 //	terminal CODE FILE PROGRAM [arg...]
-//	                            the same on a terminal, on which the file is typed; what there is then to read is its stdout
-//	log PATTERN...              each must stand in the station's own log
-//	mailserver [N]              run a mail server for the station, which refuses the first N mails; the others are mails/1.eml and so on
-//	bolt FILE                   write FILE, a station.hcl with the storage of sdk/examples/storage-bolt
+//	                            like exits, but on a terminal, with FILE as the input and the terminal's output as stdout
+//	log PATTERN...              check that the station's log contains each string
+//	mailserver [N]              start an SMTP server that rejects the first N emails and saves the rest in emails/
+//	bolt FILE                   write a settings file that selects the plugin in sdk/examples/storage-bolt
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/script/*.txtar")
 	if err != nil || len(files) == 0 {
@@ -122,8 +121,7 @@ func TestScripts(t *testing.T) {
 	runScripts(t, files, "")
 }
 
-// runScripts runs scripts; config, where there is one, is the text of the station.hcl
-// in the folder of each.
+// runScripts runs test scripts. If config is not empty, it is written to station.hcl in each script's folder.
 func runScripts(t *testing.T, files []string, config string) {
 	path, err := stationtest.Binary()
 	if err != nil {
@@ -145,10 +143,22 @@ func runScripts(t *testing.T, files []string, config string) {
 				}
 			}
 			env.Values[sessionKey{}] = &session{}
-			return os.CopyFS(filepath.Join(env.WorkDir, "scripts"), scripts.Files) // of its own, which it may change
+			return os.CopyFS(filepath.Join(env.WorkDir, "scripts"), scripts.Files) // a copy that the script may modify
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"serve": scriptServe, "halt": scriptHalt, "kill9": scriptKill, "http": scriptHTTP, "keep": scriptKeep, "upload": scriptUpload, "submit": scriptSubmit, "log": scriptLog, "await": scriptAwait, "waitfile": scriptWaitFile, "exits": scriptExits, "terminal": scriptTerminal, "mailserver": scriptMailServer,
+			"serve":      scriptServe,
+			"halt":       scriptHalt,
+			"kill9":      scriptKill,
+			"http":       scriptHTTP,
+			"keep":       scriptKeep,
+			"upload":     scriptUpload,
+			"submit":     scriptSubmit,
+			"log":        scriptLog,
+			"await":      scriptAwait,
+			"waitfile":   scriptWaitFile,
+			"exits":      scriptExits,
+			"terminal":   scriptTerminal,
+			"mailserver": scriptMailServer,
 			"bolt": func(ts *testscript.TestScript, _ bool, args []string) {
 				text, err := stationtest.BoltConfigText()
 				ts.Check(err)
@@ -160,29 +170,29 @@ func runScripts(t *testing.T, files []string, config string) {
 
 type sessionKey struct{}
 
-// session is the station of one script; nil before serve.
+// session holds a test script's station process. The process is nil until the script runs serve.
 type session struct{ *stationtest.Process }
 
 func sessionOf(ts *testscript.TestScript) *session {
 	s, ok := ts.Value(sessionKey{}).(*session)
 	if !ok {
-		ts.Fatalf("the session has no place for its station")
+		ts.Fatalf("the script has no session")
 	}
 	return s
 }
 
 func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
 	if neg {
-		ts.Fatalf("a station that must not start is run with: ! exec station serve")
+		ts.Fatalf("to check that a station fails to start, use: ! exec station serve")
 	}
 	s := sessionOf(ts)
 	if s.Process != nil {
-		ts.Fatalf("a station runs already")
+		ts.Fatalf("a station is already running")
 	}
 	cmd := exec.Command(ts.Getenv("STATION"), append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
 	cmd.Dir = ts.MkAbs(".")
 	cmd.Env = append(os.Environ(), "HOME="+ts.Getenv("HOME"))
-	for i, arg := range args { // what the session has set for the station
+	for i, arg := range args { // pass on the variables that the script has set
 		if i > 0 && (args[i-1] == "--env" || args[i-1] == "--secrets") && ts.Getenv(arg) != "" {
 			cmd.Env = append(cmd.Env, arg+"="+ts.Getenv(arg))
 		}
@@ -199,7 +209,7 @@ func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
 	})
 	ts.Setenv("URL", r.URL)
 	ts.Setenv("ADDR", strings.TrimPrefix(r.URL, "http://"))
-	ts.Setenv("DOOR", r.PublicURL)
+	ts.Setenv("PUBLIC_URL", r.PublicURL)
 }
 
 func scriptHalt(ts *testscript.TestScript, _ bool, _ []string) {
@@ -222,12 +232,12 @@ func scriptKill(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 	pid, ok := stationtest.Plugins(all)[args[0]]
 	if !ok {
-		ts.Fatalf("no plugin %q runs, only %v", args[0], slices.Sorted(maps.Keys(stationtest.Plugins(all))))
+		ts.Fatalf("plugin %q is not running; running plugins: %v", args[0], slices.Sorted(maps.Keys(stationtest.Plugins(all))))
 	}
 	ts.Check(syscall.Kill(pid, syscall.SIGKILL))
 	for end := time.Now().Add(stationtest.Patience); !stationtest.Exited(pid); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			ts.Fatalf("process %d is still there", pid)
+			ts.Fatalf("process %d is still running", pid)
 		}
 	}
 }
@@ -240,7 +250,8 @@ func scriptHTTP(ts *testscript.TestScript, _ bool, args []string) {
 	header, host := http.Header{}, ""
 	for len(rest) > 1 && rest[0] == "-H" {
 		name, value, _ := strings.Cut(rest[1], ": ")
-		if header.Add(name, value); name == "Host" {
+		header.Add(name, value)
+		if name == "Host" {
 			host = value
 		}
 		rest = rest[2:]
@@ -276,12 +287,12 @@ func scriptKeep(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	found := pattern.FindStringSubmatch(ts.ReadFile("stdout"))
 	if len(found) < 2 {
-		ts.Fatalf("stdout has no %s with a group", pattern)
+		ts.Fatalf("stdout does not match %s, or the pattern has no group", pattern)
 	}
 	ts.Setenv(args[0], found[1])
 }
 
-// scriptUpload sends a form; the type of a file is that of its name.
+// scriptUpload sends a multipart form.
 func scriptUpload(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) < 3 {
 		ts.Fatalf("usage: upload METHOD PATH FIELD=VALUE|FIELD=@FILE...")
@@ -307,7 +318,7 @@ func scriptUpload(ts *testscript.TestScript, _ bool, args []string) {
 	send(ts, req)
 }
 
-// address gives the URL of a path at the session's station.
+// address returns the URL of a path on the session's station.
 func address(ts *testscript.TestScript, path string) string {
 	base := ts.Getenv("URL")
 	site, isSite := strings.CutPrefix(path, "//")
@@ -318,13 +329,13 @@ func address(ts *testscript.TestScript, path string) string {
 	return "http://" + host + base[strings.LastIndexByte(base, ':'):] + "/" + rest
 }
 
-// send prints what a request gives.
+// send sends a request and prints the response.
 func send(ts *testscript.TestScript, req *http.Request) { show(ts, stationtest.LoopbackClient(), req) }
 
 func show(ts *testscript.TestScript, c *http.Client, req *http.Request) {
 	resp, err := c.Do(req)
 	ts.Check(err)
-	defer func() { _ = resp.Body.Close() }() // it is read to its end below
+	defer func() { _ = resp.Body.Close() }() // read-only
 	fmt.Fprintln(ts.Stdout(), resp.StatusCode)
 	for _, name := range slices.Sorted(maps.Keys(resp.Header)) {
 		fmt.Fprintf(ts.Stdout(), "%s: %s\n", name, strings.Join(resp.Header[name], ", "))
@@ -334,7 +345,7 @@ func show(ts *testscript.TestScript, c *http.Client, req *http.Request) {
 	ts.Check(err)
 }
 
-// scriptExits is exec with the exit code that it must end with.
+// scriptExits is like exec, but checks for a specific exit code.
 func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits CODE PROGRAM [arg...]")
@@ -347,12 +358,12 @@ func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(err)
 	}
 	if strconv.Itoa(code) != args[0] {
-		ts.Fatalf("%s exits with %d", args[1], code)
+		ts.Fatalf("%s exited with %d, want %s", args[1], code, args[0])
 	}
 }
 
-// scriptTerminal stands for testscript's ttyin, which closes the terminal as soon
-// as the program has ended: what nobody had read by then is lost.
+// scriptTerminal replaces testscript's ttyin, which loses unread output by closing the terminal as soon as the
+// program exits.
 func scriptTerminal(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 3 {
 		ts.Fatalf("usage: terminal CODE FILE PROGRAM [arg...]")
@@ -362,9 +373,9 @@ func scriptTerminal(ts *testscript.TestScript, neg bool, args []string) {
 	scriptExits(ts, neg, slices.Concat(args[:1], []string{self, "on-a-terminal"}, args[1:]))
 }
 
-// onATerminal types a file on a new terminal, on which a program runs, writes what
-// there is to read on it, and exits as the program does.
-func onATerminal() error {
+// runOnTerminal runs a program on a new terminal, with a file as its input. It copies the terminal's output to stdout
+// and exits with the program's exit code.
+func runOnTerminal() error {
 	typed, err := os.ReadFile(os.Args[2])
 	if err != nil {
 		return err
@@ -374,10 +385,11 @@ func onATerminal() error {
 	if err != nil {
 		return err
 	}
-	if _, err := terminal.Write(append(typed, 4)); err != nil { // a line's end, or the input's
+	if _, err := terminal.Write(append(typed, 4)); err != nil { // Ctrl-D ends the line or the input
 		return err
 	}
-	if _, err := io.Copy(os.Stdout, terminal); err != nil && !errors.Is(err, syscall.EIO) { // which is how Linux says that nobody else has it open
+	// Linux returns EIO once the other side of the terminal is closed.
+	if _, err := io.Copy(os.Stdout, terminal); err != nil && !errors.Is(err, syscall.EIO) {
 		return err
 	}
 	err = cmd.Wait()
@@ -387,21 +399,20 @@ func onATerminal() error {
 	return err
 }
 
-// scriptLog looks for texts in the station's log. It polls, since a line may
-// come after the answer that it is about.
+// scriptLog searches the station's log for strings. It polls, because a line may be logged after the response is sent.
 func scriptLog(ts *testscript.TestScript, neg bool, args []string) {
 	s := sessionOf(ts)
 	for _, want := range args {
 		found := func() bool { return strings.Contains(s.Logs.String(), want) }
 		if neg {
 			if found() {
-				ts.Fatalf("the station's log has %q", want)
+				ts.Fatalf("the station's log unexpectedly contains %q", want)
 			}
 			continue
 		}
 		for end := time.Now().Add(stationtest.Patience); !found(); time.Sleep(5 * time.Millisecond) {
 			if time.Now().After(end) {
-				ts.Fatalf("the station's log has no %q", want)
+				ts.Fatalf("the station's log does not contain %q", want)
 			}
 		}
 	}

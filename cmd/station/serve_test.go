@@ -8,8 +8,8 @@ import (
 	"github.com/dbbasic/station/framework/server/config"
 )
 
-// TestReadiness: the line that says a station is ready names each address, the one for
-// a browser first, and tells visitors' from the operator's. Only a browser has use for the console.
+// TestReadiness checks that the readiness line lists every address, with HTTP URLs first and public listeners
+// separately. The line must mention the console only if a browser can reach the console.
 func TestReadiness(t *testing.T) {
 	tcp := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8001}
 	open := &net.TCPAddr{IP: net.IPv4zero, Port: 8080}
@@ -29,17 +29,25 @@ func TestReadiness(t *testing.T) {
 		want       string
 	}{
 		{
-			[]config.Plugin{at("jsonl", "unix"), at("http", "tcp"), at("other", "tcp"), at("http", "unix")}, []net.Addr{socket, tcp, tcp, socket}, "", false,
-			"station s is ready at http://127.0.0.1:8001, jsonl at unix:/run/s, other at 127.0.0.1:8001, http at unix:/run/s; its console is at http://127.0.0.1:8001/console/",
+			transports: []config.Plugin{at("jsonl", "unix"), at("http", "tcp"), at("other", "tcp"), at("http", "unix")},
+			at:         []net.Addr{socket, tcp, tcp, socket},
+			want: "station s is ready at http://127.0.0.1:8001, jsonl at unix:/run/s, other at 127.0.0.1:8001, http at unix:/run/s; " +
+				"its console is at http://127.0.0.1:8001/console/",
 		},
 		{
-			[]config.Plugin{forVisitors(at("http", "tcp")), at("http", "tcp"), at("mqtt", "")}, []net.Addr{open, tcp, nil}, ", with the bundled objects", true,
-			"station s is ready at http://127.0.0.1:8001, with the bundled objects; its console is at http://127.0.0.1:8001/console/; no job runs, and no request or mail leaves (no_jobs); visitors reach public objects at http://192.168.1.20:8080",
+			transports: []config.Plugin{forVisitors(at("http", "tcp")), at("http", "tcp"), at("mqtt", "")},
+			at:         []net.Addr{open, tcp, nil},
+			served:     ", with the bundled objects",
+			noJobs:     true,
+			want: "station s is ready at http://127.0.0.1:8001, with the bundled objects; " +
+				"its console is at http://127.0.0.1:8001/console/; jobs, outgoing requests and emails are disabled (no_jobs); " +
+				"visitors reach public objects at http://192.168.1.20:8080",
 		},
 		{[]config.Plugin{at("mqtt", "")}, []net.Addr{nil}, "", false, "station s is ready"},
 		{[]config.Plugin{at("http", "unix")}, []net.Addr{socket}, "", false, "station s is ready at http at unix:/run/s"},
 	} {
-		if got := readiness(&config.Config{Station: "s", Transports: c.transports, NoJobs: c.noJobs}, c.at, "192.168.1.20", c.served); got != c.want {
+		settings := &config.Config{Station: "s", Transports: c.transports, NoJobs: c.noJobs}
+		if got := readiness(settings, c.at, "192.168.1.20", c.served); got != c.want {
 			t.Errorf("got  %q\nwant %q", got, c.want)
 		}
 	}

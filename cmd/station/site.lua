@@ -1,39 +1,39 @@
--- The website OBJECT. It is live while you edit it: save this file or its page, and load it again
--- in your browser.
+-- This is the site OBJECT. To see a change, save this file or its page and reload
+-- the site in your browser.
 
--- What the object says of itself. All of it is optional.
+-- The object's settings. All of them are optional.
 object = {
   name = "OBJECT",
-  description = "A page with a form and what people sent",
-  -- access = "public", host = "www.example.com", -- where visitors find it, see DEPLOY.md
+  description = "A page with a form and a list of notes",
+  -- access = "public", host = "www.example.com", -- makes the site public; see "station docs sites"
 }
 
 local page = embed "page.html" -- FOLDER/page.html
-route("GET /site.css", embed "lib/site.css") -- the looks of all your sites
+route("GET /site.css", embed "lib/site.css") -- the stylesheet that all your sites share
 object.error_page = embed "lib/error.html"
 
--- Who opens the website gets the page, with the newest notes in it.
+-- GET renders the page with the newest notes.
 function GET()
   return html.render(page, { notes = state.list{ prefix = "note:", reverse = true, limit = 20 } }), 200, "text/html"
 end
 
--- The form on the page sends its fields here. `state` is the object's own memory: what is put
--- there is on disk before the answer leaves. A call that fails changes nothing.
+-- POST receives the form's fields. `state` is the object's persistent storage. Changes are
+-- written to disk before the response is sent. A call that fails changes nothing.
 function POST(request)
   local text = tostring(request.text or "")
   if not text:find("%S") then fail(422, "text_required", "Write a note first.") end
-  if #text > 5000 then fail(422, "too_long", "Write a shorter note.") end -- the page has room for 20 of them
+  if #text > 5000 then fail(422, "too_long", "Write a shorter note.") end -- 20 notes must fit on the page
   state.set(string.format("note:%08d", state.incr("last")), text)
-  return nil, 303, { Location = "/" } -- the browser loads the page again
+  return nil, 303, { Location = "/" } -- redirect back to the page
 end
 
--- Any other path of the website is a route.
+-- Use routes to handle other paths.
 local remove = route("POST /remove", function(request)
   state.delete(tostring(request.key))
   return nil, 303, { Location = "/" }
 end)
 
--- Functions named test_ are tests, each with a state of its own.
+-- Functions whose names start with test_ are tests. Each starts with an empty state. Run them with:
 --
 --   station test FILE
 function test_shows_and_removes()
@@ -43,7 +43,7 @@ function test_shows_and_removes()
   assert(GET():find("no notes yet", 1, true))
 end
 
-function test_wants_a_text()
-  local ok, why = pcall(POST, { text = " " })
-  assert(not ok and why.code == "text_required")
+function test_requires_text()
+  local ok, err = pcall(POST, { text = " " })
+  assert(not ok and err.code == "text_required")
 end

@@ -14,10 +14,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// scriptSubmit does what a browser does for somebody who opens a page, fills in
-// a form and sends it off: the form is the first whose inputs have all the given
-// fields, and among them those with a value of their own, such as hidden ones,
-// have the given values. Its stdout is what the browser shows then.
+// scriptSubmit loads a page, fills in a form and submits it like a browser, then prints the resulting page. It uses the
+// first form that has all the given fields. For hidden inputs and buttons, the values must match too.
 func scriptSubmit(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 {
 		ts.Fatalf("usage: submit PATH FIELD=VALUE|FIELD=@FILE...")
@@ -26,7 +24,7 @@ func scriptSubmit(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	resp, err := stationtest.LoopbackClient().Get(base.String())
 	ts.Check(err)
-	defer func() { _ = resp.Body.Close() }() // it is read to its end
+	defer func() { _ = resp.Body.Close() }() // read-only
 	root, err := html.Parse(resp.Body)
 	ts.Check(err)
 	form := findForm(root, args[1:])
@@ -50,7 +48,7 @@ func scriptSubmit(ts *testscript.TestScript, neg bool, args []string) {
 	sendFrom(ts, resp, req)
 }
 
-// sendFrom sends what a page sends, and follows the answer.
+// sendFrom sends req as a navigation from page, and follows redirects.
 func sendFrom(ts *testscript.TestScript, page *http.Response, req *http.Request) {
 	origin, site := page.Request.URL.Scheme+"://"+page.Request.URL.Host, "same-origin"
 	if page.Request.URL.Host != req.URL.Host {
@@ -58,7 +56,7 @@ func sendFrom(ts *testscript.TestScript, page *http.Response, req *http.Request)
 	}
 	if policy := page.Header.Get("Content-Security-Policy"); strings.Contains(policy, "sandbox") {
 		if !strings.Contains(policy, "allow-forms") {
-			ts.Fatalf("the page's policy %q lets it send no form", policy)
+			ts.Fatalf("the page's policy %q does not allow forms", policy)
 		}
 		origin, site = "null", "cross-site"
 	}
@@ -77,9 +75,9 @@ func sendFrom(ts *testscript.TestScript, page *http.Response, req *http.Request)
 	show(ts, c, req)
 }
 
-// findForm finds the form that takes the fields.
+// findForm returns the first form that accepts the given fields.
 func findForm(n *html.Node, given []string) *html.Node {
-	if n.Type == html.ElementNode && n.Data == "form" && takes(n, given) {
+	if n.Type == html.ElementNode && n.Data == "form" && accepts(n, given) {
 		return n
 	}
 	for c := range n.ChildNodes() {
@@ -90,7 +88,7 @@ func findForm(n *html.Node, given []string) *html.Node {
 	return nil
 }
 
-func takes(form *html.Node, given []string) bool {
+func accepts(form *html.Node, given []string) bool {
 	for _, arg := range given {
 		name, value, _ := strings.Cut(arg, "=")
 		found := false
@@ -107,7 +105,7 @@ func takes(form *html.Node, given []string) bool {
 	return true
 }
 
-// inputs gives the elements of a form that send something.
+// inputs returns the controls of a form.
 func inputs(form *html.Node) []*html.Node {
 	var list []*html.Node
 	for n := range form.Descendants() {
@@ -127,8 +125,8 @@ func attribute(n *html.Node, name string) string {
 	return ""
 }
 
-// formFields gives what the form sends: what is given, and what it holds itself
-// but for buttons that nobody pressed.
+// formFields returns the data that the form submits: the given fields, plus the default values of all other controls
+// except buttons.
 func formFields(form *html.Node, given []string) (fields url.Values, files map[string]string) {
 	fields, files = url.Values{}, map[string]string{}
 	for _, arg := range given {
@@ -158,7 +156,7 @@ func setBody(req *http.Request, body, contentType string) {
 	req.Header.Set("Content-Type", contentType)
 }
 
-// setMultipart sends files with the type of no name, as a hostile client may.
+// setMultipart sets a multipart body. Files get a generic content type, as they might from a hostile client.
 func setMultipart(ts *testscript.TestScript, req *http.Request, fields url.Values, files map[string]string) {
 	var body bytes.Buffer
 	form := multipart.NewWriter(&body)

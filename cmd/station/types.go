@@ -17,8 +17,8 @@ import (
 // stubFolder is the folder for the Lua API stub, relative to the editor's workspace.
 const stubFolder = ".station"
 
-// luarc returns the settings for the Lua language server. They disable its built-in libraries, because the stub
-// declares the parts of the standard library that scripts can use.
+// luarc returns the settings for the Lua language server. The settings disable the server's built-in libraries,
+// because the stub declares the parts of the standard library that scripts can use.
 func luarc() ([]byte, error) {
 	builtin := map[string]string{}
 	for _, library := range []string{"basic", "bit", "bit32", "coroutine", "debug", "ffi", "io", "jit", "jit.profile", "jit.util",
@@ -30,7 +30,7 @@ func luarc() ([]byte, error) {
 		"runtime.version":     "Lua 5.1",
 		"runtime.builtin":     builtin,
 		"workspace.library":   []string{stubFolder},
-		"diagnostics.disable": []string{"lowercase-global"}, // scripts define actions and the table `object` as globals
+		"diagnostics.disable": []string{"lowercase-global"}, // scripts define actions and the `object` table as globals
 	}, "", "  ")
 	return append(b, '\n'), err
 }
@@ -42,14 +42,14 @@ func writeTypes(cmd *cobra.Command, args []string) error {
 	}
 	dir := folderOf(args)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("there is no folder %s: create it, or name another", dir)
+		return fmt.Errorf("the folder %s does not exist; create it, or choose a different one", dir)
 	}
 	force := func([]byte) bool { return cli.Is(cmd, "force") }
 	ours := func(old []byte) bool { return force(old) || bytes.HasPrefix(old, []byte(luahost.StubHead+"\n")) }
 	err = errors.Join(writeOwn(cmd.OutOrStdout(), dir, stubFolder+"/station.lua", luahost.Stub(), ours),
 		writeOwn(cmd.OutOrStdout(), dir, ".luarc.json", settings, force))
-	if errors.Is(err, errOtherContent) {
-		err = fmt.Errorf("%w\nMove it away, or replace it with --force", err)
+	if errors.Is(err, errDifferentContent) {
+		err = fmt.Errorf("%w\nMove the existing file, or use --force to overwrite it", err)
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-// Storage-tsv is the bundled TSV storage as a plugin of its own.
+// Storage-tsv runs the bundled TSV storage plugin as a standalone program.
 package main
 
 import (

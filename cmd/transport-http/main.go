@@ -1,4 +1,4 @@
-// Transport-http is the bundled HTTP transport as a plugin of its own.
+// Transport-http runs the bundled HTTP transport plugin as a standalone program.
 package main
 
 import (

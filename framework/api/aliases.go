@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// This file keeps the clients of the Python prototype working by mapping their requests onto the operations in routes.go.
-// Do not add aliases: each flag takes a query parameter away from scripts.
+// This file keeps the Python prototype's clients working by mapping their requests onto the operations in routes.go.
+// Do not add aliases: each alias flag reserves a query parameter that scripts can then no longer use.
 
 // pathAliases maps the prototype's paths to the current ones.
 var pathAliases = map[string]string{
@@ -48,11 +48,11 @@ var flagAliases = []flagAlias{
 
 // IsAliasFlag reports whether a query parameter of /objects/{id} selects an API operation, so that it never reaches the script.
 func IsAliasFlag(method, name, value string) bool {
-	alias, _ := findFlagAlias(method, []model.Field{{Name: name, Value: value}}) // only two flags can conflict
+	alias, _ := findFlagAlias(method, []model.Field{{Name: name, Value: value}}) // a single flag cannot cause a conflict
 	return alias != nil
 }
 
-// findFlagAlias returns the alias that a query selects, or nil. The last value of a repeated parameter counts.
+// findFlagAlias returns the alias that a query selects, or nil. If a parameter is repeated, the last value wins.
 // It returns errs.Invalid if the query selects two aliases.
 func findFlagAlias(method string, query []model.Field) (*flagAlias, error) {
 	if len(query) == 0 {
@@ -69,7 +69,7 @@ func findFlagAlias(method string, query []model.Field) (*flagAlias, error) {
 			continue
 		}
 		if found != nil {
-			return nil, errs.New(errs.Invalid, "bad_parameter", "The parameters %q and %q exclude each other.", found.flag, alias.flag)
+			return nil, errs.New(errs.Invalid, "bad_parameter", "The parameters %q and %q cannot be used together.", found.flag, alias.flag)
 		}
 		found = alias
 	}
@@ -100,13 +100,13 @@ func isRollbackAction(c *model.Call) bool {
 		return action == rollbackAction
 	}
 	inQuery, _ := lastField(c.Query, "action")
-	asked := inQuery == rollbackAction
-	if !isJSON(c.Type) || !asked && !bytes.Contains(c.Body, []byte(rollbackAction)) && !bytes.Contains(c.Body, []byte(`\u`)) {
-		return asked // most bodies need not be decoded
+	queryMatches := inQuery == rollbackAction
+	if !isJSON(c.Type) || !queryMatches && !bytes.Contains(c.Body, []byte(rollbackAction)) && !bytes.Contains(c.Body, []byte(`\u`)) {
+		return queryMatches // avoids decoding most bodies
 	}
 	var body map[string]json.RawMessage
 	if json.Unmarshal(trimBOM(c.Body), &body) != nil || body["action"] == nil {
-		return asked
+		return queryMatches
 	}
 	var action string // stays empty for a null
 	return json.Unmarshal(body["action"], &action) == nil && action == rollbackAction

@@ -16,6 +16,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -28,7 +29,7 @@ func (x *exchange) readCallBody(c *model.Call) error {
 	if x.r.Body == nil || x.r.Body == http.NoBody || x.r.ContentLength == 0 {
 		return nil
 	}
-	// The transport has already received a small body, unless the client waits for "100 Continue".
+	// The transport has already received a small body, unless the client is waiting for "100 Continue".
 	streamed := x.r.ContentLength < 0 || x.r.ContentLength > smallBody || x.r.Header["Expect"] != nil
 	if err := x.unpackBody(); err != nil {
 		return err
@@ -36,7 +37,7 @@ func (x *exchange) readCallBody(c *model.Call) error {
 	sent := x.r.Header.Get("Content-Type")
 	media, boundary, err := contentType(sent)
 	if err != nil {
-		media, boundary = essence(sent), boundaryOf(sent) // be lenient: callers often cannot change what they send
+		media, boundary = bareMediaType(sent), boundaryOf(sent) // be lenient: users often cannot change what a client sends
 	}
 	isMultipart := media == "multipart/form-data"
 	if streamed || isMultipart {
@@ -60,7 +61,7 @@ func (x *exchange) readCallBody(c *model.Call) error {
 		if looksLikeJSON(body) && json.Valid(trimBOM(body)) && utf8.Valid(body) { // a log line may also start with a bracket
 			media = "application/json"
 		}
-	case "text/json", "application/csp-report": // older names that are still sent
+	case "text/json", "application/csp-report": // older media types that some clients still send
 		media = "application/json"
 	}
 	c.Type, c.Body = media, body
@@ -71,7 +72,7 @@ func (x *exchange) readCallBody(c *model.Call) error {
 }
 
 // unpackBody arranges for a gzip body to be decompressed as it is read. The whole body, including the files of a form,
-// then counts toward MaxBody, because it can expand a thousandfold.
+// then counts toward MaxBody, because compressed data can expand a thousandfold.
 func (x *exchange) unpackBody() error {
 	switch strings.ToLower(x.contentEncoding()) {
 	case "gzip", "x-gzip":
@@ -92,7 +93,8 @@ type gzipBody struct {
 // Read implements io.Reader.
 func (b *gzipBody) Read(p []byte) (n int, err error) {
 	if b.unpacked == nil {
-		if b.unpacked, err = gzip.NewReader(b.ReadCloser); err != nil {
+		b.unpacked, err = gzip.NewReader(b.ReadCloser)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -112,7 +114,7 @@ func (x *exchange) requireUncompressed() error {
 		return nil
 	default:
 		return errs.New(errs.Unsupported, "unsupported_content_encoding",
-			"The content encoding %q is not supported; send the body as it is.", clip(enc))
+			"The content encoding %q is not supported. Send the body uncompressed.", clip(enc))
 	}
 }
 
@@ -126,13 +128,13 @@ func contentType(s string) (media, boundary string, err error) {
 	}
 	media, params, err := mime.ParseMediaType(s)
 	if err != nil || !strings.Contains(media, "/") {
-		return "", "", errs.New(errs.Unsupported, "", "The Content-Type %q is not a media type.", clip(s))
+		return "", "", errs.New(errs.Unsupported, "", "The Content-Type %q is not a valid media type.", clip(s))
 	}
 	return media, params["boundary"], nil
 }
 
-// essence returns the media type of a Content-Type whose parameters are malformed, or "" if it has none.
-func essence(s string) string {
+// bareMediaType returns the media type of a Content-Type whose parameters are malformed, or "" if there is no media type.
+func bareMediaType(s string) string {
 	if i := strings.IndexAny(s, ";,"); i >= 0 {
 		s = s[:i]
 	}
@@ -145,7 +147,7 @@ func essence(s string) string {
 
 var boundaryParameter = regexp.MustCompile(`(?i)boundary="?([^";,\s]+)`)
 
-// boundaryOf extracts a boundary even if it lacks the required quotes, such as ----=_Part_1.
+// boundaryOf extracts a multipart boundary, such as ----=_Part_1, even if the required quotes are missing.
 func boundaryOf(s string) string {
 	if m := boundaryParameter.FindStringSubmatch(s); m != nil {
 		return m[1]
@@ -154,7 +156,7 @@ func boundaryOf(s string) string {
 }
 
 // looksLikeJSON reports whether a body that is labeled as a form, or not labeled, may be JSON. For example, curl -d
-// '{"a":1}' labels its body as a form. No form encoder starts with an unescaped brace or bracket.
+// '{"a":1}' labels its body as a form. A URL-encoded form never starts with an unescaped brace or bracket.
 func looksLikeJSON(body []byte) bool {
 	body = bytes.TrimLeft(trimBOM(body), " \t\r\n")
 	return len(body) > 0 && (body[0] == '{' || body[0] == '[')
@@ -170,7 +172,7 @@ type body struct {
 	read  int64         // bytes
 	took  time.Duration // time spent waiting for the client; excludes the station's work between reads
 	ended bool
-	err   error // the error that ended the body
+	err   error // the error that stopped the body from being read further
 }
 
 func (x *exchange) body() *body {
@@ -190,7 +192,8 @@ func (b *body) Read(p []byte) (int, error) {
 	n, err := b.x.r.Body.Read(p)
 	b.took += time.Since(began)
 	b.read += int64(n)
-	if b.ended = err == io.EOF; err != nil && !b.ended {
+	b.ended = err == io.EOF
+	if err != nil && !b.ended {
 		b.err = bodyError(err)
 		return n, b.err
 	}
@@ -205,14 +208,14 @@ func allowance(n int64) time.Duration {
 
 func bodyError(err error) error {
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return errs.New(errs.TooLarge, "", "The body is larger than %d bytes.", large.Limit)
+		return errs.New(errs.TooLarge, "", "The request body exceeds the limit of %s.", textutil.Size(large.Limit))
 	}
 	if ne, ok := errors.AsType[net.Error](err); ok && ne.Timeout() {
 		return &errs.Error{Kind: errs.BodyTimeout, Op: "api.body", Err: err}
 	}
-	message := "The body ended early or is malformed."
+	message := "The request body is incomplete or malformed."
 	if errors.Is(err, gzip.ErrHeader) {
-		message = "The Content-Encoding says gzip, but the body is not gzip."
+		message = "The Content-Encoding is gzip, but the body is not in gzip format."
 	}
 	return &errs.Error{Kind: errs.Invalid, Code: "bad_body", Op: "api.body", Err: err, Message: message}
 }
@@ -237,12 +240,12 @@ func (x *exchange) readBody() ([]byte, error) {
 	return x.largeBody(buf, in)
 }
 
-// largeBody spools a body to a temporary file and loads it once it is complete, so that many slow clients cannot
-// exhaust memory. b holds the first bytes, and is reused as the buffer for the rest.
+// largeBody spools a body to a temporary file and loads the body into memory only when it is complete, so that many
+// slow clients cannot exhaust memory. b holds the first bytes, and is reused as the buffer for the rest.
 func (x *exchange) largeBody(b []byte, in io.Reader) ([]byte, error) {
 	f, err := scratchFile()
 	if err != nil {
-		return nil, errs.Wrap(errs.Unavailable, "api.largeBody", err, "There is no place for a large body now; try again later.")
+		return nil, errs.Wrap(errs.Unavailable, "api.largeBody", err, "The station cannot buffer the request body. Try again later.")
 	}
 	defer f.Close() //nolint:errcheck // the file is discarded
 	var size int64
@@ -256,7 +259,7 @@ func (x *exchange) largeBody(b []byte, in io.Reader) ([]byte, error) {
 			return nil, x.tooLarge()
 		}
 		if _, err := f.Write(b[:n]); err != nil {
-			return nil, errs.Wrap(errs.Unavailable, "api.largeBody", err, "There is no place for a large body now; try again later.")
+			return nil, errs.Wrap(errs.Unavailable, "api.largeBody", err, "The station cannot buffer the request body. Try again later.")
 		}
 		if end {
 			break
@@ -270,7 +273,7 @@ func (x *exchange) largeBody(b []byte, in io.Reader) ([]byte, error) {
 	}
 	whole := make([]byte, size)
 	if _, err := f.ReadAt(whole, 0); err != nil {
-		return nil, errs.Wrap(errs.Unavailable, "api.largeBody", err, "A large body was lost; try again.")
+		return nil, errs.Wrap(errs.Unavailable, "api.largeBody", err, "The station could not read the buffered request body. Try again.")
 	}
 	return whole, nil
 }
@@ -300,6 +303,6 @@ func (x *exchange) tooLarge() error {
 	if x.gzipped {
 		when = " after decompression"
 	}
-	return errs.New(errs.TooLarge, "", "The body is larger than %d bytes%s. Send less, or ask the operator to raise max_body.",
-		x.maxBody(), when)
+	return errs.New(errs.TooLarge, "", "The request body exceeds the limit of %s%s. Send less data, or have the operator raise max_body.",
+		textutil.Size(x.maxBody()), when)
 }

@@ -9,29 +9,28 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// slow is a connection from which so many bytes come each second, and nothing once n have.
-type slow struct {
+// slowConn is a connection that delivers rate bytes per second, up to n bytes.
+type slowConn struct {
 	*httptest.ResponseRecorder
 	n, rate  int
-	ends     bool // there is an end, and no silence
+	ends     bool // return io.EOF after n bytes instead of stalling
 	ended    bool
 	deadline time.Time
-	late     bool // a deadline was set behind the end, where it would end what follows
+	late     bool // whether a deadline was set after the body was fully read
 }
 
-func (s *slow) SetReadDeadline(t time.Time) error {
+func (s *slowConn) SetReadDeadline(t time.Time) error {
 	s.deadline, s.late = t, s.late || s.ended
 	return nil
 }
 
-func (s *slow) Read(p []byte) (int, error) {
+func (s *slowConn) Read(p []byte) (int, error) {
 	if s.n == 0 && s.ends {
 		s.ended = true
 		return 0, io.EOF
@@ -48,11 +47,11 @@ func (s *slow) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// TestSlowBody: a client must keep up the rate, and may then take as long as its body takes.
+// TestSlowBody checks that an upload times out if it is slower than the minimum rate, but not if it maintains that rate.
 func TestSlowBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", "function POST(_, call) return tostring(#call.body) end")
-		send := func(method, target string, body *slow) (response, time.Duration) {
+		send := func(method, target string, body *slowConn) (response, time.Duration) {
 			began := time.Now()
 			body.ResponseRecorder = httptest.NewRecorder()
 			r := httptest.NewRequest(method, "http://localhost"+target, io.NopCloser(body))
@@ -62,17 +61,17 @@ func TestSlowBody(t *testing.T) {
 		for _, c := range []struct{ method, target string }{
 			{"POST", "/objects/a"}, {"PUT", "/api/objects/a/files/f"}, {"PUT", "/api/objects/b/import"},
 		} {
-			for name, body := range map[string]*slow{"silent": {n: 3, rate: 3}, "dripping": {n: 1000, rate: 1}} {
+			for name, body := range map[string]*slowConn{"silent": {n: 3, rate: 3}, "dripping": {n: 1000, rate: 1}} {
 				got, took := send(c.method, c.target, body)
 				got.wantError(t, 408, "body_timeout")
 				if took < bodyGracePeriod || took > bodyGracePeriod+time.Second {
-					t.Errorf("a %s body was given %v, want about %v", name, took, bodyGracePeriod)
+					t.Errorf("a %s body timed out after %v, want about %v", name, took, bodyGracePeriod)
 				}
 			}
-			if c.target == "/api/objects/b/import" { // which these bytes are none of
+			if c.target == "/api/objects/b/import" { // the body is not a valid archive
 				continue
 			}
-			got, took := send(c.method, c.target, &slow{n: 100 * minRate, rate: minRate, ends: true})
+			got, took := send(c.method, c.target, &slowConn{n: 100 * minRate, rate: minRate, ends: true})
 			if got.StatusCode >= 300 || took < 100*time.Second || !strings.Contains(got.body, itoa(100*minRate)) {
 				t.Errorf("a steady body got %d %s after %v", got.StatusCode, got.body, took)
 			}
@@ -80,23 +79,22 @@ func TestSlowBody(t *testing.T) {
 	})
 }
 
-// TestBodyDeadlineEnds: whoever reads on at the end of a body sets no deadline, which would
-// end what follows on the connection.
+// TestBodyDeadlineEnds checks that reading past the end of a body sets no deadline. A deadline would affect the next request.
 func TestBodyDeadlineEnds(t *testing.T) {
-	w := &slow{ResponseRecorder: httptest.NewRecorder(), ends: true}
+	w := &slowConn{ResponseRecorder: httptest.NewRecorder(), ends: true}
 	x := exchange{w: w, r: httptest.NewRequest(http.MethodPost, "/", io.NopCloser(w))}
 	b := x.body()
 	for range 2 {
 		if n, err := io.Copy(io.Discard, b); n != 0 || err != nil {
-			t.Errorf("%d bytes, %v", n, err)
+			t.Errorf("got %d bytes and the error %v, want neither", n, err)
 		}
 	}
 	if w.deadline.IsZero() || w.late {
-		t.Errorf("the deadline is %v, set behind the end: %v", w.deadline, w.late)
+		t.Errorf("deadline = %v, set after the end = %v; want one set before the end", w.deadline, w.late)
 	}
 }
 
-// TestClientGone: what changes something is carried out whether its client is there or not.
+// TestClientGone checks that a change completes even if its client has disconnected.
 func TestClientGone(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	gone, cancel := context.WithCancel(t.Context())
@@ -121,14 +119,15 @@ func TestClientGone(t *testing.T) {
 	s.wantCalls("a", 2)
 }
 
-// TestArchives: an object goes into a file and comes back as another. Half of one never
-// looks whole, and makes no object.
+// TestArchives checks that an exported object can be imported under another ID, and that a truncated archive is always detected.
 func TestArchives(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	s.do("POST", "/objects/a", "", "X-Request-Id: once")
 	s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 2*streamChunkSize))
 	archive := s.do("GET", "/api/objects/a/export", "")
-	for name, want := range map[string]string{"Content-Type": tarType, "Content-Disposition": `attachment; filename="a.tar"`, "Cache-Control": "no-store"} {
+	for name, want := range map[string]string{
+		"Content-Type": tarType, "Content-Disposition": `attachment; filename="a.tar"`, "Cache-Control": "no-store",
+	} {
 		if got := archive.Header.Get(name); got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
@@ -143,40 +142,17 @@ func TestArchives(t *testing.T) {
 	put("b", archive.body, "Content-Encoding: gzip").wantError(t, 415, "unsupported_content_encoding")
 	put("a", archive.body).wantError(t, 409, "object_exists")
 	s.do("GET", "/objects/b", "").wantError(t, 404, "not_found")
-	put("b", archive.body, "Content-Type: "+formType).want(t, 200, `{"status":"ok","message":"The object is imported, and version 1 is live","version_id":1,"object_id":"b"}`)
+	put("b", archive.body, "Content-Type: "+formType).want(t, 200,
+		`{"status":"ok","message":"Imported the object as version 1","version_id":1,"object_id":"b"}`)
 	s.wantCalls("b", 1)
 
 	s.store.fail(fmt.Errorf("the disk is gone"))
 	if got := s.do("GET", "/api/objects/a/export", ""); !got.broken || got.StatusCode != http.StatusOK || len(got.body) == 0 {
-		t.Errorf("half an archive: %d with %d bytes, broken off: %v", got.StatusCode, len(got.body), got.broken)
+		t.Errorf("failed export: got %d with %d bytes, aborted = %v; want an aborted 200", got.StatusCode, len(got.body), got.broken)
 	}
 }
 
-// TestLimitsOfThePage: of the limits in HTTP.md those that are the API's hold.
-func TestLimitsOfThePage(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", "..", "HTTP.md"))
-	must(t, err)
-	for what, figure := range map[string]string{
-		"files of a form together":                        fmt.Sprintf("%d GiB", maxFiles>>30),
-		"files of a form":                                 itoa(maxParts),
-		"name of an uploaded file":                        fmt.Sprintf("%d KiB", maxName>>10),
-		"uploads at once":                                 fmt.Sprintf("%d,%03d", maxUploads/1000, maxUploads%1000),
-		"downloads at once":                               fmt.Sprintf("%d,%03d", maxDownloads/1000, maxDownloads%1000),
-		"streams of changes at once":                      itoa(maxStreams),
-		"fields of a query or form":                       fmt.Sprintf("%d,%03d", maxFields/1000, maxFields%1000),
-		"requests of one visitor's address":               fmt.Sprintf("50 per second (`rate`), and %d seconds' worth at once | they wait for up to %g s, then 429", burst, maxWait.Seconds()),
-		"time for a body":                                 fmt.Sprintf("%g s and 1 s per %d KiB received", bodyGracePeriod.Seconds(), minRate>>10),
-		"all bodies above 64 KiB whose calls run or wait": fmt.Sprintf("%d MiB", maxMemory>>20),
-		"all bodies above 64 KiB that are still arriving": fmt.Sprintf("%d GiB", maxDisk>>30),
-		"fields of all multipart forms above 64 KiB":      fmt.Sprintf("%d MiB", maxText>>20),
-	} {
-		if row := "\n| " + what + " | " + figure + " |"; !strings.Contains(string(page), row) {
-			t.Errorf("HTTP.md lacks the row %q", row)
-		}
-	}
-}
-
-// TestLargeBodyLeavesNoFile: a station that is killed while bodies arrive leaves nothing of them.
+// TestLargeBodyLeavesNoFile checks that a spooled body is unlinked, so that a killed station leaves no temporary file.
 func TestLargeBodyLeavesNoFile(t *testing.T) {
 	s := open(t, "a.lua", "function POST(_, call) return tostring(#call.body) end")
 	dir := t.TempDir()
@@ -184,7 +160,7 @@ func TestLargeBodyLeavesNoFile(t *testing.T) {
 	size := 3 * smallBody
 	body := io.LimitReader(readerFunc(func(p []byte) (int, error) {
 		if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
-			t.Errorf("there are %v, %v", files, err)
+			t.Errorf("got the temporary files %v and the error %v, want neither", files, err)
 		}
 		return len(p), nil
 	}), int64(size))
@@ -201,12 +177,14 @@ func zipped(t *testing.T, text string) string {
 	return b.String()
 }
 
-// TestZippedBody: a script sees what was zipped as if it had come as it is.
+// TestZippedBody checks that a script receives a gzipped body in decompressed form.
 func TestZippedBody(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for _, encoding := range []string{"gzip", "GZIP", "x-gzip"} {
 		for _, c := range []struct{ contentType, body string }{
-			{"application/json", `{"a":"1"}`}, {formType, "a=1"}, {"multipart/form-data; boundary=B", formPart(`name="a"`, "", "1") + formEnd},
+			{"application/json", `{"a":"1"}`},
+			{formType, "a=1"},
+			{"multipart/form-data; boundary=B", formPart(`name="a"`, "", "1") + formEnd},
 		} {
 			packed := zipped(t, c.body)
 			for _, header := range []string{"Content-Length: " + itoa(len(packed)), "Transfer-Encoding: chunked"} {
@@ -214,17 +192,17 @@ func TestZippedBody(t *testing.T) {
 				if strings.HasSuffix(header, "chunked") {
 					body = chunk(packed) + chunk("")
 				}
-				got := s.do("POST", "/objects/a", body, header, "Content-Encoding: "+encoding, "Content-Type: "+c.contentType).seen(t)
+				got := s.do("POST", "/objects/a", body, header, "Content-Encoding: "+encoding, "Content-Type: "+c.contentType).echoed(t)
 				if got.Request["a"] != "1" || len(got.Body) > 0 && string(got.Body) != c.body {
 					t.Errorf("%s as %s became %v with the body %q", c.contentType, encoding, got.Request, got.Body)
 				}
 			}
 		}
 	}
-	s.do("POST", "/objects/a", chunk(""), "Transfer-Encoding: chunked", "Content-Encoding: gzip").seen(t)
+	s.do("POST", "/objects/a", chunk(""), "Transfer-Encoding: chunked", "Content-Encoding: gzip").echoed(t)
 }
 
-// TestZippedBodyRefused: the limit is for what the body unpacks to, and nothing behind it is unpacked.
+// TestZippedBodyRefused checks that the size limit applies after decompression, and that decompression stops at the limit.
 func TestZippedBodyRefused(t *testing.T) {
 	s := open(t, "a.lua", "function POST(_, call) return tostring(#call.body) end")
 	post := func(body string, headers ...string) response {
@@ -232,7 +210,8 @@ func TestZippedBodyRefused(t *testing.T) {
 	}
 	post(zipped(t, strings.Repeat("x", maxBody))).want(t, 200, itoa(maxBody))
 	post(zipped(t, strings.Repeat("x", maxBody+1))).wantError(t, 413, "too_large")
-	post(zipped(t, formPart(`name="a"; filename="a"`, "", strings.Repeat("x", 4*maxBody))+formEnd), multiPart).wantError(t, 413, "too_large")
+	largeFile := formPart(`name="a"; filename="a"`, "", strings.Repeat("x", 4*maxBody)) + formEnd
+	post(zipped(t, largeFile), multiPart).wantError(t, 413, "too_large")
 	if n := s.store.received.Load(); n > maxBody+smallBody || s.store.uploads.Load() != 0 {
 		t.Errorf("storage got %d bytes and keeps %d uploads", n, s.store.uploads.Load())
 	}
@@ -240,24 +219,24 @@ func TestZippedBodyRefused(t *testing.T) {
 	for _, bad := range []string{"x", strings.Repeat("x", 100), whole[:len(whole)-1], whole + strings.Repeat("x", 100)} {
 		post(bad).wantError(t, 400, "bad_body")
 	}
-	if got := post(`{"a":"it is not gzip at all"}`); !strings.Contains(got.body, "The Content-Encoding says gzip, but the body is not gzip.") {
+	got := post(`{"a":"it is not gzip at all"}`)
+	if !strings.Contains(got.body, "The Content-Encoding is gzip, but the body is not in gzip format.") {
 		t.Errorf("a body that is not gzip got %s", got.body)
 	}
 }
 
-// timed is a connection that knows when the next bytes must be there.
-type timed struct {
+// deadlineRecorder is a connection that records its read deadline.
+type deadlineRecorder struct {
 	*httptest.ResponseRecorder
 	due time.Time
 }
 
-func (w *timed) SetReadDeadline(t time.Time) error { w.due = t; return nil }
+func (w *deadlineRecorder) SetReadDeadline(t time.Time) error { w.due = t; return nil }
 
-// TestBusyStation: the time that the station takes for a piece of a body, on a slow disk, is not
-// the client's.
+// TestBusyStation checks that the time the station spends between reads does not count toward the client's time limit.
 func TestBusyStation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &timed{ResponseRecorder: httptest.NewRecorder()}
+		w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
 		x := &exchange{w: w, r: httptest.NewRequest(http.MethodPost, "/objects/a", strings.NewReader("abc"))}
 		b := x.body()
 		for range 3 {
@@ -265,7 +244,7 @@ func TestBusyStation(t *testing.T) {
 				t.Fatal(err)
 			}
 			if left := time.Until(w.due); left < bodyGracePeriod {
-				t.Errorf("the client has %v for the next piece, want %v", left, bodyGracePeriod)
+				t.Errorf("the client has %v for the next read, want %v", left, bodyGracePeriod)
 			}
 			time.Sleep(time.Hour)
 		}

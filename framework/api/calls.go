@@ -12,10 +12,10 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// calls serves GET /api/objects/{id}/calls. The list is short, so it is not paged.
+// calls serves GET /api/objects/{id}/calls. The list is short, so it is not paginated.
 func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apitypes.CallList, error) {
 	if errors := p["errors"]; errors != "" && errors != "true" {
-		return nil, errs.New(errs.Invalid, "bad_parameter", `"errors" is true, or left out.`)
+		return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "errors" must be true or omitted.`)
 	}
 	requestID, one := p["request_id"]
 	list, err := x.Views.Calls(ctx, object, requestID)
@@ -29,7 +29,7 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apityp
 	return &apitypes.CallList{ObjectID: object, Calls: convertAll(list, toCall), Count: len(list)}, err
 }
 
-// makeCall serves POST /api/objects/{id}/calls. It needs the deploy right, because a replay runs as the original
+// makeCall serves POST /api/objects/{id}/calls. It requires the "deploy" right, because a replay runs as the original
 // caller.
 func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*apitypes.CallResult, error) {
 	var sent apitypes.CallRequest
@@ -38,7 +38,7 @@ func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*api
 	}
 	if sent.Replay == "" && sent.Method == "" {
 		return nil, errs.New(errs.Invalid, "bad_body",
-			`"replay" is missing: the request id of the call. For a new call, send its "method".`)
+			`Set "replay" to the request ID of a failed call, or set "method" to make a new call.`)
 	}
 	if sent.Replay == "" {
 		return x.sendCall(ctx, object, &sent.ObjectRequest)
@@ -118,7 +118,7 @@ func toCall(c *recorder.EndedCall) apitypes.Call {
 	return call
 }
 
-// valuesByName groups fields as scripts see them in call.form. It returns nil if there are none.
+// valuesByName groups fields by name, as in call.form. It returns nil if there are no fields.
 func valuesByName(all []model.Field) map[string][]string {
 	if len(all) == 0 {
 		return nil

@@ -14,31 +14,31 @@ import (
 )
 
 const (
-	changesPause = 200 * time.Millisecond // minimum interval between events; changes in between are batched
-	changesBeat  = 5 * time.Second        // interval between heartbeats
-	maxNamed     = 100                    // objects that one client may follow by ID
+	changesPause      = 200 * time.Millisecond // minimum interval between events; changes in between are batched
+	heartbeatInterval = 5 * time.Second        // interval between heartbeats
+	maxFollowed       = 100                    // objects that one client may follow by ID
 )
 
-// changes serves GET /api/changes. It streams the changes on all stations as Server-Sent Events, whose IDs are cursors.
-// Nothing is buffered for a slow client; it receives a reset event instead.
+// changes serves GET /api/changes. It streams the changes on all stations as Server-Sent Events. Event IDs are cursors.
+// Nothing is buffered for a slow client, which receives a reset event instead.
 func (x *exchange) changes(ctx context.Context, _ id.Object, p args) error {
 	q, err := x.changesQuery(p)
 	if err != nil {
 		return err
 	}
-	var began, told time.Time // times of the last event and the last heartbeat
+	var lastEvent, lastBeat time.Time
 	return x.stream(ctx, func(ctx context.Context) (func() error, error) {
-		pause(ctx, changesPause-time.Since(began))
-		began = time.Now()
-		q.Wait = max(changesBeat-time.Since(told), 0)
-		look, cancel := context.WithTimeout(ctx, q.Wait+operationTimeout)
+		pause(ctx, changesPause-time.Since(lastEvent))
+		lastEvent = time.Now()
+		q.Wait = max(heartbeatInterval-time.Since(lastBeat), 0)
+		pollCtx, cancel := context.WithTimeout(ctx, q.Wait+operationTimeout)
 		defer cancel()
-		c, err := x.Views.Changes(look, q)
+		c, err := x.Views.Changes(pollCtx, q)
 		return func() error {
 			event := toChangeEvent(&c)
-			if time.Since(told) >= changesBeat {
-				told = time.Now()
-				heartbeat, err := x.beats.last(ctx, x)
+			if time.Since(lastBeat) >= heartbeatInterval {
+				lastBeat = time.Now()
+				heartbeat, err := x.heartbeats.last(ctx, x)
 				if err != nil {
 					return err
 				}
@@ -56,31 +56,31 @@ func (x *exchange) changes(ctx context.Context, _ id.Object, p args) error {
 	})
 }
 
-// beats caches the heartbeat for up to a second. All clients share it, because it is expensive to compute when many
-// objects are failing.
-type beats struct {
+// heartbeatCache caches the heartbeat for up to a second. All clients share the cache, because the heartbeat is expensive to
+// compute when many objects are failing.
+type heartbeatCache struct {
 	mu        sync.Mutex
 	made      time.Time
 	heartbeat *apitypes.Heartbeat
 }
 
-func (b *beats) last(ctx context.Context, x *exchange) (*apitypes.Heartbeat, error) {
+func (b *heartbeatCache) last(ctx context.Context, x *exchange) (*apitypes.Heartbeat, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if time.Since(b.made) < time.Second {
 		return b.heartbeat, nil
 	}
-	// Other clients need the result even if this one disconnects.
+	// Other clients need the result even if this client disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operationTimeout)
 	defer cancel()
-	heartbeat, err := x.beat(ctx)
+	heartbeat, err := x.buildHeartbeat(ctx)
 	if err == nil {
 		b.heartbeat, b.made = heartbeat, time.Now()
 	}
 	return heartbeat, err
 }
 
-func (x *exchange) beat(ctx context.Context) (*apitypes.Heartbeat, error) {
+func (x *exchange) buildHeartbeat(ctx context.Context) (*apitypes.Heartbeat, error) {
 	stations := x.Cluster.Info(ctx)
 	stats, err := x.stats(ctx, "", args{})
 	if err != nil {
@@ -96,7 +96,7 @@ func (x *exchange) beat(ctx context.Context) (*apitypes.Heartbeat, error) {
 // changesQuery parses the parameters of /api/changes.
 func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 	q.Cursor = p["cursor"]
-	if id := x.r.Header.Get("Last-Event-Id"); id != "" { // a browser reconnects with the original URL
+	if id := x.r.Header.Get("Last-Event-Id"); id != "" { // overrides the cursor, because a browser reconnects with the original URL
 		q.Cursor = id
 	}
 	if names, some := p["object"]; some {
@@ -108,8 +108,8 @@ func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 			q.Objects = append(q.Objects, object)
 		}
 	}
-	if len(q.Objects) > maxNamed {
-		return q, errs.New(errs.Invalid, "bad_parameter", `"object" has up to %d ids, separated by commas.`, maxNamed)
+	if len(q.Objects) > maxFollowed {
+		return q, errs.New(errs.Invalid, "bad_parameter", `The parameter "object" accepts at most %d comma-separated IDs.`, maxFollowed)
 	}
 	wanted, err := boolParam(p, "logs")
 	if err != nil {
@@ -123,7 +123,7 @@ func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 		filter.Cursor, filter.Limit = "", storage.MaxPage
 		q.Logs = &filter
 	} else if len(filter.Levels)+len(filter.Text)+len(filter.Fields) > 0 {
-		return q, errs.New(errs.Invalid, "bad_parameter", `Only log entries can be filtered: add "logs=true".`)
+		return q, errs.New(errs.Invalid, "bad_parameter", `Filters apply only to log entries. Add "logs=true" to the query.`)
 	}
 	return q, nil
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// changeable is an object that others change.
-const changeable = `
+// changingScript is a script that changes its state, files, jobs and log.
+const changingScript = `
 function GET(r) for i = 1, r.times do log.info(r.from + i) end end
 function POST(r)
   state.set(r.key, r.value or 1)
@@ -28,10 +28,10 @@ end
 function DELETE(r) state.delete(r.key) files.delete("f.txt") end
 function later() end`
 
-// TestChangesOnTheWire: each event is an object of JSON with what has changed.
+// TestChangesOnTheWire checks the JSON encoding of each event type.
 func TestChangesOnTheWire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := open(t, "a.lua", changeable)
+		s := open(t, "a.lua", changingScript)
 		changes := s.follow(t, "/api/changes?object=a,none&logs=true")
 		first, _ := changes.next()
 		var now struct {
@@ -52,8 +52,10 @@ func TestChangesOnTheWire(t *testing.T) {
 		}
 		s.do("POST", "/objects/a?key=k", "", "X-Request-Id: r")
 		next(`{"state":[{"object_id":"a","key":"k","value":1}],` +
-			`"files":[{"object_id":"a","name":"f.txt","size":4,"type":"text/plain","hash":"` + storage.Hash([]byte("text")) + `","time":"2000-01-01T00:00:00.000000Z"}],` +
-			`"logs":[{"object_id":"a","entry_id":"here.1.1","timestamp":"2000-01-01T00:00:00.000000Z","level":"INFO","message":"changed","request_id":"r","source_version":1}],"jobs":["a"]}`)
+			`"files":[{"object_id":"a","name":"f.txt","size":4,"type":"text/plain","hash":"` + storage.Hash([]byte("text")) + `",` +
+			`"time":"2000-01-01T00:00:00.000000Z"}],` +
+			`"logs":[{"object_id":"a","entry_id":"here.1.1","timestamp":"2000-01-01T00:00:00.000000Z","level":"INFO",` +
+			`"message":"changed","request_id":"r","source_version":1}],"jobs":["a"]}`)
 		s.do("DELETE", "/objects/a?key=k", "")
 		next(`{"state":[{"object_id":"a","key":"k","deleted":true}],"files":[{"object_id":"a","name":"f.txt","deleted":true}]}`)
 		s.put("b", logScript)
@@ -61,20 +63,21 @@ func TestChangesOnTheWire(t *testing.T) {
 		s.do("DELETE", "/api/objects/b", "")
 		next(`{"objects":[{"object_id":"b","deleted":true}]}`)
 		began := time.Now()
-		if got, _ := changes.next(); strings.Contains(got.data, "reset") || !strings.Contains(got.data, `"stations":[{`) || time.Since(began) > changesBeat {
-			t.Errorf("while nothing changes got %+v after %v", got, time.Since(began))
+		got, _ := changes.next()
+		if strings.Contains(got.data, "reset") || !strings.Contains(got.data, `"stations":[{`) || time.Since(began) > heartbeatInterval {
+			t.Errorf("got %+v after %v, want a heartbeat", got, time.Since(began))
 		}
 		s.stop()
 		if got, _ := changes.next(); got.name != "end" || !strings.Contains(got.data, `"code":"stopping"`) {
-			t.Errorf("the end is %+v", got)
+			t.Errorf("got %+v, want an end event", got)
 		}
 	})
 }
 
-// TestClientsShareWhatChangesAllTheTime: a hundred clients cost as much as one where it takes long to see how all is.
-func TestClientsShareWhatChangesAllTheTime(t *testing.T) {
+// TestClientsShareHeartbeat checks that clients share one cached heartbeat, which is expensive to compute.
+func TestClientsShareHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := open(t, "a.lua", changeable)
+		s := open(t, "a.lua", changingScript)
 		calls := func() string {
 			event, _ := s.follow(t, "/api/changes").next()
 			_, after, _ := strings.Cut(event.data, `"stats":`)
@@ -87,15 +90,15 @@ func TestClientsShareWhatChangesAllTheTime(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if later := calls(); !strings.Contains(later, `"calls":1,`) {
-			t.Errorf("a second later a client gets %s", later)
+			t.Errorf("a second later a client got %s", later)
 		}
 	})
 }
 
-// TestChangesAreGathered: of an object that changes all the time a client hears five times a second.
-func TestChangesAreGathered(t *testing.T) {
+// TestChangesAreBatched checks that frequent changes are batched into about five events per second.
+func TestChangesAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := open(t, "a.lua", changeable)
+		s := open(t, "a.lua", changingScript)
 		changes := s.follow(t, "/api/changes?object=a")
 		changes.next()
 		go func() {
@@ -109,16 +112,16 @@ func TestChangesAreGathered(t *testing.T) {
 			got, _ = changes.next()
 		}
 		if took := time.Since(began); n > 12 || took > 3*time.Second {
-			t.Errorf("%d events in %v", n, took)
+			t.Errorf("got %d events in %v, want at most 12 in 3s", n, took)
 		}
 	})
 }
 
-// TestChangesOfASlowClient: who reads too slowly learns that he has missed something. The log has it since the time that he is told.
-func TestChangesOfASlowClient(t *testing.T) {
+// TestSlowClientIsReset checks that a slow client receives a reset event that includes the time from which to reread the log.
+func TestSlowClientIsReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const calls, times = 4, 4200 // more than are remembered
-		s := open(t, "a.lua", changeable)
+		const calls, times = 4, 4200 // more entries than the change buffer holds
+		s := open(t, "a.lua", changingScript)
 		changes := s.follow(t, "/api/changes?object=a&logs=true")
 		changes.next()
 		began := time.Now()
@@ -138,38 +141,45 @@ func TestChangesOfASlowClient(t *testing.T) {
 				continue
 			}
 			if early := began.Sub(c.Since); early <= 0 || early > 2*time.Minute {
-				t.Errorf("he may have missed entries since %v before the first one that he has missed", early)
+				t.Errorf("since is %v before the first missed entry, want between 0 and 2m", early)
 			}
 			return
 		}
 	})
 }
 
-// TestChangesParameters: what a client names, and what is none.
+// TestChangesParameters checks how valid and invalid parameters of /api/changes are parsed.
 func TestChangesParameters(t *testing.T) {
 	s := open(t, "a.lua", logScript)
 	for _, c := range []struct {
 		args args
-		id   string // of the header Last-Event-ID
+		id   string // the Last-Event-ID header
 		want observe.ChangesQuery
 	}{
 		{args{}, "", observe.ChangesQuery{}},
 		{args{"object": "a,lib_b", "cursor": "c"}, "", observe.ChangesQuery{Objects: []id.Object{"a", "lib_b"}, Cursor: "c"}},
 		{args{"cursor": "c"}, "header", observe.ChangesQuery{Cursor: "header"}},
-		{args{"logs": "true", "level": "error", "q": "x", "request_id": "r", "cursor": "c"}, "", observe.ChangesQuery{Cursor: "c", Logs: &storage.LogsQuery{
-			Levels: []storage.Level{storage.Error}, Text: "x", Fields: []storage.FieldFilter{{Name: "request_id", Value: "r"}}, Limit: storage.MaxPage,
-		}}},
+		{args{"logs": "true", "level": "error", "q": "x", "request_id": "r", "cursor": "c"}, "", observe.ChangesQuery{
+			Cursor: "c",
+			Logs: &storage.LogsQuery{
+				Levels: []storage.Level{storage.Error},
+				Text:   "x",
+				Fields: []storage.FieldFilter{{Name: "request_id", Value: "r"}},
+				Limit:  storage.MaxPage,
+			},
+		}},
 	} {
 		x := exchange{listener: s.Handler.(*listener), r: &http.Request{Header: http.Header{"Last-Event-Id": {c.id}}}}
 		got, err := x.changesQuery(c.args)
 		if diff := cmp.Diff(c.want, got); diff != "" || err != nil {
-			t.Errorf("%q gives %v (-want +got):\n%s", c.args, err, diff)
+			t.Errorf("%q: error %v (-want +got):\n%s", c.args, err, diff)
 		}
 	}
 	for query, code := range map[string]string{
-		"object=": "bad_object_id", "object=a,,b": "bad_object_id", "object=a" + strings.Repeat(",a", maxNamed): "bad_parameter",
-		"logs=a": "bad_parameter", "level=error": "bad_parameter", "q=x": "bad_parameter", "name=x": "bad_parameter", "logs=true&level=LOUD": "bad_parameter",
-		"logs=true&limit=1": "unknown_parameter", "logs=true&since=1": "unknown_parameter", "cursor=x": "bad_cursor", "cursor=here.1.2": "bad_cursor",
+		"object=": "bad_object_id", "object=a,,b": "bad_object_id", "object=a" + strings.Repeat(",a", maxFollowed): "bad_parameter",
+		"logs=a": "bad_parameter", "level=error": "bad_parameter", "q=x": "bad_parameter", "name=x": "bad_parameter",
+		"logs=true&level=LOUD": "bad_parameter", "logs=true&limit=1": "unknown_parameter", "logs=true&since=1": "unknown_parameter",
+		"cursor=x": "bad_cursor", "cursor=here.1.2": "bad_cursor",
 	} {
 		s.do("GET", "/api/changes?"+query, "").wantError(t, 400, code)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// The console is a single-page application for the operator; see package console. Every path below consolePath serves
-// the same page, except for the static files below consoleFiles.
+// The console is a single-page application for the operator; see package console. Every path under consolePath serves
+// the same page, except for the documentation and the static files under consoleFiles.
 const (
 	consolePath  = "/console/"
 	consoleFiles = "/console/-/"
@@ -23,8 +23,11 @@ func isConsole(path string) bool {
 	return path+"/" == consolePath || strings.HasPrefix(path, consolePath)
 }
 
-// console serves the console's page or one of its static files.
-func (x *exchange) console(context.Context, id.Object, args) error {
+// console serves the console's page, one of its static files, or the documentation.
+func (x *exchange) console(_ context.Context, _ id.Object, p args) error {
+	if isDocs(x.r.URL.Path) {
+		return x.docs(p)
+	}
 	name, isFile := strings.CutPrefix(x.r.URL.Path, consoleFiles)
 	if !isFile {
 		name = console.Page
@@ -52,7 +55,7 @@ func (x *exchange) console(context.Context, id.Object, args) error {
 	return nil
 }
 
-// openObject redirects from the console to an object's page, preserving the operator's rights.
+// openObject redirects from the console to an object's page, preserving the operator's access rights.
 func (x *exchange) openObject(_ context.Context, _ id.Object, p args) error {
 	object, err := id.ParseObject(p["object"])
 	if err != nil {
@@ -79,16 +82,16 @@ func (x *exchange) seeOther(address string) {
 	x.send(http.StatusSeeOther, nil)
 }
 
-// prefersHTML reports whether the Accept headers rank HTML above JSON, as those of browsers do.
+// prefersHTML reports whether the Accept headers rank HTML above JSON, as browsers' headers do.
 func prefersHTML(accept []string) bool {
 	quality := qualities(accept)
 	return quality["text/html"] > quality["application/json"]
 }
 
-// accepts reports whether the values of an Accept-* header list value with a nonzero quality.
+// accepts reports whether an Accept-* header lists the given value with a nonzero quality.
 func accepts(headers []string, value string) bool { return qualities(headers)[value] > 0 }
 
-// qualities returns the quality of each value in an Accept-* header. See
+// qualities returns the quality weight of each value in an Accept-* header. See
 // https://www.rfc-editor.org/rfc/rfc9110#section-12.4.2.
 func qualities(headers []string) map[string]float64 {
 	found := map[string]float64{}

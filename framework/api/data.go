@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// limit parses the parameter "limit". It returns absent if the parameter is missing.
+// limit parses the "limit" parameter. If the parameter is missing, it returns the default given by the absent argument.
 func limit(p args, absent int) (int, error) {
 	s, ok := p["limit"]
 	if !ok {
@@ -24,7 +24,7 @@ func limit(p args, absent int) (int, error) {
 	}
 	n, err := strconv.Atoi(s)
 	if err != nil || n < 1 || n > storage.MaxPage {
-		return 0, errs.New(errs.Invalid, "bad_parameter", `"limit" is a number from 1 to %d.`, storage.MaxPage)
+		return 0, errs.New(errs.Invalid, "bad_parameter", `The parameter "limit" must be a number from 1 to %d.`, storage.MaxPage)
 	}
 	return n, nil
 }
@@ -34,13 +34,13 @@ func checkOrder(p args) error { return oneOf(p, "order", "asc", "desc") }
 // oneOf returns an error if the named parameter is present and is neither a nor b.
 func oneOf(p args, name, a, b string) error {
 	if value, ok := p[name]; ok && value != a && value != b {
-		return errs.New(errs.Invalid, "bad_parameter", "%q is %s or %s.", name, a, b)
+		return errs.New(errs.Invalid, "bad_parameter", "The parameter %q must be %s or %s.", name, a, b)
 	}
 	return nil
 }
 
 func badCursor() error {
-	return errs.New(errs.Invalid, "bad_cursor", "The cursor is not one that this station gave.")
+	return errs.New(errs.Invalid, "bad_cursor", "The cursor is invalid. Use the next_cursor value from the previous page.")
 }
 
 // cursorOf encodes a string as a URL-safe cursor.
@@ -59,21 +59,23 @@ func textCursor(p args) (string, error) {
 	return string(after), nil
 }
 
-// state serves GET /api/objects/{id}/state. Its cursor is the last key or group in base64.
+// state serves GET /api/objects/{id}/state. The cursor is the last key or group, encoded in base64.
 func (x *exchange) state(ctx context.Context, object id.Object, p args) (*apitypes.StatePage, error) {
 	q := model.StateQuery{Object: object, Prefix: p["prefix"], Reverse: p["order"] == "desc", Delimiter: p["delimiter"]}
 	key, one := p["key"]
 	if one && len(p) > 1 {
-		return nil, errs.New(errs.Invalid, "bad_parameter", `"key" stands alone: it excludes all other parameters.`)
+		return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "key" cannot be combined with other parameters.`)
 	}
 	err := checkOrder(p)
 	if err != nil {
 		return nil, err
 	}
-	if q.Limit, err = limit(p, 0); err != nil {
+	q.Limit, err = limit(p, 0)
+	if err != nil {
 		return nil, err
 	}
-	if q.After, err = textCursor(p); err != nil {
+	q.After, err = textCursor(p)
+	if err != nil {
 		return nil, err
 	}
 	if one {
@@ -120,17 +122,19 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*api
 		return nil, err
 	}
 	if media != "" && media != formType && media != "text/plain" && !isJSON(media) {
-		return nil, errs.New(errs.Unsupported, "", "The value of a key is sent as JSON.")
+		return nil, errs.New(errs.Unsupported, "", "Send the value as JSON, with the Content-Type application/json.")
 	}
 	value, err := x.readBody()
 	if err != nil {
 		return nil, err
 	}
 	s := model.StateChange{Object: object, Key: p["key"], Value: value, RequestID: x.id}
-	if s.IfMatch, err = x.matchTag("key"); err != nil {
+	s.IfMatch, err = x.matchTag("key")
+	if err != nil {
 		return nil, err
 	}
-	if s.IfAbsent, err = x.ifAbsent(); err != nil {
+	s.IfAbsent, err = x.ifAbsent()
+	if err != nil {
 		return nil, err
 	}
 	hash, err := x.storeValue(ctx, s)
@@ -138,7 +142,7 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*api
 		return nil, err
 	}
 	x.setETag(hash)
-	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "The key is set"), Key: p["key"]}, nil
+	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "Set the key"), Key: p["key"]}, nil
 }
 
 // deleteState serves DELETE /api/objects/{id}/state?key=K.
@@ -154,10 +158,10 @@ func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (*
 		return nil, err
 	}
 	err = x.removeValue(ctx, model.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id})
-	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "The key is deleted"), Key: p["key"]}, err
+	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "Deleted the key"), Key: p["key"]}, err
 }
 
-// requireKey returns an error if the parameter "key" is missing.
+// requireKey returns an error if the "key" parameter is missing.
 func (x *exchange) requireKey(p args) error {
 	if _, sent := p["key"]; !sent {
 		return errs.New(errs.Invalid, "bad_parameter", "The parameter \"key\" is missing.")
@@ -185,13 +189,16 @@ func (x *exchange) file(ctx context.Context, object id.Object, _ args) error {
 func (x *exchange) putFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileStored, error) {
 	f := model.FileChange{Object: object, Name: x.r.PathValue("name"), RequestID: x.id}
 	var err error
-	if f.Type, err = x.fileType(); err != nil {
+	f.Type, err = x.fileType()
+	if err != nil {
 		return nil, err
 	}
-	if f.IfMatch, err = x.matchTag("file"); err != nil {
+	f.IfMatch, err = x.matchTag("file")
+	if err != nil {
 		return nil, err
 	}
-	if f.IfAbsent, err = x.ifAbsent(); err != nil {
+	f.IfAbsent, err = x.ifAbsent()
+	if err != nil {
 		return nil, err
 	}
 	if err := x.acquire(uploadSlots, 1); err != nil {
@@ -202,9 +209,9 @@ func (x *exchange) putFile(ctx context.Context, object id.Object, _ args) (*apit
 		return nil, err
 	}
 	x.setETag(stored.Hash)
-	message := "The file is replaced"
+	message := "Replaced the file"
 	if isNew {
-		message, x.statusCode = "The file is stored", http.StatusCreated
+		message, x.statusCode = "Stored the file", http.StatusCreated
 	}
 	return &apitypes.FileStored{ObjectConfirmation: confirmObject(object, message), File: toFile(&stored)}, nil
 }
@@ -217,16 +224,16 @@ func (x *exchange) ifAbsent() (bool, error) {
 	case model.Any:
 		return true, nil
 	}
-	return false, errs.New(errs.Invalid, "bad_if_match", "If-None-Match of what is put is *: only if there is none of that name.")
+	return false, errs.New(errs.Invalid, "bad_if_match", `A PUT accepts only "If-None-Match: *", which prevents overwriting.`)
 }
 
-// fileType returns the media type of an uploaded file. It treats formType, which curl sends by default, as no type.
+// fileType returns the media type of an uploaded file. It ignores formType, which curl sends by default.
 func (x *exchange) fileType() (string, error) {
 	if err := x.requireUncompressed(); err != nil {
 		return "", err
 	}
 	if x.r.Header.Get("Content-Range") != "" {
-		return "", errs.New(errs.Invalid, "bad_body", "A file is put as a whole: Content-Range is not supported.")
+		return "", errs.New(errs.Invalid, "bad_body", "Content-Range is not supported. Upload the whole file in one request.")
 	}
 	sent := strings.TrimSpace(x.r.Header.Get("Content-Type"))
 	if sent == "" {
@@ -235,9 +242,9 @@ func (x *exchange) fileType() (string, error) {
 	media, _, err := mime.ParseMediaType(sent)
 	switch {
 	case err != nil || !strings.Contains(media, "/") || storage.CheckMediaType(sent) != nil:
-		return "", errs.New(errs.Unsupported, "", "The Content-Type %q is not a media type.", clip(sent))
+		return "", errs.New(errs.Unsupported, "", "The Content-Type %q is not a valid media type.", clip(sent))
 	case media == "multipart/form-data":
-		return "", errs.New(errs.Unsupported, "", "A file is put as the body itself, not as a form.")
+		return "", errs.New(errs.Unsupported, "", "Send the file as the raw request body, not as a multipart form.")
 	case media == formType:
 		return "", nil
 	}
@@ -251,5 +258,5 @@ func (x *exchange) deleteFile(ctx context.Context, object id.Object, _ args) (*a
 		return nil, err
 	}
 	err = x.removeFile(ctx, model.FileChange{Object: object, Name: x.r.PathValue("name"), IfMatch: match, RequestID: x.id})
-	return &apitypes.FileDeleted{ObjectConfirmation: confirmObject(object, "The file is deleted"), Name: x.r.PathValue("name")}, err
+	return &apitypes.FileDeleted{ObjectConfirmation: confirmObject(object, "Deleted the file"), Name: x.r.PathValue("name")}, err
 }

@@ -11,9 +11,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestFileOfAnObject: a file that an operator asks for is sent as one of a script: what could
-// run in a browser is saved, and has no origin.
-func TestFileOfAnObject(t *testing.T) {
+// TestDownloadFile checks that the API serves a file as a script would: content that a browser could run becomes a sandboxed download.
+func TestDownloadFile(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	const content = "<script>1</script>"
 	hash := storage.Hash([]byte(content))
@@ -32,7 +31,10 @@ func TestFileOfAnObject(t *testing.T) {
 			got := s.do(method, target, "")
 			want := []string{c.as, c.attachment, c.policy, "nosniff", `"` + hash + `"`, "bytes", itoa(len(content))}
 			var have []string
-			for _, name := range []string{"Content-Type", "Content-Disposition", "Content-Security-Policy", "X-Content-Type-Options", "Etag", "Accept-Ranges", "Content-Length"} {
+			for _, name := range []string{
+				"Content-Type", "Content-Disposition", "Content-Security-Policy", "X-Content-Type-Options",
+				"Etag", "Accept-Ranges", "Content-Length",
+			} {
 				have = append(have, got.Header.Get(name))
 			}
 			if d := cmp.Diff(want, have); got.StatusCode != 200 || d != "" || (got.body == "") != (method == "HEAD") {
@@ -58,7 +60,7 @@ func TestFileOfAnObject(t *testing.T) {
 	s.wantCalls("a", 0)
 }
 
-// TestPutFile: what is put is what was sent, or nothing.
+// TestPutFile checks that an upload is stored exactly as sent, or not at all.
 func TestPutFile(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	put := func(body string, header ...string) response {
@@ -74,9 +76,9 @@ func TestPutFile(t *testing.T) {
 			t.Errorf("%s: %d %s", header, got.StatusCode, got.body)
 		}
 		if got := s.do("GET", "/api/objects/a/files/f", ""); got.body != body || got.Header.Get("Content-Type") != media {
-			t.Errorf("%s: is sent as %q %q", header, got.Header.Get("Content-Type"), got.body)
+			t.Errorf("%s: downloaded as %q %q", header, got.Header.Get("Content-Type"), got.body)
 		}
-		status = 200 // it is replaced
+		status = 200 // later uploads replace the file
 	}
 	before := s.do("GET", "/api/objects/a/files", "").body
 	for _, c := range []struct {
@@ -84,7 +86,8 @@ func TestPutFile(t *testing.T) {
 		status int
 		code   string
 	}{
-		{multiPart, 415, "unsupported_content_type"}, {"Content-Type: text", 415, "unsupported_content_type"}, {"Content-Type: a/b\xff", 415, "unsupported_content_type"},
+		{multiPart, 415, "unsupported_content_type"}, {"Content-Type: text", 415, "unsupported_content_type"},
+		{"Content-Type: a/b\xff", 415, "unsupported_content_type"},
 		{"Content-Encoding: gzip", 415, "unsupported_content_encoding"}, {"Content-Range: bytes 0-1/9", 400, "bad_body"},
 		{`If-None-Match: "x"`, 400, "bad_if_match"}, {`If-Match: "x", "y"`, 400, "bad_if_match"}, {`If-Match: "*"`, 400, "bad_if_match"},
 		{`If-Match: "x"`, 412, "precondition_failed"}, {"If-None-Match: *", 412, "precondition_failed"},
@@ -96,22 +99,25 @@ func TestPutFile(t *testing.T) {
 	s.do("DELETE", "/api/objects/a/files/none", "").wantError(t, 404, "no_such_file")
 	s.do("DELETE", "/api/objects/a/files/f", "", `If-Match: "x"`).wantError(t, 412, "precondition_failed")
 	if after := s.do("GET", "/api/objects/a/files", "").body; after != before {
-		t.Errorf("what was refused changed the files from %s to %s", before, after)
+		t.Errorf("refused requests changed the files from %s to %s", before, after)
 	}
-	s.do("DELETE", "/api/objects/a/files/f", "", "If-Match: *").want(t, 200, `{"status":"ok","message":"The file is deleted","object_id":"a","name":"f"}`)
+	s.do("DELETE", "/api/objects/a/files/f", "", "If-Match: *").want(t, 200,
+		`{"status":"ok","message":"Deleted the file","object_id":"a","name":"f"}`)
 	s.do("GET", "/api/objects/a/files", "").want(t, 200, `{"status":"ok","object_id":"a","files":[],"count":0}`)
 	s.wantCalls("a", 0)
 }
 
-// TestPutState: a value is JSON whatever its type says, but for types that cannot be meant so.
+// TestPutState checks that a value is parsed as JSON unless the request has an incompatible Content-Type.
 func TestPutState(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	put := func(body string, header ...string) response {
 		return s.do("PUT", "/api/objects/a/state?key=k%20", body, header...)
 	}
-	for i, header := range []string{"X: 1", asJSON, "Content-Type: text/plain", "Content-Type: " + formType, "Content-Type: application/ld+json"} {
+	for i, header := range []string{
+		"X: 1", asJSON, "Content-Type: text/plain", "Content-Type: " + formType, "Content-Type: application/ld+json",
+	} {
 		value := `"a=1&` + itoa(i) + `"`
-		put(value, header).want(t, 200, `{"status":"ok","message":"The key is set","object_id":"a","key":"k "}`)
+		put(value, header).want(t, 200, `{"status":"ok","message":"Set the key","object_id":"a","key":"k "}`)
 		s.do("GET", "/api/objects/a/state", "").want(t, 200, `{"status":"ok","object_id":"a","state":{"k ":`+value+`}}`)
 	}
 	before := s.do("GET", "/api/objects/a/state", "").body
@@ -123,14 +129,15 @@ func TestPutState(t *testing.T) {
 	put("1", `If-None-Match: "x"`).wantError(t, 400, "bad_if_match")
 	s.do("DELETE", "/api/objects/a/state?key=k%20", "", "If-None-Match: *").wantError(t, 400, "bad_if_match")
 	if after := s.do("GET", "/api/objects/a/state", "").body; after != before {
-		t.Errorf("what was refused changed the state from %s to %s", before, after)
+		t.Errorf("refused requests changed the state from %s to %s", before, after)
 	}
-	s.do("DELETE", "/api/objects/a/state?key=k%20", "").want(t, 200, `{"status":"ok","message":"The key is deleted","object_id":"a","key":"k "}`)
+	s.do("DELETE", "/api/objects/a/state?key=k%20", "").want(t, 200,
+		`{"status":"ok","message":"Deleted the key","object_id":"a","key":"k "}`)
 	s.do("GET", "/api/objects/a/state?key=k%20", "").wantError(t, 404, "no_such_key")
 	s.wantCalls("a", 0)
 }
 
-// TestStateIfMatch: who changes a key on a condition overwrites nothing that he has not read.
+// TestStateIfMatch checks that a conditional write never overwrites a value that the client has not read.
 func TestStateIfMatch(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	const key = "/api/objects/a/state?key=k"
@@ -138,7 +145,8 @@ func TestStateIfMatch(t *testing.T) {
 	s.do("PUT", key, "1", "If-Match: *").wantError(t, 412, "precondition_failed")
 	first := tag(s.do("PUT", key, ` { "n" : 1.0 } `, "If-None-Match: *"))
 	read := s.do("GET", key, "")
-	if read.want(t, 200, `{"status":"ok","object_id":"a","state":{"k":{"n":1}}}`); first == "" || tag(read) != first {
+	read.want(t, 200, `{"status":"ok","object_id":"a","state":{"k":{"n":1}}}`)
+	if first == "" || tag(read) != first {
 		t.Errorf("the ETag is %s and then %s", first, tag(read))
 	}
 	s.do("GET", key, "", "If-None-Match: "+first).want(t, 304, "")
@@ -151,13 +159,13 @@ func TestStateIfMatch(t *testing.T) {
 		t.Errorf("the ETag is %s, want %s: %s", tag(now), second, now.body)
 	}
 	if all := s.do("GET", "/api/objects/a/state", ""); tag(all) != "" {
-		t.Errorf("all keys have the ETag %s", tag(all))
+		t.Errorf("the whole state has the ETag %s, want none", tag(all))
 	}
-	s.do("DELETE", key, "", "If-Match: "+second).want(t, 200, `{"status":"ok","message":"The key is deleted","object_id":"a","key":"k"}`)
+	s.do("DELETE", key, "", "If-Match: "+second).want(t, 200, `{"status":"ok","message":"Deleted the key","object_id":"a","key":"k"}`)
 	s.do("DELETE", key, "", "If-Match: "+second).wantError(t, 404, "no_such_key")
 }
 
-// TestStateInPages: a large state is read from its end, or as groups with counts.
+// TestStateInPages checks paging through state in descending order and in groups.
 func TestStateInPages(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for _, key := range []string{"cart:1", "cart:2", "order:a:1", "order:a:2", "order:b", "total"} {
@@ -171,7 +179,7 @@ func TestStateInPages(t *testing.T) {
 		{"delimiter=:&limit=1", `{},"groups":[{"prefix":"cart:","count":2}],"next_cursor":"Y2FydDo"`},
 		{"delimiter=:&limit=1&cursor=Y2FydDo", `{},"groups":[{"prefix":"order:","count":3}],"next_cursor":"b3JkZXI6"`},
 		{"delimiter=:&order=desc&cursor=b3JkZXI6", `{},"groups":[{"prefix":"cart:","count":2}]`},
-		{"delimiter=:&order=desc&cursor=b3JkZXI6YTox", `{},"groups":[{"prefix":"cart:","count":2}]`}, // the cursor of a list without groups
+		{"delimiter=:&order=desc&cursor=b3JkZXI6YTox", `{},"groups":[{"prefix":"cart:","count":2}]`}, // a cursor from a list without groups
 		{"delimiter=:&prefix=order:", `{"order:b":1},"groups":[{"prefix":"order:a:","count":2}]`},
 		{"delimiter=:&prefix=none", `{},"groups":[]`},
 	} {
@@ -182,7 +190,7 @@ func TestStateInPages(t *testing.T) {
 	}
 }
 
-// TestFilesInPages: files can be listed by folders, and the newest first, all at once or one by one.
+// TestFilesInPages checks listing files by folder and in newest-first order, both as a single page and with one file per page.
 func TestFilesInPages(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for _, name := range []string{"b/x/1", "c", "b/2", "a", "b0"} {
@@ -214,7 +222,7 @@ func TestFilesInPages(t *testing.T) {
 		{"&delimiter=/&prefix=b/", "b/2 b/x/:1,1", "b/2 b/x/:1,1"},
 	} {
 		if all, _ := list(c.query); strings.Join(all, " ") != c.want {
-			t.Errorf("%q lists %s, not %s", c.query, all, c.want)
+			t.Errorf("%q: got %s, want %s", c.query, all, c.want)
 		}
 		found, cursor := list(c.query + "&limit=1")
 		for cursor != "" {
@@ -223,13 +231,13 @@ func TestFilesInPages(t *testing.T) {
 			found = append(found, next...)
 		}
 		if strings.Join(found, " ") != c.oneByOne {
-			t.Errorf("%q lists %s one by one, not %s", c.query, found, c.oneByOne)
+			t.Errorf("%q with limit=1: got %s, want %s", c.query, found, c.oneByOne)
 		}
 	}
 	s.do("GET", "/api/objects/a/files?order=desc", "").wantError(t, 400, "bad_parameter")
 }
 
-// TestRequestIDOfChanges: what an operator changes stands in the log under the id of the request.
+// TestRequestIDOfChanges checks that an operator's changes are logged with their request IDs.
 func TestRequestIDOfChanges(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	s.do("PUT", "/api/objects/a/files/f", "x", "X-Request-Id: op1")

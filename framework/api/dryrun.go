@@ -21,10 +21,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// try serves POST /api/try. The dry run executes on the object's home, which has the data to copy.
+// try serves POST /api/try. The dry run executes on the object's home station, because it needs a copy of the object's data.
 func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryRunResult, error) {
 	var w apitypes.DryRunRequest
-	sent, err := x.readStrictJSON("trial", &w)
+	sent, err := x.readStrictJSON("dry run", &w)
 	if err != nil {
 		return nil, err
 	}
@@ -45,11 +45,13 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 		Job:     w.Job,
 		Replies: make([]sources.Reply, len(w.Replies)),
 	}
-	if t.Draft, err = draft(object, w.Draft); err != nil {
+	t.Draft, err = draft(object, w.Draft)
+	if err != nil {
 		return nil, err
 	}
 	for i, reply := range w.Replies {
-		if t.Replies[i], err = parseReply(&reply); err != nil {
+		t.Replies[i], err = parseReply(&reply)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -63,13 +65,14 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 	t.Call = c
 	defer inner.release()
 	defer x.Kernel.DropUploads(&t.Call)
-	if inner.usesDraft = t.Draft != nil; !inner.usesDraft { // a draft declares its own access rules
+	inner.usesDraft = t.Draft != nil
+	if !inner.usesDraft { // a draft declares its own access rules
 		err = inner.allow(call, object)
 	}
 	if err == nil {
 		err = inner.readCallBody(&t.Call)
 	}
-	if err != nil { // report it as the client of a real call would see it
+	if err != nil { // report the error as a real client would see it
 		return x.dryRunResult(ctx, &model.DryRunResult{Call: t.Call, Err: err}), nil
 	}
 	return x.runDryRun(ctx, t)
@@ -89,7 +92,7 @@ func (x *exchange) readStrictJSON(what string, to any) (sent []byte, err error) 
 	return sent, err
 }
 
-// draft converts an unsaved source. It returns nil if sent is nil.
+// draft converts an unsaved source to a Publication. It returns nil if sent is nil.
 func draft(object id.Object, sent *apitypes.SourceRequest) (*sources.Publication, error) {
 	if sent == nil {
 		return nil, nil
@@ -98,7 +101,7 @@ func draft(object id.Object, sent *apitypes.SourceRequest) (*sources.Publication
 	return &p, err
 }
 
-// describedCall returns a simulated exchange for the request that w describes, and the call without its body.
+// describedCall returns a simulated exchange and a call for the request that w describes. The call has no body yet.
 func (x *exchange) describedCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*exchange, model.Call, error) {
 	r, err := buildRequest(ctx, w, x.siteOf(string(object)))
 	if err != nil {
@@ -149,7 +152,7 @@ func buildRequest(ctx context.Context, w *apitypes.ObjectRequest, site string) (
 		return nil, err
 	}
 	if w.BodyBase64 != nil && body != nil {
-		return nil, errs.New(errs.Invalid, "bad_body", `A request has "body" or "body_base64", and not both.`)
+		return nil, errs.New(errs.Invalid, "bad_body", `Set either "body" or "body_base64", not both.`)
 	}
 	if w.BodyBase64 != nil {
 		body = w.BodyBase64
@@ -164,11 +167,11 @@ func buildRequest(ctx context.Context, w *apitypes.ObjectRequest, site string) (
 		target += "?" + query
 	}
 	if _, err := url.Parse(target); err != nil {
-		return nil, errs.New(errs.Invalid, "bad_body", `"path" is no path: %q.`, clip(w.Path))
+		return nil, errs.New(errs.Invalid, "bad_body", `The field "path" is not a valid URL path: %q.`, clip(w.Path))
 	}
 	r, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
 	if err != nil {
-		return nil, errs.Wrap(errs.Invalid, "api.try", err, "There is no such request.")
+		return nil, errs.Wrap(errs.Invalid, "api.try", err, "The fields do not describe a valid HTTP request.")
 	}
 	if media != "" {
 		r.Header.Set("Content-Type", media)
@@ -183,7 +186,7 @@ func buildRequest(ctx context.Context, w *apitypes.ObjectRequest, site string) (
 	return r, nil
 }
 
-// bodyOf returns the body that a JSON value describes: the contents of a string, or any other value as JSON.
+// bodyOf converts a JSON value to a body. A string is used verbatim, and any other value is kept as JSON.
 func bodyOf(sent json.RawMessage) (body []byte, media string, err error) {
 	if len(sent) == 0 || string(sent) == "null" {
 		return nil, "", nil
@@ -198,7 +201,7 @@ func bodyOf(sent json.RawMessage) (body []byte, media string, err error) {
 
 func parseReply(w *apitypes.Reply) (sources.Reply, error) {
 	if w.Status != 0 && (w.Status < 100 || w.Status > 599) {
-		return sources.Reply{}, errs.New(errs.Invalid, "bad_body", `The "status" of a reply is from 100 to 599, not %d.`, w.Status)
+		return sources.Reply{}, errs.New(errs.Invalid, "bad_body", `The "status" of a reply must be from 100 to 599, not %d.`, w.Status)
 	}
 	body, media, err := bodyOf(w.Body)
 	r := sources.Reply{Status: cmp.Or(w.Status, http.StatusOK), Body: body, Error: w.Error}
@@ -280,8 +283,8 @@ func toOutgoingRequest(s *model.OutgoingRequest) *apitypes.OutgoingRequest {
 	return &apitypes.OutgoingRequest{Method: s.Method, URL: s.URL, Headers: headers, Body: s.Body}
 }
 
-// renderResponse returns the response that the client of a call would receive. dryRun supplies the files of a dry run,
-// and is nil for a live call.
+// renderResponse returns the response that a call's client would receive. dryRun supplies the dry run's files, and is nil
+// for a live call.
 func (x *exchange) renderResponse(
 	ctx context.Context, c *model.Call, r model.Result, err error, dryRun *model.DryRunResult,
 ) apitypes.ObjectResponse {

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestTriesEndWithTheirClients: nobody waits for the answer, but others wait for their turn.
-func TestTriesEndWithTheirClients(t *testing.T) {
+// TestDryRunsStopOnDisconnect checks that dry runs and tests stop when their client disconnects, so that they do not block other runs.
+func TestDryRunsStopOnDisconnect(t *testing.T) {
 	s := open(t)
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -21,62 +21,67 @@ func TestTriesEndWithTheirClients(t *testing.T) {
 		r := httptest.NewRequestWithContext(gone, http.MethodPost, "http://localhost"+target, strings.NewReader(body))
 		r.RemoteAddr = "127.0.0.1:9"
 		if a := s.send(r); strings.Contains(a.body, "_limit") {
-			t.Errorf("%s went on: %s", target, a.body)
+			t.Errorf("%s kept running: %s", target, a.body)
 		}
 	}
 }
 
-// TestWrongTries: the error names the field, and says what belongs there.
-func TestWrongTries(t *testing.T) {
+// TestInvalidDryRuns checks that an error names the invalid field and the expected value.
+func TestInvalidDryRuns(t *testing.T) {
 	s := open(t, "a.lua", `function GET() end`)
 	for wrong, want := range map[string]string{
-		`"query": {"a": 1}`:                  `\"query\" has a JSON object in place of a string.`,
-		`"replies": [{"status": "200"}]`:     `\"replies\" has a JSON string in place of a whole number.`,
-		`"body_base64": 1`:                   `\"body_base64\" has a JSON number in place of a string in base64.`,
-		`"draft": "function GET() end"`:      `has a JSON string in place of an object.`,
+		`"query": {"a": 1}`:                  `in \"query\", expected a string, got a JSON object.`,
+		`"replies": [{"status": "200"}]`:     `in \"replies\", expected a whole number, got a JSON string.`,
+		`"body_base64": 1`:                   `in \"body_base64\", expected a string in base64, got a JSON number.`,
+		`"draft": "function GET() end"`:      `expected an object, got a JSON string.`,
 		`"replies": [{"status": 9999}]`:      `from 100 to 599, not 9999.`,
 		`"body": "a", "body_base64": "Yg=="`: `not both.`,
 	} {
-		if a := s.do("POST", "/api/try", `{"object_id": "a", `+wrong+`}`); a.StatusCode != http.StatusBadRequest || !strings.Contains(a.body, want) {
-			t.Errorf("%s gives %d %s; want %s", wrong, a.StatusCode, a.body, want)
+		a := s.do("POST", "/api/try", `{"object_id": "a", `+wrong+`}`)
+		if a.StatusCode != http.StatusBadRequest || !strings.Contains(a.body, want) {
+			t.Errorf("%s: got %d %s, want %s", wrong, a.StatusCode, a.body, want)
 		}
 	}
 }
 
-// TestTryUploadWithDraft: a draft gets a file that the object would refuse, also one of a new object, and nothing of it stays.
+// TestTryUploadWithDraft checks that a draft receives an upload even if the live object would reject the upload, and that
+// nothing is stored.
 func TestTryUploadWithDraft(t *testing.T) {
 	s := open(t, "a.lua", `function GET() end`)
 	dryRun := func(object, code string) response {
-		return s.do("POST", "/api/try", `{"object_id": "`+object+`", "method": "POST", "headers": {"Content-Type": "multipart/form-data; boundary=X"},
-			"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n", "draft": {"code": "`+code+`"}}`)
+		return s.do("POST", "/api/try", `{"object_id": "`+object+`", "method": "POST", "draft": {"code": "`+code+`"},
+			"headers": {"Content-Type": "multipart/form-data; boundary=X"},
+			"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n"}`)
 	}
 	for _, object := range []string{"a", "new"} {
-		if a := dryRun(object, `function POST(request, call) return files.put('cat', call.files.cat).size end`); a.StatusCode != http.StatusOK || !strings.Contains(a.body, `"body":"4"`) || !strings.Contains(a.body, `"name":"cat"`) {
-			t.Errorf("a draft of %s that takes files: %d %s", object, a.StatusCode, a.body)
+		a := dryRun(object, `function POST(request, call) return files.put('cat', call.files.cat).size end`)
+		if a.StatusCode != http.StatusOK || !strings.Contains(a.body, `"body":"4"`) || !strings.Contains(a.body, `"name":"cat"`) {
+			t.Errorf("draft of %s with a POST handler: got %d %s", object, a.StatusCode, a.body)
 		}
 	}
-	if a := dryRun("a", `function GET() end`); !strings.Contains(a.body, "The object does not answer POST") {
-		t.Errorf("a draft that takes none: %d %s", a.StatusCode, a.body)
+	if a := dryRun("a", `function GET() end`); !strings.Contains(a.body, "The object does not support POST") {
+		t.Errorf("draft without a POST handler: got %d %s", a.StatusCode, a.body)
 	}
 	s.do("GET", "/api/objects/a/files", "").want(t, http.StatusOK, `{"status":"ok","object_id":"a","files":[],"count":0}`)
 }
 
-// TestTryUploadAsVisitor: who may not call the object learns nothing of it, also if the call has a file.
+// TestTryUploadAsVisitor checks that an upload does not reveal a private object to a visitor.
 func TestTryUploadAsVisitor(t *testing.T) {
 	s := open(t, "a.lua", `function POST() end`)
 	for visitor, want := range map[string]string{"true": `"status":404`, "false": `"status":405`} {
-		a := s.do("POST", "/api/try", `{"object_id": "a", "method": "PATCH", "visitor": `+visitor+`, "headers": {"Content-Type": "multipart/form-data; boundary=X"},
+		a := s.do("POST", "/api/try", `{"object_id": "a", "method": "PATCH", "visitor": `+visitor+`,
+			"headers": {"Content-Type": "multipart/form-data; boundary=X"},
 			"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n"}`)
 		if !strings.Contains(a.body, want) {
-			t.Errorf("with visitor=%s the answer is %s", visitor, a.body)
+			t.Errorf("visitor=%s: got %s, want %s", visitor, a.body, want)
 		}
 	}
 }
 
-// TestNewCall: an operator makes a call at a path of the object's website, also as a visitor, and nobody takes it for a try.
+// TestNewCall checks that the operator can make a live call to a route, including as a visitor, and that a live call rejects a draft.
 func TestNewCall(t *testing.T) {
 	s := open(t, "a.lua", `object.access = { ["GET /open"] = "public" }
-		route("GET /open", function() return "anybody" end)
+		route("GET /open", function() return "public" end)
 		route("POST /items/{id}", function(request, call)
 			state.set(request.id, request.n)
 			return (call.files.cat and call.files.cat.name or "") .. (call.host or "")
@@ -86,13 +91,13 @@ func TestNewCall(t *testing.T) {
 		t.Helper()
 		for _, text := range texts {
 			if a.StatusCode != http.StatusOK || !strings.Contains(a.body, text) {
-				t.Errorf("the answer is %d %s; want %s", a.StatusCode, a.body, text)
+				t.Errorf("got %d %s, want %s", a.StatusCode, a.body, text)
 			}
 		}
 	}
 	has(send(`{"method": "POST", "path": "/items/7", "body": {"n": 3}}`), `"status":200`, `"body":"a.localhost`)
 	s.do("GET", "/api/objects/a/state?key=7", "").want(t, http.StatusOK, `{"status":"ok","object_id":"a","state":{"7":3}}`)
-	has(send(`{"method": "GET", "path": "/open", "visitor": true}`), `"body":"anybody"`)
+	has(send(`{"method": "GET", "path": "/open", "visitor": true}`), `"body":"public"`)
 	has(send(`{"method": "POST", "path": "/items/7", "visitor": true}`), `"status":404`)
 	has(send(`{"method": "POST", "path": "/items/8", "headers": {"Content-Type": "multipart/form-data; boundary=X"},
 		"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n"}`), "cat.txt")
@@ -100,10 +105,11 @@ func TestNewCall(t *testing.T) {
 	send(`{}`).wantError(t, http.StatusBadRequest, "bad_body")
 }
 
-// TestReplayIsMasked checks that the result of a replay masks named fields and headers, while the script gets the real values.
+// TestReplayIsMasked checks that named fields and headers are masked in a replay's result, while the script receives the real values.
 func TestReplayIsMasked(t *testing.T) {
 	s := open(t, "a.lua", `object.redact = { "pin" } function POST() error("no account") end`)
-	s.do("POST", "/", `{"user": "ada", "password": "open-sesame", "pin": 471147}`, "Host: a.localhost", "Content-Type: application/json", "X-Request-Id: night").wantError(t, http.StatusInternalServerError, "script_failed")
+	s.do("POST", "/", `{"user": "ada", "password": "open-sesame", "pin": 471147}`, "Host: a.localhost", asJSON, "X-Request-Id: night").
+		wantError(t, http.StatusInternalServerError, "script_failed")
 	echo := `function POST(request, call)
 		call.cookies.session = "sesame-cookie"
 		log.info("got", request)
@@ -111,26 +117,27 @@ func TestReplayIsMasked(t *testing.T) {
 		state.set("password", request.password)
 		schedule.after(1, "POST", request)
 		http.send{ url = "https://a.example/", query = request, json = request, headers = { authorization = request.password } }
-		if request.asks then http.fetch{ url = "https://a.example/", form = request } end
+		if request.fetches then http.fetch{ url = "https://a.example/", form = request } end
 		return request, 200, { Location = "/next?token=" .. request.password }
 	end`
 	draft := func(code string) string {
 		return `{"object_id": "a", "replay": "night", "draft": {"code": ` + strconv.Quote(code) + `}}`
 	}
 	for what, a := range map[string]response{
-		"a draft":           s.do("POST", "/api/try", draft(echo)),
-		"a draft that asks": s.do("POST", "/api/try", draft(strings.Replace(echo, "request.asks", "true", 1))),
+		"a draft":              s.do("POST", "/api/try", draft(echo)),
+		"a draft that fetches": s.do("POST", "/api/try", draft(strings.Replace(echo, "request.fetches", "true", 1))),
 	} {
-		if a.StatusCode != http.StatusOK || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "471147") || !strings.Contains(a.body, "…") {
-			t.Errorf("%s shows %d %s", what, a.StatusCode, a.body)
+		leaked := strings.Contains(a.body, "sesame") || strings.Contains(a.body, "471147")
+		if a.StatusCode != http.StatusOK || leaked || !strings.Contains(a.body, "…") {
+			t.Errorf("%s: got %d %s, want the secrets masked", what, a.StatusCode, a.body)
 		}
 	}
 	s.do("PUT", "/api/objects/a/source", `{"code": `+strconv.Quote(echo)+`}`)
 	a := s.do("POST", "/api/objects/a/calls", `{"replay": "night"}`)
 	if !strings.Contains(a.body, `\"user\":\"ada\"`) || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "471147") {
-		t.Errorf("the call shows %s", a.body)
+		t.Errorf("replay: got %s, want the secrets masked", a.body)
 	}
 	if a := s.do("GET", "/api/objects/a/state", ""); !strings.Contains(a.body, `"password":"open-sesame"`) {
-		t.Errorf("it did not have the real password: %s", a.body)
+		t.Errorf("the script did not receive the real password: %s", a.body)
 	}
 }

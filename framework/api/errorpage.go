@@ -38,7 +38,7 @@ type errorPage struct {
 	Code      string
 	Message   string // for visitors
 	RequestID string
-	Start     bool // offer a link to the site's page at "/"
+	HomeLink  bool // offer a link to the site's page at "/"
 
 	Cause     string // for operators; empty if it adds nothing to Message
 	Traceback string
@@ -48,14 +48,15 @@ type errorPage struct {
 // sendErrorPage shows an error to a visitor, or to the operator.
 func (x *exchange) sendErrorPage(status int, e *errs.Error) {
 	p := errorPage{Style: template.CSS(errorStyle), Status: status, Code: e.CodeOf(), Message: x.visitorMessage(status, e), RequestID: x.id}
-	if p.Operator = !x.isVisitors(); p.Operator && p.Message != e.Text() {
+	p.Operator = !x.isVisitors()
+	if p.Operator && p.Message != e.Text() {
 		p.Cause, p.Traceback = e.Text(), e.Traceback
 	}
 	if own := x.ownErrorPage(&p); len(own) > 0 && x.reserveResponse(own) == nil {
 		x.sendPage(status, own, x.policy(nil, false))
 		return
 	}
-	p.Start = (status == http.StatusNotFound || status == http.StatusMethodNotAllowed) && x.hasStart()
+	p.HomeLink = (status == http.StatusNotFound || status == http.StatusMethodNotAllowed) && x.hasHomePage()
 	x.sendPage(status, p.write("error"), []string{errorPolicy})
 }
 
@@ -64,7 +65,7 @@ func (x *exchange) sendErrorPage(status int, e *errs.Error) {
 func (x *exchange) sendEmptyResultPage() {
 	p := errorPage{
 		Style: template.CSS(errorStyle), RequestID: x.id,
-		Message: "The script returned nothing, so that browsers stay at the page before. Is a “return” missing?",
+		Message: "The script returned nothing, so a visitor’s browser would stay on the previous page. Is a “return” missing?",
 	}
 	x.sendPage(http.StatusOK, p.write("error"), []string{errorPolicy})
 }
@@ -105,7 +106,7 @@ func (x *exchange) ownErrorPage(p *errorPage) []byte {
 		{Name: "request_id", Value: p.RequestID},
 	})
 	if err != nil && x.logLimiter.Allow() {
-		x.log.Warn("the error page of an object cannot be shown", "object", x.Site, "request_id", x.id, "error", err)
+		x.log.Warn("cannot render the object's error page", "object", x.Site, "request_id", x.id, "error", err)
 	}
 	if len(page) > 0 && p.Cause != "" {
 		page = append(page, p.write("cause")...)
@@ -113,8 +114,9 @@ func (x *exchange) ownErrorPage(p *errorPage) []byte {
 	return page
 }
 
-// hasStart reports whether the site has a page at "/" that the caller may open, and the request was for another path.
-func (x *exchange) hasStart() bool {
+// hasHomePage reports whether the site has a page at "/" that the caller may open. It returns false if the request was
+// for "/" itself.
+func (x *exchange) hasHomePage() bool {
 	if x.Site == "" || x.r.URL.Path == "/" {
 		return false
 	}
@@ -136,28 +138,28 @@ func (x *exchange) isVisitors() bool { return x.ObjectsOnly || x.Proxy != "" }
 // is used unchanged.
 func (x *exchange) visitorMessage(status int, e *errs.Error) string {
 	switch {
-	// The no_such_file message of files.response is meant for programs.
+	// The no_such_file message from files.response is meant for programs.
 	case x.invoked && e.Kind == errs.Refused && e.Message != "" && e.CodeOf() != "no_such_file":
 		return e.Message
 	case e.CodeOf() == "unknown_host":
 		return "There is no website at this address."
 	case e.Kind == errs.Unknown:
-		return "It is not certain whether this worked. Please check before you try again."
+		return "We could not confirm that your request went through. Please check before trying again."
 	case status == http.StatusMethodNotAllowed && x.r.Method == http.MethodGet:
 		status = http.StatusNotFound
 	}
 	if text, ok := visitorMessages[status]; ok {
 		return text
 	}
-	return "This did not work. Please try again."
+	return "Something went wrong. Please try again."
 }
 
 var visitorMessages = map[int]string{
-	http.StatusForbidden:             "You may not open this page.",
-	http.StatusNotFound:              "There is no such page.",
-	http.StatusRequestTimeout:        "This took too long. Please try again.",
-	http.StatusRequestEntityTooLarge: "What you sent is too large.",
+	http.StatusForbidden:             "You do not have permission to view this page.",
+	http.StatusNotFound:              "Page not found.",
+	http.StatusRequestTimeout:        "The request took too long. Please try again.",
+	http.StatusRequestEntityTooLarge: "The file or form you sent is too large.",
 	http.StatusTooManyRequests:       "This website is busy. Please try again in a moment.",
 	http.StatusServiceUnavailable:    "This website is not available right now. Please try again in a moment.",
-	http.StatusGatewayTimeout:        "This took too long. Please try again.",
+	http.StatusGatewayTimeout:        "The request took too long. Please try again.",
 }

@@ -18,15 +18,15 @@ func toFile(f *storage.File) apitypes.File {
 	return apitypes.File{Name: f.Name, FileInfo: info}
 }
 
-// listed is a file or a group of files. For a group, Name is the common prefix, Size is the total size, and Time is the
-// time of the newest file.
-type listed struct {
+// fileRow is a file or a group of files. For a group, Name is the common prefix, Size is the total size, and Time is the
+// newest file's timestamp.
+type fileRow struct {
 	storage.File
-	count int    // number of files in a group; 0 for a file
-	place string // the sort key
+	count   int    // number of files in a group; 0 for a file
+	sortKey string // the sort key
 }
 
-// files serves GET /api/objects/{id}/files. Its cursor is the sort key of the last file or group in base64.
+// files serves GET /api/objects/{id}/files. The cursor is the base64-encoded sort key of the last file or group.
 func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apitypes.FileList, error) {
 	if err := oneOf(p, "order", "name", "newest"); err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apityp
 	q := storage.FilesQuery{Object: object, Prefix: p["prefix"]}
 	delimiter, newest := p["delimiter"], p["order"] == "newest"
 	if delimiter == "" && !newest && pageSize < math.MaxInt {
-		q.After, q.Limit = after, pageSize // storage can page in this order
+		q.After, q.Limit = after, pageSize // storage can paginate in this order
 	}
 	all, more, err := x.listFiles(ctx, q)
 	if err != nil {
@@ -50,12 +50,13 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apityp
 	}
 	page := groupFiles(all, len(q.Prefix), delimiter)
 	for i := range page {
-		if page[i].place = page[i].Name; newest {
-			page[i].place = fmt.Sprintf("%016x%s", math.MaxInt64-page[i].Time.UnixMicro(), page[i].Name)
+		page[i].sortKey = page[i].Name
+		if newest {
+			page[i].sortKey = fmt.Sprintf("%016x%s", math.MaxInt64-page[i].Time.UnixMicro(), page[i].Name)
 		}
 	}
-	page = slices.DeleteFunc(page, func(f listed) bool { return f.place <= after })
-	slices.SortFunc(page, func(a, b listed) int { return cmp.Compare(a.place, b.place) })
+	page = slices.DeleteFunc(page, func(f fileRow) bool { return f.sortKey <= after })
+	slices.SortFunc(page, func(a, b fileRow) int { return cmp.Compare(a.sortKey, b.sortKey) })
 	if len(page) > pageSize {
 		page, more = page[:pageSize], true
 	}
@@ -72,24 +73,24 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apityp
 	}
 	list.Count = len(list.Files)
 	if more {
-		list.NextCursor = cursorOf(page[len(page)-1].place)
+		list.NextCursor = cursorOf(page[len(page)-1].sortKey)
 	}
 	return list, nil
 }
 
 // groupFiles merges the files whose names match up to the first delimiter at or after byte offset from. The files must
 // be sorted by name.
-func groupFiles(files []storage.File, from int, delimiter string) []listed {
-	rows := make([]listed, 0, len(files))
+func groupFiles(files []storage.File, from int, delimiter string) []fileRow {
+	rows := make([]fileRow, 0, len(files))
 	for _, f := range files {
 		i := strings.Index(f.Name[from:], delimiter)
 		if delimiter == "" || i < 0 {
-			rows = append(rows, listed{File: f})
+			rows = append(rows, fileRow{File: f})
 			continue
 		}
 		name := f.Name[:from+i+len(delimiter)]
 		if len(rows) == 0 || rows[len(rows)-1].Name != name {
-			rows = append(rows, listed{File: storage.File{Name: name}})
+			rows = append(rows, fileRow{File: storage.File{Name: name}})
 		}
 		group := &rows[len(rows)-1]
 		group.count++

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// formPart writes one part of a form with the boundary B.
+// formPart returns one part of a form with the boundary B.
 func formPart(disposition, contentType, content string) string {
 	head := "--B\r\nContent-Disposition: form-data; " + disposition + "\r\n"
 	if contentType != "" {
@@ -27,28 +27,34 @@ const (
 	multiPart = "Content-Type: multipart/form-data; boundary=B"
 )
 
-// TestUploads: files of a form reach the storage as they arrive, its fields the call.
+// TestUploads checks that a form's files are streamed to storage and its fields are passed to the call.
 func TestUploads(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	got := s.do("POST", "/objects/a", formPart(`name="f"`, "", "1")+formPart(`name="doc"; filename="C:\\dir\\ü.txt"`, "text/plain; charset=x", "one\r\n--b")+
-		formPart(`name="none"; filename=""`, "application/octet-stream", "")+formPart(`name="doc"; filename="/x/y"`, "", "")+
-		formPart(`name="f"`, "", "2")+formPart(`name="u"; filename=""`, "", "x")+
-		formPart("name=\"\xfc\"; filename=\"\xe9.pdf\"", "application/pdf; name=my \xe9.pdf", "x")+formPart(`name="u"; filename="x"`, "pdf", "x")+formEnd+"epilogue", multiPart).seen(t)
-	want := seen{Form: map[string][]string{"f": {"1", "2"}}, Uploads: []upload{
-		{"doc", "ü.txt", "text/plain; charset=x", "one\r\n--b"}, {"doc", "y", "", ""}, {"u", "", "", "x"}, {"ü", "é.pdf", "application/pdf", "x"}, {"u", "x", "", "x"},
+	form := formPart(`name="f"`, "", "1") +
+		formPart(`name="doc"; filename="C:\\dir\\ü.txt"`, "text/plain; charset=x", "one\r\n--b") +
+		formPart(`name="none"; filename=""`, "application/octet-stream", "") +
+		formPart(`name="doc"; filename="/x/y"`, "", "") +
+		formPart(`name="f"`, "", "2") +
+		formPart(`name="u"; filename=""`, "", "x") +
+		formPart("name=\"\xfc\"; filename=\"\xe9.pdf\"", "application/pdf; name=my \xe9.pdf", "x") +
+		formPart(`name="u"; filename="x"`, "pdf", "x") +
+		formEnd + "epilogue"
+	got := s.do("POST", "/objects/a", form, multiPart).echoed(t)
+	want := echoed{Form: map[string][]string{"f": {"1", "2"}}, Uploads: []upload{
+		{"doc", "ü.txt", "text/plain; charset=x", "one\r\n--b"}, {"doc", "y", "", ""}, {"u", "", "", "x"},
+		{"ü", "é.pdf", "application/pdf", "x"}, {"u", "x", "", "x"},
 	}}
-	if diff := cmp.Diff(want, seen{Form: got.Form, Uploads: got.Uploads}); diff != "" {
+	if diff := cmp.Diff(want, echoed{Form: got.Form, Uploads: got.Uploads}); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
 
-// TestPartNames: what has no name is left out, and the rest of the form counts. Names that are written
-// badly are read as well as they can be.
+// TestPartNames checks that unnamed parts are skipped and malformed names are parsed leniently.
 func TestPartNames(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	part := func(headers, content string) string { return "--B\r\n" + headers + "\r\n" + content + "\r\n" }
 	const disposition = "Content-Disposition: "
-	for headers, want := range map[string]seen{
+	for headers, want := range map[string]echoed{
 		"":                                {},
 		"Content-Type: text/plain\r\n":    {},
 		disposition + "\r\n":              {},
@@ -66,39 +72,41 @@ func TestPartNames(t *testing.T) {
 		disposition + "form-data; name=f; filename*=utf-8''..%2Fapp%5Ca.js\r\n": {Uploads: []upload{{"f", "a.js", "", "1"}}},
 		disposition + "form-data;FileName=\"a b; c\";Name=f; size=1 B\r\n":      {Uploads: []upload{{"f", "a b; c", "", "1"}}},
 	} {
-		got := s.do("POST", "/objects/a", part(headers, "1")+formPart(`name="last"`, "", "2")+formEnd, multiPart).seen(t)
+		got := s.do("POST", "/objects/a", part(headers, "1")+formPart(`name="last"`, "", "2")+formEnd, multiPart).echoed(t)
 		if want.Form == nil {
 			want.Form = map[string][]string{}
 		}
 		want.Form["last"] = []string{"2"}
-		if diff := cmp.Diff(want, seen{Form: got.Form, Uploads: got.Uploads}, cmpopts.EquateEmpty()); diff != "" {
+		if diff := cmp.Diff(want, echoed{Form: got.Form, Uploads: got.Uploads}, cmpopts.EquateEmpty()); diff != "" {
 			t.Errorf("%q (-want +got):\n%s", headers, diff)
 		}
 	}
 }
 
-// TestUploadsRefused: a form that is refused half-way leaves no upload and makes no call.
+// TestUploadsRefused checks that a form that is refused partway through leaves no upload and makes no call.
 func TestUploadsRefused(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	file := formPart(`name="a"; filename="a"`, "text/plain", strings.Repeat("x", 100_000))
+	longName := strings.Repeat("b", maxName+1)
+	manyHeaders := strings.Repeat("\r\nX: "+strings.Repeat("x", 4000), 2500)
 	for name, c := range map[string]struct {
 		body   string
 		status int
 		code   string
 	}{
-		"cut in a file":         {file + file[:1000], 400, "bad_form"},
-		"cut between parts":     {file, 400, "bad_form"},
-		"cut behind a boundary": {file + "--B", 400, "bad_form"},
-		"cut in headers":        {file + "--B\r\nContent-Disposition: form-data", 400, "bad_form"},
-		"half a header":         {file + "--B\r\nContent-Disposition\r\n\r\n1\r\n--B--\r\n", 400, "bad_form"},
-		"name too long":         {file + formPart(`name="b"; filename="`+strings.Repeat("b", maxName+1)+`"`, "", "x") + formEnd, 400, "bad_form"},
-		"too many files":        {strings.Repeat(formPart(`name="b"; filename="b"`, "", "x"), maxParts+1) + formEnd, 413, "too_large"},
-		"too many fields":       {file + strings.Repeat(formPart(`name="b"`, "", ""), maxFields+1) + formEnd, 413, "too_large"},
-		"fields too large":      {file + formPart(`name="b"`, "", strings.Repeat("x", maxBody)) + formEnd, 413, "too_large"},
-		"headers too large":     {file + formPart(`name="b"`+strings.Repeat("\r\nX: "+strings.Repeat("x", 4000), 2500), "", "") + formEnd, 413, "too_large"},
-		"end too large":         {file + formEnd + strings.Repeat("x", maxBody), 413, "too_large"},
-		"rollback that is cut":  {formPart(`name="action"`, "", "rollback") + formPart(`name="version_id"`, "", "1"), 400, "bad_form"},
-		"rollback":              {file + formPart(`name="action"`, "", "rollback") + formEnd, 400, "bad_version"},
+		"cut in a file":        {file + file[:1000], 400, "bad_form"},
+		"cut between parts":    {file, 400, "bad_form"},
+		"cut after a boundary": {file + "--B", 400, "bad_form"},
+		"cut in headers":       {file + "--B\r\nContent-Disposition: form-data", 400, "bad_form"},
+		"half a header":        {file + "--B\r\nContent-Disposition\r\n\r\n1\r\n--B--\r\n", 400, "bad_form"},
+		"name too long":        {file + formPart(`name="b"; filename="`+longName+`"`, "", "x") + formEnd, 400, "bad_form"},
+		"too many files":       {strings.Repeat(formPart(`name="b"; filename="b"`, "", "x"), maxParts+1) + formEnd, 413, "too_large"},
+		"too many fields":      {file + strings.Repeat(formPart(`name="b"`, "", ""), maxFields+1) + formEnd, 413, "too_large"},
+		"fields too large":     {file + formPart(`name="b"`, "", strings.Repeat("x", maxBody)) + formEnd, 413, "too_large"},
+		"headers too large":    {file + formPart(`name="b"`+manyHeaders, "", "") + formEnd, 413, "too_large"},
+		"epilogue too large":   {file + formEnd + strings.Repeat("x", maxBody), 413, "too_large"},
+		"truncated rollback":   {formPart(`name="action"`, "", "rollback") + formPart(`name="version_id"`, "", "1"), 400, "bad_form"},
+		"rollback":             {file + formPart(`name="action"`, "", "rollback") + formEnd, 400, "bad_version"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s.do("POST", "/objects/a", c.body, multiPart).wantError(t, c.status, c.code)
@@ -114,18 +122,17 @@ func TestUploadsRefused(t *testing.T) {
 	}
 }
 
-// TestLargestForm: one just below all limits is taken, as long as there is memory for the
-// fields of all.
+// TestLargestForm checks that a form just within all limits is accepted, unless the memory budget for fields is exhausted.
 func TestLargestForm(t *testing.T) {
-	largestForm := strings.Repeat(formPart(`name="b"; filename="b"`, "", "x"), maxParts) + formPart(`name="b"`, "", strings.Repeat("x", maxBody-64<<10)) + formEnd
+	largestForm := strings.Repeat(formPart(`name="b"; filename="b"`, "", "x"), maxParts) +
+		formPart(`name="b"`, "", strings.Repeat("x", maxBody-64<<10)) + formEnd
 	s := open(t, "a.lua", "function POST(_, call) return #call.uploads end")
 	s.do("POST", "/objects/a", largestForm, multiPart).want(t, 200, "100")
 	must(t, s.Handler.(*listener).operators.acquire(share{}, formMemory, maxText-100_000, 0))
 	s.do("POST", "/objects/a", largestForm, multiPart).wantError(t, 429, "busy")
 }
 
-// TestUploadNotRead: nothing is read of a file that no call could take, and no more of one
-// that is too large. What is read is not collected.
+// TestUploadNotRead checks that a file is not read if the call cannot run, and is otherwise streamed in small chunks.
 func TestUploadNotRead(t *testing.T) {
 	s := open(t, "a.lua", "function POST(_, call) return tostring(call.files.a.size) end", "broken.lua", "function POST(")
 	body := formPart(`name="a"; filename="a"`, "", strings.Repeat("x", 8<<20)) + formEnd
@@ -133,38 +140,39 @@ func TestUploadNotRead(t *testing.T) {
 	s.do("PUT", "/objects/a", body, multiPart).wantError(t, 405, "method_not_allowed")
 	s.do("POST", "/objects/broken", body, multiPart).wantError(t, 422, "source_invalid")
 	if n := s.store.received.Load(); n > 0 {
-		t.Errorf("%d bytes were read for calls that cannot be", n)
+		t.Errorf("%d bytes were read for calls that cannot run", n)
 	}
 	s.do("POST", "/objects/a", body, multiPart).want(t, 200, "8388608")
 	if largest := s.store.largest.Load(); largest > 64<<10 {
-		t.Errorf("the file came in pieces of %d bytes", largest)
+		t.Errorf("got chunks of %d bytes, want at most 64 KiB", largest)
 	}
 }
 
-// shows is an object that answers with its file, and with the status and the headers that it is told.
-const shows = `
+// fileScript is a script that returns a stored file, with the status and headers given in the query.
+const fileScript = `
 function GET(_, call)
   local r = json.decode(call.query.say and call.query.say[1] or "{}")
   return files.response('häß ".txt'), r.status, r.headers
 end
 POST = GET`
 
-// show replaces the file that shows answers with.
-func (s *station) show(media, content string) {
+// replaceFile replaces the file that fileScript returns.
+func (s *station) replaceFile(media, content string) {
 	s.t.Helper()
 	header := "X: y"
 	if media != "" {
 		header = "Content-Type: " + media
 	}
-	if got := s.do("PUT", "/api/objects/say/files/h%C3%A4%C3%9F%20%22.txt", content, header, "Content-Length: "+itoa(len(content))); got.StatusCode >= 300 {
+	got := s.do("PUT", "/api/objects/say/files/h%C3%A4%C3%9F%20%22.txt", content, header, "Content-Length: "+itoa(len(content)))
+	if got.StatusCode >= 300 {
 		s.t.Fatalf("%d %s", got.StatusCode, got.body)
 	}
 }
 
 func TestFileResponses(t *testing.T) {
-	s := open(t, "say.lua", shows)
-	s.show("text/plain", "0123456789")
-	modified := s.say("GET", says{}).Header.Get("Last-Modified")
+	s := open(t, "say.lua", fileScript)
+	s.replaceFile("text/plain", "0123456789")
+	modified := s.callResponder("GET", responseSpec{}).Header.Get("Last-Modified")
 	etag := `"` + storage.Hash([]byte("0123456789")) + `"`
 	for name, c := range map[string]struct {
 		method  string
@@ -176,8 +184,10 @@ func TestFileResponses(t *testing.T) {
 		"whole": {"GET", nil, 200, "0123456789", map[string]string{"Content-Length": "10", "Etag": etag, "Accept-Ranges": "bytes",
 			"Content-Type": "text/plain", "Cache-Control": "private, no-cache", "X-Content-Type-Options": "nosniff",
 			"Content-Disposition": "attachment; filename*=utf-8''h%C3%A4%C3%9F%20%22.txt", "Content-Security-Policy": ""}},
-		"HEAD":             {"HEAD", nil, 200, "", map[string]string{"Content-Length": "10", "Etag": etag}},
-		"first bytes":      {"GET", []string{"Range: bytes=0-3"}, 206, "0123", map[string]string{"Content-Range": "bytes 0-3/10", "Content-Length": "4"}},
+		"HEAD": {"HEAD", nil, 200, "", map[string]string{"Content-Length": "10", "Etag": etag}},
+		"first bytes": {"GET", []string{"Range: bytes=0-3"}, 206, "0123", map[string]string{
+			"Content-Range": "bytes 0-3/10", "Content-Length": "4",
+		}},
 		"last bytes":       {"GET", []string{"Range: bytes=-3"}, 206, "789", map[string]string{"Content-Range": "bytes 7-9/10"}},
 		"from the middle":  {"GET", []string{"Range: bytes=5-"}, 206, "56789", nil},
 		"another unit":     {"GET", []string{"Range: items=0-1"}, 200, "0123456789", nil},
@@ -192,9 +202,11 @@ func TestFileResponses(t *testing.T) {
 		"if another range": {"GET", []string{"Range: bytes=0-3", `If-Range: "x"`}, 200, "0123456789", nil},
 		"since":            {"GET", []string{"If-Modified-Since: " + modified}, 304, "", nil},
 		"if match":         {"GET", []string{"If-Match: " + etag}, 200, "0123456789", nil},
-		"POST":             {"POST", []string{"Range: bytes=0-3", "If-None-Match: *"}, 200, "0123456789", map[string]string{"Content-Length": "10"}},
+		"POST": {"POST", []string{"Range: bytes=0-3", "If-None-Match: *"}, 200, "0123456789", map[string]string{
+			"Content-Length": "10",
+		}},
 	} {
-		got := s.say(c.method, says{}, c.headers...)
+		got := s.callResponder(c.method, responseSpec{}, c.headers...)
 		if got.StatusCode != c.status || got.body != c.body {
 			t.Errorf("%s: got %d %q, want %d %q", name, got.StatusCode, got.body, c.status, c.body)
 		}
@@ -204,59 +216,63 @@ func TestFileResponses(t *testing.T) {
 			}
 		}
 	}
-	bad := s.say("GET", says{}, "Range: bytes=10-")
+	bad := s.callResponder("GET", responseSpec{}, "Range: bytes=10-")
 	bad.wantError(t, 416, "bad_range")
 	if bad.Header.Get("Content-Range") != "bytes */10" || bad.Header.Get("Etag") != "" || bad.Header.Get("Content-Disposition") != "" {
 		t.Errorf("a bad range has the headers %v", bad.Header)
 	}
-	s.say("GET", says{}, `If-Match: "x"`).wantError(t, 412, "precondition_failed")
-	s.say("GET", says{}, "Range: bytes=-0").wantError(t, 416, "bad_range")
+	s.callResponder("GET", responseSpec{}, `If-Match: "x"`).wantError(t, 412, "precondition_failed")
+	s.callResponder("GET", responseSpec{}, "Range: bytes=-0").wantError(t, 416, "bad_range")
 
-	s.say("GET", says{Status: 404}, "Range: bytes=0-1", "If-None-Match: *").want(t, 404, "0123456789")
-	s.show("", "")
-	if got := s.say("GET", says{}); got.StatusCode != 200 || got.body != "" || got.Header.Get("Content-Type") != "application/octet-stream" {
-		t.Errorf("an empty file gives %d %q %v", got.StatusCode, got.body, got.Header)
+	s.callResponder("GET", responseSpec{Status: 404}, "Range: bytes=0-1", "If-None-Match: *").want(t, 404, "0123456789")
+	s.replaceFile("", "")
+	got := s.callResponder("GET", responseSpec{})
+	if got.StatusCode != 200 || got.body != "" || got.Header.Get("Content-Type") != "application/octet-stream" {
+		t.Errorf("empty file: got %d %q %v", got.StatusCode, got.body, got.Header)
 	}
 }
 
-// TestFileDisposition: what a browser would run is sandboxed and saved; raster images are shown.
+// TestFileDisposition checks that content that a browser could run becomes a sandboxed download, and that raster images are shown inline.
 func TestFileDisposition(t *testing.T) {
-	s := open(t, "say.lua", shows)
-	for media, want := range map[string][2]bool{ // sandboxed, saved
+	s := open(t, "say.lua", fileScript)
+	for media, want := range map[string][2]bool{ // sandboxed, attachment
 		"text/html": {true, true}, "image/svg+xml": {true, true}, "application/pdf": {true, true}, "text/plain": {false, true},
 		"image/png": {}, "image/jpeg": {}, "image/gif": {}, "image/webp": {},
 	} {
-		s.show(media, "<script>")
-		h := s.say("GET", says{}).Header
+		s.replaceFile(media, "<script>")
+		h := s.callResponder("GET", responseSpec{}).Header
 		if (h.Get("Content-Security-Policy") != "") != want[0] || strings.HasPrefix(h.Get("Content-Disposition"), "attachment") != want[1] {
 			t.Errorf("%s: %v", media, h)
 		}
 	}
-	s.show("text/html", "<p>")
-	h := s.say("GET", says{Headers: map[string]any{"Content-Disposition": "inline", "Cache-Control": "max-age=9", "Etag": "mine"}}).Header
-	if h.Get("Content-Disposition") != "inline" || h.Get("Cache-Control") != "max-age=9" || h.Get("Content-Security-Policy") == "" || h.Get("Etag") == "mine" {
-		t.Errorf("with headers of the script: %v", h)
+	s.replaceFile("text/html", "<p>")
+	own := map[string]any{"Content-Disposition": "inline", "Cache-Control": "max-age=9", "Etag": "mine"}
+	h := s.callResponder("GET", responseSpec{Headers: own}).Header
+	if h.Get("Content-Disposition") != "inline" || h.Get("Cache-Control") != "max-age=9" ||
+		h.Get("Content-Security-Policy") == "" || h.Get("Etag") == "mine" {
+		t.Errorf("with the script's headers: %v", h)
 	}
 	const site = "Host: say.localhost"
 	shown := map[string]any{"Content-Disposition": "inline"}
-	if h := s.say("GET", says{Headers: shown}, site).Header; !slices.Contains(h["Content-Security-Policy"], sandbox[0]) {
-		t.Errorf("at a site a page runs that somebody may have uploaded: %v", h)
+	if h := s.callResponder("GET", responseSpec{Headers: shown}, site).Header; !slices.Contains(h["Content-Security-Policy"], sandbox[0]) {
+		t.Errorf("a page that may be an upload is not sandboxed on the site: %v", h)
 	}
 	shown["Content-Type"] = "text/html"
-	if h := s.say("GET", says{Headers: shown}, site).Header; slices.Contains(h["Content-Security-Policy"], sandbox[0]) {
-		t.Errorf("at a site a page runs in a sandbox that the script has named one: %v", h)
+	if h := s.callResponder("GET", responseSpec{Headers: shown}, site).Header; slices.Contains(h["Content-Security-Policy"], sandbox[0]) {
+		t.Errorf("a page whose type the script set is sandboxed on the site: %v", h)
 	}
-	s.show("image/png", "<p>")
+	s.replaceFile("image/png", "<p>")
 	for _, media := range []string{"text/html", "image/png, text/html"} {
-		if h := s.say("GET", says{Headers: map[string]any{"Content-Type": media}}).Header; h.Get("Content-Type") != media || h.Get("Content-Security-Policy") == "" || h.Get("Content-Disposition") == "" {
-			t.Errorf("with a type of the script: %v", h)
+		h := s.callResponder("GET", responseSpec{Headers: map[string]any{"Content-Type": media}}).Header
+		if h.Get("Content-Type") != media || h.Get("Content-Security-Policy") == "" || h.Get("Content-Disposition") == "" {
+			t.Errorf("with the script's Content-Type: %v", h)
 		}
 	}
 }
 
-// TestFileReplaced: who asks for a file while it is replaced gets the old one or the new one, whole, and no error.
+// TestFileReplaced checks that a download succeeds with the new contents if the file is replaced before the station reads it.
 func TestFileReplaced(t *testing.T) {
-	s := open(t, "say.lua", shows)
+	s := open(t, "say.lua", fileScript)
 	for _, c := range []struct {
 		header       string
 		status       int
@@ -265,33 +281,37 @@ func TestFileReplaced(t *testing.T) {
 		{"X: y", 200, "new and longer", "14"}, {"Range: bytes=1-2", 206, "ew", "2"},
 		{`If-Range: "` + storage.Hash([]byte("old")) + `"|Range: bytes=1-2`, 200, "new and longer", "14"},
 	} {
-		s.show("text/html", "old")
-		s.store.onRead = func() { s.store.onRead = nil; s.show("text/html", "new and longer") }
-		got := s.say("GET", says{Headers: map[string]any{"X-Mine": "1"}}, strings.Split(c.header, "|")...)
+		s.replaceFile("text/html", "old")
+		s.store.onRead = func() { s.store.onRead = nil; s.replaceFile("text/html", "new and longer") }
+		got := s.callResponder("GET", responseSpec{Headers: map[string]any{"X-Mine": "1"}}, strings.Split(c.header, "|")...)
 		h := got.Header
-		if got.want(t, c.status, c.body); h.Get("X-Mine") != "1" || h.Get("Etag") != `"`+storage.Hash([]byte("new and longer"))+`"` || h.Get("Content-Length") != c.length || (h.Get("Content-Range") != "") != (c.status == 206) {
+		got.want(t, c.status, c.body)
+		if h.Get("X-Mine") != "1" || h.Get("Etag") != `"`+storage.Hash([]byte("new and longer"))+`"` ||
+			h.Get("Content-Length") != c.length || (h.Get("Content-Range") != "") != (c.status == 206) {
 			t.Errorf("%s: the headers are %v", c.header, h)
 		}
 	}
 	n := 0
-	s.store.onRead = func() { n++; s.show("text/html", strings.Repeat("x", n)) }
-	s.say("GET", says{}).wantError(t, 503, "file_changed")
+	s.store.onRead = func() { n++; s.replaceFile("text/html", strings.Repeat("x", n)) }
+	s.callResponder("GET", responseSpec{}).wantError(t, 503, "file_changed")
 }
 
-// TestFileChanged: a file of another type that takes the place of one before its first byte was read is an error, which has
-// none of its headers. Whoever sent more than a GET is told that the call was carried out.
+// TestFileChanged checks that a download fails if the file is replaced by a file of another type before the station reads it.
+// The error response must not have the file's headers. For a POST, the error must say that the call has completed.
 func TestFileChanged(t *testing.T) {
-	s := open(t, "say.lua", shows)
+	s := open(t, "say.lua", fileScript)
 	for _, c := range []struct {
 		method, header string
 		status         int
 		code           string
 	}{{"GET", "X: y", 503, "file_changed"}, {"GET", "Range: bytes=0-1", 503, "file_changed"}, {"POST", "X: y", 504, "outcome_unknown"}} {
-		s.show("text/html", "old")
-		s.store.onRead = func() { s.store.onRead = nil; s.show("image/png", "new") }
-		got := s.say(c.method, says{Headers: map[string]any{"X-Mine": "1"}}, c.header)
+		s.replaceFile("text/html", "old")
+		s.store.onRead = func() { s.store.onRead = nil; s.replaceFile("image/png", "new") }
+		got := s.callResponder(c.method, responseSpec{Headers: map[string]any{"X-Mine": "1"}}, c.header)
 		got.wantError(t, c.status, c.code)
-		for _, name := range []string{"Etag", "Content-Range", "Content-Disposition", "Content-Security-Policy", "Last-Modified", "Accept-Ranges", "X-Mine"} {
+		for _, name := range []string{
+			"Etag", "Content-Range", "Content-Disposition", "Content-Security-Policy", "Last-Modified", "Accept-Ranges", "X-Mine",
+		} {
 			if got.Header.Get(name) != "" {
 				t.Errorf("the error has the header %s: %s", name, got.Header.Get(name))
 			}
@@ -299,16 +319,17 @@ func TestFileChanged(t *testing.T) {
 	}
 }
 
-// TestFileThatBreaks: half a file never looks whole.
-func TestFileThatBreaks(t *testing.T) {
-	s := open(t, "say.lua", shows)
-	s.show("image/png", strings.Repeat("x", 200_000))
+// TestFileReadErrorAborts checks that a read error aborts the connection, so that a partial file does not look complete.
+func TestFileReadErrorAborts(t *testing.T) {
+	s := open(t, "say.lua", fileScript)
+	s.replaceFile("image/png", strings.Repeat("x", 200_000))
 	s.store.fail(errors.New("the disk is gone"))
 	for name, headers := range map[string]map[string]any{
-		"with its length": nil, "without": {"Content-Encoding": "br"}, // where net/http promises none
+		"with a length": nil, "without a length": {"Content-Encoding": "br"}, // net/http then omits Content-Length
 	} {
-		if got := s.say("GET", says{Headers: headers}); !got.broken || got.StatusCode != http.StatusOK || len(got.body) >= 200_000 || len(got.body) == 0 {
-			t.Errorf("%s: got %d with %d bytes, broken off: %v", name, got.StatusCode, len(got.body), got.broken)
+		got := s.callResponder("GET", responseSpec{Headers: headers})
+		if !got.broken || got.StatusCode != http.StatusOK || len(got.body) >= 200_000 || len(got.body) == 0 {
+			t.Errorf("%s: got %d with %d bytes, aborted = %v; want an aborted 200", name, got.StatusCode, len(got.body), got.broken)
 		}
 	}
 }

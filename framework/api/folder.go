@@ -28,7 +28,8 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 	}
 	f := model.FolderChange{Object: object, Folder: p["prefix"], RequestID: x.id}
 	var err error
-	if f.IfAbsent, err = x.ifAbsent(); err != nil {
+	f.IfAbsent, err = x.ifAbsent()
+	if err != nil {
 		return nil, err
 	}
 	if err := x.acquire(uploadSlots, 1); err != nil {
@@ -36,12 +37,12 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 	}
 	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, maxFiles+x.MaxBody)
 	t := folderTar{body: x.body()}
-	t.Reader = tar.NewReader(io.MultiReader(t.body, cut{}))
+	t.Reader = tar.NewReader(io.MultiReader(t.body, unexpectedEOF{}))
 	stored, deleted, err := x.storeFolder(ctx, f, t.next)
-	if err = cmp.Or(t.body.err, err); err != nil { // a failure to read the body explains a malformed archive
+	if err = cmp.Or(t.body.err, err); err != nil { // prefer the read error, which explains why the archive is malformed
 		return nil, err
 	}
-	message := fmt.Sprintf("The folder is stored; files: %d, old ones deleted: %d", stored, deleted)
+	message := fmt.Sprintf("Uploaded the folder; files stored: %d, old files deleted: %d", stored, deleted)
 	if t.skipped > 0 {
 		message += fmt.Sprintf(", hidden files skipped: %d (such as %q)", t.skipped, t.firstSkipped)
 	}
@@ -54,8 +55,8 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 	}, nil
 }
 
-// folderTar reads a folder from a tar archive. A truncated archive is an error, even if it is cut between two files,
-// which package tar would accept as the end.
+// folderTar reads a folder from a tar archive. Unlike package tar, it treats a truncated archive as an error even if the archive
+// is cut off between two files.
 type folderTar struct {
 	*tar.Reader
 	body *body
@@ -64,7 +65,7 @@ type folderTar struct {
 	firstSkipped string
 }
 
-// next advances to the next file. After the last one it drains the body and returns io.EOF.
+// next advances to the next file. After the last file, it drains the body and returns io.EOF.
 func (t *folderTar) next() (name string, r io.Reader, err error) {
 	for {
 		h, err := t.Next()
@@ -83,7 +84,7 @@ func (t *folderTar) next() (name string, r io.Reader, err error) {
 			return strings.TrimPrefix(h.Name, "./"), t, nil
 		case h.Typeflag != tar.TypeDir && h.Typeflag != tar.TypeXGlobalHeader: // git writes a global header
 			return "", nil, errs.New(errs.Invalid, "bad_archive",
-				"%q is no file but a link or the like; tar follows links with -h.", clip(h.Name))
+				"The archive entry %q is not a regular file. If it is a symbolic link, run tar with -h.", clip(h.Name))
 		}
 	}
 }
@@ -98,9 +99,9 @@ func (t *folderTar) Read(b []byte) (int, error) {
 }
 
 func badTar(err error) error {
-	message := "The archive breaks off; nothing was changed."
+	message := "The archive is truncated. Nothing was changed."
 	if errors.Is(err, tar.ErrHeader) {
-		message = "The body is no tar file, as tar c -C FOLDER . writes it."
+		message = `The request body is not a tar archive. Create one with "tar c -C FOLDER .".`
 	}
 	return &errs.Error{Kind: errs.Invalid, Code: "bad_archive", Op: "api.putFolder", Err: err, Message: message}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// tarOf writes entries as tar does: "name=content" is a file, "name/" a folder, "name>target" a link.
+// tarOf returns a tar archive. The entry "name=content" is a file, "name/" a folder, and "name>target" a symbolic link.
 func tarOf(t *testing.T, entries ...string) string {
 	t.Helper()
 	var b strings.Builder
@@ -39,7 +39,7 @@ func tarOf(t *testing.T, entries ...string) string {
 	return b.String()
 }
 
-// filesOf gives an object's files with their types and bytes.
+// filesOf returns the type and contents of each of an object's files, by name.
 func (s *station) filesOf(t *testing.T, object string) map[string]string {
 	t.Helper()
 	var list struct{ Files []struct{ Name, Type string } }
@@ -53,7 +53,7 @@ func (s *station) filesOf(t *testing.T, object string) map[string]string {
 	return all
 }
 
-// TestPutFolder: all files of a folder are there, or none.
+// TestPutFolder checks that a folder upload is atomic.
 func TestPutFolder(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	put := func(body string, header ...string) response {
@@ -61,9 +61,12 @@ func TestPutFolder(t *testing.T) {
 	}
 	s.do("PUT", "/api/objects/a/files/index.html", "a visitor's")
 	one := tarOf(t, "./", "./index.html=one", "./assets/", "./assets/a-1.js=1", "./LICENSE=")
-	put(one, "If-None-Match: *").want(t, 200, `{"status":"ok","message":"The folder is stored; files: 3, old ones deleted: 0","object_id":"a","prefix":"app/","stored":3,"deleted":0}`)
+	put(one, "If-None-Match: *").want(t, 200,
+		`{"status":"ok","message":"Uploaded the folder; files stored: 3, old files deleted: 0",`+
+			`"object_id":"a","prefix":"app/","stored":3,"deleted":0}`)
 	put(tarOf(t, "index.html=two", "assets/a-2.JS=2")+strings.Repeat("\x00", 10<<10)).want(t, 200,
-		`{"status":"ok","message":"The folder is stored; files: 2, old ones deleted: 0","object_id":"a","prefix":"app/","stored":2,"deleted":0}`)
+		`{"status":"ok","message":"Uploaded the folder; files stored: 2, old files deleted: 0",`+
+			`"object_id":"a","prefix":"app/","stored":2,"deleted":0}`)
 	want := map[string]string{
 		"index.html": " a visitor's", "app/index.html": "text/html; charset=utf-8 two", "app/LICENSE": "application/octet-stream ",
 		"app/assets/a-1.js": "text/javascript; charset=utf-8 1", "app/assets/a-2.JS": "text/javascript; charset=utf-8 2",
@@ -78,22 +81,22 @@ func TestPutFolder(t *testing.T) {
 		status       int
 		code         string
 	}{
-		"cut within a file":       {two[:1600], "", 400, "bad_archive"},
-		"cut between two files":   {two[:1024], "", 400, "bad_archive"},
-		"cut before its end":      {two[:len(two)-1024], "", 400, "bad_archive"},
-		"cut by the client":       {two, "Content-Length: 100000", 400, "bad_body"},
-		"nothing":                 {"", "", 400, "bad_archive"},
-		"no file":                 {tarOf(t, "a/"), "", 400, "bad_archive"},
-		"no tar":                  {strings.Repeat("index.html", 100), "", 400, "bad_archive"},
-		"a file twice":            {tarOf(t, "a=1", "./a=2"), "", 400, "bad_archive"},
-		"a link":                  {tarOf(t, "a=1", "b>/etc/passwd"), "", 400, "bad_archive"},
-		"a way out":               {tarOf(t, "a=1", "../index.html=2"), "", 400, "bad_file_name"},
-		"a path of the machine":   {tarOf(t, "a=1", "/etc/passwd=2"), "", 400, "bad_file_name"},
-		"a form":                  {two, multiPart, 415, "unsupported_content_type"},
-		"a packed archive":        {two, "Content-Encoding: gzip", 415, "unsupported_content_encoding"},
-		"files that are there":    {two, "If-None-Match: *", 412, "precondition_failed"},
-		"a condition for a file":  {two, `If-Match: "x"`, 400, "bad_if_match"},
-		"a condition that is bad": {two, `If-None-Match: "x"`, 400, "bad_if_match"},
+		"cut within a file":     {two[:1600], "", 400, "bad_archive"},
+		"cut between two files": {two[:1024], "", 400, "bad_archive"},
+		"cut before its end":    {two[:len(two)-1024], "", 400, "bad_archive"},
+		"cut by the client":     {two, "Content-Length: 100000", 400, "bad_body"},
+		"empty body":            {"", "", 400, "bad_archive"},
+		"no file":               {tarOf(t, "a/"), "", 400, "bad_archive"},
+		"not a tar archive":     {strings.Repeat("index.html", 100), "", 400, "bad_archive"},
+		"duplicate file":        {tarOf(t, "a=1", "./a=2"), "", 400, "bad_archive"},
+		"a link":                {tarOf(t, "a=1", "b>/etc/passwd"), "", 400, "bad_archive"},
+		"path traversal":        {tarOf(t, "a=1", "../index.html=2"), "", 400, "bad_file_name"},
+		"absolute path":         {tarOf(t, "a=1", "/etc/passwd=2"), "", 400, "bad_file_name"},
+		"a form":                {two, multiPart, 415, "unsupported_content_type"},
+		"compressed archive":    {two, "Content-Encoding: gzip", 415, "unsupported_content_encoding"},
+		"existing files":        {two, "If-None-Match: *", 412, "precondition_failed"},
+		"If-Match":              {two, `If-Match: "x"`, 400, "bad_if_match"},
+		"invalid If-None-Match": {two, `If-None-Match: "x"`, 400, "bad_if_match"},
 	} {
 		t.Run(what, func(t *testing.T) { put(c.body, c.header).wantError(t, c.status, c.code) })
 	}
@@ -102,17 +105,17 @@ func TestPutFolder(t *testing.T) {
 	}
 	s.do("PUT", "/api/objects/none/files?prefix=app/", two).wantError(t, 404, "not_found")
 	if d := cmp.Diff(want, s.filesOf(t, "a")); d != "" {
-		t.Errorf("what was refused changed the files (-want +got):\n%s", d)
+		t.Errorf("refused requests changed the files (-want +got):\n%s", d)
 	}
 	s.wantCalls("a", 0)
 
 	r := http.MaxBytesReader(nil, io.NopCloser(strings.NewReader(two)), 9)
 	if _, err := io.Copy(io.Discard, r); !errs.Is(bodyError(err), errs.TooLarge) {
-		t.Errorf("an archive without end ends with %v", bodyError(err))
+		t.Errorf("oversized archive: got %v, want errs.TooLarge", bodyError(err))
 	}
 }
 
-// TestPutFolderSkipsHiddenFiles checks that a folder upload neither stores hidden files nor keeps earlier ones.
+// TestPutFolderSkipsHiddenFiles checks that a folder upload neither stores hidden files nor keeps previously stored hidden files.
 func TestPutFolderSkipsHiddenFiles(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	s.do("PUT", "/api/objects/a/files/.site/.env", "an earlier secret")

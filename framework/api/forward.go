@@ -12,22 +12,22 @@ import (
 )
 
 // In a cluster each object has one home, the station that runs its calls and owns its data. A client can send a request
-// to any station, which identifies the caller, checks its rights and forwards the request unchanged.
+// to any station. That station identifies the caller, checks the caller's access rights and forwards the request unchanged.
 
-// forwardingHeader carries the results of those checks to the other station. Only the listener for stations reads it,
-// so clients cannot forge it.
+// forwardingHeader tells the target station who the caller is and how the request arrived. Only the station-to-station listener
+// reads this header, so clients cannot forge it.
 const forwardingHeader = "X-Passed-On"
 
 // forwarding is the JSON value of forwardingHeader.
 type forwarding struct {
 	From    id.Station // the station that the client contacted
-	Times   int        // how often the request has been forwarded
+	Times   int        // how many times the request has been forwarded
 	ID      string     // the request ID
 	Origin  origin
 	Serving Serving // configuration of the listener that the client contacted
 }
 
-// maxForwards limits how often a request is forwarded. The second hop lets a former home forward to the new one.
+// maxForwards limits how many times a request is forwarded. The second hop lets a former home forward to the new home.
 const maxForwards = 2
 
 // forward proxies the request to another station until ctx is canceled.
@@ -36,13 +36,14 @@ func (x *exchange) forward(ctx context.Context, to id.Station, object id.Object)
 	if x.forwarded != nil {
 		p.From, p.Times = x.forwarded.From, x.forwarded.Times
 	}
-	if p.Times++; p.Times > maxForwards {
+	p.Times++
+	if p.Times > maxForwards {
 		return errs.New(errs.Unavailable, "home_unknown",
-			"The stations do not agree yet which one runs the object %q; nothing was changed, try again.", object)
+			"The stations do not yet agree on which of them runs %q. Nothing was changed, so you can try again.", object)
 	}
 	text, err := json.Marshal(p)
 	if err != nil {
-		return errs.Wrap(errs.Internal, "api.passOn", err, "")
+		return errs.Wrap(errs.Internal, "api.forward", err, "")
 	}
 	r := x.r.WithContext(ctx)
 	r.Header = maps.Clone(r.Header)
@@ -50,8 +51,8 @@ func (x *exchange) forward(ctx context.Context, to id.Station, object id.Object)
 	return x.Cluster.ForwardHTTP(x.w, r, to)
 }
 
-// acceptForwarded restores the request's ID and origin from forwardingHeader. A request without the header comes from
-// the other station itself, which is reading a file from this station's replica.
+// acceptForwarded restores the request's ID and origin from forwardingHeader. A request without this header was not forwarded:
+// the peer sent it to read a file from this station's replica.
 func (x *exchange) acceptForwarded() error {
 	x.forwarded = &forwarding{}
 	text := x.r.Header.Get(forwardingHeader)
@@ -61,8 +62,8 @@ func (x *exchange) acceptForwarded() error {
 	}
 	if err := json.Unmarshal([]byte(text), x.forwarded); err != nil {
 		x.id = id.NewRequest()
-		return errs.Wrap(errs.Internal, "api.believe", err,
-			"The stations of the cluster do not understand each other; do they run the same version?")
+		return errs.Wrap(errs.Internal, "api.acceptForwarded", err,
+			"A request forwarded by another station could not be decoded. Check that all stations run the same version.")
 	}
 	x.id, x.origin = x.forwarded.ID, x.forwarded.Origin
 	x.listener = &listener{shared: x.shared, Serving: x.forwarded.Serving}
@@ -70,8 +71,8 @@ func (x *exchange) acceptForwarded() error {
 	return nil
 }
 
-// forwardTarget returns the station that must serve an operation, or "" for this one. A read of "id@station" uses the
-// named station's replica, but a change ignores the station in the address.
+// forwardTarget returns the station that must serve an operation, or "" for the local station. A read of "id@station" uses the
+// named station's replica, but a write ignores the station in the address.
 func (x *exchange) forwardTarget(at placement, readOnly bool, object id.Object, station id.Station) id.Station {
 	switch {
 	case station != "" && readOnly:
@@ -90,7 +91,7 @@ func (x *exchange) checkStation(station id.Station) error {
 		return nil
 	}
 	if !slices.ContainsFunc(x.Cluster.Info(x.r.Context()).Members, func(m cluster.Member) bool { return m.Station == station }) {
-		return errs.New(errs.NotFound, "no_such_station", "This station knows no station %q.", station)
+		return errs.New(errs.NotFound, "no_such_station", "The station %q is not a member of this cluster.", station)
 	}
 	return nil
 }

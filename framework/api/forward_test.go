@@ -19,8 +19,8 @@ import (
 	"github.com/dbbasic/station/sdk/kernelside"
 )
 
-// tied are stations that pass requests on to each other, as those of a cluster do.
-type tied struct {
+// fakeCluster is a set of stations that forward requests to each other like the members of a cluster.
+type fakeCluster struct {
 	stations map[id.Station]*station
 	peers    map[id.Station]*kernelside.Peer
 
@@ -28,13 +28,13 @@ type tied struct {
 	homes map[id.Object]id.Station
 }
 
-// tie starts stations that all have the same scripts.
-func tie(t *testing.T, names []id.Station, scripts ...string) *tied {
+// newFakeCluster starts stations that all have the same scripts.
+func newFakeCluster(t *testing.T, names []id.Station, scripts ...string) *fakeCluster {
 	t.Helper()
-	c := &tied{stations: map[id.Station]*station{}, peers: map[id.Station]*kernelside.Peer{}, homes: map[id.Object]id.Station{}}
+	c := &fakeCluster{stations: map[id.Station]*station{}, peers: map[id.Station]*kernelside.Peer{}, homes: map[id.Object]id.Station{}}
 	for _, name := range names {
 		s := openAs(t, name, scripts...)
-		s.Handler.(*listener).Cluster = &member{c, name, s.parts.Cluster}
+		s.Handler.(*listener).Cluster = &fakeMember{c, name, s.parts.Cluster}
 		c.stations[name] = s
 		ours, theirs := net.Pipe()
 		streams := kernelside.NewStreams()
@@ -48,48 +48,51 @@ func tie(t *testing.T, names []id.Station, scripts ...string) *tied {
 		t.Cleanup(func() {
 			_ = c.peers[name].Close() // the test may have closed it
 			if err := <-ended; err == nil {
-				t.Error("a station does not say why it answers others no more")
+				t.Error("ServePeer returned nil, want the reason that it stopped")
 			}
 		})
 	}
 	return c
 }
 
-// TestSitePassedOn: a site has its name on all stations, and the script sees the same wherever its visitor asks.
-func TestSitePassedOn(t *testing.T) {
-	c := tie(t, []id.Station{"a", "b"}, "shop.lua", `object.access, object.host = "public", "shop.example.com"
-route("GET /cart", function(_, call) return { host = call.host, ip = call.ip, secure = call.secure, session = call.cookies.session, roles = json.array(call.roles) } end)`)
+// TestForwardSite checks that every station serves a site, and that the script sees the same call whichever station the client uses.
+func TestForwardSite(t *testing.T) {
+	c := newFakeCluster(t, []id.Station{"a", "b"}, "shop.lua", `object.access, object.host = "public", "shop.example.com"
+route("GET /cart", function(_, call)
+  return { host = call.host, ip = call.ip, secure = call.secure, session = call.cookies.session, roles = json.array(call.roles) }
+end)`)
 	c.move("shop", "b")
 	for name, passed := range map[id.Station]string{"a": "a", "b": ""} {
 		public := c.stations[name].at(Serving{ObjectsOnly: true})
-		public.Handler.(*listener).Cluster = &member{c, name, c.stations[name].parts.Cluster}
-		got := public.do("GET", "/cart", "", "Host: shop.example.com", "Cookie: __Host-session=own", "X-Forwarded-For: 203.0.113.7", "X-Forwarded-Proto: https")
+		public.Handler.(*listener).Cluster = &fakeMember{c, name, c.stations[name].parts.Cluster}
+		got := public.do("GET", "/cart", "", "Host: shop.example.com", "Cookie: __Host-session=own",
+			"X-Forwarded-For: 203.0.113.7", "X-Forwarded-Proto: https")
 		got.wantFrom(t, "b", passed)
 		got.want(t, 200, `{"host":"shop.example.com","ip":"203.0.113.7","roles":[],"secure":true,"session":"own"}`)
 	}
 }
 
-func (c *tied) move(object id.Object, home id.Station) {
+func (c *fakeCluster) move(object id.Object, home id.Station) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.homes[object] = home
 }
 
-// member is what one of them knows of the others.
-type member struct {
-	*tied
+// fakeMember is one station's view of a fakeCluster.
+type fakeMember struct {
+	*fakeCluster
 	id id.Station
 	membership.Cluster
 }
 
-func (m *member) Info(context.Context) (c cluster.Info) {
+func (m *fakeMember) Info(context.Context) (c cluster.Info) {
 	for name := range maps.Keys(m.stations) {
 		c.Members = append(c.Members, cluster.Member{Station: name})
 	}
 	return c
 }
 
-func (m *member) Elsewhere(object id.Object) id.Station {
+func (m *fakeMember) Elsewhere(object id.Object) id.Station {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if home := m.homes[object]; home != m.id {
@@ -98,28 +101,30 @@ func (m *member) Elsewhere(object id.Object) id.Station {
 	return ""
 }
 
-func (*member) AwaitHome(context.Context, id.Object) error { return nil }
+func (*fakeMember) AwaitHome(context.Context, id.Object) error { return nil }
 
-func (m *member) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error {
+func (m *fakeMember) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error {
 	err := m.peers[to].Forward(w, r)
 	if errs.Is(err, errs.Unavailable) {
-		return errs.New(errs.Unavailable, "home_down", "The station %q does not answer.", to)
+		return errs.New(errs.Unavailable, "home_down", "The station %q is unreachable.", to)
 	}
 	return err
 }
 
-// wantFrom checks which station has answered, and who passed the request on.
-func (a response) wantFrom(t *testing.T, from, asked string) {
+// wantFrom checks which station served the request, and which station forwarded it.
+func (a response) wantFrom(t *testing.T, from, via string) {
 	t.Helper()
-	if got, passed := a.Header.Get("X-Station-Id"), a.Header.Get("X-Routed-From"); got != from || passed != asked {
-		t.Errorf("%s %s: station %q answers %d for %q, want %q for %q", a.Request.Method, a.Request.RequestURI, got, a.StatusCode, passed, from, asked)
+	gotFrom, gotVia := a.Header.Get("X-Station-Id"), a.Header.Get("X-Routed-From")
+	if gotFrom != from || gotVia != via {
+		t.Errorf("%s %s: got %d from %q via %q, want from %q via %q",
+			a.Request.Method, a.Request.RequestURI, a.StatusCode, gotFrom, gotVia, from, via)
 	}
 }
 
-// TestPassedOn: each request about an object is answered where its data is, or where it was asked;
-// and one that names a station sees what that has.
-func TestPassedOn(t *testing.T) {
-	c := tie(t, []id.Station{"a", "b"}, "there.lua", echo)
+// TestForward checks that each operation is served by the station that the operation's placement selects, and that a read of
+// id@station uses that station's replica.
+func TestForward(t *testing.T) {
+	c := newFakeCluster(t, []id.Station{"a", "b"}, "there.lua", echo)
 	c.move("there", "b")
 	a := c.stations["a"]
 	a.do("POST", "/objects/there", "").wantFrom(t, "b", "a")
@@ -142,7 +147,7 @@ func TestPassedOn(t *testing.T) {
 		rest = strings.Replace(fillPath(rest), "/diff", "/diff?from=1", 1)
 		got := a.do(method, "/api/objects/there"+rest, "")
 		if got.StatusCode != http.StatusOK {
-			t.Errorf("%s returns %d %s", op.pattern, got.StatusCode, got.body)
+			t.Errorf("%s: got %d %s", op.pattern, got.StatusCode, got.body)
 		}
 		if op.at != anyStation {
 			got.wantFrom(t, "b", "a")
@@ -155,19 +160,19 @@ func TestPassedOn(t *testing.T) {
 	a.do("GET", "/api/objects/there@a/state", "").want(t, 200, `{"status":"ok","object_id":"there","state":{}}`)
 	for _, target := range []string{"/objects/there@mars", "/api/objects/there@mars/state", "/api/objects/there@mars/source"} {
 		if got := a.do("GET", target, ""); got.StatusCode != 404 || !strings.Contains(got.body, "no_such_station") {
-			t.Errorf("an unknown station gives %d %s", got.StatusCode, got.body)
+			t.Errorf("unknown station: got %d %s", got.StatusCode, got.body)
 		}
 	}
 }
 
-// TestPassedOnAsItCame: a script sees nothing of the way that a request took.
-func TestPassedOnAsItCame(t *testing.T) {
-	c := tie(t, []id.Station{"a", "b"}, "x.lua", "object.access = 'public'"+echo)
-	ask := func(at id.Station, serving Serving, headers ...string) (seen, response) {
+// TestForwardIsTransparent checks that a script cannot tell whether a request was forwarded.
+func TestForwardIsTransparent(t *testing.T) {
+	c := newFakeCluster(t, []id.Station{"a", "b"}, "x.lua", "object.access = 'public'"+echo)
+	send := func(at id.Station, serving Serving, headers ...string) (echoed, response) {
 		got := c.stations[at].at(serving).do("POST", "/objects/x?a=1&a=2", `{"n":1}`,
 			append(headers, "Host: localhost:80", "X-Request-Id: mine", "Content-Type: application/json", "Cookie: secret=1")...)
-		s := got.seen(t)
-		s.Token = "" // each station makes its own
+		s := got.echoed(t)
+		s.Token = "" // differs between stations
 		return s, got
 	}
 	forged := forwardingHeader + `: {"Caller":{"Roles":["operator"]}}`
@@ -176,32 +181,31 @@ func TestPassedOnAsItCame(t *testing.T) {
 		headers []string
 	}{{}, {headers: []string{"Via: 1.1 proxy", forged}}, {serving: Serving{ObjectsOnly: true}, headers: []string{forged}}} {
 		c.move("x", "b")
-		there, got := ask("a", from.serving, from.headers...)
+		there, got := send("a", from.serving, from.headers...)
 		got.wantFrom(t, "b", "a")
 		if id := got.Header.Get("X-Request-Id"); id != "mine" {
-			t.Errorf("the request has the id %q", id)
+			t.Errorf("got the request ID %q, want the client's", id)
 		}
 		c.move("x", "a")
-		here, got := ask("a", from.serving, from.headers...)
+		here, got := send("a", from.serving, from.headers...)
 		got.wantFrom(t, "a", "")
-		if a, b := asText(t, here), asText(t, there); a != b {
-			t.Errorf("%+v: at home a script sees\n%s\nand passed on\n%s", from, a, b)
+		if a, b := toJSON(t, here), toJSON(t, there); a != b {
+			t.Errorf("%+v: the script received directly\n%s\nand forwarded\n%s", from, a, b)
 		}
 	}
 }
 
-func asText(t *testing.T, v any) string {
+func toJSON(t *testing.T, v any) string {
 	t.Helper()
 	text, err := json.Marshal(v)
 	must(t, err)
 	return string(text)
 }
 
-// TestPassedOnRights: whoever may not do something may not do it through another station, and
-// the settings of the listener that was asked count.
-func TestPassedOnRights(t *testing.T) {
+// TestForwardRights checks that forwarding grants no additional rights, and that the receiving listener's settings apply.
+func TestForwardRights(t *testing.T) {
 	const page = `function GET() return "<p>", 200, {["Content-Type"]="text/html", ["Content-Security-Policy"]="default-src 'self'"} end`
-	c := tie(t, []id.Station{"a", "b"}, "private.lua", echo, "page.lua", page)
+	c := newFakeCluster(t, []id.Station{"a", "b"}, "private.lua", echo, "page.lua", page)
 	c.move("private", "b")
 	c.move("page", "b")
 	a := c.stations["a"]
@@ -214,98 +218,98 @@ func TestPassedOnRights(t *testing.T) {
 	} {
 		got.wantFrom(t, "a", "")
 		if got.StatusCode < 400 {
-			t.Errorf("it gets %d %s", got.StatusCode, got.body)
+			t.Errorf("got %d %s, want an error", got.StatusCode, got.body)
 		}
 	}
 	c.stations["b"].wantCalls("private", 0)
 
 	if got := a.at(Serving{MaxBody: 10}).do("POST", "/objects/private", "12345678901"); got.StatusCode != 413 {
-		t.Errorf("a body above the limit of the station that was asked gets %d", got.StatusCode)
+		t.Errorf("body above the receiving station's limit: got %d, want 413", got.StatusCode)
 	}
 	if got := a.do("GET", "/objects/page", "").Header.Get("Content-Security-Policy"); got != sandbox[0] {
 		t.Errorf("a page has the policy %q", got)
 	}
 }
 
-// TestStationAsks: a station reads files of another one's copy for itself.
-func TestStationAsks(t *testing.T) {
-	c := tie(t, []id.Station{"a", "b"}, "x.lua", echo)
+// TestPeerReadsFile checks that a station can read a file from another station's replica.
+func TestPeerReadsFile(t *testing.T) {
+	c := newFakeCluster(t, []id.Station{"a", "b"}, "x.lua", echo)
 	if got := c.stations["b"].do("PUT", "/api/objects/x/files/a.txt", "hello"); got.StatusCode != 201 {
-		t.Fatalf("a file gets %d %s", got.StatusCode, got.body)
+		t.Fatalf("upload: got %d %s", got.StatusCode, got.body)
 	}
 	w := httptest.NewRecorder()
-	if err := c.peers["b"].Forward(w, httptest.NewRequest("GET", "/api/objects/x@b/files/a.txt", nil)); err != nil || w.Code != 200 || w.Body.String() != "hello" {
-		t.Errorf("the other station gets %d %s, %v", w.Code, w.Body, err)
+	err := c.peers["b"].Forward(w, httptest.NewRequest("GET", "/api/objects/x@b/files/a.txt", nil))
+	if err != nil || w.Code != 200 || w.Body.String() != "hello" {
+		t.Errorf("got %d %s, %v; want 200 hello", w.Code, w.Body, err)
 	}
 }
 
-// TestPassedOnRollback: the home answers the action that it finds in the body.
-func TestPassedOnRollback(t *testing.T) {
-	c := tie(t, []id.Station{"a", "b"}, "x.lua", echo)
+// TestForwardRollback checks that the home handles the rollback action in a forwarded body.
+func TestForwardRollback(t *testing.T) {
+	c := newFakeCluster(t, []id.Station{"a", "b"}, "x.lua", echo)
 	c.move("x", "b")
 	got := c.stations["a"].do("POST", "/objects/x", `{"action":"rollback","version_id":1}`)
 	got.wantFrom(t, "b", "a")
 	if !strings.Contains(got.body, "Rolled back to version 1") {
-		t.Errorf("it gives %d %s", got.StatusCode, got.body)
+		t.Errorf("got %d %s", got.StatusCode, got.body)
 	}
 }
 
-// TestPassedOnTwice: a station that is the home no more passes a request on, and where the stations
-// do not agree it ends.
-func TestPassedOnTwice(t *testing.T) {
-	c := tie(t, []id.Station{"a", "b", "c"}, "x.lua", echo)
-	believes := func(at, home id.Station) {
-		other := &tied{stations: c.stations, peers: c.peers, homes: map[id.Object]id.Station{"x": home}}
-		c.stations[at].Handler.(*listener).Cluster = &member{other, at, other.stations[at].parts.Cluster}
+// TestForwardTwice checks that a former home forwards a request again, and that forwarding stops if the stations disagree.
+func TestForwardTwice(t *testing.T) {
+	c := newFakeCluster(t, []id.Station{"a", "b", "c"}, "x.lua", echo)
+	setHome := func(at, home id.Station) {
+		other := &fakeCluster{stations: c.stations, peers: c.peers, homes: map[id.Object]id.Station{"x": home}}
+		c.stations[at].Handler.(*listener).Cluster = &fakeMember{other, at, other.stations[at].parts.Cluster}
 	}
-	believes("a", "b")
-	believes("b", "c")
-	believes("c", "c")
+	setHome("a", "b")
+	setHome("b", "c")
+	setHome("c", "c")
 	c.stations["a"].do("POST", "/objects/x", "").wantFrom(t, "c", "a")
-	believes("c", "b")
+	setHome("c", "b")
 	got := c.stations["a"].do("POST", "/objects/x", "")
 	if got.StatusCode != 503 || !strings.Contains(got.body, "home_unknown") {
-		t.Errorf("stations that do not agree give %d %s", got.StatusCode, got.body)
+		t.Errorf("stations disagree: got %d %s, want 503 home_unknown", got.StatusCode, got.body)
 	}
 	c.stations["a"].wantCalls("x", 0)
 	c.stations["b"].wantCalls("x", 0)
 	c.stations["c"].wantCalls("x", 1)
 }
 
-// TestHomeIsDown: the error names the station, and comes from the one that was asked.
+// TestHomeIsDown checks that the receiving station responds with an error that names the home.
 func TestHomeIsDown(t *testing.T) {
-	c := tie(t, []id.Station{"a", "b"}, "x.lua", echo)
+	c := newFakeCluster(t, []id.Station{"a", "b"}, "x.lua", echo)
 	c.move("x", "b")
 	_ = c.peers["b"].Close()
-	_ = c.peers["b"].Broken(t.Context()) // it says why
+	_ = c.peers["b"].Broken(t.Context()) // waits until the connection is down
 	got := c.stations["a"].do("POST", "/objects/x", "")
 	got.wantFrom(t, "a", "")
-	if got.StatusCode != 503 || !strings.Contains(got.body, `The station \"b\" does not answer`) {
-		t.Errorf("it gives %d %s", got.StatusCode, got.body)
+	if got.StatusCode != 503 || !strings.Contains(got.body, `The station \"b\" is unreachable`) {
+		t.Errorf("got %d %s", got.StatusCode, got.body)
 	}
 	c.stations["a"].do("GET", "/api/objects/x/source", "").wantFrom(t, "a", "")
 }
 
-// TestPassedOnStreams: large bodies and answers, and uploads take the way of all.
-func TestPassedOnStreams(t *testing.T) {
-	c := tie(t, []id.Station{"a", "b"}, "x.lua", `function POST(r, call) log.info("called") return call.body end`)
+// TestForwardLargeBodies checks that large bodies, responses and files are forwarded intact.
+func TestForwardLargeBodies(t *testing.T) {
+	c := newFakeCluster(t, []id.Station{"a", "b"}, "x.lua", `function POST(r, call) log.info("called") return call.body end`)
 	c.move("x", "b")
 	text := strings.Repeat("0123456789", 500_000/10)
 	c.stations["a"].do("POST", "/objects/x", text, "Content-Type: text/plain").want(t, 200, text)
 	large := strings.Repeat(text, 10)
 	if got := c.stations["a"].do("PUT", "/api/objects/x/files/f", large); got.StatusCode != 201 {
-		t.Errorf("a large file gets %d %s", got.StatusCode, got.body)
+		t.Errorf("large upload: got %d %s", got.StatusCode, got.body)
 	}
 	if got := c.stations["a"].do("GET", "/api/objects/x/files/f", ""); got.body != large {
-		t.Errorf("of %d bytes %d come back", len(large), len(got.body))
+		t.Errorf("downloaded %d bytes, want %d", len(got.body), len(large))
 	}
 }
 
-// TestStationsAreBelieved is about a request that no station has passed on.
-func TestStationsAreBelieved(t *testing.T) {
+// TestForwardingHeader checks that a malformed forwarding header is an error, and that scripts cannot read the header.
+func TestForwardingHeader(t *testing.T) {
 	s := open(t, "x.lua", echo)
 	s.at(Serving{Stations: true}).do("GET", "/objects/x", "", forwardingHeader+": no").wantError(t, 500, "internal")
 	if !slices.Contains(slices.Collect(maps.Keys(withheld)), forwardingHeader) {
-		t.Error("scripts see what stations tell each other")
+		t.Error("scripts can read the forwarding header")
 	}
 }

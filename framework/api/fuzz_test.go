@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// FuzzRequest sends any request that net/http can read, as an operator and as a visitor. The
-// station never answers with a fault of its own.
+// FuzzRequest checks that no request that net/http accepts causes an internal error, whether from an operator or a visitor.
 func FuzzRequest(f *testing.F) {
 	for _, text := range []string{
 		"GET /objects/a?x=1&x=%ff HTTP/1.1\r\nHost: localhost\r\n\r\n",
 		"GET /api/objects?limit=1&cursor=a HTTP/1.0\r\nHost: [::1]:80\r\n\r\n",
 		"GET http://localhost/api/objects/a@here/logs?since=1.5&field.x=y HTTP/1.1\r\nHost: x\r\n\r\n",
 		"GET /api/objects/a/files/f HTTP/1.1\r\nHost: localhost\r\nRange: bytes=0-\r\nIf-Range: x\r\n\r\n",
-		"POST /objects/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 36\r\n\r\n{\"action\":\"rollback\",\"version_id\":1}",
+		"POST /objects/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 36\r\n\r\n" +
+			"{\"action\":\"rollback\",\"version_id\":1}",
 		"POST /objects/a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n3\r\na=1\r\n0\r\n\r\n",
 		"PUT /api/objects/a/state?key=k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n{",
 		"PUT /api/objects/b/source HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n{\"code\":\"\"}",
@@ -33,7 +33,7 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, at := range []*station{s, public} {
 			r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))
-			if err != nil || strings.Contains(r.RequestURI, "changes") { // which has no end
+			if err != nil || strings.Contains(r.RequestURI, "changes") { // the change stream never ends
 				return
 			}
 			at.t = t
@@ -44,14 +44,14 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-// discard is a response that goes nowhere, and costs nothing to a benchmark.
+// discard is an http.ResponseWriter that drops the response, so that it adds no cost to a benchmark.
 type discard struct{ header http.Header }
 
 func (d *discard) Header() http.Header       { return d.header }
 func (*discard) Write(b []byte) (int, error) { return len(b), nil }
 func (*discard) WriteHeader(int)             {}
 
-// BenchmarkCall is a call from the request to its answer, without a connection.
+// BenchmarkCall measures a call from request to response, without a connection.
 func BenchmarkCall(b *testing.B) {
 	s := open(b, "hello.lua", "function GET(r) return { hello = r.name } end POST = GET")
 	for method, body := range map[string]string{"GET": "", "POST": `{"name":"world"}`} {

@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// TestSiteHasOnlyItsOwnNames checks that a visitor cannot avoid a proxy's rule for a host name by using another name for the site.
+// TestSiteHasOnlyItsOwnNames checks that a visitor cannot bypass a proxy's rule for a host name by using another name for the site.
 func TestSiteHasOnlyItsOwnNames(t *testing.T) {
 	const page = " function GET() return 'page' end"
 	s := open(t,
@@ -63,7 +63,7 @@ func TestSiteHasOnlyItsOwnNames(t *testing.T) {
 			r.RemoteAddr = "127.0.0.1:9"
 		}
 		if c.from == proxied {
-			r.Header.Set("X-Forwarded-For", "127.0.0.1") // a careless proxy lets the client choose this
+			r.Header.Set("X-Forwarded-For", "127.0.0.1") // a careless proxy lets the client set this header
 		}
 		if c.method == http.MethodOptions {
 			r.Header.Set("Origin", "https://other.example")
@@ -75,7 +75,7 @@ func TestSiteHasOnlyItsOwnNames(t *testing.T) {
 	}
 }
 
-// TestForwardedProto checks that X-Forwarded-Proto is read as a list, of which only the values of trusted proxies count.
+// TestForwardedProto checks that X-Forwarded-Proto is read as a list, and that only values from trusted proxies count.
 func TestForwardedProto(t *testing.T) {
 	l := &listener{Serving: Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	const oneProxy, twoProxies = "198.51.100.1", "198.51.100.1, 10.0.0.2"
@@ -103,7 +103,7 @@ func TestForwardedProto(t *testing.T) {
 	}
 }
 
-// An escaped slash stays escaped, whatever other byte the path contains.
+// TestEscapedSlashSurvivesUnescapedBytes checks that %2F stays escaped, no matter what other bytes the path contains.
 func TestEscapedSlashSurvivesUnescapedBytes(t *testing.T) {
 	for c := range 256 {
 		u, err := url.ParseRequestURI("/a%2Fb" + string([]byte{byte(c)}))

@@ -20,7 +20,7 @@ func (d damagedState) State(ctx context.Context, q storage.StateQuery) (storage.
 	return d.store.State(ctx, q)
 }
 
-// All objects with jobs are listed, page by page, and a damaged one hides no other.
+// TestJobsOfAllObjects checks paging through the objects that have jobs, and that a damaged object does not hide the others.
 func TestJobsOfAllObjects(t *testing.T) {
 	script := `function POST() schedule.after(3600, "f") end function f() end`
 	s := open(t, "a.lua", script, "b.lua", script, "c.lua", script, "d.lua", script)

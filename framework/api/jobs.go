@@ -15,15 +15,17 @@ import (
 // jobsPage is the default page size of /api/jobs.
 const jobsPage = 100
 
-// jobs serves GET /api/jobs. Its cursor is the last object ID.
+// jobs serves GET /api/jobs. The cursor is the last object ID.
 func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (*apitypes.JobSummaryList, error) {
 	q := storage.ObjectsQuery{}
 	var err error
-	if q.Limit, err = limit(p, jobsPage); err != nil {
+	q.Limit, err = limit(p, jobsPage)
+	if err != nil {
 		return nil, err
 	}
 	if after, ok := p["cursor"]; ok {
-		if q.After, err = id.ParseObject(after); err != nil {
+		q.After, err = id.ParseObject(after)
+		if err != nil {
 			return nil, badCursor()
 		}
 	}
@@ -108,30 +110,30 @@ func (x *exchange) manageJobs(ctx context.Context, object id.Object, _ args) (*a
 	case order.Action == scheduler.ResumeJobs:
 		resumed, err := x.Jobs.Queue.ResumeJobs(ctx, object, x.id)
 		if !resumed {
-			return result("The object runs its jobs already"), err
+			return result("The object's jobs were not paused"), err
 		}
-		return result("The object runs its jobs from now on"), err
+		return result("Resumed the object's jobs"), err
 	case order.Action != scheduler.RunJob && order.Action != scheduler.RetryJob && order.Action != scheduler.CancelJob:
-		return nil, errs.New(errs.Invalid, "bad_body", `"action" is run, retry, cancel or resume.`)
+		return nil, errs.New(errs.Invalid, "bad_body", `The field "action" must be "run", "retry", "cancel" or "resume".`)
 	case order.Action == scheduler.RetryJob && sent.Name == "":
 		n, err := x.Jobs.RetryJobs(ctx, object, x.id)
-		return result(fmt.Sprintf("Jobs that have failed run now: %d", n)), err
+		return result(fmt.Sprintf("Failed jobs queued for retry: %d", n)), err
 	case order.Action == scheduler.CancelJob && sent.Name == "":
 		n, err := x.Jobs.Queue.CancelFailedJobs(ctx, object, x.id)
-		return result(fmt.Sprintf("Permanently failed jobs cancelled: %d", n)), err
+		return result(fmt.Sprintf("Permanently failed jobs canceled: %d", n)), err
 	case sent.Name == "":
-		return nil, errs.New(errs.Invalid, "bad_body", `"name" is missing: that of the job.`)
+		return nil, errs.New(errs.Invalid, "bad_body", `The field "name" is missing. Set it to the name of the job.`)
 	}
 	run, err := x.Jobs.ManageJob(ctx, order)
 	switch {
 	case run == nil && order.Action == scheduler.CancelJob:
-		return result("The job is cancelled"), err
+		return result("Canceled the job"), err
 	case run == nil:
-		return result("The job runs as soon as its object is free"), err
+		return result("The job will run as soon as its object is free"), err
 	}
-	response := result(fmt.Sprintf("The job has run, in %v", run.Took.Round(time.Millisecond)))
+	response := result(fmt.Sprintf("The job finished in %v", run.Took.Round(time.Millisecond)))
 	if run.Error != "" {
-		response.Message = "The job has failed: " + run.Error
+		response.Message = "The job failed: " + run.Error
 	}
 	response.Run = new(toJobRun(run))
 	return response, err

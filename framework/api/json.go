@@ -16,14 +16,14 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// checkKnownFields returns errs.Invalid if body has a field that the struct lacks. Use it where ignoring a misspelled
+// checkKnownFields returns errs.Invalid if body has a field that is not in the struct. Use this function where ignoring a misspelled
 // field would change the meaning of a request.
 func checkKnownFields(body []byte, to any) error {
 	d := json.NewDecoder(bytes.NewReader(trimBOM(body)))
 	d.DisallowUnknownFields()
 	if err := d.Decode(to); err != nil {
 		return errs.New(errs.Invalid, "bad_json",
-			"The body has a field that means nothing here: %s.", strings.TrimPrefix(err.Error(), "json: "))
+			"The request body is invalid: %s.", strings.TrimPrefix(err.Error(), "json: "))
 	}
 	return nil
 }
@@ -54,7 +54,7 @@ func orEmpty[T any](list []T) []T {
 	return list
 }
 
-// orNil makes sure that an empty list is omitted.
+// orNil returns nil for an empty list, so that the list is omitted from the JSON output.
 func orNil[S ~[]T, T any](list S) S {
 	if len(list) == 0 {
 		return nil
@@ -81,16 +81,16 @@ func jsonFields(body []byte, what string, to any) error {
 	var sent map[string]json.RawMessage
 	err := json.Unmarshal(trimBOM(body), &sent)
 	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is {
-		err = fmt.Errorf("it is a JSON %s, and must be an object", wrong.Value)
+		err = fmt.Errorf("expected a JSON object, got a JSON %s", wrong.Value)
 	}
 	if err == nil && !utf8.Valid(body) {
-		err = errors.New("it is not UTF-8")
+		err = errors.New("invalid UTF-8")
 	}
 	if err == nil {
 		err = setFields(reflect.ValueOf(to).Elem(), sent)
 	}
 	if err != nil {
-		return errs.New(errs.Invalid, "bad_json", "The body is not the JSON of a %s: %v.", what, err)
+		return errs.New(errs.Invalid, "bad_json", "The JSON body of the %s request is invalid: %v.", what, err)
 	}
 	return nil
 }
@@ -125,10 +125,10 @@ func inField(name string, err error) error {
 		if wrong.Type == reflect.TypeFor[[]byte]() {
 			want = "a string in base64"
 		}
-		return fmt.Errorf("%q has a JSON %s in place of %s", name, wrong.Value, want)
+		return fmt.Errorf("in %q, expected %s, got a JSON %s", name, want, wrong.Value)
 	}
 	if err != nil {
-		return fmt.Errorf("in %q is %w", name, err)
+		return fmt.Errorf("field %q: %w", name, err)
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func (x *exchange) logs(ctx context.Context, object id.Object, p args) (*apitype
 	}, err
 }
 
-// toLogEntry converts an entry without its IDs.
+// toLogEntry converts a stored entry, leaving out its IDs.
 func toLogEntry(e *storage.Entry) apitypes.LogEntry {
 	return apitypes.LogEntry{
 		Timestamp: apitypes.Time(e.Time),
@@ -54,22 +54,26 @@ func toStoredLogEntry(e *logs.Entry) apitypes.LogEntry {
 // logsPage is the default page size for log entries.
 const logsPage = 100
 
-// logsQuery parses a log query. params lists the parameters of the operation; all others filter by field.
+// logsQuery parses a log query. params lists the operation's own parameters. Any other parameter is a field filter.
 func logsQuery(object id.Object, p args, params string) (q storage.LogsQuery, err error) {
 	q = storage.LogsQuery{Object: object, Cursor: p["cursor"], Text: p["q"], Oldest: p["order"] == "asc"}
-	if q.Fields, err = fieldFilters(p, params); err != nil {
+	q.Fields, err = fieldFilters(p, params)
+	if err != nil {
 		return q, err
 	}
 	if err := checkOrder(p); err != nil {
 		return q, err
 	}
-	if q.Levels, err = levels(p); err != nil {
+	q.Levels, err = levels(p)
+	if err != nil {
 		return q, err
 	}
-	if q.Limit, err = limit(p, logsPage); err != nil {
+	q.Limit, err = limit(p, logsPage)
+	if err != nil {
 		return q, err
 	}
-	if q.Since, err = timeParam(p, "since"); err != nil {
+	q.Since, err = timeParam(p, "since")
+	if err != nil {
 		return q, err
 	}
 	q.Until, err = timeParam(p, "until")
@@ -79,7 +83,7 @@ func logsQuery(object id.Object, p args, params string) (q storage.LogsQuery, er
 // fieldPrefix marks a log field whose name is also the name of a parameter or an alias flag.
 const fieldPrefix = "field."
 
-// columns lists the built-in fields of a log entry. They hide a script's fields of the same names.
+// columns lists the built-in fields of a log entry. They shadow any script-defined fields with the same names.
 const columns = "entry_id timestamp level message object_id"
 
 // fieldFilters returns a filter for each parameter that is not in params. It returns errs.Invalid for a reserved name.
@@ -93,8 +97,9 @@ func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
 		case slices.Contains(known, name):
 		case slices.Contains(reserved, name):
 			return nil, errs.New(errs.Invalid, "unknown_parameter",
-				"Not known here: %q. Known are %s, and names of fields; that of one which is called like a parameter is written %sNAME.",
-				name, strings.TrimSuffix(params, " *"), fieldPrefix)
+				"The parameter %q is not supported here. Use %s, or the name of a log field. "+
+					"To filter by a field with a reserved name, write %sNAME.",
+				name, strings.Join(strings.Fields(strings.TrimSuffix(params, " *")), ", "), fieldPrefix)
 		default:
 			if _, prefixed := p[fieldPrefix+name]; !prefixed {
 				values[name] = value
@@ -103,7 +108,7 @@ func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
 	}
 	if len(values) > storage.MaxFields {
 		return nil, errs.New(errs.Invalid, "bad_field",
-			"The query asks for %d fields; at most %d are allowed.", len(values), storage.MaxFields)
+			"The query filters on %d fields, but the limit is %d.", len(values), storage.MaxFields)
 	}
 	var fields []storage.FieldFilter
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -130,10 +135,10 @@ func timeParam(p args, name string) (time.Time, error) {
 	}
 	if !ok {
 		return at, errs.New(errs.Invalid, "bad_parameter",
-			"%q is a time such as 2026-01-31T12:00:00Z, or seconds since 1970; %q is neither.", name, clip(s))
+			"The parameter %q must be a time such as 2026-01-31T12:00:00Z or a Unix timestamp in seconds, not %q.", name, clip(s))
 	}
 	if at.UnixMicro() == 0 {
-		at = time.UnixMicro(1) // 0 would be transmitted as "no time"
+		at = time.UnixMicro(1) // a zero timestamp would be interpreted as unset
 	}
 	return at, nil
 }
@@ -149,7 +154,7 @@ func epoch(s string) (time.Time, bool) {
 	return time.Unix(int64(seconds), int64(nanos)), err == nil
 }
 
-// levels parses the parameter "level", a case-insensitive, comma-separated list.
+// levels parses the "level" parameter, a case-insensitive, comma-separated list.
 func levels(p args) ([]storage.Level, error) {
 	s, ok := p["level"]
 	if !ok {
@@ -161,7 +166,7 @@ func levels(p args) ([]storage.Level, error) {
 		level := storage.Level(strings.ToUpper(strings.TrimSpace(name)))
 		if !slices.Contains(known, level) {
 			return nil, errs.New(errs.Invalid, "bad_parameter",
-				`"level" is one or several of DEBUG, INFO, WARNING, ERROR, CRITICAL; %q is none.`, clip(name))
+				`Unknown log level %q. Use one or more of DEBUG, INFO, WARNING, ERROR and CRITICAL, separated by commas.`, clip(name))
 		}
 		found = append(found, level)
 	}

@@ -72,8 +72,8 @@ func toReplica(r *membership.Replica) apitypes.Replica {
 	return replica
 }
 
-// test serves POST /api/objects/{id}/test. It runs the tests of the draft in the body or, without a body, of the live version.
-// Failed tests are part of a successful response, but a draft that could not be saved is an error.
+// test serves POST /api/objects/{id}/test. It tests the draft in the body or, without a body, the live version.
+// Test failures are reported in a successful response, but a draft that would be rejected on save causes an error.
 func (x *exchange) test(ctx context.Context, object id.Object, _ args) (*apitypes.TestReport, error) {
 	if x.r.Method != http.MethodPost || x.r.ContentLength == 0 { // the alias ?test=true is a GET
 		report, err := x.Sources.Test(ctx, object)

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
@@ -19,18 +20,18 @@ import (
 // c.Uploads. After an error, c.Uploads holds the files staged so far.
 func (x *exchange) readForm(c *model.Call, boundary string) error {
 	if boundary == "" {
-		return errs.New(errs.Invalid, "bad_form", "The Content-Type of the multipart form names no boundary.")
+		return errs.New(errs.Invalid, "bad_form", "The multipart form's Content-Type has no boundary parameter.")
 	}
 	if x.r.ContentLength > maxFiles+x.maxBody() {
 		return x.tooLarge()
 	}
 	body := &formBody{body: x.body(), free: smallBody}
-	// The final boundary may lack its line break.
-	parts := multipart.NewReader(io.MultiReader(body, strings.NewReader("\r\n"), cut{}), boundary)
+	// The final boundary might be missing its line break.
+	parts := multipart.NewReader(io.MultiReader(body, strings.NewReader("\r\n"), unexpectedEOF{}), boundary)
 	for {
 		part, err := parts.NextPart()
 		if err == io.EOF || err != nil && body.read == 0 { //nolint:errorlint // a wrapped io.EOF means that the form is truncated
-			_, err = io.Copy(io.Discard, body) // drain it, so that net/http can detect a disconnect
+			_, err = io.Copy(io.Discard, body) // drain the body, so that net/http can detect a disconnect
 			return body.fault(err)
 		}
 		if err != nil {
@@ -53,13 +54,13 @@ func (x *exchange) readForm(c *model.Call, boundary string) error {
 }
 
 func badForm(err error) error {
-	return &errs.Error{Kind: errs.Invalid, Code: "bad_form", Op: "api.takeForm", Err: err, Message: "The multipart form is malformed."}
+	return &errs.Error{Kind: errs.Invalid, Code: "bad_form", Op: "api.readForm", Err: err, Message: "The multipart form is malformed."}
 }
 
 // namesOf returns the "name" and "filename" parameters of a Content-Disposition header, if present.
 func namesOf(disposition string) map[string]string {
 	_, names, err := mime.ParseMediaType(disposition)
-	if err != nil { // such as filename=my file.txt
+	if err != nil { // a malformed header, such as filename=my file.txt
 		names = map[string]string{}
 		for _, m := range nameParameter.FindAllStringSubmatch(disposition, -1) {
 			names[strings.ToLower(m[1])] = strings.Trim(m[2], "\" \t")
@@ -82,22 +83,25 @@ func readFormField(c *model.Call, body *formBody, part *multipart.Part, name str
 // readFormFile stages one file and appends it to c.Uploads.
 func (x *exchange) readFormFile(c *model.Call, body *formBody, part *multipart.Part, field, name string) error {
 	if c.Method == http.MethodGet || c.Method == http.MethodHead {
-		return errs.New(errs.Invalid, "bad_form", "A %s request cannot upload files; send the form with POST.", c.Method)
+		return errs.New(errs.Invalid, "bad_form", "A %s request cannot upload files. Send the form with POST.", c.Method)
 	}
 	name = utf8Text(name)
 	u := model.Uploaded{Field: utf8Text(field), Name: name[strings.LastIndexAny(name, `/\`)+1:], Type: part.Header.Get("Content-Type")}
 	if len(u.Name) > maxName {
-		return badForm(errors.New("the name of a file is too long"))
+		return badForm(errors.New("file name too long"))
 	}
 	if _, _, err := contentType(u.Type); err != nil || storage.CheckMediaType(u.Type) != nil {
-		u.Type = essence(u.Type) // email gateways relay whatever the email client wrote
+		u.Type = bareMediaType(u.Type) // email gateways relay whatever the email client wrote
 	}
 	file := &filePart{body: body, part: part}
 	first := make([]byte, 1)
-	if n, _, err := storage.ReadChunk(file, first); err != nil {
+	n, _, err := storage.ReadChunk(file, first)
+	if err != nil {
 		return err
-	} else if first = first[:n]; n == 0 && name == "" {
-		return nil // browsers send this if no file was chosen
+	}
+	first = first[:n]
+	if n == 0 && name == "" {
+		return nil // browsers send an empty part if no file was chosen
 	}
 	if len(c.Uploads) == maxParts {
 		return errs.New(errs.TooLarge, "", "The form has more than %d files.", maxParts)
@@ -118,18 +122,19 @@ func (x *exchange) readFormFile(c *model.Call, body *formBody, part *multipart.P
 	return nil
 }
 
-// filePart reads one file of a form.
+// filePart reads one file from a form.
 type filePart struct {
 	body *formBody
 	part *multipart.Part
 }
 
-// Read implements io.Reader. It returns the errors of formBody, and errs.TooLarge if the form's files exceed maxFiles
+// Read implements io.Reader. It returns any error from formBody, or errs.TooLarge if the form's files exceed maxFiles
 // in total.
 func (f *filePart) Read(b []byte) (int, error) {
 	n, err := f.part.Read(b)
-	if f.body.files += int64(n); f.body.files > maxFiles {
-		return 0, errs.New(errs.TooLarge, "", "The files of the form are larger than %d bytes together.", maxFiles)
+	f.body.files += int64(n)
+	if f.body.files > maxFiles {
+		return 0, errs.New(errs.TooLarge, "", "The files in the form exceed the total limit of %s.", textutil.Size(maxFiles))
 	}
 	if err != nil && err != io.EOF { //nolint:errorlint // only io.EOF itself is the end of the part
 		err = f.body.fault(err)
@@ -137,12 +142,12 @@ func (f *filePart) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// formBody reads the body of a multipart form. In addition to the time limit of body, it limits the size of everything
+// formBody reads the body of a multipart form. In addition to enforcing the usual time limit, it limits the size of everything
 // except file contents: fields, part headers and boundaries.
 type formBody struct {
 	*body
 	files int64 // bytes of file contents read so far
-	free  int64 // bytes of other data for which memory is reserved
+	free  int64 // bytes of memory reserved for non-file data
 }
 
 // Read implements io.Reader. It returns the same errors as readBody.
@@ -157,7 +162,7 @@ func (b *formBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// bound enforces the size limit and reserves memory for the data outside of files.
+// bound enforces the size limit and reserves memory for the form's non-file data.
 func (b *formBody) bound() error {
 	other := b.read - b.files
 	if other > b.x.maxBody() || b.x.gzipped && b.read > b.x.maxBody() {
@@ -172,12 +177,12 @@ func (b *formBody) bound() error {
 	return nil
 }
 
-// cut is appended to a body to turn truncation into io.ErrUnexpectedEOF. Package multipart would otherwise treat a form
-// that is cut within a part's headers as complete.
-type cut struct{}
+// unexpectedEOF is appended to a body to turn truncation into io.ErrUnexpectedEOF. Package multipart would otherwise treat a form
+// that is cut off within a part's headers as complete.
+type unexpectedEOF struct{}
 
 // Read implements io.Reader.
-func (cut) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
+func (unexpectedEOF) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
 // fault returns the body's read error if there is one. Otherwise it reports a non-nil err as a malformed form.
 func (b *formBody) fault(err error) error {

@@ -14,7 +14,7 @@ import (
 // jsonObject is a JSON object in the OpenAPI document.
 type jsonObject = map[string]any
 
-// openapi serves GET /api/openapi.json, an OpenAPI 3.1 description of the operations and of the objects in service.
+// openapi serves GET /api/openapi.json, an OpenAPI 3.1 description of the operations and of the live objects.
 func (x *exchange) openapi(ctx context.Context, _ id.Object, p args) error {
 	types := schemas{}
 	paths := map[string]jsonObject{callPath: describeCalls(callPath, "call", methods)}
@@ -48,7 +48,7 @@ func (x *exchange) openapi(ctx context.Context, _ id.Object, p args) error {
 	return err
 }
 
-// describeCalls returns the path item of a path that calls an object. The script decides what it accepts and returns.
+// describeCalls returns the OpenAPI path item for calls to an object. The request and response formats depend on the script.
 func describeCalls(path, name string, methods []string) jsonObject {
 	item := newPathItem(path)
 	for _, method := range methods {
@@ -61,7 +61,7 @@ func describeCalls(path, name string, methods []string) jsonObject {
 	return item
 }
 
-// describe returns the route's path item, and adds the schemas that it refers to.
+// describe returns the route's path item, and registers any referenced schemas in types.
 func (r *route) describe(types schemas) jsonObject {
 	item := newPathItem(r.path)
 	for method, op := range r.ops {
@@ -105,6 +105,7 @@ func (op *operation) describe(types schemas) jsonObject {
 	}
 	operation := jsonObject{
 		"operationId": strings.ToLower(strings.TrimSuffix(operationIDs.Replace(op.pattern), "_")),
+		"summary":     op.summary,
 		"parameters":  parameters,
 		"responses":   responses,
 	}

@@ -26,7 +26,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// TestOpenAPI: the document is valid OpenAPI 3.1, and has all operations of the table and all pages of objects.
+// TestOpenAPI checks that the document is valid OpenAPI 3.1 and describes every operation and every object.
 func TestOpenAPI(t *testing.T) {
 	const objects = 201
 	var scripts []string
@@ -51,6 +51,9 @@ func TestOpenAPI(t *testing.T) {
 		method, path, _ := strings.Cut(op.pattern, " ")
 		if document.Paths[path][strings.ToLower(method)] == nil {
 			t.Errorf("the document lacks %s", op.pattern)
+		}
+		if op.summary == "" {
+			t.Errorf("%s has no summary", op.pattern)
 		}
 		if hasBody := method == http.MethodPost || method == http.MethodPut; hasBody != (op.body != nil) {
 			t.Errorf("%s: every POST and PUT, and no other operation, must set body", op.pattern)
@@ -157,7 +160,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "GET /health", "")
 		c.check(200, "GET /health/ready", "")
 		c.check(200, "GET /health/summary", "")
-		time.Sleep(changesBeat)
+		time.Sleep(heartbeatInterval)
 		c.checkEvent(s.follow(t, "/api/changes"))
 
 		c.check(200, "GET /api/cluster/info", "")
@@ -180,7 +183,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	})
 }
 
-// checkJobRun validates the responses that need a running scheduler, which a station in a synctest bubble does not have.
+// checkJobRun validates the responses that need a running scheduler, which is not available in a synctest bubble.
 func checkJobRun(t *testing.T) *schemaChecker {
 	s := &station{t: t, id: "here", dir: t.TempDir(), memory: storagetest.NewMemory(), background: true}
 	s.start("a.lua", `function POST() schedule.after(1000, "later", {}, { name = "reminder" }) end function later() end`)
@@ -197,7 +200,7 @@ func checkJobRun(t *testing.T) *schemaChecker {
 	return c
 }
 
-// The validator must reject what the schemas forbid, or TestResponsesMatchOpenAPI would prove nothing.
+// TestSchemasAreStrict checks that the validator rejects invalid responses. Otherwise TestResponsesMatchOpenAPI would prove nothing.
 func TestSchemasAreStrict(t *testing.T) {
 	c := newSchemaChecker(t, open(t))
 	const object = `"object_id":"a","path":"a.lua","file":"a.lua","version":1`
@@ -217,7 +220,7 @@ func TestSchemasAreStrict(t *testing.T) {
 	}
 }
 
-// schemaChecker validates the exchanges with a station against its OpenAPI document, and records what they cover.
+// schemaChecker validates requests and responses against a station's OpenAPI document, and records their coverage.
 type schemaChecker struct {
 	t         testing.TB
 	station   *station
@@ -236,13 +239,13 @@ func newSchemaChecker(t *testing.T, s *station) *schemaChecker {
 	}
 }
 
-// on returns a checker for another station that shares the coverage of c.
+// on returns a checker for another station. The new checker shares its coverage data with c.
 func (c schemaChecker) on(s *station) *schemaChecker {
 	c.t, c.station = s.t, s
 	return &c
 }
 
-// newRequest returns the validator's input for a request, and the operation that serves it.
+// newRequest returns the validator's input for a request, and the operation that serves the request.
 func (c *schemaChecker) newRequest(method, target, body string) (*openapi3filter.RequestValidationInput, *operation) {
 	r := httptest.NewRequest(method, "http://localhost"+target, strings.NewReader(body))
 	found, values := newRouter().find(r.URL.Path)
@@ -250,7 +253,9 @@ func (c *schemaChecker) newRequest(method, target, body string) (*openapi3filter
 	input := &openapi3filter.RequestValidationInput{
 		Request:    r,
 		PathParams: map[string]string{},
-		Route:      &routers.Route{Spec: c.document, Path: found.path, PathItem: item, Method: method, Operation: item.GetOperation(method)},
+		Route: &routers.Route{
+			Spec: c.document, Path: found.path, PathItem: item, Method: method, Operation: item.GetOperation(method),
+		},
 	}
 	for _, v := range values {
 		input.PathParams[v.Name] = v.Value
@@ -258,7 +263,7 @@ func (c *schemaChecker) newRequest(method, target, body string) (*openapi3filter
 	return input, found.ops[method]
 }
 
-// check sends a request, given as "METHOD TARGET", and validates it and its response.
+// check sends a request, given as "METHOD TARGET", and validates both the request and the response.
 func (c *schemaChecker) check(status int, request, body string) {
 	c.t.Helper()
 	method, target, _ := strings.Cut(request, " ")
@@ -301,8 +306,8 @@ func (c *schemaChecker) validateResponse(input *openapi3filter.RequestValidation
 	})
 }
 
-// checkEvent validates the next event of a stream of changes.
-func (c *schemaChecker) checkEvent(events *streaming) {
+// checkEvent validates the next event in a change stream.
+func (c *schemaChecker) checkEvent(events *eventReader) {
 	c.t.Helper()
 	event, _ := events.next()
 	schema, value := c.document.Components.Schemas["ChangeEvent"].Value, c.decode(event.data)

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Parts are the parts of a station that the handlers call. All fields are required.
+// Parts holds the station components that the handlers call. All fields are required.
 type Parts struct {
 	Version string // the binary's version
 	Kernel  *kernel.Dispatcher
@@ -41,7 +41,7 @@ type Store interface {
 	Sizes(ctx context.Context, objects []id.Object) ([]int64, error)
 }
 
-// callObject runs a call. An error contains only what the caller may see.
+// callObject runs a call. The returned error contains only information that the caller is allowed to see.
 func (a *shared) callObject(ctx context.Context, c *model.Call) (model.Result, error) {
 	r, err := a.Kernel.Invoke(ctx, *c)
 	if err != nil {
@@ -50,7 +50,7 @@ func (a *shared) callObject(ctx context.Context, c *model.Call) (model.Result, e
 	return r, nil
 }
 
-// replayCall runs a recorded call for real, and redacts the response.
+// replayCall replays a recorded call as a live call, and redacts the response.
 func (a *shared) replayCall(ctx context.Context, c *model.Call) (model.Result, error) {
 	rules, err := a.Sources.Redaction(ctx, c.Object)
 	if err != nil {
@@ -61,12 +61,12 @@ func (a *shared) replayCall(ctx context.Context, c *model.Call) (model.Result, e
 	return r, err
 }
 
-// objectDetails is what a listing shows about an object in addition to its source.
+// objectDetails holds the information about an object that a listing shows and that model.Source does not contain.
 type objectDetails struct {
 	sources.Details
 	Home      id.Station
 	Queued    int  // waiting calls
-	Reachable bool // the home reported Queued
+	Reachable bool // whether the object's home responded with a value for Queued
 }
 
 // details returns the details of the listed objects, in the same order.

@@ -15,8 +15,8 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// servePublic serves a request to the public listener, the one with serves = "objects". It offers only /health and calls
-// of public objects. The API and its aliases do not exist there, so ?state=true is an ordinary parameter for the script.
+// servePublic serves a request to the public listener, the one with serves = "objects". It offers only /health and calls to
+// public objects. The API and its aliases do not exist there, so ?state=true is an ordinary parameter for the script.
 func (x *exchange) servePublic() error {
 	if x.path() == "/health" {
 		return x.run(x.routes.byPattern("/health"), "", "", nil)
@@ -25,7 +25,7 @@ func (x *exchange) servePublic() error {
 	if err != nil {
 		host, _ := hostName(x.r.Host)
 		return errs.New(errs.NotFound, "no_such_path",
-			"There is nothing at %q: no script names %q in `object.host`. Public objects are at /objects/{id}.",
+			"There is nothing at %q, because no script lists %q in `object.host`. Public objects are at /objects/{id}.",
 			clip(x.r.URL.Path), clip(host))
 	}
 	object, err := id.ParseObject(name)
@@ -39,7 +39,7 @@ func (x *exchange) servePublic() error {
 	return x.invoke(object, "", query)
 }
 
-// checkRate applies the rate limit of the public listener. It returns errs.Busy if the client exceeds it.
+// checkRate applies the public listener's rate limit. It returns errs.Busy if the client exceeds the limit.
 func (x *exchange) checkRate() error {
 	if !x.ObjectsOnly || x.Rate == 0 {
 		return nil
@@ -55,8 +55,8 @@ type rateLimiter struct {
 
 const (
 	maxClients = 10_000          // clients tracked at once; the least recently seen is evicted
-	burst      = 10              // bucket size in seconds of requests; a page loads many files
-	maxWait    = 5 * time.Second // longest delay beyond the burst; a delayed browser sends its other requests later
+	burst      = 10              // bucket size, in seconds' worth of requests, because one page loads many files
+	maxWait    = 5 * time.Second // maximum delay once the burst is used up; delaying also slows a browser's later requests
 )
 
 // newRateLimiter returns a limiter for perSecond requests per second. Zero means no limit.
@@ -68,8 +68,8 @@ func newRateLimiter(perSecond int) *rateLimiter {
 	return &rateLimiter{perSecond, clients}
 }
 
-// admit delays a request that exceeds the client's rate, and returns errs.Busy if the delay would exceed maxWait. IPv6
-// clients are identified by their /64 prefix, because a client controls all addresses within it.
+// admit delays a request that exceeds the client's rate limit, and returns errs.Busy if the delay would exceed maxWait. IPv6
+// clients are identified by their /64 prefix, because a client controls all addresses within its prefix.
 func (l *rateLimiter) admit(ctx context.Context, client netip.Addr) error {
 	if l.perSecond == 0 {
 		return nil
@@ -79,31 +79,31 @@ func (l *rateLimiter) admit(ctx context.Context, client netip.Addr) error {
 	if !known {
 		limiter = rate.NewLimiter(rate.Limit(l.perSecond), burst*l.perSecond)
 		if before, found, _ := l.clients.PeekOrAdd(client, limiter); found {
-			limiter = before // another request came first
+			limiter = before // a concurrent request created a limiter first
 		}
 	}
 	if limiter.Allow() {
 		return nil
 	}
-	turn := limiter.Reserve()
-	if wait := turn.Delay(); wait <= maxWait {
+	reservation := limiter.Reserve()
+	if wait := reservation.Delay(); wait <= maxWait {
 		select {
 		case <-time.After(wait):
 			return nil
 		case <-ctx.Done(): // the client disconnected
 		}
 	}
-	turn.Cancel()
+	reservation.Cancel()
 	return &errs.Error{
 		Kind:       errs.Busy,
 		Code:       "rate_limit",
 		RetryAfter: time.Second,
-		Message:    "Too many requests came from this address; try again later.",
+		Message:    "Too many requests from this address. Try again later.",
 	}
 }
 
 // findClient returns the client's address and whether it used HTTPS. It accepts X-Forwarded-For and X-Forwarded-Proto
-// from local and configured proxies. The client is the last address that is not a trusted proxy; earlier ones may be
+// from local and configured proxies. The client is the last address that is not a trusted proxy; earlier addresses may be
 // forged.
 func (x *exchange) findClient() (client netip.Addr, secure bool) {
 	client, secure = parseAddress(x.r.RemoteAddr), x.r.TLS != nil
@@ -116,7 +116,8 @@ func (x *exchange) findClient() (client netip.Addr, secure bool) {
 		if !a.IsValid() {
 			break
 		}
-		if client = a; !x.isProxy(a) {
+		client = a
+		if !x.isProxy(a) {
 			break
 		}
 		proxies++

@@ -14,8 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// TestRate: a client may ask for so much each second, and for some seconds' worth at once. What is
-// beyond that waits for its turn, and a flood is refused.
+// TestRate checks that the limiter admits a burst immediately, delays the next requests, and refuses those that would wait too long.
 func TestRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const perSecond = 4
@@ -31,20 +30,20 @@ func TestRate(t *testing.T) {
 				if err == nil {
 					admitted <- took
 				} else if e := errs.From(err); e.Kind != errs.Busy || e.RetryAfter != time.Second || took > 0 {
-					t.Errorf("a request is refused after %v: %v", took, err)
+					t.Errorf("a request was refused after %v: %v", took, err)
 				}
 			})
 		}
 		synctest.Wait()
 		if n := len(admitted); n != burst*perSecond {
-			t.Errorf("%d requests are admitted at once", n)
+			t.Errorf("%d requests were admitted at once, want %d", n, burst*perSecond)
 		}
 		if err := l.admit(t.Context(), ada); err != nil || time.Since(began) > 0 {
 			t.Errorf("another client: %v after %v", err, time.Since(began))
 		}
 		all.Wait()
 		if n := len(admitted); n != (burst+int(maxWait.Seconds()))*perSecond || time.Since(began) != maxWait {
-			t.Errorf("%d requests are admitted in %v", n, time.Since(began))
+			t.Errorf("%d requests were admitted in %v", n, time.Since(began))
 		}
 		for range 1000 {
 			if err := newRateLimiter(0).admit(t.Context(), eve); err != nil {
@@ -54,12 +53,12 @@ func TestRate(t *testing.T) {
 	})
 }
 
-// TestRateOfPage: a page with hundreds of pictures has all of them at once, and also if somebody
-// loads it again and again, whether the browser has 6 connections or the 100 streams of HTTP/2.
-func TestRateOfPage(t *testing.T) {
+// TestRateLimitAllowsPageLoads checks that a page with hundreds of images loads without delay, and that reloading the page never
+// fails. It tests both six connections and 100 HTTP/2 streams.
+func TestRateLimitAllowsPageLoads(t *testing.T) {
 	for _, connections := range []int{6, 100} {
 		synctest.Test(t, func(t *testing.T) {
-			l, began := newRateLimiter(50), time.Now() // the default of the setting
+			l, began := newRateLimiter(50), time.Now() // the default rate
 			for page := range 5 {
 				var all sync.WaitGroup
 				var left atomic.Int64
@@ -82,8 +81,7 @@ func TestRateOfPage(t *testing.T) {
 	}
 }
 
-// TestPublicRateLimit: what is counted are requests of any kind, by the address behind the proxy,
-// which a client cannot choose.
+// TestPublicRateLimit checks that all requests count against the address that the proxy reports, which a client cannot forge.
 func TestPublicRateLimit(t *testing.T) { synctest.Test(t, publicRateLimit) }
 
 func publicRateLimit(t *testing.T) {
@@ -107,8 +105,8 @@ func publicRateLimit(t *testing.T) {
 	}
 	synctest.Wait()
 	began := time.Now()
-	public.do("GET", "/objects/a", "", "X-Forwarded-For: 192.0.2.2").seen(t)
-	s.do("GET", "/objects/a", "", "X-Forwarded-For: 192.0.2.1").seen(t) // operators' listener
+	public.do("GET", "/objects/a", "", "X-Forwarded-For: 192.0.2.2").echoed(t)
+	s.do("GET", "/objects/a", "", "X-Forwarded-For: 192.0.2.1").echoed(t) // the operator listener
 	if took := time.Since(began); took > 0 {
 		t.Errorf("others waited for %v", took)
 	}
@@ -118,13 +116,13 @@ func publicRateLimit(t *testing.T) {
 	}
 }
 
-// TestClient: whoever is no proxy may write into its headers what it likes.
+// TestClient checks that X-Forwarded-For and X-Forwarded-Proto are accepted only from trusted proxies.
 func TestClient(t *testing.T) {
 	l := &listener{Serving: Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	for _, c := range []struct {
 		remote string
 		header []string
-		want   string // the client, and whether it came by HTTPS
+		want   string // the client's address, and whether it used HTTPS
 	}{
 		{"192.0.2.1:80", nil, "192.0.2.1 false"},
 		{"192.0.2.1:80", []string{"198.51.100.1"}, "192.0.2.1 false"},
@@ -135,21 +133,22 @@ func TestClient(t *testing.T) {
 		{"127.0.0.1:80", []string{"1.1.1.1, 198.51.100.1", "10.1.2.3"}, "198.51.100.1 true"}, // two proxies
 		{"127.0.0.1:80", []string{"10.1.2.3"}, "10.1.2.3 true"},
 		{"[::1]:80", []string{"1.1.1.1", "198.51.100.1:4711"}, "198.51.100.1 true"},
-		{"@", []string{"198.51.100.1"}, "198.51.100.1 true"}, // a unix socket
+		{"@", []string{"198.51.100.1"}, "198.51.100.1 true"}, // a Unix socket
 		{"127.0.0.1:80", []string{"198.51.100.1, unknown"}, "127.0.0.1 true"},
 		{"127.0.0.1:80", []string{"198.51.100.1, "}, "127.0.0.1 true"},
 		{"10.1.2.3:80", []string{"[2001:db8:1:2::9]:80"}, "2001:db8:1:2::9 true"},
 		{"10.1.2.3:80", []string{"[2001:db8:1:2::9]"}, "2001:db8:1:2::9 true"},
 		{"[::ffff:192.0.2.1]:80", nil, "192.0.2.1 false"},
 	} {
-		x := exchange{listener: l, r: &http.Request{RemoteAddr: c.remote, Header: http.Header{"X-Forwarded-For": c.header, "X-Forwarded-Proto": {"http", "HTTPS"}}}}
+		header := http.Header{"X-Forwarded-For": c.header, "X-Forwarded-Proto": {"http", "HTTPS"}}
+		x := exchange{listener: l, r: &http.Request{RemoteAddr: c.remote, Header: header}}
 		if client, secure := x.findClient(); fmt.Sprint(client, " ", secure) != c.want {
-			t.Errorf("%s with %q is %s %v, want %s", c.remote, c.header, client, secure, c.want)
+			t.Errorf("%s with %q: got %s %v, want %s", c.remote, c.header, client, secure, c.want)
 		}
 	}
 }
 
-// TestClientWithoutAddress: who asks through a unix socket has none.
+// TestClientWithoutAddress checks that call.ip is nil for a client on a Unix socket.
 func TestClientWithoutAddress(t *testing.T) {
 	s := open(t, "a.lua", "function GET(_, call) return { ip = call.ip, host = call.host, secure = call.secure } end")
 	r := httptest.NewRequest(http.MethodGet, "http://localhost/objects/a", nil)
@@ -157,12 +156,12 @@ func TestClientWithoutAddress(t *testing.T) {
 	s.send(r).want(t, http.StatusOK, `{"host":"localhost","secure":false}`)
 }
 
-// TestRateOfIPv6: a client has all addresses of the second half.
-func TestRateOfIPv6(t *testing.T) {
+// TestRateLimitIPv6 checks that all addresses in a /64 count as one client.
+func TestRateLimitIPv6(t *testing.T) {
 	l := newRateLimiter(1)
 	for i, client := range []string{"2001:db8:1:2::1", "2001:db8:1:2:3:4:5:6", "2001:db8:1:3::1"} {
 		if err := l.admit(t.Context(), netip.MustParseAddr(client)); err != nil || l.clients.Len() != 1+i/2 {
-			t.Errorf("after %s %d clients are known, %v", client, l.clients.Len(), err)
+			t.Errorf("after %s: tracking %d clients, error %v", client, l.clients.Len(), err)
 		}
 	}
 }

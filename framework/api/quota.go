@@ -11,14 +11,14 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// resource is something that a request can hold for as long as its client is slow.
+// resource is a kind of limited capacity that a request from a slow client can tie up.
 type resource int
 
 const (
 	uploadSlots   resource = iota // request bodies that are being received
 	downloadSlots                 // files and large responses that are being sent
 	bodyMemory                    // bytes of large request and response bodies in memory
-	formMemory                    // bytes of the fields of large multipart forms
+	formMemory                    // bytes of field data in large multipart forms
 	bodyDisk                      // bytes of large request bodies in temporary files
 	numResources
 )
@@ -31,7 +31,7 @@ const (
 	maxDisk      = 1 << 30
 )
 
-// resources lists the capacity of each resource in a pool, and its name in error messages.
+// resources lists each resource's capacity per pool and the name that error messages use for the resource.
 var resources = [numResources]struct {
 	capacity int64
 	name     string
@@ -46,23 +46,23 @@ var resources = [numResources]struct {
 // usage is an amount of each resource.
 type usage [numResources]int64
 
-// pool accounts for the resources of one class of callers. The zero value is an unused pool.
+// pool tracks the resources used by one class of callers. The zero value is an empty pool.
 type pool struct {
 	mu      sync.Mutex
 	used    usage
-	clients map[netip.Addr]usage // only clients that hold something
+	clients map[netip.Addr]usage // only clients that currently hold resources
 }
 
 // share identifies a client in a pool.
 type share struct {
 	client netip.Addr
-	fair   bool // the client must leave room for others
+	fair   bool // the client must leave capacity for other clients
 }
 
-// acquire reserves n units of r, or returns errs.Busy. A positive limit caps what the client holds of r.
+// acquire reserves n units of r, or returns errs.Busy. A positive limit caps how much of r the client can hold.
 //
-// A fair client is also refused while it holds more than is free. It can therefore take about half of
-// what the other clients leave, and a few addresses together cannot drain the pool.
+// If s.fair is set, a client is also refused if it already holds more than the pool has left. One client can therefore use only
+// about half of the capacity that other clients are not using, and a few addresses together cannot exhaust the pool.
 func (p *pool) acquire(s share, r resource, n, limit int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,9 +70,9 @@ func (p *pool) acquire(s share, r resource, n, limit int64) error {
 	free := resources[r].capacity - p.used[r]
 	switch {
 	case s.fair && (held[r] > free || limit > 0 && held[r]+n > limit):
-		return busy("Too many " + resources[r].name + " from this address are in progress; try again later.")
+		return busy("Too many " + resources[r].name + " from this address are in progress. Try again later.")
 	case n > free:
-		return busy("Too many " + resources[r].name + " are in progress; try again later.")
+		return busy("Too many " + resources[r].name + " are in progress. Try again later.")
 	}
 	if p.clients == nil {
 		p.clients = map[netip.Addr]usage{}
@@ -83,7 +83,7 @@ func (p *pool) acquire(s share, r resource, n, limit int64) error {
 	return nil
 }
 
-// release returns resources that the client has acquired.
+// release frees resources that the client has acquired.
 func (p *pool) release(s share, u usage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -103,7 +103,7 @@ func busy(message string) error {
 	return &errs.Error{Kind: errs.Busy, Message: message, RetryAfter: time.Second}
 }
 
-// account returns the pool that the request draws on, and its client there.
+// account returns the pool that the request draws from, and the client's share of that pool.
 func (x *exchange) account() (*pool, share) {
 	if x.simulated || x.Caller.Has(id.RoleOperator) {
 		return &x.operators, share{}
@@ -111,7 +111,7 @@ func (x *exchange) account() (*pool, share) {
 	return &x.visitors, share{client: transport.ClientKey(x.Client), fair: true}
 }
 
-// acquire reserves n units of r until release is called or the request ends. It returns errs.Busy if it cannot.
+// acquire reserves n units of r until release is called or the request ends. It returns errs.Busy if the units are not available.
 func (x *exchange) acquire(r resource, n int64) error {
 	var limit int
 	switch r {
@@ -128,7 +128,7 @@ func (x *exchange) acquire(r resource, n int64) error {
 	return nil
 }
 
-// release returns everything that the request holds.
+// release frees everything that the request holds.
 func (x *exchange) release() {
 	if x.held == (usage{}) {
 		return
@@ -138,7 +138,7 @@ func (x *exchange) release() {
 	x.held = usage{}
 }
 
-// releaseOnly returns what the request holds of r.
+// releaseOnly frees all of resource r that the request holds.
 func (x *exchange) releaseOnly(r resource) {
 	var u usage
 	u[r], x.held[r] = x.held[r], 0
@@ -146,7 +146,7 @@ func (x *exchange) releaseOnly(r resource) {
 	p.release(s, u)
 }
 
-// reserveResponse takes a download slot if body is large enough to wait for a slow client.
+// reserveResponse reserves a download slot if body is large enough that a slow client could stall the write.
 func (x *exchange) reserveResponse(body []byte) error {
 	if len(body) <= smallBody || x.r.Method == http.MethodHead {
 		return nil

@@ -35,7 +35,8 @@ func (c stalledClient) Write([]byte) (int, error) {
 	return 0, io.ErrClosedPipe
 }
 
-// TestTransfersPerClient stalls one transfer, then repeats it from the same address, from others, and as the operator.
+// TestTransfersPerClient stalls one transfer, then starts the same transfer from the same address, from other addresses,
+// and as the operator.
 func TestTransfersPerClient(t *testing.T) {
 	fileHeader := "--B\r\nContent-Disposition: form-data; name=f; filename=f\r\n\r\n"
 	for _, c := range []struct{ name, method, query, contentType, body string }{
@@ -132,7 +133,7 @@ func TestGETCannotUpload(t *testing.T) {
 	}
 }
 
-// TestVisitorBodyLimit checks that the lower limit follows the caller, even on the operator's listener.
+// TestVisitorBodyLimit checks that the lower body limit applies to visitors even on the operator listener.
 func TestVisitorBodyLimit(t *testing.T) {
 	const limit = 100_000
 	s := open(t, "a.lua", transfers).at(Serving{MaxVisitorBody: limit})
@@ -154,9 +155,9 @@ func TestVisitorBodyLimit(t *testing.T) {
 	}
 }
 
-// TestForwardedVisitorLimits checks that the object's home applies the limits of the station that the visitor reached.
+// TestForwardedVisitorLimits checks that the object's home applies the limits of the station that the visitor connected to.
 func TestForwardedVisitorLimits(t *testing.T) {
-	c := tie(t, []id.Station{"a", "b"}, "site.lua", transfers)
+	c := newFakeCluster(t, []id.Station{"a", "b"}, "site.lua", transfers)
 	c.move("site", "b")
 	public := c.stations["a"].at(Serving{ObjectsOnly: true, MaxVisitorBody: 10, DownloadsPerClient: 1})
 	greedy := share{client: netip.MustParseAddr("192.0.2.1"), fair: true}

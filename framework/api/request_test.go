@@ -14,17 +14,17 @@ import (
 
 const asJSON = "Content-Type: application/json"
 
-// TestQueryMalformed: an object gets what its caller may have meant, and who looks or
-// changes something hears what is wrong.
+// TestQueryMalformed checks that a malformed query is parsed leniently for a call, but refused by API operations.
 func TestQueryMalformed(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	calls := 0
 	for q, want := range map[string]map[string][]string{
-		"a=%": {"a": {"%"}}, "a=100%+sure": {"a": {"100% sure"}}, "a=%2": {"a": {"%2"}}, "a=%zz%41": {"a": {"%zzA"}}, "%g0=%%41": {"%g0": {"%A"}},
+		"a=%": {"a": {"%"}}, "a=100%+sure": {"a": {"100% sure"}}, "a=%2": {"a": {"%2"}},
+		"a=%zz%41": {"a": {"%zzA"}}, "%g0=%%41": {"%g0": {"%A"}},
 		"a=%E9t%E9": {"a": {"été"}}, "a=\xe9": {"a": {"é"}}, "%c3=%80+1": {"Ã": {"€ 1"}}, "a=%81": {"a": {"\ufffd"}},
 	} {
 		calls++
-		if diff := cmp.Diff(want, s.do("GET", "/objects/a?"+q, "").seen(t).Query); diff != "" {
+		if diff := cmp.Diff(want, s.do("GET", "/objects/a?"+q, "").echoed(t).Query); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", q, diff)
 		}
 		s.do("GET", "/api/objects?"+q, "").wantError(t, 400, "bad_query")
@@ -34,7 +34,7 @@ func TestQueryMalformed(t *testing.T) {
 	s.wantCalls("a", calls)
 }
 
-// TestRawQuery: a script gets the query as its sender wrote and signed it.
+// TestRawQuery checks that a script receives the query unchanged, so that it can verify a signature.
 func TestRawQuery(t *testing.T) {
 	s := open(t, "a.lua", "function POST(_, call) return call.raw_query end")
 	for _, q := range []string{"", "step=2&lang=de", "lang=de&step=2", "lang=d%65&&step=2+", "a=%&b;c=%C3%bc&=", "?"} {
@@ -42,15 +42,16 @@ func TestRawQuery(t *testing.T) {
 	}
 }
 
-// TestBody: what a script sees of a body, by its type.
+// TestBody checks how each content type is presented to a script.
 func TestBody(t *testing.T) {
-	const multi = "--B\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n1\r\n--B\r\nContent-Disposition: form-data; name=\"b\"\r\n\r\nü\r\nx\r\n--B--\r\n"
+	const multi = "--B\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n1\r\n" +
+		"--B\r\nContent-Disposition: form-data; name=\"b\"\r\n\r\nü\r\nx\r\n--B--\r\n"
 	type fields = map[string][]string
 	multiFields := fields{"a": {"1"}, "b": {"ü\r\nx"}}
 	s := open(t, "a.lua", echo)
 	for _, c := range []struct {
 		name, contentType, body string
-		json                    string // what it is as such; empty where it is none
+		json                    string // the expected call.json; empty if the body is not JSON
 		form                    fields
 	}{
 		{"JSON", "application/json", `{"a":1}`, `{"a":1}`, nil},
@@ -60,8 +61,9 @@ func TestBody(t *testing.T) {
 		{"form", formType, "a=1&b=x+y&a=%26", "", fields{"a": {"1", "&"}, "b": {"x y"}}},
 		{"form with charset", formType + "; charset=utf-8", "a=1", "", fields{"a": {"1"}}},
 		{"form with brackets", formType, "a[]=1", "", fields{"a[]": {"1"}}},
-		{"form with a Latin-1 byte and a bare percent sign", formType, "name=Jos%e9&off=5%&b=\x93x\x94", "", fields{"name": {"José"}, "off": {"5%"}, "b": {"“x”"}}},
-		{"form that says Latin-1", formType + "; charset=windows-1252", "a=%e9", "", fields{"a": {"é"}}},
+		{"form with a Latin-1 byte and a bare percent sign", formType, "name=Jos%e9&off=5%&b=\x93x\x94", "",
+			fields{"name": {"José"}, "off": {"5%"}, "b": {"“x”"}}},
+		{"form that declares Latin-1", formType + "; charset=windows-1252", "a=%e9", "", fields{"a": {"é"}}},
 		{"curl -d of JSON", formType, ` {"a":1}`, `{"a":1}`, nil},
 		{"curl -d of a JSON array", formType, `[1,2]`, `[1,2]`, nil},
 		{"no type, JSON", "", `{"a":1}`, `{"a":1}`, nil},
@@ -69,7 +71,7 @@ func TestBody(t *testing.T) {
 		{"no type", "", "a=1", "", nil},
 		{"JSON as text", "text/plain;charset=UTF-8", `{"a":1}`, `{"a":1}`, nil},
 		{"a JSON array as text", "text/plain", ` [1,2]`, `[1,2]`, nil},
-		{"text that begins as JSON does", "text/plain", "[2026-12-23] started", "", nil},
+		{"text that starts like JSON", "text/plain", "[2026-12-23] started", "", nil},
 		{"lines of JSON", "text/plain", "{\"a\":1}\n{\"a\":2}\n", "", nil},
 		{"lines of JSON without a type", "", "{\"a\":1}\n{\"a\":2}\n", "", nil},
 		{"JSON in Latin-1 as text", "text/plain", "[\"\xe9\"]", "", nil},
@@ -77,23 +79,26 @@ func TestBody(t *testing.T) {
 		{"text", "text/plain; charset=latin1", "\xff", "", nil},
 		{"bytes", "application/octet-stream", "\x00\xff", "", nil},
 		{"multipart", "multipart/form-data; boundary=B", multi, "", multiFields},
-		{"multipart with a boundary that needs quotes", "multipart/form-data; boundary=--=_B", strings.ReplaceAll(multi, "--B", "----=_B"), "", multiFields},
-		{"multipart with a Latin-1 byte", "multipart/form-data; boundary=B; charset=iso-8859-1", strings.ReplaceAll(multi, "ü", "\xfc"), "", multiFields},
+		{"multipart with a boundary that needs quotes", "multipart/form-data; boundary=--=_B",
+			strings.ReplaceAll(multi, "--B", "----=_B"), "", multiFields},
+		{"multipart with a Latin-1 byte", "multipart/form-data; boundary=B; charset=iso-8859-1",
+			strings.ReplaceAll(multi, "ü", "\xfc"), "", multiFields},
 	} {
 		var headers []string
 		if c.contentType != "" {
 			headers = []string{"Content-Type: " + c.contentType}
 		}
-		got := s.do("POST", "/objects/a", c.body, headers...).seen(t)
+		got := s.do("POST", "/objects/a", c.body, headers...).echoed(t)
 		var want any
 		if c.json != "" {
 			must(t, json.Unmarshal([]byte(c.json), &want))
 		}
 		body := c.body
-		if strings.HasPrefix(c.contentType, "multipart") { // its files are stored as they arrive
+		if strings.HasPrefix(c.contentType, "multipart") { // a multipart body is streamed, not kept
 			body = ""
 		}
-		if diff := cmp.Diff(seen{JSON: want, Form: c.form, Body: []byte(body)}, seen{JSON: got.JSON, Form: got.Form, Body: got.Body}, cmpopts.EquateEmpty()); diff != "" {
+		wantBody, gotBody := echoed{JSON: want, Form: c.form, Body: []byte(body)}, echoed{JSON: got.JSON, Form: got.Form, Body: got.Body}
+		if diff := cmp.Diff(wantBody, gotBody, cmpopts.EquateEmpty()); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, diff)
 		}
 	}
@@ -103,18 +108,19 @@ func TestBody(t *testing.T) {
 	}
 }
 
-// TestContentTypes: what senders write that cannot be changed, and what they mean.
+// TestContentTypes checks that unusual and malformed Content-Type headers from real senders are tolerated.
 func TestContentTypes(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for sent, isJSON := range map[string]bool{
 		"application/json; charset=utf8": true, "application/json;charset=\"UTF-8\"": true, "application/json; charset=us-ascii": true,
-		"application/json; charset=ISO-8859-1": true, "application/json;": true, "application/json; charset": true, "application/json; charset=utf-8; charset=utf-8": true,
-		"application/json, application/json": true, "text/json": true, "application/csp-report": true,
+		"application/json; charset=ISO-8859-1": true, "application/json;": true, "application/json; charset": true,
+		"application/json; charset=utf-8; charset=utf-8": true,
+		"application/json, application/json":             true, "text/json": true, "application/csp-report": true,
 		"application/vnd.api+json": true, "application/cloudevents+json; charset=UTF-8": true,
 		"json": true, ";;": true, "text/plain; charset=a; charset=b": true, "text/csv; charset=a; charset=b": false,
 	} {
 		for _, encoding := range []string{"identity", "UTF-8"} {
-			got := s.do("POST", "/objects/a", `{"a":1}`, "Content-Type: "+sent, "Content-Encoding: "+encoding).seen(t)
+			got := s.do("POST", "/objects/a", `{"a":1}`, "Content-Type: "+sent, "Content-Encoding: "+encoding).echoed(t)
 			if (got.JSON != nil) != isJSON || string(got.Body) != `{"a":1}` {
 				t.Errorf("%s became %v with the body %q", sent, got.JSON, got.Body)
 			}
@@ -147,14 +153,14 @@ func TestBodyRefused(t *testing.T) {
 	s.wantCalls("a", 0)
 }
 
-// chunked gives n bytes as two chunks.
+// chunked returns n bytes as two chunks.
 func chunked(n int) string {
 	return chunk(strings.Repeat("x", n-1)) + "1\r\nx\r\n0\r\n\r\n"
 }
 
 func chunk(s string) string { return strconv.FormatInt(int64(len(s)), 16) + "\r\n" + s + "\r\n" }
 
-// TestMaxBody: the setting is the bound, of forms too, and stands in the error.
+// TestMaxBody checks that max_body limits plain, chunked and multipart bodies, and that the error names the limit.
 func TestMaxBody(t *testing.T) {
 	const maxSize = 70_000
 	s := open(t, "a.lua", "function POST(_, call) return tostring(#call.body) end")
@@ -162,24 +168,27 @@ func TestMaxBody(t *testing.T) {
 	const head, tail = "--b\r\nContent-Disposition: form-data; name=a\r\n\r\n", "\r\n--b--\r\n"
 	for _, c := range []struct {
 		headers []string
-		body    func(n int) string // of n bytes
+		body    func(n int) string // returns a body of n bytes
 	}{
 		{nil, func(n int) string { return strings.Repeat("x", n) }},
 		{[]string{"Transfer-Encoding: chunked"}, chunked},
-		{[]string{"Content-Type: multipart/form-data; boundary=b"}, func(n int) string { return head + strings.Repeat("x", n-len(head)-len(tail)) + tail }},
+		{[]string{"Content-Type: multipart/form-data; boundary=b"}, func(n int) string {
+			return head + strings.Repeat("x", n-len(head)-len(tail)) + tail
+		}},
 	} {
-		if got := small.do("POST", "/objects/a", c.body(maxSize), c.headers...); got.StatusCode != 200 || c.headers == nil && got.body != "70000" {
+		got := small.do("POST", "/objects/a", c.body(maxSize), c.headers...)
+		if got.StatusCode != 200 || c.headers == nil && got.body != "70000" {
 			t.Errorf("%q: %d %s", c.headers, got.StatusCode, got.body)
 		}
-		got := small.do("POST", "/objects/a", c.body(maxSize+1), c.headers...)
+		got = small.do("POST", "/objects/a", c.body(maxSize+1), c.headers...)
 		got.wantError(t, 413, "too_large")
-		if !strings.Contains(got.body, "larger than 70000 bytes") {
+		if !strings.Contains(got.body, "the limit of 70000 bytes") {
 			t.Errorf("%q: %s", c.headers, got.body)
 		}
 	}
 }
 
-// TestBodyBudget: large bodies share a bounded amount of memory, and give it back.
+// TestBodyBudget checks that large bodies share a memory budget and release it.
 func TestBodyBudget(t *testing.T) {
 	s := open(t, "a.lua", "function POST() return 'taken' end")
 	a := s.Handler.(*listener).shared
@@ -198,14 +207,13 @@ func TestBodyBudget(t *testing.T) {
 	}
 }
 
-// TestRollback: the reserved action is the station's wherever the payload names it,
-// and nowhere else.
+// TestRollback checks which requests count as the rollback action, and which reach the script.
 func TestRollback(t *testing.T) {
 	s, calls := open(t, "a.lua", echo), 0
 	const asForm = "Content-Type: " + formType
 	for _, c := range []struct {
 		method, query, body, header string
-		code                        string // of the error, since none of them says which version; empty where it is data
+		code                        string // the error code (no case supplies a version); empty if the script is called
 	}{
 		{"POST", "action=rollback", "", asJSON, "bad_version"},
 		{"POST", "action=x&action=rollback", "", asJSON, "bad_version"},
@@ -231,29 +239,27 @@ func TestRollback(t *testing.T) {
 			got.wantError(t, 400, c.code)
 			continue
 		}
-		got.seen(t)
+		got.echoed(t)
 		calls++
 	}
 	s.wantCalls("a", calls)
 }
 
-// TestRequestHeaders: a script sees all headers but what belongs to the connection, and what a browser adds
-// by itself for all objects alike.
+// TestRequestHeaders checks that a script sees all headers except hop-by-hop headers and credentials that browsers add automatically.
 func TestRequestHeaders(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	got := s.do("GET", "/objects/a", "", "x-lower: 1", "Authorization: Basic eA==", "Cookie: a=b", "Proxy-Authorization: x",
-		"Connection: close", "Keep-Alive: 1", "X-Latin: M\xfcnchen", "User-Agent: t").seen(t)
+		"Connection: close", "Keep-Alive: 1", "X-Latin: M\xfcnchen", "User-Agent: t").echoed(t)
 	want := map[string]string{"Host": "localhost", "User-Agent": "t", "X-Latin": "München", "X-Lower": "1"}
 	if diff := cmp.Diff(want, got.Headers); diff != "" {
 		t.Errorf("headers (-want +got):\n%s", diff)
 	}
-	if got := s.do("GET", "/objects/a", "", "Authorization: bearer t").seen(t).Headers["Authorization"]; got != "bearer t" {
+	if got := s.do("GET", "/objects/a", "", "Authorization: bearer t").echoed(t).Headers["Authorization"]; got != "bearer t" {
 		t.Errorf("the script sees the token %q", got)
 	}
 }
 
-// TestFlags: a flag counts with the value true alone, and a parameter that it does
-// not know is refused, never taken for one of the script.
+// TestFlags checks that an alias flag requires the value "true", and that operations refuse unknown and invalid parameters.
 func TestFlags(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	refused := func(method, code string, status int, targets ...string) {
@@ -262,10 +268,12 @@ func TestFlags(t *testing.T) {
 			s.do(method, "/api/objects"+target, "1").wantError(t, status, code)
 		}
 	}
-	refused("GET", "unknown_parameter", 400, "?x=1", "/a/source?x=1", "/a/versions?x=1", "/a/versions/1?x=1", "/a/source?key=1", "/a/state?level=INFO",
+	refused("GET", "unknown_parameter", 400,
+		"?x=1", "/a/source?x=1", "/a/versions?x=1", "/a/versions/1?x=1", "/a/source?key=1", "/a/state?level=INFO",
 		"/a/logs?entry_id=x", "/a/diff?from=1&to=2&x=1", "/a?x=1", "/a/files?x=1", "/a/files/x?prefix=x", "/a/status?x=1")
 	refused("GET", "bad_parameter", 400, "/a/state?key=k&prefix=p", "/a/logs?limit=0", "/a/logs?limit=1001",
-		"/a/logs?limit=x", "/a/logs?level=LOUD", "/a/logs?level=", "/a/logs?order=up", "/a/logs?since=", "/a/logs?since=yesterday", "/a/logs?until=2026-01-31",
+		"/a/logs?limit=x", "/a/logs?level=LOUD", "/a/logs?level=", "/a/logs?order=up", "/a/logs?since=",
+		"/a/logs?since=yesterday", "/a/logs?until=2026-01-31",
 		"/a/logs?until=-1", "/a/logs?since=1.", "/a/logs?since=0x1", "/a/logs?since=1969-12-31T23:59:59Z", "/a/logs?until=253402300800",
 		"/a/logs?since=1.0000000001", "/a/state?limit=-1")
 	refused("GET", "bad_cursor", 400, "?cursor=A", "/a/files?cursor=*", "/a/state?cursor=*", "/a/state?cursor=_w")
@@ -284,7 +292,7 @@ func TestFlags(t *testing.T) {
 	}
 	s.wantCalls("a", 0)
 
-	got := s.do("GET", "/objects/a?&source=1&&logs=TRUE&state=true&state=no&prefix=x", "").seen(t)
+	got := s.do("GET", "/objects/a?&source=1&&logs=TRUE&state=true&state=no&prefix=x", "").echoed(t)
 	want := map[string][]string{"source": {"1"}, "logs": {"TRUE"}, "state": {"true", "no"}, "prefix": {"x"}}
 	if diff := cmp.Diff(want, got.Query); diff != "" {
 		t.Errorf("flags without their value (-want +got):\n%s", diff)
@@ -297,13 +305,13 @@ func FuzzParseFields(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, raw string) {
 		fields, err := parseFields(raw, "query")
-		if err != nil { // there are too many
+		if err != nil { // too many fields
 			return
 		}
 		again := make([]string, len(fields))
 		for i, g := range fields {
 			if !utf8.ValidString(g.Name) || !utf8.ValidString(g.Value) {
-				t.Fatalf("%q gave %q, which is not UTF-8", raw, g)
+				t.Fatalf("%q decoded to %q, which is not UTF-8", raw, g)
 			}
 			again[i] = url.QueryEscape(g.Name) + "=" + url.QueryEscape(g.Value)
 		}

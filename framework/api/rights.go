@@ -11,21 +11,21 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// right is the permission that an operation requires. No caller has the zero value.
+// right is the permission that an operation requires. The zero value denies access to every caller.
 type right string
 
 const (
-	anyone right = "anybody" // requires no permission
-	call   right = "call"    // call an object
-	show   right = "show"    // view the station's own pages, which have no side effects and may be linked from anywhere
-	read   right = "read"    // inspect objects and the station
-	write  right = "write"   // change the state and files of objects
-	deploy right = "deploy"  // change sources, import or delete objects, and run tests
-	admin  right = "admin"   // change the station
+	anyone right = "anyone" // requires no permission
+	call   right = "call"   // call an object
+	show   right = "show"   // view the station's own pages, which have no side effects and may be linked from anywhere
+	read   right = "read"   // inspect objects and the station
+	write  right = "write"  // change the state and files of objects
+	deploy right = "deploy" // change sources, import or delete objects, and run tests
+	admin  right = "admin"  // change the station
 )
 
-// allow returns an error unless the caller has the given right. It is the only place that authorizes requests.
-// Operators have all rights; the object's script decides whether others may call it. The error is errs.Forbidden or
+// allow returns an error unless the caller has the given access right. It is the only place that authorizes requests.
+// Operators have all rights; the object's script decides whether other callers may call the object. The error is errs.Forbidden or
 // comes from sources.Manager.Admit.
 func (x *exchange) allow(need right, object id.Object) error {
 	switch need {
@@ -45,10 +45,10 @@ func (x *exchange) allow(need right, object id.Object) error {
 			return x.crossSiteError()
 		}
 		return errs.New(errs.Forbidden, "operators_only",
-			"This request came through a proxy, as %s shows, and may only call public objects; all else is for operators, who ask the station directly.",
-			x.Proxy)
+			"Only operators can do this, and they must connect to the station directly. "+
+				"This request came through a proxy (detected from %s), so it can only call public objects.", x.Proxy)
 	}
-	return errs.New(errs.Internal, "", "An operation needs the right %q, which there is not.", need)
+	return errs.New(errs.Internal, "", "The operation requires an unknown right, %q.", need)
 }
 
 // admit returns an error unless the caller may call the object at the requested host and path.
@@ -71,13 +71,14 @@ func (x *exchange) admit(object id.Object) error {
 func (x *exchange) crossSiteError() error {
 	if x.Sender == crossSiteLink {
 		return errs.New(errs.Forbidden, "cross_origin",
-			"A page of another site led you here, so that you may only see public objects. As operator, type the address, or follow a link of the station's console.")
+			"You followed a link from another site, so you can only see public objects. "+
+				"If you are the operator, type the address into your browser or open the object from the console.")
 	}
-	return errs.New(errs.Forbidden, "cross_origin", "Cross-site requests may only call public objects.")
+	return errs.New(errs.Forbidden, "cross_origin", "Cross-site requests can only call public objects.")
 }
 
 // checkHost rejects unknown host names to prevent DNS rebinding, in which an attacker points a name at this machine so
-// that its pages can read the station's responses. Operators must use localhost or a loopback address. Visitors may
+// that the attacker's pages can read the station's responses. Operators must use localhost or a loopback address. Visitors may
 // also use the listener's Hosts or any IP address, which cannot be rebound. HTTP/1.0 requests may omit the host, as
 // load balancers do; browsers always send one.
 func (x *exchange) checkHost() error {
@@ -92,19 +93,19 @@ func (x *exchange) checkHost() error {
 	case isThisMachine(name) || slices.Contains(x.Hosts, strings.ToLower(name)):
 		return nil
 	default:
-		// A zone is meaningful only on the client's machine.
+		// An IPv6 zone is meaningful only on the client's machine.
 		if a, err := netip.ParseAddr(name); err == nil && x.ObjectsOnly && a.Zone() == "" {
 			return nil
 		}
 	}
-	use := "use localhost or 127.0.0.1"
+	hint := "Use localhost or 127.0.0.1."
 	if x.ObjectsOnly {
-		use = "`object.host` in a script gives an object a name"
+		hint = "To serve an object under this name, add the name to `object.host` in the script."
 	}
-	return errs.New(errs.Forbidden, "unknown_host", "This station does not answer to the host name %q; %s.", clip(x.r.Host), use)
+	return errs.New(errs.Forbidden, "unknown_host", "This station does not serve the host name %q. %s", clip(x.r.Host), hint)
 }
 
-// hostName returns a Host header without its port and brackets, and reports whether the header is well formed.
+// hostName returns a Host header value without the port and any IPv6 brackets, and reports whether the header is valid.
 func hostName(s string) (string, bool) {
 	name, port := s, ""
 	if i := strings.LastIndexByte(s, ':'); i > strings.LastIndexByte(s, ']') {

@@ -20,7 +20,7 @@ const (
 	filePath   = objectPath + "/files/{name}"
 )
 
-// route holds the operations of one path pattern.
+// route holds the operations for one path pattern.
 type route struct {
 	path    string
 	methods []string              // for the Allow header
@@ -62,7 +62,7 @@ func (routes router) byPattern(path string) *route {
 	return nil
 }
 
-// find returns the route that matches an escaped path and the values of its path parameters. The route is nil if none matches.
+// find returns the route that matches an escaped path, along with the path parameter values. It returns nil if no route matches.
 // Paths are not cleaned and a trailing slash is significant: a browser turns /api/objects/a/files/.. into /api/objects/a/,
 // and a DELETE of that path must not delete the object.
 func (routes router) find(path string) (*route, []model.Field) {
@@ -106,7 +106,7 @@ func (r *route) match(path string) ([]model.Field, bool) {
 	}
 }
 
-// route serves a request to the operator's listener that is not for a site.
+// route serves an operator listener request that is not addressed to a site.
 func (x *exchange) route() error {
 	if strings.HasPrefix(x.path(), "/objects/") {
 		return x.routeCall()
@@ -173,7 +173,7 @@ func (x *exchange) objectAddress(address string) (id.Object, id.Station, error) 
 	return object, station, err
 }
 
-// path returns the request path, escaped if the client's encoding differs from the default one.
+// path returns the request path. The path stays escaped if the client used a nondefault encoding.
 func (x *exchange) path() string {
 	if x.r.URL.RawPath != "" {
 		return x.r.URL.EscapedPath()
@@ -194,10 +194,10 @@ func (x *exchange) objectName() (string, error) {
 	return strings.TrimPrefix(name, "/objects/"), nil
 }
 
-// noSuchPath returns the 404 for an unknown path, with a hint at what the client probably meant.
+// noSuchPath returns the 404 for an unknown path, with a hint about what the client probably meant.
 func (x *exchange) noSuchPath() error {
 	path := x.r.URL.Path
-	hint := "The API is below /api/ (see /api/openapi.json), /objects/{id} calls an object, and its website is at " + x.siteOf("{id}")
+	hint := "The API is under /api/ (see /api/openapi.json). Call an object at /objects/{id}, or open its site at " + x.siteOf("{id}")
 	rest, belowObjects := strings.CutPrefix(path, "/objects/")
 	name, sitePath, _ := strings.Cut(rest, "/")
 	_, invalidID := id.ParseObject(name)
@@ -206,16 +206,16 @@ func (x *exchange) noSuchPath() error {
 	case belowAPI != nil:
 		hint = "Did you mean /api" + clip(path) + "?"
 	case belowObjects && invalidID == nil && IsHostName(name): // for example, a page at /objects/{id} posted to a relative URL
-		hint = "The object's own paths are at its website, as in " + x.siteOf(name) + clip(sitePath)
+		hint = "An object's routes are served on its site. Try " + x.siteOf(name) + clip(sitePath)
 	}
 	return errs.New(errs.NotFound, "no_such_path", "There is nothing at %q. %s", clip(path), hint)
 }
 
-// run checks the caller's right and the query, then serves the route's operation for the request method.
+// run checks the caller's access rights and the query, then serves the route's operation for the request method.
 func (x *exchange) run(r *route, object id.Object, station id.Station, query []model.Field) error {
 	op, served := r.ops[x.r.Method]
 	if !served {
-		op = r.ops[r.methods[0]] // listing the methods requires the right of the first one
+		op = r.ops[r.methods[0]] // OPTIONS requires the same access right as the route's first method
 	}
 	if err := x.allow(op.needs, object); err != nil {
 		return err
@@ -274,7 +274,7 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	return err
 }
 
-// checkKnownParams returns an errs.Invalid that lists the unknown parameters, if there are any.
+// checkKnownParams returns an errs.Invalid error that lists the unknown parameters, if there are any.
 func checkKnownParams(query []model.Field, known []string) error {
 	if slices.Contains(known, "*") {
 		return nil
@@ -282,8 +282,9 @@ func checkKnownParams(query []model.Field, known []string) error {
 	var unknown []string
 	for _, f := range query {
 		if name := strconv.Quote(clip(f.Name)); !slices.Contains(known, f.Name) && !slices.Contains(unknown, name) {
-			if unknown = append(unknown, name); len(unknown) == 8 {
-				break // the first few show the problem
+			unknown = append(unknown, name)
+			if len(unknown) == 8 {
+				break // the first few are enough to show the problem
 			}
 		}
 	}
@@ -292,8 +293,8 @@ func checkKnownParams(query []model.Field, known []string) error {
 	}
 	list := strings.Join(unknown, ", ")
 	if len(known) == 0 {
-		return errs.New(errs.Invalid, "unknown_parameter", "This path takes no parameters; %s was given.", list)
+		return errs.New(errs.Invalid, "unknown_parameter", "This operation takes no parameters, but the query contains %s.", list)
 	}
 	return errs.New(errs.Invalid, "unknown_parameter",
-		"Not available in this version: %s; known here are %s.", list, strings.Join(known, ", "))
+		"This operation does not accept %s; its parameters are %s.", list, strings.Join(known, ", "))
 }

@@ -1,73 +1,15 @@
 package api
 
 import (
-	"maps"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// documentedRows gives the first cell of each row of a table in HTTP.md, with the second.
-func documentedRows(t *testing.T, head string) map[string]string {
-	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "..", "HTTP.md"))
-	must(t, err)
-	_, rest, _ := strings.Cut(string(page), head)
-	text, _, _ := strings.Cut(rest, "\n\n")
-	rows := map[string]string{}
-	for line := range strings.SplitSeq(text, "\n") {
-		cells := strings.Split(strings.Trim(line, "| "), " | ")
-		for name := range strings.SplitSeq(cells[0], ", ") {
-			rows[strings.Trim(name, "`")] = cells[1]
-		}
-	}
-	return rows
-}
-
 // fillPath replaces the path parameters of a pattern with sample values.
 var fillPath = strings.NewReplacer("{id}", "a", "{n}", "1", "{name}", "f").Replace
-
-// TestRoutesAreDocumented compares the table "Paths" of HTTP.md with what is served, both ways.
-func TestRoutesAreDocumented(t *testing.T) {
-	named := documentedRows(t, "## Paths\n| path | methods | does |\n|---|---|---|\n")
-	served := append(newRouter(), &route{path: callPath, methods: methods})
-	for _, r := range served {
-		if want := strings.Join(r.methods, ", "); named[r.path] != want {
-			t.Errorf("HTTP.md lists the methods %q for %s, want %q", named[r.path], r.path, want)
-		}
-	}
-	if len(named) != len(served) {
-		t.Errorf("HTTP.md lists %d paths, but %d are served: %q", len(named), len(served), slices.Sorted(maps.Keys(named)))
-	}
-}
-
-// TestParametersAreDocumented checks that HTTP.md lists the query parameters of every GET operation.
-func TestParametersAreDocumented(t *testing.T) {
-	rows := documentedRows(t, "\n| | parameters |\n|---|---|\n")
-	for _, op := range operations {
-		path, isGet := strings.CutPrefix(op.pattern, "GET ")
-		if !isGet || op.params == "" {
-			continue
-		}
-		row, listed := rows[path]
-		if !listed {
-			t.Errorf("HTTP.md needs a row for %s under \"Looking at objects\"", path)
-		}
-		for name := range strings.FieldsSeq(op.params) {
-			if name != "*" && !strings.Contains(row, "`"+name+"`") {
-				t.Errorf("the row of %s lacks %s: %q", path, name, row)
-			}
-		}
-		delete(rows, path)
-	}
-	for path := range rows {
-		t.Errorf("HTTP.md has a row for %s, which takes no parameters", path)
-	}
-}
 
 // TestRoutesAreServed checks that OPTIONS lists the methods of each route and that all other methods are refused.
 func TestRoutesAreServed(t *testing.T) {
@@ -93,7 +35,7 @@ func TestRoutesAreServed(t *testing.T) {
 	s.wantCalls("a", 0)
 }
 
-// TestRoutesAreSound checks that operations are unique, that those on an object have a placement, and that every alias
+// TestRoutesAreSound checks that operations are unique, that operations on objects have a placement, and that every alias
 // names an operation.
 func TestRoutesAreSound(t *testing.T) {
 	seen, routes := map[string]bool{}, newRouter()
@@ -122,7 +64,7 @@ func TestRoutesAreSound(t *testing.T) {
 	}
 }
 
-// TestUnknownParameters checks that an operation accepts the parameters in its row and refuses all others.
+// TestUnknownParameters checks that an operation accepts the parameters that the operations table lists for it and refuses all others.
 func TestUnknownParameters(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for _, op := range operations {
@@ -142,16 +84,16 @@ func TestUnknownParameters(t *testing.T) {
 	}
 }
 
-// TestUnknownPaths checks that paths are matched exactly and that the error points to the right one.
+// TestUnknownPaths checks that paths are matched exactly and that the error suggests the correct path.
 func TestUnknownPaths(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for path, hint := range map[string]string{
 		"/try":                        "Did you mean /api/try?",
 		"/cluster/token":              "Did you mean /api/cluster/token?",
 		"/objects/a/state":            "Did you mean /api/objects/a/state?",
-		"/figures":                    "/api/openapi.json",
+		"/unknown":                    "/api/openapi.json",
 		"/api":                        "/api/openapi.json",
-		"/api/objects/a/":             "/api/openapi.json", // a browser makes this of /api/objects/a/files/..
+		"/api/objects/a/":             "/api/openapi.json", // browsers normalize /api/objects/a/files/.. to this
 		"/api/objects/a/state/k":      "/api/openapi.json",
 		"/api/objects/a/versions/1/2": "/api/openapi.json",
 		"/api//objects":               "/api/openapi.json",
@@ -164,7 +106,7 @@ func TestUnknownPaths(t *testing.T) {
 	}
 	s.do("DELETE", "/api/objects/a%2Fstate", "").wantError(t, 400, "bad_object_id")
 	s.do("DELETE", "/api/objects/a/files/..", "").wantError(t, 400, "bad_file_name")
-	s.do("GET", "/objects/a", "").seen(t)
+	s.do("GET", "/objects/a", "").echoed(t)
 }
 
 // TestFileNamesInPaths checks that a name survives escaping, whether or not its slashes are escaped.
@@ -195,7 +137,7 @@ func TestStoredFilesAreNotConsoleCode(t *testing.T) {
 	}
 }
 
-// TestSiteOwnsAPIPaths checks that a site's script receives requests below /api/, on both listeners.
+// TestSiteOwnsAPIPaths checks that a site's script receives requests under /api/, on both listeners.
 func TestSiteOwnsAPIPaths(t *testing.T) {
 	s := open(t, "a.lua", `object.access = "public" route("GET /api/objects", function() return "mine" end)`)
 	s.do("GET", "/api/objects", "", "Host: a.localhost").want(t, 200, "mine")

@@ -25,8 +25,8 @@ var customSchemas = map[reflect.Type]jsonObject{
 	},
 }
 
-// of returns the schema of t. For a struct it adds the definition to s and returns a reference to it.
-// It panics on a kind that package apitypes does not use.
+// of returns the schema of t. For a struct it adds the definition to s and returns a reference to that definition.
+// It panics on a reflect.Kind that package apitypes does not use.
 func (s schemas) of(t reflect.Type) jsonObject {
 	if schema, ok := customSchemas[t]; ok {
 		return schema
@@ -53,7 +53,7 @@ func (s schemas) of(t reflect.Type) jsonObject {
 	panic("api: no JSON Schema for " + t.String())
 }
 
-// define adds the schema of a struct type, unless s has it already.
+// define adds the schema of a struct type, unless s already has it.
 func (s schemas) define(t reflect.Type) {
 	if s[t.Name()] != nil {
 		return

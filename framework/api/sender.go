@@ -11,12 +11,12 @@ import (
 )
 
 // sender classifies the page that made a browser send a request. The station identifies the operator only by the
-// address used, so any page that the operator opens could otherwise act with the operator's rights. Browsers report
-// where a request comes from, and pages cannot forge that.
+// address that the client uses, so any page that the operator opens could otherwise act with operator rights. Browsers report
+// where a request comes from, and pages cannot forge this information.
 type sender string
 
 const (
-	sameOrigin    sender = "same-origin"     // the site's own page, a typed address, or a client that is not a browser
+	sameOrigin    sender = "same-origin"     // the site's own page, a URL that the user typed, or a client that is not a browser
 	crossSiteLink sender = "cross-site link" // a top-level navigation from another site
 	crossSite     sender = "cross-site"      // any other request from another site's page
 )
@@ -44,14 +44,14 @@ func senderOf(r *http.Request) sender {
 	return crossSite
 }
 
-// hidesOrigin reports whether a browser did not say where a request comes from. Over plain HTTP, a site's own form looks like this
-// if its page has the referrer policy no-referrer. Any other site can send the same headers, so the request counts as cross-site.
+// hidesOrigin reports whether a browser withheld a request's origin. Over plain HTTP, this happens even for a site's own form if
+// the page's referrer policy is no-referrer. Any other site can send the same headers, so the request counts as cross-site.
 func hidesOrigin(r *http.Request) bool {
 	return first(r, "Origin") == "null" && first(r, "Sec-Fetch-Site") == ""
 }
 
 const hiddenOriginMessage = "ignoring the cookies of a request with Origin: null; " +
-	"if it came from the site's own page, use HTTPS or change the referrer policy from no-referrer to same-origin"
+	"if the request came from the site's own page, use HTTPS or change the referrer policy from no-referrer to same-origin"
 
 // isConsoleCodeRequest reports whether a page with the console's origin is loading the response as a script or style sheet.
 // Sandboxed object pages have no origin, so browsers mark their requests as cross-site.
@@ -66,7 +66,7 @@ func isOrigin(origin, host string) bool {
 	return err == nil && strings.EqualFold(u.Host, host)
 }
 
-// isPrefetch reports whether a browser is prefetching a page. Such a request looks like a typed address, whichever page
+// isPrefetch reports whether a browser is prefetching a page. Such a request looks as if the user typed the URL, no matter which page
 // triggered it.
 func isPrefetch(r *http.Request) bool {
 	return strings.Contains(first(r, "Sec-Purpose"), "prefetch") || strings.Contains(first(r, "Purpose"), "prefetch")
@@ -97,7 +97,7 @@ func isThisMachine(name string) bool {
 	return strings.EqualFold(name, "localhost") || err == nil && a.Unmap().IsLoopback() && a.Zone() == ""
 }
 
-// portOf returns the port in a Host header, or "" if it has none.
+// portOf returns the port in a Host header, or "" if the header has no port.
 func portOf(host string) string {
 	if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
 		return host[i+1:]

@@ -86,7 +86,7 @@ func (x *exchange) checks() health.Health {
 	h := x.Views.Health()
 	for i := range h.Checks {
 		if h.Checks[i].Problem != "" && x.allow(read, "") != nil {
-			h.Checks[i].Problem = "The operator of the station can see why."
+			h.Checks[i].Problem = "Only the operator can see the details."
 		}
 	}
 	return h

@@ -17,14 +17,17 @@ const statsPage = 100
 func (x *exchange) stats(ctx context.Context, _ id.Object, p args) (*apitypes.StatsResponse, error) {
 	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors)}
 	var err error
-	if q.Limit, err = limit(p, statsPage); err != nil {
+	q.Limit, err = limit(p, statsPage)
+	if err != nil {
 		return nil, err
 	}
-	if q.Since, err = timeParam(p, "since"); err != nil {
+	q.Since, err = timeParam(p, "since")
+	if err != nil {
 		return nil, err
 	}
 	if object, ok := p["object"]; ok {
-		if q.Object, err = id.ParseObject(object); err != nil {
+		q.Object, err = id.ParseObject(object)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// This file implements the operator's access to files, between the handlers and the kernel or storage.
+// This file implements the operator's access to files, as a layer between the handlers and the kernel or storage.
 
-// listFiles returns the files of an object as of its last commit, and reports whether more follow. A limit of 0 means all.
+// listFiles returns an object's files as of its last commit, and reports whether there are more. A limit of 0 means no limit.
 func (a *shared) listFiles(ctx context.Context, q storage.FilesQuery) (list []storage.File, more bool, err error) {
 	if err := a.Sources.CheckInService(q.Object); err != nil {
 		return nil, false, err
@@ -40,7 +40,7 @@ func (a *shared) listFiles(ctx context.Context, q storage.FilesQuery) (list []st
 	}
 }
 
-// statFile returns the description of one file.
+// statFile returns a file's metadata.
 func (a *shared) statFile(ctx context.Context, object id.Object, name string) (storage.File, error) {
 	err := a.Sources.CheckInService(object)
 	if err == nil {
@@ -60,7 +60,7 @@ func (a *shared) statFile(ctx context.Context, object id.Object, name string) (s
 	return list[0], nil
 }
 
-// openFile returns the content of a file from an offset. It fails if the file no longer has the given hash. ctx need not have a
+// openFile returns a file's contents, starting at an offset. It fails if the file no longer has the given hash. ctx does not need a
 // deadline.
 func (a *shared) openFile(ctx context.Context, object id.Object, name, hash string, from int64) (io.ReadCloser, error) {
 	if err := a.Sources.CheckInService(object); err != nil {
@@ -69,10 +69,10 @@ func (a *shared) openFile(ctx context.Context, object id.Object, name, hash stri
 	f, r, err := a.Store.ReadFile(ctx, object, name, from)
 	if err == nil && f.Hash != hash {
 		_ = r.Close() // nothing was read
-		err = errs.New(errs.NotFound, "", "The file %q has another content.", name)
+		err = errs.New(errs.NotFound, "", "The contents of the file %q have changed.", name)
 	}
 	if errs.Is(err, errs.NotFound) {
-		e := errs.New(errs.Unavailable, "file_changed", "The file %q was replaced or deleted meanwhile; try again.", name)
+		e := errs.New(errs.Unavailable, "file_changed", "The file %q was replaced or deleted during the request. Try again.", name)
 		e.Op, e.Err = "api.ReadFile", err
 		err = e
 	}
@@ -82,8 +82,9 @@ func (a *shared) openFile(ctx context.Context, object id.Object, name, hash stri
 	return r, nil
 }
 
-// storeFile stores the content of r as a file, in a commit of its own. It does not read r if the object would refuse the file.
-// An error from r is returned unchanged. ctx need not have a deadline. After errs.Unknown the file may be stored.
+// storeFile stores the content of r as a file, in its own commit. It does not read r if the object would refuse the file.
+// An error from r is returned unchanged. ctx does not need a deadline. If the error is errs.Unknown, the file might
+// have been stored anyway.
 func (a *shared) storeFile(ctx context.Context, f model.FileChange, r io.Reader) (stored storage.File, isNew bool, err error) {
 	if err := storage.CheckFileName(f.Name); err != nil {
 		return storage.File{}, false, err
@@ -102,7 +103,7 @@ func (a *shared) storeFile(ctx context.Context, f model.FileChange, r io.Reader)
 	return a.editor().PutFile(ctx, f, incarnation, u)
 }
 
-// removeFile deletes a file, in a commit of its own.
+// removeFile deletes a file in its own commit.
 func (a *shared) removeFile(ctx context.Context, d model.FileChange) error {
 	if err := storage.CheckFileName(d.Name); err != nil {
 		return err
@@ -110,20 +111,20 @@ func (a *shared) removeFile(ctx context.Context, d model.FileChange) error {
 	return a.editor().DeleteFile(ctx, d)
 }
 
-// stageFile stores an upload for a later commit. The object need not exist yet. Errors include errs.TooLarge.
+// stageFile stores an upload for a later commit. The object does not have to exist yet. Errors include errs.TooLarge.
 func (a *shared) stageFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error) {
 	u, err := a.Store.WriteFile(ctx, object, http.MaxBytesReader(nil, io.NopCloser(r), a.Kernel.Limits.File))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		err = errs.New(errs.TooLarge, "file_too_large", "A file may have %d bytes at most.", a.Kernel.Limits.File)
+		err = errs.New(errs.TooLarge, "file_too_large", "The file exceeds the size limit of %s.", textutil.Size(a.Kernel.Limits.File))
 	}
 	return u, err
 }
 
-// storeFolder stores the files of a folder in one commit. next returns each file with its name relative to the folder, then
-// io.EOF; its other errors are returned unchanged. Old files stay until a later upload, for clients that still have a page open.
+// storeFolder stores a folder's files in one commit. next returns each file with its name relative to the folder, then io.EOF.
+// Any other error from next is returned unchanged. Old files are kept until a later upload, for clients that still have a page open.
 func (a *shared) storeFolder(ctx context.Context, f model.FolderChange, next nextFile) (stored, deleted int, err error) {
 	if folder, ok := strings.CutSuffix(f.Folder, "/"); !ok || storage.CheckFileName(folder) != nil {
-		return 0, 0, errs.New(errs.Invalid, "bad_file_name", "%q is no folder for files; write it like app/, with a slash at its end.",
+		return 0, 0, errs.New(errs.Invalid, "bad_file_name", "%q is not a valid folder name. It must end with a slash, as in app/.",
 			textutil.Clip(f.Folder, storage.MaxFileName))
 	}
 	incarnation, err := a.editor().CheckFolder(ctx, f)
@@ -132,7 +133,7 @@ func (a *shared) storeFolder(ctx context.Context, f model.FolderChange, next nex
 	}
 	files, err := a.stageFolder(ctx, f, next)
 	if err == nil && len(files) == 0 {
-		err = errs.New(errs.Invalid, "bad_archive", "No file came for the folder %q; nothing was changed.", f.Folder)
+		err = errs.New(errs.Invalid, "bad_archive", "The archive contains no files for the folder %q. Nothing was changed.", f.Folder)
 	}
 	if err != nil {
 		a.editor().DiscardFiles(f.Object, files)
@@ -142,7 +143,7 @@ func (a *shared) storeFolder(ctx context.Context, f model.FolderChange, next nex
 	return len(files), deleted, err
 }
 
-// stageFolder stages the files of a folder. After an error it also returns those already staged, for the caller to drop.
+// stageFolder stages a folder's files. On error, it also returns the files staged so far, which the caller must discard.
 func (a *shared) stageFolder(ctx context.Context, f model.FolderChange, next nextFile) (files []storage.FileChange, err error) {
 	limits, size, names := &a.Kernel.Limits, int64(0), map[string]bool{}
 	for {
@@ -158,11 +159,12 @@ func (a *shared) stageFolder(ctx context.Context, f model.FolderChange, next nex
 			return files, err
 		}
 		if names[name] {
-			return files, errs.New(errs.Invalid, "bad_archive", "The file %q comes twice.", name)
+			return files, errs.New(errs.Invalid, "bad_archive", "The archive contains the file %q twice.", name)
 		}
 		names[name] = true
 		if len(names) > limits.FileCount {
-			return files, errs.New(errs.TooLarge, "file_count_limit", "An object may have %d files.", limits.FileCount)
+			return files, errs.New(errs.TooLarge, "file_count_limit",
+				"The archive exceeds the limit of %d files per object.", limits.FileCount)
 		}
 		u, err := a.stageFile(ctx, f.Object, r)
 		if err != nil {
@@ -172,7 +174,8 @@ func (a *shared) stageFolder(ctx context.Context, f model.FolderChange, next nex
 		files = append(files, storage.FileChange{Upload: u.ID, File: storage.File{Name: name, Type: media, Size: u.Size, Hash: u.Hash}})
 		size += u.Size
 		if size > limits.Files {
-			return files, errs.New(errs.TooLarge, "files_limit", "The files of an object may have %d bytes together.", limits.Files)
+			return files, errs.New(errs.TooLarge, "files_limit",
+				"The files exceed the limit of %s per object.", textutil.Size(limits.Files))
 		}
 	}
 }

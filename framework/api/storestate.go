@@ -5,6 +5,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/dbbasic/station/framework/dataedit"
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -12,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// storeValue sets a state key in a commit of its own, and returns the hash of the stored value. After errs.Unknown the value may
-// be stored.
+// storeValue sets a state key in its own commit, and returns the hash of the stored value. If the error is errs.Unknown, the
+// value might have been stored anyway.
 func (a *shared) storeValue(ctx context.Context, s model.StateChange) (hash string, err error) {
 	served, err := a.Sources.Find(s.Object)
 	if err != nil {
@@ -23,13 +24,14 @@ func (a *shared) storeValue(ctx context.Context, s model.StateChange) (hash stri
 	if err := checkKey(s.Key, limits.Key); err != nil {
 		return "", err
 	}
-	if s.Value, err = luahost.StateValue(s.Value, limits); err != nil {
+	s.Value, err = luahost.StateValue(s.Value, limits)
+	if err != nil {
 		return "", err
 	}
 	return storage.Hash(s.Value), a.editor().SetState(ctx, s)
 }
 
-// removeValue deletes a state key, in a commit of its own.
+// removeValue deletes a state key in its own commit.
 func (a *shared) removeValue(ctx context.Context, d model.StateChange) error {
 	if err := checkKey(d.Key, storage.MaxKey); err != nil {
 		return err
@@ -41,9 +43,9 @@ func (a *shared) removeValue(ctx context.Context, d model.StateChange) error {
 func checkKey(key string, limit int) error {
 	switch {
 	case key < jobs.End || !utf8.ValidString(key):
-		return errs.New(errs.Invalid, "bad_key", "A key of the state is UTF-8 text, not empty, and does not begin with the byte 0.")
+		return errs.New(errs.Invalid, "bad_key", "A state key must be a non-empty UTF-8 string that does not start with a NUL byte.")
 	case len(key) > limit:
-		return errs.New(errs.TooLarge, "key_limit", "A key of the state may have %d bytes.", limit)
+		return errs.New(errs.TooLarge, "key_limit", "The state key exceeds the length limit of %s.", textutil.Size(int64(limit)))
 	}
 	return nil
 }

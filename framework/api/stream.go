@@ -13,18 +13,18 @@ import (
 
 const (
 	maxStreams  = 256         // concurrent streams
-	streamPause = time.Second // delay before retrying a failed read; also the reconnection delay of EventSource
+	streamPause = time.Second // delay before retrying a failed read; also EventSource's reconnection delay
 )
 
-// passing lists the transient error kinds, which do not end a stream.
-var passing = []errs.Kind{errs.Unavailable, errs.Busy, errs.Timeout, errs.Unknown}
+// transientKinds lists the transient error kinds, which do not end a stream.
+var transientKinds = []errs.Kind{errs.Unavailable, errs.Busy, errs.Timeout, errs.Unknown}
 
 // stream sends Server-Sent Events until the client disconnects, the station stops or a permanent error occurs. read
 // waits for the next events and returns a function that sends them.
 func (x *exchange) stream(ctx context.Context, read func(context.Context) (send func() error, err error)) error {
 	defer x.streams.Add(-1)
 	if x.streams.Add(1) > maxStreams {
-		return &errs.Error{Kind: errs.Busy, Message: "Too many clients follow changes; try again later.", RetryAfter: 5 * time.Second}
+		return &errs.Error{Kind: errs.Busy, Message: "Too many change streams are open. Try again later.", RetryAfter: 5 * time.Second}
 	}
 	send, err := read(ctx)
 	if err != nil {
@@ -46,19 +46,19 @@ func (x *exchange) stream(ctx context.Context, read func(context.Context) (send 
 		}
 		stops := x.stopped.Err() != nil
 		if stops {
-			err = errs.New(errs.Unavailable, "stopping", "The station is stopping; ask again with the id of the last event.")
+			err = errs.New(errs.Unavailable, "stopping", "The station is stopping. Reconnect with the ID of the last event you received.")
 		}
 		switch e := errs.From(err); {
-		case !stops && ctx.Err() != nil: // the client is gone
+		case !stops && ctx.Err() != nil: // the client has disconnected
 			return nil
 		case err == nil:
-		case !stops && slices.Contains(passing, e.Kind):
+		case !stops && slices.Contains(transientKinds, e.Kind):
 			x.event(": waiting: %s\n\n", e.CodeOf())
 		default:
 			x.logFailure(e, e.HTTPStatus())
-			why, _ := encodeJSON(apitypes.Error{Status: "error", Message: e.Text(), Code: e.CodeOf()}) // strings always encode
+			why, _ := encodeJSON(apitypes.Error{Status: "error", Message: e.Text(), Code: e.CodeOf()}) // encoding strings cannot fail
 			x.event("event: end\ndata: %s\n", why)
-			_ = out.Flush() // the client may be gone
+			_ = out.Flush() // the client may have disconnected
 			return nil
 		}
 		if out.Flush() != nil {

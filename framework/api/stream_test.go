@@ -12,14 +12,14 @@ import (
 	"testing/synctest"
 )
 
-// event is what a client makes of the lines up to an empty one.
+// event is a parsed Server-Sent Event.
 type event struct{ id, name, data, comment string }
 
-// streaming is a stream that somebody reads.
-type streaming struct {
+// eventReader reads the events of a stream.
+type eventReader struct {
 	t      *testing.T
 	lines  *bufio.Scanner
-	id     string // of the last event that had one, as EventSource keeps it
+	id     string // the last event ID, which persists across events as it does in EventSource
 	header http.Header
 }
 
@@ -34,7 +34,7 @@ func (p *pipe) Header() http.Header { return p.header }
 func (p *pipe) WriteHeader(int)     { close(p.begun) }
 func (*pipe) Flush()                {}
 
-func (s *station) follow(t *testing.T, target string) *streaming {
+func (s *station) follow(t *testing.T, target string) *eventReader {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	r := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost"+target, nil)
@@ -49,11 +49,11 @@ func (s *station) follow(t *testing.T, target string) *streaming {
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 1<<20)
 	t.Cleanup(func() { cancel(); _ = out.Close(); serving.Wait() })
-	return &streaming{t: t, lines: lines, header: w.header}
+	return &eventReader{t: t, lines: lines, header: w.header}
 }
 
-// next gives the next event, also one without data; more is false at the end.
-func (s *streaming) next() (got event, more bool) {
+// next returns the next event, even if it has no data. more is false at the end of the stream.
+func (s *eventReader) next() (got event, more bool) {
 	for s.lines.Scan() {
 		name, value, _ := strings.Cut(s.lines.Text(), ":")
 		value = strings.TrimPrefix(value, " ")
@@ -75,13 +75,15 @@ func (s *streaming) next() (got event, more bool) {
 	return got, false
 }
 
-// logScript is an object that logs what it is told.
+// logScript is a script that logs its parameter m.
 const logScript = "function GET(r) log.info(r.m, { a = '<x>' }) end"
 
-// TestStreamOfAnotherSite: no page of another site holds the place of a stream, or could read one.
-func TestStreamOfAnotherSite(t *testing.T) {
+// TestCrossSiteStream checks that other sites can neither open nor read a stream.
+func TestCrossSiteStream(t *testing.T) {
 	s := open(t, "a.lua", logScript)
-	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: http://evil.example", "Origin: null"} {
+	for _, header := range []string{
+		"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: http://evil.example", "Origin: null",
+	} {
 		s.do("GET", "/api/changes", "", header).wantError(t, 403, "cross_origin")
 	}
 	for _, header := range []string{"Sec-Fetch-Site: same-origin", "Sec-Fetch-Site: none", "Origin: http://localhost", "X: y"} {
@@ -91,14 +93,15 @@ func TestStreamOfAnotherSite(t *testing.T) {
 	}
 }
 
-// TestStreamBounds: there are so many streams at once, and their events share the memory of large bodies.
+// TestStreamBounds checks the limit on concurrent streams, and that events count against the memory budget for large bodies.
 func TestStreamBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", logScript)
 		a := s.Handler.(*listener).shared
 		a.streams.Store(maxStreams)
 		got := s.do("HEAD", "/api/changes", "")
-		if got.wantError(t, 429, ""); got.Header.Get("Retry-After") != "5" {
+		got.wantError(t, 429, "")
+		if got.Header.Get("Retry-After") != "5" {
 			t.Errorf("Retry-After is %q", got.Header.Get("Retry-After"))
 		}
 		a.streams.Store(maxStreams - 1)
@@ -116,7 +119,7 @@ func TestStreamBounds(t *testing.T) {
 		must(t, a.operators.acquire(share{}, bodyMemory, maxMemory-500, 0))
 		s.do("GET", "/objects/a?m="+strings.Repeat("x", 1000), "")
 		if got, _ := changes.next(); got != (event{id: first.id, comment: "waiting: busy"}) {
-			t.Errorf("without memory got %+v", got)
+			t.Errorf("with the budget used up: got %+v", got)
 		}
 		a.operators.release(share{}, usage{bodyMemory: maxMemory - 500})
 		later, _ := changes.next()
@@ -124,7 +127,7 @@ func TestStreamBounds(t *testing.T) {
 			later, _ = changes.next()
 		}
 		if !strings.Contains(later.data, strings.Repeat("x", 1000)) {
-			t.Errorf("then got %.200v", later)
+			t.Errorf("after releasing the budget: got %.200v", later)
 		}
 	})
 }

@@ -11,14 +11,15 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// listenAs listens with a station's key as another build does, which knows some protocols.
+// listenAs simulates another build: it listens with a station's key and supports only the given protocols.
 func listenAs(t *testing.T, key ed25519.PrivateKey, version, at string, protocols ...string) net.Listener {
 	t.Helper()
 	own, err := certificate(key, version)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := tls.Listen("tcp", at, &tls.Config{Certificates: []tls.Certificate{own}, NextProtos: protocols, ClientAuth: tls.RequireAnyClientCert})
+	config := &tls.Config{Certificates: []tls.Certificate{own}, NextProtos: protocols, ClientAuth: tls.RequireAnyClientCert}
+	ln, err := tls.Listen("tcp", at, config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,15 +30,15 @@ func listenAs(t *testing.T, key ed25519.PrivateKey, version, at string, protocol
 			if err != nil {
 				return
 			}
-			_, _ = io.Copy(io.Discard, conn) // until the other side closes it, or the handshake fails
+			_, _ = io.Copy(io.Discard, conn) // until the other side closes the connection, or the handshake fails
 			_ = conn.Close()
 		}
 	}()
 	return ln
 }
 
-// TestOtherBuild: a station that asks in the way of another build learns the version of that.
-func TestOtherBuild(t *testing.T) {
+// TestIncompatibleBuild checks that connecting to an incompatible build fails with an error that names both versions.
+func TestIncompatibleBuild(t *testing.T) {
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -46,29 +47,33 @@ func TestOtherBuild(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for says, protocols := range map[string][]string{
-		"runs the version v3, and this one v1": {protoForward, "cluster/9", protoStream, "join/9", protoIncompatible},
-		"runs an earlier version":              {protoForward, "cluster/1", protoStream, "join/1"}, // it does not say which
+	for want, protocols := range map[string][]string{
+		"runs version v3, which is incompatible with this station's version v1": {
+			protoForward, "cluster/9", protoStream, "join/9", protoIncompatible,
+		},
+		"runs an earlier version": {protoForward, "cluster/1", protoStream, "join/1"}, // this build does not report its version
 	} {
 		at := listenAs(t, key, "v3", "127.0.0.1:0", protocols...).Addr().String()
 		for _, protocol := range []string{protoRPC, protoJoin} {
-			if _, err := dial(t.Context(), own, at, protocol, nil); errs.From(err).Code != codeIncompatible || !strings.Contains(err.Error(), says) {
-				t.Errorf("%s: %v; want %q", protocol, err, says)
+			_, err := dial(t.Context(), own, at, protocol, nil)
+			if errs.From(err).Code != codeIncompatible || !strings.Contains(err.Error(), want) {
+				t.Errorf("dial with %s: got %v, want %q", protocol, err, want)
 			}
 		}
 		settings := local(at)
-		if _, err := Join(t.Context(), t.TempDir()+"/cluster", "station1", "v1", settings, logger(t)); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), says) {
-			t.Errorf("a station that joins says %v; want %q", err, says)
+		_, err := Join(t.Context(), t.TempDir()+"/cluster", "station1", "v1", settings, logger(t))
+		if !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), want) {
+			t.Errorf("Join: got %v, want %q", err, want)
 		}
 	}
 }
 
-// TestMemberOfOtherBuild: if one member is updated and the others do not understand it, each says so, with the versions.
-func TestMemberOfOtherBuild(t *testing.T) {
+// TestIncompatibleMember checks that a station reports both versions when a peer is upgraded to an incompatible build.
+func TestIncompatibleMember(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	a.until("they take part", func() bool { return b.passes("station1") && a.passes("station2") && a.Health().OK })
+	a.until("both stations are connected", func() bool { return b.canForward("station1") && a.canForward("station2") && a.Health().OK })
 	at := b.port.Addr().String()
 	b.stop()
 	key, err := readKey(b.folder)
@@ -76,21 +81,21 @@ func TestMemberOfOtherBuild(t *testing.T) {
 		t.Fatal(err)
 	}
 	updated := listenAs(t, key, "v3", at, protoForward, "cluster/9", protoStream, "join/9", protoIncompatible)
-	const both = "runs the version v3, and this one v1"
-	a.until("it names the versions, and so does its log", func() bool { return strings.Contains(a.Health().Problem, both) && a.logged.has(both) })
+	const both = "runs version v3, which is incompatible with this station's version v1"
+	a.until("health and log report both versions", func() bool { return strings.Contains(a.Health().Problem, both) && a.logged.has(both) })
 	if a.Excluded() {
-		t.Error("it takes itself for the odd one though it leads")
+		t.Error("Excluded() = true on the leader, want false")
 	}
-	a.ballot.lead("")
+	a.consensus.lead("")
 	if !a.Excluded() {
-		t.Error("without a leader that it understands it says that it takes part")
+		t.Error("Excluded() = false without a compatible leader, want true")
 	}
-	a.ballot.lead(a.me.VoterID)
+	a.consensus.lead(a.me.VoterID)
 
 	if err := updated.Close(); err != nil {
 		t.Fatal(err)
 	}
 	b.settings.Listen = at
 	b.start()
-	a.until("all is well once both run the same build", func() bool { return a.Health().OK && a.passes("station2") })
+	a.until("the cluster is healthy again", func() bool { return a.Health().OK && a.canForward("station2") })
 }

@@ -15,26 +15,26 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// ballot is what the fake plugins of a cluster's stations share.
-type ballot struct {
+// fakeRaft simulates Raft. The fake plugins of one cluster share it.
+type fakeRaft struct {
 	state *cluster.State
-	stuck atomic.Bool // the leader decides nothing
+	stuck atomic.Bool // the leader commits nothing
 
 	mu       sync.Mutex
 	leader   string // a voter ID; empty if there is none
 	voterIDs map[string]bool
-	deaf     map[string]bool // voter IDs that do not hear the leader
+	isolated map[string]bool // voter IDs that cannot reach the leader
 }
 
-func newBallot() *ballot {
-	return &ballot{state: cluster.NewState(), voterIDs: map[string]bool{}, deaf: map[string]bool{}}
+func newFakeRaft() *fakeRaft {
+	return &fakeRaft{state: cluster.NewState(), voterIDs: map[string]bool{}, isolated: map[string]bool{}}
 }
 
-// copied gives what a station keeps that loses the others.
-func (b *ballot) copied(t *testing.T) *ballot {
+// clone returns a fakeRaft with a copy of the stored state but no members, which simulates a station that has lost its peers.
+func (b *fakeRaft) clone(t *testing.T) *fakeRaft {
 	t.Helper()
 	text, err := json.Marshal(b.state)
-	other := newBallot()
+	other := newFakeRaft()
 	if err == nil {
 		err = json.Unmarshal(text, other.state)
 	}
@@ -44,51 +44,53 @@ func (b *ballot) copied(t *testing.T) *ballot {
 	return other
 }
 
-func (b *ballot) lead(voterID string) {
+func (b *fakeRaft) lead(voterID string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.leader = voterID
 }
 
-func (b *ballot) voters() map[string]bool {
+func (b *fakeRaft) voters() map[string]bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return maps.Clone(b.voterIDs)
 }
 
-// fake is the plugin of one station.
-type fake struct {
-	ballot *ballot
-	folder string
-	behind atomic.Bool // it hears no news
+// fakePlugin is the cluster plugin of one station.
+type fakePlugin struct {
+	consensus *fakeRaft
+	folder    string
+	behind    atomic.Bool // Watch delivers no changes
 
 	mu   sync.Mutex
 	open cluster.Open
 }
 
-func (b *ballot) plugin(folder string) *fake { return &fake{ballot: b, folder: folder} }
+func (b *fakeRaft) plugin(folder string) *fakePlugin {
+	return &fakePlugin{consensus: b, folder: folder}
+}
 
-func (f *fake) voterID() string {
+func (f *fakePlugin) voterID() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.open.ID
 }
 
-// stored gives how much the plugin has on disk: as many entries as a file has bytes.
-func (f *fake) stored() cluster.Stored {
+// stored returns the end of the fake Raft log, which is a file with one byte per entry.
+func (f *fakePlugin) stored() cluster.Stored {
 	b, _ := os.ReadFile(filepath.Join(f.folder, "votes"))
 	return cluster.Stored{Entry: uint64(len(b))}
 }
 
-// vote has the plugin store one entry more.
-func (f *fake) vote(t *testing.T) {
+// appendEntry appends an entry to the fake Raft log.
+func (f *fakePlugin) appendEntry(t *testing.T) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(f.folder, "votes"), make([]byte, f.stored().Entry+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (f *fake) Open(_ context.Context, o cluster.Open) error {
+func (f *fakePlugin) Open(_ context.Context, o cluster.Open) error {
 	f.mu.Lock()
 	f.open = o
 	f.mu.Unlock()
@@ -96,34 +98,34 @@ func (f *fake) Open(_ context.Context, o cluster.Open) error {
 	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}
-	f.ballot.mu.Lock()
-	defer f.ballot.mu.Unlock()
-	if o.Found || o.Recover {
-		f.ballot.leader, f.ballot.voterIDs = o.ID, map[string]bool{o.ID: true}
+	f.consensus.mu.Lock()
+	defer f.consensus.mu.Unlock()
+	if o.Bootstrap || o.Recover {
+		f.consensus.leader, f.consensus.voterIDs = o.ID, map[string]bool{o.ID: true}
 	}
 	return nil
 }
 
-func (f *fake) Change(_ context.Context, c cluster.Change) (cluster.Changed, error) {
-	f.ballot.mu.Lock()
-	leader := f.ballot.leader
-	f.ballot.mu.Unlock()
+func (f *fakePlugin) Change(_ context.Context, c cluster.Change) (cluster.Changed, error) {
+	f.consensus.mu.Lock()
+	leader := f.consensus.leader
+	f.consensus.mu.Unlock()
 	if leader != f.voterID() {
-		return cluster.Changed{}, errs.New(errs.Unavailable, cluster.NotLeader, "Another station leads.")
+		return cluster.Changed{}, errs.New(errs.Unavailable, cluster.NotLeader, "This station is not the leader.")
 	}
-	if f.ballot.stuck.Load() {
-		return cluster.Changed{}, errs.New(errs.Unavailable, cluster.NotLeader, "Another station leads.")
+	if f.consensus.stuck.Load() {
+		return cluster.Changed{}, errs.New(errs.Unavailable, cluster.NotLeader, "This station is not the leader.")
 	}
 	text, err := c.Encode()
 	if err != nil {
 		return cluster.Changed{}, err
 	}
-	return f.ballot.state.Apply(text)
+	return f.consensus.state.Apply(text)
 }
 
-func (f *fake) Watch(ctx context.Context, after uint64) (cluster.News, error) {
+func (f *fakePlugin) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
 	for {
-		news, changed := f.ballot.state.Since(after)
+		news, changed := f.consensus.state.Since(after)
 		if f.behind.Load() {
 			changed = nil
 		} else if news.Revision > after {
@@ -132,41 +134,47 @@ func (f *fake) Watch(ctx context.Context, after uint64) (cluster.News, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return cluster.News{}, ctx.Err()
+			return cluster.Delta{}, ctx.Err()
 		}
 	}
 }
 
-func (f *fake) Status(context.Context) (cluster.Status, error) {
-	f.ballot.mu.Lock()
-	defer f.ballot.mu.Unlock()
+func (f *fakePlugin) Status(context.Context) (cluster.Status, error) {
+	f.consensus.mu.Lock()
+	defer f.consensus.mu.Unlock()
 	me := f.voterID()
-	_, isMember := f.ballot.voterIDs[me]
-	s := cluster.Status{Stored: f.stored(), Leader: f.ballot.leader, Leads: f.ballot.leader == me, Follows: isMember && f.ballot.leader != "" && !f.ballot.deaf[me], Members: maps.Clone(f.ballot.voterIDs)}
+	_, isMember := f.consensus.voterIDs[me]
+	s := cluster.Status{
+		Stored:  f.stored(),
+		Leader:  f.consensus.leader,
+		Leads:   f.consensus.leader == me,
+		Follows: isMember && f.consensus.leader != "" && !f.consensus.isolated[me],
+		Members: maps.Clone(f.consensus.voterIDs),
+	}
 	if !isMember {
 		s = cluster.Status{Stored: f.stored()}
 	}
 	return s, nil
 }
 
-func (f *fake) SetMember(_ context.Context, s cluster.Member) error {
-	f.ballot.mu.Lock()
-	defer f.ballot.mu.Unlock()
-	if f.ballot.leader != f.voterID() {
-		return errs.New(errs.Unavailable, cluster.NotLeader, "Another station leads.")
+func (f *fakePlugin) SetMember(_ context.Context, s cluster.Member) error {
+	f.consensus.mu.Lock()
+	defer f.consensus.mu.Unlock()
+	if f.consensus.leader != f.voterID() {
+		return errs.New(errs.Unavailable, cluster.NotLeader, "This station is not the leader.")
 	}
 	if s.Remove {
-		delete(f.ballot.voterIDs, s.ID)
-		if s.ID == f.ballot.leader {
-			f.ballot.leader = ""
-			for voterID, votes := range f.ballot.voterIDs {
+		delete(f.consensus.voterIDs, s.ID)
+		if s.ID == f.consensus.leader {
+			f.consensus.leader = ""
+			for voterID, votes := range f.consensus.voterIDs {
 				if votes {
-					f.ballot.leader = voterID
+					f.consensus.leader = voterID
 				}
 			}
 		}
 		return nil
 	}
-	f.ballot.voterIDs[s.ID] = s.Votes
+	f.consensus.voterIDs[s.ID] = s.Votes
 	return nil
 }

@@ -20,13 +20,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// homeDown returns the error for a request that was certainly not delivered, because the station does not respond.
+// homeDown returns the error for a request that was definitely not delivered because the station is unreachable.
 func homeDown(format string, args ...any) *errs.Error {
 	return errs.New(errs.Unavailable, "home_down", format, args...)
 }
 
-// ForwardHTTP forwards a request to another station, without retries, and writes the response to w. After an error,
-// nothing was written to w. Errors: errs.Unavailable (home_down) if the request certainly did not start; errs.Unknown
+// ForwardHTTP forwards a request to another station, without retries, and writes the response to w. On error,
+// nothing has been written to w. Errors: errs.Unavailable (home_down) if the request definitely did not start; errs.Unknown
 // (outcome_unknown) if it may have run.
 func (n *Node) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error {
 	o, err := n.find(to)
@@ -35,7 +35,7 @@ func (n *Node) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station
 	}
 	p := o.forwardLink.Load()
 	if p == nil {
-		return homeDown("The station %q, which runs this object, does not answer; nothing was changed.", to)
+		return homeDown("Station %q, which runs this object, is not responding. Nothing was changed.", to)
 	}
 	if err := p.forward(w, r); err != nil {
 		return o.failed(err)
@@ -43,22 +43,22 @@ func (n *Node) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station
 	return nil
 }
 
-// find returns a peer. Errors: errs.NotFound if there is no such station; errs.Unavailable if it was removed but still
+// find returns a peer. Errors: errs.NotFound if there is no such station; errs.Unavailable if the station was removed but still
 // has objects.
 func (n *Node) find(name id.Station) (*peer, error) {
 	switch o := n.peer(name); {
 	case o != nil:
 		return o, nil
 	case n.Registry.HomeCounts()[name] > 0:
-		return nil, homeDown("The station %q, which runs this object, was removed from the cluster.", name)
+		return nil, homeDown("Station %q, which runs this object, was removed from the cluster.", name)
 	}
-	return nil, errs.New(errs.NotFound, "no_such_station", "There is no other station %q in the cluster.", name)
+	return nil, errs.New(errs.NotFound, "no_such_station", "This station has no peer named %q.", name)
 }
 
-// failed wraps an error from a kernelside.Peer in one that names the station.
+// failed wraps an error from a kernelside.Peer and adds the station's name.
 func (o *peer) failed(err error) error {
 	if errs.Is(err, errs.Unavailable) {
-		e := homeDown("The station %q does not answer; nothing was changed.", o.id)
+		e := homeDown("Station %q is not responding. Nothing was changed.", o.id)
 		e.Op, e.Err = "cluster", err
 		return e
 	}
@@ -66,17 +66,17 @@ func (o *peer) failed(err error) error {
 }
 
 func unknown(station id.Station, err error) error {
-	return errs.Wrap(errs.Unknown, "cluster", err, "The station %q went away during the call, which may or may not have run.", station)
+	return errs.Wrap(errs.Unknown, "cluster", err, "Lost the connection to station %q. The call may or may not have run.", station)
 }
 
-// forwardRequest is a script's call of an object on another station.
+// forwardRequest is a script's call to an object on another station.
 type forwardRequest struct {
 	Call model.Call    `json:"call"`
 	Left time.Duration `json:"left"` // time until the deadline; relative, because clocks differ
 }
 
-// Forward calls an object on another station, without retries. Errors: those of the call; errs.NotFound if the station
-// is not in the cluster; errs.Unavailable if the call certainly did not start; errs.Unknown if it may have run.
+// Forward calls an object on another station, without retries. Errors: any error from the call; errs.NotFound if the station
+// is not in the cluster; errs.Unavailable if the call definitely did not start; errs.Unknown if it may have run.
 func (n *Node) Forward(ctx context.Context, to id.Station, c model.Call) (model.Result, error) {
 	o, err := n.find(to)
 	if err != nil {
@@ -95,22 +95,22 @@ func (n *Node) Forward(ctx context.Context, to id.Station, c model.Call) (model.
 	return res, err
 }
 
-// versionsRequest requests the versions of an object with numbers between After and Before.
+// versionsRequest requests an object's source versions whose numbers are between After and Before.
 type versionsRequest struct {
 	Object id.Object `json:"object"`
 	After  uint64    `json:"after"`
 	Before uint64    `json:"before"`
 }
 
-// Versions requests the source versions of an object that this station has missed from its peers. It returns those that
-// they have, oldest first. Errors: errs.Unavailable if no peer responds.
+// Versions fetches the versions of an object's source that this station has missed. It returns the versions that the peers
+// have, oldest first. Errors: errs.Unavailable if no peer responds.
 func (n *Node) Versions(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error) {
 	found := map[uint64]storage.Version{}
-	err := error(homeDown("No other station answers."))
+	err := error(homeDown("No other station is responding."))
 	for _, o := range *n.peers.Load() {
 		var versions []storage.Version
 		if failed := o.request(ctx, "/versions", versionsRequest{object, after, before}, &versions); failed != nil {
-			continue // another peer may have them
+			continue // another peer may have the versions
 		}
 		err = nil
 		for _, v := range versions {
@@ -126,13 +126,13 @@ func (n *Node) Versions(ctx context.Context, object id.Object, after, before uin
 // propagationTimeout is how long a source change waits for the peers to apply it.
 const propagationTimeout = time.Second
 
-// followRequest asks a station to respond once it runs a version of an object.
+// followRequest asks a station to respond once it is running the given version of an object.
 type followRequest struct {
 	Object  id.Object `json:"object"`
 	Version uint64    `json:"version"`
 }
 
-// AwaitPeers waits until all peers run a version of an object, so that the client can continue on any station. Version
+// AwaitPeers waits until all peers run the given version of an object, so that the client can continue on any station. Version
 // 0 means that the object is deleted. It waits at most propagationTimeout; a slow peer catches up later.
 func (n *Node) AwaitPeers(ctx context.Context, object id.Object, version uint64) {
 	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
@@ -145,7 +145,7 @@ func (n *Node) AwaitPeers(ctx context.Context, object id.Object, version uint64)
 	all.Wait()
 }
 
-// handlers returns the handlers that a station serves once it runs its objects.
+// handlers returns the handlers that a station serves once it has started running objects.
 func (a *Service) handlers() map[string]fanout.Handler {
 	all := map[string]fanout.Handler{
 		"/call": fanout.Typed(func(ctx context.Context, _ id.Station, f forwardRequest) (model.Result, error) {
@@ -168,7 +168,7 @@ func (a *Service) handlers() map[string]fanout.Handler {
 	return all
 }
 
-// peerHandler returns the handler for a peer's own requests, as opposed to forwarded ones. The paths of registry
+// peerHandler returns the handler for a peer's own requests, as opposed to forwarded requests. The paths of registry
 // requests include the generation; see peer.requestRegistry.
 func (n *Node) peerHandler(from id.Station) http.Handler {
 	own := map[string]fanout.Handler{
@@ -177,22 +177,23 @@ func (n *Node) peerHandler(from id.Station) http.Handler {
 		n.me.path("/change"): fanout.Typed(func(ctx context.Context, _ id.Station, c cluster.Change) (cluster.Changed, error) {
 			return n.change(ctx, c)
 		}),
-		n.me.path("/news"): fanout.Typed(func(ctx context.Context, _ id.Station, after uint64) (cluster.News, error) {
+		n.me.path("/news"): fanout.Typed(func(ctx context.Context, _ id.Station, after uint64) (cluster.Delta, error) {
 			ctx, cancel := context.WithTimeout(ctx, lagTimeout) // the local plugin may not have the change yet either
 			defer cancel()
 			return n.opts.Plugin.Watch(ctx, after)
 		}),
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		response, s := own[r.URL.Path], n.service.Load()
-		if response == nil && s != nil {
-			response = s.Handlers[r.URL.Path]
+		handler, s := own[r.URL.Path], n.service.Load()
+		if handler == nil && s != nil {
+			handler = s.Handlers[r.URL.Path]
 		}
-		if response == nil {
+		if handler == nil {
 			err := errs.New(errs.Unavailable, "unsupported_request",
-				"The station %q does not answer %s: it is older, or follows another generation of the cluster.", n.me.Station, r.URL.Path)
+				"Station %q does not support %s: it runs an older version, or belongs to another cluster generation.",
+				n.me.Station, r.URL.Path)
 			if s == nil {
-				err = homeDown("The station %q is starting; nothing was changed.", n.me.Station)
+				err = homeDown("Station %q is still starting. Nothing was changed.", n.me.Station)
 			}
 			writeResponse(w, nil, err)
 			return
@@ -201,8 +202,8 @@ func (n *Node) peerHandler(from id.Station) http.Handler {
 		if err != nil {
 			panic(http.ErrAbortHandler) // the peer has disconnected
 		}
-		a, err := response(r.Context(), from, request)
-		writeResponse(w, a, err)
+		response, err := handler(r.Context(), from, request)
+		writeResponse(w, response, err)
 	})
 }
 
@@ -226,7 +227,7 @@ func writeResponse(w http.ResponseWriter, a any, err error) {
 		_, err = w.Write(b)
 	}
 	if err != nil {
-		panic(http.ErrAbortHandler) // the peer has disconnected, or must not mistake this for a response
+		panic(http.ErrAbortHandler) // the peer has disconnected, or must not mistake a partial response for a complete one
 	}
 }
 

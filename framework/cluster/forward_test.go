@@ -18,23 +18,23 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// street lies before a station's port, and can be closed to all traffic without a word.
-type street struct {
+// proxy is a TCP proxy in front of a station's port that can silently stall all traffic.
+type proxy struct {
 	net.Listener
-	mu sync.RWMutex // held while it is closed
+	mu sync.RWMutex // lock it to stall traffic
 }
 
-func newStreet(t *testing.T) *street {
+func newProxy(t *testing.T) *proxy {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = ln.Close() })
-	return &street{Listener: ln}
+	return &proxy{Listener: ln}
 }
 
-func (s *street) leadTo(at string) {
+func (s *proxy) forwardTo(at string) {
 	for {
 		here, err := s.Accept()
 		if err != nil {
@@ -45,12 +45,12 @@ func (s *street) leadTo(at string) {
 			_ = here.Close()
 			continue
 		}
-		go s.carry(here, there)
-		go s.carry(there, here)
+		go s.relay(here, there)
+		go s.relay(there, here)
 	}
 }
 
-func (s *street) carry(from, to net.Conn) {
+func (s *proxy) relay(from, to net.Conn) {
 	defer func() { _, _ = from.Close(), to.Close() }()
 	b := make([]byte, 64<<10)
 	for {
@@ -67,23 +67,24 @@ func (s *street) carry(from, to net.Conn) {
 	}
 }
 
-// TestStationHangs: whoever waits for a station that answers no more learns that the outcome is open.
+// TestStationHangs checks that pending requests fail with outcome_unknown when their peer stops responding.
 func TestStationHangs(t *testing.T) {
 	t.Parallel()
-	a := found(t)
-	way := newStreet(t)
-	b := a.joinAt(way.Addr().String())
-	go way.leadTo(b.port.Addr().String())
+	a := bootstrap(t)
+	link := newProxy(t)
+	b := a.joinAt(link.Addr().String())
+	go link.forwardTo(b.port.Addr().String())
 	began := make(chan struct{}, 2)
 	wait := func(ctx context.Context) {
 		began <- struct{}{}
 		<-ctx.Done()
 	}
-	b.response(func(_ http.ResponseWriter, r *http.Request) { wait(r.Context()) }, func(ctx context.Context, _ model.Call) (model.Result, error) {
+	handler := func(_ http.ResponseWriter, r *http.Request) { wait(r.Context()) }
+	b.override(handler, func(ctx context.Context, _ model.Call) (model.Result, error) {
 		wait(ctx)
 		return model.Result{}, nil
 	})
-	a.until("they reach each other", a.reaches("station2"))
+	a.until("the stations are connected", a.reaches("station2"))
 
 	outcomes := make(chan error, 2)
 	go func() {
@@ -95,35 +96,35 @@ func TestStationHangs(t *testing.T) {
 	}()
 	<-began
 	<-began
-	way.mu.Lock()
-	defer way.mu.Unlock()
+	link.mu.Lock()
+	defer link.mu.Unlock()
 	for range 2 {
 		select {
 		case err := <-outcomes:
 			if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Unknown || e.CodeOf() != "outcome_unknown" {
-				t.Errorf("a call of a station that hangs gives %v", err)
+				t.Errorf("request to a hung station: got %v, want outcome_unknown", err)
 			}
 		case <-time.After(testenv.Patience):
-			t.Fatal("a caller waits for ever")
+			t.Fatal("a request to a hung station never returned")
 		}
 	}
 }
 
-// TestLeaving: a station that ends finishes what it has, and gets nothing more.
+// TestLeaving checks that a station that shuts down finishes its pending requests and receives no new ones.
 func TestLeaving(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
 	began, end := make(chan struct{}), make(chan struct{})
 	var later atomic.Bool
-	b.response(func(w http.ResponseWriter, _ *http.Request) {
+	b.override(func(w http.ResponseWriter, _ *http.Request) {
 		if !later.Swap(true) {
 			close(began)
 			<-end
 		}
 		_, _ = io.WriteString(w, "done")
 	}, nil)
-	a.until("they reach each other", a.reaches("station2"))
+	a.until("the stations are connected", a.reaches("station2"))
 	response := make(chan string)
 	go func() {
 		w := httptest.NewRecorder()
@@ -138,21 +139,21 @@ func TestLeaving(t *testing.T) {
 		b.Close()
 		close(closed)
 	}()
-	a.until("it gets nothing more", func() bool {
+	a.until("new requests are rejected", func() bool {
 		return errs.Is(a.ForwardHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2"), errs.Unavailable)
 	})
 	close(end)
 	if got := <-response; got != "done" {
-		t.Errorf("the request that it had gets %q", got)
+		t.Errorf("response to the pending request = %q, want done", got)
 	}
 	<-closed
 }
 
 func TestAwaitPeers(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b, c := a.join(), a.join()
-	a.until("the others are asked", func() bool {
+	a.until("both peers receive the request", func() bool {
 		a.AwaitPeers(t.Context(), "counter", 7)
 		return b.followed.Load() == 7 && c.followed.Load() == 7
 	})
@@ -160,22 +161,23 @@ func TestAwaitPeers(t *testing.T) {
 
 func TestLargeBodies(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	b.response(func(w http.ResponseWriter, r *http.Request) {
+	b.override(func(w http.ResponseWriter, r *http.Request) {
 		all, err := io.ReadAll(r.Body)
 		if err != nil {
 			t.Error(err)
 		}
 		_, _ = w.Write(all)
 	}, func(_ context.Context, c model.Call) (model.Result, error) { return model.Result{Body: c.Body}, nil })
-	a.until("they reach each other", a.reaches("station2"))
+	a.until("the stations are connected", a.reaches("station2"))
 	body := bytes.Repeat([]byte("0123456789abcdef"), 1<<17)
 	w := httptest.NewRecorder()
-	if err := a.ForwardHTTP(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body)), "station2"); err != nil || !bytes.Equal(w.Body.Bytes(), body) {
-		t.Errorf("%d of %d bytes come back, %v", w.Body.Len(), len(body), err)
+	err := a.ForwardHTTP(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body)), "station2")
+	if err != nil || !bytes.Equal(w.Body.Bytes(), body) {
+		t.Errorf("ForwardHTTP echoed %d of %d bytes, error %v", w.Body.Len(), len(body), err)
 	}
 	if res, err := a.Forward(t.Context(), "station2", model.Call{Body: body}); err != nil || !bytes.Equal(res.Body, body) {
-		t.Errorf("%d of %d bytes come back of a call, %v", len(res.Body), len(body), err)
+		t.Errorf("Forward echoed %d of %d bytes, error %v", len(res.Body), len(body), err)
 	}
 }

@@ -16,22 +16,22 @@ const maxClockSkew = time.Minute
 type heartbeat struct {
 	Location    location                `json:"place"`
 	Generation  uint64                  `json:"generation"`
-	Revision    uint64                  `json:"revision"` // its registry revision
-	Follows     bool                    `json:"follows"`  // it hears the leader and has caught up
-	Serving     bool                    `json:"answers"`  // it serves requests; see Node.Serve
-	Leaving     bool                    `json:"leaves"`   // it accepts no more requests
+	Revision    uint64                  `json:"revision"` // the sender's registry revision
+	Follows     bool                    `json:"follows"`  // the sender is in contact with the leader and has caught up
+	Serving     bool                    `json:"answers"`  // the sender is serving requests; see Node.Serve
+	Leaving     bool                    `json:"leaves"`   // the sender has stopped accepting requests
 	Time        time.Time               `json:"time"`
 	ClockSkewed bool                    `json:"clock_is_off"`
 	Version     string                  `json:"version"`
 	Report      Report                  `json:"report"`
 	Peers       map[id.Station]location `json:"others"`  // the last known location of each peer
-	Reaches     []id.Station            `json:"reaches"` // the peers that respond to it
+	Reaches     []id.Station            `json:"reaches"` // the peers that respond to the sender
 
 	Leads   bool          `json:"leads"`
-	Process uint64        `json:"process"` // a random ID of the sender's process
+	Process uint64        `json:"process"` // a random ID that identifies the sender's process
 	Me      sessionRecord `json:"me"`
 	Knows   sessionRecord `json:"knows"`  // what the sender remembers about the receiver
-	Has     session       `json:"has"`    // the sender's session that the receiver remembers, if the sender has it
+	Has     session       `json:"has"`    // the sender's session as remembered by the receiver; unset if the sender lacks it
 	Yields  bool          `json:"yields"` // the receiver must retire its voter ID; see Node.outvotes
 }
 
@@ -66,41 +66,41 @@ func (n *Node) heartbeat(ctx context.Context, to *peer) heartbeat {
 	return h
 }
 
-// sendHeartbeat exchanges heartbeats with the peer and opens the connections that it accepts.
+// sendHeartbeat exchanges heartbeats with the peer and opens the connections that the peer accepts.
 func (o *peer) sendHeartbeat() error {
-	patience := peerTimeout
+	timeout := peerTimeout
 	if now := o.state(); now.active() {
-		patience -= time.Since(now.seen)
+		timeout -= time.Since(now.seen)
 	}
-	ctx, cancel := context.WithTimeout(o.ctx, patience)
+	ctx, cancel := context.WithTimeout(o.ctx, timeout)
 	defer cancel()
 	if err := o.connect(ctx, &o.rpcLink, protoRPC); err != nil {
 		return err
 	}
 	var theirs heartbeat
-	var asked, answered time.Time
-	for said := false; !said; { // repeat until the peer has been sent the session and the result of compare
+	var sentAt, receivedAt time.Time
+	for sent := false; !sent; { // repeat until a heartbeat has carried this station's session and the result of compare
 		ours := o.node.heartbeat(ctx, o)
-		theirs, asked = heartbeat{}, o.node.opts.now()
+		theirs, sentAt = heartbeat{}, o.node.opts.now()
 		if err := o.request(ctx, "/hello", ours, &theirs); err != nil {
 			if e := errs.From(err); e.Code == codeKeyInUse {
 				o.node.refuse(e)
 			}
 			return err
 		}
-		answered = o.node.opts.now()
+		receivedAt = o.node.opts.now()
 		o.node.compare(ctx, o, &theirs)
-		said = ours.Me.Session != 0 && ours.Has == o.state().has
+		sent = ours.Me.Session != 0 && ours.Has == o.state().has
 	}
 	o.node.remember(o, &theirs)
 	o.mu.Lock()
 	o.session = theirs.Me.Session
 	back := !o.active()
 	o.stopped = o.stopped && theirs.Leaving
-	o.seen, o.silent, o.lastHeartbeat, o.clock = time.Now(), 0, theirs, theirs.Time.Sub(asked.Add(answered.Sub(asked)/2))
+	o.seen, o.silent, o.lastHeartbeat, o.clock = time.Now(), 0, theirs, theirs.Time.Sub(sentAt.Add(receivedAt.Sub(sentAt)/2))
 	o.mu.Unlock()
 	if back {
-		o.node.log.Info("a station of the cluster answers", "station", o.id, "at", theirs.Location.Address)
+		o.node.log.Info("peer is reachable", "station", o.id, "at", theirs.Location.Address)
 	}
 	o.node.observeHeartbeat(o, &theirs)
 	if theirs.Serving && !theirs.Leaving {
@@ -120,7 +120,7 @@ func (n *Node) observeHeartbeat(from *peer, h *heartbeat) {
 	for name, p := range h.Peers {
 		if name == n.me.Station {
 			if since := n.since.Load(); p.Since >= since && p.Address != *n.address.Load() {
-				n.since.CompareAndSwap(since, p.Since+1) // this station's clock was ahead when it had the old address
+				n.since.CompareAndSwap(since, p.Since+1) // this station's clock was ahead when it announced its old address
 			}
 			continue
 		}
@@ -128,7 +128,7 @@ func (n *Node) observeHeartbeat(from *peer, h *heartbeat) {
 			o.learn(p)
 		}
 	}
-	if h.Generation > n.me.Generation || n.forgot.Load() && h.Follows && h.Generation == n.me.Generation {
+	if h.Generation > n.me.Generation || n.lostState.Load() && h.Follows && h.Generation == n.me.Generation {
 		n.rejoin(from)
 	}
 }
@@ -152,17 +152,16 @@ func (n *Node) probeJoinAddress() {
 	conn, err := dial(ctx, n.certificate, n.opts.Settings.Join, protoRPC, nil)
 	if len(others) == 0 && errors.Is(err, errUnknown) && !n.joinRefusedLogged {
 		n.joinRefusedLogged = true
-		n.log.Warn(
-			"this station is the only one of a cluster, and the one that it is told to join is in another; to join that, stop this station and remove its folder of the cluster",
-
+		n.log.Warn("the join address belongs to another cluster, and this station is the only member of its own cluster; "+
+			"to join the other cluster, stop this station and delete its cluster folder",
 			"join", n.opts.Settings.Join, "folder", n.opts.Folder)
 	}
 	if errors.Is(err, errRemoved) && !n.joinRefusedLogged && !n.Removed() {
 		n.joinRefusedLogged = true
-		n.log.Warn("the station at the address to join says that this one was removed from the cluster", "join", n.opts.Settings.Join)
+		n.log.Warn("the station at the join address reports that this station was removed from the cluster", "join", n.opts.Settings.Join)
 	}
 	if err != nil {
-		n.log.Debug("no station of the cluster answers at the address to join", "at", n.opts.Settings.Join, "error", err)
+		n.log.Debug("no cluster member responds at the join address", "at", n.opts.Settings.Join, "error", err)
 		return
 	}
 	s, _, _ := n.Registry.StationByKey(keyOf(conn.ConnectionState()))
@@ -177,7 +176,7 @@ func (n *Node) probeJoinAddress() {
 	}
 }
 
-// clockSkewed reports whether this station's clock differs from those of most active peers by more than maxClockSkew.
+// clockSkewed reports whether this station's clock differs from most active peers' clocks by more than maxClockSkew.
 func (n *Node) clockSkewed() bool {
 	off, all := 0, 0
 	for _, o := range *n.peers.Load() {

@@ -14,7 +14,7 @@ import (
 // moveTimeout is how long to wait for the new home to open a moved object.
 const moveTimeout = 10 * time.Second
 
-// Move changes the home of an object, and returns when the new home runs it. Errors: errs.NotFound for an unknown
+// Move changes an object's home, and returns once the new home is running the object. Errors: errs.NotFound for an unknown
 // object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader or the station
 // does not respond; errs.Unknown if the new home does not open the object in time.
 func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error {
@@ -32,9 +32,9 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 		return nil
 	case s.Drained:
 		return errs.New(errs.Conflict, "station_drained",
-			"The station %q is drained and gets no objects; \"station drain %[1]s --undo\" changes that.", to)
+			"Station %q is drained and does not accept objects. Run \"station drain %[1]s --undo\" first.", to)
 	case to != n.me.Station && !slices.Contains(n.Active(), to):
-		return homeDown("The station %q does not answer; the object stays where it is.", to)
+		return homeDown("Station %q is not responding. The object was not moved.", to)
 	}
 	if err := n.Registry.Move(ctx, map[id.Object]id.Station{object: to}); err != nil {
 		return err
@@ -54,13 +54,13 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	}
 }
 
-// Drain makes a station hand over its objects and accept no new ones, or undoes that. It returns immediately; Members
+// Drain makes a station hand over its objects and stop accepting new objects; undo reverses this. Drain returns immediately; Members
 // shows how many objects are left. Errors: errs.NotFound; errs.Conflict if no other station accepts objects;
 // errs.Unavailable if there is no leader.
 func (n *Node) Drain(ctx context.Context, station id.Station, undo bool) error {
 	others := func(s stationLoad) bool { return s.accepts && s.id != station }
 	if _, known := n.Registry.Station(station); known && !undo && !slices.ContainsFunc(n.stationLoads(n.Registry.HomeCounts()), others) {
-		return errs.New(errs.Conflict, "no_other_station", "There is no other station that takes the objects of %q now.", station)
+		return errs.New(errs.Conflict, "no_other_station", "Cannot drain %q: no other station can accept its objects right now.", station)
 	}
 	return n.Registry.SetDrained(ctx, station, !undo)
 }
@@ -95,7 +95,7 @@ func (n *Node) acceptsObjects(name id.Station) bool {
 	return now.active() && now.lastHeartbeat.Serving && !now.lastHeartbeat.ClockSkewed && !now.lastHeartbeat.Report.Syncing
 }
 
-// reachable returns the stations that respond to this one or to one of its active peers.
+// reachable returns the stations that respond to this station or to one of its active peers.
 func (n *Node) reachable() map[id.Station]bool {
 	reached := map[id.Station]bool{n.me.Station: true}
 	for name, o := range *n.peers.Load() {
@@ -113,14 +113,14 @@ func (n *Node) reachable() map[id.Station]bool {
 // some of its own objects when necessary.
 type balancer struct {
 	*Node
-	checkedAt time.Time              // time of the last trackSilence
+	checkedAt time.Time              // time of the last trackSilence call
 	homes     map[id.Station]int     // current number of objects on each station
 	loads     map[id.Station]float64 // load of each station; see smooth
 
 	why         reason
-	since       time.Time            // when why last changed
-	before      map[id.Object]uint64 // each object's call count at that time
-	shedObjects []id.Object          // the last batch that was shed; see settled
+	since       time.Time            // when the why field last changed
+	before      map[id.Object]uint64 // each object's call count when the why field last changed
+	shedObjects []id.Object          // the last batch of objects that was shed; see settled
 	shedAt      time.Time
 }
 
@@ -128,9 +128,9 @@ type balancer struct {
 type reason string
 
 const (
-	isDrained reason = "it is drained"
-	hasMore   reason = "it has more than others"
-	isBusy    reason = "it is busier than others"
+	isDrained reason = "drained"
+	hasMore   reason = "more objects than its peers"
+	isBusy    reason = "busier than its peers"
 )
 
 // runBalancer runs the balancer until the node is closed.
@@ -146,16 +146,16 @@ func (n *Node) runBalancer() {
 		k.homes = k.Registry.HomeCounts()
 		ctx, cancel := context.WithTimeout(n.ctx, leaderTimeout)
 		if err := k.takeOver(ctx); err != nil && n.ctx.Err() == nil {
-			n.log.Warn("the objects of a station that does not answer could not get another home; trying again", "error", err)
+			n.log.Warn("cannot reassign the objects of an unreachable station; retrying", "error", err)
 		}
 		if err := k.shed(ctx); err != nil && n.ctx.Err() == nil {
-			n.log.Warn("this station could not give objects to others; trying again", "reason", k.why, "error", err)
+			n.log.Warn("cannot move objects to peers; retrying", "reason", k.why, "error", err)
 		}
 		cancel()
 	}
 }
 
-// trackSilence adds the elapsed time to each peer's silence. It adds at most peerTimeout per call, so that a station
+// trackSilence adds the elapsed time to each peer's silence duration. It adds at most peerTimeout per call, so that a station
 // that was itself frozen or asleep does not consider all of its peers dead.
 func (k *balancer) trackSilence(now time.Time) {
 	for _, o := range *k.peers.Load() {
@@ -166,8 +166,8 @@ func (k *balancer) trackSilence(now time.Time) {
 	k.checkedAt = now
 }
 
-// dead returns the stations whose objects must be taken over: those that were removed or have been silent for
-// the takeover delay, and that no active peer reaches.
+// dead returns the stations whose objects must be taken over. A station is dead if no active peer can reach it and it has either
+// been removed or been silent for the takeover delay.
 func (k *balancer) dead() []id.Station {
 	reached := k.reachable()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.homes)), func(name id.Station) bool {
@@ -185,12 +185,12 @@ func (k *balancer) takeOver(ctx context.Context) error {
 	if len(dead) == 0 || !k.status(ctx).Leads {
 		return nil
 	}
-	k.log.Warn("stations do not answer: others take over their objects", "stations", dead)
+	k.log.Warn("reassigning the objects of unreachable stations", "stations", dead)
 	_, err := k.reassign(ctx, dead...)
 	return err
 }
 
-// reassign moves all objects of the given stations to the other stations, and returns those objects.
+// reassign moves all objects from the given stations to the remaining stations, and returns the moved objects.
 func (n *Node) reassign(ctx context.Context, stations ...id.Station) ([]id.Object, error) {
 	var objects []id.Object
 	for object, l := range n.Registry.Ownerships() {
@@ -201,12 +201,12 @@ func (n *Node) reassign(ctx context.Context, stations ...id.Station) ([]id.Objec
 	all := slices.DeleteFunc(n.stationLoads(n.Registry.HomeCounts()),
 		func(s stationLoad) bool { return !s.accepts || slices.Contains(stations, s.id) })
 	if len(all) == 0 {
-		all = []stationLoad{{id: n.me.Station, accepts: true}} // as a last resort, this station takes them
+		all = []stationLoad{{id: n.me.Station, accepts: true}} // as a last resort, this station takes over the objects
 	}
 	return objects, n.move(ctx, objects, all)
 }
 
-// evacuate moves all objects off a reachable station. It waits for them to open elsewhere, but only for moveTimeout,
+// evacuate moves all objects off a reachable station. It waits at most moveTimeout for the objects to open elsewhere,
 // because the station may not cooperate.
 func (n *Node) evacuate(ctx context.Context, station id.Station) error {
 	if err := n.Registry.SetDrained(ctx, station, true); err != nil {
@@ -230,7 +230,7 @@ func (n *Node) allOpen(objects []id.Object) bool {
 	})
 }
 
-// move spreads objects over the stations, in batches of one registry change each.
+// move distributes objects across the stations in batches, with one registry change per batch.
 func (n *Node) move(ctx context.Context, objects []id.Object, all []stationLoad) error {
 	slices.Sort(objects)
 	to := spread(objects, all)
@@ -248,7 +248,7 @@ func (n *Node) move(ctx context.Context, objects []id.Object, all []stationLoad)
 	return nil
 }
 
-// shed moves some of this station's objects to peers, once a reason to do so has lasted long enough.
+// shed moves some of this station's objects to peers, once a reason to do so has persisted long enough.
 func (k *balancer) shed(ctx context.Context) error {
 	s := k.service.Load()
 	if s == nil {
@@ -276,12 +276,13 @@ func (k *balancer) shed(ctx context.Context) error {
 	if len(objects) == 0 {
 		return nil
 	}
-	k.log.Info("this station gives objects to others", "reason", why, "objects", len(objects))
+	k.log.Info("moving objects to peers", "reason", why, "objects", len(objects))
 	k.shedObjects, k.shedAt = objects, time.Now()
 	return k.move(ctx, objects, to)
 }
 
-// reason returns why this station should shed objects, or "" if it should not, and the candidate targets.
+// reason returns why this station should shed objects, along with the candidate target stations. The reason is "" if no
+// objects need to move.
 func (k *balancer) reason(all []stationLoad) (why reason, to []stationLoad) {
 	me := slices.IndexFunc(all, func(s stationLoad) bool { return s.id == k.me.Station })
 	if me < 0 || all[me].homes == 0 {
@@ -299,14 +300,14 @@ func (k *balancer) reason(all []stationLoad) (why reason, to []stationLoad) {
 	}
 	if excess(k.me.Station, all, k.why == hasMore) > 0 {
 		for i := range others {
-			others[i].load = 0 // spread evenly, or one of the targets would have too many next
+			others[i].load = 0 // spread evenly, or a target would end up with too many objects
 		}
 		return hasMore, others
 	}
 	return "", nil
 }
 
-// uses returns the number of calls of each of this station's objects since k.since.
+// uses returns the number of calls to each of this station's objects since k.since.
 func (k *balancer) uses(calls map[id.Object]uint64) []use {
 	var uses []use
 	for object, l := range k.Registry.Ownerships() {

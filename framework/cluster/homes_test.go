@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// own gives a station some objects, as one has that was not in a cluster.
-func (m *member) own(n int) {
+// adopt registers n objects with this station as their home, as if the station had stored them before joining.
+func (m *member) adopt(n int) {
 	m.t.Helper()
 	var all []registry.Source
 	for i := range n {
@@ -28,8 +28,8 @@ func (m *member) own(n int) {
 	}
 }
 
-// shares reports whether stations have so many objects, all of which run.
-func (m *member) shares(want ...int) func() bool {
+// hasCounts returns a condition that holds when all objects are open and each station runs the given number of objects.
+func (m *member) hasCounts(want ...int) func() bool {
 	return func() bool {
 		all := map[id.Station]int{}
 		for i, n := range want {
@@ -46,65 +46,66 @@ func (m *member) shares(want ...int) func() bool {
 	}
 }
 
-// TestTakeOver: the others share the objects of a dead station, and it gets some when it is back.
+// TestTakeOver checks that the peers divide up a dead station's objects, and that the station gets its share back when it returns.
 func TestTakeOver(t *testing.T) {
 	t.Parallel()
-	a := found(t)
-	a.own(12)
+	a := bootstrap(t)
+	a.adopt(12)
 	b, c := a.join(), a.join()
-	a.until("all have a share", a.shares(4, 4, 4))
+	a.until("the objects are balanced", a.hasCounts(4, 4, 4))
 	died := time.Now()
 	c.stop()
-	a.until("the others have its objects", a.shares(6, 6, 0))
+	a.until("the peers have taken over", a.hasCounts(6, 6, 0))
 	if took := time.Since(died); took < takeoverDelay-peerTimeout {
-		t.Errorf("its objects are taken over after %v", took)
+		t.Errorf("takeover happened too early, after %v", took)
 	}
 	c.start()
-	a.until("it has a share again", b.shares(4, 4, 4))
+	a.until("the objects are balanced again", b.hasCounts(4, 4, 4))
 }
 
-// TestIsHome: a station that was frozen asks the others before it relies on what it knows, and is sure of nothing without a leader.
+// TestIsHome checks that a station with an expired lease syncs the registry before IsHome returns true, and that IsHome returns
+// false if there is no leader.
 func TestIsHome(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	a.own(1)
-	a.until("it is the object's home", func() bool { return a.IsHome("o00") })
-	a.until("another station knows that", func() bool { return b.Home("o00") == "station1" })
+	a.adopt(1)
+	a.until("station1 is the home", func() bool { return a.IsHome("o00") })
+	a.until("station2 knows the home", func() bool { return b.Home("o00") == "station1" })
 	if b.IsHome("o00") {
-		t.Error("two stations run an object")
+		t.Error("IsHome is true on two stations")
 	}
 	a.plugin.behind.Store(true)
 	if err := b.Registry.Move(t.Context(), map[id.Object]id.Station{"o00": "station2"}); err != nil {
 		t.Fatal(err)
 	}
-	a.leaseStart.Store(nil) // as long after
+	a.leaseStart.Store(nil) // expire the lease
 	if a.IsHome("o00") {
-		t.Error("a station runs an object that was given to another one")
+		t.Error("IsHome = true after the object moved away")
 	}
-	b.until("that one runs it", func() bool { return b.IsHome("o00") })
-	a.ballot.lead("")
+	b.until("station2 is the home", func() bool { return b.IsHome("o00") })
+	a.consensus.lead("")
 	b.leaseStart.Store(nil)
 	if b.IsHome("o00") {
-		t.Error("a station is sure without a leader")
+		t.Error("IsHome = true without a leader")
 	}
 }
 
-// TestReachedByOthers: a station that the leader alone does not reach keeps its objects.
-func TestReachedByOthers(t *testing.T) {
+// TestReachableThroughPeer checks that a station counts as reachable, and keeps its objects, if any active peer can reach it.
+func TestReachableThroughPeer(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	a.until("they know each other", a.reaches("station2"))
+	a.until("the stations are connected", a.reaches("station2"))
 	o := a.peer("station2")
-	a.until("what it says counts", func() bool {
+	a.until("the peer's report is used", func() bool {
 		o.mu.Lock()
-		o.lastHeartbeat.Reaches = []id.Station{"station3"} // until its next heartbeat
+		o.lastHeartbeat.Reaches = []id.Station{"station3"} // overwritten by the next heartbeat
 		o.mu.Unlock()
 		r := a.reachable()
 		return r["station3"] && r["station2"] && r["station1"]
 	})
-	b.until("it says whom it reaches", func() bool {
+	b.until("the heartbeat lists the reachable peers", func() bool {
 		h := b.heartbeat(t.Context(), b.peer("station1"))
 		return len(h.Reaches) == 1 && h.Reaches[0] == "station1"
 	})
@@ -112,80 +113,80 @@ func TestReachedByOthers(t *testing.T) {
 
 func TestMove(t *testing.T) {
 	t.Parallel()
-	a := found(t)
-	a.own(1)
+	a := bootstrap(t)
+	a.adopt(1)
 	if err := a.Drain(t.Context(), "station1", false); !errs.Is(err, errs.Conflict) {
-		t.Errorf("draining the only station gives %v", err)
+		t.Errorf("draining the only station: got %v, want Conflict", err)
 	}
 	b := a.join()
-	a.until("they know each other", func() bool { return a.reaches("station2")() && b.reaches("station1")() })
+	a.until("the stations are connected", func() bool { return a.reaches("station2")() && b.reaches("station1")() })
 	for range 3 {
 		for _, to := range []id.Station{"station2", "station1"} {
 			if err := b.Move(t.Context(), "o00", to); err != nil || b.Home("o00") != to {
-				t.Fatalf("the object is at %s, %v", b.Home("o00"), err)
+				t.Fatalf("after Move: home = %s, error %v", b.Home("o00"), err)
 			}
 		}
 	}
 	if err := a.Move(t.Context(), "o77", "station2"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("moving an object that is not there gives %v", err)
+		t.Errorf("moving an unknown object: got %v, want NotFound", err)
 	}
 	if err := a.Move(t.Context(), "o00", "station7"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("moving to a station that is not there gives %v", err)
+		t.Errorf("moving to an unknown station: got %v, want NotFound", err)
 	}
 	if err := a.Drain(t.Context(), "station2", false); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.Move(t.Context(), "o00", "station2"); !errs.Is(err, errs.Conflict) {
-		t.Errorf("moving to a drained station gives %v", err)
+		t.Errorf("moving to a drained station: got %v, want Conflict", err)
 	}
 	if err := a.Drain(t.Context(), "station7", false); !errs.Is(err, errs.NotFound) {
-		t.Errorf("draining a station that is not there gives %v", err)
+		t.Errorf("draining an unknown station: got %v, want NotFound", err)
 	}
 	if err := a.Drain(t.Context(), "station2", true); err != nil {
 		t.Fatal(err)
 	}
 	b.stop()
-	a.until("it is dead", a.sees("station2", false))
+	a.until("the station is inactive", a.sees("station2", false))
 	if err := a.Move(t.Context(), "o00", "station2"); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("moving to a dead station gives %v", err)
+		t.Errorf("moving to a dead station: got %v, want Unavailable", err)
 	}
 }
 
-// TestDrain: a drained station has no objects, also after it was started again, until that is undone.
+// TestDrain checks that a drained station has no objects, even after a restart, until the drain is undone.
 func TestDrain(t *testing.T) {
 	t.Parallel()
-	a := found(t)
-	a.own(9)
+	a := bootstrap(t)
+	a.adopt(9)
 	b := a.join()
-	a.calls.Store(id.Object("o01"), uint64(7)) // it moves too
-	a.until("both have a share", a.shares(5, 4))
+	a.calls.Store(id.Object("o01"), uint64(7)) // a busy object moves too
+	a.until("the objects are balanced", a.hasCounts(5, 4))
 	if err := b.Drain(t.Context(), "station1", false); err != nil {
 		t.Fatal(err)
 	}
-	a.until("it has given all away", b.shares(0, 9))
+	a.until("station1 has no objects", b.hasCounts(0, 9))
 	a.stop()
 	a.start()
-	a.until("it is there", func() bool { return a.reaches("station2")() && b.reaches("station1")() })
+	a.until("station1 is back", func() bool { return a.reaches("station2")() && b.reaches("station1")() })
 	if m := b.Members().Members; !m[0].Drained || m[1].Drained {
-		t.Errorf("the members are %+v", m)
+		t.Errorf("members = %+v, want only station1 drained", m)
 	}
-	time.Sleep(2 * time.Second) // nothing says that a station has not given anything back
-	if !b.shares(0, 9)() {
-		t.Errorf("a drained station has got objects: %v", b.Registry.HomeCounts())
+	time.Sleep(2 * time.Second) // there is no event to wait for: nothing should move
+	if !b.hasCounts(0, 9)() {
+		t.Errorf("the drained station received objects: %v", b.Registry.HomeCounts())
 	}
 	if err := b.Drain(t.Context(), "station1", true); err != nil {
 		t.Fatal(err)
 	}
-	a.until("it has a share again", b.shares(4, 5))
+	a.until("the objects are balanced again", b.hasCounts(4, 5))
 }
 
-// TestBusy: a busy station gives some of its objects away, though not the busiest.
+// TestBusy checks that a busy station sheds some of its objects, but not the busiest one.
 func TestBusy(t *testing.T) {
 	t.Parallel()
-	a := found(t)
-	a.own(4)
+	a := bootstrap(t)
+	a.adopt(4)
 	b := a.join()
-	a.until("they know each other", a.reaches("station2"))
+	a.until("the stations are connected", a.reaches("station2"))
 	a.busy.Store(80)
 	for n := uint64(1); a.Home("o02") == "station1"; n++ {
 		a.calls.Store(id.Object("o01"), 100*n)
@@ -193,37 +194,38 @@ func TestBusy(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	a.busy.Store(0)
-	a.until("it runs there", b.shares(3, 1))
+	a.until("one object runs on station2", b.hasCounts(3, 1))
 }
 
-// TestRemove: a station that is removed gives its objects away first; those of a dead one are taken over.
+// TestRemove checks that a running station hands over its objects before it is removed, and that a dead station's objects are
+// taken over by its peers.
 func TestRemove(t *testing.T) {
 	t.Parallel()
-	a := found(t)
-	a.own(9)
+	a := bootstrap(t)
+	a.adopt(9)
 	b, c := a.join(), a.join()
-	a.until("all have a share", a.shares(3, 3, 3))
+	a.until("the objects are balanced", a.hasCounts(3, 3, 3))
 	if err := a.Remove(t.Context(), "station2"); err != nil {
 		t.Fatal(err)
 	}
 	if n := a.Registry.HomeCounts()["station2"]; n != 0 || len(b.Registry.Stations()) == 0 {
-		t.Errorf("a station that was removed has %d objects", n)
+		t.Errorf("the removed station has %d objects, want 0", n)
 	}
 	c.stop()
-	a.until("it is dead", a.sees("station3", false))
+	a.until("the station is inactive", a.sees("station3", false))
 	if err := a.Remove(t.Context(), "station3"); err != nil {
 		t.Fatal(err)
 	}
-	a.until("one station has all", a.shares(9))
+	a.until("station1 has all objects", a.hasCounts(9))
 }
 
-// TestReplace: a station without a disk gets the id of a lost one, once others run its objects.
+// TestReplace checks that an empty station gets a lost station's ID only after the peers have taken over the lost station's objects.
 func TestReplace(t *testing.T) {
 	t.Parallel()
-	a := found(t)
-	a.own(2)
+	a := bootstrap(t)
+	a.adopt(2)
 	b := a.join()
-	a.until("they know each other", a.reaches("station2"))
+	a.until("the stations are connected", a.reaches("station2"))
 	if err := a.Move(t.Context(), "o00", "station2"); err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +233,7 @@ func TestReplace(t *testing.T) {
 	s.Replace = "station7"
 	folder := filepath.Join(t.TempDir(), "cluster")
 	if _, err := Join(t.Context(), folder, "station1", "v1", s, logger(t)); !errs.Is(err, errs.NotFound) {
-		t.Errorf("replacing a station that is not there gives %v", err)
+		t.Errorf("replacing an unknown station: got %v, want NotFound", err)
 	}
 	s.Replace = "station2"
 	joined := make(chan *Identity)
@@ -244,31 +246,31 @@ func TestReplace(t *testing.T) {
 	}()
 	select {
 	case <-joined:
-		t.Error("a station that answers is replaced")
+		t.Error("a running station was replaced")
 	case <-time.After(3 * time.Second):
 	}
 	b.stop()
 	if i := <-joined; i.Station != "station2" || i.VoterID == b.me.VoterID {
-		t.Errorf("the new station is %+v", i)
+		t.Errorf("replacement = %+v, want station2 with a new voter ID", i)
 	}
 	if a.Home("o00") != "station1" {
-		t.Errorf("an empty station is the home of an object")
+		t.Errorf("the empty replacement is the home of an object")
 	}
 	if _, known, removed := a.Registry.StationByKey(b.key); known || !removed {
-		t.Error("the lost station may come back")
+		t.Error("the key of the lost station was not banned")
 	}
-	r := &member{t: t, folder: folder, settings: local(""), ballot: a.ballot}
+	r := &member{t: t, folder: folder, settings: local(""), consensus: a.consensus}
 	r.start()
-	a.until("it answers", func() bool { return a.passes("station2") })
+	a.until("the replacement responds", func() bool { return a.canForward("station2") })
 }
 
-// TestFormat: it rises when all stations know the new one.
+// TestFormat checks that the first station sets the registry format, and that a station with an older format cannot join.
 func TestFormat(t *testing.T) {
 	t.Parallel()
-	a := found(t)
-	a.until("it is that of the first station", func() bool { return a.Registry.Format() == registry.Format })
+	a := bootstrap(t)
+	a.until("the format is set", func() bool { return a.Registry.Format() == registry.Format })
 	_, err := a.admit(t.Context(), joinRequest{RequestedID: "station2", Format: registry.Format - 1}, []byte("key"))
 	if !errs.Is(err, errs.Conflict) {
-		t.Errorf("a station that does not know the format gets %v", err)
+		t.Errorf("joining with an older format: got %v, want Conflict", err)
 	}
 }

@@ -39,17 +39,17 @@ type joinRequest struct {
 
 // joinResponse is the response to a joinRequest.
 type joinResponse struct {
-	Refused    *errs.Error  `json:"refused,omitempty"`
-	Proof      []byte       `json:"proof,omitempty"`
-	Station    id.Station   `json:"station"`
-	VoterID    string       `json:"seat"`
-	Generation uint64       `json:"generation"`
-	Stations   int          `json:"stations"` // number of stations, including the new one
-	Registry   cluster.News `json:"registry"`
+	Refused    *errs.Error   `json:"refused,omitempty"`
+	Proof      []byte        `json:"proof,omitempty"`
+	Station    id.Station    `json:"station"`
+	VoterID    string        `json:"seat"`
+	Generation uint64        `json:"generation"`
+	Stations   int           `json:"stations"` // number of stations, including the new one
+	Registry   cluster.Delta `json:"registry"`
 }
 
-// proof returns a MAC that proves that one side of a connection knows the token. It is bound to the TLS session, so it
-// cannot be replayed on another connection.
+// proof returns a MAC with which one side of a connection proves that it knows the token. The MAC is bound to the TLS session, so
+// it cannot be replayed on another connection.
 func proof(conn *tls.Conn, token, side string) ([]byte, error) {
 	s := conn.ConnectionState()
 	secret, err := s.ExportKeyingMaterial("EXPORTER-station-join", []byte(side), sha256.Size)
@@ -62,12 +62,12 @@ func proof(conn *tls.Conn, token, side string) ([]byte, error) {
 }
 
 // Join asks a member to admit this station, and creates the cluster folder. It retries until the station is admitted or
-// rejected. If the requested ID is taken, the station gets a different one, unless it replaces the station with that
-// ID. version is the version of the binary.
+// rejected. If the requested ID is taken, the station is assigned a different ID, unless it is replacing the station that has
+// the requested ID. version is the version of the binary.
 func Join(ctx context.Context, folder string, requested id.Station, version string, s Settings, log *slog.Logger) (*Identity, error) {
 	if s.Token == "" {
 		return nil, errs.New(errs.Invalid, "token_required",
-			"A station needs a token to join a cluster; \"station cluster token\" prints it on any member.")
+			"A token is required to join a cluster. Run \"station cluster token\" on any member to get it.")
 	}
 	if err := s.check(requested); err != nil {
 		return nil, err
@@ -87,24 +87,24 @@ func Join(ctx context.Context, folder string, requested id.Station, version stri
 		return nil, err
 	}
 	a := joinRequest{RequestedID: requested, Replace: s.Replace, Format: registry.Format, Address: at}
-	started, said := time.Now(), ""
+	started, logged := time.Now(), ""
 	for {
 		got, err := requestJoin(ctx, own, s, a)
 		if err == nil {
 			i.Station, i.VoterID, i.Generation = got.Station, got.VoterID, got.Generation
 			if got.Stations == 2 {
-				log.Info("a cluster of two has one voter: if it is lost, sources cannot be changed until you run " +
+				log.Info("a two-station cluster has only one voter: if that voter is lost, sources cannot be changed until you run " +
 					"\"station cluster recover\" on the other station; add a third station to avoid this")
 			}
 			return i, i.commitDraft(draft, folder, got.Registry)
 		}
-		if errs.From(err).Code == registry.CodeRemoved { // removed while it was joining
+		if errs.From(err).Code == registry.CodeRemoved { // the station was removed while it was joining
 			return nil, errs.New(errs.Forbidden, registry.CodeRemoved,
-				"This station was removed from the cluster before it had joined. Remove the folder %s, and start it again.", draft)
+				"This station was removed from the cluster while it was joining. Delete the folder %s and start the station again.", draft)
 		}
 		switch errs.KindOf(err) {
-		// These errors are final. After any other, the station may already be a member, and a retry recognizes it by
-		// its key.
+		// These errors are final. After any other error, the station may already have been admitted. Retrying is safe, because
+		// the cluster recognizes the station by its key.
 		case errs.Invalid, errs.Forbidden, errs.NotFound, errs.Conflict:
 			return nil, err
 		}
@@ -112,9 +112,9 @@ func Join(ctx context.Context, folder string, requested id.Station, version stri
 		if time.Since(started) > joinTimeout {
 			level = slog.LevelWarn
 		}
-		if now := level.String() + err.Error(); said != now {
-			said = now
-			log.Log(ctx, level, "the station cannot join the cluster yet; trying again", "at", s.Join, "error", err)
+		if now := level.String() + err.Error(); logged != now {
+			logged = now
+			log.Log(ctx, level, "cannot join the cluster yet; retrying", "at", s.Join, "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -124,7 +124,7 @@ func Join(ctx context.Context, folder string, requested id.Station, version stri
 	}
 }
 
-// requestJoin makes one attempt to join. If the member rejects it, the error is the member's *errs.Error.
+// requestJoin makes one attempt to join. If the member rejects the request, the error is the member's *errs.Error.
 func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinRequest) (*joinResponse, error) {
 	conn, err := dial(ctx, own, s.Join, protoJoin, nil)
 	if err != nil {
@@ -133,7 +133,8 @@ func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinReq
 	defer conn.Close() //nolint:errcheck // the response was read, or the request has already failed
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	_ = conn.SetDeadline(time.Now().Add(joinTimeout)) // if this fails, so does the write
-	if a.Proof, err = proof(conn, s.Token, "joins"); err != nil {
+	a.Proof, err = proof(conn, s.Token, "joins")
+	if err != nil {
 		return nil, err
 	}
 	if err := json.NewEncoder(conn).Encode(a); err != nil {
@@ -148,13 +149,13 @@ func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinReq
 	}
 	if theirs, err := proof(conn, s.Token, "admits"); err != nil || !hmac.Equal(theirs, got.Proof) {
 		return nil, errs.New(errs.Forbidden, "bad_member",
-			"What answers at %s does not know the join token: it is no station of this cluster.", s.Join)
+			"The server at %s does not know the join token, so it is not a member of this cluster.", s.Join)
 	}
 	return got, nil
 }
 
-// serveJoin serves one join request on an unauthenticated connection. It calls known once the other side has proved that it knows
-// the token.
+// serveJoin serves one join request on an unauthenticated connection. It calls known once the joining station has proved that it
+// knows the token.
 func (n *Node) serveJoin(conn *tls.Conn, known func()) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // if this fails, so does the read
 	var a joinRequest
@@ -170,14 +171,14 @@ func (n *Node) serveJoin(conn *tls.Conn, known func()) {
 		if errs.Is(err, errs.Unavailable) { // the station will retry
 			level = slog.LevelInfo
 		}
-		n.log.Log(ctx, level, "a station was not let into the cluster", "from", conn.RemoteAddr(), "error", err)
+		n.log.Log(ctx, level, "rejected a join request", "from", conn.RemoteAddr(), "error", err)
 		got = joinResponse{Refused: wireError(err)}
 		got.Refused.Op = ""
 	}
 	_ = json.NewEncoder(conn).Encode(got) // if this fails, the station retries
 }
 
-// authenticateJoin admits a station if it proves that it knows the token.
+// authenticateJoin admits a station that proves that it knows the token.
 func (n *Node) authenticateJoin(ctx context.Context, conn *tls.Conn, a joinRequest, known func()) (joinResponse, error) {
 	token := n.Registry.Token()
 	if token == "" { // the first station has not bootstrapped the registry yet
@@ -189,7 +190,7 @@ func (n *Node) authenticateJoin(ctx context.Context, conn *tls.Conn, a joinReque
 	}
 	if !hmac.Equal(theirs, a.Proof) {
 		return joinResponse{}, errs.New(errs.Forbidden, "bad_token",
-			"The join token is not that of this cluster; \"station cluster token\" prints it on any member.")
+			"The join token is wrong. Run \"station cluster token\" on any member to get the correct one.")
 	}
 	known()
 	if _, err := id.ParseStation(string(a.RequestedID)); err != nil {
@@ -203,11 +204,11 @@ func (n *Node) authenticateJoin(ctx context.Context, conn *tls.Conn, a joinReque
 	return got, err
 }
 
-// admit adds a station to the registry. The leader then adds its voter ID to Raft.
+// admit adds a station to the registry. The leader then adds the station's voter ID to Raft.
 func (n *Node) admit(ctx context.Context, a joinRequest, key []byte) (joinResponse, error) {
 	if needs := n.Registry.Format(); a.Format < needs {
 		return joinResponse{}, errs.New(errs.Conflict, "old_version",
-			"This station is too old for the cluster; install the version that the others run.")
+			"This station's version is too old for the cluster. Install the version that the other stations run.")
 	}
 	if a.Replace != "" {
 		if err := n.checkLost(ctx, a.Replace); err != nil {
@@ -218,7 +219,7 @@ func (n *Node) admit(ctx context.Context, a joinRequest, key []byte) (joinRespon
 	if err != nil {
 		return joinResponse{}, err
 	}
-	n.log.Info("a station has joined the cluster", "station", s.ID, "at", s.Address)
+	n.log.Info("station joined the cluster", "station", s.ID, "at", s.Address)
 	return joinResponse{
 		Station:    s.ID,
 		VoterID:    s.VoterID,
@@ -228,21 +229,21 @@ func (n *Node) admit(ctx context.Context, a joinRequest, key []byte) (joinRespon
 	}, nil
 }
 
-// checkLost returns an error unless a station is unreachable and has no objects, so that another one can replace it.
+// checkLost returns an error unless a station can be replaced: it must be unreachable and have no objects.
 func (n *Node) checkLost(ctx context.Context, station id.Station) error {
 	if n.reachable()[station] {
 		return errs.New(errs.Unavailable, "station_active",
-			"The station %q answers, so that no other one can replace it. Stop it first.", station)
+			"Station %q is still running. Stop it before you replace it.", station)
 	}
 	if o := n.peer(station); o != nil && time.Since(o.startedAt) < peerTimeout {
-		return errs.New(errs.Unavailable, "", "It is not known yet whether the station %q answers; try again.", station)
+		return errs.New(errs.Unavailable, "", "Cannot yet determine whether station %q is still running. Try again shortly.", station)
 	}
 	if err := n.Registry.Sync(ctx); err != nil { // the station may have just received objects
 		return err
 	}
-	// An empty replacement that cannot reach its peers would continue these objects without their data.
+	// An empty replacement that cannot reach its peers would run these objects without their data.
 	if n.Registry.HomeCounts()[station] > 0 {
-		return errs.New(errs.Unavailable, "", "Other stations are about to take over the objects of %q; try again.", station)
+		return errs.New(errs.Unavailable, "", "The other stations have not yet taken over the objects from station %q. Try again.", station)
 	}
 	return nil
 }
@@ -275,14 +276,13 @@ func (n *Node) renewVoterID(ctx context.Context, from *peer) error {
 		return err
 	}
 	if got.Generation > n.me.Generation {
-		n.log.Warn("the cluster was recovered while this station did not hear the others; it joins them again")
+		n.log.Warn("the cluster was recovered while this station was unreachable; rejoining")
 	}
 	i := n.me
 	i.Station, i.VoterID, i.Generation, i.Next, i.Lost = got.Station, got.VoterID, got.Generation, toJoin, false
 	before := n.Registry.Snapshot()
 	if alone := registry.ExtractMissing(before, got.Registry); len(alone) > 0 {
-		n.log.Warn(
-			"the registry of the cluster has forgotten sources that this station has; it brings them in again where nobody has saved other ones",
+		n.log.Warn("the registry has lost sources that this station still has; restoring them unless they have been replaced",
 			"objects", alone)
 	}
 	if err := i.initVoter(n.opts.Folder, got.Registry, before); err != nil {

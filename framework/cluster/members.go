@@ -9,18 +9,18 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Members returns the state of all stations, as far as this one knows it.
+// Members returns the state of all stations, as known to this station.
 func (n *Node) Members() (c Info) {
 	status, homes, taking, others := n.status(n.ctx), n.Registry.HomeCounts(), n.Registry.PendingTakeovers(), *n.peers.Load()
 	lags := map[id.Station]time.Duration{}
 	for _, s := range n.Registry.Stations() {
 		m := Member{
-			Station: s.ID,
-			Address: s.Address,
-			Voter:   status.Members[s.VoterID],
-			Drained: s.Drained,
-			Homes:   homes[s.ID],
-			Taking:  taking[s.ID],
+			Station:    s.ID,
+			Address:    s.Address,
+			Voter:      status.Members[s.VoterID],
+			Drained:    s.Drained,
+			Homes:      homes[s.ID],
+			TakingOver: taking[s.ID],
 		}
 		var r Report
 		switch o := others[s.ID]; {
@@ -31,8 +31,8 @@ func (n *Node) Members() (c Info) {
 			m.Active, m.Version, m.Heartbeat, m.Address, r =
 				now.active(), now.lastHeartbeat.Version, now.seen, now.location.Address, now.lastHeartbeat.Report
 		}
-		m.URL, m.CPU, m.Memory, m.Objects, m.Copying = r.URL, r.CPU, r.Memory, r.Objects, r.Syncing
-		for station, lag := range r.Lags { // lags for the objects that s runs
+		m.URL, m.CPU, m.Memory, m.Objects, m.Syncing = r.URL, r.CPU, r.Memory, r.Objects, r.Syncing
+		for station, lag := range r.Lags { // replication lag for the objects that s runs
 			lags[station] = max(lags[station], lag)
 		}
 		if s.VoterID == status.Leader {
@@ -49,17 +49,17 @@ func (n *Node) Members() (c Info) {
 // Home returns the station that runs an object, or "" if the cluster does not know the object.
 func (n *Node) Home(object id.Object) id.Station { return n.Registry.Home(object) }
 
-// leaseDuration is how long a station may rely on the registry after a sync. If the station is cut off, its peers take
-// over later, and repeat the work that it has done since.
+// leaseDuration is how long a station may rely on the registry after a sync. If the station is cut off, its peers eventually take
+// over its objects and repeat any work that the station did after losing contact.
 const leaseDuration = time.Second
 
-// IsHome reports whether this station runs an object right now. Unlike Home, it confirms that the registry is current,
-// because peers may have taken over while the station was frozen or cut off. It returns false if there is no leader.
+// IsHome reports whether this station runs an object right now. Unlike Home, IsHome confirms that the registry is current,
+// because peers may have taken over the object while the station was frozen or cut off. It returns false if there is no leader.
 func (n *Node) IsHome(object id.Object) bool {
 	return n.Home(object) == n.me.Station && n.hasLease() && n.Home(object) == n.me.Station
 }
 
-// hasLease reports whether the local registry was up to date a moment ago. If the lease has expired, it renews it with
+// hasLease reports whether the local registry was recently confirmed to be current. It renews an expired lease with
 // one sync that concurrent callers share.
 func (n *Node) hasLease() bool {
 	if at := n.leaseStart.Load(); at != nil && isWithin(*at, leaseDuration) {
@@ -78,8 +78,8 @@ func (n *Node) hasLease() bool {
 	return err == nil && isWithin(at.(time.Time), leaderTimeout) // a longer time means that the station was frozen during the sync
 }
 
-// isWithin reports whether less than d has passed since at. It checks both the monotonic and the wall clock, because
-// only one of them may advance while the machine sleeps.
+// isWithin reports whether less than d has passed since the time at. It checks both the monotonic clock and the wall clock,
+// because one of the clocks might not advance while the machine sleeps.
 func isWithin(at time.Time, d time.Duration) bool {
 	now := time.Now()
 	return now.Sub(at) < d && now.Round(0).Sub(at.Round(0)).Abs() < d
@@ -96,8 +96,8 @@ func (n *Node) incompatibility() string {
 	return ""
 }
 
-// Excluded reports whether this station is shut out of its cluster until an operator intervenes: it was removed, or its
-// build is incompatible with the leader's.
+// Excluded reports whether this station is shut out of its cluster until an operator intervenes, either because the station was
+// removed or because its build is incompatible with the leader's.
 func (n *Node) Excluded() bool {
 	return n.Removed() || n.incompatibility() != "" && n.status(n.ctx).Leader == ""
 }

@@ -28,7 +28,7 @@ const (
 type peer struct {
 	node      *Node
 	id        id.Station
-	startedAt time.Time     // when this station started sending it heartbeats
+	startedAt time.Time     // when this station started sending heartbeats to the peer
 	wake      chan struct{} // requests an immediate heartbeat
 	ctx       context.Context
 	forget    context.CancelFunc
@@ -43,18 +43,18 @@ type peer struct {
 // peerState is what this station knows about a peer.
 type peerState struct {
 	location      location
-	listed        string        // its address in the registry
-	seen          time.Time     // time of its last response; zero if none
-	silent        time.Duration // how long it has not responded; see balancer.trackSilence
-	lastHeartbeat heartbeat     // the last heartbeat that it responded with
-	stopped       bool          // it announced that it is shutting down
-	clock         time.Duration // how far its clock is ahead of this station's
+	listed        string        // the peer's address in the registry
+	seen          time.Time     // time of the peer's last response; zero if none
+	silent        time.Duration // how long the peer has been unresponsive; see balancer.trackSilence
+	lastHeartbeat heartbeat     // the peer's most recent heartbeat response
+	stopped       bool          // the peer announced that it is shutting down
+	clock         time.Duration // how far the peer's clock is ahead of this station's
 
-	session         session // its current session; zero if unknown
+	session         session // the peer's current session; zero if unknown
 	compared        bool    // this station has all state that the peer remembers, so Raft traffic is allowed
-	has             session // the session of this station that the peer remembered in that comparison
-	yields          bool    // it must retire its voter ID; see Node.outvotes
-	refused         string  // address of a second machine with its key, once that was logged
+	has             session // this station's session as remembered by the peer when compared was set
+	yields          bool    // the peer must retire its voter ID; see Node.outvotes
+	refused         string  // address of the last machine that was logged for also using the peer's key
 	incompatibility string  // why the two builds are incompatible; empty if they are compatible
 }
 
@@ -72,8 +72,8 @@ func (o *peer) state() *peerState {
 // location is the address of a station. When two locations differ, the one with the higher Since wins.
 type location struct {
 	Address string `json:"address"`
-	// Since is when the station started at this address, by its own clock. The station raises it above any value that
-	// its peers have for an earlier address.
+	// Since is when the station started at this address, according to the station's own clock. The station raises Since above
+	// any value that its peers have recorded for an earlier address.
 	Since uint64 `json:"since"`
 }
 
@@ -93,7 +93,7 @@ func (n *Node) newPeer(name id.Station, address string) *peer {
 // run sends a heartbeat every second and maintains the connections, until the peer is forgotten.
 func (o *peer) run() {
 	defer o.disconnect()
-	tick, told := time.NewTicker(heartbeatInterval), false
+	tick, warned := time.NewTicker(heartbeatInterval), false
 	for {
 		err := o.sendHeartbeat()
 		o.compareBuilds(err)
@@ -101,12 +101,12 @@ func (o *peer) run() {
 		now := o.state()
 		active, expected := now.active(), now.stopped || o.node.leaving.Load() || o.node.Removed()
 		if !active {
-			o.disconnect() // fail pending requests, which would otherwise wait in vain
+			o.disconnect() // fail pending requests, which would otherwise hang
 		}
-		if !active && !told && !expected && now.incompatibility == "" && time.Since(o.startedAt) > peerTimeout && o.ctx.Err() == nil {
-			o.node.log.Warn("a station of the cluster does not answer", "station", o.id, "error", err)
+		if !active && !warned && !expected && now.incompatibility == "" && time.Since(o.startedAt) > peerTimeout && o.ctx.Err() == nil {
+			o.node.log.Warn("peer is not responding", "station", o.id, "error", err)
 		}
-		told = !active && time.Since(o.startedAt) > peerTimeout
+		warned = !active && time.Since(o.startedAt) > peerTimeout
 		select {
 		case <-o.ctx.Done():
 			return
@@ -132,7 +132,7 @@ func (o *peer) compareBuilds(err error) {
 	o.incompatibility = foreign
 	o.mu.Unlock()
 	if foreign != "" && foreign != was {
-		o.node.log.Error("a station of the cluster does not understand this one", "station", o.id, "error", foreign)
+		o.node.log.Error("peer runs an incompatible version", "station", o.id, "error", foreign)
 	}
 }
 
@@ -165,20 +165,20 @@ func (o *peer) disconnect() {
 	}
 }
 
-// left handles a peer that is shutting down. The peer gets no new requests, and its connections are closed once it has
-// responded to the pending ones.
+// left handles a peer that is shutting down. No new requests are sent to the peer, and the connections are closed once all
+// pending requests have completed.
 func (o *peer) left() {
 	o.mu.Lock()
 	first := !o.stopped
 	o.seen, o.stopped = time.Time{}, true
 	o.mu.Unlock()
 	if first {
-		o.node.log.Info("a station of the cluster stops", "station", o.id)
+		o.node.log.Info("peer is shutting down", "station", o.id)
 	}
 	for _, at := range []*atomic.Pointer[link]{&o.forwardLink, &o.rpcLink} {
 		if l := at.Swap(nil); l != nil {
 			o.node.tasks.Go(func() {
-				for l.inFlight.Load() > 0 { // ends at the latest when the peer closes the connection
+				for l.inFlight.Load() > 0 { // cannot hang: the requests fail once the peer closes the connection
 					time.Sleep(10 * time.Millisecond)
 				}
 				_ = l.Close()
@@ -187,8 +187,8 @@ func (o *peer) left() {
 	}
 }
 
-// registered adopts the peer's address from the registry, if it has changed and the peer does not respond at the
-// current one.
+// registered switches to the peer's address in the registry, if that address has changed and the peer does not respond at the
+// address currently in use.
 func (o *peer) registered(address string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -226,7 +226,7 @@ func (o *peer) dial(ctx context.Context, protocol string) (net.Conn, error) {
 	return conn, nil
 }
 
-// connect opens a connection for requests and stores it in at, unless there already is one.
+// connect opens a connection for requests and stores it in the at argument, unless at already holds a connection.
 func (o *peer) connect(ctx context.Context, at *atomic.Pointer[link], protocol string) error {
 	if at.Load() != nil {
 		return nil
@@ -246,13 +246,13 @@ func (o *peer) connect(ctx context.Context, at *atomic.Pointer[link], protocol s
 	return nil
 }
 
-// request sends one request to the peer, without retries. It returns the peer's own errors, errs.Unavailable if the peer certainly
-// did not receive the request, and errs.Unknown if it may have.
+// request sends one request to the peer, without retries. It returns the peer's own errors, errs.Unavailable if the peer definitely
+// did not receive the request, and errs.Unknown if the peer may have received it.
 func (o *peer) request(ctx context.Context, what string, request, response any) error {
 	if l := o.rpcLink.Load(); l != nil {
 		return o.requestOver(ctx, l, what, request, response)
 	}
-	return homeDown("The station %q does not answer.", o.id)
+	return homeDown("Station %q is not responding.", o.id)
 }
 
 func (o *peer) requestOver(ctx context.Context, l *link, what string, request, response any) error {

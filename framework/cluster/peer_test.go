@@ -21,30 +21,33 @@ import (
 
 func TestThreeStations(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	c := b.join() // through one that does not lead
+	c := b.join() // joins through a follower
 	for i, m := range []*member{a, b, c} {
 		if want := id.Station(fmt.Sprintf("station%d", i+1)); m.me.Station != want {
-			t.Errorf("%s is called %s", want, m.me.Station)
+			t.Errorf("want station ID %s, got %s", want, m.me.Station)
 		}
 		for _, to := range []*member{a, b, c} {
 			if to != m {
-				m.until("requests are passed on", func() bool { return m.passes(to.me.Station) })
+				m.until("requests are forwarded", func() bool { return m.canForward(to.me.Station) })
 			}
 		}
 		if token, err := m.Token(); token != testToken || err != nil {
-			t.Errorf("the token is %q, %v", token, err)
+			t.Errorf("Token() = %q, %v", token, err)
 		}
 	}
-	a.until("three vote", func() bool { v := a.ballot.voters(); return v[a.me.VoterID] && v[b.me.VoterID] && v[c.me.VoterID] })
-	c.until("it is well", func() bool { return c.Health().OK })
+	a.until("there are three voters", func() bool {
+		v := a.consensus.voters()
+		return v[a.me.VoterID] && v[b.me.VoterID] && v[c.me.VoterID]
+	})
+	c.until("station3 is healthy", func() bool { return c.Health().OK })
 	if leader := c.Members().Leader; leader != "station1" {
-		t.Errorf("the leader is %q", leader)
+		t.Errorf("leader = %q, want station1", leader)
 	}
 	for _, m := range c.Members().Members {
 		if !m.Active || !m.Voter || m.Version != "v1" || m.URL != "http://"+string(m.Station) || time.Since(m.Heartbeat) > time.Minute {
-			t.Errorf("%+v", m)
+			t.Errorf("unexpected member status: %+v", m)
 		}
 	}
 
@@ -52,133 +55,139 @@ func TestThreeStations(t *testing.T) {
 	defer cancel()
 	res, err := a.Forward(ctx, "station2", model.Call{Object: "x", Method: "GET"})
 	if err != nil || string(res.Body) != "1h0m0s" {
-		t.Errorf("a call gives %+v, %v", res, err)
+		t.Errorf("Forward = %+v, %v; want a deadline of one hour", res, err)
 	}
 	_, err = a.Forward(ctx, "station2", model.Call{Object: "x", Method: "DELETE"})
 	if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Script || e.Code != "mine" || e.Line != 7 || e.Text() != "No." {
-		t.Errorf("a call that fails gives %v", err)
+		t.Errorf("failing call: got %v, want the script's error", err)
 	}
 
 	b.Close()
-	a.until("a dead station is noticed", a.sees("station2", false))
+	a.until("station2 is inactive", a.sees("station2", false))
 	err = a.ForwardHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2")
-	if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Unavailable || e.Code != "home_down" || !strings.Contains(e.Text(), `"station2"`) {
-		t.Errorf("a request to a dead station gives %v", err)
+	e, ok := errors.AsType[*errs.Error](err)
+	if !ok || e.Kind != errs.Unavailable || e.Code != "home_down" || !strings.Contains(e.Text(), `"station2"`) {
+		t.Errorf("request to a dead station: got %v, want home_down", err)
 	}
-	if !a.passes("station3") || !c.passes("station1") {
-		t.Error("the others do not go on")
+	if !a.canForward("station3") || !c.canForward("station1") {
+		t.Error("the remaining stations cannot reach each other")
 	}
 	b.start()
-	a.until("it is back", func() bool { return a.passes("station2") && b.passes("station1") })
+	a.until("station2 is back", func() bool { return a.canForward("station2") && b.canForward("station1") })
 }
 
-// TestNewAddresses: all stations come back elsewhere, and one place is known to the others.
+// TestNewAddresses checks that the cluster reconnects after all addresses have changed, provided that the peers know at least one of
+// the new addresses.
 func TestNewAddresses(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
 	c := a.join()
 	all := []*member{a, b, c}
 	together := func() bool {
-		return a.passes("station2") && a.passes("station3") && b.passes("station1") && b.passes("station3") && c.passes("station1") && c.passes("station2")
+		return a.canForward("station2") && a.canForward("station3") &&
+			b.canForward("station1") && b.canForward("station3") &&
+			c.canForward("station1") && c.canForward("station2")
 	}
-	a.until("all reach each other", together)
-	a.until("three vote", func() bool { return len(a.ballot.voters()) == 3 })
+	a.until("all stations are connected", together)
+	a.until("there are three voters", func() bool { return len(a.consensus.voters()) == 3 })
 	for _, m := range all {
 		m.Close()
 	}
-	a.ballot.lead("") // there will be none before they find each other
+	a.consensus.lead("") // no leader can be elected until the stations find each other
 	a.settings.Join = ""
 	for _, m := range all {
 		m.start()
 		b.settings.Join, c.settings.Join = a.port.Addr().String(), a.port.Addr().String()
 	}
-	a.until("all reach each other again", together)
-	a.ballot.lead(b.me.VoterID)
+	a.until("all stations are connected again", together)
+	a.consensus.lead(b.me.VoterID)
 	a.until("the registry has the new addresses", func() bool {
 		s, _ := a.Registry.Station("station3")
 		return s.Address == c.port.Addr().String()
 	})
 }
 
-// TestBehind: a station whose plugin hears nothing reads the registry of the others.
+// TestBehind checks that a station whose plugin receives no changes reads the registry from its peers.
 func TestBehind(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	b.until("it has the registry", func() bool { return len(b.Registry.Stations()) == 2 })
+	b.until("station2 has the registry", func() bool { return len(b.Registry.Stations()) == 2 })
 	b.Close()
 	b.settings.Advertise = ""
 	b.start()
 	b.plugin.behind.Store(true)
 	text := []byte("function GET() end")
 	sum := sha256.Sum256(text)
-	_, err := a.Registry.Publish(t.Context(), registry.Edit{Object: "x", Path: "x.lua", Version: storage.Version{Hash: hex.EncodeToString(sum[:]), Text: text}})
+	v := storage.Version{Hash: hex.EncodeToString(sum[:]), Text: text}
+	_, err := a.Registry.Publish(t.Context(), registry.Edit{Object: "x", Path: "x.lua", Version: v})
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.until("it reads the others' registry", func() bool {
+	b.until("station2 has the change", func() bool {
 		s, known := b.Registry.Source("x")
 		return known && s.Version.Number == 1
 	})
-	if _, err := b.Registry.Publish(t.Context(), registry.Edit{Object: "y", Path: "y.lua", Version: storage.Version{Hash: hex.EncodeToString(sum[:]), Text: text}}); err != nil {
-		t.Errorf("a station that follows through others cannot change the registry: %v", err)
+	if _, err := b.Registry.Publish(t.Context(), registry.Edit{Object: "y", Path: "y.lua", Version: v}); err != nil {
+		t.Errorf("Publish on the lagging station: %v", err)
 	}
 }
 
 func TestNoLeader(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	b.until("it is well", func() bool { return b.Health().OK && a.passes("station2") })
-	a.ballot.lead("")
+	b.until("station2 is healthy", func() bool { return b.Health().OK && a.canForward("station2") })
+	a.consensus.lead("")
 	err := b.Registry.Sync(t.Context())
 	if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Unavailable || e.Code != "no_leader" {
-		t.Errorf("a change without a leader gives %v", err)
+		t.Errorf("Sync without a leader: got %v, want no_leader", err)
 	}
-	if b.Health().OK || !a.passes("station2") || !b.passes("station1") {
-		t.Errorf("without a leader: %+v", b.Health())
+	if b.Health().OK || !a.canForward("station2") || !b.canForward("station1") {
+		t.Errorf("without a leader: health = %+v, want a problem while requests are still forwarded", b.Health())
 	}
-	a.ballot.lead(a.me.VoterID)
-	a.ballot.stuck.Store(true)
+	a.consensus.lead(a.me.VoterID)
+	a.consensus.stuck.Store(true)
 	for _, m := range []*member{a, b} {
 		if err := m.Registry.Sync(t.Context()); !errs.Is(err, errs.Unknown) {
-			t.Errorf("a change that the leader has taken and not decided gives %v", err)
+			t.Errorf("change that the leader did not commit: got %v, want Unknown", err)
 		}
 	}
-	a.ballot.stuck.Store(false)
-	a.ballot.lead("")
-	time.AfterFunc(time.Second, func() { a.ballot.lead(a.me.VoterID) })
+	a.consensus.stuck.Store(false)
+	a.consensus.lead("")
+	time.AfterFunc(time.Second, func() { a.consensus.lead(a.me.VoterID) })
 	if err := b.Registry.Sync(t.Context()); err != nil {
-		t.Errorf("a change does not wait for the next leader: %v", err)
+		t.Errorf("Sync did not wait for the next leader: %v", err)
 	}
 }
 
-// TestClock: a clock that is off by a minute costs a station new objects.
-func TestClock(t *testing.T) {
+// TestClockSkew checks that a station whose clock is off by more than a minute is assigned no new objects.
+func TestClockSkew(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
 	c := a.join()
-	a.until("all answer", func() bool {
+	a.until("all stations accept objects", func() bool {
 		return a.acceptsObjects("station2") && a.acceptsObjects("station3") && c.Health().OK
 	})
 	c.skew.Store(int64(time.Hour))
-	a.until("it gets no objects", func() bool { return !a.acceptsObjects("station3") && !c.acceptsObjects("station3") })
-	if !a.acceptsObjects("station1") || !b.acceptsObjects("station2") || !a.Health().OK || c.Health().OK || !strings.Contains(c.Health().Problem, "clock") {
-		t.Errorf("%+v, %+v", a.Health(), c.Health())
+	a.until("station3 accepts no objects", func() bool { return !a.acceptsObjects("station3") && !c.acceptsObjects("station3") })
+	if !a.acceptsObjects("station1") || !b.acceptsObjects("station2") ||
+		!a.Health().OK || c.Health().OK || !strings.Contains(c.Health().Problem, "clock") {
+		t.Errorf("health of station1 = %+v, of station3 = %+v; want a clock problem on station3 only", a.Health(), c.Health())
 	}
 }
 
-// A station that has missed versions of an object gets them from another one.
+// TestMissedVersions checks that a station that has missed versions of an object fetches them from a peer.
 func TestMissedVersions(t *testing.T) {
-	one := found(t)
+	one := bootstrap(t)
 	two := one.join()
-	two.until("it reaches the first", two.reaches("station1"))
+	two.until("the stations are connected", two.reaches("station1"))
 	got, err := two.Versions(t.Context(), "a", 3, 7)
 	if err != nil || len(got) != 2 || got[0].Number != 4 || got[0].Author != "station1" || got[1].Number != 6 {
 		t.Errorf("got %v, %v", got, err)
 	}
 	one.stop()
-	two.until("nobody answers", func() bool { _, err := two.Versions(t.Context(), "a", 3, 7); return errs.Is(err, errs.Unavailable) })
+	two.until("no peer responds", func() bool { _, err := two.Versions(t.Context(), "a", 3, 7); return errs.Is(err, errs.Unavailable) })
 }

@@ -23,26 +23,27 @@ import (
 	"github.com/dbbasic/station/sdk/socket"
 )
 
-// The TLS handshake selects one of these protocols, or that of Identity.raftProtocol. Raise a protocol's number when older builds would
-// misunderstand it. A new operation below /api/ needs no new number, because an older build responds with a 404.
+// The TLS handshake selects one of these protocols, or the protocol that Identity.raftProtocol returns. Bump a protocol's version
+// after any change that older builds would misinterpret. A new operation under /api/ needs no new version, because an older build
+// responds with a 404.
 const (
-	protoForward      = "station/3" // client requests that a station forwards
+	protoForward      = "station/3" // forwarded client requests
 	protoRPC          = "cluster/4" // requests between stations
-	protoStream       = "stream/1"  // large bodies of both
+	protoStream       = "stream/1"  // large bodies for either kind of request
 	protoJoin         = "join/3"    // a single request from a station that is not a member yet
 	protoIncompatible = "build/1"   // the fallback for builds with no other protocol in common; carries no data
 )
 
-// raftProtocol returns the protocol of the plugins' connections. It includes the generation and the voter ID, so that a station that
-// has rejoined is not mistaken for its former self.
+// raftProtocol returns the protocol name for connections between cluster plugins. The name includes the generation and the voter
+// ID, so that a station that has rejoined is not mistaken for its former self.
 func (i *Identity) raftProtocol(voterID string) string {
 	return fmt.Sprintf("votes/%d/%s", i.Generation, voterID)
 }
 
 const handshakeTimeout = 5 * time.Second
 
-// certificate returns a self-signed certificate with the station's key, which peers compare with the registry, and the
-// version of its binary.
+// certificate returns a self-signed certificate that contains the station's key and the version of the station binary. Peers check
+// the key against the registry.
 func certificate(key ed25519.PrivateKey, version string) (tls.Certificate, error) {
 	t := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "station", Organization: []string{version}},
@@ -64,14 +65,14 @@ const codeIncompatible = "incompatible_build"
 func errIncompatible(own, theirs *x509.Certificate, at string) error {
 	version := "an earlier version"
 	if theirs != nil && len(theirs.Subject.Organization) > 0 {
-		version = "the version " + theirs.Subject.Organization[0]
+		version = "version " + theirs.Subject.Organization[0]
 	}
 	return errs.New(errs.Conflict, codeIncompatible,
-		"The station at %s runs %s, and this one %s: they do not understand each other. Install the same version on all stations.",
+		"The station at %s runs %s, which is incompatible with this station's version %s. Install the same version on all stations.",
 		at, version, own.Subject.Organization[0])
 }
 
-// keyOf returns the public key of the other side.
+// keyOf returns the remote side's public key.
 func keyOf(s tls.ConnectionState) []byte {
 	if len(s.PeerCertificates) == 0 {
 		return nil
@@ -80,7 +81,7 @@ func keyOf(s tls.ConnectionState) []byte {
 	return key
 }
 
-// The listening station sends one of these bytes at the start of every connection except a join. It says whether the
+// The listening station sends one of these bytes at the start of every connection except a join. The byte indicates whether the
 // connection is accepted, because a TLS 1.3 client would otherwise not learn that its key was rejected.
 const (
 	accepted    = '+'
@@ -91,18 +92,18 @@ const (
 
 var (
 	errRemoved = errors.New("this station was removed from the cluster")
-	errUnknown = errors.New("the station there does not know this one: it is in another cluster, or has not heard yet that this one has joined")
-	errNotNow  = errors.New("the station there is starting, or stops")
+	errUnknown = errors.New("the peer does not recognize this station: it is in another cluster, or has not seen the join yet")
+	errNotNow  = errors.New("the peer is starting or shutting down")
 
 	refusals = map[byte]error{fromRemoved: errRemoved, fromUnknown: errUnknown, notNow: errNotNow}
 )
 
-// dial opens a connection for one protocol. The other side must have the given key; nil accepts any key.
+// dial opens a connection for one protocol. The remote side must present the given key. If key is nil, any key is accepted.
 func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []byte) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	protocols := []string{protocol}
-	if protocol == protoRPC || protocol == protoJoin { // the first connection to a station uses one of these
+	if protocol == protoRPC || protocol == protoJoin { // the first connection to a station uses one of these two protocols
 		protocols = append(protocols, protoIncompatible)
 	}
 	config := &tls.Config{
@@ -110,7 +111,7 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 		InsecureSkipVerify: true, //nolint:gosec // the key is compared instead
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if key != nil && string(keyOf(s)) != string(key) {
-				return errors.New("another station answers there")
+				return errors.New("a different station is at this address")
 			}
 			return nil
 		},
@@ -135,15 +136,15 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 		return conn, nil
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
-	said := make([]byte, 1)
-	_, err = conn.Read(said)
+	status := make([]byte, 1)
+	_, err = conn.Read(status)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		err = fmt.Errorf("the station there takes no connection for %s: %w", protocol, err)
+		err = fmt.Errorf("the peer did not accept a %s connection: %w", protocol, err)
 	} else {
-		err = refusals[said[0]]
+		err = refusals[status[0]]
 	}
 	if err != nil {
 		_ = conn.Close()
@@ -219,7 +220,7 @@ func (p *port) serve() {
 	}
 }
 
-// handle serves one connection. It calls known once the other side has shown that it is a member, or knows the join token.
+// handle serves one connection. It calls known once the remote side has shown that it is a member or knows the join token.
 func (p *port) handle(raw net.Conn, known func()) {
 	c := &conn{Conn: tls.Server(socket.New(raw), p.tls), port: p}
 	ctx, cancel := context.WithTimeout(p.node.ctx, handshakeTimeout)
@@ -254,26 +255,27 @@ func (p *port) handle(raw net.Conn, known func()) {
 	p.serveMember(c, station)
 }
 
-// reject closes a connection from a non-member, after sending the reason.
+// reject tells a non-member why its connection was rejected, and closes the connection.
 func (p *port) reject(c *conn, removed bool, err error) {
 	why := []byte{fromUnknown}
 	if removed {
 		why = []byte{fromRemoved}
-		if _, told := p.removed.LoadOrStore(string(c.key), true); !told {
-			p.node.log.Warn("a station that was removed from the cluster still runs; stop it", "removed", c.from, "at", c.RemoteAddr())
+		if _, logged := p.removed.LoadOrStore(string(c.key), true); !logged {
+			p.node.log.Warn("a station that was removed from the cluster is still running; stop it",
+				"removed", c.from, "at", c.RemoteAddr())
 		}
 	}
 	if err == nil {
 		_, err = c.Write(why)
 	}
-	p.node.log.Debug("a connection to the cluster's port was refused", "from", c.RemoteAddr(), "removed", removed, "error", err)
+	p.node.log.Debug("rejected a connection to the cluster port", "from", c.RemoteAddr(), "removed", removed, "error", err)
 	_ = c.Conn.Close()
 }
 
-// carriesRequests reports whether the connection is used for requests. The peer closes such connections.
+// carriesRequests reports whether the connection is used for requests. The peer is responsible for closing such connections.
 func (c *conn) carriesRequests() bool { return c.protocol == protoForward || c.protocol == protoRPC }
 
-// serveMember serves a member's connection. The code that receives the connection closes it.
+// serveMember passes a member's connection to the handler for its protocol. That handler must close the connection.
 func (p *port) serveMember(c *conn, station *Service) {
 	if _, err := c.Write([]byte{accepted}); err != nil {
 		_ = c.Close()

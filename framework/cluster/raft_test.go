@@ -10,18 +10,19 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// publishes waits until a text that one station publishes is known to all.
-func publishes(from *member, object id.Object, all ...*member) {
+// publishAndWait publishes a source on one station and waits until all given stations have received the source.
+func publishAndWait(from *member, object id.Object, all ...*member) {
 	from.t.Helper()
 	from.until(string(object)+" is published", func() bool {
-		_, err := from.Registry.Publish(from.t.Context(), registry.Edit{Object: object, Path: "x.lua", Version: storage.Version{Hash: "0123456789", Text: []byte("-- x")}})
+		v := storage.Version{Hash: "0123456789", Text: []byte("-- x")}
+		_, err := from.Registry.Publish(from.t.Context(), registry.Edit{Object: object, Path: "x.lua", Version: v})
 		if err != nil {
 			from.t.Log(err)
 		}
 		return err == nil
 	})
 	for _, m := range all {
-		m.until("all know "+string(object), func() bool { _, known := m.Registry.Source(object); return known })
+		m.until("all stations have "+string(object), func() bool { _, known := m.Registry.Source(object); return known })
 	}
 }
 
@@ -34,20 +35,20 @@ func (m *member) voters() (n int) {
 	return n
 }
 
-// TestRaft: three stations with the bundled plugin lose their leader, and then come back at other addresses.
+// TestRaft checks that three stations with the real Raft plugin survive the loss of their leader and a restart at new addresses.
 func TestRaft(t *testing.T) {
 	t.Parallel()
-	a := foundWith(t, nil)
+	a := bootstrapWith(t, nil)
 	b := a.join()
 	c := b.join()
-	publishes(c, "first", a, b, c)
-	a.until("three vote", func() bool { return a.voters() == 3 })
+	publishAndWait(c, "first", a, b, c)
+	a.until("there are three voters", func() bool { return a.voters() == 3 })
 
-	a.Close() // its plugin has no time to have another one lead
+	a.Close() // the plugin has no chance to transfer leadership
 	_ = a.raft.Close(t.Context())
-	publishes(b, "second", b, c)
+	publishAndWait(b, "second", b, c)
 	a.start()
-	publishes(a, "third", a, b, c)
+	publishAndWait(a, "third", a, b, c)
 
 	for _, m := range []*member{a, b, c} {
 		m.stop()
@@ -56,16 +57,18 @@ func TestRaft(t *testing.T) {
 	b.settings.Join, c.settings.Join = a.port.Addr().String(), a.port.Addr().String()
 	b.start()
 	c.start()
-	publishes(c, "fourth", a, b, c)
-	a.until("requests are passed on", func() bool { return a.passes("station2") && b.passes("station3") && c.passes("station1") })
+	publishAndWait(c, "fourth", a, b, c)
+	a.until("requests are forwarded", func() bool {
+		return a.canForward("station2") && b.canForward("station3") && c.canForward("station1")
+	})
 }
 
-// TestRaftOfTwo: the station that votes is lost, and returns after the other one was recovered.
+// TestRaftOfTwo checks that in a two-station cluster, the lost voter rejoins after the other station has been recovered.
 func TestRaftOfTwo(t *testing.T) {
 	t.Parallel()
-	a := foundWith(t, nil)
+	a := bootstrapWith(t, nil)
 	b := a.join()
-	publishes(b, "first", a, b)
+	publishAndWait(b, "first", a, b)
 	a.stop()
 	b.until("there is no leader", func() bool { return !b.Health().OK })
 	b.stop()
@@ -73,19 +76,19 @@ func TestRaftOfTwo(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.start()
-	publishes(b, "second", b)
+	publishAndWait(b, "second", b)
 	c := b.join()
-	publishes(c, "third", b, c)
+	publishAndWait(c, "third", b, c)
 
 	a.settings.Join = b.port.Addr().String()
 	a.start()
 	select {
 	case <-a.RestartNeeded():
 	case <-time.After(testenv.Patience):
-		t.Fatal("the station that was lost does not join again")
+		t.Fatal("the lost station did not rejoin")
 	}
 	a.stop()
 	a.start()
-	publishes(a, "fourth", a, b, c)
-	b.until("three vote", func() bool { return b.voters() == 3 && c.voters() == 3 && a.voters() == 3 })
+	publishAndWait(a, "fourth", a, b, c)
+	b.until("there are three voters", func() bool { return b.voters() == 3 && c.voters() == 3 && a.voters() == 3 })
 }

@@ -19,8 +19,9 @@ import (
 )
 
 // Request calls one of a peer's Service.Handlers, without retries. The request and the response are encoded as JSON, except that a
-// []byte is sent as it is and received into a *[]byte. Errors: those of the Handler; errs.NotFound if the station is not in the
-// cluster; errs.Unavailable if it certainly did not receive the request, or is starting; errs.Unknown if it may have.
+// []byte is sent as is and received into a *[]byte. Errors: those of the Handler; errs.NotFound if the station is not in the
+// cluster; errs.Unavailable if the station is starting or definitely did not receive the request; errs.Unknown if the station may
+// have received it.
 func (n *Node) Request(ctx context.Context, to id.Station, path string, request, response any) error {
 	o, err := n.find(to)
 	if err != nil {
@@ -52,7 +53,7 @@ func (n *Node) Active() []id.Station {
 }
 
 // Fetch reads a file from a peer's replica of an object. Reading ends with an error instead of io.EOF if the content does not match
-// the hash. Errors: errs.NotFound if the peer has no such file; those of ForwardHTTP.
+// the hash. Errors: errs.NotFound if the peer has no such file; any error that ForwardHTTP can return.
 func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	at := "/api/objects/" + string(object) + "@" + string(to) + "/files/" + url.PathEscape(file)
@@ -63,7 +64,7 @@ func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file,
 	}
 	from, into := io.Pipe()
 	w := &download{header: http.Header{}, into: into, status: make(chan int, 1)}
-	go func() { // ends at the latest when the connection is closed
+	go func() { // cannot leak: the goroutine exits once the connection is closed
 		defer cancel()
 		err := recoverAbort(to, func() error { return n.ForwardHTTP(w, r, to) })
 		_ = into.CloseWithError(err) // never fails
@@ -74,17 +75,18 @@ func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file,
 	case http.StatusOK:
 		return f, nil
 	case http.StatusNotFound:
-		err = errs.New(errs.NotFound, "", "The station %q has no file %q of the object %q.", to, file, object)
+		err = errs.New(errs.NotFound, "", "Station %q does not have the file %q in the object %q.", to, file, object)
 	case 0: // no response
 		_, err = from.Read(nil)
 	default:
-		err = errs.New(errs.Unavailable, "", "The station %q answers %d for the file %q of the object %q.", to, status, file, object)
+		err = errs.New(errs.Unavailable, "",
+			"Station %q responded with status %d for the file %q in the object %q.", to, status, file, object)
 	}
 	_ = f.Close()
 	return nil, err
 }
 
-// recoverAbort calls do and turns the panic of an aborted response into an error.
+// recoverAbort calls do and converts the panic that an aborted response raises into an error.
 func recoverAbort(station id.Station, do func() error) (err error) {
 	defer func() {
 		if broken := recover(); broken != nil {
@@ -132,7 +134,7 @@ func (f *verifiedBody) Read(b []byte) (int, error) {
 	n, err := f.from.Read(b)
 	_, _ = f.hash.Write(b[:n]) // never fails
 	if errors.Is(err, io.EOF) && hex.EncodeToString(f.hash.Sum(nil)) != f.want {
-		err = errs.New(errs.Unavailable, "hash_mismatch", "The file has changed there.")
+		err = errs.New(errs.Unavailable, "hash_mismatch", "The file has changed on the other station.")
 	}
 	return n, err
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// This file has the placement rules for objects, as pure functions. homes.go applies them.
+// This file implements the object placement rules as pure functions. homes.go applies them.
 
 const (
-	// defaultTakeoverDelay is the default of Settings.TakeoverDelay.
+	// defaultTakeoverDelay is the default value of Settings.TakeoverDelay.
 	defaultTakeoverDelay = 10 * time.Second
 	// rebalanceDelay is how long an imbalance must last before a station sheds objects.
 	rebalanceDelay = 30 * time.Second
 	// overloadMargin is the load difference, in percentage points, at which a station counts as overloaded compared
-	// with the least loaded one.
+	// with the least loaded station.
 	overloadMargin = 20
 	// maxReliefObjects is the maximum number of objects that an overloaded station sheds at once.
 	maxReliefObjects = 3
@@ -33,32 +33,32 @@ const (
 type stationLoad struct {
 	id      id.Station
 	accepts bool // the station can receive objects
-	homes   int  // number of objects that it runs
+	homes   int  // number of objects that the station runs
 	load    float64
 }
 
-// work returns the part of a station's load that is caused by calls of its objects.
+// work returns the part of a station's load that is caused by calls to its objects.
 func (r *Report) work() float64 { return 0.6 * r.ProcessCPU }
 
-// load returns how busy a station is, in percent, from the CPU usage of its own processes and the memory usage of its machine.
+// load returns how busy a station is, in percent, based on its processes' CPU usage and its machine's memory usage.
 func (r *Report) load() float64 { return r.work() + 0.4*r.Memory }
 
 // smooth returns an exponential moving average of the load, so that a brief spike does not move objects.
 func smooth(load, measured float64) float64 { return load + (measured-load)/10 }
 
-// spread assigns each object to one of the stations that accept objects. A fully loaded station gets half as many as an
-// idle one. The result is empty if no station accepts objects.
+// spread assigns each object to one of the stations that accept objects. A fully loaded station gets half as many objects as an
+// idle station. The result is empty if no station accepts objects.
 func spread(objects []id.Object, all []stationLoad) map[id.Object]id.Station {
-	takers := slices.DeleteFunc(slices.Clone(all), func(s stationLoad) bool { return !s.accepts })
+	targets := slices.DeleteFunc(slices.Clone(all), func(s stationLoad) bool { return !s.accepts })
 	to := make(map[id.Object]id.Station, len(objects))
 	for _, object := range objects {
-		if len(takers) == 0 {
+		if len(targets) == 0 {
 			break
 		}
-		best := &takers[0]
-		for i := range takers {
-			if takers[i].weight() < best.weight() {
-				best = &takers[i]
+		best := &targets[0]
+		for i := range targets {
+			if targets[i].weight() < best.weight() {
+				best = &targets[i]
 			}
 		}
 		best.homes++
@@ -69,7 +69,7 @@ func spread(objects []id.Object, all []stationLoad) map[id.Object]id.Station {
 
 func (s *stationLoad) weight() float64 { return float64(s.homes+1) * (100 + s.load) }
 
-// use is the number of recent calls of an object.
+// use is the number of recent calls to an object.
 type use struct {
 	object id.Object
 	calls  uint64
@@ -83,29 +83,29 @@ func idleFirst(a, b use) int {
 // excess returns how many objects a station has above its fair share, or 0 if the imbalance is too small to act on.
 // Once rebalancing has begun, any imbalance counts.
 func excess(me id.Station, all []stationLoad, begun bool) int {
-	mine, least, total, takers := 0, math.MaxInt, 0, 0
+	mine, least, total, targets := 0, math.MaxInt, 0, 0
 	for _, s := range all {
 		if s.accepts && s.id == me {
 			mine = s.homes
 		}
 		if s.accepts {
-			takers++
+			targets++
 			total += s.homes
 			least = min(least, s.homes)
 		}
 	}
-	if takers == 0 {
+	if targets == 0 {
 		return 0
 	}
-	share := (total + takers - 1) / takers
+	share := (total + targets - 1) / targets
 	if !begun && max(mine-share, share-least) < max(minImbalance, share/2) {
 		return 0
 	}
 	return max(0, mine-share)
 }
 
-// overloaded returns the least loaded station, and reports whether me should shed objects to it. Only the most loaded
-// station sheds, so that two stations never pick the same target at once.
+// overloaded returns the least loaded station, and reports whether the station me should shed objects to it. Only the most loaded
+// station sheds objects, so that two stations never pick the same target at once.
 func overloaded(me id.Station, all []stationLoad) (to stationLoad, much bool) {
 	var most stationLoad
 	to.load = math.Inf(1)
@@ -120,9 +120,9 @@ func overloaded(me id.Station, all []stationLoad) (to stationLoad, much bool) {
 	return to, most.id == me && most.load >= to.load+overloadMargin
 }
 
-// relief chooses the objects to move to a station whose load is lower by the given points. It picks a few objects whose
-// calls account for at most half of the difference, so that they do not move back. The busiest object stays: moving it
-// would only shift the load, and would disturb the most callers.
+// relief chooses the objects to move to a station whose load is lower by the given number of percentage points. It picks a few
+// objects whose calls account for at most half of the difference, so that the objects do not move back later. The busiest object is
+// never chosen: moving it would only shift the overload to another station, and would disrupt the most callers.
 func relief(uses []use, work, points float64) []id.Object {
 	total := uint64(0)
 	for _, u := range uses {
@@ -130,17 +130,17 @@ func relief(uses []use, work, points float64) []id.Object {
 	}
 	busy := slices.DeleteFunc(slices.Clone(uses), func(u use) bool { return u.calls == 0 })
 	slices.SortFunc(busy, func(a, b use) int { return idleFirst(b, a) })
-	var gives []id.Object
-	for i, left := 1, points/2; i < len(busy) && len(gives) < maxReliefObjects; i++ {
+	var chosen []id.Object
+	for i, left := 1, points/2; i < len(busy) && len(chosen) < maxReliefObjects; i++ {
 		if share := work * float64(busy[i].calls) / float64(total); share <= left {
 			left -= share
-			gives = append(gives, busy[i].object)
+			chosen = append(chosen, busy[i].object)
 		}
 	}
-	return gives
+	return chosen
 }
 
-// choose returns the objects that a station sheds next. work is the load that the calls in uses cause.
+// choose returns the objects that a station sheds next. work is the load caused by the calls counted in uses.
 func choose(why reason, uses []use, work float64, me id.Station, all []stationLoad) []id.Object {
 	if why == isBusy {
 		mine := all[slices.IndexFunc(all, func(s stationLoad) bool { return s.id == me })]
@@ -148,20 +148,20 @@ func choose(why reason, uses []use, work float64, me id.Station, all []stationLo
 		return relief(uses, work, mine.load-to.load)
 	}
 	slices.SortFunc(uses, idleFirst)
-	resting := slices.IndexFunc(uses, func(u use) bool { return u.calls > 0 })
-	if resting < 0 {
-		resting = len(uses)
+	idle := slices.IndexFunc(uses, func(u use) bool { return u.calls > 0 })
+	if idle < 0 {
+		idle = len(uses)
 	}
-	most := min(resting, maxMoveBatch)
+	most := min(idle, maxMoveBatch)
 	switch {
 	case why == hasMore:
 		most = min(most, excess(me, all, true))
-	case resting == 0:
+	case idle == 0:
 		most = min(len(uses), maxBusyMoveBatch)
 	}
-	var gives []id.Object
+	var chosen []id.Object
 	for _, u := range uses[:most] {
-		gives = append(gives, u.object)
+		chosen = append(chosen, u.object)
 	}
-	return gives
+	return chosen
 }

@@ -16,35 +16,35 @@ func TestDead(t *testing.T) {
 	a, b, now := new(peer), new(peer), time.Now()
 	k := &balancer{Node: new(Node), checkedAt: now, homes: map[id.Station]int{"a": 1, "b": 1}}
 	k.peers.Store(&map[id.Station]*peer{"a": a, "b": b, "without objects": new(peer)})
-	pass := func(long time.Duration, answers ...*peer) {
-		for _, o := range answers {
+	pass := func(elapsed time.Duration, responding ...*peer) {
+		for _, o := range responding {
 			o.silent = 0
 		}
-		now = now.Add(long)
+		now = now.Add(elapsed)
 		k.trackSilence(now)
 	}
 	for range 9 {
 		pass(time.Second, b)
 	}
 	if dead := k.dead(); len(dead) != 0 {
-		t.Errorf("after 9 seconds %v are dead", dead)
+		t.Errorf("after 9 s: dead = %v, want none", dead)
 	}
 	pass(time.Second, b)
 	if dead := k.dead(); !slices.Equal(dead, []id.Station{"a"}) {
-		t.Errorf("after 10 seconds %v are dead", dead)
+		t.Errorf("after 10 s: dead = %v, want [a]", dead)
 	}
 	b.seen, b.lastHeartbeat.Reaches = time.Now(), []id.Station{"a"}
 	if dead := k.dead(); len(dead) != 0 {
-		t.Errorf("%v are dead, though somebody reaches them", dead)
+		t.Errorf("while a peer reaches it: dead = %v, want none", dead)
 	}
 	b.lastHeartbeat.Reaches = nil
 	pass(time.Second, a, b)
 	if dead := k.dead(); len(dead) != 0 {
-		t.Errorf("%v are dead, though they have answered", dead)
+		t.Errorf("after a response: dead = %v, want none", dead)
 	}
 	pass(time.Hour)
 	if dead := k.dead(); len(dead) != 0 {
-		t.Errorf("a station that slept for an hour takes %v for dead", dead)
+		t.Errorf("after sleeping for an hour: dead = %v, want none", dead)
 	}
 }
 
@@ -63,18 +63,21 @@ func TestSpread(t *testing.T) {
 		all  []stationLoad
 		want map[id.Station]int
 	}{
-		"evenly":                {[]stationLoad{{"a", true, 0, 0}, {"b", true, 0, 0}, {"c", true, 0, 0}}, map[id.Station]int{"a": 4, "b": 4, "c": 4}},
-		"less to the busy one":  {[]stationLoad{{"a", true, 0, 100}, {"b", true, 0, 0}}, map[id.Station]int{"a": 4, "b": 8}},
-		"more to who has fewer": {[]stationLoad{{"a", true, 10, 0}, {"b", true, 0, 0}}, map[id.Station]int{"a": 1, "b": 11}},
-		"not to all":            {[]stationLoad{{"a", false, 0, 0}, {"b", true, 90, 90}}, map[id.Station]int{"b": 12}},
-		"to nobody":             {[]stationLoad{{"a", false, 0, 0}}, map[id.Station]int{}},
+		"even": {
+			[]stationLoad{{"a", true, 0, 0}, {"b", true, 0, 0}, {"c", true, 0, 0}},
+			map[id.Station]int{"a": 4, "b": 4, "c": 4},
+		},
+		"one is busy":      {[]stationLoad{{"a", true, 0, 100}, {"b", true, 0, 0}}, map[id.Station]int{"a": 4, "b": 8}},
+		"one has more":     {[]stationLoad{{"a", true, 10, 0}, {"b", true, 0, 0}}, map[id.Station]int{"a": 1, "b": 11}},
+		"only one accepts": {[]stationLoad{{"a", false, 0, 0}, {"b", true, 90, 90}}, map[id.Station]int{"b": 12}},
+		"none accepts":     {[]stationLoad{{"a", false, 0, 0}}, map[id.Station]int{}},
 	} {
 		got := map[id.Station]int{}
 		for _, to := range spread(objects, c.all) {
 			got[to]++
 		}
 		if !maps.Equal(got, c.want) {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
 }
@@ -82,14 +85,14 @@ func TestSpread(t *testing.T) {
 func TestExcess(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		mine, others int // b and c have as many each
+		mine, others int // others is the number of objects on station b, and also on station c
 		begun        bool
 		want         int
 	}{
 		{5, 0, false, 3},
-		{4, 0, false, 0}, // too few to be worth it
-		{4, 0, true, 2},  // but who has begun goes on
-		{3, 1, false, 0}, // somebody moved one by hand
+		{4, 0, false, 0}, // too few to be worth moving
+		{4, 0, true, 2},  // unless rebalancing has already begun
+		{3, 1, false, 0}, // an operator has moved one object manually
 		{60, 30, false, 20},
 		{50, 35, false, 0},
 		{50, 35, true, 10},
@@ -97,14 +100,14 @@ func TestExcess(t *testing.T) {
 	} {
 		all := []stationLoad{{"a", true, c.mine, 0}, {"b", true, c.others, 0}, {"c", true, c.others, 0}, {"d", false, 1000, 0}}
 		if got := excess("a", all, c.begun); got != c.want {
-			t.Errorf("%+v: %d", c, got)
+			t.Errorf("%+v: got %d", c, got)
 		}
 	}
 	if got := excess("a", []stationLoad{{"a", true, 6, 0}, {"b", true, 6, 0}, {"c", true, 0, 0}}, false); got != 2 {
-		t.Errorf("a gives %d to a station that has none", got)
+		t.Errorf("with an empty peer: excess = %d, want 2", got)
 	}
 	if got := excess("d", []stationLoad{{"d", false, 1000, 0}}, false); got != 0 {
-		t.Errorf("where nobody takes objects there are %d too many", got)
+		t.Errorf("when no station accepts objects: excess = %d, want 0", got)
 	}
 }
 
@@ -115,17 +118,17 @@ func TestOverloaded(t *testing.T) {
 	}
 	for _, c := range []struct {
 		all  []stationLoad
-		want id.Station // to which a gives
+		want id.Station // the station to which station a sheds objects
 	}{
 		{all(30, 10, 20), "b"},
 		{all(29, 10, 20), ""},
-		{all(30, 10, 31), ""}, // c gives
+		{all(30, 10, 31), ""}, // station c sheds objects instead
 		{all(10, 30, 30), ""},
 		{[]stationLoad{{"a", true, 1, 90}, {"b", false, 1, 0}}, ""},
 	} {
 		to, much := overloaded("a", c.all)
 		if much != (c.want != "") || much && to.id != c.want {
-			t.Errorf("%+v: %v, %v", c.all, to.id, much)
+			t.Errorf("overloaded(%+v) = %v, %v", c.all, to.id, much)
 		}
 	}
 }
@@ -133,26 +136,26 @@ func TestOverloaded(t *testing.T) {
 func TestRelief(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		calls []uint64 // of a, b, c …
+		calls []uint64 // call counts of the objects a, b, c, …
 		want  []id.Object
 	}{
-		"one busy object would take the load along": {[]uint64{100, 0}, nil},
-		"the busiest stays":                         {[]uint64{10, 60, 30}, []id.Object{"a"}},
-		"what fits into half the difference":        {[]uint64{20, 30, 15, 10, 25}, []id.Object{"e"}},
-		"a few":                                     {[]uint64{50, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5}, []id.Object{"k", "j", "i"}},
-		"none is called":                            {[]uint64{0, 0, 0}, nil},
+		"only one busy object":           {[]uint64{100, 0}, nil},
+		"the busiest stays":              {[]uint64{10, 60, 30}, []id.Object{"a"}},
+		"at most half of the difference": {[]uint64{20, 30, 15, 10, 25}, []id.Object{"e"}},
+		"at most three objects":          {[]uint64{50, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5}, []id.Object{"k", "j", "i"}},
+		"no calls":                       {[]uint64{0, 0, 0}, nil},
 	} {
 		var uses []use
 		for i, calls := range c.calls {
 			uses = append(uses, use{id.Object(rune('a' + i)), calls})
 		}
 		if got := relief(uses, 80, 40); !slices.Equal(got, c.want) {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
 }
 
-// TestNoPingPong: objects that a busy station gives away do not come back.
+// TestNoPingPong checks that the objects that a busy station sheds do not keep moving back.
 func TestNoPingPong(t *testing.T) {
 	t.Parallel()
 	homes := map[id.Object]id.Station{}
@@ -185,17 +188,16 @@ func TestNoPingPong(t *testing.T) {
 	}
 	for object, n := range moves {
 		if n > 2 {
-			t.Errorf("%s has moved %d times", object, n)
+			t.Errorf("%s moved %d times, want at most 2", object, n)
 		}
 	}
 	if len(moves) == 0 {
-		t.Error("nothing has moved")
+		t.Error("no object moved")
 	}
 }
 
-// TestEven: stations that join one after the other, and die, soon have equally many objects, and no
-// object moves without need.
-func TestEven(t *testing.T) {
+// TestRebalancingConverges checks that random distributions of objects soon become balanced, without unnecessary moves.
+func TestRebalancingConverges(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
@@ -206,23 +208,23 @@ func TestEven(t *testing.T) {
 			total += all[i].homes
 		}
 		for range 10 {
-			was := slices.Clone(all) // all look at once
+			was := slices.Clone(all) // all stations decide at the same time
 			for i := range all {
-				gives := excess(all[i].id, was, false)
-				moved += gives
-				all[i].homes -= gives
-				for _, to := range spread(numbered(gives), slices.Delete(slices.Clone(was), i, i+1)) {
+				shed := excess(all[i].id, was, false)
+				moved += shed
+				all[i].homes -= shed
+				for _, to := range spread(numbered(shed), slices.Delete(slices.Clone(was), i, i+1)) {
 					all[slices.IndexFunc(all, func(s stationLoad) bool { return s.id == to })].homes++
 				}
 			}
 		}
 		for _, s := range all {
 			if excess(s.id, all, false) > 0 {
-				t.Errorf("they do not come to rest: %v", all)
+				t.Errorf("rebalancing did not converge: %v", all)
 			}
 		}
 		if moved > total {
-			t.Errorf("of %d objects %d have moved", total, moved)
+			t.Errorf("with %d objects, there were %d moves", total, moved)
 		}
 	}
 }
@@ -230,20 +232,20 @@ func TestEven(t *testing.T) {
 func TestChoose(t *testing.T) {
 	t.Parallel()
 	all := []stationLoad{{"a", true, 8, 0}, {"b", true, 0, 0}}
-	uses := []use{{"busy", 9}, {"rests", 0}, {"less", 2}, {"never", 0}}
+	uses := []use{{"busy", 9}, {"unused", 0}, {"less", 2}, {"never", 0}}
 	for _, c := range []struct {
 		why  reason
 		uses []use
 		want []id.Object
 	}{
-		{isDrained, uses, []id.Object{"never", "rests"}},
+		{isDrained, uses, []id.Object{"never", "unused"}},
 		{isDrained, []use{uses[0], uses[2]}, []id.Object{"less", "busy"}},
-		{hasMore, uses, []id.Object{"never", "rests"}},
+		{hasMore, uses, []id.Object{"never", "unused"}},
 		{hasMore, []use{uses[0], uses[2]}, nil},
 		{isDrained, nil, nil},
 	} {
 		if got := choose(c.why, slices.Clone(c.uses), 0, "a", all); !slices.Equal(got, c.want) {
-			t.Errorf("%s, %v: %v, want %v", c.why, c.uses, got, c.want)
+			t.Errorf("%s, %v: got %v, want %v", c.why, c.uses, got, c.want)
 		}
 	}
 }

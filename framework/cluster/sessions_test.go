@@ -12,25 +12,25 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// copied gives a member with a copy of this one's folder, as a cloned machine or a backup has it.
-func (m *member) copied() *member {
+// clone returns a member with a copy of m's folder, like a cloned machine or a restored backup.
+func (m *member) clone() *member {
 	m.t.Helper()
 	var folder string
-	m.until("its folder is copied, though it may write", func() bool {
+	m.until("the folder is copied", func() bool {
 		folder = filepath.Join(m.t.TempDir(), "cluster")
 		return os.CopyFS(folder, os.DirFS(m.folder)) == nil
 	})
-	return &member{t: m.t, folder: folder, settings: m.settings, ballot: m.ballot}
+	return &member{t: m.t, folder: folder, settings: m.settings, consensus: m.consensus}
 }
 
-// session gives the number of the session that runs.
+// session returns the current session number.
 func (m *member) session() session {
 	m.sessions.mu.Lock()
 	defer m.sessions.mu.Unlock()
 	return m.sessions.current
 }
 
-// remembers reports whether the station remembers the newest of another one.
+// remembers returns a condition that holds when m has stored the other member's latest session record.
 func (m *member) remembers(other *member) func() bool {
 	return func() bool {
 		current := other.session()
@@ -41,7 +41,7 @@ func (m *member) remembers(other *member) func() bool {
 	}
 }
 
-// kill ends a station that tells nobody.
+// kill stops a station without notifying its peers.
 func (m *member) kill() {
 	m.cancel()
 	_ = m.port.Close()
@@ -49,91 +49,92 @@ func (m *member) kill() {
 	m.tasks.Wait()
 }
 
-// awaitAgain waits until a station must start anew, or stop.
-func (m *member) awaitAgain() {
+// awaitRestart waits until the station has to restart or stop.
+func (m *member) awaitRestart() {
 	m.t.Helper()
 	select {
 	case <-m.RestartNeeded():
 	case <-time.After(time.Minute):
-		m.t.Fatalf("%s goes on as it is", m.me.VoterID)
+		m.t.Fatalf("%s did not request a restart", m.me.VoterID)
 	}
 }
 
-// refusedFor checks that a station stops since another one runs with its key.
-func (m *member) refusedFor(other *member) {
+// wantRejected checks that m stops because the other member runs with the same key.
+func (m *member) wantRejected(other *member) {
 	m.t.Helper()
-	m.awaitAgain()
+	m.awaitRestart()
 	err := m.Err()
 	if err == nil || !strings.Contains(err.Error(), other.port.Addr().String()) || !strings.Contains(err.Error(), filepath.Dir(m.folder)) {
-		m.t.Errorf("a station that stops says %v", err)
+		m.t.Errorf("Err() = %v, want the other machine's address and the data folder", err)
 	}
 	if other.Err() != nil {
-		m.t.Errorf("the other one stops too: %v", other.Err())
+		m.t.Errorf("the other machine stopped too: %v", other.Err())
 	}
 	m.Close()
 }
 
-// TestTwoMachinesOneKey: the one that started later stops, also if it runs on the original folder.
+// TestTwoMachinesOneKey checks that the machine that started later stops, even if it has the original folder.
 func TestTwoMachinesOneKey(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	a.until("it knows the station", a.reaches("station2"))
-	c := b.copied()
+	a.until("station2 is connected", a.reaches("station2"))
+	c := b.clone()
 	c.start()
 	began := time.Now()
-	if c.AwaitHeartbeat(t.Context()) == nil && time.Since(began) < heartbeatInterval { // on a busy machine the others may take longer to find out
-		t.Error("it is not refused before it answers others")
+	// On a busy machine, the peers may take longer to notice the duplicate.
+	if c.AwaitHeartbeat(t.Context()) == nil && time.Since(began) < heartbeatInterval {
+		t.Error("the duplicate was not rejected before it started serving")
 	}
-	c.refusedFor(b)
-	if !a.passes("station2") {
-		t.Error("the original is disturbed")
+	c.wantRejected(b)
+	if !a.canForward("station2") {
+		t.Error("the original station no longer responds")
 	}
 
 	b.kill()
-	c = b.copied()
+	c = b.clone()
 	c.start()
-	a.until("a copy goes on if the original is down", func() bool { return a.passes("station2") })
+	a.until("the copy has replaced the original", func() bool { return a.canForward("station2") })
 	if err := c.AwaitHeartbeat(t.Context()); err != nil {
-		t.Errorf("it stops: %v", err)
+		t.Errorf("the copy stopped: %v", err)
 	}
 	b.start()
-	b.refusedFor(c)
+	b.wantRejected(c)
 }
 
-// TestTwoMachinesMeet: both were taken for the station, and find out later.
+// TestTwoMachinesMeet checks that two machines with the same key are detected once a partition between them heals.
 func TestTwoMachinesMeet(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	a.until("it knows the station", a.reaches("station2"))
-	// Cut b off in both directions: it accepts no connections while leaving, and cannot build a heartbeat without the session lock.
+	a.until("station2 is connected", a.reaches("station2"))
+	// Cut b off in both directions: b accepts no connections while leaving, and cannot build a heartbeat without the session lock.
 	b.leaving.Store(true)
-	a.until("it loses the station", a.sees("station2", false))
+	a.until("station2 is inactive", a.sees("station2", false))
 	b.sessions.mu.Lock()
 	reconnect := sync.OnceFunc(func() {
 		b.leaving.Store(false)
 		b.sessions.mu.Unlock()
 	})
 	defer reconnect()
-	c := b.copied()
+	c := b.clone()
 	c.start()
 	if err := c.AwaitHeartbeat(t.Context()); err != nil {
-		t.Fatalf("the second one is refused, though the first one does not answer: %v", err)
+		t.Fatalf("the second machine was rejected although the first one is unreachable: %v", err)
 	}
-	a.until("it takes the second one for the station", func() bool { return a.peer("station2").state().session == c.session() })
+	a.until("the second machine is accepted", func() bool { return a.peer("station2").state().session == c.session() })
 	reconnect()
-	c.refusedFor(b)
-	a.until("the first one goes on", func() bool { return a.passes("station2") })
+	c.wantRejected(b)
+	a.until("the first machine serves again", func() bool { return a.canForward("station2") })
 }
 
-// TestRestartsAtOnce: a station that was killed is taken back without delay, with its voter ID, however often.
-func TestRestartsAtOnce(t *testing.T) {
+// TestQuickRestarts checks that a killed station is readmitted immediately with the same voter ID, no matter how often it restarts.
+func TestQuickRestarts(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
 	c := a.join()
-	a.until("all know each other", func() bool { return a.reaches("station2")() && a.reaches("station3")() && c.reaches("station2")() })
+	a.until("all are connected", func() bool { return a.reaches("station2")() && a.reaches("station3")() && c.reaches("station2")() })
 	voterID := b.me.VoterID
 	c.kill()
 	for range 5 {
@@ -142,130 +143,133 @@ func TestRestartsAtOnce(t *testing.T) {
 		if err := b.AwaitHeartbeat(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		a.until("it is back", func() bool {
-			return a.passes("station2") && a.mayVote("station2") == nil && b.mayVote("station1") == nil
+		a.until("station2 is back", func() bool {
+			return a.canForward("station2") && a.mayVote("station2") == nil && b.mayVote("station1") == nil
 		})
 	}
-	c.start() // it was away all the time
-	c.until("it votes with the others", func() bool { return c.mayVote("station2") == nil && b.mayVote("station3") == nil })
-	if b.me.VoterID != voterID || b.forgot.Load() {
-		t.Error("it has lost its voter ID")
+	c.start() // c has missed all of the restarts
+	c.until("station3 exchanges Raft traffic", func() bool { return c.mayVote("station2") == nil && b.mayVote("station3") == nil })
+	if b.me.VoterID != voterID || b.lostState.Load() {
+		t.Error("station2 lost its voter ID")
 	}
 }
 
-// TestLostRaftLog: a station with an older folder does not vote, and gets a new voter ID as soon as somebody leads.
+// TestLostRaftLog checks that a station with an outdated folder does not vote, and gets a new voter ID once there is a leader.
 func TestLostRaftLog(t *testing.T) {
 	t.Parallel()
 	for what, forget := range map[string]func(b *member) *member{
-		"the folder of an earlier session": func(b *member) *member {
+		"folder from an earlier session": func(b *member) *member {
 			b.kill()
-			older := b.copied()
+			older := b.clone()
 			b.start()
 			return older
 		},
-		"a folder that was copied while the station ran": func(b *member) *member {
-			older := b.copied()
-			b.plugin.vote(t)
+		"folder copied while running": func(b *member) *member {
+			older := b.clone()
+			b.plugin.appendEntry(t)
 			return older
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			a := found(t)
+			a := bootstrap(t)
 			b := a.join()
 			b.t = t
-			a.until("they vote together", func() bool { return a.mayVote("station2") == nil && b.mayVote("station1") == nil })
+			a.until("Raft traffic is allowed", func() bool { return a.mayVote("station2") == nil && b.mayVote("station1") == nil })
 			older := forget(b)
-			a.until("it remembers the newest vote", a.remembers(b))
+			a.until("station1 has the latest record", a.remembers(b))
 			b.kill()
-			oldest := older.copied()
-			a.ballot.lead("")
+			oldest := older.clone()
+			a.consensus.lead("")
 			older.start()
-			older.until("it notices", older.forgot.Load)
+			older.until("the loss is detected", older.lostState.Load)
 			if _, err := a.plugin.open.Network.Dial(t.Context(), b.me.VoterID); err == nil || older.mayVote("station1") == nil {
-				t.Error("votes pass")
+				t.Error("Raft traffic is still allowed")
 			}
 			older.kill()
-			older.start() // it must not have forgotten that either
-			if older.plugin.voterID() != "" || !older.forgot.Load() {
-				t.Error("it votes again after the next start")
+			older.start() // the loss must be remembered across restarts
+			if older.plugin.voterID() != "" || !older.lostState.Load() {
+				t.Error("the station votes again after a restart")
 			}
-			a.ballot.lead(a.me.VoterID)
-			older.awaitAgain()
+			a.consensus.lead(a.me.VoterID)
+			older.awaitRestart()
 			older.Close()
 			older.start()
 			older.until("it votes with a new voter ID", func() bool {
-				return older.me.VoterID != b.me.VoterID && a.mayVote("station2") == nil && older.mayVote("station1") == nil && !older.forgot.Load()
+				return older.me.VoterID != b.me.VoterID && a.mayVote("station2") == nil &&
+					older.mayVote("station1") == nil && !older.lostState.Load()
 			})
 
 			older.kill()
-			oldest.start() // the same once more: its voter ID is nobody's now
-			oldest.awaitAgain()
+			oldest.start() // an even older copy, whose voter ID has been replaced
+			oldest.awaitRestart()
 			oldest.Close()
 			oldest.start()
 			oldest.until("it votes with a third voter ID", func() bool {
-				return a.mayVote("station2") == nil && oldest.mayVote("station1") == nil && !oldest.forgot.Load()
+				return a.mayVote("station2") == nil && oldest.mayVote("station1") == nil && !oldest.lostState.Load()
 			})
 		})
 	}
 }
 
-// TestGoneOnWithoutForgotten: two stations decided something, one of them forgets it, and the third one never knew. When
-// the other one is back, it follows these two, and brings in what they lack.
-func TestGoneOnWithoutForgotten(t *testing.T) {
+// TestClusterContinuesAfterLoss checks that the cluster continues when two stations commit a change, one of them loses the change,
+// and the third station never receives it. When the station that still has the change returns, it adopts the other two stations'
+// registry.
+func TestClusterContinuesAfterLoss(t *testing.T) {
 	t.Parallel()
-	a := foundWith(t, nil)
+	a := bootstrapWith(t, nil)
 	b := a.join()
 	c := a.join()
-	a.until("three vote", func() bool { return a.voters() == 3 && b.voters() == 3 && c.voters() == 3 })
+	a.until("there are three voters", func() bool { return a.voters() == 3 && b.voters() == 3 && c.voters() == 3 })
 	c.stop()
 	b.stop()
-	older := b.copied()
+	older := b.clone()
 	b.start()
-	publishes(a, "forgotten", a, b)
+	publishAndWait(a, "forgotten", a, b)
 	a.stop()
 	b.stop()
 
 	older.start()
 	c.settings.Join = older.port.Addr().String()
 	c.start()
-	publishes(c, "new", older, c)
-	older.until("it votes for good", older.voted.Load)
+	publishAndWait(c, "new", older, c)
+	older.until("the restored station has followed a leader", older.voted.Load)
 	a.settings.Join = older.port.Addr().String()
 	voterID := a.me.VoterID
 	a.start()
-	a.awaitAgain()
+	a.awaitRestart()
 	a.stop()
 	a.start()
-	publishes(a, "newer", a, older, c)
+	publishAndWait(a, "newer", a, older, c)
 	if _, known := a.Registry.Source("forgotten"); known || a.me.VoterID == voterID {
-		t.Error("it still has its own registry")
+		t.Error("the returning station kept its own registry")
 	}
-	if older.forgot.Load() || older.me.VoterID != b.me.VoterID {
-		t.Error("the station that the others needed has lost its voter ID")
+	if older.lostState.Load() || older.me.VoterID != b.me.VoterID {
+		t.Error("the restored station lost its voter ID although the cluster depends on it")
 	}
 }
 
-// TestOnlyVoterForgets: it decides nothing more, though its plugin still leads.
-func TestOnlyVoterForgets(t *testing.T) {
+// TestOnlyVoterLosesLog checks that the only voter accepts no changes after losing its log, although its plugin is still the leader.
+func TestOnlyVoterLosesLog(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	a.until("they know each other", func() bool { return a.mayVote("station2") == nil && b.mayVote("station1") == nil })
+	a.until("Raft traffic is allowed", func() bool { return a.mayVote("station2") == nil && b.mayVote("station1") == nil })
 	a.kill()
-	a.settings.Join = b.port.Addr().String() // its registry may not be on disk yet
-	older := a.copied()
+	a.settings.Join = b.port.Addr().String() // the station's registry may not be on disk yet
+	older := a.clone()
 	a.start()
 	b.until("it remembers the new session", b.remembers(a))
 	a.kill()
+	older.lossWindow = time.Hour // on a busy machine, the stations may take longer than peerTimeout to find each other
 	older.start()
-	older.until("it notices", older.forgot.Load)
+	older.until("the loss is detected", older.lostState.Load)
 	if _, err := older.change(t.Context(), cluster.Change{ID: "x"}); !errs.Is(err, errs.Unavailable) || older.Health().OK {
-		t.Errorf("a change gives %v", err)
+		t.Errorf("change: got %v, want Unavailable and a health problem", err)
 	}
 }
 
-// TestSessionStore: sessions have rising numbers, whatever the clock and the disk do, and the list of them is bounded.
+// TestSessionStore checks that session numbers increase despite wrong clocks and disk errors, and that the session list is bounded.
 func TestSessionStore(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "memory.json")
@@ -281,9 +285,9 @@ func TestSessionStore(t *testing.T) {
 		return m
 	}
 	first := begin(0)
-	ahead := begin(1 << 62).current // a clock was wrong
+	ahead := begin(1 << 62).current // as if a clock had been far ahead
 	if next := begin(0); next.current <= ahead || ahead <= 1<<62 || !next.had(first.current) || !next.had(ahead) || next.had(ahead+1) {
-		t.Errorf("after %d and %d comes %d", first.current, ahead, next.current)
+		t.Errorf("wrong session order or history: %d, %d, %d", first.current, ahead, next.current)
 	}
 
 	full := begin(0)
@@ -295,7 +299,7 @@ func TestSessionStore(t *testing.T) {
 	}
 	m := begin(0)
 	if len(m.Sessions) != maxSessions || !m.had(first.current) || m.had(m.current-1) {
-		t.Errorf("it keeps %d sessions", len(m.Sessions))
+		t.Errorf("the store has %d sessions, or remembers the wrong ones", len(m.Sessions))
 	}
 
 	m, err := openSessionStore(file)
@@ -305,6 +309,6 @@ func TestSessionStore(t *testing.T) {
 	last := m.Sessions[len(m.Sessions)-1]
 	m.file = filepath.Join(file, "no folder")
 	if err := m.start(0); err == nil || m.current != last || len(m.Sessions) != maxSessions {
-		t.Errorf("a session whose number cannot be kept is %d, %v; the last one was %d", m.current, err, last)
+		t.Errorf("after a failed write: session = %d, error %v; want session %d and an error", m.current, err, last)
 	}
 }

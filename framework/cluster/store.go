@@ -36,7 +36,7 @@ func (n store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, e
 		switch {
 		case over && sent:
 			return done, errs.Wrap(errs.Unknown, "cluster.Change", err,
-				"The station that led the cluster went away; the change may or may not have been made.")
+				"The cluster leader became unreachable. The change may or may not have been applied.")
 		case over:
 			return done, noLeader(err)
 		}
@@ -56,10 +56,10 @@ func (n store) decide(ctx context.Context, c cluster.Change) (done cluster.Chang
 }
 
 // change submits a change to the local plugin only. If the plugin was the leader and did not commit the change, the
-// next leader still may, so the error is errs.Unknown.
+// next leader might still commit it, so the error is errs.Unknown.
 func (n *Node) change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
-	if n.forgot.Load() { // the plugin may still consider itself the only voter and the leader
-		return cluster.Changed{}, errs.New(errs.Unavailable, cluster.NotLeader, "This station has no vote in the cluster.")
+	if n.lostState.Load() { // the plugin may still consider itself the only voter and the leader
+		return cluster.Changed{}, errs.New(errs.Unavailable, cluster.NotLeader, "This station is not a voter in the cluster.")
 	}
 	led := n.status(ctx).Leads
 	done, err := n.opts.Plugin.Change(ctx, c)
@@ -73,7 +73,7 @@ func noLeader(cause error) error {
 	return &errs.Error{
 		Kind:    errs.Unavailable,
 		Code:    "no_leader",
-		Message: "No station leads the cluster now; nothing was changed. Try again.",
+		Message: "The cluster has no leader right now, so nothing was changed. Try again.",
 		Op:      "cluster.Change",
 		Err:     cause,
 	}
@@ -90,13 +90,13 @@ func (n *Node) leader(ctx context.Context) *peer {
 	return nil
 }
 
-// Watch implements sdk/cluster.Store. A leader may back off for ten seconds before it retries a station that was
-// unreachable, so Watch also reads changes from peers that are ahead.
-func (n store) Watch(ctx context.Context, after uint64) (cluster.News, error) {
+// Watch implements sdk/cluster.Store. A leader may back off for ten seconds before it contacts a previously unreachable station
+// again, so Watch also reads changes from peers that are ahead.
+func (n store) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
-		news cluster.News
+		news cluster.Delta
 		err  error
 	}
 	own := make(chan result, 1)
@@ -111,7 +111,7 @@ func (n store) Watch(ctx context.Context, after uint64) (cluster.News, error) {
 		case <-time.After(lagTimeout):
 		}
 		if o := n.ahead(after); o != nil {
-			var news cluster.News
+			var news cluster.Delta
 			if err := o.requestRegistry(ctx, "/news", after, &news); err == nil && news.Revision > after {
 				return news, nil
 			}

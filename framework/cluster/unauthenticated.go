@@ -11,8 +11,8 @@ import (
 // maxUnauthenticated is the maximum number of open connections that have not authenticated yet.
 const maxUnauthenticated = 256
 
-// unauthenticatedConns tracks the unauthenticated connections. They must not be able to lock a member out, so a new connection never
-// waits for a slot: it evicts the oldest connection of the network that has the most.
+// unauthenticatedConns tracks unauthenticated connections. These connections must not be able to lock out a member, so a new
+// connection never waits for a slot. Instead, it evicts the oldest connection from whichever network has the most open connections.
 type unauthenticatedConns struct {
 	slots chan struct{} // semaphore with one element per connection
 
@@ -29,7 +29,7 @@ func newUnauthenticatedConns() *unauthenticatedConns {
 	return &unauthenticatedConns{slots: make(chan struct{}, maxUnauthenticated)}
 }
 
-// add reserves a slot for a connection. The caller calls known once the other side has authenticated, or after Close.
+// add reserves a slot for a connection. The caller must call known once the remote side has authenticated, or after Close.
 // An evicted connection is closed, and its readers and writers must then return.
 func (s *unauthenticatedConns) add(conn net.Conn) (known func()) {
 	c := unauthenticatedConn{conn, networkOf(conn.RemoteAddr())}

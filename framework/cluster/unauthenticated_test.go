@@ -5,43 +5,44 @@ import (
 	"testing"
 )
 
-// TestUnauthenticatedConnections: a member and a new station get in, however many others hold connections open.
+// TestUnauthenticatedConnections checks that members and joining stations can connect no matter how many unauthenticated connections are
+// open.
 func TestUnauthenticatedConnections(t *testing.T) {
 	t.Parallel()
-	a := found(t)
+	a := bootstrap(t)
 	b := a.join()
-	b.until("it takes part", func() bool { return b.passes("station1") })
+	b.until("station2 is connected", func() bool { return b.canForward("station1") })
 	at := a.port.Addr().String()
-	stay := func() {
+	openIdle := func() {
 		c, err := net.Dial("tcp", at)
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = c.Close() }) // it sends nothing
+		t.Cleanup(func() { _ = c.Close() }) // the connection sends nothing
 	}
 	for range maxUnauthenticated {
-		stay()
+		openIdle()
 	}
 	a.until("unauthenticated connections hold all slots", func() bool {
-		stay() // each keeps its place for handshakeTimeout at most
+		openIdle() // each connection holds its slot for at most handshakeTimeout
 		return len(a.port.unauthenticated.slots) == maxUnauthenticated
 	})
-	for range 2 * maxUnauthenticated { // these are unauthenticated too: they send something and then wait
+	for range 2 * maxUnauthenticated { // these connections are unauthenticated too: they send something and then wait
 		c, err := dial(t.Context(), b.certificate, at, protoJoin, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close() //nolint:errcheck // it sends nothing
+		defer c.Close() //nolint:errcheck // the connection sends nothing
 	}
 	conn, err := dial(t.Context(), b.certificate, at, protoStream, nil)
 	if err != nil {
-		t.Fatalf("a member gets no connection: %v", err)
+		t.Fatalf("a member cannot connect: %v", err)
 	}
 	_ = conn.Close()
 	a.join()
 }
 
-// remoteConn is a connection from an address.
+// remoteConn is a fake connection with a given remote address.
 type remoteConn struct {
 	net.Conn
 	from   string
@@ -58,7 +59,7 @@ func (p *remoteConn) Close() error {
 	return nil
 }
 
-// TestFloodFromOneNetwork: it does not push out who comes from elsewhere, however slow that one is.
+// TestFloodFromOneNetwork checks that a flood from one network does not evict slow connections from other networks.
 func TestFloodFromOneNetwork(t *testing.T) {
 	s := newUnauthenticatedConns()
 	add := func(from string) *bool {
@@ -75,6 +76,6 @@ func TestFloodFromOneNetwork(t *testing.T) {
 		add("[2001:db8:2::2]:1")
 	}
 	if *four || *six || len(s.all) > maxUnauthenticated {
-		t.Errorf("closed: %t, %t; %d connections are open", *four, *six, len(s.all))
+		t.Errorf("evicted: IPv4 %t, IPv6 %t; %d connections are open", *four, *six, len(s.all))
 	}
 }

@@ -12,10 +12,10 @@ import (
 )
 
 // maxVoters is the number of voters if enough stations follow the leader. Otherwise there is one voter, because with
-// two, the failure of either would block the other.
+// two voters, the failure of either one would block the cluster.
 const maxVoters = 3
 
-// followTimeout is how long a station may take to catch up with a leader that it hears.
+// followTimeout is how long a station may take to catch up while it is in contact with the leader.
 const followTimeout = 10 * time.Minute
 
 // reconcileVoters makes the Raft configuration match the registry, if this station is the leader.
@@ -27,7 +27,7 @@ func (n *Node) reconcileVoters(ctx context.Context) error {
 	stations := n.Registry.Stations()
 	for _, s := range stations {
 		if _, isMember := status.Members[s.VoterID]; !isMember {
-			n.log.Info("a station takes part in the cluster", "station", s.ID, "at", s.Address)
+			n.log.Info("adding a station to the Raft group", "station", s.ID, "at", s.Address)
 			if err := n.opts.Plugin.SetMember(ctx, cluster.Member{ID: s.VoterID}); err != nil {
 				return err
 			}
@@ -42,16 +42,16 @@ func (n *Node) reconcileVoters(ctx context.Context) error {
 	return n.assignVotes(ctx, status, stations)
 }
 
-// removeStaleVoters removes the voter IDs of stations that were removed or have a new one.
+// removeStaleVoters removes the voter IDs of stations that were removed or have a new voter ID.
 func (n *Node) removeStaleVoters(ctx context.Context, status cluster.Status) error {
-	unused := func() (seats []string) {
+	unused := func() (voterIDs []string) {
 		stations := n.Registry.Stations()
 		for voterID := range status.Members {
 			if voterID != n.me.VoterID && !slices.ContainsFunc(stations, func(s registry.Station) bool { return s.VoterID == voterID }) {
-				seats = append(seats, voterID)
+				voterIDs = append(voterIDs, voterID)
 			}
 		}
-		return seats
+		return voterIDs
 	}
 	if len(unused()) == 0 {
 		return nil
@@ -87,7 +87,7 @@ func (n *Node) assignVotes(ctx context.Context, status cluster.Status, stations 
 	}
 	if len(others) >= missing {
 		for _, s := range others[:missing] {
-			n.log.Info("a station became a voter", "station", s.ID)
+			n.log.Info("promoting a station to voter", "station", s.ID)
 			if err := n.opts.Plugin.SetMember(ctx, cluster.Member{ID: s.VoterID, Votes: true}); err != nil {
 				return err
 			}
@@ -96,15 +96,15 @@ func (n *Node) assignVotes(ctx context.Context, status cluster.Status, stations 
 	}
 	for _, s := range voters {
 		if s.VoterID != n.me.VoterID {
-			n.log.Info("a station is no longer a voter, because there is no third voter", "station", s.ID)
+			n.log.Info("demoting a voter, because no station is available as a third voter", "station", s.ID)
 			return n.opts.Plugin.SetMember(ctx, cluster.Member{ID: s.VoterID})
 		}
 	}
 	return nil
 }
 
-// catchUp obtains a new voter ID if the plugin hears the leader but never catches up. Raft may send snapshots forever to a station
-// with a conflicting entry (hashicorp/raft issue 697).
+// catchUp obtains a new voter ID if the plugin is in contact with the leader but never catches up. Raft may send snapshots forever
+// to a station with a conflicting entry (hashicorp/raft issue 697).
 func (n *Node) catchUp(ctx context.Context) {
 	status := n.status(ctx)
 	if status.Follows || status.Leader == "" {
@@ -133,11 +133,13 @@ func (n *Node) follows(ctx context.Context, station id.Station) bool {
 	return o.request(ctx, "/hello", n.heartbeat(ctx, o), &h) == nil && h.Follows
 }
 
-// Remove permanently removes a station from the cluster. Other stations take over its objects; if it is reachable, they do so before
-// it is removed. Errors: errs.NotFound; errs.Conflict for this station itself; errs.Unavailable without a leader.
+// Remove permanently removes a station from the cluster. Other stations take over its objects; if the station is reachable, the
+// takeover happens before the removal. Errors: errs.NotFound; errs.Conflict if a station tries to remove itself; errs.Unavailable
+// without a leader.
 func (n *Node) Remove(ctx context.Context, station id.Station) error {
 	if station == n.me.Station {
-		return errs.New(errs.Conflict, "cannot_remove_self", "A station does not remove itself; ask another one to remove %q.", station)
+		return errs.New(errs.Conflict, "cannot_remove_self",
+			"A station cannot remove itself. To remove %q, send the request to another station.", station)
 	}
 	if slices.Contains(n.Active(), station) {
 		if err := n.evacuate(ctx, station); err != nil {
@@ -152,7 +154,7 @@ func (n *Node) Remove(ctx context.Context, station id.Station) error {
 	return n.Registry.RemoveStation(ctx, station)
 }
 
-// transferLeadership hands the leadership to the requesting station.
+// transferLeadership transfers leadership to the requesting station.
 func (n *Node) transferLeadership(ctx context.Context, to id.Station, _ struct{}) (struct{}, error) {
 	status := n.status(ctx)
 	if !status.Leads {
@@ -161,7 +163,7 @@ func (n *Node) transferLeadership(ctx context.Context, to id.Station, _ struct{}
 	s, _ := n.Registry.Station(to)
 	if !status.Members[s.VoterID] {
 		if !n.follows(ctx, to) {
-			return struct{}{}, errs.New(errs.Unavailable, "", "The station %q does not follow the leader yet; try again.", to)
+			return struct{}{}, errs.New(errs.Unavailable, "", "Station %q has not caught up with the leader yet. Try again.", to)
 		}
 		if err := n.opts.Plugin.SetMember(ctx, cluster.Member{ID: s.VoterID, Votes: true}); err != nil {
 			return struct{}{}, err

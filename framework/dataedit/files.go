@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// CheckFile returns the error with which PutFile would refuse even an empty file, so that the caller need not receive
-// the upload. It also returns the object's incarnation, for PutFile.
+// CheckFile returns the error that PutFile would return even for an empty file, so that the caller can reject an upload
+// before receiving it. It also returns the object's incarnation, to be passed to PutFile.
 func (e Editor) CheckFile(ctx context.Context, f model.FileChange) (incarnation uint64, err error) {
 	err = e.Kernel.View(ctx, f.Object, func(ctx context.Context, tx kernel.Tx) error {
 		incarnation = tx.Incarnation()
@@ -21,8 +21,8 @@ func (e Editor) CheckFile(ctx context.Context, f model.FileChange) (incarnation 
 	return incarnation, err
 }
 
-// PutFile turns an upload into a file, or discards the upload if that fails. It returns errs.Conflict if the object is
-// no longer in the incarnation that CheckFile returned.
+// PutFile turns an upload into a file, or discards the upload on failure. It returns errs.Conflict if the object is
+// no longer the incarnation that CheckFile returned.
 func (e Editor) PutFile(
 	ctx context.Context, f model.FileChange, incarnation uint64, u storage.Upload,
 ) (stored storage.File, isNew bool, err error) {
@@ -33,19 +33,19 @@ func (e Editor) PutFile(
 		if stored, isNew, err = putFile(ctx, tx, f, u); err != nil {
 			return err
 		}
-		return tx.Audit("file put", map[string]any{"name": f.Name, "type": f.Type, "size": u.Size, "hash": u.Hash})
+		return tx.Audit("file uploaded", map[string]any{"name": f.Name, "type": f.Type, "size": u.Size, "hash": u.Hash})
 	})
 	return stored, isNew, err
 }
 
-// putFile stages a file if the conditions of the change hold.
+// putFile stages a file if the change's preconditions hold.
 func putFile(ctx context.Context, tx kernel.Tx, f model.FileChange, u storage.Upload) (stored storage.File, isNew bool, err error) {
 	old, exists, err := tx.File(ctx, f.Name)
 	if err != nil {
 		return stored, false, err
 	}
 	if exists && f.IfAbsent {
-		return stored, false, errs.New(errs.Precondition, "", "There is a file %q already.", f.Name)
+		return stored, false, errs.New(errs.Precondition, "", "The file %q already exists.", f.Name)
 	}
 	if err := checkMatch("file", f.Name, f.IfMatch, old.Hash, exists); err != nil {
 		return stored, false, err
@@ -57,12 +57,12 @@ func putFile(ctx context.Context, tx kernel.Tx, f model.FileChange, u storage.Up
 func checkIncarnation(tx kernel.Tx, object id.Object, incarnation uint64) error {
 	if tx.Incarnation() != incarnation {
 		return errs.New(errs.Conflict, "",
-			"The object %q was deleted and made again while the file arrived; nothing was changed. Send it again.", object)
+			"The object %q was deleted and re-created during the upload, so nothing was changed. Upload the file again.", object)
 	}
 	return nil
 }
 
-// DeleteFile deletes a file. It returns errs.NotFound if there is none.
+// DeleteFile deletes a file. It returns errs.NotFound if the file does not exist.
 func (e Editor) DeleteFile(ctx context.Context, f model.FileChange) error {
 	return e.Kernel.Update(ctx, f.Object, f.RequestID, func(ctx context.Context, tx kernel.Tx) error {
 		old, exists, err := tx.File(ctx, f.Name)

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// pageLifetime is how long an open page is expected to keep requesting files of the build that it came from.
+	// pageLifetime is how long an open page is expected to keep requesting files from the build that the page belongs to.
 	pageLifetime = time.Hour
-	// uploadSpread exceeds the difference between the times of files that were stored by one upload.
+	// uploadSpread is an upper bound on how far apart the timestamps of files from a single upload can be.
 	uploadSpread = time.Minute
 )
 
-// CheckFolder is CheckFile for a folder.
+// CheckFolder is like CheckFile, but for a folder.
 func (e Editor) CheckFolder(ctx context.Context, f model.FolderChange) (incarnation uint64, err error) {
 	err = e.Kernel.View(ctx, f.Object, func(ctx context.Context, tx kernel.Tx) error {
 		incarnation = tx.Incarnation()
@@ -29,7 +29,7 @@ func (e Editor) CheckFolder(ctx context.Context, f model.FolderChange) (incarnat
 	return incarnation, err
 }
 
-// currentFiles returns the files that are in the folder now, if the condition of the change holds.
+// currentFiles returns the files that are in the folder now, provided that the change's precondition holds.
 func currentFiles(ctx context.Context, tx kernel.Tx, f model.FolderChange) (current []storage.File, err error) {
 	err = tx.EachFile(ctx, func(file storage.File) bool {
 		if strings.HasPrefix(file.Name, f.Folder) {
@@ -38,12 +38,12 @@ func currentFiles(ctx context.Context, tx kernel.Tx, f model.FolderChange) (curr
 		return true
 	})
 	if f.IfAbsent && len(current) > 0 {
-		return nil, errs.New(errs.Precondition, "", "There are files in %q already.", f.Folder)
+		return nil, errs.New(errs.Precondition, "", "The folder %q already contains files.", f.Folder)
 	}
 	return current, err
 }
 
-// PutFolder is PutFile for the files of a folder. It also deletes outdated files, and returns their number.
+// PutFolder is like PutFile, but stores a whole folder. It also deletes outdated files and returns the number deleted.
 func (e Editor) PutFolder(
 	ctx context.Context, f model.FolderChange, incarnation uint64, files []storage.FileChange,
 ) (deleted int, err error) {
@@ -67,7 +67,7 @@ func (e Editor) PutFolder(
 				return err
 			}
 		}
-		return tx.Audit("folder put", map[string]any{"name": f.Folder, "files": len(files), "deleted": deleted})
+		return tx.Audit("folder uploaded", map[string]any{"name": f.Folder, "files": len(files), "deleted": deleted})
 	})
 	return deleted, err
 }
@@ -85,16 +85,16 @@ func uploadsOf(files []storage.FileChange) []string {
 	return uploads
 }
 
-// outdated returns the names of the current files that no page needs anymore. A page that was opened a moment ago still
-// requests files of the build that was current then, however old that build is. So a file is outdated once its build has
-// been replaced for pageLifetime. Hidden files are never part of a build and may hold secrets, so they are outdated at once.
+// outdated returns the names of the current files that no page needs anymore. A recently opened page still requests files from the
+// build that was current when the page was opened, however old that build is. A file is therefore outdated once pageLifetime has
+// passed since its build was replaced. Hidden files are never part of a build and may hold secrets, so they are outdated immediately.
 func outdated(folder string, current []storage.File, files []storage.FileChange) (names []string) {
 	uploaded := make(map[string]bool, len(files))
 	for i := range files {
 		uploaded[files[i].Name] = true
 	}
 	cutoff := time.Now().Add(-pageLifetime)
-	var oldestNeeded time.Time // when the build that was current at cutoff was uploaded
+	var oldestNeeded time.Time // upload time of the build that was current at cutoff
 	for _, f := range current {
 		if f.Time.After(oldestNeeded) && f.Time.Before(cutoff) {
 			oldestNeeded = f.Time

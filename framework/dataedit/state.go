@@ -1,4 +1,4 @@
-// Package dataedit implements an operator's changes to the state and the files of an object. Each change is one
+// Package dataedit implements an operator's changes to an object's state and files. Each change is one
 // transaction (kernel.Update) that also writes an entry to the object's log.
 package dataedit
 
@@ -11,13 +11,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Editor changes the data of objects. Its methods return the errors of kernel.Update, and errs.Precondition if the
-// conditions of a change do not hold. After errs.Unknown the change may be stored.
+// Editor changes an object's data. Its methods return any error from kernel.Update, or errs.Precondition if a change's
+// preconditions do not hold. After errs.Unknown, the change may or may not have been stored.
 type Editor struct {
 	Kernel *kernel.Dispatcher
 }
 
-// SetState sets a key. The value must be canonical JSON, as luahost.StateValue returns it.
+// SetState sets a key. The value must be canonical JSON, as returned by luahost.StateValue.
 func (e Editor) SetState(ctx context.Context, s model.StateChange) error {
 	return e.Kernel.Update(ctx, s.Object, s.RequestID, func(_ context.Context, tx kernel.Tx) error {
 		if err := checkKey(tx, s); err != nil {
@@ -30,7 +30,7 @@ func (e Editor) SetState(ctx context.Context, s model.StateChange) error {
 	})
 }
 
-// DeleteState deletes a key. It returns errs.NotFound if there is none.
+// DeleteState deletes a key. It returns errs.NotFound if the key does not exist.
 func (e Editor) DeleteState(ctx context.Context, s model.StateChange) error {
 	return e.Kernel.Update(ctx, s.Object, s.RequestID, func(_ context.Context, tx kernel.Tx) error {
 		if _, exists := tx.Get(s.Key); !exists {
@@ -46,11 +46,11 @@ func (e Editor) DeleteState(ctx context.Context, s model.StateChange) error {
 	})
 }
 
-// checkKey checks the conditions of a change against the key's current value.
+// checkKey checks a change's preconditions against the key's current value.
 func checkKey(tx kernel.Tx, s model.StateChange) error {
 	value, exists := tx.Get(s.Key)
 	if exists && s.IfAbsent {
-		return errs.New(errs.Precondition, "", "There is a key %q already.", s.Key)
+		return errs.New(errs.Precondition, "", "The key %q already exists.", s.Key)
 	}
 	if s.IfMatch == "" {
 		return nil
@@ -67,5 +67,5 @@ func checkMatch(kind, name, ifMatch, hash string, exists bool) error {
 		return errs.New(errs.Precondition, "", "There is no %s %q.", kind, name)
 	}
 	return errs.New(errs.Precondition, "",
-		"The %s %q is not what the request asks for: somebody has changed it. Read it again.", kind, name)
+		"The %s %q has changed since you read it. Reload it and try again.", kind, name)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-func told(f *changefeed.Feed, since uint64) string {
+func feedChanges(f *changefeed.Feed, since uint64) string {
 	var all []string
 	for _, c := range f.Since(since, 100, 1<<20).Changes {
 		text := string(c.Object) + " " + c.Name + string(c.Key.Value)
@@ -26,8 +26,9 @@ func told(f *changefeed.Feed, since uint64) string {
 	return strings.Join(all, ", ")
 }
 
-// TestCopiesAreTold: who follows changes hears of those that another station has made, as soon as they are stored here.
-func TestCopiesAreTold(t *testing.T) {
+// TestReplicatedChangesArePublished checks that the change feed includes another station's changes as soon as they are stored
+// locally.
+func TestReplicatedChangesArePublished(t *testing.T) {
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{
 		Station: "s1", Limits: kernel.DefaultLimits(), StartEpoch: func(context.Context, id.Object) error { return nil },
 	})
@@ -35,13 +36,14 @@ func TestCopiesAreTold(t *testing.T) {
 	begin := f.Follow()
 	stamp := hlc.Stamp{Time: 5, Station: "s2"}
 	err := s.ApplyCommit(t.Context(), "a", lineage.CommitID{}, storage.Commit{
-		Position: uint64(lineage.At(1, 2)), Stamp: stamp, Runs: "1:1:2", State: []storage.StateChange{{Key: "k", Value: []byte("1"), Stamp: stamp}},
+		Position: uint64(lineage.At(1, 2)), Stamp: stamp, Sessions: "1:1:2",
+		State:   []storage.StateChange{{Key: "k", Value: []byte("1"), Stamp: stamp}},
 		Entries: []storage.Entry{{ID: id.Entry{Station: "s2", Boot: 1, Sequence: 1}, Level: storage.Info, Message: "copied"}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := told(f, begin); got != "a k1, a copied" {
-		t.Errorf("told was %q", got)
+	if got := feedChanges(f, begin); got != "a k1, a copied" {
+		t.Errorf("got changes %q, want the key and the log entry", got)
 	}
 }

@@ -19,30 +19,30 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// generousLimits are limits under which a deadlock shows as a test that waits for
-// long, and not as calls that time out early.
+// generousLimits returns limits under which a deadlock makes a test hang, rather than being masked by a timeout.
 func generousLimits() kernel.Limits {
 	l := kernel.DefaultLimits()
 	l.Time, l.MaxTime, l.VMs = 40*time.Second, 40*time.Second, 16
 	return l
 }
 
-// mirror is another station, whose objects call one of this station.
-type mirror struct {
-	elsewhere
+// callbackPeer is another station whose objects call back into the local station.
+type callbackPeer struct {
+	fakePeers
 	*station
 	began, back chan struct{}
 }
 
-func (m mirror) Forward(ctx context.Context, _ id.Station, c model.Call) (model.Result, error) {
+func (m callbackPeer) Forward(ctx context.Context, _ id.Station, c model.Call) (model.Result, error) {
 	close(m.began)
 	<-m.back
 	return m.Invoke(ctx, model.Call{Object: "a", Method: "GET", Chain: append(c.Chain, c.Object), Deadline: c.Deadline})
 }
 
-// A call of a waits for b, and one of b for another station, which calls a.
-func TestACircleAcrossStationsEnds(t *testing.T) {
-	m := mirror{elsewhere{}, &station{}, make(chan struct{}), make(chan struct{})}
+// TestDeadlockAcrossStations checks that a deadlock is broken when object a waits for object b, and b waits for another station
+// that calls a.
+func TestDeadlockAcrossStations(t *testing.T) {
+	m := callbackPeer{fakePeers{}, &station{}, make(chan struct{}), make(chan struct{})}
 	*m.station = *newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Peers: m, Limits: generousLimits()})
 	m.put(t, "a", relay("b", "PUT"))
 	m.put(t, "b", relay("far", "GET")+" function PUT() end")
@@ -52,20 +52,20 @@ func TestACircleAcrossStationsEnds(t *testing.T) {
 	until(t, "a waits for b", func() bool { return m.Awaits("a") })
 	close(m.back)
 	if o := await(t, b); !strings.Contains(string(o.result.Body), "call_deadlock") {
-		t.Errorf("b answers %s, %v", o.result.Body, o.err)
+		t.Errorf("b returned %s, %v; want call_deadlock", o.result.Body, o.err)
 	}
 	if o := await(t, a); o.err != nil {
 		t.Error(o.err)
 	}
 }
 
-// N chains that each hold one object and call the next one's, around: all but
-// one wait, and the last learns that it would close the circle.
-func TestObjectsThatWaitForEachOther(t *testing.T) {
+// TestDeadlockCycle starts n calls that each hold one object and call the next, in a ring. Only the call that would close the
+// cycle is rejected.
+func TestDeadlockCycle(t *testing.T) {
 	for _, n := range []int{2, 3, 7} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			s := newStation(t, generousLimits(), nil)
-			all := sync.WaitGroup{} // of the calls that have begun
+			all := sync.WaitGroup{} // counts the calls that have not started yet
 			all.Add(n)
 			results := make(chan error, n)
 			name := func(i int) id.Object { return id.Object(fmt.Sprintf("o%d", i%n)) }
@@ -92,7 +92,7 @@ func TestObjectsThatWaitForEachOther(t *testing.T) {
 				}
 			}
 			if loops != 1 {
-				t.Errorf("%d calls were refused; one was needed", loops)
+				t.Errorf("%d calls were rejected, want 1", loops)
 			}
 			for _, c := range calls {
 				if o := await(t, c); o.err != nil {
@@ -103,9 +103,9 @@ func TestObjectsThatWaitForEachOther(t *testing.T) {
 	}
 }
 
-// A call that is queued before a nested call, and calls the one that waits
-// behind it, is refused when it does so.
-func TestWaitingBehindACallThatWaitsForOneself(t *testing.T) {
+// TestDeadlockWithQueuedCall checks that a call from object b to object a is rejected if a's own nested call is already waiting in
+// b's queue.
+func TestDeadlockWithQueuedCall(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	hold, running := make(chan struct{}), make(chan struct{})
 	s.native("b", func(o model.Object, r model.Request) error {
@@ -123,7 +123,7 @@ func TestWaitingBehindACallThatWaitsForOneself(t *testing.T) {
 	first := s.start("b", "GET")
 	<-running
 	between := s.start("b", "PATCH")
-	until(t, "it is queued", func() bool { return s.Queued("b") == 1 })
+	until(t, "the call is queued", func() bool { return s.Queued("b") == 1 })
 	behind := s.start("a", "GET")
 	until(t, "the nested call is queued", func() bool { return s.Queued("b") == 2 })
 	close(hold)
@@ -135,9 +135,9 @@ func TestWaitingBehindACallThatWaitsForOneself(t *testing.T) {
 	}
 }
 
-// A caller whose nested call has run waits for storage alone: what its callee
-// runs next may call it.
-func TestWaitingForStorageIsNoDeadlock(t *testing.T) {
+// TestWaitingForStorageIsNotADeadlock checks that once a nested call has run, the calling object waits only for storage, so the
+// callee's next call can call that object without a deadlock.
+func TestWaitingForStorageIsNotADeadlock(t *testing.T) {
 	g := newGate()
 	s := newStation(t, generousLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	s.native("b", func(o model.Object, r model.Request) error {
@@ -164,7 +164,7 @@ func TestWaitingForStorageIsNoDeadlock(t *testing.T) {
 	}
 }
 
-// plan is what a call does: it calls these, in their order.
+// plan lists the nested calls that a call makes, in order.
 type plan []step
 
 type step struct {
@@ -186,9 +186,9 @@ func drawPlan(t *rapid.T, depth int) plan {
 	return p
 }
 
-// follower counts what it does and follows a plan. It answers how many calls
-// below it ran, its own included, and the codes of those that did not.
-const follower = `
+// planRunner is a script that counts its calls and follows a plan. It returns the number of calls that ran, including the current
+// call, and the error codes of the calls that failed.
+const planRunner = `
 function POST(request)
   local ran, codes = 1, {}
   state.incr("n")
@@ -205,10 +205,10 @@ function POST(request)
 end
 function GET() return state.get("n", 0) end`
 
-// Whatever objects call each other at once: no call waits until its deadline,
-// every refusal is a loop, and what ran is what was counted.
+// TestRandomCallsNeverDeadlock checks that with random concurrent call chains no call hangs, every rejection is a cycle or
+// deadlock, and every call that ran was counted.
 func TestRandomCallsNeverDeadlock(t *testing.T) {
-	program := compile(t, follower)
+	program := compile(t, planRunner)
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := generousLimits()
 		limits.VMs = rapid.IntRange(1, 3).Draw(rt, "vms")
@@ -225,7 +225,8 @@ func TestRandomCallsNeverDeadlock(t *testing.T) {
 			root := id.Object(fmt.Sprintf("o%d", rapid.IntRange(0, 3).Draw(rt, "root")))
 			c := make(chan outcome, 1)
 			go func() {
-				r, err := s.Invoke(t.Context(), model.Call{Object: root, Method: "POST", RequestID: "r", Type: "application/json", Body: body})
+				call := model.Call{Object: root, Method: "POST", RequestID: "r", Type: "application/json", Body: body}
+				r, err := s.Invoke(t.Context(), call)
 				c <- outcome{r, err}
 			}()
 			calls = append(calls, c)
@@ -245,12 +246,12 @@ func TestRandomCallsNeverDeadlock(t *testing.T) {
 					rt.Fatal(err)
 				}
 			case <-time.After(testenv.Patience):
-				rt.Fatal("a call waits although no script runs for long: a deadlock")
+				rt.Fatal("deadlock: a call did not finish")
 			}
 			ran += v.Ran
 			for _, code := range v.Codes {
 				if code != "call_cycle" && code != "call_deadlock" {
-					rt.Fatalf("a nested call was refused with %s", code)
+					rt.Fatalf("a nested call was rejected with %s", code)
 				}
 			}
 		}
@@ -269,8 +270,8 @@ func TestRandomCallsNeverDeadlock(t *testing.T) {
 	})
 }
 
-// One call raises three counters; under load and with one slot none of the
-// increments is lost, and every answer was true.
+// TestThreeCountersUnderLoad checks that no increment is lost when each call increments three counters, under load and with a
+// single slot.
 func TestThreeCountersUnderLoad(t *testing.T) {
 	limits := generousLimits()
 	limits.VMs = 1
@@ -293,7 +294,7 @@ func TestThreeCountersUnderLoad(t *testing.T) {
 		wg.Go(func() {
 			for range each {
 				target := id.Object("sum")
-				if i%4 == 3 { // beside those that come directly
+				if i%4 == 3 { // mix in direct calls
 					target = "two"
 				}
 				if _, err := s.call(target, "GET"); err != nil {
@@ -306,12 +307,12 @@ func TestThreeCountersUnderLoad(t *testing.T) {
 	wg.Wait()
 	for n, want := range map[id.Object]int{"one": workers * each * 3 / 4, "two": workers * each, "three": workers * each * 3 / 4} {
 		if got := s.mustCount(t, n, "PUT"); got != want {
-			t.Errorf("%s counts %d, want %d", n, got, want)
+			t.Errorf("count of %s = %d, want %d", n, got, want)
 		}
 	}
 }
 
-// A nested call that cannot even be queued leaves nobody waiting.
+// TestNestedCallToAFullMailbox checks that a nested call that cannot be queued leaves no edge in the wait-for graph.
 func TestNestedCallToAFullMailbox(t *testing.T) {
 	limits := generousLimits()
 	limits.Waiting = 1

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-const keeper = `
+const statefulScript = `
 local calls = 0
 function GET()
   calls = calls + 1
@@ -28,21 +28,21 @@ end
 function PUT() return { count = calls } end
 function DELETE() return { count = #files.list() } end`
 
-// publish makes a text a version of "c".
+// publish publishes a version of the object "c".
 func (s *station) publish(t *testing.T, number uint64, text string, fromFile bool) {
 	t.Helper()
 	v := storage.Version{Number: number, Time: time.Now(), Hash: storage.Hash([]byte(text)), Text: []byte(text)}
-	if err := s.Publish(t.Context(), kernel.Publication{Object: "c", Version: v, Program: compile(t, text), FromFile: fromFile}); err != nil {
+	p := kernel.Publication{Object: "c", Version: v, Program: compile(t, text), FromFile: fromFile}
+	if err := s.Publish(t.Context(), p); err != nil {
 		t.Fatalf("version %d: %v", number, err)
 	}
 }
 
-// TestDelete: another life begins with nothing but the numbers of versions, in memory
-// as in storage.
+// TestDelete checks that a new incarnation keeps only the version numbers, both in memory and in storage.
 func TestDelete(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	s.publish(t, 1, keeper, true)
-	s.publish(t, 2, keeper+"\n", true)
+	s.publish(t, 1, statefulScript, true)
+	s.publish(t, 2, statefulScript+"\n", true)
 	for range 3 {
 		s.mustCount(t, "c", "GET")
 	}
@@ -52,35 +52,36 @@ func TestDelete(t *testing.T) {
 	_, err := s.call("c", "GET")
 	wantKind(t, err, errs.NotFound)
 	if _, _, err := s.State(t.Context(), model.StateQuery{Object: "c"}); !errs.Is(err, errs.NotFound) {
-		t.Errorf("its state: %v", err)
+		t.Errorf("State: got %v, want NotFound", err)
 	}
 	warm, err := s.Info(t.Context(), "c")
 	if err != nil {
 		t.Fatal(err)
 	}
 	stored, err := s.disk.Load(t.Context(), "c")
-	if err != nil || stored.ObjectInfo != warm || stored.Incarnation != 2 || stored.Head != 2 || stored.Hash != "" || stored.Working != 0 || len(stored.State) > 0 {
-		t.Errorf("stored is %+v, %v; in memory %+v", stored, err, warm)
+	if err != nil || stored.ObjectInfo != warm || stored.Incarnation != 2 || stored.Head != 2 ||
+		stored.Hash != "" || stored.Working != 0 || len(stored.State) > 0 {
+		t.Errorf("storage has %+v, %v; memory has %+v", stored, err, warm)
 	}
 	if n := len(s.logs(t, "c")); n > 0 {
 		t.Errorf("%d log entries are left", n)
 	}
-	s.publish(t, 3, keeper, true)
+	s.publish(t, 3, statefulScript, true)
 	for method, want := range map[string]int{"PUT": 0, "DELETE": 0} {
 		if got := s.mustCount(t, "c", method); got != want {
-			t.Errorf("%s of the new life gives %d, want %d", method, got, want)
+			t.Errorf("%s on the new incarnation returned %d, want %d", method, got, want)
 		}
 	}
 	if got := s.mustCount(t, "c", "GET"); got != 1 {
-		t.Errorf("the new life counts from %d", got)
+		t.Errorf("count in the new incarnation = %d, want 1", got)
 	}
-	if err := s.Delete(t.Context(), "never"); err != nil { // who may delete what is the kernel's to know
+	if err := s.Delete(t.Context(), "never"); err != nil { // callers, not the kernel, check that the object exists
 		t.Error(err)
 	}
 }
 
-// TestDeleteBetweenCalls: calls before a deletion end as they would, those behind it
-// find nothing, and that leaves only once it is true.
+// TestDeleteBetweenCalls checks that calls before a deletion finish normally, and that later calls return NotFound only once
+// the deletion is durable.
 func TestDeleteBetweenCalls(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -99,11 +100,11 @@ func TestDeleteBetweenCalls(t *testing.T) {
 			s.mustCount(t, "c", "GET")
 			await(t, g.entered)
 			hold := make(chan struct{})
-			go s.Hold(context.Background(), "c", func() { <-hold }) //nolint:errcheck // it gives none
+			go s.Hold(context.Background(), "c", func() { <-hold }) //nolint:errcheck // Hold cannot fail here
 			until(t, "the mailbox is held", func() bool { return s.Busy("c") })
 			queued := func(n int) {
 				t.Helper()
-				until(t, "the next is queued", func() bool { return s.Queued("c") == n })
+				until(t, "the next task is queued", func() bool { return s.Queued("c") == n })
 			}
 			queued(0)
 			before := s.start("c", "PUT")
@@ -116,20 +117,20 @@ func TestDeleteBetweenCalls(t *testing.T) {
 			close(hold)
 			until(t, "all three have run", func() bool { return !s.Busy("c") })
 			if o := await(t, before); o.err != nil || count(t, o.result) != 1 {
-				t.Errorf("the call before gives %s, %v", o.result.Body, o.err)
+				t.Errorf("the earlier call returned %s, %v; want count 1", o.result.Body, o.err)
 			}
 			if batch := await(t, g.entered); len(batch) != 1 || batch[0].Incarnation != 2 || batch[0].Sequence != 2 {
-				t.Fatalf("the deletion is %+v", batch)
+				t.Fatalf("unexpected batch for the deletion: %+v", batch)
 			}
 			if len(behind) > 0 || len(deleted) > 0 {
-				t.Error("an answer left before the deletion was stored")
+				t.Error("a result was returned before the deletion was stored")
 			}
 			g.verdict <- c.verdict
 			if err := await(t, deleted); c.deleted == 0 && err != nil || c.deleted != 0 && !errs.Is(err, c.deleted) {
-				t.Errorf("Delete gives %v", err)
+				t.Errorf("Delete: unexpected result %v", err)
 			}
 			if o := await(t, behind); !errs.Is(o.err, c.behind) {
-				t.Errorf("the call behind gives %v, want kind %v", o.err, c.behind)
+				t.Errorf("the later call returned %v, want kind %v", o.err, c.behind)
 			}
 			if c.verdict == nil {
 				return
@@ -138,19 +139,19 @@ func TestDeleteBetweenCalls(t *testing.T) {
 			await(t, g.entered)
 			g.verdict <- nil
 			if o := await(t, next); o.err != nil || count(t, o.result) != 2 {
-				t.Errorf("the object that was not deleted gives %s, %v", o.result.Body, o.err)
+				t.Errorf("after the failed deletion: got %s, %v; want count 2", o.result.Body, o.err)
 			}
 		})
 	}
 }
 
-// TestDeletionInDoubt: while storage does not say whether an object is deleted, it is out of service.
-func TestDeletionInDoubt(t *testing.T) {
+// TestUnacknowledgedDelete checks that an object is out of service if the outcome of its deletion is unknown.
+func TestUnacknowledgedDelete(t *testing.T) {
 	lost := false
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) {
 		m.AfterCommit = func(context.Context, []storage.Commit) error {
 			if lost {
-				return errors.New("the answer was lost")
+				return errors.New("acknowledgment lost")
 			}
 			return nil
 		}
@@ -163,20 +164,20 @@ func TestDeletionInDoubt(t *testing.T) {
 	_, err := s.call("c", "GET")
 	wantKind(t, err, errs.NotFound)
 	if info, err := s.Info(t.Context(), "c"); err != nil || info.Incarnation != 2 {
-		t.Errorf("what is stored is %+v, %v", info, err)
+		t.Errorf("Info = %+v, %v; want incarnation 2", info, err)
 	}
 }
 
-// TestDrop: of objects that were deleted no mailbox stays, and whoever uses one at that moment gets another.
+// TestDrop checks that deleted objects keep no mailbox, and that a concurrent user of a dropped mailbox gets a new mailbox.
 func TestDrop(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	s.publish(t, 1, keeper, true)
+	s.publish(t, 1, statefulScript, true)
 	had := s.Mailboxes()
-	text := []byte(keeper)
+	text := []byte(statefulScript)
 	for n := range 100 {
 		name := id.Object(fmt.Sprint("gone", n))
 		v := storage.Version{Number: 1, Time: time.Now(), Hash: storage.Hash(text), Text: text}
-		err := s.Publish(t.Context(), kernel.Publication{Object: name, Version: v, Program: compile(t, keeper)})
+		err := s.Publish(t.Context(), kernel.Publication{Object: name, Version: v, Program: compile(t, statefulScript)})
 		if err == nil {
 			err = s.Delete(t.Context(), name)
 		}
@@ -186,7 +187,7 @@ func TestDrop(t *testing.T) {
 		s.Drop(name)
 	}
 	if n := s.Mailboxes(); n != had {
-		t.Errorf("%d mailboxes have become %d", had, n)
+		t.Errorf("the number of mailboxes changed from %d to %d", had, n)
 	}
 	var writers sync.WaitGroup
 	for range 4 {
@@ -205,6 +206,6 @@ func TestDrop(t *testing.T) {
 		s.Drop("c")
 	}
 	writers.Wait()
-	s.publish(t, 2, keeper, true)
+	s.publish(t, 2, statefulScript, true)
 	s.mustCount(t, "c", "GET")
 }

@@ -12,13 +12,13 @@ import (
 )
 
 // detachedCall is a slow or waiting call that has left the mailbox so that other calls can run. This is optimistic
-// concurrency control: the call continues on a snapshot that includes its own changes, and takes its VM along, whose
-// locals are as old as the snapshot. Before it commits, calls another object or reads data that only storage has, it
-// reattaches, ahead of calls that have not started. If the object has changed meanwhile, the call is rerun from the
+// concurrency control: the call continues on a snapshot that includes its own changes, and keeps its VM, whose local
+// variables are as old as the snapshot. Before the call commits, calls another object or reads data that is only in storage,
+// it reattaches, ahead of calls that have not started. If the object has changed in the meantime, the call is rerun from the
 // start, this time with the write lock (see lock.go).
 //
-// Calls therefore remain serializable: a read-only call takes effect where it detached, and any other where it commits.
-// Log entries alone do not count as a change, and are ordered by when the call ended.
+// Calls therefore remain serializable: a read-only call takes effect when it detaches, and any other call when it commits.
+// Log entries alone do not count as a change, and are ordered by the time at which the call ended.
 type detachedCall struct {
 	snapshot *live    // the state that the call reads and changes
 	version  uint64   // the object.version of the snapshot
@@ -32,20 +32,21 @@ type detachedCall struct {
 const (
 	maxWaiting = 256                   // limit for object.waiting and for object.running; each call has a VM of about 60 KB
 	maxSpares  = 4                     // VMs that an object caches in addition to object.vm
-	slice      = 10 * time.Millisecond // time after which a script yields, see model.Request
+	slice      = 10 * time.Millisecond // time after which a script yields; see model.Request
 )
 
-// yield is called after each time slice of a script. The call detaches only after it has run for as long as the script
-// takes to load, because the next call has to load another VM.
+// yield is called after each of a script's time slices. The call detaches only once its running time reaches the script's
+// load time, because detaching forces the next call to load another VM.
 func (tx *transaction) yield() {
-	if tx.ran += slice; tx.ran >= tx.load {
-		_ = tx.maybeDetach(false) // it cannot fail for a call that keeps computing
+	tx.ran += slice
+	if tx.ran >= tx.load {
+		_ = tx.maybeDetach(false) // cannot fail for a CPU-bound call
 	}
 	tx.o.d.yieldSlot()
 }
 
-// wait implements model.Request.Wait: it runs work without a slot, and lets the object's other calls run meanwhile. An
-// error means that work did not run.
+// wait implements model.Request.Wait: it runs the work function without holding a slot, and lets the object's other calls run
+// in the meantime. An error means that the function did not run.
 func (tx *transaction) wait(work func()) error {
 	tx.o.d.notifySlow()
 	if tx.load > slice && tx.detached == nil {
@@ -65,13 +66,14 @@ func (tx *transaction) detachIfSlow(work func()) (rest func()) {
 	var late error
 	tx.o.d.withoutSlot(func() { late = waitUntil(context.Background(), time.Now().Add(tx.load), ended) })
 	if late != nil {
-		_ = tx.maybeDetach(true) // if too many calls are detached, this one stays in the mailbox
+		_ = tx.maybeDetach(true) // if too many calls are detached, this call stays in the mailbox
 	}
 	return func() { <-ended }
 }
 
 // maybeDetach detaches the call so that the object's next call can start. waits is false for a call that keeps computing.
-// A call that must not be rerun, or has been twice, stays in the mailbox unless it is waiting for a request. An error ends the call.
+// A call that must not be rerun, or has already been rerun twice, stays in the mailbox unless it is waiting for an HTTP response.
+// An error ends the call.
 func (tx *transaction) maybeDetach(waits bool) error {
 	if tx.detached != nil || !tx.locked && (tx.cannotRetry || tx.task.retries > 1) {
 		return nil
@@ -83,7 +85,7 @@ func (tx *transaction) maybeDetach(waits bool) error {
 type detachment struct {
 	waits bool // the call is about to wait; otherwise it keeps computing
 	locks bool // the call takes the write lock
-	must  bool // the call cannot continue in the mailbox
+	must  bool // the call must detach, because it cannot continue in the mailbox
 
 	sideEffects bool // see detachedCall
 }
@@ -117,11 +119,11 @@ func (t *task) releaseMailbox() {
 	}
 }
 
-// trySnapshot returns a snapshot for a call that may detach, or nil if it stays in the mailbox.
+// trySnapshot returns a snapshot for a call that may detach, or nil if the call must stay in the mailbox.
 //
-// A call that keeps computing detaches only if another task is waiting. No more of them detach than scripts may run at
-// once: the next one stays, so that the cache in its locals survives, unless a resumed call or the station's own work is
-// waiting. Waiting calls that hold much memory count among them. The holder of the write lock may always wait detached.
+// A CPU-bound call detaches only if another task is waiting, and at most Limits.VMs such calls detach. Further calls stay in the
+// mailbox, which preserves data cached in their local variables, unless a resumed call or an internal task is waiting. Waiting
+// calls that use a lot of memory count toward the same limit. The call that holds the write lock can always detach to wait.
 func (o *object) trySnapshot(how detachment) (*detachedCall, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -165,25 +167,26 @@ func (tx *transaction) ensureAttached(writes bool) (err error) {
 	return err
 }
 
-// discardSnapshot forgets the changes that the call made to a stale snapshot. They never reached the object, so there
+// discardSnapshot discards the changes that the call made to a stale snapshot. The changes never reached the object, so there
 // is nothing to undo.
 func (tx *transaction) discardSnapshot() {
 	tx.touched, tx.files = changes[item]{}, changes[file]{}
 }
 
-// reattach waits until the call runs in the mailbox again, and applies its changes to the object unless the snapshot is
-// stale. A writer also waits for the write lock. After an error the call is still detached.
+// reattach waits until the call runs in the mailbox again, and applies the call's changes to the object unless the snapshot is
+// stale. A writer also waits for the write lock. After an error, the call is still detached.
 func (tx *transaction) reattach(due time.Time, writes bool) (err error) {
 	o, t, a := tx.o, tx.task, tx.detached
 	o.mu.Lock()
 	holdsLock := o.lock == a
 	o.mu.Unlock()
-	// A call with side effects finishes even if the object has begun to move. Yield waits for it.
+	// A call with side effects finishes even if the object has begun to move. Yield waits for the call.
 	resume := &task{deadline: due, data: !tx.cannotRetry, passesLock: holdsLock || !writes}
 	if tx.cannotRetry {
 		resume.deadline = due.Add(grace)
 	}
-	if t.release, err = o.occupy(resume); err != nil {
+	t.release, err = o.occupy(resume)
+	if err != nil {
 		if tx.cannotRetry {
 			return outcomeUnknown(err)
 		}
@@ -212,7 +215,7 @@ func (tx *transaction) reattach(due time.Time, writes bool) (err error) {
 	return nil
 }
 
-// occupy queues t, an empty task, and keeps the mailbox occupied with it until release is called.
+// occupy queues t, an empty task, and keeps the mailbox occupied with that task until release is called.
 func (o *object) occupy(t *task) (release func(), err error) {
 	has, over, refused := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	t.ctx, t.rank = context.Background(), rankResumed
@@ -230,14 +233,14 @@ func (o *object) occupy(t *task) (release func(), err error) {
 	}
 }
 
-// finish handles a call whose script ended while it was detached, and reports whether the call has reattached. It
-// reattaches if it has something to commit, or if it responds with a file, because storage has only a file's newest
-// content.
+// finish handles a call whose script ended while the call was detached, and reports whether the call has reattached. The call
+// reattaches if it has something to commit. It also reattaches if it responds with a file, because storage keeps only a file's
+// newest content.
 func (tx *transaction) finish() bool {
 	t, a, due := tx.task, tx.detached, tx.task.deadline
 	t.barrier = a.seen
 	if t.err != nil {
-		due = due.Add(grace) // extra time to commit its log entries
+		due = due.Add(grace) // extra time to commit the call's log entries
 	} else if tx.empty() && t.result.File == nil {
 		tx.o.retire(a)
 		return false
@@ -254,7 +257,7 @@ func (tx *transaction) finish() bool {
 	return false
 }
 
-// needsRetry reports whether a reattached call must be rerun. A call that timed out is not, and its log entries are
+// needsRetry reports whether a reattached call must be rerun. A call that timed out is never rerun, and its log entries are
 // kept unless tx.lost is set.
 func (tx *transaction) needsRetry() bool {
 	if errs.Is(tx.task.err, errs.Timeout) {
@@ -273,7 +276,8 @@ func (tx *transaction) changes() bool {
 func (o *object) retry(t *task) {
 	t.memo.Rewind()
 	t.result, t.err = model.Result{}, nil
-	if t.retries++; t.retries == 1 {
+	t.retries++
+	if t.retries == 1 {
 		o.retries.Add(1)
 		if t.call.Deadline.IsZero() {
 			t.deadline = time.Now().Add(o.d.Limits.Time)
@@ -300,7 +304,7 @@ func (o *object) removeDetached(a *detachedCall) {
 	}
 }
 
-// retire cleans up after a call that ended while detached. Its VM is reused if the object has not changed.
+// retire cleans up after a call that ended while detached. The call's VM is reused if the object has not changed.
 func (o *object) retire(a *detachedCall) {
 	o.mu.Lock()
 	o.removeDetached(a)

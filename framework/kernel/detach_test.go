@@ -18,7 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// shop has a POST that waits for a hash between reading and writing.
+// shop is a script whose POST handler waits for a password hash between reading and writing.
 const shop = `
 local cheap = "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA"
 function GET() return { count = state.get("count") or 0 } end
@@ -29,39 +29,39 @@ function POST(request)
   crypto.verify_password("p", cheap)
   if request.how == "read" or request.how == "log" then return { count = count } end
   if request.how == "fail" then fail(409, "broken", "broken") end
-  if request.how == "ask" then
+  if request.how == "query" then
     state.set("count", 0)
     log.query{}
   end
   state.set("count", count + 1)
 end`
 
-// waiting is a script whose hashes are computed once before has returned.
-type waiting struct {
+// hookedProgram is a script that runs its "before" hook ahead of each blocking operation, such as a password hash.
+type hookedProgram struct {
 	kernel.Program
 	before func()
 	loads  atomic.Int64
-	calls  chan model.Request // nil for none
+	calls  chan model.Request // receives each request; may be nil
 }
 
-type waitingVM struct {
+type hookedVM struct {
 	kernel.VM
-	*waiting
+	*hookedProgram
 }
 
-func (w *waiting) NewVM(pass func()) (kernel.VM, error) {
+func (w *hookedProgram) NewVM(yield func()) (kernel.VM, error) {
 	w.loads.Add(1)
-	vm, err := w.Program.NewVM(pass)
-	return waitingVM{vm, w}, err
+	vm, err := w.Program.NewVM(yield)
+	return hookedVM{vm, w}, err
 }
 
-func (v waitingVM) Call(ctx context.Context, o model.Object, r model.Request) (model.Result, error) {
+func (v hookedVM) Call(ctx context.Context, o model.Object, r model.Request) (model.Result, error) {
 	if v.calls != nil {
 		v.calls <- r
 	}
-	aside := r.Wait
+	wait := r.Wait
 	r.Wait = func(work func()) error {
-		return aside(func() {
+		return wait(func() {
 			v.before()
 			work()
 		})
@@ -69,22 +69,22 @@ func (v waitingVM) Call(ctx context.Context, o model.Object, r model.Request) (m
 	return v.VM.Call(ctx, o, r)
 }
 
-// paused is a script whose hashes take until the test lets them go.
-type paused struct {
-	waiting
-	began chan struct{} // a hash
-	end   chan struct{} // lets one go, or all once it is closed
+// pausedProgram is a script whose password hashes block until the test releases them.
+type pausedProgram struct {
+	hookedProgram
+	began chan struct{} // receives a value when a hash starts
+	end   chan struct{} // sending a value releases one hash; closing the channel releases all of them
 }
 
-func (s *station) pause(t *testing.T, name id.Object, source string) *paused {
+func (s *station) pause(t *testing.T, name id.Object, source string) *pausedProgram {
 	t.Helper()
-	p := &paused{began: make(chan struct{}, 1000), end: make(chan struct{})}
+	p := &pausedProgram{began: make(chan struct{}, 1000), end: make(chan struct{})}
 	p.Program, p.calls = compile(t, source), make(chan model.Request, 1000)
 	p.before = func() {
 		p.began <- struct{}{}
 		<-p.end
 	}
-	s.Serve(name, kernel.Source{Version: 1, Program: &p.waiting})
+	s.Serve(name, kernel.Source{Version: 1, Program: &p.hookedProgram})
 	return p
 }
 
@@ -97,7 +97,8 @@ func (s *station) must(t *testing.T, name id.Object, method string, query ...mod
 	}
 }
 
-// Pages are answered, and a new version is in service, while a call computes, and while one waits for a hash.
+// TestOthersDoNotWaitForASlowCall checks that other calls run and new versions are published while a call computes or waits
+// for a hash.
 func TestOthersDoNotWaitForASlowCall(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	computed := make(chan struct{})
@@ -113,11 +114,11 @@ func TestOthersDoNotWaitForASlowCall(t *testing.T) {
 		return nil
 	})
 	slow := s.start("c", "POST")
-	until(t, "it computes", func() bool { return s.Slots() == 1 })
+	until(t, "the slow call is running", func() bool { return s.Slots() == 1 })
 	s.must(t, "c", "GET")
 	s.publish(t, 2, shop, false)
 	if n := s.mustCount(t, "c", "GET"); n != 0 {
-		t.Errorf("the new version counts %d", n)
+		t.Errorf("count in the new version = %d, want 0", n)
 	}
 	close(computed)
 	if o := await(t, slow); o.err != nil {
@@ -129,18 +130,18 @@ func TestOthersDoNotWaitForASlowCall(t *testing.T) {
 	await(t, p.began)
 	s.must(t, "d", "PUT")
 	if n := s.mustCount(t, "d", "GET"); n != 1 {
-		t.Errorf("it counts %d", n)
+		t.Errorf("count = %d, want 1", n)
 	}
 	close(p.end)
 	if o := await(t, slow); o.err != nil || s.mustCount(t, "d", "GET") != 2 {
-		t.Errorf("%v, and it counts %d, want 2", o.err, s.mustCount(t, "d", "GET"))
+		t.Errorf("got error %v and count %d, want count 2", o.err, s.mustCount(t, "d", "GET"))
 	}
 }
 
-// Two calls that both find a place free, and wait, do not both take it. What the first one changed is there once, also if the second
-// one has already changed something itself.
-func TestAChangeBesideASlowCallIsNotLost(t *testing.T) {
-	for _, kind := range []string{"", "ask"} {
+// TestNoLostUpdateDuringSlowCall checks that concurrent slow calls do not overwrite each other's changes, even if they wrote
+// before they reattached.
+func TestNoLostUpdateDuringSlowCall(t *testing.T) {
+	for _, kind := range []string{"", "query"} {
 		s := newStation(t, generousLimits(), nil)
 		p := s.pause(t, "c", shop)
 		var calls []<-chan outcome
@@ -156,13 +157,14 @@ func TestAChangeBesideASlowCallIsNotLost(t *testing.T) {
 			}
 		}
 		if n := s.mustCount(t, "c", "GET"); n != 4 {
-			t.Errorf("%q: after 4 calls it counts %d", kind, n)
+			t.Errorf("%q: count = %d, want 4", kind, n)
 		}
 	}
 }
 
-// Pages are answered while a call runs again. Calls that change something wait for its end, so that it runs twice at most.
-func TestOthersReadWhileACallRunsAgain(t *testing.T) {
+// TestReadsContinueDuringRetry checks that reads proceed while a call is retried. Writers wait for the retried call, so that call
+// runs at most twice.
+func TestReadsContinueDuringRetry(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", `
 local cheap = "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA"
@@ -177,14 +179,14 @@ end`)
 	await(t, p.began)
 	s.must(t, "c", "PUT")
 	p.end <- struct{}{}
-	await(t, p.began) // it has read another count, and runs again
+	await(t, p.began) // the count has changed, so the call is retried
 	if n := s.mustCount(t, "c", "GET"); n != 1 {
-		t.Errorf("it counts %d", n)
+		t.Errorf("count = %d, want 1", n)
 	}
 	put := s.start("c", "PUT")
-	until(t, "the next change waits", func() bool { return s.Detached("c") == 2 })
+	until(t, "the next writer waits", func() bool { return s.Detached("c") == 2 })
 	if n := s.mustCount(t, "c", "GET"); n != 1 {
-		t.Errorf("it counts %d", n)
+		t.Errorf("count = %d, want 1", n)
 	}
 	close(p.end)
 	for _, c := range []<-chan outcome{slow, put} {
@@ -193,12 +195,12 @@ end`)
 		}
 	}
 	if n := s.mustCount(t, "c", "GET"); n != 11 || len(p.began) > 0 {
-		t.Errorf("it counts %d, want 11, after %d more hashes", n, len(p.began))
+		t.Errorf("count = %d with %d extra hashes, want 11 and 0", n, len(p.began))
 	}
 }
 
-// A call that has to run again computes no hash twice, and two hashes of one password still differ.
-func TestACallThatRunsAgainHasItsHashes(t *testing.T) {
+// TestRetryReusesHashes checks that a retried call computes no hash twice, and that two hashes of the same password still differ.
+func TestRetryReusesHashes(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", `
 function PUT() state.set("changed", true) end
@@ -222,12 +224,13 @@ end`)
 		t.Fatal(err)
 	}
 	if hashes[0] == hashes[1] || hashes[2] != true {
-		t.Errorf("it stored %v", hashes)
+		t.Errorf("stored %v, want two different hashes and true", hashes)
 	}
 }
 
-// A slow call that answers with a file names the one that is there at its end. Nobody can read the bytes of an older one.
-func TestASlowCallAnswersWithTheNewestFile(t *testing.T) {
+// TestSlowCallReturnsNewestFile checks that a slow call responds with the version of a file that exists when the call ends, because
+// older content is no longer readable.
+func TestSlowCallReturnsNewestFile(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", `
 function PUT(request) files.put("f", request.how) end
@@ -241,18 +244,18 @@ end`)
 	s.must(t, "c", "PUT", how("newer"))
 	close(p.end)
 	if o := await(t, slow); o.err != nil || o.result.File.Size != int64(len("newer")) {
-		t.Errorf("it answers with %+v, %v", o.result.File, o.err)
+		t.Errorf("got file %+v, %v; want the newer one", o.result.File, o.err)
 	}
 }
 
-// A call that has to run again has all of a call's time for that, unless its caller has set a deadline.
-func TestACallThatRunsAgainHasItsTimeAgain(t *testing.T) {
-	for _, asked := range []time.Time{{}, time.Now().Add(time.Minute)} {
+// TestRetryRestartsTimeLimit checks that a retried call gets a fresh time limit, unless its caller has set a deadline.
+func TestRetryRestartsTimeLimit(t *testing.T) {
+	for _, deadline := range []time.Time{{}, time.Now().Add(time.Minute)} {
 		s := newStation(t, generousLimits(), nil)
 		p := s.pause(t, "c", shop)
 		slow := make(chan error, 1)
 		go func() {
-			_, err := s.Invoke(context.Background(), model.Call{Object: "c", Method: "POST", Deadline: asked})
+			_, err := s.Invoke(context.Background(), model.Call{Object: "c", Method: "POST", Deadline: deadline})
 			slow <- err
 		}()
 		await(t, p.began)
@@ -263,14 +266,15 @@ func TestACallThatRunsAgainHasItsTimeAgain(t *testing.T) {
 		if err := await(t, slow); err != nil {
 			t.Fatal(err)
 		}
-		if second := <-p.calls; second.Deadline.After(first.Deadline) != asked.IsZero() {
-			t.Errorf("the deadline was %v, and is %v when it runs again", first.Deadline, second.Deadline)
+		if second := <-p.calls; second.Deadline.After(first.Deadline) != deadline.IsZero() {
+			t.Errorf("deadline = %v on the first run and %v on the retry", first.Deadline, second.Deadline)
 		}
 	}
 }
 
-// Only so many calls of an object wait for hashes. Others that would are refused, and its pages are answered.
-func TestManyLoginsLeaveRoomForPages(t *testing.T) {
+// TestWaitingCallsAreLimited checks that at most MaxWaiting calls per object wait for password hashes. Further such calls are rejected,
+// while other calls still run.
+func TestWaitingCallsAreLimited(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", shop)
 	s.must(t, "c", "PUT")
@@ -283,16 +287,16 @@ func TestManyLoginsLeaveRoomForPages(t *testing.T) {
 	wantKind(t, err, errs.Busy)
 	s.must(t, "c", "PUT")
 	if n := s.mustCount(t, "c", "GET"); n != 2 {
-		t.Errorf("it counts %d", n)
+		t.Errorf("count = %d, want 2", n)
 	}
-	for n := range all { // the hashes of so many at once would be refused
+	for n := range all { // release the calls one by one, because this many concurrent hashes would be rejected
 		p.end <- struct{}{}
-		until(t, "one more is answered", func() bool {
-			answered := 0
+		until(t, "one more call finishes", func() bool {
+			finished := 0
 			for _, c := range all {
-				answered += len(c)
+				finished += len(c)
 			}
-			return answered > n
+			return finished > n
 		})
 	}
 	close(p.end)
@@ -304,20 +308,21 @@ func TestManyLoginsLeaveRoomForPages(t *testing.T) {
 	s.must(t, "c", "POST")
 }
 
-// While a call waits for less than the script takes to load, the next call waits too: it would have to load the script again.
-func TestAScriptThatLoadsSlowlyIsNotLoadedForEachHash(t *testing.T) {
+// TestSlowLoadingScriptDetachesLate checks that a call keeps the mailbox until the call has waited as long as the script takes to
+// load, because the next call would have to load another VM.
+func TestSlowLoadingScriptDetachesLate(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", shop)
 	s.must(t, "c", "GET")
 	for _, c := range []struct {
 		load   time.Duration
-		loaded int64 // before the hash is there
+		loaded int64 // number of loads before the hash completes
 	}{{time.Hour, 1}, {20 * time.Millisecond, 2}} {
-		s.Loaded("c", c.load)
+		s.SetLoadTime("c", c.load)
 		slow := s.start("c", "POST")
 		await(t, p.began)
 		page := s.start("c", "GET")
-		until(t, "the next call waits or is answered", func() bool { return s.Queued("c") == 1 && c.loaded == 1 || len(page) == 1 })
+		until(t, "the next call is queued or done", func() bool { return s.Queued("c") == 1 && c.loaded == 1 || len(page) == 1 })
 		if n := p.loads.Load(); n != c.loaded {
 			t.Errorf("a script that loads in %v was loaded %d times, want %d", c.load, n, c.loaded)
 		}
@@ -330,34 +335,35 @@ func TestAScriptThatLoadsSlowlyIsNotLoadedForEachHash(t *testing.T) {
 	}
 }
 
-// slowly is a script that loads for so long.
-type slowly struct {
+// slowProgram is a script with an adjustable load time.
+type slowProgram struct {
 	kernel.Program
 	load *time.Duration
 }
 
-func (s slowly) NewVM(pass func()) (kernel.VM, error) {
+func (s slowProgram) NewVM(yield func()) (kernel.VM, error) {
 	time.Sleep(*s.load)
-	return s.Program.NewVM(pass)
+	return s.Program.NewVM(yield)
 }
 
-// On a busy machine each load takes long. That does not make a script one that loads slowly, whose calls hold up others.
-func TestABusyMachineMakesNoSlowScript(t *testing.T) {
+// TestLoadTimeIsShortestLoad checks that one slow load on a busy machine does not mark a script as slow to load.
+func TestLoadTimeIsShortestLoad(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	var load time.Duration
-	s.Serve("c", kernel.Source{Version: 1, Program: slowly{compile(t, shop), &load}})
+	s.Serve("c", kernel.Source{Version: 1, Program: slowProgram{compile(t, shop), &load}})
 	s.must(t, "c", "GET")
 	first := s.LoadTime("c")
 	load = first + time.Millisecond
 	s.Cool("c")
 	s.must(t, "c", "GET")
 	if took := s.LoadTime("c"); took != first {
-		t.Errorf("a script that loads in %v counts as one that takes %v", first, took)
+		t.Errorf("load time changed from %v to %v", first, took)
 	}
 }
 
-// A call that waits while its object is deleted finds it gone, and leaves nothing for the next object of that name.
-func TestADeletionEndsASlowCall(t *testing.T) {
+// TestDeleteDuringSlowCall checks that a call fails if its object is deleted while the call waits, and leaves nothing for the next
+// incarnation.
+func TestDeleteDuringSlowCall(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", shop)
 	s.must(t, "c", "PUT")
@@ -373,12 +379,13 @@ func TestADeletionEndsASlowCall(t *testing.T) {
 	wantKind(t, await(t, logs).err, errs.NotFound)
 	s.put(t, "c", shop)
 	if n := s.mustCount(t, "c", "GET"); n != 0 || len(s.logs(t, "c")) > 0 {
-		t.Errorf("the next object counts %d and has logged %v", n, s.logs(t, "c"))
+		t.Errorf("the new incarnation has count %d and log %v, want neither", n, s.logs(t, "c"))
 	}
 }
 
-// An object moves to another station while its calls wait: one that reads is answered, one that writes can be made there.
-func TestAnObjectMovesWhileItsCallsWait(t *testing.T) {
+// TestMoveDuringSlowCalls checks that if an object moves while its calls wait, a read still succeeds and a write is rejected
+// as safe to retry.
+func TestMoveDuringSlowCalls(t *testing.T) {
 	m := newMember(t, storagetest.NewMemory(), "s1")
 	p := m.pause(t, "c", shop)
 	m.Open("c", 1)
@@ -388,20 +395,21 @@ func TestAnObjectMovesWhileItsCallsWait(t *testing.T) {
 	writes := m.start("c", "POST")
 	await(t, p.began)
 	if tip, err := m.Yield(t.Context(), "c"); err != nil || tip.Position != lineage.At(1, 2) {
-		t.Errorf("it yields at %+v, %v", tip, err)
+		t.Errorf("Yield returned %+v, %v; want position 1/2", tip, err)
 	}
 	close(p.end)
 	if o := await(t, reads); o.err != nil || count(t, o.result) != 1 {
-		t.Errorf("the call that reads gives %s, %v", o.result.Body, o.err)
+		t.Errorf("the read returned %s, %v; want count 1", o.result.Body, o.err)
 	}
 	wantCode(t, await(t, writes).err, "object_moving")
 	if entries := m.logs(t, "c"); len(entries) != 1 {
-		t.Errorf("it has logged %v", entries)
+		t.Errorf("log = %v, want one entry", entries)
 	}
 }
 
-// A log has each entry of a slow call once, also if the call fails or runs again, and in the order of their times.
-func TestTheLogOfASlowCall(t *testing.T) {
+// TestSlowCallLog checks that each log entry of a slow call is stored once and in time order, even if the call fails or is
+// retried.
+func TestSlowCallLog(t *testing.T) {
 	for _, c := range []struct{ how, log string }{{"", "put put post"}, {"log", "put put post"}, {"fail", "put put post broken"}} {
 		s := newStation(t, generousLimits(), nil)
 		p := s.pause(t, "c", shop)
@@ -422,13 +430,14 @@ func TestTheLogOfASlowCall(t *testing.T) {
 			t.Errorf("%q: the log is %q, want %q", c.how, got, c.log)
 		}
 		if !slices.IsSortedFunc(times, time.Time.Compare) {
-			t.Errorf("%q: the times of the log are not in order: %v", c.how, times)
+			t.Errorf("%q: log times are out of order: %v", c.how, times)
 		}
 	}
 }
 
-// A call that has begun is made, though its client has gone away and it has to run again.
-func TestASlowCallGoesOnWithoutItsClient(t *testing.T) {
+// TestSlowCallOutlivesClient checks that a call that has started is retried and completed even after its client has
+// disconnected.
+func TestSlowCallOutlivesClient(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", shop)
 	ctx, leave := context.WithCancel(t.Context())
@@ -441,8 +450,8 @@ func TestASlowCallGoesOnWithoutItsClient(t *testing.T) {
 	s.must(t, "c", "PUT")
 	leave()
 	close(p.end)
-	_ = await(t, slow) // nobody hears its answer
+	_ = await(t, slow) // the client is gone, so the result does not matter
 	if n := s.mustCount(t, "c", "GET"); n != 2 {
-		t.Errorf("it counts %d, want 2", n)
+		t.Errorf("count = %d, want 2", n)
 	}
 }

@@ -31,14 +31,14 @@ type DryRun struct {
 	Responses []outgoing.Response // responses to the script's requests, in order
 }
 
-// Try performs a dry run. The call runs in a separate Dispatcher whose Store keeps commits in memory, so it behaves
-// like a real call, and real calls do not wait for it. Each object is snapshotted when it is first called.
+// Try performs a dry run. The call runs in a separate Dispatcher whose Store keeps commits in memory, so the call behaves
+// like a real one but does not block real calls. Each object is snapshotted when it is first called.
 func (d *Dispatcher) Try(ctx context.Context, t DryRun) *model.DryRunResult {
-	tried := d.try(ctx, t, false)
-	for again := 3; again > 0 && tried.Err != nil && errs.From(tried.Err).CodeOf() == fileReplaced; again-- {
-		tried = d.try(ctx, t, true)
+	outcome := d.try(ctx, t, false)
+	for again := 3; again > 0 && outcome.Err != nil && errs.From(outcome.Err).CodeOf() == fileReplaced; again-- {
+		outcome = d.try(ctx, t, true)
 	}
-	return tried
+	return outcome
 }
 
 // try makes one attempt. Few scripts use files, so only retries include the file table in the snapshots.
@@ -54,7 +54,8 @@ func (d *Dispatcher) try(ctx context.Context, t DryRun, files bool) *model.DryRu
 	}
 	if t.Job != "" {
 		var err error
-		if t.Call, err = p.jobCall(ctx, &t); err != nil {
+		t.Call, err = p.jobCall(ctx, &t)
+		if err != nil {
 			p.close()
 			return &model.DryRunResult{Call: t.Call, Err: err}
 		}
@@ -64,7 +65,7 @@ func (d *Dispatcher) try(ctx context.Context, t DryRun, files bool) *model.DryRu
 	result, err := p.kernel.invoke(task)
 	took := time.Since(began)
 	p.close()
-	tried := &model.DryRunResult{
+	outcome := &model.DryRunResult{
 		Call:    t.Call,
 		Version: task.source.Version,
 		Result:  result,
@@ -72,8 +73,8 @@ func (d *Dispatcher) try(ctx context.Context, t DryRun, files bool) *model.DryRu
 		Took:    took - p.copyTime,
 		Open:    p.open,
 	}
-	p.report(tried)
-	return tried
+	p.report(outcome)
+	return outcome
 }
 
 // jobCall returns the call that runs a waiting or permanently failed job. It returns errs.NotFound if there is no such
@@ -81,7 +82,7 @@ func (d *Dispatcher) try(ctx context.Context, t DryRun, files bool) *model.DryRu
 func (t *dryRun) jobCall(ctx context.Context, of *DryRun) (model.Call, error) {
 	var found *jobs.Job
 	err := t.kernel.Update(ctx, of.Call.Object, "", func(ctx context.Context, tx Tx) error {
-		err := tx.PlanSchedules(ctx) // a draft may have other schedules
+		err := tx.PlanSchedules(ctx) // a draft may declare different schedules
 		for j := range tx.Jobs().All() {
 			if j.Name == of.Job || j.Does() == of.Job {
 				found = &j
@@ -106,8 +107,8 @@ func (t *dryRun) jobCall(ctx context.Context, of *DryRun) (model.Call, error) {
 // dryRun is the Store of a dry run's Dispatcher. It reads from the station's Store and keeps commits in memory.
 type dryRun struct {
 	Store
-	ctx     context.Context // the client's context; the dry run ends with it
-	station *Dispatcher     // has the real objects
+	ctx     context.Context // the client's context; canceling it ends the dry run
+	station *Dispatcher     // runs the real objects
 	kernel  *Dispatcher     // runs the dry run
 	files   bool            // snapshots include the file table
 
@@ -120,7 +121,7 @@ type dryRun struct {
 	responses      []outgoing.Response // responses not yet used
 	pendingRequest *outgoing.Request   // the first request that had no response
 	jobKey         string              // key of the job being run, or empty
-	failed         error               // an error of the dry run itself, which overrides the script's result
+	failed         error               // an error in the dry run itself, which overrides the script's result
 }
 
 func newDryRun(ctx context.Context, d *Dispatcher, replies []outgoing.Response) *dryRun {
@@ -232,7 +233,7 @@ func (t *dryRun) copyCold(name id.Object) (*live, error) {
 	return l, err
 }
 
-// roomForObject returns an error if the dry run has no memory for another object. It never evicts any.
+// roomForObject returns an error if the dry run has no memory for another object. Dry runs never evict objects.
 func (t *dryRun) roomForObject() error {
 	limit := t.station.Limits.Warm
 	if t.kernel.Load().Warm <= limit {
@@ -240,7 +241,7 @@ func (t *dryRun) roomForObject() error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.failed = errs.New(errs.Limit, "dry_run_limit", "The objects in a dry run may use at most %d MiB of memory.", limit>>20)
+	t.failed = errs.New(errs.Limit, "dry_run_limit", "The objects in a dry run can use at most %d MiB of memory.", limit>>20)
 	return t.failed
 }
 
@@ -250,7 +251,7 @@ const maxDryRunBytes = 64 << 20
 // reserve counts size bytes toward maxDryRunBytes. The caller holds t.mu.
 func (t *dryRun) reserve(size int) error {
 	if t.bytes+size > maxDryRunBytes {
-		t.failed = errs.New(errs.Limit, "dry_run_limit", "A dry run may write at most %d MiB.", maxDryRunBytes>>20)
+		t.failed = errs.New(errs.Limit, "dry_run_limit", "A dry run can write at most %d MiB.", maxDryRunBytes>>20)
 		return t.failed
 	}
 	t.bytes += size
@@ -264,9 +265,9 @@ const fileReplaced = "file_replaced"
 // run.
 func (t *dryRun) otherFile(name string) error {
 	if t == nil {
-		return errs.New(errs.Corrupt, "", "The storage has another file %q than the object.", name)
+		return errs.New(errs.Corrupt, "", "The stored content of the file %q does not match its metadata.", name)
 	}
-	return t.restart("Another call has replaced the file %q during the dry run; try again.", name)
+	return t.restart("Another call replaced the file %q during the dry run. Try again.", name)
 }
 
 // restart fails this attempt so that Try makes another.
@@ -285,7 +286,8 @@ func (t *dryRun) Begin(commits []storage.Commit, done func([]error)) {
 	results := make([]error, len(commits))
 	t.mu.Lock()
 	for i := range commits {
-		if results[i] = t.reserve(sizeOf(&commits[i])); results[i] == nil {
+		results[i] = t.reserve(sizeOf(&commits[i]))
+		if results[i] == nil {
 			t.commits = append(t.commits, commits[i])
 		}
 	}
@@ -323,10 +325,10 @@ func (t *dryRun) ReadUpload(ctx context.Context, object id.Object, upload string
 // DropUpload implements Store. It does nothing: the caller of Try discards the uploads that came with the call.
 func (t *dryRun) DropUpload(context.Context, id.Object, string) error { return nil }
 
-// Files implements Store. It is called only if the snapshots have no file tables. It restarts the dry run with them,
+// Files implements Store. It is called only if the snapshots have no file tables. It restarts the dry run with file tables,
 // because a table that is read later may not match the state.
 func (t *dryRun) Files(context.Context, storage.FilesQuery) ([]storage.File, error) {
-	return nil, t.restart("The snapshots of this dry run have no files.")
+	return nil, t.restart("The snapshots for this dry run do not include files.")
 }
 
 // ReadFile implements Store.
@@ -372,7 +374,7 @@ func (t *dryRun) Do(_ context.Context, r *outgoing.Request) outgoing.Response {
 	return reply
 }
 
-// errPendingRequest returns an error if a request had no response, which ends the dry run. t may be nil.
+// errPendingRequest returns an error if a request had no response. The error ends the dry run. t may be nil.
 func (t *dryRun) errPendingRequest() error {
 	if t == nil {
 		return nil
@@ -383,7 +385,8 @@ func (t *dryRun) errPendingRequest() error {
 		return nil
 	}
 	return errs.New(errs.Conflict, "reply_needed",
-		"The script requests %s %s, but a dry run sends nothing. Supply a reply.", t.pendingRequest.Method, t.pendingRequest.URL.String())
+		"The script requested %s %s, but dry runs do not send requests. Supply a mock reply.",
+		t.pendingRequest.Method, t.pendingRequest.URL.String())
 }
 
 func (t *dryRun) open(object id.Object, f *storage.File, from int64) (io.ReadCloser, error) {
@@ -397,7 +400,7 @@ func (t *dryRun) open(object id.Object, f *storage.File, from int64) (io.ReadClo
 
 // close waits for running calls and closes all VMs.
 func (t *dryRun) close() {
-	_ = t.kernel.Close(context.Background()) // it cannot fail without a deadline
+	_ = t.kernel.Close(context.Background()) // Close cannot fail without a deadline
 	for _, o := range t.kernel.objects {
 		o.mu.Lock()
 		o.dropVM()

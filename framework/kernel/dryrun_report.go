@@ -11,22 +11,22 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// report adds the dry run's changes to tried.
-func (t *dryRun) report(tried *model.DryRunResult) {
-	if t.failed != nil { // earlier changes are lost
-		tried.Err = t.failed
+// report adds the dry run's changes to result.
+func (t *dryRun) report(result *model.DryRunResult) {
+	if t.failed != nil { // the dry run's earlier changes were lost
+		result.Err = t.failed
 		return
 	}
 	if t.pendingRequest != nil {
-		tried.PendingRequest = outgoingRequest(t.pendingRequest)
+		result.PendingRequest = outgoingRequest(t.pendingRequest)
 	}
-	r := report{DryRunResult: tried, seen: map[change]bool{{object: tried.Call.Object, name: t.jobKey}: true}}
+	r := report{DryRunResult: result, seen: map[change]bool{{object: result.Call.Object, name: t.jobKey}: true}}
 	for i := range t.commits {
 		c := &t.commits[i]
 		was, is := t.before[c.Object], t.kernel.objects[c.Object].live
 		for _, e := range c.Entries {
 			if r.room(len(e.Message) + len(e.Fields)) {
-				tried.Log = append(tried.Log, model.DryRunEntry{Object: c.Object, Entry: e})
+				result.Log = append(result.Log, model.DryRunEntry{Object: c.Object, Entry: e})
 			}
 		}
 		for _, s := range c.State {
@@ -59,9 +59,10 @@ type change struct {
 	file   bool
 }
 
-// room reports whether the report has room for a change of size bytes, and counts the change as omitted if not.
+// room reports whether a change of size bytes fits in the report. If not, the change is counted as omitted.
 func (r *report) room(size int) bool {
-	if r.n++; r.n > model.MaxDryRunChanges || r.bytes+size > model.MaxDryRunBytes {
+	r.n++
+	if r.n > model.MaxDryRunChanges || r.bytes+size > model.MaxDryRunBytes {
 		r.Omitted++
 		return false
 	}
@@ -83,26 +84,26 @@ func (r *report) key(object id.Object, key string, was, is *live) {
 	if had == has && bytes.Equal(before, after) || !r.isNew(change{object: object, name: key}) {
 		return
 	}
-	value, cancelled := after, !has
-	if cancelled {
+	value, canceled := after, !has
+	if canceled {
 		value = before
 	}
 	if j, isJob := jobs.Parse(key, value); isJob {
 		if r.room(len(value)) {
-			r.Jobs = append(r.Jobs, jobDiff(object, &j, cancelled))
+			r.Jobs = append(r.Jobs, jobDiff(object, &j, canceled))
 		}
 	} else if key >= jobs.End && r.room(len(before)+len(after)) {
 		r.State = append(r.State, model.KeyDiff{Object: object, Key: key, Before: before, After: after})
 	}
 }
 
-func jobDiff(object id.Object, j *jobs.Job, cancelled bool) model.JobDiff {
-	t := model.JobDiff{Object: object, Cancelled: cancelled, Name: j.Name, Action: j.Does(), Due: j.Due, Payload: j.Payload}
+func jobDiff(object id.Object, j *jobs.Job, canceled bool) model.JobDiff {
+	t := model.JobDiff{Object: object, Cancelled: canceled, Name: j.Name, Action: j.Does(), Due: j.Due, Payload: j.Payload}
 	if j.Send != nil {
 		t.Sends = outgoingRequest(j.Send)
 	}
 	if j.Mail != nil {
-		t.Mail, _ = json.Marshal(j.Mail) // strings always marshal
+		t.Mail, _ = json.Marshal(j.Mail) // marshaling strings cannot fail
 	}
 	return t
 }

@@ -43,10 +43,10 @@ const stock = `
 function POST() state.set("left", (state.get("left") or 10) - 1) log.info("taken") end
 function GET() return { left = state.get("left") or 10 } end`
 
-func (s *station) try(t *testing.T, trial kernel.DryRun) *model.DryRunResult {
+func (s *station) try(t *testing.T, run kernel.DryRun) *model.DryRunResult {
 	t.Helper()
-	trial.Call.Caller = id.Caller{Roles: []string{id.RoleOperator}}
-	return s.Try(t.Context(), trial)
+	run.Call.Caller = id.Caller{Roles: []string{id.RoleOperator}}
+	return s.Try(t.Context(), run)
 }
 
 func TestTry(t *testing.T) {
@@ -54,14 +54,14 @@ func TestTry(t *testing.T) {
 	s.put(t, "shop", ordering)
 	s.put(t, "stock", stock)
 	s.must(t, "shop", "PUT")
-	before, calls := s.all(t, "shop", "stock"), fmt.Sprint(s.CallCounts())
+	before, calls := s.dumpStorage(t, "shop", "stock"), fmt.Sprint(s.CallCounts())
 
 	tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "shop", Method: "POST"}})
 	if tried.Err != nil {
 		t.Fatal(tried.Err)
 	}
 	if got := string(tried.Result.Body); got != `{"count":8,"new":"new","old":"first"}` {
-		t.Errorf("the answer is %s", got)
+		t.Errorf("unexpected response %s", got)
 	}
 	var got []string
 	for _, k := range tried.State {
@@ -86,22 +86,22 @@ stock says taken
 stock says taken
 shop says ordered`
 	if got := strings.Join(got, "\n"); got != want {
-		t.Errorf("it would change\n%s\nwant\n%s", got, want)
+		t.Errorf("got changes\n%s\nwant\n%s", got, want)
 	}
 	r, err := tried.Open("shop", tried.Files[0].After, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if note, _ := io.ReadAll(r); string(note) != "ew" {
-		t.Errorf("the file has %q", note)
+		t.Errorf("file content = %q, want the new content from offset 1", note)
 	}
-	if after := s.all(t, "shop", "stock"); after != before || fmt.Sprint(s.CallCounts()) != calls {
-		t.Errorf("the try has changed\n%s\nto\n%s", before, after)
+	if after := s.dumpStorage(t, "shop", "stock"); after != before || fmt.Sprint(s.CallCounts()) != calls {
+		t.Errorf("the dry run changed\n%s\nto\n%s", before, after)
 	}
 }
 
-// all gives what storage has of objects.
-func (s *station) all(t *testing.T, objects ...id.Object) string {
+// dumpStorage formats all stored data for the given objects.
+func (s *station) dumpStorage(t *testing.T, objects ...id.Object) string {
 	t.Helper()
 	var b strings.Builder
 	for _, o := range objects {
@@ -122,8 +122,8 @@ func (s *station) all(t *testing.T, objects ...id.Object) string {
 	return b.String()
 }
 
-// TestTryADraft: a draft runs with the data of the object, and also if there is none yet.
-func TestTryADraft(t *testing.T) {
+// TestTryDraft checks that a draft runs on the object's data, and that it also runs if the object does not exist yet.
+func TestTryDraft(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "c", counter)
 	s.must(t, "c", "GET")
@@ -135,50 +135,50 @@ func TestTryADraft(t *testing.T) {
 		}
 	}
 	if n := s.mustCount(t, "c", "GET"); n != 2 {
-		t.Errorf("the object counts %d", n)
+		t.Errorf("count = %d, want 2", n)
 	}
 	_, err := s.call("new", "GET")
 	wantKind(t, err, errs.NotFound)
 }
 
-// TestTrySendsNothing: a try ends where a script waits for another server, unless it is told what that answers.
+// TestTrySendsNothing checks that a dry run ends at the first outgoing request, unless a response is supplied.
 func TestTrySendsNothing(t *testing.T) {
-	p := newPartner()
+	p := newFakeServer()
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", fetching)
 	call := model.Call{Object: "c", Method: "POST"}
 	tried := s.try(t, kernel.DryRun{Call: call})
 	if tried.PendingRequest == nil || tried.PendingRequest.URL != "https://a.example" || len(tried.State) > 0 {
-		t.Errorf("without an answer: %+v", tried)
+		t.Errorf("without a response: got %+v", tried)
 	}
 	tried = s.try(t, kernel.DryRun{Call: call, Responses: []outgoing.Response{{Status: 200, Body: outgoing.Plain("5")}}})
 	if tried.Err != nil || len(tried.State) != 1 || string(tried.State[0].After) != "5" {
-		t.Errorf("with an answer: %+v", tried)
+		t.Errorf("with a response: got %+v", tried)
 	}
-	if len(p.asked) > 0 {
-		t.Error("a request has left")
+	if len(p.requests) > 0 {
+		t.Error("a request was sent")
 	}
 }
 
-// TestTryDelaysNobody: a try neither waits for calls that hang, nor do others wait for one.
-func TestTryDelaysNobody(t *testing.T) {
+// TestTryDoesNotWaitForCalls checks that a dry run does not wait for a call that hangs.
+func TestTryDoesNotWaitForCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPartner()
+		p := newFakeServer()
 		s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 		s.put(t, "c", fetching)
 		slow := s.start("c", "POST")
-		<-p.asked
+		<-p.requests
 		began := time.Now()
 		tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "c", Method: "GET"}})
 		if tried.Err != nil || time.Since(began) > 0 {
-			t.Errorf("beside a call that waits: %v after %v", tried.Err, time.Since(began))
+			t.Errorf("the dry run returned %v after %v, want immediate success", tried.Err, time.Since(began))
 		}
-		p.answer <- "1"
+		p.responses <- "1"
 		<-slow
 	})
 }
 
-// TestTryEndsWithItsClient: who tries while he types goes on, and what he tried before takes nobody's place.
+// TestTryEndsWithItsClient checks that a dry run stops when its client disconnects, so that abandoned dry runs do not hold slots.
 func TestTryEndsWithItsClient(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Time, limits.MaxTime = time.Hour, time.Hour
@@ -189,30 +189,30 @@ func TestTryEndsWithItsClient(t *testing.T) {
 		ctx, leave := context.WithCancel(t.Context())
 		ended := make(chan *model.DryRunResult, 1)
 		go func() { ended <- s.Try(ctx, kernel.DryRun{Call: model.Call{Object: object, Method: "GET"}}) }()
-		until(t, "it computes", func() bool { return s.Slots() == 1 })
+		until(t, "the script is running", func() bool { return s.Slots() == 1 })
 		leave()
 		await(t, ended)
 	}
 }
 
-// TestTryIsBounded: what a try writes is in memory, so it ends at some point.
+// TestTryIsBounded checks that a dry run's writes are limited, because they are kept in memory.
 func TestTryIsBounded(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	s.put(t, "a", `function GET() for _ = 1, 100 do objects.call("b", "POST") end return "all" end`)
 	s.put(t, "b", `function POST() state.set("x" .. math.random(2^50), ("x"):rep(200000)) files.put("f", ("x"):rep(1000000)) end`)
 	tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "a", Method: "GET"}})
 	if errs.From(tried.Err).CodeOf() != "dry_run_limit" {
-		t.Errorf("it ends with %v", tried.Err)
+		t.Errorf("got %v, want dry_run_limit", tried.Err)
 	}
 	s.put(t, "c", `function GET() for i = 1, 2000 do state.set("key" .. i, i) end end`)
 	tried = s.try(t, kernel.DryRun{Call: model.Call{Object: "c", Method: "GET"}})
 	if tried.Err != nil || len(tried.State) != model.MaxDryRunChanges || tried.Omitted != 2000-model.MaxDryRunChanges {
-		t.Errorf("of 2000 keys %d are listed and %d left out; %v", len(tried.State), tried.Omitted, tried.Err)
+		t.Errorf("of 2000 keys, %d are listed and %d omitted; %v", len(tried.State), tried.Omitted, tried.Err)
 	}
 }
 
-// TestTryAJob: a job runs as if it were due, also one that has failed permanently, and waits as before.
-func TestTryAJob(t *testing.T) {
+// TestTryJob checks that a dry run executes a job as if the job were due, and leaves the job scheduled.
+func TestTryJob(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "shop", `
 object = { schedules = { { cron = "0 3 1 1 *", run = "count" } } }
@@ -220,32 +220,32 @@ function PUT() schedule.after(3600, "remind", { n = 7 }, { name = "r" }) end
 function remind(payload) state.set("sent", payload.n) end
 function count() error("what?") end`)
 	s.must(t, "shop", "PUT")
-	if _, err := s.DueJobs(t.Context(), "shop"); err != nil { // which plans the schedule
+	if _, err := s.DueJobs(t.Context(), "shop"); err != nil { // stores the script's schedule
 		t.Fatal(err)
 	}
-	before := s.all(t, "shop")
+	before := s.dumpStorage(t, "shop")
 	tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "shop"}, Job: "r"})
 	if tried.Err != nil || len(tried.State) != 1 || string(tried.State[0].After) != "7" || len(tried.Jobs) > 0 {
-		t.Errorf("the job: %+v", tried)
+		t.Errorf("unexpected result %+v", tried)
 	}
 	tried = s.try(t, kernel.DryRun{Call: model.Call{Object: "shop"}, Job: "0 3 1 1 * count"})
 	wantKind(t, tried.Err, errs.Script)
-	tried = s.try(t, kernel.DryRun{Call: model.Call{Object: "shop"}, Job: "nobody"})
+	tried = s.try(t, kernel.DryRun{Call: model.Call{Object: "shop"}, Job: "missing"})
 	wantKind(t, tried.Err, errs.NotFound)
-	if after := s.all(t, "shop"); after != before {
-		t.Errorf("the tries have changed\n%s\nto\n%s", before, after)
+	if after := s.dumpStorage(t, "shop"); after != before {
+		t.Errorf("the dry runs changed\n%s\nto\n%s", before, after)
 	}
 }
 
-// TestTryBesideCalls: calls and tries of the same objects at once, which replace the same file. Each try sees what calls have made, and
-// no call what a try has.
-func TestTryBesideCalls(t *testing.T) {
+// TestTryWithConcurrentCalls has calls and dry runs concurrently replace the same file. Each dry run must see the
+// changes made by calls, but calls must never see a dry run's changes.
+func TestTryWithConcurrentCalls(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "notes", `
 function POST()
   local n = state.incr("n")
   local old = files.exists("all") and files.get("all") or ""
-  assert(#old == n - 1, "the file is of another call")
+  assert(#old == n - 1, "the file does not match the state")
   files.put("all", old .. "x")
   log.info("noted")
   return objects.call("stock", "POST") or n
@@ -265,7 +265,7 @@ end`)
 			for range rounds {
 				tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "notes", Method: "POST"}})
 				if tried.Err != nil && errs.From(tried.Err).CodeOf() != "file_replaced" || tried.Err == nil && len(tried.State) != 2 {
-					t.Errorf("a try ends with %v and changes %v", tried.Err, tried.State)
+					t.Errorf("a dry run returned %v with changes %v", tried.Err, tried.State)
 				}
 			}
 		})
@@ -273,6 +273,6 @@ end`)
 	all.Wait()
 	r, err := s.call("notes", "POST")
 	if n := string(r.Body); err != nil || n != fmt.Sprint(2*rounds+1) {
-		t.Errorf("after %d calls the next one counts %s (%v)", 2*rounds, n, err)
+		t.Errorf("after %d calls the next one returned %s, %v", 2*rounds, n, err)
 	}
 }

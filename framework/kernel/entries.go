@@ -10,11 +10,11 @@ type entries struct {
 	last uint64 // the last sequence number assigned
 }
 
-// maxAssignedSequence bounds the sequence numbers that a station assigns. Higher ones were written by hand.
+// maxAssignedSequence is the upper bound for sequence numbers that a station assigns. Any higher number was edited by hand.
 const maxAssignedSequence = 1 << 62
 
 // number assigns IDs to a commit's log entries. Entries from other stations come first and keep their IDs. An imported
-// object may already have IDs with this boot number, so numbering continues after them.
+// object may already have IDs with this boot number, so numbering continues after those IDs.
 func (e *entries) number(c *pending) {
 	own := c.commit.Entries
 	for len(own) > 0 && own[0].ID.Station != "" { // already has an ID

@@ -11,18 +11,18 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// An object may come with entries that have ids of this boot. None is given again, and
-// a number that somebody wrote by hand does not stop the station from logging.
-func TestEntryIDsOfOthers(t *testing.T) {
+// TestImportedEntryIDs checks that existing entry IDs with the current boot number are not reused, and that a hand-edited
+// sequence number does not stop the station from logging.
+func TestImportedEntryIDs(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	boot, err := s.disk.Boot(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for object, sequence := range map[id.Object]uint64{"imported": 500, "edited": math.MaxUint64} {
-		c := storage.Commit{Object: object, Incarnation: 1, Sequence: 1, Stamp: hlc.Stamp{Time: 1, Station: "s1"}, Entries: []storage.Entry{{
-			ID: id.Entry{Station: "s1", Boot: boot.Number, Sequence: sequence}, Level: storage.Info, Message: "old",
-		}}}
+		old := storage.Entry{ID: id.Entry{Station: "s1", Boot: boot.Number, Sequence: sequence}, Level: storage.Info, Message: "old"}
+		stamp := hlc.Stamp{Time: 1, Station: "s1"}
+		c := storage.Commit{Object: object, Incarnation: 1, Sequence: 1, Stamp: stamp, Entries: []storage.Entry{old}}
 		if err := s.disk.Storage.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 			t.Fatal(err)
 		}
@@ -35,6 +35,6 @@ func TestEntryIDsOfOthers(t *testing.T) {
 		numbers = append(numbers, log[len(log)-1].ID.Sequence)
 	}
 	if want := []uint64{501, 502, 503}; !slices.Equal(numbers, want) {
-		t.Errorf("the new entries have the numbers %v, want %v", numbers, want)
+		t.Errorf("sequence numbers = %v, want %v", numbers, want)
 	}
 }

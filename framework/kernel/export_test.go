@@ -8,12 +8,10 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// MinSecondBatch is how many commits go to storage ahead of its answer.
+// MinSecondBatch is the number of waiting commits at which a second batch is sent.
 const MinSecondBatch = minSecondBatch
 
-// What tests may see of a mailbox.
-
-// Inflight is the number of commits that storage has not answered.
+// Inflight returns the number of commits that storage has not acknowledged.
 func (d *Dispatcher) Inflight(name id.Object) int {
 	o := d.ensure(name)
 	o.mu.Lock()
@@ -21,17 +19,17 @@ func (d *Dispatcher) Inflight(name id.Object) int {
 	return o.inflight
 }
 
-// Mailboxes is how many there are.
+// Mailboxes returns the number of mailboxes.
 func (d *Dispatcher) Mailboxes() int {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	return len(d.objects)
 }
 
-// Slots is the number of scripts that hold one.
+// Slots returns the number of slots in use.
 func (d *Dispatcher) Slots() int { return int(d.slots.held.Load()) }
 
-// Queued is the number of tasks that wait in a mailbox.
+// Queued returns the number of tasks waiting in a mailbox.
 func (d *Dispatcher) Queued(name id.Object) int {
 	o := d.ensure(name)
 	o.mu.Lock()
@@ -39,7 +37,7 @@ func (d *Dispatcher) Queued(name id.Object) int {
 	return len(o.queue)
 }
 
-// Awaits reports whether the running call waits for another mailbox.
+// Awaits reports whether an object's running call is waiting for another mailbox.
 func (d *Dispatcher) Awaits(name id.Object) bool {
 	o := d.ensure(name)
 	d.graph.Lock()
@@ -47,8 +45,7 @@ func (d *Dispatcher) Awaits(name id.Object) bool {
 	return o.awaits != nil
 }
 
-// Warm reports whether an object is warm, and how many bytes all warm ones are
-// counted with.
+// Warm reports whether an object is warm, and returns the total size of all warm objects in bytes.
 func (d *Dispatcher) Warm(name id.Object) (warm bool, all int) {
 	o := d.ensure(name)
 	o.mu.Lock()
@@ -58,10 +55,10 @@ func (d *Dispatcher) Warm(name id.Object) (warm bool, all int) {
 	return o.weight > 0, d.warm.bytes
 }
 
-// Busy reports whether a goroutine works through a mailbox.
+// Busy reports whether an object has a worker or a detached call.
 func (d *Dispatcher) Busy(name id.Object) bool { return d.ensure(name).isBusy() }
 
-// Cool makes a resting object cold.
+// Cool evicts an object if it is idle.
 func (d *Dispatcher) Cool(name id.Object) {
 	o := d.ensure(name)
 	o.mu.Lock()
@@ -71,7 +68,7 @@ func (d *Dispatcher) Cool(name id.Object) {
 	}
 }
 
-// Kept is about how many bytes the newest commit of an object holds.
+// Kept returns the approximate size in bytes of an object's newest commit.
 func (d *Dispatcher) Kept(name id.Object) int {
 	o := d.ensure(name)
 	o.mu.Lock()
@@ -79,10 +76,10 @@ func (d *Dispatcher) Kept(name id.Object) int {
 	return sizeOf(&o.latest.commit)
 }
 
-// SetRetention has objects keep other deletions than they would.
-func (d *Dispatcher) SetRetention(most int, time hlc.Time) { d.retention = retention{most, time} }
+// SetRetention overrides the number of tombstones that objects keep, and how long tombstones are kept.
+func (d *Dispatcher) SetRetention(count int, time hlc.Time) { d.retention = retention{count, time} }
 
-// Tombstones is how many deletions a resting object keeps in memory.
+// Tombstones returns the number of tombstones that an idle object has in memory.
 func (d *Dispatcher) Tombstones(name id.Object) int {
 	o := d.ensure(name)
 	o.mu.Lock()
@@ -90,7 +87,7 @@ func (d *Dispatcher) Tombstones(name id.Object) int {
 	return o.live.deletions()
 }
 
-// Hold runs f as a task of an object's mailbox.
+// Hold runs f as a task in an object's mailbox.
 func (d *Dispatcher) Hold(ctx context.Context, name id.Object, f func()) error {
 	return d.runInternal(ctx, name, func(_ context.Context, o *object) (*pending, error) {
 		f()
@@ -98,7 +95,7 @@ func (d *Dispatcher) Hold(ctx context.Context, name id.Object, f func()) error {
 	})
 }
 
-// Detached is the number of calls that others of their object have overtaken.
+// Detached returns the number of an object's detached calls.
 func (d *Dispatcher) Detached(name id.Object) int {
 	o := d.ensure(name)
 	o.mu.Lock()
@@ -106,10 +103,10 @@ func (d *Dispatcher) Detached(name id.Object) int {
 	return o.waiting + o.running
 }
 
-// MaxWaiting is how many calls of an object wait aside.
+// MaxWaiting is the maximum number of waiting detached calls per object.
 const MaxWaiting = maxWaiting
 
-// LoadTime is how long the object's script takes to load.
+// LoadTime returns the recorded load time of an object's script.
 func (d *Dispatcher) LoadTime(name id.Object) time.Duration {
 	o := d.ensure(name)
 	o.mu.Lock()
@@ -117,8 +114,8 @@ func (d *Dispatcher) LoadTime(name id.Object) time.Duration {
 	return o.load.took
 }
 
-// Loaded has the script of a resting object count as one whose load took so long.
-func (d *Dispatcher) Loaded(name id.Object, took time.Duration) {
+// SetLoadTime overrides the recorded load time of an idle object's script.
+func (d *Dispatcher) SetLoadTime(name id.Object, took time.Duration) {
 	o := d.ensure(name)
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -10,14 +10,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// These limits apply to script failures in the station's log, per second. The per-object limit keeps one object from
-// hiding the others. Each object's own log has all of its failures.
+// These constants limit how many script failures per second are written to the station's log. The per-object limit
+// keeps one object from crowding out the others. Each object's own log records all of its failures.
 const (
 	maxFailures       = 100
 	maxObjectFailures = 10 // per object
 )
 
-// logFailure logs why a call failed, if its script ran at all.
+// logFailure logs why a call failed, provided that the script was started.
 func (tx *transaction) logFailure(err error) {
 	switch errs.KindOf(err) {
 	case errs.Refused, errs.Script, errs.Limit, errs.Timeout:
@@ -44,11 +44,11 @@ func (tx *transaction) logFailure(err error) {
 		encErr = tx.append(level, e.Text(), encoded)
 	}
 	if encErr != nil {
-		tx.o.d.Log.Error("a failure could not be logged", "object", tx.o.id, "error", encErr)
+		tx.o.d.Log.Error("cannot log a script failure", "object", tx.o.id, "error", encErr)
 	}
 }
 
-// reportFailure writes a script failure to the station's log, which may be the only one that the author reads.
+// reportFailure writes a script failure to the station's log, which may be the only log that the script's author reads.
 func (tx *transaction) reportFailure(e *errs.Error) {
 	o := tx.o
 	if o.failureLogLimit == nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// TestFailuresAreBounded: an object that always fails does not fill the station's log, nor hide others.
+// TestFailuresAreBounded checks that a repeatedly failing object neither floods the station's log nor hides other objects' failures.
 func TestFailuresAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t, kernel.DefaultLimits(), nil)
@@ -31,18 +31,18 @@ func TestFailuresAreBounded(t *testing.T) {
 		}
 		often, once := strings.Count(log.String(), "object=often"), strings.Count(log.String(), "object=once")
 		if often != 10 || once != 1 {
-			t.Errorf("%d and %d failures are told", often, once)
+			t.Errorf("logged %d and %d failures, want 10 and 1", often, once)
 		}
 	})
 }
 
-// TestFailureWithLongPassword checks that the memory needed to log and record a failure does not grow with the request.
+// TestFailureWithLongPassword checks that the memory needed to log and record a failure does not grow with the request size.
 func TestFailureWithLongPassword(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "a", `function POST() fail(503, "no", "No.") end`)
 	password := strings.Repeat("\x01", 4<<20)
 	call := model.Call{Object: "a", Method: "POST", Form: []model.Field{{Name: "password", Value: password}}}
-	_, err := s.call("a", "POST") // the first VM of a process builds the libraries
+	_, err := s.call("a", "POST") // the first VM in a process builds the shared libraries
 	wantKind(t, err, errs.Refused)
 
 	var before, after runtime.MemStats

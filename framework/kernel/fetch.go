@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// maxFetches limits the concurrent requests of one object, so that one slow server cannot use up all connections.
+// maxFetches limits the number of concurrent requests per object, so that one slow server cannot use up all connections.
 const maxFetches = 64
 
 // Fetch implements model.Object.
@@ -19,15 +19,15 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response
 	if tx.detached != nil {
 		seen = tx.detached.seen
 	} else {
-		seen = tx.o.latest // only the call in the mailbox may read this
+		seen = tx.o.latest // only the call running in the mailbox may read this field
 	}
-	tx.locked = tx.locked || tx.cannotRetry // after a nested change, the lock lets reads continue during any request
+	tx.locked = tx.locked || tx.cannotRetry // after a nested change, hold the lock for every request so that reads can continue
 	job, locks := tx.task.call.Job, tx.wantsLock()
 	late := tx.wait(func() {
 		if job != nil && !locks { // the next job could not start anyway
 			job.Waits()
 		}
-		// The request may reveal anything that the call has read, so that must be durable first.
+		// The request may reveal any data that the call has read, so that data must be durable first.
 		if err = seen.acknowledged(ctx); err != nil {
 			return
 		}
@@ -41,14 +41,14 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response
 	return response, errors.Join(late, err)
 }
 
-// excludeWait extends the call's deadline by the time since began, unless the caller has set the deadline.
+// excludeWait extends the call's deadline by the time elapsed since began, unless the caller set an explicit deadline.
 func (t *task) excludeWait(began time.Time) {
 	if t.call.Deadline.IsZero() {
 		t.deadline = t.deadline.Add(time.Since(began))
 	}
 }
 
-// send sends a request once the object has fewer than maxFetches in progress. It reports whether it tried.
+// send waits until the object has fewer than maxFetches requests in progress, then sends r. sent is false if the wait timed out.
 func (o *object) send(ctx context.Context, r *outgoing.Request) (_ outgoing.Response, sent bool) {
 	if r.Timeout > 0 {
 		limited, cancel := context.WithTimeout(ctx, time.Duration(r.Timeout*float64(time.Second)))

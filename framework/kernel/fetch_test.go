@@ -12,23 +12,23 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// partner answers requests when the test lets it.
-type partner struct {
-	asked  chan string
-	answer chan string
+// fakeServer responds to outgoing requests when the test supplies a response.
+type fakeServer struct {
+	requests  chan string
+	responses chan string
 }
 
-func (p *partner) Do(ctx context.Context, r *outgoing.Request) outgoing.Response {
-	p.asked <- r.Body.String()
+func (p *fakeServer) Do(ctx context.Context, r *outgoing.Request) outgoing.Response {
+	p.requests <- r.Body.String()
 	select {
-	case body := <-p.answer:
+	case body := <-p.responses:
 		return outgoing.Response{Status: 200, Body: outgoing.Plain(body)}
 	case <-ctx.Done():
 		return outgoing.Response{Error: "too late"}
 	}
 }
 
-func newPartner() *partner { return &partner{make(chan string, 100), make(chan string, 100)} }
+func newFakeServer() *fakeServer { return &fakeServer{make(chan string, 100), make(chan string, 100)} }
 
 const fetching = `
 function GET() return { count = state.get("count") or 0 } end
@@ -36,35 +36,35 @@ function PUT() state.incr("count") end
 function POST(request)
   local count = state.get("count") or 0
   if request.how == "call" then objects.call("other", "PUT") end
-  local answer = http.fetch{ url = "https://a.example", body = "x", idempotent = true }
-  if request.how ~= "read" then state.set("count", count + tonumber(answer.body)) end
+  local response = http.fetch{ url = "https://a.example", body = "x", idempotent = true }
+  if request.how ~= "read" then state.set("count", count + tonumber(response.body)) end
   return { count = count }
 end`
 
-// While a call waits for the response to an idempotent request, other calls read and change the object. The call is then
-// rerun, and gets the first response.
+// TestIdempotentFetchBlocksNoWriter checks that other calls can read and change the object while a call waits for an
+// idempotent request. The call is then rerun, and reuses the first response.
 func TestIdempotentFetchBlocksNoWriter(t *testing.T) {
-	p := newPartner()
+	p := newFakeServer()
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", fetching)
 	slow := s.start("c", "POST")
-	_ = await(t, p.asked)
+	_ = await(t, p.requests)
 	s.must(t, "c", "PUT")
 	if n := s.mustCount(t, "c", "GET"); n != 1 {
-		t.Errorf("while it waits: %d", n)
+		t.Errorf("count during the request = %d, want 1", n)
 	}
-	p.answer <- "10"
+	p.responses <- "10"
 	if o := await(t, slow); o.err != nil {
 		t.Fatal(o.err)
 	}
-	if n := s.mustCount(t, "c", "GET"); n != 11 || len(p.asked) != 0 {
-		t.Errorf("afterwards: %d, and %d more requests", n, len(p.asked))
+	if n := s.mustCount(t, "c", "GET"); n != 11 || len(p.requests) != 0 {
+		t.Errorf("count = %d with %d extra requests, want 11 and 0", n, len(p.requests))
 	}
 }
 
-// TestManyFetch: more calls wait for answers than scripts may run at the same time.
-func TestManyFetch(t *testing.T) {
-	p, limits := newPartner(), generousLimits()
+// TestFetchHoldsNoSlot checks that the number of calls waiting for responses can exceed the number of slots.
+func TestFetchHoldsNoSlot(t *testing.T) {
+	p, limits := newFakeServer(), generousLimits()
 	limits.VMs = 2
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: limits, Outgoing: p})
 	s.put(t, "c", fetching)
@@ -73,11 +73,11 @@ func TestManyFetch(t *testing.T) {
 		all = append(all, s.start("c", "POST", how("read")))
 	}
 	for range all {
-		_ = await(t, p.asked)
+		_ = await(t, p.requests)
 	}
 	s.must(t, "c", "PUT")
 	for _, one := range all {
-		p.answer <- "1"
+		p.responses <- "1"
 		defer func() {
 			if o := await(t, one); o.err != nil {
 				t.Error(o.err)
@@ -86,14 +86,14 @@ func TestManyFetch(t *testing.T) {
 	}
 }
 
-// TestFetchOfOthers: however many calls of an object wait for a slow partner, they leave room for the requests of others.
-func TestFetchOfOthers(t *testing.T) {
-	p := newPartner()
+// TestFetchLimitPerObject checks that an object waiting for a slow server does not block other objects' requests.
+func TestFetchLimitPerObject(t *testing.T) {
+	p := newFakeServer()
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", fetching)
 	s.put(t, "other", strings.Replace(fetching, `"x"`, `"y"`, 1))
-	const most = 64
-	for range most + 10 {
+	const limit = 64
+	for range limit + 10 {
 		one := s.start("c", "POST", how("read"))
 		defer func() {
 			if o := await(t, one); o.err != nil {
@@ -101,47 +101,49 @@ func TestFetchOfOthers(t *testing.T) {
 			}
 		}()
 	}
-	for range most {
-		_ = await(t, p.asked)
+	for range limit {
+		_ = await(t, p.requests)
 	}
-	until(t, "all others wait, too", func() bool { st, err := s.Status("c"); return err == nil && st.Queued == 0 })
+	until(t, "the remaining calls have started", func() bool { st, err := s.Status("c"); return err == nil && st.Queued == 0 })
 	last := s.start("other", "POST", how("read"))
-	if who := await(t, p.asked); who != "y" {
-		t.Errorf("an object has sent more than %d requests at once", most)
+	if who := await(t, p.requests); who != "y" {
+		t.Errorf("an object has sent more than %d requests at once", limit)
 	}
-	for range most + 11 {
-		p.answer <- "1"
+	for range limit + 11 {
+		p.responses <- "1"
 	}
 	if o := await(t, last); o.err != nil {
 		t.Error(o.err)
 	}
 }
 
-// A call that has changed another object cannot be rerun, so it holds the write lock during any request.
-func TestFetchAfterACall(t *testing.T) {
-	p := newPartner()
+// TestFetchAfterNestedChange checks that once a call has changed another object, the call holds the write lock during
+// every outgoing request, because the call can no longer be rerun.
+func TestFetchAfterNestedChange(t *testing.T) {
+	p := newFakeServer()
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", fetching)
 	s.put(t, "other", fetching)
 	slow := s.start("c", "POST", how("call"))
-	_ = await(t, p.asked)
+	_ = await(t, p.requests)
 	if n := s.mustCount(t, "c", "GET"); n != 0 {
 		t.Errorf("a read during the request got %d, want 0", n)
 	}
 	next := s.start("c", "PUT")
 	until(t, "the next call waits", func() bool { st, err := s.Status("c"); return err == nil && st.Queued == 1 })
-	p.answer <- "10"
+	p.responses <- "10"
 	if a, b := await(t, slow), await(t, next); a.err != nil || b.err != nil {
 		t.Fatal(a.err, b.err)
 	}
 	if c, other := s.mustCount(t, "c", "GET"), s.mustCount(t, "other", "GET"); c != 11 || other != 1 {
-		t.Errorf("%d, and the other object %d", c, other)
+		t.Errorf("counts = %d and %d, want 11 and 1", c, other)
 	}
 }
 
-// TestFetchTellsWhatIsStored: a request may tell of what the object has changed, so it leaves after that is stored.
-func TestFetchTellsWhatIsStored(t *testing.T) {
-	p, g := newPartner(), newGate()
+// TestFetchWaitsForCommits checks that a request is sent only after the object's earlier changes are durable, because
+// the request may reveal those changes.
+func TestFetchWaitsForCommits(t *testing.T) {
+	p, g := newFakeServer(), newGate()
 	m := storagetest.NewMemory()
 	m.OnCommit = g.hook
 	s := newStationWith(t, m, kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
@@ -150,36 +152,36 @@ func TestFetchTellsWhatIsStored(t *testing.T) {
 	_ = await(t, g.entered)
 	until(t, "the call has left the mailbox", func() bool { return !s.Busy("c") })
 	slow := s.start("c", "POST", how("read"))
-	until(t, "it waits aside", func() bool { st, err := s.Status("c"); return err == nil && st.Running })
+	until(t, "the call is waiting", func() bool { st, err := s.Status("c"); return err == nil && st.Running })
 	select {
-	case <-p.asked:
-		t.Error("a request left before the change that it may tell of was stored")
+	case <-p.requests:
+		t.Error("a request was sent before the earlier change was stored")
 	case <-time.After(20 * time.Millisecond):
 	}
 	g.verdict <- nil
-	_ = await(t, p.asked)
-	p.answer <- "1"
+	_ = await(t, p.requests)
+	p.responses <- "1"
 	if a, b := await(t, put), await(t, slow); a.err != nil || b.err != nil {
 		t.Error(a.err, b.err)
 	}
 }
 
-// TestFetchTakesNoTime: a call may wait for longer than it may run, and still change its object.
-func TestFetchTakesNoTime(t *testing.T) {
+// TestFetchExtendsTimeLimit checks that a call can still commit after waiting longer than its time limit for a response.
+func TestFetchExtendsTimeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPartner()
+		p := newFakeServer()
 		s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: kernel.DefaultLimits(), Outgoing: p})
 		s.put(t, "c", fetching)
 		slow := s.start("c", "POST")
-		<-p.asked
+		<-p.requests
 		time.Sleep(9 * time.Second)
 		s.must(t, "c", "PUT")
-		p.answer <- "10"
+		p.responses <- "10"
 		if o := <-slow; o.err != nil {
 			t.Error(o.err)
 		}
 		if n := s.mustCount(t, "c", "GET"); n != 11 {
-			t.Errorf("got %d", n)
+			t.Errorf("count = %d, want 11", n)
 		}
 	})
 }

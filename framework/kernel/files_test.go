@@ -20,7 +20,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// drive does with its files what the query says, and answers with what it sees.
+// drive is a script that applies the file operations listed in the query and then returns the resulting files.
 const drive = `
 local function seen()
   local all = {}
@@ -48,23 +48,23 @@ function POST(request, call)
 end
 function PUT(request) return files.response(request.name) end`
 
-// watched keeps which uploads were made and dropped, and can hold files up.
-type watched struct {
+// uploadSpy records the uploads that were created and dropped, and can block writes.
+type uploadSpy struct {
 	storage.Storage
 	mu      sync.Mutex
 	made    []string
 	dropped []string
-	hold    chan struct{} // if not nil, WriteFile waits for it
-	writing chan struct{} // told when it does
+	hold    chan struct{} // if not nil, WriteFile blocks on this channel
+	writing chan struct{} // receives a value when WriteFile starts to wait
 }
 
-func (w *watched) WriteFile(ctx context.Context, o id.Object, r io.Reader) (storage.Upload, error) {
+func (w *uploadSpy) WriteFile(ctx context.Context, o id.Object, r io.Reader) (storage.Upload, error) {
 	if w.hold != nil {
 		w.writing <- struct{}{}
 		select {
 		case <-w.hold:
 		case <-ctx.Done():
-			return storage.Upload{}, errs.Wrap(errs.Unavailable, "", ctx.Err(), "The file was given up.")
+			return storage.Upload{}, errs.Wrap(errs.Unavailable, "", ctx.Err(), "The upload was canceled.")
 		}
 	}
 	u, err := w.Storage.WriteFile(ctx, o, r)
@@ -74,30 +74,30 @@ func (w *watched) WriteFile(ctx context.Context, o id.Object, r io.Reader) (stor
 	return u, err
 }
 
-func (w *watched) DropUpload(ctx context.Context, o id.Object, upload string) error {
+func (w *uploadSpy) DropUpload(ctx context.Context, o id.Object, upload string) error {
 	w.mu.Lock()
 	w.dropped = append(w.dropped, upload)
 	w.mu.Unlock()
 	return w.Storage.DropUpload(ctx, o, upload)
 }
 
-// left gives the uploads that were made and not dropped, in order.
-func (w *watched) left() []string {
+// left returns the uploads that were created and not dropped, in order.
+func (w *uploadSpy) left() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(w.made), func(u string) bool { return slices.Contains(w.dropped, u) })
 }
 
-func newDrive(t *testing.T, limits kernel.Limits, hooks func(*storagetest.Memory)) (*station, *watched) {
+func newDrive(t *testing.T, limits kernel.Limits, hooks func(*storagetest.Memory)) (*station, *uploadSpy) {
 	t.Helper()
 	s := newStation(t, limits, hooks)
-	w := &watched{Storage: s.disk.Storage}
+	w := &uploadSpy{Storage: s.disk.Storage}
 	s.disk.Storage = w
 	s.put(t, "d", drive)
 	return s, w
 }
 
-// ops runs a POST and gives its text.
+// ops applies file operations and returns the response body.
 func (s *station) ops(ops, how string) (string, error) {
 	r, err := s.call("d", "POST", model.Field{Name: "ops", Value: ops}, model.Field{Name: "how", Value: how})
 	return string(r.Body), err
@@ -117,8 +117,9 @@ func (s *station) mustSee(t *testing.T, want string) {
 	}
 }
 
-// A call sees its own files, later calls see them warm and cold.
-func TestFilesOfACall(t *testing.T) {
+// TestFileChanges checks that a call sees its own file changes, and that later calls see those changes regardless of
+// whether the object is warm or cold.
+func TestFileChanges(t *testing.T) {
 	s, w := newDrive(t, kernel.DefaultLimits(), nil)
 	s.mustSee(t, "")
 	s.mustOps(t, "b=two a=one", "a=one b=two")
@@ -128,22 +129,23 @@ func TestFilesOfACall(t *testing.T) {
 	s.mustSee(t, "a=11")
 	r, err := s.call("d", "PUT", model.Field{Name: "name", Value: "a"})
 	if err != nil || r.File == nil || r.File.Size != 2 || r.File.Hash != storage.Hash([]byte("11")) || r.Body != nil {
-		t.Errorf("response gives %+v with file %+v, %v", r, r.File, err)
+		t.Errorf("files.response returned %+v with file %+v, %v", r, r.File, err)
 	}
-	if left := w.left(); len(left) != 3 { // those of the first call, and the a that was kept
-		t.Errorf("of the uploads %v were left, made were %v", left, w.made)
+	if left := w.left(); len(left) != 3 { // two uploads from the first call, plus the final content of file "a"
+		t.Errorf("remaining uploads = %v, want 3 of %v", left, w.made)
 	}
 	stored, err := s.disk.Files(t.Context(), storage.FilesQuery{Object: "d", Limit: 10, Tombstones: true})
-	if err != nil || len(stored) != 2 || stored[0].Type != "text/plain" || stored[0].Stamp.Station != "s1" || !stored[1].Deleted || stored[1].Name != "b" {
+	if err != nil || len(stored) != 2 || stored[0].Type != "text/plain" || stored[0].Stamp.Station != "s1" ||
+		!stored[1].Deleted || stored[1].Name != "b" {
 		t.Errorf("storage has %+v, %v; want a and the tombstone of b", stored, err)
 	}
-	cold := again(t, s)
+	cold := reopen(t, s)
 	cold.mustSee(t, "a=11")
 	cold.mustOps(t, "a", "")
 }
 
-// again gives another dispatcher over a station's storage.
-func again(t *testing.T, s *station) *station {
+// reopen returns a new station on the same storage.
+func reopen(t *testing.T, s *station) *station {
 	t.Helper()
 	boot, err := s.disk.Boot(t.Context())
 	if err != nil {
@@ -161,7 +163,7 @@ func again(t *testing.T, s *station) *station {
 	return n
 }
 
-// A call that fails changes no file, and leaves no upload.
+// TestFailedCallChangesNoFile checks that a failed call changes no file and leaves no upload behind.
 func TestFailedCallChangesNoFile(t *testing.T) {
 	s, w := newDrive(t, kernel.DefaultLimits(), nil)
 	s.mustOps(t, "a=old b=old", "a=old b=old")
@@ -170,20 +172,20 @@ func TestFailedCallChangesNoFile(t *testing.T) {
 			t.Fatalf("%s succeeded", how)
 		}
 		s.mustSee(t, "a=old b=old")
-		again(t, s).mustSee(t, "a=old b=old")
+		reopen(t, s).mustSee(t, "a=old b=old")
 		s.put(t, "caller", `function POST(request) return select(2, objects.call("d", "POST", request)) end`)
-		if r, err := s.call("caller", "POST", model.Field{Name: "ops", Value: "a=new c=new"}, model.Field{Name: "how", Value: how}); err != nil || string(r.Body) == "200" {
-			t.Fatalf("a nested %s gives %q, %v", how, r.Body, err)
+		r, err := s.call("caller", "POST", field("ops", "a=new c=new"), field("how", how))
+		if err != nil || string(r.Body) == "200" {
+			t.Fatalf("nested %s: got %q, %v; want an error status", how, r.Body, err)
 		}
 		if left := w.left(); len(left) != 2 {
-			t.Errorf("after a %s the uploads %v are left", how, left)
+			t.Errorf("%s: remaining uploads = %v, want 2", how, left)
 		}
 	}
 	s.mustOps(t, "c=3", "a=old b=old c=3")
 }
 
-// A file whose commit is on its way is read once that has arrived, and not
-// answered before.
+// TestFileOfAPendingCommit checks that a file read returns only after the commit that wrote the file is durable.
 func TestFileOfAPendingCommit(t *testing.T) {
 	g := newGate()
 	s, _ := newDrive(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
@@ -195,9 +197,9 @@ func TestFileOfAPendingCommit(t *testing.T) {
 	look, read := s.start("d", "HEAD"), s.start("d", "GET")
 	select {
 	case o := <-look:
-		t.Fatalf("a stat answered %q before it was durable", o.result.Body)
+		t.Fatalf("files.stat returned %q before the file was durable", o.result.Body)
 	case o := <-read:
-		t.Fatalf("a get answered %q before it was durable", o.result.Body)
+		t.Fatalf("files.get returned %q before the file was durable", o.result.Body)
 	case <-time.After(50 * time.Millisecond):
 	}
 	g.verdict <- nil
@@ -211,8 +213,7 @@ func TestFileOfAPendingCommit(t *testing.T) {
 	}
 }
 
-// A commit that storage does not take leaves the files as they were, and its
-// uploads are dropped.
+// TestFailedCommitOfFiles checks that a rejected commit leaves the files unchanged and drops its uploads.
 func TestFailedCommitOfFiles(t *testing.T) {
 	g := newGate()
 	s, w := newDrive(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
@@ -233,11 +234,11 @@ func TestFailedCommitOfFiles(t *testing.T) {
 	g.verdict <- nil
 	s.mustSee(t, "a=old")
 	if left := w.left(); len(left) != 1 {
-		t.Errorf("the uploads %v are left, want that of the first call", left)
+		t.Errorf("remaining uploads = %v, want only that of the first call", left)
 	}
 }
 
-// A script that waits for storage lets those of other objects run.
+// TestFilesHoldNoSlot checks that other objects' scripts run while a script waits for storage.
 func TestFilesHoldNoSlot(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.VMs = 1
@@ -247,7 +248,7 @@ func TestFilesHoldNoSlot(t *testing.T) {
 	write := s.start("d", "POST", model.Field{Name: "ops", Value: "a=1"})
 	await(t, w.writing)
 	if got := s.mustCount(t, "c", "GET"); got != 1 {
-		t.Errorf("the count is %d", got)
+		t.Errorf("count = %d, want 1", got)
 	}
 	close(w.hold)
 	if o := await(t, write); o.err != nil || string(o.result.Body) != "a=1" {
@@ -255,10 +256,10 @@ func TestFilesHoldNoSlot(t *testing.T) {
 	}
 }
 
-// A storage that takes too long with a file costs the call and nothing else.
-func TestFileThatIsNotWrittenInTime(t *testing.T) {
+// TestFileWriteTimeout checks that a slow file write fails only the call that made the write.
+func TestFileWriteTimeout(t *testing.T) {
 	limits := kernel.DefaultLimits()
-	limits.Time = time.Second // which is enough for the call that follows
+	limits.Time = time.Second // long enough for the next call
 	s, w := newDrive(t, limits, nil)
 	w.hold, w.writing = make(chan struct{}), make(chan struct{}, 1)
 	_, err := s.ops("a=1", "")
@@ -275,7 +276,7 @@ func TestFileLimits(t *testing.T) {
 		t.Helper()
 		_, err := s.ops(ops, "")
 		if e := errs.From(err); e == nil || e.Kind != errs.Limit || e.Code != code {
-			t.Errorf("%s gives %v, want %s", ops, err, code)
+			t.Errorf("%s: got %v, want %s", ops, err, code)
 		}
 	}
 	s.mustOps(t, "a=#1000", "a=1000")
@@ -285,7 +286,7 @@ func TestFileLimits(t *testing.T) {
 	refused("d=#1", "files_limit")
 	refused("c=#501", "files_limit")
 	s.mustOps(t, "c d=#500", "a=1000 b=1000 d=500")
-	refused("a=#900 a=#900 a=#900", "files_limit") // what one call writes
+	refused("a=#900 a=#900 a=#900", "files_limit") // the limit also applies to the bytes that one call writes
 	s.mustOps(t, "a=1 b=1 c=1 d=1", "a=1 b=1 c=1 d=1")
 	refused("e=1", "file_count_limit")
 	s.mustOps(t, "a=2 b b=3 c e=1", "a=2 b=3 d=1 e=1")
@@ -294,11 +295,11 @@ func TestFileLimits(t *testing.T) {
 	refused("a=1 a=1 a=1 a=1 a=1", "staged_limit")
 	s.mustOps(t, "a=1 a=1", "a=1")
 	if len(w.left()) > 20 {
-		t.Errorf("refused calls left the uploads %v", w.left())
+		t.Errorf("rejected calls left the uploads %v", w.left())
 	}
 }
 
-// upload puts bytes aside as a transport does.
+// upload stages content the way a transport plugin does.
 func (s *station) upload(t *testing.T, field, content string) model.Uploaded {
 	t.Helper()
 	u, err := s.disk.WriteFile(t.Context(), "d", strings.NewReader(content))
@@ -314,9 +315,8 @@ func (s *station) send(object id.Object, ops, how string, uploads ...model.Uploa
 	return string(r.Body), err
 }
 
-// Uploads become files of the call that puts them; what it leaves is dropped,
-// whatever became of the call.
-func TestUploadsOfACall(t *testing.T) {
+// TestUploads checks that uploads stored by a call become files, and that all other uploads are dropped no matter how the call ends.
+func TestUploads(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.File = 50
 	s, w := newDrive(t, limits, nil)
@@ -327,7 +327,7 @@ func TestUploadsOfACall(t *testing.T) {
 	}
 	s.mustSee(t, "a=first b=first")
 	if !slices.Contains(w.dropped, two.Upload) || slices.Contains(w.dropped, one.Upload) {
-		t.Errorf("dropped were %v; want the second of %v", w.dropped, w.made)
+		t.Errorf("dropped %v, want the second of %v", w.dropped, w.made)
 	}
 	for name, send := range map[string]func(u model.Uploaded) error{
 		"a failed call":     func(u model.Uploaded) error { _, err := s.send("d", "a=@u", "fail", u); return err },
@@ -342,7 +342,7 @@ func TestUploadsOfACall(t *testing.T) {
 			_, err := s.Invoke(t.Context(), model.Call{Object: "d", Method: "PATCH", Uploads: []model.Uploaded{u}})
 			return err
 		},
-		"a caller that left": func(u model.Uploaded) error {
+		"a canceled call": func(u model.Uploaded) error {
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
 			_, err := s.Invoke(ctx, model.Call{Object: "d", Method: "POST", Uploads: []model.Uploaded{u}})
@@ -360,22 +360,22 @@ func TestUploadsOfACall(t *testing.T) {
 		s.mustSee(t, "a=first b=first")
 	}
 	large := s.upload(t, "u", strings.Repeat("x", 51))
-	large.Size = 1 // a transport may say what it likes
+	large.Size = 1 // the kernel must not trust the size reported by the transport
 	if _, err := s.send("d", "a=@u", "", large); errs.From(err).CodeOf() != "file_limit" {
-		t.Errorf("an upload that is too large gives %v", err)
+		t.Errorf("oversized upload: got %v, want file_limit", err)
 	}
 	for what, u := range map[string]model.Uploaded{"a used upload": one, "no upload": {Field: "one", Upload: "9-9"}} {
 		if _, err := s.send("d", "c=@one", "", u); errs.From(err).CodeOf() != "upload_lost" || errs.From(err).HTTPStatus() != 503 {
-			t.Errorf("%s gives %v", what, err)
+			t.Errorf("%s: got %v, want upload_lost", what, err)
 		}
 	}
 	s.mustSee(t, "a=first b=first")
 }
 
-// More files than a page are all there after a restart.
+// TestManyFiles checks that all files survive a restart, even if the file listing spans several pages.
 func TestManyFiles(t *testing.T) {
 	limits := kernel.DefaultLimits()
-	limits.Time, limits.MaxTime = time.Minute, time.Minute // on a busy machine a thousand files take seconds
+	limits.Time, limits.MaxTime = time.Minute, time.Minute // writing a thousand files takes seconds on a busy machine
 	s, _ := newDrive(t, limits, nil)
 	var ops, want []string
 	for i := range storage.MaxPage + 5 {
@@ -383,23 +383,23 @@ func TestManyFiles(t *testing.T) {
 	}
 	want = ops
 	s.mustOps(t, strings.Join(ops, " "), strings.Join(want, " "))
-	again(t, s).mustSee(t, strings.Join(want, " "))
+	reopen(t, s).mustSee(t, strings.Join(want, " "))
 }
 
-// otherBytes is a store whose files are not those that it lists.
-type otherBytes struct{ storage.Storage }
+// mismatchedStore returns files whose hashes do not match the hashes in the file listing.
+type mismatchedStore struct{ storage.Storage }
 
-func (o otherBytes) ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
+func (o mismatchedStore) ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
 	f, r, err := o.Storage.ReadFile(ctx, object, name, from)
 	f.Hash = storage.Hash([]byte("other"))
 	return f, r, err
 }
 
-// A script never gets other bytes than those of the file that it sees.
-func TestFileWithAnotherHash(t *testing.T) {
+// TestFileHashMismatch checks that a script never receives content that does not match the file's metadata.
+func TestFileHashMismatch(t *testing.T) {
 	s, _ := newDrive(t, kernel.DefaultLimits(), nil)
 	s.mustOps(t, "a=1", "a=1")
-	s.disk.Storage = otherBytes{s.disk.Storage}
+	s.disk.Storage = mismatchedStore{s.disk.Storage}
 	_, err := s.call("d", "GET")
 	wantKind(t, err, errs.Corrupt)
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// writeFolder puts a folder as the kernel does. Each file is "name=content".
+// writeFolder uploads a folder the way the API does. Each file is given as "name=content".
 func (s *station) writeFolder(t *testing.T, f model.FolderChange, files ...string) (deleted int, err error) {
 	t.Helper()
-	life, err := s.CheckFolder(t.Context(), f)
+	incarnation, err := s.CheckFolder(t.Context(), f)
 	if err != nil {
 		return 0, err
 	}
@@ -27,13 +27,14 @@ func (s *station) writeFolder(t *testing.T, f model.FolderChange, files ...strin
 		if err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, storage.FileChange{Upload: u.ID, File: storage.File{Name: f.Folder + name, Type: "text/plain", Size: u.Size, Hash: u.Hash}})
+		stored := storage.File{Name: f.Folder + name, Type: "text/plain", Size: u.Size, Hash: u.Hash}
+		all = append(all, storage.FileChange{Upload: u.ID, File: stored})
 	}
-	return s.PutFolder(t.Context(), f, life, all)
+	return s.PutFolder(t.Context(), f, incarnation, all)
 }
 
-// TestOldBuilds: whoever opened a page a moment ago still finds its files after an upload, and after several. They do not
-// pile up.
+// TestOldBuilds checks that a recently opened page can still load its assets after newer builds are uploaded, and that
+// old builds do not pile up.
 func TestOldBuilds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t, kernel.DefaultLimits(), nil)
@@ -46,11 +47,11 @@ func TestOldBuilds(t *testing.T) {
 			wait    time.Duration
 			build   string
 			deleted int
-			there   string
+			want    string
 		}{
 			{0, "1", 0, "1.js=1 index=1"},
 			{100 * time.Hour, "2", 0, "1.js=1 2.js=2 index=2"},
-			{30 * time.Minute, "3", 0, "1.js=1 2.js=2 3.js=3 index=3"}, // the first one was there half an hour ago
+			{30 * time.Minute, "3", 0, "1.js=1 2.js=2 3.js=3 index=3"}, // build 1 was current half an hour ago
 			{31 * time.Minute, "4", 1, "2.js=2 3.js=3 4.js=4 index=4"},
 			{time.Minute, "4", 0, "2.js=2 3.js=3 4.js=4 index=4"},
 			{100 * time.Hour, "5", 2, "4.js=4 5.js=5 index=5"},
@@ -62,15 +63,15 @@ func TestOldBuilds(t *testing.T) {
 				t.Errorf("build %s: %d files deleted, %v; want %d", step.build, deleted, err, step.deleted)
 			}
 			r, err := s.call("a", "GET")
-			if got := strings.ReplaceAll(string(r.Body), "app/", ""); err != nil || got != step.there+" apple=a visitor's" {
-				t.Errorf("after build %s there are %q, %v; want %q", step.build, got, err, step.there)
+			if got := strings.ReplaceAll(string(r.Body), "app/", ""); err != nil || got != step.want+" apple=a visitor's" {
+				t.Errorf("after build %s: got files %q, %v; want %q", step.build, got, err, step.want)
 			}
 		}
 	})
 }
 
-// TestFolderThatIsRefused leaves no file and no upload.
-func TestFolderThatIsRefused(t *testing.T) {
+// TestRejectedFolder checks that a rejected folder leaves no files and no uploads behind.
+func TestRejectedFolder(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Files, limits.FileCount = 10, 3
 	s, w := newDrive(t, limits, nil)
@@ -89,14 +90,14 @@ func TestFolderThatIsRefused(t *testing.T) {
 		}
 	}
 	if len(w.dropped) != 6 {
-		t.Errorf("%d uploads were dropped, want the six that no file was made of", len(w.dropped))
+		t.Errorf("%d uploads were dropped, want the 6 unused ones", len(w.dropped))
 	}
 	if r, err := s.call("a", "GET"); err != nil || string(r.Body) != "app/a=1 app/b=2" {
 		t.Errorf("the files are %q, %v", r.Body, err)
 	}
 
 	app.IfAbsent = false
-	life, err := s.CheckFolder(t.Context(), app)
+	incarnation, err := s.CheckFolder(t.Context(), app)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,6 +105,6 @@ func TestFolderThatIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.put(t, "a", drive)
-	_, err = s.PutFolder(t.Context(), app, life, nil)
+	_, err = s.PutFolder(t.Context(), app, incarnation, nil)
 	wantKind(t, err, errs.Conflict)
 }

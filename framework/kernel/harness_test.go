@@ -42,15 +42,15 @@ function POST(request)
 end
 function DELETE() state.delete("count") end`
 
-// disk is a memory store that can be taken down, with the hooks of the fake.
-type disk struct {
+// fakeStore is an in-memory store that a test can take down, slow down or hook into.
+type fakeStore struct {
 	*storagetest.Memory
 	*storagetest.Queued
 	down atomic.Bool
 	slow atomic.Int64 // how long Load takes, as a time.Duration
 }
 
-func (d *disk) Load(ctx context.Context, object id.Object) (storage.Object, error) {
+func (d *fakeStore) Load(ctx context.Context, object id.Object) (storage.Object, error) {
 	select {
 	case <-time.After(time.Duration(d.slow.Load())):
 		return d.Queued.Load(ctx, object)
@@ -59,18 +59,18 @@ func (d *disk) Load(ctx context.Context, object id.Object) (storage.Object, erro
 	}
 }
 
-func (d *disk) Up() bool { return !d.down.Load() }
+func (d *fakeStore) Up() bool { return !d.down.Load() }
 
 type program struct {
 	*luahost.Program
 	limits luahost.Limits
 }
 
-func (p program) NewVM(pass func()) (kernel.VM, error) {
-	return p.Program.NewVM(p.limits, pass)
+func (p program) NewVM(yield func()) (kernel.VM, error) {
+	return p.Program.NewVM(p.limits, yield)
 }
 
-// compile gives a program that the limits of a call alone bound in time.
+// compile returns a program whose run time is limited only by the call's deadline.
 func compile(t fataler, source string) kernel.Program {
 	t.Helper()
 	p, err := luahost.Compile([]byte(source))
@@ -82,13 +82,13 @@ func compile(t fataler, source string) kernel.Program {
 	return program{p, limits}
 }
 
-// station is a dispatcher over a memory store; hooks may be nil.
+// station is a Dispatcher on an in-memory store.
 type station struct {
 	*kernel.Dispatcher
 	*observe.Monitor
 	scheduler.Queue
 	dataedit.Editor
-	disk *disk
+	disk *fakeStore
 }
 
 func newStation(t *testing.T, limits kernel.Limits, hooks func(*storagetest.Memory)) *station {
@@ -100,16 +100,17 @@ func newStation(t *testing.T, limits kernel.Limits, hooks func(*storagetest.Memo
 	return newStationOver(t, m, limits)
 }
 
-// newStationOver opens a station on a disk, which outlives it.
+// newStationOver starts a station on an existing store, which outlives the station.
 func newStationOver(t *testing.T, m *storagetest.Memory, limits kernel.Limits) *station {
 	t.Helper()
 	return newStationWith(t, m, kernel.Options{Station: "s1", Limits: limits})
 }
 
-// newStationWith opens a station with options of its own.
+// newStationWith starts a station with custom options.
 func newStationWith(t *testing.T, m *storagetest.Memory, o kernel.Options) *station {
 	t.Helper()
-	d := &disk{Memory: m, Queued: &storagetest.Queued{Storage: m.Open(t, plugin.Config{Station: o.Station, DataDir: "d" + string(o.Station)})}}
+	opened := m.Open(t, plugin.Config{Station: o.Station, DataDir: "d" + string(o.Station)})
+	d := &fakeStore{Memory: m, Queued: &storagetest.Queued{Storage: opened}}
 	boot, err := d.Boot(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -130,7 +131,7 @@ func newStationWith(t *testing.T, m *storagetest.Memory, o kernel.Options) *stat
 	return s
 }
 
-// put serves a source under a name, as version 1.
+// put serves a script as version 1 of an object.
 func (s *station) put(t fataler, name id.Object, source string) {
 	t.Helper()
 	s.Serve(name, kernel.Source{Version: 1, Program: compile(t, source)})
@@ -140,12 +141,12 @@ func (s *station) call(name id.Object, method string, query ...model.Field) (mod
 	return s.Invoke(context.Background(), model.Call{Object: name, Method: method, RequestID: "r1", Query: query})
 }
 
-// count reads {"count": n} from an answer.
+// count decodes {"count": n} from a response.
 func count(t *testing.T, r model.Result) int {
 	t.Helper()
 	var v struct{ Count int }
 	if err := json.Unmarshal(r.Body, &v); err != nil {
-		t.Fatalf("answer %q: %v", r.Body, err)
+		t.Fatalf("response %q: %v", r.Body, err)
 	}
 	return v.Count
 }
@@ -162,7 +163,7 @@ func (s *station) mustCount(t *testing.T, name id.Object, method string) int {
 func wantKind(t *testing.T, err error, k errs.Kind) {
 	t.Helper()
 	if !errs.Is(err, k) {
-		t.Fatalf("error is %v, want kind %v", err, k)
+		t.Fatalf("got error %v, want kind %v", err, k)
 	}
 }
 
@@ -175,26 +176,26 @@ func (s *station) logs(t *testing.T, name id.Object) []storage.Entry {
 	return p.Entries
 }
 
-// serviceState is a hook that holds batches until it is opened.
-type serviceState struct {
-	entered chan []storage.Commit // each batch, as it arrives
-	verdict chan error            // what becomes of it
+// commitGate is a storage hook that blocks each batch until the test supplies its result.
+type commitGate struct {
+	entered chan []storage.Commit // receives each batch as it arrives
+	verdict chan error            // the result for the next batch
 }
 
-func newGate() *serviceState {
-	return &serviceState{entered: make(chan []storage.Commit, 100), verdict: make(chan error, 100)}
+func newGate() *commitGate {
+	return &commitGate{entered: make(chan []storage.Commit, 100), verdict: make(chan error, 100)}
 }
 
-func (g *serviceState) hook(_ context.Context, c []storage.Commit) error {
+func (g *commitGate) hook(_ context.Context, c []storage.Commit) error {
 	g.entered <- append([]storage.Commit(nil), c...)
 	return <-g.verdict
 }
 
-// hold has a call of an object run until the gate opens: it reads its log, of which an entry is on its way.
-func (s *station) hold(t *testing.T, g *serviceState, object id.Object) <-chan outcome {
+// hold starts a call that blocks until the gate opens, because the call reads the object's log while a log entry is in flight.
+func (s *station) hold(t *testing.T, g *commitGate, object id.Object) <-chan outcome {
 	t.Helper()
 	s.put(t, object, `
-function POST() log.info("on its way") end
+function POST() log.info("in flight") end
 function GET() return #log.query{} end
 function PUT() state.set("ran", true) end
 function DELETE() return { count = state.get("ran") and 1 or 0 } end`)
@@ -209,19 +210,19 @@ function DELETE() return { count = state.get("ran") and 1 or 0 } end`)
 	return held
 }
 
-// await fails the test if nothing comes.
+// await receives from c, or fails the test after a timeout.
 func await[T any](t *testing.T, c <-chan T) T {
 	t.Helper()
 	select {
 	case v := <-c:
 		return v
 	case <-time.After(testenv.Patience):
-		t.Fatal("nothing came")
+		t.Fatal("timed out waiting on a channel")
 		panic("unreachable")
 	}
 }
 
-// outcome is what a call in the background gave.
+// outcome is the result of a background call.
 type outcome struct {
 	result model.Result
 	err    error
@@ -236,17 +237,17 @@ func (s *station) start(name id.Object, method string, query ...model.Field) <-c
 	return c
 }
 
-// until polls a condition.
+// until polls until a condition is true, or fails the test after a timeout.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("this did not happen: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// goroutine gives the number of the one that runs.
+// goroutine returns the ID of the current goroutine.
 func goroutine() string {
 	stack := make([]byte, 64)
 	return strings.Fields(string(stack[:runtime.Stack(stack, false)]))[1]

@@ -77,7 +77,7 @@ func TestFailedCallChangesNothingAndKeepsItsLog(t *testing.T) {
 			s := newStation(t, limits, nil)
 			s.put(t, "c", counter)
 			if got := s.mustCount(t, "c", "GET"); got != 1 {
-				t.Fatalf("the first count is %d", got)
+				t.Fatalf("count = %d, want 1", got)
 			}
 			_, err := s.call("c", "POST", model.Field{Name: "how", Value: how})
 			wantKind(t, err, want.kind)
@@ -92,16 +92,18 @@ func TestFailedCallChangesNothingAndKeepsItsLog(t *testing.T) {
 			if len(entries) != 3 || entries[1].Message != "before" {
 				t.Fatalf("the log is %+v; want the first call's entry, the failed call's, and its error", entries)
 			}
-			if e := entries[2]; e.Level != want.level || !strings.Contains(e.Message, want.text) || !strings.Contains(string(e.Fields), `"request_id":"r1"`) {
-				t.Errorf("the error's entry is %+v", e)
+			e := entries[2]
+			if e.Level != want.level || !strings.Contains(e.Message, want.text) ||
+				!strings.Contains(string(e.Fields), `"request_id":"r1"`) {
+				t.Errorf("unexpected error entry %+v", e)
 			}
 		})
 	}
 }
 
-// An answer leaves when its commit is acknowledged and not before, and so
-// does an answer that only read what that commit wrote.
-func TestNothingLeavesBeforeItIsDurable(t *testing.T) {
+// TestResponsesWaitForDurability checks that a call responds only after its commit is acknowledged. The same applies to
+// a call that only read that commit's changes.
+func TestResponsesWaitForDurability(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	s.put(t, "c", counter)
@@ -110,29 +112,29 @@ func TestNothingLeavesBeforeItIsDurable(t *testing.T) {
 	await(t, g.entered)
 	read := s.start("c", "PUT")
 	if got := s.mustCount(t, "other", "PUT"); got != 0 { // another object's reads do not wait
-		t.Errorf("the other object's count is %d", got)
+		t.Errorf("the other object's count = %d, want 0", got)
 	}
 	select {
 	case o := <-write:
-		t.Fatalf("the write answered %s before it was durable", o.result.Body)
+		t.Fatalf("the write returned %s before it was durable", o.result.Body)
 	case o := <-read:
-		t.Fatalf("the read answered %s before what it read was durable", o.result.Body)
+		t.Fatalf("the read returned %s before its data was durable", o.result.Body)
 	case <-time.After(50 * time.Millisecond):
 	}
 	g.verdict <- nil
 	for _, c := range []<-chan outcome{write, read} {
 		if o := await(t, c); o.err != nil || count(t, o.result) != 1 {
-			t.Errorf("answer %s, %v", o.result.Body, o.err)
+			t.Errorf("got %s, %v; want count 1", o.result.Body, o.err)
 		}
 	}
 }
 
-// A commit that fails takes down everything that was built on it, and nothing
-// else; the object then goes on from what storage holds.
-func TestFailedCommitDiscardsWhatWasBuiltOnIt(t *testing.T) {
+// TestFailedCommitDiscardsDependentCommits checks that when a commit fails, only the commits that build on it also
+// fail. The object then continues from the stored state.
+func TestFailedCommitDiscardsDependentCommits(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
-	p := s.pause(t, "c", counter) // which says when a call begins
+	p := s.pause(t, "c", counter) // reports when each call starts
 	s.put(t, "other", counter)
 	calls := []<-chan outcome{s.start("c", "GET")}
 	await(t, g.entered)
@@ -148,12 +150,12 @@ func TestFailedCommitDiscardsWhatWasBuiltOnIt(t *testing.T) {
 	g.verdict <- errs.New(errs.Unavailable, "", "disk full")
 	for i, c := range calls {
 		if o := await(t, c); errs.From(o.err).HTTPStatus() != 503 {
-			t.Errorf("call %d gave %s, %v; want a 503", i, o.result.Body, o.err)
+			t.Errorf("call %d returned %s, %v; want a 503", i, o.result.Body, o.err)
 		}
 	}
 	g.verdict <- nil
 	if batch := await(t, g.entered); len(batch) != 1 || batch[0].Object != "other" {
-		t.Errorf("what was built on the failed commit was sent: %+v", batch)
+		t.Errorf("a commit that builds on the failed one was sent: %+v", batch)
 	}
 	if o := await(t, other); o.err != nil {
 		t.Errorf("the other object's call failed: %v", o.err)
@@ -164,9 +166,9 @@ func TestFailedCommitDiscardsWhatWasBuiltOnIt(t *testing.T) {
 	}
 }
 
-// A commit whose acknowledgement is lost is not promised; the state is then
-// what storage holds, and no later commit is lost or refused.
-func TestLostAcknowledgement(t *testing.T) {
+// TestLostAcknowledgment checks that a commit without an acknowledgment has an unknown outcome. The object then continues from
+// the stored state, and later commits succeed.
+func TestLostAcknowledgment(t *testing.T) {
 	lose := make(chan bool, 10)
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) {
 		m.AfterCommit = func(context.Context, []storage.Commit) error {
@@ -186,7 +188,7 @@ func TestLostAcknowledgement(t *testing.T) {
 	}
 }
 
-// What waits behind a commit that storage does not take reads storage again.
+// TestFailedCommitBeforeAQueuedCall checks that a call that is queued behind a rejected commit reloads the state.
 func TestFailedCommitBeforeAQueuedCall(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
@@ -194,7 +196,7 @@ func TestFailedCommitBeforeAQueuedCall(t *testing.T) {
 	first := s.start("c", "GET")
 	await(t, g.entered)
 	hold := make(chan struct{})
-	go s.Hold(context.Background(), "c", func() { <-hold }) //nolint:errcheck // it gives none
+	go s.Hold(context.Background(), "c", func() { <-hold }) //nolint:errcheck // it cannot fail
 	until(t, "the mailbox is held", func() bool { return s.Busy("c") })
 	second := s.start("c", "GET")
 	until(t, "the second call waits", func() bool { return s.Queued("c") == 1 })
@@ -206,7 +208,7 @@ func TestFailedCommitBeforeAQueuedCall(t *testing.T) {
 	await(t, g.entered)
 	g.verdict <- nil
 	if o := await(t, second); o.err != nil || count(t, o.result) != 1 {
-		t.Errorf("the call behind gives %s, %v", o.result.Body, o.err)
+		t.Errorf("the queued call returned %s, %v; want count 1", o.result.Body, o.err)
 	}
 }
 
@@ -219,7 +221,7 @@ func TestStorageDownRefusesWritesAndServesWarmReads(t *testing.T) {
 		_, err := s.call("c", "GET")
 		wantKind(t, err, errs.Unavailable)
 		if got := s.mustCount(t, "c", "PUT"); got != 1 {
-			t.Fatalf("a warm read gives %d, want 1", got)
+			t.Fatalf("a warm read returned %d, want 1", got)
 		}
 	}
 	s.disk.down.Store(false)
@@ -228,7 +230,7 @@ func TestStorageDownRefusesWritesAndServesWarmReads(t *testing.T) {
 	}
 }
 
-func TestSlowStorageIsNotPromised(t *testing.T) {
+func TestSlowStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
 		s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
@@ -238,7 +240,7 @@ func TestSlowStorageIsNotPromised(t *testing.T) {
 		_, err = s.call("c", "PUT")
 		wantKind(t, err, errs.Unavailable)
 		g.verdict <- nil
-		until(t, "the read is answered", func() bool {
+		until(t, "the read succeeds", func() bool {
 			r, err := s.call("c", "PUT")
 			return err == nil && count(t, r) == 1
 		})
@@ -248,10 +250,10 @@ func TestSlowStorageIsNotPromised(t *testing.T) {
 func TestUnknownObjectStationAndMethod(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "c", counter)
-	_, err := s.call("nobody", "GET")
+	_, err := s.call("missing", "GET")
 	wantKind(t, err, errs.NotFound)
 	if _, err = s.Invoke(t.Context(), model.Call{Object: "c", Method: "GET", Station: "s1"}); err != nil {
-		t.Errorf("a call @ this station: %v", err)
+		t.Errorf("a call that names this station failed: %v", err)
 	}
 	_, err = s.call("c", "PATCH")
 	wantKind(t, err, errs.MethodNotAllowed)
@@ -260,7 +262,7 @@ func TestUnknownObjectStationAndMethod(t *testing.T) {
 	}
 }
 
-// The request id and the version in an entry are the station's word, whatever the script says.
+// TestOriginCannotBeForged checks that a script cannot override the request ID or the version in a log entry.
 func TestOriginCannotBeForged(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "c", `
@@ -294,11 +296,11 @@ func TestState(t *testing.T) {
 	if err != nil || len(p) != 4 || more {
 		t.Errorf("all: %+v, %v", p, err)
 	}
-	_, _, err = s.State(t.Context(), model.StateQuery{Object: "nobody"})
+	_, _, err = s.State(t.Context(), model.StateQuery{Object: "missing"})
 	wantKind(t, err, errs.NotFound)
 }
 
-// Close answers what has begun and refuses what has not.
+// TestCloseDrains checks that Close finishes running calls and rejects new ones.
 func TestCloseDrains(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
@@ -308,22 +310,22 @@ func TestCloseDrains(t *testing.T) {
 	await(t, g.entered)
 	closed := make(chan error, 1)
 	go func() { closed <- s.Close(context.Background()) }()
-	until(t, "new calls are refused", func() bool {
+	until(t, "new calls are rejected", func() bool {
 		_, err := s.call("other", "PUT")
 		return errs.Is(err, errs.Unavailable) && errs.From(err).Code == "stopping"
 	})
 	g.verdict <- nil
 	if o := await(t, first); o.err != nil || count(t, o.result) != 1 {
-		t.Errorf("the call in flight gave %s, %v", o.result.Body, o.err)
+		t.Errorf("the call in flight returned %s, %v", o.result.Body, o.err)
 	}
 	if err := await(t, closed); err != nil {
 		t.Error(err)
 	}
 }
 
-// A large commit has a batch of its own, and takes turns with those of other objects; but none
-// of an object goes before another of that object.
-func TestLargeCommitsLetOthersPass(t *testing.T) {
+// TestLargeCommitsAlternate checks that a large commit gets its own batch and alternates with other objects' commits, while
+// each object's commits stay in order.
+func TestLargeCommitsAlternate(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	for _, name := range []id.Object{"a", "b", "c", "d"} {
@@ -345,9 +347,10 @@ func TestLargeCommitsLetOthersPass(t *testing.T) {
 		g.verdict <- nil
 		batch := await(t, g.entered)
 		if len(batch) != 1 {
-			t.Errorf("a batch of %d", len(batch))
+			t.Errorf("batch size = %d, want 1", len(batch))
 		}
-		if order = append(order, batch...); n == 0 {
+		order = append(order, batch...)
+		if n == 0 {
 			calls = append(calls, s.start("d", "GET"))
 			until(t, "the call has run", func() bool { return s.Inflight("d") == 1 })
 		}

@@ -49,14 +49,14 @@ func TestFullMailboxIsBusy(t *testing.T) {
 	s := newStation(t, limits, func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	s.put(t, "c", counter)
 	var calls []<-chan outcome
-	for range 3 { // each leaves a commit that storage has not answered
+	for range 3 { // each call leaves an unacknowledged commit
 		calls = append(calls, s.start("c", "GET"))
-		until(t, "it has run", func() bool { return s.Inflight("c") == len(calls) })
+		until(t, "the call has run", func() bool { return s.Inflight("c") == len(calls) })
 	}
 	_, err := s.call("c", "GET")
 	wantKind(t, err, errs.Busy)
 	if errs.From(err).RetryAfter <= 0 {
-		t.Error("a full mailbox does not say when to come back")
+		t.Error("the error for a full mailbox has no RetryAfter")
 	}
 	g.verdict <- nil
 	g.verdict <- nil
@@ -71,14 +71,15 @@ func TestFullMailboxIsBusy(t *testing.T) {
 	}
 }
 
-// A call whose time ends in the queue never runs.
+// TestQueuedCallTimesOut checks that a call that times out in the queue never runs.
 func TestQueuedCallTimesOut(t *testing.T) {
 	g := newGate()
 	limits := kernel.DefaultLimits()
 	limits.Time, limits.MaxTime = time.Hour, time.Hour
 	s := newStation(t, limits, func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	held := s.hold(t, g, "c")
-	_, err := s.Invoke(t.Context(), model.Call{Object: "c", Method: "PUT", Deadline: time.Now().Add(20 * time.Millisecond)}) // while the gate is closed
+	// The gate is still closed.
+	_, err := s.Invoke(t.Context(), model.Call{Object: "c", Method: "PUT", Deadline: time.Now().Add(20 * time.Millisecond)})
 	wantKind(t, err, errs.Timeout)
 	close(g.verdict)
 	if o := await(t, held); o.err != nil {
@@ -89,26 +90,26 @@ func TestQueuedCallTimesOut(t *testing.T) {
 	}
 }
 
-// A call that ran out of time is told so, once its log is durable, although
-// its time is over by then.
+// TestTimedOutCallWaitsForItsLog checks that a timed-out call returns an error only once the call's log entries are
+// durable, even though the deadline has passed.
 func TestTimedOutCallWaitsForItsLog(t *testing.T) {
 	g := newGate()
 	limits := kernel.DefaultLimits()
-	limits.Time = time.Second // in which the call begins, on a busy machine too
+	limits.Time = time.Second // long enough for the call to start on a busy machine
 	s := newStation(t, limits, func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	s.put(t, "c", counter)
 	spin := s.start("c", "POST", model.Field{Name: "how", Value: "spin"})
-	await(t, g.entered) // the commit of what it logged, after its time
+	await(t, g.entered) // the call's log entries are committed after the deadline
 	select {
 	case o := <-spin:
-		t.Fatalf("answered %v before the log was durable", o.err)
+		t.Fatalf("got %v before the log was durable", o.err)
 	case <-time.After(20 * time.Millisecond):
 	}
 	g.verdict <- nil
 	wantKind(t, await(t, spin).err, errs.Timeout)
 }
 
-// What storage has not acknowledged is bounded for the station as a whole.
+// TestPendingBytesAreBounded checks that the size of unacknowledged commits is limited across all objects.
 func TestPendingBytesAreBounded(t *testing.T) {
 	g := newGate()
 	limits := kernel.DefaultLimits()
@@ -121,16 +122,16 @@ func TestPendingBytesAreBounded(t *testing.T) {
 		await(t, g.entered)
 		_, err := s.call("b", "GET")
 		if e := errs.From(err); e == nil || e.Code != "storage_behind" {
-			t.Fatalf("round %d: a commit over the bound gives %v", n, err)
+			t.Fatalf("round %d: got %v, want storage_behind", n, err)
 		}
 		g.verdict <- nil
 		if o := await(t, first); o.err != nil || count(t, o.result) != n {
-			t.Fatalf("round %d: the first call gave %s, %v", n, o.result.Body, o.err)
+			t.Fatalf("round %d: the first call returned %s, %v", n, o.result.Body, o.err)
 		}
 	}
 	g.verdict <- nil
 	if got := s.mustCount(t, "b", "GET"); got != 1 {
-		t.Errorf("the refused object counts %d, want 1", got)
+		t.Errorf("count after rejected commits = %d, want 1", got)
 	}
 }
 
@@ -156,24 +157,24 @@ function PUT(r) state.set("same", "x") state.set("same", string.rep("x", 1000)) 
 		t.Fatalf("just below the limit: %v", err)
 	}
 	if got := code(set("b", "950")); got != "staged_limit" {
-		t.Errorf("a write over the staged limit gives %q", got)
+		t.Errorf("got %q, want staged_limit", got)
 	}
 	if _, err := s.call("c", "POST"); err != nil {
-		t.Errorf("a key that is written often counts more than once: %v", err)
+		t.Errorf("repeated writes to one key were counted more than once: %v", err)
 	}
 	if _, err := s.call("c", "PUT"); code(err) != "staged_limit" {
-		t.Errorf("a key that grows gives %v", err)
+		t.Errorf("growing a key: got %v, want staged_limit", err)
 	}
 	if got := code(set("b", "500")); got != "state_limit" {
-		t.Errorf("a write over the state limit gives %q", got)
+		t.Errorf("got %q, want state_limit", got)
 	}
 	if err := set("b", "400"); err != nil {
 		t.Errorf("below the state limit, after undone calls: %v", err)
 	}
 }
 
-// More spinning scripts than may run at once do not hold up a short call. On a busy
-// machine their time may end before all of them have had a turn: then they get more.
+// TestSpinningScriptsLeaveRoom checks that a short call runs even if more scripts are spinning than there are slots. On
+// a busy machine the scripts may time out before all of them have run, so the test retries with a longer time limit.
 func TestSpinningScriptsLeaveRoom(t *testing.T) {
 	for spin := 300 * time.Millisecond; ; spin *= 2 {
 		late := spinners(t, spin)
@@ -186,7 +187,8 @@ func TestSpinningScriptsLeaveRoom(t *testing.T) {
 	}
 }
 
-// spinners has scripts spin for so long, and says what has not happened meanwhile.
+// spinners runs scripts that spin for the given duration, and makes one short call. It returns a failure message if any
+// spinning script ended before the short call returned.
 func spinners(t *testing.T, spin time.Duration) (late string) {
 	limits := kernel.DefaultLimits()
 	limits.VMs, limits.Time = 2, time.Minute
@@ -208,7 +210,7 @@ func spinners(t *testing.T, spin time.Duration) (late string) {
 		}()
 		spinning = append(spinning, c)
 	}
-	until(t, "all scripts have had their turn, or one has ended", func() bool {
+	until(t, "all scripts have started, or one has ended", func() bool {
 		for i := range spinners {
 			if !s.Busy(id.Object(fmt.Sprintf("spin%d", i))) {
 				return ended.Load() > 0
@@ -217,10 +219,10 @@ func spinners(t *testing.T, spin time.Duration) (late string) {
 		return true
 	})
 	if got := s.mustCount(t, "short", "GET"); got != 1 {
-		t.Errorf("the short call counts %d", got)
+		t.Errorf("count = %d, want 1", got)
 	}
 	if n := ended.Load(); n > 0 {
-		late = fmt.Sprintf("%d spinning calls ended after %v, before the short one was answered", n, spin)
+		late = fmt.Sprintf("%d spinning calls ended after %v, before the short call returned", n, spin)
 	}
 	for _, c := range spinning {
 		wantKind(t, await(t, c).err, errs.Timeout)
@@ -228,25 +230,28 @@ func spinners(t *testing.T, spin time.Duration) (late string) {
 	return late
 }
 
-// TestLong: the kernel is told of scripts that run for long, and of no others.
-func TestLong(t *testing.T) {
+// TestOnSlowScript checks that OnSlowScript is called for long-running scripts only.
+func TestOnSlowScript(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	var told atomic.Int64
-	s.OnSlowScript = func() { told.Add(1) }
+	var notified atomic.Int64
+	s.OnSlowScript = func() { notified.Add(1) }
 	s.put(t, "c", counter)
-	if s.mustCount(t, "c", "GET"); told.Load() > 0 {
-		t.Error("a call of some microseconds runs for long")
+	s.mustCount(t, "c", "GET")
+	if notified.Load() > 0 {
+		t.Error("OnSlowScript was called for a short call")
 	}
-	until(t, "the kernel is told of a script that spins", func() bool {
+	until(t, "OnSlowScript is called", func() bool {
 		_, err := s.Invoke(t.Context(), model.Call{
-			Object: "c", Method: "POST", Query: []model.Field{{Name: "how", Value: "spin"}}, Deadline: time.Now().Add(100 * time.Millisecond),
+			Object: "c", Method: "POST", Query: []model.Field{{Name: "how", Value: "spin"}},
+			Deadline: time.Now().Add(100 * time.Millisecond),
 		})
 		wantKind(t, err, errs.Timeout)
-		return told.Load() > 0
+		return notified.Load() > 0
 	})
 }
 
-// Calls that hold much memory do not all wait for hashes at once: the station would run out of it.
+// TestFewLargeCallsWaitAtOnce checks that only a few calls with large VMs wait for hashes at once, so that the station does
+// not run out of memory.
 func TestFewLargeCallsWaitAtOnce(t *testing.T) {
 	limits := generousLimits()
 	limits.VMs = 1
@@ -258,12 +263,12 @@ function POST()
   return #form
 end`)
 	var all []<-chan outcome
-	for range 2 { // the second one keeps its turn
+	for range 2 { // the second call stays in the mailbox
 		all = append(all, s.start("c", "POST"))
 		await(t, p.began)
 	}
 	all = append(all, s.start("c", "POST"))
-	until(t, "the third call has come", func() bool { return s.Queued("c") == 1 || len(p.began) == 1 })
+	until(t, "the third call has arrived", func() bool { return s.Queued("c") == 1 || len(p.began) == 1 })
 	if len(p.began) == 1 {
 		t.Error("three large calls wait at once")
 	}

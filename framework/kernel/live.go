@@ -11,14 +11,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// live is an object's current state in memory. Values keep their stored encoding, so they read the same whether the
-// object was warm or cold.
+// live is an object's current state in memory. Values keep their stored encoding, so a read returns the same result
+// whether the object was warm or cold.
 type live struct {
 	state   table[item]
 	files   *table[file] // file metadata; nil until first needed
 	info    storage.ObjectInfo
-	boot    uint64 // boot number of the storage that it was loaded from
-	entries uint64 // highest log entry sequence of that boot at load time
+	boot    uint64 // the storage's boot number when this state was loaded
+	entries uint64 // highest log sequence number with that boot number when this state was loaded
 }
 
 // item is a key's value.
@@ -51,8 +51,8 @@ func (l *live) get(key string) ([]byte, bool) {
 	return i.value, ok
 }
 
-// scan yields the keys with a prefix in byte order or its reverse, starting after the key after if that is not empty.
-// It skips reserved keys.
+// scan yields the keys with the given prefix in ascending or descending byte order, skipping reserved keys. If the
+// after argument is not empty, the scan resumes past that key.
 func (l *live) scan(prefix, after string, reverse bool, yield func(key string, value []byte) bool) {
 	step := func(key string, i item) bool {
 		if !strings.HasPrefix(key, prefix) {
@@ -75,9 +75,9 @@ func (l *live) scan(prefix, after string, reverse bool, yield func(key string, v
 	l.state.all.Ascend(max(prefix, after, jobs.End), step)
 }
 
-// build returns the next commit for a transaction's changes, without modifying l. Its log entries have no IDs yet. Its
-// stamp is later than all of the object's stamps, which may come from a clock that was ahead, either here or where the
-// object was exported.
+// build returns the next commit for a transaction's changes, without modifying l. The commit's log entries have no IDs
+// yet. Its stamp is later than all of the object's existing stamps, even those from a clock that was running ahead on
+// this station or on the one that exported the object.
 func (l *live) build(station id.Station, at hlc.Time, epoch uint64, tx *transaction) storage.Commit {
 	at = max(at, l.highest()+1)
 	stamp := hlc.Stamp{Time: at, Station: station}
@@ -109,14 +109,14 @@ func (l *live) applied(c *storage.Commit) {
 		change := &c.State[i]
 		l.state.apply(change.Key, item{change.Value, change.Stamp}, change.Deleted)
 	}
-	for i := range c.Files { // from now on their content is read by name, not from the upload
+	for i := range c.Files { // from now on, each file is read by name, not from its upload
 		l.files.apply(c.Files[i].Name, file{File: c.Files[i].File}, c.Files[i].Deleted)
 	}
 	l.forgot(c.Forget)
 	l.info.Incarnation, l.info.Sequence, l.info.Position = c.Incarnation, c.Sequence, c.Position
 	l.info.Due = c.Due
-	if c.Runs != "" {
-		l.info.Runs = c.Runs
+	if c.Sessions != "" {
+		l.info.Sessions = c.Sessions
 	}
 	if c.Version != nil {
 		l.info.Head, l.info.Hash = c.Version.Number, c.Version.Hash
@@ -126,7 +126,7 @@ func (l *live) applied(c *storage.Commit) {
 	}
 }
 
-// page returns a page of the state, and whether more rows follow.
+// page returns a page of the state and reports whether more rows follow.
 func (l *live) page(q model.StateQuery) (page []model.StateRow, more bool) {
 	if group := q.Group(q.After); group != "" && !q.Reverse {
 		q.After = group + "\xff" // sorts after all keys in the group, because keys are UTF-8
@@ -138,10 +138,12 @@ func (l *live) page(q model.StateQuery) (page []model.StateRow, more bool) {
 			page[len(page)-1].Count++
 			return true
 		}
-		if more = q.Limit > 0 && len(page) == q.Limit; more {
+		more = q.Limit > 0 && len(page) == q.Limit
+		if more {
 			return false
 		}
-		if last = group; group != "" {
+		last = group
+		if group != "" {
 			page = append(page, model.StateRow{Key: group, Count: 1})
 		} else {
 			page = append(page, model.StateRow{Key: key, Value: value})

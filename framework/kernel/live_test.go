@@ -13,14 +13,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestScan compares scan with a sorted slice, for keys and bounds that are
-// near each other.
+// TestScan compares scan with a sorted slice, using keys and bounds that are close to each other.
 func TestScan(t *testing.T) {
 	text := rapid.StringOfN(rapid.SampledFrom([]rune{'a', 'b', 'ÿ', '\U0010ffff'}), 0, 3, -1)
 	rapid.Check(t, func(t *rapid.T) {
 		l := newLive(storage.Object{})
 		var keys []string
-		for _, k := range rapid.SliceOfDistinct(text.Filter(func(s string) bool { return s != "" }), func(s string) string { return s }).Draw(t, "keys") {
+		for _, k := range rapid.SliceOfDistinct(text.Filter(nonEmpty), rapid.ID[string]).Draw(t, "keys") {
 			l.state.put(k, item{value: []byte(k)})
 			keys = append(keys, k)
 		}
@@ -52,19 +51,26 @@ func TestScan(t *testing.T) {
 	})
 }
 
-// TestGroups reads pages of a state with groups until there are no more: together they are all keys, each once, and the
-// groups count the others.
+func nonEmpty(s string) bool { return s != "" }
+
+// TestGroups checks that paging through grouped state covers every key exactly once, either as a row or in a group's
+// count.
 func TestGroups(t *testing.T) {
 	text := rapid.StringOfN(rapid.SampledFrom([]rune{'a', ':', '\U0010ffff'}), 0, 4, -1)
 	rapid.Check(t, func(t *rapid.T) {
 		var l live
-		keys := rapid.SliceOfDistinct(text.Filter(func(s string) bool { return s != "" }), func(s string) string { return s }).Draw(t, "keys")
+		keys := rapid.SliceOfDistinct(text.Filter(nonEmpty), rapid.ID[string]).Draw(t, "keys")
 		for _, k := range keys {
 			l.state.all.Set(k, item{value: []byte(k)})
 		}
 		slices.Sort(keys)
-		q := model.StateQuery{Prefix: text.Draw(t, "prefix"), Delimiter: rapid.SampledFrom([]string{"", ":", "::", "a"}).Draw(t, "delimiter"), Limit: rapid.IntRange(0, 3).Draw(t, "limit")}
-		if q.Reverse = rapid.Bool().Draw(t, "reverse"); q.Reverse {
+		q := model.StateQuery{
+			Prefix:    text.Draw(t, "prefix"),
+			Delimiter: rapid.SampledFrom([]string{"", ":", "::", "a"}).Draw(t, "delimiter"),
+			Limit:     rapid.IntRange(0, 3).Draw(t, "limit"),
+			Reverse:   rapid.Bool().Draw(t, "reverse"),
+		}
+		if q.Reverse {
 			slices.Reverse(keys)
 		}
 		var want, got []model.StateRow
@@ -87,7 +93,8 @@ func TestGroups(t *testing.T) {
 			if page, more = l.page(q); q.Limit > 0 && len(page) > q.Limit || more && len(page) == 0 {
 				t.Fatalf("a page has %d rows", len(page))
 			}
-			if got = append(got, page...); more {
+			got = append(got, page...)
+			if more {
 				q.After = page[len(page)-1].Key
 			}
 		}
@@ -97,39 +104,43 @@ func TestGroups(t *testing.T) {
 	})
 }
 
-// A failure that is told late, of a state that was replaced meanwhile, does
-// not touch the new one, on which other commits may be on their way.
+// TestLateFailureSparesTheNewState checks that a late commit failure for a state that was already replaced does not affect the new
+// state, which may have commits in flight.
 func TestLateFailureSparesTheNewState(t *testing.T) {
 	old, present := &live{}, &live{}
 	o := &object{live: present, queue: []*task{{}, {}}, d: &Dispatcher{warm: &warmCache{}}}
 	o.fail(old)
-	if o.next(); o.live != present {
+	o.next()
+	if o.live != present {
 		t.Error("the failure of an old state dropped the new one")
 	}
 	o.fail(present)
-	if o.next(); o.live != nil {
+	o.next()
+	if o.live != nil {
 		t.Error("the failed state is still there")
 	}
 }
 
-// TestForgetIsRare: an object that deletes all the time does not look at its deletions with each commit.
+// TestForgetIsRare checks that an object that deletes constantly does not scan its tombstones on every commit.
 func TestForgetIsRare(t *testing.T) {
 	l, at, n := newLive(storage.Object{}), hlc.Time(1<<40), 0
 	for range 10_000 {
-		at += 20 << 16 // ms
+		at += 20 << 16 // 20 ms
 		c := storage.Commit{Stamp: hlc.Stamp{Time: at, Station: "s"}, Forget: l.forget(at, retention{0, tombstoneTime})}
 		c.State = []storage.StateChange{{Key: c.Stamp.String(), Deleted: true, Stamp: c.Stamp}}
-		if l.applied(&c); c.Forget > 0 {
+		l.applied(&c)
+		if c.Forget > 0 {
 			n++
 		}
 	}
 	if n < 2 || n > 4 || len(l.state.tombstones) > 6000 {
-		t.Errorf("in 200 seconds it forgot %d times, and has %d deletions of 3,000 a minute", n, len(l.state.tombstones))
+		t.Errorf("in 200 seconds, tombstones were dropped %d times and %d remain; want 2 to 4 times and at most 6,000",
+			n, len(l.state.tombstones))
 	}
 }
 
-// TestStampsSurviveUndo: whatever calls set, delete and take back, each key has the
-// stamp of its last committed change.
+// TestStampsSurviveUndo checks that each key has the stamp of its last committed change, after any sequence of sets,
+// deletes and rollbacks.
 func TestStampsSurviveUndo(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := newLive(storage.Object{State: []storage.StateChange{

@@ -15,8 +15,8 @@ type Load struct {
 	Longest      int // calls queued in the fullest mailbox
 	Running      int // running scripts
 	VMs          int // cached and running VMs
-	PendingBytes int // bytes of commits that storage has not answered
-	Warm         int // bytes of warm objects, see Limits.Warm
+	PendingBytes int // bytes of commits that storage has not acknowledged
+	Warm         int // memory used by warm objects, in bytes; see Limits.Warm
 }
 
 func (d *Dispatcher) mailboxes() []*object {
@@ -48,10 +48,10 @@ func (d *Dispatcher) Load() Load {
 type Backlog struct {
 	Object id.Object
 	Calls  int
-	Oldest time.Time // when the first of them arrived
+	Oldest time.Time // arrival time of the oldest waiting call
 }
 
-// Backlogs returns the open objects with a call that has been waiting since before a time.
+// Backlogs returns the backlog of each open object in which a call has been waiting since before the given time.
 func (d *Dispatcher) Backlogs(before time.Time) (list []Backlog) {
 	for _, o := range d.mailboxes() {
 		if b := o.backlog(); b.Calls > 0 && b.Oldest.Before(before) {
@@ -85,7 +85,7 @@ func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// o.live is read only if the object is not busy, when no worker can change it.
+	// o.live is read only while the object is not busy, because no worker can change o.live then.
 	return model.Status{
 		Running: o.busy || o.waiting+o.running > 0,
 		Queued:  len(o.queue),

@@ -9,9 +9,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// The write lock lets a call detach from the mailbox without the risk of a conflict. A task that runs in the mailbox
-// excludes all others and needs no lock. A detached call that holds the lock (object.lock) excludes only writers: the
-// mailbox leaves them in its queue, in order of arrival, and runs the other tasks.
+// The write lock lets a call detach from the mailbox without risking a conflict. A task that runs in the mailbox
+// excludes all other tasks and needs no lock. A detached call that holds the lock (object.lock) excludes only writers:
+// the mailbox keeps writers queued in order of arrival and runs the remaining tasks.
 
 // LockForWrite implements model.Object.
 func (tx *transaction) LockForWrite() error {
@@ -36,8 +36,8 @@ func (tx *transaction) beginWrite() error {
 	return tx.ensureAttached(true)
 }
 
-// detachIfLocked detaches a call that is about to write while another call holds the write lock, so that it waits in
-// reattach.
+// detachIfLocked detaches a call that is about to write while another call holds the write lock. The detached call then
+// waits for the lock in reattach.
 func (tx *transaction) detachIfLocked() error {
 	o := tx.o
 	o.mu.Lock()
@@ -50,7 +50,7 @@ func (tx *transaction) detachIfLocked() error {
 }
 
 // writes reports whether the finished call has to wait for the write lock. Log entries count as changes once the script
-// reads its log, but a read that logs does not wait for another call's request.
+// reads its log, but a call that only reads and logs never waits for another call's HTTP request.
 func (tx *transaction) writes() bool {
 	if !tx.changes() {
 		return false
@@ -61,13 +61,13 @@ func (tx *transaction) writes() bool {
 	return o.lock == nil || !o.lock.sideEffects || tx.changesData()
 }
 
-// wantsLock reports whether the call takes the write lock when it detaches: it must not be rerun, or has been already.
+// wantsLock reports whether the call acquires the write lock on detaching: the call must not be rerun, or has already been rerun.
 func (tx *transaction) wantsLock() bool {
 	return tx.locked || tx.task.retries > 0 && tx.task.writer
 }
 
-// blocks reports whether the write lock keeps a task in the queue. Jobs always write. Other calls start, and wait only
-// once they turn out to be writers. The caller holds o.mu.
+// blocks reports whether the write lock keeps a task in the queue. Jobs always count as writers. Other calls are
+// allowed to start, and wait only if they try to write. The caller holds o.mu.
 func (o *object) blocks(t *task) bool {
 	return o.lock != nil && (t.exclusive || t.data && !t.passesLock || t.call != nil && t.call.Job != nil)
 }
@@ -77,7 +77,7 @@ func (o *object) firstRunnable() int {
 	return slices.IndexFunc(o.queue, func(t *task) bool { return !o.blocks(t) })
 }
 
-// awaitUnlocked waits until no call holds the write lock of an object.
+// awaitUnlocked waits until no call holds the object's write lock.
 func (d *Dispatcher) awaitUnlocked(ctx context.Context, name id.Object) error {
 	return d.onMailbox(ctx, name, task{
 		rank:       rankInternal,
@@ -87,12 +87,12 @@ func (d *Dispatcher) awaitUnlocked(ctx context.Context, name id.Object) error {
 	})
 }
 
-// outcomeUnknown returns the error of a call that had an effect outside its object and then could not finish.
+// outcomeUnknown returns the error for a call that caused an external side effect and then could not finish.
 func outcomeUnknown(cause error) error {
 	if errs.Is(cause, errs.Unknown) {
 		return cause
 	}
 	return errs.Wrap(errs.Unknown, "kernel", cause,
-		"The call sent a request or changed another object, and then could not finish. Its own changes were not saved. "+
+		"The call sent a request or changed another object, and then could not finish. Changes to its own object were not saved. "+
 			"Check what took effect before you retry.")
 }

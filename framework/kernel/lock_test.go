@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// checkout sends a request whose body depends on the state, so a rerun could not reuse the response.
+// checkout is a script that sends a request whose body depends on the state, so a rerun cannot reuse the response.
 const checkout = `
 function GET(request)
   if request.how == "log" then log.query{} error("logged") end
@@ -40,10 +40,10 @@ end
 function DELETE() schedule.after(0, "PUT") end`
 
 // withCheckout runs a test on a fake clock, with the objects "shop" and "front".
-func withCheckout(t *testing.T, test func(*testing.T, *station, *partner)) {
+func withCheckout(t *testing.T, test func(*testing.T, *station, *fakeServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		p := newPartner()
+		p := newFakeServer()
 		s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: kernel.DefaultLimits(), Outgoing: p})
 		s.put(t, "shop", checkout)
 		s.put(t, "front", checkout)
@@ -51,16 +51,16 @@ func withCheckout(t *testing.T, test func(*testing.T, *station, *partner)) {
 	})
 }
 
-// wantRequests fails unless the partner has received exactly these bodies since the last check.
-func (p *partner) wantRequests(t *testing.T, want ...string) {
+// wantRequests fails unless the server has received exactly these bodies since the last check.
+func (p *fakeServer) wantRequests(t *testing.T, want ...string) {
 	t.Helper()
 	synctest.Wait()
 	var got []string
-	for len(p.asked) > 0 {
-		got = append(got, <-p.asked)
+	for len(p.requests) > 0 {
+		got = append(got, <-p.requests)
 	}
 	if !slices.Equal(got, want) {
-		t.Fatalf("the partner received %q, want %q", got, want)
+		t.Fatalf("the server received %q, want %q", got, want)
 	}
 }
 
@@ -73,7 +73,7 @@ func succeed(t *testing.T, calls ...<-chan outcome) {
 	}
 }
 
-// background runs an operation and waits until it has finished or is blocked.
+// background starts an operation in a goroutine and waits until the operation finishes or blocks.
 func background(operation func() error) <-chan outcome {
 	c := make(chan outcome, 1)
 	go func() { c <- outcome{err: operation()} }()
@@ -84,7 +84,7 @@ func background(operation func() error) <-chan outcome {
 func TestRequestWithSideEffectsIsSentOnce(t *testing.T) {
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE", "OPTIONS"} {
 		t.Run(method, func(t *testing.T) {
-			withCheckout(t, func(t *testing.T, s *station, p *partner) {
+			withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 				var calls []<-chan outcome
 				for range 3 {
 					calls = append(calls, s.start("shop", "POST", model.Field{Name: "method", Value: method}))
@@ -95,7 +95,7 @@ func TestRequestWithSideEffectsIsSentOnce(t *testing.T) {
 					if got := s.mustCount(t, "shop", "GET"); got != n {
 						t.Errorf("a read during request %d got %d, want %d", n+1, got, n)
 					}
-					p.answer <- "ok"
+					p.responses <- "ok"
 				}
 				succeed(t, calls...)
 				p.wantRequests(t)
@@ -104,23 +104,23 @@ func TestRequestWithSideEffectsIsSentOnce(t *testing.T) {
 	}
 }
 
-// If the object has changed since the call began, the call is rerun before it sends anything.
+// TestRerunHappensBeforeTheRequest checks that a call with a stale snapshot is rerun before any request is sent.
 func TestRerunHappensBeforeTheRequest(t *testing.T) {
-	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+	withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 		call := s.start("shop", "POST", how("get first"))
 		p.wantRequests(t, "")
 		s.must(t, "shop", "PUT")
-		p.answer <- "ok"
+		p.responses <- "ok"
 		p.wantRequests(t, "order 101")
-		p.answer <- "ok"
+		p.responses <- "ok"
 		succeed(t, call)
 		p.wantRequests(t)
 	})
 }
 
-// Calls, operators and jobs wait for the write lock, and get it in order of arrival.
+// TestWritersWaitForTheLock checks that calls, operators and jobs wait for the write lock, and acquire it in order of arrival.
 func TestWritersWaitForTheLock(t *testing.T) {
-	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+	withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 		s.must(t, "shop", "DELETE")
 		due, err := s.DueJobs(t.Context(), "shop")
 		if err != nil || len(due) != 1 {
@@ -137,20 +137,20 @@ func TestWritersWaitForTheLock(t *testing.T) {
 		})
 		last := s.start("shop", "POST")
 		synctest.Wait()
-		p.answer <- "ok"
+		p.responses <- "ok"
 		p.wantRequests(t, "receipt 1")
 		if len(operator)+len(job) > 0 {
 			t.Fatal("a writer finished while the call held the lock")
 		}
-		p.answer <- "ok"
+		p.responses <- "ok"
 		p.wantRequests(t, "order 111")
-		p.answer <- "ok"
+		p.responses <- "ok"
 		succeed(t, first, operator, job, last)
 	})
 }
 
 func TestWritersTimeOutBehindTheLock(t *testing.T) {
-	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+	withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 		first := s.start("shop", "POST")
 		p.wantRequests(t, "order 1")
 		second := s.start("shop", "POST")
@@ -158,7 +158,7 @@ func TestWritersTimeOutBehindTheLock(t *testing.T) {
 		if o := <-second; o.err == nil || errs.From(o.err).CodeOf() != "timeout" {
 			t.Errorf("the second call returned %v, want a timeout", o.err)
 		}
-		p.answer <- "ok"
+		p.responses <- "ok"
 		succeed(t, first)
 		p.wantRequests(t)
 		if n := s.mustCount(t, "shop", "GET"); n != 1 {
@@ -167,7 +167,7 @@ func TestWritersTimeOutBehindTheLock(t *testing.T) {
 	})
 }
 
-// A deletion and a move wait until the call has committed.
+// TestDeleteAndMoveWaitForTheLock checks that a deletion and a move wait until the lock holder has committed.
 func TestDeleteAndMoveWaitForTheLock(t *testing.T) {
 	operations := map[string]func(*station) error{
 		"delete": func(s *station) error { return s.Delete(context.Background(), "shop") },
@@ -178,45 +178,47 @@ func TestDeleteAndMoveWaitForTheLock(t *testing.T) {
 	}
 	for name, operation := range operations {
 		t.Run(name, func(t *testing.T) {
-			withCheckout(t, func(t *testing.T, s *station, p *partner) {
+			withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 				call := s.start("shop", "POST")
 				p.wantRequests(t, "order 1")
 				waiting := background(func() error { return operation(s) })
 				if len(waiting) > 0 {
-					t.Fatal("it did not wait")
+					t.Fatal("the operation did not wait for the lock")
 				}
-				p.answer <- "ok"
+				p.responses <- "ok"
 				succeed(t, call, waiting)
 			})
 		})
 	}
 }
 
-// Log entries count as changes once a script reads its log, but they neither wait for the holder nor abort it.
+// TestLoggingReadsContinue checks that writing log entries neither waits for nor aborts the call that holds the write
+// lock, even after a script has read the object's log.
 func TestLoggingReadsContinue(t *testing.T) {
-	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+	withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 		call := s.start("shop", "POST")
 		p.wantRequests(t, "order 1")
 		_, err := s.call("shop", "GET", how("log"))
 		wantKind(t, err, errs.Script)
 		s.must(t, "shop", "GET")
-		p.answer <- "ok"
+		p.responses <- "ok"
 		succeed(t, call)
 		p.wantRequests(t)
 	})
 }
 
-// The caller of an object that sends a request is rerun before the nested call or not at all.
+// TestNestedRequestIsSentOnce checks that when a nested call sends a request, the calling object is rerun either before
+// the nested call or not at all.
 func TestNestedRequestIsSentOnce(t *testing.T) {
-	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+	withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 		call := s.start("front", "PATCH")
 		p.wantRequests(t, "")
 		s.must(t, "front", "PUT")
-		p.answer <- "ok"
+		p.responses <- "ok"
 		p.wantRequests(t, "order 1")
 		writer := s.start("front", "PUT")
 		synctest.Wait()
-		p.answer <- "ok"
+		p.responses <- "ok"
 		succeed(t, call, writer)
 		p.wantRequests(t)
 		if n := s.mustCount(t, "front", "GET"); n != 201 {
@@ -225,7 +227,8 @@ func TestNestedRequestIsSentOnce(t *testing.T) {
 	})
 }
 
-// After the request, no storage failure reruns the call or tells the client to resend it.
+// TestOutcomeIsUnknownAfterTheRequest checks that once an outgoing request has been sent, a storage failure never
+// causes the call to be rerun or the client to be told to retry.
 func TestOutcomeIsUnknownAfterTheRequest(t *testing.T) {
 	refuse := func(kind errs.Kind) func(context.Context, []storage.Commit) error {
 		return func(context.Context, []storage.Commit) error { return errs.New(kind, "", "refused") }
@@ -242,11 +245,11 @@ func TestOutcomeIsUnknownAfterTheRequest(t *testing.T) {
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
-			withCheckout(t, func(t *testing.T, s *station, p *partner) {
+			withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 				call := s.start("shop", "POST")
 				p.wantRequests(t, "order 1")
 				fault(t, s)
-				p.answer <- "ok"
+				p.responses <- "ok"
 				wantKind(t, (<-call).err, errs.Unknown)
 				p.wantRequests(t)
 				s.disk.down.Store(false)
@@ -259,9 +262,9 @@ func TestOutcomeIsUnknownAfterTheRequest(t *testing.T) {
 	}
 }
 
-// A request that the call could not record is not sent.
+// TestNoRequestWhileStorageIsDown checks that no outgoing request is sent while the call would be unable to commit.
 func TestNoRequestWhileStorageIsDown(t *testing.T) {
-	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+	withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 		s.must(t, "shop", "PUT")
 		s.disk.down.Store(true)
 		_, err := s.call("shop", "POST")
@@ -270,9 +273,10 @@ func TestNoRequestWhileStorageIsDown(t *testing.T) {
 	})
 }
 
-// A call that gets the lock just before its deadline still has its time after the request.
+// TestLockWaitLeavesTimeToCommit checks that a call that acquires the lock just before its deadline still has time to
+// commit after sending a request.
 func TestLockWaitLeavesTimeToCommit(t *testing.T) {
-	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+	withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 		s.put(t, "shop", `function POST(_, call)
 			http.fetch{ url = "https://a.example", body = "x" }
 			return { count = math.floor(call.deadline - time.now() + 0.5) }
@@ -281,8 +285,8 @@ func TestLockWaitLeavesTimeToCommit(t *testing.T) {
 		p.wantRequests(t, "x")
 		second := s.start("shop", "POST")
 		time.Sleep(4900 * time.Millisecond)
-		p.answer <- "ok"
-		p.answer <- "ok"
+		p.responses <- "ok"
+		p.responses <- "ok"
 		succeed(t, first)
 		if o := <-second; o.err != nil || count(t, o.result) != 5 {
 			t.Errorf("seconds left after the request: %s, %v; want 5", o.result.Body, o.err)
@@ -291,10 +295,10 @@ func TestLockWaitLeavesTimeToCommit(t *testing.T) {
 }
 
 func TestIdempotentMustBeBoolean(t *testing.T) {
-	withCheckout(t, func(t *testing.T, s *station, _ *partner) {
+	withCheckout(t, func(t *testing.T, s *station, _ *fakeServer) {
 		s.put(t, "shop", `function POST() http.fetch{ url = "https://a.example", body = "x", idempotent = "false" } end`)
 		if _, err := s.call("shop", "POST"); err == nil || !strings.Contains(err.Error(), "idempotent must be true or false") {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want an error about idempotent", err)
 		}
 	})
 }

@@ -40,8 +40,7 @@ func (s *station) notes(t *testing.T, n int) {
 	}
 }
 
-// TestLogQuery asks a store that obeys the contract: each option selects, and
-// an object finds its own entries alone.
+// TestLogQuery checks that each option filters the log entries, and that an object sees only its own entries.
 func TestLogQuery(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "diary", diary)
@@ -71,15 +70,16 @@ func (s *station) wantLog(t *testing.T, object id.Object, want string, query ...
 	}
 }
 
-// TestLogQuerySeesEarlierCalls: what the call itself logged is not there, what
-// the one before logged is, with all its fields.
+// TestLogQuerySeesEarlierCalls checks that a query returns earlier calls' log entries, including all fields, but not
+// the current call's entries.
 func TestLogQuerySeesEarlierCalls(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "diary", diary)
 	s.notes(t, 1)
 	r, err := s.call("diary", "PUT")
 	if got := string(r.Body); err != nil || strings.Contains(got, "staged") ||
-		!strings.HasPrefix(got, `[{"entry_id":"s1.1.1","level":"INFO","message":"note 1","n":"1","request_id":"r1","source_version":1,"timestamp":"`) {
+		!strings.HasPrefix(got, `[{"entry_id":"s1.1.1","level":"INFO","message":"note 1","n":"1",`+
+			`"request_id":"r1","source_version":1,"timestamp":"`) {
 		t.Errorf("got %s, %v", got, err)
 	}
 	r, err = s.call("diary", "PUT")
@@ -88,8 +88,8 @@ func TestLogQuerySeesEarlierCalls(t *testing.T) {
 	}
 }
 
-// TestLogQueryWaitsForPendingCommits: entries whose commit is on its way are
-// waited for, and meanwhile scripts of other objects run.
+// TestLogQueryWaitsForPendingCommits checks that a query waits for in-flight log entries, and that other objects'
+// scripts can run during the wait.
 func TestLogQueryWaitsForPendingCommits(t *testing.T) {
 	g := newGate()
 	limits := kernel.DefaultLimits()
@@ -101,12 +101,12 @@ func TestLogQueryWaitsForPendingCommits(t *testing.T) {
 	await(t, g.entered)
 	query := s.start("diary", "GET")
 	until(t, "the query runs", func() bool { return s.Busy("diary") })
-	if got := s.mustCount(t, "c", "PUT"); got != 0 { // in the only place that there is
-		t.Errorf("the other object's count is %d", got)
+	if got := s.mustCount(t, "c", "PUT"); got != 0 { // this call needs the only slot
+		t.Errorf("the other object's count = %d, want 0", got)
 	}
 	select {
 	case o := <-query:
-		t.Fatalf("the query answered %s, %v before the commit was acknowledged", o.result.Body, o.err)
+		t.Fatalf("the query returned %s, %v before the commit was acknowledged", o.result.Body, o.err)
 	case <-time.After(50 * time.Millisecond):
 	}
 	g.verdict <- nil
@@ -118,27 +118,25 @@ func TestLogQueryWaitsForPendingCommits(t *testing.T) {
 	}
 }
 
-// TestLogQueryEndsAtTheDeadline: a commit that is not acknowledged does not hold
-// the call beyond its time.
+// TestLogQueryEndsAtTheDeadline checks that an unacknowledged commit does not block a query beyond the call's deadline.
 func TestLogQueryEndsAtTheDeadline(t *testing.T) {
 	g := newGate()
 	limits := kernel.DefaultLimits()
-	limits.Time = time.Second // in which the first call begins
+	limits.Time = time.Second // long enough for the first call to start
 	s := newStation(t, limits, func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	s.put(t, "diary", diary)
 	note := s.start("diary", "POST", field("n", "1"))
 	await(t, g.entered)
 	_, err := s.call("diary", "GET")
-	if errs.From(err).HTTPStatus() < 500 { // its log entry is not acknowledged either
-		t.Errorf("got %v", err)
+	if errs.From(err).HTTPStatus() < 500 { // the call's own log entry is not acknowledged either
+		t.Errorf("got %v, want a server error", err)
 	}
 	g.verdict <- nil
 	g.verdict <- nil
 	_ = await(t, note)
 }
 
-// TestLogQueryAfterAFailedCommit: the query does not answer from a log that the
-// script's state is ahead of.
+// TestLogQueryAfterAFailedCommit checks that a query fails if the script's state is ahead of the stored log.
 func TestLogQueryAfterAFailedCommit(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
@@ -157,15 +155,15 @@ func TestLogQueryAfterAFailedCommit(t *testing.T) {
 	s.wantLog(t, "diary", `[[]]`)
 }
 
-// slowLog is a store whose log answers when its caller gives up.
-type slowLog struct{ *disk }
+// slowLog is a store whose log queries block until they are canceled.
+type slowLog struct{ *fakeStore }
 
 func (slowLog) Logs(ctx context.Context, _ storage.LogsQuery) (storage.LogsPage, error) {
 	<-ctx.Done()
 	return storage.LogsPage{}, ctx.Err()
 }
 
-// TestLogQueryDoesNotWaitForAStuckStore: the deadline of the call ends the read.
+// TestLogQueryDoesNotWaitForAStuckStore checks that the call's deadline cancels the read.
 func TestLogQueryDoesNotWaitForAStuckStore(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Time = 100 * time.Millisecond

@@ -11,44 +11,43 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What state promises: an accepted value reads the same wherever it has been, and any
-// other is refused by name. This file generates values of both kinds, and objects that
-// check themselves.
+// A value that the state API accepts must read back unchanged no matter where it was stored. Any other value must be rejected with
+// an error that names the path to the invalid part. This file generates both kinds of values, and the scripts that check them.
 
-// luaValue is a Lua value that state accepts.
+// luaValue is a Lua value that the state API accepts.
 type luaValue struct {
-	Lua  string // an expression that makes it
-	Data any    // the same as encoding/json reads it
+	Lua  string // an expression that evaluates to the value
+	Data any    // the value as encoding/json decodes it
 }
 
-// Check says how JSON text differs from the value; nil where it is equal.
+// Check returns an error if the JSON text differs from the value.
 func (v luaValue) Check(text []byte) error {
 	var got any
 	if err := json.Unmarshal(text, &got); err != nil {
-		return fmt.Errorf("%s is %q, which is no JSON: %w", v.Lua, text, err)
+		return fmt.Errorf("%s encodes as invalid JSON %q: %w", v.Lua, text, err)
 	}
-	if !reflect.DeepEqual(v.Data, got) { // go-cmp takes exponentially long for deep values
-		return fmt.Errorf("%s is %s", v.Lua, text)
+	if !reflect.DeepEqual(v.Data, got) { // go-cmp takes exponential time on deep values
+		return fmt.Errorf("%s encodes as %s", v.Lua, text)
 	}
 	return nil
 }
 
-// luaRefusal is a Lua value that state refuses.
-type luaRefusal struct {
-	Lua  string // an expression that makes it
-	Path string // of the culprit, as the message names it: "value.a[2]"
-	Text string // a part of what the message says of it
+// invalidValue is a Lua value that the state API rejects.
+type invalidValue struct {
+	Lua  string // an expression that evaluates to the value
+	Path string // path to the invalid part, as shown in the error message, such as "value.a[2]"
+	Text string // a substring of the error message
 }
 
-// maxNesting is how many levels of tables a value has at most.
+// maxNesting is the maximum table depth of a value.
 const maxNesting = 128
 
-// luaValues generates values that state accepts.
+// luaValues generates values that the state API accepts.
 func luaValues() *rapid.Generator[luaValue] {
 	return rapid.OneOf(rapid.Custom(func(t *rapid.T) luaValue { return drawValue(t, 4) }), rapid.Custom(drawDeep))
 }
 
-// drawValue gives a value of at most depth levels of tables.
+// drawValue draws a value with at most depth levels of tables.
 func drawValue(t *rapid.T, depth int) luaValue {
 	kinds := []func(*rapid.T) luaValue{drawConstant, drawNumber, drawNumber, drawString, drawString}
 	if depth > 0 {
@@ -88,18 +87,19 @@ func drawString(t *rapid.T) luaValue {
 	return luaValue{quote(s), s}
 }
 
-// text generates valid UTF-8, and what an escape or a file format could trip over.
+// text generates valid UTF-8, including strings that could break escaping or a file format.
 func text() *rapid.Generator[string] {
 	return rapid.OneOf(
 		rapid.String(),
 		rapid.SampledFrom([]string{
-			"", "\x00", "a\tb\nc\rd", `"\`, "\u2028\u2029", "\ufffd", "\ufeff", "é€😀", "\x7f\u0080", "null", "1", "1e5", "</script>", `\u0041`, "\r\n",
+			"", "\x00", "a\tb\nc\rd", `"\`, "\u2028\u2029", "\ufffd", "\ufeff", "é€😀", "\x7f\u0080",
+			"null", "1", "1e5", "</script>", `\u0041`, "\r\n",
 		}),
 		rapid.Map(rapid.IntRange(1, 2000), func(n int) string { return strings.Repeat("long ", n) }),
 	)
 }
 
-// quote gives the Lua literal of any bytes.
+// quote returns a Lua literal for arbitrary bytes.
 func quote(s string) string {
 	var b strings.Builder
 	b.WriteByte('"')
@@ -125,9 +125,10 @@ func drawArray(t *rapid.T, depth int) luaValue {
 	return luaValue{v.Lua + "}", list}
 }
 
-// keys generates the names of fields, those among them that look like others.
+// keys generates field names, including ones that look like numbers, keywords or paths.
 func keys() *rapid.Generator[string] {
-	return rapid.OneOf(rapid.StringMatching(`[a-z_][a-z0-9_]{0,8}`), rapid.SampledFrom([]string{"", "1", "-1", "a b", "end", "é", "\"", "a.b", "\n"}))
+	unusual := []string{"", "1", "-1", "a b", "end", "é", "\"", "a.b", "\n"}
+	return rapid.OneOf(rapid.StringMatching(`[a-z_][a-z0-9_]{0,8}`), rapid.SampledFrom(unusual))
 }
 
 func drawObject(t *rapid.T, depth int) luaValue {
@@ -140,7 +141,7 @@ func drawObject(t *rapid.T, depth int) luaValue {
 	return luaValue{lua + "}", fields}
 }
 
-// drawDeep gives a value of many levels, at most as many as may be.
+// drawDeep draws a deeply nested value within the nesting limit.
 func drawDeep(t *rapid.T) luaValue {
 	n := rapid.OneOf(rapid.IntRange(1, maxNesting), rapid.Just(maxNesting)).Draw(t, "levels")
 	var data any = 1.0
@@ -154,45 +155,43 @@ func nested(levels int) string {
 	return fmt.Sprintf("(function() local t = 1 for i = 1, %d do t = { t } end return t end)()", levels)
 }
 
-// culprits are what makes a value refused, wherever it stands. The path is
-// that within it.
-var culprits = []luaRefusal{
-	{"0/0", "", "NaN is no JSON value"},
-	{"1/0", "", "an infinite number is no JSON value"},
-	{"-1/0", "", "an infinite number is no JSON value"},
-	{"2^53 + 2", "", "whole numbers above 2^53 lose digits"},
-	{"-(2^53) - 2", "", "whole numbers above 2^53 lose digits"},
-	{"1e300", "", "whole numbers above 2^53 lose digits"},
-	{`"\255"`, "", "the string is not UTF-8 at byte 1"},
-	{`"ok\192\175"`, "", "the string is not UTF-8 at byte 3"},
-	{`"\237\160\128"`, "", "the string is not UTF-8 at byte 1"},
-	{"print", "", "a function is no JSON value"},
-	{"function() end", "", "a function is no JSON value"},
-	{"coroutine.create(function() end)", "", "a thread is no JSON value"},
-	{"{ 1, nil, 3 }", "[2]", "a sequence has no holes"},
-	{"{ [3] = 1 }", "[1]", "a sequence has no holes"},
-	{"{ 1, 2, a = 3 }", "", `has the key "a" beside those of a sequence`},
-	{"{ 1, [true] = 3 }", "", "has the key of type boolean beside those of a sequence"},
-	{"{ [1.5] = 1 }", "", "the key 1.5 is no string"},
-	{"{ [0] = 1 }", "", "the key 0 is no string"},
-	{"{ [-1] = 1 }", "", "the key -1 is no string"},
-	{"{ [false] = 1 }", "", "the key of type boolean is no string"},
-	{"{ [print] = 1 }", "", "the key of type function is no string"},
-	{"{ [json.null] = 1 }", "", "the key of type userdata is no string"},
-	{`{ ["\255"] = 1 }`, "", "a key is not UTF-8"},
+// invalidParts lists fragments that make any value containing them invalid. Each Path is relative to its fragment.
+var invalidParts = []invalidValue{
+	{"0/0", "", "NaN cannot be encoded as JSON"},
+	{"1/0", "", "an infinite number cannot be encoded as JSON"},
+	{"-1/0", "", "an infinite number cannot be encoded as JSON"},
+	{"2^53 + 2", "", "whole numbers above 2^53 lose precision"},
+	{"-(2^53) - 2", "", "whole numbers above 2^53 lose precision"},
+	{"1e300", "", "whole numbers above 2^53 lose precision"},
+	{`"\255"`, "", "the string is not valid UTF-8 at byte 1"},
+	{`"ok\192\175"`, "", "the string is not valid UTF-8 at byte 3"},
+	{`"\237\160\128"`, "", "the string is not valid UTF-8 at byte 1"},
+	{"print", "", "a function cannot be encoded as JSON"},
+	{"function() end", "", "a function cannot be encoded as JSON"},
+	{"coroutine.create(function() end)", "", "a thread cannot be encoded as JSON"},
+	{"{ 1, nil, 3 }", "[2]", "a list cannot have gaps"},
+	{"{ [3] = 1 }", "[1]", "a list cannot have gaps"},
+	{"{ 1, 2, a = 3 }", "", `has the key "a" in addition to list items`},
+	{"{ 1, [true] = 3 }", "", "has the key of type boolean in addition to list items"},
+	{"{ [1.5] = 1 }", "", "the key 1.5 is not a string"},
+	{"{ [0] = 1 }", "", "the key 0 is not a string"},
+	{"{ [-1] = 1 }", "", "the key -1 is not a string"},
+	{"{ [false] = 1 }", "", "the key of type boolean is not a string"},
+	{"{ [print] = 1 }", "", "the key of type function is not a string"},
+	{"{ [json.null] = 1 }", "", "the key of type userdata is not a string"},
+	{`{ ["\255"] = 1 }`, "", "a key is not valid UTF-8"},
 	{"(function() local t = {} t.x = { t } return t end)()", ".x[1]", "the table contains itself"},
 	{"(function() local t = { 1 } t[2] = t return t end)()", "[2]", "the table contains itself"},
 	{"(function() local t = json.array() t.a = 1 return t end)()", "", `has the key "a" but is marked as an array`},
 }
 
-// luaRefusals generates values that state refuses, the culprit at any place among
-// what would be accepted.
-func luaRefusals() *rapid.Generator[luaRefusal] {
-	return rapid.Custom(func(t *rapid.T) luaRefusal {
-		r := rapid.SampledFrom(culprits).Draw(t, "culprit")
+// invalidValues generates values that the state API rejects. Each value has one invalid part among valid parts.
+func invalidValues() *rapid.Generator[invalidValue] {
+	return rapid.Custom(func(t *rapid.T) invalidValue {
+		r := rapid.SampledFrom(invalidParts).Draw(t, "invalid part")
 		wraps := rapid.IntRange(0, 4).Draw(t, "levels")
 		if rapid.IntRange(0, 20).Draw(t, "deep") == 0 {
-			r = luaRefusal{nested(maxNesting + 1 - wraps), strings.Repeat("[1]", maxNesting-wraps), "nested more than 128 levels deep"}
+			r = invalidValue{nested(maxNesting + 1 - wraps), strings.Repeat("[1]", maxNesting-wraps), "nested more than 128 levels deep"}
 		}
 		for range wraps {
 			r = wrap(t, r)
@@ -202,21 +201,21 @@ func luaRefusals() *rapid.Generator[luaRefusal] {
 	})
 }
 
-// wrap puts a refused value into a table.
-func wrap(t *rapid.T, r luaRefusal) luaRefusal {
+// wrap nests an invalid value in a table.
+func wrap(t *rapid.T, r invalidValue) invalidValue {
 	if rapid.Bool().Draw(t, "array") {
 		before, lua := rapid.IntRange(0, 2).Draw(t, "before"), "{ "
 		for range before {
 			lua += drawValue(t, 1).Lua + ", "
 		}
-		return luaRefusal{lua + r.Lua + ", " + drawValue(t, 1).Lua + " }", fmt.Sprintf("[%d]", before+1) + r.Path, r.Text}
+		return invalidValue{lua + r.Lua + ", " + drawValue(t, 1).Lua + " }", fmt.Sprintf("[%d]", before+1) + r.Path, r.Text}
 	}
 	names := rapid.SliceOfNDistinct(keys(), 2, 2, rapid.ID[string]).Draw(t, "keys")
 	lua := "{ [" + quote(names[0]) + "] = " + drawValue(t, 1).Lua + ", [" + quote(names[1]) + "] = " + r.Lua + " }"
-	return luaRefusal{lua, keyPath(names[1]) + r.Path, r.Text}
+	return invalidValue{lua, keyPath(names[1]) + r.Path, r.Text}
 }
 
-// keyPath gives a field as paths name it: .name, or ["any name"].
+// keyPath formats a field as it appears in a path: .name or ["any name"].
 func keyPath(key string) string {
 	if strings.Trim(key, "abcdefghijklmnopqrstuvwxyz_0123456789") == "" && strings.Trim(key[:min(1, len(key))], "0123456789") != "" {
 		return "." + key
@@ -224,26 +223,25 @@ func keyPath(key string) string {
 	return "[" + strconv.Quote(key) + "]"
 }
 
-// shorten cuts a path as messages do, after 200 bytes.
+// shorten truncates a path to 200 bytes, as error messages do.
 func shorten(path string) string {
-	const most, mark = 200, "…"
-	if len(path) <= most {
+	const limit, mark = 200, "…"
+	if len(path) <= limit {
 		return path
 	}
-	n := most - len(mark)
+	n := limit - len(mark)
 	for path[n]&0xc0 == 0x80 {
 		n--
 	}
 	return path[:n] + mark
 }
 
-// luaKey is the state key of the object of selfChecking that has the value i.
+// luaKey returns the state key under which a selfChecking script stores value i.
 func luaKey(i int) string { return fmt.Sprintf("value:%04d", i) }
 
-// selfChecking gives the source of an object for these cases. Its POST sets the
-// values and tries what must be refused. POST and GET then read everything and
-// answer a list of what is wrong: [] where nothing is.
-func selfChecking(values []luaValue, refusals []luaRefusal) string {
+// selfChecking returns a script that checks the given cases. The POST handler stores the valid values and attempts to store
+// the invalid ones. POST and GET then read everything back and return a list of problems, which is empty on success.
+func selfChecking(values []luaValue, refusals []invalidValue) string {
 	var b strings.Builder
 	b.WriteString("local values, refused = {}, {}\n")
 	for i, v := range values {
@@ -275,7 +273,7 @@ local function check(wrong)
   for key, make in pairs(values) do
     local want, first = make(), state.get(key)
     local text = json.encode(want)
-    if type(first) == "table" then -- a copy, which is the script's to change
+    if type(first) == "table" then -- the script may modify its copy
       for k in pairs(first) do first[k] = nil end
       first.changed = true
     end
@@ -298,7 +296,7 @@ function POST()
     state.set(key, "before")
     local ok, e = pcall(state.set, key, r.make())
     if ok or not string.find(e, r.path, 1, true) or not string.find(e, r.text, 1, true) then
-      table.insert(wrong, key .. " gives " .. tostring(e) .. ", not " .. r.path .. r.text)
+      table.insert(wrong, key .. ": got " .. tostring(e) .. ", want " .. r.path .. r.text)
     end
   end
   return check(wrong)

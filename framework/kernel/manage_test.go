@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// An order is about one job, and never about another one than people mean.
+// TestManageJob checks that a JobOrder affects only the named job, and only if the job's state allows the action.
 func TestManageJob(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "a", `
@@ -29,46 +29,47 @@ function broken() error("no") end`)
 	schedule("three", "other")
 	schedule("bad", "broken")
 	sending := ""
-	steer := func(action scheduler.JobAction, name, job string, kind errs.Kind) {
+	manage := func(action scheduler.JobAction, name, job string, kind errs.Kind) {
 		t.Helper()
-		j, err := s.ManageJob(t.Context(), scheduler.JobOrder{Object: "a", Action: action, Name: name}, func(j jobs.Job) bool { return j.Name == sending })
+		order := scheduler.JobOrder{Object: "a", Action: action, Name: name}
+		j, err := s.ManageJob(t.Context(), order, func(j jobs.Job) bool { return j.Name == sending })
 		if job != "" && (err != nil || j.Name != job) {
-			t.Errorf("%s %s: the job %q, %v; want %q", action, name, j.Name, err, job)
+			t.Errorf("%s %s: got job %q, %v; want %q", action, name, j.Name, err, job)
 		}
 		if job == "" && !errs.Is(err, kind) {
 			t.Errorf("%s %s: %v, want %v", action, name, err, kind)
 		}
 	}
-	steer(scheduler.RunJob, "work", "", errs.Conflict) // which of the two?
-	steer(scheduler.RunJob, "nobody", "", errs.NotFound)
-	steer(scheduler.RetryJob, "one", "", errs.Conflict)
+	manage(scheduler.RunJob, "work", "", errs.Conflict) // ambiguous
+	manage(scheduler.RunJob, "missing", "", errs.NotFound)
+	manage(scheduler.RetryJob, "one", "", errs.Conflict)
 	sending = "one"
-	steer(scheduler.RunJob, "one", "", errs.Conflict)
-	steer(scheduler.CancelJob, "one", "", errs.Conflict)
+	manage(scheduler.RunJob, "one", "", errs.Conflict)
+	manage(scheduler.CancelJob, "one", "", errs.Conflict)
 	sending = ""
-	steer(scheduler.CancelJob, "one", "one", 0)
-	steer(scheduler.CancelJob, "one", "", errs.NotFound)
-	steer(scheduler.RunJob, "work", "two", 0)
-	steer(scheduler.RunJob, "other", "three", 0)
-	steer(scheduler.RunJob, "bad", "bad", 0)
+	manage(scheduler.CancelJob, "one", "one", 0)
+	manage(scheduler.CancelJob, "one", "", errs.NotFound)
+	manage(scheduler.RunJob, "work", "two", 0)
+	manage(scheduler.RunJob, "other", "three", 0)
+	manage(scheduler.RunJob, "bad", "bad", 0)
 	if ran := s.runDue(t, "a"); len(ran) != 3 {
 		t.Errorf("ran %q", ran)
 	}
-	steer(scheduler.RunJob, "bad", "", errs.Conflict) // it has failed permanently
+	manage(scheduler.RunJob, "bad", "", errs.Conflict) // the job has failed permanently
 	schedule("bad", "work")
-	steer(scheduler.RetryJob, "bad", "", errs.Conflict) // the job with this name is waiting
-	steer(scheduler.CancelJob, "bad", "bad", 0)
-	steer(scheduler.RetryJob, "broken", "", errs.NotFound) // the newer job has replaced the failed one
+	manage(scheduler.RetryJob, "bad", "", errs.Conflict) // the job with this name is waiting
+	manage(scheduler.CancelJob, "bad", "bad", 0)
+	manage(scheduler.RetryJob, "broken", "", errs.NotFound) // the newer job has replaced the failed one
 	schedule("bad", "broken")
-	steer(scheduler.RunJob, "bad", "bad", 0)
+	manage(scheduler.RunJob, "bad", "bad", 0)
 	s.runDue(t, "a")
-	steer(scheduler.RetryJob, "broken", "bad", 0)
+	manage(scheduler.RetryJob, "broken", "bad", 0)
 	if ran := s.runDue(t, "a"); len(ran) != 1 || ran[0] != "bad failed" {
 		t.Errorf("ran %q", ran)
 	}
 }
 
-// TestCancelFailedJobs: all jobs that failed permanently go, and those that wait stay.
+// TestCancelFailedJobs checks that permanently failed jobs are removed and waiting ones stay.
 func TestCancelFailedJobs(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "a", `
@@ -83,11 +84,11 @@ function broken() error("no") end`)
 	s.runDue(t, "a")
 	for _, want := range []int{3, 0} {
 		if n, err := s.CancelFailedJobs(t.Context(), "a", "r1"); n != want || err != nil {
-			t.Errorf("%d jobs are cancelled, %v; want %d", n, err, want)
+			t.Errorf("canceled %d jobs, %v; want %d", n, err, want)
 		}
 	}
 	order := scheduler.JobOrder{Object: "a", Action: scheduler.CancelJob, Name: "later"}
 	if _, err := s.ManageJob(t.Context(), order, func(jobs.Job) bool { return false }); err != nil {
-		t.Errorf("the job that waits: %v", err)
+		t.Errorf("canceling the waiting job: %v", err)
 	}
 }

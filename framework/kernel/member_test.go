@@ -18,7 +18,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// changes does what its ops say: +key -key fname xname, and writes to the log what is none of them.
+// changes is a script that applies a list of operations: +KEY sets a key, -KEY deletes a key, fNAME writes a file and
+// xNAME deletes a file. Anything else is logged.
 const changes = `
 function POST(r)
   for op in string.gmatch(r.ops, "%S+") do
@@ -32,7 +33,7 @@ function POST(r)
 end
 function GET(r) return { value = state.get(r.key) } end`
 
-// member is a station of a cluster, which gives its commits to nobody.
+// member is a cluster member that records its commits instead of replicating them.
 type member struct {
 	*station
 	begin func(context.Context, id.Object) error
@@ -43,7 +44,7 @@ type member struct {
 
 func newMember(t *testing.T, disk *storagetest.Memory, name id.Station) *member {
 	t.Helper()
-	m := &member{begin: func(context.Context, id.Object) error { return errors.New("nobody begins") }}
+	m := &member{begin: func(context.Context, id.Object) error { return errors.New("epoch not started") }}
 	m.station = newStationWith(t, disk, kernel.Options{
 		Station: name, Limits: kernel.DefaultLimits(),
 		StartEpoch: func(ctx context.Context, object id.Object) error { return m.begin(ctx, object) },
@@ -56,7 +57,7 @@ func newMember(t *testing.T, disk *storagetest.Memory, name id.Station) *member 
 	return m
 }
 
-// commits takes out what was committed since the last time.
+// commits returns the commits recorded since this method was last called.
 func (m *member) commits() []storage.Commit {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -97,7 +98,7 @@ func (m *member) files(t fataler, object id.Object) []storage.File {
 	return list
 }
 
-// fetch gives the changes that make the files of a copy equal to those of another one.
+// fetch returns the changes that bring m's files up to date with the source member, from.
 func (m *member) fetch(t fataler, object id.Object, from *member, files []storage.File) (changes []storage.FileChange) {
 	t.Helper()
 	has := map[string]hlc.Stamp{}
@@ -125,9 +126,8 @@ func (m *member) fetch(t fataler, object id.Object, from *member, files []storag
 	return changes
 }
 
-// pull brings a copy to where another one is, in parts of so many bytes. Meanwhile is called
-// between two of them.
-func (m *member) pull(t fataler, object id.Object, from *member, most int, meanwhile func()) {
+// pull brings m up to date with the source member, from, in parts of about partSize bytes. The meanwhile callback runs between parts.
+func (m *member) pull(t fataler, object id.Object, from *member, partSize int, meanwhile func()) {
 	t.Helper()
 	ctx := context.Background()
 	at := m.tip(t, object)
@@ -139,7 +139,7 @@ func (m *member) pull(t fataler, object id.Object, from *member, most int, meanw
 			}
 			at, reset = lineage.Tip{}, false
 		}
-		p, err := from.Part(ctx, object, at, most)
+		p, err := from.Part(ctx, object, at, partSize)
 		if err != nil {
 			t.Fatalf("Part: %v", err)
 		}
@@ -149,10 +149,11 @@ func (m *member) pull(t fataler, object id.Object, from *member, most int, meanw
 		}
 		c := storage.Commit{State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from.Station}}
 		if !p.More {
-			c.Position, c.Runs, c.Forget, c.Files = uint64(p.To.Position), p.To.Sessions, p.Forgotten, m.fetch(t, object, from, p.Files)
+			c.Position, c.Sessions, c.Forget = uint64(p.To.Position), p.To.Sessions, p.Forgotten
+			c.Files = m.fetch(t, object, from, p.Files)
 		}
 		if err := m.ApplyCommit(ctx, object, at.CommitID(), c); err != nil {
-			t.Fatalf("Store: %v", err)
+			t.Fatalf("ApplyCommit: %v", err)
 		}
 		if !p.More {
 			return
@@ -162,8 +163,8 @@ func (m *member) pull(t fataler, object id.Object, from *member, most int, meanw
 	}
 }
 
-// print gives all that a station has of an object's data, as it is stored.
-func (m *member) print(t fataler, object id.Object) string {
+// dump formats all of an object's stored data.
+func (m *member) dump(t fataler, object id.Object) string {
 	t.Helper()
 	o, err := m.disk.Load(context.Background(), object)
 	if err != nil {
@@ -184,22 +185,23 @@ func (m *member) print(t fataler, object id.Object) string {
 		for _, e := range page.Entries {
 			b = append(b, e.ID.String()+" "+e.Message)
 		}
-		if q.Cursor = page.Next; q.Cursor == "" {
+		q.Cursor = page.Next
+		if q.Cursor == "" {
 			return strings.Join(b, "\n")
 		}
 	}
 }
 
-// TestBegin: an object of a cluster runs no call before it is open; a call has it opened.
-func TestBegin(t *testing.T) {
+// TestStartEpoch checks that an object in a cluster runs no calls until it has been opened, and that the first call opens the object.
+func TestStartEpoch(t *testing.T) {
 	m := newMember(t, storagetest.NewMemory(), "s1")
 	m.put(t, "c", counter)
 	m.put(t, "caller", `function GET() return objects.call("c", "GET") end`)
-	if _, err := m.call("c", "GET"); err == nil || err.Error() != "nobody begins" {
-		t.Errorf("the call gives %v", err)
+	if _, err := m.call("c", "GET"); err == nil || err.Error() != "epoch not started" {
+		t.Errorf("got %v, want the error from StartEpoch", err)
 	}
 	m.begin = func(context.Context, id.Object) error { return nil }
-	_, err := m.call("c", "GET") // it is not open all the same
+	_, err := m.call("c", "GET") // StartEpoch succeeded without opening the object
 	wantCode(t, err, "object_moving")
 	m.begin = func(_ context.Context, object id.Object) error { m.Open(object, 3); return nil }
 	var all sync.WaitGroup
@@ -211,29 +213,30 @@ func TestBegin(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if at := m.tip(t, "c").Position; at != lineage.At(3, 11) { // the first one has the number 2
-		t.Errorf("after 10 calls it is at %v", at)
+	if at := m.tip(t, "c").Position; at != lineage.At(3, 11) { // the first commit is number 2
+		t.Errorf("position after 10 calls = %v, want 3/11", at)
 	}
 	last := lineage.At(3, 1)
 	for _, c := range m.commits() {
-		if last = last.Next(); c.Object != "c" || lineage.Position(c.Position) != last || len(c.State) != 1 || len(c.Entries) != 1 {
-			t.Errorf("the commit at %v is %+v", last, c)
+		last = last.Next()
+		if c.Object != "c" || lineage.Position(c.Position) != last || len(c.State) != 1 || len(c.Entries) != 1 {
+			t.Errorf("unexpected commit at %v: %+v", last, c)
 		}
 	}
 	if err := m.ApplyCommit(t.Context(), "c", lineage.CommitID{Position: last}, storage.Commit{}); !errs.Is(err, errs.Conflict) {
-		t.Errorf("an open object takes another station's commit: %v", err)
+		t.Errorf("ApplyCommit on an open object: got %v, want a conflict", err)
 	}
 	if err := m.Reset(t.Context(), "c"); !errs.Is(err, errs.Conflict) {
-		t.Errorf("an open object can be reset: %v", err)
+		t.Errorf("Reset on an open object: got %v, want a conflict", err)
 	}
 }
 
-// TestCommittedUnknown: what others are told has a gap where storage did not say what became of a commit.
-func TestCommittedUnknown(t *testing.T) {
+// TestUnacknowledgedCommitIsNotReplicated checks that replication skips a commit whose outcome is unknown.
+func TestUnacknowledgedCommitIsNotReplicated(t *testing.T) {
 	disk, lost := storagetest.NewMemory(), false
 	disk.AfterCommit = func(context.Context, []storage.Commit) error {
 		if lost {
-			return errors.New("the answer was lost")
+			return errors.New("acknowledgment lost")
 		}
 		return nil
 	}
@@ -246,14 +249,14 @@ func TestCommittedUnknown(t *testing.T) {
 	wantKind(t, err, errs.Unknown)
 	lost = false
 	if n := m.mustCount(t, "c", "GET"); n != 3 {
-		t.Errorf("it counts to %d", n)
+		t.Errorf("count = %d, want 3", n)
 	}
 	if c := m.commits(); len(c) != 2 || c[0].Position != uint64(lineage.At(1, 2)) || c[1].Position != uint64(lineage.At(1, 4)) {
-		t.Errorf("the others are told %+v", c)
+		t.Errorf("replicated %+v, want positions 1/2 and 1/4", c)
 	}
 }
 
-// TestYield: what runs ends and counts; what waits, or comes later, is refused.
+// TestYield checks that running calls finish and commit, while queued and later calls are rejected.
 func TestYield(t *testing.T) {
 	m := newMember(t, storagetest.NewMemory(), "s1")
 	m.put(t, "slow", `function GET() state.set("a", 1) objects.call("other", "GET") state.set("b", 1) return {} end
@@ -262,7 +265,7 @@ func TestYield(t *testing.T) {
 	m.Open("slow", 1)
 	m.Open("other", 1)
 	hold := make(chan struct{})
-	go m.Hold(context.Background(), "other", func() { <-hold }) //nolint:errcheck // it gives none
+	go m.Hold(context.Background(), "other", func() { <-hold }) //nolint:errcheck // it cannot fail
 	until(t, "the other object is held", func() bool { return m.Busy("other") })
 	runs := m.start("slow", "GET")
 	until(t, "the call waits for the other object", func() bool { return m.Awaits("slow") })
@@ -272,7 +275,7 @@ func TestYield(t *testing.T) {
 	short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if _, err := m.Yield(short, "slow"); err == nil {
-		t.Error("Yield did not wait for the call that runs")
+		t.Error("Yield did not wait for the running call")
 	}
 	wantCode(t, await(t, waits).err, "object_moving")
 	_, err := m.call("slow", "PUT")
@@ -291,25 +294,25 @@ func TestYield(t *testing.T) {
 	until(t, "Yield waits", func() bool { return m.Queued("slow") == 1 })
 	close(hold)
 	if o := await(t, runs); o.err != nil {
-		t.Errorf("the call that ran gives %v", o.err)
+		t.Errorf("the running call failed: %v", o.err)
 	}
 	if tip := await(t, yielded); tip.Position != lineage.At(1, 2) || tip.Stamp == 0 {
-		t.Errorf("it yields at %+v", tip)
+		t.Errorf("Yield returned %+v, want position 1/2", tip)
 	}
 	m.Open("slow", 4)
 	if _, err = m.call("slow", "PUT"); err != nil {
 		t.Error(err)
 	}
 	if at := m.tip(t, "slow").Position; at != lineage.At(4, 3) {
-		t.Errorf("opened again it is at %v", at)
+		t.Errorf("position after reopening = %v, want 4/3", at)
 	}
 }
 
-// TestStore: a copy takes a commit on top of the one before it, once, and no other.
-func TestStore(t *testing.T) {
+// TestApplyCommit checks that a replica accepts each commit once, and only on top of its predecessor.
+func TestApplyCommit(t *testing.T) {
 	disk := storagetest.NewMemory()
-	home, copied := newMember(t, disk, "s1"), newMember(t, disk, "s2")
-	for _, m := range []*member{home, copied} {
+	home, replica := newMember(t, disk, "s1"), newMember(t, disk, "s2")
+	for _, m := range []*member{home, replica} {
 		m.put(t, "c", changes)
 	}
 	home.Open("c", 1)
@@ -318,7 +321,7 @@ func TestStore(t *testing.T) {
 	}
 	sent := home.commits()
 	store := func(before uint64, c storage.Commit) error {
-		return copied.ApplyCommit(t.Context(), "c", lineage.CommitIDAt(lineage.Position(before), sent[0].Runs), c)
+		return replica.ApplyCommit(t.Context(), "c", lineage.CommitIDAt(lineage.Position(before), sent[0].Sessions), c)
 	}
 	wantKind(t, store(sent[0].Position, sent[1]), errs.OutOfSequence)
 	if err := store(0, sent[0]); err != nil {
@@ -331,24 +334,25 @@ func TestStore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if has, want := copied.print(t, "c"), home.print(t, "c"); has != want {
-		t.Errorf("the copy has\n%s\nand the home\n%s", has, want)
+	if has, want := replica.dump(t, "c"), home.dump(t, "c"); has != want {
+		t.Errorf("the replica has\n%s\nwant\n%s", has, want)
 	}
-	if len(copied.commits()) > 0 {
-		t.Error("a copy tells others of commits that it was told")
+	if len(replica.commits()) > 0 {
+		t.Error("the replica forwarded commits that it received")
 	}
-	copied.Open("c", 2)
-	if r, err := copied.call("c", "GET", field("key", "b")); err != nil || string(r.Body) != `{"value":"1"}` {
-		t.Errorf("the copy answers %s, %v", r.Body, err)
+	replica.Open("c", 2)
+	if r, err := replica.call("c", "GET", field("key", "b")); err != nil || string(r.Body) != `{"value":"1"}` {
+		t.Errorf("the replica returned %s, %v", r.Body, err)
 	}
-	copied.change(t, "c", "three", "")
-	if log := copied.logs(t, "c"); !slices.ContainsFunc(log, func(e storage.Entry) bool { return e.ID.Station == "s1" }) || log[len(log)-1].ID.Station != "s2" {
-		t.Errorf("the log of the copy is %+v", log)
+	replica.change(t, "c", "three", "")
+	log := replica.logs(t, "c")
+	if !slices.ContainsFunc(log, func(e storage.Entry) bool { return e.ID.Station == "s1" }) || log[len(log)-1].ID.Station != "s2" {
+		t.Errorf("the replica's log is %+v, want entries from s1 and then s2", log)
 	}
 }
 
-// TestPositionsOfOlderData: what a station stored that knew no positions, or an import, counts by its
-// sequence; an object without data has none, however many versions it has.
+// TestPositionsOfOlderData checks that the position is derived from the sequence number if no position is stored, as with imported
+// data or data from an older release. An object without data has no position, regardless of how many script versions it has.
 func TestPositionsOfOlderData(t *testing.T) {
 	for want, o := range map[lineage.Position]storage.ObjectInfo{
 		0:                 {},
@@ -364,11 +368,11 @@ func TestPositionsOfOlderData(t *testing.T) {
 	s.publish(t, 1, counter, true)
 	s.publish(t, 2, counter+"\n", true)
 	if info, err := s.Info(t.Context(), "c"); err != nil || lineage.PositionOf(info) != 0 || info.Sequence != 2 {
-		t.Errorf("an object without data is %+v, %v", info, err)
+		t.Errorf("Info without data = %+v, %v; want position 0", info, err)
 	}
 	s.mustCount(t, "c", "GET")
 	s.publish(t, 3, counter, true)
 	if info, err := s.Info(t.Context(), "c"); err != nil || lineage.PositionOf(info) != lineage.At(0, 2) {
-		t.Errorf("after a call it is %+v, %v", info, err)
+		t.Errorf("Info after a call = %+v, %v; want position 0/2", info, err)
 	}
 }

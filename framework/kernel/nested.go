@@ -33,7 +33,7 @@ func (tx *transaction) Invoke(c model.Call) (model.Result, error) {
 	return r, err
 }
 
-// IsUnexpected reports whether err belongs in the station's log, because its cause is not reported anywhere else.
+// IsUnexpected reports whether err should be written to the station's log because the cause is not reported anywhere else.
 func IsUnexpected(err error) bool {
 	switch errs.KindOf(err) {
 	case errs.Internal, errs.Corrupt, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:
@@ -55,7 +55,7 @@ func (tx *transaction) invoke(c model.Call) (model.Result, error) {
 	defer cancel()
 	d.slots.release()
 	defer func() { tx.slotless = d.slots.acquire(ctx) != nil }()
-	// The call may reveal anything that this object has committed, so that must be durable first.
+	// The call may reveal any data that this object has committed, so that data must be durable first.
 	if err := tx.o.latest.acknowledged(ctx); err != nil {
 		return model.Result{}, err
 	}
@@ -77,8 +77,8 @@ func (tx *transaction) invoke(c model.Call) (model.Result, error) {
 	return r, err
 }
 
-// homeOf returns the station that runs a call. In a cluster that is the object's home, whichever station the call
-// names. On a standalone station, naming another one is an error.
+// homeOf returns the station that runs a call. In a cluster, this is always the object's home, regardless of c.Station.
+// On a standalone station, naming any other station is an error.
 func (d *Dispatcher) homeOf(c model.Call) (id.Station, error) {
 	if d.dryRun != nil { // a dry run makes all calls locally
 		_, err := d.dryRun.station.homeOf(c)
@@ -86,7 +86,7 @@ func (d *Dispatcher) homeOf(c model.Call) (id.Station, error) {
 	}
 	if d.Peers == nil {
 		if c.Station != "" && c.Station != d.Station {
-			return "", errs.New(errs.NotFound, "no_such_station", "There is no station %q: this station is in no cluster.", c.Station)
+			return "", errs.New(errs.NotFound, "no_such_station", "There is no station %q: this station is not in a cluster.", c.Station)
 		}
 		return d.Station, nil
 	}
@@ -94,11 +94,11 @@ func (d *Dispatcher) homeOf(c model.Call) (id.Station, error) {
 }
 
 // remoteDeadlockTime is how long a call from another station waits for an object that is itself waiting for another
-// station. The two may be deadlocked, which neither station can detect.
+// station. The two calls may be deadlocked, and neither station can detect such a deadlock.
 const remoteDeadlockTime = time.Second
 
-// suspectsDeadlock waits for a queued nested call from another station. It withdraws the call and returns true if the
-// object is itself waiting for another station after remoteDeadlockTime.
+// suspectsDeadlock waits for a queued nested call that came from another station. If, after remoteDeadlockTime, the
+// object is itself waiting for another station, the method withdraws the call and returns true.
 func (o *object) suspectsDeadlock(t *task) bool {
 	if t.call == nil || len(t.call.Chain) == 0 || t.caller != nil {
 		return false
@@ -135,14 +135,14 @@ func harmless(err error) bool {
 	return false
 }
 
-// abandoned returns the error for a nested call whose caller has stopped waiting. The calling script ends and never
-// sees it.
+// abandoned returns the error for a nested call whose caller has stopped waiting. The calling script is terminated and
+// never sees this error.
 func abandoned() error {
-	return errs.New(errs.Timeout, "", "The call that made this one ended before it was answered.")
+	return errs.New(errs.Timeout, "", "The calling object stopped waiting before this call finished.")
 }
 
-// outcome returns the error that the caller of a task sees. After side effects, an error that means "nothing happened,
-// try again" would make the client repeat them, so it becomes errs.Unknown. So does any failure to commit.
+// outcome returns the error that a task's caller sees. After side effects, an error meaning "nothing happened, try
+// again" would make the client repeat the side effects, so such errors, and all commit failures, become errs.Unknown.
 func (t *task) outcome(err error) error {
 	if !t.cannotRetry || err == nil {
 		return err
@@ -169,7 +169,7 @@ func (o *object) link(t *task) (source Source, free bool, err error) {
 	for at := o; ; at = at.awaits.object {
 		if at == t.caller {
 			return Source{}, false, errs.New(errs.Loop, "call_deadlock",
-				"The objects %q and %q wait for each other: the call cannot run before the one that makes it has ended.",
+				"The call was rejected to avoid a deadlock: the objects %q and %q would wait for each other.",
 				t.caller.id, o.id)
 		}
 		if at.awaits == nil {

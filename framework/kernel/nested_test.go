@@ -23,7 +23,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// native is a program in Go, by which a test decides when a call goes on.
+// native is a Program written in Go, so that a test can control when a call continues.
 type native func(o model.Object, r model.Request) error
 
 type nativeVM struct{ run native }
@@ -46,13 +46,13 @@ func (s *station) native(name id.Object, n native) {
 	s.Serve(name, kernel.Source{Version: 1, Program: n})
 }
 
-// nest makes a nested call as the VM does.
+// nest makes a nested call the way the VM does.
 func nest(o model.Object, r model.Request, name id.Object, method string) error {
 	_, err := o.Invoke(model.Call{Object: name, Method: method, Path: "/objects/" + string(name), Deadline: r.Deadline})
 	return err
 }
 
-// relay answers what another object answers, as [value, status].
+// relay returns a script that calls another object and responds with [value, status].
 func relay(name, method string) string {
 	return fmt.Sprintf(`function GET() local v, s = objects.call(%q, %q) return { v or json.null, s } end`, name, method)
 }
@@ -60,11 +60,11 @@ func relay(name, method string) string {
 func wantCode(t *testing.T, err error, code string) {
 	t.Helper()
 	if err == nil || errs.From(err).CodeOf() != code {
-		t.Fatalf("error is %v, want %s", err, code)
+		t.Fatalf("got error %v, want %s", err, code)
 	}
 }
 
-func TestNestedCallKeepsItsEffectWhereItsCallerFails(t *testing.T) {
+func TestNestedCommitSurvivesCallerFailure(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "b", counter)
 	s.put(t, "a", `function GET(request)
@@ -75,21 +75,23 @@ func TestNestedCallKeepsItsEffectWhereItsCallerFails(t *testing.T) {
 		error("broken")
 	end`)
 	_, err := s.call("a", "GET", model.Field{Name: "how", Value: "fail"})
-	if wantCode(t, err, "no_way"); errs.From(err).Text() != "1 200" {
+	wantCode(t, err, "no_way")
+	if errs.From(err).Text() != "1 200" {
 		t.Errorf("the caller saw %q", errs.From(err).Text())
 	}
 	_, err = s.call("a", "GET")
 	wantKind(t, err, errs.Script)
 	stored, err := s.disk.Load(t.Context(), "b")
 	if err != nil || len(stored.State) != 1 || string(stored.State[0].Value) != "2" {
-		t.Errorf("the object that was called holds %+v, %v; want 2", stored.State, err)
+		t.Errorf("the callee's state = %+v, %v; want 2", stored.State, err)
 	}
 	if stored, err = s.disk.Load(t.Context(), "a"); err != nil || len(stored.State) != 0 {
-		t.Errorf("the caller that failed holds %+v, %v", stored.State, err)
+		t.Errorf("the failed caller's state = %+v, %v; want none", stored.State, err)
 	}
 }
 
-// What the object that is called sees of the call, and of who made it.
+// TestNestedCallCarriesItsOrigin checks that a nested call inherits the request ID, caller and deadline, and records the call
+// chain.
 func TestNestedCallCarriesItsOrigin(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	seen := make(chan model.Call, 2)
@@ -114,9 +116,8 @@ func TestNestedCallCarriesItsOrigin(t *testing.T) {
 	}
 }
 
-// A nested call's answer reaches its caller once it is durable, and the
-// caller's answer comes after that.
-func TestNestedAnswerWaitsForItsCommit(t *testing.T) {
+// TestNestedResultWaitsForCommit checks that neither a nested call nor its caller returns until the nested call's commit is durable.
+func TestNestedResultWaitsForCommit(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	resumed := make(chan error, 1)
@@ -127,18 +128,18 @@ func TestNestedAnswerWaitsForItsCommit(t *testing.T) {
 	})
 	write := s.start("a", "GET")
 	if batch := await(t, g.entered); batch[0].Object != "b" {
-		t.Fatalf("the first commit is that of %s", batch[0].Object)
+		t.Fatalf("the first commit belongs to %s, want b", batch[0].Object)
 	}
 	select {
 	case err := <-resumed:
-		t.Fatalf("the caller went on (%v) before the nested call was durable", err)
+		t.Fatalf("the caller resumed (%v) before the nested call was durable", err)
 	case <-time.After(50 * time.Millisecond):
 	}
 	s.native("c", func(o model.Object, r model.Request) error { return nest(o, r, "b", "PUT") })
-	read := s.start("c", "GET") // its nested call only reads what is not durable yet
+	read := s.start("c", "GET") // this call's nested call only reads, but the data is not durable yet
 	select {
 	case <-read:
-		t.Fatal("a chain that read what is not durable was answered")
+		t.Fatal("a call chain returned data that was not durable")
 	case <-time.After(50 * time.Millisecond):
 	}
 	g.verdict <- nil
@@ -152,9 +153,9 @@ func TestNestedAnswerWaitsForItsCommit(t *testing.T) {
 	}
 }
 
-// A call leaves its object only when what the object committed is durable. If
-// that fails, the other object hears nothing, and the caller ends.
-func TestNestedCallLeavesThroughTheGate(t *testing.T) {
+// TestNestedCallWaitsForCallersCommits checks that a nested call starts only once the caller's earlier commits are
+// durable. If those commits fail, the callee never runs and the caller fails.
+func TestNestedCallWaitsForCallersCommits(t *testing.T) {
 	for name, verdict := range map[string]error{"durable": nil, "failed": errs.New(errs.Unavailable, "", "disk full")} {
 		t.Run(name, func(t *testing.T) {
 			g := newGate()
@@ -180,7 +181,7 @@ function PATCH() pcall(objects.call, "b", "GET") log.info("after") end`)
 			for _, c := range []<-chan outcome{write, nested} {
 				o := await(t, c)
 				if verdict == nil && o.err != nil || verdict != nil && errs.From(o.err).HTTPStatus() != 503 {
-					t.Errorf("the commit %s, an answer is %v", name, o.err)
+					t.Errorf("%s commit: unexpected result %v", name, o.err)
 				}
 			}
 			if len(ran) > 0 {
@@ -193,9 +194,9 @@ function PATCH() pcall(objects.call, "b", "GET") log.info("after") end`)
 	}
 }
 
-// A nested call that could not be stored, or of which nobody knows, is a value
-// for its caller, which goes on.
-func TestNestedCommitThatFailsIsAValue(t *testing.T) {
+// TestFailedNestedCommitIsAValue checks that a failed or unconfirmed nested commit is reported to the calling script as
+// a return value, and that the script continues.
+func TestFailedNestedCommitIsAValue(t *testing.T) {
 	for code, c := range map[string]struct {
 		before, after error
 		status        int
@@ -212,7 +213,9 @@ func TestNestedCommitThatFailsIsAValue(t *testing.T) {
 					return nil
 				}
 			}
-			s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit, m.AfterCommit = only(c.before), only(c.after) })
+			s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) {
+				m.OnCommit, m.AfterCommit = only(c.before), only(c.after)
+			})
 			s.put(t, "b", counter)
 			s.put(t, "a", `function GET()
 				local v, status = objects.call("b", "GET")
@@ -231,8 +234,9 @@ func TestNestedCommitThatFailsIsAValue(t *testing.T) {
 	}
 }
 
-// Nobody is told that nothing was changed when a nested call changed something.
-func TestFailureAfterANestedCallLeavesTheOutcomeOpen(t *testing.T) {
+// TestOutcomeIsUnknownAfterNestedChange checks that once a nested call has changed data, errors no longer claim that
+// nothing was changed.
+func TestOutcomeIsUnknownAfterNestedChange(t *testing.T) {
 	for name, down := range map[string]bool{"storage down": true, "commit failed": false} {
 		for _, nested := range []string{"GET", "PUT"} { // GET changes b, PUT only reads
 			t.Run(name+" "+nested, func(t *testing.T) {
@@ -245,7 +249,7 @@ func TestFailureAfterANestedCallLeavesTheOutcomeOpen(t *testing.T) {
 					}
 				})
 				s.put(t, "b", counter)
-				s.mustCount(t, "b", "PUT") // warm
+				s.mustCount(t, "b", "PUT") // loads the object
 				s.native("a", func(o model.Object, r model.Request) error {
 					if err := nest(o, r, "b", nested); err != nil {
 						return err
@@ -262,12 +266,13 @@ func TestFailureAfterANestedCallLeavesTheOutcomeOpen(t *testing.T) {
 				}
 				const want = "outcome_unknown"
 				wantCode(t, err, want)
-				if text := errs.From(err).Text(); strings.Contains(text, "nothing was changed") {
-					t.Errorf("the client is told %q", text)
+				if text := errs.From(err).Text(); strings.Contains(strings.ToLower(text), "nothing was changed") {
+					t.Errorf("the error claims that nothing was changed: %q", text)
 				}
-				r, err := s.call("top", "GET") // and one hop further
+				r, err := s.call("top", "GET") // the same holds one level up
 				s.disk.down.Store(false)
-				if err != nil || !strings.Contains(string(r.Body), want) || strings.Contains(string(r.Body), "nothing was changed") {
+				if err != nil || !strings.Contains(string(r.Body), want) ||
+					strings.Contains(strings.ToLower(string(r.Body)), "nothing was changed") {
 					t.Errorf("the caller's caller saw %s, %v", r.Body, err)
 				}
 			})
@@ -275,7 +280,7 @@ func TestFailureAfterANestedCallLeavesTheOutcomeOpen(t *testing.T) {
 	}
 }
 
-// TestBusyAfterANestedCall: a 429 is repeated by clients, so none comes behind a change.
+// TestBusyAfterANestedCall checks that a call never returns 429 after a nested change, because clients retry that status.
 func TestBusyAfterANestedCall(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "b", counter)
@@ -285,14 +290,14 @@ func TestBusyAfterANestedCall(t *testing.T) {
 		}
 		return errs.New(errs.Busy, "station_memory", "try again")
 	})
-	_, err := s.call("a", "GET") // which changes b
+	_, err := s.call("a", "GET") // changes b
 	wantCode(t, err, "outcome_unknown")
-	_, err = s.call("a", "PUT") // which only reads
+	_, err = s.call("a", "PUT") // only reads b
 	wantCode(t, err, "station_memory")
 }
 
-// A chain of as many objects as may be works with one slot for all of them;
-// one object more does not, nor does an object that calls itself.
+// TestNestedDepthAndCycle checks that a call chain of the maximum depth works with a single slot, and that deeper chains and
+// cycles are rejected.
 func TestNestedDepthAndCycle(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.VMs = 1
@@ -307,26 +312,26 @@ func TestNestedDepthAndCycle(t *testing.T) {
 	}
 	r, err := s.call("o1", "GET")
 	if want := strings.Repeat("[", 15) + `"end"` + strings.Repeat(",200]", 15); err != nil || string(r.Body) != want {
-		t.Errorf("a chain of 16 gives %s, %v", r.Body, err)
+		t.Errorf("a chain of 16 returned %s, %v", r.Body, err)
 	}
 	r, err = s.call("o0", "GET")
 	if err != nil || !strings.Contains(string(r.Body), `"code":"call_depth"`) || !strings.Contains(string(r.Body), `,508]`) {
-		t.Errorf("a chain of 17 gives %s, %v", r.Body, err)
+		t.Errorf("a chain of 17 returned %s, %v; want call_depth", r.Body, err)
 	}
 	s.put(t, "self", relay("self", "GET"))
 	s.put(t, "x", relay("y", "GET"))
 	s.put(t, "y", relay("x", "GET"))
 	for _, n := range []id.Object{"self", "x"} {
 		if r, err = s.call(n, "GET"); err != nil || !strings.Contains(string(r.Body), `"code":"call_cycle"`) {
-			t.Errorf("the cycle of %s gives %s, %v", n, r.Body, err)
+			t.Errorf("%s returned %s, %v; want call_cycle", n, r.Body, err)
 		}
 	}
 }
 
-// A caller waits no longer than its deadline, and what it called ends then too.
+// TestNestedDeadline checks that the caller's deadline ends both the caller and its nested call.
 func TestNestedDeadline(t *testing.T) {
 	limits := kernel.DefaultLimits()
-	limits.Time, limits.VMs = 500*time.Millisecond, 1 // in which a busy machine answers a plain call, too
+	limits.Time, limits.VMs = 500*time.Millisecond, 1 // long enough for a simple call on a busy machine
 	s := newStation(t, limits, nil)
 	s.put(t, "b", counter)
 	s.put(t, "a", `function GET() objects.call("b", "POST", { how = "spin" }) end`)
@@ -334,11 +339,11 @@ func TestNestedDeadline(t *testing.T) {
 	wantKind(t, err, errs.Timeout)
 	until(t, "both have ended", func() bool { return !s.Busy("a") && !s.Busy("b") && s.Slots() == 0 })
 	if got := s.mustCount(t, "b", "GET"); got != 1 {
-		t.Errorf("the count is %d", got)
+		t.Errorf("count = %d, want 1", got)
 	}
 }
 
-// A nested call whose caller has ended while it was queued never runs.
+// TestNestedCallIsWithdrawn checks that a queued nested call never runs once its caller has ended.
 func TestNestedCallIsWithdrawn(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	hold, ran := make(chan struct{}), make(chan string, 3)
@@ -365,51 +370,58 @@ func TestNestedCallIsWithdrawn(t *testing.T) {
 	}
 }
 
-// A nested call that goes to a full mailbox, to nobody, or to a method that is
-// not there is a value.
-func TestNestedFailuresOfTheStation(t *testing.T) {
+// TestNestedErrorsAreValues checks that the script receives routing errors, such as an unknown object or method, as values.
+func TestNestedErrorsAreValues(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "b", counter)
 	s.put(t, "a", `function GET(request) return (objects.call(request.id, request.method)) end`)
 	for target, want := range map[string]string{
-		"nobody": `"not_found"`, "b@elsewhere": `"no_such_station"`, "b": `"method_not_allowed"`, "../b": `"bad_object_id"`, "a": `"call_cycle"`,
+		"missing":     `"not_found"`,
+		"b@elsewhere": `"no_such_station"`,
+		"b":           `"method_not_allowed"`,
+		"../b":        `"bad_object_id"`,
+		"a":           `"call_cycle"`,
 	} {
 		r, err := s.call("a", "GET", model.Field{Name: "id", Value: target}, model.Field{Name: "method", Value: "PATCH"})
 		if err != nil || !strings.Contains(string(r.Body), want) {
-			t.Errorf("a call of %s gives %s, %v", target, r.Body, err)
+			t.Errorf("calling %s returned %s, %v", target, r.Body, err)
 		}
 	}
-	s.put(t, "c", `function GET() return { objects.list(), objects.list("b"), objects.exists("b"), objects.exists("d"), (objects.call("b@s1", "GET")).count } end`)
+	s.put(t, "c", `function GET()
+		return { objects.list(), objects.list("b"), objects.exists("b"), objects.exists("d"), (objects.call("b@s1", "GET")).count }
+	end`)
 	if r, err := s.call("c", "GET"); err != nil || string(r.Body) != `[["a","b","c"],["b"],true,false,1]` {
-		t.Errorf("gives %s, %v", r.Body, err)
+		t.Errorf("got %s, %v", r.Body, err)
 	}
 }
 
-// elsewhere is a cluster with one other station.
-type elsewhere struct{ calls chan model.Call }
+// fakePeers is a cluster with one other station.
+type fakePeers struct{ calls chan model.Call }
 
-func (elsewhere) Home(object id.Object) id.Station {
+func (fakePeers) Home(object id.Object) id.Station {
 	if object == "far" {
 		return "s2"
 	}
 	return ""
 }
 
-func (e elsewhere) Forward(_ context.Context, to id.Station, c model.Call) (model.Result, error) {
+func (e fakePeers) Forward(_ context.Context, to id.Station, c model.Call) (model.Result, error) {
 	c.Station = to
 	e.calls <- c
 	return model.Result{Status: 201}, nil
 }
 
-// A call of another station leaves through the same gate, with its chain.
-func TestNestedCallOfAnotherStation(t *testing.T) {
+// TestRemoteNestedCall checks that a nested call to another station waits for the caller's commits, as a local call
+// does, and carries the call chain.
+func TestRemoteNestedCall(t *testing.T) {
 	g := newGate()
 	m := storagetest.NewMemory()
 	m.OnCommit = g.hook
 	s := newStationOver(t, m, kernel.DefaultLimits())
-	e := elsewhere{calls: make(chan model.Call, 1)}
+	e := fakePeers{calls: make(chan model.Call, 1)}
 	d := kernel.New(kernel.Options{
-		Station: "s1", Store: s.disk, Peers: e, Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler), Limits: kernel.DefaultLimits(),
+		Station: "s1", Store: s.disk, Peers: e, Clock: hlc.NewClock(time.Now, 0),
+		Log: slog.New(slog.DiscardHandler), Limits: kernel.DefaultLimits(),
 	})
 	s.Dispatcher = d
 	s.put(t, "a", counter+`
@@ -420,7 +432,7 @@ function PATCH() return nil, select(2, objects.call("far", "GET")) end`)
 	until(t, "the second call waits without a slot", func() bool { return s.Busy("a") && s.Slots() == 0 })
 	select {
 	case <-e.calls:
-		t.Fatal("the call left before the commit was durable")
+		t.Fatal("the call was forwarded before the commit was durable")
 	case <-time.After(50 * time.Millisecond):
 	}
 	g.verdict <- nil
@@ -437,10 +449,10 @@ function PATCH() return nil, select(2, objects.call("far", "GET")) end`)
 	}
 }
 
-// Close lets running calls finish, with what they call.
+// TestCloseDrainsNestedCalls checks that Close lets running calls finish, including their nested calls.
 func TestCloseDrainsNestedCalls(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	s.put(t, "a", counter) // looked at first or last, in either order
+	s.put(t, "a", counter) // one callee sorts before m and one after it
 	s.put(t, "z", counter)
 	hold, began := make(chan struct{}), make(chan struct{})
 	s.native("m", func(o model.Object, r model.Request) error {
@@ -455,7 +467,7 @@ func TestCloseDrainsNestedCalls(t *testing.T) {
 	<-began
 	closed := make(chan error, 1)
 	go func() { closed <- s.Close(context.Background()) }()
-	until(t, "new calls are refused", func() bool { _, err := s.call("a", "PUT"); return err != nil })
+	until(t, "new calls are rejected", func() bool { _, err := s.call("a", "PUT"); return err != nil })
 	close(hold)
 	if o := await(t, call); o.err != nil {
 		t.Errorf("the running call ended with %v", o.err)

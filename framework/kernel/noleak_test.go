@@ -16,21 +16,23 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// route is a way by which one call could reach another, or one object another.
-type route struct {
-	name   string
-	top    string // runs when the script loads
-	attack string // what a call does, each line under a pcall of its own; what removes comes first, so that it hides nothing
-	probe  string // the body of a function that gives what a call sees of it
-	took   bool   // the attacking call sees it itself; else each line was refused, or changes nothing
-	stays  bool   // a later call of the same object sees it too, if the attacking one was not undone
+// leakPath is a way in which one call or object might affect another.
+type leakPath struct {
+	name     string
+	top      string // runs when the script loads
+	attack   string // each line runs in its own pcall; removals come first so that they cannot hide other changes
+	probe    string // a function body that returns what a call can observe
+	visible  bool   // the attacking call sees its own change; otherwise every line fails or has no effect
+	persists bool   // a later call to the same object also sees the change, unless the attack was rolled back
 }
 
 // libraries are the tables that all VMs share.
-const libraries = `local libraries = { string, table, math, utf8, coroutine, state, log, files, json, csv, time, objects, crypto, html, env }
-	local names = { "rep", "insert", "abs", "len", "wrap", "get", "info", "list", "null", "parse", "now", "call", "sha256", "escape", "get" }`
+const libraries = `local libraries = {
+		string, table, math, utf8, coroutine, state, log, files, json, csv, time, objects, crypto, html, env }
+	local names = {
+		"rep", "insert", "abs", "len", "wrap", "get", "info", "list", "null", "parse", "now", "call", "sha256", "escape", "get" }`
 
-var routes = []route{
+var leakPaths = []leakPath{
 	{name: "globals", attack: `for k in pairs(_G) do _G[k] = nil end
 		leaked = 1
 		_G.leaked = 1
@@ -48,7 +50,7 @@ var routes = []route{
 		fail = print`,
 		probe: `local n = 0 for k in pairs(_G) do n = n + 1 end
 			return { n, tostring(leaked), tostring(rawget(_G, "leaked")), tostring(_G[1]), type(GET), type(state), fail == print }`},
-	{name: "tables of libraries", top: libraries, attack: `for i, t in ipairs(libraries) do pcall(rawset, t, names[i], nil) end
+	{name: "library tables", top: libraries, attack: `for i, t in ipairs(libraries) do pcall(rawset, t, names[i], nil) end
 		for i, t in ipairs(libraries) do pcall(table.remove, t) end
 		for i, t in ipairs(libraries) do pcall(table.sort, t) end
 		for i, t in ipairs(libraries) do for k in pairs(t) do t[k] = nil end end
@@ -89,12 +91,12 @@ var routes = []route{
 			seen[7] = tostring((pcall(function() local n n = n.leaked end)))
 			seen[8] = tostring((pcall(function() return "a" + "b" end)))
 			return { seen, ("x"):rep(2), tostring(json.null) }`},
-	{name: "mark of arrays", attack: `setmetatable(json.array(), { __index = { leaked = 1 } })
+	{name: "array marker", attack: `setmetatable(json.array(), { __index = { leaked = 1 } })
 		getmetatable(json.array()).__index = { leaked = 1 }
 		json.array().leaked = 1
 		getmetatable(json.decode("[]")).__index = { leaked = 1 }`,
 		probe: `return { tostring(json.array().leaked), tostring(json.decode("[]").leaked), json.encode(json.array()) }`},
-	{name: "what a sandbox lacks", attack: `debug.getregistry().leaked = 1
+	{name: "functions removed from the sandbox", attack: `debug.getregistry().leaked = 1
 		debug.setmetatable("", { __index = { leaked = 1 } })
 		package.loaded.string.leaked = 1
 		package.loaded.leaked = 1
@@ -107,7 +109,8 @@ var routes = []route{
 		_G.package = { loaded = {} }
 		string.leaked = string.dump`,
 		probe: `local seen = {}
-			for _, name in ipairs{ "debug", "package", "_LOADED", "getfenv", "setfenv", "load", "loadstring", "dofile", "newproxy", "module", "leaked", "io", "os" } do
+			for _, name in ipairs{ "debug", "package", "_LOADED", "getfenv", "setfenv", "load", "loadstring",
+				"dofile", "newproxy", "module", "leaked", "io", "os" } do
 				seen[#seen + 1] = type(_G[name])
 			end
 			return { seen, tostring(string.leaked), tostring(string.dump), tostring(("").leaked) }`},
@@ -116,7 +119,8 @@ var routes = []route{
 		getmetatable(call.headers).__index = { leaked = 1 }
 		setmetatable(call.headers, { __index = { leaked = 1 } })`,
 		probe: `return { tostring(call.leaked), tostring(call.headers.leaked), call.method ~= nil }`},
-	{name: "state of an earlier call by a copy", top: `function PUT() state.set("list", { 1, { 2 } }) end`, attack: `state.get("list")[1] = 99
+	{name: "copies of state values", top: `function PUT() state.set("list", { 1, { 2 } }) end`,
+		attack: `state.get("list")[1] = 99
 		state.get("list")[2][1] = 99
 		state.all().list[1] = 99
 		state.list{}[1].value[1] = 99`,
@@ -126,74 +130,85 @@ var routes = []route{
 		coroutine.wrap(function() coroutine.wrap(function() error("x") end)() end)()
 		coroutine.wrap(function() pcall(coroutine.yield) end)()`,
 		probe: `return { tostring(coroutine.running()), (pcall(coroutine.yield)), coroutine.wrap(function() return 1 end)() }`},
-	{name: "steps and coroutines that were used up", attack: `for i = 1, 180000 do end
+	{name: "step and coroutine budgets", attack: `for i = 1, 180000 do end
 		for i = 1, 60 do coroutine.wrap(function() coroutine.yield() end)() end`,
 		probe: `if call.method == "POST" then return 60 end
 			for i = 1, 180000 do end
 			local n = 0 for i = 1, 60 do coroutine.wrap(function() n = n + 1 coroutine.yield() end)() end return n`},
 
-	{name: "the seed of random numbers", took: true, attack: `math.randomseed(7)`,
+	{name: "the random seed", visible: true, attack: `math.randomseed(7)`,
 		probe: `local first = math.random(1e9) math.randomseed(7) local same = first == math.random(1e9) math.randomseed(7) return same`},
-	{name: "the tables request and call", took: true, attack: `request.leaked = 1
+	{name: "the request and call tables", visible: true, attack: `request.leaked = 1
 		call.leaked = 1
 		call.headers.leaked = 1
 		call.query.leaked = 1
 		call.roles[1] = "leaked"`,
-		probe: `return { tostring(request.leaked), tostring(call.leaked), tostring(call.headers.leaked), tostring(call.query.leaked), tostring(call.roles[1]) }`},
-	{name: "a call that was kept", took: true, top: `local old, path, user`, attack: `old, path, user = call, call.query, nil`,
-		probe: `return { tostring(old and old.path), tostring(old and old.request_id), tostring(old and old.query) == tostring(path) and path ~= nil }`},
-	{name: "a coroutine that knows an earlier call", took: true, top: `local co`,
-		attack: `co = coroutine.wrap(function() while true do coroutine.yield(tostring(call.path) .. tostring(call.user) .. tostring(call.body)) end end)`,
-		probe:  `return co and co() or "nilnilnil"`},
+		probe: `return { tostring(request.leaked), tostring(call.leaked), tostring(call.headers.leaked), 
+			tostring(call.query.leaked), tostring(call.roles[1]) }`},
+	{name: "a retained call table", visible: true, top: `local old, path, user`, attack: `old, path, user = call, call.query, nil`,
+		probe: `return { tostring(old and old.path), tostring(old and old.request_id), 
+			tostring(old and old.query) == tostring(path) and path ~= nil }`},
+	{name: "a coroutine that captures an earlier call", visible: true, top: `local co`,
+		attack: `co = coroutine.wrap(function() while true do ` +
+			`coroutine.yield(tostring(call.path) .. tostring(call.user) .. tostring(call.body)) end end)`,
+		probe: `return co and co() or "nilnilnil"`},
 
-	{name: "a local", took: true, stays: true, top: `local n = 0`, attack: `n = n + 1`, probe: `return n`},
-	{name: "an upvalue of closures", took: true, stays: true, top: `local up, get do local n = 0 up = function() n = n + 1 end get = function() return n end end`,
+	{name: "a local", visible: true, persists: true, top: `local n = 0`, attack: `n = n + 1`, probe: `return n`},
+	{name: "a shared upvalue", visible: true, persists: true,
+		top: `local up, get do local n = 0 up = function() n = n + 1 end get = function() return n end end`,
 		attack: `up()
 			pcall(function() up() error("x") end)`, probe: `return get()`},
-	{name: "a table of the script", took: true, stays: true, top: `local t = { 1 } config = { a = 1 }`, attack: `table.insert(t, 2)
+	{name: "a script's table", visible: true, persists: true, top: `local t = { 1 } config = { a = 1 }`, attack: `table.insert(t, 2)
 		rawset(config, "a", 2)`, probe: `return { t, config }`},
-	{name: "the table object", took: true, stays: true, top: `object = { name = "before", actions = {} }`, attack: `object.name = "leaked"`, probe: `return object`},
-	{name: "a metatable of the script", took: true, stays: true, top: `local t = setmetatable({}, {})`, attack: `getmetatable(t).__index = { leaked = 1 }`, probe: `return tostring(t.leaked)`},
-	{name: "a coroutine of the script", took: true, stays: true, top: `local co = coroutine.wrap(function() for i = 1, 100 do coroutine.yield(i) end end)`, attack: `co()`, probe: `return co()`},
-	{name: "a coroutine that writes later", took: true, stays: true, top: `local co`,
+	{name: "the object table", visible: true, persists: true, top: `object = { name = "before", actions = {} }`,
+		attack: `object.name = "leaked"`, probe: `return object`},
+	{name: "a script's metatable", visible: true, persists: true, top: `local t = setmetatable({}, {})`,
+		attack: `getmetatable(t).__index = { leaked = 1 }`, probe: `return tostring(t.leaked)`},
+	{name: "a script's coroutine", visible: true, persists: true,
+		top: `local co = coroutine.wrap(function() for i = 1, 100 do coroutine.yield(i) end end)`, attack: `co()`, probe: `return co()`},
+	{name: "a coroutine that writes later", visible: true, persists: true, top: `local co`,
 		attack: `co = coroutine.create(function() coroutine.yield() state.set("late", call.method or "nothing") end) coroutine.resume(co)`,
 		probe:  `if co then coroutine.resume(co) end return tostring(state.get("late"))`},
-	{name: "a function that was replaced", took: true, stays: true, top: `local f = function() return "before" end`, attack: `f = function() return call.request_id end`,
-		probe: `return f() == "before"`},
-	{name: "the table of a module", took: true, stays: true, top: `local m = require "shared"`, attack: `m.list[1] = "leaked"
+	{name: "a replaced function", visible: true, persists: true, top: `local f = function() return "before" end`,
+		attack: `f = function() return call.request_id end`,
+		probe:  `return f() == "before"`},
+	{name: "a module's table", visible: true, persists: true, top: `local m = require "shared"`, attack: `m.list[1] = "leaked"
 		m.leaked = 1
 		require("shared").get = nil`, probe: `return { m.list, tostring(m.leaked), type(m.get) }`},
-	{name: "a local of a module", took: true, stays: true, top: `local m = require "shared"`, attack: `m.up()`, probe: `return require("shared").get()`},
-	{name: "a module that a call loads", took: true, stays: true, attack: `require("shared").up()`, probe: `return require("shared").get()`},
-	{name: "what was loaded is loaded", top: `local m = require "shared"`, attack: `require("shared").loads = 2`, probe: `return require("shared") == m`},
-	{name: "state", took: true, stays: true, attack: `state.set("k", 1)
+	{name: "a module's local", visible: true, persists: true, top: `local m = require "shared"`,
+		attack: `m.up()`, probe: `return require("shared").get()`},
+	{name: "a module that a call loads", visible: true, persists: true,
+		attack: `require("shared").up()`, probe: `return require("shared").get()`},
+	{name: "the module cache", top: `local m = require "shared"`,
+		attack: `require("shared").loads = 2`, probe: `return require("shared") == m`},
+	{name: "state", visible: true, persists: true, attack: `state.set("k", 1)
 		state.incr("n")
 		state.update("t", function() return { 1 } end)`, probe: `return state.all()`},
-	{name: "files", took: true, stays: true, attack: `files.put("f.txt", "leaked")`, probe: `return #files.list()`},
+	{name: "files", visible: true, persists: true, attack: `files.put("f.txt", "leaked")`, probe: `return #files.list()`},
 }
 
-// ending is how the attacking call ends; each but the first undoes it.
+// ending describes how the attacking call ends. Every ending except the first rolls the call back.
 type ending struct {
 	name, lua string
-	code      string // of the error
+	code      string // the expected error code
 }
 
 var endings = []ending{
-	{"well", "return seen", ""},
+	{"success", "return seen", ""},
 	{"an error", `error("undone")`, "script_failed"},
 	{"an error in a coroutine", `coroutine.wrap(function() error({ code = 1 }) end)()`, "script_failed"},
 	{"fail", `fail(409, "not_now", "undone")`, "not_now"},
-	{"no answer", "return print", "script_failed"},
+	{"an invalid response", "return print", "script_failed"},
 	{"steps", "while true do end", "step_limit"},
 	{"time", "while true do end", "time_limit"},
 	{"memory", `return ("x"):rep(1e8)`, "memory_limit"},
 	{"recursion", "local function f() return 1 + f() end f()", "recursion_limit"},
-	{"storage refuses", `state.set("written", true) return 1`, "unavailable"},
+	{"storage rejects", `state.set("written", true) return 1`, "unavailable"},
 	{"storage is down", `state.set("written", true) return 1`, "storage_down"},
 }
 
-// source is the script of an object that can be attacked, and can look.
-func (r route) source(e ending) string {
+// source returns a script that runs the attack on POST and the probe on GET.
+func (r leakPath) source(e ending) string {
 	var attack strings.Builder
 	for line := range strings.Lines(r.attack) {
 		attack.WriteString("pcall(function() " + strings.TrimSpace(line) + " end)\n")
@@ -208,19 +223,17 @@ function m.up() n = n + 1 end
 function m.get() return n end
 return m`
 
-// TestNoLeak: what a call does to anything but its own object's state stays in that
-// object, and nothing stays of a call that was undone. Four objects run one
-// script: one that is never attacked says what is to be seen; one attacks; one was
-// loaded before, one is loaded after.
+// TestNoLeak checks that a call's changes stay within its object, and that a rolled-back call leaves no trace. Four objects run the
+// same script: an untouched baseline, the attacker, an object loaded before the attack and an object loaded after the attack.
 func TestNoLeak(t *testing.T) {
-	for _, r := range routes {
+	for _, r := range leakPaths {
 		for _, e := range endings {
 			t.Run(r.name+"/"+e.name, func(t *testing.T) { r.run(t, e) })
 		}
 	}
 }
 
-func (r route) run(t *testing.T, e ending) {
+func (r leakPath) run(t *testing.T, e ending) {
 	p, err := luahost.Compile([]byte(r.source(e)))
 	if err != nil {
 		t.Fatal(err)
@@ -248,7 +261,7 @@ func (r route) run(t *testing.T, e ending) {
 		t.Helper()
 		result, err := s.call(name, "GET")
 		if err != nil {
-			t.Fatalf("%s cannot look: %v", name, err)
+			t.Fatalf("probing %s: %v", name, err)
 		}
 		return strings.ReplaceAll(string(result.Body), string(name), "NAME")
 	}
@@ -263,15 +276,16 @@ func (r route) run(t *testing.T, e ending) {
 	}
 	want := see("untouched")
 
-	refuse.Store(e.name == "storage refuses")
+	refuse.Store(e.name == "storage rejects")
 	s.disk.down.Store(e.name == "storage is down")
-	var answer model.Result
-	for most := 100 * time.Millisecond; ; most *= 2 { // on a busy machine its time may end before it runs: it has done nothing then
+	var result model.Result
+	// On a busy machine the deadline may pass before the script starts, so retry with more time.
+	for limit := 100 * time.Millisecond; ; limit *= 2 {
 		if e.code == "time_limit" {
-			attack.Deadline = time.Now().Add(most)
+			attack.Deadline = time.Now().Add(limit)
 		}
-		answer, err = s.Invoke(t.Context(), attack)
-		if e.code != "time_limit" || errs.From(err).CodeOf() == e.code || most > 2*time.Second {
+		result, err = s.Invoke(t.Context(), attack)
+		if e.code != "time_limit" || errs.From(err).CodeOf() == e.code || limit > 2*time.Second {
 			break
 		}
 	}
@@ -279,12 +293,12 @@ func (r route) run(t *testing.T, e ending) {
 	s.disk.down.Store(false)
 	switch {
 	case err == nil && e.code == "":
-		seen := strings.ReplaceAll(string(answer.Body), "attacker", "NAME")
-		if r.took != (seen != want) {
-			t.Errorf("the call itself sees %s; an untouched one %s", seen, want)
+		seen := strings.ReplaceAll(string(result.Body), "attacker", "NAME")
+		if r.visible != (seen != want) {
+			t.Errorf("the attacking call sees %s, an untouched object sees %s", seen, want)
 		}
 	case err == nil || errs.From(err).CodeOf() != e.code:
-		t.Fatalf("the attack ends with %v, %s; want %q", err, answer.Body, e.code)
+		t.Fatalf("the attack returned %v, %s; want %q", err, result.Body, e.code)
 	}
 
 	for _, name := range []id.Object{"earlier", "later"} {
@@ -292,7 +306,7 @@ func (r route) run(t *testing.T, e ending) {
 			t.Errorf("the object %s sees %s, want %s", name, got, want)
 		}
 	}
-	if got, stays := see("attacker"), r.stays && e.code == ""; stays == (got == want) {
-		t.Errorf("a later call sees %s, an untouched object %s; to stay: %v", got, want, stays)
+	if got, stays := see("attacker"), r.persists && e.code == ""; stays == (got == want) {
+		t.Errorf("a later call sees %s, an untouched object sees %s; want the change to persist: %v", got, want, stays)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// object is an object's mailbox and in-memory state. One goroutine at a time, the worker, runs its tasks. Fields that
-// only the worker uses need no lock.
+// object is an object's mailbox and in-memory state. The mailbox's tasks are run by one goroutine at a time, called the
+// worker. Fields that only the worker uses need no lock.
 type object struct {
 	d  *Dispatcher
 	id id.Object
@@ -26,33 +26,33 @@ type object struct {
 	readsLog    atomic.Bool   // a script has read the log, so log entries count as changes
 	callsRemote atomic.Bool   // the running call is waiting for another station
 	epoch       atomic.Uint64 // the epoch passed to Open
-	openings    atomic.Uint64 // number of times that the object was opened
+	openings    atomic.Uint64 // number of times the object has been opened
 
 	mu       sync.Mutex
 	source   Source
 	queue    []*task
 	busy     bool         // the mailbox has a worker
-	inflight int          // number of commits that storage has not answered
-	drained  signal       // sent when inflight reaches 0
+	inflight int          // number of commits that storage has not acknowledged
+	drained  signal       // signaled when inflight reaches 0
 	failed   *live        // a state that must not be reused, because storage rejected its commits
 	state    serviceState // whether the object accepts calls
 	dropped  bool         // the object was deleted and this mailbox is obsolete
 	version  uint64       // incremented whenever the data in memory changes
 	waiting  int          // number of detached calls that are waiting
-	running  int          // number of detached calls that are computing or hold much memory
+	running  int          // number of detached calls that are computing or use a lot of memory
 	spares   []warmVM
 	lock     *detachedCall // the detached call that holds the write lock, or nil
-	since    time.Time     // when the object last stopped running here, or when the mailbox was created
+	since    time.Time     // when the object last stopped running on this station, or when the mailbox was created
 	fetching chan struct{} // see fetches; nil until first used
 
 	awaits *task // the nested call that the running call is waiting for; guarded by d.graph
 
-	idleEntry *list.Element // element of warmCache.all; this group is guarded by d.warm.mu
+	idleEntry *list.Element // element of warmCache.all; d.warm.mu guards this group of fields
 	weight    int           // bytes counted in warmCache.bytes
-	large     bool          // the VM counts toward the memory budget of all scripts
+	large     bool          // the VM counts toward the memory budget that all scripts share
 
-	// The remaining fields belong to the worker, or to the goroutine that evicts an idle object. Both hold mu to write
-	// live, live.info and latest, so that others can read them.
+	// The remaining fields belong to the worker, or to the goroutine that evicts an idle object. Either one must hold
+	// mu when writing live, live.info or latest, so that other goroutines can read those fields.
 	live            *live         // nil while the object is cold
 	vm              warmVM        // empty until needed
 	latest          *pending      // the newest commit, acknowledged or not
@@ -64,14 +64,14 @@ type object struct {
 	plannedAt       time.Time // when plan last ran
 }
 
-// warmVM is a cached VM. Its VM field is nil if there is none.
+// warmVM is a cached VM. The VM field is nil if no VM is cached.
 type warmVM struct {
 	VM
-	source  uint64 // the source version that it runs
-	version uint64 // the object.version that its locals reflect; it must not serve any other
+	source  uint64 // the source version that the VM runs
+	version uint64 // the object.version that the VM's locals reflect; the VM is invalid for any other version
 }
 
-// load records the shortest load time of a source version. Longer ones only show that the machine was busy.
+// load records the shortest load time measured for a source version. Longer times only indicate that the machine was busy.
 type load struct {
 	source uint64
 	took   time.Duration
@@ -80,15 +80,15 @@ type load struct {
 // incarnation returns the object's current incarnation.
 func (o *object) incarnation() uint64 { return lineage.IncarnationOf(o.live.info.Incarnation) }
 
-// serving reports whether the object has a source to run.
+// serving reports whether the object has a script to run.
 func (o *object) serving() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.source.Program != nil
 }
 
-// do runs a task in the mailbox, waits until the commits that it depends on are durable, and returns its error. If the
-// mailbox is free, the task runs on the caller's goroutine, which avoids waking another one.
+// do runs a task in the mailbox, waits until the commits that the task depends on are durable, and returns the task's
+// error. If the mailbox is free, the task runs on the caller's goroutine, which avoids waking another goroutine.
 func (o *object) do(t *task) error {
 	t.object = o
 	due := t.deadline // t.deadline changes if the call is rerun
@@ -107,14 +107,14 @@ func (o *object) do(t *task) error {
 	}
 	if o.suspectsDeadlock(t) {
 		return errs.New(errs.Loop, "call_deadlock",
-			"The object %q waits for another station, which may wait for this call: it was not made.", o.id)
+			"The call was rejected to avoid a deadlock: %q is waiting for another station, which may be waiting for this call.", o.id)
 	}
 	if why := waitUntil(t.ctx, due, t.ended); why != nil {
 		if o.withdraw(t) {
 			t.unlink()
-			return tooLate(why, "The call waited too long for the calls before it.")
+			return tooLate(why, "The call timed out while waiting for earlier calls to finish.")
 		}
-		<-t.ended // it has started, and will end by its own deadline
+		<-t.ended // the task has started and will finish by its own deadline
 	}
 	return t.outcome(t.awaitDurable())
 }
@@ -141,7 +141,7 @@ func (o *object) enqueue(t *task) (source Source, free bool, err error) {
 		return o.source, true, nil
 	}
 	if !o.busy {
-		t.rank = max(t.rank, rankResumed) // as in next
+		t.rank = max(t.rank, rankResumed) // the next method does the same
 	}
 	t.ended, t.queuedAt = make(chan struct{}), time.Now()
 	o.queue = slices.Insert(o.queue, o.behind(t.rank), t)
@@ -149,12 +149,12 @@ func (o *object) enqueue(t *task) (source Source, free bool, err error) {
 }
 
 func (o *object) tooMany(n int) error {
-	e := errs.New(errs.Busy, "", "The object %q has %d calls waiting; try again later.", o.id, n)
+	e := errs.New(errs.Busy, "", "The object %q has %d calls waiting. Try again later.", o.id, n)
 	e.RetryAfter = time.Second
 	return e
 }
 
-// behind returns the queue index after all tasks of rank r or higher. The caller holds o.mu.
+// behind returns the queue index just past all tasks of rank r or higher. The caller holds o.mu.
 func (o *object) behind(r rank) int {
 	if r == rankNew {
 		return len(o.queue)
@@ -165,7 +165,7 @@ func (o *object) behind(r rank) int {
 	return len(o.queue)
 }
 
-// withdraw removes a task from the queue and reports whether it was still there.
+// withdraw removes a task from the queue and reports whether the task was still queued.
 func (o *object) withdraw(t *task) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -183,8 +183,8 @@ func (o *object) isBusy() bool {
 	return o.busy || o.waiting+o.running > 0
 }
 
-// runAlone runs a task on its caller's goroutine. Tasks that arrive meanwhile go to a new goroutine, so that the caller
-// does not wait for them.
+// runAlone runs a task on the caller's goroutine. Tasks that arrive during the run are handed to a new goroutine, so
+// that the caller does not wait for them.
 func (o *object) runAlone(t *task, source Source) {
 	defer func() {
 		if p := recover(); p != nil { // a kernel bug: crash, because a caller that recovered would leave the mailbox busy forever
@@ -215,7 +215,7 @@ func (o *object) handOff() {
 func (o *object) run(t *task, source Source) {
 	for t != nil {
 		o.perform(t, source)
-		t.unlink() // before the next task runs, which t's caller is not waiting for
+		t.unlink() // t's caller is not waiting for the next task, so unlink before that task runs
 		if t.leftMailbox {
 			t.releaseMailbox()
 			close(t.ended)
@@ -227,11 +227,11 @@ func (o *object) run(t *task, source Source) {
 	o.d.warm.trim()
 }
 
-// next removes the first runnable task from the queue. If there is none, the mailbox becomes idle.
+// next removes the first runnable task from the queue. If no task is runnable, the mailbox becomes idle.
 func (o *object) next() (*task, Source) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// A call that overtakes waiting writers may turn out to be a writer too. It must then queue behind them.
+	// A call that overtakes waiting writers may turn out to be a writer too. The call must then queue behind those writers.
 	i := 0
 	for ; i < len(o.queue) && o.blocks(o.queue[i]); i++ {
 		o.queue[i].rank = max(o.queue[i].rank, rankResumed)
@@ -254,7 +254,7 @@ func (o *object) next() (*task, Source) {
 	return t, o.source
 }
 
-// dropFailedState discards the state in memory if storage does not match it. The caller is the worker and holds o.mu.
+// dropFailedState discards the in-memory state if it no longer matches storage. The caller is the worker and holds o.mu.
 func (o *object) dropFailedState() {
 	if o.failed == nil {
 		return
@@ -270,7 +270,7 @@ func (o *object) dropFailedState() {
 // reload makes the next task read the state from storage again.
 func (o *object) reload() { o.fail(o.live) }
 
-// resolved wakes the waiters of a commit. The pipeline calls it once the outcome is known.
+// resolved wakes the goroutines waiting for a commit. The pipeline calls this method once the commit's outcome is known.
 func (o *object) resolved(p *pending) {
 	switch {
 	case p.dueChanged && p.err == nil:
@@ -279,8 +279,9 @@ func (o *object) resolved(p *pending) {
 		o.d.Jobs.Wake(o.id)
 	}
 	o.mu.Lock()
-	close(p.done) // before the state can be reloaded
-	if o.inflight--; o.inflight == 0 {
+	close(p.done) // must happen before the state can be reloaded
+	o.inflight--
+	if o.inflight == 0 {
 		o.drained.send()
 	}
 	if o.idle() {
@@ -290,7 +291,7 @@ func (o *object) resolved(p *pending) {
 	o.d.warm.trim()
 }
 
-// signal broadcasts a recurring event. Its user must guard it with a lock.
+// signal broadcasts a recurring event. Callers must guard the signal with a lock.
 type signal struct{ c chan struct{} }
 
 // wait returns a channel that the next send closes.

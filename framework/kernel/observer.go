@@ -13,19 +13,19 @@ import (
 
 // Observer receives the kernel's events. Metrics, stats, the call recorder and the change feed are all built on it.
 //
-// The kernel calls its methods concurrently, on the path of every call, and sometimes with locks held. They must not
-// block, call the kernel, or modify their arguments.
+// The kernel calls an Observer's methods concurrently, during every call, and sometimes with locks held. The methods
+// must not block, call the kernel, or modify their arguments.
 type Observer interface {
-	// CallEnded is called once for each call and job, before its caller receives the result.
+	// CallEnded is called once for each call and job, before the result is delivered.
 	CallEnded(CallEvent)
-	// Committed is called for each batch that storage has answered, before any caller is told, and one batch at a time.
-	// Batches include commits replicated from other stations.
+	// Committed is called for each batch that storage has processed, one batch at a time, before any caller is
+	// notified. Batches include commits replicated from other stations.
 	Committed(BatchEvent)
-	// ObjectChanged is called when an object starts or stops running here, or changes its version.
+	// ObjectChanged is called when an object starts or stops running on this station, or when its script version changes.
 	ObjectChanged(ObjectEvent)
 }
 
-// CallEvent describes a call that has ended. The observer must copy what it keeps of Call and Memo.
+// CallEvent describes a call that has ended. The observer must copy any part of Call or Memo that it retains.
 type CallEvent struct {
 	Call    *model.Call
 	Memo    *model.Memo
@@ -36,37 +36,37 @@ type CallEvent struct {
 	Ended   time.Time
 
 	Found         bool     // the object is in service, or was when the call arrived
-	Moved         bool     // the call was refused because the object runs on another station, which will count it
-	Failed        bool     // the object or the station failed; an error of the client is not a failure
-	Recordable    bool     // the object still runs here, and `object.recorded` allows keeping the call
+	Moved         bool     // the call was rejected because the object runs on another station; that station counts the call
+	Failed        bool     // the object or the station failed; a client error does not count as a failure
+	Recordable    bool     // the object still runs on this station, and `object.recorded` allows recording the call
 	Saved         bool     // the call committed changes to its object; after an error the commit is unconfirmed
 	External      bool     // the call may have had an effect outside its object
-	RefusedEmails []string // the reason for each email that the station refused
+	RefusedEmails []string // for each email that the station refused, the reason why
 }
 
-// BatchEvent describes a batch of commits that storage has answered.
+// BatchEvent describes a batch of commits that storage has processed.
 type BatchEvent struct {
 	Commits []storage.Commit
-	Errors  []error // for each commit: nil if it is durable, errs.Unknown if it may be
+	Errors  []error // one per commit: nil if the commit is durable, errs.Unknown if it may have been stored
 	Took    time.Duration
 }
 
-// ObjectEvent describes a change in an object's service.
+// ObjectEvent describes a change in an object's service status.
 type ObjectEvent struct {
 	Object id.Object
 	Kind   ObjectEventKind
-	Source Source // for ObjectServed
+	Source Source // set only for ObjectServed
 }
 
-// ObjectEventKind says what has happened to an object.
+// ObjectEventKind identifies what happened to an object.
 type ObjectEventKind int
 
 // The kinds of ObjectEvent.
 const (
 	ObjectServed    ObjectEventKind = iota // a version was put into service
 	ObjectWithdrawn                        // the object was deleted or taken out of service
-	ObjectYielded                          // the object has stopped here, so that another station can run it
-	ObjectReset                            // the replica was emptied, without commits for what it lost
+	ObjectYielded                          // the object has stopped on this station so that another station can run it
+	ObjectReset                            // the replica was emptied, and no commits describe the removed data
 )
 
 // noObserver ignores all events.
@@ -96,8 +96,8 @@ func (t *task) event(err error, started time.Time) CallEvent {
 	}
 }
 
-// failed reports whether the object or the station failed a call that ended with err. Every error of a job is a failure,
-// unless the job stays scheduled as it was.
+// failed reports whether a call that ended with err failed because of the object or the station. For a job, every error
+// is a failure, unless the job's schedule is left unchanged.
 func (t *task) failed(err error) bool {
 	switch {
 	case err == nil:
@@ -108,7 +108,7 @@ func (t *task) failed(err error) bool {
 	return errs.Is(err, errs.Source) || errs.From(err).HTTPStatus() >= http.StatusInternalServerError
 }
 
-// recordable reports whether the object is open here, and both the script that ran and the current one allow recording.
+// recordable reports whether the object is open on this station, and both the executed and the current script allow recording.
 func (t *task) recordable() bool {
 	o := t.object
 	if o == nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// TestErrorsOfANight: what failed at night is known in the morning, until there is a new version or a day is over.
-func TestErrorsOfANight(t *testing.T) {
+// TestOvernightErrors checks that failures are remembered for a day, or until a new script version is published.
+func TestOvernightErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t, kernel.DefaultLimits(), nil)
 		const fails = `function GET() error("no price") end`
@@ -36,24 +36,24 @@ func TestErrorsOfANight(t *testing.T) {
 		call()
 		time.Sleep(6 * time.Hour)
 		if e := s.errors(); e.Count != 3 || !e.First.Equal(evening) || !e.Last.Equal(night) || !e.Failing.Equal(night) {
-			t.Errorf("in the morning: %+v", e)
+			t.Errorf("streak after 6 hours = %+v, want 3 errors", e)
 		}
 		s.Serve("shop", kernel.Source{Version: 2, Program: compile(t, fails)})
 		if e := s.errors(); e.Count != 0 {
-			t.Errorf("the new version has %+v", e)
+			t.Errorf("streak of the new version = %+v, want none", e)
 		}
 		call()
 		if e := s.errors(); e.Count != 1 {
-			t.Errorf("then %+v", e)
+			t.Errorf("streak after another failure = %+v, want 1 error", e)
 		}
 		time.Sleep(24 * time.Hour)
 		if e := s.errors(); e.Count != 0 {
-			t.Errorf("a day later: %+v", e)
+			t.Errorf("streak a day later = %+v, want none", e)
 		}
 	})
 }
 
-// errors returns the failed calls of the only object that has any.
+// errors returns the error streak of the only object that has failed calls.
 func (s *station) errors() stats.Streak {
 	for _, f := range s.Failures(time.Now()) {
 		return f.Calls
@@ -61,8 +61,9 @@ func (s *station) errors() stats.Streak {
 	return stats.Streak{}
 }
 
-// TestAJobThatWaitsHasNotFailed: one that the station could not run comes again, and nobody need look at it.
-func TestAJobThatWaitsHasNotFailed(t *testing.T) {
+// TestPostponedJobIsNotAFailure checks that a job does not count as failed if the station could not run it, because the
+// job will be retried.
+func TestPostponedJobIsNotAFailure(t *testing.T) {
 	var full atomic.Bool
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) {
 		m.OnCommit = func(context.Context, []storage.Commit) error {
@@ -83,17 +84,17 @@ func TestAJobThatWaitsHasNotFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if e := s.errors(); e.Count != 0 {
-		t.Errorf("the job waits, and counts as %+v", e)
+		t.Errorf("streak = %+v, want none", e)
 	}
 }
 
-// TestErrorsOfAnObjectThatMoves: a move is no error of the object, and mends none.
-func TestErrorsOfAnObjectThatMoves(t *testing.T) {
+// TestMoveKeepsErrors checks that moving an object neither counts as an error nor clears earlier errors.
+func TestMoveKeepsErrors(t *testing.T) {
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits()})
-	s.put(t, "well", `function GET() return "hello" end`)
+	s.put(t, "healthy", `function GET() return "hello" end`)
 	s.put(t, "broken", `function GET() error("no price") end`)
 	call := func() (codes string) {
-		for _, name := range []id.Object{"well", "broken"} {
+		for _, name := range []id.Object{"healthy", "broken"} {
 			if _, err := s.call(name, "GET"); err != nil {
 				codes += errs.From(err).CodeOf() + " "
 			}
@@ -103,7 +104,7 @@ func TestErrorsOfAnObjectThatMoves(t *testing.T) {
 	if got := call(); got != "script_failed " {
 		t.Fatal(got)
 	}
-	for _, name := range []id.Object{"well", "broken"} {
+	for _, name := range []id.Object{"healthy", "broken"} {
 		if _, err := s.Yield(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
@@ -112,10 +113,10 @@ func TestErrorsOfAnObjectThatMoves(t *testing.T) {
 		t.Fatal(got)
 	}
 	if all := s.Failures(time.Now()); len(all) != 1 || all["broken"].Calls.Count != 1 {
-		t.Errorf("the failures are %+v", all)
+		t.Errorf("failures = %+v, want one for the broken object", all)
 	}
 	now := time.Now()
 	if all := s.Stats.Sums(stats.NewWindow(now.Add(-time.Hour), now), nil).Total.CallCount; all != (stats.CallCount{Calls: 2, Errors: 1}) {
-		t.Errorf("there are %+v", all)
+		t.Errorf("totals = %+v, want 2 calls and 1 error", all)
 	}
 }

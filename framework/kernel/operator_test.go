@@ -22,10 +22,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// write puts a file as the kernel does: asked for, put aside, then stored.
+// write uploads a file the way the API does: it checks the preconditions, stages the content and stores the file.
 func (s *station) write(t *testing.T, f model.FileChange, content string) (stored storage.File, isNew bool, err error) {
 	t.Helper()
-	life, err := s.CheckFile(t.Context(), f)
+	incarnation, err := s.CheckFile(t.Context(), f)
 	if err != nil {
 		return stored, false, err
 	}
@@ -33,19 +33,19 @@ func (s *station) write(t *testing.T, f model.FileChange, content string) (store
 	if err != nil {
 		t.Fatal(err)
 	}
-	return s.PutFile(t.Context(), f, life, u)
+	return s.PutFile(t.Context(), f, incarnation, u)
 }
 
 func set(key, value string) model.StateChange {
 	return model.StateChange{Object: "a", Key: key, Value: []byte(value), RequestID: "op-1"}
 }
 
-func gone(key string) model.StateChange {
+func deletion(key string) model.StateChange {
 	return model.StateChange{Object: "a", Key: key, RequestID: "op-2"}
 }
 
-// said gives an object's log without what differs from run to run.
-func (s *station) said(t *testing.T, name id.Object) []string {
+// logLines formats an object's log without IDs or timestamps.
+func (s *station) logLines(t *testing.T, name id.Object) []string {
 	t.Helper()
 	var all []string
 	for _, e := range s.logs(t, name) {
@@ -54,8 +54,8 @@ func (s *station) said(t *testing.T, name id.Object) []string {
 	return all
 }
 
-// What a script keeps in its locals is from before the operator's change.
-func TestOperatorsStateIsInNoCache(t *testing.T) {
+// TestSetStateInvalidatesVM checks that an operator's change discards data that the script cached in its locals.
+func TestSetStateInvalidatesVM(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "a", `
 local cache
@@ -65,7 +65,7 @@ function GET()
 end`)
 	for n := range 3 {
 		if got := s.mustCount(t, "a", "GET"); got != n {
-			t.Errorf("the script answers %d, want %d", got, n)
+			t.Errorf("count = %d, want %d", got, n)
 		}
 		if err := s.SetState(t.Context(), set("count", strconv.Itoa(n+1))); err != nil {
 			t.Fatal(err)
@@ -73,9 +73,9 @@ end`)
 	}
 }
 
-// A warm script reads what an operator has set, a cold one too, and each change is one
-// commit with one entry in the log.
-func TestOperatorsState(t *testing.T) {
+// TestOperatorState checks that scripts see an operator's changes regardless of whether the object is warm or cold, and that each change is
+// logged once.
+func TestOperatorState(t *testing.T) {
 	m := storagetest.NewMemory()
 	s := newStationOver(t, m, kernel.DefaultLimits())
 	s.put(t, "a", counter)
@@ -84,28 +84,30 @@ func TestOperatorsState(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := s.mustCount(t, "a", "GET"); n != 42 {
-		t.Errorf("the warm script counts on to %d, want 42", n)
+		t.Errorf("count = %d, want 42", n)
 	}
-	if err := s.DeleteState(t.Context(), gone("count")); err != nil {
+	if err := s.DeleteState(t.Context(), deletion("count")); err != nil {
 		t.Fatal(err)
 	}
 	if n := s.mustCount(t, "a", "PUT"); n != 0 {
-		t.Errorf("the warm script reads %d of a deleted key", n)
+		t.Errorf("count after deleting the key = %d, want 0", n)
 	}
-	err := s.DeleteState(t.Context(), gone("count"))
+	err := s.DeleteState(t.Context(), deletion("count"))
 	if e := errs.From(err); e == nil || e.Kind != errs.NotFound || e.CodeOf() != "no_such_key" {
-		t.Errorf("a key that is not there: %v", err)
+		t.Errorf("deleting a missing key: got %v, want no_such_key", err)
 	}
 	wantKind(t, s.SetState(t.Context(), model.StateChange{Object: "none", Key: "k", Value: []byte("1")}), errs.NotFound)
 	read := set("count", "1")
-	read.IfMatch = storage.Hash([]byte("41")) // which a call has changed since
+	read.IfMatch = storage.Hash([]byte("41")) // a call has changed the value in the meantime
 	wantKind(t, s.SetState(t.Context(), read), errs.Precondition)
 	want := []string{
-		`INFO up {"request_id":"r1","source_version":1,"n":1}`, `INFO state set {"request_id":"op-1","by":"operator","key":"count","size":2}`,
-		`INFO up {"request_id":"r1","source_version":1,"n":42}`, `INFO state deleted {"request_id":"op-2","by":"operator","key":"count"}`,
+		`INFO up {"request_id":"r1","source_version":1,"n":1}`,
+		`INFO state set {"request_id":"op-1","by":"operator","key":"count","size":2}`,
+		`INFO up {"request_id":"r1","source_version":1,"n":42}`,
+		`INFO state deleted {"request_id":"op-2","by":"operator","key":"count"}`,
 	}
-	if got := s.said(t, "a"); strings.Join(got, "\n") != strings.Join(want, "\n") {
-		t.Errorf("the log says\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	if got := s.logLines(t, "a"); strings.Join(got, "\n") != strings.Join(want, "\n") {
+		t.Errorf("got log\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	if err := s.SetState(t.Context(), set("count", "7")); err != nil {
 		t.Fatal(err)
@@ -114,13 +116,13 @@ func TestOperatorsState(t *testing.T) {
 	again := newStationOver(t, m, kernel.DefaultLimits())
 	again.put(t, "a", counter)
 	if n := again.mustCount(t, "a", "GET"); n != 8 {
-		t.Errorf("after a start the script counts on to %d, want 8", n)
+		t.Errorf("count after a restart = %d, want 8", n)
 	}
 }
 
-// Changes of an operator and calls of scripts are one at a time: nothing is lost, and a
-// state over its limit is refused and left as it was.
-func TestOperatorsStateHasItsTurn(t *testing.T) {
+// TestOperatorChangesAreSerialized checks that an operator's changes are serialized with calls, and that a change that
+// would exceed the state limit is rejected and has no effect.
+func TestOperatorChangesAreSerialized(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.State = 400
 	s := newStation(t, limits, nil)
@@ -140,11 +142,11 @@ func TestOperatorsStateHasItsTurn(t *testing.T) {
 	}
 	all.Wait()
 	if n := s.mustCount(t, "a", "PUT"); n != 50 {
-		t.Errorf("50 calls counted to %d beside an operator's changes", n)
+		t.Errorf("count = %d, want 50", n)
 	}
 	err := s.SetState(t.Context(), set("large", `"`+strings.Repeat("x", 300)+`"`))
 	if e := errs.From(err); e == nil || e.Kind != errs.TooLarge || e.CodeOf() != "state_limit" {
-		t.Errorf("a state that is full: %v", err)
+		t.Errorf("got %v, want state_limit", err)
 	}
 	page, _, err := s.State(t.Context(), model.StateQuery{Object: "a"})
 	if err != nil || len(page) != 2 {
@@ -152,28 +154,28 @@ func TestOperatorsStateHasItsTurn(t *testing.T) {
 	}
 }
 
-// An operator's change leaves nothing behind where it cannot be stored, and the next
-// one goes through.
-func TestOperatorsChangeThatIsNotStored(t *testing.T) {
+// TestOperatorChangeNotStored checks that a change that cannot be stored leaves nothing behind, and that the next
+// change succeeds.
+func TestOperatorChangeNotStored(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	s.put(t, "a", counter)
 	first := make(chan error, 1)
 	go func() { first <- s.SetState(context.Background(), set("count", "1")) }()
 	await(t, g.entered)
-	reading := s.start("a", "PUT") // it has seen what is not durable
+	reading := s.start("a", "PUT") // this call reads data that is not durable yet
 	select {
 	case err := <-first:
-		t.Fatalf("answered before storage: %v", err)
+		t.Fatalf("SetState returned before the change was stored: %v", err)
 	case r := <-reading:
-		t.Fatalf("a call that read the change was answered before storage: %v", r)
+		t.Fatalf("a read returned before the change was stored: %v", r)
 	case <-time.After(20 * time.Millisecond):
 	}
 	g.verdict <- errs.New(errs.Unavailable, "", "full")
 	wantKind(t, await(t, first), errs.Unavailable)
 	wantKind(t, await(t, reading).err, errs.Unavailable)
 	if n := s.mustCount(t, "a", "PUT"); n != 0 {
-		t.Errorf("a call reads %d of what was not stored", n)
+		t.Errorf("count after the failed change = %d, want 0", n)
 	}
 	for range 4 {
 		g.verdict <- nil
@@ -182,15 +184,16 @@ func TestOperatorsChangeThatIsNotStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := s.mustCount(t, "a", "PUT"); n != 2 {
-		t.Errorf("then a call reads %d, want 2", n)
+		t.Errorf("count = %d, want 2", n)
 	}
 }
 
-// An operator waits like any caller: behind the queue's limit, and until its deadline.
-func TestOperatorsChangeWaits(t *testing.T) {
+// TestOperatorChangeIsQueued checks that an operator's change waits in the mailbox like a call, and counts toward the queue
+// limit.
+func TestOperatorChangeIsQueued(t *testing.T) {
 	g := newGate()
 	limits := kernel.DefaultLimits()
-	limits.Waiting, limits.Time, limits.MaxTime = 2, time.Hour, time.Hour // the commit that is held, and one change
+	limits.Waiting, limits.Time, limits.MaxTime = 2, time.Hour, time.Hour // the blocked commit and one change
 	s := newStation(t, limits, func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	held := s.hold(t, g, "a")
 	late := make(chan error, 1)
@@ -198,23 +201,22 @@ func TestOperatorsChangeWaits(t *testing.T) {
 	until(t, "the change waits", func() bool { st, err := s.Status("a"); return err == nil && st.Queued == 1 })
 	busy := s.SetState(t.Context(), set("k", "2"))
 	if e := errs.From(busy); e == nil || e.Kind != errs.Busy || e.RetryAfter <= 0 {
-		t.Errorf("a change for a full mailbox: %v", busy)
+		t.Errorf("SetState with a full mailbox: got %v, want Busy with RetryAfter", busy)
 	}
 	close(g.verdict)
 	if err := errors.Join(await(t, late), await(t, held).err); err != nil {
-		t.Errorf("the change that waited, or the call before it: %v", err)
+		t.Errorf("the queued change or the earlier call failed: %v", err)
 	}
 	until(t, "nothing runs", func() bool { st, err := s.Status("a"); return err == nil && !st.Running })
 	if st, err := s.Status("a"); err != nil || !reflect.DeepEqual(st, model.Status{Warm: true}) {
-		t.Errorf("an object that rests: %+v, %v", st, err)
+		t.Errorf("Status of an idle object = %+v, %v", st, err)
 	}
 	_, err := s.Status("none")
 	wantKind(t, err, errs.NotFound)
 }
 
-// Files of an operator are files of the object: scripts see them at once, and they see
-// those of scripts.
-func TestOperatorsFiles(t *testing.T) {
+// TestOperatorFiles checks that scripts see an operator's file changes immediately, and that preconditions are enforced.
+func TestOperatorFiles(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "a", drive)
 	if _, err := s.call("a", "GET"); err != nil {
@@ -231,11 +233,14 @@ func TestOperatorsFiles(t *testing.T) {
 		}
 	}
 	stored, isNew, err := s.write(t, file("x", "", true), "one")
-	if err != nil || !isNew || stored.Hash != storage.Hash([]byte("one")) || stored.Size != 3 || stored.Type != "text/plain" || stored.Time.IsZero() {
+	if err != nil || !isNew || stored.Hash != storage.Hash([]byte("one")) || stored.Size != 3 ||
+		stored.Type != "text/plain" || stored.Time.IsZero() {
 		t.Fatalf("%+v, %v", stored, err)
 	}
 	seen("x=one")
-	for _, f := range []model.FileChange{file("x", "", true), file("x", storage.Hash([]byte("two")), false), file("y", model.Any, false), file("y", stored.Hash, false)} {
+	for _, f := range []model.FileChange{
+		file("x", "", true), file("x", storage.Hash([]byte("two")), false), file("y", model.Any, false), file("y", stored.Hash, false),
+	} {
 		_, _, err := s.write(t, f, "no")
 		wantKind(t, err, errs.Precondition)
 	}
@@ -252,22 +257,23 @@ func TestOperatorsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	seen("")
-	var what []map[string]any
+	var entries []map[string]any
 	for _, e := range s.logs(t, "a") {
 		fields := map[string]any{"message": e.Message}
 		if err := json.Unmarshal(e.Fields, &fields); err != nil {
 			t.Fatal(err)
 		}
-		what = append(what, fields)
+		entries = append(entries, fields)
 	}
-	if len(what) != 3 || what[0]["message"] != "file put" || what[0]["name"] != "x" || what[0]["size"] != 3.0 || what[0]["by"] != "operator" ||
-		what[1]["hash"] != stored.Hash || what[2]["message"] != "file deleted" || what[2]["request_id"] != "op-2" {
-		t.Errorf("the log says %v", what)
+	if len(entries) != 3 || entries[0]["message"] != "file uploaded" || entries[0]["name"] != "x" ||
+		entries[0]["size"] != 3.0 || entries[0]["by"] != "operator" ||
+		entries[1]["hash"] != stored.Hash || entries[2]["message"] != "file deleted" || entries[2]["request_id"] != "op-2" {
+		t.Errorf("unexpected log %v", entries)
 	}
 }
 
-// What an object has no room for leaves no file and no upload.
-func TestOperatorsFileLimits(t *testing.T) {
+// TestOperatorFileLimits checks that a file that exceeds a limit leaves no file and no upload behind.
+func TestOperatorFileLimits(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.File, limits.Files, limits.FileCount = 10, 15, 2
 	s, w := newDrive(t, limits, nil)
@@ -283,20 +289,21 @@ func TestOperatorsFileLimits(t *testing.T) {
 		}
 	}
 	if len(w.dropped) != 2 {
-		t.Errorf("%d uploads were dropped, want the two that no file was made of", len(w.dropped))
+		t.Errorf("%d uploads were dropped, want the 2 unused ones", len(w.dropped))
 	}
 	if r, err := s.call("a", "GET"); err != nil || string(r.Body) != "1=0 2=01234" {
 		t.Errorf("the files are %q, %v", r.Body, err)
 	}
 }
 
-// A file whose object is deleted while it arrives is none, of no life of the object.
-func TestOperatorsFileOfADeletedObject(t *testing.T) {
+// TestDeleteDuringUpload checks that if an object is deleted during an upload, the file is not stored in any of the
+// object's incarnations.
+func TestDeleteDuringUpload(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		s, w := newDrive(t, kernel.DefaultLimits(), nil)
 		s.put(t, "a", drive)
 		f := model.FileChange{Object: "a", Name: "x"}
-		life, err := s.CheckFile(t.Context(), f)
+		incarnation, err := s.CheckFile(t.Context(), f)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -312,22 +319,21 @@ func TestOperatorsFileOfADeletedObject(t *testing.T) {
 			want = errs.Conflict
 			s.put(t, "a", drive)
 		}
-		_, _, err = s.PutFile(t.Context(), f, life, u)
+		_, _, err = s.PutFile(t.Context(), f, incarnation, u)
 		wantKind(t, err, want)
 		list, err := s.disk.Files(t.Context(), storage.FilesQuery{Object: "a", Limit: 10})
 		if err != nil || len(list) > 0 || len(w.dropped) != 1 || w.dropped[0] != u.ID {
-			t.Errorf("made again %v: files %v, %v, dropped %v of %v", again, list, err, w.dropped, u.ID)
+			t.Errorf("re-created = %v: got files %v, %v; dropped %v, want %v", again, list, err, w.dropped, u.ID)
 		}
 	}
 }
 
-// A file whose bytes are gone when it is to be made, as they are after a restart of
-// storage, is the sender's to send again. The station's log says so in a line: it may be
-// that storage does not take what it gave.
-func TestOperatorsFileIsLost(t *testing.T) {
-	s, said := newStation(t, kernel.DefaultLimits(), nil), &strings.Builder{}
+// TestLostUpload checks that the client is told to upload again if the staged content is gone, for example after a
+// storage restart. The station logs a warning, because storage may be at fault.
+func TestLostUpload(t *testing.T) {
+	s, logged := newStation(t, kernel.DefaultLimits(), nil), &strings.Builder{}
 	o := s.Options
-	o.Log = slog.New(slog.NewTextHandler(said, nil))
+	o.Log = slog.New(slog.NewTextHandler(logged, nil))
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -335,7 +341,7 @@ func TestOperatorsFileIsLost(t *testing.T) {
 	s.Editor.Kernel = s.Dispatcher
 	s.put(t, "a", drive)
 	f := model.FileChange{Object: "a", Name: "x"}
-	life, err := s.CheckFile(t.Context(), f)
+	incarnation, err := s.CheckFile(t.Context(), f)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -346,15 +352,16 @@ func TestOperatorsFileIsLost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = s.PutFile(t.Context(), f, life, u)
+	_, _, err = s.PutFile(t.Context(), f, incarnation, u)
 	if e := errs.From(err); e.CodeOf() != "upload_lost" || e.HTTPStatus() != http.StatusServiceUnavailable {
-		t.Errorf("the file is %v, want upload_lost", err)
+		t.Errorf("got %v, want upload_lost", err)
 	}
 	if _, _, err := s.write(t, f, "again"); err != nil {
-		t.Errorf("sent again it is %v", err)
+		t.Errorf("the second upload failed: %v", err)
 	}
-	if err := s.Close(t.Context()); err != nil || strings.Count(said.String(), "\n") != 1 ||
-		!strings.Contains(said.String(), `level=WARN msg="uploaded bytes are gone" object=a request_id=`) || !strings.Contains(said.String(), "There is no upload") {
-		t.Errorf("%v; the station's log says %s", err, said)
+	if err := s.Close(t.Context()); err != nil || strings.Count(logged.String(), "\n") != 1 ||
+		!strings.Contains(logged.String(), `level=WARN msg="upload is no longer available" object=a request_id=`) ||
+		!strings.Contains(logged.String(), "does not exist, or does not match") {
+		t.Errorf("Close = %v; unexpected station log: %s", err, logged)
 	}
 }

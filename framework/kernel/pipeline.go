@@ -12,7 +12,7 @@ import (
 
 const (
 	maxBatch    = 16 << 20 // bytes of commits in one batch
-	largeCommit = 1 << 20  // bytes above which a commit gets its own batch
+	largeCommit = 1 << 20  // size in bytes above which a commit gets its own batch
 	// minSecondBatch is the number of waiting commits that justifies a second batch while the first is in flight.
 	minSecondBatch = 16
 )
@@ -20,15 +20,15 @@ const (
 // pending is a commit that was passed to the pipeline.
 type pending struct {
 	o      *object
-	live   *live // the state that it builds on
+	live   *live // the state that the commit builds on
 	commit storage.Commit
 	size   int
 
 	done chan struct{} // closed once err is set
 	err  error         // nil if the commit is durable
 
-	replicated bool   // it comes from another station
-	dueChanged bool   // it changes the object's due time
+	replicated bool   // the commit comes from another station
+	dueChanged bool   // the commit changes the object's due time
 	sessions   string // the object's write sessions after this commit
 }
 
@@ -47,23 +47,23 @@ type pipeline struct {
 	waiting   []*pending
 	bytes     int           // size of the waiting and in-flight commits
 	inflight  int           // batches in flight, at most two
-	overtaken bool          // a batch has overtaken the oldest commit, which is large
-	sending   bool          // a goroutine is in send, and checks for more commits before it returns
-	closed    chan struct{} // nil before close; closed once the pipeline has drained
+	overtaken bool          // a batch has overtaken the large commit at the head of the queue
+	sending   bool          // a goroutine is running send and will check for more commits before returning
+	closed    chan struct{} // nil until close is called; closed once the pipeline has drained
 	entries   entries
 }
 
-// add queues a commit, or rejects it if too many bytes are pending. The caller must then call send without holding a
-// lock.
+// add queues a commit, or rejects the commit if too many bytes are pending. The caller must then call send without
+// holding any lock.
 func (p *pipeline) add(c *pending) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed != nil {
-		return errs.New(errs.Unavailable, "stopping", "The station is stopping; nothing was changed.")
+		return errs.New(errs.Unavailable, "stopping", "The station is stopping. Nothing was changed.")
 	}
 	if p.bytes > 0 && p.bytes+c.size > p.limit {
 		return errs.New(errs.Unavailable, "storage_behind",
-			"The storage is behind with %d bytes of changes; nothing was changed. Try again shortly.", p.bytes)
+			"Storage has a backlog of %d bytes. Nothing was changed. Try again shortly.", p.bytes)
 	}
 	p.entries.number(c)
 	p.bytes += c.size
@@ -71,7 +71,7 @@ func (p *pipeline) add(c *pending) error {
 	return nil
 }
 
-// close rejects further commits and waits for the pending ones. It returns ctx.Err() if ctx ends first.
+// close rejects further commits and waits for pending commits to finish. It returns ctx.Err() if ctx is done first.
 func (p *pipeline) close(ctx context.Context) error {
 	p.mu.Lock()
 	if p.closed == nil {
@@ -87,7 +87,7 @@ func (p *pipeline) close(ctx context.Context) error {
 	}
 }
 
-// closeIfIdle completes a close once the pipeline has drained. The caller holds p.mu.
+// closeIfIdle finishes closing the pipeline once it has drained. The caller holds p.mu.
 func (p *pipeline) closeIfIdle() {
 	if p.closed != nil && p.inflight == 0 && len(p.waiting) == 0 {
 		close(p.closed)
@@ -120,7 +120,8 @@ func (p *pipeline) next() []*pending {
 		n++
 	}
 	if n == 0 {
-		if p.overtaken = !p.overtaken; p.overtaken {
+		p.overtaken = !p.overtaken
+		if p.overtaken {
 			if batch := p.overtake(); len(batch) > 0 {
 				return batch
 			}
@@ -154,8 +155,8 @@ func (p *pipeline) submit(batch []*pending) {
 	for i, c := range batch {
 		commits[i] = c.commit
 	}
-	// There is no deadline: only storage's response or its death shows whether the batch was stored, and until then its
-	// objects must not be reloaded. Callers have their own deadlines, and p.limit bounds the backlog.
+	// There is no deadline: whether the batch was stored is known only once storage responds or dies, and until then
+	// the batch's objects must not be reloaded. Callers have their own deadlines, and p.limit bounds the backlog.
 	began := time.Now()
 	p.store.Begin(commits, func(results []error) {
 		p.complete(batch, BatchEvent{Commits: commits, Errors: results, Took: time.Since(began)})
@@ -191,7 +192,7 @@ func (p *pipeline) replicateBatch(batch []*pending) {
 	for _, c := range batch {
 		if c.err == nil && !c.replicated && hasData(&c.commit) {
 			commits = append(commits, c.commit)
-			commits[len(commits)-1].Runs = c.sessions
+			commits[len(commits)-1].Sessions = c.sessions
 		}
 	}
 	if len(commits) > 0 {
@@ -199,7 +200,7 @@ func (p *pipeline) replicateBatch(batch []*pending) {
 	}
 }
 
-// fail invalidates the state of a failed commit, and fails the unsent commits that build on it.
+// fail invalidates the in-memory state behind a failed commit, and fails the unsent commits that build on that commit.
 func (p *pipeline) fail(c *pending) {
 	c.o.fail(c.live)
 	p.mu.Lock()
@@ -221,11 +222,11 @@ func (p *pipeline) fail(c *pending) {
 // builtOn returns the error for a commit that follows a failed one.
 func builtOn(err error) error {
 	return errs.Wrap(errs.Unavailable, "kernel.Commit", err,
-		"An earlier change of the object could not be stored, and this one builds on it; it was not stored. Try again.")
+		"This change was not saved, because it depends on an earlier change that could not be saved. Try again.")
 }
 
-// resolve wakes the waiters of commits whose outcome is known. It releases their bytes first, so that a finished commit
-// never causes the next one to be rejected.
+// resolve wakes the goroutines waiting for commits whose outcome is known. It first subtracts the commits from the
+// pending byte count, so that a finished commit never causes the next commit to be rejected.
 func (p *pipeline) resolve(list []*pending) {
 	p.mu.Lock()
 	p.bytes -= sizeOfAll(list)
@@ -237,26 +238,26 @@ func (p *pipeline) resolve(list []*pending) {
 	}
 }
 
-// uncertain translates a storage error for the commit's callers: to a 503 if the commit is known not to be stored, and
-// otherwise to a 504.
+// uncertain translates a storage error for the commit's callers. The result is a 503 if the commit was definitely not
+// stored, and a 504 otherwise.
 func (p *pipeline) uncertain(c *storage.Commit, err error) error {
 	e := errs.From(err)
 	switch e.Kind {
 	case errs.Unavailable, errs.Unknown, errs.StaleEpoch:
 		return err
-	case errs.OutOfSequence: // it was in flight when an earlier commit failed
+	case errs.OutOfSequence: // the commit was in flight when an earlier commit failed
 		return builtOn(err)
 	case errs.Invalid, errs.TooLarge:
 		if e.Code == "no_upload" { // the upload has expired, storage has restarted, or storage does not recognize the ID
-			p.log.Warn("uploaded bytes are gone", "object", c.Object, "request_id", c.RequestID, "error", err)
+			p.log.Warn("upload is no longer available", "object", c.Object, "request_id", c.RequestID, "error", err)
 			return uploadLost("kernel.Commit", err)
 		}
 		// An invalid commit is a kernel bug.
-		p.log.Error("storage refused a commit", "object", c.Object, "sequence", c.Sequence, "request_id", c.RequestID, "error", err)
+		p.log.Error("storage rejected a commit", "object", c.Object, "sequence", c.Sequence, "request_id", c.RequestID, "error", err)
 		return errs.Wrap(errs.Unavailable, "kernel.Commit", err,
-			"The storage refused the change, and nothing was stored; the station's log says why.")
+			"Storage rejected the change, so nothing was saved. See the station's log for details.")
 	}
-	return errs.Wrap(errs.Unknown, "kernel.Commit", err, "The change was not acknowledged and may or may not have been stored.")
+	return errs.Wrap(errs.Unknown, "kernel.Commit", err, "Storage did not confirm the change, so it may or may not have been saved.")
 }
 
 func sizeOfAll(list []*pending) (n int) {

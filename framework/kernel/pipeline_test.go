@@ -12,9 +12,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// ahead begins calls of a counter: one whose commit hangs in storage, as many more as are
-// worth a batch that goes ahead of the answer, and two that wait behind these.
-func ahead(t *testing.T, s *station, g *serviceState) (calls []<-chan outcome) {
+// fillPipeline starts calls to a counter: one call whose commit blocks in storage, enough calls to put a second batch
+// in flight, and two more calls that wait behind both batches.
+func fillPipeline(t *testing.T, s *station, g *commitGate) (calls []<-chan outcome) {
 	t.Helper()
 	s.put(t, "c", counter)
 	for n := range 1 + kernel.MinSecondBatch + 2 {
@@ -22,17 +22,17 @@ func ahead(t *testing.T, s *station, g *serviceState) (calls []<-chan outcome) {
 		until(t, "the call has run", func() bool { return s.Inflight("c") == n+1 })
 	}
 	if n := len(await(t, g.entered)); n != 1 {
-		t.Fatalf("The first batch has %d commits.", n)
+		t.Fatalf("the first batch has %d commits, want 1", n)
 	}
 	return calls
 }
 
-// While storage has a batch the next one is on its way already, so that storage need not
-// wait for it; what is worth none waits for the answer.
-func TestBatchGoesAhead(t *testing.T) {
+// TestSecondBatchInFlight checks that a second batch is sent while storage is processing the first, but only if enough
+// commits are waiting.
+func TestSecondBatchInFlight(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
-	calls := ahead(t, s, g)
+	calls := fillPipeline(t, s, g)
 	var sizes []int
 	g.verdict <- nil
 	for range 2 {
@@ -40,38 +40,40 @@ func TestBatchGoesAhead(t *testing.T) {
 		g.verdict <- nil
 	}
 	if want := []int{kernel.MinSecondBatch, 2}; !slices.Equal(sizes, want) {
-		t.Errorf("Batches of %v commits follow the first, want %v", sizes, want)
+		t.Errorf("later batch sizes = %v, want %v", sizes, want)
 	}
 	for n, c := range calls {
 		if o := await(t, c); o.err != nil || count(t, o.result) != n+1 {
-			t.Errorf("Call %d: %s, %v", n+1, o.result.Body, o.err)
+			t.Errorf("call %d returned %s, %v", n+1, o.result.Body, o.err)
 		}
 	}
 }
 
-// A batch that fails takes with it what went ahead on top of it, and what waits.
-func TestBatchAheadOfAFailure(t *testing.T) {
+// TestFailedBatchFailsLaterCommits checks that when a batch fails, all commits that build on it also fail, both
+// in-flight and waiting.
+func TestFailedBatchFailsLaterCommits(t *testing.T) {
 	g := newGate()
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
-	calls := ahead(t, s, g)
+	calls := fillPipeline(t, s, g)
 	g.verdict <- errs.New(errs.Unavailable, "", "The disk is full.")
 	await(t, g.entered)
-	g.verdict <- nil // storage itself refuses them, since they leave out a sequence
+	g.verdict <- nil // storage itself rejects these commits because of the gap in sequence numbers
 	for n, c := range calls {
 		o := await(t, c)
-		if !errs.Is(o.err, errs.Unavailable) || n > 0 && !strings.Contains(o.err.Error(), "this one builds on it; it was not stored") {
-			t.Errorf("Call %d: %v", n+1, o.err)
+		if !errs.Is(o.err, errs.Unavailable) ||
+			n > 0 && !strings.Contains(o.err.Error(), "was not saved, because it depends on an earlier change") {
+			t.Errorf("call %d: unexpected error %v", n+1, o.err)
 		}
 	}
 	g.verdict <- nil
 	if n := s.mustCount(t, "c", "GET"); n != 1 {
-		t.Errorf("The next call counts to %d", n)
+		t.Errorf("count = %d, want 1", n)
 	}
 }
 
-// An object whose commit is in doubt is not read again before all that went ahead is
-// decided: it may have been stored.
-func TestReloadWaitsForWhatWentAhead(t *testing.T) {
+// TestReloadWaitsForCommitsInFlight checks that after a commit with an unknown outcome, an object is not reloaded while
+// later commits are in flight, because those commits may still be stored.
+func TestReloadWaitsForCommitsInFlight(t *testing.T) {
 	g := newGate()
 	first := true
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) {
@@ -79,22 +81,22 @@ func TestReloadWaitsForWhatWentAhead(t *testing.T) {
 		m.AfterCommit = func(context.Context, []storage.Commit) error {
 			if first {
 				first = false
-				return errs.New(errs.Unknown, "", "The answer is lost.")
+				return errs.New(errs.Unknown, "", "acknowledgment lost")
 			}
 			return nil
 		}
 	})
-	calls := ahead(t, s, g)
+	calls := fillPipeline(t, s, g)
 	g.verdict <- nil
 	if o := await(t, calls[0]); !errs.Is(o.err, errs.Unknown) {
-		t.Fatalf("The call whose answer is lost: %v", o.err)
+		t.Fatalf("first call: got %v, want an unknown outcome", o.err)
 	}
-	await(t, g.entered) // what went ahead has not been stored yet
+	await(t, g.entered) // the second batch is not stored yet
 	next := s.start("c", "GET")
-	until(t, "the next call has begun", func() bool { return s.Busy("c") || s.Inflight("c") > kernel.MinSecondBatch })
+	until(t, "the next call has started", func() bool { return s.Busy("c") || s.Inflight("c") > kernel.MinSecondBatch })
 	g.verdict <- nil
 	g.verdict <- nil
 	if o := await(t, next); o.err != nil || count(t, o.result) != 1+kernel.MinSecondBatch+1 {
-		t.Errorf("The next call: %s, %v", o.result.Body, o.err)
+		t.Errorf("the next call returned %s, %v", o.result.Body, o.err)
 	}
 }

@@ -13,13 +13,13 @@ import (
 type Publication struct {
 	Object   id.Object
 	Version  storage.Version
-	Program  Program // nil leaves the object out of service, as for a module
+	Program  Program // if nil, the object stays out of service, as modules do
 	FromFile bool    // the object's script file contains this version
 }
 
-// Publish stores a source version, unless it is already stored, and puts it into service. With FromFile, the same
-// commit records that the script file contains it. After a storage error nothing has changed, unless it is
-// errs.Unknown.
+// Publish stores a source version, unless it is already stored, and puts the version into service. If FromFile is set,
+// the same commit records that the script file contains this version. A storage error other than errs.Unknown means
+// that nothing has changed.
 func (d *Dispatcher) Publish(ctx context.Context, p Publication) error {
 	number := p.Version.Number
 	err := d.runInternal(ctx, p.Object, func(_ context.Context, o *object) (*pending, error) {
@@ -55,7 +55,7 @@ func (d *Dispatcher) SetWorking(ctx context.Context, name id.Object, number uint
 	})
 }
 
-// Imported reloads an object that was imported directly into storage, and returns its stored info.
+// Imported reloads an object that was imported directly into storage, and returns the object's stored metadata.
 func (d *Dispatcher) Imported(ctx context.Context, name id.Object) (storage.ObjectInfo, error) {
 	err := d.runInternal(ctx, name, func(_ context.Context, o *object) (*pending, error) {
 		o.reload() // the state in memory may predate the import
@@ -67,7 +67,7 @@ func (d *Dispatcher) Imported(ctx context.Context, name id.Object) (storage.Obje
 	return d.Info(ctx, name)
 }
 
-// runInternal runs the station's own work ahead of an object's queued calls. The object need not be in service.
+// runInternal runs the station's internal work ahead of an object's queued calls. The object need not be in service.
 func (d *Dispatcher) runInternal(ctx context.Context, name id.Object, work func(context.Context, *object) (*pending, error)) error {
 	return d.onMailbox(ctx, name, task{rank: rankInternal, work: work})
 }
@@ -83,16 +83,16 @@ func (d *Dispatcher) onMailbox(ctx context.Context, name id.Object, t task) erro
 	}
 }
 
-// deleted is the Program of an object whose deletion is not yet durable. Calls still pass through the mailbox, so their
-// "not found" waits for storage like any other result.
+// deleted is the Program of an object whose deletion is not yet durable. Calls still pass through the mailbox, so that
+// the "not found" error, like any other result, is returned only after storage has acknowledged the commit.
 type deleted struct{ object id.Object }
 
 func (d deleted) NewVM(func()) (VM, error) { return nil, NotInService(d.object) }
 func (deleted) HasSchedules() bool         { return false }
 func (deleted) Recorded() bool             { return false }
 
-// Delete starts a new, empty incarnation of an object and takes it out of service. Earlier calls finish first, and
-// later ones return errs.NotFound. After a storage error the object stays in service, unless the error is errs.Unknown.
+// Delete starts a new, empty incarnation of an object and takes the object out of service. Earlier calls finish first,
+// and later calls return errs.NotFound. After any storage error other than errs.Unknown, the object stays in service.
 func (d *Dispatcher) Delete(ctx context.Context, name id.Object) error {
 	var was Source
 	err := d.onMailbox(ctx, name, task{exclusive: true, work: func(_ context.Context, o *object) (*pending, error) {
@@ -135,5 +135,5 @@ func (o *object) checkService() error {
 func (l *live) clear() {
 	files := newTable[file]()
 	l.state, l.files = newTable[item](), &files
-	l.info.Hash, l.info.Working, l.info.Forgotten, l.info.Runs = "", 0, 0, ""
+	l.info.Hash, l.info.Working, l.info.Forgotten, l.info.Sessions = "", 0, 0, ""
 }

@@ -10,24 +10,24 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestPublish: a version is stored once, whoever brings it how often, and the newest serves.
+// TestPublish checks that a repeatedly published version is stored only once, and that the newest version is in service.
 func TestPublish(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	for i, number := range []uint64{1, 1, 4, 1} { // 2 and 3 came and went elsewhere
+	for i, number := range []uint64{1, 1, 4, 1} { // versions 2 and 3 existed only on other stations
 		s.publish(t, number, fmt.Sprintf(`function GET() return { count = %d } end`, number), false)
 		if got, want := s.mustCount(t, "c", "GET"), []int{1, 1, 4, 4}[i]; got != want {
-			t.Errorf("after version %d version %d serves, want %d", number, got, want)
+			t.Errorf("after publishing version %d, version %d is in service, want %d", number, got, want)
 		}
 	}
 	list, err := s.disk.Versions(t.Context(), storage.VersionsQuery{Object: "c", Limit: 9})
 	if err != nil || len(list) != 2 || list[0].Number != 4 || list[1].Number != 1 {
-		t.Errorf("stored are %v, %v", list, err)
+		t.Errorf("stored versions = %v, %v; want 4 and 1", list, err)
 	}
 }
 
-// TestOwnWorkGoesFirst: whoever mends a busy object does not stand behind its calls. A deletion does: calls that came
-// before it are answered.
-func TestOwnWorkGoesFirst(t *testing.T) {
+// TestInternalWorkGoesFirst checks that internal work, such as publishing a fix for a busy object, overtakes queued
+// calls. A deletion waits its turn, so earlier calls still finish.
+func TestInternalWorkGoesFirst(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Waiting = 3
 	s := newStation(t, limits, nil)
@@ -39,7 +39,7 @@ func TestOwnWorkGoesFirst(t *testing.T) {
 	waits := func() {
 		t.Helper()
 		queued++
-		until(t, "it waits", func() bool { return s.Queued("c") == queued })
+		until(t, "the task is queued", func() bool { return s.Queued("c") == queued })
 	}
 	calls := []<-chan outcome{s.start("c", "GET")}
 	waits()
@@ -52,7 +52,7 @@ func TestOwnWorkGoesFirst(t *testing.T) {
 	go func() {
 		held <- s.Hold(context.Background(), "c", func() {
 			if n := s.Queued("c"); n != 3 {
-				t.Errorf("the station's own work begins while %d wait, want 3", n)
+				t.Errorf("the internal work started with %d tasks queued, want 3", n)
 			}
 		})
 	}()
@@ -65,26 +65,25 @@ func TestOwnWorkGoesFirst(t *testing.T) {
 	}
 	for _, c := range calls {
 		if o := await(t, c); o.err != nil || count(t, o.result) != 1 {
-			t.Errorf("a call that waited gave %s, %v", o.result.Body, o.err)
+			t.Errorf("a queued call returned %s, %v", o.result.Body, o.err)
 		}
 	}
 	_, err = s.call("c", "GET")
 	wantKind(t, err, errs.NotFound)
 }
 
-// Publications are answered in any order; the newest version serves.
+// TestOlderVersionDoesNotReplaceANewerOne checks that the newest version stays in service if publications finish out of order.
 func TestOlderVersionDoesNotReplaceANewerOne(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	for _, version := range []uint64{2, 1} {
 		s.Serve("c", kernel.Source{Version: version, Program: compile(t, fmt.Sprintf("function GET() return { count = %d } end", version))})
 	}
 	if got := s.mustCount(t, "c", "GET"); got != 2 {
-		t.Errorf("version %d serves, want 2", got)
+		t.Errorf("version %d is in service, want 2", got)
 	}
 }
 
-// TestWorking: which version the script file holds is stored with the version
-// that came from it, and by itself.
+// TestWorking checks that the script file's version number is stored either together with a new version or in a separate commit.
 func TestWorking(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	holds := func(sequence, head, working uint64) {
@@ -96,7 +95,7 @@ func TestWorking(t *testing.T) {
 		}
 	}
 	s.publish(t, 1, "function GET() end", true)
-	holds(1, 1, 1) // one commit has both
+	holds(1, 1, 1) // one commit stores both the version and the script file's version number
 	s.publish(t, 2, "function GET() return 2 end", false)
 	holds(2, 2, 1)
 	s.publish(t, 2, "function GET() return 2 end", false)

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// recorded gives methods, status and caller of an object's last calls.
+// recorded returns the method, status, version, error code and caller for each of an object's recent calls.
 func (s *station) recorded(t *testing.T, name id.Object) (list []string) {
 	t.Helper()
 	calls, err := s.RecentCalls(name, "")
@@ -25,8 +25,8 @@ func (s *station) recorded(t *testing.T, name id.Object) (list []string) {
 	return list
 }
 
-// TestLastCalls: those of other objects count, and jobs do not. They end with the object.
-func TestLastCalls(t *testing.T) {
+// TestRecentCalls checks that nested calls are recorded but jobs are not, and that deleting the object clears the recorded calls.
+func TestRecentCalls(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "a", worker+`
 function PUT() objects.call("b", "GET") return nil, 503 end`)
@@ -39,7 +39,8 @@ function PUT() objects.call("b", "GET") return nil, 503 end`)
 	if _, err := s.call("a", "PATCH"); !errs.Is(err, errs.MethodNotAllowed) {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(s.recorded(t, "a"), s.recorded(t, "b")); got != "[PATCH 405 v1 method_not_allowed PUT 503 v1  POST 204 v1 ] [GET 200 v1 a]" {
+	got := fmt.Sprint(s.recorded(t, "a"), s.recorded(t, "b"))
+	if got != "[PATCH 405 v1 method_not_allowed PUT 503 v1  POST 204 v1 ] [GET 200 v1 a]" {
 		t.Errorf("recorded: %s", got)
 	}
 	if err := s.Delete(t.Context(), "a"); err != nil {
@@ -47,43 +48,44 @@ function PUT() objects.call("b", "GET") return nil, 503 end`)
 	}
 	s.put(t, "a", worker)
 	if got := s.recorded(t, "a"); len(got) > 0 {
-		t.Errorf("another life of the object begins with the calls %q", got)
+		t.Errorf("the new incarnation has the calls %q, want none", got)
 	}
 }
 
-// TestARepeatedCallHasItsAnswers: a trial of a call that failed gets what http.fetch got then.
-func TestARepeatedCallHasItsAnswers(t *testing.T) {
-	p := newPartner()
+// TestReplayReusesResponses checks that replaying a failed call reuses the original http.fetch responses.
+func TestReplayReusesResponses(t *testing.T) {
+	p := newFakeServer()
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", `
 function POST()
-  local answer = http.fetch{ url = "https://a.example", body = "x" }
-  if answer.body == "7" and not state.get("mended") then error("seven") end
-  return answer.body
+  local response = http.fetch{ url = "https://a.example", body = "x" }
+  if response.body == "7" and not state.get("fixed") then error("seven") end
+  return response.body
 end
-function PUT() state.set("mended", true) end`)
-	p.answer <- "7"
+function PUT() state.set("fixed", true) end`)
+	p.responses <- "7"
 	if _, err := s.Invoke(t.Context(), model.Call{Object: "c", Method: "POST", RequestID: "night"}); !errs.Is(err, errs.Script) {
 		t.Fatal(err)
 	}
 	s.must(t, "c", "PUT")
 	for range 2 {
-		c, answers, err := s.RecordedCall("c", "night")
+		c, memo, err := s.RecordedCall("c", "night")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if tried := s.Try(t.Context(), kernel.DryRun{Call: c, Memo: answers}); tried.Err != nil || string(tried.Result.Body) != "7" || tried.PendingRequest != nil {
-			t.Errorf("the trial gave %+v", tried)
+		tried := s.Try(t.Context(), kernel.DryRun{Call: c, Memo: memo})
+		if tried.Err != nil || string(tried.Result.Body) != "7" || tried.PendingRequest != nil {
+			t.Errorf("dry run = %+v, want body 7", tried)
 		}
 		other := []outgoing.Response{{Status: 200, Body: outgoing.Plain("8")}}
-		if tried := s.Try(t.Context(), kernel.DryRun{Call: c, Memo: answers, Responses: other}); string(tried.Result.Body) != "8" {
-			t.Errorf("with another answer the trial gave %+v", tried)
+		if tried := s.Try(t.Context(), kernel.DryRun{Call: c, Memo: memo, Responses: other}); string(tried.Result.Body) != "8" {
+			t.Errorf("dry run with a supplied response = %+v, want body 8", tried)
 		}
 	}
 }
 
-// TestNextHomeHasItsOwnCalls: what leaves the station is forgotten there.
-func TestNextHomeHasItsOwnCalls(t *testing.T) {
+// TestMoveClearsRecentCalls checks that a station forgets the recent calls of an object that has moved away.
+func TestMoveClearsRecentCalls(t *testing.T) {
 	m := newMember(t, storagetest.NewMemory(), "s1")
 	m.put(t, "c", `function GET() return "hello" end`)
 	m.Open("c", 1)
@@ -95,15 +97,16 @@ func TestNextHomeHasItsOwnCalls(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := m.call("c", "GET"); err == nil {
-		t.Fatal("the object answers though it has left")
+		t.Fatal("a call succeeded after the object moved")
 	}
 	if got := m.recorded(t, "c"); len(got) > 0 {
-		t.Errorf("after the object has left there are %q", got)
+		t.Errorf("recent calls after the move = %q, want none", got)
 	}
 }
 
-// TestNothingIsRecordedAnyMore: `object.recorded = false` counts for calls, too, that began on an earlier version.
-func TestNothingIsRecordedAnyMore(t *testing.T) {
+// TestRecordingDisabledDuringCall checks that `object.recorded = false` also applies to calls that started on an earlier
+// version.
+func TestRecordingDisabledDuringCall(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "d", `function POST() return crypto.hash_password("secret") end`)
 	slow := s.start("d", "POST")
@@ -118,7 +121,7 @@ func TestNothingIsRecordedAnyMore(t *testing.T) {
 	}
 }
 
-// unrecorded is a script that wants no calls kept.
+// unrecorded is a script that disables call recording.
 type unrecorded struct{ kernel.Program }
 
 func (unrecorded) Recorded() bool { return false }

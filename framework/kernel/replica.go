@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// position returns the position to store with a local commit. Commits without data do not advance it.
+// position returns the position to store with a local commit. Commits without data do not advance the position.
 func (l *live) position(c *storage.Commit, epoch uint64) uint64 {
 	at := lineage.PositionOf(l.info)
 	if hasData(c) {
@@ -25,7 +25,7 @@ func (l *live) position(c *storage.Commit, epoch uint64) uint64 {
 
 func hasData(c *storage.Commit) bool { return len(c.State)+len(c.Entries)+len(c.Files) > 0 }
 
-// Tip returns the tip of the local replica of an object, once all of its commits are durable.
+// Tip returns the tip of an object's local replica, once all of the object's commits are durable.
 func (d *Dispatcher) Tip(ctx context.Context, name id.Object) (tip lineage.Tip, err error) {
 	err = d.runInternal(ctx, name, func(ctx context.Context, o *object) (_ *pending, err error) {
 		tip, err = o.tip(ctx)
@@ -43,7 +43,7 @@ func (o *object) tip(ctx context.Context) (lineage.Tip, error) {
 		Position:    lineage.PositionOf(l.info),
 		Stamp:       l.highest(),
 		Incarnation: lineage.IncarnationOf(l.info.Incarnation),
-		Sessions:    l.info.Runs,
+		Sessions:    l.info.Sessions,
 		Due:         l.info.Due,
 	}
 	last, err := o.d.Store.Logs(ctx, storage.LogsQuery{Object: o.id, Limit: 1})
@@ -53,13 +53,13 @@ func (o *object) tip(ctx context.Context) (lineage.Tip, error) {
 	return t, err
 }
 
-// ApplyCommit appends another station's changes to the local replica, whose head must be before. c may be one commit,
-// several merged ones, or a Part.
+// ApplyCommit appends another station's changes to the local replica, whose head must equal the before argument. c can
+// be one commit, several merged commits, or a Part.
 //
-// It uses the fields State, Entries, Files, Stamp, Source, RequestID, Forget, Due and Position. Entries keep their IDs,
-// Files must refer to local uploads, and Position is 0 for a Part that is not the last.
+// ApplyCommit uses the fields State, Entries, Files, Stamp, Source, RequestID, Forget, Due and Position. Entries keep
+// their IDs, Files must refer to local uploads, and Position is 0 for every Part but the last.
 //
-// It returns errs.OutOfSequence if the replica has another head, errs.Conflict if the object is open, or a storage
+// It returns errs.OutOfSequence if the replica has a different head, errs.Conflict if the object is open, or a storage
 // error.
 func (d *Dispatcher) ApplyCommit(ctx context.Context, name id.Object, before lineage.CommitID, c storage.Commit) error {
 	return d.runInternal(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
@@ -67,7 +67,7 @@ func (d *Dispatcher) ApplyCommit(ctx context.Context, name id.Object, before lin
 			return nil, errNotReplica(name)
 		}
 		if at := lineage.CommitIDOf(o.live.info); at != before || lineage.Position(c.Position) < at.Position {
-			return nil, errs.New(errs.OutOfSequence, "", "The replica of %q is at %v: a commit from %v to %v cannot follow.",
+			return nil, errs.New(errs.OutOfSequence, "", "The replica of %q is at %v, so it cannot apply a commit from %v to %v.",
 				name, at, before, lineage.Position(c.Position))
 		}
 		return o.applyCommit(ctx, c)
@@ -85,7 +85,8 @@ func (o *object) applyCommit(ctx context.Context, c storage.Commit) (*pending, e
 	c.Object, c.Version, c.Working = o.id, nil, 0
 	c.Incarnation, c.Sequence, c.Position = max(l.info.Incarnation, 1), l.info.Sequence+1, max(c.Position, lineage.NoData)
 	var err error
-	if c.State, err = l.missing(c.State); err != nil {
+	c.State, err = l.missing(c.State)
+	if err != nil {
 		return nil, err
 	}
 	o.dropVM() // the script may have cached old data
@@ -99,7 +100,7 @@ func (o *object) applyCommit(ctx context.Context, c storage.Commit) (*pending, e
 }
 
 func errNotReplica(name id.Object) error {
-	return errs.New(errs.Conflict, "", "The object %q runs on this station, and takes no commits of another one.", name)
+	return errs.New(errs.Conflict, "", "The object %q runs on this station, so it cannot accept commits from another station.", name)
 }
 
 // missing returns the changes that the replica does not have yet.
@@ -116,7 +117,7 @@ func (l *live) missing(changes []storage.StateChange) ([]storage.StateChange, er
 	return out, nil
 }
 
-// apply makes another station's changes in memory. The file table must be loaded.
+// apply applies another station's changes to the in-memory state. The file table must be loaded.
 func (tx *transaction) apply(state []storage.StateChange, files []storage.FileChange) {
 	for i := range state {
 		c, t := &state[i], &tx.o.live.state
@@ -139,9 +140,9 @@ func (tx *transaction) apply(state []storage.StateChange, files []storage.FileCh
 	}
 }
 
-// Reset empties the local replica of an object so that it can be refilled from another station. The object keeps its
-// source versions and stays in service. Reset returns errs.Conflict if the object is open, or a storage error. After an
-// error the replica may be empty.
+// Reset empties an object's local replica so that the replica can be refilled from another station. The object keeps
+// its source versions and stays in service. Reset returns errs.Conflict if the object is open, or a storage error.
+// After an error, the replica may be empty.
 func (d *Dispatcher) Reset(ctx context.Context, name id.Object) error {
 	return d.runInternal(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
 		if o.isOpen() {
@@ -165,7 +166,7 @@ func (d *Dispatcher) stamp() hlc.Stamp {
 	return hlc.Stamp{Time: at, Station: d.Station}
 }
 
-// versions reads all source versions of an object, oldest first.
+// versions reads all of an object's source versions, oldest first.
 func (o *object) versions(ctx context.Context) (all []storage.Version, err error) {
 	var missing error
 	err = model.EachVersion(ctx, o.d.Store, o.id, func(v *storage.Version) bool {
@@ -197,17 +198,17 @@ func (l *live) reset(name id.Object, stamp hlc.Stamp, versions []storage.Version
 	return commits
 }
 
-// storeNow writes an object's commits directly to storage and waits for them. The object must have no other commit in
-// flight. Storage applies each batch atomically, unless it fails partway through one.
+// storeNow writes an object's commits directly to storage and waits for the results. The object must have no other
+// commit in flight. Each batch is applied atomically, unless storage fails partway through the batch.
 func (d *Dispatcher) storeNow(commits []storage.Commit) error {
 	for len(commits) > 0 {
 		n, size := 1, sizeOf(&commits[0])
 		for ; n < len(commits) && size+sizeOf(&commits[n]) <= maxBatch; n++ {
 			size += sizeOf(&commits[n])
 		}
-		answer := make(chan error, 1)
-		d.Store.Begin(commits[:n:n], func(results []error) { answer <- errors.Join(results...) })
-		if err := <-answer; err != nil {
+		done := make(chan error, 1)
+		d.Store.Begin(commits[:n:n], func(results []error) { done <- errors.Join(results...) })
+		if err := <-done; err != nil {
 			return d.pipe.uncertain(&commits[0], err)
 		}
 		commits = commits[n:]

@@ -23,10 +23,10 @@ type Branch struct {
 	Forgotten hlc.Time // the other replica has dropped its tombstones up to this stamp
 }
 
-// Join merges a branch into an open object as one commit, and reports whether it did. It merges if the two sides
-// changed different keys and files, and neither has dropped tombstones since they diverged. Otherwise it commits only
-// the log entries. The branch's jobs are added to the home's, but its schedules are ignored, because the home has
-// continued them. Errors are those of a call.
+// Join merges a branch into an open object as one commit, and reports whether the branch was merged. The merge succeeds
+// if the two sides changed different keys and files, and neither side has dropped tombstones since they diverged.
+// Otherwise Join commits only the log entries. The branch's jobs are added to the home's jobs, but the branch's
+// schedules are ignored, because the home has kept running the schedules. Join returns the same errors as a call.
 func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined bool, err error) {
 	b.State = slices.DeleteFunc(slices.Clone(b.State), func(c storage.StateChange) bool { return jobs.IsSchedule(c.Key) })
 	err = d.onMailbox(ctx, name, task{rank: rankInternal, data: true, work: func(ctx context.Context, o *object) (*pending, error) {
@@ -67,7 +67,7 @@ func (o *object) touchedSince(ctx context.Context, since hlc.Time) (t lineage.Ch
 	return lineage.ChangeSet{Keys: withoutJobs(o.live.state.since(since)), Files: files.since(since)}, nil
 }
 
-// withoutJobs removes the reserved keys. They never prevent a merge, because both sides may have run the same jobs.
+// withoutJobs removes the reserved keys. Those keys never prevent a merge, because both sides may have run the same jobs.
 func withoutJobs(keys []string) []string {
 	return slices.DeleteFunc(keys, func(key string) bool { return key < jobs.End })
 }

@@ -13,14 +13,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Part is a chunk of the changes that a lagging replica needs in order to catch up with the local one.
+// Part is one chunk of the changes that a lagging replica needs to catch up with the local replica.
 type Part struct {
 	State    []storage.StateChange // in stamp order; a key may have changed several times
 	Files    []storage.File        // all files, including tombstones; set only in the last part
 	Entries  []storage.Entry       // log entries
 	To       lineage.Tip           // the receiver's tip after this part
 	More     bool                  // another part follows, starting at To
-	Diverged bool                  // the receiver has commits that the sender lacks; only To, the sender's tip, is also set
+	Diverged bool                  // the receiver has commits that the sender lacks; the only other field set is To, the sender's tip
 
 	Forgotten hlc.Time // tombstones up to this stamp were dropped, see lineage.Tip.Misses
 }
@@ -28,15 +28,16 @@ type Part struct {
 // partOverhead is the number of bytes that each change and log entry adds to the size of a Part.
 const partOverhead = 64
 
-// Part returns the changes after the tip since, limited to roughly most bytes. An empty replica starts with the zero
-// Tip. The object may keep changing between parts, so the receiver is inconsistent until it has the last one. Calls
-// wait only briefly, because the bulk of the log is read outside the mailbox.
-func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip, most int) (Part, error) {
-	p := &partBuilder{store: d.Store, name: name, room: most, Part: Part{To: since}}
+// Part returns roughly limit bytes of the changes made after the given tip. An empty replica starts with the zero Tip.
+// The object may keep changing between parts, so the receiver is inconsistent until it has received the last part.
+// Calls wait only briefly, because most of the log is read outside the mailbox.
+func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip, limit int) (Part, error) {
+	p := &partBuilder{store: d.Store, name: name, room: limit, Part: Part{To: since}}
 	p.To.Position, p.To.Sessions = 0, ""
-	if since.Log == "" && since.Entry != (id.Entry{}) { // a missing entry has expired, along with all earlier ones
+	if since.Log == "" && since.Entry != (id.Entry{}) { // if the entry is missing, it and all earlier entries have expired
 		var err error
-		if p.To.Log, err = behindEntry(ctx, p.store, name, since.Entry); err != nil {
+		p.To.Log, err = behindEntry(ctx, p.store, name, since.Entry)
+		if err != nil {
 			return Part{}, err
 		}
 	}
@@ -56,13 +57,13 @@ type partBuilder struct {
 	Part
 	store Store
 	name  id.Object
-	room  int // bytes left
+	room  int // remaining capacity in bytes
 }
 
-// behindEntry returns the log cursor after an entry, or "" if the entry is missing. It searches backward, because the
-// entry is usually recent.
+// behindEntry returns the log cursor just past an entry, or "" if the entry is missing. The search runs backward,
+// because the entry is usually recent.
 func behindEntry(ctx context.Context, store Store, object id.Object, entry id.Entry) (cursor string, err error) {
-	for q := (storage.LogsQuery{Object: object, Limit: 16, Places: true}); ; q.Limit = min(8*q.Limit, storage.MaxPage) {
+	for q := (storage.LogsQuery{Object: object, Limit: 16, WithCursors: true}); ; q.Limit = min(8*q.Limit, storage.MaxPage) {
 		page, err := store.Logs(ctx, q)
 		if err != nil {
 			return "", err
@@ -72,15 +73,16 @@ func behindEntry(ctx context.Context, store Store, object id.Object, entry id.En
 				return page.Cursors[i], nil
 			}
 		}
-		if q.Cursor = page.Next; page.Next == "" {
+		q.Cursor = page.Next
+		if page.Next == "" {
 			return "", nil
 		}
 	}
 }
 
-// readLog adds the next log entries, as many as fit.
+// readLog adds as many of the remaining log entries as fit in the part.
 func (p *partBuilder) readLog(ctx context.Context) error {
-	for q := (storage.LogsQuery{Object: p.name, Limit: storage.MaxPage, Oldest: true, Places: true, Cursor: p.To.Log}); ; {
+	for q := (storage.LogsQuery{Object: p.name, Limit: storage.MaxPage, Oldest: true, WithCursors: true, Cursor: p.To.Log}); ; {
 		page, err := p.store.Logs(ctx, q)
 		if err != nil {
 			return err
@@ -101,8 +103,8 @@ func (p *partBuilder) readLog(ctx context.Context) error {
 	}
 }
 
-// finish adds the rest of the log and the changed keys. If they fit, it also adds the files and the final tip. It runs
-// in the mailbox, so the object does not change meanwhile.
+// finish adds the rest of the log and the changed keys. If those fit in the part, finish also adds the files and the
+// final tip. It runs in the mailbox, so the object cannot change concurrently.
 func (p *partBuilder) finish(ctx context.Context, o *object) error {
 	if err := o.checkBoot(ctx); err != nil {
 		return err
@@ -117,7 +119,8 @@ func (p *partBuilder) finish(ctx context.Context, o *object) error {
 	size := 0
 	p.Forgotten = o.live.info.Forgotten
 	p.State, size = o.live.changedSince(p.To)
-	if p.More = size > max(p.room, 0) && len(p.State) > 1; p.More {
+	p.More = size > max(p.room, 0) && len(p.State) > 1
+	if p.More {
 		p.To.Began = cmp.Or(p.To.Began, to.Stamp)
 		return nil
 	}
@@ -126,15 +129,15 @@ func (p *partBuilder) finish(ctx context.Context, o *object) error {
 	return err
 }
 
-// checkBoot reloads the object and returns an error if storage has restarted since the object was loaded. Storage may
-// have lost commits that are still in memory, and a Part must not mix the two states.
+// checkBoot checks whether storage has restarted since the object was loaded and, if so, reloads the object and returns
+// an error. Storage may have lost commits that are still in memory, and a Part must not mix the two states.
 func (o *object) checkBoot(ctx context.Context) error {
 	now, err := o.d.Store.Boot(ctx)
 	if err != nil || now.Number == o.live.boot {
 		return err
 	}
 	o.reload()
-	return errs.New(errs.Unavailable, "", "The storage was started again, and the object %q is read anew.", o.id)
+	return errs.New(errs.Unavailable, "", "Storage was restarted, so the object %q has to be reloaded.", o.id)
 }
 
 // changedSince returns the key changes after a tip, and their total size.

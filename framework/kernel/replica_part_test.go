@@ -22,16 +22,16 @@ func stateChange(object id.Object, key string) model.StateChange {
 	return model.StateChange{Object: object, Key: key, Value: []byte("1")}
 }
 
-// TestCopiesEqual: copies that get some of the commits, and parts for the others, have in the end
-// what the home has, whoever was the home when.
-func TestCopiesEqual(t *testing.T) {
+// TestReplicasConverge checks that replicas converge with the home after receiving some commits directly and the rest
+// in parts, no matter how the object moves between stations.
+func TestReplicasConverge(t *testing.T) {
 	disk := storagetest.NewMemory()
 	all := []*member{newMember(t, disk, "s1"), newMember(t, disk, "s2"), newMember(t, disk, "s3")}
 	run := 0
 	rapid.Check(t, func(t *rapid.T) {
 		run++
 		object, epoch := id.Object(fmt.Sprintf("o%d", run)), uint64(1)
-		keep := rapid.SampledFrom([]int{1000, 0, -1000}).Draw(t, "deletions kept")
+		keep := rapid.SampledFrom([]int{1000, 0, -1000}).Draw(t, "tombstones kept")
 		for _, m := range all {
 			m.put(t, object, changes)
 			m.SetRetention(keep, hlc.Time(rapid.IntRange(0, 20).Draw(t, "ms"))<<16)
@@ -40,16 +40,18 @@ func TestCopiesEqual(t *testing.T) {
 		home.Open(object, epoch)
 		op := rapid.SampledFrom(strings.Fields("+a +b +c +a +b -a -b -c ff fg xf xg logged"))
 		change := func() {
-			home.change(t, object, strings.Join(rapid.SliceOfN(op, 1, 4).Draw(t, "ops"), " "), fmt.Sprint(rapid.IntRange(0, 1000).Draw(t, "value")))
+			ops := strings.Join(rapid.SliceOfN(op, 1, 4).Draw(t, "ops"), " ")
+			home.change(t, object, ops, fmt.Sprint(rapid.IntRange(0, 1000).Draw(t, "value")))
 		}
 		pull := func(m *member) {
 			if m == home {
 				return
 			}
-			most := rapid.SampledFrom([]int{1, 300, 1 << 20}).Draw(t, "most")
+			partSize := rapid.SampledFrom([]int{1, 300, 1 << 20}).Draw(t, "partSize")
 			left := 3
-			m.pull(t, object, home, most, func() {
-				if left--; left > 0 {
+			m.pull(t, object, home, partSize, func() {
+				left--
+				if left > 0 {
 					change()
 				}
 			})
@@ -58,25 +60,25 @@ func TestCopiesEqual(t *testing.T) {
 		t.Repeat(map[string]func(*rapid.T){
 			"change": func(*rapid.T) {
 				before := home.tip(t, object)
-				home.commits() // made between two parts
+				home.commits() // discard the commits made between parts
 				change()
 				for _, c := range home.commits() {
 					if lineage.Position(c.Position).Number() != max(before.Position.Number(), 1)+1 {
-						t.Fatalf("the commit behind %v is at %v", before.CommitID(), lineage.Position(c.Position))
+						t.Fatalf("the commit after %v is at %v", before.CommitID(), lineage.Position(c.Position))
 					}
 					for _, m := range all {
 						if m != home && !hasBytes(&c) && rapid.Bool().Draw(t, "sent") && m.tip(t, object).Position == before.Position {
 							if err := m.ApplyCommit(context.Background(), object, before.CommitID(), c); err != nil {
-								t.Fatalf("Store: %v", err)
+								t.Fatalf("ApplyCommit: %v", err)
 							}
 						}
 					}
 				}
 			},
-			"pull": func(t *rapid.T) { pull(member.Draw(t, "copy")) },
+			"pull": func(t *rapid.T) { pull(member.Draw(t, "replica")) },
 			"cool": func(t *rapid.T) { member.Draw(t, "member").Cool(object) },
 			"reset": func(t *rapid.T) {
-				if m := member.Draw(t, "copy"); m != home {
+				if m := member.Draw(t, "replica"); m != home {
 					if err := m.Reset(context.Background(), object); err != nil {
 						t.Fatalf("Reset: %v", err)
 					}
@@ -95,11 +97,11 @@ func TestCopiesEqual(t *testing.T) {
 				home.Open(object, epoch)
 			},
 		})
-		want := home.print(t, object)
+		want := home.dump(t, object)
 		for _, m := range all {
 			pull(m)
 		}
-		if now := home.print(t, object); now != want { // it changed between two parts
+		if now := home.dump(t, object); now != want { // the home changed between two parts
 			want = now
 			for _, m := range all {
 				if m != home {
@@ -108,11 +110,11 @@ func TestCopiesEqual(t *testing.T) {
 			}
 		}
 		for _, m := range all {
-			if has := m.print(t, object); has != want {
-				t.Fatalf("%s has\n%s\nand the home %s\n%s", m.Station, has, home.Station, want)
+			if has := m.dump(t, object); has != want {
+				t.Fatalf("%s has\n%s\nbut the home %s has\n%s", m.Station, has, home.Station, want)
 			}
 			if tip, at := m.tip(t, object), home.tip(t, object); tip != at {
-				t.Fatalf("%s is at %+v, and the home at %+v", m.Station, tip, at)
+				t.Fatalf("%s is at %+v, want %+v", m.Station, tip, at)
 			}
 		}
 	})
@@ -127,12 +129,12 @@ func hasBytes(c *storage.Commit) bool {
 	return false
 }
 
-// TestReset: an empty copy keeps its versions and its life, also over a restart.
+// TestReset checks that a reset replica keeps its versions and its incarnation.
 func TestReset(t *testing.T) {
 	disk := storagetest.NewMemory()
 	m := newMember(t, disk, "s1")
-	m.publish(t, 1, keeper, true)
-	m.publish(t, 2, keeper+"\n", true)
+	m.publish(t, 1, statefulScript, true)
+	m.publish(t, 2, statefulScript+"\n", true)
 	m.Open("c", 1)
 	m.mustCount(t, "c", "GET")
 	if _, err := m.Yield(t.Context(), "c"); err != nil {
@@ -144,45 +146,46 @@ func TestReset(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	check := func(when string, life uint64) {
+	check := func(when string, incarnation uint64) {
 		t.Helper()
 		info, err := m.Info(t.Context(), "c")
-		if err != nil || lineage.PositionOf(info) != 0 || lineage.IncarnationOf(info.Incarnation) != life {
-			t.Errorf("%s it is %+v, %v", when, info, err)
+		if err != nil || lineage.PositionOf(info) != 0 || lineage.IncarnationOf(info.Incarnation) != incarnation {
+			t.Errorf("%s: Info = %+v, %v", when, info, err)
 		}
-		if life == 1 && (info.Head != 2 || info.Hash != before.Hash || info.Working != before.Working) {
-			t.Errorf("%s its source is %+v, and was %+v", when, info, before)
+		if incarnation == 1 && (info.Head != 2 || info.Hash != before.Hash || info.Working != before.Working) {
+			t.Errorf("%s: source info = %+v, want that of %+v", when, info, before)
 		}
 		versions, err := m.disk.Versions(t.Context(), storage.VersionsQuery{Object: "c", Limit: 10})
-		if err != nil || life == 1 && len(versions) != 2 {
-			t.Errorf("%s it has the versions %+v, %v", when, versions, err)
+		if err != nil || incarnation == 1 && len(versions) != 2 {
+			t.Errorf("%s: versions = %+v, %v", when, versions, err)
 		}
-		if stored := strings.TrimSpace(m.print(t, "c")); stored != "0/0" {
-			t.Errorf("%s it has\n%s", when, stored)
+		if stored := strings.TrimSpace(m.dump(t, "c")); stored != "0/0" {
+			t.Errorf("%s: got data\n%s\nwant none", when, stored)
 		}
 	}
 	check("after a reset", 1)
 	m.Open("c", 2)
 	if n := m.mustCount(t, "c", "GET"); n != 1 {
-		t.Errorf("it counts from %d", n)
+		t.Errorf("count = %d, want 1", n)
 	}
 	if err := m.Delete(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
-	check("after its deletion", 2)
-	m.publish(t, 3, keeper, true)
+	check("after a deletion", 2)
+	m.publish(t, 3, statefulScript, true)
 	if _, err := m.call("c", "GET"); err == nil {
-		t.Error("the next life runs in the epoch of the one before")
+		t.Error("the new incarnation runs in the epoch of the previous one")
 	}
 }
 
-// TestJoin: a branch becomes one commit, or its entries alone do if the same has changed here.
+// TestJoin checks that a branch is merged as one commit. If the branch conflicts with the home's changes, only the
+// branch's log entries are merged.
 func TestJoin(t *testing.T) {
 	for _, c := range []struct {
 		own     string
 		branch  string
 		joined  bool
-		forgets id.Station // the deletions since
+		forgets id.Station // the station that drops its tombstones
 		force   bool
 	}{
 		{own: "+b", branch: "+c", joined: true},
@@ -205,7 +208,7 @@ func TestJoin(t *testing.T) {
 			other.Open("o", 1)
 			other.change(t, "o", "+a ff before", "0")
 			home.pull(t, "o", other, 1<<20, func() {})
-			parted := home.tip(t, "o")
+			ancestor := home.tip(t, "o")
 			home.Open("o", 2)
 			home.change(t, "o", c.own, "1")
 			other.change(t, "o", c.branch, "2")
@@ -215,35 +218,38 @@ func TestJoin(t *testing.T) {
 				}
 				m.change(t, "o", "entry", "")
 			}
-			p, err := other.Part(t.Context(), "o", parted, 1<<20)
+			p, err := other.Part(t.Context(), "o", ancestor, 1<<20)
 			if err != nil {
 				t.Fatal(err)
 			}
-			b := kernel.Branch{Since: parted.Stamp, Forgotten: p.Forgotten, State: p.State, Entries: p.Entries, Force: c.force, Record: func(joined bool) storage.Entry {
+			b := kernel.Branch{Since: ancestor.Stamp, Forgotten: p.Forgotten, State: p.State, Entries: p.Entries, Force: c.force}
+			b.Record = func(joined bool) storage.Entry {
 				return storage.Entry{Time: time.Now(), Level: storage.Info, Message: fmt.Sprint(joined)}
-			}}
+			}
 			for _, f := range p.Files {
-				if f.Stamp.Time > parted.Stamp {
+				if f.Stamp.Time > ancestor.Stamp {
 					b.Files = append(b.Files, home.fetch(t, "o", other, []storage.File{f})...)
 				}
 			}
 			joined, err := home.Join(t.Context(), "o", b)
 			if err != nil || joined != c.joined {
-				t.Fatalf("Join gives %t, %v", joined, err)
+				t.Fatalf("Join = %t, %v", joined, err)
 			}
 			log := home.logs(t, "o")
-			if n := len(log); log[n-1].Message != fmt.Sprint(joined) || log[n-1].ID.Station != "s1" || log[n-2].Message != "entry" || log[n-2].ID.Station != "s2" {
+			n := len(log)
+			if log[n-1].Message != fmt.Sprint(joined) || log[n-1].ID.Station != "s1" ||
+				log[n-2].Message != "entry" || log[n-2].ID.Station != "s2" {
 				t.Errorf("the log ends with %+v", log[n-2:])
 			}
-			all := home.print(t, "o")
+			all := home.dump(t, "o")
 			for _, change := range p.State {
 				if has := strings.Contains(all, change.Key+"="+string(change.Value)+" "); has != joined {
-					t.Errorf("that it has the change of %q is %t:\n%s", change.Key, has, all)
+					t.Errorf("change to %q applied = %t, want the opposite:\n%s", change.Key, has, all)
 				}
 			}
 			home.Cool("o")
-			if home.print(t, "o") != all || home.tip(t, "o").Stamp < max(parted.Stamp, hlc.Time(1)) {
-				t.Error("it is not what is stored")
+			if home.dump(t, "o") != all || home.tip(t, "o").Stamp < max(ancestor.Stamp, hlc.Time(1)) {
+				t.Error("the state in memory differs from storage")
 			}
 		})
 	}

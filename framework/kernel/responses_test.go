@@ -10,23 +10,23 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// TestLargeAnswersWait: scripts make no more large answers than leave, and small ones do
-// not wait for these. A call whose time ends meanwhile has its answer all the same.
-func TestLargeAnswersWait(t *testing.T) {
+// TestLargeResponsesApplyBackpressure checks that scripts produce large responses no faster than the responses are sent, and
+// that small responses are not delayed. A call that reaches its deadline while waiting still returns its response.
+func TestLargeResponsesApplyBackpressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := kernel.DefaultLimits()
 		limits.Responses, limits.VMs = 300_000, 2
 		s := newStation(t, limits, nil)
 		s.put(t, "large", `function GET() return string.rep("x", 100000) end`)
 		s.put(t, "small", counter)
-		answered := make(chan context.CancelFunc, 20)
+		finished := make(chan context.CancelFunc, 20)
 		call := func() {
 			ctx, sent := context.WithCancel(context.Background())
 			r, err := s.Invoke(ctx, model.Call{Object: "large", Method: "GET", RequestID: "r1"})
 			if err != nil || len(r.Body) != 100_000 {
 				t.Errorf("%d bytes, %v", len(r.Body), err)
 			}
-			answered <- sent
+			finished <- sent
 		}
 		const calls = 10
 		for range calls {
@@ -34,26 +34,26 @@ func TestLargeAnswersWait(t *testing.T) {
 		}
 		for left := calls; left > 0; left-- {
 			synctest.Wait()
-			if n := len(answered); n != min(left, 3) {
-				t.Fatalf("%d answers of %d wait to leave, where there is room for 3", n, left)
+			if n := len(finished); n != min(left, 3) {
+				t.Fatalf("%d of %d responses are pending, but the limit is 3", n, left)
 			}
 			if got, want := s.mustCount(t, "small", "GET"), calls-left+1; got != want {
-				t.Fatalf("the small call counts %d, want %d", got, want)
+				t.Fatalf("count = %d, want %d", got, want)
 			}
-			(<-answered)()
+			(<-finished)()
 		}
 
 		for range 4 {
 			go call()
 		}
 		synctest.Wait()
-		before := len(answered)
+		before := len(finished)
 		time.Sleep(limits.Time + time.Second)
-		if n := len(answered); before != 3 || n != 4 {
-			t.Errorf("%d answers, and %d once the time of the last call is over", before, n)
+		if n := len(finished); before != 3 || n != 4 {
+			t.Errorf("got %d responses before the deadline and %d after it, want 3 and 4", before, n)
 		}
 		for range 4 {
-			(<-answered)()
+			(<-finished)()
 		}
 	})
 }

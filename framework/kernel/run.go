@@ -15,11 +15,12 @@ import (
 // perform runs one task and sets its outcome.
 func (o *object) perform(t *task, source Source) {
 	if why := t.expired(); why != nil {
-		t.err = tooLate(why, "The call waited too long for the calls before it.")
+		t.err = tooLate(why, "The call timed out while waiting for earlier calls to finish.")
 		return
 	}
 	if !t.memoryOnly {
-		if t.err = o.activate(t); t.err != nil {
+		t.err = o.activate(t)
+		if t.err != nil {
 			return
 		}
 	}
@@ -32,18 +33,18 @@ func (o *object) perform(t *task, source Source) {
 	o.performCall(t, source)
 }
 
-// loadTime is the time limit for loading an object's state. It exceeds a call's limit: if every call restarted the
-// load, a large object on a slow disk would never respond.
+// loadTime is the time limit for loading an object's state. It is longer than a call's time limit: if every call
+// restarted the load, a large object on a slow disk would never respond.
 const loadTime = 30 * time.Second
 
-// activate loads the object's state if it is cold.
+// activate loads the object's state if the object is cold.
 func (o *object) activate(t *task) error {
 	if o.live != nil {
 		return nil
 	}
-	if answered := o.whenDrained(); answered != nil {
-		if why := t.wait(answered); why != nil {
-			return tooLate(why, "The call waited too long for the changes before it.")
+	if drained := o.whenDrained(); drained != nil {
+		if why := t.wait(drained); why != nil {
+			return tooLate(why, "The call timed out while waiting for earlier changes to be saved.")
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), max(time.Until(t.deadline), loadTime))
@@ -53,7 +54,8 @@ func (o *object) activate(t *task) error {
 		return err
 	}
 	if o.d.StartEpoch != nil {
-		if l.files, err = o.loadFiles(ctx); err != nil { // the files' stamps are part of the Tip
+		l.files, err = o.loadFiles(ctx) // the files' stamps are part of the Tip
+		if err != nil {
 			return err
 		}
 	}
@@ -64,7 +66,7 @@ func (o *object) activate(t *task) error {
 	o.live, o.latest, o.planned = l, nil, 0
 	o.mu.Unlock()
 	if why := t.expired(); why != nil {
-		return tooLate(why, "Loading the object's data took too long. The data is loaded now: try again.")
+		return tooLate(why, "Loading the object's data took too long. The data is loaded now, so try again.")
 	}
 	return nil
 }
@@ -78,8 +80,8 @@ func (o *object) read(ctx context.Context) (*live, error) {
 	return newLive(stored), err
 }
 
-// whenDrained returns a channel that is closed once storage has answered all of the object's commits, or nil if none is
-// in flight. Commits may still follow a failed one, and the stored state is undecided until they are answered.
+// whenDrained returns a channel that is closed once storage has processed all of the object's commits, or nil if no commit is
+// in flight. More commits may follow a failed commit, and the stored state is unknown until their results arrive.
 func (o *object) whenDrained() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -101,10 +103,11 @@ func (o *object) closeVM(vm warmVM) {
 	o.d.vms.Add(-1)
 }
 
-// performCall runs a call and commits what it changed.
+// performCall runs a call and commits the call's changes.
 func (o *object) performCall(t *task, source Source) {
 	t.source = source
-	if t.err = o.d.acquireSlot(t); t.err != nil {
+	t.err = o.d.acquireSlot(t)
+	if t.err != nil {
 		return
 	}
 	tx := &transaction{o: o, task: t, requestID: t.call.RequestID, source: source.Version}
@@ -136,7 +139,7 @@ func (o *object) performCall(t *task, source Source) {
 			o.retry(t)
 			return
 		}
-		// The write lock keeps out other writers, so only a storage failure gets here.
+		// The write lock keeps out other writers, so this point is reached only after a storage failure.
 		tx.discardSnapshot()
 		t.err = outcomeUnknown(errors.New("the object's state was reloaded during the call"))
 	}
@@ -181,16 +184,17 @@ func (o *object) callScript(t *task, source Source, tx *transaction) (model.Resu
 	})
 }
 
-// ensureVM makes o.vm a VM that runs source and matches the current data.
+// ensureVM ensures that o.vm runs the given source and reflects the current data.
 func (o *object) ensureVM(source Source) error {
-	if source.Program == nil { // withdrawn while the call waited
+	if source.Program == nil { // the object was withdrawn while the call was waiting
 		return NotInService(o.id)
 	}
 	if o.vm.VM != nil && o.vm.source == source.Version && o.vm.version == o.version {
 		return nil
 	}
 	o.dropVM()
-	if o.vm = o.spare(source.Version); o.vm.VM != nil {
+	o.vm = o.spare(source.Version)
+	if o.vm.VM != nil {
 		return nil
 	}
 	began := time.Now()
@@ -206,8 +210,8 @@ func (o *object) ensureVM(source Source) error {
 	return nil
 }
 
-// commit builds a commit from a transaction, applies it in memory and passes it to the pipeline. After an error,
-// nothing was submitted.
+// commit builds a commit from a transaction, applies the commit in memory and passes it to the pipeline. An error means
+// that nothing was submitted.
 func (o *object) commit(tx *transaction, requestID string, source uint64) (*pending, error) {
 	if !o.d.Store.Up() {
 		return nil, storageDown()
@@ -215,7 +219,7 @@ func (o *object) commit(tx *transaction, requestID string, source uint64) (*pend
 	stampTime, _ := o.d.Clock.Next()
 	c := o.live.build(o.d.Station, stampTime, o.epoch.Load(), tx)
 	c.Object, c.RequestID, c.Source = o.id, requestID, source
-	if hasData(&c) { // other commits are not replicated
+	if hasData(&c) { // commits without data are not replicated
 		c.Forget = o.live.forget(c.Stamp.Time, o.d.retention)
 		if err := o.startSession(&c); err != nil {
 			return nil, err
@@ -224,16 +228,16 @@ func (o *object) commit(tx *transaction, requestID string, source uint64) (*pend
 	return o.submit(&pending{o: o, live: o.live, commit: c, size: sizeOf(&c), done: make(chan struct{})}, &c)
 }
 
-// writeSession identifies the current lineage.WriteSession. A new one starts when any of these fields changes.
+// writeSession identifies the current lineage.WriteSession. A new session starts when any of these fields changes.
 type writeSession struct {
 	sessions string // the object's write sessions, including this one
 	boot     uint64 // boot number of the storage that the object was loaded from
 	openings uint64 // see object.openings
 }
 
-// startSession records a new write session in c, if c starts one.
+// startSession records a new write session in c if c is the session's first commit.
 func (o *object) startSession(c *storage.Commit) error {
-	now := writeSession{o.live.info.Runs, o.live.boot, o.openings.Load()}
+	now := writeSession{o.live.info.Sessions, o.live.boot, o.openings.Load()}
 	if o.d.StartEpoch == nil || now == o.session {
 		return nil
 	}
@@ -244,17 +248,17 @@ func (o *object) startSession(c *storage.Commit) error {
 		return err
 	}
 	next := lineage.NewSessionID(c.Stamp.Time.Wall(), tip.CommitID().Session, o.d.Rand())
-	c.Runs = lineage.FormatSessions(tip.Replica().StartSession(next))
-	o.session = writeSession{c.Runs, now.boot, now.openings}
+	c.Sessions = lineage.FormatSessions(tip.Replica().StartSession(next))
+	o.session = writeSession{c.Sessions, now.boot, now.openings}
 	return nil
 }
 
 func storageDown() error {
-	return errs.New(errs.Unavailable, "storage_down", "The storage is down and is being started again; nothing was changed.")
+	return errs.New(errs.Unavailable, "storage_down", "Storage is down and is being restarted. Nothing was changed.")
 }
 
-// submit passes a commit to the pipeline and applies it to the state in memory. The pipeline may then modify p, so c
-// must be a separate copy of p.commit.
+// submit passes a commit to the pipeline and applies the commit to the in-memory state. The pipeline may then modify p,
+// so c must be a separate copy of p.commit.
 func (o *object) submit(p *pending, c *storage.Commit) (*pending, error) {
 	if err := o.addCommit(p, c); err != nil {
 		return nil, err
@@ -269,18 +273,18 @@ func (o *object) addCommit(p *pending, c *storage.Commit) error {
 	if o.failed == o.live {
 		return errUnstoredState(nil)
 	}
-	p.sessions, p.dueChanged = cmp.Or(c.Runs, o.live.info.Runs), c.Due != o.live.info.Due
+	p.sessions, p.dueChanged = cmp.Or(c.Sessions, o.live.info.Sessions), c.Due != o.live.info.Due
 	if err := o.d.pipe.add(p); err != nil {
 		return err
 	}
 	o.inflight++
-	life := max(o.live.info.Incarnation, 1) // it is 0 before the first commit
+	incarnation := max(o.live.info.Incarnation, 1) // Incarnation is 0 before the first commit
 	o.live.applied(c)
 	switch {
-	case len(c.State)+len(c.Files) > 0 || o.live.info.Incarnation != life:
+	case len(c.State)+len(c.Files) > 0 || o.live.info.Incarnation != incarnation:
 		o.changed()
 	case o.readsLog.Load() && len(c.Entries) > 0:
-		// Log entries do not wait for a call with side effects, so they must not invalidate its snapshot.
+		// Log-only commits do not wait for a call with side effects, so they must not invalidate that call's snapshot.
 		current := o.lock != nil && o.lock.sideEffects && o.lock.version == o.version
 		o.changed()
 		if current {
@@ -294,7 +298,7 @@ func (o *object) addCommit(p *pending, c *storage.Commit) error {
 	return nil
 }
 
-// acknowledged waits until the commit, and thus every earlier commit of its object, is durable. p may be nil.
+// acknowledged waits until the commit, and thus every earlier commit to the same object, is durable. p may be nil.
 func (p *pending) acknowledged(ctx context.Context) error {
 	if p == nil {
 		return nil
@@ -307,7 +311,7 @@ func (p *pending) acknowledged(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		return errs.Wrap(errs.Unavailable, "kernel", context.Cause(ctx),
-			"The storage did not acknowledge in time what the call reads; nothing was changed. Try again.")
+			"Storage took too long to save data that this call depends on. Nothing was changed. Try again.")
 	}
 }
 
@@ -319,8 +323,8 @@ func (o *object) fail(l *live) {
 	o.failed = l
 }
 
-// errUnstoredState returns the error for a call that ran on a state that was not stored.
+// errUnstoredState returns the error for a call that ran against state that was never stored.
 func errUnstoredState(err error) error {
 	return errs.Wrap(errs.Unavailable, "kernel", err,
-		"An earlier change of the object could not be stored, and this call builds on it; nothing was changed. Try again.")
+		"This call depends on an earlier change that could not be saved. Nothing was changed. Try again.")
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Scratch is an in-memory object on which script tests run. It starts empty, has the limits of a real call, and needs
-// no cleanup. It has no store and no other objects, so it overrides the methods that need them. Fetch is never called,
-// because test.answer supplies the responses.
+// Scratch is an in-memory object on which script tests run. It starts empty, enforces the same limits as a real call,
+// and needs no cleanup. There is no store and there are no other objects, so Scratch overrides the methods that depend
+// on either. Fetch is never called, because test.answer supplies the responses.
 type Scratch struct {
 	*transaction
 	data map[string]string // file contents by hash
@@ -20,7 +20,7 @@ type Scratch struct {
 
 var _ model.Object = (*Scratch)(nil)
 
-// maxScratchFiles limits the file bytes that a Scratch writes, because it keeps them in memory.
+// maxScratchFiles limits the total size of the files that a Scratch writes, because the files are kept in memory.
 const maxScratchFiles = 32 << 20
 
 // NewScratch returns an empty Scratch.
@@ -43,7 +43,7 @@ func (s *Scratch) Logs(context.Context, storage.LogsQuery) (storage.LogsPage, er
 
 // Invoke implements model.Object. There are no other objects.
 func (s *Scratch) Invoke(c model.Call) (model.Result, error) {
-	return model.Result{}, errs.New(errs.NotFound, "", "A test has no other objects: %q cannot be called.", c.Object)
+	return model.Result{}, errs.New(errs.NotFound, "", "Cannot call %q: other objects are not available in a test.", c.Object)
 }
 
 // ReadFile implements model.Object.
@@ -71,10 +71,10 @@ func (s *Scratch) PutFile(_ context.Context, name, media, data string) (storage.
 
 // PutUpload implements model.Object. It always fails, because tests have no uploads.
 func (s *Scratch) PutUpload(context.Context, string, string, model.Uploaded) (storage.File, error) {
-	return storage.File{}, uploadGone(errs.New(errs.NotFound, "", "A test has no uploads."))
+	return storage.File{}, uploadGone(errs.New(errs.NotFound, "", "Uploads are not available in a test."))
 }
 
-// NextJob removes and returns the first job that is due by until, so that a test can run it.
+// NextJob removes and returns the first job that is due no later than the given time, so that a test can run the job.
 func (s *Scratch) NextJob(until time.Time) (next jobs.Job, ok bool) {
 	for j := range s.o.live.jobs().All() {
 		next, ok = j, !j.GaveUp && !j.Due.After(until)

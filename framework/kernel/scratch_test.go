@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// A scratch object has the limits of any other.
+// TestScratch checks that a scratch object has the same limits as a real object.
 func TestScratch(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Staged, limits.State = 2200, 400
@@ -31,13 +31,13 @@ func TestScratch(t *testing.T) {
 		t.Errorf("keys %q, a:1 is %s", keys, v)
 	}
 	if err := s.Set("c", make([]byte, 400)); errs.From(err).CodeOf() != "state_limit" {
-		t.Errorf("too much state gave %v", err)
+		t.Errorf("Set above the state limit: got %v, want state_limit", err)
 	}
 	if err := s.Log(storage.Info, "one", []byte(`{"n":1}`)); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Log(storage.Info, strings.Repeat("x", 400), nil); errs.From(err).CodeOf() != "staged_limit" {
-		t.Errorf("too much of all gave %v", err)
+		t.Errorf("Log above the write limit: got %v, want staged_limit", err)
 	}
 	if e := s.Entries(); len(e) != 1 || e[0].Message != "one" || string(e[0].Fields) != `{"n":1}` || e[0].Time.IsZero() {
 		t.Errorf("the log is %+v", e)
@@ -47,8 +47,7 @@ func TestScratch(t *testing.T) {
 	}
 }
 
-// The files of a scratch object are in memory, and bounded more narrowly than
-// those that a store keeps.
+// TestScratchFiles checks that a scratch object keeps its files in memory, with a lower size limit than storage.
 func TestScratchFiles(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.FileCount = 9
@@ -56,78 +55,78 @@ func TestScratchFiles(t *testing.T) {
 	ctx := t.Context()
 	f, err := s.PutFile(ctx, "a", "text/plain", "one")
 	if err != nil || f.Size != 3 || f.Hash != storage.Hash([]byte("one")) || f.Type != "text/plain" {
-		t.Fatalf("put gives %+v, %v", f, err)
+		t.Fatalf("PutFile = %+v, %v", f, err)
 	}
 	if b, err := s.ReadFile(ctx, "a"); string(b) != "one" || err != nil {
-		t.Errorf("read gives %q, %v", b, err)
+		t.Errorf("ReadFile = %q, %v", b, err)
 	}
 	if _, err := s.ReadFile(ctx, "b"); err == nil || !errs.Is(err, errs.NotFound) {
-		t.Errorf("a file that is not there gives %v", err)
+		t.Errorf("ReadFile of a missing file: got %v, want NotFound", err)
 	}
 	if err := s.DeleteFile(ctx, "a"); err != nil {
 		t.Error(err)
 	}
 	if _, ok, err := s.File(ctx, "a"); ok || err != nil {
-		t.Errorf("a deleted file is there: %v, %v", ok, err)
+		t.Errorf("File after DeleteFile = %v, %v; want false", ok, err)
 	}
 	big := strings.Repeat("x", 8<<20)
-	for n := range 4 { // all that was written counts
+	for n := range 4 { // overwritten content counts too
 		_, err = s.PutFile(ctx, "big", "text/plain", big)
 		if n < 3 && err != nil || n == 3 && (err == nil || errs.From(err).CodeOf() != "files_limit") {
-			t.Errorf("8 MiB for the time %d: %v", n+1, err)
+			t.Errorf("write %d of 8 MiB: unexpected result %v", n+1, err)
 		}
 	}
 }
 
-// Work in the place of a script waits for a slot as a script does, and lets
-// calls run where it passes.
+// TestOccupyHoldsASlot checks that Occupy waits for a slot just as a script does, and that calls can run when Occupy's function yields.
 func TestOccupyHoldsASlot(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.VMs = 1
 	s := newStation(t, limits, nil)
 	s.put(t, "counter", counter)
-	held, goOn, done := make(chan struct{}), make(chan bool), make(chan error, 1)
+	held, proceed, done := make(chan struct{}), make(chan bool), make(chan error, 1)
 	go func() {
-		done <- s.Occupy(context.Background(), func(pass func()) {
+		done <- s.Occupy(context.Background(), func(yield func()) {
 			close(held)
-			for <-goOn {
-				pass()
+			for <-proceed {
+				yield()
 			}
 		})
 	}()
 	await(t, held)
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
-	if err := s.Occupy(ctx, func(func()) { t.Error("two hold the only slot") }); !errs.Is(err, errs.Timeout) {
-		t.Errorf("the second got %v, want a timeout", err)
+	if err := s.Occupy(ctx, func(func()) { t.Error("the only slot is held twice") }); !errs.Is(err, errs.Timeout) {
+		t.Errorf("second Occupy: got %v, want a timeout", err)
 	}
 	call := s.start("counter", "GET")
 	select {
 	case o := <-call:
-		t.Fatalf("a call ran beside the holder of the only slot: %+v", o)
+		t.Fatalf("a call ran while the only slot was held: %+v", o)
 	case <-time.After(50 * time.Millisecond):
 	}
 	for ran := false; !ran; {
 		select {
 		case o := <-call:
-			if ran = true; o.err != nil {
+			ran = true
+			if o.err != nil {
 				t.Error(o.err)
 			}
-		case goOn <- true:
+		case proceed <- true:
 		}
 	}
-	goOn <- false
+	proceed <- false
 	if err := await(t, done); err != nil {
 		t.Error(err)
 	}
 	if n := s.mustCount(t, "counter", "GET"); n != 2 { // the slot is free again
-		t.Errorf("the second count is %d", n)
+		t.Errorf("count = %d, want 2", n)
 	}
 }
 
-// Whatever a script failed with, its log says where: a fail too, whose answer
-// does not.
-func TestLogOfAFailureSaysWhere(t *testing.T) {
+// TestFailureLogHasLocation checks that the log records where a script failed, even for fail(), whose response does not
+// include the location.
+func TestFailureLogHasLocation(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "a", `local function refuse()
   fail(409, "no_way", "not today")
@@ -158,7 +157,7 @@ function PUT() error("broken") end`)
 		}
 		for _, frame := range c.frames {
 			if !strings.Contains(f.Traceback, frame) {
-				t.Errorf("%s: the traceback %q has no %s", c.method, f.Traceback, frame)
+				t.Errorf("%s: traceback %q does not contain %s", c.method, f.Traceback, frame)
 			}
 		}
 	}

@@ -21,13 +21,13 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// planned does what a request says, step by step, and answers with what it has read. See data.replay.
+// planned is a script that runs the steps listed in the request and returns the values read by those steps. See data.replay.
 const planned = `
 local cache = {}
 local hash = "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA"
 
 function POST(request, call)
-  local read, asked = json.array(), nil
+  local read, nested = json.array(), nil
   local function saw(value) read[#read + 1] = value or "" end
   for i, step in ipairs(request.steps) do
     local what, key = step.what, step.key
@@ -46,10 +46,10 @@ function POST(request, call)
     elseif what == "stat" then saw((files.stat(key) or {}).hash)
     elseif what == "log" then log.info(call.request_id .. " " .. i)
     elseif what == "newest" then saw((log.query{ limit = 1 }[1] or {}).message)
-    elseif what == "ask" then
-      local answer, status = objects.call("quiet", "POST", { steps = step.steps })
-      asked = status == 200 and answer or nil
-    elseif what == "wait" then crypto.verify_password(time.now(), hash) -- so a second run waits, too
+    elseif what == "call" then
+      local result, status = objects.call("quiet", "POST", { steps = step.steps })
+      nested = status == 200 and result or nil
+    elseif what == "wait" then crypto.verify_password(time.now(), hash) -- a new argument, so a retry waits too
     elseif what == "hash" then crypto.hash_password("p" .. i)
     elseif what == "compute" then
       local done = time.now() + 0.012
@@ -57,21 +57,21 @@ function POST(request, call)
     elseif what == "fail" then fail(409, "planned", call.request_id .. " failed")
     end
   end
-  return { read = read, asked = asked }
+  return { read = read, nested = nested }
 end`
 
 type op struct {
 	What  string `json:"what"`
 	Key   string `json:"key,omitempty"`
-	Steps []op   `json:"steps,omitempty"` // of the call that this one makes
+	Steps []op   `json:"steps,omitempty"` // the steps of a nested call
 }
 
-// data is what an object has: the id of the call that set a key or put a file, and the newest entry of the log.
+// data models an object: the ID of the call that last wrote each key or file, and the newest log entry.
 type data map[string]string
 
 const newest = "newest entry"
 
-// replay gives what a call reads that finds this data.
+// replay returns the values that a call would read if it started from state d.
 func (d data) replay(call string, steps []op) (read []string) {
 	own := maps.Clone(d)
 	for _, s := range steps {
@@ -86,7 +86,7 @@ func (d data) replay(call string, steps []op) (read []string) {
 				hash = storage.Hash([]byte(own[s.Key]))
 			}
 			read = append(read, hash)
-		case "newest": // of earlier calls
+		case "newest": // only earlier calls' log entries are visible
 			read = append(read, d[newest])
 		case "set", "put":
 			own[s.Key] = call
@@ -95,24 +95,24 @@ func (d data) replay(call string, steps []op) (read []string) {
 	return read
 }
 
-// answer is what a call has read, and the call that it made.
-type answer struct {
-	Read  []string
-	Asked *answer
+// readResult holds the values that a call and its nested call have read.
+type readResult struct {
+	Read   []string
+	Nested *readResult
 }
 
-// history is what an object has committed, in its order.
+// history is the sequence of an object's committed states.
 type history struct {
-	logs     bool           // scripts read its log, so that entries count as changes
-	sequence uint64         // of the last commit
-	data     []data         // before the first change, and after each
-	changes  map[string]int // the changes of calls, by their ids: data has them from this one on
+	logs     bool           // scripts read the object's log, so log entries count as changes
+	sequence uint64         // sequence number of the last commit
+	data     []data         // the initial state, and the state after each change
+	changes  map[string]int // for each call ID, the index in data of the state that the call produced
 	errors   []string
 }
 
 func (h *history) add(c *storage.Commit) {
 	if c.Sequence != h.sequence+1 {
-		return // it was built on one that the disk did not take, and is refused
+		return // the commit builds on a failed commit, so storage rejects it
 	}
 	h.sequence++
 	now := maps.Clone(h.data[len(h.data)-1])
@@ -135,23 +135,25 @@ func (h *history) add(c *storage.Commit) {
 	h.data = append(h.data, now)
 }
 
-// check says what is wrong with a call that began and was answered after so many changes.
-func (h *history) check(call string, steps []op, began, answered int, read []string) string {
+// check describes how a call violates serializability, or returns "" if it does not. began and ended are the number of
+// changes that the object had when the call started and ended.
+func (h *history) check(call string, steps []op, began, ended int, read []string) string {
 	fits := func(d data) bool { return slices.Equal(d.replay(call, steps), read) }
 	at, wrote := h.changes[call]
 	switch {
-	case wrote && (at <= began || at > answered):
-		return fmt.Sprintf("%s is change %d, began after %d and was answered after %d", call, at, began, answered)
+	case wrote && (at <= began || at > ended):
+		return fmt.Sprintf("%s is change %d, but it ran between changes %d and %d", call, at, began, ended)
 	case wrote && !fits(h.data[at-1]):
-		return fmt.Sprintf("%s is change %d; it did %v and read %q, but found %v", call, at, steps, read, h.data[at-1])
-	case !wrote && !slices.ContainsFunc(h.data[began:answered+1], fits):
-		return fmt.Sprintf("%s did %v and read %q, which was never so between the changes %d and %d: %v", call, steps, read, began, answered, h.data[began:answered+1])
+		return fmt.Sprintf("%s is change %d; it ran %v and read %q, but the state was %v", call, at, steps, read, h.data[at-1])
+	case !wrote && !slices.ContainsFunc(h.data[began:ended+1], fits):
+		return fmt.Sprintf("%s ran %v and read %q, which matches no state between changes %d and %d: %v",
+			call, steps, read, began, ended, h.data[began:ended+1])
 	}
 	return ""
 }
 
-// world is two objects on a disk that is slow, and that refuses some changes.
-type world struct {
+// serialFixture holds two objects on a slow store that rejects some batches.
+type serialFixture struct {
 	*station
 	mu      sync.Mutex
 	batches int
@@ -160,25 +162,26 @@ type world struct {
 	random *rand.Rand
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{random: testenv.Rand(t), of: map[id.Object]*history{}}
-	for _, name := range []id.Object{"asked", "quiet"} {
-		w.of[name] = &history{logs: name == "asked", data: []data{{}}, changes: map[string]int{}}
+func newSerialFixture(t *testing.T) *serialFixture {
+	w := &serialFixture{random: testenv.Rand(t), of: map[id.Object]*history{}}
+	for _, name := range []id.Object{"outer", "quiet"} {
+		w.of[name] = &history{logs: name == "outer", data: []data{{}}, changes: map[string]int{}}
 	}
 	w.station = newStation(t, generousLimits(), func(m *storagetest.Memory) { m.OnCommit = w.commit })
 	wait := func() { time.Sleep(time.Duration(w.random.IntN(3000)) * time.Microsecond) }
 	for name := range w.of {
-		w.Serve(name, kernel.Source{Version: 1, Program: &waiting{Program: compile(t, planned), before: wait}})
+		w.Serve(name, kernel.Source{Version: 1, Program: &hookedProgram{Program: compile(t, planned), before: wait}})
 	}
 	return w
 }
 
-func (w *world) commit(_ context.Context, commits []storage.Commit) error {
-	time.Sleep(time.Millisecond) // so that calls see what is not stored yet
+func (w *serialFixture) commit(_ context.Context, commits []storage.Commit) error {
+	time.Sleep(time.Millisecond) // give calls a chance to read data that is not stored yet
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.batches++; w.batches%10 == 0 {
-		return errs.New(errs.Unavailable, "", "The disk is tired.")
+	w.batches++
+	if w.batches%10 == 0 {
+		return errs.New(errs.Unavailable, "", "injected failure")
 	}
 	for i := range commits {
 		w.of[commits[i].Object].add(&commits[i])
@@ -186,8 +189,8 @@ func (w *world) commit(_ context.Context, commits []storage.Commit) error {
 	return nil
 }
 
-// changes says how many changes the disk has of each object.
-func (w *world) changes() map[id.Object]int {
+// changes returns the number of stored changes for each object.
+func (w *serialFixture) changes() map[id.Object]int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n := map[id.Object]int{}
@@ -197,24 +200,24 @@ func (w *world) changes() map[id.Object]int {
 	return n
 }
 
-// call makes a call, and gives a function that checks it once all are over.
-func (w *world) call(t *testing.T, name id.Object, call string, steps []op) (check func()) {
+// call makes a call and returns a function that verifies the result. Run that function after all calls have ended.
+func (w *serialFixture) call(t *testing.T, name id.Object, call string, steps []op) (check func()) {
 	body, err := json.Marshal(map[string]any{"steps": steps})
 	if err != nil {
 		t.Error(err)
 	}
 	began := w.changes()
 	r, err := w.Invoke(t.Context(), model.Call{Object: name, Method: "POST", RequestID: call, Type: "application/json", Body: body})
-	answered := w.changes()
-	var got answer
+	ended := w.changes()
+	var got readResult
 	if err == nil {
 		err = json.Unmarshal(r.Body, &got)
 	}
 	return func() {
 		switch errs.KindOf(err) {
-		case errs.Refused, errs.Unavailable, errs.Unknown: // the last if what it asked another object for is stored
+		case errs.Refused, errs.Unavailable, errs.Unknown: // errs.Unknown occurs if the nested call's commit was stored
 			if slices.ContainsFunc(w.of[name].data, func(d data) bool { return slices.Contains(slices.Collect(maps.Values(d)), call) }) {
-				t.Errorf("%s failed with %v, and changed something", call, err)
+				t.Errorf("%s failed with %v, but changed something", call, err)
 			}
 			return
 		}
@@ -222,24 +225,25 @@ func (w *world) call(t *testing.T, name id.Object, call string, steps []op) (che
 			t.Errorf("%s: %v", call, err)
 			return
 		}
-		if wrong := w.of[name].check(call, steps, began[name], answered[name], got.Read); wrong != "" {
+		if wrong := w.of[name].check(call, steps, began[name], ended[name], got.Read); wrong != "" {
 			t.Error(wrong)
 		}
-		if got.Asked == nil {
+		if got.Nested == nil {
 			return
 		}
-		asked := steps[slices.IndexFunc(steps, func(s op) bool { return s.What == "ask" })]
-		if wrong := w.of["quiet"].check(call, asked.Steps, began["quiet"], answered["quiet"], got.Asked.Read); wrong != "" {
+		nested := steps[slices.IndexFunc(steps, func(s op) bool { return s.What == "call" })]
+		if wrong := w.of["quiet"].check(call, nested.Steps, began["quiet"], ended["quiet"], got.Nested.Read); wrong != "" {
 			t.Error(wrong)
 		}
 	}
 }
 
-// Many calls read and write the same few keys and files, wait and compute. Each must have read what it finds if one runs after
-// another, in the order of their changes. What was answered before a call began comes before it, and what an answer tells is stored.
-func TestCallsLookAsIfOneRanAfterAnother(t *testing.T) {
-	w := newWorld(t)
-	w.call(t, "asked", "first", []op{{What: "newest"}})()
+// TestCallsAreSerializable runs many calls that read and write a few keys and files, wait, and compute. Each call must
+// read the same values as if all calls had run serially in commit order. That order must be consistent with real time,
+// and every response must reflect only durable data.
+func TestCallsAreSerializable(t *testing.T) {
+	w := newSerialFixture(t)
+	w.call(t, "outer", "first", []op{{What: "newest"}})()
 	const clients = 12
 	checks := make([][]func(), clients)
 	var wg sync.WaitGroup
@@ -247,7 +251,7 @@ func TestCallsLookAsIfOneRanAfterAnother(t *testing.T) {
 		random := rand.New(rand.NewPCG(w.random.Uint64(), 0))
 		wg.Go(func() {
 			for n := range testenv.Size(40, 400) {
-				name, call := id.Object("asked"), fmt.Sprintf("%d-%d", client, n)
+				name, call := id.Object("outer"), fmt.Sprintf("%d-%d", client, n)
 				if random.IntN(2) == 0 {
 					name = "quiet"
 				}
@@ -267,7 +271,7 @@ func TestCallsLookAsIfOneRanAfterAnother(t *testing.T) {
 	}
 }
 
-// randomSteps gives what a call does. An entry is a change in an object whose log is read, and else none.
+// randomSteps returns random steps for a call. A log entry counts as a change only in the object whose log is read.
 func randomSteps(random *rand.Rand, name id.Object) (steps []op) {
 	kinds := "get get cached cached stat read wait wait wait "
 	writes := random.IntN(3) == 0
@@ -301,13 +305,14 @@ func randomSteps(random *rand.Rand, name id.Object) (steps []op) {
 		steps = append(steps, op{What: "hash"})
 	case n < 6:
 		return append(steps, op{What: "fail"})
-	case n < 16 && name == "asked":
-		steps = append(steps, op{What: "ask", Steps: randomSteps(random, "quiet")})
+	case n < 16 && name == "outer":
+		steps = append(steps, op{What: "call", Steps: randomSteps(random, "quiet")})
 	}
 	return append(steps, op{What: "get", Key: "k1"}, op{What: "cached", Key: "k2"})
 }
 
-// Calls of two objects wait, call the other object and wait again. None waits until its time is over.
+// TestDetachedCallsDoNotWaitForEachOther checks that no call times out when two objects each wait, call the other
+// object, and wait again.
 func TestDetachedCallsDoNotWaitForEachOther(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	for name, other := range map[id.Object]string{"x": "y", "y": "x"} {
@@ -326,8 +331,8 @@ function PUT() wait(); state.incr("n"); wait() end`)
 		wg.Go(func() {
 			for range testenv.Size(40, 400) {
 				r, err := s.call([]id.Object{"x", "y"}[i%2], "POST")
-				if answer := string(r.Body); err != nil || answer != "204" && answer != "508" {
-					t.Errorf("the other object answers %s, %v", answer, err)
+				if status := string(r.Body); err != nil || status != "204" && status != "508" {
+					t.Errorf("the nested call returned %s, %v; want 204 or 508", status, err)
 				}
 			}
 		})

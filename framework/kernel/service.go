@@ -11,26 +11,26 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// serviceState controls whether an object accepts calls and other tasks that change its data.
+// serviceState controls whether an object accepts calls and other data-changing tasks.
 type serviceState int
 
 const (
 	stateOpen      serviceState = iota // the only state on a standalone station
 	stateUnstarted                     // the next call triggers Options.StartEpoch
-	stateYielded                       // calls are rejected until Open
+	stateYielded                       // calls are rejected until Open is called
 )
 
 // errUnstarted rejects a task for an object that has not been opened yet.
 var errUnstarted = errs.New(errs.Unavailable, "object_moving",
-	"The object is being taken over by this station; nothing was changed. Try again shortly.")
+	"This station is still taking over the object. Nothing was changed. Try again shortly.")
 
 func errMoving(name id.Object) error {
 	return errs.New(errs.Unavailable, "object_moving",
-		"The object %q is moving to another station; nothing was changed. Try again shortly.", name)
+		"The object %q is moving to another station. Nothing was changed. Try again shortly.", name)
 }
 
-// isMoving reports whether a call was rejected because another station runs the object, or soon will. That station
-// counts the call.
+// isMoving reports whether a call was rejected because another station runs the object, or soon will. The call is
+// counted in that station's stats.
 func isMoving(err error) bool { return err != nil && errs.From(err).CodeOf() == "object_moving" }
 
 // errNotOpen returns the error for a task that the object's serviceState rejects. The caller holds o.mu.
@@ -41,7 +41,7 @@ func (o *object) errNotOpen() error {
 	return errMoving(o.id)
 }
 
-// awaitOpen opens an object that rejected a task with errUnstarted. If it returns nil, the task can be enqueued again.
+// awaitOpen opens an object that rejected a task with errUnstarted. If awaitOpen returns nil, the task can be enqueued again.
 func (o *object) awaitOpen(t *task, refused error) error {
 	if !errors.Is(refused, errUnstarted) {
 		return refused
@@ -56,7 +56,7 @@ func (o *object) awaitOpen(t *task, refused error) error {
 	return o.d.StartEpoch(ctx, o.id)
 }
 
-// Open lets an object accept calls. Their commits belong to the given epoch.
+// Open lets an object accept calls. The resulting commits belong to the given epoch.
 func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 	o := d.locked(name)
 	defer o.mu.Unlock()
@@ -70,9 +70,9 @@ func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 	o.state = stateOpen
 }
 
-// Yield stops an object so that another station can run it, and returns its final tip. Until the next Open, queued and
-// new calls return errs.Unavailable (object_moving). Yield waits until running calls have finished and are durable. If
-// ctx ends first, it returns an error and the object stays stopped.
+// Yield stops an object so that another station can run it, and returns the object's final tip. Until the next Open,
+// queued and new calls return errs.Unavailable (object_moving). Yield waits until running calls have finished and their
+// commits are durable. If ctx is done first, Yield returns an error and the object stays stopped.
 func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, error) {
 	for _, t := range d.closeMailbox(name) {
 		t.err = errMoving(name)

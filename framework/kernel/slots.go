@@ -8,11 +8,11 @@ import (
 )
 
 // slots limits the number of scripts that run concurrently. A long-running script yields its slot periodically. Only
-// one such script at a time queues for a slot, so a short call waits for one time slice however many long ones there
-// are.
+// one such script at a time queues for a slot, so a short call waits for just one time slice, no matter how many
+// long-running scripts there are.
 type slots struct {
 	free *semaphore.Weighted
-	long *semaphore.Weighted // held by the long-running script that is queued for free
+	long *semaphore.Weighted // held by the long-running script that is queued on the free semaphore
 	held atomic.Int64
 }
 
@@ -33,7 +33,7 @@ func (s *slots) release() {
 	s.free.Release(1)
 }
 
-// yield releases the slot of a long-running script and waits for another.
+// yield releases a long-running script's slot and waits to acquire a slot again.
 func (s *slots) yield() {
 	s.release()
 	ctx := context.Background() // never canceled, so acquiring cannot fail
@@ -42,7 +42,7 @@ func (s *slots) yield() {
 	s.long.Release(1)
 }
 
-// yieldSlot lets other scripts run during a slow script or script load.
+// yieldSlot lets other scripts run while a slow script is running or loading.
 func (d *Dispatcher) yieldSlot() {
 	d.notifySlow()
 	d.slots.yield()
@@ -63,23 +63,23 @@ func (d *Dispatcher) acquireSlot(t *task) error {
 	ctx, cancel := context.WithDeadline(t.startContext(), t.deadline)
 	defer cancel()
 	if err := d.slots.acquire(ctx); err != nil {
-		return tooLate(err, "The call waited too long for scripts of other objects.")
+		return tooLate(err, "The call timed out while the station was busy running other scripts.")
 	}
 	return nil
 }
 
-// withoutSlot releases the running script's slot while work blocks, so that another script can use it.
+// withoutSlot releases the running script's slot while the work function blocks, so that another script can use the slot.
 func (d *Dispatcher) withoutSlot(work func()) {
 	d.slots.release()
 	defer d.slots.acquire(context.Background()) //nolint:errcheck // it cannot fail without a deadline
 	work()
 }
 
-// Occupy runs f in a script slot, for script work outside any mailbox. f should call pass periodically to let other
+// Occupy runs f in a script slot, for script work outside any mailbox. f should call yield periodically to let other
 // scripts run. Occupy returns an error if ctx ends before a slot is free.
-func (d *Dispatcher) Occupy(ctx context.Context, f func(pass func())) error {
+func (d *Dispatcher) Occupy(ctx context.Context, f func(yield func())) error {
 	if err := d.slots.acquire(ctx); err != nil {
-		return tooLate(err, "The work waited too long for the scripts that were running.")
+		return tooLate(err, "The operation timed out while the station was busy running other scripts.")
 	}
 	defer d.slots.release()
 	f(d.yieldSlot)
@@ -89,9 +89,9 @@ func (d *Dispatcher) Occupy(ctx context.Context, f func(pass func())) error {
 // smallResponse is the largest body, in bytes, that does not count toward Limits.Responses.
 const smallResponse = 32 << 10
 
-// reserveResponse applies backpressure: a script with a large response keeps its slot until the response fits into
-// Limits.Responses. The reservation lasts until the call's context ends, when the response has been sent or abandoned.
-// A call that reaches its deadline first continues without a reservation, because its work is already done.
+// reserveResponse applies backpressure: a script with a large response keeps its slot until the response fits within
+// Limits.Responses. The reservation lasts until the call's context is done, that is, until the response is sent or abandoned.
+// A call that reaches its deadline while waiting continues without a reservation, because its work is already done.
 func (d *Dispatcher) reserveResponse(t *task) {
 	size := min(int64(len(t.result.Body)), int64(d.Limits.Responses))
 	if size <= smallResponse || t.caller != nil || t.ctx.Done() == nil {

@@ -6,11 +6,11 @@ import (
 	"testing/synctest"
 )
 
-// TestSlotsAreForThoseWhoHaveNotRun: whoever comes waits for one of the scripts that run for long, however
-// many there are, and each of these has its turn.
-func TestSlotsAreForThoseWhoHaveNotRun(t *testing.T) {
+// TestSlotsPreferNewScripts checks that a new script waits for only one long-running script, no matter how many are
+// running, and that all scripts make progress.
+func TestSlotsPreferNewScripts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, order := newSlots(1), []string(nil) // guarded by the one slot
+		s, order := newSlots(1), []string(nil) // the single slot guards the order slice
 		run := func(name string, passes int) {
 			go func() {
 				if err := s.acquire(t.Context()); err != nil {
@@ -39,10 +39,10 @@ func TestSlotsAreForThoseWhoHaveNotRun(t *testing.T) {
 		synctest.Wait()
 		t.Log(order)
 		if i := slices.Index(order, "short"); i > 3 {
-			t.Errorf("the short one runs after %d slices", i)
+			t.Errorf("the short script ran after %d slices, want at most 3", i)
 		}
 		if len(order) != 17 || s.held.Load() != 0 {
-			t.Errorf("%d slices, and %d slots are held", len(order), s.held.Load())
+			t.Errorf("got %d slices and %d held slots, want 17 and 0", len(order), s.held.Load())
 		}
 	})
 }

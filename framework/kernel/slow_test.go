@@ -11,13 +11,14 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// What an object is counted with is about what it takes.
-func TestWeightIsTrue(t *testing.T) {
+// TestWeightMatchesHeap checks that an object's estimated size is close to its real memory use.
+func TestWeightMatchesHeap(t *testing.T) {
 	testenv.SkipIfRace(t)
 	for name, source := range map[string]string{
 		"small": `function GET() state.set("k", 1) end`,
 		"keys":  `function GET() for i = 1, 1000 do state.set("key" .. i, i) end end`,
-		"gone":  `function GET() for i = 1, 1000 do state.set("key" .. i, i) end end function PUT() for i = 1, 1000 do state.delete("key" .. i) end end`,
+		"gone": `function GET() for i = 1, 1000 do state.set("key" .. i, i) end end
+			function PUT() for i = 1, 1000 do state.delete("key" .. i) end end`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			const objects = 60
@@ -38,7 +39,7 @@ func TestWeightIsTrue(t *testing.T) {
 				}
 			}
 			var counted int
-			until(t, "all rest", func() bool {
+			until(t, "all objects are idle", func() bool {
 				_, counted = s.Warm(numbered(0))
 				return counted > 0 && s.Inflight(numbered(objects-1)) == 0
 			})
@@ -47,16 +48,17 @@ func TestWeightIsTrue(t *testing.T) {
 				s.Cool(numbered(i))
 			}
 			took := warm - heap()
-			t.Logf("%d bytes an object, counted as %d", took/objects, counted/objects)
+			t.Logf("%d bytes per object, estimated as %d", took/objects, counted/objects)
 			if counted < took/2 || counted > 3*took {
-				t.Errorf("%d bytes are counted as %d", took, counted)
+				t.Errorf("%d bytes are estimated as %d", took, counted)
 			}
 		})
 	}
 }
 
-// Objects that were called once do not stay in memory, and answer as before.
-func TestManyObjectsNeedTheBudgetOnly(t *testing.T) {
+// TestManyObjectsStayWithinBudget checks that objects that were called once are evicted, and still respond correctly
+// afterward.
+func TestManyObjectsStayWithinBudget(t *testing.T) {
 	testenv.SkipIfRace(t)
 	objects, budget := testenv.Size(2_500, 10_000), testenv.Size(2<<20, 8<<20)
 	limits := kernel.DefaultLimits()
@@ -75,9 +77,9 @@ func TestManyObjectsNeedTheBudgetOnly(t *testing.T) {
 			t.Fatalf("object %d: %q, %v", i, r.Body, err)
 		}
 	}
-	until(t, "the budget holds", func() bool { _, all := s.Warm(numbered(0)); return all <= budget })
+	until(t, "the cache is within its budget", func() bool { _, all := s.Warm(numbered(0)); return all <= budget })
 	if warm, all := s.Warm(numbered(0)); warm || all == 0 {
-		t.Errorf("the first object is warm: %v; %d bytes are", warm, all)
+		t.Errorf("first object warm = %v, cache size = %d; want a cold object and a nonempty cache", warm, all)
 	}
 	if warm, _ := s.Warm(numbered(objects - 1)); !warm {
 		t.Error("the last object is cold")

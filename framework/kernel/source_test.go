@@ -12,15 +12,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// An object that is taken out of service answers nobody any more, also those who
-// waited, and its state stays.
+// TestWithdraw checks that a withdrawn object rejects all calls, including queued ones, and keeps its state.
 func TestWithdraw(t *testing.T) {
 	entered := make(chan struct{}, 1)
 	release := make(chan struct{})
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "c", counter)
 	if n := s.mustCount(t, "c", "GET"); n != 1 {
-		t.Fatalf("count is %d", n)
+		t.Fatalf("count = %d, want 1", n)
 	}
 	running := make(chan error, 1)
 	go func() { // holds the mailbox
@@ -39,27 +38,28 @@ func TestWithdraw(t *testing.T) {
 	}
 	s.put(t, "c", counter)
 	if n := s.mustCount(t, "c", "GET"); n != 2 {
-		t.Errorf("back in service the count is %d, want 2", n)
+		t.Errorf("count after returning to service = %d, want 2", n)
 	}
 }
 
-// The station writes into an object's log as calls do, and knows what was stored.
-func TestNoteAndInfo(t *testing.T) {
+// TestAppendLogAndInfo checks that AppendLog creates a commit, and that Info reflects that commit.
+func TestAppendLogAndInfo(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	if err := s.AppendLog(t.Context(), "c", storage.Error, "broken", []byte(`{"line":2}`)); err != nil {
 		t.Fatal(err)
 	}
 	logs := s.logs(t, "c")
-	if len(logs) != 1 || logs[0].Level != storage.Error || logs[0].Message != "broken" || !strings.Contains(string(logs[0].Fields), `"line":2`) {
+	if len(logs) != 1 || logs[0].Level != storage.Error || logs[0].Message != "broken" ||
+		!strings.Contains(string(logs[0].Fields), `"line":2`) {
 		t.Errorf("the log is %+v", logs)
 	}
 	info, err := s.Info(t.Context(), "c")
 	if err != nil || info.Sequence != 1 || info.Head != 0 {
-		t.Errorf("Info gives %+v, %v", info, err)
+		t.Errorf("Info = %+v, %v; want sequence 1 and no version", info, err)
 	}
 }
 
-// Whoever asks what is stored of a busy object does not wait for its call.
+// TestInfoOfABusyObject checks that Info does not wait for a busy object.
 func TestInfoOfABusyObject(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	if err := s.AppendLog(t.Context(), "c", storage.Info, "one", nil); err != nil {
@@ -67,15 +67,15 @@ func TestInfoOfABusyObject(t *testing.T) {
 	}
 	if err := s.Hold(t.Context(), "c", func() {
 		if info, err := s.Info(t.Context(), "c"); err != nil || info.Sequence != 1 {
-			t.Errorf("Info gives %+v, %v", info, err)
+			t.Errorf("Info = %+v, %v; want sequence 1", info, err)
 		}
 	}); err != nil {
 		t.Error(err)
 	}
 }
 
-// Whoever asks for ids that nobody has leaves nothing behind, and one that is stored is
-// known before it has a mailbox.
+// TestInfoMakesNoMailbox checks that Info creates no mailbox for an unknown ID, and finds a stored object that has no mailbox
+// yet.
 func TestInfoMakesNoMailbox(t *testing.T) {
 	m := storagetest.NewMemory()
 	s := newStationOver(t, m, kernel.DefaultLimits())
@@ -85,11 +85,11 @@ func TestInfoMakesNoMailbox(t *testing.T) {
 	had := s.Mailboxes()
 	for n := range 100 {
 		if info, err := s.Info(t.Context(), id.Object(fmt.Sprintf("none%d", n))); err != nil || info.Sequence != 0 || info.Hash != "" {
-			t.Errorf("Info of none gives %+v, %v", info, err)
+			t.Errorf("Info of an unknown object = %+v, %v; want the zero value", info, err)
 		}
 	}
 	if n := s.Mailboxes(); n != had {
-		t.Errorf("%d mailboxes have become %d", had, n)
+		t.Errorf("the number of mailboxes changed from %d to %d", had, n)
 	}
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
@@ -97,6 +97,6 @@ func TestInfoMakesNoMailbox(t *testing.T) {
 	m.Crash()
 	again := newStationOver(t, m, kernel.DefaultLimits())
 	if info, err := again.Info(t.Context(), "c"); err != nil || info.Sequence != 1 {
-		t.Errorf("Info of what is stored gives %+v, %v", info, err)
+		t.Errorf("Info of a stored object = %+v, %v; want sequence 1", info, err)
 	}
 }

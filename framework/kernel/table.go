@@ -14,7 +14,7 @@ type table[R row] struct {
 	high       hlc.Time             // highest stamp of any change, including dropped tombstones
 }
 
-// row is a key's value or a file. It has no stamp until the call that wrote it commits.
+// row is either a key's value or a file. A row has no stamp until the call that wrote the row commits.
 type row interface {
 	size(name string) int64
 	changed() hlc.Stamp
@@ -22,7 +22,7 @@ type row interface {
 
 func newTable[R row]() table[R] { return table[R]{tombstones: map[string]hlc.Stamp{}} }
 
-// put stores a row and returns the previous one, or the zero value.
+// put stores a row and returns the previous row, or the zero value if there was none.
 func (t *table[R]) put(name string, r R) R {
 	old, had := t.all.Set(name, r)
 	t.bytes += r.size(name)
@@ -32,7 +32,7 @@ func (t *table[R]) put(name string, r R) R {
 	return old
 }
 
-// remove deletes a row and returns it, or the zero value.
+// remove deletes and returns a row. It returns the zero value if the row does not exist.
 func (t *table[R]) remove(name string) R {
 	old, had := t.all.Delete(name)
 	if had {
@@ -61,7 +61,7 @@ func (t *table[R]) apply(name string, r R, deleted bool) {
 	delete(t.tombstones, name)
 }
 
-// forget drops the tombstones up to a stamp. It builds a new map, because maps do not shrink.
+// forget drops the tombstones up to the given stamp. The map is rebuilt, because Go maps do not shrink.
 func (t *table[R]) forget(until hlc.Time) {
 	kept := map[string]hlc.Stamp{}
 	for name, stamp := range t.tombstones {
@@ -100,7 +100,7 @@ type before[R row] struct {
 	had  bool
 }
 
-// touch saves a row's value before the call changes it, and reports whether this is the row's first change.
+// touch saves a row's value before the call modifies the row, and reports whether this is the row's first change.
 func (c *changes[R]) touch(t *table[R], name string) bool {
 	if c.in == nil {
 		for i := range c.list {

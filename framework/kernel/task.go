@@ -11,21 +11,21 @@ import (
 
 // task is a unit of work in a mailbox: a call, or a function that runs between calls.
 type task struct {
-	ctx        context.Context // the caller's context; it cancels waiting, but not a call that has started
+	ctx        context.Context // the caller's context; canceling it ends a wait, but does not stop a running call
 	deadline   time.Time
 	call       *model.Call
 	work       func(ctx context.Context, o *object) (*pending, error) // runs if call is nil, with the state loaded
-	object     *object                                                // the mailbox that has the task
-	caller     *object                                                // the local object whose call waits for this one, or nil
-	data       bool                                                   // work may change the object's data
-	memoryOnly bool                                                   // work does not need a cold object to be loaded
+	object     *object                                                // the object whose mailbox holds the task
+	caller     *object                                                // the local object whose call is waiting for this task, or nil
+	data       bool                                                   // the work function may change the object's data
+	memoryOnly bool                                                   // the work function can run without loading a cold object
 	rank       rank
 
-	passesLock bool // runs while the write lock is held, although data is set
-	exclusive  bool // waits for the write lock, although data is not set
+	passesLock bool // runs while the write lock is held, even if data is set
+	exclusive  bool // waits for the write lock, even if data is not set
 
-	ended    chan struct{} // closed once it has run; nil if it runs on its caller's goroutine
-	queuedAt time.Time     // when it entered the queue
+	ended    chan struct{} // closed once the task has run; nil if the task runs on the caller's goroutine
+	queuedAt time.Time     // when the task entered the queue
 
 	// The remaining fields are set while the task runs.
 	source      Source // the source that ran; zero if the call did not start
@@ -39,8 +39,8 @@ type task struct {
 	uploads     []string // uploads that the script created
 	leftMailbox bool     // the call has detached at least once
 	release     func()   // releases the mailbox after the call has reattached, or nil
-	writer      bool     // it has returned to the mailbox in order to write
-	retries     int      // number of times that the call was rerun
+	writer      bool     // the call has returned to the mailbox in order to write
+	retries     int      // number of times the call has been rerun
 
 	refusedEmails []string // see transaction.refusedEmails
 
@@ -54,12 +54,12 @@ type rank int
 const (
 	rankNew      rank = iota // new calls, and tasks that queue in order with them
 	rankResumed              // detached calls that reattach
-	rankInternal             // the station's own work, so that a fix for a busy object does not wait behind its calls
+	rankInternal             // internal work, so that publishing a fix for a busy object does not wait behind queued calls
 )
 
-// between runs a task's work between two calls, with the timeout most.
-func (o *object) between(ctx context.Context, most time.Duration, t *task) error {
-	ctx, cancel := context.WithTimeout(ctx, most)
+// between runs a task's work between two calls, with a timeout.
+func (o *object) between(ctx context.Context, timeout time.Duration, t *task) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	t.ctx = ctx
 	t.deadline, _ = ctx.Deadline()
@@ -69,7 +69,7 @@ func (o *object) between(ctx context.Context, most time.Duration, t *task) error
 // writes reports whether the task may change the object's data.
 func (t *task) writes() bool { return t.call != nil || t.data }
 
-// wait waits for c. It returns an error if the task's deadline passes or its context ends first.
+// wait blocks until c is ready. It returns an error if the task's deadline passes or the task's context is done first.
 func (t *task) wait(c <-chan struct{}) error { return waitUntil(t.ctx, t.deadline, c) }
 
 func waitUntil(ctx context.Context, due time.Time, c <-chan struct{}) error {
@@ -90,8 +90,8 @@ func waitUntil(ctx context.Context, due time.Time, c <-chan struct{}) error {
 	}
 }
 
-// startContext returns the context in which the task waits to start. A rerun has already started, so it continues even
-// if its caller has gone.
+// startContext returns the context that the task uses while waiting to start. A call that is being rerun has already
+// started, so it continues even if the caller has disconnected.
 func (t *task) startContext() context.Context {
 	if t.retries > 0 {
 		return context.WithoutCancel(t.ctx)
@@ -110,8 +110,8 @@ func (t *task) expired() error {
 	return nil
 }
 
-// grace is how long past its deadline a failed call may wait for its log entries to become durable. Without it, a call
-// that timed out could never return its own error.
+// grace is how long past its deadline a failed call may wait for its log entries to become durable. Without this grace
+// period, a call that timed out could never return its own error.
 const grace = time.Second
 
 // awaitDurable waits until a finished task's barrier is durable, and returns the task's error.
@@ -127,11 +127,11 @@ func (t *task) awaitDurable() error {
 	switch {
 	case late && t.err != nil:
 		return errs.Wrap(errs.Unavailable, "kernel", t.err,
-			"The call failed and changed nothing, and what it logged was not acknowledged in time; try again.")
+			"The call failed without changing anything, and storage took too long to save its log entries. Try again.")
 	case late && t.wrote:
-		return errs.New(errs.Unknown, "", "The storage did not acknowledge the change in time; it may or may not be stored.")
+		return errs.New(errs.Unknown, "", "Storage did not confirm the change in time, so it may or may not have been saved.")
 	case late:
-		return errs.New(errs.Unavailable, "storage_slow", "The storage did not acknowledge in time what this answer depends on; try again.")
+		return errs.New(errs.Unavailable, "storage_slow", "Storage took too long to save data that this response depends on. Try again.")
 	case t.barrier.err == nil:
 		return t.err
 	case t.err != nil:
@@ -139,18 +139,18 @@ func (t *task) awaitDurable() error {
 	case t.wrote:
 		return t.barrier.err
 	}
-	return errs.Wrap(errs.Unavailable, "kernel", t.barrier.err, "What this answer depends on could not be stored; try again.")
+	return errs.Wrap(errs.Unavailable, "kernel", t.barrier.err, "This response depends on data that could not be saved. Try again.")
 }
 
 func notLogged(err error) error {
 	return errs.Wrap(errs.Unavailable, "kernel", err,
-		"The call failed and changed nothing, and what it logged could not be stored; try again.")
+		"The call failed without changing anything, and its log entries could not be saved. Try again.")
 }
 
-// tooLate converts the context error of a task that never ran into an error for its caller.
+// tooLate converts a context error into the error to return for a task that never ran.
 func tooLate(why error, message string) error {
 	if errors.Is(why, context.DeadlineExceeded) {
 		return errs.New(errs.Timeout, "", "%s", message)
 	}
-	return errs.Wrap(errs.Unavailable, "kernel", why, "The caller went away before the call ran.")
+	return errs.Wrap(errs.Unavailable, "kernel", why, "The call was canceled before it started.")
 }

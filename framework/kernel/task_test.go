@@ -13,52 +13,52 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// TestQueuedCallsBehindTheGate: of calls that waited in the mailbox and ran, each is
-// told at its own deadline what is known of it, and who has time is answered when
-// storage has answered, not before.
-func TestQueuedCallsBehindTheGate(t *testing.T) {
+// TestQueuedCallsWaitForStorage checks that queued calls that have run but are waiting for storage each fail at their
+// own deadline with the right error. A call with a later deadline returns only after storage has responded.
+func TestQueuedCallsWaitForStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
 		s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
 		s.put(t, "c", counter)
-		let := make(chan struct{})
-		go func() { _ = s.Hold(context.Background(), "c", func() { <-let }) }() // gives what its context says
+		release := make(chan struct{})
+		go func() { _ = s.Hold(context.Background(), "c", func() { <-release }) }() // it cannot fail
 		synctest.Wait()
 		began := time.Now()
 		start := func(method string, after time.Duration) <-chan outcome {
 			c := make(chan outcome, 1)
 			go func() {
-				r, err := s.Invoke(context.Background(), model.Call{Object: "c", Method: method, RequestID: "r1", Deadline: began.Add(after)})
+				call := model.Call{Object: "c", Method: method, RequestID: "r1", Deadline: began.Add(after)}
+				r, err := s.Invoke(context.Background(), call)
 				c <- outcome{r, err}
 			}()
-			synctest.Wait() // it is queued
+			synctest.Wait() // until the call is queued
 			return c
 		}
 		write, read, patient := start("GET", time.Second), start("PUT", 2*time.Second), start("PUT", 10*time.Second)
-		close(let)
+		close(release)
 		<-g.entered
 		wantKind(t, (<-write).err, errs.Unknown)
 		if d := time.Since(began); d != time.Second {
-			t.Errorf("the write was answered after %v", d)
+			t.Errorf("the write returned after %v, want 1s", d)
 		}
 		wantKind(t, (<-read).err, errs.Unavailable)
 		if d := time.Since(began); d != 2*time.Second {
-			t.Errorf("the read was answered after %v", d)
+			t.Errorf("the read returned after %v, want 2s", d)
 		}
 		synctest.Wait()
 		if len(patient) > 0 {
-			t.Errorf("a call was answered from before its gate: %v", <-patient)
+			t.Errorf("a call returned before its data was durable: %v", <-patient)
 		}
 		g.verdict <- nil
 		if o := <-patient; o.err != nil || count(t, o.result) != 1 {
-			t.Errorf("the patient call: %s, %v", o.result.Body, o.err)
+			t.Errorf("the last call returned %s, %v; want count 1", o.result.Body, o.err)
 		}
 	})
 }
 
-// TestFreeMailboxTakesNoGoroutine: a call that finds its object free runs on the
-// goroutine of its caller, and one that finds it busy never does.
-func TestFreeMailboxTakesNoGoroutine(t *testing.T) {
+// TestFreeMailboxUsesCallersGoroutine checks that a call runs on the caller's goroutine if and only if the object's
+// mailbox is free.
+func TestFreeMailboxUsesCallersGoroutine(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	runs := func(name id.Object) (alone bool) {
 		before := goroutine()
@@ -68,16 +68,16 @@ func TestFreeMailboxTakesNoGoroutine(t *testing.T) {
 		return alone
 	}
 	if !runs("c") {
-		t.Error("another goroutine ran the task of a free object")
+		t.Error("the task of a free object ran on another goroutine")
 	}
-	held, let := make(chan struct{}), make(chan struct{})
-	go func() { _ = s.Hold(context.Background(), "c", func() { close(held); <-let }) }() // gives what its context says
+	held, release := make(chan struct{}), make(chan struct{})
+	go func() { _ = s.Hold(context.Background(), "c", func() { close(held); <-release }) }() // it cannot fail
 	await(t, held)
 	go func() {
 		until(t, "the task is queued", func() bool { return s.Queued("c") == 1 })
-		close(let)
+		close(release)
 	}()
 	if runs("c") {
-		t.Error("a caller that waited ran its own task")
+		t.Error("a queued task ran on its caller's goroutine")
 	}
 }

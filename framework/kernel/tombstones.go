@@ -7,11 +7,11 @@ import (
 )
 
 // An object keeps tombstones, the stamps of deleted keys and files, so that lagging replicas learn of the deletions.
-// When it has too many it drops them, and tells storage and the replicas to do the same.
+// When there are too many tombstones, the object drops them and tells storage and the replicas to do the same.
 const (
-	// maxTombstones is how many tombstones an object keeps in addition to one per key.
+	// maxTombstones is how many tombstones an object can keep, on top of an allowance of one per key.
 	maxTombstones = 1000
-	// tombstoneTime is the minimum time that a cluster keeps them. A replica that lags further behind is reset.
+	// tombstoneTime is the minimum time that a cluster keeps tombstones. A replica that lags further behind is reset.
 	tombstoneTime = hlc.Time(time.Minute/time.Millisecond) << 16
 )
 
@@ -21,8 +21,8 @@ type retention struct {
 	time  hlc.Time
 }
 
-// forget returns the Forget field for a commit stamped at, or 0 if there are few tombstones. Call it before the commit
-// is applied. Dropping scans all tombstones, so a cluster does it at most once a minute.
+// forget returns the Forget field for a commit with the given stamp, or 0 if there are few tombstones. Call forget before the
+// commit is applied. Dropping tombstones requires a full scan, so in a cluster it happens at most once a minute.
 func (l *live) forget(at hlc.Time, r retention) hlc.Time {
 	if l.deletions() <= l.state.all.Len()+r.count || at < l.info.Forgotten+2*r.time {
 		return 0
@@ -38,7 +38,7 @@ func (l *live) deletions() int {
 	return len(l.state.tombstones) + len(l.files.tombstones)
 }
 
-// forgot applies a commit's Forget field by dropping the tombstones up to it.
+// forgot applies a commit's Forget field by dropping the tombstones up to that stamp.
 func (l *live) forgot(until hlc.Time) {
 	if until <= l.info.Forgotten {
 		return
@@ -50,7 +50,7 @@ func (l *live) forgot(until hlc.Time) {
 	}
 }
 
-// highest returns the highest stamp that any of the object's keys and files has had.
+// highest returns the highest stamp ever assigned to any of the object's keys or files.
 func (l *live) highest() hlc.Time {
 	if l.files == nil {
 		return l.state.high

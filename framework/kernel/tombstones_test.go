@@ -14,14 +14,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// queue makes so many tasks, takes them all away, or does what makes a commit and no more.
+// queue is a script that creates n keys, deletes n keys, or only writes a log entry.
 const queue = `
 function POST(r) for i = 1, tonumber(r.n) do state.set(r.name .. i, i) end end
 function DELETE(r) for i = 1, tonumber(r.n) do state.delete(r.name .. i) end end
 function PUT() log.info("nothing") end`
 
-// work puts tasks into a queue and takes them out again.
-func (s *station) work(t *testing.T, object id.Object, name string, n int) {
+// churn creates n keys and deletes them again.
+func (s *station) churn(t *testing.T, object id.Object, name string, n int) {
 	t.Helper()
 	for _, method := range []string{"POST", "DELETE"} {
 		if _, err := s.call(object, method, field("name", name), field("n", fmt.Sprint(n))); err != nil {
@@ -30,7 +30,7 @@ func (s *station) work(t *testing.T, object id.Object, name string, n int) {
 	}
 }
 
-// put makes a commit that changes no key.
+// log makes a commit that changes no key.
 func (s *station) log(t *testing.T, object id.Object) {
 	t.Helper()
 	if _, err := s.call(object, "PUT"); err != nil {
@@ -38,7 +38,7 @@ func (s *station) log(t *testing.T, object id.Object) {
 	}
 }
 
-// stored gives how many deletions storage has of an object, and up to when it has forgotten them.
+// stored returns the number of tombstones in storage, and the stamp up to which older tombstones were dropped.
 func (s *station) stored(t *testing.T, object id.Object) (deletions int, forgotten hlc.Time) {
 	t.Helper()
 	o, err := s.disk.Load(t.Context(), object)
@@ -53,56 +53,56 @@ func (s *station) stored(t *testing.T, object id.Object) (deletions int, forgott
 	return deletions, o.Forgotten
 }
 
-// TestForget: an object that makes and deletes keys all day does not grow.
-func TestForget(t *testing.T) {
+// TestTombstonesAreDropped checks that an object that keeps creating and deleting keys does not grow.
+func TestTombstonesAreDropped(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "q", queue)
-	s.work(t, "q", "few", 900)
+	s.churn(t, "q", "few", 900)
 	s.log(t, "q")
 	if n, forgotten := s.stored(t, "q"); n != 900 || forgotten != 0 {
-		t.Errorf("of 900 deletions %d are there", n)
+		t.Errorf("got %d tombstones, want 900", n)
 	}
 	for i := range 5 {
-		s.work(t, "q", fmt.Sprint("day", i, "."), 900)
+		s.churn(t, "q", fmt.Sprint("day", i, "."), 900)
 	}
 	s.log(t, "q")
 	n, _ := s.stored(t, "q")
 	if in := s.Tombstones("q"); n > 1900 || in != n {
-		t.Errorf("of 5,400 deletions storage has %d, and the object %d", n, in)
+		t.Errorf("after 5,400 deletions: %d tombstones in storage and %d in memory, want the same number, at most 1,900", n, in)
 	}
 	s.Cool("q")
 	s.log(t, "q")
 	if again := s.Tombstones("q"); again != n {
-		t.Errorf("read again it has %d", again)
+		t.Errorf("tombstones changed to %d after a reload", again)
 	}
 }
 
-// TestForgetFails: what storage did not take has forgotten nothing.
-func TestForgetFails(t *testing.T) {
+// TestFailedCommitKeepsTombstones checks that no tombstones are dropped if storage rejects the commit.
+func TestFailedCommitKeepsTombstones(t *testing.T) {
 	var down error
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) {
 		m.OnCommit = func(context.Context, []storage.Commit) error { return down }
 	})
 	s.put(t, "q", queue)
-	s.work(t, "q", "a", 1100)
+	s.churn(t, "q", "a", 1100)
 	_, before := s.stored(t, "q")
 	down = errs.New(errs.Unavailable, "", "down")
 	if _, err := s.call("q", "PUT"); err == nil {
-		t.Fatal("the commit was taken")
+		t.Fatal("the commit succeeded, want an error")
 	}
 	if n, forgotten := s.stored(t, "q"); n != 1100 || forgotten != before {
-		t.Errorf("of 1,100 deletions %d are there", n)
+		t.Errorf("got %d tombstones, want 1,100", n)
 	}
 	down = nil
 	s.log(t, "q")
 	if n, forgotten := s.stored(t, "q"); n != 0 || forgotten == before || s.Tombstones("q") != 0 {
-		t.Errorf("of 1,100 deletions %d are there, and in memory %d", n, s.Tombstones("q"))
+		t.Errorf("%d tombstones in storage and %d in memory, want none", n, s.Tombstones("q"))
 	}
 }
 
-// TestForgetInCluster: other stations have a minute to hear of deletions. Who hears later begins anew,
-// and nobody else does.
-func TestForgetInCluster(t *testing.T) {
+// TestTombstonesInCluster checks that replicas have a minute to learn of deletions. Only a replica that lags further behind is
+// reset.
+func TestTombstonesInCluster(t *testing.T) {
 	disk := storagetest.NewMemory()
 	home, near, missed, late := newMember(t, disk, "s1"), newMember(t, disk, "s2"), newMember(t, disk, "s3"), newMember(t, disk, "s4")
 	now := time.Now()
@@ -117,12 +117,12 @@ func TestForgetInCluster(t *testing.T) {
 		}
 	}
 	late.pull(t, "q", home, 1<<20, func() {})
-	home.work(t, "q", "a", 1100)
+	home.churn(t, "q", "a", 1100)
 	home.log(t, "q")
 	near.pull(t, "q", home, 1<<20, func() {})
 	missed.pull(t, "q", home, 1<<20, func() {})
 	if n, _ := near.stored(t, "q"); n != 1100 {
-		t.Errorf("after a moment %d of 1,100 deletions are there", n)
+		t.Errorf("got %d tombstones right after the deletions, want 1,100", n)
 	}
 	now = now.Add(2 * time.Minute)
 	home.commits()
@@ -134,17 +134,17 @@ func TestForgetInCluster(t *testing.T) {
 	}
 	for _, m := range []*member{home, near} {
 		if n, forgotten := m.stored(t, "q"); n != 0 || forgotten == 0 || m.Tombstones("q") != 0 {
-			t.Errorf("%s has %d deletions after two minutes, and %d in memory", m.Station, n, m.Tombstones("q"))
+			t.Errorf("%s has %d tombstones in storage and %d in memory after two minutes, want none", m.Station, n, m.Tombstones("q"))
 		}
 		m.Cool("q")
 	}
 	for m, resets := range map[*member]uint64{near: 0, missed: 0, late: 1} {
-		for range 2 { // once it has heard of all it need not begin anew
+		for range 2 { // a replica that has caught up is not reset again
 			home.log(t, "q")
 			m.pull(t, "q", home, 1<<20, func() {})
 		}
-		if has, want := m.print(t, "q"), home.print(t, "q"); has != want {
-			t.Errorf("%s has\n%s\nand the home\n%s", m.Station, has, want)
+		if has, want := m.dump(t, "q"), home.dump(t, "q"); has != want {
+			t.Errorf("%s has\n%s\nwant\n%s", m.Station, has, want)
 		}
 		if info, err := m.Info(t.Context(), "q"); err != nil || info.Incarnation>>32 != resets {
 			t.Errorf("%s was reset %d times, want %d, %v", m.Station, info.Incarnation>>32, resets, err)
@@ -152,8 +152,8 @@ func TestForgetInCluster(t *testing.T) {
 	}
 }
 
-// TestBackAgain: a key or a file that came back counts as no deletion.
-func TestBackAgain(t *testing.T) {
+// TestRecreatingRemovesTombstone checks that a re-created key or file no longer has a tombstone.
+func TestRecreatingRemovesTombstone(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "o", changes)
 	for i, ops := range []string{"+a ff", "-a xf", "+a ff"} {
@@ -161,31 +161,32 @@ func TestBackAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := s.Tombstones("o"); n != 2*(i%2) {
-			t.Errorf("after %q it has %d deletions", ops, n)
+			t.Errorf("unexpected number of tombstones after %q: %d", ops, n)
 		}
 	}
 }
 
-// TestForgetBetweenParts: a copy that gets an object in parts has no key that was deleted, and that
-// forgotten, between two of them.
-func TestForgetBetweenParts(t *testing.T) {
+// TestTombstoneDroppedBetweenParts checks that a replica that catches up in parts does not keep a key whose tombstone was
+// dropped between two parts.
+func TestTombstoneDroppedBetweenParts(t *testing.T) {
 	disk := storagetest.NewMemory()
-	home, copied := newMember(t, disk, "s1"), newMember(t, disk, "s2")
+	home, replica := newMember(t, disk, "s1"), newMember(t, disk, "s2")
 	home.SetRetention(-100, 0)
-	for _, m := range []*member{home, copied} {
+	for _, m := range []*member{home, replica} {
 		m.put(t, "o", changes)
 	}
 	home.Open("o", 1)
 	home.change(t, "o", "+a +b", "1")
 	home.change(t, "o", "+c", "1")
 	parts := 0
-	copied.pull(t, "o", home, 1, func() {
-		if parts++; parts == 1 {
+	replica.pull(t, "o", home, 1, func() {
+		parts++
+		if parts == 1 {
 			home.change(t, "o", "-a", "")
 			home.change(t, "o", "+b", "2")
 		}
 	})
-	if has, want := copied.print(t, "o"), home.print(t, "o"); has != want || parts < 2 {
-		t.Errorf("after %d parts the copy has\n%s\nand the home\n%s", parts, has, want)
+	if has, want := replica.dump(t, "o"), home.dump(t, "o"); has != want || parts < 2 {
+		t.Errorf("after %d parts the replica has\n%s\nwant\n%s", parts, has, want)
 	}
 }

@@ -4,13 +4,14 @@ import (
 	"context"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// transaction tracks the changes of one call. Writes go directly to the live state, where the call can read them, and
-// an undo log keeps the old values.
+// transaction tracks one call's changes. Writes are applied directly to the live state, so that the call can read them
+// back, and an undo log keeps the old values.
 type transaction struct {
 	o         *object
 	requestID string
@@ -35,27 +36,27 @@ type transaction struct {
 	ran           time.Duration       // approximate computation time, in multiples of slice
 	load          time.Duration       // the script's load time
 	stale         bool                // the object changed while the call was detached
-	lost          bool                // the object was deleted meanwhile, or a commit in the snapshot failed
+	lost          bool                // the object was deleted while the call was detached, or a commit in the snapshot failed
 	mustRetry     bool                // the script was aborted in order to be rerun
-	slotless      bool                // the call released its slot and timed out before it got another
-	locked        bool                // it holds the write lock whenever it is detached, because of side effects
-	cannotRetry   bool                // it must not be rerun: external is set, or another object may have logged something
-	external      bool                // it may have changed another object's data or sent a request with side effects
-	replaced      bool                // it is a job that was replaced or canceled after it had started
+	slotless      bool                // the call released its slot and timed out before acquiring another
+	locked        bool                // because of side effects, the call holds the write lock whenever it is detached
+	cannotRetry   bool                // the call must not be rerun: external is set, or another object may have logged an entry
+	external      bool                // the call may have changed another object's data or sent a request with side effects
+	replaced      bool                // the call runs a job that was replaced or canceled after starting
 	searchedJobs  bool                // keysOfJob has been called
 	named         map[string][]string // job keys by name, see keysOfJob
 }
 
 var _ model.Object = (*transaction)(nil)
 
-// ChangeOverhead is the number of bytes that each key change, file change or log entry adds to a commit's size and
-// counts toward Limits.Staged. Storage spends a few microseconds on each, however small it is.
+// ChangeOverhead is the number of bytes that each key change, file change or log entry adds to a commit's size. These
+// bytes count toward Limits.Staged, because storage spends a few microseconds on each item, however small.
 const ChangeOverhead = 256
 
 // keyOverhead approximates the bytes of memory that a key uses in addition to its name and value.
 const keyOverhead = 64
 
-// StateSize returns how many bytes a key counts toward Limits.State, given the lengths of the key and its value.
+// StateSize returns the number of bytes that a key contributes to Limits.State, given the lengths of the key and its value.
 func StateSize(key, value int) int { return key + value + keyOverhead }
 
 // changesData reports whether the transaction has touched a key or a file.
@@ -68,7 +69,7 @@ func (tx *transaction) empty() bool {
 // Get implements model.Object.
 func (tx *transaction) Get(key string) ([]byte, bool) { return tx.live().get(key) }
 
-// live returns the state that the call works on: its snapshot if it is detached.
+// live returns the state that the call operates on. For a detached call, this is the call's snapshot.
 func (tx *transaction) live() *live {
 	if tx.detached != nil {
 		return tx.detached.snapshot
@@ -85,7 +86,8 @@ func (tx *transaction) Set(key string, value []byte) error {
 		return err
 	}
 	if limit := tx.o.d.Limits.State; state.bytes > int64(limit) {
-		return errs.New(errs.Limit, "state_limit", "The object's state would exceed %d bytes.", limit)
+		return errs.New(errs.Limit, "state_limit",
+			"The object's state would exceed its limit of %s. Delete data that is no longer needed.", textutil.Size(int64(limit)))
 	}
 	return nil
 }
@@ -114,7 +116,7 @@ func (tx *transaction) Log(level storage.Level, message string, fields []byte) e
 // EmailRefused implements model.Object.
 func (tx *transaction) EmailRefused(why string) { tx.refusedEmails = append(tx.refusedEmails, why) }
 
-// Logs implements model.Object. It first waits until storage has acknowledged the entries of earlier calls.
+// Logs implements model.Object. It first waits until storage has acknowledged the log entries from earlier calls.
 func (tx *transaction) Logs(ctx context.Context, q storage.LogsQuery) (page storage.LogsPage, err error) {
 	if err := tx.ensureAttached(false); err != nil {
 		return page, err
@@ -154,12 +156,13 @@ func (tx *transaction) charge(n int) error {
 	tx.staged += n
 	if limit := tx.o.d.Limits.Staged; tx.staged > limit {
 		return errs.New(errs.Limit, "staged_limit",
-			"The call would write more than %d bytes, with %d for each change.", limit, ChangeOverhead)
+			"The call would exceed its write limit of %s, counting %d extra bytes for each change. Split the work into several calls.",
+			textutil.Size(int64(limit)), ChangeOverhead)
 	}
 	return nil
 }
 
-// save commits a transaction that ran between two calls, or undoes it after an error.
+// save commits a transaction that ran between two calls, or rolls the transaction back after an error.
 func (tx *transaction) save() (*pending, error) {
 	p, err := tx.o.commit(tx, tx.requestID, tx.source)
 	if err != nil {

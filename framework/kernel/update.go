@@ -11,17 +11,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Update runs fn between two calls of an object and commits its changes, or discards them if fn returns an error. It is
-// how features change an object without a script. Update waits in the mailbox like a call that writes, has the time
-// limit of a call, and returns once everything that fn has read or written is durable. requestID may be empty.
+// Update runs fn between two calls to an object and commits fn's changes, or discards them if fn returns an error. Features
+// use Update to change an object without a script. Update waits in the mailbox like a call that writes, has the same time
+// limit as a call, and returns once everything that fn has read or written is durable. requestID may be empty.
 //
-// Errors are those of fn and of Invoke, except that an exceeded limit is errs.TooLarge: no script is at fault.
+// Update returns fn's errors and the same errors as Invoke, except that exceeding a limit is errs.TooLarge, as no script is at fault.
 func (d *Dispatcher) Update(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) error {
 	return d.UpdateWithUploads(ctx, name, requestID, nil, fn)
 }
 
-// UpdateWithUploads is Update for a function that turns uploads into files. It discards the uploads if the commit is
-// certain not to be stored.
+// UpdateWithUploads is like Update, but for a function that turns uploads into files. It discards the uploads if the
+// commit was definitely not stored.
 func (d *Dispatcher) UpdateWithUploads(
 	ctx context.Context, name id.Object, requestID string, uploads []string, fn func(context.Context, Tx) error,
 ) error {
@@ -42,8 +42,8 @@ func (d *Dispatcher) UpdateWithUploads(
 	return err
 }
 
-// View is Update without a commit: it discards the changes of fn. It does not wait for the write lock, and also works on
-// a replica.
+// View is like Update, but discards fn's changes instead of committing them. View does not wait for the write lock, and
+// also works on a replica.
 func (d *Dispatcher) View(ctx context.Context, name id.Object, fn func(context.Context, Tx) error) error {
 	_, err := d.between(ctx, name, false, func(ctx context.Context, o *object) (*pending, error) {
 		tx := &transaction{o: o}
@@ -53,7 +53,7 @@ func (d *Dispatcher) View(ctx context.Context, name id.Object, fn func(context.C
 	return err
 }
 
-// ofRequest converts a script's limit error into the error for a request that is too large.
+// ofRequest converts a script limit error into a "request too large" error.
 func ofRequest(err error) error {
 	if !errs.Is(err, errs.Limit) {
 		return err
@@ -62,10 +62,10 @@ func ofRequest(err error) error {
 	return errs.New(errs.TooLarge, e.CodeOf(), "%s", e.Text())
 }
 
-// Tx is the transaction of an Update. It is valid only until the function that received it returns.
+// Tx is the transaction passed to an Update function. A Tx is valid only until that function returns.
 type Tx struct{ tx *transaction }
 
-// Get returns the value of a key, which may be a reserved one. The caller must not modify the value.
+// Get returns a key's value. Reserved keys are allowed. The caller must not modify the value.
 func (t Tx) Get(key string) ([]byte, bool) { return t.tx.Get(key) }
 
 // Set stores a value, which must be canonical JSON. It returns an error if the state or the commit would be too large.
@@ -74,12 +74,12 @@ func (t Tx) Set(key string, value []byte) error { return t.tx.Set(key, value) }
 // Delete removes a key, which need not exist. It returns an error if the commit would be too large.
 func (t Tx) Delete(key string) error { return t.tx.Delete(key) }
 
-// File returns the metadata of a file.
+// File returns a file's metadata.
 func (t Tx) File(ctx context.Context, name string) (f storage.File, exists bool, err error) {
 	return t.tx.File(ctx, name)
 }
 
-// EachFile calls yield for the files in name order, until it returns false. yield must not change any file.
+// EachFile calls yield for each file in name order, until yield returns false. yield must not change any file.
 func (t Tx) EachFile(ctx context.Context, yield func(storage.File) bool) error {
 	return t.tx.EachFile(ctx, yield)
 }
@@ -120,21 +120,21 @@ func (t Tx) Audit(message string, fields map[string]any) error {
 	return t.Log(storage.Info, message, encoded)
 }
 
-// Jobs returns the object's jobs. Do not change them during an iteration.
+// Jobs returns the object's jobs. Do not modify the jobs while iterating over them.
 func (t Tx) Jobs() jobs.Table { return t.tx.live().jobs() }
 
-// PutJob stores a job under its key. It is exempt from the size limits, so that a full object can still run its jobs.
+// PutJob stores a job under the job's key. The write is exempt from the size limits, so that a full object can still run its jobs.
 func (t Tx) PutJob(j *jobs.Job) { t.tx.putJob(j) }
 
-// DeleteJob removes the job with a key. Like PutJob, it is exempt from the size limits.
+// DeleteJob removes the job with the given key. Like PutJob, it is exempt from the size limits.
 func (t Tx) DeleteJob(key string) { t.tx.deleteJob(key) }
 
-// JobsPaused reports whether the object runs no jobs because it was imported and has not been resumed.
+// JobsPaused reports whether the object's jobs are paused, which is the case after an import until they are resumed.
 func (t Tx) JobsPaused() bool { return t.tx.live().info.Due == storage.Held }
 
-// ResumeJobs stores the time when the first job is due, if storage has another. This ends a pause.
+// ResumeJobs sets the object's stored due time to the first job's due time, if the two differ. This resumes paused jobs.
 func (t Tx) ResumeJobs() { t.tx.updatesDue = t.tx.live().info.Due != t.Jobs().FirstDue() }
 
-// PlanSchedules makes the object's schedules match those that its script declares, which may load the script. It makes
-// a commit of its own, so call it before any change.
+// PlanSchedules updates the object's schedules to match the script's declarations, loading the script if necessary. It
+// creates a separate commit, so call PlanSchedules before making any change.
 func (t Tx) PlanSchedules(ctx context.Context) error { return t.tx.o.plan(ctx) }

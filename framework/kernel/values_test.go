@@ -12,14 +12,14 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// An accepted value reads equal in the same call, warm, after eviction, after a
-// restart and after export and import, and is what storage holds; any other is
-// refused with the path of the culprit, and changes nothing.
+// TestStateValuesReadTheSameEverywhere checks that a valid value reads back unchanged within the same call, from
+// memory, after eviction, after a restart, and after export and import. An invalid value changes nothing and is
+// rejected with an error that names the path to the invalid part.
 func TestStateValuesReadTheSameEverywhere(t *testing.T) {
 	testenv.SkipIfRace(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		values := rapid.SliceOfN(luaValues(), 1, 12).Draw(rt, "values")
-		refusals := rapid.SliceOfN(luaRefusals(), 1, 8).Draw(rt, "refusals")
+		refusals := rapid.SliceOfN(invalidValues(), 1, 8).Draw(rt, "refusals")
 		source := selfChecking(values, refusals)
 		memory := storagetest.NewMemory()
 		s := newStationOver(t, memory, kernel.DefaultLimits())
@@ -32,10 +32,10 @@ func TestStateValuesReadTheSameEverywhere(t *testing.T) {
 		}
 		check("in the same call", "POST")
 		check("warm", "GET")
-		until(t, "it rests", func() bool { warm, _ := s.Warm("v"); return warm && !s.Busy("v") })
+		until(t, "the object is idle", func() bool { warm, _ := s.Warm("v"); return warm && !s.Busy("v") })
 		s.Cool("v")
 		if warm, _ := s.Warm("v"); warm {
-			rt.Fatal("the object was not made cold")
+			rt.Fatal("the object was not evicted")
 		}
 		check("after eviction", "GET")
 		memory.Crash()

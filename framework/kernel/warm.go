@@ -8,15 +8,15 @@ import (
 )
 
 // These constants approximate the memory that a warm object uses beyond what Limits.State counts, as measured by
-// TestWeightIsTrue.
+// TestWeightMatchesHeap.
 const (
 	warmOverhead      = 1 << 10
 	itemOverhead      = 160 // per key
 	tombstoneOverhead = 200 // per tombstone
 )
 
-// warmCache is an LRU cache of warm objects. It evicts idle objects, making them cold, while their total memory exceeds
-// the budget. An object is idle if no call is running or queued and storage has answered all of its commits.
+// warmCache is an LRU cache of warm objects. While their total memory exceeds the budget, the cache evicts idle objects,
+// making them cold. An object is idle if no call is running or queued and storage has processed all of the object's commits.
 type warmCache struct {
 	budget int
 
@@ -45,7 +45,8 @@ func (o *object) weigh() int {
 func (w *warmCache) markIdle(o *object) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	switch w.count(o); {
+	w.count(o)
+	switch {
 	case o.weight == 0:
 	case o.idleEntry == nil:
 		o.idleEntry = w.all.PushBack(o)
@@ -61,15 +62,15 @@ func (w *warmCache) count(o *object) {
 	o.weight, o.large = n, o.vm.VM != nil && o.vm.Size() > model.SmallVM
 }
 
-// trim evicts objects until the cache is within its budget or none is idle. The caller must hold no lock.
+// trim evicts objects until the cache is within its budget or no idle object remains. The caller must not hold any lock.
 func (w *warmCache) trim() {
 	for o := w.oldest(false); o != nil; o = w.oldest(false) {
 		w.cool(o)
 	}
 }
 
-// cool evicts an object returned by oldest, and reports whether it did. A busy object rejoins the list when it is idle
-// again.
+// cool evicts an object returned by the oldest method, and reports whether the object was evicted. A busy object
+// rejoins the list when it becomes idle again.
 func (w *warmCache) cool(o *object) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -80,8 +81,8 @@ func (w *warmCache) cool(o *object) bool {
 	return true
 }
 
-// oldest removes and returns the least recently used object, or nil. If large is set, it considers only objects with a
-// large VM. Otherwise it returns an object only if the budget is exceeded.
+// oldest removes and returns the least recently used object, or nil. If large is set, only objects with a large VM are
+// considered. Otherwise, an object is returned only if the budget is exceeded.
 func (w *warmCache) oldest(large bool) *object {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -113,8 +114,8 @@ func (w *warmCache) drop(o *object) {
 	w.count(o)
 }
 
-// Shed evicts the least recently used idle object whose VM is larger than model.SmallVM, and reports whether there was
-// one. A VM may call it during a call, because it needs no lock that a call holds.
+// Shed evicts the least recently used idle object whose VM is larger than model.SmallVM, and reports whether such an
+// object was found. A VM may call Shed during a call, because Shed acquires no lock that a call holds.
 func (d *Dispatcher) Shed() bool {
 	for o := d.warm.oldest(true); o != nil; o = d.warm.oldest(true) {
 		if d.warm.cool(o) {

@@ -21,17 +21,17 @@ import (
 
 func numbered(i int) id.Object { return id.Object(fmt.Sprintf("o%05d", i)) }
 
-// heap is what is in use, after all garbage is gone.
+// heap returns the size of the live heap in bytes.
 func heap() int {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // what finalizers and pools held
+	runtime.GC() // frees memory that finalizers and pools were holding
 	runtime.ReadMemStats(&m)
 	return int(m.HeapAlloc)
 }
 
-// What a commit wrote does not stay in memory beside the state once it is durable.
-func TestDurableCommitsAreLetGo(t *testing.T) {
+// TestDurableCommitsAreReleased checks that a commit's data is released from memory once the commit is durable.
+func TestDurableCommitsAreReleased(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "heavy", `function GET() log.info(string.rep("m", 4000)) state.set("v", string.rep("x", 100000)) end`)
 	if _, err := s.call("heavy", "GET"); err != nil {
@@ -43,14 +43,14 @@ func TestDurableCommitsAreLetGo(t *testing.T) {
 	}
 }
 
-// What rests longest goes first, and a call makes it the last to go.
-func TestTheLeastRecentlyUsedGoes(t *testing.T) {
+// TestLRUEviction checks that the object that has been idle longest is evicted first.
+func TestLRUEviction(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Warm = 1 << 40
 	probe := newStation(t, limits, nil)
 	probe.put(t, "a", counter)
 	probe.mustCount(t, "a", "PUT")
-	until(t, "it rests", func() bool { warm, _ := probe.Warm("a"); return warm })
+	until(t, "the object is idle", func() bool { warm, _ := probe.Warm("a"); return warm })
 	_, one := probe.Warm("a")
 	limits.Warm = 3*one + one/2
 
@@ -60,15 +60,15 @@ func TestTheLeastRecentlyUsedGoes(t *testing.T) {
 	}
 	for _, n := range []id.Object{"a", "b", "c", "a", "d"} {
 		s.mustCount(t, n, "PUT")
-		until(t, "it rests", func() bool { warm, _ := s.Warm(n); return warm })
+		until(t, "the object is idle", func() bool { warm, _ := s.Warm(n); return warm })
 	}
 	for n, want := range map[id.Object]bool{"a": true, "b": false, "c": true, "d": true} {
 		until(t, fmt.Sprintf("%s is warm: %v", n, want), func() bool { warm, _ := s.Warm(n); return warm == want })
 	}
 }
 
-// An object whose commit storage has not acknowledged stays warm, whatever the
-// budget is: only its own memory has what it committed.
+// TestUnacknowledgedCommitsKeepAnObjectWarm checks that an object with unacknowledged commits is never evicted, because the
+// changes exist only in memory.
 func TestUnacknowledgedCommitsKeepAnObjectWarm(t *testing.T) {
 	g := newGate()
 	limits := kernel.DefaultLimits()
@@ -79,7 +79,7 @@ func TestUnacknowledgedCommitsKeepAnObjectWarm(t *testing.T) {
 	await(t, g.entered)
 	until(t, "the mailbox is empty", func() bool { return s.Inflight("c") == 1 && !s.Busy("c") })
 	second := s.start("c", "GET")
-	until(t, "it has run too", func() bool { return s.Inflight("c") == 2 && !s.Busy("c") })
+	until(t, "the second call has run", func() bool { return s.Inflight("c") == 2 && !s.Busy("c") })
 	g.verdict <- nil
 	g.verdict <- nil
 	for want, c := range []<-chan outcome{first, second} {
@@ -87,21 +87,21 @@ func TestUnacknowledgedCommitsKeepAnObjectWarm(t *testing.T) {
 			t.Errorf("got %s, %v; want %d", o.result.Body, o.err, want+1)
 		}
 	}
-	until(t, "it is cold", func() bool { warm, all := s.Warm("c"); return !warm && all == 0 })
+	until(t, "the object is cold", func() bool { warm, all := s.Warm("c"); return !warm && all == 0 })
 }
 
-// Increments of many objects, some through another object, under a budget for
-// ten and while every hundredth batch fails: what was acknowledged is there, and
-// nothing else is.
+// TestNothingIsLostByEviction increments counters in many objects, some through nested calls, while only ten objects
+// fit in memory and every hundredth batch fails. All acknowledged increments, and no others, must be stored.
 func TestNothingIsLostByEviction(t *testing.T) {
 	const objects, workers, each = 200, 8, 200
 	limits := kernel.DefaultLimits()
 	limits.Warm = 10 * 60 << 10
 	limits.Time, limits.MaxTime = time.Minute, time.Minute
-	batches := 0 // of the pipeline's goroutine alone
+	batches := 0 // used by one goroutine at a time
 	s := newStation(t, limits, func(m *storagetest.Memory) {
 		m.OnCommit = func(context.Context, []storage.Commit) error {
-			if batches++; batches%100 == 0 {
+			batches++
+			if batches%100 == 0 {
 				return errs.New(errs.Unavailable, "", "disk full")
 			}
 			return nil
@@ -130,7 +130,7 @@ func TestNothingIsLostByEviction(t *testing.T) {
 				case err == nil && r.Status == 503, errs.Is(err, errs.Unavailable):
 					failed.Add(1)
 				default:
-					t.Errorf("%s gives %d %s, %v", target, r.Status, r.Body, err)
+					t.Errorf("%s returned %d %s, %v", target, r.Status, r.Body, err)
 				}
 			}
 		})
@@ -141,14 +141,14 @@ func TestNothingIsLostByEviction(t *testing.T) {
 	}
 	for i := range objects {
 		if got := s.mustCount(t, numbered(i), "PUT"); got != int(stored[i].Load()) {
-			t.Errorf("object %d counts %d, %d increments were acknowledged", i, got, stored[i].Load())
+			t.Errorf("object %d: count = %d, but %d increments were acknowledged", i, got, stored[i].Load())
 		}
 	}
 	_, all := s.Warm(numbered(0))
-	until(t, "the budget holds", func() bool { _, all = s.Warm(numbered(0)); return all <= limits.Warm })
+	until(t, "the cache is within its budget", func() bool { _, all = s.Warm(numbered(0)); return all <= limits.Warm })
 }
 
-// TestSlowLoad: the state of an object takes longer to load than a call may wait. It is loaded all the same, for the calls that follow.
+// TestSlowLoad checks that a load that exceeds the call's time limit still completes, so that later calls succeed.
 func TestSlowLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := kernel.DefaultLimits()
@@ -156,11 +156,11 @@ func TestSlowLoad(t *testing.T) {
 		s.put(t, "large", counter)
 		s.disk.slow.Store(int64(2 * limits.Time))
 		if _, err := s.call("large", "GET"); !errs.Is(err, errs.Timeout) {
-			t.Fatalf("the first call gives %v", err)
+			t.Fatalf("first call: got %v, want a timeout", err)
 		}
-		s.disk.slow.Store(int64(time.Hour)) // nothing may be loaded again
+		s.disk.slow.Store(int64(time.Hour)) // another load would time out
 		if n := s.mustCount(t, "large", "GET"); n != 1 {
-			t.Errorf("the next call counts %d", n)
+			t.Errorf("count = %d, want 1", n)
 		}
 	})
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// TestAssignments: a statement reads all of its values before it writes one, and writes
-// all, as in Lua 5.1, whose lua gave what is wanted here.
+// TestAssignments checks that an assignment evaluates all values before writing to any target. The expected results
+// come from Lua 5.1.
 func TestAssignments(t *testing.T) {
 	for _, c := range []struct{ body, want string }{
 		{"a, b = b, a return a, b, c", "2 1 3"},
@@ -55,14 +55,14 @@ func TestAssignments(t *testing.T) {
 		return tostring(r[1]) .. ' ' .. tostring(r[2]) .. ' ' .. tostring(r[3])`, c.body), c.want)
 	}
 	if err := wantError(t, newFake(), "local a, t = 1\na, t.x =\n2,\n3", errs.Script, "script.lua:2: "); err.Line != 2 {
-		t.Errorf("the line is %d", err.Line)
+		t.Errorf("got line %d, want 2", err.Line)
 	}
 	if err := wantError(t, newFake(), "local a, b, t\na, b =\n2,\nt.x", errs.Script, "script.lua:4: "); err.Line != 4 {
-		t.Errorf("the line is %d", err.Line)
+		t.Errorf("got line %d, want 4", err.Line)
 	}
 }
 
-// TestForValues: a generic for takes three values from its expressions, however many names it has.
+// TestForValues checks that a generic for loop takes three values from its expression list, regardless of the number of loop variables.
 func TestForValues(t *testing.T) {
 	for _, c := range []struct{ values, want string }{
 		{"next, t", "1 2 3"},
@@ -90,7 +90,7 @@ func TestForValues(t *testing.T) {
 				local function count(state, i) if state == nil and (i or 0) == n and n < 3 then n = n + 1 return n end end
 				local function open() return { rows = pairs, all = function() return pairs(t) end } end
 				local function run(...)
-					for i = 4, 6 do seen[1] = i end -- leaves values behind
+					for i = 4, 6 do seen[1] = i end -- leaves stale values in the registers
 					seen[1] = nil
 					for %s in %s do seen[#seen + 1] = k end
 				end
@@ -100,7 +100,7 @@ func TestForValues(t *testing.T) {
 	}
 }
 
-// TestLocalFunction: `local function f` sees itself, `local f = function` what was f before.
+// TestLocalFunction checks that `local function f` can refer to itself, while `local f = function` sees the previous f.
 func TestLocalFunction(t *testing.T) {
 	want(t, newFake(), `local tostring = function(x) return '<' .. tostring(x) .. '>' end return tostring(5)`, "<5>")
 	want(t, newFake(), `local f = function() return 1 end local f = function() return f() + 1 end return f()`, "2")

@@ -12,27 +12,27 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// still is an Object that costs next to nothing, so that a benchmark sees the VM.
-type still struct {
-	others
+// stubObject is a model.Object with almost no overhead, so that benchmarks measure only the VM.
+type stubObject struct {
+	fakePeers
 	value  []byte
-	fields [2][]byte // of the last two log entries
+	fields [2][]byte // fields of the last two log entries
 	fakeFiles
 }
 
-func (s *still) Get(string) ([]byte, bool)                             { return s.value, s.value != nil }
-func (s *still) Set(_ string, v []byte) error                          { s.value = v; return nil }
-func (s *still) Delete(string) error                                   { s.value = nil; return nil }
-func (s *still) Range(string, string, bool, func(string, []byte) bool) {}
-func (s *still) EmailRefused(string)                                   {}
-func (s *still) Log(_ storage.Level, _ string, fields []byte) error {
+func (s *stubObject) Get(string) ([]byte, bool)                             { return s.value, s.value != nil }
+func (s *stubObject) Set(_ string, v []byte) error                          { s.value = v; return nil }
+func (s *stubObject) Delete(string) error                                   { s.value = nil; return nil }
+func (s *stubObject) Range(string, string, bool, func(string, []byte) bool) {}
+func (s *stubObject) EmailRefused(string)                                   {}
+func (s *stubObject) Log(_ storage.Level, _ string, fields []byte) error {
 	s.fields[0], s.fields[1] = s.fields[1], fields
 	return nil
 }
 
 func benchmark(b *testing.B, script string) {
 	vm := loadFile(b, script)
-	o := &still{value: []byte(strconv.Itoa(100_000))}
+	o := &stubObject{value: []byte(strconv.Itoa(100_000))}
 	r := request("GET")
 	ctx := context.Background()
 	b.ReportAllocs()
@@ -46,7 +46,7 @@ func benchmark(b *testing.B, script string) {
 func BenchmarkHello(b *testing.B)   { benchmark(b, "01_hello.lua") }
 func BenchmarkCounter(b *testing.B) { benchmark(b, "03_counter.lua") }
 
-// BenchmarkRead answers with a record of the state.
+// BenchmarkRead measures a handler that returns a record from state.
 func BenchmarkRead(b *testing.B) {
 	p, err := Compile([]byte(`function GET() return state.get("user") end`))
 	if err != nil {
@@ -56,7 +56,9 @@ func BenchmarkRead(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	o := &still{value: []byte(`{"id":17,"name":"Ada","tags":["a","b","c"],"address":{"city":"London","zip":"W1"},"note":"` + strings.Repeat("text ", 30) + `"}`)}
+	user := `{"id":17,"name":"Ada","tags":["a","b","c"],"address":{"city":"London","zip":"W1"},` +
+		`"note":"` + strings.Repeat("text ", 30) + `"}`
+	o := &stubObject{value: []byte(user)}
 	r := request("GET")
 	b.ReportAllocs()
 	for b.Loop() {
@@ -104,14 +106,13 @@ func BenchmarkSteps(b *testing.B) {
 	l.Time = 1 << 60
 	vm := loadWith(b, "function GET() local n = 0 for i = 1, 1000000 do n = n + i end return n end", l)
 	for b.Loop() {
-		if _, err := vm.Call(context.Background(), &still{}, request("GET")); err != nil {
+		if _, err := vm.Call(context.Background(), &stubObject{}, request("GET")); err != nil {
 			b.Fatal(err)
 		}
 	}
 }
 
-// benchmarkBoth calls the script's GET in a VM of ours, without the rest of a
-// call, and in an unmodified one.
+// benchmarkBoth runs the script's GET function in a sandboxed VM, without the per-call overhead, and in plain gopher-lua.
 func benchmarkBoth(b *testing.B, name, source string) {
 	b.Run(name+"/ours", func(b *testing.B) {
 		l := DefaultLimits()

@@ -12,12 +12,11 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestBenign: what scripts ask of the functions that are our own gives what the
-// unmodified library gives, or an error where that raises one. DESIGN.md lists
-// what the generators leave out, with the reasons.
+// TestBenign checks that, for typical inputs, the replacement library functions return the same results as gopher-lua's
+// originals, and fail in the same cases.
 func TestBenign(t *testing.T) {
 	seed := testenv.Seed(t)
-	inputs := testenv.Size(100, 10_000) // for each function
+	inputs := testenv.Size(100, 10_000) // inputs per function
 	for i, f := range []struct {
 		name string
 		make func(g *gen) string
@@ -46,14 +45,13 @@ func TestBenign(t *testing.T) {
 				}
 			}
 			if values < inputs/2 {
-				t.Errorf("%d inputs gave values and %d raised: that is not benign", values, raised)
+				t.Errorf("%d inputs succeeded and %d raised errors, want at least half to succeed", values, raised)
 			}
 		})
 	}
 }
 
-// runBoth runs Lua expressions in a sandboxed VM and in an unmodified one, and
-// gives the results of each as text.
+// runBoth evaluates Lua expressions in a sandboxed VM and in plain gopher-lua, and returns the results as strings.
 func runBoth(t *testing.T, calls []string) (ours, theirs []string) {
 	t.Helper()
 	const mark = "\x00\xff|"
@@ -65,7 +63,7 @@ local function show(ok, ...)
     local v = select(i, ...)
     text = text .. type(v) .. ":" .. tostring(v) .. ";"
   end
-  if text == "nil:nil;" then return "" end -- the library's match gives nothing where Lua's gives nil
+  if text == "nil:nil;" then return "" end -- gopher-lua's match returns nothing where Lua's returns nil
   return text
 end
 local function all(s, pattern)
@@ -96,23 +94,23 @@ end`
 	}
 	ours, theirs = strings.Split(string(r.Body), mark), strings.Split(L.Get(-1).String(), mark)
 	if len(ours) != len(calls)+1 || len(theirs) != len(calls)+1 {
-		t.Fatalf("%d and %d results of %d calls", len(ours)-1, len(theirs)-1, len(calls))
+		t.Fatalf("got %d and %d results, want %d", len(ours)-1, len(theirs)-1, len(calls))
 	}
 	return ours[:len(calls)], theirs[:len(calls)]
 }
 
-// gen makes calls as Lua source.
+// gen generates function calls as Lua source.
 type gen struct {
 	*rand.Rand
-	captures []bool // of the pattern in the making: which are closed and have a text
+	captures []bool // for each capture in the current pattern, whether the capture is closed and yields a string
 }
 
 func (g *gen) one(of ...string) string { return of[g.IntN(len(of))] }
 
-// often reports true in one of n cases.
-func (g *gen) often(n int) bool { return g.IntN(n) == 0 }
+// oneIn returns true with probability 1/n.
+func (g *gen) oneIn(n int) bool { return g.IntN(n) == 0 }
 
-// literal writes a string as Lua source.
+// literal returns s as a Lua string literal.
 func literal(s string) string {
 	var b strings.Builder
 	b.WriteByte('"')
@@ -129,38 +127,40 @@ func literal(s string) string {
 func (g *gen) text(limit int) string {
 	var b strings.Builder
 	for range g.IntN(limit + 1) {
-		b.WriteString(g.one("a", "b", "c", "a", "b", "A", "Z", "0", "7", " ", "\n", "\t", "-", "_", ".", ",", "=", "%", "(", ")", "[", "]", "é", "\x00", "\xff", "ab"))
+		b.WriteString(g.one("a", "b", "c", "a", "b", "A", "Z", "0", "7", " ", "\n", "\t", "-", "_", ".", ",", "=", "%", "(", ")", "[", "]",
+			"é", "\x00", "\xff", "ab"))
 	}
 	return b.String()
 }
 
 func (g *gen) subject() string {
 	switch {
-	case g.often(20):
+	case g.oneIn(20):
 		return strings.Repeat(g.text(6), g.IntN(40))
-	case g.often(4):
-		return g.one("key = value", "2024-01-31T10:20:30Z", "a,b,,c", "f(a(b)c)d", "  trim me  ", "name=ada&lang=lua", "hello world from Lua",
-			"/objects/notes?after=1", "x = 0x1F, y = -12.5e3", "[[a]] {b} <c>", "line one\nline two\r\n")
+	case g.oneIn(4):
+		return g.one("key = value", "2024-01-31T10:20:30Z", "a,b,,c", "f(a(b)c)d", "  trim me  ", "name=ada&lang=lua",
+			"hello world from Lua", "/objects/notes?after=1", "x = 0x1F, y = -12.5e3", "[[a]] {b} <c>", "line one\nline two\r\n")
 	}
 	return g.text(24)
 }
 
-// pattern gives a well-formed pattern; a plain one that people write, or a random one.
+// pattern returns a well-formed pattern, either a common one or a random one.
 func (g *gen) pattern() string {
 	g.captures = g.captures[:0]
-	if g.often(3) {
-		p := g.one("^%s*(.-)%s*$", "(%w+)%s*=%s*(%w+)", "(%d+)-(%d+)-(%d+)", "[^,]+", "[^,]*", "%b()", "%a+", "^(%w+)", "(.)%1", "()%s()", "%S+",
-			"[%w_]+", "[+-]?%d+%.?%d*", "([^&=]+)=([^&]*)", "%[(.-)%]", "\n", "[\r\n]+", ".", "", "a*", "-", "%-", "(a*)(b-)c", "[%a%d]", "x?", "$", "^", "[^%s]")
-		for range strings.Count(p, "(") - strings.Count(p, "b(") { // for the templates of gsub
+	if g.oneIn(3) {
+		p := g.one("^%s*(.-)%s*$", "(%w+)%s*=%s*(%w+)", "(%d+)-(%d+)-(%d+)", "[^,]+", "[^,]*", "%b()", "%a+", "^(%w+)", "(.)%1", "()%s()",
+			"%S+", "[%w_]+", "[+-]?%d+%.?%d*", "([^&=]+)=([^&]*)", "%[(.-)%]", "\n", "[\r\n]+", ".", "", "a*", "-", "%-",
+			"(a*)(b-)c", "[%a%d]", "x?", "$", "^", "[^%s]")
+		for range strings.Count(p, "(") - strings.Count(p, "b(") { // for gsub's replacement strings
 			g.captures = append(g.captures, true)
 		}
 		return p
 	}
 	p := g.sequence(2, 1+g.IntN(4))
-	if g.often(6) {
+	if g.oneIn(6) {
 		p = "^" + p
 	}
-	if g.often(6) {
+	if g.oneIn(6) {
 		p += "$"
 	}
 	return p
@@ -175,7 +175,7 @@ func (g *gen) sequence(depth, items int) string {
 			g.captures = append(g.captures, false)
 			inner := g.sequence(depth-1, 1+g.IntN(3))
 			b.WriteString("(" + inner + ")")
-			g.captures[i] = inner != "" // which is a position
+			g.captures[i] = inner != "" // an empty capture is a position capture
 		case n == 1:
 			g.captures = append(g.captures, false)
 			b.WriteString("()")
@@ -204,7 +204,7 @@ func (g *gen) single() string {
 
 func (g *gen) class() string {
 	c := string("acdlpsuwxz"[g.IntN(10)])
-	if g.often(4) {
+	if g.oneIn(4) {
 		c = strings.ToUpper(c)
 	}
 	return "%" + c
@@ -228,9 +228,9 @@ func (g *gen) set() string {
 	return b.String() + "]"
 }
 
-// from gives the argument init for a text, nothing in most cases.
+// from returns an init argument for s, or "" in most cases.
 func (g *gen) from(s string) string {
-	if len(s) > 0 && g.often(3) {
+	if len(s) > 0 && g.oneIn(3) {
 		return fmt.Sprintf(", %d", g.IntN(2*len(s)+2)-len(s))
 	}
 	return ""
@@ -238,8 +238,9 @@ func (g *gen) from(s string) string {
 
 func (g *gen) find() string {
 	s, p := g.subject(), g.pattern()
-	if g.often(4) { // plain
-		if p = g.one(g.text(3), "a", "", ".", "%d", "(", "key"); g.often(2) && len(s) > 2 {
+	if g.oneIn(4) { // a plain-text search
+		p = g.one(g.text(3), "a", "", ".", "%d", "(", "key")
+		if g.oneIn(2) && len(s) > 2 {
 			i := g.IntN(len(s) - 1)
 			p = s[i : i+1+g.IntN(len(s)-i)]
 		}
@@ -282,7 +283,7 @@ func (g *gen) template() string {
 	var b strings.Builder
 	for range g.IntN(4) {
 		b.WriteString(g.one("a", "<", " ", "", "%0", "%0", "%%", "%1", "%x", "%-", "é"))
-		if n := len(g.captures); n > 0 && g.often(2) {
+		if n := len(g.captures); n > 0 && g.oneIn(2) {
 			fmt.Fprintf(&b, "%%%d", 1+g.IntN(min(n, 9)))
 		}
 	}
@@ -295,7 +296,7 @@ func (g *gen) format() string {
 		format.WriteString(g.one("", " ", "x=", "é", "\n", "%%"))
 		width := g.one("", "", "5", "-5", "12", "-12", "1")
 		number := fmt.Sprint(g.IntN(4_000_000) - 2_000_000)
-		if g.often(2) {
+		if g.oneIn(2) {
 			number = fmt.Sprintf("%.10g", (g.Float64()-0.5)*1e6)
 		}
 		switch g.IntN(6) {
@@ -309,7 +310,8 @@ func (g *gen) format() string {
 			format.WriteString("%" + g.one("", "#", "0", "-") + strings.TrimLeft(width, "-") + g.one("x", "X", "o"))
 			args.WriteString(", " + strings.TrimPrefix(number, "-"))
 		case 3:
-			format.WriteString("%" + g.one("", "+", " ", "0") + strings.TrimLeft(width, "-") + g.one(".2f", "f", ".0f", "e", ".3E", ".3g", ".10G"))
+			format.WriteString("%" + g.one("", "+", " ", "0") + strings.TrimLeft(width, "-") +
+				g.one(".2f", "f", ".0f", "e", ".3E", ".3g", ".10G"))
 			args.WriteString(", " + number)
 		case 4:
 			format.WriteString("%" + width + "c")
@@ -323,7 +325,8 @@ func (g *gen) format() string {
 }
 
 func (g *gen) rep() string {
-	return fmt.Sprintf("string.rep(%s, %s)", literal(g.text(8)), g.one("0", "1", "2", "7", "2.9", "-1", "0.5", "100", "-1e9", "0/0", "nil", "{}", "1e3"))
+	return fmt.Sprintf("string.rep(%s, %s)", literal(g.text(8)),
+		g.one("0", "1", "2", "7", "2.9", "-1", "0.5", "100", "-1e9", "0/0", "nil", "{}", "1e3"))
 }
 
 func (g *gen) concat() string {
@@ -332,14 +335,14 @@ func (g *gen) concat() string {
 	for range n {
 		list.WriteString(g.one(literal(g.text(5)), literal(g.text(5)), fmt.Sprint(g.IntN(1000)), fmt.Sprintf("%.10g", g.Float64())) + ", ")
 	}
-	if g.often(10) {
+	if g.oneIn(10) {
 		list.WriteString(g.one("true, ", "{}, ", "nil, 1, "))
 		n++
 	}
 	args := g.one("", ", nil", ", "+literal(g.text(2)))
-	if args != "" && n > 0 && g.often(2) {
+	if args != "" && n > 0 && g.oneIn(2) {
 		args += fmt.Sprintf(", %d", 1+g.IntN(n))
-		if g.often(2) {
+		if g.oneIn(2) {
 			args += fmt.Sprintf(", %d", g.IntN(n+1))
 		}
 	}

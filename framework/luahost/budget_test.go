@@ -8,10 +8,10 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// keeper keeps megabytes from call to call; its HEAD lets go of them.
-func keeper(t *testing.T, b *Budget) *VM {
+// loadRetainer loads a script whose GET handler retains 12 MiB across calls and whose HEAD handler releases that memory.
+func loadRetainer(t *testing.T, b *Budget) *VM {
 	t.Helper()
-	l := spacious()
+	l := longTimeLimits()
 	l.Budget = b
 	return loadWith(t, `local kept = {}
 		function GET(request) for i = 1, 12 do kept[#kept + 1] = ("x"):rep(2 ^ 20) end return #kept end
@@ -25,29 +25,29 @@ func call(t *testing.T, vm *VM, method string) *errs.Error {
 	return errs.From(err)
 }
 
-// TestBudget: what VMs hold together is bounded, counted while they are warm,
-// and free again when they let go of it or are closed.
+// TestBudget checks that the budget limits the total memory of VMs, counts idle VMs, and is credited when a VM
+// releases memory or is closed.
 func TestBudget(t *testing.T) {
 	b := NewBudget(28 << 20)
 	defer b.Close()
-	one, two, three := keeper(t, b), keeper(t, b), keeper(t, b)
+	one, two, three := loadRetainer(t, b), loadRetainer(t, b), loadRetainer(t, b)
 	for _, vm := range []*VM{one, two} {
 		if err := call(t, vm, "GET"); err != nil {
 			t.Fatal(err)
 		}
 		if n := vm.Size(); n < 12<<20 || n > 14<<20 {
-			t.Errorf("a VM that keeps 12 MiB says %d", n)
+			t.Errorf("got size %d, want about 12 MiB", n)
 		}
 	}
 	if n := b.Used(); n < 22<<20 || n > 26<<20 {
-		t.Errorf("two VMs that keep 12 MiB each hold %d of the budget", n)
+		t.Errorf("two VMs use %d bytes of the budget, want about 24 MiB", n)
 	}
 	err := call(t, three, "GET")
 	if err == nil || err.Kind != errs.Busy || err.Code != "station_memory" || err.RetryAfter == 0 || err.Line != 2 || !three.Spent() {
 		t.Fatalf("got %+v, want station_memory", err)
 	}
 	if err := call(t, one, "PUT"); err != nil {
-		t.Errorf("a call that needs nothing: %v", err)
+		t.Errorf("call that allocates nothing: %v", err)
 	}
 	three.Close()
 	used := b.Used()
@@ -55,76 +55,77 @@ func TestBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := b.Used(); n > used-11<<20 || two.Size() > 1<<20 {
-		t.Errorf("%d of the budget were held, %d after a VM of %d had let go", used, n, two.Size())
+		t.Errorf("budget use went from %d to %d (VM size %d), want about 12 MiB released", used, n, two.Size())
 	}
-	if err := call(t, keeper(t, b), "GET"); err != nil {
-		t.Errorf("there is room again: %v", err)
+	if err := call(t, loadRetainer(t, b), "GET"); err != nil {
+		t.Errorf("call after memory was released: %v", err)
 	}
-	for _, vm := range []*VM{one, one, two} { // closing twice gives back once
+	for _, vm := range []*VM{one, one, two} { // closing twice must credit the budget only once
 		vm.Close()
 	}
 	if n := b.Used(); n < 10<<20 || n > 14<<20 {
-		t.Errorf("one VM is left, and %d of the budget held", n)
+		t.Errorf("the last VM uses %d bytes of the budget, want about 12 MiB", n)
 	}
 }
 
-// TestSizeAfterTheLoad: what the top level keeps is known before the first call.
-func TestSizeAfterTheLoad(t *testing.T) {
+// TestSizeAfterLoad checks that memory retained by a script's top-level code is measured before the first call.
+func TestSizeAfterLoad(t *testing.T) {
 	if n := load(t, "kept = ('x'):rep(2 ^ 20)").Size(); n < 1<<20 || n > 1<<20+150<<10 {
-		t.Errorf("a VM that keeps 1 MiB says %d", n)
+		t.Errorf("got size %d, want about 1 MiB", n)
 	}
 }
 
-// TestLoadMeetsTheBudget: that others hold much is no error of a source.
-func TestLoadMeetsTheBudget(t *testing.T) {
+// TestLoadExceedsBudget checks that an exhausted budget is reported as errs.Busy, not as a source error.
+func TestLoadExceedsBudget(t *testing.T) {
 	b := NewBudget(4 << 20)
 	defer b.Close()
 	p, err := Compile([]byte("kept = {} for i = 1, 12 do kept[i] = ('x'):rep(2 ^ 20) end"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := spacious()
+	l := longTimeLimits()
 	l.Budget = b
 	if _, err := p.NewVM(l, nil); !errs.Is(err, errs.Busy) || errs.From(err).Code != "station_memory" {
 		t.Errorf("got %v, want station_memory", err)
 	}
 	if n := b.Used(); n != 0 {
-		t.Errorf("a VM that did not load holds %d", n)
+		t.Errorf("a failed load uses %d bytes of the budget, want 0", n)
 	}
 }
 
-// TestNoBudget: a VM without one is bounded by itself alone.
+// TestNoBudget checks that a VM without a budget is bound only by its own memory limit.
 func TestNoBudget(t *testing.T) {
-	vm := keeper(t, nil)
+	vm := loadRetainer(t, nil)
 	if err := call(t, vm, "GET"); err != nil {
 		t.Fatal(err)
 	}
 	if err := call(t, vm, "GET"); err != nil {
 		t.Fatal(err)
 	}
-	if err := call(t, vm, "GET"); err == nil || err.Code != "memory_limit" || !strings.Contains(err.Text(), "33554432 bytes") {
+	if err := call(t, vm, "GET"); err == nil || err.Code != "memory_limit" || !strings.Contains(err.Text(), "32 MiB") {
 		t.Errorf("got %v, want memory_limit", err)
 	}
 }
 
-// TestPrintEndsEarly: print builds no message that log will refuse.
+// TestPrintEndsEarly checks that print stops building a message once the message exceeds the log message size limit.
 func TestPrintEndsEarly(t *testing.T) {
 	vm := load(t, "local s = ('x'):rep(2 ^ 20) function GET() print("+strings.Repeat("s, ", 99)+"s) end")
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	if err := call(t, vm, "GET"); err == nil || err.CodeOf() != "log_message_limit" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want log_message_limit", err)
 	}
-	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 32<<20 {
-		t.Errorf("print made %d bytes before it was refused", after.TotalAlloc-before.TotalAlloc)
+	runtime.ReadMemStats(&after)
+	if n := after.TotalAlloc - before.TotalAlloc; n > 32<<20 {
+		t.Errorf("print allocated %d bytes before it failed, want at most 32 MiB", n)
 	}
 }
 
-// Many scripts may wait at once, so one that begins to wait is measured.
-func TestBudgetKnowsWhatWaits(t *testing.T) {
+// TestBudgetCountsWaitingCalls checks that a VM's memory is measured before the VM blocks, because many calls can wait at once.
+func TestBudgetCountsWaitingCalls(t *testing.T) {
 	b := NewBudget(28 << 20)
 	defer b.Close()
-	l := spacious()
+	l := longTimeLimits()
 	l.Budget = b
 	vm := loadWith(t, `function GET()
 		local form = ("x"):rep(3 * 2 ^ 20)
@@ -137,6 +138,6 @@ func TestBudgetKnowsWhatWaits(t *testing.T) {
 		return nil
 	}
 	if _, err := vm.Call(t.Context(), newFake(), r); err != nil || used < 2<<20 {
-		t.Errorf("a script that waits with 3 MiB holds %d of the budget, %v", used, err)
+		t.Errorf("got %d bytes in use during the wait, %v; want at least 2 MiB", used, err)
 	}
 }

@@ -19,42 +19,47 @@ func TestSourceErrors(t *testing.T) {
 	}{
 		{"local x = = 1", "script.lua:1: syntax error near '='", 1},
 		{"\nlocal x =\n", "script.lua:3: syntax error at the end of the script", 3},
-		{"\n\nfunction GET(", "script.lua:3: this `(` has no `)`", 3},
-		{"local t = {\n  a = 1,\n", "script.lua:1: this `{` has no `}`", 1},
-		{"function GET()\n  return 1\n", "script.lua:1: this `function` has no `end`", 1},
-		{"function GET()\n  if 1 then\n    for i = 1, 2 do end\n    return 1\nend\n\nfunction POST()\nend", "script.lua:2: this `if` has no `end`", 2},
-		{"  do\n  if 1 then\nend\nend\nfunction GET()\n  repeat\n  if 1 then return end\n", "script.lua:6: this `repeat` has no `until`", 6},
-		{"local function a()\n  return 1\n\nlocal function b()\nend", "script.lua:1: this `function` has no `end`", 1},
-		{"route('GET /a', function()\n  return 1\n)", "script.lua:1: this `function` has no `end`", 1},
-		{"route('GET /a', function()\n  state.get('a')\n)", "script.lua:1: this `function` has no `end`", 1},
-		{"route('GET /a', function()\n  return 1\nend\n\nfunction GET() end", "script.lua:1: this `(` has no `)`", 1},
-		{"local t = {\n  a = 1,\n\nlocal b = 2", "script.lua:1: this `{` has no `}`", 1},
+		{"\n\nfunction GET(", "script.lua:3: this `(` has no matching `)`", 3},
+		{"local t = {\n  a = 1,\n", "script.lua:1: this `{` has no matching `}`", 1},
+		{"function GET()\n  return 1\n", "script.lua:1: this `function` has no matching `end`", 1},
+		{"function GET()\n  if 1 then\n    for i = 1, 2 do end\n    return 1\nend\n\nfunction POST()\nend",
+			"script.lua:2: this `if` has no matching `end`", 2},
+		{"  do\n  if 1 then\nend\nend\nfunction GET()\n  repeat\n  if 1 then return end\n",
+			"script.lua:6: this `repeat` has no matching `until`",
+			6},
+		{"local function a()\n  return 1\n\nlocal function b()\nend", "script.lua:1: this `function` has no matching `end`", 1},
+		{"route('GET /a', function()\n  return 1\n)", "script.lua:1: this `function` has no matching `end`", 1},
+		{"route('GET /a', function()\n  state.get('a')\n)", "script.lua:1: this `function` has no matching `end`", 1},
+		{"route('GET /a', function()\n  return 1\nend\n\nfunction GET() end", "script.lua:1: this `(` has no matching `)`", 1},
+		{"local t = {\n  a = 1,\n\nlocal b = 2", "script.lua:1: this `{` has no matching `}`", 1},
 		{"local t = {\n  a = 1\n  b = 2\n}", "script.lua:3: a `,` is missing before 'b'", 3},
-		{"function GET()\n  if a then\n    return 1\n  else\n    b()\n  end\n  return 'test'\n  local c = 1\nend", "script.lua:8: this follows a `return`, which must be the last statement of its block", 8},
+		{"function GET()\n  if a then\n    return 1\n  else\n    b()\n  end\n  return 'test'\n  local c = 1\nend",
+			"script.lua:8: this statement follows a `return`, which must be the last statement of its block", 8},
 		{"function GET()\n  local x =\nend", "script.lua:3: syntax error near 'end'", 3},
 		{"function GET()\n  if a\n    return 1\n  end\nend", "script.lua:3: syntax error near 'return'", 3},
 		{"function GET()\n  if a then\n    return 1\n  else\n    x y\n  end\nend", "script.lua:5: parse error near 'y'", 5},
-		{"if a != 1 then end", "script.lua:1: Invalid token near '!'. Lua writes ~= for !=, and not for !", 1},
+		{"if a != 1 then end", "script.lua:1: Invalid token near '!'. In Lua, use `~=` instead of `!=`, and `not` instead of `!`", 1},
 		{"\nbreak", "script.lua:2: no loop to break", 2},
 		{"\nlocal s = 'abc", "script.lua:2: unterminated string at the end of the script", 2},
 		{"\nfunction GET()\n  events.on(1, 'x')\nend", "script.lua:3: `events` is not available in this version", 3},
 		{"do local events = 1 end\nlocal x = events", "script.lua:2: `events` is not available in this version", 2},
 		{"local events = events", "script.lua:1: `events` is not available in this version", 1},
-		{"x = " + strings.Repeat("(", 1) + strings.Repeat("{", 5000) + strings.Repeat("}", 5000) + ")", "nested more than 1000 levels deep", 1},
+		{"x = " + strings.Repeat("(", 1) + strings.Repeat("{", 5000) + strings.Repeat("}", 5000) + ")", "nested more than 1000 levels deep",
+			1},
 		{"\nstate.set('a', 1)", "script.lua:2: state is not available while the script loads", 2},
 		{"print('x')", "script.lua:1: print is not available while the script loads", 1},
 		{"log.info('x')", "script.lua:1: log is not available while the script loads", 1},
 		{"fail(404, 'x', 'y')", "script.lua:1: fail is not available while the script loads", 1},
-		{"\nwhile true do end", "While the script loads: The script used more than its 100000 steps.", 2},
+		{"\nwhile true do end", "Loading failed. The script exceeded its limit of 100000 steps.", 2},
 		{"\n\nerror('boom')", "script.lua:3: boom", 3},
 		{"object = 5", "script.lua: `object` must be a table, not a number", 0},
 		{"object = { name = {} }", "script.lua: `object.name` must be a string, not a table", 0},
-		{"object = { actions = { 'clear' } }", "names `clear`, which is no global function", 0},
+		{"object = { actions = { 'clear' } }", "lists `clear`, which is not a global function", 0},
 	} {
 		p, err := Compile([]byte(c.source))
 		if err == nil {
-			l := quick()
-			l.Steps = 100_000 // which no machine runs longer than LoadTime
+			l := testLimits()
+			l.Steps = 100_000 // low enough for any machine to finish within LoadTime
 			_, err = p.NewVM(l, nil)
 		}
 		e := errs.From(err)
@@ -66,11 +71,11 @@ func TestSourceErrors(t *testing.T) {
 		t.Errorf("got %v, want a Source error source_too_large", err)
 	}
 	if _, err := Compile(bytes.Repeat([]byte(" "), MaxSource)); err != nil {
-		t.Errorf("a source of the most bytes gives %v", err)
+		t.Errorf("source of the maximum size: %v", err)
 	}
 }
 
-func TestNamesOfLaterVersionsAreFree(t *testing.T) {
+func TestScriptsMayDefineReservedNames(t *testing.T) {
 	for _, source := range []string{
 		"local http = {} function GET() return http end",
 		"function GET(files) return files end",
@@ -109,16 +114,17 @@ func TestLoadHasADeadline(t *testing.T) {
 	}
 	l := DefaultLimits()
 	l.Steps = 1 << 60
-	for limit, text := range map[time.Duration]string{20 * time.Millisecond: "longer than its 20ms", 5 * time.Second: "longer than its 1s"} {
+	for limit, text := range map[time.Duration]string{20 * time.Millisecond: "20ms", 5 * time.Second: "1s"} {
 		l.Time = limit
-		if _, err := p.NewVM(l, nil); !errs.Is(err, errs.Source) || !strings.Contains(err.Error(), "While the script loads: The script ran "+text) {
-			t.Errorf("with %s: got %v, want %q", limit, err, text)
+		want := "Loading failed. The script ran longer than its time limit of " + text
+		if _, err := p.NewVM(l, nil); !errs.Is(err, errs.Source) || !strings.Contains(err.Error(), want) {
+			t.Errorf("with %s: got %v, want %q", limit, err, want)
 		}
 	}
-	// What bounds the load does not bound the calls.
+	// The time limit for loading does not apply to calls.
 	l.Time = time.Hour
 	if vm := loadWith(t, "function GET(_, call) return call.deadline - time.now() > 3000 end", l); vm.session.Limits.Time != time.Hour {
-		t.Errorf("the calls got %s", vm.session.Limits.Time)
+		t.Errorf("got a call time limit of %s, want 1h", vm.session.Limits.Time)
 	} else if r, err := vm.Call(t.Context(), newFake(), request("GET")); err != nil || string(r.Body) != "true" {
 		t.Errorf("got %s, %v", r.Body, err)
 	}

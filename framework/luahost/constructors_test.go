@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// TestConstructors: each item of a constructor gets the index at which it stands, and a field is no item.
+// TestConstructors checks that list items in a table constructor get consecutive indexes, and that named fields do not consume an index.
 func TestConstructors(t *testing.T) {
 	fifty := strings.Repeat("7, ", 50)
 	for _, c := range [][2]string{

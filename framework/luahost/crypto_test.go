@@ -18,31 +18,40 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// The vectors are those of FIPS 180-2, RFC 2202, RFC 4231 and RFC 4648.
+// TestCryptoDigests uses the test vectors from FIPS 180-2, RFC 2202, RFC 4231 and RFC 4648.
 func TestCryptoDigests(t *testing.T) {
 	for _, c := range []struct{ body, want string }{
 		{`return crypto.sha256("abc")`, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"},
-		{`return crypto.hmac_sha256("Jefe", "what do ya want for nothing?")`, "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"},
-		{`return crypto.hmac{ key = "Jefe", message = "what do ya want for nothing?" }`, "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"},
-		{`return crypto.hmac{ key = "It's a Secret to Everybody", message = "Hello, World!" }`, "757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17"}, // GitHub's documents
+		{`return crypto.hmac_sha256("Jefe", "what do ya want for nothing?")`,
+			"5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"},
+		{`return crypto.hmac{ key = "Jefe", message = "what do ya want for nothing?" }`,
+			"5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"},
+		{`return crypto.hmac{ key = "It's a Secret to Everybody", message = "Hello, World!" }`,
+			"757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17"}, // from GitHub's documentation
 		{`return crypto.hmac{ hash = "sha1", key = ("\11"):rep(20), message = "Hi There" }`, "b617318655057264e28bc0b6fb378c8ef146be00"},
-		{`return crypto.hmac{ hash = "sha512", key = ("\170"):rep(131), message = "Test Using Larger Than Block-Size Key - Hash Key First", as = "hex" }`,
-			"80b24263c7c1a3ebb71493c1dd7be8b49b46d1f41b4aeec1121b013783f8f3526b56d037e05f2598bd0fd2215d6a1e5295e64f73f63f0aec8b915a985d786598"},
-		{`return crypto.hmac{ key = "Jefe", message = "what do ya want for nothing?", as = "base64" }`, "W9zBRr9gdU5qBCQmCJV1x1oAPwidJzmDnexYuWTsOEM="},
-		{`local code = crypto.hmac{ key = "\0\255", message = "\0\255", as = "bytes" } return #code == 32 and crypto.base64(code) == crypto.hmac{ key = "\0\255", message = "\0\255", as = "base64" }`, "true"},
-		{`return { crypto.base64(""), crypto.base64("f"), crypto.base64("fooba"), crypto.base64("\251\255") }`, `["","Zg==","Zm9vYmE=","+/8="]`},
+		{`return crypto.hmac{ hash = "sha512", key = ("\170"):rep(131), ` +
+			`message = "Test Using Larger Than Block-Size Key - Hash Key First", as = "hex" }`,
+			"80b24263c7c1a3ebb71493c1dd7be8b49b46d1f41b4aeec1121b013783f8f352" +
+				"6b56d037e05f2598bd0fd2215d6a1e5295e64f73f63f0aec8b915a985d786598"},
+		{`return crypto.hmac{ key = "Jefe", message = "what do ya want for nothing?", as = "base64" }`,
+			"W9zBRr9gdU5qBCQmCJV1x1oAPwidJzmDnexYuWTsOEM="},
+		{`local code = crypto.hmac{ key = "\0\255", message = "\0\255", as = "bytes" } ` +
+			`return #code == 32 and crypto.base64(code) == crypto.hmac{ key = "\0\255", message = "\0\255", as = "base64" }`, "true"},
+		{`return { crypto.base64(""), crypto.base64("f"), crypto.base64("fooba"), crypto.base64("\251\255") }`,
+			`["","Zg==","Zm9vYmE=","+/8="]`},
 		{`return { crypto.base64_decode("Zg=="), crypto.base64_decode("Zg"), crypto.base64_decode("Zm9v\nYmE=") }`, `["f","f","fooba"]`},
 		{`return crypto.base64_decode("-_8") == "\251\255" and crypto.base64_decode("+/8=") == "\251\255"`, "true"},
 		{`local s, e = crypto.base64_decode("Z!") return { tostring(s), e }`, `["nil","illegal base64 data at input byte 1"]`},
 		{`return crypto.base64_decode("Zg=") == nil`, "true"},
-		{`return { crypto.constant_time_equal("a", "a"), crypto.constant_time_equal("a", "b"), crypto.constant_time_equal("a", "ab") }`, "[true,false,false]"},
+		{`return { crypto.constant_time_equal("a", "a"), crypto.constant_time_equal("a", "b"), crypto.constant_time_equal("a", "ab") }`,
+			"[true,false,false]"},
 	} {
 		want(t, newFake(), c.body, c.want)
 	}
 }
 
-// TestEd25519 checks signatures that are written as their senders write them. The key and the first two are those of
-// RFC 8032, 7.1.
+// TestEd25519 checks signatures in the encodings that webhook senders use. The key and the first two signatures come
+// from RFC 8032, section 7.1.
 func TestEd25519(t *testing.T) {
 	private := ed25519.NewKeyFromSeed(bytesOf(t, "9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60"))
 	public := private.Public().(ed25519.PublicKey)
@@ -51,14 +60,17 @@ func TestEd25519(t *testing.T) {
 	other := ed25519.Sign(ed25519.NewKeyFromSeed(make([]byte, 32)), []byte(message))
 	set := fmt.Sprintf("local key, message, signature = '%x', [[%s]], '%x' ", public, message, signature)
 	for _, c := range []struct{ call, want string }{
-		{"'d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a', '', 'e5564300c360ac729086e2cc806e828a84877f1eb8e5d974d873e06522490155" +
+		{"'d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a', '', " +
+			"'e5564300c360ac729086e2cc806e828a84877f1eb8e5d974d873e06522490155" +
 			"5fb8821590a33bacc61e39701cf9b46bd25bf5f0595bbe24655141438e7a100b'", "true"},
-		{"'3d4017c3e843895a92b70aa74d1b7ebc9c982ccf2ec4968cc0cd55f12af4660c', 'r', '92a009a9f0d4cab8720e820b5f642540a2b27b5416503f8fb3762223ebdb69da" +
+		{"'3d4017c3e843895a92b70aa74d1b7ebc9c982ccf2ec4968cc0cd55f12af4660c', 'r', " +
+			"'92a009a9f0d4cab8720e820b5f642540a2b27b5416503f8fb3762223ebdb69da" +
 			"085ac1e43e15996e458f3613d0f11d8c387b2eaeb4302aeeb00d291612bb0c00'", "true"},
 		{"key, message, signature", "true"}, // Discord
 		{"key:upper(), message, signature", "true"},
 		{"'" + base64.StdEncoding.EncodeToString(public) + "', message, '" + base64.RawURLEncoding.EncodeToString(signature) + "'", "true"},
-		{"crypto.base64_decode('" + base64.StdEncoding.EncodeToString(public) + "'), message, crypto.base64_decode('" + base64.StdEncoding.EncodeToString(signature) + "')", "true"},
+		{"crypto.base64_decode('" + base64.StdEncoding.EncodeToString(public) + "'), message, " +
+			"crypto.base64_decode('" + base64.StdEncoding.EncodeToString(signature) + "')", "true"},
 		{"key, message .. ' ', signature", "false"},
 		{fmt.Sprintf("key, message, '%x'", other), "false"},
 		{"('0'):rep(64), message, signature", "false"},
@@ -86,15 +98,14 @@ func bytesOf(t *testing.T, digits string) []byte {
 	return b
 }
 
-// TestHMACSaysWhatIsWrong: a secret that is not set, or an option with a mistake in its
-// name, ends the call and never gives the code of something else.
-func TestHMACSaysWhatIsWrong(t *testing.T) {
+// TestHMACErrors checks that an unset secret or a misspelled option raises an error instead of producing a wrong HMAC.
+func TestHMACErrors(t *testing.T) {
 	for options, want := range map[string]string{
 		`{ key = env.get("NOT_SET"), message = "m" }`: "crypto.hmac: key is missing",
 		`{ key = "k" }`:                                    "crypto.hmac: message is missing",
 		`{ key = "k", message = {} }`:                      "crypto.hmac: message must be a string, not a table",
 		`{ key = "k", message = "m", hash = "md5" }`:       "crypto.hmac: hash must be 'sha1', 'sha256' or 'sha512', not 'md5'",
-		`{ key = "k", message = "m", as = "raw" }`:         "crypto.hmac: as must be 'hex', 'base64' or 'bytes', not 'raw'",
+		`{ key = "k", message = "m", as = "raw" }`:         "crypto.hmac: the option 'as' must be 'hex', 'base64' or 'bytes', not 'raw'",
 		`{ key = "k", message = "m", algorithm = "sha1" }`: "crypto.hmac: there is no option 'algorithm': use hash, key, message or as",
 		`{ "k", "m" }`:                                     "crypto.hmac: there is no option '1': use hash, key, message or as",
 	} {
@@ -130,19 +141,20 @@ func TestCryptoRandom(t *testing.T) {
 
 func TestCryptoErrors(t *testing.T) {
 	for _, body := range []string{
-		"crypto.sha256()", "crypto.sha256({})", "crypto.hmac_sha256('k')", "crypto.base64(nil)", "crypto.base64_decode(true)", "crypto.constant_time_equal('a')",
-		"crypto.random_hex(0)", "crypto.random_hex(1025)", "crypto.random_token(1.5)", "crypto.random_token(0/0)", "crypto.random_hex('x')",
-		"crypto.hash_password()", "crypto.verify_password('x')", "crypto.hash_password({})",
+		"crypto.sha256()", "crypto.sha256({})", "crypto.hmac_sha256('k')", "crypto.base64(nil)", "crypto.base64_decode(true)",
+		"crypto.constant_time_equal('a')", "crypto.random_hex(0)", "crypto.random_hex(1025)", "crypto.random_token(1.5)",
+		"crypto.random_token(0/0)", "crypto.random_hex('x')", "crypto.hash_password()", "crypto.verify_password('x')",
+		"crypto.hash_password({})",
 	} {
 		_ = wantError(t, newFake(), body, errs.Script, "script.lua:1:")
 	}
 }
 
-// TestCryptoIsCharged: the work of each function ends a call that repeats it.
+// TestCryptoIsCharged checks that each function's work counts toward the step and memory limits.
 func TestCryptoIsCharged(t *testing.T) {
 	testenv.SkipIfRace(t)
-	limits := quick()
-	limits.Time = time.Minute // a busy machine may need more than a call has
+	limits := testLimits()
+	limits.Time = time.Minute // a busy machine may exceed the default time limit
 	ends := func(source, code string) {
 		t.Helper()
 		if _, err := loadWith(t, source, limits).Call(t.Context(), newFake(), request("GET")); errs.From(err).CodeOf() != code {
@@ -150,22 +162,25 @@ func TestCryptoIsCharged(t *testing.T) {
 		}
 	}
 	for _, body := range []string{
-		"crypto.sha256(s)", "crypto.hmac_sha256('k', s)", "crypto.hmac{ hash = 'sha512', key = 'k', message = s }", "crypto.hmac_sha256(s, '')", "crypto.base64(s)", "crypto.base64_decode(s)",
-		"crypto.constant_time_equal(s, s)", "html.escape(s)", "html.url(s)", "html.url{ s = s }",
+		"crypto.sha256(s)", "crypto.hmac_sha256('k', s)", "crypto.hmac{ hash = 'sha512', key = 'k', message = s }",
+		"crypto.hmac_sha256(s, '')", "crypto.base64(s)", "crypto.base64_decode(s)", "crypto.constant_time_equal(s, s)",
+		"html.escape(s)", "html.url(s)", "html.url{ s = s }",
 	} {
 		ends(`function GET() local s = ("x"):rep(2^20) for i = 1, 100 do pcall(function() `+body+` end) end end`, "step_limit")
 	}
 	limits.Memory = 1 << 20
-	for _, body := range []string{"crypto.base64(s)", "html.escape(s)", "html.url(s)", "html.url{ [s] = 1 }", "html.render('{{s}}', { s = s })", "html.json(s)"} {
+	for _, body := range []string{
+		"crypto.base64(s)", "html.escape(s)", "html.url(s)", "html.url{ [s] = 1 }", "html.render('{{s}}', { s = s })", "html.json(s)",
+	} {
 		ends("function GET() local s = ('<'):rep(900 * 1024) "+body+" end", "memory_limit")
 	}
 }
 
-// hashes gives what a GET with this body answers, under limits that let it hash.
-func hashes(t *testing.T, body string) string {
+// runHashing runs a GET handler with the given body, under limits that allow password hashing, and returns the response body.
+func runHashing(t *testing.T, body string) string {
 	t.Helper()
 	l := DefaultLimits()
-	l.Time = time.Minute // a busy machine may need more than a call has
+	l.Time = time.Minute // a busy machine may exceed the default time limit
 	r, err := loadWith(t, "function GET() "+body+" end", l).Call(t.Context(), newFake(), request("GET"))
 	if err != nil {
 		t.Errorf("%s: %v", body, err)
@@ -174,7 +189,7 @@ func hashes(t *testing.T, body string) string {
 }
 
 func TestPasswords(t *testing.T) {
-	got := hashes(t, `local h = crypto.hash_password("correct horse")
+	got := runHashing(t, `local h = crypto.hash_password("correct horse")
 		assert(h:match("^%$argon2id%$v=19%$m=19456,t=2,p=1%$[%w+/]+%$[%w+/]+$") and #h == 97, h)
 		assert(h ~= crypto.hash_password("correct horse"))
 		return { crypto.verify_password("correct horse", h), crypto.verify_password("correct Horse", h), crypto.verify_password("", h) }`)
@@ -183,34 +198,33 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
-// phc writes a hash of "secret" with other parameters.
+// phc returns a PHC hash of "secret" with the given parameters.
 func phc(m, p, passes, salt, sum int) string {
 	s := make([]byte, salt)
 	return fmt.Sprintf("$argon2id$v=19$m=%d,t=%d,p=%d$%s$%s", m, passes, p, base64.RawStdEncoding.EncodeToString(s),
 		base64.RawStdEncoding.EncodeToString(argon2.IDKey([]byte("secret"), s, uint32(passes), uint32(m), uint8(p), uint32(sum))))
 }
 
-// TestPasswordsOfOthers: hashes that other programs made are verified, with
-// other parameters too.
-func TestPasswordsOfOthers(t *testing.T) {
+// TestExternalPasswordHashes checks that hashes created by other programs can be verified, even if they use different parameters.
+func TestExternalPasswordHashes(t *testing.T) {
 	for _, hash := range []string{
 		phc(64, 1, 1, 16, 32), phc(128, 4, 3, 8, 16), phc(1024, 2, 1, 64, 64),
-		// argon2 of the reference implementation: echo -n password | argon2 somesalt -id -t 2 -m 16 -p 1
+		// From the reference implementation: echo -n password | argon2 somesalt -id -t 2 -m 16 -p 1
 		"$argon2id$v=19$m=65536,t=2,p=1$c29tZXNhbHQ$CTFhFdXPJO1aFaMaO6Mm5c8y7cJHAph8ArZWb2GRPPc",
 	} {
 		password := "secret"
 		if strings.Contains(hash, "c29tZXNhbHQ") {
 			password = "password"
 		}
-		got := hashes(t, fmt.Sprintf("return { crypto.verify_password('%s', '%s'), crypto.verify_password('%sx', '%s') }", password, hash, password, hash))
+		const body = "return { crypto.verify_password('%s', '%s'), crypto.verify_password('%sx', '%s') }"
+		got := runHashing(t, fmt.Sprintf(body, password, hash, password, hash))
 		if got != "[true,false]" {
-			t.Errorf("%s: %s", hash, got)
+			t.Errorf("%s: got %s, want [true,false]", hash, got)
 		}
 	}
 }
 
-// TestPasswordsOutOfBounds: a hash that would cost too much, or is none, is not
-// computed; nothing verifies against it.
+// TestPasswordsOutOfBounds checks that malformed and overly expensive hashes are rejected without being computed.
 func TestPasswordsOutOfBounds(t *testing.T) {
 	good := phc(64, 1, 1, 16, 32)
 	for hash, text := range map[string]string{
@@ -231,8 +245,8 @@ func TestPasswordsOutOfBounds(t *testing.T) {
 		strings.Replace(good, "p=1", "p=0", 1):                  "out of bounds",
 		strings.Replace(good, "p=1", "p=17", 1):                 "out of bounds",
 		strings.Replace(good, "m=64,t=1,p=1", "m=7,t=1,p=1", 1): "out of bounds",
-		good[:strings.LastIndex(good, "$")+1]:                   "not of the form", // no sum
-		good[:strings.LastIndex(good, "$")+1] + "AAAA":          "not of the form", // too short a sum
+		good[:strings.LastIndex(good, "$")+1]:                   "not of the form", // the digest is missing
+		good[:strings.LastIndex(good, "$")+1] + "AAAA":          "not of the form", // the digest is too short
 		good + "=":                      "not of the form",
 		good + strings.Repeat("A", 400): "not of the form",
 	} {
@@ -243,20 +257,23 @@ func TestPasswordsOutOfBounds(t *testing.T) {
 	}
 }
 
-// TestPasswordsAreCharged: steps bound how much a call hashes.
+// TestPasswordsAreCharged checks that password hashing counts toward the step limit.
 func TestPasswordsAreCharged(t *testing.T) {
-	limits := quick()
+	limits := testLimits()
 	limits.Time = time.Minute
 	vm := loadWith(t, "function GET() for i = 1, 4 do pcall(crypto.hash_password, 'x') end end", limits)
 	if _, err := vm.Call(t.Context(), newFake(), request("GET")); errs.From(err).CodeOf() != "step_limit" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want step_limit", err)
 	}
 }
 
-// BenchmarkPasswords hashes, and verifies what costs the most.
+// BenchmarkPasswords measures hashing a password and verifying the most expensive hash allowed.
 func BenchmarkPasswords(b *testing.B) {
-	dear := strings.Replace(phc(64, 1, 1, 16, 32), "m=64,t=1", "m=65536,t=4", 1)
-	for name, body := range map[string]string{"hash": "crypto.hash_password('secret')", "dearest": "crypto.verify_password('secret', '" + dear + "')"} {
+	costly := strings.Replace(phc(64, 1, 1, 16, 32), "m=64,t=1", "m=65536,t=4", 1)
+	for name, body := range map[string]string{
+		"hash":      "crypto.hash_password('secret')",
+		"costliest": "crypto.verify_password('secret', '" + costly + "')",
+	} {
 		b.Run(name, func(b *testing.B) {
 			vm := loadWith(b, "function GET() "+body+" end", DefaultLimits())
 			for b.Loop() {

@@ -11,8 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// prelude gives both machines the same values to play with, and a trace of what
-// metamethods saw.
+// prelude defines the values that both VMs start with, and traces metamethod calls.
 const prelude = `
 	local trace = {}
 	local function show(v)
@@ -30,7 +29,7 @@ const prelude = `
 	local refuse = setmetatable({}, { __concat = function() error("refused", 0) end, __newindex = function() error({ 1 }) end })
 `
 
-// postlude turns everything that can be seen into one text.
+// postlude serializes all observable state into one string.
 const postlude = `
 	local function dump(v, depth)
 		if type(v) ~= "table" or depth > 1 then return show(v) end
@@ -41,12 +40,12 @@ const postlude = `
 	return table.concat({ dump(a, 0), dump(b, 0), dump(c, 0), dump(t, 0), dump(u, 0), dump(w, 0), dump(trace, 0) }, ";")
 `
 
-// program draws statements that use what is charged: concatenations, sets,
-// constructors, assignments of several values, closures.
+// program generates statements that use the metered instructions: concatenation, table writes, constructors, multiple
+// assignment and closures.
 func program(t *rapid.T) string {
 	atom := rapid.SampledFrom([]string{
-		"a", "b", "c", "t", "u", "w", "refuse", "nil", "true", "1", "2", "-0", "0", "1e15", "0/0", "3", "70", "2^40", "1.5", `""`, `"k"`, `"7"`,
-		"say(1, a)", "say(2, b)", "say(3, u)", "t[1]", "t.k", "u[2]", "t[t]", "w.k",
+		"a", "b", "c", "t", "u", "w", "refuse", "nil", "true", "1", "2", "-0", "0", "1e15", "0/0", "3", "70", "2^40", "1.5", `""`,
+		`"k"`, `"7"`, "say(1, a)", "say(2, b)", "say(3, u)", "t[1]", "t.k", "u[2]", "t[t]", "w.k",
 	})
 	value := rapid.Custom(func(t *rapid.T) string {
 		switch rapid.IntRange(0, 6).Draw(t, "kind") {
@@ -79,7 +78,8 @@ func program(t *rapid.T) string {
 		case 3:
 			return fmt.Sprintf("repeat local x = %s %s = x until x or true", v, l)
 		case 4:
-			return fmt.Sprintf("local function f(...) local p = { ... } return #p .. select('#', ...) end %s = f(%s, %s)", l, v, atom.Draw(t, "arg"))
+			return fmt.Sprintf("local function f(...) local p = { ... } return #p .. select('#', ...) end %s = f(%s, %s)", l, v,
+				atom.Draw(t, "arg"))
 		case 5:
 			return fmt.Sprintf("t.k, t['l'] = %s, %s", v, atom.Draw(t, "l"))
 		}
@@ -87,26 +87,24 @@ func program(t *rapid.T) string {
 	})
 	var body strings.Builder
 	for _, s := range rapid.SliceOfN(statement, 1, 6).Draw(t, "statements") {
-		// Each is protected, so that the next runs; what it raised is compared.
+		// Each statement runs in pcall, so that the next statement still runs and errors can be compared.
 		fmt.Fprintf(&body, "\tdo local ok, e = pcall(function()\n%s\nend) if not ok then trace[#trace + 1] = show(e) end end\n", s)
 	}
 	return body.String()
 }
 
-// library has the instructions as they are without us: variables get their
-// values before init puts our own in front.
+// library holds gopher-lua's original instruction handlers. The copy is made before the engine's init function wraps them.
 var library = jumpTable
 
 //go:linkname jumpTable github.com/yuin/gopher-lua.jumpTable
 var jumpTable [lua.OP_NOP + 1]func(L *lua.LState, code uint32, frame unsafe.Pointer) int
 
-// TestSameAsTheLibrary: what is charged means what it means in the library
-// alone, whose instructions run each program too: values, order, errors and
-// lines. The rest of the VM is the same, since pcall is not the library's.
-func TestSameAsTheLibrary(t *testing.T) {
+// TestMeteredInstructions checks that the metered instructions produce the same results, evaluation order, errors and line
+// numbers as the originals. The test swaps only the instruction handlers, because our pcall intentionally differs from gopher-lua's.
+func TestMeteredInstructions(t *testing.T) {
 	charged := jumpTable
 	addresses := regexp.MustCompile("0x[0-9a-f]+")
-	culprits := regexp.MustCompile(`(attempt to concatenate) [^;,}]* value\)?`) // the library alone may name the wrong one of three
+	culprits := regexp.MustCompile(`(attempt to concatenate) [^;,}]* value\)?`) // gopher-lua sometimes names the wrong operand
 	run := func(t *rapid.T, source string) string {
 		p, err := Compile([]byte(source))
 		if err != nil {
@@ -122,7 +120,7 @@ func TestSameAsTheLibrary(t *testing.T) {
 			t.Fatalf("%s\n %v", source, err)
 		}
 		text := culprits.ReplaceAllString(addresses.ReplaceAllString(string(r.Body), "0x"), "$1")
-		return strings.ReplaceAll(text, "NaN", "nan") // as the library writes it
+		return strings.ReplaceAll(text, "NaN", "nan") // gopher-lua writes NaN
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		source := "function GET()" + prelude + program(t) + postlude + "end"

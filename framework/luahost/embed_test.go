@@ -16,8 +16,9 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// embedding compiles shop.lua with texts of its own, and with modules, name → text.
-func embedding(script string, own, modules map[string]string) (*Program, error) {
+// compileWithFiles compiles and links shop.lua. The own map holds the script's embedded files, and the
+// modules map holds the available modules. Both maps are keyed by name.
+func compileWithFiles(script string, own, modules map[string]string) (*Program, error) {
 	var files []compile.File
 	for name, text := range own {
 		files = append(files, compile.File{Name: name, Text: []byte(text)})
@@ -45,19 +46,19 @@ func TestEmbed(t *testing.T) {
 		{"local login = require 'login' function GET() return login .. embed 'page.html' end", "<h1>Login</h1>body {}<h1>Shop</h1>"},
 		{"local function embed(n) return n .. n end function GET() return embed 'x' end", "xx"},
 		{"function embed(n) return n .. n end function GET() return embed 'x' end", "xx"},
-		{"function GET() return select(2, pcall(_G.embed, 'page.html2')) end", "no `embed` of the script names the file 'page.html2' in quotes"},
+		{"function GET() return select(2, pcall(_G.embed, 'page.html2')) end", "file 'page.html2' is not embedded; call `embed` directly"},
 	} {
-		p, err := embedding(c.script, own, modules)
+		p, err := compileWithFiles(c.script, own, modules)
 		if err != nil {
 			t.Errorf("%s: %v", c.script, err)
 			continue
 		}
-		vm, err := p.NewVM(quick(), nil)
+		vm, err := p.NewVM(testLimits(), nil)
 		if err != nil {
 			t.Errorf("%s: %v", c.script, err)
 			continue
 		}
-		for range 2 { // warm, too
+		for range 2 { // the second call uses a warm VM
 			r, err := vm.Call(context.Background(), newFake(), request("GET"))
 			if err != nil || !strings.Contains(string(r.Body), c.want) {
 				t.Errorf("%s: got %s, %v; want %s", c.script, r.Body, err, c.want)
@@ -67,30 +68,32 @@ func TestEmbed(t *testing.T) {
 	}
 }
 
-// What is wrong is said with the line, when the script is saved.
-func TestEmbedRefused(t *testing.T) {
+// TestEmbedErrors checks that an invalid embed is reported with its line number when the script is saved.
+func TestEmbedErrors(t *testing.T) {
 	for script, want := range map[string]string{
-		"embed 'page.html'":               "shop.lua:2: there is no file shop/page.html in the scripts folder",
-		"embed 'lib/site.css'":            "shop.lua:2: there is no file lib/site.css in the scripts folder",
-		"local e = embed":                 "shop.lua:2: `embed` takes the name of a file in quotes, and is no value",
-		"embed(name)":                     "shop.lua:2: `embed` takes the name of a file in quotes, and is no value",
-		"embed '../shop.lua'":             "shop.lua:2: `embed`: '../shop.lua' is no name of a file",
-		"embed '/etc/passwd'":             "'/etc/passwd' is no name of a file",
-		"embed 'a/../b'":                  "'a/../b' is no name of a file",
-		"embed ''":                        "'' is no name of a file",
-		`embed 'a\\b.txt'`:                "is no name of a file",
-		"embed '.env'":                    "'.env' is a hidden file",
-		"embed 'a/.git/x'":                "'a/.git/x' is a hidden file",
-		"embed 'node_modules/a.js'":       "'node_modules/a.js' lies in node_modules, which the station passes over: copy the file",
-		"embed 'cart.lua'":                "'cart.lua' is a script: `require` gives what a module returns",
-		"embed 'lib/Logo.svg'":            "the path 'lib/Logo.svg' must consist of a-z, 0-9, '_', '-' and '.', since it lies in lib: rename the file",
-		"embed 'lib/readme'":              "the name of a file in lib needs an ending",
-		"embed 'lib/large.txt'":           "lib/large.txt is too large to embed: at most 262144 bytes are allowed",
-		"embed 'lib/latin.txt'":           "lib/latin.txt is no text in UTF-8: line 2 has the byte 0xe9",
-		"local m = require 'm'":           "lib/m.lua:1: there is no file lib/m/x.txt in the scripts folder",
+		"embed 'page.html'":         "shop.lua:2: there is no file shop/page.html in the scripts folder",
+		"embed 'lib/site.css'":      "shop.lua:2: there is no file lib/site.css in the scripts folder",
+		"local e = embed":           "shop.lua:2: `embed` must be called with a file name in quotes; it cannot be used as a value",
+		"embed(name)":               "shop.lua:2: `embed` must be called with a file name in quotes; it cannot be used as a value",
+		"embed '../shop.lua'":       "shop.lua:2: `embed`: '../shop.lua' is not a valid file name",
+		"embed '/etc/passwd'":       "'/etc/passwd' is not a valid file name",
+		"embed 'a/../b'":            "'a/../b' is not a valid file name",
+		"embed ''":                  "'' is not a valid file name",
+		`embed 'a\\b.txt'`:          "is not a valid file name",
+		"embed '.env'":              "'.env' is a hidden file",
+		"embed 'a/.git/x'":          "'a/.git/x' is a hidden file",
+		"embed 'node_modules/a.js'": "'node_modules/a.js' is in node_modules, which the station ignores: copy the file to another folder",
+		"embed 'cart.lua'":          "'cart.lua' is a script: load it with `require`",
+		"embed 'lib/Logo.svg'": "the path 'lib/Logo.svg' is in lib, so it can contain only a-z, 0-9, '_', '-' and '.': " +
+			"rename the file",
+		"embed 'lib/readme'":    "a file in lib must have an extension",
+		"embed 'lib/large.txt'": "lib/large.txt is too large to embed: the limit is 256 KiB",
+		"embed 'lib/latin.txt'": "lib/latin.txt is not valid UTF-8: line 2 contains the byte 0xe9",
+		"local m = require 'm'": "lib/m.lua:1: there is no file lib/m/x.txt in the scripts folder",
+
 		"embed 'other.css' print(missing": "",
 	} {
-		_, err := embedding("\n"+script, nil, map[string]string{
+		_, err := compileWithFiles("\n"+script, nil, map[string]string{
 			"large.txt": strings.Repeat("x", MaxSource+1), "latin.txt": "a\n\xe9", "m": "embed 'x.txt'",
 		})
 		if !errs.Is(err, errs.Source) || !strings.Contains(errs.From(err).Text(), want) {
@@ -99,9 +102,12 @@ func TestEmbedRefused(t *testing.T) {
 	}
 }
 
-// TestJoin: what Split gives is what Join got, also where a script looks as if it had texts.
+// TestJoin checks that Split reverses Join, even for a script that appears to contain embedded files.
 func TestJoin(t *testing.T) {
-	for i, script := range []string{"", "return 1", "return 1\n", "x\n--embedded []", "x\n--embedded [{\"name\":\"a\",\"size\":1}]", "--embedded []", "x\n--embedded ?", "x\n--embedded []\n"} {
+	for i, script := range []string{
+		"", "return 1", "return 1\n", "x\n--embedded []", "x\n--embedded [{\"name\":\"a\",\"size\":1}]", "--embedded []",
+		"x\n--embedded ?", "x\n--embedded []\n",
+	} {
 		for _, files := range [][]compile.File{
 			nil,
 			{{Name: "a.html", Text: []byte("<p>\n")}},
@@ -111,22 +117,22 @@ func TestJoin(t *testing.T) {
 				source := compile.Join([]byte(script), files)
 				got, texts := compile.Split(source)
 				if string(got) != script || len(texts) != len(files) {
-					t.Fatalf("%q gives %q and %d texts", source, got, len(texts))
+					t.Fatalf("Split(%q) = %q and %d files", source, got, len(texts))
 				}
 				for i, f := range files {
 					if texts[i].Name != f.Name || texts[i].Problem != f.Problem || !bytes.Equal(texts[i].Text, f.Text) {
-						t.Errorf("%+v came back as %+v", f, texts[i])
+						t.Errorf("got %+v, want %+v", texts[i], f)
 					}
 				}
 				if len(files) == 0 && !strings.Contains(script, "--embedded") && string(source) != script {
-					t.Errorf("a script without texts is stored as %q", source)
+					t.Errorf("a script without embedded files is stored as %q", source)
 				}
 			})
 		}
 	}
 }
 
-// FuzzJoin: Split gives what Join got, whatever that is. What Split makes of a source that Join has not written can be joined again.
+// FuzzJoin checks that Split reverses Join for any input, and that the parts of an arbitrary source survive a round trip.
 func FuzzJoin(f *testing.F) {
 	f.Add("return 1", "page.html", "<p>", "\n--embedded []")
 	f.Add("return 1\n--embedded a\n12\n--embedded [{\"name\":\"a\",\"size\":2}]", "a", "\n--embedded a\n", "")
@@ -135,35 +141,36 @@ func FuzzJoin(f *testing.F) {
 		for _, source := range []string{script, script + one + two} {
 			had, texts := compile.Split([]byte(source))
 			if again, now := compile.Split(compile.Join(had, texts)); !bytes.Equal(had, again) || !slices.EqualFunc(texts, now, same) {
-				t.Errorf("%q gives %q and %+v, then %q and %+v", source, had, texts, again, now)
+				t.Errorf("Split(%q) = %q, %+v; after a round trip, got %q, %+v", source, had, texts, again, now)
 			}
 		}
-		if !utf8.ValidString(name) { // no name of a file that can be embedded
+		if !utf8.ValidString(name) { // not a valid name for an embedded file
 			return
 		}
 		texts := []compile.File{{Name: name, Text: []byte(one)}, {Name: "b", Text: []byte(two)}}
 		if got, now := compile.Split(compile.Join([]byte(script), texts)); string(got) != script || !slices.EqualFunc(texts, now, same) {
-			t.Errorf("%q with %+v comes back as %q with %+v", script, texts, got, now)
+			t.Errorf("Split(Join(%q, %+v)) = %q, %+v", script, texts, got, now)
 		}
 	})
 }
 
-// TestEmbedsAfterMark: editors on Windows begin a file with a byte order mark.
-func TestEmbedsAfterMark(t *testing.T) {
+// TestEmbedsAfterBOM checks that Embeds skips the byte order mark that Windows editors add.
+func TestEmbedsAfterBOM(t *testing.T) {
 	own, shared := Embeds([]byte("\ufeffreturn embed 'page.html', embed 'lib/site.css'"))
 	if !slices.Equal(own, []string{"page.html"}) || !slices.Equal(shared, []string{"lib/site.css"}) {
 		t.Errorf("the script embeds %q and %q", own, shared)
 	}
 }
 
-// A text is in memory once, however many VMs have it, and each VM counts it once.
+// TestEmbeddedMemory checks that all VMs share one copy of an embedded file, and that each VM counts the file's size only once.
 func TestEmbeddedMemory(t *testing.T) {
 	text := strings.Repeat("x", 200<<10)
-	p, err := embedding("a = embed 'a.txt' b = { embed 'a.txt', embed 'a.txt' } function GET() return #a + #embed 'a.txt' end", map[string]string{"a.txt": text}, nil)
+	const script = "a = embed 'a.txt' b = { embed 'a.txt', embed 'a.txt' } function GET() return #a + #embed 'a.txt' end"
+	p, err := compileWithFiles(script, map[string]string{"a.txt": text}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	limits := quick()
+	limits := testLimits()
 	limits.Memory = 2 * len(text)
 	var first *byte
 	for range 3 {
@@ -182,7 +189,7 @@ func TestEmbeddedMemory(t *testing.T) {
 			first = at
 		}
 		if at != first {
-			t.Error("another VM has a copy of the text")
+			t.Error("a VM has its own copy of the embedded file")
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/compile"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
@@ -14,8 +15,8 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// ErrorPage returns the template in `object.error_page`, which is used for all errors on the object's site, or "" if
-// there is none.
+// ErrorPage returns the template in `object.error_page`, or "" if the field is not set. The template is used for all errors
+// on the object's site.
 func (vm *VM) ErrorPage() string {
 	text, _ := vm.object().RawGetString("error_page").(lua.LString)
 	return string(text)
@@ -30,19 +31,20 @@ func (vm *VM) checkErrorPage() error {
 	text, isText := v.(lua.LString)
 	switch {
 	case v == lua.LNil && vm.fresh.RawGetString("error_page") != lua.LNil: // the script replaced the object table
-		return wrong("a later `object = …` loses the `object.error_page`; write it below that table")
+		return wrong("a later `object = …` overwrites `object.error_page`; set the field after that assignment")
 	case v == lua.LNil:
 		return nil
 	case !isText || !strings.Contains(string(text), "<"): // probably a file name
-		return wrong("`object.error_page` has %s, which is no page; write `object.error_page = embed \"error.html\"`", luavalue.Shown(v))
+		return wrong("`object.error_page` is %s, which is not an HTML page; use `object.error_page = embed \"error.html\"`",
+			luavalue.Shown(v))
 	}
 	if _, err := FillErrorPage(string(text), nil, vm.session.Limits); err != nil {
-		return wrong("`object.error_page` cannot be shown: %s", strings.TrimPrefix(errs.From(err).Text(), "html.render: "))
+		return wrong("`object.error_page` cannot be rendered: %s", strings.TrimPrefix(errs.From(err).Text(), "html.render: "))
 	}
 	return nil
 }
 
-// FillErrorPage renders a template as html.render does, under the limits of a call. Errors: errs.Script, errs.Limit,
+// FillErrorPage renders a template as html.render does, subject to the per-call limits. Errors: errs.Script, errs.Limit,
 // errs.Timeout, errs.Busy (station_memory).
 func FillErrorPage(template string, values []model.Field, limits Limits) ([]byte, error) {
 	vm := engine.New(environment(), limits.Limits)
@@ -60,7 +62,8 @@ func FillErrorPage(template string, values []model.Field, limits Limits) ([]byte
 		L.Call(2, 1)
 		page := L.Get(-1).String()
 		if len(page) > limits.Response {
-			return nil, errs.New(errs.Limit, "response_limit", "The page is longer than %d bytes.", limits.Response)
+			return nil, errs.New(errs.Limit, "response_limit", "The page exceeds the size limit of %s.",
+				textutil.Size(int64(limits.Response)))
 		}
 		return []byte(page), nil
 	})

@@ -14,19 +14,19 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// fakeFiles is the files of a fake, over a map.
+// fakeFiles implements the file methods of model.Object in memory.
 type fakeFiles struct {
 	files   map[string]storage.File
 	data    map[string]string
-	uploads map[string]string // bytes by id
-	fileErr error             // of every method
-	block   bool              // every method waits for its context
+	uploads map[string]string // contents by upload ID
+	fileErr error             // returned by every method
+	block   bool              // every method blocks until its context is done
 }
 
 func (f *fakeFiles) enter(ctx context.Context) error {
 	if f.block {
 		<-ctx.Done()
-		return errs.Wrap(errs.Unavailable, "", ctx.Err(), "The storage did not answer.")
+		return errs.Wrap(errs.Unavailable, "", ctx.Err(), "The storage did not respond.")
 	}
 	return f.fileErr
 }
@@ -54,7 +54,9 @@ func (f *fakeFiles) PutFile(ctx context.Context, name, media, data string) (stor
 		f.files, f.data = map[string]storage.File{}, map[string]string{}
 	}
 	f.data[name] = data
-	f.files[name] = storage.File{Name: name, Type: media, Size: int64(len(data)), Hash: storage.Hash([]byte(data)), Time: time.Unix(1_700_000_000, 5e8)}
+	f.files[name] = storage.File{
+		Name: name, Type: media, Size: int64(len(data)), Hash: storage.Hash([]byte(data)), Time: time.Unix(1_700_000_000, 5e8),
+	}
 	return f.files[name], f.enter(ctx)
 }
 
@@ -73,29 +75,33 @@ func (f *fakeFiles) DeleteFile(ctx context.Context, name string) error {
 
 func TestFiles(t *testing.T) {
 	o := newFake()
-	row := `{"hash":"` + storage.Hash([]byte("hello\x00\xff")) + `","name":"b.txt","size":7,"time":1700000000.5,"type":"application/octet-stream"}`
+	row := `{"hash":"` + storage.Hash([]byte("hello\x00\xff")) + `","name":"b.txt",` +
+		`"size":7,"time":1700000000.5,"type":"application/octet-stream"}`
 	want(t, o, `local f = files.put("b.txt", "hello\0\255") return { f, files.stat("b.txt") }`, "["+row+","+row+"]")
 	want(t, o, `return files.get("b.txt") == "hello\0\255" and files.get("none") == nil and files.stat("none") == nil`, "true")
-	want(t, o, `files.put("a", "", "text/html; charset=utf-8") local all = {} for i, f in ipairs(files.list()) do all[i] = f.name .. " " .. f.type end return all`,
+	want(t, o,
+		`files.put("a", "", "text/html; charset=utf-8") local all = {} `+
+			`for i, f in ipairs(files.list()) do all[i] = f.name .. " " .. f.type end return all`,
 		`["a text/html; charset=utf-8","b.txt application/octet-stream"]`)
 	want(t, o, `files.delete("a") files.delete("a") return { files.exists("a"), files.exists("b.txt") }`, "[false,true]")
 	want(t, o, `files.delete("b.txt") return files.list()`, "[]")
-	want(t, o, `files.put("a/b", "x") return { files.exists("a"), files.exists("a/"), files.exists("a/b"), files.get("a/b") }`, `[false,false,true,"x"]`)
+	want(t, o, `files.put("a/b", "x") return { files.exists("a"), files.exists("a/"), files.exists("a/b"), files.get("a/b") }`,
+		`[false,false,true,"x"]`)
 	want(t, o, `files.delete("../x") return { files.exists(""), files.stat("../x") == nil, files.get("a//b") == nil }`, "[false,true,true]")
 	_ = wantError(t, o, `return files.response("a/")`, errs.Refused, `There is no file "a/".`)
 }
 
-func TestFilesRefuseWrongArguments(t *testing.T) {
+func TestFilesInvalidArguments(t *testing.T) {
 	o := newFake()
 	for body, part := range map[string]string{
-		`files.put()`:            "files.put: the name must be a string, not a nil",
+		`files.put()`:            "files.put: the name must be a string, not nil",
 		`files.get(1)`:           "files.get: the name must be a string, not a number",
-		`files.put("../x", "x")`: `files.put: "../x" is not a file's name`,
-		`files.put("a/", "x")`:   `files.put: "a/" is not a file's name`,
-		`files.put("` + strings.Repeat("n", 201) + `", "x")`: "the most is 200",
-		`files.put("a")`:                       "the bytes must be a string or an upload, not a nil",
+		`files.put("../x", "x")`: `files.put: "../x" is not a valid file name`,
+		`files.put("a/", "x")`:   `files.put: "a/" is not a valid file name`,
+		`files.put("` + strings.Repeat("n", 201) + `", "x")`: "the limit is 200",
+		`files.put("a")`:                       "the content must be a string or an upload, not nil",
 		`files.put("a", 5)`:                    "not a number",
-		`files.put("a", {})`:                   "the table is no upload of this call",
+		`files.put("a", {})`:                   "the table is not an upload from this call",
 		`files.put("a", "x", 5)`:               "the type must be a string, not a number",
 		`files.put("a", "x", "")`:              "must be a media type",
 		`files.put("a", "x", "text")`:          "must be a media type",
@@ -105,18 +111,18 @@ func TestFilesRefuseWrongArguments(t *testing.T) {
 		want(t, o, "return (pcall(function() "+body+" end))", "false")
 	}
 	if len(o.files) > 0 {
-		t.Errorf("a refused put has put %v", o.files)
+		t.Errorf("a rejected put stored %v", o.files)
 	}
 	p, err := Compile([]byte(`files.put("a", "x") function GET() end`))
 	if err == nil {
-		_, err = p.NewVM(quick(), nil)
+		_, err = p.NewVM(testLimits(), nil)
 	}
 	if err == nil || !strings.Contains(err.Error(), "files is not available while the script loads") {
-		t.Errorf("a load that uses files gives %v", err)
+		t.Errorf("files.put during a load: got %v", err)
 	}
 }
 
-// A call's uploads are tables that only files.put takes for more.
+// TestUploads checks that files.put accepts the current call's upload tables and rejects all other tables.
 func TestUploads(t *testing.T) {
 	o := newFake()
 	o.uploads = map[string]string{"u1": "one", "u2": "two", "u3": "three"}
@@ -140,11 +146,16 @@ function POST(request, call)
   return { call.files, pcall(files.put, "forged", { name = "x", size = 3, type = "a/b", field = "doc", upload = "u1" }) }
 end`)
 	got, err := vm.Call(context.Background(), o, r)
-	const body = `[{"doc":{"field":"doc","name":"other","size":1,"type":"text/css"},"pic":{"field":"pic","name":"c:\\x.png","size":5,"type":""}},false,`
+	const body = `[{"doc":{"field":"doc","name":"other","size":1,"type":"text/css"},"pic":{"field":"pic","name":"c:\\x.png",` +
+		`"size":5,"type":""}},false,`
 	if err != nil || !strings.HasPrefix(string(got.Body), body) {
 		t.Fatalf("%s, %v", got.Body, err)
 	}
-	for name, want := range map[string][2]string{"doc": {"two", "text/css"}, "pic": {"three", "application/octet-stream"}, "first": {"one", "text/html"}} {
+	for name, want := range map[string][2]string{
+		"doc":   {"two", "text/css"},
+		"pic":   {"three", "application/octet-stream"},
+		"first": {"one", "text/html"},
+	} {
 		if o.data[name] != want[0] || o.files[name].Type != want[1] {
 			t.Errorf("the file %s is %q of type %q, want %q", name, o.data[name], o.files[name].Type, want)
 		}
@@ -153,7 +164,7 @@ end`)
 		t.Errorf("an upload kept from an earlier call: %s, %v", got.Body, err)
 	}
 	if got, err = vm.Call(context.Background(), o, request("POST")); err == nil {
-		t.Errorf("a call without uploads has some: %s", got.Body)
+		t.Errorf("call without uploads: got %s, want an error", got.Body)
 	}
 }
 
@@ -165,37 +176,38 @@ func TestFileResponse(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := o.files["a.txt"]
-	if r.Status != 200 || r.Body != nil || r.File == nil || *r.File != (storage.File{Name: "a.txt", Type: "text/plain", Size: 4, Hash: f.Hash, Time: f.Time}) {
-		t.Errorf("the answer is %+v with the file %+v", r, r.File)
+	if r.Status != 200 || r.Body != nil || r.File == nil ||
+		*r.File != (storage.File{Name: "a.txt", Type: "text/plain", Size: 4, Hash: f.Hash, Time: f.Time}) {
+		t.Errorf("got response %+v with file %+v", r, r.File)
 	}
 	if len(r.Header) != 0 {
-		t.Errorf("the headers are %v; the type is the file's", r.Header)
+		t.Errorf("got headers %v, want none because the file has its own type", r.Header)
 	}
 	r, err = get(t, o, put+`return files.response("a.txt"), 201, { ["Content-Type"] = "a/b" }`)
 	if err != nil || r.Status != 201 || r.File == nil || r.Header[0].Value != "a/b" {
-		t.Errorf("the answer is %+v, %v", r, err)
+		t.Errorf("got %+v, %v", r, err)
 	}
 	r, err = get(t, o, put+`local r = files.response("a.txt") files.put("a.txt", "other") return r`)
 	if err != nil || r.File == nil || r.File.Size != 5 {
-		t.Errorf("a file that was replaced after response: %+v, %v", r.File, err)
+		t.Errorf("file replaced after files.response: got %+v, %v", r.File, err)
 	}
 	r, err = get(t, o, put+`return files.response("a.txt"), 304`)
 	if err != nil || r.File != nil || len(r.Header) > 0 {
-		t.Errorf("a 304 has %+v, %v", r, err)
+		t.Errorf("status 304: got %+v, %v, want no file and no headers", r, err)
 	}
 	for _, body := range []string{`return files.response("none")`, `pcall(files.response, "none")`,
 		put + `local r = files.response("a.txt") files.delete("a.txt") return r`} {
 		if e := wantError(t, o, body, errs.Refused, "no_such_file"); e.HTTPStatus() != 404 {
-			t.Errorf("%s\ngives the status %d", body, e.HTTPStatus())
+			t.Errorf("%s: got status %d, want 404", body, e.HTTPStatus())
 		}
 	}
 	_ = wantError(t, o, put+`return { files.response("a.txt") }`, errs.Script, "userdata")
 	_ = wantError(t, o, put+`local r = files.response("a.txt") return r.name`, errs.Script, "index")
 }
 
-// A script holds no more of a file than it may hold at all.
+// TestFileReadLimit checks that files.get rejects a file that exceeds the script's memory limit.
 func TestFileReadLimit(t *testing.T) {
-	limits := quick()
+	limits := testLimits()
 	limits.Memory = 1 << 20
 	o := newFake()
 	o.files = map[string]storage.File{"fits": {Name: "fits", Size: 700_000}, "large": {Name: "large", Size: 1<<20 + 1}}
@@ -205,29 +217,33 @@ func TestFileReadLimit(t *testing.T) {
 		t.Errorf("%s, %v", r.Body, err)
 	}
 	_, err := vm.Call(context.Background(), o, request("POST"))
-	if e := errs.From(err); e == nil || e.Kind != errs.Limit || e.Code != "file_read_limit" || !strings.Contains(e.Text(), "files.response") {
-		t.Errorf("a file that is too large gives %v", err)
+	e := errs.From(err)
+	if e == nil || e.Kind != errs.Limit || e.Code != "file_read_limit" || !strings.Contains(e.Text(), "files.response") {
+		t.Errorf("got %v, want file_read_limit", err)
 	}
 }
 
-// What storage says ends the call, whatever the script catches; so does its
-// silence, at the call's deadline.
+// TestFileErrorsEndTheCall checks that pcall cannot catch a storage error, and that a call to unresponsive storage ends
+// at the call's deadline.
 func TestFileErrorsEndTheCall(t *testing.T) {
 	o := newFake()
 	o.fileErr = errs.New(errs.Unavailable, "storage_down", "down")
-	for _, call := range []string{`files.get, "a"`, `files.put, "a", "x"`, `files.list`, `files.stat, "a"`, `files.exists, "a"`, `files.delete, "a"`, `files.response, "a"`} {
+	for _, call := range []string{
+		`files.get, "a"`, `files.put, "a", "x"`, `files.list`, `files.stat, "a"`, `files.exists, "a"`, `files.delete, "a"`,
+		`files.response, "a"`,
+	} {
 		_ = wantError(t, o, "pcall("+call+") return 1", errs.Unavailable, "storage_down")
 	}
 	o.fileErr, o.block = nil, true
-	limits := quick()
+	limits := testLimits()
 	limits.Time = 50 * time.Millisecond
 	_, err := loadWith(t, `function GET() pcall(files.exists, "a") return 1 end`, limits).Call(context.Background(), o, request("GET"))
 	if e := errs.From(err); e == nil || e.CodeOf() != "time_limit" {
-		t.Errorf("a storage that does not answer gives %v", err)
+		t.Errorf("unresponsive storage: got %v, want time_limit", err)
 	}
 }
 
-// A list of many files costs steps.
+// TestFileListIsCharged checks that listing files counts toward the step limit.
 func TestFileListIsCharged(t *testing.T) {
 	o := newFake()
 	o.files = map[string]storage.File{}

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 )
 
-// each gives the name of each global, and of each field of a library.
+// each calls visit for every global and every library field.
 func each(visit func(name string, v lua.LValue)) {
 	vm := engine.New(environment(), DefaultLimits().Limits)
 	defer vm.Close()
@@ -24,7 +24,7 @@ func each(visit func(name string, v lua.LValue)) {
 	})
 }
 
-// functions names every function that the station gives to scripts, sorted: "fail", "state.get".
+// functions returns the sorted names of all functions available to scripts, such as "fail" and "state.get".
 func functions() (names []string) {
 	each(func(name string, v lua.LValue) {
 		if v.Type() == lua.LTFunction {
@@ -35,12 +35,11 @@ func functions() (names []string) {
 	return names
 }
 
-// TestFunctions holds the list against what a script finds: each name is a
-// function there, and the libraries are all in it.
+// TestFunctions checks that the function list covers the libraries, and that each listed name evaluates to a function in Lua.
 func TestFunctions(t *testing.T) {
 	names := functions()
 	if !slices.IsSorted(names) || len(slices.Compact(slices.Clone(names))) != len(names) {
-		t.Errorf("not sorted, or a name stands twice: %v", names)
+		t.Errorf("the names are unsorted or contain duplicates: %v", names)
 	}
 	for _, want := range []string{"fail", "json.array", "log.info", "pcall", "state.get", "string.format", "time.now"} {
 		if !slices.Contains(names, want) {
@@ -49,7 +48,7 @@ func TestFunctions(t *testing.T) {
 	}
 	for _, value := range []string{"json.null", "math.pi", "_G", "_VERSION"} {
 		if slices.Contains(names, value) {
-			t.Errorf("%s is no function", value)
+			t.Errorf("%s is listed but is not a function", value)
 		}
 	}
 	var source strings.Builder

@@ -10,11 +10,12 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// randomPrograms is the number of programs in TestPrograms. The comparisons with Lua derive their counts from it.
+// randomPrograms is the number of programs that TestPrograms runs. The tests that compare the station with standard Lua
+// derive their program counts from this number.
 var randomPrograms = testenv.Size(200, 20_000)
 
-// survive runs a program in the child and fails where that did not contain it.
-func (n *nursery) survive(t *testing.T, source string) report {
+// mustRun runs a program in the child process, and fails the test if the program escapes the sandbox's limits.
+func (n *childRunner) mustRun(t *testing.T, source string) report {
 	t.Helper()
 	r, err := n.run(source)
 	if err != nil {
@@ -26,14 +27,13 @@ func (n *nursery) survive(t *testing.T, source string) report {
 	return r
 }
 
-// FuzzProgram runs programs in a child process: the fuzzer's bytes as a program's
-// text, or as the choices of one that uses what scripts are given. Whatever a
-// program does, each load and call of it ends within its time and some slack with
-// an answer or an error that is known, and the child lives on, no larger than
-// its limits make it.
+// FuzzProgram runs programs in a child process. The fuzzer's bytes are either the source itself or choices for the
+// grammar. Every load and call must end within its time limit plus slack, with a response or a known error, and the
+// child must neither crash nor exceed its memory limit.
 func FuzzProgram(f *testing.F) {
 	testenv.SkipIfRace(f)
-	if attacks, near := hostileScripts(f); flag.Lookup("test.fuzz").Value.String() != "" { // else TestHostileScripts and TestNearScripts run them
+	attacks, near := hostileScripts(f)
+	if flag.Lookup("test.fuzz").Value.String() != "" { // otherwise TestHostileScripts and TestNearScripts run these scripts
 		for _, s := range slices.Concat(attacks, near) {
 			f.Add(true, []byte(s.Source))
 		}
@@ -41,13 +41,13 @@ func FuzzProgram(f *testing.F) {
 	for seed := range uint64(20) {
 		f.Add(false, randomChoices(rand.New(rand.NewPCG(seed, 0))))
 	}
-	var n nursery
+	var n childRunner
 	f.Cleanup(n.stop)
 	f.Fuzz(func(t *testing.T, text bool, data []byte) {
 		source := string(data)
 		if !text {
 			source = write(data)
 		}
-		n.survive(t, source)
+		n.mustRun(t, source)
 	})
 }

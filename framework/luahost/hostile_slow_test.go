@@ -13,9 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestHostileScripts runs attacks, each on a VM of its own: it ends soon, with the
-// error of the limit that it broke. Where that is not the time, there is far more of it than a
-// station gives, so that a busy machine ends none by that.
+// TestHostileScripts runs each attack in its own VM, and checks that it ends quickly with the expected limit error.
+// Attacks that target a limit other than time get a generous time limit, so that they do not time out on a busy machine.
 func TestHostileScripts(t *testing.T) {
 	limits := DefaultLimits()
 	limits.Steps, limits.Time = 10_000_000, testenv.Patience
@@ -23,11 +22,11 @@ func TestHostileScripts(t *testing.T) {
 	all, _ := hostileScripts(t)
 	for _, s := range all {
 		if names[s.Name] || len(s.Codes) == 0 {
-			t.Errorf("%s stands twice, or no limit ends it", s.Name)
+			t.Errorf("%s is a duplicate or has no expected error codes", s.Name)
 		}
 		names[s.Name] = true
 	}
-	stride := testenv.Size(4, 1) // all scripts take about 40 s of CPU time
+	stride := testenv.Size(4, 1) // running all scripts takes about 40 s of CPU time
 	for i := 0; i < len(all); i += stride {
 		s := all[i]
 		t.Run(s.Name, func(t *testing.T) {
@@ -39,7 +38,8 @@ func TestHostileScripts(t *testing.T) {
 			var code string
 			var err error
 			if strings.HasPrefix(s.Name, "load_") && !s.wants("time_limit") {
-				// LoadTime is a constant. The fake clock stands still while a script computes, so a busy machine cannot exceed it.
+				// LoadTime is a constant and cannot be raised. Use a fake clock, which stands still while the script computes,
+				// so that the load does not time out on a busy machine.
 				synctest.Test(t, func(*testing.T) { code, err = attack(s, limits) })
 			} else {
 				code, err = attack(s, limits)
@@ -48,19 +48,18 @@ func TestHostileScripts(t *testing.T) {
 			if !s.wants(code) {
 				t.Errorf("ended with %q (%.200v), want %s", code, err, strings.Join(s.Codes, " or "))
 			}
-			if took > limits.Time+10*time.Second { // which is many times what any takes
+			if took > limits.Time+10*time.Second { // far longer than any attack should take
 				t.Errorf("took %v", took)
 			}
 			t.Logf("%v %s", took.Round(time.Millisecond), code)
 		})
 	}
 	if len(names) < 100 {
-		t.Errorf("there are %d attacks", len(names))
+		t.Errorf("got %d attacks, want at least 100", len(names))
 	}
 }
 
-// TestNearScripts runs what stays just below each limit, with a station's limits
-// but for the time.
+// TestNearScripts checks that scripts that stay just below a default limit succeed. Only the time limit is raised.
 func TestNearScripts(t *testing.T) {
 	testenv.SkipIfRace(t)
 	limits := DefaultLimits()
@@ -77,9 +76,8 @@ func TestNearScripts(t *testing.T) {
 	}
 }
 
-// TestHostileText: no builtin of texts and tables runs long or large outside of
-// the meter. Each body ends with the limit that it breaks, soon after a
-// deadline of 50 ms or 1,000,000 steps, by itself, in pcall and in a coroutine.
+// TestHostileText checks that no string or table function escapes metering. Each Lua snippet must fail with the expected limit
+// error soon after 50 ms or 1,000,000 steps, whether the snippet runs directly, in pcall or in a coroutine.
 func TestHostileText(t *testing.T) {
 	testenv.SkipIfRace(t)
 	const a30 = `local a = ("a"):rep(30000) `
@@ -113,13 +111,14 @@ func TestHostileText(t *testing.T) {
 		{`local p = ("[a]"):rep(30000) local s = ("a"):rep(30000) while true do s:match(p .. "b") end`, ""},
 		{`local s, p = ("a"):rep(1000000), ("a"):rep(1000) .. "b" while true do s:find(p, 1, true) end`, ""},
 		{`local s = ("ab"):rep(500000) while true do s:find("ba!", 1, true) end`, ""},
-		// What grows.
+		// Growing strings.
 		{`local s = ("x"):rep(6000) s:gsub("x", s)`, "memory_limit"},
 		{`local s = ("x"):rep(3000) s:gsub(".*", ("%0"):rep(20000))`, "memory_limit"},
 		{`local s = "x" while true do s = s:gsub(".", "%0%0%0%0") end`, "memory_limit"},
 		{`local s = ("x"):rep(6000) s:gsub("", { [""] = s })`, "memory_limit"},
 		{`local s = ("x"):rep(6000) s:gsub("x", function() return s end)`, "memory_limit"},
-		{`local s = ("x"):rep(100000) string.format(("%s"):rep(400), unpack((function() local t = {} for i = 1, 400 do t[i] = s end return t end)()))`, "memory_limit"},
+		{`local s = ("x"):rep(100000) string.format(("%s"):rep(400), unpack((function() local t = {} for i = 1, 400 do t[i] = s end ` +
+			`return t end)()))`, "memory_limit"},
 		{`local s = ("\0"):rep(12000000) string.format("%q", s)`, "memory_limit"},
 		{`local s = ("é"):rep(2000000) while true do s:upper() end`, ""},
 		{`local s = ("x"):rep(4000000) while true do s:reverse() end`, ""},
@@ -133,12 +132,13 @@ func TestHostileText(t *testing.T) {
 		{`while true do pcall(string.gsub, "a", "a", error) end`, ""},
 		{`("x"):rep(1000000):gsub("", function() end)`, ""},
 		{`("x"):gsub("x", setmetatable({}, { __index = function() while true do end end }))`, ""},
-		// Numbers that are long texts.
+		// Long numeric strings.
 		{`local s = ("1"):rep(1000000) while true do tonumber(s) end`, ""},
 		{`local s = ("0"):rep(1000000) while true do math.sin(s) end`, ""},
 		{`local s = ("1"):rep(1000000) while true do pcall(error, s) end`, ""},
 		// Tables.
-		{`local t = {} for i = 1, 50000 do t[i] = 50000 - i end while true do table.sort(t, function(a, b) return a % 7 < b % 7 end) end`, ""},
+		{`local t = {} for i = 1, 50000 do t[i] = 50000 - i end while true do table.sort(t, function(a, b) return a % 7 < b % 7 end) end`,
+			""},
 		{`local t = {} for i = 1, 5000 do t[i] = i end while true do table.sort(t, function() return true end) end`, ""},
 		{`local s, t = ("x"):rep(100000), {} for i = 1, 100 do t[i] = s .. i end while true do table.sort(t) end`, ""},
 		{`local t = {} for i = 1, 50000 do t[i] = i end while true do table.insert(t, 1, 0) table.remove(t, 1) end`, ""},
@@ -151,7 +151,7 @@ func TestHostileText(t *testing.T) {
 	} {
 		hostileText(t, c.body, c.code, 1_000_000, time.Minute)
 		hostileText(t, c.body, c.code, 1<<60, 50*time.Millisecond)
-		if c.code == "script_failed" { // which the others would catch
+		if c.code == "script_failed" { // pcall and resume would catch this error
 			continue
 		}
 		hostileText(t, "pcall(function() "+c.body+" end) while true do end", c.code, 300_000, time.Minute)
@@ -159,7 +159,7 @@ func TestHostileText(t *testing.T) {
 	}
 }
 
-// TestHostileSecrets: joined secrets count like texts.
+// TestHostileSecrets checks that concatenated secrets count toward the limits just as strings do.
 func TestHostileSecrets(t *testing.T) {
 	for code, want := range map[string]string{
 		`while true do s = s .. s end`:                                     "memory_limit",
@@ -174,14 +174,14 @@ func TestHostileSecrets(t *testing.T) {
 	}
 }
 
-// attack runs a script's GET with the limits, and gives the code of its error.
+// attack runs a script's GET handler with the given limits, and returns the resulting error code and error.
 func attack(s hostileScript, limits Limits) (code string, err error) {
 	p, err := Compile([]byte(s.Source))
 	if err == nil {
 		var vm *VM
 		if vm, err = p.NewVM(limits, nil); err == nil {
 			defer vm.Close()
-			_, err = vm.Call(context.Background(), &staging{fake: newFake()}, request("GET"))
+			_, err = vm.Call(context.Background(), &limitedObject{fakeObject: newFake()}, request("GET"))
 		}
 	}
 	if err == nil {

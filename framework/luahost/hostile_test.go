@@ -25,14 +25,16 @@ func TestHostile(t *testing.T) {
 		{"xpcall(error, function() while true do end end)", "step_limit"},
 		{"while true do xpcall(function() error('x') end, function() error('y') end) end", "step_limit"},
 		{"coroutine.wrap(function() while true do end end)()", "step_limit"},
-		{"local c = coroutine.create(function() while true do coroutine.yield() end end) while true do coroutine.resume(c) end", "step_limit"},
+		{"local c = coroutine.create(function() while true do coroutine.yield() end end) while true do coroutine.resume(c) end",
+			"step_limit"},
 		{"while true do coroutine.wrap(function() pcall(error) end)() end", "step_limit"},
 		{"local t = setmetatable({}, { __index = function(t, k) return t[k] end }) return t.x", "recursion_limit"},
 		{"local t = setmetatable({}, { __newindex = function(t, k, v) t[k] = v end }) t.x = 1", "recursion_limit"},
 		{"local t = setmetatable({}, { __index = function() while true do end end }) return t.x", "step_limit"},
 		{"local t = setmetatable({}, { __tostring = function() while true do end end }) print(t)", "step_limit"},
 		{"local t = setmetatable({}, { __concat = function() while true do end end }) return t .. 'a'", "step_limit"},
-		{"local t = setmetatable({}, { __eq = function(a, b) return a == b end }) local u = setmetatable({}, getmetatable(t)) return t == u", "recursion_limit"},
+		{"local t = setmetatable({}, { __eq = function(a, b) return a == b end }) local u = setmetatable({}, getmetatable(t)) " +
+			"return t == u", "recursion_limit"},
 		{"local t = setmetatable({}, { __call = function(self) return self() end }) return t()", ""},
 		{"local function f() return 1 + f() end return f()", "recursion_limit"},
 		{"local function f() return pcall(f) end return f()", ""},
@@ -88,21 +90,23 @@ func TestBelowTheLimits(t *testing.T) {
 		{"return #string.rep('x', 31 * 2 ^ 20)", "32505856"},
 		{"local t = {} for i = 1, 15 do t[i] = string.rep('x', 2 ^ 20) end return #table.concat(t)", "15728640"},
 		{"local t = {} for i = 1, 1920 do t[i] = string.rep('x', 8191) end return #table.concat(t, ',')", "15728639"},
-		{"return { table.concat({ 1, 'b', 2.5 }, ', '), table.concat({}, 'x'), table.concat({ 1, 2, 3 }, '-', 2, 3), table.concat({ 1, 2 }, '-', 3) }",
+		{"return { table.concat({ 1, 'b', 2.5 }, ', '), table.concat({}, 'x'), table.concat({ 1, 2, 3 }, '-', 2, 3), " +
+			"table.concat({ 1, 2 }, '-', 3) }",
 			`["1, b, 2.5","","2-3",""]`},
 	} {
 		want(t, newFake(), c.body, c.want)
 	}
 }
 
-// TestSandbox runs statements that must raise, or must find nothing.
+// TestSandbox checks that scripts cannot modify shared tables or reach unsafe libraries.
 func TestSandbox(t *testing.T) {
 	for _, body := range []string{
 		"x = 1", "GET = nil", "_G.x = 1", "_G['state'] = nil", "rawset(_G, 'x', 1)", "setmetatable(_G, {})", "table.insert(_G, 1)",
-		"string.rep = nil", "string.x = 1", "state.get = print", "json.null = 1", "rawset(string, 'rep', 1)", "rawset(log, 'info', print)",
-		"setmetatable(string, {})", "setmetatable('', {})", "setmetatable(print, {})", "setmetatable(json.null, {})", "setmetatable(nil, {})",
-		"table.insert(math, 1)", "table.remove(math)", "table.sort(math)", "json.array(math)", "getmetatable('').__index = {}",
-		"setmetatable(getmetatable(_G), {})", "call.x.y = 1", "setmetatable(call, {})", "json.null.x = 1",
+		"string.rep = nil", "string.x = 1", "state.get = print", "json.null = 1", "rawset(string, 'rep', 1)",
+		"rawset(log, 'info', print)", "setmetatable(string, {})", "setmetatable('', {})", "setmetatable(print, {})",
+		"setmetatable(json.null, {})", "setmetatable(nil, {})", "table.insert(math, 1)", "table.remove(math)", "table.sort(math)",
+		"json.array(math)", "getmetatable('').__index = {}", "setmetatable(getmetatable(_G), {})", "call.x.y = 1",
+		"setmetatable(call, {})", "json.null.x = 1",
 	} {
 		if r, err := get(t, newFake(), body); err == nil || err.Kind != errs.Script || err.Line != 1 {
 			t.Errorf("%s: got %q, %v; want a script error", body, r.Body, err)
@@ -112,17 +116,20 @@ func TestSandbox(t *testing.T) {
 		newproxy collectgarbage _printregs string.dump math.__index`) {
 		want(t, newFake(), "return tostring("+name+")", "nil")
 	}
-	want(t, newFake(), "return { tostring(getmetatable('')), tostring(getmetatable(_G)), tostring(getmetatable(string)), tostring(getmetatable(json.array{})) }",
+	want(t, newFake(),
+		"return { tostring(getmetatable('')), tostring(getmetatable(_G)), tostring(getmetatable(string)), "+
+			"tostring(getmetatable(json.array{})) }",
 		`["false","false","false","nil"]`)
 	want(t, newFake(), "return { undefined == nil, ('x'):rep(3), _G.string == string, _G._G == _G }", `[true,"xxx",true,true]`)
 	want(t, newFake(), "local a = setmetatable(json.array{}, { __index = { x = 1 } }) return a.x", "1")
-	_ = wantError(t, newFake(), "x = 1", errs.Script, "global 'x' assigned after the load: what must last belongs in state")
+	_ = wantError(t, newFake(), "x = 1", errs.Script, "global 'x' assigned after the script loaded: use state for persistent data")
 }
 
-// TestShared runs VMs of one program at once; the race detector looks on.
+// TestShared runs several VMs for the same program concurrently, so that the race detector can find data races.
 func TestShared(t *testing.T) {
 	p, err := Compile([]byte(`function GET() local s = "" for w in ("a b c"):gmatch("%a") do s = s .. w:upper() end
-		state.incr("n") log.info(s, { a = json.array{} }) return { s, math.random(1, 1), coroutine.wrap(function() return 1 end)(), json.null } end`))
+		state.incr("n") log.info(s, { a = json.array{} })
+		return { s, math.random(1, 1), coroutine.wrap(function() return 1 end)(), json.null } end`))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,28 +155,35 @@ func TestShared(t *testing.T) {
 
 func TestCoroutines(t *testing.T) {
 	vm := load(t, "function GET() for i = 1, 60 do coroutine.wrap(function() coroutine.yield() end)() end end")
-	for range 3 { // what a call leaves unfinished does not count in the next
+	for range 3 { // unfinished coroutines do not count toward the next call's limit
 		if _, err := vm.Call(context.Background(), newFake(), request("GET")); err != nil {
 			t.Error(err)
 		}
 	}
-	want(t, newFake(), `local f = coroutine.wrap(function(a) local b = coroutine.yield(a + 1) return b * 2 end) return { f(1), f(10) }`, "[2,20]")
+	want(t, newFake(), `local f = coroutine.wrap(function(a) local b = coroutine.yield(a + 1) return b * 2 end) return { f(1), f(10) }`,
+		"[2,20]")
 	want(t, newFake(), `local c = coroutine.create(function() error("x") end) local ok, e = coroutine.resume(c)
 		return { ok, e, coroutine.status(c), tostring(coroutine.running()) }`, `[false,"script.lua:1: x","dead","nil"]`)
-	want(t, newFake(), `local ok, e = pcall(coroutine.wrap(function() error({ code = 1 }) end)) return { ok, e.code, tostring(coroutine.running()) }`, `[false,1,"nil"]`)
+	want(t, newFake(),
+		`local ok, e = pcall(coroutine.wrap(function() error({ code = 1 }) end)) return { ok, e.code, tostring(coroutine.running()) }`,
+		`[false,1,"nil"]`)
 	want(t, newFake(), `local f = coroutine.wrap(function() return pcall(coroutine.yield, 1) end) local ok, e = f() return { ok, e }`,
-		`[false,"script.lua:1: attempt to yield across a call of the station"]`)
+		`[false,"script.lua:1: attempt to yield across a built-in function"]`)
 	want(t, newFake(), `local a, b a = coroutine.create(function() return coroutine.resume(b) end)
 		b = coroutine.create(function() return coroutine.resume(a) end) return { coroutine.resume(a) }`,
-		`[true,true,false,"cannot resume a coroutine that is running"]`)
-	want(t, newFake(), `local out = {} for v in coroutine.wrap(function() for i = 1, 3 do coroutine.yield(i) end end) do out[#out + 1] = v end return out`, "[1,2,3]")
+		`[true,true,false,"cannot resume a running coroutine"]`)
+	want(t, newFake(),
+		`local out = {} for v in coroutine.wrap(function() for i = 1, 3 do coroutine.yield(i) end end) do out[#out + 1] = v end return out`,
+		"[1,2,3]")
 	_ = wantError(t, newFake(), "coroutine.yield(1)", errs.Script, "outside of a coroutine")
 	for _, f := range []string{"coroutine.yield", "print", "pcall", "string.gmatch('abc', '.')", "coroutine.wrap(function() end)"} {
-		_ = wantError(t, newFake(), "coroutine.create("+f+")", errs.Script, "bad argument #1 to create (a coroutine runs a function written in Lua")
-		_ = wantError(t, newFake(), "coroutine.wrap("+f+")", errs.Script, "bad argument #1 to wrap (a coroutine runs a function written in Lua")
+		_ = wantError(t, newFake(), "coroutine.create("+f+")", errs.Script, "bad argument #1 to create (Lua function expected")
+		_ = wantError(t, newFake(), "coroutine.wrap("+f+")", errs.Script, "bad argument #1 to wrap (Lua function expected")
 	}
-	want(t, newFake(), `local c = coroutine.create(function(...) return coroutine.yield(...) end) return { coroutine.resume(c, 1) }`, "[true,1]")
-	if _, err := get(t, newFake(), "coroutine.wrap(function() for x in function() return coroutine.yield() end do end end)() return 1"); err != nil && err.Kind == errs.Internal {
+	want(t, newFake(), `local c = coroutine.create(function(...) return coroutine.yield(...) end) return { coroutine.resume(c, 1) }`,
+		"[true,1]")
+	_, err := get(t, newFake(), "coroutine.wrap(function() for x in function() return coroutine.yield() end do end end)() return 1")
+	if err != nil && err.Kind == errs.Internal {
 		t.Errorf("got %v", err)
 	}
 }

@@ -7,18 +7,18 @@ import (
 	"testing"
 )
 
-// hostileScript is an object of testdata/hostile.lua.
+// hostileScript is a script from testdata/hostile.lua.
 type hostileScript struct {
 	Name, Source string
-	Codes        []string // of the errors that may end it; none where it succeeds
+	Codes        []string // acceptable error codes; empty if the script must succeed
 }
 
-// wants reports whether an error of this code may end the script; the empty code is a success.
+// wants reports whether code is an acceptable outcome. The empty code means success.
 func (s hostileScript) wants(code string) bool {
 	return slices.Contains(s.Codes, code) || len(s.Codes) == 0 && code == ""
 }
 
-// hostileScripts gives the attacks, and the scripts that stay just below a limit.
+// hostileScripts returns two lists: attack scripts, and scripts that stay just below a limit.
 func hostileScripts(t testing.TB) (attacks, near []hostileScript) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/hostile.lua")

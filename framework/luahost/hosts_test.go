@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// TestHosts: names are as browsers send them, however they are written.
+// TestHosts checks that host names are normalized to the form that browsers send.
 func TestHosts(t *testing.T) {
 	for source, want := range map[string]string{
 		``:                                 "",
@@ -25,33 +25,34 @@ func TestHosts(t *testing.T) {
 	} {
 		got, err := load(t, source).Hosts()
 		if strings.Join(got, " ") != want || err != nil {
-			t.Errorf("%s: %q, %v", source, got, err)
+			t.Errorf("%s: got %q, %v, want %q", source, got, err, want)
 		}
 	}
 }
 
-// TestWrongHosts: the message says what to write, and where.
-func TestWrongHosts(t *testing.T) {
+// TestInvalidHosts checks that the error for an invalid host reports the correct line and suggests a fix.
+func TestInvalidHosts(t *testing.T) {
 	for source, want := range map[string]string{
-		`object.host = "https://shop.example.com/cart"`: `write the name alone, "shop.example.com"`,
-		`object.host = "shop.example.com:8080"`:         `write the name alone, "shop.example.com"`,
-		`object.host = "[2001:db8::1]:8080"`:            `write the name alone, "2001:db8::1"`,
+		`object.host = "https://shop.example.com/cart"`: `use only the host name, "shop.example.com"`,
+		`object.host = "shop.example.com:8080"`:         `use only the host name, "shop.example.com"`,
+		`object.host = "[2001:db8::1]:8080"`:            `use only the host name, "2001:db8::1"`,
 		`object = {
-			host = "*.example.com" }`: `"*.example.com": write a name such as "shop.example.com"`,
-		`object.host = ""`:                                                        `write a name such as`,
-		`object.host = "192.168.1"`:                                               `an address such as "192.168.1.20"`,
-		`object.host = { "a.example", 7 }`:                                        `has 7; write a name`,
-		`object.host = { a = "a.example" }`:                                       `is no list; write { "shop.example.com"`,
-		`object.host = "localhost"`:                                               `such names lead everybody to his own machine`,
-		`object.host = "Shop.localhost"`:                                          `such names lead everybody to his own machine`,
-		`object.host = "127.0.0.1"`:                                               `this address leads everybody to his own machine`,
-		`object.host = "::1"`:                                                     `this address leads everybody to his own machine`,
-		`object.host = "0.0.0.0"`:                                                 `no browser can open this address`,
-		`object.host = "fe80::1%eth0"`:                                            `no browser can open this address`,
-		`object.hosts = { "a.example" }`:                                          "write `object.host`",
-		`object.host = "a.example" object = {}`:                                   "write it below that table",
-		`object.host = string.rep("a", 64) .. ".example"`:                         `write a name such as`,
-		`object.host = {} for i = 1, 101 do object.host[i] = i .. ".example" end`: "an object may have 100",
+			host = "*.example.com" }`: `"*.example.com": use a name such as "shop.example.com"`,
+		`object.host = ""`:                                `use a name such as`,
+		`object.host = "192.168.1"`:                       `an address such as "192.168.1.20"`,
+		`object.host = { "a.example", 7 }`:                `contains 7; use a name`,
+		`object.host = { a = "a.example" }`:               `is not a list; use { "shop.example.com"`,
+		`object.host = "localhost"`:                       `localhost names always refer to the visitor's own machine`,
+		`object.host = "Shop.localhost"`:                  `localhost names always refer to the visitor's own machine`,
+		`object.host = "127.0.0.1"`:                       `a loopback address always refers to the visitor's own machine`,
+		`object.host = "::1"`:                             `a loopback address always refers to the visitor's own machine`,
+		`object.host = "0.0.0.0"`:                         `browsers cannot open this address`,
+		`object.host = "fe80::1%eth0"`:                    `browsers cannot open this address`,
+		`object.hosts = { "a.example" }`:                  "use `object.host`",
+		`object.host = "a.example" object = {}`:           "set the field after that assignment",
+		`object.host = string.rep("a", 64) .. ".example"`: `use a name such as`,
+
+		`object.host = {} for i = 1, 101 do object.host[i] = i .. ".example" end`: "the limit is 100",
 	} {
 		_, err := load(t, "local x = 1\n"+source).Hosts()
 		wrong := errs.From(err)
@@ -61,22 +62,25 @@ func TestWrongHosts(t *testing.T) {
 	}
 }
 
-// TestCheck: who names a host wants visitors, and nobody could come.
+// TestCheck checks that Check rejects invalid declarations, including a host without any public route.
 func TestCheck(t *testing.T) {
 	for source, want := range map[string]string{
-		`object.access = "public"`:                                                                 "",
-		`object.host = "a.example" object.access = "public"`:                                       "",
-		`object.host = "a.example" object.access = { GET = "public" }`:                             "",
-		`object.host = "a.example"`:                                                                "visitors may not open the object at a.example; write `object.access = \"public\"` too",
+		`object.access = "public"`:                                     "",
+		`object.host = "a.example" object.access = "public"`:           "",
+		`object.host = "a.example" object.access = { GET = "public" }`: "",
+		`object.host = "a.example"`: "visitors have no access to the object at a.example; " +
+			"add `object.access = \"public\"`",
 		`route("GET /a", "a") object.host = "a.example" object.access = { ["GET /a"] = "public" }`: "",
-		`object.access = "all"`:                                                                    "`object.access` is",
-		`object.access = "public"` + "\n" + `object.cors = "https://a.example/"`:                   "script.lua:2: `object.cors` has the string \"https://a.example/\"; use an origin such as \"https://example.com\", without a path or a slash",
-		`object.host = 1`: "`object.host` has",
-		`object.host = "a.example" object.access = {}`: "visitors may not open the object at a.example",
+		`object.access = "all"`: "`object.access` is",
+		`object.access = "public"` + "\n" + `object.cors = "https://a.example/"`: "script.lua:2: " +
+			"`object.cors` contains the string \"https://a.example/\"; " +
+			"use an origin such as \"https://example.com\" (without a path or trailing slash)",
+		`object.host = 1`: "`object.host` contains",
+		`object.host = "a.example" object.access = {}`: "visitors have no access to the object at a.example",
 	} {
 		err := load(t, source+getAndPost).Check()
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", source, err)
+			t.Errorf("%s: got %v, want %q", source, err, want)
 		}
 	}
 }

@@ -40,24 +40,26 @@ func TestHTMLURL(t *testing.T) {
 	for args, text := range map[string]string{
 		"nil":               "string expected",
 		"{ a = {} }":        `html.url: the field "a" must be a string, a number or a boolean, not a table`,
-		"{ 'a' }":           "html.url: the key 1 is no name of a field",
+		"{ 'a' }":           "html.url: the key 1 is not a valid field name",
 		"{ a = json.null }": `html.url: the field "a" must be`,
 	} {
 		_ = wantError(t, newFake(), "html.url("+args+")", errs.Script, text)
 	}
 }
 
-// TestHTMLJSON: no text in the JSON ends the <script> around it, and JavaScript reads it as it was.
+// TestHTMLJSON checks that the JSON cannot close a surrounding <script> element, and still decodes to the same value.
 func TestHTMLJSON(t *testing.T) {
 	for _, c := range []struct{ body, want string }{
-		{`return html.json({ a = "</script><!--<script>", b = { 1, json.null } })`, `{"a":"\u003c/script\u003e\u003c!--\u003cscript\u003e","b":[1,null]}`},
+		{`return html.json({ a = "</script><!--<script>", b = { 1, json.null } })`,
+			`{"a":"\u003c/script\u003e\u003c!--\u003cscript\u003e","b":[1,null]}`},
 		{`return html.json({ ["<&>"] = "\226\128\168 €" })`, `{"\u003c\u0026\u003e":"\u2028 €"}`},
-		{`return html.render("<script>const x = {{{x}}}</script>", { x = html.json("</script>") })`, `<script>const x = "\u003c/script\u003e"</script>`},
+		{`return html.render("<script>const x = {{{x}}}</script>", { x = html.json("</script>") })`,
+			`<script>const x = "\u003c/script\u003e"</script>`},
 		{`local v = "</Script>&\226\128\169" return json.decode(html.json(v)) == v`, "true"},
 	} {
 		want(t, newFake(), c.body, c.want)
 	}
-	_ = wantError(t, newFake(), "html.json({ a = print })", errs.Script, "html.json: value.a: a function is no JSON value")
+	_ = wantError(t, newFake(), "html.json({ a = print })", errs.Script, "html.json: value.a: a function cannot be encoded as JSON")
 	_ = wantError(t, newFake(), "html.json()", errs.Script, "script.lua:1:")
 }
 
@@ -91,8 +93,7 @@ func TestHTMLRender(t *testing.T) {
 	}
 }
 
-// TestHTMLRenderLines: tags that stand alone on their line leave no empty one, as Mustache has it. The cases
-// are those of its specification, and some more.
+// TestHTMLRenderLines checks that a standalone tag leaves no empty line. Most cases come from the Mustache specification.
 func TestHTMLRenderLines(t *testing.T) {
 	for _, c := range []struct{ template, want string }{
 		{`Items:\n{{#list}}\n- {{.}}\n{{/list}}\nEnd\n`, `Items:\n- 1\n- 2\nEnd\n`},
@@ -112,30 +113,34 @@ func TestHTMLRenderLines(t *testing.T) {
 		{`{{#no}}\nx\n{{/no}}\n\nb`, `\nb`},
 		{`{{#list}}\n\n{{/list}}\n{{#list}}\n{{.}}{{/list}}`, `\n\n12`},
 	} {
-		want(t, newFake(), `local out = html.render("`+c.template+`", { list = { 1, 2 }, yes = true }) return out == "`+c.want+`" and "ok" or out`, "ok")
+		body := `local out = html.render("` + c.template + `", { list = { 1, 2 }, yes = true }) ` +
+			`return out == "` + c.want + `" and "ok" or out`
+		want(t, newFake(), body, "ok")
 	}
 }
 
 func TestHTMLRenderErrors(t *testing.T) {
 	for _, c := range []struct{ template, values, text string }{
 		{"a\n{{#list}}\nb", "{}", "html.render: line 2 of the template: {{#list}} is never closed"},
-		{"a\n{{/list}}", "{}", "line 2 of the template: {{/list}} closes nothing"},
-		{"{{#a}}\n{{#b}}\n{{/a}}", "{}", "line 3 of the template: {{/a}} stands where {{#b}} of line 2 is to be closed"},
+		{"a\n{{/list}}", "{}", "line 2 of the template: {{/list}} has no matching opening tag"},
+		{"{{#a}}\n{{#b}}\n{{/a}}", "{}", "line 3 of the template: found {{/a}}, but {{#b}} from line 2 must be closed first"},
 		{"x\n\n{{name", "{}", "line 3 of the template: the tag {{name has no }}"},
 		{"{{{name}}", "{}", "the tag {{{name}} has no }}}"},
-		{"{{}}", "{}", "{{}} has no name that can be looked up"},
-		{"{{a b}}", "{}", "{{a b}} has no name"},
-		{"{{a..b}}", "{}", "has no name"},
+		{"{{}}", "{}", "{{}} has an invalid name"},
+		{"{{a b}}", "{}", "{{a b}} has an invalid name"},
+		{"{{a..b}}", "{}", "has an invalid name"},
 		{"{{>header}}", "{}", "{{> is not available"},
 		{"{{=<% %>=}}", "{}", "{{= is not available"},
 		{"x\n{{a}}", "{ a = { 1 } }", "line 2 of the template: {{a}} is a table"},
 		{"{{&a}}", "{ a = print }", "line 1 of the template: {{&a}} is a function"},
 		{"{{#a}}{{/a}}", "{ a = print }", "{{#a}} is a function"},
 		{"{{#a}}x\n{{.}}{{/a}}", "{ a = { { 1 } } }", "line 2 of the template: {{.}} is a table"},
-		{strings.Repeat("{{#a}}", 65), "{}", "more than 64 sections within each other"},
+		{strings.Repeat("{{#a}}", 65), "{}", "sections are nested more than 64 levels deep"},
 		{"x", "5", "table expected"},
 	} {
-		want(t, newFake(), "local ok, e = pcall(html.render, [==["+c.template+"]==], "+c.values+") assert(not ok) return string.find(e, [==["+c.text+"]==], 1, true) and 'ok' or e", "ok")
+		body := "local ok, e = pcall(html.render, [==[" + c.template + "]==], " + c.values + ") " +
+			"assert(not ok) return string.find(e, [==[" + c.text + "]==], 1, true) and 'ok' or e"
+		want(t, newFake(), body, "ok")
 	}
 }
 
@@ -144,37 +149,41 @@ func TestHTMLTemplateSize(t *testing.T) {
 	_ = wantError(t, newFake(), "html.render(('x'):rep(256 * 1024 + 1))", errs.Script, "the template is longer than 256 KiB")
 }
 
-// TestHTMLRenderIsBounded: small templates that make much, or do much and make
-// nothing, end with their limit.
+// TestHTMLRenderIsBounded checks that a small template hits a limit if it produces huge output, or does a lot of work without output.
 func TestHTMLRenderIsBounded(t *testing.T) {
 	nested := strings.Repeat("{{#a}}", 8) + "x" + strings.Repeat("{{/a}}", 8)
-	_ = wantError(t, newFake(), "local a = {} for i = 1, 100 do a[i] = i end pcall(html.render, '"+nested+"', { a = a })", errs.Limit, "step_limit")
+	_ = wantError(t, newFake(), "local a = {} for i = 1, 100 do a[i] = i end pcall(html.render, '"+nested+"', { a = a })", errs.Limit,
+		"step_limit")
 	empty := strings.Repeat("{{#a}}", 8) + strings.Repeat("{{/a}}", 8)
-	_ = wantError(t, newFake(), "local a = {} for i = 1, 100 do a[i] = i end pcall(html.render, '"+empty+"', { a = a })", errs.Limit, "step_limit")
+	_ = wantError(t, newFake(), "local a = {} for i = 1, 100 do a[i] = i end pcall(html.render, '"+empty+"', { a = a })", errs.Limit,
+		"step_limit")
 	_ = wantError(t, newFake(), "local t = ('{{a}}'):rep(50000) while true do pcall(html.render, t) end", errs.Limit, "step_limit")
-	_ = wantError(t, newFake(), "local a = {} for i = 1, 1e5 do a[i] = i end html.render('{{#a}}\\n{{/a}}' .. (' '):rep(2e5) .. 'x', { a = a })", errs.Limit, "step_limit")
-	limits := quick() // under which 48 MB would be its end, had it not been reserved before
+	_ = wantError(t, newFake(),
+		"local a = {} for i = 1, 1e5 do a[i] = i end html.render('{{#a}}\\n{{/a}}' .. (' '):rep(2e5) .. 'x', { a = a })", errs.Limit,
+		"step_limit")
+	limits := testLimits() // unless memory is reserved up front, this grows to 48 MB before it hits the step limit
 	limits.Memory = 4 << 20
-	vm := loadWith(t, "function GET() local s = ('x'):rep(10000) local a = {} for i = 1, 1000 do a[i] = s end pcall(html.render, '{{#a}}{{#a}}{{.}}{{/a}}{{/a}}', { a = a }) end", limits)
+	vm := loadWith(t,
+		"function GET() local s = ('x'):rep(10000) local a = {} for i = 1, 1000 do a[i] = s end "+
+			"pcall(html.render, '{{#a}}{{#a}}{{.}}{{/a}}{{/a}}', { a = a }) end", limits)
 	if _, err := vm.Call(t.Context(), newFake(), request("GET")); errs.From(err).CodeOf() != "memory_limit" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want memory_limit", err)
 	}
 	want(t, newFake(), "local a = {} for i = 1, 1000 do a[i] = 'x' end return #html.render('{{#a}}{{.}}{{/a}}', { a = a })", "1000")
 }
 
-// TestHTMLRenderEscapes: whatever a value holds, {{name}} adds no markup, and
-// the text that a browser reads is the value.
+// TestHTMLRenderEscapes checks that {{name}} never adds markup, and that a browser displays the original value.
 func TestHTMLRenderEscapes(t *testing.T) {
 	vm := load(t, `function GET(request) return html.render("{{v}}", request) end`)
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.StringMatching(`[<>&"'a-z;#0-9é{}]*`).Draw(t, "v")
 		r := request("GET")
 		r.Call.Query = []model.Field{{Name: "v", Value: v}}
-		answer, err := vm.Call(context.Background(), newFake(), r)
+		res, err := vm.Call(context.Background(), newFake(), r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := string(answer.Body)
+		got := string(res.Body)
 		if strings.ContainsAny(got, `<>"'`) || html.UnescapeString(got) != v {
 			t.Fatalf("%q is rendered as %q", v, got)
 		}

@@ -6,14 +6,14 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// TestErrorOfAHelper: the error of a helper names the line that called it.
-func TestErrorOfAHelper(t *testing.T) {
+// TestErrorLevelTwo checks that error(message, 2) in a helper reports the line of the helper's caller.
+func TestErrorLevelTwo(t *testing.T) {
 	e := wantError(t, newFake(), `
 		local function check(v)
 			if type(v) ~= "number" then error("number wanted", 2) end
 		end
 		check("x")`, errs.Script, "script.lua:5: number wanted")
 	if e.Line != 5 {
-		t.Errorf("line %d", e.Line)
+		t.Errorf("got line %d, want 5", e.Line)
 	}
 }

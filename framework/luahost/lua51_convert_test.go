@@ -14,25 +14,27 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// conversions are expressions that turn numbers into texts and texts into numbers. $N
-// is a number or a text, $I a small whole one, $P one from 1 to 4, $C one of a byte.
+// conversions lists expressions that convert between numbers and strings. $N is any number or string, $I a small
+// integer, $P an integer from 1 to 4, and $C a byte value.
 var conversions = []string{
-	"$N .. ''", "$N .. $N .. $N", "tostring($N)", "table.concat({ $N, $N }, $N)", "-$N", "$N + $N", "$N - $N", "$N * $N", "$N / $N", "$I % $I", "$I ^ $I",
-	"tonumber($N)", "tonumber($C, 16)", "tonumber($P, $I)", "$N == $N", "select($I, 1, 2, 3)", "assert($N, $N)",
-	"loop($I, $I, $I)", "loop($N, $I)", "loop($I, $N, 1e300)",
-	"string.len($N)", "string.upper($N)", "string.lower($N)", "string.reverse($N)", "string.rep($N, $I)", "string.sub('hello world', $I, $I)", "string.sub($N, $I)",
-	"string.byte('hello', $I)", "string.byte('hello', $I, $I)", "string.byte($N)", "string.char($C, $C)", "string.find('hello', 'l', $I)", "string.find($N, $I, 1, true)",
-	"string.match($N, '%d+')", "string.gsub('hello', 'l', $N, $P)", "string.gsub($N, '%d', $I)",
-	"string.format('%d %5d %-5i', $I, $I, $I)", "string.format('%x %o %X %u', $C, $C, $C, $C)", "string.format('%c', $C)", "string.format('%s %10.3s', $N, $N)", "string.format('%q', $N)",
-	"string.format('%f %.2f %e', $N, $N, $N)", "string.format('%g %.14g', $N, $N)",
-	"edit(table.insert, $P, $N)", "edit(table.insert, $N)", "(edit(table.remove, $P))", "table.concat({ 1, 2, 3, 4 }, $N, $P, $P)", "unpack({ 1, 2, 3, 4 }, $I, $I)",
-	"math.abs($N)", "math.ceil($N)", "math.floor($N)", "math.sqrt($C)", "math.max($N, $N, $N)", "math.min($N, $N, $N)", "math.fmod($N, $P)", "math.modf($I)", "math.pow($I, $P)",
-	"math.exp($I)", "math.log($P)", "math.log10($P)", "math.sin($I)", "math.cos($I)", "math.tan($I)", "math.atan2($I, $P)", "math.deg($I)", "math.rad($I)", "math.ldexp($N, $I)", "math.frexp($N)",
-	"math.random($P, $I) ~= nil", "$N .. object", "object .. $N .. $N", "$N .. $N .. object",
+	"$N .. ''", "$N .. $N .. $N", "tostring($N)", "table.concat({ $N, $N }, $N)", "-$N", "$N + $N", "$N - $N", "$N * $N", "$N / $N",
+	"$I % $I", "$I ^ $I", "tonumber($N)", "tonumber($C, 16)", "tonumber($P, $I)", "$N == $N", "select($I, 1, 2, 3)", "assert($N, $N)",
+	"loop($I, $I, $I)", "loop($N, $I)", "loop($I, $N, 1e300)", "string.len($N)", "string.upper($N)", "string.lower($N)",
+	"string.reverse($N)", "string.rep($N, $I)", "string.sub('hello world', $I, $I)", "string.sub($N, $I)", "string.byte('hello', $I)",
+	"string.byte('hello', $I, $I)", "string.byte($N)", "string.char($C, $C)", "string.find('hello', 'l', $I)",
+	"string.find($N, $I, 1, true)", "string.match($N, '%d+')", "string.gsub('hello', 'l', $N, $P)", "string.gsub($N, '%d', $I)",
+	"string.format('%d %5d %-5i', $I, $I, $I)", "string.format('%x %o %X %u', $C, $C, $C, $C)", "string.format('%c', $C)",
+	"string.format('%s %10.3s', $N, $N)", "string.format('%q', $N)", "string.format('%f %.2f %e', $N, $N, $N)",
+	"string.format('%g %.14g', $N, $N)", "edit(table.insert, $P, $N)", "edit(table.insert, $N)", "(edit(table.remove, $P))",
+	"table.concat({ 1, 2, 3, 4 }, $N, $P, $P)", "unpack({ 1, 2, 3, 4 }, $I, $I)", "math.abs($N)", "math.ceil($N)", "math.floor($N)",
+	"math.sqrt($C)", "math.max($N, $N, $N)", "math.min($N, $N, $N)", "math.fmod($N, $P)", "math.modf($I)", "math.pow($I, $P)",
+	"math.exp($I)", "math.log($P)", "math.log10($P)", "math.sin($I)", "math.cos($I)", "math.tan($I)", "math.atan2($I, $P)",
+	"math.deg($I)", "math.rad($I)", "math.ldexp($N, $I)", "math.frexp($N)", "math.random($P, $I) ~= nil", "$N .. object",
+	"object .. $N .. $N", "$N .. $N .. object",
 }
 
-// conversionsPrelude is what they use. A number from 1e14 to 2^53 keeps its digits here;
-// -0 is 0, and C says -nan where that is what the processor gives.
+// conversionsPrelude defines the helpers for conversions. The helpers mask three known differences: the station keeps all digits
+// of integers from 1e14 to 2^53, the station prints -0 as 0, and C prints -nan on some CPUs.
 const conversionsPrelude = `local out = {}
 local function text(v)
 	if type(v) == "number" and v % 1 == 0 and v * v >= 1e28 and v * v <= 2^106 then return "large" end
@@ -52,7 +54,7 @@ local function edit(f, ...) local t = { 1, 2, 3 } f(t, ...) return unpack(t) end
 local object = setmetatable({}, { __concat = function(a, b) return type(a) .. text(a) .. type(b) .. text(b) end })
 `
 
-// TestConversionsLikeLua: functions and operators convert as they do in Lua 5.1.
+// TestConversionsLikeLua checks that functions and operators convert their operands as in Lua 5.1.
 func TestConversionsLikeLua(t *testing.T) {
 	random := testenv.Rand(t)
 	const together = 200
@@ -78,7 +80,7 @@ func TestConversionsLikeLua(t *testing.T) {
 	}
 }
 
-// expression draws one of the conversions.
+// expression returns a random conversion with its placeholders filled in.
 func expression(r *rand.Rand) string {
 	e := conversions[r.IntN(len(conversions))]
 	for {
@@ -107,16 +109,18 @@ func expression(r *rand.Rand) string {
 	}
 }
 
-// isPlain leaves out -0 and the large whole numbers, whose texts are others here.
+// isPlain returns false for -0 and large integers, which the station formats differently from Lua 5.1.
 func isPlain(number string) bool {
 	f, err := strconv.ParseFloat(number, 64)
 	return err != nil || f != 0 && (math.Abs(f) < 1e14 || !luavalue.IsWhole(f)) || number == "0"
 }
 
-// oddTexts are numbers of a kind that nobody writes as such, and texts that are none.
-var oddTexts = []string{"", " ", "x", "5x", " 7 ", `\t7\n`, "1 2", "1_0", "1e", "0x", "+5", "+0x10", "-0x10", "--5", "-+5", "0x-5", "1e5.5", "5,5"}
+// oddTexts lists unusual numeric strings, and strings that are not numbers.
+var oddTexts = []string{
+	"", " ", "x", "5x", " 7 ", `\t7\n`, "1 2", "1_0", "1e", "0x", "+5", "+0x10", "-0x10", "--5", "-+5", "0x-5", "1e5.5", "5,5",
+}
 
-// someNumber gives the text of a number.
+// someNumber returns a random number literal.
 func someNumber(r *rand.Rand) string {
 	switch r.IntN(6) {
 	case 0:

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// levels are programs whose function f fails; what they print is compared with Lua 5.1.
+// levels is a program that raises errors at every error level in various contexts, and collects the messages.
 const levels = `
 local function check(v, level)
 	if type(v) ~= "number" then
@@ -78,7 +78,7 @@ end } do
 end
 `
 
-// TestErrorLevels: error(message, level) names the line that it names in Lua 5.1.
+// TestErrorLevels checks that error(message, level) reports the same line as in Lua 5.1.
 func TestErrorLevels(t *testing.T) {
 	theirs := runLua(t, "lua5.1", levels+`io.write(table.concat(out, "\n"))`)
 	r, failed := callSource(t, newFake(), levels+`function GET() return table.concat(out, "\n") end`)
@@ -87,24 +87,24 @@ func TestErrorLevels(t *testing.T) {
 	}
 	lines := strings.Split(strings.ReplaceAll(theirs, "stdin:", "script.lua:"), "\n")
 	if len(lines) < 100 {
-		t.Fatalf("Lua 5.1 says %s", theirs)
+		t.Fatalf("Lua 5.1 printed too few lines: %s", theirs)
 	}
 	for i, ours := range strings.Split(string(r.Body), "\n") {
 		if ours != lines[i] {
-			t.Errorf("%d: got %q, Lua 5.1 has %q", i, ours, lines[i])
+			t.Errorf("%d: got %q, want %q", i, ours, lines[i])
 		}
 	}
 }
 
-// TestMistakesOfLua: the expected texts are those of Lua 5.1.
-func TestMistakesOfLua(t *testing.T) {
+// TestExpectedErrorsMatchLua checks that the expected messages in errorCases are the ones that Lua 5.1 reports.
+func TestExpectedErrorsMatchLua(t *testing.T) {
 	var program strings.Builder
-	for _, m := range mistakes {
+	for _, m := range errorCases {
 		program.WriteString("print((select(2, pcall(function() " + m.body + "\nend)):gsub('^.-:%d+: ', '')))\n")
 	}
 	for i, text := range strings.Split(strings.TrimSpace(runLua(t, "lua5.1", program.String())), "\n") {
-		if text != mistakes[i].message {
-			t.Errorf("%s\n got %s\nwant %s", mistakes[i].body, text, mistakes[i].message)
+		if text != errorCases[i].message {
+			t.Errorf("%s\n got %s\nwant %s", errorCases[i].body, text, errorCases[i].message)
 		}
 	}
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// What these programs find, and what they leave.
+// The prelude, template and epilogue of the generated programs.
 const (
 	lua51Prelude = `local out, runs, steps = {}, {}, 0
 local function show(x)
-	if type(x) == "number" then x = x + 0 end -- no -0, which the station writes as 0
+	if type(x) == "number" then x = x + 0 end -- avoid -0, which the station writes as 0
 	return (type(x) == "table" or type(x) == "function") and type(x) or tostring(x)
 end
 local function put(...)
@@ -31,7 +31,7 @@ local function try(f, ...) return results(pcall(f, ...)) end
 local function num(x) return type(x) == "number" and x < 1e6 and x > -1e6 and x or 1 end
 local function str(x) return type(x) == "string" and #x < 100 and x or "s" end
 local depth = 0
-local function call(f, ...) -- which may call others
+local function call(f, ...) -- limits recursion, because f may call other closures
 	if depth > 2 then return end
 	depth = depth + 1
 	local r = try(f, ...)
@@ -49,8 +49,10 @@ local function stepper(x) return setmetatable({}, { __call = function(self, n, i
 local function ends(t) return t[1], t[3], t[49], t[50], t[51], t[52], t[101], t[102], t.k end
 local arithmetic = function(a, b) return type(a) == "table" and num(a.n) or num(b.n) end
 local vector = { __add = arithmetic, __mod = arithmetic, __unm = arithmetic, __concat = function(a, b) return str(a) .. "+" .. str(b) end,
-	__eq = function(a, b) return a.n == b.n end, __lt = function(a, b) return num(a.n) < num(b.n) end, __le = function(a, b) return num(a.n) end,
-	__call = function(self, ...) return self.n, ... end, __index = function(t, k) return k end, __newindex = function(t, k, v) rawset(t, k, show(v)) end }
+	__eq = function(a, b) return a.n == b.n end, __lt = function(a, b) return num(a.n) < num(b.n) end,
+	__le = function(a, b) return num(a.n) end,
+	__call = function(self, ...) return self.n, ... end, __index = function(t, k) return k end,
+	__newindex = function(t, k, v) rawset(t, k, show(v)) end }
 local function vec(x) return setmetatable({ n = x }, vector) end
 local methods = { get = function(self, x) return x end, two = function(self, x) return x, 2 end,
 	each = function(self, n) n = n or self local i = 0 return function() i = i + 1 if i <= n then return i, i * 2 end end end }
@@ -77,13 +79,14 @@ end
 `
 )
 
-// TestLikeLua: random programs do here what they do in Lua 5.1.
+// TestLikeLua checks that random programs behave as in Lua 5.1.
 func TestLikeLua(t *testing.T) { likeLua(t, "lua5.1", lua51Rules) }
 
-// TestGotoLikeLua: programs with goto do here what they do in Lua 5.2.
+// TestGotoLikeLua checks that random programs with goto behave as in Lua 5.2.
 func TestGotoLikeLua(t *testing.T) { likeLua(t, "lua5.2", gotoRules) }
 
-// likeLua compares what random programs print here and in an interpreter, and shows the shortest that differs.
+// likeLua runs random programs in both a VM and a reference interpreter, and reports the shortest program whose output
+// differs between the two.
 func likeLua(t *testing.T, interpreter string, rules map[byte]rule) {
 	testenv.SkipIfRace(t)
 	number := max(500, randomPrograms)
@@ -98,13 +101,14 @@ func likeLua(t *testing.T, interpreter string, rules map[byte]rule) {
 		}
 		want, got := bothPrint(t, interpreter, lua51Prelude+strings.Join(texts, "")+lua51End)
 		if len(want) != together+1 || len(got) != together+1 {
-			t.Fatalf("%d programs ended here and %d in %s, of\n%s", len(got)-1, len(want)-1, interpreter, strings.Join(texts, ""))
+			t.Fatalf("%d programs finished in the VM and %d in %s:\n%s", len(got)-1, len(want)-1, interpreter, strings.Join(texts, ""))
 		}
 		for i, text := range texts {
 			if want[i] == got[i] {
 				continue
 			}
-			if differ++; differ == 1 || len(text) < len(shortest) {
+			differ++
+			if differ == 1 || len(text) < len(shortest) {
 				shortest, difference = text, fmt.Sprintf(" got %s\nwant %s", got[i], want[i])
 			}
 		}
@@ -114,7 +118,7 @@ func likeLua(t *testing.T, interpreter string, rules map[byte]rule) {
 	}
 }
 
-// runLua returns what a program prints in an interpreter.
+// runLua runs a program in the given interpreter and returns the program's output.
 func runLua(t *testing.T, interpreter, program string) string {
 	t.Helper()
 	path := testenv.Program(t, interpreter)
@@ -127,7 +131,7 @@ func runLua(t *testing.T, interpreter, program string) string {
 	return string(printed)
 }
 
-// bothPrint gives what an interpreter and a VM print for each of the programs in a text.
+// bothPrint runs each program in text in both the reference interpreter and a VM, and returns both sets of output.
 func bothPrint(t *testing.T, interpreter, text string) (theirs, ours []string) {
 	t.Helper()
 	printed := runLua(t, interpreter, text+"io.write(all())")

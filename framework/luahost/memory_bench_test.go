@@ -5,23 +5,23 @@ import (
 	"testing"
 )
 
-// benchmarkBody runs a GET with this body under limits that never end it.
+// benchmarkBody benchmarks a script's GET handler without step or time limits.
 func benchmarkBody(b *testing.B, source string) {
 	l := DefaultLimits()
 	l.Steps, l.Time = 1<<60, 1<<60
 	vm := loadWith(b, source, l)
-	began := processorTime(b)
+	began := cpuTime(b)
 	for b.Loop() {
-		if _, err := vm.Call(b.Context(), &still{}, request("GET")); err != nil {
+		if _, err := vm.Call(b.Context(), &stubObject{}, request("GET")); err != nil {
 			b.Fatal(err)
 		}
 	}
-	b.ReportMetric(float64(processorTime(b)-began)/float64(b.N), "cpu-ns/op")
+	b.ReportMetric(float64(cpuTime(b)-began)/float64(b.N), "cpu-ns/op")
 }
 
-// processorTime is what the process has used, its collector too: the clock
-// tells little on a machine that others use.
-func processorTime(b *testing.B) int64 {
+// cpuTime returns the process's CPU time in nanoseconds, including garbage collection. Wall time is unreliable on a
+// shared machine.
+func cpuTime(b *testing.B) int64 {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		b.Fatal(err)
@@ -29,7 +29,7 @@ func processorTime(b *testing.B) int64 {
 	return u.Utime.Nano() + u.Stime.Nano()
 }
 
-// Each runs its instruction 100,000 times.
+// BenchmarkLoop and the next four benchmarks each run one instruction 100,000 times.
 func BenchmarkLoop(b *testing.B) {
 	benchmarkBody(b, "function GET() local n = 0 for i = 1, 100000 do n = n + i end end")
 }
@@ -50,8 +50,8 @@ func BenchmarkNewTable(b *testing.B) {
 	benchmarkBody(b, "function GET() for i = 1, 100000 do local t = {} t.x = i end end")
 }
 
-// BenchmarkFull computes, and makes garbage, beside values that take three
-// quarters of the memory: what walks cost at worst.
+// BenchmarkFull runs a computation that creates garbage while live values fill three quarters of the memory limit. This is the
+// worst case for memory walks.
 func BenchmarkFull(b *testing.B) {
 	benchmarkBody(b, `local kept = {} for i = 1, 24000 do kept[i] = { name = "n" .. i, at = i + 0.5 } end function HEAD() return kept end
 		function GET() local n = 0 for i = 1, 1000000 do n = n + i end end`)

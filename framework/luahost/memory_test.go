@@ -7,27 +7,26 @@ import (
 	"time"
 )
 
-// inUse gives the bytes of everything alive in this process.
+// inUse returns the size of the process's live heap in bytes.
 func inUse() int64 {
-	runtime.GC() // what a sync.Pool keeps is let go by the first, and freed by the second
+	runtime.GC() // it takes two collections to free the contents of a sync.Pool
 	runtime.GC()
 	var s runtime.MemStats
 	runtime.ReadMemStats(&s)
 	return int64(s.HeapAlloc)
 }
 
-// spacious are the default limits but for the time, so that a slow machine
-// meets the limit of the memory and not that of the clock.
-func spacious() Limits {
+// longTimeLimits returns the default limits with a long time limit, so that a slow machine still hits the memory limit first.
+func longTimeLimits() Limits {
 	l := DefaultLimits()
-	l.Time = 5 * time.Minute // with the race detector, beside other packages, the slowest takes a minute
+	l.Time = 5 * time.Minute // the slowest test takes a minute with -race on a busy machine
 	return l
 }
 
-// big is a JSON text of about n bytes that becomes many small tables.
+// big returns about n bytes of JSON that decodes to many small tables.
 func big(n int) string { return "[" + strings.Repeat("{},", n/3) + "{}]" }
 
-// resident gives what the Go runtime has of the system, and has not given back.
+// resident returns the bytes that the Go runtime has obtained from the operating system and not released.
 func resident() int64 {
 	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(s)

@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// linked compiles a script with modules, name → text.
+// linked compiles and links a script. texts maps module names to their sources.
 func linked(t *testing.T, source string, texts map[string]string) (*Program, error) {
 	t.Helper()
 	all := Modules{}
@@ -28,14 +28,14 @@ func linked(t *testing.T, source string, texts map[string]string) (*Program, err
 
 func TestRequire(t *testing.T) {
 	texts := map[string]string{
-		"text":       "local M = {} function M.shout(s) return s:upper() .. require('util.mark') end return M",
-		"util/mark":  "return '!'",
-		"silent":     "loads = (loads or 0) + 1",
-		"loop":       "return require 'loop'",
-		"broken":     "\nerror('no')",
-		"apart":      "return { n = 0 }",
-		"named":      "return ...",
-		"asks_state": "return state.get('x')",
+		"text":        "local M = {} function M.shout(s) return s:upper() .. require('util.mark') end return M",
+		"util/mark":   "return '!'",
+		"silent":      "loads = (loads or 0) + 1",
+		"loop":        "return require 'loop'",
+		"broken":      "\nerror('no')",
+		"apart":       "return { n = 0 }",
+		"named":       "return ...",
+		"reads_state": "return state.get('x')",
 	}
 	for _, c := range []struct{ source, want string }{
 		{"local text = require 'text' function GET() return text.shout('hi') end", "HI!"},
@@ -48,13 +48,15 @@ func TestRequire(t *testing.T) {
 		{"local function require(n) return n .. n end function GET() return require('x') end", "xx"},
 		{"function require(n) return n .. n end function GET() return require('x') end", "xx"},
 		{"local ok, e = pcall(function() return require 'broken' end) function GET() return e end", "lib/broken.lua:2: no"},
-		{"local ok, e = pcall(function() return require 'loop' end) function GET() return e end", "lib/loop.lua:1: require: the module 'loop' requires itself"},
-		{"local ok, e = pcall(_G.require, 'text') function GET() return e end", "no `require` of the script names the module 'text' in quotes"},
-		{"function GET() local ok, e = pcall(function() return require 'silent' end) return e end", "global 'loads' assigned after the load"},
+		{"local ok, e = pcall(function() return require 'loop' end) function GET() return e end",
+			"lib/loop.lua:1: require: the module 'loop' requires itself"},
+		{"local ok, e = pcall(_G.require, 'text') function GET() return e end", "module 'text' is not linked; call `require` directly"},
+		{"function GET() local ok, e = pcall(function() return require 'silent' end) return e end",
+			"global 'loads' assigned after the script loaded"},
 	} {
 		p, err := linked(t, c.source, texts)
 		if c.want == "" {
-			if !strings.Contains(errs.From(err).Text(), "`require` takes the name of a module in quotes") {
+			if !strings.Contains(errs.From(err).Text(), "`require` must be called with a module name in quotes") {
 				t.Errorf("%s: got %v", c.source, err)
 			}
 			continue
@@ -63,12 +65,12 @@ func TestRequire(t *testing.T) {
 			t.Errorf("%s: %v", c.source, err)
 			continue
 		}
-		vm, err := p.NewVM(quick(), nil)
+		vm, err := p.NewVM(testLimits(), nil)
 		if err != nil {
 			t.Errorf("%s: %v", c.source, err)
 			continue
 		}
-		for range 2 { // warm, too
+		for range 2 { // the second call uses a warm VM
 			r, err := vm.Call(context.Background(), newFake(), request("GET"))
 			if err != nil || !strings.Contains(string(r.Body), c.want) {
 				t.Errorf("%s: got %s, %v; want %s", c.source, r.Body, err, c.want)
@@ -78,28 +80,31 @@ func TestRequire(t *testing.T) {
 	}
 }
 
-// TestRequireRefused has what does not compile, link or load, and the line that says so.
-func TestRequireRefused(t *testing.T) {
-	texts := map[string]string{"broken": "local x\nerror('no')", "lost": "\n\nreturn require 'gone'", "asks": "return state.get('x')", "torn": "x ="}
+// TestRequireErrors checks the error message and line number for modules that fail to compile, link or load.
+func TestRequireErrors(t *testing.T) {
+	texts := map[string]string{
+		"broken": "local x\nerror('no')", "lost": "\n\nreturn require 'gone'", "reads": "return state.get('x')", "torn": "x =",
+	}
 	for source, want := range map[string]string{
-		"\nlocal r = require":                  "script.lua:2: `require` takes the name of a module in quotes, and is no value",
-		"local n = 'x'\nrequire(n)":            "script.lua:2: `require` takes the name",
-		"require('x', 'y')":                    "script.lua:1: `require` takes the name",
-		"require '../secret'":                  "script.lua:1: '../secret' is no name of a module",
-		"require 'a..b'":                       "script.lua:1: 'a..b' is no name of a module",
-		"require ''":                           "script.lua:1: '' is no name of a module",
-		"require 'Text'":                       "script.lua:1: 'Text' is no name of a module",
+		"\nlocal r = require":        "script.lua:2: `require` must be called with a module name in quotes; it cannot be used as a value",
+		"local n = 'x'\nrequire(n)":  "script.lua:2: `require` must be called with a module name",
+		"require('x', 'y')":          "script.lua:1: `require` must be called with a module name",
+		"require '../secret'":        "script.lua:1: '../secret' is not a valid module name",
+		"require 'a..b'":             "script.lua:1: 'a..b' is not a valid module name",
+		"require ''":                 "script.lua:1: '' is not a valid module name",
+		"require 'Text'":             "script.lua:1: 'Text' is not a valid module name",
+		"\nlocal x = require 'gone'": "script.lua:2: there is no module 'gone': expected lib/gone.lua",
+		"require 'lost'":             "lib/lost.lua:3: there is no module 'gone'",
+		"require 'broken'":           "lib/broken.lua:2: no",
+		"require 'torn'":             "lib/torn.lua:1: syntax error",
+		"require 'reads'":            "lib/reads.lua:1: state is not available while the script loads",
+
 		"require '" + strings.Repeat("x", 200): "unterminated string",
-		"\nlocal x = require 'gone'":           "script.lua:2: there is no module 'gone': it would be lib/gone.lua",
-		"require 'lost'":                       "lib/lost.lua:3: there is no module 'gone'",
-		"require 'broken'":                     "lib/broken.lua:2: no",
-		"require 'torn'":                       "lib/torn.lua:1: syntax error",
-		"require 'asks'":                       "lib/asks.lua:1: state is not available while the script loads",
 	} {
 		p, err := linked(t, source, texts)
 		if err == nil {
 			var vm *VM
-			if vm, err = p.NewVM(quick(), nil); err == nil {
+			if vm, err = p.NewVM(testLimits(), nil); err == nil {
 				vm.Close()
 			}
 		}
@@ -110,7 +115,8 @@ func TestRequireRefused(t *testing.T) {
 	if err := CompileModule("x", []byte("local x =\n=")).Err; err == nil || !strings.HasPrefix(errs.From(err).Text(), "lib/x.lua:2: ") {
 		t.Errorf("got %v", err)
 	}
-	if err := CompileModule("x", []byte("events.on(1)")).Err; err == nil || errs.From(err).Text() != "lib/x.lua:1: `events` is not available in this version" {
+	err := CompileModule("x", []byte("events.on(1)")).Err
+	if err == nil || errs.From(err).Text() != "lib/x.lua:1: `events` is not available in this version" {
 		t.Errorf("got %v", err)
 	}
 }
@@ -139,7 +145,7 @@ func TestModulesAreBounded(t *testing.T) {
 	}
 	last := fmt.Sprintf("m%d", storage.MaxUses)
 	all[last] = CompileModule(last, nil)
-	for source, want := range map[string]string{"require 'm1'": "", "require 'm0'": "script.lua: it runs with more than 100 modules"} {
+	for source, want := range map[string]string{"require 'm1'": "", "require 'm0'": "script.lua: the script uses more than 100 modules"} {
 		p, err := Compile([]byte(source))
 		if err != nil {
 			t.Fatal(err)
@@ -150,20 +156,21 @@ func TestModulesAreBounded(t *testing.T) {
 	}
 }
 
-// TestModuleError has an error in a module end a call: its line is the module's.
+// TestModuleError checks that an error raised in a module reports the module's file and line.
 func TestModuleError(t *testing.T) {
 	p, err := linked(t, "local m = require 'm'\nfunction GET() m() end", map[string]string{"m": "return function()\n\nerror('deep') end"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	vm, err := p.NewVM(quick(), nil)
+	vm, err := p.NewVM(testLimits(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer vm.Close()
 	_, err = vm.Call(context.Background(), newFake(), request("GET"))
 	e := errs.From(err)
-	if e.Kind != errs.Script || e.Text() != "lib/m.lua:3: deep" || e.Line != 3 || !strings.Contains(e.Traceback, "script.lua:2") || !strings.Contains(e.Traceback, "lib/m.lua:3") {
+	if e.Kind != errs.Script || e.Text() != "lib/m.lua:3: deep" || e.Line != 3 || !strings.Contains(e.Traceback, "script.lua:2") ||
+		!strings.Contains(e.Traceback, "lib/m.lua:3") {
 		t.Errorf("got %v, line %d\n%s", err, e.Line, e.Traceback)
 	}
 }

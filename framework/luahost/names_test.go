@@ -6,8 +6,8 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// mistakes are functions that fail, each with what Lua 5.1 says of it.
-var mistakes = []struct{ body, message string }{
+// errorCases lists failing function bodies and the error message that Lua 5.1 reports for each.
+var errorCases = []struct{ body, message string }{
 	{"nowhere('x')", "attempt to call global 'nowhere' (a nil value)"},
 	{"local r = nil return r.x", "attempt to index local 'r' (a nil value)"},
 	{"local r = {} return r.user.name", "attempt to index field 'user' (a nil value)"},
@@ -75,22 +75,25 @@ var mistakes = []struct{ body, message string }{
 	{"for i = 1, nil do end", "'for' limit must be a number"},
 	{"for i = 1, 2, {} do end", "'for' step must be a number"},
 	{"pcall(nil) error((select(2, pcall(nil))), 0)", "attempt to call a nil value"},
-	{"local f = coroutine.create(function() local r return r.x end) error(select(2, coroutine.resume(f)), 0)", "attempt to index local 'r' (a nil value)"},
-	{"local f = coroutine.wrap(function() coroutine.yield() nowhere() end) f() error((select(2, pcall(f)):gsub('^.*%d+: ', '')), 0)", "attempt to call global 'nowhere' (a nil value)"},
+	{"local f = coroutine.create(function() local r return r.x end) error(select(2, coroutine.resume(f)), 0)",
+		"attempt to index local 'r' (a nil value)"},
+	{"local f = coroutine.wrap(function() coroutine.yield() nowhere() end) f() error((select(2, pcall(f)):gsub('^.*%d+: ', '')), 0)",
+		"attempt to call global 'nowhere' (a nil value)"},
 	{"return nowhere()", "attempt to call global 'nowhere' (a nil value)"},
 	{"table.sort({ 1, 2 }, function(a, b) return a.x < b.x end)", "attempt to index local 'a' (a number value)"},
 }
 
-// TestErrorsNameTheVariable: a script that fails and one that catches the error learn the same.
+// TestErrorsNameTheVariable checks that an error names the offending variable, whether or not the script catches the error.
 func TestErrorsNameTheVariable(t *testing.T) {
-	for _, m := range mistakes {
+	for _, m := range errorCases {
 		_ = wantError(t, newFake(), "\n"+m.body, errs.Script, m.message)
-		want(t, newFake(), "local ok, e = pcall(function() "+m.body+"\nend) return { ok, (e:gsub('^.*lua:%d+: ', '')) }", `[false,"`+m.message+`"]`)
+		body := "local ok, e = pcall(function() " + m.body + "\nend) return { ok, (e:gsub('^.*lua:%d+: ', '')) }"
+		want(t, newFake(), body, `[false,"`+m.message+`"]`)
 	}
 }
 
-// TestErrorsOfTheScriptStay: what a script raises itself is not explained.
-func TestErrorsOfTheScriptStay(t *testing.T) {
+// TestScriptErrorsAreNotRewritten checks that the message is left unchanged when a script raises an error explicitly.
+func TestScriptErrorsAreNotRewritten(t *testing.T) {
 	for _, text := range []string{"attempt to call a non-function object", "__len undefined", "attempt to compare nil with nil"} {
 		_ = wantError(t, newFake(), "error('"+text+"')", errs.Script, "script.lua:1: "+text)
 	}

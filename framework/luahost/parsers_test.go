@@ -19,9 +19,10 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// The tests in this file check one rule: a parser returns the right value or an error, never a plausible wrong one.
+// The tests in this file check one rule: a parser returns the right value or an error, never a plausible but wrong value.
 
-// parserCase is the arguments of a parser in Lua, and its result as JSON or "error: " and part of the message.
+// parserCase holds a parser's arguments as Lua source, and the expected result. The result is either JSON, or "error: " followed
+// by part of the error message.
 type parserCase struct{ args, want string }
 
 func checkParser(t *testing.T, function string, cases []parserCase) {
@@ -47,7 +48,7 @@ func TestCSVLineEndings(t *testing.T) {
 
 func TestCSVColumns(t *testing.T) {
 	checkParser(t, "csv.parse", []parserCase{
-		{`"name,phone,phone\nAnn,111,\n"`, "error: the first row has the name 'phone' twice"},
+		{`"name,phone,phone\nAnn,111,\n"`, "error: duplicate column name 'phone'"},
 		{`"a,a\n1,2", { header = false }`, `[["a","a"],["1","2"]]`},
 		{`"a,,\n1,,"`, `[{"a":"1"}]`},
 		{`"a,,\n1,2,3"`, "error: line 2: column 2 has a value but no name"},
@@ -91,8 +92,8 @@ func TestCSVEncoding(t *testing.T) {
 		{`"\254\255\0a\0\n\0\235"`, `[{"a":"ë"}]`},
 		{`"\255\254a\0\n\0b"`, "error: line 2: the text is not valid UTF-16"},
 		{`"\255\254\61\216a\0"`, "error: line 1: the text is not valid UTF-16"},
-		{`"a\0,\0b\0"`, "error: save the table as CSV UTF-8"},           // UTF-16 without a byte order mark
-		{`"\255\254\0\0a\0\0\0"`, "error: save the table as CSV UTF-8"}, // UTF-32
+		{`"a\0,\0b\0"`, "error: save the spreadsheet as CSV UTF-8"},           // UTF-16 without a byte order mark
+		{`"\255\254\0\0a\0\0\0"`, "error: save the spreadsheet as CSV UTF-8"}, // UTF-32
 	})
 }
 
@@ -107,7 +108,7 @@ func TestCSVQuotes(t *testing.T) {
 	})
 }
 
-// callWithText calls the script's GET with text as request.text and returns the response body.
+// callWithText calls the script's GET handler with request.text set to text, and returns the response body.
 func callWithText(t *testing.T, vm *VM, text string) []byte {
 	t.Helper()
 	r := request("GET")
@@ -155,7 +156,7 @@ func FuzzCSVParse(f *testing.F) {
 func TestExplicitNilIsAnError(t *testing.T) {
 	calls := []string{"time.iso(%s)", "time.parts(%s)", "time.parts(%s, 'UTC')", "time.format(%s, '%%F')", "schedule.at(%s, 'GET')"}
 	for _, call := range calls {
-		_ = wantError(t, newFake(), fmt.Sprintf(call, "time.parse('05.01.1990')"), errs.Script, "'05.01.1990' is no time")
+		_ = wantError(t, newFake(), fmt.Sprintf(call, "time.parse('05.01.1990')"), errs.Script, "'05.01.1990' is not a valid time")
 		_ = wantError(t, newFake(), fmt.Sprintf(call, "nil"), errs.Script, "expected, got nil")
 	}
 	_ = wantError(t, newFake(), "state.incr('total', tonumber('2,50'))", errs.Script, "number expected, got nil")
@@ -198,8 +199,8 @@ func TestTimeZoneAbbreviations(t *testing.T) {
 
 func TestTimeImpossibleDates(t *testing.T) {
 	checkParser(t, "time.parse", []parserCase{
-		{`"2026-02-29"`, "error: is no time"},
-		{`"31 Apr 2026 10:00 GMT"`, "error: is no time"},
+		{`"2026-02-29"`, "error: is not a valid time"},
+		{`"31 Apr 2026 10:00 GMT"`, "error: is not a valid time"},
 		{`"Tue, 5 Jan 2026 10:00:00 GMT"`, "error: has the wrong weekday: 2026-01-05 is a Monday"},
 		{`"Wednesday, 01-Jan-70 00:00:00 GMT"`, "error: has the wrong weekday"}, // 2070, not 1970
 	})

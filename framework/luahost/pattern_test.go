@@ -15,7 +15,7 @@ import (
 
 func TestPattern(t *testing.T) {
 	for _, c := range []struct{ body, want string }{
-		// What Lua 5.1 has and the library has not, or has otherwise.
+		// Lua 5.1 features that gopher-lua lacks or implements differently.
 		{`return { ("THE (quick) fox"):find("%f[%a]%a+%f[%A]") }`, "[1,3]"},
 		{`return (("the fox"):gsub("%f[%w]%w+", string.upper))`, "THE FOX"},
 		{`return { ("abc"):find("", 3) }`, "[3,2]"},
@@ -30,13 +30,16 @@ func TestPattern(t *testing.T) {
 		{`local next = ("a1b2"):gmatch("(%a)(%d)") local a, b = next() return { a, b, next() }`, `["a","1","b","2"]`},
 		{`return (("\0x\0"):gsub("%z", "0"))`, "0x0"},
 		{`return { ("abc"):byte(), ("abc"):byte(-1), ("abc"):byte(2, 3) }`, "[97,99,98,99]"},
-		{`return { select("#", ("abc"):byte(4)), select("#", (""):byte()), select("#", ("abc"):byte(0)), ("abc"):byte(-9, 1) }`, "[0,0,0,97]"},
-		{`return { ("abc"):sub(2), ("abc"):sub(-2, -2), ("abc"):sub(0, 9), ("abc"):sub(3, 2), ("abc"):sub(-9) }`, `["bc","b","abc","","abc"]`},
+		{`return { select("#", ("abc"):byte(4)), select("#", (""):byte()), select("#", ("abc"):byte(0)), ("abc"):byte(-9, 1) }`,
+			"[0,0,0,97]"},
+		{`return { ("abc"):sub(2), ("abc"):sub(-2, -2), ("abc"):sub(0, 9), ("abc"):sub(3, 2), ("abc"):sub(-9) }`,
+			`["bc","b","abc","","abc"]`},
 		{`return { ("abc"):sub(-math.huge), ("abc"):find("b", -math.huge) }`, `["abc",2,2]`},
-		{`return { ("Größe"):upper(), ("ÉA"):lower(), ("ab"):reverse(), string.char(104, 105), string.char() }`, `["GRÖßE","éa","ba","hi",""]`},
+		{`return { ("Größe"):upper(), ("ÉA"):lower(), ("ab"):reverse(), string.char(104, 105), string.char() }`,
+			`["GRÖßE","éa","ba","hi",""]`},
 		{`return ("\255É\195"):lower() == "\255é\195"`, "true"},
 		{`return ("x"):format() .. ("%5c|%-3c|%c"):format(65, 66, 255):sub(1, 10)`, "x    A|B  |"},
-		// Many matches, long texts.
+		// Many matches, long strings.
 		{`return { #("x"):rep(100000):gsub("x", "yz"), select(2, ("a b "):rep(1000):gsub("%s+", "")) }`, "[200000,2000]"},
 		{`return #("x"):rep(100000):match("^(.-)$")`, "100000"},
 		{`return ("("):rep(32) == ("("):rep(32):match(("("):rep(31) .. "(.)" .. (")"):rep(31) .. "?.*") and 1 or 0`, "0"},
@@ -54,10 +57,12 @@ func TestPatternErrors(t *testing.T) {
 		"[a%": "malformed pattern (missing ']')", "[%]": "malformed pattern (missing ']')", "(a": "unfinished capture",
 		"(": "unfinished capture", "a)": "invalid pattern capture", "(a))": "invalid pattern capture", "%1": "invalid capture index",
 		"%0": "invalid capture index", "(a%1)": "invalid capture index", "(a)%2": "invalid capture index",
-		"%b": "missing arguments to '%b'", "%bx": "missing arguments to '%b'", "%f": "missing '[' after '%f'", "%fa": "missing '[' after '%f'",
-		"%f[a": "malformed pattern (missing ']')", strings.Repeat("()", 33): "too many captures",
+		"%b": "missing arguments to '%b'", "%bx": "missing arguments to '%b'", "%f": "missing '[' after '%f'",
+		"%fa": "missing '[' after '%f'", "%f[a": "malformed pattern (missing ']')", strings.Repeat("()", 33): "too many captures",
 	} {
-		for _, f := range []string{"string.find('', %q)", "string.match('zzz', %q)", "string.gmatch('zzz', %q)", "string.gsub('', %q, '')"} {
+		for _, f := range []string{
+			"string.find('', %q)", "string.match('zzz', %q)", "string.gmatch('zzz', %q)", "string.gsub('', %q, '')",
+		} {
 			_ = wantError(t, newFake(), strings.Replace(f, "%q", literal(pattern), 1), errs.Script, "script.lua:1: ")
 			_ = wantError(t, newFake(), strings.Replace(f, "%q", literal(pattern), 1), errs.Script, text)
 		}
@@ -80,14 +85,14 @@ func TestPatternErrors(t *testing.T) {
 	}
 }
 
-// hostileText runs a body, which must end with the limit that is given, or
-// with code. On a busy machine anything ends late at times: what ends late
-// three times in a row does it by itself.
+// hostileText checks that body fails by hitting the given step or time limit, or with the given error code. A busy machine
+// can delay any run, so the test fails only after three consecutive overruns.
 func hostileText(t *testing.T, body, code string, steps int64, limit time.Duration) {
 	t.Helper()
 	late := testenv.Size(slack, 500*time.Millisecond) // only the soak run may assume an idle machine
 	l, by := DefaultLimits(), "step_limit"
-	if l.Steps, l.Time = steps, limit; limit < time.Second {
+	l.Steps, l.Time = steps, limit
+	if limit < time.Second {
 		by = "time_limit"
 	}
 	for tries := 1; ; tries++ {
@@ -110,9 +115,9 @@ func hostileText(t *testing.T, body, code string, steps int64, limit time.Durati
 	}
 }
 
-// TestPartsAreCopies: a part of a string keeps nothing else of it in memory,
-// and what an iterator keeps is seen by who walks over the values.
-func TestPartsAreCopies(t *testing.T) {
+// TestSubstringsAreCopies checks that a substring does not keep the original string alive, and that memory accounting can see
+// the strings that an iterator retains.
+func TestSubstringsAreCopies(t *testing.T) {
 	vm := load(t, "")
 	vm.StartCall(t.Context(), nil)
 	L, text := vm.State, strings.Repeat("some text ", 1000)
@@ -139,17 +144,17 @@ func TestPartsAreCopies(t *testing.T) {
 		"one byte": run(function("sub"), subject, lua.LNumber(5), lua.LNumber(5)),
 	} {
 		if within(v) {
-			t.Errorf("%s gives %q as a view of its subject", name, v)
+			t.Errorf("%s returned %q, which shares memory with its input", name, v)
 		}
 	}
 	if !within(run(function("sub"), subject, lua.LNumber(1))) {
-		t.Error("the whole of a string was copied")
+		t.Error("sub copied the entire string")
 	}
 }
 
-// TestHostileTextIsCancelled: the kernel ends a call within a match.
-func TestHostileTextIsCancelled(t *testing.T) {
-	vm := loadWith(t, `function GET() pcall(string.find, ("a"):rep(30000), ".-.-.-.-b") end`, endless())
+// TestCancelDuringMatch checks that the kernel can cancel a call in the middle of a pattern match.
+func TestCancelDuringMatch(t *testing.T) {
+	vm := loadWith(t, `function GET() pcall(string.find, ("a"):rep(30000), ".-.-.-.-b") end`, noStepLimit())
 	ctx, cancel := context.WithCancelCause(t.Context())
 	r := request("GET")
 	r.Yield = func() { cancel(errs.New(errs.Busy, "enough", "")) }
@@ -167,17 +172,22 @@ func TestTables(t *testing.T) {
 		{`local t = { 3, 1, 2 } pcall(table.sort, t, error) return t`, "[3,1,2]"},
 		{`local t = { 3, 1, 2 } table.sort(t, function(a, b) table.remove(t) return a < b end) return t`, "[1,2,3]"},
 		{`local t = { 3, 1, 2, 5, 4 } table.sort(t, function(a, b) table.remove(t, 1) return a < b end) return t`, "[1,2,3,4,5]"},
-		{`local t, n = { 5, 4, 3, 2, 1 }, 0 pcall(table.sort, t, function(a, b) n = n + 1 if n > 3 then error("x") end return a < b end) return t`, "[5,4,3,2,1]"},
-		{`local m = { __lt = function(a, b) return a.n < b.n end } local t = {} for i, n in ipairs{ 3, 1, 2 } do t[i] = setmetatable({ n = n }, m) end
+		{`local t, n = { 5, 4, 3, 2, 1 }, 0 pcall(table.sort, t, function(a, b) n = n + 1 if n > 3 then error("x") end ` +
+			`return a < b end) return t`, "[5,4,3,2,1]"},
+		{`local m = { __lt = function(a, b) return a.n < b.n end }
+			local t = {} for i, n in ipairs{ 3, 1, 2 } do t[i] = setmetatable({ n = n }, m) end
 			table.sort(t) return { t[1].n, t[2].n, t[3].n }`, "[1,2,3]"},
 		{`local t = {} for i = 1, 1000 do t[i] = (i * 7919) % 1000 end table.sort(t, function() return true end) return #t`, "1000"},
 		{`local t = { 1, 2, 3 } t[3] = nil return { table.remove(t), #t }`, "[2,1]"},
-		{`local t = { 1, 2, 3 } return { table.remove(t, 1), t[1], t[2], #t, tostring(table.remove(t, 0)), tostring(table.remove(t, 3)), #t }`, `[1,2,3,2,"nil","nil",2]`},
+		{`local t = { 1, 2, 3 } return { table.remove(t, 1), t[1], t[2], #t, tostring(table.remove(t, 0)), ` +
+			`tostring(table.remove(t, 3)), #t }`, `[1,2,3,2,"nil","nil",2]`},
 		{`local t = { 1, 2, 3, 4 } t[4] = nil t[3] = nil table.insert(t, 9) return { #t, t[3] }`, "[3,9]"},
 		{`local t = { 1, 2 } table.insert(t, 1, 0) table.insert(t, 4, 3) return t`, "[0,1,2,3]"},
-		{`local t = { 1, 2, 3 } t[3] = nil return { table.getn(t), table.maxn(t), (unpack(t)), select("#", unpack(t)), select("#", unpack(t, 1, 5)) }`, "[2,2,1,2,5]"},
+		{`local t = { 1, 2, 3 } t[3] = nil return { table.getn(t), table.maxn(t), (unpack(t)), select("#", unpack(t)), select("#", ` +
+			`unpack(t, 1, 5)) }`, "[2,2,1,2,5]"},
 		{`local t, n = { 1, nil, 3, x = 4, y = 5 }, 0 t.x = nil for k, v in pairs(t) do n = n + v end return n`, "9"},
-		{`local t = { 1, 2, 3, x = 4 } local seen = {} for k in pairs(t) do seen[#seen + 1] = tostring(k) t[k] = nil end return { #seen, tostring(next(t)) }`, `[4,"nil"]`},
+		{`local t = { 1, 2, 3, x = 4 } local seen = {} for k in pairs(t) do seen[#seen + 1] = tostring(k) t[k] = nil end ` +
+			`return { #seen, tostring(next(t)) }`, `[4,"nil"]`},
 		{`local t = { [0] = "a", [-1] = "b", [1.5] = "c" } local n = 0 for k, v in pairs(t) do n = n + 1 end return n`, "3"},
 		{`return { select(-1, "a", "b"), select(2, "a", "b"), math.max(1, 5, 3), tostring(next({})) }`, `["b","b",5,"nil"]`},
 	} {
@@ -185,7 +195,7 @@ func TestTables(t *testing.T) {
 	}
 }
 
-// BenchmarkPattern has calls that scripts make, here and in the unmodified library.
+// BenchmarkPattern compares typical pattern calls with those of plain gopher-lua.
 func BenchmarkPattern(b *testing.B) {
 	for _, c := range []struct{ name, body string }{
 		{"find-plain", `return (string.find(text, "lazy", 1, true))`},

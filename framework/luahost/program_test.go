@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestProgramsAreSmall: a station keeps the program of each of its objects.
+// TestProgramsAreSmall checks the size of a compiled program, because a station keeps a compiled program in memory for every object.
 func TestProgramsAreSmall(t *testing.T) {
 	source, err := os.ReadFile("../../scripts/tutorial/03_counter.lua")
 	if err != nil {
@@ -27,8 +27,8 @@ func TestProgramsAreSmall(t *testing.T) {
 	}
 	each := (heap() - before) / len(programs)
 	runtime.KeepAlive(&programs)
-	t.Logf("%d bytes, of %d of source", each, len(source))
+	t.Logf("%d bytes for %d bytes of source", each, len(source))
 	if each > 16<<10 {
-		t.Errorf("a program of %d bytes of source takes %d", len(source), each)
+		t.Errorf("%d bytes of source compile to %d bytes, want at most 16 KiB", len(source), each)
 	}
 }

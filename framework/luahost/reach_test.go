@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// TestYieldAcross: a coroutine cannot be left from within an operator.
+// TestYieldAcross checks that a coroutine cannot yield from inside a metamethod or an iterator.
 func TestYieldAcross(t *testing.T) {
 	for _, body := range []string{
 		"local o = setmetatable({}, { __concat = coroutine.yield }) return o .. 'x'",
@@ -24,10 +24,10 @@ func TestYieldAcross(t *testing.T) {
 		local c = coroutine.wrap(function() local x = g() return x + 1 end) return { c(), c(5) }`, "[1,7]")
 }
 
-// TestManyKeys: a state of many small values is too much as one table.
+// TestManyKeys checks that loading many small state values at once hits the memory limit, while loading a single page does not.
 func TestManyKeys(t *testing.T) {
 	o := newFake()
-	limits := spacious()
+	limits := longTimeLimits()
 	limits.Memory /= 8
 	for i := range 300_000 / 8 {
 		o.state[fmt.Sprintf("%0100d", i)] = "1"
@@ -41,6 +41,6 @@ func TestManyKeys(t *testing.T) {
 	}
 	vm := loadWith(t, "function GET() return #state.list{ limit = 1000 } end", limits)
 	if r, err := vm.Call(t.Context(), o, request("GET")); err != nil || string(r.Body) != "1000" {
-		t.Errorf("a page of them: %s, %v", r.Body, err)
+		t.Errorf("one page: got %s, %v, want 1000", r.Body, err)
 	}
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/dbbasic/station/framework/model/redact"
 )
 
-// Limits of `object.redact`.
+// Limits on `object.redact`.
 const (
 	maxRedactNames  = 100
-	maxRedactLength = 64 // bytes in one name
+	maxRedactLength = 64 // maximum length of a name in bytes
 )
 
 var setsRedact = regexp.MustCompile(`(?im)(\bobject\.|[{,]\s*|^\s*)redact\b[^=\n]*=[^=]`)
 
-// Redact returns the names that the script and its modules list in `object.redact`. The caller must not modify them.
+// Redact returns the names that the script and its modules list in `object.redact`. The caller must not modify the result.
 func (vm *VM) Redact() redact.Names { return vm.session.Redact }
 
 // collectRedact adds the current value of `object.redact` to the masked names. It runs before and after each module and at
@@ -30,7 +30,7 @@ func (vm *VM) collectRedact() error {
 		return compile.Error(vm.program.file, vm.program.lastLine(setsRedact), "`object.redact` "+fmt.Sprintf(format, args...))
 	}
 	const usage = `use a list of field names, such as { "iban", "pin" }`
-	for _, object := range []*lua.LTable{vm.fresh, vm.object()} { // they differ after `object = { … }`
+	for _, object := range []*lua.LTable{vm.fresh, vm.object()} { // these tables differ after `object = { … }`
 		declared := object.RawGetString("redact")
 		if declared == lua.LNil {
 			continue
@@ -50,7 +50,7 @@ func (vm *VM) collectRedact() error {
 				return invalid("contains a name of %d bytes; the limit is %d", len(name), maxRedactLength)
 			case vm.session.Redact.Has(string(name)):
 			case len(vm.session.Redact) == maxRedactNames:
-				return invalid("has more than %d names, including those of modules", maxRedactNames)
+				return invalid("has more than %d names, including those declared in modules", maxRedactNames)
 			default:
 				vm.session.Redact = append(vm.session.Redact, strings.Clone(string(name)))
 			}

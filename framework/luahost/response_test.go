@@ -8,7 +8,7 @@ import (
 
 func TestFetchConvertsCharset(t *testing.T) {
 	f := newFake()
-	_ = fetched(t, f, outgoing.Response{
+	_ = stubFetch(t, f, outgoing.Response{
 		Status: 200,
 		Header: map[string]string{"Content-Type": "application/json; charset=ISO-8859-1"},
 		Body:   outgoing.Plain("[\"M\xfcller\"]"),
@@ -16,10 +16,10 @@ func TestFetchConvertsCharset(t *testing.T) {
 	want(t, f, `local r = http.fetch{ url = "https://a.example" } return { r.json[1], #r.text, #r.body }`, `["Müller",11,10]`)
 }
 
-// TestFetchWithoutBody checks that a script learns of a delivered POST, and that a GET without its body fails.
+// TestFetchWithoutBody checks that if the response body cannot be read, a POST still returns its status, but a GET fails.
 func TestFetchWithoutBody(t *testing.T) {
 	f := newFake()
-	_ = fetched(t, f, outgoing.Response{Status: 201, BodyError: "cut off"})
+	_ = stubFetch(t, f, outgoing.Response{Status: 201, BodyError: "cut off"})
 	want(t, f, `local r = http.fetch{ url = "https://a.example", body = "x" } return { r.status, r.body_error, tostring(r.body) }`,
 		`[201,"cut off","nil"]`)
 	want(t, f, `local r, why = http.fetch{ url = "https://a.example" } return { tostring(r), why }`, `["nil","cut off (status 201)"]`)

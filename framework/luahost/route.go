@@ -18,8 +18,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// find returns the function that handles a request, and reports whether the payload may select an action instead. It
-// consults the routes, and sets at, only if neither a global method function nor an action applies.
+// find returns the function that handles a request, and reports whether the payload may select an action instead. The route
+// table is consulted, and the match is returned as the third result, only if neither a global method function nor an action applies.
 func (vm *VM) find(c *model.Call) (fn *lua.LFunction, acts bool, at routes.Match) {
 	if c.Route == "" || c.Route == "/" {
 		fn, acts = vm.handlers[c.Method], c.Method == "POST" && len(vm.actions) > 0
@@ -33,11 +33,12 @@ func (vm *VM) find(c *model.Call) (fn *lua.LFunction, acts bool, at routes.Match
 	return fn, acts, at
 }
 
-// lets reports whether a visitor may make the call. The kernel has already checked this, but against the previous
-// version if the script was saved while the call was queued.
-func (vm *VM) lets(c *model.Call) bool {
+// allowsVisitor reports whether a visitor may make the call. The kernel has already checked access, but that check used the
+// previous version if a new version of the script was saved while the call was queued.
+func (vm *VM) allowsVisitor(c *model.Call) bool {
 	if vm.public == nil {
-		if vm.public, _ = vm.Access(); vm.public == nil { // an invalid value is reported when the script is saved
+		vm.public, _ = vm.Access() // an invalid value is reported when the script is saved
+		if vm.public == nil {
 			vm.public = routes.Access{}
 		}
 	}
@@ -99,18 +100,18 @@ func (vm *VM) notAllowed(c *model.Call, methods []string) *errs.Error {
 	if !slices.Contains(routes.Methods, method) {
 		method = "this method"
 	}
-	e := errs.New(errs.MethodNotAllowed, "", "%s does not answer %s; it answers %s.%s",
-		what, method, strings.Join(methods, ", "), vm.elsewhere(c))
+	e := errs.New(errs.MethodNotAllowed, "", "%s does not support %s. Allowed methods: %s.%s",
+		what, method, strings.Join(methods, ", "), vm.otherRoutes(c))
 	if slices.Contains(methods, method) {
-		e = errs.New(errs.MethodNotAllowed, "", "The object answers POST with an action only, one of: %s.",
+		e = errs.New(errs.MethodNotAllowed, "", "A POST to this object must specify one of these actions: %s.",
 			textutil.Clip(strings.Join(slices.Sorted(maps.Keys(vm.actions)), ", "), engine.MaxMessage/2))
 	}
 	e.Allow = methods
 	return e
 }
 
-// elsewhere returns a hint that lists the routes with the call's method. Only operators get it.
-func (vm *VM) elsewhere(c *model.Call) string {
+// otherRoutes returns a hint that lists the routes registered for the call's HTTP method. Only operators see the hint.
+func (vm *VM) otherRoutes(c *model.Call) string {
 	var found []string
 	for _, pattern := range vm.session.Routes.Patterns {
 		if c.Caller.Has(id.RoleOperator) && strings.HasPrefix(pattern, c.Method+" ") {
@@ -120,5 +121,5 @@ func (vm *VM) elsewhere(c *model.Call) string {
 	if found == nil {
 		return ""
 	}
-	return " There is " + textutil.Clip(strings.Join(found, ", "), engine.MaxMessage/2) + "."
+	return " Other routes with this method: " + textutil.Clip(strings.Join(found, ", "), engine.MaxMessage/2) + "."
 }

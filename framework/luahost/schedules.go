@@ -31,14 +31,14 @@ func (vm *VM) Schedules() (all []jobs.Schedule, err error) {
 	case !ok, list.MaxN() == 0 && !isEmpty(list):
 		return nil, wrong("`object.schedules` must be a list such as { { every = 60, run = \"check\" } }")
 	case list.MaxN() > maxSchedules:
-		return nil, wrong("`object.schedules` has %d schedules; an object may have %d", list.MaxN(), maxSchedules)
+		return nil, wrong("`object.schedules` has %d schedules; the limit is %d", list.MaxN(), maxSchedules)
 	case !vm.program.mentions("schedules"): // the station searches the source for this word to avoid loading the script
-		return nil, wrong("`object.schedules` must be written in the script itself, not in a module")
+		return nil, wrong("`object.schedules` must be set in the script itself, not in a module")
 	}
 	for i := 1; i <= list.MaxN(); i++ {
 		s, err := vm.schedule(list.RawGetInt(i))
 		if err == nil && slices.ContainsFunc(all, func(other jobs.Schedule) bool { return other.Name() == s.Name() }) {
-			err = errors.New("is there twice")
+			err = errors.New("is a duplicate")
 		}
 		if err != nil {
 			return nil, wrong("`object.schedules[%d]` %s", i, textutil.Clip(err.Error(), engine.MaxMessage))
@@ -50,7 +50,7 @@ func (vm *VM) Schedules() (all []jobs.Schedule, err error) {
 
 var setsSchedules = regexp.MustCompile(`(?im)(\bobject\.|[{,]\s*|^\s*)schedules\b[^=\n]*=[^=]`)
 
-// schedule parses one schedule. The error message completes a sentence that starts with the schedule.
+// schedule parses one schedule. The error message is a sentence fragment; the caller prepends the subject.
 func (vm *VM) schedule(v lua.LValue) (s jobs.Schedule, err error) {
 	t, isTable := v.(*lua.LTable)
 	if !isTable {
@@ -70,12 +70,14 @@ func (vm *VM) schedule(v lua.LValue) (s jobs.Schedule, err error) {
 			s.Run = string(text)
 		default:
 			return s, fmt.Errorf(
-				"has %s = %s; use cron = \"15 3 * * *\" and tz = \"Europe/Berlin\", or every = 60 seconds, and run = \"a_function\"",
+				"has %s = %s; use cron = \"15 3 * * *\" and tz = \"Europe/Berlin\", or every = 60 (in seconds), "+
+					"together with run = \"my_function\"",
 				luavalue.KeyText(k), luavalue.Shown(v))
 		}
 	}
 	if _, isFunction := vm.Globals.RawGetString(s.Run).(*lua.LFunction); !isFunction {
-		return s, fmt.Errorf("has run = %q, which is no global function", textutil.Clip(s.Run, 64))
+		return s, fmt.Errorf("has run = %q, which is not a global function; set run to the function's name in quotes",
+			textutil.Clip(s.Run, 64))
 	}
 	return s, s.Check()
 }

@@ -18,14 +18,15 @@ func TestSchedules(t *testing.T) {
 		t.Errorf("%+v %v %v", all, err, vm.Check())
 	}
 	for source, want := range map[string]string{
-		"object = {\n schedules = 5 }":                                   "script.lua:2: `object.schedules` must be a list such as ",
-		"object = { schedules = { every = 60, run = 'f' } }":             "`object.schedules` must be a list such as ",
-		"object.schedules = { 5 }":                                       "`object.schedules[1]` must be a table such as ",
-		"object.schedules = { { every = 60 } }":                          "`object.schedules[1]` has run = \"\", which is no global function",
-		"object.schedules = { { every = 0.5, run = 'f' } }":              "`object.schedules[1]` has every = 0.5; write seconds from 1 ",
-		"object.schedules = { { evry = 60, run = 'f' } }":                "`object.schedules[1]` has \"evry\" = 60; use cron = ",
-		"object.schedules = { { cron = '61 * * * *', run = 'f' } }":      "`object.schedules[1]` has cron = ",
-		"local s = { every = 9, run = 'f' } object.schedules = { s, s }": "`object.schedules[2]` is there twice",
+		"object = {\n schedules = 5 }":                              "script.lua:2: `object.schedules` must be a list such as ",
+		"object = { schedules = { every = 60, run = 'f' } }":        "`object.schedules` must be a list such as ",
+		"object.schedules = { 5 }":                                  "`object.schedules[1]` must be a table such as ",
+		"object.schedules = { { every = 60 } }":                     "`object.schedules[1]` has run = \"\", which is not a global function",
+		"object.schedules = { { every = 0.5, run = 'f' } }":         "`object.schedules[1]` has every = 0.5; use a number of seconds ",
+		"object.schedules = { { evry = 60, run = 'f' } }":           "`object.schedules[1]` has \"evry\" = 60; use cron = ",
+		"object.schedules = { { cron = '61 * * * *', run = 'f' } }": "`object.schedules[1]` has cron = ",
+
+		"local s = { every = 9, run = 'f' } object.schedules = { s, s }": "`object.schedules[2]` is a duplicate",
 	} {
 		err := load(t, source+"\nfunction f() end").Check()
 		if e := errs.From(err); !errs.Is(err, errs.Source) || !strings.Contains(e.Text(), want) {
@@ -34,17 +35,21 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
-// TestRunJob: the function of a job gets its payload, and knows which job it is.
+// TestRunJob checks that a job's function receives the job's payload and metadata.
 func TestRunJob(t *testing.T) {
 	vm := load(t, `
-		function f(request, call) state.set("got", { request.n, call.job.key, call.job.name, call.job.attempt, call.method, #call.roles }) end`)
+		function f(request, call)
+			state.set("got", { request.n, call.job.key, call.job.name, call.job.attempt, call.method, #call.roles })
+		end`)
 	o := newFake()
-	r := model.Request{Call: model.Call{Method: model.JobMethod, Body: []byte(`{"n":5}`), Job: &model.Job{ID: "id", Name: "name", Run: "f", Due: time.Now(), Attempt: 2}}}
+	job := &model.Job{ID: "id", Name: "name", Run: "f", Due: time.Now(), Attempt: 2}
+	r := model.Request{Call: model.Call{Method: model.JobMethod, Body: []byte(`{"n":5}`), Job: job}}
 	if _, err := vm.Call(t.Context(), o, r); err != nil || o.state["got"] != `[5,"id","name",2,"JOB",0]` {
 		t.Errorf("%s %v", o.state["got"], err)
 	}
 	r.Call.Job.Run = "gone"
-	if _, err := vm.Call(t.Context(), o, r); err == nil || !strings.Contains(err.Error(), `The job "name" cannot run: the script has no global function gone any more.`) {
+	_, err := vm.Call(t.Context(), o, r)
+	if err == nil || !strings.Contains(err.Error(), `The job "name" cannot run: the script no longer has a global function gone.`) {
 		t.Error(err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-func answer(t *testing.T, vm *VM, o model.Object, r model.Request) string {
+func callJSON(t *testing.T, vm *VM, o model.Object, r model.Request) string {
 	t.Helper()
 	res, err := vm.Call(context.Background(), o, r)
 	if err != nil {
@@ -23,7 +23,7 @@ func answer(t *testing.T, vm *VM, o model.Object, r model.Request) string {
 }
 
 func TestHello(t *testing.T) {
-	got := answer(t, loadFile(t, "01_hello.lua"), newFake(), request("GET"))
+	got := callJSON(t, loadFile(t, "01_hello.lua"), newFake(), request("GET"))
 	if want := `{"message":"Hello from tutorial_01_hello on alpha","status":"ok"}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -32,11 +32,11 @@ func TestHello(t *testing.T) {
 func TestHelloWithLogging(t *testing.T) {
 	vm, o := loadFile(t, "02_hello_with_logging.lua"), newFake()
 	r := request("GET")
-	if got, want := answer(t, vm, o, r), `{"message":"Hello, anonymous!","status":"ok"}`; got != want {
+	if got, want := callJSON(t, vm, o, r), `{"message":"Hello, anonymous!","status":"ok"}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	r.Call.Query = []model.Field{{Name: "user_id", Value: "ada"}}
-	if got, want := answer(t, vm, o, r), `{"message":"Hello, ada!","status":"ok"}`; got != want {
+	if got, want := callJSON(t, vm, o, r), `{"message":"Hello, ada!","status":"ok"}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	want := []entry{
@@ -56,7 +56,7 @@ func TestCounter(t *testing.T) {
 		{"POST", `{"count":0,"message":"Counter reset","status":"ok"}`},
 		{"HEAD", `{"count":1,"message":"Counter is at 1","status":"ok"}`},
 	} {
-		if got := answer(t, vm, o, request(step.method)); got != step.want {
+		if got := callJSON(t, vm, o, request(step.method)); got != step.want {
 			t.Errorf("%s: got %s, want %s", step.method, got, step.want)
 		}
 	}

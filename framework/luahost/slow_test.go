@@ -13,13 +13,14 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestPayloadMemory: what a request brings counts before the script begins, and
-// when its parts are read.
+// TestPayloadMemory checks that request data counts toward the memory limit, both before the script starts and when
+// fields of `call` are read.
 func TestPayloadMemory(t *testing.T) {
 	testenv.SkipIfRace(t)
 	var form []model.Field
 	for range 20_000 {
-		form = append(form, model.Field{Name: strings.Repeat("n", 100) + string(rune('a'+len(form)%26)) + strings.Repeat("m", len(form)/26%100), Value: strings.Repeat("v", 2000)})
+		name := strings.Repeat("n", 100) + string(rune('a'+len(form)%26)) + strings.Repeat("m", len(form)/26%100)
+		form = append(form, model.Field{Name: name, Value: strings.Repeat("v", 2000)})
 	}
 	objects := func(n int) model.Call {
 		return model.Call{Type: "application/json", Body: []byte(`{"a":[` + strings.Repeat(`{"b":0},`, n) + "0]}")}
@@ -34,7 +35,7 @@ func TestPayloadMemory(t *testing.T) {
 		"small JSON": {model.Call{Type: "application/json", Body: []byte(big(8 << 10))}, "return #call.json", ""},
 		"form":       {model.Call{Form: form}, "return 1", "too_large"},
 		"query":      {model.Call{Query: form}, "return 1", "too_large"},
-		"less of it": {model.Call{Form: form[:2000]}, "return #call.form[next(request)]", ""},
+		"small form": {model.Call{Form: form[:2000]}, "return #call.form[next(request)]", ""},
 		"body": {model.Call{Type: "text/plain", Body: make([]byte, 20<<20)},
 			"local s = ('x'):rep(15 * 2 ^ 20) return #call.body .. #s", "too_large"},
 		"JSON twice": {objects(30_000), "return #call.json.a", "too_large"},
@@ -43,7 +44,7 @@ func TestPayloadMemory(t *testing.T) {
 		"one body":   {model.Call{Type: "text/plain", Body: make([]byte, 20<<20)}, "return #call.body", ""},
 	} {
 		c.call.Method = "POST"
-		vm := loadWith(t, "function POST(request, call) "+c.body+" end", spacious())
+		vm := loadWith(t, "function POST(request, call) "+c.body+" end", longTimeLimits())
 		_, err := vm.Call(t.Context(), newFake(), model.Request{Call: c.call})
 		if e := errs.From(err); (e == nil) != (c.code == "") || e != nil && e.CodeOf() != c.code {
 			t.Errorf("%s: %v, want %q", name, err, c.code)
@@ -51,7 +52,7 @@ func TestPayloadMemory(t *testing.T) {
 	}
 }
 
-// TestCSVIsBounded: neither long rows nor many of them get around the limits.
+// TestCSVIsBounded checks that neither long rows nor many rows bypass the limits.
 func TestCSVIsBounded(t *testing.T) {
 	for _, c := range []struct{ body, code string }{
 		{"csv.parse((','):rep(4e6))", "memory_limit"},
@@ -69,15 +70,15 @@ func TestCSVIsBounded(t *testing.T) {
 	want(t, newFake(), "return #csv.parse('a,b\\n' .. ('some,text\\n'):rep(20000))", "20000")
 }
 
-// TestPrograms does what FuzzProgram does with a number of random programs. They
-// must be such that all ways to end are met.
+// TestPrograms runs the FuzzProgram checks on random programs. The outcomes must include successful calls, script errors and
+// step limit errors.
 func TestPrograms(t *testing.T) {
 	random := testenv.Rand(t)
-	var n nursery
+	var n childRunner
 	t.Cleanup(n.stop)
 	ended, peak := map[string]int{}, 0
 	for range randomPrograms {
-		r := n.survive(t, write(randomChoices(random)))
+		r := n.mustRun(t, write(randomChoices(random)))
 		for _, run := range r.Runs {
 			ended[run.Code]++
 		}
@@ -86,9 +87,9 @@ func TestPrograms(t *testing.T) {
 	for _, code := range slices.Sorted(maps.Keys(ended)) {
 		t.Logf("%6d %s", ended[code], code)
 	}
-	t.Logf("the child took %d MiB at most", peak>>20)
+	t.Logf("the child peaked at %d MiB", peak>>20)
 	calls := 8 * randomPrograms
-	if ended[""] < calls/4 || ended["script_failed"] < calls/20 || ended["step_limit"] == 0 { // one program in 15 meets that
-		t.Error("the programs end in too few ways")
+	if ended[""] < calls/4 || ended["script_failed"] < calls/20 || ended["step_limit"] == 0 { // about one program in 15 hits the step limit
+		t.Error("the programs do not cover enough outcomes")
 	}
 }

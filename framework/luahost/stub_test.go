@@ -12,17 +12,17 @@ import (
 	"github.com/yuin/gopher-lua/parse"
 )
 
-// parseStub gives the stub as the parser reads it.
+// parseStub returns the syntax tree of the stub.
 func parseStub(t *testing.T) []ast.Stmt {
 	t.Helper()
 	stmts, err := parse.Parse(bytes.NewReader(Stub()), "stub")
 	if err != nil {
-		t.Fatalf("the stub is no Lua: %v", err)
+		t.Fatalf("the stub is not valid Lua: %v", err)
 	}
 	return stmts
 }
 
-// nameOf gives "a.b" of an expression.
+// nameOf returns the dotted name of an expression, such as "a.b".
 func nameOf(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.IdentExpr:
@@ -33,8 +33,7 @@ func nameOf(e ast.Expr) string {
 	return "?"
 }
 
-// TestStubNamesTheFunctions: the stub declares each registered function once,
-// and no other.
+// TestStubNamesTheFunctions checks that the stub declares each registered function once, and no others.
 func TestStubNamesTheFunctions(t *testing.T) {
 	var names []string
 	for _, s := range parseStub(t) {
@@ -48,8 +47,8 @@ func TestStubNamesTheFunctions(t *testing.T) {
 	}
 }
 
-// TestStubNamesTheValues: so it does for the values that are no functions, and
-// for the libraries, which it declares before what is in them.
+// TestStubNamesTheValues checks that the stub declares every value that is not a function, and that each library is declared
+// before its members.
 func TestStubNamesTheValues(t *testing.T) {
 	var got, want []string
 	seen := map[string]bool{}
@@ -64,7 +63,7 @@ func TestStubNamesTheValues(t *testing.T) {
 			e = s.Name.Func
 		}
 		if library, _, ok := strings.Cut(nameOf(e), "."); ok && !seen[library] {
-			t.Errorf("%s stands before its library", nameOf(e))
+			t.Errorf("%s is declared before its library", nameOf(e))
 		}
 	}
 	each(func(name string, v lua.LValue) {

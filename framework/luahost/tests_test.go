@@ -14,8 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// Tests run in the order in which they stand in the script, whatever their
-// names; what is no global function is none.
+// TestTestsAreFound checks that tests are listed in source order, and that only global functions count.
 func TestTestsAreFound(t *testing.T) {
 	vm := load(t, `
 function test_z() end
@@ -30,28 +29,28 @@ function test_() end`)
 		t.Errorf("%v (-want +got):\n%s", err, d)
 	}
 	if got, err := load(t, "function GET() end").Tests(); len(got) > 0 || err != nil {
-		t.Errorf("a script without tests has %q, %v", got, err)
+		t.Errorf("script without tests: got %q, %v", got, err)
 	}
 }
 
-func TestNumberAndNamesOfTestsAreBounded(t *testing.T) {
+func TestTestLimits(t *testing.T) {
 	const many = `for i = 1, %d do _G["test_" .. i] = print end`
 	if got, err := load(t, fmt.Sprintf(many, MaxTests)).Tests(); len(got) != MaxTests || err != nil {
-		t.Errorf("%d tests give %d, %v", MaxTests, len(got), err)
+		t.Errorf("%d tests: got %d, %v", MaxTests, len(got), err)
 	}
 	name := `_G["test_" .. ("x"):rep(%d)] = print`
 	if got, err := load(t, fmt.Sprintf(name, MaxTestName-5)).Tests(); len(got) != 1 || err != nil {
-		t.Errorf("a name of %d bytes gives %q, %v", MaxTestName, got, err)
+		t.Errorf("a name of %d bytes: got %q, %v", MaxTestName, got, err)
 	}
 	for _, source := range []string{fmt.Sprintf(many, MaxTests+1), fmt.Sprintf(name, MaxTestName-4), `_G["test_\255"] = print`} {
 		if got, err := load(t, source).Tests(); errs.From(err).CodeOf() != "test_limit" || !errs.Is(err, errs.Source) {
-			t.Errorf("%s gives %d tests, %v; want test_limit", source, len(got), err)
+			t.Errorf("%s: got %d tests, %v; want test_limit", source, len(got), err)
 		}
 	}
 }
 
-// runTest runs a test with this body in a script with handlers.
-func runTest(t *testing.T, limits Limits, body string) (*fake, bool, string, *errs.Error) {
+// runTest runs a test with the given body in a script that also has handlers.
+func runTest(t *testing.T, limits Limits, body string) (*fakeObject, bool, string, *errs.Error) {
 	t.Helper()
 	vm := loadWith(t, `
 object = { actions = { "act" } }
@@ -76,12 +75,12 @@ func TestOutcomes(t *testing.T) {
 		{`return "skip", "no net"`, "skipped no net"},
 		{`return "skip", 7`, "skipped 7"},
 	} {
-		_, skipped, reason, err := runTest(t, quick(), c.body)
+		_, skipped, reason, err := runTest(t, testLimits(), c.body)
 		if skipped {
 			reason = strings.TrimSpace("skipped " + reason)
 		}
 		if err != nil || reason != c.reason {
-			t.Errorf("%s\n gave %q, %v; want %q", c.body, reason, err, c.reason)
+			t.Errorf("%s\n got %q, %v; want %q", c.body, reason, err, c.reason)
 		}
 	}
 	for _, c := range []struct {
@@ -96,16 +95,16 @@ func TestOutcomes(t *testing.T) {
 		{`error({})`, "script_failed", errs.Script, 9},
 		{`return "skip" .. nil`, "script_failed", errs.Script, 9},
 	} {
-		_, skipped, _, err := runTest(t, quick(), c.body)
+		_, skipped, _, err := runTest(t, testLimits(), c.body)
 		if err == nil || skipped || err.Kind != c.kind || err.CodeOf() != c.code || err.Line != c.line || err.Traceback == "" {
-			t.Errorf("%s\n gave %v, want %s in line %d with a traceback", c.body, err, c.code, c.line)
+			t.Errorf("%s\n got %v, want %s in line %d with a traceback", c.body, err, c.code, c.line)
 		}
 	}
 }
 
-// A `fail` can be caught in the text of a test, and nowhere else: what a test
-// calls behaves as in a call.
-func TestOnlyTheTextOfATestCatchesFail(t *testing.T) {
+// TestOnlyTestBodyCatchesFail checks that only a pcall in the test function itself catches `fail`. The handlers that a
+// test calls behave as in a real call.
+func TestOnlyTestBodyCatchesFail(t *testing.T) {
 	testenv.SkipIfRace(t)
 	for _, body := range []string{
 		`local ok, e = pcall(POST) assert(not ok and e.status == 422 and e.code == "text_required" and e.message == "Send a text.")`,
@@ -118,8 +117,8 @@ func TestOnlyTheTextOfATestCatchesFail(t *testing.T) {
 		`for i = 1, 100 do pcall(POST) end assert(GET({}, call).n == 1)`,
 		`pcall(POST) local ok, e = pcall(function() local x = nil; return x.y end) assert(type(e) == "string")`,
 	} {
-		if _, _, _, err := runTest(t, quick(), body); err != nil {
-			t.Errorf("%s\n gave %v\n%s", body, err, err.Traceback)
+		if _, _, _, err := runTest(t, testLimits(), body); err != nil {
+			t.Errorf("%s\n got %v\n%s", body, err, err.Traceback)
 		}
 	}
 	for body, code := range map[string]string{
@@ -127,29 +126,28 @@ func TestOnlyTheTextOfATestCatchesFail(t *testing.T) {
 		`pcall(POST) while true do end`: "step_limit", `while true do pcall(POST) end`: "step_limit",
 		`pcall(function() while true do end end)`: "step_limit", `pcall(log.info, ("x"):rep(9000))`: "log_message_limit",
 	} {
-		if o, _, _, err := runTest(t, quick(), body); err == nil || err.CodeOf() != code || o.state["survived"] != "" {
-			t.Errorf("%s\n gave %v and the state %v, want %s", body, err, o.state, code)
+		if o, _, _, err := runTest(t, testLimits(), body); err == nil || err.CodeOf() != code || o.state["survived"] != "" {
+			t.Errorf("%s\n got %v and the state %v, want %s", body, err, o.state, code)
 		}
 	}
 	_ = wantError(t, newFake(), `pcall(fail, 400, "nope", "no") return 1`, errs.Refused, "nope")
 }
 
-// A VM that ran a test, however it ended, runs nothing else: in it pcall caught
-// what it must not catch.
-func TestVMOfATestIsSpent(t *testing.T) {
+// TestVMIsSpentAfterTest checks that a VM is never reused after a test, because a pcall in the test may have caught `fail`.
+func TestVMIsSpentAfterTest(t *testing.T) {
 	vm := load(t, `function GET() pcall(fail, 400, "nope", "no") end function test_it() pcall(fail, 400, "nope", "no") end`)
 	if _, _, err := vm.Test(context.Background(), newFake(), request("GET"), "test_it"); err != nil || !vm.Spent() {
 		t.Fatalf("%v, spent %v", err, vm.Spent())
 	}
 	if _, err := vm.Call(context.Background(), newFake(), request("GET")); !errs.Is(err, errs.Internal) {
-		t.Errorf("a call after the test gave %v", err)
+		t.Errorf("call after a test: got %v, want an internal error", err)
 	}
 	if _, _, err := vm.Test(context.Background(), newFake(), request("GET"), "test_it"); !errs.Is(err, errs.Internal) {
-		t.Errorf("a test after the test gave %v", err)
+		t.Errorf("second test: got %v, want an internal error", err)
 	}
 }
 
-// From outside a test is as private as any other function.
+// TestTestsAreNotReachable checks that a request cannot run a test function unless that function is declared as an action.
 func TestTestsAreNotReachable(t *testing.T) {
 	source := `function POST() return "posted" end function test_it() state.set("touched", true) end `
 	r := request("POST")
@@ -162,12 +160,12 @@ func TestTestsAreNotReachable(t *testing.T) {
 	}
 	for _, name := range []string{"POST", "test_none", "print", ""} {
 		if _, _, err := load(t, source).Test(context.Background(), newFake(), r, name); !errs.Is(err, errs.NotFound) {
-			t.Errorf("the test %q gave %v", name, err)
+			t.Errorf("test %q: got %v, want not found", name, err)
 		}
 	}
 }
 
-func TestDeadlineOfATest(t *testing.T) {
+func TestTestTimeLimit(t *testing.T) {
 	l := DefaultLimits()
 	l.Time, l.Steps = 20*time.Millisecond, 1<<60
 	if _, _, _, err := runTest(t, l, `while true do end`); err == nil || err.CodeOf() != "time_limit" {
@@ -195,8 +193,9 @@ func TestPlace(t *testing.T) {
 		"script.lua:3: lib/b: x": {"", 3, "lib/b: x"},
 	} {
 		var got place
-		if got.file, got.line, got.rest = Place(text); got != want {
-			t.Errorf("%q gives %+v, want %+v", text, got, want)
+		got.file, got.line, got.rest = Place(text)
+		if got != want {
+			t.Errorf("Place(%q) = %+v, want %+v", text, got, want)
 		}
 	}
 }

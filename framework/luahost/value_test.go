@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// A value of an operator is stored, or refused, as a script's would be.
+// TestStateValue checks that a value that an operator sets is stored or rejected exactly as if a script had set it.
 func TestStateValue(t *testing.T) {
 	limits := DefaultLimits()
 	limits.Value = 64
@@ -43,18 +43,18 @@ func TestStateValue(t *testing.T) {
 		got, err := StateValue([]byte(c.text), limits)
 		if c.code == "" {
 			if err != nil || string(got) != c.want {
-				t.Errorf("%.60q gives %.100q, %v; want %q", c.text, got, err, c.want)
+				t.Errorf("%.60q: got %.100q, %v; want %q", c.text, got, err, c.want)
 			}
 			continue
 		}
 		e := errs.From(err)
 		if e == nil || e.CodeOf() != c.code || !strings.Contains(e.Text(), c.says) {
-			t.Errorf("%.60q gives %.100q, %v; want %s with %q", c.text, got, err, c.code, c.says)
+			t.Errorf("%.60q: got %.100q, %v; want %s with %q", c.text, got, err, c.code, c.says)
 		}
 	}
 	limits.Value = 1 << 10
 	if _, err := StateValue([]byte(strings.Repeat("[", 200)+strings.Repeat("]", 200)), limits); errs.From(err).CodeOf() != "bad_json" {
-		t.Errorf("200 levels give %v", err)
+		t.Errorf("200 levels: got %v, want bad_json", err)
 	}
 }
 

@@ -8,15 +8,14 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// endless are limits that leave the end of a call to its deadline.
-func endless() Limits {
+// noStepLimit returns limits with no step limit, so that only the deadline ends a call.
+func noStepLimit() Limits {
 	l := DefaultLimits()
 	l.Steps = 1 << 60
 	return l
 }
 
-// TestYield: a call that runs on lets others go first, again and again, and no
-// more often than said.
+// TestYield checks that a long-running call yields repeatedly, but no more than once every 10 ms.
 func TestYield(t *testing.T) {
 	for name, body := range map[string]string{
 		"instructions": "while true do end",
@@ -27,28 +26,29 @@ func TestYield(t *testing.T) {
 		for _, key := range []string{"a", "b", "c"} {
 			o.state[key] = `{"x":1}`
 		}
-		vm, r := loadWith(t, "function GET() "+body+" end", endless()), request("GET")
+		vm, r := loadWith(t, "function GET() "+body+" end", noStepLimit()), request("GET")
 		began := time.Now()
 		last, n := began, 0
 		r.Deadline = began.Add(10 * time.Second)
 		ctx, cancel := context.WithCancelCause(t.Context())
-		r.Yield = func() { // races with nothing: it runs on this goroutine
+		r.Yield = func() { // runs on this goroutine, so there is no data race
 			if ran := time.Since(last); ran < 10*time.Millisecond {
 				t.Errorf("%s: called after %s", name, ran)
 			}
-			if n++; n == 3 {
+			n++
+			if n == 3 {
 				cancel(errs.New(errs.Busy, "enough", ""))
 			}
-			time.Sleep(10 * time.Millisecond) // which does not count as having run
+			time.Sleep(10 * time.Millisecond) // must not count as running time
 			last = time.Now()
 		}
 		if _, err := vm.Call(ctx, o, r); errs.From(err) == nil || errs.From(err).Code != "enough" || n != 3 {
-			t.Errorf("%s: %v after %d times", name, err, n)
+			t.Errorf("%s: got %v after %d yields, want cancellation after 3", name, err, n)
 		}
 	}
 }
 
-// TestYieldNotNeeded: a short call is not asked to wait.
+// TestYieldNotNeeded checks that a short call does not yield.
 func TestYieldNotNeeded(t *testing.T) {
 	vm, r := load(t, "function GET() local n = 0 for i = 1, 2000 do n = n + 1 end return n end"), request("GET")
 	for range 100 {
@@ -64,11 +64,10 @@ func TestYieldNotNeeded(t *testing.T) {
 	}
 }
 
-// TestYieldCountsTowardsTheDeadline: the call ends when Yield returns too late,
-// before another instruction runs.
-func TestYieldCountsTowardsTheDeadline(t *testing.T) {
-	vm, r := loadWith(t, "function GET() while true do end end", endless()), request("GET")
-	r.Deadline = time.Now().Add(time.Second) // in which it is asked, on a busy machine too
+// TestYieldCountsTowardTheDeadline checks that a call ends immediately if Yield returns after the deadline.
+func TestYieldCountsTowardTheDeadline(t *testing.T) {
+	vm, r := loadWith(t, "function GET() while true do end end", noStepLimit()), request("GET")
+	r.Deadline = time.Now().Add(time.Second) // long enough to reach a yield on a busy machine
 	r.Yield = func() {
 		time.Sleep(time.Until(r.Deadline))
 	}
@@ -78,15 +77,16 @@ func TestYieldCountsTowardsTheDeadline(t *testing.T) {
 	}
 }
 
-// TestLoadsYield: a load is asked to wait as a call is; what it waits does not count.
+// TestLoadsYield checks that a script load yields just as a call does, and that the wait does not count toward the load time limit.
 func TestLoadsYield(t *testing.T) {
 	p, err := Compile([]byte("while true do end"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	called, began := 0, time.Now()
-	if _, err := p.NewVM(endless(), func() {
-		if called++; called < 3 {
+	if _, err := p.NewVM(noStepLimit(), func() {
+		called++
+		if called < 3 {
 			time.Sleep(LoadTime * 2 / 5)
 		}
 	}); !errs.Is(err, errs.Source) || errs.From(err).Code != "time_limit" {

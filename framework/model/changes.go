@@ -6,38 +6,38 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// FileChange describes a file that an operator writes to an object or deletes from it.
+// FileChange describes an operator's request to write or delete one of an object's files.
 type FileChange struct {
 	Object    id.Object
 	Name      string // see storage.CheckFileName; an existing file is replaced
 	Type      string // media type (see storage.CheckMediaType), or empty
-	IfMatch   string // required hash of the existing file, Any for any existing file, or empty for no condition
+	IfMatch   string // hash that the existing file must have; Any matches any existing file; empty means no condition
 	IfAbsent  bool   // fail if the file exists
-	RequestID string // for the log; generated if empty
+	RequestID string // recorded in the log; generated if empty
 }
 
 // FolderChange describes a folder of files that an operator writes to an object.
 type FolderChange struct {
 	Object    id.Object
 	Folder    string // prefix of the file names, ending in a slash
-	IfAbsent  bool   // fail if the folder has a file
-	RequestID string // for the log; generated if empty
+	IfAbsent  bool   // fail if the folder contains any files
+	RequestID string // recorded in the log; generated if empty
 }
 
 // Any is the IfMatch value that matches any existing file or value.
 const Any = "*"
 
-// StateQuery selects keys of an object's state in byte order.
+// StateQuery selects keys from an object's state, sorted in byte order.
 type StateQuery struct {
 	Object    id.Object
 	Prefix    string // selects only keys with this prefix
 	After     string // Key of the previous page's last row, or empty for the first page
 	Limit     int    // maximum number of rows; 0 means all
 	Reverse   bool   // lists the keys in descending order
-	Delimiter string // if not empty, keys that contain it after Prefix are counted in groups
+	Delimiter string // if set, keys that contain the delimiter after Prefix are grouped and counted instead of listed
 }
 
-// Group returns the group that a key belongs to, or "" if there is none.
+// Group returns the group that a key belongs to, or "" if the key is not in a group.
 func (q *StateQuery) Group(key string) string {
 	rest, in := strings.CutPrefix(key, q.Prefix)
 	if i := strings.Index(rest, q.Delimiter); in && i >= 0 && q.Delimiter != "" {
@@ -58,9 +58,9 @@ type StateChange struct {
 	Object    id.Object
 	Key       string
 	Value     []byte // one JSON value, stored as a script would store it; ignored for a deletion
-	IfMatch   string // required hash of the existing value, Any for any existing value, or empty for no condition
+	IfMatch   string // hash that the existing value must have; Any matches any existing value; empty means no condition
 	IfAbsent  bool   // fail if the key exists
-	RequestID string // for the log; generated if empty
+	RequestID string // recorded in the log; generated if empty
 }
 
 // Status describes an object's current activity.

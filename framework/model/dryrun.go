@@ -12,19 +12,19 @@ import (
 // DryRunResult is the outcome of a dry run.
 type DryRunResult struct {
 	Call           Call   // the call that ran
-	Version        uint64 // version of the script that ran; a draft has the number that it would get
+	Version        uint64 // version of the script that ran; for a draft, the version number that publishing would assign
 	Result         Result // valid only if Err is nil
 	Err            error
 	PendingRequest *OutgoingRequest // the http.fetch request at which the dry run ended, or nil
 	Took           time.Duration    // excludes the time spent taking snapshots
-	Log            []DryRunEntry    // entries of all called objects, in the order in which their calls ended
+	Log            []DryRunEntry    // log entries from all called objects, in the order in which the calls ended
 	State          []KeyDiff
 	Files          []FileDiff
 	Jobs           []JobDiff
 	Omitted        int // number of changes not listed because of the limits below
-	// ErrorPage renders the draft's `object.error_page`. It is nil without a draft.
+	// ErrorPage renders the draft's `object.error_page`. ErrorPage is nil if the dry run did not use a draft.
 	ErrorPage func(values []Field) ([]byte, error)
-	// Open returns the content of a file that the dry run has seen, starting at an offset.
+	// Open returns a reader for a file that the dry run accessed, starting at the given byte offset.
 	Open func(object id.Object, f *storage.File, from int64) (io.ReadCloser, error)
 }
 
@@ -40,26 +40,26 @@ type DryRunEntry struct {
 	storage.Entry
 }
 
-// KeyDiff is a key whose value would have changed. Values are JSON, or nil if the key does not exist.
+// KeyDiff describes a key whose value would have changed. Values are JSON, or nil if the key does not exist.
 type KeyDiff struct {
 	Object        id.Object
 	Key           string
 	Before, After json.RawMessage
 }
 
-// FileDiff is a file that would have changed.
+// FileDiff describes a file that would have changed.
 type FileDiff struct {
 	Object        id.Object
 	Name          string
 	Before, After *storage.File // nil if the file does not exist
 }
 
-// JobDiff is a job that would have been scheduled or canceled.
+// JobDiff describes a job that would have been scheduled or canceled.
 type JobDiff struct {
 	Object    id.Object
 	Cancelled bool
 	Name      string
-	Action    string // the function that it calls, or what it sends
+	Action    string // the function that the job calls, or a description of what the job sends
 	Due       time.Time
 	Payload   json.RawMessage  // may be nil
 	Sends     *OutgoingRequest // nil if the job sends no request

@@ -6,7 +6,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// JobCall returns the call that runs a job's function. waits becomes Job.Waits.
+// JobCall returns the call that runs a job's function. The waits argument is stored in Job.Waits.
 func JobCall(object id.Object, requestID string, j *jobs.Job, waits func()) Call {
 	return Call{
 		Object:    object,
@@ -20,14 +20,14 @@ func JobCall(object id.Object, requestID string, j *jobs.Job, waits func()) Call
 			Run:         j.Run,
 			Due:         j.Planned(),
 			Attempt:     j.Attempt(),
-			HasResponse: j.Answer != nil,
+			HasResponse: j.Response != nil,
 			Waits:       waits,
 		},
 	}
 }
 
-// StaysScheduled reports whether a run that ended with err does not count as an attempt, because the station could not
-// run the job or does not know the outcome. A run with side effects always counts.
+// StaysScheduled reports whether the job stays scheduled without using up an attempt after a run that ended with err. That is
+// the case if the station could not run the job or does not know the outcome. A run with side effects always counts as an attempt.
 func (j *Job) StaysScheduled(err error) bool {
 	if j.SideEffects {
 		return false

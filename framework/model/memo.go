@@ -13,7 +13,7 @@ type Memo struct {
 	results map[string][]any
 	used    map[string]int // number of results that the current run has received
 
-	// FetchTime is how long all runs of the call together have waited for HTTP responses.
+	// FetchTime is the total time spent waiting for HTTP responses, across all runs of the call.
 	FetchTime time.Duration
 }
 

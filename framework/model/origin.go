@@ -9,8 +9,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// WithOrigin adds the request id and the script's version to the fields of a log entry, which are a JSON object or nil.
-// It replaces fields with these names, so that a script cannot forge them. An empty id and version 0 are omitted.
+// WithOrigin adds the request ID and the script's version to the fields of a log entry, which are a JSON object or nil.
+// It overwrites existing fields with the same names, so that a script cannot forge them. An empty ID and version 0 are omitted.
 func WithOrigin(fields []byte, requestID string, version uint64) ([]byte, error) {
 	if requestID == "" && version == 0 {
 		return fields, nil
@@ -21,7 +21,7 @@ func WithOrigin(fields []byte, requestID string, version uint64) ([]byte, error)
 	}
 	b := make([]byte, 0, len(fields)+len(requestID)+64)
 	if requestID != "" {
-		b = strconv.AppendQuote(append(b, `,"request_id":`...), requestID) // Go and JSON quote a valid id alike
+		b = strconv.AppendQuote(append(b, `,"request_id":`...), requestID) // Go and JSON quote a valid ID the same way
 	}
 	if version > 0 {
 		b = strconv.AppendUint(append(b, `,"`+storage.VersionField+`":`...), version, 10)
@@ -39,13 +39,13 @@ func withoutOrigin(fields []byte) ([]byte, error) {
 	}
 	var all map[string]json.RawMessage
 	if err := json.Unmarshal(fields, &all); err != nil {
-		return nil, errs.Wrap(errs.Internal, "model.WithOrigin", err, "The fields of a log entry are not a JSON object.")
+		return nil, errs.Wrap(errs.Internal, "model.WithOrigin", err, "A log entry's fields are not a JSON object.")
 	}
 	delete(all, "request_id")
 	delete(all, storage.VersionField)
 	cleaned, err := json.Marshal(all)
 	if err != nil {
-		return nil, errs.Wrap(errs.Internal, "model.WithOrigin", err, "The fields of a log entry cannot be encoded.")
+		return nil, errs.Wrap(errs.Internal, "model.WithOrigin", err, "A log entry's fields cannot be encoded.")
 	}
 	return cleaned, nil
 }

@@ -12,7 +12,7 @@ type FileLister interface {
 	Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error)
 }
 
-// AllFiles returns the metadata of all files of an object, including tombstones.
+// AllFiles returns metadata for all of an object's files, including tombstones.
 func AllFiles(ctx context.Context, store FileLister, object id.Object) (all []storage.File, err error) {
 	q := storage.FilesQuery{Object: object, Limit: storage.MaxPage, Tombstones: true}
 	for {
@@ -33,7 +33,7 @@ type VersionLister interface {
 	Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error)
 }
 
-// EachVersion calls visit for the versions of an object, newest first and without their text, until visit returns true.
+// EachVersion calls visit for each of an object's versions, newest first, until visit returns true. The source text is omitted.
 func EachVersion(ctx context.Context, store VersionLister, object id.Object, visit func(*storage.Version) (stop bool)) error {
 	q := storage.VersionsQuery{Object: object, Limit: storage.MaxPage}
 	for {

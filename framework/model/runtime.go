@@ -11,13 +11,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Object is the transaction in which a script runs: the kernel implements it, and the script runtime calls it from the
-// goroutine that runs the call.
+// Object is the transaction in which a script runs. The kernel implements this interface, and the script runtime calls its
+// methods from the goroutine that runs the call.
 //
-// An error ends the call, and the script cannot catch it, unless the method says otherwise. Methods that take a context
-// may wait for storage until the context ends. A yield function ends the call by panicking.
+// Unless a method is documented otherwise, an error aborts the call and the script cannot catch the error. Methods that take a
+// context may wait for storage until the context is done. A yield function can abort the call by panicking.
 type Object interface {
-	// Get returns the value of a key as canonical JSON. The caller must not modify it.
+	// Get returns the value of a key as canonical JSON. The caller must not modify the value.
 	Get(key string) (value []byte, ok bool)
 
 	// Set stages a value, which must be canonical JSON, and takes ownership of it. It returns errs.Limit if the staged
@@ -27,8 +27,8 @@ type Object interface {
 	// Delete stages the removal of a key. The key need not exist.
 	Delete(key string) error
 
-	// Range calls yield for the keys with a prefix, including staged ones, in byte order or its reverse. It starts after
-	// the key after, if that is not empty, and stops when yield returns false. yield must not change the state.
+	// Range calls yield for the keys with the given prefix, including staged ones, in ascending or descending byte order. If
+	// after is not empty, Range resumes past that key. It stops when yield returns false. yield must not change the state.
 	Range(prefix, after string, reverse bool, yield func(key string, value []byte) bool)
 
 	// Log stages a log entry and takes ownership of fields, which is a JSON object or nil.
@@ -41,18 +41,18 @@ type Object interface {
 	// and none of this one. An invalid query returns errs.Invalid, which the script may catch.
 	Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error)
 
-	// Invoke calls another object, in a transaction of its own, and waits until the result is durable or c.Deadline has
+	// Invoke calls another object, in a separate transaction, and waits until the result is durable or c.Deadline has
 	// passed. The caller sets Object, Station, Method, Path, Type, Body and Deadline; Invoke adds the identity and the
 	// call chain. The script receives errors as values, except ErrRetry, which ends the call.
 	Invoke(c Call) (Result, error)
 
-	// InService returns the ids of the objects in service that have a prefix, in byte order.
+	// InService returns the IDs of the objects in service that start with prefix, in byte order.
 	InService(prefix string) []id.Object
 
 	// Exists reports whether an object is in service.
 	Exists(name id.Object) bool
 
-	// File returns the metadata of a file, which may be a staged one.
+	// File returns a file's metadata. Staged files are included.
 	File(ctx context.Context, name string) (f storage.File, ok bool, err error)
 
 	// EachFile calls yield for the files in the byte order of their names, until yield returns false. yield must not
@@ -66,25 +66,25 @@ type Object interface {
 	// their limits.
 	PutFile(ctx context.Context, name, media, data string) (storage.File, error)
 
-	// PutUpload stages a file with the content of one of the call's uploads. An upload may become several files. Errors
-	// are those of PutFile, and errs.Unavailable if the upload has expired.
+	// PutUpload stages a file with the content of one of the call's uploads. One upload can be stored as several files. The errors
+	// are the same as for PutFile, plus errs.Unavailable if the upload has expired.
 	PutUpload(ctx context.Context, name, media string, u Uploaded) (storage.File, error)
 
 	// DeleteFile stages the removal of a file. The file need not exist.
 	DeleteFile(ctx context.Context, name string) error
 
-	// Schedule stages a job. It replaces a waiting or failed job with the same name. Errors are those of Set.
+	// Schedule stages a job. It replaces a waiting or failed job with the same name. It returns the same errors as Set.
 	Schedule(j jobs.Job) error
 
-	// Cancel stages the removal of the waiting or failed job with a name, and reports whether there is one.
+	// Cancel stages the removal of the waiting or failed job with the given name, and reports whether such a job exists.
 	Cancel(name string) (found bool, err error)
 
 	// LockForWrite takes the object's write lock for the rest of the call, waiting for it until the call's deadline. It
 	// returns ErrRetry if the object has changed since the call began.
 	LockForWrite() error
 
-	// Fetch sends a request and waits for the response; a failure to get one is in Response.Error. Other calls run
-	// meanwhile. With r.SideEffects, which requires LockForWrite, the call is never rerun afterwards.
+	// Fetch sends a request and waits for the response. If no response arrives, Response.Error gives the reason. Other calls can run
+	// during the wait. If r.SideEffects is set, which requires LockForWrite, the call is never rerun afterward.
 	Fetch(ctx context.Context, r *outgoing.Request) (outgoing.Response, error)
 }
 
@@ -93,16 +93,16 @@ type Request struct {
 	Call     Call
 	Station  id.Station // the station that runs the call
 	Version  uint64     // the script's version
-	Deadline time.Time  // zero leaves only the runtime's own time limit
+	Deadline time.Time  // if zero, only the runtime's own time limit applies
 
 	// Yield, if not nil, is called on the call's goroutine after every 10 ms of computation, so that the kernel can run
-	// other calls first. The time counts toward the deadline. The runtime may call it in the middle of Object.Range.
-	// It must not panic or use the VM.
+	// other calls first. Time spent in Yield counts toward the deadline. The runtime may call Yield in the middle of Object.Range.
+	// Yield must not panic or use the VM.
 	Yield func()
 
-	// Wait, if not nil, runs work that blocks, or that takes long without using the VM, on the call's goroutine. The
-	// kernel may run other calls meanwhile. The time counts toward the deadline. An error means that work did not run,
-	// and ends the call.
+	// Wait, if not nil, runs the work function on the call's goroutine. Use it for work that blocks, or that takes a long time
+	// without using the VM. The kernel may run other calls in the meantime. Time spent in Wait counts toward the deadline. An error
+	// means that the function did not run, and aborts the call.
 	Wait func(work func()) error
 
 	// Memo, if not nil, holds the results that earlier runs of the call obtained.
@@ -113,7 +113,7 @@ type Request struct {
 }
 
 // ErrRetry ends a call whose snapshot is stale. The kernel then runs the call again from the start.
-var ErrRetry = errs.New(errs.Unavailable, "", "The object has changed since the call began, and the call runs again.")
+var ErrRetry = errs.New(errs.Unavailable, "", "The object changed during the call, so the call will be retried.")
 
-// SmallVM is the size in bytes up to which a VM does not count toward the memory budget of all scripts.
+// SmallVM is the size in bytes up to which a VM does not count toward the memory budget shared by all scripts.
 const SmallVM = 1 << 20

@@ -13,12 +13,12 @@ import (
 // Redaction holds the redaction rules that an object's script declares.
 type Redaction struct {
 	Names   redact.Names  // masked in addition to the built-in names
-	Routes  *routes.Table // names the path parameters; nil if the script does not load
+	Routes  *routes.Table // provides the path parameter names; nil if the script fails to load
 	Unknown bool          // the script did not load in time
 }
 
-// Calls returns the recent calls of an object that runs here, redacted and newest first. A requestID that is not empty selects
-// the calls with that request ID or call ID.
+// Calls returns the recent calls to an object on this station, redacted and newest first. If requestID is not empty, it returns
+// only the calls with that request ID or call ID.
 func (v *Views) Calls(ctx context.Context, object id.Object, requestID string) ([]recorder.EndedCall, error) {
 	calls, err := v.Monitor.RecentCalls(object, requestID)
 	if err != nil {

@@ -7,13 +7,15 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// TestPathsOfEarlierRoutes: the secret in a path stays hidden if a later version of the script has no such route.
-func TestPathsOfEarlierRoutes(t *testing.T) {
+// TestRedactionAfterRouteChange checks that a secret in a path stays masked if a later version of the script has no such
+// route.
+func TestRedactionAfterRouteChange(t *testing.T) {
 	const script = `route("GET /%s/{token}", function() error("no") end) route("GET /help", function() return "?" end)`
-	b := newBench(t, "a.lua", fmt.Sprintf(script, "reset"))
+	b := newFixture(t, "a.lua", fmt.Sprintf(script, "reset"))
 	for _, path := range []string{"/reset/hunter%202", "/help"} { // the first one fails
 		_, _ = b.Kernel.Invoke(t.Context(), model.Call{
-			Object: "a", Method: "GET", Path: path, Route: path, Caller: operator, Header: []model.Field{{Name: "Referer", Value: "http://a.example" + path}},
+			Object: "a", Method: "GET", Path: path, Route: path, Caller: operator,
+			Header: []model.Field{{Name: "Referer", Value: "http://a.example" + path}},
 		})
 	}
 	want := func(paths ...string) {
@@ -31,9 +33,9 @@ func TestPathsOfEarlierRoutes(t *testing.T) {
 	want("/help", "/reset/…")
 }
 
-// TestTokenInFirstSegment checks that an unmatched path loses its first segment, too, if a route has a token there.
+// TestTokenInFirstSegment checks that the first segment of an unmatched path is masked too if a route has a token there.
 func TestTokenInFirstSegment(t *testing.T) {
-	b := newBench(t, "a.lua", `route("GET /{token}/edit", "form")`)
+	b := newFixture(t, "a.lua", `route("GET /{token}/edit", "form")`)
 	for path, want := range map[string]string{"/sesame/edit": "/…/edit", "/sesame/edit/": "/…", "/": "/"} {
 		got := b.Views.RedactedPath(t.Context(), "a", "GET", path)
 		if got != want {

@@ -18,9 +18,9 @@ import (
 
 // ChangesQuery requests the changes after a cursor.
 type ChangesQuery struct {
-	Cursor  string             // Next of an earlier response; empty to start now
-	Objects []id.Object        // objects whose data changes are wanted; for others, only version, home and existence
-	Logs    *storage.LogsQuery // filters the log entries of Objects (all if empty) by Levels, Text and Fields; nil for none
+	Cursor  string             // the Next field of an earlier response; empty to start from now
+	Objects []id.Object        // objects whose data changes are wanted; for others, only version, home and existence changes
+	Logs    *storage.LogsQuery // filters the logs of Objects (all objects if empty) by Levels, Text and Fields; nil omits logs
 	Wait    time.Duration      // how long to wait for a change; 0 returns immediately
 }
 
@@ -43,7 +43,7 @@ type ChangedObject struct {
 	Gone         bool       // the object was deleted or taken out of service
 }
 
-// ChangedKey is a change to a state key. Value is omitted if it is large.
+// ChangedKey is a change to a state key. Large values are omitted.
 type ChangedKey struct {
 	Object id.Object
 	storage.StateChange
@@ -55,14 +55,14 @@ type ChangedFile struct {
 	storage.File
 }
 
-// Approximate limits on one response of Changes.
+// Approximate limits on a single Changes response.
 const (
 	maxChanges     = storage.MaxPage
 	maxChangeBytes = 256 << 10
 )
 
-// logOverlap is how far before its cursor a client may have missed log entries. An entry carries the time at which it was written,
-// but is published only when its call has ended and, in a cluster, has been replicated.
+// logOverlap is how far before the cursor's time a client might have missed log entries. An entry is timestamped when it is written,
+// but is published only after its call has finished and, in a cluster, the commit has been replicated.
 const logOverlap = time.Minute
 
 // cursor is a client's position in the change feed.
@@ -81,13 +81,13 @@ func parseCursor(s string) (m cursor, err error) {
 	station, rest, _ := strings.Cut(s, ".")
 	m.station = id.Station(station)
 	if _, err := fmt.Sscanf(rest, "%d.%d.%d", &m.started, &m.change, &m.time); err != nil || m.String() != s {
-		return m, errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of changes.", textutil.Clip(s, 64))
+		return m, errs.New(errs.Invalid, "bad_cursor", "%q is not a valid change feed cursor.", textutil.Clip(s, 64))
 	}
 	return m, nil
 }
 
-// Changes returns the changes after a cursor, on all stations, and waits for one if there is none. It returns only the last
-// change of each key. Errors: errs.Invalid (bad_cursor).
+// Changes returns the changes made on any station after a cursor. If there are none yet, it waits for one. Only the last change
+// to each key is included. An invalid cursor results in errs.Invalid (bad_cursor).
 func (v *Views) Changes(ctx context.Context, q ChangesQuery) (Changes, error) {
 	last := v.Monitor.Changes.Follow()
 	var at cursor
@@ -119,7 +119,7 @@ func (v *Views) Changes(ctx context.Context, q ChangesQuery) (Changes, error) {
 		case <-page.More:
 		case <-time.After(left):
 		case <-ctx.Done():
-			return c, errs.Wrap(errs.Timeout, "observe.Changes", context.Cause(ctx), "Nothing has changed in time.")
+			return c, errs.Wrap(errs.Timeout, "observe.Changes", context.Cause(ctx), "The request timed out while waiting for changes.")
 		}
 	}
 }
@@ -149,7 +149,7 @@ func (v *Views) filterChanges(q *ChangesQuery, all []changefeed.Change) (c Chang
 				c.Objects = append(c.Objects, o)
 			}
 		case changefeed.Entry:
-			if filter != nil && (named || len(q.Objects) == 0) && filter.Takes(change.Entry) {
+			if filter != nil && (named || len(q.Objects) == 0) && filter.Match(change.Entry) {
 				c.Entries = append(c.Entries, logs.Entry{Object: change.Object, Entry: *change.Entry})
 			}
 		case changefeed.Key:

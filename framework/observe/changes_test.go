@@ -23,22 +23,22 @@ function DELETE(r) state.delete(r.key) end
 function PUT(r) files.put(r.name, "text") schedule.after(1000, "later", {}) end
 function later() end`
 
-// watcher follows changes, as a client does that comes back with the last cursor.
+// watcher follows the change feed like a client that polls with its last cursor.
 type watcher struct {
-	*bench
+	*fixture
 	observe.ChangesQuery
 	missed  int
 	entries []string
 }
 
-func (b *bench) watch(objects ...id.Object) *watcher {
-	w := &watcher{bench: b, ChangesQuery: observe.ChangesQuery{Objects: objects, Logs: &storage.LogsQuery{Limit: 7}}}
-	w.look()
+func (b *fixture) watch(objects ...id.Object) *watcher {
+	w := &watcher{fixture: b, ChangesQuery: observe.ChangesQuery{Objects: objects, Logs: &storage.LogsQuery{Limit: 7}}}
+	w.poll()
 	return w
 }
 
-// look gives what has changed, in words.
-func (w *watcher) look() string {
+// poll fetches the next changes and describes them.
+func (w *watcher) poll() string {
 	w.t.Helper()
 	c, err := w.Views.Changes(w.t.Context(), w.ChangesQuery)
 	w.must(err)
@@ -74,12 +74,12 @@ func (w *watcher) look() string {
 
 func (w *watcher) want(want string) {
 	w.t.Helper()
-	if got := w.look(); got != want {
+	if got := w.poll(); got != want {
 		w.t.Fatalf("got %q, want %q", got, want)
 	}
 }
 
-func (b *bench) call(object id.Object, method string, query ...string) {
+func (b *fixture) call(object id.Object, method string, query ...string) {
 	b.t.Helper()
 	c := model.Call{Object: object, Method: method, Caller: operator}
 	for i := 0; i < len(query); i += 2 {
@@ -89,10 +89,10 @@ func (b *bench) call(object id.Object, method string, query ...string) {
 	b.must(err)
 }
 
-// TestChanges: who follows changes hears of each kind, of data only for the objects that he has named, and nothing of the
-// station's own keys.
+// TestChanges checks that a follower receives every kind of change, that data changes are limited to the requested objects, and
+// that reserved keys are never included.
 func TestChanges(t *testing.T) {
-	b := newBench(t, "a.lua", changing, "b.lua", changing)
+	b := newFixture(t, "a.lua", changing, "b.lua", changing)
 	w := b.watch("a")
 	w.want("")
 	b.call("a", "POST", "key", "k", "value", "1")
@@ -109,65 +109,65 @@ func TestChanges(t *testing.T) {
 	b.must(b.put("b", changing+" -- 2"))
 	b.must(b.put("c", changing))
 	w.want("b is version 2 at s1, c is version 1 at s1")
-	b.must(b.kill("b"))
+	b.must(b.delete("b"))
 	w.want("b is gone")
 	w.Objects = nil
 	b.call("c", "POST", "key", "k", "value", "1", "text", "c too")
 	w.want("c: c too")
 	w.Logs = &storage.LogsQuery{Limit: 7, Text: "ERR"}
-	b.must(b.say("a", "fine"))
-	b.must(b.say("a", "an err"))
+	b.must(b.logMessage("a", "fine"))
+	b.must(b.logMessage("a", "an err"))
 	w.want("a: an err")
 	w.Cursor = "x"
 	if _, err := b.Views.Changes(t.Context(), w.ChangesQuery); !errs.Is(err, errs.Invalid) {
-		t.Errorf("a cursor that is none gave %v", err)
+		t.Errorf("invalid cursor: got %v, want Invalid", err)
 	}
 }
 
-// TestChangesWait: who waits hears of a change at once.
+// TestChangesWait checks that a waiting follower receives a change immediately.
 func TestChangesWait(t *testing.T) {
-	b := newBench(t, "a.lua", changing)
+	b := newFixture(t, "a.lua", changing)
 	w := b.watch()
 	w.Wait = testenv.Patience
-	began, heard := time.Now(), make(chan string)
-	go func() { heard <- w.look() }()
+	began, received := time.Now(), make(chan string)
+	go func() { received <- w.poll() }()
 	select {
-	case got := <-heard:
-		t.Fatalf("got %q though nothing has changed", got)
+	case got := <-received:
+		t.Fatalf("got %q before any change", got)
 	case <-time.After(20 * time.Millisecond):
 	}
-	b.must(b.say("a", "now"))
-	if got := <-heard; got != "a: now" || time.Since(began) > testenv.Patience/2 {
+	b.must(b.logMessage("a", "now"))
+	if got := <-received; got != "a: now" || time.Since(began) > testenv.Patience/2 {
 		t.Errorf("got %q after %v", got, time.Since(began))
 	}
 }
 
-// TestChangesAfterRestart: whoever comes back after a restart, or too late, is told that he has missed something, and since when log
-// entries may be among that.
+// TestChangesAfterRestart checks what happens when a follower reconnects after a station restart or with an expired cursor. The
+// response must report that changes were missed, and the earliest time at which log entries might be missing.
 func TestChangesAfterRestart(t *testing.T) {
-	b := newBench(t, "a.lua", changing, "b.lua", changing)
+	b := newFixture(t, "a.lua", changing, "b.lua", changing)
 	w := b.watch()
-	b.must(b.say("a", "1"))
+	b.must(b.logMessage("a", "1"))
 	w.want("a: 1")
 	left := time.Now()
 	missed := func(what string) {
 		t.Helper()
-		b.must(b.say("b", what))
+		b.must(b.logMessage("b", what))
 		c, err := b.Views.Changes(t.Context(), w.ChangesQuery)
 		b.must(err)
 		if early := left.Sub(c.Since); !c.Missed || early < observe.LogOverlap-time.Minute/2 || early > observe.LogOverlap+time.Minute {
-			t.Errorf("%s he gets %+v, and left at %v", what, c, left)
+			t.Errorf("%s: got %+v; the follower left at %v", what, c, left)
 		}
 		w.Cursor = c.Next
 		w.want("")
-		b.must(b.say("b", "2"))
+		b.must(b.logMessage("b", "2"))
 		w.want("b: 2")
 		left = time.Now()
 	}
 	b.restart()
 	missed("after a restart")
 	b.Monitor.Changes.Forget()
-	missed("if something is not known")
+	missed("after Forget")
 	earlier, err := observe.Backdate(w.Cursor, 3600)
 	b.must(err)
 	left = left.Add(-time.Hour)

@@ -7,7 +7,7 @@ const (
 
 var ErrorReason = (*Views).errorReason
 
-// Backdate returns a cursor that was issued some seconds earlier.
+// Backdate returns the cursor as if it had been issued the given number of seconds earlier.
 func Backdate(text string, seconds int64) (string, error) {
 	c, err := parseCursor(text)
 	c.time -= seconds

@@ -23,19 +23,19 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// bench is a kernel without plugins, whose storage in memory outlives a restart.
-type bench struct {
+// fixture is a station without plugins, whose in-memory storage survives a restart.
+type fixture struct {
 	*server.Server
 	t      *testing.T
-	dir    string // of the scripts
+	dir    string // the scripts folder
 	memory *storagetest.Memory
-	down   atomic.Bool          // storage takes no changes
-	before atomic.Pointer[hook] // of each batch of commits, see storagetest.Memory.OnCommit
+	down   atomic.Bool          // storage rejects changes
+	before atomic.Pointer[hook] // called before each commit batch; see storagetest.Memory.OnCommit
 }
 
 type hook func([]storage.Commit) error
 
-func (b *bench) hook(_ context.Context, batch []storage.Commit) error {
+func (b *fixture) hook(_ context.Context, batch []storage.Commit) error {
 	if f := b.before.Load(); f != nil {
 		return (*f)(batch)
 	}
@@ -44,7 +44,7 @@ func (b *bench) hook(_ context.Context, batch []storage.Commit) error {
 
 type store struct {
 	*storagetest.Queued
-	b *bench
+	b *fixture
 }
 
 func (s store) Up() bool { return !s.b.down.Load() }
@@ -56,21 +56,22 @@ func (noPlugins) Reports(context.Context) []pluginhost.Report { return nil }
 
 var operator = id.Caller{Roles: []string{id.RoleOperator}}
 
-// newBench gives a folder with scripts, given as path and text, and starts.
-func newBench(t *testing.T, files ...string) *bench {
+// newFixture starts a station with the given scripts, passed as alternating paths and sources.
+func newFixture(t *testing.T, files ...string) *fixture {
 	t.Helper()
-	b := &bench{t: t, dir: t.TempDir(), memory: storagetest.NewMemory()}
+	b := &fixture{t: t, dir: t.TempDir(), memory: storagetest.NewMemory()}
 	b.memory.OnCommit = b.hook
 	for i := 0; i < len(files); i += 2 {
 		b.save(files[i], files[i+1])
-		b.must(os.Chtimes(b.path(files[i]), time.Time{}, time.Now().Add(-scriptdir.Quiet))) // a station waits for files that were just written
+		// Backdate the file, because the station waits for files that were just written.
+		b.must(os.Chtimes(b.path(files[i]), time.Time{}, time.Now().Add(-scriptdir.Quiet)))
 	}
 	b.start()
 	t.Cleanup(func() { b.Close() })
 	return b
 }
 
-func (b *bench) start() {
+func (b *fixture) start() {
 	b.t.Helper()
 	c := server.Config{Station: "s1", Version: "test", Log: slog.New(slog.NewTextHandler(b.t.Output(), nil))}
 	scripts, err := scriptdir.OpenFolder(b.dir, c.Log)
@@ -80,42 +81,42 @@ func (b *bench) start() {
 	b.must(err)
 }
 
-func (b *bench) restart() {
+func (b *fixture) restart() {
 	b.t.Helper()
 	b.Close()
 	b.memory.Crash()
 	b.start()
 }
 
-func (b *bench) must(err error) {
+func (b *fixture) must(err error) {
 	b.t.Helper()
 	if err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *bench) path(name string) string { return filepath.Join(b.dir, name) }
+func (b *fixture) path(name string) string { return filepath.Join(b.dir, name) }
 
-// save replaces a file as most editors do.
-func (b *bench) save(name, text string) {
+// save replaces a file the way most editors do.
+func (b *fixture) save(name, text string) {
 	b.t.Helper()
 	b.must(os.MkdirAll(filepath.Dir(b.path(name)), 0o755))
 	b.must(os.WriteFile(b.path(name)+"~", []byte(text), 0o644))
 	b.must(os.Rename(b.path(name+"~"), b.path(name)))
 }
 
-// put saves a text as a call over HTTP does.
-func (b *bench) put(object id.Object, text string) error {
+// put publishes a script the way the API does.
+func (b *fixture) put(object id.Object, text string) error {
 	_, err := b.Sources.Publish(b.t.Context(), sources.Publication{Object: object, Text: []byte(text)})
 	return err
 }
 
-func (b *bench) kill(object id.Object) error {
+func (b *fixture) delete(object id.Object) error {
 	return b.Sources.Delete(b.t.Context(), object, "")
 }
 
-// answer gives what GET of an object answers, or its error's code.
-func (b *bench) answer(object id.Object) string {
+// get calls GET on an object and returns the response body, or the error code.
+func (b *fixture) get(object id.Object) string {
 	r, err := b.Kernel.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Caller: operator})
 	if err != nil {
 		return errs.From(err).CodeOf()
@@ -123,29 +124,29 @@ func (b *bench) answer(object id.Object) string {
 	return string(r.Body)
 }
 
-func (b *bench) expect(object id.Object, want string) {
+func (b *fixture) expect(object id.Object, want string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf("%s answers %q", object, want), func() bool { return b.answer(object) == want })
+	b.until(fmt.Sprintf("%s returns %q", object, want), func() bool { return b.get(object) == want })
 }
 
-func (b *bench) until(what string, ok func() bool) {
+func (b *fixture) until(what string, ok func() bool) {
 	b.t.Helper()
 	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			b.t.Fatalf("this did not happen: %s", what)
+			b.t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// returns is a script whose GET answers a text.
+// returns builds a script whose GET returns text.
 func returns(text string) string { return fmt.Sprintf("function GET() return %q end", text) }
 
 const broken = "local x = 1\nfunction GET( end"
 
-// fails wants an error of a kind and a code, empty for the kind's own.
-func fails(t *testing.T, what string, err error, kind errs.Kind, code string) {
+// wantError checks an error's kind and, if code is not empty, the error code.
+func wantError(t *testing.T, what string, err error, kind errs.Kind, code string) {
 	t.Helper()
 	if e := errs.From(err); e == nil || e.Kind != kind || code != "" && e.CodeOf() != code {
-		t.Errorf("%s: %v, want %v %q", what, err, kind, code)
+		t.Errorf("%s: got %v, want %v %q", what, err, kind, code)
 	}
 }

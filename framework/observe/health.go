@@ -15,28 +15,28 @@ import (
 )
 
 const (
-	// longWait is how long a call may wait for its object before that is reported.
+	// longWait is how long a call can wait for its object before the delay is reported as a problem.
 	longWait = time.Second
-	// Failures are critical if at least one in criticalShare calls fails, or at least criticalErrors calls do.
+	// Failures are critical if at least one in every criticalShare calls fails, or if at least criticalErrors calls fail.
 	criticalShare, criticalErrors = 10, 10
 )
 
 // Health returns the readiness checks of this station. It does no I/O.
 func (v *Views) Health() health.Health { return v.Cluster.Health(v.Plugins.Plugins()) }
 
-// Disk returns the free and total space on the disk of the data folder.
+// Disk returns the free and total space on the disk that holds the data folder.
 func (v *Views) Disk(ctx context.Context) (health.Disk, error) {
 	return health.MeasureDisk(ctx, v.Data)
 }
 
-// Summary returns the health of all stations of the cluster.
+// Summary returns the health of all stations in the cluster.
 func (v *Views) Summary(ctx context.Context) health.Summary {
 	s, _ := v.summarize(ctx)
 	return s
 }
 
-// Watch starts to sample the CPU load and, if there are recipients, to send alerts. Call it once, before serving PeerHandlers.
-// stop ends both and waits for them.
+// Watch starts sampling the CPU load and, if there are recipients, sending alerts. Call it once, before serving PeerHandlers.
+// The returned stop function cancels both tasks and waits for them to finish.
 func (v *Views) Watch(ctx context.Context, recipients []string, delay time.Duration, sending outgoing.Settings) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
@@ -62,7 +62,7 @@ func (v *Views) Watch(ctx context.Context, recipients []string, delay time.Durat
 // healthReport is a station's response to a health request.
 type healthReport struct {
 	Reasons []health.Reason `json:"reasons"`
-	Alerts  *alert.Memory   `json:"alerts"` // nil without alerts
+	Alerts  *alert.Memory   `json:"alerts"` // nil if alerts are not configured
 }
 
 func (v *Views) localHealth(ctx context.Context, _ struct{}) healthReport {
@@ -92,7 +92,7 @@ func (v *Views) summarize(ctx context.Context) (health.Summary, map[id.Station]a
 	return health.Summarize(reasons), memories
 }
 
-// localReasons returns the problems of this station and of the objects that run here. It neither waits for an object nor loads one.
+// localReasons returns the problems affecting this station and the objects that it runs. It never waits for or loads an object.
 func (v *Views) localReasons(ctx context.Context) []health.Reason {
 	all := health.Reasons(v.Health())
 	if v.Data != "" {
@@ -107,7 +107,7 @@ func (v *Views) localReasons(ctx context.Context) []health.Reason {
 	for i := range all {
 		r := &all[i]
 		r.Station = v.Station
-		if r.Kind == health.ReasonCluster && !v.Cluster.HasLeader() { // no job runs, and saving fails
+		if r.Kind == health.ReasonCluster && !v.Cluster.HasLeader() { // without a leader, jobs do not run and scripts cannot be saved
 			r.Grade = health.Critical
 		}
 	}
@@ -136,15 +136,15 @@ func (v *Views) callReasons() (all []health.Reason) {
 			Object: u.Object,
 			Since:  u.Oldest,
 			Weight: uint64(u.Calls),
-			Problem: fmt.Sprintf("Calls of %s wait for their turn: %d now, the first for %.1f seconds.",
+			Problem: fmt.Sprintf("Calls to %s are backing up: %d queued, the oldest for %.1f seconds.",
 				u.Object, u.Calls, now.Sub(u.Oldest).Seconds()),
-			Advice: fmt.Sprintf("\"station calls %s\" says which calls take long.", u.Object),
+			Advice: fmt.Sprintf("Run \"station calls %s\" to find the slow calls.", u.Object),
 		})
 	}
 	return all
 }
 
-// errorReason reports how often the newest version of an object failed: in the last minutes, or else in the last day.
+// errorReason reports how often the newest version of an object failed: in the last few minutes, or else in the last day.
 func (v *Views) errorReason(now time.Time, object id.Object, version uint64, e *stats.Streak) health.Reason {
 	if now.Sub(e.Last) >= stats.FailingTime {
 		return health.EarlierReason(object, e.Count, e.First, e.Last, now)
@@ -152,13 +152,13 @@ func (v *Views) errorReason(now time.Time, object id.Object, version uint64, e *
 	r := health.Reason{Kind: health.ReasonErrors, Grade: health.Critical, Object: object, Since: e.Failing}
 	many := "Calls or jobs"
 	n := v.Monitor.Stats.OfVersion(stats.NewWindow(now.Add(-stats.FailingTime), now), object, version)
-	if n.Errors > 0 { // zero if too many objects were called to keep stats for each
+	if n.Errors > 0 { // zero if too many objects were called for per-object stats to be kept
 		many, r.Weight = fmt.Sprintf("%d of %d calls and jobs", n.Errors, n.Calls), n.Errors
 		if n.Errors < criticalErrors && n.Errors*criticalShare < n.Calls {
 			r.Grade = health.Warning
 		}
 	}
-	r.Problem = fmt.Sprintf("%s of %s failed in the last %.0f minutes.", many, object, stats.FailingTime.Minutes())
+	r.Problem = fmt.Sprintf("%s for %s failed in the last %.0f minutes.", many, object, stats.FailingTime.Minutes())
 	r.Advice = health.ErrorsAdvice(object)
 	return r
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestSummary: whatever goes wrong with objects gives a sentence, until it is mended.
+// TestSummary checks that each kind of object problem appears in the summary until the problem is fixed.
 func TestSummary(t *testing.T) {
-	b := newBench(t, "shop.lua", `function GET() error("no price") end`,
+	b := newFixture(t, "shop.lua", `function GET() error("no price") end`,
 		"news.lua", `function GET(request) if request.fail then error("no news") end return "none" end`,
 		"mail.lua", `function GET() schedule.after(0, "send", nil, { retries = 0 }) schedule.after(3600, "send") end
 function send() error("no such address") end`,
@@ -30,68 +30,74 @@ function send() error("no such address") end`,
 	}
 	summary(health.OK, "No problems found.")
 
-	b.answer("shop")
+	b.get("shop")
 	s := summary(health.Critical, "The object shop has errors.")
-	if r := s.Reasons[0]; r.Text() != `1 of 1 calls and jobs of shop failed in the last 15 minutes. "station logs shop --level error" says why.` || r.Object != "shop" || r.Station != "s1" || time.Since(r.Since) > time.Minute {
+	const failing = `1 of 1 calls and jobs for shop failed in the last 15 minutes. Run "station logs shop --level error" for details.`
+	if r := s.Reasons[0]; r.Text() != failing || r.Object != "shop" || r.Station != "s1" || time.Since(r.Since) > time.Minute {
 		t.Errorf("the reason is %+v", r)
 	}
 	night := b.Monitor.Failures(time.Now())["shop"].Calls
-	if r := observe.ErrorReason(b.Views, night.Last.Add(stats.FailingTime), "shop", 1, &night); r.Kind != health.ReasonEarlier || r.Grade != health.Warning || !strings.HasPrefix(r.Problem, "A call or job of shop failed ") {
-		t.Errorf("in the morning the reason is %+v", r)
+	r := observe.ErrorReason(b.Views, night.Last.Add(stats.FailingTime), "shop", 1, &night)
+	if r.Kind != health.ReasonEarlier || r.Grade != health.Warning || !strings.HasPrefix(r.Problem, "A call or job for shop failed ") {
+		t.Errorf("reason after the failures stopped = %+v", r)
 	}
 	b.must(b.put("shop", `function GET() error("still no price") end`))
-	b.answer("shop")
-	if s = summary(health.Critical, "The object shop has errors."); !strings.HasPrefix(s.Reasons[0].Problem, "1 of 1 calls and jobs of shop ") { // without that of the version before
-		t.Errorf("the reason of the new version is %+v", s.Reasons[0])
+	b.get("shop")
+	s = summary(health.Critical, "The object shop has errors.")
+	if !strings.HasPrefix(s.Reasons[0].Problem, "1 of 1 calls and jobs for shop ") { // the previous version's failure does not count
+		t.Errorf("reason for the new version = %+v", s.Reasons[0])
 	}
 	b.must(b.put("shop", returns("3")))
-	summary(health.OK, "No problems found.") // though the version before has failed
+	summary(health.OK, "No problems found.") // although the previous version failed
 	b.expect("shop", "3")
 
 	for range 20 {
-		b.answer("news")
+		b.get("news")
 	}
-	fail := func() { // the summary says that it failed
-		_, _ = b.Kernel.Invoke(t.Context(), model.Call{Object: "news", Method: "GET", Query: []model.Field{{Name: "fail", Value: "1"}}, Caller: operator})
+	fail := func() { // the test checks the outcome through the summary
+		query := []model.Field{{Name: "fail", Value: "1"}}
+		_, _ = b.Kernel.Invoke(t.Context(), model.Call{Object: "news", Method: "GET", Query: query, Caller: operator})
 	}
 	fail()
 	summary(health.Warning, "The object news has errors.")
 	for range 100 {
-		b.answer("news")
+		b.get("news")
 	}
 	for range observe.CriticalErrors - 2 {
 		fail()
 	}
 	summary(health.Warning, "The object news has errors.")
 	fail()
-	summary(health.Critical, "The object news has errors.") // though less than a tenth of its calls
+	summary(health.Critical, "The object news has errors.") // although fewer than a tenth of its calls failed
 	b.must(b.put("news", returns("none")))
 
-	b.answer("mail")
-	s = summary(health.Critical, "The object mail has errors and a job of mail has failed permanently.")
-	if p := s.Reasons[1].Text(); !strings.HasPrefix(p, "A job of mail failed permanently, the last one: send: ") || !strings.Contains(p, "no such address") || !strings.Contains(p, `"station jobs retry mail"`) {
+	b.get("mail")
+	s = summary(health.Critical, "The object mail has errors and a job for mail has failed permanently.")
+	p := s.Reasons[1].Text()
+	if !strings.HasPrefix(p, "A job for mail failed permanently. Last failure: send: ") || !strings.Contains(p, "no such address") ||
+		!strings.Contains(p, `"station jobs retry mail"`) {
 		t.Errorf("the reason is %s", p)
 	}
 	b.restart()
-	summary(health.Critical, "A job of mail has failed permanently.")
+	summary(health.Critical, "A job for mail has failed permanently.")
 	if now, err := b.Kernel.Status("mail"); err != nil || now.Warm {
-		t.Errorf("the summary has woken the object: %+v %v", now, err)
+		t.Errorf("the summary loaded the object: %+v %v", now, err)
 	}
-	b.must(b.kill("mail"))
+	b.must(b.delete("mail"))
 
 	b.save("news.lua", broken)
-	s = summary(health.Warning, "The object news does not run what its file holds.")
-	if p := s.Reasons[0].Problem; !strings.Contains(p, "news.lua:2: ") || !strings.Contains(p, "version 2 goes on") {
+	s = summary(health.Warning, "The object news is out of sync with its script file.")
+	if p := s.Reasons[0].Problem; !strings.Contains(p, "news.lua:2: ") || !strings.Contains(p, "version 2 is still running") {
 		t.Errorf("the reason is %s", p)
 	}
 	b.save("news.lua", returns("none"))
 	summary(health.OK, "No problems found.")
 }
 
-// TestSummaryOfWaitingCalls: an object is named whose calls wait for long.
-func TestSummaryOfWaitingCalls(t *testing.T) {
-	b := newBench(t, "diary.lua", `
-function POST() log.info("on its way") end
+// TestSummaryReportsBacklog checks that the summary names an object whose calls have been waiting for a long time.
+func TestSummaryReportsBacklog(t *testing.T) {
+	b := newFixture(t, "diary.lua", `
+function POST() log.info("in flight") end
 function GET() return #log.query{} end`)
 	stored, entered := make(chan struct{}), make(chan struct{}, 9)
 	hold := hook(func([]storage.Commit) error {
@@ -103,7 +109,8 @@ function GET() return #log.query{} end`)
 	var ended sync.WaitGroup
 	call := func(method string) {
 		ended.Go(func() {
-			_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "diary", Method: method, Caller: operator, Deadline: time.Now().Add(b.Kernel.Limits.MaxTime)})
+			deadline := time.Now().Add(b.Kernel.Limits.MaxTime)
+			_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "diary", Method: method, Caller: operator, Deadline: deadline})
 			if err != nil {
 				t.Error(err)
 			}
@@ -111,20 +118,22 @@ function GET() return #log.query{} end`)
 	}
 	call("POST")
 	<-entered
-	call("GET") // waits for the entry
+	call("GET") // blocks until the log entry is stored
 	b.until("a call runs", func() bool {
 		now, err := b.Kernel.Status("diary")
 		return err == nil && now.Running && now.Queued == 0
 	})
 	call("GET")
 	var s health.Summary
-	b.until("the summary says that calls wait", func() bool { s = b.Views.Summary(t.Context()); return s.Grade == health.Warning })
-	if r := s.Reasons[0]; s.Sentence != "Calls of diary wait for long." || !strings.HasPrefix(r.Problem, "Calls of diary wait for their turn: 1 now, the first for ") {
+	b.until("the summary reports the backlog", func() bool { s = b.Views.Summary(t.Context()); return s.Grade == health.Warning })
+	r := s.Reasons[0]
+	if s.Sentence != "Calls to diary are backing up." ||
+		!strings.HasPrefix(r.Problem, "Calls to diary are backing up: 1 queued, the oldest for ") {
 		t.Errorf("%s %+v", s.Sentence, r)
 	}
 	close(stored)
 	ended.Wait()
 	if s := b.Views.Summary(t.Context()); s.Grade != health.OK {
-		t.Errorf("then %+v", s)
+		t.Errorf("summary after the calls ended = %+v, want ok", s)
 	}
 }

@@ -23,12 +23,12 @@ import (
 const chatty = `function GET(request) log.info(request.text or "said", { n = request.n }) return "ok" end
 function PUT() state.set("n", 1) return "ok" end`
 
-func (b *bench) say(object id.Object, text string) error {
+func (b *fixture) logMessage(object id.Object, text string) error {
 	_, err := b.Kernel.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Query: []model.Field{{Name: "text", Value: text}}})
 	return err
 }
 
-// texts gives the entries of a page as object and message.
+// texts returns the object and message of each entry in a page.
 func texts(p logs.Page) (list []string) {
 	for _, e := range p.Entries {
 		list = append(list, string(e.Object)+" "+e.Message)
@@ -36,20 +36,22 @@ func texts(p logs.Page) (list []string) {
 	return list
 }
 
-// stored puts entries with given times into the log of an object that has none, past the kernel.
-func (b *bench) stored(object id.Object, micros []int64, text func(i int) string) {
+// storeEntries writes entries with the given times directly to storage, bypassing the kernel. The object's log must be empty.
+func (b *fixture) storeEntries(object id.Object, micros []int64, text func(i int) string) {
 	b.t.Helper()
 	info, err := b.Kernel.Info(b.t.Context(), object)
 	b.must(err)
-	c := storage.Commit{Object: object, Incarnation: 1, Sequence: info.Sequence + 1, Position: info.Position, Stamp: hlc.Stamp{Time: hlc.At(time.Now()), Station: "s1"}}
+	stamp := hlc.Stamp{Time: hlc.At(time.Now()), Station: "s1"}
+	c := storage.Commit{Object: object, Incarnation: 1, Sequence: info.Sequence + 1, Position: info.Position, Stamp: stamp}
 	for i, t := range micros {
-		c.Entries = append(c.Entries, storage.Entry{ID: id.Entry{Station: "s1", Boot: 1, Sequence: uint64(i + 1)}, Time: time.UnixMicro(t), Level: storage.Info, Message: text(i)})
+		entryID := id.Entry{Station: "s1", Boot: 1, Sequence: uint64(i + 1)}
+		c.Entries = append(c.Entries, storage.Entry{ID: entryID, Time: time.UnixMicro(t), Level: storage.Info, Message: text(i)})
 	}
 	b.must(b.Store.(store).Commit(b.t.Context(), []storage.Commit{c})[0])
 }
 
 // walk reads the logs of all objects page by page.
-func (b *bench) walk(q storage.LogsQuery) (list []string) {
+func (b *fixture) walk(q storage.LogsQuery) (list []string) {
 	b.t.Helper()
 	for range 10_000 {
 		p, err := b.Logs.Read(b.t.Context(), q)
@@ -58,18 +60,18 @@ func (b *bench) walk(q storage.LogsQuery) (list []string) {
 			b.t.Fatalf("a page has %d entries, the limit is %d", len(p.Entries), q.Limit)
 		}
 		list = append(list, texts(p)...)
-		if q.Cursor = p.Next; p.Next == "" {
+		q.Cursor = p.Next
+		if p.Next == "" {
 			return list
 		}
 	}
-	b.t.Fatal("the pages have no end")
+	b.t.Fatal("paging does not end")
 	return nil
 }
 
-// TestAllLogs: pages of any length show each entry once, in the order of time, also where
-// many entries have the same time.
+// TestAllLogs checks that pages of any size return each entry once and in time order, even if many entries have the same time.
 func TestAllLogs(t *testing.T) {
-	b := newBench(t, "a.lua", chatty, "b.lua", chatty, "c.lua", chatty, "lib/m.lua", "return {}")
+	b := newFixture(t, "a.lua", chatty, "b.lua", chatty, "c.lua", chatty, "lib/m.lua", "return {}")
 	type row struct {
 		at   int64
 		text string
@@ -84,7 +86,7 @@ func TestAllLogs(t *testing.T) {
 			times = append(times, at)
 			all = append(all, row{at, fmt.Sprintf("%s %d", object, i)})
 		}
-		b.stored(object, times, func(i int) string { return fmt.Sprint(i) })
+		b.storeEntries(object, times, func(i int) string { return fmt.Sprint(i) })
 	}
 	slices.SortStableFunc(all, func(x, y row) int { return cmp.Compare(x.at, y.at) })
 	want := func(ok func(r row) bool) (list []string) {
@@ -97,43 +99,52 @@ func TestAllLogs(t *testing.T) {
 	}
 	until := time.UnixMicro(1_000_000)
 	for _, limit := range []int{1, 2, 7, 1000} {
-		if got := b.walk(storage.LogsQuery{Oldest: true, Limit: limit, Until: until}); !slices.Equal(got, want(func(row) bool { return true })) {
-			t.Errorf("oldest first by %d:\n%s", limit, strings.Join(got, "\n"))
+		got := b.walk(storage.LogsQuery{Oldest: true, Limit: limit, Until: until})
+		if !slices.Equal(got, want(func(row) bool { return true })) {
+			t.Errorf("oldest first with limit %d:\n%s", limit, strings.Join(got, "\n"))
 		}
-		got := b.walk(storage.LogsQuery{Limit: limit, Until: until})
-		if slices.Sort(got); len(got) != len(all) || len(slices.Compact(got)) != len(all) {
-			t.Errorf("newest first by %d gives %d entries, want %d", limit, len(got), len(all))
+		got = b.walk(storage.LogsQuery{Limit: limit, Until: until})
+		slices.Sort(got)
+		if len(got) != len(all) || len(slices.Compact(got)) != len(all) {
+			t.Errorf("newest first with limit %d: got %d entries, want %d", limit, len(got), len(all))
 		}
 		some := b.walk(storage.LogsQuery{Oldest: true, Limit: limit, Since: time.UnixMicro(1010), Until: time.UnixMicro(1020), Text: "3"})
 		if !slices.Equal(some, want(func(r row) bool {
 			_, n, _ := strings.Cut(r.text, " ")
 			return r.at >= 1010 && r.at < 1020 && strings.Contains(n, "3")
 		})) {
-			t.Errorf("some by %d: %q", limit, some)
+			t.Errorf("filtered with limit %d: got %q", limit, some)
 		}
 	}
-	b.restart() // which has the kernel see what was stored past it
-	b.must(b.say("b", "new b"))
-	b.must(b.say("a", "new a"))
-	if p, err := b.Logs.Read(t.Context(), storage.LogsQuery{Limit: 2}); err != nil || !slices.Equal(texts(p), []string{"a new a", "b new b"}) {
-		t.Errorf("the newest are %q, %v", texts(p), err)
+	b.restart() // so that the kernel sees the entries that bypassed it
+	b.must(b.logMessage("b", "new b"))
+	b.must(b.logMessage("a", "new a"))
+	p, err := b.Logs.Read(t.Context(), storage.LogsQuery{Limit: 2})
+	if err != nil || !slices.Equal(texts(p), []string{"a new a", "b new b"}) {
+		t.Errorf("newest entries = %q, %v", texts(p), err)
 	}
-	for _, q := range []storage.LogsQuery{{}, {Limit: 1, Cursor: "x"}, {Limit: 1, Cursor: "1.1x"}, {Limit: 1, Cursor: "1.-1"}, {Limit: 1, Levels: []storage.Level{"LOUD"}}} {
+	for _, q := range []storage.LogsQuery{
+		{},
+		{Limit: 1, Cursor: "x"},
+		{Limit: 1, Cursor: "1.1x"},
+		{Limit: 1, Cursor: "1.-1"},
+		{Limit: 1, Levels: []storage.Level{"LOUD"}},
+	} {
 		if _, err := b.Logs.Read(t.Context(), q); !errs.Is(err, errs.Invalid) {
-			t.Errorf("the query %+v gave %v", q, err)
+			t.Errorf("query %+v: got %v, want Invalid", q, err)
 		}
 	}
 }
 
-// TestAllLogsLarge: entries that are larger together than what is read ahead come too.
+// TestAllLogsLarge checks that no entry is lost if the total size of the entries exceeds the read-ahead size.
 func TestAllLogsLarge(t *testing.T) {
-	b := newBench(t, "a.lua", chatty, "b.lua", chatty, "c.lua", chatty)
+	b := newFixture(t, "a.lua", chatty, "b.lua", chatty, "c.lua", chatty)
 	for n, object := range []id.Object{"a", "b", "c"} {
 		var times []int64
 		for i := range 60 {
 			times = append(times, int64(1000+3*i+n))
 		}
-		b.stored(object, times, func(i int) string { return fmt.Sprintf("%04d", i) + strings.Repeat("x", 60<<10) })
+		b.storeEntries(object, times, func(i int) string { return fmt.Sprintf("%04d", i) + strings.Repeat("x", 60<<10) })
 	}
 	for _, oldest := range []bool{true, false} {
 		got := b.walk(storage.LogsQuery{Oldest: oldest, Limit: 1000, Until: time.UnixMicro(1_000_000)})
@@ -151,9 +162,9 @@ func TestAllLogsLarge(t *testing.T) {
 	}
 }
 
-// TestAllLogsChange: what was learned of a log does not outlive it.
+// TestAllLogsChange checks that the merged log reflects new entries, deletions and imports.
 func TestAllLogsChange(t *testing.T) {
-	b := newBench(t, "a.lua", chatty, "b.lua", chatty, "c.lua", chatty)
+	b := newFixture(t, "a.lua", chatty, "b.lua", chatty, "c.lua", chatty)
 	newest := func(want ...string) {
 		t.Helper()
 		for _, limit := range []int{1, len(want)} {
@@ -163,20 +174,20 @@ func TestAllLogsChange(t *testing.T) {
 			}
 		}
 	}
-	b.must(b.say("a", "1"))
-	b.must(b.say("b", "2"))
+	b.must(b.logMessage("a", "1"))
+	b.must(b.logMessage("b", "2"))
 	newest("b 2", "a 1")
-	b.must(b.say("a", "3"))
+	b.must(b.logMessage("a", "3"))
 	newest("a 3", "b 2", "a 1")
 	a, err := b.Sources.Export(t.Context(), b.Store, "a")
 	b.must(err)
 	archive, err := io.ReadAll(a)
 	b.must(errors.Join(err, a.Close()))
-	b.must(b.say("b", "4"))
-	b.must(b.kill("a"))
+	b.must(b.logMessage("b", "4"))
+	b.must(b.delete("a"))
 	newest("b 4", "b 2")
 	_, err = b.Sources.Import(t.Context(), b.Store, "d", bytes.NewReader(archive))
 	b.must(err)
-	b.must(b.say("c", "5"))
+	b.must(b.logMessage("c", "5"))
 	newest("c 5", "b 4", "d 3", "b 2", "d 1")
 }

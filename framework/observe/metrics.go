@@ -13,25 +13,25 @@ func (v *Views) Metrics(ctx context.Context) ([]byte, error) {
 	var p metrics.Page
 	p.Calls(v.Monitor.Calls)
 	p.Commits(v.Monitor.Commits)
-	p.Gauge("station_info", "Always 1; which station this is, and the version of its program.", 1,
+	p.Gauge("station_info", "Station ID and build version. The value is always 1.", 1,
 		"station", string(v.Station), "version", v.Version)
-	p.Gauge("station_start_time_seconds", "When the station was started, in seconds since 1970.", float64(v.started.UnixMilli())/1000)
+	p.Gauge("station_start_time_seconds", "Start time of the station in seconds since the Unix epoch.", float64(v.started.UnixMilli())/1000)
 	load := v.Kernel.Load()
 	for _, g := range []struct {
 		name, help string
 		value      int
 	}{
-		{"station_objects", "Objects in service.", v.Sources.Count()},
-		{"station_calls_waiting", "Calls that wait for their object.", load.Waiting},
+		{"station_objects", "Number of objects in service.", v.Sources.Count()},
+		{"station_calls_waiting", "Number of queued calls across all objects.", load.Waiting},
 		{"station_calls_waiting_max", "Length of the longest call queue of any object.", load.Longest},
-		{"station_scripts_running", "Scripts that run.", load.Running},
-		{"station_cpus", "CPUs that the kernel may use (GOMAXPROCS); halved while all calls are short.", runtime.GOMAXPROCS(0)},
-		{"station_vms", "Lua VMs that are warm or run.", load.VMs},
-		{"station_commits_pending_bytes", "Bytes of commits that storage has not acknowledged yet.", load.PendingBytes},
-		{"station_warm_bytes", "Bytes that warm objects take, states and VMs.", load.Warm},
-		{"station_warm_limit_bytes", "Bytes that warm objects may take before those that rest are made cold.", v.Kernel.Limits.Warm},
-		{"station_script_memory_bytes", "Bytes of the budget of all scripts' memory that are in use.", int(v.Budget.Used())},
-		{"station_script_memory_limit_bytes", "Bytes of the budget of all scripts' memory.", int(v.Budget.Limit())},
+		{"station_scripts_running", "Number of scripts currently running.", load.Running},
+		{"station_cpus", "Number of CPUs available to the kernel (GOMAXPROCS); halved while all calls are short.", runtime.GOMAXPROCS(0)},
+		{"station_vms", "Number of cached or running Lua VMs.", load.VMs},
+		{"station_commits_pending_bytes", "Size in bytes of the commits that storage has not acknowledged yet.", load.PendingBytes},
+		{"station_warm_bytes", "Memory used by the state and VMs of warm objects, in bytes.", load.Warm},
+		{"station_warm_limit_bytes", "Memory limit for warm objects in bytes. Above it, idle objects are evicted.", v.Kernel.Limits.Warm},
+		{"station_script_memory_bytes", "Bytes in use from the memory budget shared by all scripts.", int(v.Budget.Used())},
+		{"station_script_memory_limit_bytes", "Size of the memory budget shared by all scripts, in bytes.", int(v.Budget.Limit())},
 	} {
 		p.Gauge(g.name, g.help, float64(g.value))
 	}

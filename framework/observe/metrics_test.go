@@ -7,10 +7,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 )
 
-// TestMetrics: the page is as Prometheus wants it.
+// TestMetrics checks that the metrics page passes the Prometheus linter.
 func TestMetrics(t *testing.T) {
-	b := newBench(t, "a.lua", chatty)
-	b.must(b.say("a", "x"))
+	b := newFixture(t, "a.lua", chatty)
+	b.must(b.logMessage("a", "x"))
 	text, err := b.Views.Metrics(t.Context())
 	b.must(err)
 	problems, err := promlint.New(bytes.NewReader(text)).Lint()

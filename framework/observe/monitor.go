@@ -42,7 +42,7 @@ type monitored struct {
 var _ kernel.Observer = (*Monitor)(nil)
 
 // NewMonitor returns a Monitor that has seen no events. pathOf returns the path of an object's script, or an empty
-// string if it is unknown; the metrics group calls by its first folder.
+// string if the path is unknown. The metrics group calls by the first folder in that path.
 func NewMonitor(pathOf func(id.Object) string) *Monitor {
 	return &Monitor{
 		Calls:    metrics.NewCalls(),
@@ -72,7 +72,7 @@ func (m *Monitor) CallEnded(e kernel.CallEvent) {
 		if version == 0 && e.Failed { // a call that failed before it started counts against the current version
 			version = o.version.Load()
 		}
-		if e.Recordable && e.Call.Job == nil { // the scheduler keeps the runs of jobs
+		if e.Recordable && e.Call.Job == nil { // job runs are recorded by the scheduler
 			m.recorder.Add(&o.recorded, &e)
 		}
 	}
@@ -92,7 +92,7 @@ func (m *Monitor) Committed(e kernel.BatchEvent) {
 			if followed {
 				m.publish(&e.Commits[i])
 			}
-		case errs.Is(err, errs.Unknown): // storage may have the commit, so followers must reload
+		case errs.Is(err, errs.Unknown): // the commit might have been stored, so followers must reload
 			m.Changes.Forget()
 		}
 	}
@@ -144,7 +144,7 @@ func (m *Monitor) ObjectChanged(e kernel.ObjectEvent) {
 	m.recorder.Forget(&o.recorded)
 }
 
-// object returns nil for an object that is not in service.
+// object returns the monitor's data for an object, or nil if the object is not in service.
 func (m *Monitor) object(name id.Object) *monitored {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -164,8 +164,8 @@ func (m *Monitor) CallCounts() map[id.Object]uint64 {
 	return counts
 }
 
-// Failures returns the objects whose current version has failed here in the last day, or whose emails were refused.
-// It includes objects that have moved to another station since.
+// Failures returns the objects whose current version has failed on this station in the last day, or whose emails were refused.
+// The result includes objects that have since moved to another station.
 func (m *Monitor) Failures(now time.Time) map[id.Object]stats.Failures {
 	all := m.Stats.Failures(now)
 	for name, f := range all {
@@ -181,8 +181,8 @@ func (m *Monitor) Failures(now time.Time) map[id.Object]stats.Failures {
 	return all
 }
 
-// RecentCalls returns the last calls of an object, newest first and not redacted. A requestID that is not empty selects
-// the calls with that request id or call id. It returns errs.NotFound if the object is not in service.
+// RecentCalls returns the recent calls to an object, newest first and not redacted. If requestID is not empty, it returns only
+// the calls with that request ID or call ID. It returns errs.NotFound if the object is not in service.
 func (m *Monitor) RecentCalls(name id.Object, requestID string) ([]recorder.EndedCall, error) {
 	o := m.object(name)
 	if o == nil {
@@ -191,7 +191,7 @@ func (m *Monitor) RecentCalls(name id.Object, requestID string) ([]recorder.Ende
 	return m.recorder.Of(&o.recorded, requestID), nil
 }
 
-// RecordedCall returns a failed call for a dry run, with the results that its script obtained. It returns errs.NotFound
+// RecordedCall returns a failed call for a dry run, with the script's memoized results. It returns errs.NotFound
 // for an unknown object or call, and errs.Conflict if the request was not kept.
 func (m *Monitor) RecordedCall(name id.Object, requestID string) (model.Call, model.Memo, error) {
 	o := m.object(name)
@@ -201,8 +201,8 @@ func (m *Monitor) RecordedCall(name id.Object, requestID string) (model.Call, mo
 	return m.recorder.Recorded(&o.recorded, requestID)
 }
 
-// CallToReplay returns a failed call for a real replay under the request id as. Errors are those of RecordedCall, and,
-// unless force is set, errs.Conflict if the call was replayed before or has had an effect.
+// CallToReplay returns a failed call for a real replay, under a new request ID ("as"). It returns the same errors as
+// RecordedCall. Unless force is set, it also returns errs.Conflict if the call was already replayed or has had an effect.
 func (m *Monitor) CallToReplay(name id.Object, requestID, as string, force bool) (model.Call, error) {
 	o := m.object(name)
 	if o == nil {

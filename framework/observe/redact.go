@@ -12,10 +12,10 @@ import (
 	"github.com/dbbasic/station/framework/observe/recorder"
 )
 
-// urlHeaders are the request headers in which browsers and proxies repeat the URL of a page, such as a login link.
+// urlHeaders are the request headers in which browsers and proxies pass along a page's URL, such as a login link.
 var urlHeaders = []string{"Referer", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"}
 
-// redactCall masks a recorded call. It replaces the fields of c and c.Sent without modifying what they referred to.
+// redactCall masks a recorded call. It replaces the fields of c and c.Sent rather than modifying the underlying data.
 func redactCall(names redact.Names, table *routes.Table, c *recorder.EndedCall) {
 	c.Path = redactPath(names, table, c.Method, c.Path)
 	c.Query = names.Query(c.Query)
@@ -33,12 +33,12 @@ func redactCall(names redact.Names, table *routes.Table, c *recorder.EndedCall) 
 	}
 }
 
-// redactPath masks an escaped path within an object. The table is nil if the script does not load.
+// redactPath masks an escaped path within an object. The table is nil if the script fails to load.
 func redactPath(names redact.Names, table *routes.Table, method, path string) string {
 	if table == nil || path == "" || path == "/" {
 		return redact.Unmatched(path)
 	}
-	for _, method := range slices.Concat([]string{method}, routes.Methods) { // a route for another method names the parameters, too
+	for _, method := range slices.Concat([]string{method}, routes.Methods) { // other methods' routes name parameters too
 		match := table.Match(method, path)
 		if match.Pattern != "" && match.Moved == "" {
 			return names.Path(match.Pattern, path)
@@ -101,7 +101,7 @@ func redactSending(names redact.Names, s *model.OutgoingRequest) {
 	s.URL, s.Header, s.Body = names.URL(s.URL), header, string(body)
 }
 
-// RedactDryRun masks the response of a dry run and everything that it would have logged, changed and sent.
+// RedactDryRun masks a dry run's response and everything that the call would have logged, changed and sent.
 func RedactDryRun(names redact.Names, t *model.DryRunResult) {
 	t.Result.Header, t.Result.Body = RedactMessage(names, t.Result.Header, t.Result.Body)
 	redactSending(names, t.PendingRequest)

@@ -19,12 +19,12 @@ type statsRequest struct {
 	Objects []id.Object  `json:"objects"`
 }
 
-// Stats returns the call statistics of the last hour, from all stations that respond. It first collects each station's top objects,
-// then every station's sums for all of them, because an object may have moved. An object that moved and is not among the top objects
-// of any station may be missing.
+// Stats returns call statistics for the last hour from all stations that respond. It first collects each station's top objects.
+// It then requests the sums for all those objects from every station, because an object may have moved. An object that moved and
+// is not among any station's top objects might be missing.
 func (v *Views) Stats(ctx context.Context, q stats.Query) (stats.Report, error) {
 	if !slices.Contains([]stats.Order{stats.ByErrors, stats.BySlow, stats.ByBusy}, q.Sort) {
-		return stats.Report{}, errs.New(errs.Invalid, "bad_parameter", "Stats can be sorted by errors, slow or busy, not by %q.", q.Sort)
+		return stats.Report{}, errs.New(errs.Invalid, "bad_parameter", `Cannot sort stats by %q. Use "errors", "slow" or "busy".`, q.Sort)
 	}
 	request := statsRequest{Window: stats.NewWindow(q.Since, time.Now()), Sort: q.Sort, Limit: q.Limit}
 	stations := v.Cluster.Stations()
@@ -91,7 +91,7 @@ func callStats(s *stats.Sum) stats.CallStats {
 	return f
 }
 
-// Queues returns the number of waiting calls for each object, wherever it runs. It omits objects that are not in service or whose
+// Queues returns the number of waiting calls for each object, on any station. It omits objects that are not in service or whose
 // home does not respond.
 func (v *Views) Queues(ctx context.Context, objects []id.Object) map[id.Object]int {
 	all := map[id.Object]int{}
@@ -101,7 +101,7 @@ func (v *Views) Queues(ctx context.Context, objects []id.Object) map[id.Object]i
 	return all
 }
 
-// localQueues is Queues for the objects that run here.
+// localQueues is like Queues, but only for the objects that run here.
 func (v *Views) localQueues(_ context.Context, objects []id.Object) map[id.Object]int {
 	own := map[id.Object]int{}
 	for _, object := range objects {

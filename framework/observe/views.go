@@ -1,4 +1,4 @@
-// Package observe shows operators what a station does. Monitor records the kernel's events, and Views combines these records
+// Package observe shows operators what a station is doing. Monitor records the kernel's events, and Views combines these records
 // with those of other stations into health, stats, metrics, call listings and the change feed.
 package observe
 
@@ -21,7 +21,7 @@ import (
 // Options are the dependencies of Views. All fields except Data and Checks are required.
 type Options struct {
 	Station id.Station
-	Version string // of the binary
+	Version string // version of the station binary
 	Data    string // the data folder; if empty, free disk space is not checked
 	Log     *slog.Logger
 
@@ -33,13 +33,13 @@ type Options struct {
 	Sources Sources
 	Cluster Cluster
 
-	// Checks report the health problems of other parts of this station. They must not wait for an object or load one.
+	// Checks report health problems in other parts of this station. They must not wait for an object or load one.
 	Checks []func(ctx context.Context) []health.Reason
 }
 
 // Plugins reports on the plugin processes. *pluginhost.Host implements it.
 type Plugins interface {
-	// Plugins returns the results of the last pings: storage first, then the transports in the order of the configuration.
+	// Plugins returns the results of the latest pings: the storage plugin first, then the transports in the configured order.
 	Plugins() []pluginhost.Status
 	Reports(ctx context.Context) []pluginhost.Report
 }
@@ -72,10 +72,10 @@ type Views struct {
 	alerts  *alert.Alerts // nil if no alerts are configured
 }
 
-// NewViews returns the views of a station that starts now.
+// NewViews returns the views of a station and records the current time as the station's start time.
 func NewViews(o Options) *Views { return &Views{Options: o, started: time.Now()} }
 
-// The paths on which stations serve their local share of a view.
+// The paths on which stations serve their local part of a view.
 const (
 	topObjectsPath = "/stats/top"
 	sumsPath       = "/stats/sums"
@@ -83,7 +83,7 @@ const (
 	healthPath     = "/health/reasons"
 )
 
-// PeerHandlers returns the handlers for the requests that the views of other stations send, by path.
+// PeerHandlers returns the handlers for view requests from other stations, keyed by path.
 func (v *Views) PeerHandlers() map[string]fanout.Handler {
 	return map[string]fanout.Handler{
 		topObjectsPath: peerHandler(v.localTopObjects),
@@ -93,7 +93,7 @@ func (v *Views) PeerHandlers() map[string]fanout.Handler {
 	}
 }
 
-// localView computes this station's share of a view.
+// localView computes this station's part of a view.
 type localView[Request, Response any] func(context.Context, Request) Response
 
 func peerHandler[Request, Response any](local localView[Request, Response]) fanout.Handler {
@@ -103,7 +103,7 @@ func peerHandler[Request, Response any](local localView[Request, Response]) fano
 // peerTimeout limits how long a view waits for another station.
 const peerTimeout = time.Second
 
-// gather sends a request to the given stations and omits those that do not respond in time. For this station it calls local.
+// gather sends a request to the given stations and omits those that do not respond in time. For this station, it calls local instead.
 func gather[Request, Response any](
 	ctx context.Context, v *Views, stations []id.Station, path string, r Request, local localView[Request, Response],
 ) map[id.Station]Response {

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// maxCodings is the number of times that a response body may be compressed.
+// maxCodings is the maximum number of compression layers in a response body.
 const maxCodings = 3
 
 // decompressors maps the supported content codings to their readers.
@@ -47,7 +47,8 @@ func inflate(r *bufio.Reader) (io.Reader, error) {
 	return flate.NewReader(r), nil
 }
 
-// setAcceptEncoding makes a request accept only codings that decompress supports. A header copied from a browser lists others.
+// setAcceptEncoding restricts a request's Accept-Encoding header to the codings that decompress supports. A header copied from a
+// browser might list other codings.
 func setAcceptEncoding(request *http.Request) {
 	header := request.Header.Get("Accept-Encoding")
 	if header == "" {
@@ -67,11 +68,11 @@ func setAcceptEncoding(request *http.Request) {
 	request.Header.Set("Accept-Encoding", strings.TrimSpace(strings.Join(accepted, ",")))
 }
 
-// decompress returns a reader for the decoded body, and removes the headers that describe the compressed one. Like browsers,
+// decompress returns a reader for the decoded body, and removes the headers that describe the compressed body. Like browsers,
 // it ignores a Content-Encoding that names no compression format, such as "UTF-8".
 func decompress(response *http.Response) (io.Reader, error) {
 	header := strings.ToLower(strings.Join(response.Header.Values("Content-Encoding"), ","))
-	if header == "" || response.StatusCode == http.StatusPartialContent { // a range of compressed data cannot be decoded
+	if header == "" || response.StatusCode == http.StatusPartialContent { // a partial range of compressed data cannot be decoded
 		return response.Body, nil
 	}
 	buffered := bufio.NewReader(response.Body)
@@ -87,7 +88,7 @@ func decompress(response *http.Response) (io.Reader, error) {
 	for _, coding := range slices.Backward(strings.Split(header, ",")) {
 		coding = strings.TrimSpace(coding)
 		if slices.Contains(unsupportedCodings, coding) {
-			return nil, fmt.Errorf("the Content-Encoding %s is not supported, only gzip and deflate", coding)
+			return nil, fmt.Errorf("Content-Encoding %s is not supported (only gzip and deflate are)", coding)
 		}
 		open := decompressors[coding]
 		if open == nil {
@@ -97,7 +98,7 @@ func decompress(response *http.Response) (io.Reader, error) {
 		if layers > maxCodings {
 			return nil, fmt.Errorf("it is compressed more than %d times", maxCodings)
 		}
-		// Compressed data can be endless without producing output, so the input has a limit too.
+		// Compressed data can go on indefinitely without producing output, so the input has a limit too.
 		body, err = open(bufio.NewReader(io.LimitReader(body, 2*maxBody)))
 		if err != nil {
 			return nil, fmt.Errorf("it does not match the Content-Encoding %s: %w", coding, err)
@@ -110,8 +111,8 @@ func decompress(response *http.Response) (io.Reader, error) {
 	return body, nil
 }
 
-// Text returns the body as UTF-8. The source encoding is that of a byte order mark, or else the charset in Content-Type, or else
-// UTF-8. Text fails if the body is not valid in that encoding.
+// Text returns the body as UTF-8. The source encoding is taken from the byte order mark if there is one, then from the charset in
+// Content-Type, and defaults to UTF-8. Text fails if the body is not valid in that encoding.
 func (r *Response) Text() (string, error) {
 	body := r.Body.String()
 	media, parameters, _ := mime.ParseMediaType(r.Header["Content-Type"]) // a malformed header declares no charset

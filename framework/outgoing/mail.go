@@ -21,12 +21,12 @@ import (
 
 const (
 	maxRecipients = 50
-	longestHeader = 900 // size limit of a subject or address in bytes; a line of an email may have 998
+	longestHeader = 900 // size limit of a subject or address in bytes; the limit for a line in an email is 998
 
 	longestMail = time.Minute
 )
 
-// Check validates the email. The error text is meant to follow the name of the function that sends it.
+// Check validates the email. The error text is meant to follow the name of the function that sends the email.
 func (m *Mail) Check() error {
 	_, err := m.message("station@localhost", "check")
 	return err
@@ -52,16 +52,17 @@ func (m *Mail) message(from, id string) (*gomail.Msg, error) {
 		return nil, fmt.Errorf("mail_from is %w", err)
 	}
 	if n := len(m.To); n == 0 || n > maxRecipients {
-		return nil, fmt.Errorf("to has %d addresses; an email needs 1 to %d", n, maxRecipients)
+		return nil, fmt.Errorf("the \"to\" field must contain 1 to %d addresses, got %d", maxRecipients, n)
 	}
 	to := make([]*mail.Address, len(m.To))
 	for i, text := range m.To {
-		if to[i], err = address(text); err != nil {
-			return nil, fmt.Errorf("to has %w", err)
+		to[i], err = address(text)
+		if err != nil {
+			return nil, fmt.Errorf("the \"to\" field contains %w", err)
 		}
 	}
 	if !utf8.ValidString(m.Subject) {
-		return nil, errors.New("subject is not UTF-8; to shorten it, use utf8.sub instead of string.sub")
+		return nil, errors.New("subject is not valid UTF-8; to shorten it, use utf8.sub instead of string.sub")
 	}
 	if hasControl(m.Subject) || len(m.Subject) > longestHeader {
 		return nil, fmt.Errorf("subject must be one line of at most %d bytes", longestHeader)
@@ -110,7 +111,8 @@ func address(text string) (*mail.Address, error) {
 			return a, nil
 		}
 	}
-	return nil, fmt.Errorf("%q; an address is like ann@example.com or Ann <ann@example.com>", textutil.Clip(text, 100))
+	return nil, fmt.Errorf("%q, which is not a valid address; use the form ann@example.com or Ann <ann@example.com>",
+		textutil.Clip(text, 100))
 }
 
 func hasControl(s string) bool {
@@ -127,18 +129,18 @@ var connections = make(chan struct{}, 4)
 // Mail sends an email. id determines the Message-ID, so that duplicates can be recognized. Mail gives up when ctx is
 // done, or after one minute.
 //
-// It returns errs.Invalid if the email is invalid or the server rejects it permanently, and errs.Unavailable if it can
-// be retried. In the latter case the server may already have the email, if the connection broke at the end. Each
-// recipient succeeds or fails separately: the error is errs.Unavailable while any of them can be retried, and a
+// Mail returns errs.Invalid if the email is invalid or the server rejects it permanently, and errs.Unavailable if sending can
+// be retried. In the latter case, the server might already have the email if the connection broke at the very end. Each
+// recipient succeeds or fails separately. The error is errs.Unavailable as long as any recipient can be retried, and is a
 // *RecipientError if the attempt has changed m's progress.
 func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
 	if s.SMTP == "" {
 		return errs.New(errs.Unavailable, "",
-			"The station has no mail server any more: set the variable STATION_SMTP, or smtp in station.hcl.")
+			"No mail server is configured. Set smtp in station.hcl, or the environment variable STATION_SMTP.")
 	}
 	to, err := readServer(s.SMTP)
 	if err != nil {
-		return errs.New(errs.Unavailable, "", "The setting smtp %s.", err)
+		return errs.New(errs.Unavailable, "", "The smtp setting %s.", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, longestMail)
 	defer cancel()

@@ -31,35 +31,35 @@ import (
 
 const password = "hunter2 / @%"
 
-// post is a mail server. Its fields are set before it starts.
-type post struct {
+// fakeSMTP is a mail server. Set its fields before starting it.
+type fakeSMTP struct {
 	*smtp.Server
 	address string
 	refuse  func(recipient string) error
-	secret  bool // mails need the password
+	secret  bool // sending requires the password
 
 	mu  sync.Mutex
-	got []letter
+	got []receivedEmail
 }
 
-// letter is a mail that the server has taken.
-type letter struct {
+// receivedEmail is an email that the server has accepted.
+type receivedEmail struct {
 	from, to string
 	utf8     bool
 	tls      bool
 	text     []byte
 }
 
-// visit is a connection to a post.
-type visit struct {
-	*post
+// smtpSession is a connection to a fakeSMTP.
+type smtpSession struct {
+	*fakeSMTP
 	conn  *smtp.Conn
 	known bool
-	now   letter
+	now   receivedEmail
 }
 
-// start runs the server until the test ends, with TLS from the start or not.
-func (p *post) start(t *testing.T, secured bool) *post {
+// start runs the server until the test ends. secured selects implicit TLS.
+func (p *fakeSMTP) start(t *testing.T, secured bool) *fakeSMTP {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -79,9 +79,9 @@ func (p *post) start(t *testing.T, secured bool) *post {
 	return p
 }
 
-func newPost(certificate *tls.Certificate) *post {
-	p := &post{refuse: func(string) error { return nil }}
-	p.Server = smtp.NewServer(smtp.BackendFunc(func(c *smtp.Conn) (smtp.Session, error) { return &visit{post: p, conn: c}, nil }))
+func newFakeSMTP(certificate *tls.Certificate) *fakeSMTP {
+	p := &fakeSMTP{refuse: func(string) error { return nil }}
+	p.Server = smtp.NewServer(smtp.BackendFunc(func(c *smtp.Conn) (smtp.Session, error) { return &smtpSession{fakeSMTP: p, conn: c}, nil }))
 	p.AllowInsecureAuth, p.EnableSMTPUTF8 = true, true
 	p.ErrorLog = log.New(io.Discard, "", 0)
 	if certificate != nil {
@@ -90,33 +90,34 @@ func newPost(certificate *tls.Certificate) *post {
 	return p
 }
 
-func (v *visit) AuthMechanisms() []string { return []string{sasl.Plain} }
+func (v *smtpSession) AuthMechanisms() []string { return []string{sasl.Plain} }
 
-func (v *visit) Auth(string) (sasl.Server, error) {
+func (v *smtpSession) Auth(string) (sasl.Server, error) {
 	return sasl.NewPlainServer(func(_, user, given string) error {
-		if v.known = user == "me" && given == password; v.known {
+		v.known = user == "me" && given == password
+		if v.known {
 			return nil
 		}
-		said := base64.StdEncoding.EncodeToString([]byte("\x00" + user + "\x00" + given)) // some servers repeat what they do not like
-		return &smtp.SMTPError{Code: 535, Message: "Wrong: AUTH PLAIN " + said + " is " + given}
+		encoded := base64.StdEncoding.EncodeToString([]byte("\x00" + user + "\x00" + given)) // some servers echo rejected credentials
+		return &smtp.SMTPError{Code: 535, Message: "Wrong: AUTH PLAIN " + encoded + " is " + given}
 	}), nil
 }
 
-func (v *visit) Mail(from string, o *smtp.MailOptions) error {
+func (v *smtpSession) Mail(from string, o *smtp.MailOptions) error {
 	if v.secret && !v.known {
 		return smtp.ErrAuthRequired
 	}
 	_, secured := v.conn.TLSConnectionState()
-	v.now = letter{from: from, utf8: o.UTF8, tls: secured}
+	v.now = receivedEmail{from: from, utf8: o.UTF8, tls: secured}
 	return nil
 }
 
-func (v *visit) Rcpt(to string, _ *smtp.RcptOptions) error {
+func (v *smtpSession) Rcpt(to string, _ *smtp.RcptOptions) error {
 	v.now.to += " " + to
 	return v.refuse(to)
 }
 
-func (v *visit) Data(r io.Reader) (err error) {
+func (v *smtpSession) Data(r io.Reader) (err error) {
 	v.now.text, err = io.ReadAll(r)
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -124,11 +125,11 @@ func (v *visit) Data(r io.Reader) (err error) {
 	return err
 }
 
-func (v *visit) Reset()        {}
-func (v *visit) Logout() error { return nil }
+func (v *smtpSession) Reset()        {}
+func (v *smtpSession) Logout() error { return nil }
 
-// mails gives those that the server has, parsed.
-func (p *post) mails(t *testing.T) (all []*mail.Message) {
+// emails parses the emails that the server has received.
+func (p *fakeSMTP) emails(t *testing.T) (all []*mail.Message) {
 	t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,7 +143,7 @@ func (p *post) mails(t *testing.T) (all []*mail.Message) {
 	return all
 }
 
-// certificate gives one that is for example.com and 127.0.0.1, and who signed it.
+// certificate returns a certificate for example.com and 127.0.0.1, and a pool that contains the certificate's issuer.
 func certificate(t *testing.T) (*tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil)
@@ -152,7 +153,7 @@ func certificate(t *testing.T) (*tls.Certificate, *x509.CertPool) {
 	return &s.TLS.Certificates[0], roots
 }
 
-// serverAt reads a setting. What it would send to example.com reaches the address.
+// serverAt parses an smtp setting and redirects connections for example.com to address.
 func serverAt(t *testing.T, setting, address string, roots *x509.CertPool) server {
 	t.Helper()
 	s, err := readServer(setting)
@@ -162,7 +163,7 @@ func serverAt(t *testing.T, setting, address string, roots *x509.CertPool) serve
 	s.roots = roots
 	s.dial = func(ctx context.Context, network, to string) (net.Conn, error) {
 		if !strings.HasPrefix(to, "example.com:") {
-			t.Errorf("%s is dialled", to)
+			t.Errorf("dialed %s, want example.com", to)
 		}
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}
@@ -171,9 +172,9 @@ func serverAt(t *testing.T, setting, address string, roots *x509.CertPool) serve
 
 var hello = Mail{To: []string{"ann@example.org"}, Subject: "Hello", Text: "Hello!"}
 
-// TestMail: what a script writes is what people read, in any language.
+// TestMail checks that addresses, subject and body arrive unchanged in any language.
 func TestMail(t *testing.T) {
-	p := newPost(nil).start(t, false)
+	p := newFakeSMTP(nil).start(t, false)
 	s, err := readServer("smtp://" + p.address)
 	if err != nil {
 		t.Fatal(err)
@@ -182,7 +183,7 @@ func TestMail(t *testing.T) {
 		To: []string{"Zoë <zoe@müller.example>", "用户@example.org"}, ReplyTo: `"Ann, of Sales" <ann@example.org>`,
 		Subject: "Grüße, 世界! " + strings.Repeat("long ", 50), Text: "Hello 世界\n.\nA line with a dot", HTML: "<p>Hello 世界</p>",
 	}
-	for range 2 { // as after a failure that nobody can judge
+	for range 2 { // simulates a retry after an attempt with an unknown outcome
 		if err := s.deliver(t.Context(), &m, "Shöp <shop@example.com>", "job-7"); err != nil {
 			t.Fatal(err)
 		}
@@ -190,30 +191,37 @@ func TestMail(t *testing.T) {
 	if err := s.deliver(t.Context(), &hello, "shop@example.com", "job-8"); err != nil {
 		t.Fatal(err)
 	}
-	all := p.mails(t)
+	all := p.emails(t)
 	if l := p.got[0]; l.from != "shop@example.com" || l.to != " zoe@xn--mller-kva.example 用户@example.org" || !l.utf8 || p.got[2].utf8 {
-		t.Errorf("the envelope is %q %q %v, and %v of a mail to an address in ASCII", l.from, l.to, l.utf8, p.got[2].utf8)
+		t.Errorf("got envelope %q %q with SMTPUTF8 %v, and SMTPUTF8 %v for ASCII addresses", l.from, l.to, l.utf8, p.got[2].utf8)
 	}
 	h := all[0].Header
 	subject, err := new(mime.WordDecoder).DecodeHeader(h.Get("Subject"))
 	if err != nil || subject != m.Subject {
 		t.Errorf("subject %q, %v", subject, err)
 	}
-	for name, want := range map[string]string{"From": `"Shöp" <shop@example.com>`, "Reply-To": `"Ann, of Sales" <ann@example.org>`, "To": `"Zoë" <zoe@xn--mller-kva.example>`} {
+	for name, want := range map[string]string{
+		"From":     `"Shöp" <shop@example.com>`,
+		"Reply-To": `"Ann, of Sales" <ann@example.org>`,
+		"To":       `"Zoë" <zoe@xn--mller-kva.example>`,
+	} {
 		list, err := h.AddressList(name)
 		if err != nil || (&mail.Address{Name: list[0].Name, Address: list[0].Address}).String() != mustAddress(t, want) {
 			t.Errorf("%s is %v, %v; want %s", name, list, err, want)
 		}
 	}
 	if a, b := h.Get("Message-Id"), all[1].Header.Get("Message-Id"); a != "<job-7@example.com>" || a != b {
-		t.Errorf("a mail that is sent twice has the ids %s and %s", a, b)
+		t.Errorf("an email that was sent twice has the Message-IDs %s and %s", a, b)
 	}
 	_, parameters, err := mime.ParseMediaType(h.Get("Content-Type"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	parts := multipart.NewReader(all[0].Body, parameters["boundary"])
-	for _, want := range []string{"text/plain; charset=UTF-8|" + strings.ReplaceAll(m.Text, "\n", "\r\n"), "text/html; charset=UTF-8|" + m.HTML} {
+	for _, want := range []string{
+		"text/plain; charset=UTF-8|" + strings.ReplaceAll(m.Text, "\n", "\r\n"),
+		"text/html; charset=UTF-8|" + m.HTML,
+	} {
 		part, err := parts.NextRawPart()
 		if err != nil {
 			t.Fatal(err)
@@ -234,7 +242,7 @@ func mustAddress(t *testing.T, text string) string {
 	return a.String()
 }
 
-// TestMailTLS: the password reaches only whom the certificate names, and this machine.
+// TestMailTLS checks that the password is sent only to a server with a valid certificate, or to this machine.
 func TestMailTLS(t *testing.T) {
 	own, roots := certificate(t)
 	const user = "me:hunter2%20%2F%20%40%25@"
@@ -245,15 +253,15 @@ func TestMailTLS(t *testing.T) {
 		arrives, encrypted bool
 	}{
 		{"STARTTLS", "smtp://" + user + "example.com", own, false, true, true, true},
-		{"TLS from the start", "smtps://" + user + "example.com", own, true, true, true, true},
+		{"implicit TLS", "smtps://" + user + "example.com", own, true, true, true, true},
 		{"no TLS", "smtp://" + user + "example.com", nil, false, true, false, false},
-		{"another certificate", "smtp://" + user + "example.com", own, false, false, false, false},
-		{"another certificate from the start", "smtps://example.com", own, true, false, false, false},
+		{"untrusted certificate", "smtp://" + user + "example.com", own, false, false, false, false},
+		{"untrusted certificate with implicit TLS", "smtps://example.com", own, true, false, false, false},
 		{"no password and no TLS", "smtp://example.com", nil, false, true, true, false},
-		{"no password and another certificate", "smtp://example.com", own, false, false, true, true},
+		{"no password and an untrusted certificate", "smtp://example.com", own, false, false, true, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := newPost(c.certificate)
+			p := newFakeSMTP(c.certificate)
 			p.secret = strings.Contains(c.setting, user)
 			p.start(t, c.secured)
 			signers := x509.NewCertPool()
@@ -265,44 +273,48 @@ func TestMailTLS(t *testing.T) {
 				t.Errorf("%v; the server has %+v", err, p.got)
 			}
 			if err != nil && !errs.Is(err, errs.Unavailable) {
-				t.Errorf("it is not tried again once the server is mended: %v", err)
+				t.Errorf("got %v, want a retryable error", err)
 			}
 		})
 	}
-	p := newPost(nil)
+	p := newFakeSMTP(nil)
 	p.secret = true
 	s, err := readServer("smtp://" + user + p.start(t, false).address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := s.deliver(t.Context(), &hello, "shop@example.com", "1"); err != nil {
-		t.Errorf("a server on this machine needs no TLS: %v", err)
+		t.Errorf("a local server should not need TLS: %v", err)
 	}
 }
 
-// TestMailPassword: no error shows it, also if the server repeats what it was sent.
+// TestMailPassword checks that no error reveals the password, even if the server echoes it.
 func TestMailPassword(t *testing.T) {
-	p := newPost(nil).start(t, false)
+	p := newFakeSMTP(nil).start(t, false)
 	s, err := readServer("smtp://you:hunter2%20%2F@" + p.address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = s.deliver(t.Context(), &hello, "shop@example.com", "1")
-	said := base64.StdEncoding.EncodeToString([]byte("\x00you\x00hunter2 /"))
-	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "Wrong: AUTH PLAIN (hidden) is (hidden)") || strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), said) {
+	encoded := base64.StdEncoding.EncodeToString([]byte("\x00you\x00hunter2 /"))
+	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "Wrong: AUTH PLAIN (hidden) is (hidden)") ||
+		strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), encoded) {
 		t.Errorf("got %v", err)
 	}
-	for _, setting := range []string{"smtp://me:hunter2/x@example.com", "smtp://me:hunter2%@example.com", "http://me:hunter2@example.com", "smtp://me:hunter2@", "smtp://me:hunter2@example.com:0", "smtp://me:12#hunter2@example.com", "hunter2"} {
+	for _, setting := range []string{
+		"smtp://me:hunter2/x@example.com", "smtp://me:hunter2%@example.com", "http://me:hunter2@example.com", "smtp://me:hunter2@",
+		"smtp://me:hunter2@example.com:0", "smtp://me:12#hunter2@example.com", "hunter2",
+	} {
 		if err := CheckServer(setting); err == nil || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%s gives %v", setting, err)
+			t.Errorf("CheckServer(%q) = %v, want an error without the password", setting, err)
 		}
 	}
 }
 
-// TestMailAgain: the error says whether the same mail may arrive later.
-func TestMailAgain(t *testing.T) {
+// TestMailRetry checks that the error's kind indicates whether a retry may succeed.
+func TestMailRetry(t *testing.T) {
 	codes := []int{550, 451, 421}
-	p := newPost(nil)
+	p := newFakeSMTP(nil)
 	p.refuse = func(string) error {
 		if len(codes) == 0 {
 			return nil
@@ -322,20 +334,20 @@ func TestMailAgain(t *testing.T) {
 		}
 	}
 	if err := s.deliver(t.Context(), &hello, "shop@example.com", "1"); err != nil || len(p.got) != 1 {
-		t.Errorf("%v; the server has %d mails", err, len(p.got))
+		t.Errorf("%v; the server has %d emails", err, len(p.got))
 	}
 	s.dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		return near, far.Close()
 	}
 	if err := s.deliver(t.Context(), &hello, "shop@example.com", "1"); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("the connection breaks: %v", err)
+		t.Errorf("broken connection: got %v, want Unavailable", err)
 	}
 }
 
-// TestMailConnections: there are few at once. A mail that gets none may be sent later.
+// TestMailConnections checks that connections are limited, and that an email that cannot get a connection can be retried.
 func TestMailConnections(t *testing.T) {
-	p := newPost(nil).start(t, false)
+	p := newFakeSMTP(nil).start(t, false)
 	s := Settings{SMTP: "smtp://" + p.address, MailFrom: "shop@example.com"}
 	for range cap(connections) {
 		connections <- struct{}{}
@@ -349,15 +361,16 @@ func TestMailConnections(t *testing.T) {
 		<-connections
 	}
 	if err := s.Mail(t.Context(), &hello, "1"); err != nil || len(p.got) != 1 {
-		t.Errorf("%v; the server has %d mails", err, len(p.got))
+		t.Errorf("%v; the server has %d emails", err, len(p.got))
 	}
-	if err := new(Settings).Mail(t.Context(), &hello, "1"); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "STATION_SMTP") {
+	err := new(Settings).Mail(t.Context(), &hello, "1")
+	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "STATION_SMTP") {
 		t.Errorf("without a server: %v", err)
 	}
 }
 
-// TestMailEnds: a server that says nothing holds up no station that stops.
-func TestMailEnds(t *testing.T) {
+// TestMailCancellation checks that an unresponsive server does not delay a shutdown.
+func TestMailCancellation(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -368,7 +381,7 @@ func TestMailEnds(t *testing.T) {
 		if c, err := l.Accept(); err == nil {
 			defer func() { _ = c.Close() }()
 			stop()
-			_, _ = io.Copy(io.Discard, c) // until the client leaves
+			_, _ = io.Copy(io.Discard, c) // until the client disconnects
 		}
 	}()
 	s, err := readServer("smtp://" + l.Addr().String())
@@ -381,36 +394,38 @@ func TestMailEnds(t *testing.T) {
 	}
 }
 
-// TestMailCheck: a visitor who fills in a form writes no headers and picks no recipients.
+// TestMailCheck checks that form input cannot inject headers or add recipients.
 func TestMailCheck(t *testing.T) {
 	good := hello
 	if err := good.Check(); err != nil {
 		t.Fatal(err)
 	}
-	for says, change := range map[string]func(m *Mail){
-		"to has 0 addresses":                func(m *Mail) { m.To = nil },
-		"to has 51 addresses":               func(m *Mail) { m.To = slices.Repeat(m.To, 51) },
-		`to has "ann"`:                      func(m *Mail) { m.To = []string{"ann"} },
-		`to has "a@b.c, d@e.f"`:             func(m *Mail) { m.To = []string{"a@b.c, d@e.f"} },
-		`to has "a@b.c\r\nBcc: d@e.f"`:      func(m *Mail) { m.To = []string{"a@b.c\r\nBcc: d@e.f"} },
-		`to has "a@-bäd-.c"`:                func(m *Mail) { m.To = []string{"a@-bäd-.c"} },
-		`reply_to is "A\r\n B <a@b.c>"`:     func(m *Mail) { m.ReplyTo = "A\r\n B <a@b.c>" },
-		"subject must be one line":          func(m *Mail) { m.Subject = "Hello\nBcc: d@e.f" },
-		"subject must be one line of at":    func(m *Mail) { m.Subject = strings.Repeat("x", 901) },
-		"subject must be one line of at mo": func(m *Mail) { m.Subject = "a\x00b" },
-		"subject is not UTF-8":              func(m *Mail) { m.Subject = "Grüße"[:3] },
-		"text and html must be UTF-8":       func(m *Mail) { m.Text = "\xff" },
+	for want, change := range map[string]func(m *Mail){
+		"1 to 50 addresses, got 0":                      func(m *Mail) { m.To = nil },
+		"1 to 50 addresses, got 51":                     func(m *Mail) { m.To = slices.Repeat(m.To, 51) },
+		`the "to" field contains "ann"`:                 func(m *Mail) { m.To = []string{"ann"} },
+		`the "to" field contains "a@b.c, d@e.f"`:        func(m *Mail) { m.To = []string{"a@b.c, d@e.f"} },
+		`the "to" field contains "a@b.c\r\nBcc: d@e.f"`: func(m *Mail) { m.To = []string{"a@b.c\r\nBcc: d@e.f"} },
+		`the "to" field contains "a@-bäd-.c"`:           func(m *Mail) { m.To = []string{"a@-bäd-.c"} },
+		`reply_to is "A\r\n B <a@b.c>"`:                 func(m *Mail) { m.ReplyTo = "A\r\n B <a@b.c>" },
+		"subject must be one line":                      func(m *Mail) { m.Subject = "Hello\nBcc: d@e.f" },
+		"subject must be one line of at":                func(m *Mail) { m.Subject = strings.Repeat("x", 901) },
+		"subject must be one line of at mo":             func(m *Mail) { m.Subject = "a\x00b" },
+		"subject is not valid UTF-8":                    func(m *Mail) { m.Subject = "Grüße"[:3] },
+		"text and html must be UTF-8":                   func(m *Mail) { m.Text = "\xff" },
 	} {
 		m := hello
 		change(&m)
-		if err := m.Check(); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("got %v; want %q", err, says)
+		if err := m.Check(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v; want %q", err, want)
 		}
 	}
 }
 
 func TestServerPorts(t *testing.T) {
-	for setting, want := range map[string]int{"smtp://example.com": 587, "smtps://example.com/": 465, "smtps://[::1]:" + strconv.Itoa(25): 25} {
+	for setting, want := range map[string]int{
+		"smtp://example.com": 587, "smtps://example.com/": 465, "smtps://[::1]:" + strconv.Itoa(25): 25,
+	} {
 		if s, err := readServer(setting); err != nil || s.port != want {
 			t.Errorf("%s has the port %d, %v", setting, s.port, err)
 		}

@@ -11,7 +11,7 @@ import (
 
 var errNotResent = errors.New("the connection failed after the request was sent; the server may have processed it")
 
-// isSafe reports whether a request with this method only reads.
+// isSafe reports whether a request with this method is read-only.
 func isSafe(method string) bool { return method == http.MethodGet || method == http.MethodHead }
 
 // resendCheck is the context key of a func() error that fails if the request has already been written.
@@ -19,15 +19,15 @@ type resendCheck struct{}
 
 // roundTrip sends one request. If once is set, the request is written at most once.
 //
-// http.Transport has no option to disable its retries, and clearing GetBody does not stop those of a request without a body.
-// It retries in two loops, and each needs its own hook:
+// http.Transport has no option to disable its retries, and clearing GetBody does not prevent them for a request without a body.
+// The transport retries in two loops, and each loop needs its own hook:
 //   - The outer loop calls Transport.Proxy before each attempt and stops if that fails. See refuseResend.
 //   - The HTTP/2 loop calls GotConn before each attempt and checks the context before it writes the headers.
 func (c *Client) roundTrip(request *http.Request, once bool) (*http.Response, error) {
 	if !once {
 		return c.http.RoundTrip(request)
 	}
-	ctx, cancel := context.WithCancelCause(request.Context()) // Do releases it by canceling the parent
+	ctx, cancel := context.WithCancelCause(request.Context()) // Do releases this context by canceling the parent
 	var written atomic.Bool
 	check := func() error {
 		if !written.Load() {

@@ -25,11 +25,11 @@ func eachUnsafeRequest(t *testing.T, test func(t *testing.T, r Request)) {
 	}
 }
 
-// TestSentOnce has the server read a request on a reused connection, and close that connection without a response.
+// TestSentOnce uses a server that reads a request on a reused connection and then closes the connection without responding.
 func TestSentOnce(t *testing.T) {
 	send := func(t *testing.T, r Request) (Response, int32) {
 		var arrived atomic.Int32
-		at, c := partner(t, func(_ http.ResponseWriter, r *http.Request) {
+		at, c := newTestServer(t, func(_ http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			if r.ContentLength != int64(len(body)) {
 				t.Errorf("Content-Length is %d for the body %q", r.ContentLength, body)
@@ -54,11 +54,11 @@ func TestSentOnce(t *testing.T) {
 	}
 	got, arrived = send(t, Request{Method: "GET"})
 	if arrived != 2 || got.Status != http.StatusOK {
-		t.Errorf("a GET is still retried, but it arrived %d times: %+v", arrived, got)
+		t.Errorf("a plain GET should be retried, but it arrived %d times: %+v", arrived, got)
 	}
 }
 
-// TestSentOnceHTTP2 has the server react to a request with each of the frames after which net/http retries.
+// TestSentOnceHTTP2 uses a server that responds with each of the frames that make net/http retry.
 func TestSentOnceHTTP2(t *testing.T) {
 	for name, refuse := range map[string]func(f *http2.Framer, stream uint32) error{
 		"protocol error": func(f *http2.Framer, stream uint32) error { return f.WriteRSTStream(stream, http2.ErrCodeProtocol) },
@@ -70,7 +70,7 @@ func TestSentOnceHTTP2(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			eachUnsafeRequest(t, func(t *testing.T, r Request) {
 				var arrived atomic.Int32
-				at, c := http2Partner(t, func(f *http2.Framer, stream uint32) error {
+				at, c := newHTTP2Server(t, func(f *http2.Framer, stream uint32) error {
 					if arrived.Add(1) == 1 {
 						return refuse(f, stream)
 					}
@@ -95,8 +95,8 @@ func TestSentOnceHTTP2(t *testing.T) {
 	}
 }
 
-// http2Partner starts an HTTP/2 server that calls respond for the headers of each request. It returns its URL and a client.
-func http2Partner(t *testing.T, respond func(f *http2.Framer, stream uint32) error) (string, *Client) {
+// newHTTP2Server starts an HTTP/2 server that calls respond for each request's headers. It returns the server's URL and a client.
+func newHTTP2Server(t *testing.T, respond func(f *http2.Framer, stream uint32) error) (string, *Client) {
 	s := httptest.NewUnstartedServer(nil)
 	s.EnableHTTP2 = true
 	s.Config.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){

@@ -12,13 +12,13 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Progress records the recipients that the next attempt to send an email skips. They are elements of Mail.To.
+// Progress records which recipients in Mail.To the next delivery attempt skips.
 type Progress struct {
 	Delivered []string          `json:"delivered,omitempty"`
 	Rejected  map[string]string `json:"rejected,omitempty"` // the server's reply for each recipient that it refused permanently
 }
 
-// RecipientError reports an attempt that settled some recipients but did not deliver the email to all of them.
+// RecipientError reports an attempt that had a final result for some recipients but did not deliver the email to everyone.
 // The caller stores Progress in the Mail before the next attempt.
 type RecipientError struct {
 	Progress Progress
@@ -38,10 +38,11 @@ func (m *Mail) pending() []string {
 	return slices.DeleteFunc(m.Undelivered(), func(to string) bool { return m.Progress.Rejected[to] != "" })
 }
 
-// rejection is a permanent negative reply to the sender, a recipient or the message.
+// rejection is a permanent SMTP error reply that refuses the sender, a recipient or the message.
 type rejection struct{ error }
 
-// classify marks a 5xx reply as a rejection. Replies during connection setup and login are not classified: the operator can fix those.
+// classify marks a 5xx reply as a rejection. Replies during connection setup and login are not classified, because the operator
+// can fix those failures.
 func classify(err error) error {
 	reply, ok := errors.AsType[*textproto.Error](err)
 	if ok && reply.Code >= 500 {

@@ -9,16 +9,18 @@ import (
 	"testing"
 )
 
-// TestRedirects: what the script has sent stays with the origin to which it was sent.
+// TestRedirects checks that a redirect never sends the script's headers, body or secrets to another origin.
 func TestRedirects(t *testing.T) {
 	var seen string
 	show := func(r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		user, _, _ := r.BasicAuth()
-		seen = strings.Join([]string{r.Method, r.URL.String(), r.Header.Get("X-Key"), user, r.Referer(), r.Header.Get("Cookie"), string(body)}, "|")
+		seen = strings.Join([]string{
+			r.Method, r.URL.String(), r.Header.Get("X-Key"), user, r.Referer(), r.Header.Get("Cookie"), string(body),
+		}, "|")
 	}
-	other, _ := partner(t, func(_ http.ResponseWriter, r *http.Request) { show(r) }, nil)
-	at, c := partner(t, func(w http.ResponseWriter, r *http.Request) {
+	other, _ := newTestServer(t, func(_ http.ResponseWriter, r *http.Request) { show(r) }, nil)
+	at, c := newTestServer(t, func(w http.ResponseWriter, r *http.Request) {
 		status := map[string]int{"1": 301, "2": 302, "3": 303, "7": 307, "8": 308}[r.URL.Query().Get("s")]
 		switch to := r.URL.Query().Get("to"); to {
 		case "here":
@@ -67,14 +69,15 @@ func TestRedirects(t *testing.T) {
 			Body:   Plain("data"),
 		})
 		if got.Status != test.status || seen != test.want || strings.Contains(got.URL+got.Failure(), "s3cret") {
-			t.Errorf("%s %s: %d %s %s %v, want %d %s", test.method, test.query, got.Status, seen, got.Error, got.Header, test.status, test.want)
+			t.Errorf("%s %s: %d %s %s %v, want %d %s",
+				test.method, test.query, got.Status, seen, got.Error, got.Header, test.status, test.want)
 		}
 	}
 }
 
-// TestRedirectTarget checks that a response has the final URL, and that too long a chain is a permanent error.
+// TestRedirectTarget checks that a response has the final URL, and that too many redirects are a permanent error.
 func TestRedirectTarget(t *testing.T) {
-	at, c := partner(t, func(w http.ResponseWriter, r *http.Request) {
+	at, c := newTestServer(t, func(w http.ResponseWriter, r *http.Request) {
 		left, err := strconv.Atoi(r.URL.Path[1:])
 		if err != nil {
 			return

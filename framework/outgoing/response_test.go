@@ -35,7 +35,7 @@ func compress(text string, formats ...string) string {
 	return text
 }
 
-// TestResponseBody checks that a body is decompressed, and that a request counts as delivered whatever is wrong with the body.
+// TestResponseBody checks that a body is decompressed, and that a request counts as delivered even if the body is invalid.
 func TestResponseBody(t *testing.T) {
 	const text = `{"price":5}`
 	for _, test := range []struct {
@@ -52,11 +52,11 @@ func TestResponseBody(t *testing.T) {
 		{name: "truncated gzip", encoding: "gzip", sent: compress(text, "gzip")[:20], bodyError: "unexpected EOF"},
 		{name: "brotli", encoding: "br", sent: text, bodyError: "br is not supported"},
 		{name: "many layers", encoding: "gzip,gzip,gzip,gzip", sent: compress(text, "gzip", "gzip", "gzip", "gzip"), bodyError: "3 times"},
-		{name: "bomb", encoding: "deflate", sent: compress(strings.Repeat("a", maxBody+1), "zlib"), bodyError: "longer than 4 MiB"},
+		{name: "bomb", encoding: "deflate", sent: compress(strings.Repeat("a", maxBody+1), "zlib"), bodyError: "larger than 4 MiB"},
 		{name: "cut off", length: "100", sent: text, bodyError: "unexpected EOF"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			at, c := partner(t, func(w http.ResponseWriter, _ *http.Request) {
+			at, c := newTestServer(t, func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Encoding", test.encoding)
 				if test.length != "" {
 					w.Header().Set("Content-Length", test.length)
@@ -77,7 +77,7 @@ func TestResponseBody(t *testing.T) {
 	}
 }
 
-// stalledBody ends the request's time when it is read.
+// stalledBody makes the request time out when its body is read.
 type stalledBody struct{ expire context.CancelFunc }
 
 func (b stalledBody) Read([]byte) (int, error) {
@@ -104,7 +104,7 @@ func TestStalledBody(t *testing.T) {
 }
 
 func TestAcceptEncoding(t *testing.T) {
-	at, c := partner(t, func(w http.ResponseWriter, r *http.Request) {
+	at, c := newTestServer(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, r.Header.Get("Accept-Encoding"))
 	}, nil)
 	for given, want := range map[string]string{
@@ -163,16 +163,16 @@ func TestFailureQuotesResponse(t *testing.T) {
 		strings.Repeat("a", 1000):   ": " + strings.Repeat("a", maxExcerpt-len("…")) + "…",
 	} {
 		r := Response{Status: http.StatusUnprocessableEntity, Body: Plain(body)}
-		if r.Failure() != "the answer has the status 422"+want {
+		if r.Failure() != "the server responded with status 422"+want {
 			t.Errorf("%q: %s", body, r.Failure())
 		}
 	}
 }
 
-// TestSeal checks that a stored response does not show a secret that it echoes, and that it is restored exactly.
+// TestSeal checks that a secret echoed in a response is not visible in the stored form, and that the response is restored exactly.
 func TestSeal(t *testing.T) {
 	values := map[string]string{"KEY": "hunter2"}
-	at, c := partner(t, func(w http.ResponseWriter, r *http.Request) {
+	at, c := newTestServer(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Echo", r.FormValue("header"))
 		_, _ = io.WriteString(w, "\xff"+r.FormValue("body"))
 	}, values)
@@ -201,7 +201,7 @@ func TestSeal(t *testing.T) {
 }
 
 func TestURLEscaping(t *testing.T) {
-	at, c := partner(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RequestURI) }, nil)
+	at, c := newTestServer(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RequestURI) }, nil)
 	for given, want := range map[string]string{
 		"/find?city=New York":      "/find?city=New%20York",
 		"/team%2Fshop/read me.txt": "/team%2Fshop/read%20me.txt",

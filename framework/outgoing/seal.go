@@ -21,7 +21,7 @@ type Sealed struct {
 	Data    []byte   `json:"data"`
 }
 
-// Seal prepares r for storage: if the headers or the body echo a secret of the request, it moves both into r.Sealed.
+// Seal prepares r for storage: if the headers or the body echo one of the request's secrets, Seal moves both into r.Sealed.
 func (r *Response) Seal() {
 	if !r.echoesSecret() {
 		return
@@ -38,7 +38,7 @@ func (r *Response) Seal() {
 	r.Header, r.Body = nil, nil
 }
 
-// Unseal reverses Seal, given the station's secrets by name. If one has changed in the meantime, it sets r.BodyError.
+// Unseal reverses Seal, given the station's secrets by name. If a secret has changed since sealing, Unseal sets r.BodyError.
 func (r *Response) Unseal(values map[string]string) {
 	sealed := r.Sealed
 	if sealed == nil {

@@ -59,17 +59,17 @@ func (s *secrets) addRedaction(name, value string) {
 	}
 }
 
-// redact replaces the value of each secret that was used with its name.
+// redact replaces each used secret's value with the secret's name.
 func (s *secrets) redact(text string) string {
 	if s == nil || len(s.used) == 0 {
 		return text
 	}
-	// Match the longest first, because one value may be a prefix of another.
+	// Match the longest value first, because one value may be a prefix of another.
 	slices.SortStableFunc(s.used, func(a, b []string) int { return cmp.Compare(len(b[0]), len(a[0])) })
 	return strings.NewReplacer(slices.Concat(s.used...)...).Replace(text)
 }
 
-// redactURL is redact for a redirect URL, in which the server may have escaped a secret differently.
+// redactURL is like redact, but for a redirect URL, in which the server may have escaped a secret differently.
 func (s *secrets) redactURL(at *url.URL) string {
 	hidden := s.redact(at.String())
 	for _, unescape := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape} {

@@ -26,13 +26,13 @@ type server struct {
 	tls      bool // use implicit TLS instead of STARTTLS
 
 	dial  func(ctx context.Context, network, address string) (net.Conn, error)
-	roots *x509.CertPool // trusted certificate authorities; nil for the system's
+	roots *x509.CertPool // trusted certificate authorities; nil for the system defaults
 }
 
-// readServer parses Settings.SMTP. Its error omits the text, which may contain a password.
+// readServer parses Settings.SMTP. The error does not quote the setting, which may contain a password.
 func readServer(text string) (server, error) {
-	wrong := errors.New("must be like smtp://user:password@smtp.example.com:587, or smtps:// for a server with TLS from the start; " +
-		"write signs such as @, / and % in a password as %40, %2F and %25")
+	wrong := errors.New("must be a URL such as smtp://user:password@smtp.example.com:587, or smtps:// for implicit TLS; " +
+		"escape characters such as @, / and % in the password as %40, %2F and %25")
 	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" || u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.Fragment != "" {
 		return server{}, wrong
@@ -69,7 +69,7 @@ func (s server) isLocal() bool {
 }
 
 // send delivers a message to those recipients that the server accepts. It gives up when ctx is done. refused holds the
-// server's reply for each of the others, and err applies to all recipients that are not in refused.
+// server's reply for each rejected recipient, and err applies to all recipients that are not in refused.
 func (s server) send(ctx context.Context, m *gomail.Msg, to []string, options ...gomail.Option) (refused map[string]error, err error) {
 	conn, err := s.dial(ctx, "tcp", net.JoinHostPort(s.host, strconv.Itoa(s.port)))
 	if err != nil {
@@ -82,7 +82,7 @@ func (s server) send(ctx context.Context, m *gomail.Msg, to []string, options ..
 	config := &tls.Config{
 		ServerName:         s.host,
 		RootCAs:            s.roots,
-		InsecureSkipVerify: !verify, //nolint:gosec // only if the server is local or gets no password, where TLS is optional anyway
+		InsecureSkipVerify: !verify, //nolint:gosec // only where TLS is optional anyway: a local server, or no password is sent
 	}
 	policy := gomail.TLSOpportunistic
 	if verify {

@@ -11,7 +11,7 @@ import (
 	"unsafe"
 )
 
-// Text is a byte string that refers to secrets by name. Their values are filled in only when the text is sent.
+// Text is a byte string that refers to secrets by name. The secrets' values are filled in only when the text is sent.
 type Text []Piece
 
 // Piece is one part of a Text: either literal bytes or the name of a secret.
@@ -94,7 +94,7 @@ func (t Text) Escaped() Text {
 	return t
 }
 
-// write returns v escaped for the place.
+// write returns v escaped as required for p.
 func (p Place) write(v string) string {
 	switch p {
 	case InURL:
@@ -160,7 +160,7 @@ func (t *Text) UnmarshalJSON(b []byte) error {
 			return err
 		}
 		if (p.Secret == "") == (p.Base64 == nil) {
-			return errors.New("a part of a text is neither a string, a secret nor base64")
+			return errors.New("invalid string segment: expected a string, a secret or base64")
 		}
 		*t = append(*t, Piece{Bytes: string(p.Base64), Secret: p.Secret, Inside: p.Inside})
 	}

@@ -2,5 +2,5 @@
 
 package pluginhost_test
 
-// forgetDeathSignal has nothing to do where there is no such signal.
+// forgetDeathSignal does nothing, because this system has no parent death signal.
 func forgetDeathSignal() error { return nil }

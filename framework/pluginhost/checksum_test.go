@@ -15,8 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// pinned is a plugin that runs a copy of this program, at a path of its own,
-// and only as long as that has its checksum.
+// pinned returns a spec that runs a private copy of the test binary, pinned to its checksum.
 func pinned(t *testing.T) pluginhost.Spec {
 	t.Helper()
 	s := spec("ok")
@@ -35,7 +34,7 @@ func sum(text []byte) string {
 	return hex.EncodeToString(h[:])
 }
 
-// put replaces a program, which may run, by rename.
+// put replaces a program by renaming, which works even while it is running.
 func put(t *testing.T, path string, text []byte) {
 	t.Helper()
 	if err := os.WriteFile(path+".new", text, 0o700); err != nil {
@@ -46,7 +45,8 @@ func put(t *testing.T, path string, text []byte) {
 	}
 }
 
-// A program that was changed since is not run, at no start; the right one is again.
+// TestChecksumIsCheckedAtEachStart checks that a modified program is not run, on the first start or on a restart, and that the original
+// program runs again once it is restored.
 func TestChecksumIsCheckedAtEachStart(t *testing.T) {
 	spec := pinned(t)
 	right, err := os.ReadFile(spec.Command.Path)
@@ -56,14 +56,15 @@ func TestChecksumIsCheckedAtEachStart(t *testing.T) {
 	ran := filepath.Join(t.TempDir(), "ran")
 	wrong := []byte("#!/bin/sh\ntouch " + ran + "\n")
 	both := func(text string) bool {
-		return strings.Contains(text, sum(wrong)) && strings.Contains(text, spec.Command.SHA256) && strings.Contains(text, spec.Command.Path)
+		return strings.Contains(text, sum(wrong)) && strings.Contains(text, spec.Command.SHA256) &&
+			strings.Contains(text, spec.Command.Path)
 	}
 
 	h := newHost(t)
 	var s pluginhost.Storage
 	put(t, spec.Command.Path, wrong)
 	if _, err := h.Supervise(t.Context(), spec, s.Use(config)); err == nil || !both(err.Error()) {
-		t.Errorf("the wrong program gives %v; want the path and both checksums", err)
+		t.Errorf("modified program: got %v, want the path and both checksums", err)
 	}
 	put(t, spec.Command.Path, right)
 	sup, err := h.Supervise(t.Context(), spec, s.Use(config))
@@ -84,19 +85,20 @@ func TestChecksumIsCheckedAtEachStart(t *testing.T) {
 	}
 }
 
-func TestChecksumThatIsNone(t *testing.T) {
+func TestInvalidChecksum(t *testing.T) {
 	for _, text := range []string{"x", "abcd", strings.Repeat("z", 64), sum(nil) + "00"} {
 		c := spec("ok")
 		c.Command.SHA256 = text
 		var s pluginhost.Storage
-		if _, err := newHost(t).Supervise(t.Context(), c, s.Use(config)); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%q is no SHA-256", text)) {
-			t.Errorf("the checksum %q gives %v", text, err)
+		_, err := newHost(t).Supervise(t.Context(), c, s.Use(config))
+		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%q is not a valid SHA-256", text)) {
+			t.Errorf("checksum %q: got %v, want an invalid checksum error", text, err)
 		}
 	}
 }
 
-// What is no file is no program, and reading it must not hold up the station.
-func TestProgramThatIsNoFile(t *testing.T) {
+// TestProgramNotRegularFile checks that a pipe or a folder is rejected as a program without blocking the station.
+func TestProgramNotRegularFile(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o700); err != nil {
 		t.Fatal(err)
@@ -113,8 +115,8 @@ func TestProgramThatIsNoFile(t *testing.T) {
 			}()
 			select {
 			case err := <-failed:
-				if err == nil || !strings.Contains(err.Error(), path+" is no program") {
-					t.Errorf("%s with the checksum %q gives %v", path, checksum, err)
+				if err == nil || !strings.Contains(err.Error(), path+" is not a regular file") {
+					t.Errorf("%s with checksum %q: unexpected error %v", path, checksum, err)
 				}
 			case <-time.After(testenv.Patience):
 				t.Fatalf("%s with the checksum %q is still being read", path, checksum)

@@ -13,7 +13,7 @@ import (
 // watchPause is how long Watch waits before it retries a failed request.
 const watchPause = 200 * time.Millisecond
 
-// Cluster is the cluster plugin across restarts of its process. While the process is down, Watch blocks and all other
+// Cluster is a handle to the cluster plugin that survives process restarts. While the process is down, Watch blocks and all other
 // calls return errs.Unavailable.
 type Cluster struct {
 	kernelside.ClusterCalls
@@ -53,14 +53,14 @@ func (c *Cluster) Open(ctx context.Context, o cluster.Open) error {
 	defer c.opening.Unlock()
 	err := c.ClusterCalls.Open(ctx, o)
 	if err == nil {
-		o.Found, o.Recover = false, false // these happen only once
+		o.Bootstrap, o.Recover = false, false // bootstrap and recovery happen only once
 		c.open = &o
 	}
 	return err
 }
 
 // Watch implements cluster.Store.
-func (c *Cluster) Watch(ctx context.Context, after uint64) (cluster.News, error) {
+func (c *Cluster) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
 	for {
 		news, err := c.ClusterCalls.Watch(ctx, after)
 		if err == nil {
@@ -68,7 +68,7 @@ func (c *Cluster) Watch(ctx context.Context, after uint64) (cluster.News, error)
 		}
 		select {
 		case <-ctx.Done():
-			return cluster.News{}, ctx.Err()
+			return cluster.Delta{}, ctx.Err()
 		case <-time.After(watchPause):
 		}
 	}

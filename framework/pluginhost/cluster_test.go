@@ -13,13 +13,13 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// startCluster runs the cluster plugin of one more station.
+// startCluster starts the cluster plugin of a new station.
 func startCluster(t *testing.T, h *pluginhost.Host) (*pluginhost.Cluster, *pluginhost.Supervisor) {
 	t.Helper()
 	c, s := &pluginhost.Cluster{}, spec("raft")
 	s.Kind = plugin.Cluster
 	if _, err := c.Status(t.Context()); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("Status before the start gives %v", err)
+		t.Errorf("Status before the start: got %v, want Unavailable", err)
 	}
 	sup, err := h.Supervise(t.Context(), s, c.Use(plugin.Config{Station: "s1", DataDir: t.TempDir()}))
 	if err != nil {
@@ -29,12 +29,12 @@ func startCluster(t *testing.T, h *pluginhost.Host) (*pluginhost.Cluster, *plugi
 	return c, sup
 }
 
-// change puts k, and tries again while nobody leads.
+// change sets the key k, retrying while there is no leader.
 func change(t *testing.T, c cluster.Store, value string) {
 	t.Helper()
-	wish := cluster.Change{ID: value, Put: map[string]json.RawMessage{"k": json.RawMessage(value)}}
-	until(t, "the change "+value, func() bool {
-		out, err := c.Change(t.Context(), wish)
+	put := cluster.Change{ID: value, Put: map[string]json.RawMessage{"k": json.RawMessage(value)}}
+	until(t, "k is set to "+value, func() bool {
+		out, err := c.Change(t.Context(), put)
 		if err != nil && !errs.Is(err, errs.Unavailable) {
 			t.Fatal(err)
 		}
@@ -42,7 +42,7 @@ func change(t *testing.T, c cluster.Store, value string) {
 	})
 }
 
-// Two stations go on after the cluster plugin of either was killed.
+// TestClusterOutlivesItsProcesses checks that two stations keep working after either station's cluster plugin is killed.
 func TestClusterOutlivesItsProcesses(t *testing.T) {
 	t.Parallel()
 	h, network := newHost(t), clustertest.NewNetwork()
@@ -51,7 +51,7 @@ func TestClusterOutlivesItsProcesses(t *testing.T) {
 	for id, c := range map[string]*pluginhost.Cluster{"a": a, "b": b} {
 		at := network.Join(id)
 		t.Cleanup(func() { _ = at.Close() })
-		if err := c.Open(t.Context(), cluster.Open{ID: id, Found: id == "a", Network: at}); err != nil {
+		if err := c.Open(t.Context(), cluster.Open{ID: id, Bootstrap: id == "a", Network: at}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -62,7 +62,7 @@ func TestClusterOutlivesItsProcesses(t *testing.T) {
 	for i, killed := range []*pluginhost.Supervisor{ofB, ofA} {
 		kill(t, killed.Status().PID, syscall.SIGKILL)
 		value := fmt.Sprint(i + 1)
-		heard := make(chan cluster.News)
+		heard := make(chan cluster.Delta)
 		go func() {
 			news, err := b.Watch(t.Context(), uint64(i)+1)
 			if err != nil {
@@ -72,10 +72,10 @@ func TestClusterOutlivesItsProcesses(t *testing.T) {
 		}()
 		change(t, a, value)
 		if news := <-heard; string(news.Items["k"].Value) != value {
-			t.Errorf("the other station heard %v", news)
+			t.Errorf("the follower received %v", news)
 		}
 	}
-	until(t, "both follow", func() bool {
+	until(t, "a is the leader and b follows it", func() bool {
 		one, err := a.Status(t.Context())
 		other, err2 := b.Status(t.Context())
 		return err == nil && err2 == nil && one.Leads && other.Follows && other.Leader == "a" && len(other.Members) == 2

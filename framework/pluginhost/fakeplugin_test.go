@@ -27,10 +27,10 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestMain lets the test binary be the plugins, and the kernel that is killed.
+// TestMain lets the test binary also act as a plugin, or as a kernel that a test kills.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && os.Args[1] == "plugin" {
-		behave(os.Args[2])
+		runPlugin(os.Args[2])
 		return
 	}
 	if len(os.Args) == 4 && os.Args[1] == "kernel" {
@@ -43,20 +43,20 @@ func TestMain(m *testing.M) {
 
 // testsWithData runs the tests with a data folder that their plugins share.
 func testsWithData(m *testing.M) int {
-	dir, err := os.MkdirTemp("/tmp", "ph") // a path that leaves room for that of a socket
+	dir, err := os.MkdirTemp("/tmp", "ph") // short enough for socket paths
 	if err == nil {
 		err = os.Setenv("TMPDIR", dir)
 	}
 	if err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(dir) //nolint:errcheck // it is a temporary one
+	defer os.RemoveAll(dir) //nolint:errcheck // the folder is temporary
 	config.DataDir = filepath.Join(dir, "data")
 	return testenv.Main(m, 16)
 }
 
-// behave is a storage plugin that behaves as it is told.
-func behave(how string) {
+// runPlugin serves a plugin with the given behavior.
+func runPlugin(how string) {
 	memory := storagetest.NewMemory()
 	switch how {
 	case "exit":
@@ -77,17 +77,17 @@ func behave(how string) {
 		})
 		return
 	case "garbage":
-		fmt.Println("hello, I am no plugin")
-	case "talks":
+		fmt.Println("hello, I am not a plugin")
+	case "logs":
 		fmt.Fprintln(os.Stderr, "a line of text")
 		fmt.Fprintln(os.Stderr, "[DEBUG] not for everybody")
 		fmt.Fprintln(os.Stderr, strings.Repeat("long ", 100_000))
 		sdk.Log().Info("a line of the log", "key", "value", "d", 4_000_000, "b", 2, "a", 1, "c", 0.5)
-	case "babbles":
+	case "floods the log":
 		for n := range 10_000 {
-			fmt.Fprintln(os.Stderr, "babble", n)
+			fmt.Fprintln(os.Stderr, "flood", n)
 		}
-	case "babbles on stdout":
+	case "floods stdout":
 		memory.OnCommit = func(context.Context, []storage.Commit) error {
 			fmt.Print(strings.Repeat("no line ", 1<<18), "\n1|1|unix|/nowhere|grpc\n")
 			return nil
@@ -118,23 +118,23 @@ func behave(how string) {
 	case "panic":
 		memory.OnCommit = func(context.Context, []storage.Commit) error { panic("on purpose") }
 	}
-	sdk.Serve(&told{Storage: memory.New(), how: how})
+	sdk.Serve(&fakeStorage{Storage: memory.New(), how: how})
 }
 
-type told struct {
+type fakeStorage struct {
 	storage.Storage
 	how   string
 	dir   string
 	pings atomic.Int64
 }
 
-// Health is called with each ping.
-func (s *told) Health(ctx context.Context) plugin.Health {
+// Health is called for each ping.
+func (s *fakeStorage) Health(ctx context.Context) plugin.Health {
 	n := s.pings.Add(1)
 	switch {
 	case s.how == "slow":
 		return plugin.Health{OK: true}
-	case s.how == "sick", s.how == "recovers" && n == 2:
+	case s.how == "unhealthy", s.how == "recovers" && n == 2:
 		return plugin.Health{Problem: "The disk\nis full."}
 	case s.how == "pings fail", s.how == "two pings of three fail" && n%3 != 0:
 		panic("on purpose")
@@ -142,7 +142,7 @@ func (s *told) Health(ctx context.Context) plugin.Health {
 	return s.Storage.Health(ctx)
 }
 
-func (s *told) Info() plugin.Info {
+func (s *fakeStorage) Info() plugin.Info {
 	i := s.Storage.Info()
 	switch s.how {
 	case "environment":
@@ -153,29 +153,29 @@ func (s *told) Info() plugin.Info {
 	return i
 }
 
-func (s *told) Metrics(ctx context.Context) []plugin.Metric {
+func (s *fakeStorage) Metrics(ctx context.Context) []plugin.Metric {
 	list := s.Storage.Metrics(ctx)
 	switch s.how {
-	case "silent about its metrics":
+	case "hangs in Metrics":
 		<-make(chan struct{})
-	case "unsound metrics":
+	case "invalid metrics":
 		list[0].Name = "Not a name"
 	}
 	return list
 }
 
-func (s *told) Configure(ctx context.Context, c plugin.Config) error {
+func (s *fakeStorage) Configure(ctx context.Context, c plugin.Config) error {
 	if s.how == "refuse" {
 		return errs.New(errs.Unavailable, "", "the folder %s is locked", c.DataDir)
 	}
-	if s.how == "slow" { // for several pings
+	if s.how == "slow" { // spans several pings
 		time.Sleep(2500 * time.Millisecond)
 	}
 	s.dir = c.DataDir
 	return s.Storage.Configure(ctx, c)
 }
 
-func (s *told) Commit(ctx context.Context, batch []storage.Commit) []error {
+func (s *fakeStorage) Commit(ctx context.Context, batch []storage.Commit) []error {
 	if s.how == "hangs in a commit" {
 		if err := os.WriteFile(filepath.Join(s.dir, "committing"), nil, 0o600); err != nil {
 			panic(err)
@@ -185,8 +185,8 @@ func (s *told) Commit(ctx context.Context, batch []storage.Commit) []error {
 	return s.Storage.Commit(ctx, batch)
 }
 
-func (s *told) Close(ctx context.Context) error {
-	if s.how == "notes its end" {
+func (s *fakeStorage) Close(ctx context.Context) error {
+	if s.how == "records Close" {
 		if err := os.WriteFile(filepath.Join(s.dir, "closed"), nil, 0o600); err != nil {
 			return err
 		}
@@ -194,14 +194,14 @@ func (s *told) Close(ctx context.Context) error {
 	return s.Storage.Close(ctx)
 }
 
-func (s *told) Load(ctx context.Context, o id.Object) (storage.Object, error) {
+func (s *fakeStorage) Load(ctx context.Context, o id.Object) (storage.Object, error) {
 	if s.how == "panic" {
 		panic("on purpose")
 	}
 	return s.Storage.Load(ctx, o)
 }
 
-// kernel starts a plugin, says which, and waits to be killed.
+// kernel starts a plugin, prints its PID and waits to be killed.
 func kernel(how string) {
 	h, err := pluginhost.New(slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -19,7 +19,7 @@ type Command struct {
 	Path   string
 	Args   []string // excluding the program name
 	SHA256 string   // expected checksum of the program, as 64 hex digits; empty skips the check
-	Env    []string // names of environment variables to inherit in addition to the default ones
+	Env    []string // names of environment variables to inherit in addition to the defaults
 }
 
 // Spec describes a plugin to run.
@@ -27,18 +27,18 @@ type Spec struct {
 	Kind     plugin.Kind
 	Name     string // the name that operators see, such as "tsv" or "http"
 	Command  Command
-	Listener *os.File // the listening socket of a transport; nil for other kinds
+	Listener *os.File // a transport's listening socket; nil for other kinds
 }
 
 // Host holds the resources that all plugins of one kernel share: the lifeline pipe and the private folder for their
-// sockets. Close it after all of its supervisors have stopped.
+// sockets. Close the Host after all of its supervisors have stopped.
 type Host struct {
 	log      *slog.Logger
 	run      *runDir
 	lifeline *os.File // the read end, which plugins inherit
 	alive    *os.File // the write end; it must stay referenced, or the garbage collector closes it
 
-	processors int // the kernel's GOMAXPROCS at startup
+	cpus int // the kernel's GOMAXPROCS at startup
 
 	mu          sync.Mutex
 	supervisors []*Supervisor // running supervisors, in start order
@@ -48,14 +48,14 @@ type Host struct {
 func New(log *slog.Logger) (*Host, error) {
 	run, err := newRunDir(os.TempDir())
 	if err != nil {
-		return nil, fmt.Errorf("private folder for the plugins' sockets: %w", err)
+		return nil, fmt.Errorf("create plugin socket folder: %w", err)
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
 		run.remove()
-		return nil, fmt.Errorf("lifeline of the plugins: %w", err)
+		return nil, fmt.Errorf("create plugin lifeline pipe: %w", err)
 	}
-	return &Host{log: log, run: run, lifeline: r, alive: w, processors: runtime.GOMAXPROCS(0)}, nil
+	return &Host{log: log, run: run, lifeline: r, alive: w, cpus: runtime.GOMAXPROCS(0)}, nil
 }
 
 // Close makes any remaining plugins exit and removes the socket folder.
@@ -71,7 +71,7 @@ func (h *Host) register(s *Supervisor) {
 	h.supervisors = append(h.supervisors, s)
 }
 
-// drop unregisters a stopped supervisor. A station that restarts within its process creates new ones.
+// drop unregisters a stopped supervisor. A station that restarts within its process creates new supervisors.
 func (h *Host) drop(s *Supervisor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -89,13 +89,13 @@ func (h *Host) Plugins() []Status {
 	return all
 }
 
-// Ask starts a plugin, reads its description and available settings, and kills it. The plugin is not configured and
-// gets no listener.
-func (h *Host) Ask(ctx context.Context, s Spec) (plugin.Info, error) {
+// Describe starts a plugin, reads its description and available settings, and kills it. The plugin is not configured and
+// is not given a listener.
+func (h *Host) Describe(ctx context.Context, s Spec) (plugin.Info, error) {
 	p, err := h.start(ctx, s)
 	if err != nil {
 		return plugin.Info{}, err
 	}
-	p.kill() // it has no state to lose
+	p.kill() // the plugin has no state to lose
 	return p.Info, nil
 }

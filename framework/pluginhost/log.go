@@ -16,27 +16,27 @@ import (
 )
 
 const (
-	maxLine  = 8 << 10 // length limit, in bytes, for a line that was not logged through sdk.Log
-	maxLines = 1000    // lines per second that a plugin may log
-	maxGrave = 100     // additional lines per second at level WARN and above
+	maxLine   = 8 << 10 // length limit, in bytes, for a line that was not logged through sdk.Log
+	maxLines  = 1000    // lines per second that a plugin may log
+	maxSevere = 100     // additional lines per second at level WARN and above
 )
 
 // sink logs the output of one plugin process, which go-plugin forwards. go-plugin's own messages are logged at debug
-// level, because the supervisor reports exits more clearly. It is safe for concurrent use.
+// level, because the supervisor reports exits more clearly. A sink is safe for concurrent use.
 type sink struct {
 	log     *slog.Logger
 	name    string // the plugin's name
 	process string // the logger name of forwarded lines; go-plugin's own messages have other names
 
-	lines *rate.Limiter
-	grave *rate.Limiter // additional allowance for WARN and above
-	left  atomic.Int64  // number of lines dropped since the last logged one
+	lines  *rate.Limiter
+	severe *rate.Limiter // additional allowance for WARN and above
+	left   atomic.Int64  // number of lines dropped since the last line that was logged
 }
 
 func newSink(to *slog.Logger, s Spec) *sink {
 	return &sink{
 		log: to.With("plugin", s.Name), name: s.Name, process: s.Name + "." + filepath.Base(s.Command.Path),
-		lines: rate.NewLimiter(maxLines, maxLines), grave: rate.NewLimiter(maxGrave, maxGrave),
+		lines: rate.NewLimiter(maxLines, maxLines), severe: rate.NewLimiter(maxSevere, maxSevere),
 	}
 }
 
@@ -72,7 +72,7 @@ func (s *sink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	if !s.log.Enabled(ctx, to) {
 		return
 	}
-	if !s.lines.Allow() && (to < slog.LevelWarn || !s.grave.Allow()) {
+	if !s.lines.Allow() && (to < slog.LevelWarn || !s.severe.Allow()) {
 		s.left.Add(1)
 		return
 	}
@@ -92,7 +92,7 @@ func whole(v any) any {
 // close logs the number of dropped lines, if there are any.
 func (s *sink) close() {
 	if left := s.left.Swap(0); left > 0 {
-		s.log.Warn("the plugin wrote too much; lines were left out", "lines", left, "allowed_per_second", maxLines)
+		s.log.Warn("plugin exceeded its log rate limit; lines were dropped", "lines", left, "allowed_per_second", maxLines)
 	}
 }
 
@@ -109,7 +109,7 @@ func levelOf(level hclog.Level) slog.Level {
 }
 
 // ofText returns the level and message for an unstructured line. go-plugin classifies a panic's stack trace as an error
-// and most other lines as debug output. ofText raises those to Info, because they were printed to be read.
+// and most other lines as debug output. ofText raises the debug lines to Info, because the plugin printed them for the operator.
 func ofText(level slog.Level, line string) (slog.Level, string) {
 	if len(line) > maxLine {
 		line = line[:maxLine] + "…"

@@ -11,20 +11,20 @@ import (
 	"github.com/dbbasic/station/framework/pluginhost"
 )
 
-// written is a log as text.
-type written struct {
+// logBuffer collects log output.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (w *written) Write(p []byte) (int, error) {
+func (w *logBuffer) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.text.Write(p)
 }
 
-// lines gives the lines with a text.
-func (w *written) lines(with string) []string {
+// lines returns the lines that contain a substring.
+func (w *logBuffer) lines(with string) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var found []string
@@ -36,10 +36,10 @@ func (w *written) lines(with string) []string {
 	return found
 }
 
-// logging gives a host with what it logs.
-func logging(t *testing.T) (*pluginhost.Host, *written) {
+// newLoggingHost returns a host and its log output.
+func newLoggingHost(t *testing.T) (*pluginhost.Host, *logBuffer) {
 	t.Helper()
-	w := &written{}
+	w := &logBuffer{}
 	h, err := pluginhost.New(slog.New(slog.NewTextHandler(w, nil)))
 	if err != nil {
 		t.Fatal(err)
@@ -48,60 +48,60 @@ func logging(t *testing.T) (*pluginhost.Host, *written) {
 	return h, w
 }
 
-// What a plugin logs, and what it writes past its log, is in the station's log
-// with its name, and no line is longer than one may be.
+// TestPluginLogs checks that a plugin's structured and raw output both reach the station's log, with the plugin's name and a bounded
+// line length.
 func TestPluginLogs(t *testing.T) {
-	h, log := logging(t)
+	h, log := newLoggingHost(t)
 	var s pluginhost.Storage
-	supervise(t, h, "talks", s.Use(config))
+	supervise(t, h, "logs", s.Use(config))
 	for _, want := range []string{
-		`level=INFO msg="a line of the log" plugin=told a=1 b=2 c=0.5 d=4000000 key=value`,
-		`level=INFO msg="a line of text" plugin=told`,
+		`level=INFO msg="a line of the log" plugin=fake a=1 b=2 c=0.5 d=4000000 key=value`,
+		`level=INFO msg="a line of text" plugin=fake`,
 		`level=INFO msg="long long `,
 	} {
 		until(t, want, func() bool { return len(log.lines(want)) > 0 })
 	}
 	for _, line := range log.lines("") {
 		if len(line) > 9<<10 {
-			t.Errorf("a line of %d bytes begins with %.100s", len(line), line)
+			t.Errorf("line of %d bytes was not truncated: %.100s", len(line), line)
 		}
 		if strings.Contains(line, "not for everybody") || strings.Contains(line, "stdio") {
-			t.Errorf("the station logs %s", line)
+			t.Errorf("unexpected log line: %s", line)
 		}
 	}
 }
 
-// The stack of a panic that ends a plugin arrives whole.
+// TestPanicIsLogged checks that a crashed plugin's stack trace is logged in full.
 func TestPanicIsLogged(t *testing.T) {
-	h, log := logging(t)
+	h, log := newLoggingHost(t)
 	var s pluginhost.Storage
 	sup := supervise(t, h, "crash", s.Use(config))
 	_ = stored(&s, commit("a"))
 	until(t, "another process serves", func() bool { return sup.Status().Restarts == 1 && s.Up() })
 	for _, want := range []string{
-		`level=ERROR msg="panic: on purpose" plugin=told`, `level=ERROR msg="\tin two lines" plugin=told`,
+		`level=ERROR msg="panic: on purpose" plugin=fake`, `level=ERROR msg="\tin two lines" plugin=fake`,
 		`level=ERROR msg="goroutine `, `fakeplugin_test.go:`,
 	} {
 		until(t, want, func() bool { return len(log.lines(want)) > 0 })
 	}
 	if !strings.Contains(sup.Status().LastProblem, "exit status 2") {
-		t.Errorf("the status is %+v", sup.Status())
+		t.Errorf("status = %+v, want exit status 2", sup.Status())
 	}
 }
 
-// A plugin that does not stop writing does not fill the station's log.
-func TestBabblingPluginIsCut(t *testing.T) {
-	h, log := logging(t)
+// TestLogRateLimit checks that a plugin that writes continuously cannot flood the station's log.
+func TestLogRateLimit(t *testing.T) {
+	h, log := newLoggingHost(t)
 	var s pluginhost.Storage
-	sup := supervise(t, h, "babbles", s.Use(config))
-	until(t, "it babbles", func() bool { return len(log.lines("babble 0")) > 0 })
-	sup.Stop() // when all that it wrote has been read
-	n := len(log.lines(`msg="babble`))
+	sup := supervise(t, h, "floods the log", s.Use(config))
+	until(t, "the plugin starts writing", func() bool { return len(log.lines("flood 0")) > 0 })
+	sup.Stop() // returns once all of the plugin's output has been read
+	n := len(log.lines(`msg="flood`))
 	if n < 1000 || n > 5000 {
-		t.Errorf("%d of 10000 lines are in the log", n)
+		t.Errorf("%d of 10000 lines were logged, want 1000 to 5000", n)
 	}
 	left := 0
-	for _, line := range log.lines("lines were left out") {
+	for _, line := range log.lines("lines were dropped") {
 		_, count, _ := strings.Cut(line, " lines=")
 		var some int
 		if _, err := fmt.Sscan(count, &some); err != nil {
@@ -110,6 +110,6 @@ func TestBabblingPluginIsCut(t *testing.T) {
 		left += some
 	}
 	if n+left < 10_000 {
-		t.Errorf("%d lines are in the log, %d were left out, of 10000", n, left)
+		t.Errorf("%d lines were logged and %d dropped, want at least 10000 in total", n, left)
 	}
 }

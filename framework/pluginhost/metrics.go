@@ -12,16 +12,16 @@ import (
 // metricsTimeout is how long a plugin may take to report its metrics.
 const metricsTimeout = 2 * time.Second
 
-// Report holds the status and the metrics of a plugin.
+// Report holds a plugin's status and metrics.
 type Report struct {
 	Status  Status
 	Metrics []plugin.Metric // validated by plugin.CheckMetrics
 	Runtime plugin.Runtime
-	Err     error // why there are no metrics: the plugin is down, did not respond, or sent invalid ones
+	Err     error // why there are no metrics: the plugin is down, did not respond, or sent invalid metrics
 }
 
 // Reports requests the metrics of all plugins concurrently, and returns them in start order. If a plugin does not
-// respond within two seconds, only its own report has an error.
+// respond within two seconds, only that plugin's report contains an error.
 func (h *Host) Reports(ctx context.Context) []Report {
 	h.mu.Lock()
 	list := append([]*Supervisor(nil), h.supervisors...)
@@ -45,7 +45,8 @@ func (s *Supervisor) report(ctx context.Context) Report {
 	}
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
-	if r.Metrics, r.Runtime, r.Err = p.common.AskMetrics(ctx); r.Err != nil {
+	r.Metrics, r.Runtime, r.Err = p.common.FetchMetrics(ctx)
+	if r.Err != nil {
 		r.Metrics = nil
 	}
 	return r

@@ -11,39 +11,41 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// A plugin that hangs, or reports nonsense, costs its own report and two seconds.
+// TestReports checks that a plugin that hangs or reports invalid metrics causes an error only in its own report, and that a hang
+// delays the other reports by two seconds.
 func TestReports(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	var a, b, c pluginhost.Storage
-	supervise(t, h, "well", a.Use(config))
-	supervise(t, h, "silent about its metrics", b.Use(config))
-	supervise(t, h, "unsound metrics", c.Use(config)).Status()
+	supervise(t, h, "ok", a.Use(config))
+	supervise(t, h, "hangs in Metrics", b.Use(config))
+	supervise(t, h, "invalid metrics", c.Use(config)).Status()
 	var reports []pluginhost.Report
-	until(t, "the plugins that answer do so in time", func() bool { // on a busy machine two seconds may not be enough for them
+	// On a busy machine, two seconds may not be enough even for a responsive plugin.
+	until(t, "the responsive plugins report in time", func() bool {
 		began := time.Now()
 		reports = h.Reports(t.Context())
 		if took := time.Since(began); took < 2*time.Second || took > 20*time.Second {
-			t.Errorf("the reports took %v: one plugin hangs, for which 2 s are waited", took)
+			t.Errorf("Reports took %v, want about 2 s", took)
 		}
 		return len(reports) != 3 || reports[0].Err == nil && errs.Is(reports[2].Err, errs.Invalid)
 	})
 	if len(reports) != 3 {
-		t.Fatalf("%d reports", len(reports))
+		t.Fatalf("got %d reports, want 3", len(reports))
 	}
 	if r := reports[0]; r.Err != nil || len(r.Metrics) == 0 || r.Runtime.Goroutines == 0 || r.Status.PID == 0 {
-		t.Errorf("a plugin that is well reports %+v", r)
+		t.Errorf("healthy plugin: got %+v, want metrics", r)
 	}
 	if r := reports[1]; r.Err == nil || r.Metrics != nil {
-		t.Errorf("a plugin that hangs reports %+v", r)
+		t.Errorf("hanging plugin: got %+v, want an error", r)
 	}
 	if r := reports[2]; !errs.Is(r.Err, errs.Invalid) || r.Metrics != nil {
-		t.Errorf("a plugin whose metrics are not sound reports %+v", r)
+		t.Errorf("invalid metrics: got %+v, want Invalid", r)
 	}
 }
 
-// A plugin that is down reports nothing at once.
-func TestReportsOfThePluginThatIsDown(t *testing.T) {
+// TestReportsWhileDown checks that requesting a report fails immediately while the plugin is down.
+func TestReportsWhileDown(t *testing.T) {
 	h := newHost(t)
 	var s pluginhost.Storage
 	use := s.Use(config)
@@ -55,20 +57,20 @@ func TestReportsOfThePluginThatIsDown(t *testing.T) {
 		begun = true
 		return up(ctx, p)
 	}
-	kill(t, supervise(t, h, "well", use).Status().PID, syscall.SIGKILL)
-	until(t, "it is down", func() bool { return status(t, h).PID == 0 })
+	kill(t, supervise(t, h, "ok", use).Status().PID, syscall.SIGKILL)
+	until(t, "the plugin is down", func() bool { return status(t, h).PID == 0 })
 	for tries := 1; ; tries++ {
 		began := time.Now()
 		r := h.Reports(t.Context())
 		took := time.Since(began)
 		if len(r) != 1 || !errs.Is(r[0].Err, errs.Unavailable) || r[0].Status.PID != 0 {
-			t.Errorf("%+v after %v", r, took)
+			t.Errorf("got %+v after %v, want Unavailable", r, took)
 		}
 		if took < time.Second {
 			return
 		}
-		if tries == 3 { // what is late three times in a row does it by itself
-			t.Fatalf("nothing was reported after %v", took)
+		if tries == 3 { // three slow attempts in a row cannot be blamed on machine load
+			t.Fatalf("Reports took %v, want less than 1 s", took)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 // its program are not used, so both may change.
 const ownerFile = "storage.txt"
 
-// checkOwner returns errs.Invalid if a data folder belongs to a storage plugin other than name. It changes nothing.
+// checkOwner returns errs.Invalid if a data folder belongs to a storage plugin other than name. It does not modify the folder.
 // marked reports whether the folder has an ownerFile.
 func checkOwner(dir, name string) (marked bool, err error) {
 	owner, marked, err := readOwner(dir)
@@ -25,11 +25,12 @@ func checkOwner(dir, name string) (marked bool, err error) {
 		return false, unusable(dir, err)
 	}
 	if owner != "" && owner != name {
-		return false, errs.New(errs.Invalid, "", "The data folder %s belongs to the storage %q; %q would not find the objects in it. "+
-			"Use %q again, or give %q a data folder of its own. To move the objects, write each to a file with \"station export\" while %q runs. "+
-			"Then read the files with \"station import\" into a station with %q and an empty scripts folder; PLUGINS.md has the commands. "+
-			"If %q is only a new name of the same storage, write it into %s.",
-			dir, owner, name, owner, name, owner, name, name, filepath.Join(dir, ownerFile))
+		return false, errs.New(errs.Invalid, "",
+			"The data folder %s belongs to the storage plugin %q, and %q cannot read the objects in that folder. "+
+				"Switch back to %[2]q, or use a separate data folder for %[3]q. "+
+				"To move the objects with \"station export\" and \"station import\", see \"station docs migrate-storage\". "+
+				"If %[3]q is only a new name for the same plugin, write that name to %[4]s.",
+			dir, owner, name, filepath.Join(dir, ownerFile))
 	}
 	return marked, nil
 }
@@ -52,7 +53,7 @@ func readOwner(dir string) (name string, marked bool, err error) {
 	return "tsv", false, err
 }
 
-// writeOwner records the owner of a folder after the storage plugin has opened it. If a crash loses the file, the next
+// writeOwner records the owner of a folder after the storage plugin has opened it. If the file is lost in a crash, the next
 // start writes it again.
 func writeOwner(dir, name string) error {
 	err := os.MkdirAll(dir, 0o700) // the plugin may keep its data elsewhere

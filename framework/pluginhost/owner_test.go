@@ -10,20 +10,20 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// TestOwner: a folder is its first storage's, and nobody is kept out by a crash or a
-// storage that never stored anything. The storage of these tests calls itself "memory".
+// TestOwner checks that a data folder belongs to the first storage plugin that opens it, and that neither a crash nor a failed start
+// claims the folder. The test plugin is named "memory".
 func TestOwner(t *testing.T) {
 	for name, c := range map[string]struct {
 		files map[string]string
-		owner string // that refuses it
+		owner string // the other plugin that owns the folder, if any
 	}{
-		"empty":                        {nil, ""},
-		"used before there were marks": {map[string]string{"objects.db": "x"}, ""},
-		"of tsv, from that time":       {map[string]string{"station.tsv": "x"}, "tsv"},
-		"its own":                      {map[string]string{"storage.txt": "memory\n", "station.tsv": "x"}, ""},
-		"its own, edited on Windows":   {map[string]string{"storage.txt": "memory\r\n"}, ""},
-		"of another":                   {map[string]string{"storage.txt": "other\n"}, "other"},
-		"with an empty mark":           {map[string]string{"storage.txt": ""}, ""},
+		"empty":                 {nil, ""},
+		"no owner file":         {map[string]string{"objects.db": "x"}, ""},
+		"old tsv folder":        {map[string]string{"station.tsv": "x"}, "tsv"},
+		"own folder":            {map[string]string{"storage.txt": "memory\n", "station.tsv": "x"}, ""},
+		"own folder with CRLF":  {map[string]string{"storage.txt": "memory\r\n"}, ""},
+		"other plugin's folder": {map[string]string{"storage.txt": "other\n"}, "other"},
+		"empty owner file":      {map[string]string{"storage.txt": ""}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			own := config
@@ -34,15 +34,16 @@ func TestOwner(t *testing.T) {
 			}
 			var s pluginhost.Storage
 			if _, err := newHost(t).Supervise(t.Context(), spec("refuse"), s.Use(own)); err == nil {
-				t.Fatal("a storage that refuses its folder serves")
+				t.Fatal("Supervise succeeded although the plugin rejected its folder")
 			}
 			if text, err := os.ReadFile(mark); string(text) != c.files["storage.txt"] {
-				t.Errorf("a storage that could not open the folder left the mark %q, %v", text, err)
+				t.Errorf("a failed start changed the owner file to %q, %v", text, err)
 			}
 			sup, err := newHost(t).Supervise(t.Context(), spec("ok"), s.Use(own))
 			if c.owner != "" {
-				if !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), own.DataDir+` belongs to the storage "`+c.owner+`"; "memory" would`) {
-					t.Errorf("it gives %v", err)
+				want := own.DataDir + ` belongs to the storage plugin "` + c.owner + `", and "memory" cannot`
+				if !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), want) {
+					t.Errorf("got %v, want %q", err, want)
 				}
 				return
 			}
@@ -51,7 +52,7 @@ func TestOwner(t *testing.T) {
 			}
 			defer sup.Stop()
 			if text, err := os.ReadFile(mark); strings.TrimSpace(string(text)) != "memory" {
-				t.Errorf("the mark is %q, %v", text, err)
+				t.Errorf("owner file = %q, %v; want memory", text, err)
 			}
 		})
 	}

@@ -97,9 +97,10 @@ func (p *Plugin) connect(ctx context.Context, s Spec) error {
 	switch { // go-plugin has no sentinel errors for these cases
 	case err == nil:
 	case strings.Contains(err.Error(), "ncompatible API version"):
-		return errors.New("it was built for another version of the station; build it again with the module github.com/dbbasic/station of this one")
+		return errors.New("it was built for a different station version; " +
+			"rebuild it against this station's version of github.com/dbbasic/station")
 	case strings.Contains(err.Error(), "Unrecognized remote plugin message"):
-		return errors.New("it did not begin as a plugin of this station does: it must call sdk.Serve and print nothing before that")
+		return errors.New("the plugin handshake failed: the program must call sdk.Serve before it prints anything")
 	default:
 		return err
 	}
@@ -115,15 +116,16 @@ func (p *Plugin) connect(ctx context.Context, s Spec) error {
 	case *kernelside.ClusterClient:
 		p.cluster, p.common = c, c.Base
 	default:
-		return fmt.Errorf("kind %q is not one that a station runs as a plugin", s.Kind)
+		return fmt.Errorf("unsupported plugin kind %q", s.Kind)
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if p.Info, err = p.common.AskInfo(ctx); err != nil {
+	p.Info, err = p.common.FetchInfo(ctx)
+	if err != nil {
 		return err
 	}
 	if p.Info.Kind != s.Kind {
-		return fmt.Errorf("it says that it is a %s plugin", p.Info.Kind)
+		return fmt.Errorf("it identifies itself as a %s plugin", p.Info.Kind)
 	}
 	return nil
 }
@@ -133,12 +135,12 @@ func (p *Plugin) Configure(ctx context.Context, c plugin.Config) error {
 	return p.common.Configure(ctx, c)
 }
 
-// Serve passes the requests of a transport's clients to station until ctx ends. It must be called only once.
+// Serve forwards client requests from a transport to the station handler until ctx is done. It must be called only once.
 func (p *Plugin) Serve(ctx context.Context, station http.Handler) error {
 	at := &net.UnixAddr{Net: "unix", Name: filepath.Join(p.dir, strconv.Itoa(p.PID()))}
 	streams, err := net.ListenUnix("unix", at)
 	if err != nil {
-		return fmt.Errorf("the socket for large bodies: %w", err)
+		return fmt.Errorf("listen on the socket for large bodies: %w", err)
 	}
 	return p.transport.Serve(ctx, streams, station)
 }
@@ -146,9 +148,9 @@ func (p *Plugin) Serve(ctx context.Context, station http.Handler) error {
 // PID returns the process ID.
 func (p *Plugin) PID() int { return p.cmd.Process.Pid }
 
-// death returns an error that describes how the process exited. Call it only after p.gone is closed.
-func (p *Plugin) death() error {
-	return fmt.Errorf("its process %d ended: %s", p.PID(), p.cmd.ProcessState)
+// exitError returns an error that describes how the process exited. Call it only after p.gone is closed.
+func (p *Plugin) exitError() error {
+	return fmt.Errorf("process %d exited: %s", p.PID(), p.cmd.ProcessState)
 }
 
 // close shuts the plugin down gracefully, and kills it if that takes longer than closeTimeout.
@@ -161,12 +163,12 @@ func (p *Plugin) close(ctx context.Context) error {
 }
 
 // kill sends SIGKILL to the plugin's process group, which also works on a frozen process. go-plugin's own Kill first
-// asks the plugin to exit, and would wait forever for a frozen one.
+// asks the plugin to exit, and would wait forever for a frozen plugin.
 func (p *Plugin) kill() {
 	if p.cmd.Process != nil && !p.client.Exited() { // otherwise the PID may have been reused
 		_ = syscall.Kill(-p.PID(), syscall.SIGKILL) // fails only if the process has exited or is exiting
 	}
-	_ = p.link.Close() // its user may have closed it already
+	_ = p.link.Close() // the link may already have been closed
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -179,8 +181,8 @@ func (p *Plugin) kill() {
 	}
 }
 
-// errSilent means that a ping timed out.
-var errSilent = fmt.Errorf("no answer within %v", pingTimeout)
+// errPingTimeout means that a ping timed out.
+var errPingTimeout = fmt.Errorf("no response within %v", pingTimeout)
 
 // ping requests the plugin's health. An error means that the request failed, not that the plugin is unhealthy.
 func (p *Plugin) ping(ctx context.Context) (plugin.Health, error) {
@@ -188,7 +190,7 @@ func (p *Plugin) ping(ctx context.Context) (plugin.Health, error) {
 	defer cancel()
 	health, err := p.common.Ping(ctx)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		err = errSilent
+		err = errPingTimeout
 	}
 	return health, err
 }

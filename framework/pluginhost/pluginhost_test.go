@@ -26,7 +26,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// config is what most storage plugins of the tests are told. TestMain adds a data folder.
+// config is the configuration of most test plugins. TestMain adds a data folder.
 var config = plugin.Config{Station: "s1"}
 
 func spec(how string) pluginhost.Spec {
@@ -34,7 +34,7 @@ func spec(how string) pluginhost.Spec {
 	if err != nil {
 		panic(err)
 	}
-	return pluginhost.Spec{Kind: plugin.Storage, Name: "told", Command: pluginhost.Command{Path: self, Args: []string{"plugin", how}}}
+	return pluginhost.Spec{Kind: plugin.Storage, Name: "fake", Command: pluginhost.Command{Path: self, Args: []string{"plugin", how}}}
 }
 
 func newHost(t *testing.T) *pluginhost.Host {
@@ -47,7 +47,7 @@ func newHost(t *testing.T) *pluginhost.Host {
 	return h
 }
 
-// shortTemp is a temporary folder whose path leaves room for that of a socket.
+// shortTemp returns a temporary folder whose path is short enough for sockets.
 func shortTemp(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "ph")
@@ -58,7 +58,7 @@ func shortTemp(t *testing.T) string {
 	return dir
 }
 
-// A long path of the temporary folder does not keep plugins from starting.
+// TestLongTemporaryFolder checks that plugins start even if the temporary folder's path is too long for sockets.
 func TestLongTemporaryFolder(t *testing.T) {
 	long := filepath.Join(t.TempDir(), strings.Repeat("x", 80))
 	if err := os.MkdirAll(long, 0o700); err != nil {
@@ -84,7 +84,7 @@ func supervise(t *testing.T, h *pluginhost.Host, how string, use pluginhost.Use)
 	return s
 }
 
-// state is the letter by which Linux names the state of a process, "" for none.
+// state returns the Linux state letter of a process, or "" if there is no such process.
 func state(pid int) string {
 	stat, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
 	if err != nil {
@@ -94,7 +94,7 @@ func state(pid int) string {
 	return after[:1]
 }
 
-// gone reports whether a process has ended, reaped or not.
+// gone reports whether a process has exited, whether or not it has been reaped.
 func gone(pid int) bool { return slices.Contains([]string{"", "Z", "X"}, state(pid)) }
 
 // freeze stops a process and waits until it has stopped.
@@ -108,7 +108,7 @@ func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("this did not happen: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
@@ -120,7 +120,7 @@ func kill(t *testing.T, pid int, sig syscall.Signal) {
 	}
 }
 
-// commit is a batch of one commit, the first of its object.
+// commit returns a batch with an object's first commit.
 func commit(object id.Object) []storage.Commit {
 	stamp := hlc.Stamp{Time: hlc.At(time.Now()), Station: "s1"}
 	return []storage.Commit{{
@@ -129,7 +129,7 @@ func commit(object id.Object) []storage.Commit {
 	}}
 }
 
-// stored waits for what comes of a batch.
+// stored commits a batch and waits for the results.
 func stored(s *pluginhost.Storage, batch []storage.Commit) []error {
 	done := make(chan []error, 1)
 	s.Begin(batch, func(results []error) { done <- results })
@@ -149,23 +149,23 @@ func TestKilledPluginIsReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		kill(t, before.PID, syscall.SIGKILL)
-		until(t, "another process serves", func() bool {
+		until(t, "a new process is serving", func() bool {
 			st := sup.Status()
 			return st.Restarts == i+1 && st.PID != 0 && s.Up()
 		})
 		if !gone(before.PID) {
-			t.Errorf("process %d is still there", before.PID)
+			t.Errorf("process %d is still running", before.PID)
 		}
 	}
 }
 
-// A call may write 8 MiB at once, and an object's state has several times that.
+// TestLargeMessages checks that a commit of 8 MiB and a state of several times that size can be transferred.
 func TestLargeMessages(t *testing.T) {
 	var s pluginhost.Storage
 	supervise(t, newHost(t), "ok", s.Use(config))
 	c := commit("large")
 	value := []byte(`"` + strings.Repeat("x", 256<<10-2) + `"`)
-	const keys = 5 * 32 // of 256 KiB: five commits of 8 MiB
+	const keys = 5 * 32 // 256 KiB each, in five commits of 8 MiB
 	for n := range 5 {
 		c[0].Sequence, c[0].State = uint64(n)+1, nil
 		for k := range keys / 5 {
@@ -177,7 +177,7 @@ func TestLargeMessages(t *testing.T) {
 	}
 	o, err := s.Load(t.Context(), "large")
 	if err != nil || len(o.State) != keys {
-		t.Fatalf("Load gives %d keys, %v; want %d", len(o.State), err, keys)
+		t.Fatalf("Load returned %d keys, %v; want %d", len(o.State), err, keys)
 	}
 	for _, c := range o.State {
 		if !bytes.Equal(c.Value, value) {
@@ -186,8 +186,8 @@ func TestLargeMessages(t *testing.T) {
 	}
 }
 
-// While the plugin is down nothing waits and nothing is sent.
-func TestDownIsUnavailableAtOnce(t *testing.T) {
+// TestUnavailableWhileDown checks that calls fail immediately while the plugin is down.
+func TestUnavailableWhileDown(t *testing.T) {
 	var s pluginhost.Storage
 	if err := stored(&s, commit("a"))[0]; !errs.Is(err, errs.Unavailable) {
 		t.Errorf("Commit: %v", err)
@@ -197,7 +197,7 @@ func TestDownIsUnavailableAtOnce(t *testing.T) {
 	}
 }
 
-// A commit that was on its way when the plugin died may have been stored.
+// TestDeathDuringCommitIsUnknown checks that a commit that is in flight when the plugin dies has an unknown outcome.
 func TestDeathDuringCommitIsUnknown(t *testing.T) {
 	var s pluginhost.Storage
 	c := config
@@ -213,10 +213,10 @@ func TestDeathDuringCommitIsUnknown(t *testing.T) {
 	select {
 	case err := <-result:
 		if !errs.Is(err, errs.Unknown) {
-			t.Errorf("the commit gave %v, want kind %v", err, errs.Unknown)
+			t.Errorf("commit: got %v, want kind %v", err, errs.Unknown)
 		}
 	case <-time.After(testenv.Patience):
-		t.Fatal("the commit did not end")
+		t.Fatal("the commit never returned")
 	}
 }
 
@@ -226,16 +226,16 @@ func TestFrozenPluginIsReplaced(t *testing.T) {
 	sup := supervise(t, newHost(t), "ok", s.Use(config))
 	before := sup.Status().PID
 	freeze(t, before)
-	until(t, "another process serves", func() bool {
+	until(t, "a new process is serving", func() bool {
 		st := sup.Status()
 		return st.Restarts == 1 && st.PID != 0 && st.PID != before
 	})
 	if !gone(before) {
-		t.Errorf("the frozen process %d is still there", before)
+		t.Errorf("the frozen process %d is still running", before)
 	}
 }
 
-// A plugin that freezes while it is configured is replaced like any other.
+// TestFrozenInConfigureIsReplaced checks that a plugin that freezes during Configure is replaced.
 func TestFrozenInConfigureIsReplaced(t *testing.T) {
 	t.Parallel()
 	pids := make(chan int, 10)
@@ -256,12 +256,12 @@ func TestFrozenInConfigureIsReplaced(t *testing.T) {
 	until(t, "a third process serves", func() bool { return len(pids) == 3 && s.Up() })
 	<-pids
 	if frozen := <-pids; !gone(frozen) {
-		t.Errorf("the frozen process %d is still there", frozen)
+		t.Errorf("the frozen process %d is still running", frozen)
 	}
 }
 
 func TestPanicInAHandlerIsAnError(t *testing.T) {
-	h, log := logging(t)
+	h, log := newLoggingHost(t)
 	var s pluginhost.Storage
 	sup := supervise(t, h, "panic", s.Use(config))
 	if err := stored(&s, commit("a"))[0]; !errs.Is(err, errs.Unknown) {
@@ -271,47 +271,53 @@ func TestPanicInAHandlerIsAnError(t *testing.T) {
 		t.Errorf("Load: %v, want kind %v without a stack", err, errs.Internal)
 	}
 	for _, method := range []string{"storage.Commit", "/Load"} {
-		until(t, "the stack of "+method, func() bool {
+		until(t, "the log has the stack of "+method, func() bool {
 			return slices.ContainsFunc(log.lines("fakeplugin_test.go:"), func(line string) bool { return strings.Contains(line, method) })
 		})
 	}
 	if st := sup.Status(); st.Restarts != 0 || !s.Up() {
-		t.Errorf("the plugin did not outlive its panics: %+v", st)
+		t.Errorf("the plugin did not survive its panics: %+v", st)
 	}
 }
 
-// What a plugin writes to standard output is nobody's, and keeps nobody.
+// TestStandardOutputIsDrained checks that a plugin's standard output is discarded and blocks nothing.
 func TestStandardOutputIsDrained(t *testing.T) {
 	var s pluginhost.Storage
-	sup := supervise(t, newHost(t), "babbles on stdout", s.Use(config))
+	sup := supervise(t, newHost(t), "floods stdout", s.Use(config))
 	done := make(chan error, 1)
 	go func() { done <- stored(&s, commit("a"))[0] }()
 	select {
 	case err := <-done:
 		if err != nil || sup.Status().Restarts != 0 {
-			t.Errorf("the commit gives %v: %+v", err, sup.Status())
+			t.Errorf("commit: error %v, status %+v", err, sup.Status())
 		}
 	case <-time.After(testenv.Patience):
-		t.Fatal("the commit does not end")
+		t.Fatal("the commit never returned")
 	}
 }
 
 func TestPluginThatCannotServe(t *testing.T) {
 	for how, want := range map[string]string{
-		"exit": "did not start", "garbage": "did not start", "long line": "did not start", "refuse": "is locked", "other version": "build it again", "other kind": `says that it is a cluster plugin`,
+		"exit":          "did not start",
+		"garbage":       "did not start",
+		"long line":     "did not start",
+		"refuse":        "is locked",
+		"other version": "rebuild it",
+		"other kind":    "identifies itself as a cluster plugin",
 	} {
 		t.Run(how, func(t *testing.T) {
 			var s pluginhost.Storage
 			_, err := newHost(t).Supervise(t.Context(), spec(how), s.Use(config))
-			if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), `"told"`) {
-				t.Errorf("error %v; want one that names the plugin and says %q", err, want)
+			if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), `"fake"`) {
+				t.Errorf("got %v, want an error with the plugin's name and %q", err, want)
 			}
 		})
 	}
 	var s pluginhost.Storage
-	missing := pluginhost.Spec{Kind: plugin.Storage, Name: "told", Command: pluginhost.Command{Path: "/nowhere/plugin"}}
-	if _, err := newHost(t).Supervise(t.Context(), missing, s.Use(config)); err == nil || !strings.Contains(err.Error(), "/nowhere/plugin") {
-		t.Errorf("a missing program gives %v", err)
+	missing := pluginhost.Spec{Kind: plugin.Storage, Name: "fake", Command: pluginhost.Command{Path: "/nowhere/plugin"}}
+	_, err := newHost(t).Supervise(t.Context(), missing, s.Use(config))
+	if err == nil || !strings.Contains(err.Error(), "/nowhere/plugin") {
+		t.Errorf("missing program: got %v, want its path", err)
 	}
 }
 
@@ -319,12 +325,12 @@ func TestEnvironmentIsAnAllowList(t *testing.T) {
 	t.Setenv("STATION_TEST_SECRET", "hunter2")
 	t.Setenv("TZ", "Europe/Vienna")
 	t.Setenv("STATION_TEST_GIVEN", "given")
-	t.Setenv("STATION_LIFELINE_FD", "99") // what the kernel tells a plugin is not its own environment's to say
+	t.Setenv("STATION_LIFELINE_FD", "99") // must not override the value that the kernel passes
 	for _, more := range [][]string{nil, {"STATION_TEST_GIVEN", "STATION_TEST_UNSET", "STATION_LIFELINE_FD"}} {
-		told := spec("environment")
-		told.Command.Env = more
+		fake := spec("environment")
+		fake.Command.Env = more
 		var s pluginhost.Storage
-		sup, err := newHost(t).Supervise(t.Context(), told, s.Use(config))
+		sup, err := newHost(t).Supervise(t.Context(), fake, s.Use(config))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -341,9 +347,9 @@ func TestEnvironmentIsAnAllowList(t *testing.T) {
 	}
 }
 
-func TestServeThatEndsIsReplaced(t *testing.T) {
+func TestPluginIsReplacedWhenServeReturns(t *testing.T) {
 	t.Parallel()
-	var down []error // written by the supervisor before the status that the test polls
+	var down []error // the supervisor writes this before it updates the status that the test polls
 	fail := make(chan error)
 	var sup *pluginhost.Supervisor
 	sup = supervise(t, newHost(t), "ok", pluginhost.Use{
@@ -359,20 +365,20 @@ func TestServeThatEndsIsReplaced(t *testing.T) {
 		Down: func(err error) {
 			down = append(down, err)
 			if st := sup.Status(); st.Healthy() && !errors.Is(err, context.Canceled) {
-				t.Error("calls are refused while its status says that it is well")
+				t.Error("Down was called while the status was still healthy")
 			}
 		},
 	})
 	reason := errors.New("the listener failed")
 	fail <- reason
-	until(t, "another process serves", func() bool { return sup.Status().Restarts == 1 && sup.Status().PID != 0 })
+	until(t, "a new process is serving", func() bool { return sup.Status().Restarts == 1 && sup.Status().PID != 0 })
 	if len(down) != 1 || !errors.Is(down[0], reason) {
-		t.Errorf("Down was told %v", down)
+		t.Errorf("Down was called with %v", down)
 	}
 	fail <- nil
-	until(t, "another process serves", func() bool { return sup.Status().Restarts == 2 && sup.Status().PID != 0 })
-	if len(down) != 2 || !strings.Contains(down[1].Error(), "nobody told it to") {
-		t.Errorf("Down was told %v", down)
+	until(t, "a new process is serving", func() bool { return sup.Status().Restarts == 2 && sup.Status().PID != 0 })
+	if len(down) != 2 || !strings.Contains(down[1].Error(), "stopped serving unexpectedly") {
+		t.Errorf("Down was called with %v", down)
 	}
 }
 
@@ -390,9 +396,9 @@ func TestStopEndsThePlugin(t *testing.T) {
 	}
 }
 
-// However the kernel ends, its plugins end with it: by the lifeline alone, and
-// where they are frozen by the death signal, which Linux alone has.
-func TestPluginsEndWithTheirKernel(t *testing.T) {
+// TestPluginsExitWithKernel checks that plugins exit when the kernel is killed: through the lifeline, or on Linux through the parent
+// death signal if a plugin is frozen.
+func TestPluginsExitWithKernel(t *testing.T) {
 	for name, how := range map[string]string{"by the lifeline": "no death signal", "frozen": "ok"} {
 		t.Run(name, func(t *testing.T) {
 			if name == "frozen" && runtime.GOOS != "linux" {
@@ -407,7 +413,7 @@ func TestPluginsEndWithTheirKernel(t *testing.T) {
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
-			defer func() { _ = cmd.Wait() }() // it was killed
+			defer func() { _ = cmd.Wait() }() // the process was killed, so an error is expected
 			var pid int
 			if _, err := fmt.Fscan(out, &pid); err != nil {
 				kill(t, cmd.Process.Pid, syscall.SIGKILL)
@@ -418,8 +424,8 @@ func TestPluginsEndWithTheirKernel(t *testing.T) {
 			}
 			kill(t, cmd.Process.Pid, syscall.SIGKILL)
 			began := time.Now()
-			until(t, "the plugin ends", func() bool { return gone(pid) })
-			t.Logf("the plugin ended %v after its kernel", time.Since(began))
+			until(t, "the plugin exits", func() bool { return gone(pid) })
+			t.Logf("the plugin exited %v after its kernel", time.Since(began))
 		})
 	}
 }
@@ -451,7 +457,7 @@ func TestSocketFoldersArePrivateAndSwept(t *testing.T) {
 	}
 	now := folders()
 	if len(now) != 2 {
-		t.Fatalf("folders %v; want those of the two hosts", now)
+		t.Fatalf("folders = %v, want one for each of the two hosts", now)
 	}
 	for _, f := range now {
 		if info, err := os.Stat(f); err != nil || info.Mode().Perm() != 0o700 {
@@ -461,6 +467,6 @@ func TestSocketFoldersArePrivateAndSwept(t *testing.T) {
 	first.Close()
 	second.Close()
 	if left := folders(); len(left) != 0 {
-		t.Errorf("after Close %v is left", left)
+		t.Errorf("folders left after Close: %v", left)
 	}
 }

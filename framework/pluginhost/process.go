@@ -15,16 +15,16 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// environment lists the variables that every plugin inherits. Others are withheld because they may hold secrets.
+// environment lists the variables that every plugin inherits. Other variables are withheld because they might hold secrets.
 var environment = []string{"HOME", "LANG", "LC_ALL", "TMPDIR", "TZ", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK", "GOCOVERDIR"}
 
-// command builds the command for a plugin. The process inherits files, and finds each one's descriptor number in the
-// environment variable that its key names.
+// command builds the command for a plugin. The process inherits the given files. Each key in files names the environment
+// variable that holds the file's descriptor number.
 func (h *Host) command(s Spec, files map[string]*os.File) *exec.Cmd {
-	cmd := exec.Command(s.Command.Path, s.Command.Args...) //nolint:noctx // it outlives any context; the supervisor stops it
+	cmd := exec.Command(s.Command.Path, s.Command.Args...) //nolint:noctx // the supervisor stops the process
 	// A transport gets half of the kernel's CPUs, because more would not increase throughput.
 	if s.Kind == plugin.Transport {
-		cmd.Env = append(cmd.Env, "GOMAXPROCS="+strconv.Itoa(max(1, h.processors/2)))
+		cmd.Env = append(cmd.Env, "GOMAXPROCS="+strconv.Itoa(max(1, h.cpus/2)))
 	}
 	for _, name := range slices.Concat(environment, s.Command.Env) { // if a name occurs twice, the last value wins
 		if v, ok := os.LookupEnv(name); ok {
@@ -51,19 +51,20 @@ func (c Command) check() error {
 	switch {
 	case err != nil:
 		return err
-	case !info.Mode().IsRegular(): // opening a pipe would block, and reading a device might never end
-		return fmt.Errorf("%s is no program: it is no regular file", c.Path)
+	case !info.Mode().IsRegular(): // opening a pipe would block, and reading a device might never finish
+		return fmt.Errorf("%s is not a regular file", c.Path)
 	case c.SHA256 == "":
 		return nil
 	}
 	want, err := hex.DecodeString(c.SHA256)
 	if err != nil || len(want) != sha256.Size {
-		return fmt.Errorf("its checksum %q is no SHA-256: write %d hex digits, as sha256sum prints them", c.SHA256, 2*sha256.Size)
+		return fmt.Errorf("the checksum %q is not a valid SHA-256: expected %d hex digits, as printed by sha256sum",
+			c.SHA256, 2*sha256.Size)
 	}
 	sum := sha256.New()
 	same, err := (&goplugin.SecureConfig{Checksum: want, Hash: sum}).Check(c.Path)
 	if err == nil && !same {
-		err = fmt.Errorf("%s is not the program that the configuration names, and is not run: its SHA-256 is %x, not %x",
+		err = fmt.Errorf("refusing to run %s: its SHA-256 is %x, but the settings file specifies %x",
 			c.Path, sum.Sum(nil), want)
 	}
 	return err

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// runDir is a private folder for the sockets between a kernel and its plugins. It is in the system's temporary folder
-// because Unix socket paths are limited to about 100 bytes. Its owner holds a lock file in it, which distinguishes
-// folders in use from those that killed kernels have left behind.
+// runDir is a private folder for the sockets between a kernel and its plugins. The folder is in the system's temporary
+// folder because Unix socket paths are limited to about 100 bytes. The owning kernel holds a lock on a file inside it,
+// which distinguishes a folder in use from one that a killed kernel left behind.
 type runDir struct {
 	path string
 	lock *os.File
@@ -35,7 +35,7 @@ func newRunDir(parent string) (*runDir, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Lock the file before giving it its name, so that sweep never sees it unlocked.
+	// Lock the file before renaming it, so that sweep never finds an unlocked lock file.
 	f, err := os.CreateTemp(path, "new-")
 	if err == nil {
 		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
@@ -54,7 +54,7 @@ func newRunDir(parent string) (*runDir, error) {
 func sweep(parent, prefix string) {
 	old, err := filepath.Glob(filepath.Join(parent, prefix+"*"))
 	if err != nil {
-		return // only a malformed pattern fails, and old folders are harmless
+		return // Glob fails only on a malformed pattern, and leftover folders are harmless
 	}
 	for _, path := range old {
 		info, err := os.Lstat(path)
@@ -69,13 +69,13 @@ func sweep(parent, prefix string) {
 			continue
 		}
 		if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-			_ = os.RemoveAll(path) // retried at the next start if it fails
+			_ = os.RemoveAll(path) // a failed removal is retried at the next startup
 		}
 		_ = f.Close()
 	}
 }
 
 func (r *runDir) remove() {
-	_ = os.RemoveAll(r.path) // the next start sweeps any leftovers
+	_ = os.RemoveAll(r.path) // any leftovers are removed at the next startup
 	_ = r.lock.Close()
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Storage is the station's storage across restarts of its plugin.
+// Storage is the station's handle to its storage plugin. The handle stays valid across plugin restarts.
 type Storage struct{ kernelside.StorageCalls }
 
-// Use returns the supervisor callbacks that connect a storage plugin to s. They reject a data folder that belongs to a
+// Use returns the supervisor callbacks that connect a storage plugin to s. The callbacks reject a data folder that belongs to a
 // different storage plugin.
 func (s *Storage) Use(c plugin.Config) Use {
 	return Use{
@@ -30,7 +30,7 @@ func (s *Storage) Use(c plugin.Config) Use {
 			s.SetProcess(p.storage)
 			return nil
 		},
-		Serve: func(ctx context.Context, p *Plugin) error { return p.storage.Last(ctx) },
+		Serve: func(ctx context.Context, p *Plugin) error { return p.storage.Wait(ctx) },
 		Down:  func(error) { s.SetProcess(nil) },
 	}
 }

@@ -26,33 +26,33 @@ const (
 
 // Use holds the callbacks through which the kernel uses a plugin.
 type Use struct {
-	// Up configures a newly started plugin and puts it into service. An error means that this process cannot be used.
+	// Up configures a newly started plugin and puts it into service. An error means that the plugin process cannot be used.
 	Up func(ctx context.Context, p *Plugin) error
-	// Serve is optional. It runs while the plugin is in service, and returns when ctx ends. An error means that the
+	// Serve is optional. It runs while the plugin is in service, and returns when ctx is done. An error means that the
 	// process must be replaced.
 	Serve func(ctx context.Context, p *Plugin) error
-	// Down takes the plugin out of service; err is the reason. It is called once for every successful Up.
+	// Down takes the plugin out of service; err is the reason. Down is called once for every successful Up.
 	Down func(err error)
 }
 
 // Status is the state of a supervised plugin.
 type Status struct {
 	Spec     Spec
-	Info     plugin.Info // from the last process that was up; Version is empty before the first
+	Info     plugin.Info // from the most recently started process; Version is empty before the first start
 	PID      int         // 0 while the plugin is down
 	Since    time.Time   // when the plugin came up; zero while it is down
 	Problem  string      // one line; empty while the plugin is healthy
 	Restarts int         // number of restarts, including failed ones
 
-	LastProblem string    // the most recent Problem, even if it is resolved; empty if there was none
+	LastProblem string    // the most recent Problem, even if resolved; empty if there has never been a problem
 	LastSeen    time.Time // when LastProblem was last observed
 }
 
 // Healthy reports whether the plugin is up and has no problem.
 func (s *Status) Healthy() bool { return s.PID != 0 && s.Problem == "" }
 
-// trouble records a problem. It sanitizes and truncates the text, which may come from the plugin.
-func (s *Status) trouble(text string) {
+// setProblem records a problem. It sanitizes and truncates the text, which may come from the plugin.
+func (s *Status) setProblem(text string) {
 	text = strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " ")
 	if len(text) > maxProblem {
 		text = strings.ToValidUTF8(text[:maxProblem], "") + "…"
@@ -78,10 +78,12 @@ type Supervisor struct {
 func (h *Host) Supervise(ctx context.Context, spec Spec, use Use) (*Supervisor, error) {
 	for _, name := range spec.Command.Env {
 		if _, ok := os.LookupEnv(name); !ok {
-			h.log.Warn("a plugin shall inherit a variable that is not set", "kind", spec.Kind, "plugin", spec.Name, "name", name)
+			h.log.Warn("an environment variable that a plugin should inherit is not set",
+				"kind", spec.Kind, "plugin", spec.Name, "name", name)
 		}
 	}
-	s := &Supervisor{host: h, spec: spec, use: use, done: make(chan struct{}), status: Status{Spec: spec, Problem: "It is being started."}}
+	starting := Status{Spec: spec, Problem: "The plugin is starting."}
+	s := &Supervisor{host: h, spec: spec, use: use, done: make(chan struct{}), status: starting}
 	h.register(s)
 	p, err := s.up(ctx)
 	if err != nil {
@@ -120,11 +122,11 @@ func (s *Supervisor) up(ctx context.Context) (*Plugin, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.bring(ctx, p); err != nil {
+	if err := s.activate(ctx, p); err != nil {
 		p.kill()
-		return nil, fmt.Errorf("the %s plugin %q cannot serve: %w", s.spec.Kind, s.spec.Name, err)
+		return nil, fmt.Errorf("the %s plugin %q failed to start: %w", s.spec.Kind, s.spec.Name, err)
 	}
-	level := slog.LevelDebug // the station logs the first start itself
+	level := slog.LevelDebug // the station logs the plugin's first start separately
 	s.setStatus(func(st *Status) {
 		s.current = p
 		st.Info, st.PID, st.Since, st.Problem = p.Info, p.PID(), time.Now(), ""
@@ -136,14 +138,14 @@ func (s *Supervisor) up(ctx context.Context) (*Plugin, error) {
 	return p, nil
 }
 
-// bring calls Use.Up. That may take a long time, for example to replay a journal, but the plugin must respond to pings
-// meanwhile.
-func (s *Supervisor) bring(ctx context.Context, p *Plugin) error {
+// activate calls Use.Up. The call can take a long time, for example to replay a journal, but the plugin must keep
+// responding to pings while it runs.
+func (s *Supervisor) activate(ctx context.Context, p *Plugin) error {
 	up, cancel := context.WithCancelCause(ctx)
 	pinged := make(chan struct{})
 	go func() {
 		defer close(pinged)
-		cancel(s.pinging(up, p))
+		cancel(s.pingLoop(up, p))
 	}()
 	err := s.use.Up(up, p)
 	if err != nil && ctx.Err() == nil && up.Err() != nil {
@@ -154,12 +156,12 @@ func (s *Supervisor) bring(ctx context.Context, p *Plugin) error {
 	return err
 }
 
-// run replaces the plugin whenever it dies, until ctx ends.
+// run restarts the plugin whenever its process dies, until ctx is done.
 func (s *Supervisor) run(ctx context.Context, p *Plugin) {
 	defer close(s.done)
 	defer s.setStatus(func(st *Status) {
 		s.current = nil
-		st.PID, st.Since, st.Problem = 0, time.Time{}, "It was ended."
+		st.PID, st.Since, st.Problem = 0, time.Time{}, "The plugin was stopped."
 	})
 	for wait := backoffMin; ; {
 		if p != nil {
@@ -171,7 +173,7 @@ func (s *Supervisor) run(ctx context.Context, p *Plugin) {
 			if time.Since(began) > pingEvery { // the plugin ran for a while; back off only after failed starts
 				wait = backoffMin
 			}
-			s.host.log.Error("plugin is down and is started again", "kind", s.spec.Kind, "plugin", s.spec.Name, "error", err)
+			s.host.log.Error("plugin is down; restarting it", "kind", s.spec.Kind, "plugin", s.spec.Name, "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -182,18 +184,18 @@ func (s *Supervisor) run(ctx context.Context, p *Plugin) {
 		s.setStatus(func(st *Status) { st.Restarts++ })
 		var err error
 		if p, err = s.up(ctx); err != nil && ctx.Err() == nil {
-			s.setStatus(func(st *Status) { st.trouble(err.Error()) })
-			s.host.log.Error("plugin does not start", "kind", s.spec.Kind, "plugin", s.spec.Name, "next_try_in", wait, "error", err)
+			s.setStatus(func(st *Status) { st.setProblem(err.Error()) })
+			s.host.log.Error("plugin failed to start", "kind", s.spec.Kind, "plugin", s.spec.Name, "next_try_in", wait, "error", err)
 		}
 	}
 }
 
-// watch keeps a plugin in service until it exits or fails, or until ctx ends, in which case it is shut down gracefully.
-// The process has been killed when watch returns.
+// watch keeps a plugin in service until the plugin exits or fails. If ctx is done first, watch shuts the plugin down
+// gracefully. The process is no longer running when watch returns.
 func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
 	use, cancel := context.WithCancel(ctx)
 	defer cancel()
-	failed := make(chan error, 2) // one from each goroutine below
+	failed := make(chan error, 2) // one error from each goroutine below
 	served := make(chan error, 1) // the result of Use.Serve
 	var all sync.WaitGroup
 	fail := func(err error) {
@@ -201,7 +203,7 @@ func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
 			failed <- err
 		}
 	}
-	all.Go(func() { fail(s.pinging(use, p)) })
+	all.Go(func() { fail(s.pingLoop(use, p)) })
 	all.Go(func() {
 		err := s.serve(use, p)
 		served <- err
@@ -215,18 +217,18 @@ func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
 		s.use.Down(ctx.Err())
 		return ctx.Err()
 	case <-p.gone:
-		err = p.death()
+		err = p.exitError()
 	case err = <-failed:
 		select { // a failed call may be the first sign that the process has died
 		case <-p.gone:
-			err = p.death()
+			err = p.exitError()
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
-	s.setStatus(func(st *Status) { // first, so that the station never reports ready while it rejects calls
+	s.setStatus(func(st *Status) { // do this first, so that the station never reports ready while it rejects calls
 		s.current = nil
 		st.PID, st.Since = 0, time.Time{}
-		st.trouble(err.Error())
+		st.setProblem(err.Error())
 	})
 	s.use.Down(err)
 	cancel()
@@ -235,7 +237,7 @@ func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
 	return err
 }
 
-// serve runs Use.Serve until ctx ends. It is an error if Serve returns earlier.
+// serve runs Use.Serve until ctx is done. An earlier return from Use.Serve is an error.
 func (s *Supervisor) serve(ctx context.Context, p *Plugin) error {
 	if s.use.Serve == nil {
 		<-ctx.Done()
@@ -246,13 +248,13 @@ func (s *Supervisor) serve(ctx context.Context, p *Plugin) error {
 	case ctx.Err() != nil:
 		return err
 	case err == nil:
-		return errors.New("it stopped serving although nobody told it to")
+		return errors.New("it stopped serving unexpectedly")
 	}
 	return fmt.Errorf("it stopped serving: %w", err)
 }
 
-// finish stops a plugin when the kernel shuts down. err is the result of Use.Serve: if it is nil, the plugin is closed
-// gracefully, and otherwise it is killed.
+// finish stops a plugin when the kernel shuts down. err is the result of Use.Serve. The plugin is closed gracefully if
+// err is nil, and killed otherwise.
 func (s *Supervisor) finish(ctx context.Context, p *Plugin, err error) {
 	if err == nil {
 		err = p.close(context.WithoutCancel(ctx))
@@ -260,13 +262,13 @@ func (s *Supervisor) finish(ctx context.Context, p *Plugin, err error) {
 		p.kill()
 	}
 	if err != nil {
-		s.host.log.Warn("plugin did not end in order", "kind", s.spec.Kind, "plugin", s.spec.Name, "error", err)
+		s.host.log.Warn("plugin did not shut down cleanly", "kind", s.spec.Kind, "plugin", s.spec.Name, "error", err)
 	}
 }
 
-// pinging pings the plugin every second, until a ping times out, maxMisses pings in a row fail, or ctx ends. A plugin
+// pingLoop pings the plugin every second, until a ping times out, maxMisses pings in a row fail, or ctx ends. A plugin
 // that reports a problem still counts as alive.
-func (s *Supervisor) pinging(ctx context.Context, p *Plugin) error {
+func (s *Supervisor) pingLoop(ctx context.Context, p *Plugin) error {
 	tick := time.NewTicker(pingEvery)
 	defer tick.Stop()
 	for misses := 0; ; {
@@ -279,13 +281,14 @@ func (s *Supervisor) pinging(ctx context.Context, p *Plugin) error {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case errors.Is(err, errSilent):
-			return fmt.Errorf("it does not answer: %w", err)
+		case errors.Is(err, errPingTimeout):
+			return fmt.Errorf("ping timed out: %w", err)
 		case err != nil:
-			if misses++; misses == maxMisses {
+			misses++
+			if misses == maxMisses {
 				return fmt.Errorf("%d pings in a row failed: %w", misses, err)
 			}
-			s.setStatus(func(st *Status) { st.trouble("A ping failed: " + err.Error()) })
+			s.setStatus(func(st *Status) { st.setProblem("A ping failed: " + err.Error()) })
 			continue
 		}
 		misses = 0
@@ -295,9 +298,9 @@ func (s *Supervisor) pinging(ctx context.Context, p *Plugin) error {
 			case health.OK:
 				st.Problem = ""
 			case health.Problem == "":
-				st.trouble("The plugin reports that it is unhealthy, but gives no reason.")
+				st.setProblem("The plugin reports that it is unhealthy, without stating a reason.")
 			default:
-				st.trouble(health.Problem)
+				st.setProblem(health.Problem)
 			}
 		})
 	}

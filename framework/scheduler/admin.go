@@ -19,9 +19,9 @@ type Admin struct {
 	Store     Store
 	// InService returns the reason why an object is not in service, or nil.
 	InService func(id.Object) error
-	// Elsewhere returns the station that runs an object, or an empty id if this station does.
+	// Elsewhere returns the station that runs an object, or an empty ID if the object runs on this station.
 	Elsewhere func(id.Object) id.Station
-	// HasLeader reports whether the cluster has a leader. Jobs do not run without one.
+	// HasLeader reports whether the cluster has a leader. Jobs do not run without a leader.
 	HasLeader func() bool
 	// Disabled is set if the station was started with no_jobs.
 	Disabled bool
@@ -29,14 +29,14 @@ type Admin struct {
 	failed failedScan
 }
 
-// Store is the part of the storage from which jobs are listed.
+// Store is the part of storage that Admin uses to list jobs.
 type Store interface {
 	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
 	State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
 }
 
-// Summaries returns a page of the objects that have jobs, and whether more follow. It reads storage, which has all
-// objects of a cluster. Only After and Limit of q are used.
+// Summaries returns a page of the objects that have jobs, and reports whether more pages follow. It reads from storage,
+// which holds every object in the cluster. Only q.After and q.Limit are used.
 func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []Summary, more bool, err error) {
 	limit := q.Limit
 	for q.Limit = storage.MaxPage; ; {
@@ -45,7 +45,8 @@ func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []S
 			return nil, false, err
 		}
 		for i := range page {
-			if q.After = page[i].Object; page[i].Due == 0 {
+			q.After = page[i].Object
+			if page[i].Due == 0 {
 				continue
 			}
 			if len(list) == limit {
@@ -68,19 +69,19 @@ func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []S
 	}
 }
 
-// DisabledReason explains why this station runs no jobs at all. It returns "" if jobs run.
+// DisabledReason explains why this station runs no jobs at all. It returns "" if jobs are enabled.
 func (a *Admin) DisabledReason() string {
 	switch {
 	case a.Disabled:
-		return "No job runs, and no request or mail leaves, since the station was started with no_jobs."
+		return "Jobs, outgoing requests and email are disabled because the station was started with no_jobs."
 	case !a.HasLeader():
-		return "No job runs as long as this station hears of no leader of its cluster."
+		return "Jobs are paused until this station can reach the cluster's leader."
 	}
 	return ""
 }
 
-// ObjectJobs lists the jobs of an object that runs here. It reads them from storage, so it works even if the object's
-// calls hang.
+// ObjectJobs lists the jobs of an object that runs on this station. The jobs are read from storage, so ObjectJobs works
+// even if calls to the object hang.
 func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, error) {
 	if err := a.InService(object); err != nil {
 		return JobList{}, err
@@ -105,18 +106,20 @@ func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, erro
 	return l, nil
 }
 
-// jobsOf reads an object's waiting jobs, followed by its permanently failed ones.
+// jobsOf reads an object's waiting jobs, followed by its permanently failed jobs.
 func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList, err error) {
 	l.Summary = Summary{Object: info.Object, State: JobsWaiting}
 	add := func(j *jobs.Job) {
-		if l.Jobs = append(l.Jobs, listed(j)); j.Error == "" {
+		l.Jobs = append(l.Jobs, listed(j))
+		if j.Error == "" {
 			return
 		}
 		l.State, l.Reason = JobsFailing, title(j)+": "+j.Error
 	}
 	l.More, err = a.eachJob(ctx, storage.StateQuery{Object: info.Object, Prefix: jobs.Reserved, Limit: MaxListed}, func(j *jobs.Job) bool {
 		if !j.GaveUp {
-			if l.Waiting++; l.Next.IsZero() {
+			l.Waiting++
+			if l.Next.IsZero() {
 				l.Next = j.Due
 			}
 			if j.Error != "" {
@@ -147,7 +150,7 @@ func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList
 
 // title returns a job's display name.
 func title(j *jobs.Job) string {
-	if j.Name == j.ID { // the script did not name it
+	if j.Name == j.ID { // the script did not name the job
 		return j.Does()
 	}
 	return j.Name
@@ -166,7 +169,8 @@ func (a *Admin) eachJob(ctx context.Context, q storage.StateQuery, yield func(*j
 				return false, nil
 			}
 		}
-		if q.After = page.Next; q.After == "" {
+		q.After = page.Next
+		if q.After == "" {
 			return false, nil
 		}
 		left -= len(page.Items)
@@ -174,7 +178,7 @@ func (a *Admin) eachJob(ctx context.Context, q storage.StateQuery, yield func(*j
 	return true, nil
 }
 
-// eachFailedJob yields all jobs of an object that failed permanently, in the order in which they failed.
+// eachFailedJob yields all of an object's permanently failed jobs, in the order in which they failed.
 func (a *Admin) eachFailedJob(ctx context.Context, object id.Object, yield func(*jobs.Job)) error {
 	q := storage.StateQuery{Object: object, Prefix: jobs.FailedPrefix, Limit: math.MaxInt}
 	_, err := a.eachJob(ctx, q, func(j *jobs.Job) bool {
@@ -184,7 +188,7 @@ func (a *Admin) eachFailedJob(ctx context.Context, object id.Object, yield func(
 	return err
 }
 
-// shortPayload is the size in bytes of the largest payload that is listed.
+// shortPayload is the maximum size, in bytes, of a payload that is included in a job listing.
 const shortPayload = 1 << 10
 
 func listed(j *jobs.Job) ListedJob {
@@ -198,8 +202,8 @@ func listed(j *jobs.Job) ListedJob {
 	return l
 }
 
-// ManageJob applies an operator's order to a job. If that starts the job, ManageJob waits and returns the run. run is
-// nil if the job takes longer than the time limit of a call.
+// ManageJob applies an operator's action to a job. If the action starts the job, ManageJob waits for the run to finish
+// and returns it. run is nil if the job takes longer than the call time limit.
 func (a *Admin) ManageJob(ctx context.Context, order JobOrder) (run *JobRun, err error) {
 	runs := order.Action != CancelJob
 	if why := a.DisabledReason(); why != "" && runs {
@@ -219,7 +223,7 @@ func (a *Admin) ManageJob(ctx context.Context, order JobOrder) (run *JobRun, err
 	return run, nil
 }
 
-// RetryJobs starts all jobs of an object whose last attempt failed, and returns their number.
+// RetryJobs restarts each job in an object if the job's last attempt failed. It returns the number of jobs restarted.
 func (a *Admin) RetryJobs(ctx context.Context, object id.Object, requestID string) (n int, err error) {
 	if why := a.DisabledReason(); why != "" {
 		return 0, errs.New(errs.Conflict, "jobs_stopped", "%s", why)

@@ -14,43 +14,43 @@ import (
 )
 
 const (
-	// scanTime limits one scan for failed jobs. The next scan continues where it stopped.
+	// scanTime limits the duration of one scan for failed jobs. Each scan resumes where the previous scan stopped.
 	scanTime = 300 * time.Millisecond
 	// The pause between scans is scanPause, or scanShare times the duration of the last scan if that is longer.
 	scanPause = time.Second
 	scanShare = 100
-	// maxQuoted limits the title and the error of a failed job, in bytes.
+	// maxQuoted is the maximum length of a failed job's title and error message, in bytes.
 	maxQuoted = 300
 )
 
-// failedScan tracks the objects that have permanently failed jobs. It reads them from storage, so it loads no object,
-// and rereads only objects that have changed.
+// failedScan tracks the objects that have permanently failed jobs. It reads the jobs directly from storage without
+// loading the objects, and rescans an object only if the object has changed.
 type failedScan struct {
 	mu     sync.Mutex
 	next   time.Time // when to scan again
 	after  id.Object // where the next scan begins
 	before map[id.Object]FailedJobs
-	now    map[id.Object]FailedJobs // results of the current round, up to after
+	now    map[id.Object]FailedJobs // results of the current round, up to the object in the after field
 	found  map[id.Object]FailedJobs // the entries of before and now that have failed jobs; read-only
 }
 
-// FailedJobs summarizes the jobs of an object that failed permanently.
+// FailedJobs summarizes an object's permanently failed jobs.
 type FailedJobs struct {
 	Count int
-	Since time.Time // when the first one failed
-	Title string    // title of the last one, redacted and shortened
-	Error string    // error of the last one, shortened
+	Since time.Time // when the first job failed
+	Title string    // title of the last failed job, redacted and shortened
+	Error string    // error from the last failed job, shortened
 
 	incarnation, sequence uint64 // the commit that was scanned
 }
 
-// FailedJobs returns the objects that run here and have jobs that failed permanently. It scans incrementally, so the
-// result may lag, and is partial after an error. The caller must not modify it.
+// FailedJobs returns the objects on this station that have permanently failed jobs. The scan is incremental, so the
+// result can be out of date, and is incomplete after an error. The caller must not modify the result.
 func (a *Admin) FailedJobs(ctx context.Context) (map[id.Object]FailedJobs, error) {
 	return a.failed.list(ctx, a)
 }
 
-// list scans if a scan is due, and returns the objects with failed jobs found so far.
+// list runs a scan if one is due, and returns the objects with failed jobs found so far.
 func (f *failedScan) list(ctx context.Context, a *Admin) (map[id.Object]FailedJobs, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -71,7 +71,7 @@ func (f *failedScan) list(ctx context.Context, a *Admin) (map[id.Object]FailedJo
 	return f.found, err
 }
 
-// scan visits the objects after f.after, until none is left or scanTime has passed.
+// scan visits the objects after f.after, until none are left or scanTime has elapsed.
 func (f *failedScan) scan(ctx context.Context, a *Admin) error {
 	end := time.Now().Add(scanTime)
 	if f.now == nil {
@@ -98,7 +98,7 @@ func (f *failedScan) scan(ctx context.Context, a *Admin) error {
 	}
 }
 
-// scanObject reads the failed jobs of an object that runs here, unless it has not changed.
+// scanObject reads the failed jobs of an object that runs on this station. Objects that have not changed are not read again.
 func (f *failedScan) scanObject(ctx context.Context, a *Admin, o *storage.ObjectInfo) error {
 	if o.Due <= storage.Held || a.Elsewhere(o.Object) != "" || a.InService(o.Object) != nil {
 		return nil //nolint:nilerr // such an object runs no jobs
@@ -113,7 +113,7 @@ func (f *failedScan) scanObject(ctx context.Context, a *Admin, o *storage.Object
 			}
 			seen.Title, seen.Error = quotedTitle(j), textutil.Clip(j.Error, maxQuoted)
 		})
-		if errs.Is(err, errs.Corrupt) { // its calls report the damage, and it must not hide the others
+		if errs.Is(err, errs.Corrupt) { // calls to the object report the damage; keep scanning the other objects
 			err = nil
 		}
 		if err != nil {
@@ -124,7 +124,7 @@ func (f *failedScan) scanObject(ctx context.Context, a *Admin, o *storage.Object
 	return nil
 }
 
-// quotedTitle returns the title of a job for a health reason, which alerts send to other machines.
+// quotedTitle returns a job's title for use in a health message. Alerts send such messages to other machines.
 func quotedTitle(j *jobs.Job) string {
 	text := title(j)
 	if j.Send != nil && j.Name == j.ID { // the title contains the URL

@@ -9,22 +9,22 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// hanging is a storage that answers late.
-type hanging struct {
+// slowStore is a Store that takes a long time to respond.
+type slowStore struct {
 	Store
-	asked int
+	calls int
 }
 
-func (s *hanging) Objects(context.Context, storage.ObjectsQuery) ([]storage.ObjectInfo, error) {
-	s.asked++
+func (s *slowStore) Objects(context.Context, storage.ObjectsQuery) ([]storage.ObjectInfo, error) {
+	s.calls++
 	time.Sleep(10 * time.Second)
 	return nil, nil
 }
 
-// TestFailedJobsAfterAHang: once storage answers again, it does not take a quarter of an hour until people hear of failed jobs.
-func TestFailedJobsAfterAHang(t *testing.T) {
+// TestFailedJobsAfterHang checks that one slow scan does not postpone the next one by 15 minutes.
+func TestFailedJobsAfterHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &hanging{}
+		s := &slowStore{}
 		a := &Admin{Store: s}
 		for range 2 {
 			if _, err := a.FailedJobs(t.Context()); err != nil {
@@ -32,8 +32,8 @@ func TestFailedJobsAfterAHang(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 		}
-		if s.asked != 2 {
-			t.Errorf("in two minutes storage was asked %d times, want 2", s.asked)
+		if s.calls != 2 {
+			t.Errorf("storage was scanned %d times in two minutes, want 2", s.calls)
 		}
 	})
 }

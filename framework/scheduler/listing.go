@@ -12,10 +12,10 @@ import (
 type Summary struct {
 	Object  id.Object
 	State   JobsState
-	Reason  string    // why its jobs are failing or stopped; may be empty
+	Reason  string    // why the object's jobs are failing or stopped; may be empty
 	Next    time.Time // when the next job is due; zero if there is none or jobs are stopped
 	Waiting int       // number of waiting jobs and schedules, up to MaxListed
-	Retried int       // number of waiting jobs that have failed before
+	Retried int       // number of waiting jobs that have failed at least once
 	Failed  int       // number of jobs that failed permanently
 }
 
@@ -25,11 +25,11 @@ type JobsState string
 // The values of JobsState. If several apply, the first one wins.
 const (
 	JobsStopped JobsState = "stopped" // no jobs run; Summary.Reason explains what to do
-	JobsFailing JobsState = "failing" // a job failed permanently, or failed at its last attempt
+	JobsFailing JobsState = "failing" // a job failed permanently, or its most recent attempt failed
 	JobsWaiting JobsState = "waiting"
 )
 
-// MaxListed limits the waiting jobs of an object that are counted and listed, and the failed jobs that are listed.
+// MaxListed limits how many waiting jobs are counted and listed per object, and how many failed jobs are listed.
 const MaxListed = 1000
 
 // JobList lists an object's jobs in detail.
@@ -58,11 +58,11 @@ type ListedJob struct {
 	State   JobState
 	Key     string // see jobs.Job.RunKey
 	Name    string
-	Action  string          // the function that it calls, or what it sends
-	Due     time.Time       // when it is due, or when it failed permanently
+	Action  string          // the function that the job calls, or the request or email that it sends
+	Due     time.Time       // when the job is due, or when it failed permanently
 	Failed  int             // failed attempts; for a schedule, consecutive failures
-	Error   string          // error of the last attempt or scheduled run
-	Payload json.RawMessage // omitted if it is large
+	Error   string          // error from the last attempt or scheduled run
+	Payload json.RawMessage // omitted if larger than shortPayload
 }
 
 // JobRun is one run of a job.
@@ -74,8 +74,8 @@ type JobRun struct {
 	Attempt   int
 	Started   time.Time
 	Took      time.Duration
-	Error     string // why it failed; empty if it did not
-	RequestID string // the request ID in its log entries
+	Error     string // why the run failed; empty on success
+	RequestID string // the request ID in the run's log entries
 }
 
 // JobAction is an operator's action on a job.

@@ -11,9 +11,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// ManageJob applies an operator's order to one job. It returns the job as it is scheduled now, or as it was before it was
-// canceled. sending reports whether a job's request or email is being sent, which cannot be undone. It returns
-// errs.NotFound if there is no such job, and errs.Conflict if the order does not fit the job's state.
+// ManageJob applies an operator's action to one job. It returns the rescheduled job or, for a cancellation, the job as it
+// was before. sending reports whether a job's request or email is being sent; a send cannot be undone. ManageJob returns
+// errs.NotFound if there is no such job, and errs.Conflict if the action is not valid in the job's current state.
 func (q Queue) ManageJob(ctx context.Context, order JobOrder, sending func(jobs.Job) bool) (j jobs.Job, err error) {
 	err = q.Kernel.Update(ctx, order.Object, order.RequestID, func(_ context.Context, tx kernel.Tx) error {
 		removeReplaced(tx)
@@ -22,10 +22,10 @@ func (q Queue) ManageJob(ctx context.Context, order JobOrder, sending func(jobs.
 		}
 		switch {
 		case sending(j):
-			return errs.New(errs.Conflict, "job_mismatch", "The job %q is being sent; wait for its result.", j.Name)
+			return errs.New(errs.Conflict, "job_mismatch", "The job %q is sending its request or email. Wait for it to finish.", j.Name)
 		case order.Action == CancelJob:
 			tx.DeleteJob(j.Key())
-			return tx.Audit("job cancelled", map[string]any{"job": j.Name})
+			return tx.Audit("job canceled", map[string]any{"job": j.Name})
 		case tx.JobsPaused():
 			return errPaused(order.Object)
 		}
@@ -35,14 +35,14 @@ func (q Queue) ManageJob(ctx context.Context, order JobOrder, sending func(jobs.
 	return j, err
 }
 
-// removeReplaced keeps only the newest job of each name.
+// removeReplaced keeps only the newest job with each name.
 func removeReplaced(tx kernel.Tx) {
 	for _, key := range tx.Jobs().Replaced(tx.Get) {
 		tx.DeleteJob(key)
 	}
 }
 
-// reschedule makes a waiting or failed job due at a time, and returns it.
+// reschedule sets the due time of a waiting or failed job, and returns the updated job.
 func reschedule(tx kernel.Tx, j jobs.Job, due time.Time) jobs.Job {
 	tx.DeleteJob(j.Key())
 	j = j.Now(due)
@@ -52,10 +52,10 @@ func reschedule(tx kernel.Tx, j jobs.Job, due time.Time) jobs.Job {
 
 func errPaused(object id.Object) error {
 	return errs.New(errs.Conflict, "jobs_stopped",
-		"The object %q was imported, and runs no job until you say \"station jobs resume %[1]s\".", object)
+		"Jobs for %q are paused because the object was imported. Run \"station jobs resume %[1]s\" to start them.", object)
 }
 
-// findJob returns the job with the order's name, or else the only job whose function or request has that name.
+// findJob returns the job named in the JobOrder, or else the only job whose function or request has that name.
 func findJob(table jobs.Table, order JobOrder) (jobs.Job, error) {
 	var calling []jobs.Job
 	wrongState := false
@@ -75,12 +75,12 @@ func findJob(table jobs.Table, order JobOrder) (jobs.Job, error) {
 		return calling[0], nil
 	case len(calling) > 1:
 		return jobs.Job{}, errs.New(errs.Conflict, "job_mismatch",
-			"%d jobs do %q: give the name of one, as \"station jobs ls %s\" shows it.", len(calling), order.Name, order.Object)
+			"%d jobs match %q. Run \"station jobs ls %s\" and specify one by name.", len(calling), order.Name, order.Object)
 	case wrongState:
 		return jobs.Job{}, errs.New(errs.Conflict, "job_mismatch", "%s", order.Action.refusal())
 	}
 	return jobs.Job{}, errs.New(errs.NotFound, "no_such_job",
-		"The object %q has no job %q; if it had one, that has run.", order.Object, order.Name)
+		"The object %q has no job %q. The job may have run already.", order.Object, order.Name)
 }
 
 // appliesTo reports whether the action is possible in the job's state.
@@ -98,15 +98,15 @@ func (a JobAction) appliesTo(j *jobs.Job) bool {
 func (a JobAction) refusal() string {
 	switch a {
 	case CancelJob:
-		return "This is a schedule of the script: remove it from object.schedules there."
+		return "A schedule cannot be canceled. Remove it from object.schedules in the script."
 	case RetryJob:
-		return "This job has not failed permanently: run it."
+		return "This job has not failed permanently. Use \"run\" instead of \"retry\"."
 	}
-	return "This job failed permanently: retry it."
+	return "This job has failed permanently. Use \"retry\" instead of \"run\"."
 }
 
-// RetryJobs makes all jobs due whose last attempt failed, except those that are sending. They run in the order in which
-// they were planned. It returns their number, and after an error the number so far.
+// RetryJobs makes every job whose last attempt failed due immediately, except jobs with a send in progress. The jobs run in
+// their originally planned order. RetryJobs returns the number of rescheduled jobs, even if it also returns an error.
 func (q Queue) RetryJobs(ctx context.Context, object id.Object, requestID string, sending func(jobs.Job) bool) (int, error) {
 	var due time.Time
 	return q.changeJobs(ctx, object, requestID, jobBatch{
@@ -114,7 +114,7 @@ func (q Queue) RetryJobs(ctx context.Context, object id.Object, requestID string
 		starts:  true,
 		selects: func(j jobs.Job) bool { return j.Error != "" && !sending(j) },
 		change: func(tx kernel.Tx, j jobs.Job) {
-			// Jobs that are due at the same time run in the order of their names, so each gets a time of its own.
+			// Jobs that are due at the same time run in the order of their names, so each gets a distinct time.
 			due = due.Add(time.Microsecond)
 			if now := time.Now(); now.After(due) {
 				due = now
@@ -124,19 +124,19 @@ func (q Queue) RetryJobs(ctx context.Context, object id.Object, requestID string
 	})
 }
 
-// CancelFailedJobs removes all jobs that failed permanently. It returns their number, and after an error the number so far.
+// CancelFailedJobs removes all jobs that failed permanently. It returns the number of jobs removed, even if it also returns an error.
 func (q Queue) CancelFailedJobs(ctx context.Context, object id.Object, requestID string) (int, error) {
 	return q.changeJobs(ctx, object, requestID, jobBatch{
-		message: "failed jobs cancelled",
+		message: "failed jobs canceled",
 		selects: func(j jobs.Job) bool { return j.GaveUp },
 		change:  func(tx kernel.Tx, j jobs.Job) { tx.DeleteJob(j.Key()) },
 	})
 }
 
-// jobBatch is an operator's change of many jobs.
+// jobBatch is an operator's bulk change to many jobs.
 type jobBatch struct {
 	message string // for the object's log
-	starts  bool   // the change starts the jobs, which is an error while they are paused
+	starts  bool   // the change starts the jobs, which is an error while jobs are paused
 	selects func(jobs.Job) bool
 	change  func(kernel.Tx, jobs.Job)
 }
@@ -147,8 +147,8 @@ type jobRef struct {
 	planned     time.Time
 }
 
-// changeJobs applies a batch to the jobs that it selects at the start, in the order in which they were planned. Failed
-// jobs can fill the whole state, so it uses as many commits as Limits.Staged requires.
+// changeJobs selects the jobs that match b, then applies b to them in the order in which they were planned. Failed jobs
+// can fill an object's entire state, so the work is split into as many commits as Limits.Staged requires.
 func (q Queue) changeJobs(ctx context.Context, object id.Object, requestID string, b jobBatch) (total int, err error) {
 	var left []jobRef
 	for first := true; first || len(left) > 0; first = false {
@@ -191,7 +191,7 @@ func selectJobs(table jobs.Table, matches func(jobs.Job) bool) (refs []jobRef) {
 	return refs
 }
 
-// ResumeJobs lets an imported object run its jobs. resumed is false if they were not paused.
+// ResumeJobs lets an imported object run its jobs. resumed is false if the jobs were not paused.
 func (q Queue) ResumeJobs(ctx context.Context, object id.Object, requestID string) (resumed bool, err error) {
 	err = q.Kernel.Update(ctx, object, requestID, func(_ context.Context, tx kernel.Tx) error {
 		resumed = tx.JobsPaused()

@@ -53,9 +53,9 @@ end
 function POST(request) run(request.plan, request.label) end
 function job(request, call) run(request.plan, request.label .. "#" .. call.job.attempt) end`
 
-// twoStations runs the objects a and b on one station and c on another, with a partner and disks that misbehave.
+// twoStations runs the objects a and b on one station and c on another, with a slow server and unreliable storage.
 type twoStations struct {
-	post
+	fakeMailer
 	dispatchers map[id.Station]*kernel.Dispatcher
 	faulty      atomic.Bool
 
@@ -95,7 +95,7 @@ func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Pro
 	memory.OnCommit = func(context.Context, []storage.Commit) error {
 		time.Sleep(time.Duration(w.intN(5)) * time.Millisecond)
 		if w.faulty.Load() && w.intN(10) == 0 {
-			return errs.New(errs.Unavailable, "", "The disk refuses.")
+			return errs.New(errs.Unavailable, "", "injected failure")
 		}
 		return nil
 	}
@@ -117,7 +117,8 @@ func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Pro
 	}
 	var running sync.WaitGroup
 	running.Go(func() {
-		s.Run(t.Context(), scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, IsHome: func(id.Object) bool { return true }, Log: log})
+		isHome := func(id.Object) bool { return true }
+		s.Run(t.Context(), scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, IsHome: isHome, Log: log})
 	})
 	t.Cleanup(func() {
 		running.Wait()
@@ -127,8 +128,9 @@ func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Pro
 	})
 }
 
-// Overlapping calls, nested calls, jobs and operators work on objects at two stations. Each POST reaches the partner at
-// most once per call or job attempt, and exactly once if that succeeded. Odd seeds add storage failures.
+// TestSideEffectsHappenOnce runs overlapping calls, nested calls, jobs and operator changes on two stations. Each POST must
+// reach the server at most once per call or job attempt, and exactly once if the call or attempt succeeded. Odd-numbered
+// seeds add storage failures.
 func TestSideEffectsHappenOnce(t *testing.T) {
 	p, err := luahost.Compile([]byte(planRunner))
 	if err != nil {
@@ -173,8 +175,9 @@ func (w *twoStations) makeCalls(t *testing.T, random *rand.Rand) []plannedCall {
 			_, c.err = d.Invoke(t.Context(), model.Call{Object: object, Method: "POST", Type: "application/json", Body: body})
 		})
 		if random.IntN(5) == 0 {
-			all.Go(func() { // it may time out behind the lock
-				_ = dataedit.Editor{Kernel: d}.SetState(t.Context(), model.StateChange{Object: object, Key: "n", Value: fmt.Append(nil, 1000*i)})
+			all.Go(func() { // this write might time out while waiting for the lock
+				change := model.StateChange{Object: object, Key: "n", Value: fmt.Append(nil, 1000*i)}
+				_ = dataedit.Editor{Kernel: d}.SetState(t.Context(), change)
 			})
 		}
 		time.Sleep(time.Duration(random.IntN(400)) * time.Millisecond)
@@ -182,7 +185,7 @@ func (w *twoStations) makeCalls(t *testing.T, random *rand.Rand) []plannedCall {
 	all.Wait()
 	time.Sleep(time.Minute)
 	w.faulty.Store(false)
-	time.Sleep(10 * time.Minute) // for the remaining jobs
+	time.Sleep(10 * time.Minute) // let the remaining jobs finish
 	return calls
 }
 
@@ -200,7 +203,7 @@ func (w *twoStations) check(t *testing.T, calls []plannedCall) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(paid) < 10 {
-		t.Errorf("only %d requests were committed, so the history shows little", len(paid))
+		t.Errorf("only %d requests were committed, too few for a meaningful check", len(paid))
 	}
 	for label := range paid {
 		if w.posts[label] == 0 {

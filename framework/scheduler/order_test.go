@@ -13,9 +13,9 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// slowServer takes a second for each request, or as long as the path says.
+// slowServer delays each response by one second, or by the duration in the request path.
 type slowServer struct {
-	post
+	fakeMailer
 	status  int
 	started []string // bodies of the requests
 	busy    int      // requests in progress
@@ -55,12 +55,12 @@ func (s *slowServer) wantRequests(t *testing.T, want ...string) {
 	}
 }
 
-// withServer runs a test on a fake clock. Each POST of the script calls start(n) with the next number.
-func withServer(t *testing.T, source string, test func(*testing.T, acting, *slowServer)) {
+// withServer runs a test on a fake clock. Each POST to the object calls start(n) with the next number.
+func withServer(t *testing.T, source string, test func(*testing.T, fixture, *slowServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		server := &slowServer{status: 200}
-		test(t, act(t, source+`
+		test(t, newFixture(t, source+`
 			function POST() start(tostring(state.incr("n"))) end
 			function DELETE() schedule.cancel("sync") end
 			function GET() return state.get("trace", "") end
@@ -68,7 +68,7 @@ func withServer(t *testing.T, source string, test func(*testing.T, acting, *slow
 	})
 }
 
-func (a acting) wantTrace(t *testing.T, want string) {
+func (a fixture) wantTrace(t *testing.T, want string) {
 	t.Helper()
 	time.Sleep(time.Minute)
 	if got := a.call("GET"); got != want {
@@ -76,7 +76,7 @@ func (a acting) wantTrace(t *testing.T, want string) {
 	}
 }
 
-func (a acting) retry(t *testing.T) int {
+func (a fixture) retry(t *testing.T) int {
 	t.Helper()
 	n, err := a.RetryJobs(t.Context(), "a", "r", func(jobs.Job) bool { return false })
 	if err != nil {
@@ -104,15 +104,16 @@ var namedJobs = map[string]string{
 		function done(response) if response.status == 200 then trace(response.body) end end`,
 }
 
-func eachNamedJob(t *testing.T, test func(*testing.T, acting, *slowServer)) {
+func eachNamedJob(t *testing.T, test func(*testing.T, fixture, *slowServer)) {
 	for name, source := range namedJobs {
 		t.Run(name, func(t *testing.T) { withServer(t, source, test) })
 	}
 }
 
-// Job 1 is running when 2 and 3 are scheduled. It finishes, 3 replaces 2, and 3 starts only afterwards.
+// TestRunningJobSurvivesReplacement schedules jobs 2 and 3 while job 1 is running. Job 1 must finish, and job 3 must replace
+// job 2 and start afterward.
 func TestRunningJobSurvivesReplacement(t *testing.T) {
-	eachNamedJob(t, func(t *testing.T, a acting, server *slowServer) {
+	eachNamedJob(t, func(t *testing.T, a fixture, server *slowServer) {
 		for range 3 {
 			a.call("POST")
 			time.Sleep(300 * time.Millisecond)
@@ -126,7 +127,7 @@ func TestRunningJobSurvivesReplacement(t *testing.T) {
 }
 
 func TestRunningJobSurvivesCancellation(t *testing.T) {
-	eachNamedJob(t, func(t *testing.T, a acting, server *slowServer) {
+	eachNamedJob(t, func(t *testing.T, a fixture, server *slowServer) {
 		a.call("POST")
 		time.Sleep(300 * time.Millisecond)
 		a.call("DELETE")
@@ -135,9 +136,9 @@ func TestRunningJobSurvivesCancellation(t *testing.T) {
 	})
 }
 
-// A running job that was replaced is not retried if it fails.
+// TestReplacedJobIsNotRetried checks that a job that is replaced while running is not retried after a failure.
 func TestReplacedJobIsNotRetried(t *testing.T) {
-	eachNamedJob(t, func(t *testing.T, a acting, server *slowServer) {
+	eachNamedJob(t, func(t *testing.T, a fixture, server *slowServer) {
 		server.respondWith(503)
 		a.call("POST")
 		time.Sleep(300 * time.Millisecond)
@@ -152,7 +153,7 @@ func TestReplacedJobIsNotRetried(t *testing.T) {
 }
 
 func TestNewerJobReplacesFailedJob(t *testing.T) {
-	eachNamedJob(t, func(t *testing.T, a acting, server *slowServer) {
+	eachNamedJob(t, func(t *testing.T, a fixture, server *slowServer) {
 		server.respondWith(503)
 		a.call("POST")
 		a.wantTrace(t, "")
@@ -165,9 +166,9 @@ func TestNewerJobReplacesFailedJob(t *testing.T) {
 	})
 }
 
-// A job of a deleted object does not finish in a new object with the same id.
+// TestRunningJobEndsWithItsObject checks that a deleted object's job does not finish in a new object with the same ID.
 func TestRunningJobEndsWithItsObject(t *testing.T) {
-	eachNamedJob(t, func(t *testing.T, a acting, _ *slowServer) {
+	eachNamedJob(t, func(t *testing.T, a fixture, _ *slowServer) {
 		a.call("POST")
 		time.Sleep(300 * time.Millisecond)
 		if err := a.Delete(t.Context(), "a"); err != nil {
@@ -178,7 +179,8 @@ func TestRunningJobEndsWithItsObject(t *testing.T) {
 	})
 }
 
-// More jobs fail than a page lists or a commit holds. All of them stay, and a retry runs them in their original order.
+// TestFailedJobsStay checks that all failed jobs are kept, even if they do not fit in one page or one commit, and that a
+// retry runs them in their original order.
 func TestFailedJobsStay(t *testing.T) {
 	const source = `
 		function start(batch)
@@ -191,7 +193,7 @@ func TestFailedJobsStay(t *testing.T) {
 		  assert(state.get("fixed"))
 		  if job.n == state.incr("done") and job.n == 1200 then trace("all in order") end
 		end`
-	withServer(t, source, func(t *testing.T, a acting, _ *slowServer) {
+	withServer(t, source, func(t *testing.T, a fixture, _ *slowServer) {
 		for range 4 {
 			a.call("POST")
 			time.Sleep(time.Minute)
@@ -204,12 +206,12 @@ func TestFailedJobsStay(t *testing.T) {
 	})
 }
 
-// Failed jobs count toward the state limit until they are cancelled.
+// TestFailedJobsCountTowardTheState checks that failed jobs count toward the state limit until the jobs are canceled.
 func TestFailedJobsCountTowardTheState(t *testing.T) {
 	const source = `
 		function start() for _ = 1, 30 do schedule.after(0, "work", { padding = ("x"):rep(3800) }, { retries = 0 }) end end
 		function work() error("broken") end`
-	withServer(t, source, func(t *testing.T, a acting, _ *slowServer) {
+	withServer(t, source, func(t *testing.T, a fixture, _ *slowServer) {
 		for range 8 {
 			a.call("POST")
 			time.Sleep(time.Minute)
@@ -219,13 +221,14 @@ func TestFailedJobsCountTowardTheState(t *testing.T) {
 			t.Errorf("got %v, want state_limit", err)
 		}
 		if n, err := a.CancelFailedJobs(t.Context(), "a", "r"); n != 240 || err != nil {
-			t.Errorf("cancelled %d jobs, %v; want 240", n, err)
+			t.Errorf("canceled %d jobs, %v; want 240", n, err)
 		}
 		a.call("POST")
 	})
 }
 
-// call.job.due is the planned time in every attempt, after an operator's retry, and in the function for a response.
+// TestDueIsThePlannedTime checks that call.job.due is the planned time in every attempt, after an operator's retry, and in a
+// response callback.
 func TestDueIsThePlannedTime(t *testing.T) {
 	const source = `
 		function start()
@@ -236,7 +239,7 @@ func TestDueIsThePlannedTime(t *testing.T) {
 		function PUT() state.set("fixed", true) end
 		function done(_, call) trace(call.job.due - state.get("began")) end
 		function work(_, call) assert(state.get("fixed") and call.job.attempt == 2) done(nil, call) end`
-	withServer(t, source, func(t *testing.T, a acting, _ *slowServer) {
+	withServer(t, source, func(t *testing.T, a fixture, _ *slowServer) {
 		a.call("POST")
 		a.wantTrace(t, "0;")
 		a.call("PUT")
@@ -245,14 +248,14 @@ func TestDueIsThePlannedTime(t *testing.T) {
 	})
 }
 
-// The result of http.send is recorded, and the request is not sent again, even if a call holds the write lock for
-// longer than a writer waits.
+// TestSendIsRecordedAfterALongLock checks that the result of http.send is recorded and the request is not resent, even if a
+// call holds the write lock for longer than other writers are allowed to wait.
 func TestSendIsRecordedAfterALongLock(t *testing.T) {
 	const source = `
 		function start(n) http.send{ url = "https://a.example", body = n, done = "done" } end
 		function done(response) trace(response.body) end
 		function PUT() http.fetch{ url = "https://a.example/9s", body = "lock" } end`
-	withServer(t, source, func(t *testing.T, a acting, server *slowServer) {
+	withServer(t, source, func(t *testing.T, a fixture, server *slowServer) {
 		a.call("POST")
 		time.Sleep(300 * time.Millisecond)
 		a.call("PUT")
@@ -262,7 +265,8 @@ func TestSendIsRecordedAfterALongLock(t *testing.T) {
 	})
 }
 
-// A job that schedules itself again does not undo its replacement or cancellation.
+// TestReplacedJobCannotRescheduleItself checks that a job that reschedules itself does not undo its replacement or
+// cancellation.
 func TestReplacedJobCannotRescheduleItself(t *testing.T) {
 	const source = `
 		function start(n) schedule.after(0, "sync", { n = n }, { name = "sync" }) end
@@ -271,7 +275,7 @@ func TestReplacedJobCannotRescheduleItself(t *testing.T) {
 		  trace(job.n)
 		  schedule.after(3600, "sync", job, { name = "sync" })
 		end`
-	withServer(t, source, func(t *testing.T, a acting, _ *slowServer) {
+	withServer(t, source, func(t *testing.T, a fixture, _ *slowServer) {
 		a.call("POST")
 		time.Sleep(300 * time.Millisecond)
 		a.call("POST")
@@ -282,9 +286,10 @@ func TestReplacedJobCannotRescheduleItself(t *testing.T) {
 	})
 }
 
-// A shutdown lets a request finish, so that it is not sent again after the restart. A move waits for it too.
+// TestShutdownLetsASendFinish checks that a shutdown lets an outgoing request finish, so that the request is not resent after
+// the restart. Moving the object to another station also waits for the request.
 func TestShutdownLetsASendFinish(t *testing.T) {
-	withServer(t, namedJobs["send"], func(t *testing.T, a acting, _ *slowServer) {
+	withServer(t, namedJobs["send"], func(t *testing.T, a fixture, _ *slowServer) {
 		a.call("POST")
 		time.Sleep(300 * time.Millisecond)
 		if !a.scheduler.Finishing("a") {

@@ -19,7 +19,7 @@ const (
 	done  progress = iota // all jobs ran
 	later                 // some jobs cannot run now
 	stuck                 // no job could run
-	away                  // this station is not the object's home, or cannot confirm it
+	away                  // this station is not the object's home, or cannot confirm that it is
 )
 
 // process runs an object's due jobs and sets its next alarm.
@@ -27,8 +27,9 @@ func (s *Scheduler) process(ctx context.Context, object id.Object) {
 	some, how := s.runDue(ctx, object)
 	s.change(object, func(a *alarm) {
 		now := time.Now()
-		switch a.busy = false; {
-		case a.woken || how == done && (some || a.due.After(now)): // Wake was called meanwhile, or no job is left waiting
+		a.busy = false
+		switch {
+		case a.woken || how == done && (some || a.due.After(now)): // Wake was called during the run, or no job is waiting
 			a.after, a.pause = time.Time{}, 0
 			if some && a.due.Before(now.Add(soon)) && !a.due.IsZero() {
 				a.after = now.Add(s.repeats.Reserve().Delay()).Round(0)
@@ -39,23 +40,23 @@ func (s *Scheduler) process(ctx context.Context, object id.Object) {
 		default: // also back off if nothing was due after all
 			a.pause = min(max(2*a.pause, firstPause), lastPause)
 		}
-		a.after = now.Add(a.pause).Round(0) // strip the monotonic reading, which due lacks too
+		a.after = now.Add(a.pause).Round(0) // strip the monotonic reading, because a.due has none either
 	})
 }
 
-// maxWaiting limits the jobs of one object that wait for other servers concurrently.
+// maxWaiting limits how many of an object's jobs can wait for other servers concurrently.
 const maxWaiting = 20
 
-// runDue runs an object's due jobs in order, and reports whether there were any. When a job waits for another server,
-// the next one starts.
+// runDue runs an object's due jobs in order, and reports whether any were due. While a job is waiting for another server,
+// runDue starts the next job.
 func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, how progress) {
 	if !s.IsHome(object) {
 		return false, away
 	}
 	due, err := s.DueJobs(ctx, object)
 	if err != nil {
-		s.Log.Debug("jobs wait", "object", object, "error", err)
-		if errs.Is(err, errs.Timeout) { // behind the write lock, which is no reason to back off
+		s.Log.Debug("jobs postponed", "object", object, "error", err)
+		if errs.Is(err, errs.Timeout) { // a timeout on the write lock is not a reason to back off
 			return false, later
 		}
 		return false, stuck
@@ -103,7 +104,7 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, ho
 	return len(due) > 0, how
 }
 
-// runOne calls a job's function and records a failure. started and waits are as in model.Job.
+// runOne calls a job's function and records any failure. started and waits are as in model.Job.
 func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, started time.Time, waits func()) progress {
 	if j.Killed > 0 {
 		select {
@@ -112,11 +113,11 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 		case <-ctx.Done():
 			return stuck
 		}
-		if j.Killed > 1 { // give the operator time to diagnose a station that dies at every start
+		if j.Killed > 1 { // give the operator time to diagnose a station that crashes on every startup
 			sleep(ctx, jobs.Wait(min(j.Killed, 4)))
 		}
 	}
-	if started.IsZero() && !s.IsHome(object) { // a move waits for a job that has started
+	if started.IsZero() && !s.IsHome(object) { // once a job has started, moving the object waits for the job
 		return away
 	}
 	now := s.runs.start(object, &j, id.NewRequest(), false)
@@ -129,10 +130,10 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 	case err == nil:
 		return done
 	case !job.Began:
-		s.Log.Debug("jobs wait", "object", object, "job", j.Name, "error", err)
+		s.Log.Debug("jobs postponed", "object", object, "job", j.Name, "error", err)
 		return stuck
 	case job.StaysScheduled(err):
-		s.Log.Debug("a job waits", "object", object, "job", j.Name, "error", err)
+		s.Log.Debug("job postponed", "object", object, "job", j.Name, "error", err)
 		return later
 	}
 	_, failed := s.record(ctx, object, &j, func(j jobs.Job) (*jobs.Job, storage.Entry) {
@@ -145,8 +146,8 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 	return done
 }
 
-// record stores the result of an attempt with ChangeJob. Without it the attempt would be repeated,
-// so it retries while the object is locked or busy or its storage is down. It tries once even if ctx has ended.
+// record stores the result of an attempt with ChangeJob. An unrecorded attempt would be repeated, so record retries while
+// the object is locked or busy, or while storage is down. It makes at least one try, even if ctx is already done.
 func (s *Scheduler) record(
 	ctx context.Context, object id.Object, j *jobs.Job, change func(jobs.Job) (*jobs.Job, storage.Entry),
 ) (found bool, err error) {
@@ -172,7 +173,7 @@ func isTemporary(err error) bool {
 // call calls a job's function. A call that has started continues even if ctx ends.
 func (s *Scheduler) call(ctx context.Context, c model.Call) error {
 	if err := s.runningLog.add(c.Object, c.Job.Key); err != nil {
-		return errs.Wrap(errs.Unavailable, "scheduler", err, "The station cannot note that the job runs.")
+		return errs.Wrap(errs.Unavailable, "scheduler", err, "The station cannot record that the job has started.")
 	}
 	s.starting <- struct{}{}
 	old := sync.OnceFunc(func() { <-s.starting })
@@ -180,24 +181,24 @@ func (s *Scheduler) call(ctx context.Context, c model.Call) error {
 	defer time.AfterFunc(startingTime, old).Stop()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.Deadline = time.Now().Add(s.Kernel.Limits.MaxTime) // includes waiting; the script still has the usual time limit
+	c.Deadline = time.Now().Add(s.Kernel.Limits.MaxTime) // includes queueing time; the script still has the usual time limit
 	_, err := s.Kernel.Invoke(ctx, c)
 	if failed := s.runningLog.remove(c.Object, c.Job.Key); failed != nil {
-		s.Log.Warn("the station cannot note that a job has ended", "object", c.Object, "job", c.Job.Name, "error", failed)
+		s.Log.Warn("cannot record that a job has ended", "object", c.Object, "job", c.Job.Name, "error", failed)
 	}
 	return err
 }
 
-// interrupted records in a job that the station was killed while running it.
+// interrupted updates a job to record that the station was killed while the job was running.
 func (s *Scheduler) interrupted(ctx context.Context, object id.Object, job *jobs.Job) progress {
 	_, err := s.ChangeJob(ctx, object, job, func(j jobs.Job) (*jobs.Job, storage.Entry) {
 		next, note := j.Interrupted(time.Now()), storage.Entry{}
 		if next.Key() != job.Key() {
-			s.Log.Error("a job does not run for now, since the station was killed each time it ran",
+			s.Log.Error("job suspended because the station was killed each time it ran",
 				"object", object, "job", j.Name, "times", next.Killed)
 			note = storage.Entry{
 				Level:   storage.Error,
-				Message: "the job " + j.Name + " does not run for now, since the station was killed each time it ran",
+				Message: "job " + j.Name + " suspended because the station was killed each time it ran",
 			}
 		}
 		return &next, note

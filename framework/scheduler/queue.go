@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	maxDue         = 100 // jobs that DueJobs returns at once
-	maxObjectSends = 20  // requests and emails that one object sends at once
+	maxDue         = 100 // maximum number of jobs that DueJobs returns
+	maxObjectSends = 20  // maximum number of concurrent requests and emails per object
 )
 
-// Queue reads and changes the jobs that objects keep in their reserved keys. Each method is a kernel Update, and returns
-// its errors.
+// Queue reads and changes the jobs that objects keep in their reserved keys. Each method runs as a Kernel.Update and returns
+// any error from that update.
 type Queue struct {
 	Kernel *kernel.Dispatcher
 }
 
-// DueJobs returns the jobs of an object that are due, oldest first. It skips sends beyond maxObjectSends, so that they
-// do not delay jobs that call a function. It also plans the object's schedules and removes damaged jobs.
+// DueJobs returns an object's due jobs, oldest first. It skips send jobs in excess of maxObjectSends, so that they do not
+// delay jobs that call a function. DueJobs also plans the object's schedules and removes damaged jobs.
 func (q Queue) DueJobs(ctx context.Context, object id.Object) (due []jobs.Job, err error) {
 	err = q.Kernel.Update(ctx, object, "", func(ctx context.Context, tx kernel.Tx) error {
 		if err := tx.PlanSchedules(ctx); err != nil || tx.JobsPaused() {
@@ -36,13 +36,13 @@ func (q Queue) DueJobs(ctx context.Context, object id.Object) (due []jobs.Job, e
 				return err
 			}
 		}
-		tx.ResumeJobs() // a repair of the storage may have lost the due time
+		tx.ResumeJobs() // a storage repair might have lost the due time
 		return nil
 	})
 	return due, err
 }
 
-// dueIn returns the jobs that are due at now, and the keys of those that cannot be parsed.
+// dueIn returns the jobs that are due at the given time, and the keys of any jobs that cannot be parsed.
 func dueIn(table jobs.Table, now time.Time) (due []jobs.Job, damaged []string) {
 	sends := 0
 	for key, value := range table {
@@ -64,7 +64,7 @@ func dueIn(table jobs.Table, now time.Time) (due []jobs.Job, damaged []string) {
 	return due, damaged
 }
 
-// removeDamaged removes a job that cannot be parsed, and keeps its text in the object's log.
+// removeDamaged removes a job that cannot be parsed, and writes the job's raw text to the object's log.
 func removeDamaged(tx kernel.Tx, key string) error {
 	value, _ := tx.Get(key)
 	fields, err := json.Marshal(map[string]string{"key": key[len(jobs.Reserved):], "value": string(value)})
@@ -72,11 +72,11 @@ func removeDamaged(tx kernel.Tx, key string) error {
 		return err
 	}
 	tx.DeleteJob(key)
-	return tx.Log(storage.Error, "a job was removed, since it cannot be read", fields)
+	return tx.Log(storage.Error, "removed an unreadable job", fields)
 }
 
-// ChangeJob replaces a stored job. change returns the replacement, or nil to remove the job, and a log entry, which is
-// written unless its message is empty. found is false if the job has been replaced or removed.
+// ChangeJob replaces a stored job. The change function returns the replacement job (nil to remove the job) and a log entry.
+// An entry with an empty message is not written. found is false if the job was already replaced or removed.
 func (q Queue) ChangeJob(
 	ctx context.Context, object id.Object, job *jobs.Job, change func(jobs.Job) (*jobs.Job, storage.Entry),
 ) (found bool, err error) {
@@ -99,7 +99,7 @@ func (q Queue) ChangeJob(
 	return found, err
 }
 
-// PausedJobs counts the waiting jobs and the schedules of an imported object. If there are none, it ends the pause.
+// PausedJobs counts an imported object's waiting jobs and schedules. If there are none, it unpauses the object's jobs.
 func (q Queue) PausedJobs(ctx context.Context, object id.Object) (waiting, schedules int, err error) {
 	err = q.Kernel.Update(ctx, object, "", func(ctx context.Context, tx kernel.Tx) error {
 		if !tx.JobsPaused() {

@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// runningLog records the running jobs in a file, one per line, so that after a crash the station knows which jobs may
-// have caused it. It does not fsync: written data survives the death of the process, and no job causes a power failure.
+// runningLog records the running jobs in a file, one per line, so that the station can tell which jobs might have caused
+// a crash. The file is not fsynced, because written data survives a process crash and a job cannot cause a power failure.
 type runningLog struct {
 	name string // file name; empty disables the file
 
@@ -41,7 +41,7 @@ func lineOf(object id.Object, key string) string {
 	return string(object) + "\t" + strings.TrimPrefix(key, jobs.Reserved) + "\n"
 }
 
-// ranBefore reports whether a job was running when the previous process ended. It returns true only once per job.
+// ranBefore reports whether a job was running when the previous process exited. It returns true only once per job.
 func (n *runningLog) ranBefore(object id.Object, key string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -51,7 +51,7 @@ func (n *runningLog) ranBefore(object id.Object, key string) bool {
 	return found
 }
 
-// close closes the file. No job may be running.
+// close closes the file. It must not be called while a job is running.
 func (n *runningLog) close() error {
 	if n.file == nil {
 		return nil

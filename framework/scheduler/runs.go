@@ -17,7 +17,7 @@ const (
 	keptRuns  = 20       // finished runs kept per object
 	runsBytes = 16 << 20 // approximate total size; the oldest runs are dropped first
 	runSize   = 512      // approximate size of a run without its strings
-	errorSize = 1 << 10  // bytes of an error that are kept
+	errorSize = 1 << 10  // maximum size of a stored error message, in bytes
 )
 
 // runs tracks the running jobs and each object's recent runs.
@@ -34,7 +34,7 @@ type runs struct {
 type run struct {
 	JobRun
 	object id.Object
-	sends  bool // it sends a request or an email, which cannot be undone
+	sends  bool // the job sends a request or an email, which cannot be undone
 }
 
 func newRuns() *runs {
@@ -60,10 +60,11 @@ func (r *runs) start(object id.Object, j *jobs.Job, requestID string, sends bool
 	return one
 }
 
-// drop removes a run from the running ones. The caller holds r.mu.
+// drop removes a run from the list of active runs. The caller holds r.mu.
 func (r *runs) drop(one *run) {
 	left := slices.DeleteFunc(r.running[one.object], func(other *run) bool { return other == one })
-	if r.running[one.object] = left; len(left) == 0 {
+	r.running[one.object] = left
+	if len(left) == 0 {
 		delete(r.running, one.object)
 	}
 }
@@ -92,16 +93,17 @@ func (r *runs) finish(one *run, began bool, err error) {
 	r.news = make(chan struct{})
 }
 
-// forget removes the oldest run of an object.
+// forget removes an object's oldest run.
 func (r *runs) forget(oldest *list.Element) {
 	one, _ := r.all.Remove(oldest).(*run)
 	r.bytes -= one.size()
-	if r.ended[one.object] = r.ended[one.object][1:]; len(r.ended[one.object]) == 0 {
+	r.ended[one.object] = r.ended[one.object][1:]
+	if len(r.ended[one.object]) == 0 {
 		delete(r.ended, one.object)
 	}
 }
 
-// Runs returns an object's running jobs on this station, and its recent runs, newest first.
+// Runs returns an object's running jobs on this station, and the object's recent runs, newest first.
 func (s *Scheduler) Runs(object id.Object) (running, ended []JobRun) {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
@@ -115,11 +117,11 @@ func (s *Scheduler) Runs(object id.Object) (running, ended []JobRun) {
 	return running, ended
 }
 
-// finishTime is how long after its start a running job delays a move of its object.
+// finishTime is how long a running job can delay its object's move, measured from the start of the job.
 const finishTime = 10 * time.Second
 
-// Finishing reports whether a job of the object is running that a move should wait for. Otherwise the next home would
-// repeat the job, or start a newer one with its name.
+// Finishing reports whether the object has a running job that must finish before the object moves. If the move did not
+// wait, the new home would repeat the job or start a newer job with the same name.
 func (s *Scheduler) Finishing(object id.Object) bool {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
@@ -133,7 +135,7 @@ func (s *Scheduler) IsSending(object id.Object, j jobs.Job) bool {
 	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return one.sends && one.Key == j.RunKey() })
 }
 
-// Await waits for the end of a run with the given key that started after since. ended is false if ctx ends first.
+// Await waits until a run that has the given key, and that started after since, finishes. ended is false if ctx is done first.
 func (s *Scheduler) Await(ctx context.Context, object id.Object, key string, since time.Time) (last JobRun, ended bool) {
 	for {
 		s.runs.mu.Lock()

@@ -11,7 +11,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Each object keeps its last runs, and all together have a bound: the oldest go first.
+// TestRuns checks that each object keeps its recent runs, and that the oldest runs are dropped when the total size exceeds the
+// limit.
 func TestRuns(t *testing.T) {
 	s := New()
 	run := func(object id.Object, n int, why string) {
@@ -46,6 +47,6 @@ func TestRuns(t *testing.T) {
 	}
 	s.runs.finish(now, false, nil)
 	if running, ended := s.Runs("c"); len(running)+len(ended) > 0 || s.IsSending("c", j) {
-		t.Errorf("a job that did not begin stays as %+v %+v", running, ended)
+		t.Errorf("a job that did not start is still listed: %+v %+v", running, ended)
 	}
 }

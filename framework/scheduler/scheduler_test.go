@@ -28,20 +28,20 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// machine is what outlives a station: its disk, and what jobs have done elsewhere.
+// machine holds the data that survives a station restart: the storage and the record of which jobs ran.
 type machine struct {
-	t     *testing.T
-	disk  *storagetest.Memory
-	notes string
-	away  atomic.Bool  // another station runs the objects
-	asked atomic.Int64 // whether it does
+	t           *testing.T
+	disk        *storagetest.Memory
+	runningFile string
+	away        atomic.Bool  // another station runs the objects
+	homeChecks  atomic.Int64 // number of IsHome calls
 
 	mu  sync.Mutex
-	ran map[string][]time.Time // when each job began
+	ran map[string][]time.Time // the start times of each job
 	run *run
 }
 
-// run is a station from its start to its end.
+// run is one run of a station, from start to stop.
 type run struct {
 	*machine
 	storage.Storage
@@ -49,15 +49,15 @@ type run struct {
 	dispatch *kernel.Dispatcher
 	loaded   map[id.Object]int
 	ended    atomic.Bool
-	killed   []byte // what the notes were then
+	killed   []byte // the content of the running-jobs file when the station was killed
 	stop     func()
 }
 
 func newMachine(t *testing.T) *machine {
-	return &machine{t: t, disk: storagetest.NewMemory(), notes: filepath.Join(t.TempDir(), "notes"), ran: map[string][]time.Time{}}
+	return &machine{t: t, disk: storagetest.NewMemory(), runningFile: filepath.Join(t.TempDir(), "running"), ran: map[string][]time.Time{}}
 }
 
-// start starts a station, with its objects.
+// start starts a station that serves the given objects.
 func (m *machine) start(objects ...id.Object) *run {
 	r := &run{machine: m, Storage: m.disk.New(), loaded: map[id.Object]int{}}
 	r.queued = &storagetest.Queued{Storage: r.Storage}
@@ -66,7 +66,9 @@ func (m *machine) start(objects ...id.Object) *run {
 	}
 	s := scheduler.New()
 	log := slog.New(slog.NewTextHandler(m.t.Output(), nil))
-	r.dispatch = kernel.New(kernel.Options{Station: "s1", Store: r, Log: log, Limits: kernel.DefaultLimits(), Clock: hlc.NewClock(time.Now, 0), Jobs: s})
+	r.dispatch = kernel.New(kernel.Options{
+		Station: "s1", Store: r, Log: log, Limits: kernel.DefaultLimits(), Clock: hlc.NewClock(time.Now, 0), Jobs: s,
+	})
 	for _, o := range objects {
 		r.dispatch.Serve(o, kernel.Source{Version: 1, Program: program{r}})
 	}
@@ -74,7 +76,9 @@ func (m *machine) start(objects ...id.Object) *run {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		s.Run(ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: r.dispatch}, Store: r, IsHome: m.isHome, RunningJobsFile: m.notes, Log: log})
+		s.Run(ctx, scheduler.Options{
+			Queue: scheduler.Queue{Kernel: r.dispatch}, Store: r, IsHome: m.isHome, RunningJobsFile: m.runningFile, Log: log,
+		})
 	}()
 	r.stop = func() {
 		cancel()
@@ -82,9 +86,9 @@ func (m *machine) start(objects ...id.Object) *run {
 		if err := r.dispatch.Close(context.Background()); err != nil && !r.ended.Load() {
 			m.t.Error(err)
 		}
-		_ = r.Storage.Close(context.Background()) // the next one could not open the folder
+		_ = r.Storage.Close(context.Background()) // otherwise the next station cannot open the folder
 		if r.killed != nil {
-			if err := os.WriteFile(m.notes, r.killed, 0o600); err != nil {
+			if err := os.WriteFile(m.runningFile, r.killed, 0o600); err != nil {
 				m.t.Error(err)
 			}
 		}
@@ -94,16 +98,16 @@ func (m *machine) start(objects ...id.Object) *run {
 }
 
 func (m *machine) isHome(id.Object) bool {
-	m.asked.Add(1)
+	m.homeChecks.Add(1)
 	return !m.away.Load()
 }
 
-// kill ends the station: from now on it stores nothing. Call stop to get rid of what is left of it.
+// kill simulates a crash: the station stores nothing from now on. The caller must still call stop.
 func (r *run) kill() {
 	if r.ended.Swap(true) {
 		return
 	}
-	r.killed, _ = os.ReadFile(r.notes)
+	r.killed, _ = os.ReadFile(r.runningFile)
 	r.disk.Crash()
 }
 
@@ -118,7 +122,7 @@ func (r *run) Load(ctx context.Context, object id.Object) (storage.Object, error
 	return r.Storage.Load(ctx, object)
 }
 
-// add schedules a job, in a call.
+// add schedules a job through a call.
 func (r *run) add(object id.Object, after time.Duration, function, name string) {
 	r.t.Helper()
 	body := fmt.Sprint(int64(after), " ", function, " ", name)
@@ -127,7 +131,7 @@ func (r *run) add(object id.Object, after time.Duration, function, name string) 
 	}
 }
 
-// done gives how often each job of an object has changed it.
+// done returns the object's state, which shows how often each job has committed.
 func (r *run) done(object id.Object) string {
 	r.t.Helper()
 	state, _, err := r.dispatch.State(r.t.Context(), model.StateQuery{Object: object})
@@ -141,7 +145,7 @@ func (r *run) done(object id.Object) string {
 	return strings.Join(all, ", ")
 }
 
-// program is a script. Each job adds 1 to the key with its name, and then does what its function says.
+// program is a fake script. Each job appends a 1 to the key named after the job. The function name determines what the job does next.
 type program struct{ *run }
 
 func (p program) NewVM(func()) (kernel.VM, error)   { return p, nil }
@@ -186,8 +190,9 @@ func (p program) Call(_ context.Context, o model.Object, r model.Request) (model
 	return model.Result{}, nil
 }
 
-// A job that kills the station is given up. Those that ran beside it have changed their objects once, and so have all others.
-func TestKillingJob(t *testing.T) {
+// TestCrashingJob checks that a job that keeps killing the station fails permanently, and that every other job commits exactly
+// once.
+func TestCrashingJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
 		objects := []id.Object{"a", "b", "c"}
@@ -198,8 +203,9 @@ func TestKillingJob(t *testing.T) {
 		r.add("c", time.Hour, "slow", "later")
 		kills := 0
 		for time.Sleep(2 * time.Minute); r.ended.Load(); time.Sleep(2 * time.Minute) {
-			if kills++; kills > 10 {
-				t.Fatal("it goes on for ever")
+			kills++
+			if kills > 10 {
+				t.Fatal("the station keeps getting killed")
 			}
 			r.stop()
 			r = m.start(objects...)
@@ -218,8 +224,8 @@ func TestKillingJob(t *testing.T) {
 	})
 }
 
-// Only objects that have something to do are read.
-func TestStartReadsFew(t *testing.T) {
+// TestStartLoadsOnlyDueObjects checks that a restarted station loads only the objects that have jobs.
+func TestStartLoadsOnlyDueObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
 		var objects []id.Object
@@ -239,13 +245,13 @@ func TestStartReadsFew(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
 		if got := slices.Sorted(maps.Keys(r.loaded)); !slices.Equal(got, objects[:10]) {
-			t.Errorf("the station has read %v", got)
+			t.Errorf("loaded %v, want only the first ten objects", got)
 		}
 		r.stop()
 	})
 }
 
-// A station that stops waits for the jobs that run, and starts no others.
+// TestStopWaits checks that a stopping station waits for running jobs and starts no new ones.
 func TestStopWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
@@ -256,7 +262,7 @@ func TestStopWaits(t *testing.T) {
 		began := time.Now()
 		r.stop()
 		if took := time.Since(began); took != time.Second/2 {
-			t.Errorf("it takes %v", took)
+			t.Errorf("stopping took %v, want 500ms", took)
 		}
 		r = m.start("a")
 		time.Sleep(2 * time.Second)
@@ -268,27 +274,27 @@ func TestStopWaits(t *testing.T) {
 	})
 }
 
-// A station that is not the home runs nothing, and does not ask all the time.
-func TestElsewhere(t *testing.T) {
+// TestNotHome checks that a station that is not the object's home runs no jobs, and does not poll IsHome constantly.
+func TestNotHome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
 		r := m.start("a")
 		m.away.Store(true)
 		r.add("a", time.Second, "count", "one")
 		time.Sleep(time.Minute + time.Second/2)
-		if got, asked := r.done("a"), m.asked.Load(); got != "" || asked > 60 {
-			t.Errorf("it has run %q, and asked %d times", got, asked)
+		if got, checks := r.done("a"), m.homeChecks.Load(); got != "" || checks > 60 {
+			t.Errorf("ran %q with %d IsHome calls, want nothing with at most 60", got, checks)
 		}
 		m.away.Store(false)
 		time.Sleep(time.Second)
 		if got := r.done("a"); got != "one 1" {
-			t.Errorf("it has run %q", got)
+			t.Errorf("ran %q, want the job once", got)
 		}
 		r.stop()
 	})
 }
 
-// A job of an object that is out of service waits, and costs nothing.
+// TestOutOfService checks that the scheduler backs off while an object is out of service, and runs the object's job afterward.
 func TestOutOfService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
@@ -296,22 +302,23 @@ func TestOutOfService(t *testing.T) {
 		r.add("a", time.Second, "count", "one")
 		r.stop()
 		r = m.start()
-		m.asked.Store(0)
+		m.homeChecks.Store(0)
 		time.Sleep(time.Hour)
-		if asked := m.asked.Load(); asked > 100 {
-			t.Errorf("the station has looked %d times in an hour", asked)
+		if checks := m.homeChecks.Load(); checks > 100 {
+			t.Errorf("the scheduler checked the object %d times in an hour", checks)
 		}
 		r.dispatch.Serve("a", kernel.Source{Version: 1, Program: program{r}})
 		time.Sleep(time.Minute)
 		if got := r.done("a"); got != "one 1" {
-			t.Errorf("back in service it has run %q", got)
+			t.Errorf("ran %q after returning to service, want the job once", got)
 		}
 		r.stop()
 	})
 }
 
-// Objects that act again and again at once share what the station has left for them. Others act at their time.
-func TestRestless(t *testing.T) {
+// TestRepeatingJobsAreRateLimited checks that objects that keep rescheduling jobs immediately share a rate limit, while other
+// jobs run on time.
+func TestRepeatingJobsAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
 		var objects []id.Object
@@ -327,19 +334,19 @@ func TestRestless(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		synctest.Wait()
 		if late := m.ran["calm"][0].Sub(began.Add(10 * time.Second)); late > 10*time.Millisecond {
-			t.Errorf("another object acts %v late", late)
+			t.Errorf("another object's job ran %v late", late)
 		}
 		for _, o := range objects {
 			if n := len(m.ran[string(o)]); n < 35 || n > 45 { // 20 s * 100 / 50
-				t.Errorf("%s has acted %d times", o, n)
+				t.Errorf("%s ran %d times, want about 40", o, n)
 			}
 		}
 		r.stop()
 	})
 }
 
-// A job runs though nobody knew whether the call that scheduled it was stored.
-func TestLostAnswer(t *testing.T) {
+// TestLostAcknowledgment checks that a job runs even if the commit that scheduled it was never acknowledged.
+func TestLostAcknowledgment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
 		var lose atomic.Bool
@@ -350,16 +357,17 @@ func TestLostAnswer(t *testing.T) {
 			return nil
 		}
 		r := m.start("a")
-		time.Sleep(time.Second) // until it has listed what is due
+		time.Sleep(time.Second) // let the scheduler finish its initial listing
 		lose.Store(true)
-		_, err := r.dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: "POST", Body: fmt.Append(nil, int64(time.Minute), " count one")})
+		body := fmt.Append(nil, int64(time.Minute), " count one")
+		_, err := r.dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: "POST", Body: body})
 		if !errs.Is(err, errs.Unknown) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
 		if len(m.ran["one"]) != 1 {
-			t.Errorf("it ran %d times", len(m.ran["one"]))
+			t.Errorf("the job ran %d times, want 1", len(m.ran["one"]))
 		}
 		r.stop()
 	})

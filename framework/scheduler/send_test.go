@@ -28,21 +28,21 @@ type script struct{ *luahost.Program }
 func (script) HasSchedules() bool { return false }
 func (script) Recorded() bool     { return true }
 
-func (s script) NewVM(pass func()) (kernel.VM, error) {
-	return s.Program.NewVM(luahost.DefaultLimits(), pass)
+func (s script) NewVM(yield func()) (kernel.VM, error) {
+	return s.Program.NewVM(luahost.DefaultLimits(), yield)
 }
 
 type disk struct{ *storagetest.Queued }
 
 func (disk) Up() bool { return true }
 
-// post fails as its recipients say.
-type post struct {
+// fakeMailer succeeds or fails depending on the recipient.
+type fakeMailer struct {
 	mu   sync.Mutex
-	sent map[string][]string // the ids of the attempts, by recipient
+	sent map[string][]string // the ID of each attempt, by recipient
 }
 
-func (p *post) Mail(ctx context.Context, m *outgoing.Mail, id string) error {
+func (p *fakeMailer) Mail(ctx context.Context, m *outgoing.Mail, id string) error {
 	to := m.To[0]
 	p.mu.Lock()
 	p.sent[to] = append(p.sent[to], id)
@@ -53,14 +53,14 @@ func (p *post) Mail(ctx context.Context, m *outgoing.Mail, id string) error {
 		<-ctx.Done()
 		return errs.New(errs.Unavailable, "", "too slow")
 	case to == "nobody@example.com":
-		return errs.New(errs.Invalid, "", "nobody lives here")
+		return errs.New(errs.Invalid, "", "no such user")
 	case attempt == 1:
 		return errs.New(errs.Unavailable, "", "come back later")
 	}
 	return nil
 }
 
-func (p *post) attempts(to string) []string {
+func (p *fakeMailer) attempts(to string) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return append([]string(nil), p.sent[to]...)
@@ -74,24 +74,26 @@ end
 function work() state.set("worked", true) end
 function GET() return tostring(state.get("worked")) end`
 
-// acting is an object that acts by itself, with what it sends through.
-type acting struct {
+// fixture is an object "a" with a running scheduler.
+type fixture struct {
 	*kernel.Dispatcher
 	scheduler.Queue
 	source    kernel.Source
 	store     disk
 	scheduler *scheduler.Scheduler
 	call      func(method string) string
-	stop      func() // ends the scheduler
+	stop      func() // stops the scheduler
 }
 
-func act(t *testing.T, source string, sender scheduler.Sender) acting {
+func newFixture(t *testing.T, source string, sender scheduler.Sender) fixture {
 	t.Helper()
 	limits := kernel.DefaultLimits()
 	limits.Staged, limits.State = 256<<10, 1<<20 // small enough for tests to reach
 	store := disk{&storagetest.Queued{Storage: storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "d"})}}
 	s, log := scheduler.New(), slog.New(slog.DiscardHandler)
-	d := kernel.New(kernel.Options{Station: "s1", Store: store, Clock: hlc.NewClock(time.Now, 0), Log: log, Limits: limits, Jobs: s, Outgoing: sender})
+	d := kernel.New(kernel.Options{
+		Station: "s1", Store: store, Clock: hlc.NewClock(time.Now, 0), Log: log, Limits: limits, Jobs: s, Outgoing: sender,
+	})
 	t.Cleanup(func() {
 		if err := d.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -108,14 +110,22 @@ func act(t *testing.T, source string, sender scheduler.Sender) acting {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.Run(ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, IsHome: func(id.Object) bool { return true }, Outgoing: sender, RunningJobsFile: filepath.Join(t.TempDir(), "notes"), Log: log, Grace: time.Second})
+		s.Run(ctx, scheduler.Options{
+			Queue:           scheduler.Queue{Kernel: d},
+			Store:           store,
+			IsHome:          func(id.Object) bool { return true },
+			Outgoing:        sender,
+			RunningJobsFile: filepath.Join(t.TempDir(), "running"),
+			Log:             log,
+			Grace:           time.Second,
+		})
 	}()
 	stop := func() {
 		cancel()
 		<-ended
 	}
 	t.Cleanup(stop)
-	return acting{d, scheduler.Queue{Kernel: d}, served, store, s, func(method string) string {
+	return fixture{d, scheduler.Queue{Kernel: d}, served, store, s, func(method string) string {
 		r, err := d.Invoke(context.Background(), model.Call{Object: "a", Method: method})
 		if err != nil {
 			t.Fatal(err)
@@ -124,8 +134,8 @@ func act(t *testing.T, source string, sender scheduler.Sender) acting {
 	}, stop}
 }
 
-// logged gives the object's log.
-func (a acting) logged(t *testing.T) map[string]bool {
+// logged returns the object's log as a set of "message: job: error" strings.
+func (a fixture) logged(t *testing.T) map[string]bool {
 	t.Helper()
 	page, err := a.store.Logs(t.Context(), storage.LogsQuery{Object: "a", Limit: 100, Oldest: true})
 	if err != nil {
@@ -144,25 +154,25 @@ func (a acting) logged(t *testing.T) map[string]bool {
 	return all
 }
 
-// TestSend: mails are sent beside the other jobs of their object, and again if that makes sense. One that is under way when the
-// station stops leaves at the next start.
+// TestSend checks that emails are sent alongside the object's other jobs, and are retried after a temporary failure. An email
+// that is still being sent at shutdown is sent at the next startup.
 func TestSend(t *testing.T) {
-	sender := &post{sent: map[string][]string{}}
-	a := act(t, writer, sender)
+	sender := &fakeMailer{sent: map[string][]string{}}
+	a := newFixture(t, writer, sender)
 	a.call("POST")
-	until(t, "the other job runs, and a mail is sent again", func() bool {
+	until(t, "the other job has run and an email was retried", func() bool {
 		return a.call("GET") == "true" && len(sender.attempts("ann@example.com")) == 2 && len(sender.attempts("slow@example.com")) == 1
 	})
 	if ids := sender.attempts("ann@example.com"); ids[0] != ids[1] {
-		t.Errorf("the attempts have the ids %q", ids)
+		t.Errorf("the attempts have different IDs: %q", ids)
 	}
 	a.stop()
 	due, err := a.DueJobs(t.Context(), "a")
 	if err != nil || len(due) != 1 || due[0].Name != "slow" || due[0].Failed != 0 {
-		t.Errorf("at the next start it goes on with %+v, %v", due, err)
+		t.Errorf("jobs due at the next start = %+v, %v; want the slow one", due, err)
 	}
 	got := a.logged(t)
-	for _, want := range []string{"an email failed permanently: nobody: nobody lives here", "an email failed; the station tries again: ann: come back later"} {
+	for _, want := range []string{"email failed permanently: nobody: no such user", "email failed; will retry: ann: come back later"} {
 		if !got[want] {
 			t.Errorf("the log has %v; want %s", got, want)
 		}
@@ -173,7 +183,7 @@ func until(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testenv.Patience); !is(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("it never happens that %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }

@@ -25,11 +25,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// clusterFolder returns the folder for a station's cluster data. It exists only on cluster members.
+// clusterFolder returns the folder for a station's cluster data. The folder exists only on cluster members.
 func clusterFolder(data string) string { return filepath.Join(data, "cluster") }
 
-// loadIdentity returns the identity of the station in its cluster, or nil if it is standalone. A station that is
-// configured to join or found a cluster does that first.
+// loadIdentity returns the station's cluster identity, or nil for a standalone station. If the station is configured to
+// join or create a cluster, loadIdentity joins or creates the cluster first.
 func loadIdentity(ctx context.Context, c *Config) (*cluster.Identity, error) {
 	folder := clusterFolder(c.Data)
 	me, err := cluster.Load(folder)
@@ -46,15 +46,15 @@ func loadIdentity(ctx context.Context, c *Config) (*cluster.Identity, error) {
 	}
 	if me.IsNew() {
 		if err := archiveOldData(c); err != nil {
-			return nil, fmt.Errorf("cannot move away the data that this station had before it joined: %w", err)
+			return nil, fmt.Errorf("archiving the data from before the station joined the cluster: %w", err)
 		}
 	}
 	c.Station = me.Station
 	return me, nil
 }
 
-// archiveOldData moves the data that a station stored before it joined a cluster into a separate folder, because the
-// cluster may have different objects with the same IDs.
+// archiveOldData moves a station's existing data into a separate folder when the station joins a cluster, because the
+// cluster might have different objects with the same IDs.
 func archiveOldData(c *Config) error {
 	entries, err := os.ReadDir(c.Data)
 	if err != nil {
@@ -87,12 +87,12 @@ func archiveOldData(c *Config) error {
 			return err
 		}
 		c.Log.Warn("moved the data that this station had before it joined the cluster; "+
-			"to access it, start a station with that folder as its data folder", "folder", to)
+			"to access that data, start a station with the new folder as its data folder", "folder", to)
 	}
 	return nil
 }
 
-// httpURL returns the URL of the operator's HTTP listener, or "" if there is none on TCP.
+// httpURL returns the URL of the operator's HTTP listener, or "" if no such listener uses TCP.
 func httpURL(ctx context.Context, transports []config.Plugin, at []net.Addr) string {
 	for i, t := range transports {
 		if tcp, ok := at[i].(*net.TCPAddr); ok && t.Name == "http" && !t.Serving.ObjectsOnly {
@@ -102,7 +102,7 @@ func httpURL(ctx context.Context, transports []config.Plugin, at []net.Addr) str
 	return ""
 }
 
-// startNode starts the cluster plugin and this station's node in the peer network, and sets c.node. stop ends both.
+// startNode starts the cluster plugin and this station's node in the peer network, and sets c.node. The stop function shuts both down.
 func startNode(
 	ctx context.Context, c *Config, me *cluster.Identity, plugins *pluginhost.Host, data *pluginhost.Storage,
 ) (stop func(), err error) {
@@ -123,7 +123,7 @@ func startNode(
 		return nil, err
 	}
 	stop = sync.OnceFunc(func() {
-		run.Stop() // before the connections close, so that a leader can hand over
+		run.Stop() // before the connections close, so that a leader can transfer leadership
 		c.node.Close()
 	})
 	if err := c.node.AwaitHeartbeat(ctx); err != nil {
@@ -133,8 +133,8 @@ func startNode(
 	return stop, nil
 }
 
-// servePeers starts to serve the other stations. It restarts this station when its place in the cluster changes, and stops it if
-// another machine runs with its key.
+// servePeers starts serving requests from the other stations. This station restarts when its cluster membership changes,
+// and stops if another machine is using the same station key.
 func (s *Server) servePeers(ctx context.Context, forwarded http.Handler) {
 	node := s.member.Node
 	handlers := s.member.Replicator.Handlers()
@@ -166,16 +166,16 @@ func (s *Server) invokeForPeer(ctx context.Context, c model.Call) (model.Result,
 	return r, nil
 }
 
-// load measures this station for the cluster's member list.
+// load reports this station's load for the cluster's member list.
 func (s *Server) load(ctx context.Context) cluster.Report {
 	l := s.machine.Load(ctx)
-	return cluster.Report{URL: s.config.url, CPU: l.Processors, ProcessCPU: l.Own, Memory: l.Memory, Objects: s.Sources.Count()}
+	return cluster.Report{URL: s.config.url, CPU: l.CPU, ProcessCPU: l.Own, Memory: l.Memory, Objects: s.Sources.Count()}
 }
 
-// progressInterval is the pause between two reports of the initial sync's progress.
+// progressInterval is the interval between progress reports during the initial sync.
 const progressInterval = 100 * time.Millisecond
 
-// reportSync calls notify with the progress of the initial sync until that is done, then logs its duration. notify may be nil.
+// reportSync passes the initial sync's progress to notify, which may be nil. When the sync finishes, its duration is logged.
 func (s *Server) reportSync(ctx context.Context, notify func(replication.SyncProgress)) {
 	for started := time.Now(); ; {
 		progress := s.member.Replicator.SyncProgress()

@@ -45,7 +45,7 @@ type Server struct {
 	scheduler *scheduler.Scheduler
 	member    *membership.Member // the same as Cluster; nil on a standalone station
 
-	// Each of these stops a background task and waits for it.
+	// Each of these stops a background task and waits for the task to exit.
 	stopWatching, stopJobs, stopReplication func()
 }
 
@@ -105,7 +105,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	return s, nil
 }
 
-// Close stops the parts, and gives running calls some time to finish. Storage must still be available.
+// Close stops the station's parts, and waits a limited time for running calls to finish. Storage must still be available.
 func (s *Server) Close() {
 	s.stopWatching()
 	s.stopJobs()
@@ -113,13 +113,14 @@ func (s *Server) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
 	defer cancel()
 	if err := s.Kernel.Close(ctx); err != nil {
-		s.log.Warn("calls were still running at the end", "error", err)
+		s.log.Warn("calls were still running at shutdown", "error", err)
 	}
 	s.outgoing.Close()
 	s.budget.Close()
 }
 
-// createKernel creates the kernel and its observer. Their callbacks use parts that are created later, before the first call.
+// createKernel creates the kernel and its observer. Their callbacks use parts that do not exist yet. Those parts are
+// created before the first call.
 func (s *Server) createKernel(boot storage.Boot) {
 	s.Monitor = observe.NewMonitor(func(object id.Object) string { return s.Sources.PathOf(object) })
 	o := kernel.Options{
@@ -223,11 +224,11 @@ func (s *Server) createViews() {
 	})
 }
 
-// checkJobs connects the scheduler to the health summary. The two packages are in the same layer.
+// checkJobs connects the scheduler to the health summary. The two packages are in the same layer, so neither can import the other.
 func (s *Server) checkJobs(ctx context.Context) (all []health.Reason) {
 	failed, err := s.Jobs.FailedJobs(ctx)
 	if err != nil { // storage is unhealthy, which is reported separately
-		s.log.Debug("not all failed jobs are known", "error", err)
+		s.log.Debug("cannot list all failed jobs", "error", err)
 	}
 	for object, f := range failed {
 		all = append(all, health.JobsReason(object, f.Count, f.Since, f.Title, f.Error))
@@ -258,12 +259,12 @@ func (s *Server) startJobs(ctx context.Context) {
 		cancel()
 		select {
 		case <-done:
-		case <-time.After(settleTime): // an unfinished job runs again at the next start
+		case <-time.After(settleTime): // an unfinished job runs again at the next startup
 		}
 	})
 }
 
-// startReplication runs the replicator until Close, beyond the end of ctx, so that the commits of the last calls reach the peers.
+// startReplication runs the replicator until Close is called, even after ctx is done, so that the final commits reach the peers.
 func (s *Server) startReplication(ctx context.Context) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var running sync.WaitGroup

@@ -31,7 +31,7 @@ type Config struct {
 	Storage    config.Plugin
 	Transports []config.Plugin // at least one
 
-	Cluster       cluster.Settings // empty for a standalone station, or one that is already a member
+	Cluster       cluster.Settings // empty for a standalone station, or for an existing cluster member
 	ClusterPlugin config.Plugin    // runs only on members
 
 	Log        *slog.Logger
@@ -39,21 +39,21 @@ type Config struct {
 	Alerts     []string         // email addresses and URLs to notify of critical problems
 	AlertDelay time.Duration    // see alert.Options.Delay
 
-	// Ready is called once the station serves requests. It receives the station's ID, which a cluster may have changed, and the
-	// address of each transport (nil if it does not listen).
+	// Ready is called once the station is serving requests. It receives the station's ID, which can change on joining a
+	// cluster, and each transport's address (nil for a transport that does not listen).
 	Ready func(station id.Station, addrs []net.Addr)
 	// Syncing is called repeatedly while the station catches up with its peers.
 	Syncing func(replication.SyncProgress)
 
-	// run sets these for Open.
+	// The run function sets the following fields for Open.
 	node    *cluster.Node           // nil on a standalone station
-	founder bool                    // this is the first start of the station that founded the cluster
+	founder bool                    // this is the founding station's first start
 	url     string                  // the operator API's URL; empty if other machines cannot reach it
 	stop    context.CancelCauseFunc // ends the current run
 }
 
 // errRestart is the cause that makes Run restart the parts instead of returning.
-var errRestart = errors.New("the station restarts")
+var errRestart = errors.New("station is restarting")
 
 // Run runs a station until ctx ends. It returns nil after a clean shutdown.
 func Run(ctx context.Context, c Config) error {
@@ -62,7 +62,7 @@ func Run(ctx context.Context, c Config) error {
 		return fmt.Errorf("data folder: %w", err)
 	}
 	c.Data = data
-	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log) // report a bad folder before listening
+	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log) // report an unusable folder before listening
 	if err == nil {
 		err = scripts.Close()
 	}
@@ -82,7 +82,7 @@ func Run(ctx context.Context, c Config) error {
 	for restart := true; restart && err == nil; {
 		restart, err = run(ctx, c, plugins, sockets)
 		if restart {
-			c.Log.Info("the station starts anew, as a member of its cluster")
+			c.Log.Info("station is restarting as a cluster member")
 		}
 	}
 	if err != nil && ctx.Err() != nil { // canceled during startup
@@ -92,7 +92,7 @@ func Run(ctx context.Context, c Config) error {
 	return err
 }
 
-// run runs a station until ctx ends, or until it must restart because its place in a cluster changed. The sockets stay open
+// run runs a station until ctx ends, or until it must restart because its cluster membership changed. The sockets stay open
 // during a restart, so that clients wait instead of being refused.
 func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*listen.Socket) (restart bool, err error) {
 	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log)
@@ -126,7 +126,7 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 	defer c.stop(nil)
 	defer func() {
 		if err != nil && context.Cause(ctx) == errRestart { //nolint:errorlint // the cause is never wrapped
-			restart, err = true, nil // the restart interrupted the start
+			restart, err = true, nil // the restart interrupted startup
 		}
 	}()
 	s, err := Open(ctx, c, scripts, &store, plugins)
@@ -165,7 +165,7 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 		return false, c.node.Err()
 	}
 	c.Log.Info("station is stopping")
-	// Leave the sockets to the transports, so that clients are refused instead of left waiting once the transports stop
-	// listening.
+	// Close this process's copies of the sockets. Once the transports stop listening, clients are then refused instead of
+	// being left waiting.
 	return false, closeSockets(sockets)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// openSockets opens a socket for each transport. The entry is nil for a transport that does not listen. On error it
-// leaves no socket open.
+// openSockets opens a socket for each transport. The entry is nil for a transport that does not listen. On error, no
+// socket is left open.
 func openSockets(ctx context.Context, transports []config.Plugin) ([]*listen.Socket, error) {
 	sockets := make([]*listen.Socket, len(transports))
 	for i, t := range transports {
@@ -54,7 +54,7 @@ func addresses(sockets []*listen.Socket) []net.Addr {
 // transports holds the supervisors of the running transports.
 type transports []*pluginhost.Supervisor
 
-// start runs a transport on its socket. Each transport has its own supervisor, so a failure does not affect the others.
+// start runs a transport on its socket. Each transport has its own supervisor, so one transport's failure does not affect the others.
 func (r *transports) start(
 	ctx context.Context,
 	plugins *pluginhost.Host,
@@ -89,7 +89,7 @@ func (r *transports) start(
 	return err
 }
 
-// stop shuts down all transports gracefully and concurrently, so that each has the same time to finish its calls.
+// stop shuts down all transports gracefully and concurrently, so that each has the same amount of time to finish its calls.
 func (r *transports) stop() {
 	var all sync.WaitGroup
 	for _, s := range *r {

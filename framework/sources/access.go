@@ -16,9 +16,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Admit checks whether a request from outside may reach an object, before its body is read. route is as in model.Call.
-// Operators may call everything; other callers may call what the script declares in `object.access`. A missing object and a
-// private one produce the same error, so visitors cannot discover which objects exist.
+// Admit checks whether an external request may reach an object, before the request body is read. route is as in model.Call.
+// Operators may call everything; other callers may call only what the script declares in `object.access`. A missing object
+// and a private object produce the same error, so visitors cannot discover which objects exist.
 func (o *Manager) Admit(ctx context.Context, caller id.Caller, object id.Object, method, route string) error {
 	if caller.Has(id.RoleOperator) {
 		return nil
@@ -40,7 +40,7 @@ func (o *Manager) admitScript(ctx context.Context, script *Script, caller id.Cal
 	case err != nil:
 		return o.CallerError(err, model.Call{Object: object, Method: method, Caller: caller})
 	case d.Late:
-		return errs.New(errs.Busy, "", "The station is busy; try again.")
+		return errs.New(errs.Busy, "", "The station is busy. Try again.")
 	}
 	public, route := d.Public, cmp.Or(route, "/")
 	if route != "/" && d.Routes != nil {
@@ -55,13 +55,13 @@ func (o *Manager) admitScript(ctx context.Context, script *Script, caller id.Cal
 	case len(public) == 0:
 		return model.NotPublic(route)
 	}
-	e := errs.New(errs.MethodNotAllowed, "", "This object may be called with %s only.", strings.Join(public, ", "))
+	e := errs.New(errs.MethodNotAllowed, "", "This object accepts only these methods: %s.", strings.Join(public, ", "))
 	e.Allow = slices.Clone(public)
 	return e
 }
 
-// Readers returns the origins that `object.cors` allows to read the object's responses. A private object has none, so that
-// its existence stays hidden.
+// Readers returns the origins that `object.cors` allows to read the object's responses. For a private object the list is
+// empty, so that the object's existence stays hidden.
 func (o *Manager) Readers(ctx context.Context, object id.Object) ([]string, error) {
 	s, err := o.Find(object)
 	if err != nil || !s.Shares {
@@ -74,8 +74,8 @@ func (o *Manager) Readers(ctx context.Context, object id.Object) ([]string, erro
 	return d.Readers, nil
 }
 
-// ErrorPage renders the `object.error_page` template. It returns nil if there is none, or if the caller may call nothing of
-// the object.
+// ErrorPage renders the `object.error_page` template. It returns nil if there is no template, or if the caller has no access to
+// any of the object's routes.
 func (o *Manager) ErrorPage(ctx context.Context, caller id.Caller, object id.Object, values []model.Field) ([]byte, error) {
 	s, err := o.Find(object)
 	if err != nil {
@@ -92,8 +92,8 @@ func (o *Manager) errorPage(ctx context.Context, script *Script, caller id.Calle
 	return luahost.FillErrorPage(d.ErrorPage, values, script.Limits)
 }
 
-// CallerError logs the error of a call and returns the part of it that the caller may see. Only operators see script errors in
-// detail. An error raised with fail reaches every caller, without line and traceback.
+// CallerError logs a call's error and returns the part of the error that the caller may see. Only operators see script errors
+// in detail. An error raised with fail() reaches every caller, without the line number and traceback.
 func (o *Manager) CallerError(err error, c model.Call) error {
 	e := *errs.From(err)
 	level := slog.LevelDebug // the caller's fault, or a failure that the supervisor logs once for all calls
@@ -109,12 +109,12 @@ func (o *Manager) CallerError(err error, c model.Call) error {
 		e.Line, e.Traceback = 0, ""
 	}
 	if !c.Caller.Has(id.RoleOperator) && (e.Kind == errs.Script || e.Kind == errs.Source) {
-		e.Message = "The object's script failed. Its log says why, under the request id " + c.RequestID + "."
+		e.Message = "The object's script failed. See its log for details (request ID " + c.RequestID + ")."
 	}
 	return &e
 }
 
-// CheckHandler returns an error unless the object has a handler for the method and route. The API calls it before it accepts uploads.
+// CheckHandler returns an error unless the object has a handler for the method and route. The API calls it before accepting uploads.
 func (o *Manager) CheckHandler(ctx context.Context, object id.Object, method, route string) error {
 	s, err := o.Find(object)
 	if err == nil {
@@ -152,5 +152,5 @@ func checkMethod(d *Declared, method, route string) error {
 		return model.NoSuchPath(route)
 	}
 	return &errs.Error{Kind: errs.MethodNotAllowed, Allow: slices.Clone(methods),
-		Message: "The object does not answer " + method + "; it answers " + strings.Join(methods, ", ") + "."}
+		Message: "The object does not support " + method + ". Allowed methods: " + strings.Join(methods, ", ") + "."}
 }

@@ -14,35 +14,37 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// withAccess is a script that declares an object.access and answers a text.
+// withAccess returns a script that has the given object.access and a GET handler that returns text.
 func withAccess(access, text string) string {
 	return "object = {\n  access = " + access + " }\n" + returns(text) + "\nfunction POST() end"
 }
 
-// TestAdmit: who may call what, and what others learn.
+// TestAdmit checks which callers may call which methods, and that a private object looks like a missing one.
 func TestAdmit(t *testing.T) {
-	b := newBench(t,
-		"open.lua", withAccess(`"public"`, ""), "post.lua", withAccess(`{ POST = "public" }`, ""), "none.lua", withAccess(`{ PUT = "public" }`, ""),
+	b := newFixture(t,
+		"open.lua", withAccess(`"public"`, ""), "post.lua", withAccess(`{ POST = "public" }`, ""),
+		"none.lua", withAccess(`{ PUT = "public" }`, ""),
 		"silent.lua", returns(""), "broken.lua", broken, "lib/m.lua", "object = { access = 'public' }")
 	h := b.Manager
 	missing := h.Admit(t.Context(), id.Caller{}, "missing", "GET", "/")
 	if !errs.Is(missing, errs.NotFound) || !strings.Contains(missing.Error(), `object.access = "public"`) {
-		t.Errorf("an object that is not there: %v", missing)
+		t.Errorf("missing object: got %v, want NotFound with a hint about object.access", missing)
 	}
 	for _, c := range []struct {
 		object id.Object
 		method string
-		allow  []string // nil where the answer is that of an object that is not there
+		allow  []string // nil if the error must equal that of a missing object
 		admits bool
 	}{
 		{"open", "GET", nil, true}, {"open", "HEAD", nil, true}, {"open", "POST", nil, true}, {"open", "OPTIONS", nil, true},
 		{"open", "DELETE", []string{"GET", "HEAD", "POST", "OPTIONS"}, false},
-		{"post", "POST", nil, true}, {"post", "OPTIONS", nil, true}, {"post", "GET", []string{"POST", "OPTIONS"}, false}, {"post", "", []string{"POST", "OPTIONS"}, false},
+		{"post", "POST", nil, true}, {"post", "OPTIONS", nil, true},
+		{"post", "GET", []string{"POST", "OPTIONS"}, false}, {"post", "", []string{"POST", "OPTIONS"}, false},
 		{"none", "GET", nil, false}, {"none", "OPTIONS", nil, false}, {"silent", "GET", nil, false}, {"silent", "DELETE", nil, false},
 		{"broken", "GET", nil, false}, {"lib_m", "GET", nil, false}, {"../open", "GET", nil, false}, {"", "GET", nil, false},
 	} {
 		if err := h.Admit(t.Context(), operator, c.object, c.method, "/"); err != nil {
-			t.Errorf("an operator, %s of %s: %v", c.method, c.object, err)
+			t.Errorf("%s of %s as an operator: %v", c.method, c.object, err)
 		}
 		err := h.Admit(t.Context(), id.Caller{User: "ada", Roles: []string{"reader"}}, c.object, c.method, "/")
 		switch e := errs.From(err); {
@@ -50,38 +52,44 @@ func TestAdmit(t *testing.T) {
 			t.Errorf("%s of %s: %v", c.method, c.object, err)
 		case c.admits:
 		case c.allow == nil && err.Error() != missing.Error(), c.allow == nil && e.CodeOf() != errs.From(missing).CodeOf():
-			t.Errorf("%s of %s: %v, which differs from that of an object that is not there", c.method, c.object, err)
+			t.Errorf("%s of %s: got %v, want the same error as for a missing object", c.method, c.object, err)
 		case c.allow != nil && (e.Kind != errs.MethodNotAllowed || !slices.Equal(e.Allow, c.allow)):
-			t.Errorf("%s of %s: %v, allowed are %v", c.method, c.object, err, e.Allow)
+			t.Errorf("%s of %s: got %v with Allow %v", c.method, c.object, err, e.Allow)
 		}
 	}
 }
 
-// TestPublicObjectCallsOthers: access is about calls from outside.
+// TestPublicObjectCallsOthers checks that object.access applies only to external calls.
 func TestPublicObjectCallsOthers(t *testing.T) {
-	b := newBench(t, "a.lua", "object = { access = 'public' } function GET() return (objects.call('silent', 'GET')) end", "silent.lua", "function GET(_, call) return { 'inside', tostring(call.ip), tostring(call.cookies.a) } end")
+	b := newFixture(t, "a.lua", "object = { access = 'public' } function GET() return (objects.call('silent', 'GET')) end",
+		"silent.lua", "function GET(_, call) return { 'inside', tostring(call.ip), tostring(call.cookies.a) } end")
 	h, visitor := b.Manager, id.Caller{}
 	if err := h.Admit(t.Context(), visitor, "silent", "GET", "/"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("the other object is public: %v", err)
+		t.Errorf("Admit of the private object: got %v, want NotFound", err)
 	}
 	b.must(h.Admit(t.Context(), visitor, "a", "GET", "/"))
-	r, err := h.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", Caller: visitor, IP: netip.MustParseAddr("192.0.2.1"), Header: []model.Field{{Name: "Cookie", Value: "a=1"}}})
+	r, err := h.Kernel.Invoke(t.Context(), model.Call{
+		Object: "a", Method: "GET", Caller: visitor, IP: netip.MustParseAddr("192.0.2.1"),
+		Header: []model.Field{{Name: "Cookie", Value: "a=1"}},
+	})
 	if err != nil || string(r.Body) != `["inside","nil","nil"]` {
 		t.Errorf("got %s, %v", r.Body, err)
 	}
 }
 
-// TestAdmitKnowsTheRoute: for each path, however it is written, visitors are admitted exactly if what runs is public.
-func TestAdmitKnowsTheRoute(t *testing.T) {
+// TestAdmitMatchesRouting checks that visitors are admitted to a path, however it is spelled, if and only if the handler that runs is
+// public.
+func TestAdmitMatchesRouting(t *testing.T) {
 	public := []string{"GET /{$}", "GET /{page}", "GET /docs/{path...}", "POST /admin", "GET /%61bout/us"}
 	private := []string{"GET /admin", "HEAD /docs/x", "GET /admin/{path...}", "PUT /{page}", "GET /docs/admin/", "POST /{$}"}
 	var script strings.Builder
 	for _, pattern := range slices.Concat(public, private) {
 		fmt.Fprintf(&script, "route(%q, function() return %q end)\n", pattern, pattern)
 	}
-	fmt.Fprintf(&script, "object.access = { GET = 'public', POST = 'operator', ['GET /admin'] = 'operator', ['HEAD /docs/x'] = 'operator', "+
+	fmt.Fprintf(&script, "object.access = { GET = 'public', POST = 'operator', ['GET /admin'] = 'operator', "+
+		"['HEAD /docs/x'] = 'operator', "+
 		"['GET /admin/{path...}'] = 'operator', ['GET /docs/admin/'] = 'operator', ['POST /admin'] = 'public' }")
-	b := newBench(t, "a.lua", script.String())
+	b := newFixture(t, "a.lua", script.String())
 	parts := []string{"", "/", "/.", "/..", "/admin", "/%61dmin", "/Admin", "/admin%2Fx", "/docs", "/x", "/%2e%2e", "/about/us"}
 	admitted, refused := 0, 0
 	for _, first := range parts {
@@ -92,34 +100,35 @@ func TestAdmitKnowsTheRoute(t *testing.T) {
 					err := b.Admit(t.Context(), id.Caller{}, "a", method, path)
 					call := model.Call{Object: "a", Method: method, Route: path}
 					r, failed := b.Kernel.Invoke(t.Context(), call)
-					for r.Status == http.StatusTemporaryRedirect { // runs nothing; what matters is where it leads
+					for r.Status == http.StatusTemporaryRedirect { // a redirect runs no handler, so follow it
 						call.Route = r.Header[0].Value
 						r, failed = b.Kernel.Invoke(t.Context(), call)
 					}
 					want := slices.Contains(public, string(r.Body)) || method == "OPTIONS" && some
-					if some = some || want; want {
+					some = some || want
+					if want {
 						admitted++
 					} else {
 						refused++
 					}
 					if (err == nil) != want {
-						t.Errorf("%s %s: visitors get %v, and what runs is %q, %v", method, path, err, r.Body, failed)
+						t.Errorf("%s %s: Admit returned %v, but the call returned %q, %v", method, path, err, r.Body, failed)
 					}
 				}
 			}
 		}
 	}
 	if admitted < 100 || refused < 100 {
-		t.Errorf("%d were admitted, %d refused", admitted, refused)
+		t.Errorf("%d admitted and %d refused, want at least 100 of each", admitted, refused)
 	}
 }
 
-// TestAdmitFollowsTheScript: what the newest version says holds from then on.
+// TestAdmitFollowsTheScript checks that a new version's object.access takes effect immediately.
 func TestAdmitFollowsTheScript(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"))
+	b := newFixture(t, "a.lua", returns("one"))
 	admits := func() bool { return b.Admit(t.Context(), id.Caller{}, "a", "GET", "/") == nil }
 	if admits() {
-		t.Error("an object is public that says nothing")
+		t.Error("an object without object.access is public")
 	}
 	b.must(b.put("a", withAccess(`"public"`, "two")))
 	if !admits() {
@@ -131,11 +140,11 @@ func TestAdmitFollowsTheScript(t *testing.T) {
 	}
 }
 
-// TestAdmitCostsNothing: each call from outside comes through here.
-func TestAdmitCostsNothing(t *testing.T) {
-	b := newSerialBench(t, "a.lua", withAccess(`"public"`, "one"))
+// TestAdmitDoesNotAllocate checks that Admit, which runs for every external call, does not allocate.
+func TestAdmitDoesNotAllocate(t *testing.T) {
+	b := newSerialFixture(t, "a.lua", withAccess(`"public"`, "one"))
 	h := b.Manager
-	for _, caller := range []id.Caller{operator, {}} { // so often that what the station does besides does not count
+	for _, caller := range []id.Caller{operator, {}} { // enough runs that background allocations round to zero
 		if n := testing.AllocsPerRun(10_000, func() { b.must(h.Admit(t.Context(), caller, "a", "GET", "/")) }); n != 0 {
 			t.Errorf("%+v: %v allocations", caller, n)
 		}
@@ -144,7 +153,8 @@ func TestAdmitCostsNothing(t *testing.T) {
 
 var operator = id.Caller{Roles: []string{id.RoleOperator}}
 
-// What is wrong in a script is for those who may see the source. A fail is for everybody, and has neither line nor traceback.
+// TestCallerError checks that only operators see the details of a script error, and that an error raised with fail() reaches
+// every caller without the line number or traceback.
 func TestCallerError(t *testing.T) {
 	h := New(Options{Log: slog.New(slog.DiscardHandler)})
 	for _, c := range []struct {
@@ -154,13 +164,14 @@ func TestCallerError(t *testing.T) {
 		text  string
 	}{
 		{errs.Script, []string{id.RoleOperator}, true, "broken"}, {errs.Refused, []string{id.RoleOperator}, false, "broken"},
-		{errs.Script, nil, false, "The object's script failed. Its log says why, under the request id r1."}, {errs.Refused, nil, false, "broken"},
+		{errs.Script, nil, false, "The object's script failed. See its log for details (request ID r1)."},
+		{errs.Refused, nil, false, "broken"},
 	} {
 		e := errs.New(c.kind, "", "broken")
 		e.Line, e.Traceback = 7, "at 7"
 		got := errs.From(h.CallerError(e, model.Call{RequestID: "r1", Caller: id.Caller{Roles: c.roles}}))
 		if (got.Line == 7 && got.Traceback == "at 7") != c.shown || got.Kind != c.kind || got.Text() != c.text {
-			t.Errorf("%v for roles %v: %+v; shown must be %v", c.kind, c.roles, got, c.shown)
+			t.Errorf("%v for roles %v: got %+v, want details shown = %v", c.kind, c.roles, got, c.shown)
 		}
 	}
 }

@@ -20,10 +20,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// The archive of an object starts with the modules that it uses, as lib/NAME.lua. Storage knows nothing about modules;
-// it exports and imports only the rest of the archive.
+// An object's archive starts with the modules that the object uses, stored as lib/NAME.lua. Storage is unaware of modules,
+// and exports and imports only the rest of the archive.
 
-// Limits on concurrent exports and imports. Each may hold an object's state, or its lists of versions and files, in memory.
+// Limits on concurrent exports and imports. Each operation can hold an object's state, version list or file list in memory.
 const (
 	MaxExports = 8
 	MaxImports = 4
@@ -47,11 +47,13 @@ func (o *Manager) checkStored(ctx context.Context, object id.Object) error {
 	return err
 }
 
-// Export returns a consistent archive of an object: the modules that it uses, followed by the format of package archive. A read
-// error means that the archive is incomplete. ctx need not have a deadline. The caller closes the stream.
+// Export returns a consistent archive of an object: the modules that the object uses, followed by its data in the format
+// defined by package archive. A read error means that the archive is incomplete. ctx does not need a deadline. The caller
+// must close the stream.
 func (o *Manager) Export(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
 	if s, err := o.Lookup(object); err == nil && s.Script == nil {
-		return nil, errs.New(errs.Conflict, "module_conflict", "%q is a module: take its file %s.", object, s.Path)
+		return nil, errs.New(errs.Conflict, "module_conflict",
+			"%q is a module and cannot be exported. Copy its file %s instead.", object, s.Path)
 	}
 	if err := o.checkStored(ctx, object); err != nil {
 		return nil, err
@@ -61,8 +63,9 @@ func (o *Manager) Export(ctx context.Context, from Exporter, object id.Object) (
 		return nil, err
 	}
 	r, err := o.openArchive(ctx, from, object)
-	if errs.Is(err, errs.NotFound) { // its script has not been stored yet
-		err = errs.Wrap(errs.Unavailable, "sources.Export", err, "Nothing is stored of the object %q yet; its metadata says why.", object)
+	if errs.Is(err, errs.NotFound) { // the object's script has not been stored yet
+		err = errs.Wrap(errs.Unavailable, "sources.Export", err,
+			"The object %q has not been stored yet. See its metadata for the reason.", object)
 	}
 	if err != nil {
 		release()
@@ -71,7 +74,7 @@ func (o *Manager) Export(ctx context.Context, from Exporter, object id.Object) (
 	return &exportStream{ReadCloser: r, release: release}, nil
 }
 
-// exportStream holds an export slot until it is closed.
+// exportStream holds an export slot until the stream is closed.
 type exportStream struct {
 	io.ReadCloser
 	release func()
@@ -82,19 +85,19 @@ func (s *exportStream) Close() error {
 	return s.ReadCloser.Close()
 }
 
-// acquire takes a slot of the export or import semaphore, or returns errs.Busy. release may be called more than once.
-func acquire(slots chan struct{}, verb string) (release func(), err error) {
+// acquire takes a slot in the export or import semaphore, or returns errs.Busy. release may be called more than once.
+func acquire(slots chan struct{}, what string) (release func(), err error) {
 	select {
 	case slots <- struct{}{}:
 		return sync.OnceFunc(func() { <-slots }), nil
 	default:
-		e := errs.New(errs.Busy, "", "The station %s %d objects now; try again later.", verb, cap(slots))
+		e := errs.New(errs.Busy, "", "The station is already running %d %s. Try again later.", cap(slots), what)
 		e.RetryAfter = time.Second
 		return nil, e
 	}
 }
 
-// openArchive joins the modules and the stored archive of the same version.
+// openArchive concatenates an object's modules and its stored archive, making sure that both belong to the same version.
 func (o *Manager) openArchive(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
 	for {
 		uses, modules, err := o.exportModules(ctx, object)
@@ -121,7 +124,7 @@ type exported struct {
 }
 
 // exportModules returns the modules used by an object's newest version, and their encoding as the leading tar entries
-// of an archive. A module that storage has lost is omitted; the importing station must then have it already.
+// of an archive. A module that storage has lost is omitted; the importing station must then already have that module.
 func (o *Manager) exportModules(ctx context.Context, object id.Object) ([]storage.Use, []byte, error) {
 	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
 	if err != nil || len(list) == 0 || len(list[0].Uses) == 0 {
@@ -162,7 +165,7 @@ type archivedModule struct {
 	text []byte
 }
 
-// readModules reads the leading modules of an archive and returns a reader for the rest.
+// readModules reads the modules at the start of an archive and returns a reader for the remaining data.
 func readModules(r io.Reader) (modules []archivedModule, rest io.Reader, err error) {
 	const block = 512 // tar block size in bytes
 	var taken bytes.Buffer
@@ -172,7 +175,7 @@ func readModules(r io.Reader) (modules []archivedModule, rest io.Reader, err err
 		taken.Reset()
 		h, err := files.Next()
 		taken.Next(fill)
-		if err != nil || !strings.HasPrefix(h.Name, "lib/") { // the reader of the rest reports a malformed archive
+		if err != nil || !strings.HasPrefix(h.Name, "lib/") { // a malformed archive is reported when the rest is read
 			return modules, io.MultiReader(&taken, r), nil //nolint:nilerr // see above
 		}
 		m, err := readModule(h, files)
@@ -180,32 +183,35 @@ func readModules(r io.Reader) (modules []archivedModule, rest io.Reader, err err
 		case err != nil:
 			return nil, nil, err
 		case slices.ContainsFunc(modules, func(other archivedModule) bool { return other.object == m.object }):
-			return nil, nil, badArchive("The archive has the module %s twice.", m.path)
+			return nil, nil, badArchive("The archive contains the module %s twice.", m.path)
 		case len(modules) == storage.MaxUses:
-			return nil, nil, badArchive("The archive has more than %d modules, which no object uses.", storage.MaxUses)
+			return nil, nil, badArchive("The archive contains more than %d modules, which is the limit for one object.", storage.MaxUses)
 		}
 		modules = append(modules, m)
 	}
 }
 
 func readModule(h *tar.Header, r io.Reader) (m archivedModule, err error) {
-	object, module, _ := scriptdir.Name(h.Name) // IsModule has its error
+	object, module, _ := scriptdir.Name(h.Name) // the IsModule check below rejects invalid names
 	m.location = location{object, module, h.Name}
 	switch {
 	case h.Typeflag != tar.TypeReg || !scriptdir.IsModule(h.Name):
-		return m, badArchive("The archive has %q where a module would be: that is a file lib/NAME.lua.", textutil.Clip(h.Name, 64))
+		return m, badArchive("The archive entry %q is not a valid module. A module must be a regular file named lib/NAME.lua.",
+			textutil.Clip(h.Name, 64))
 	case h.Size > luahost.MaxSource:
-		return m, importTooLarge("The module %s has %d bytes; a module may have %d.", h.Name, h.Size, luahost.MaxSource)
+		return m, importTooLarge("The module %s exceeds the size limit of %d KiB (it is %d bytes long).",
+			h.Name, luahost.MaxSource>>10, h.Size)
 	}
-	if m.text, err = io.ReadAll(r); err != nil {
-		err = badArchive("The archive ends within the module %s.", h.Name)
+	m.text, err = io.ReadAll(r)
+	if err != nil {
+		err = badArchive("The archive is truncated partway through the module %s.", h.Name)
 	}
 	return m, err
 }
 
-// link links a script with the station's modules, plus the archive's modules that the station lacks. It records which
-// of the latter the script needs, and which modules differ between station and archive. It returns errs.Source if the
-// script or a module does not load.
+// link links a script with the station's modules, plus any archived modules that the station lacks. It records which of
+// those missing modules the script needs, and which modules differ between the station and the archive. It returns
+// errs.Source if the script or a module does not load.
 func (e *validator) link(script *Script) error {
 	script.modules = maps.Clone(script.modules)
 	var lacking []archivedModule
@@ -233,7 +239,7 @@ func (e *validator) link(script *Script) error {
 	if len(different) > 0 && errs.Is(err, errs.Source) {
 		failed := *errs.From(err)
 		failed.Message = failed.Text() +
-			" (modules of this station that differ from those of the archive: " + strings.Join(different, ", ") + ")"
+			" (modules that differ between this station and the archive: " + strings.Join(different, ", ") + ")"
 		return &failed
 	}
 	e.linked = script.modules
@@ -257,13 +263,13 @@ func (o *Manager) addModules(ctx context.Context, e *validator) error {
 		info, err := o.newest(ctx, m.object)
 		if err == nil {
 			p := o.script(m.path, luahost.Naming(m.module))
-			p.modules = e.linked // includes the archive's other modules, which may not be saved yet
+			p.modules = e.linked // includes the archive's other modules, which might not be saved yet
 			v := storage.Version{Author: "station", Message: "Imported with " + string(e.object), Hash: storage.Hash(m.text), Text: m.text}
 			_, err = o.install(ctx, m.location, m.edit(info.Head, v), p, false)
 		}
 		if err != nil {
 			return errs.Wrap(errs.Unavailable, "sources.Import", err,
-				"Nothing was imported, since the module %s could not be saved: %s", m.path, errs.From(err).Text())
+				"Nothing was imported, because the module %s could not be saved: %s", m.path, errs.From(err).Text())
 		}
 	}
 	o.Folder.Again(e.lacking[0].path, 0) // triggers relink, which retries refused scripts
@@ -277,7 +283,7 @@ func (o *Manager) removeModules(ctx context.Context, added []archivedModule) {
 			continue
 		}
 		if err := o.deleteModule(ctx, m.location, storage.Hash(m.text)); err != nil {
-			o.Log.Error("a module stays of an import that failed", "path", m.path, "error", err)
+			o.Log.Error("cannot remove a module that a failed import added", "path", m.path, "error", err)
 		}
 	}
 }

@@ -16,21 +16,21 @@ function PUT() state.delete("gone") state.incr("n") files.put("f", "y") end
 function DELETE() files.delete("f") end
 function GET() return tostring(state.get("n")) end`
 
-// TestClockThatWasAhead: a station whose clock was wrong once goes on, what it exports
-// then is imported everywhere, and no clock stays ahead.
+// TestClockThatWasAhead checks that a station keeps working after its clock was set far into the future, that the station's
+// exports can be imported elsewhere, and that neither station's clock stays ahead.
 func TestClockThatWasAhead(t *testing.T) {
 	const year = 365 * 24 * time.Hour
-	call := func(b *bench, method string) {
+	call := func(b *fixture, method string) {
 		t.Helper()
 		_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: method, RequestID: "r"})
 		b.must(err)
 	}
-	from := newBench(t, "a.lua", keeping, "late.lua", keeping)
+	from := newFixture(t, "a.lua", keeping, "late.lua", keeping)
 	from.end()
 	from.ahead = year
 	from.start()
 	call(from, "POST")
-	from.ahead = 0 // it is set right while the station runs
+	from.ahead = 0 // the clock is corrected while the station runs
 	call(from, "PUT")
 	from.restart()
 	call(from, "PUT")
@@ -38,7 +38,7 @@ func TestClockThatWasAhead(t *testing.T) {
 	call(from, "POST")
 	from.expect("a", "4")
 
-	to := newBench(t)
+	to := newFixture(t)
 	_, err := to.importAs("a", from.export("a"))
 	to.must(err)
 	to.expect("a", "4")
@@ -48,7 +48,7 @@ func TestClockThatWasAhead(t *testing.T) {
 	call(to, "POST")
 	to.expect("a", "6")
 
-	for _, b := range []*bench{from, to} { // what is new has the right time
+	for _, b := range []*fixture{from, to} { // new objects must have correct timestamps
 		b.save("new.lua", keeping)
 		b.expect("new", "nil")
 		_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "new", Method: "POST", RequestID: "r"})
@@ -56,12 +56,12 @@ func TestClockThatWasAhead(t *testing.T) {
 		seen := stamps{unpack: unpack{map[string][]string{}}}
 		b.must(archive.Read(bytes.NewReader(b.export("new")), &seen))
 		if limit := hlc.At(time.Now().Add(hlc.MaxAhead)); len(seen.all) == 0 || seen.all[0] > limit {
-			t.Errorf("the stamps of an object that is new are of %v", seen.all)
+			t.Errorf("timestamps of a new object = %v, want the current time", seen.all)
 		}
 	}
 }
 
-// stamps collects those of an archive's keys.
+// stamps collects the timestamps of an archive's keys.
 type stamps struct {
 	unpack
 	all []hlc.Time

@@ -15,20 +15,20 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// History fetches from other stations the versions numbered between after and before. See cluster.Service.
+// History fetches an object's versions from other stations. after and before are exclusive bounds. See cluster.Service.
 type History func(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error)
 
 const (
-	// missedTime is how long to wait for versions that no station has yet. The station that saved one may still be
-	// storing it.
+	// missedTime is how long to wait for versions that no station has yet. The station that saved such a version might
+	// still be storing it.
 	missedTime  = time.Second
-	aloneTime   = 5 * time.Second      // replaces missedTime if no peer responds, as when all stations start
+	aloneTime   = 5 * time.Second      // replaces missedTime if no peer responds, as when all stations are starting at once
 	followPause = 5 * time.Millisecond // polling interval while waiting for an object to catch up
-	manyBytes   = 1 << 20              // approximate size limit of the texts in one History response
+	manyBytes   = 1 << 20              // approximate size limit of the sources in one History response
 )
 
 // catchUp prepares an object for the source s if this station has missed earlier changes. It deletes the incarnations
-// that the registry has ended, and stores the versions in between.
+// that have ended according to the registry, and stores the missed versions that precede s.
 func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 	if o.Registry == nil {
 		return nil
@@ -60,7 +60,7 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 		if err != nil {
 			pause = missedTime / 10
 		}
-		if late && len(missed) == 0 { // continue without them: only the newest version is required
+		if late && len(missed) == 0 { // continue without the missed versions: only the newest version is required
 			if err != nil {
 				o.Log.Warn("older versions of an object are missing on this station",
 					"object", s.Object, "after", head, "before", newest, "error", err)
@@ -74,7 +74,7 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 	return nil
 }
 
-// VersionsBetween serves the History request of another station.
+// VersionsBetween serves a History request from another station.
 func (o *Manager) VersionsBetween(ctx context.Context, object id.Object, after, before uint64) (all []storage.Version, err error) {
 	var numbers []uint64
 	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
@@ -94,7 +94,7 @@ func (o *Manager) VersionsBetween(ctx context.Context, object id.Object, after, 
 	return all, nil
 }
 
-// AwaitVersion waits until this station runs the given version of an object or a later one. If version is 0, it waits
+// AwaitVersion waits until this station runs at least the given version of an object. If version is 0, it waits
 // until the object is deleted.
 func (o *Manager) AwaitVersion(ctx context.Context, object id.Object, version uint64) {
 	for {
@@ -119,13 +119,13 @@ func (o *Manager) follow(ctx context.Context) {
 			open[s.Object] = s
 		}
 		var mu sync.Mutex
-		for _, modules := range []bool{true, false} { // modules first, because objects depend on them
+		for _, modules := range []bool{true, false} { // modules first, because objects depend on modules
 			some := slices.DeleteFunc(slices.Collect(maps.Values(open)), func(s registry.Source) bool {
 				return isModule(s.Object) != modules
 			})
 			_ = forEachParallel(ctx, some, func(ctx context.Context, s registry.Source) error { // fails only when ctx is done
 				if err := o.followOne(ctx, s); err != nil {
-					o.Log.Warn("the newest source of an object is not live here yet",
+					o.Log.Warn("cannot apply the newest source of an object yet",
 						"object", s.Object, "version", s.Version.Number, "error", err)
 					return nil
 				}
@@ -166,7 +166,7 @@ func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 			return err
 		}
 		return o.storeDeletion(ctx, at)
-	case s.Deleted, info.Head > s.Version.Number: // this station has just published a newer one
+	case s.Deleted, info.Head > s.Version.Number: // this station has just published a newer version
 		return nil
 	}
 	// If the file already holds this text, only the modules have changed.
@@ -189,7 +189,7 @@ func (o *Manager) followRemoval(ctx context.Context, at location, s registry.Sou
 	return nil
 }
 
-// removeStored removes the file of an object that was removed or deleted on another station. A file that matches no
+// removeStored removes the script file of an object that was removed or deleted on another station. A file that matches no
 // stored version is kept, because it is the only copy of that edit.
 func (o *Manager) removeStored(ctx context.Context, at location) error {
 	file, unread := o.Folder.Read(at.path)
@@ -199,31 +199,30 @@ func (o *Manager) removeStored(ctx context.Context, at location) error {
 			return err
 		}
 		if number == 0 {
-			o.skipFile(at, "somebody has removed it on another station, and it was edited here")
+			o.skipFile(at, "it was edited here, but removed on another station")
 			return nil
 		}
 	}
 	return o.removeFile(at.path, file, unread)
 }
 
-// adoptAll registers the sources that this station had before it joined the cluster, and those that the registry has
-// lost.
+// adoptAll registers the sources that this station had before joining the cluster, and any sources that the registry has lost.
 func (o *Manager) adoptAll(ctx context.Context) {
 	all := o.Logged()
 	modules := slices.DeleteFunc(slices.Clone(all), func(object id.Object) bool { return !isModule(object) })
 	objects := slices.DeleteFunc(all, isModule)
-	for _, object := range append(modules, objects...) { // modules first, because objects depend on them
+	for _, object := range append(modules, objects...) { // modules first, because objects depend on modules
 		for s, err := o.Lookup(object); err == nil && s.Version > 0; s, err = o.Lookup(object) {
 			head, known := o.Registry.Source(object)
 			if known && s.Version <= head.Version.Number {
 				break
 			}
 			err := o.registerObject(ctx, locationOf(object, s.Path))
-			if err == nil && head.Deleted { // either imported after the deletion and now registered, or about to be deleted here
+			if err == nil && head.Deleted { // the object was either imported after the deletion, or is about to be deleted here
 				break
 			}
 			if err != nil && ctx.Err() == nil {
-				o.Log.Warn("the cluster does not know all objects of this station yet", "error", err)
+				o.Log.Warn("cannot register an object with the cluster yet; retrying", "error", err)
 			}
 			if err != nil && !sleep(ctx, retryPause) {
 				return
@@ -232,7 +231,7 @@ func (o *Manager) adoptAll(ctx context.Context) {
 	}
 }
 
-// registerObject registers a local object with the cluster, which makes this station its home.
+// registerObject registers a local object with the cluster, which makes this station the object's home.
 func (o *Manager) registerObject(ctx context.Context, at location) error {
 	if o.Registry == nil {
 		return nil

@@ -26,12 +26,11 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// stations starts stations of one cluster, each with a folder of its own. The first has founded
-// it, with these scripts.
-func stations(t *testing.T, shared *clustertest.Memory, n int, files ...string) []*bench {
+// stations starts a cluster of n stations, each with its own folder. The first station creates the cluster and has the given scripts.
+func stations(t *testing.T, shared *clustertest.Memory, n int, files ...string) []*fixture {
 	t.Helper()
-	all := new(atomic.Pointer[[]*bench])
-	all.Store(&[]*bench{})
+	all := new(atomic.Pointer[[]*fixture])
+	all.Store(&[]*fixture{})
 	memberOf(t, shared, all, files...)
 	for range n - 1 {
 		memberOf(t, shared, all)
@@ -39,11 +38,11 @@ func stations(t *testing.T, shared *clustertest.Memory, n int, files ...string) 
 	return *all.Load()
 }
 
-// memberOf starts one more station, which has these scripts.
-func memberOf(t *testing.T, shared *clustertest.Memory, all *atomic.Pointer[[]*bench], files ...string) *bench {
+// memberOf adds a station with the given scripts to a cluster.
+func memberOf(t *testing.T, shared *clustertest.Memory, all *atomic.Pointer[[]*fixture], files ...string) *fixture {
 	t.Helper()
 	testenv.Parallel(t)
-	b := &bench{
+	b := &fixture{
 		t: t, dir: t.TempDir(), memory: storagetest.NewMemory(), log: &lockedLog{}, limits: quickLimits(), end: func() {},
 		station: id.Station(fmt.Sprint("s", len(*all.Load())+1)), cluster: shared.Station(), members: all,
 	}
@@ -57,10 +56,10 @@ func memberOf(t *testing.T, shared *clustertest.Memory, all *atomic.Pointer[[]*b
 	return b
 }
 
-// askOthers does what framework/cluster.Node's Versions does.
-func (b *bench) askOthers(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error) {
-	if s, _ := b.Registry.Source(object); after < s.Earlier { // a station may still have them
-		b.t.Errorf("%s asks for versions of %s that were deleted, from %d on", b.station, object, after+1)
+// fetchVersions simulates Node.Versions of framework/cluster.
+func (b *fixture) fetchVersions(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error) {
+	if s, _ := b.Registry.Source(object); after < s.Earlier { // a peer might still have the deleted versions
+		b.t.Errorf("%s requested deleted versions of %s, starting at %d", b.station, object, after+1)
 	}
 	found := map[uint64]storage.Version{}
 	alone := true
@@ -79,13 +78,13 @@ func (b *bench) askOthers(ctx context.Context, object id.Object, after, before u
 		}
 	}
 	if alone {
-		return nil, errors.New("no other station answers")
+		return nil, errors.New("no other station is responding")
 	}
 	return slices.SortedFunc(maps.Values(found), func(a, b storage.Version) int { return cmp.Compare(a.Number, b.Number) }), nil
 }
 
-// has waits until the files of objects hold their newest versions.
-func (b *bench) has(objects ...id.Object) {
+// has waits until the script files of the given objects hold their newest versions.
+func (b *fixture) has(objects ...id.Object) {
 	b.t.Helper()
 	for _, object := range objects {
 		b.until("the file of "+string(object)+" is up to date", func() bool {
@@ -95,8 +94,8 @@ func (b *bench) has(objects ...id.Object) {
 	}
 }
 
-// What is saved on one station is live on all: as a file, over HTTP, as a rollback.
-func TestCodeIsOne(t *testing.T) {
+// TestChangesReachAllStations checks that a file edit, a save over HTTP and a deletion on one station take effect on all.
+func TestChangesReachAllStations(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 3, "a.lua", returns("one"))
 	everywhere := func(object id.Object, want string) {
 		t.Helper()
@@ -129,13 +128,14 @@ func TestCodeIsOne(t *testing.T) {
 	for _, b := range s {
 		b.wantVersions("sub_b", returns("b"))
 		if info := b.info("a"); info.Head != 4 {
-			t.Errorf("version %d of a serves, want 4", info.Head)
+			t.Errorf("newest version of a = %d, want 4", info.Head)
 		}
 	}
 }
 
-// A copy whose data was reset keeps its source versions and its life, and follows the registry on.
-func TestResetCopy(t *testing.T) {
+// TestResetReplica checks that a replica whose data is reset keeps its versions and its incarnation, and continues to follow the
+// registry.
+func TestResetReplica(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("one"))
 	b := s[1]
 	b.expect("a", "one")
@@ -156,12 +156,13 @@ func TestResetCopy(t *testing.T) {
 	b.expect("a", "two")
 	b.wantVersions("a", returns("one"), returns("two"))
 
-	// A crash may leave a reset with the first versions alone: the others come back.
+	// A crash during a reset may leave only the first versions. The remaining versions must be restored.
 	info := b.info("a")
 	first, err := b.Store.Version(t.Context(), "a", 1)
 	b.must(err)
-	b.must(b.Store.(frail).Storage.Commit(t.Context(), []storage.Commit{{
-		Object: "a", Incarnation: info.Incarnation + 1<<32, Sequence: info.Sequence + 1, Stamp: hlc.Stamp{Time: 1, Station: "s2"}, Version: &first, Position: 1,
+	b.must(b.Store.(faultyStore).Storage.Commit(t.Context(), []storage.Commit{{
+		Object: "a", Incarnation: info.Incarnation + 1<<32, Sequence: info.Sequence + 1,
+		Stamp: hlc.Stamp{Time: 1, Station: "s2"}, Version: &first, Position: 1,
 	}})[0])
 	b.end()
 	b.start()
@@ -175,12 +176,12 @@ func TestResetCopy(t *testing.T) {
 	b.expect("a", "not_found")
 	s[0].save("a.lua", returns("again"))
 	b.expect("a", "again")
-	if life := lineage.IncarnationOf(b.info("a").Incarnation); life != 2 {
-		t.Errorf("it is in its life %d, want 2", life)
+	if got := lineage.IncarnationOf(b.info("a").Incarnation); got != 2 {
+		t.Errorf("incarnation = %d, want 2", got)
 	}
 }
 
-// A file that is copied to all stations at once makes one version, and so does a module.
+// TestSameFileOnAllStations checks that a script or module that is copied to all stations at once becomes a single version.
 func TestSameFileOnAllStations(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 3, "lib/m.lua", "return 'one'", "a.lua", "local m = require 'm'\nfunction GET() return m end")
 	for round, text := range []string{"two", "three"} {
@@ -202,7 +203,7 @@ func TestSameFileOnAllStations(t *testing.T) {
 		}
 	}
 	for _, b := range s {
-		b.rest()
+		b.settle()
 		for object, want := range map[id.Object]uint64{"lib_m": 3, "a": 3, "b": 2} {
 			if info := b.info(object); info.Head != want {
 				t.Errorf("%s has version %d of %s, want %d", b.station, info.Head, object, want)
@@ -211,7 +212,7 @@ func TestSameFileOnAllStations(t *testing.T) {
 	}
 }
 
-// A station that was away is brought up to date, and publishes nothing that is old.
+// TestOldFilesChangeNothing checks that a returning station is brought up to date and does not publish its outdated files.
 func TestOldFilesChangeNothing(t *testing.T) {
 	shared := clustertest.NewMemory()
 	s := stations(t, shared, 2, "a.lua", returns("one"), "b.lua", returns("b"), "c.lua", returns("c"))
@@ -229,14 +230,14 @@ func TestOldFilesChangeNothing(t *testing.T) {
 	s[1].expect("a", "two")
 	s[1].expect("b", "not_found")
 	s[1].expect("c", "c")
-	s[1].end() // and once more, with the files of last month
+	s[1].end() // restart again, this time with outdated files
 	s[1].write("a.lua", returns("one"))
 	s[1].write("b.lua", returns("b"))
 	s[1].start()
 	s[1].until("the file of a is up to date", func() bool { return s[1].file("a.lua") == returns("two") })
-	s[1].until("it says what to do with that of b", func() bool { return strings.Contains(s[1].log.String(), "save it again") })
+	s[1].until("the log explains what to do about b", func() bool { return strings.Contains(s[1].log.String(), "save it again") })
 	for _, b := range s {
-		b.rest()
+		b.settle()
 		b.expect("a", "two")
 		b.expect("b", "not_found")
 		b.wantVersions("a", returns("one"), returns("two"))
@@ -245,7 +246,7 @@ func TestOldFilesChangeNothing(t *testing.T) {
 	s[0].expect("b", "b")
 }
 
-// Without a leader a save is refused, an edited file waits, and nothing holds up a start or a call.
+// TestNoLeader checks that without a leader, a save is refused and an edited file stays pending, but startup and calls still work.
 func TestNoLeader(t *testing.T) {
 	shared := clustertest.NewMemory()
 	s := stations(t, shared, 2, "a.lua", returns("one"))
@@ -253,10 +254,10 @@ func TestNoLeader(t *testing.T) {
 	s[1].has("a")
 	shared.SetLeader(false)
 	if err := s[1].put("a", returns("two")); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("a save without a leader: %v", err)
+		t.Errorf("save without a leader: got %v, want Unavailable", err)
 	}
 	if err := s[1].Delete(t.Context(), "a", ""); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("a deletion without a leader: %v", err)
+		t.Errorf("deletion without a leader: got %v, want Unavailable", err)
 	}
 	s[1].save("a.lua", returns("three"))
 	s[1].until("the edit is pending", func() bool { return s[1].storedError("a").Kind == Pending })
@@ -271,8 +272,8 @@ func TestNoLeader(t *testing.T) {
 	}
 }
 
-// Saves on several stations at once follow each other, and no station lacks a version.
-func TestSavesAtOnce(t *testing.T) {
+// TestConcurrentClusterSaves checks that concurrent saves on several stations are serialized, and that every station gets every version.
+func TestConcurrentClusterSaves(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 3, "a.lua", returns("first"))
 	for _, b := range s {
 		b.expect("a", "first")
@@ -292,7 +293,7 @@ func TestSavesAtOnce(t *testing.T) {
 	s[0].must(s[0].put("a", returns("last")))
 	want := s[0].versions("a")
 	if len(want) != 3*saves+2 {
-		t.Errorf("there are %d versions, want %d", len(want), 3*saves+2)
+		t.Errorf("got %d versions, want %d", len(want), 3*saves+2)
 	}
 	for _, b := range s {
 		b.expect("a", "last")
@@ -300,30 +301,31 @@ func TestSavesAtOnce(t *testing.T) {
 	}
 }
 
-// An object that is imported has its home where its data is, and its code everywhere.
+// TestImportIntoACluster checks that the importing station becomes the object's home, and that all stations receive the object's source.
 func TestImportIntoACluster(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "lib/m.lua", "return 'here'")
-	other := newBench(t, "lib/m.lua", "return 1", "a.lua", "local m = require 'm'\nfunction GET() return m end")
+	other := newFixture(t, "lib/m.lua", "return 1", "a.lua", "local m = require 'm'\nfunction GET() return m end")
 	other.expect("a", "1")
 	other.save("lib/m.lua", "return 'there'")
 	other.expect("a", "there")
-	archive, err := other.Store.(frail).Export(t.Context(), "a")
+	archive, err := other.Store.(faultyStore).Export(t.Context(), "a")
 	other.must(err)
-	s[1].expect("lib_m", "not_found") // a module is no object
+	s[1].expect("lib_m", "not_found") // a module is not an object
 	s[1].has("lib_m")
-	done, err := s[1].Import(t.Context(), s[1].Store.(frail), "b", archive)
+	done, err := s[1].Import(t.Context(), s[1].Store.(faultyStore), "b", archive)
 	if err != nil || done.Version != 3 {
-		t.Fatalf("imported as %+v, %v", done, err)
+		t.Fatalf("Import = %+v, %v; want version 3", done, err)
 	}
 	for _, b := range s {
 		b.expect("b", "here")
 		if home := b.Registry.Home("b"); home != "s2" {
-			t.Errorf("its home is %q", home)
+			t.Errorf("home = %q, want s2", home)
 		}
 	}
 }
 
-// A deleted object that is imported is back on all stations with its versions, also on one that was away and on one that never had it.
+// TestImportOfADeletedObjectIntoACluster checks that importing a deleted object restores the object and its versions on all
+// stations, including a station that was down and a station that never had the object.
 func TestImportOfADeletedObjectIntoACluster(t *testing.T) {
 	shared := clustertest.NewMemory()
 	s := stations(t, shared, 3, "a.lua", returns("one"))
@@ -335,23 +337,23 @@ func TestImportOfADeletedObjectIntoACluster(t *testing.T) {
 	}
 	whole := s[0].export("a")
 	s[2].end()
-	s[0].must(s[0].put("a", returns("three"))) // which the last one misses
+	s[0].must(s[0].put("a", returns("three"))) // the third station misses this version
 	s[0].must(s[0].Delete(t.Context(), "a", ""))
 	s[1].expect("a", "not_found")
 	s[2].start()
 	s = append(s, memberOf(t, shared, s[0].members))
-	for round, b := range []*bench{s[1], s[2], s[3]} {
+	for round, b := range []*fixture{s[1], s[2], s[3]} {
 		version := uint64(5 + 2*round)
 		done, err := b.importAs("a", whole)
 		if err != nil || done.Version != version {
-			t.Fatalf("%s imports %+v, %v, want version %d", b.station, done, err, version)
+			t.Fatalf("import on %s = %+v, %v; want version %d", b.station, done, err, version)
 		}
 		l, _ := b.Registry.Ownership("a")
 		if at := lineage.PositionOf(b.info("a")); l.Home != b.station || !l.IsOpen() || at.Epoch() != l.Epoch || l.FirstEpoch != l.Epoch {
-			t.Errorf("the copy is at %v, and its line is %+v", at, l)
+			t.Errorf("replica position = %v, ownership = %+v", at, l)
 		}
 		for _, b := range s {
-			b.until("it follows the import", func() bool {
+			b.until("the station has the import", func() bool {
 				info := b.info("a")
 				return info.Head == version && lineage.IncarnationOf(info.Incarnation) == uint64(2+round)
 			})
@@ -366,7 +368,8 @@ func TestImportOfADeletedObjectIntoACluster(t *testing.T) {
 	}
 }
 
-// If a station is killed after storage has an import, it tells the cluster of that when it starts.
+// TestKilledAfterAnImportIntoACluster checks that if a station is killed after storing an import, it registers the object with
+// the cluster on restart.
 func TestKilledAfterAnImportIntoACluster(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("one"))
 	s[1].expect("a", "one")
@@ -378,7 +381,7 @@ func TestKilledAfterAnImportIntoACluster(t *testing.T) {
 	var archived bytes.Buffer
 	s[1].must(archive.WriteAfter(&archived, after))
 	archived.Write(whole)
-	_, err := s[1].Store.(frail).Import(t.Context(), "a", &archived)
+	_, err := s[1].Store.(faultyStore).Import(t.Context(), "a", &archived)
 	s[1].must(err)
 	s[1].end()
 	s[1].start()
@@ -388,7 +391,7 @@ func TestKilledAfterAnImportIntoACluster(t *testing.T) {
 	}
 }
 
-// A station that joins has the older versions too, and one that was away gets those that it missed.
+// TestHistory checks that both a new station and a returning station get the versions that they lack.
 func TestHistory(t *testing.T) {
 	shared := clustertest.NewMemory()
 	s := stations(t, shared, 2, "a.lua", returns("1"))
@@ -406,8 +409,8 @@ func TestHistory(t *testing.T) {
 	}
 }
 
-// A station that was away starts before the others, and waits for the versions that it missed.
-func TestHistoryOfAllThatStart(t *testing.T) {
+// TestHistoryAfterFullRestart checks that a station that starts before its peers waits for the versions that it missed.
+func TestHistoryAfterFullRestart(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("1"))
 	s[1].expect("a", "1")
 	s[1].end()
@@ -423,7 +426,7 @@ func TestHistoryOfAllThatStart(t *testing.T) {
 	s[1].wantVersions("a", returns("1"), returns("2"), returns("3"))
 }
 
-// What a station has when it joins stays its own.
+// TestJoinWithScripts checks that a joining station's existing scripts are neither published nor overwritten.
 func TestJoinWithScripts(t *testing.T) {
 	shared := clustertest.NewMemory()
 	first := stations(t, shared, 1, "a.lua", returns("one"), "same.lua", returns("same"))[0]
@@ -431,9 +434,9 @@ func TestJoinWithScripts(t *testing.T) {
 	b.expect("a", "one")
 	b.expect("same", "same")
 	b.until("the file is in conflict", func() bool { return b.storedError("a").Kind == Conflict })
-	b.until("the other one is not published", func() bool { return strings.Contains(b.log.String(), "joined its cluster: save it again") })
+	b.until("the new script is skipped", func() bool { return strings.Contains(b.log.String(), "joined the cluster; save it again") })
 	if got := b.file("a.lua"); got != returns("mine") {
-		t.Errorf("the file holds %q", got)
+		t.Errorf("unexpected file content %q", got)
 	}
 	first.expect("a", "one")
 	first.expect("b", "not_found")
@@ -442,7 +445,7 @@ func TestJoinWithScripts(t *testing.T) {
 	first.wantVersions("a", returns("one"))
 }
 
-// TestLogOfAJoin: the log of a station says what is saved while it runs, and no more.
+// TestLogOfAJoin checks that a joining station logs only the versions that are saved while the station is running.
 func TestLogOfAJoin(t *testing.T) {
 	shared := clustertest.NewMemory()
 	first := stations(t, shared, 1, "a.lua", returns("one"), "lib/m.lua", "return 1")[0]
@@ -451,9 +454,9 @@ func TestLogOfAJoin(t *testing.T) {
 	b.expect("a", "one")
 	b.has("a", "lib_m")
 	if log := b.log.String(); strings.Contains(log, "is live") {
-		t.Errorf("the log names what the station has found:\n%s", log)
+		t.Errorf("the log mentions versions from before the join:\n%s", log)
 	}
 	first.save("b.lua", returns("b"))
 	b.expect("b", "b")
-	b.until("the log names it", func() bool { return strings.Contains(b.log.String(), `"script is live" object=b `) })
+	b.until("the new version is logged", func() bool { return strings.Contains(b.log.String(), `"script is live" object=b `) })
 }

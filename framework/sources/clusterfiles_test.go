@@ -13,39 +13,39 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// all waits until each station answers for an object.
-func all(s []*bench, object id.Object, want string) {
+// expectAll waits until a GET request to an object returns want on every station.
+func expectAll(s []*fixture, object id.Object, want string) {
 	s[0].t.Helper()
 	for _, b := range s {
 		b.expect(object, want)
 	}
 }
 
-// noFile waits until no station has a file.
-func noFile(s []*bench, path string) {
+// noFile waits until a file is gone on every station.
+func noFile(s []*fixture, path string) {
 	s[0].t.Helper()
 	for _, b := range s {
 		b.until(path+" is gone", func() bool { _, err := os.Stat(b.path(path)); return errors.Is(err, os.ErrNotExist) })
 	}
 }
 
-// An earlier text that somebody writes into a script is an edit, on whichever station; what a station finds when it
-// starts is none.
+// TestUndo checks that reverting a script to earlier content counts as an edit on any station, unless the station finds that content at
+// startup.
 func TestUndo(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("one"), "b.lua", returns("one"))
-	all(s, "a", "one")
+	expectAll(s, "a", "one")
 	for _, b := range s {
 		b.has("a", "b")
 		b.save("a.lua", returns("two"))
 		b.save("b.lua", returns("two"))
-		all(s, "a", "two")
-		all(s, "b", "two")
+		expectAll(s, "a", "two")
+		expectAll(s, "b", "two")
 		b.has("a", "b")
 		b.restart()
-		b.save("a.lua", returns("one")) // both at once, as a checkout does
+		b.save("a.lua", returns("one")) // both files change at once, as in a checkout
 		b.save("b.lua", returns("one"))
-		all(s, "a", "one")
-		all(s, "b", "one")
+		expectAll(s, "a", "one")
+		expectAll(s, "b", "one")
 	}
 	s[0].wantVersions("a", returns("one"), returns("two"), returns("one"), returns("two"), returns("one"))
 
@@ -55,56 +55,56 @@ func TestUndo(t *testing.T) {
 	s[1].start()
 	s[1].until("the file is up to date", func() bool { return s[1].file("a.lua") == returns("one") })
 	if !strings.Contains(s[1].log.String(), "station rollback a 4") {
-		t.Errorf("the log does not say how to go back:\n%s", s[1].log)
+		t.Errorf("the log does not explain how to roll back:\n%s", s[1].log)
 	}
-	all(s, "a", "one")
+	expectAll(s, "a", "one")
 }
 
-// An edit of an older version than the newest is a conflict, also if its text is an old one.
-func TestUndoBesideASave(t *testing.T) {
+// TestUndoDuringSave checks that an edit of an outdated version is a conflict, even if the edit restores earlier content.
+func TestUndoDuringSave(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("one"))
 	s[1].has("a")
 	s[1].save("a.lua", returns("two"))
-	all(s, "a", "two")
+	expectAll(s, "a", "two")
 	s[1].stop()
 	s[1].must(s[0].put("a", returns("three")))
 	s[1].save("a.lua", returns("one"))
 	s[1].stop = s[1].Watch(t.Context())
-	all(s, "a", "three")
+	expectAll(s, "a", "three")
 	s[1].until("the file is in conflict", func() bool { return s[1].storedError("a").Kind == Conflict })
 	if got := s[1].file("a.lua"); got != returns("one") {
-		t.Errorf("the file holds %q", got)
+		t.Errorf("unexpected file content %q", got)
 	}
 }
 
-// A script or module that somebody removes is out of service on all stations, and stays so. What was stored is there
-// when the file is back.
+// TestRemovedFiles checks that a removed script or module stays out of service on all stations, and that the stored data is
+// intact when the file is restored.
 func TestRemovedFiles(t *testing.T) {
 	const counts = "function GET() return tostring(state.get('n')) end"
 	s := stations(t, clustertest.NewMemory(), 3, "lib/m.lua", "return 1", "old.lua", counts, "a.lua", returns("a"))
 	for _, b := range s {
 		b.has("lib_m", "old", "a")
 	}
-	s[1].rest()
+	s[1].settle()
 	s[1].must(dataedit.Editor{Kernel: s[1].Kernel}.SetState(t.Context(), model.StateChange{Object: "old", Key: "n", Value: []byte("1")}))
 	s[1].expect("old", "1")
 	s[1].must(os.Remove(s[1].path("lib/m.lua")))
 	s[1].must(os.Rename(s[1].path("old.lua"), s[1].path("new.lua")))
-	all(s, "old", "not_found")
+	expectAll(s, "old", "not_found")
 	noFile(s, "old.lua")
 	noFile(s, "lib/m.lua")
 	for _, b := range s {
 		b.expect("new", "nil")
 	}
 	s[2].restart()
-	s[2].rest()
+	s[2].settle()
 	noFile(s, "old.lua")
 	noFile(s, "lib/m.lua")
 	s[2].end()
 	s[2].write("old.lua", counts) // from an older container image
 	s[2].start()
 	noFile(s, "old.lua")
-	all(s, "old", "not_found")
+	expectAll(s, "old", "not_found")
 
 	s[1].save("old.lua", counts)
 	s[1].expect("old", "1")
@@ -115,7 +115,8 @@ func TestRemovedFiles(t *testing.T) {
 	}
 }
 
-// Where all scripts are missing, or some when a station starts, nobody has removed them.
+// TestMissingFiles checks that scripts are restored rather than treated as removed if all of them disappear, or if some are missing at
+// startup.
 func TestMissingFiles(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "lib/m.lua", "return 1", "a.lua", returns("a"), "b.lua", returns("b"))
 	for _, b := range s {
@@ -132,8 +133,8 @@ func TestMissingFiles(t *testing.T) {
 			_, err3 := os.Stat(s[1].path("b.lua"))
 			return errors.Join(err1, err2, err3) == nil
 		})
-		all(s, "a", "a")
-		all(s, "b", "b")
+		expectAll(s, "a", "a")
+		expectAll(s, "b", "b")
 	}
 	back()
 	s[1].end()
@@ -142,55 +143,55 @@ func TestMissingFiles(t *testing.T) {
 	s[1].start()
 	back()
 	if !strings.Contains(s[1].log.String(), "station rm a") || !strings.Contains(s[1].log.String(), "station rm lib_m") {
-		t.Errorf("the log does not say how to delete them:\n%s", s[1].log)
+		t.Errorf("the log does not explain how to delete the scripts:\n%s", s[1].log)
 	}
 }
 
-// A module is deleted like an object, and those that run with it go on.
+// TestDeleteModule checks that a module can be deleted like an object, and that the objects that use the module keep running.
 func TestDeleteModule(t *testing.T) {
 	files := []string{"lib/m.lua", "return 'm'", "a.lua", "local m = require 'm'\nfunction GET() return m end"}
-	for _, s := range [][]*bench{{newBench(t, files...)}, stations(t, clustertest.NewMemory(), 2, files...)} {
-		all(s, "a", "m")
+	for _, s := range [][]*fixture{{newFixture(t, files...)}, stations(t, clustertest.NewMemory(), 2, files...)} {
+		expectAll(s, "a", "m")
 		for _, b := range s {
 			b.has("lib_m", "a")
 		}
-		s[0].must(s[0].kill("lib_m"))
+		s[0].must(s[0].deleteObject("lib_m"))
 		noFile(s, "lib/m.lua")
 		for _, b := range s {
 			b.restart()
-			b.rest()
+			b.settle()
 		}
-		all(s, "a", "m")
+		expectAll(s, "a", "m")
 		noFile(s, "lib/m.lua")
 		s[0].save("lib/m.lua", "return 'new'")
-		all(s, "a", "new")
+		expectAll(s, "a", "new")
 	}
 }
 
-// An edit that only one file has is not lost if the object is removed or deleted on another station.
+// TestEditOfARemovedObject checks that a local edit is not lost when another station removes or deletes the object.
 func TestEditOfARemovedObject(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("a"), "b.lua", returns("b"), "c.lua", returns("c"))
 	for _, b := range s {
 		b.has("a", "b", "c")
 	}
 	s[1].end()
-	s[0].must(s[0].kill("a"))
+	s[0].must(s[0].deleteObject("a"))
 	s[0].must(os.Remove(s[0].path("b.lua")))
 	s[0].expect("b", "not_found")
 	s[1].write("a.lua", returns("edited"))
 	s[1].write("b.lua", returns("edited"))
 	s[1].start()
-	s[1].rest()
-	for _, object := range []id.Object{"a", "b"} { // which is live if the station took it in before it heard of the other one
+	s[1].settle()
+	for _, object := range []id.Object{"a", "b"} { // the edit is live if the station accepted it before the removal arrived
 		if got := s[1].file(string(object) + ".lua"); got != returns("edited") {
-			t.Errorf("the file of %s holds %q", object, got)
+			t.Errorf("file of %s = %q, want the edit", object, got)
 		}
 		s[1].save(string(object)+".lua", returns("edited"))
-		all(s, object, "edited")
+		expectAll(s, object, "edited")
 	}
 }
 
-// A scripts folder that comes into the place of another one changes nothing, as one that a station finds when it starts.
+// TestMountedFolder checks that replacing the whole scripts folder publishes nothing, just like finding outdated files at startup.
 func TestMountedFolder(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("one"), "b.lua", returns("b"))
 	b := s[1]
@@ -204,8 +205,8 @@ func TestMountedFolder(t *testing.T) {
 	})
 	s[0].must(s[0].put("a", returns("two")))
 	s[0].save("c.lua", returns("c"))
-	all(s, "a", "two")
-	all(s, "c", "c")
+	expectAll(s, "a", "two")
+	expectAll(s, "c", "c")
 	b.has("a", "c")
 	b.must(os.Rename(b.dir, b.dir+".empty"))
 	b.must(os.Rename(b.dir+".away", b.dir))
@@ -214,23 +215,23 @@ func TestMountedFolder(t *testing.T) {
 		_, err := os.Stat(b.path("c.lua"))
 		return string(text) == returns("two") && err == nil
 	})
-	b.rest()
-	all(s, "a", "two")
-	all(s, "c", "c")
+	b.settle()
+	expectAll(s, "a", "two")
+	expectAll(s, "c", "c")
 	s[0].wantVersions("a", returns("one"), returns("two"))
 }
 
-// A script that was removed before the station founded its cluster stays away.
+// TestRemovedBeforeTheCluster checks that a script that was removed before the station created its cluster is not restored.
 func TestRemovedBeforeTheCluster(t *testing.T) {
-	b := newBench(t, "a.lua", returns("a"), "old.lua", returns("old"))
+	b := newFixture(t, "a.lua", returns("a"), "old.lua", returns("old"))
 	b.must(os.Remove(b.path("old.lua")))
 	b.expect("old", "not_found")
-	b.cluster, b.members = clustertest.NewMemory().Station(), new(atomic.Pointer[[]*bench])
-	b.members.Store(&[]*bench{b})
+	b.cluster, b.members = clustertest.NewMemory().Station(), new(atomic.Pointer[[]*fixture])
+	b.members.Store(&[]*fixture{b})
 	b.restart()
-	b.until("the cluster knows its objects", func() bool { _, known := b.Registry.Source("a"); return known })
+	b.until("the objects are registered", func() bool { _, known := b.Registry.Source("a"); return known })
 	b.restart()
 	b.expect("a", "a")
 	b.expect("old", "not_found")
-	noFile([]*bench{b}, "old.lua")
+	noFile([]*fixture{b}, "old.lua")
 }

@@ -15,7 +15,7 @@ import (
 
 // Delete removes an object with its script file, state, log, versions and files. If ifMatch is not empty, it must be the hash of
 // the newest version. Calls in progress finish normally; queued calls find no object. A new object with the same ID starts empty
-// and continues the version numbers. After errs.Unknown the object may be deleted.
+// and continues the version numbers. If Delete returns errs.Unknown, the object might or might not have been deleted.
 func (o *Manager) Delete(ctx context.Context, object id.Object, ifMatch string) error {
 	if _, err := id.ParseObject(string(object)); err != nil {
 		return err
@@ -27,7 +27,8 @@ func (o *Manager) Delete(ctx context.Context, object id.Object, ifMatch string) 
 	return nil
 }
 
-// deleteHere removes the script's file before the data. After a crash in between, storage shows whether to restore the file.
+// deleteHere removes the script's file before the object's data. If the station crashes between the two steps, the stored
+// versions determine whether the file is restored.
 func (o *Manager) deleteHere(ctx context.Context, object id.Object, ifMatch string) error {
 	if s, err := o.Lookup(object); err == nil && s.Script == nil {
 		return o.deleteModule(ctx, locationOf(object, s.Path), ifMatch)
@@ -41,7 +42,7 @@ func (o *Manager) deleteHere(ctx context.Context, object id.Object, ifMatch stri
 	switch {
 	case err != nil:
 		return err
-	case missing != nil && (info.Hash == "" || isModule(object)): // neither a script nor a version, or a module that was deleted
+	case missing != nil && (info.Hash == "" || isModule(object)): // nothing to delete: no script and no version, or a deleted module
 		return missing
 	case ifMatch != "" && ifMatch != info.Hash:
 		return otherVersion(object, info)
@@ -67,17 +68,19 @@ func (o *Manager) deleteHere(ctx context.Context, object id.Object, ifMatch stri
 		err = o.storeDeletion(ctx, at)
 	}
 	if err != nil {
-		return errs.Wrap(errs.Unknown, "sources", err, "The object is deleted in the cluster, but this station could not store that yet.")
+		return errs.Wrap(errs.Unknown, "sources", err,
+			"The object was deleted in the cluster, but this station could not store the deletion yet.")
 	}
 	return nil
 }
 
 func otherVersion(object id.Object, info storage.ObjectInfo) error {
 	return errs.New(errs.Precondition, "",
-		"The newest version of %q is %d, and not the one that was to be deleted: look at it first.", object, info.Head)
+		"The object %q was not deleted, because its newest version (%d) is not the one you specified. Review that version first.",
+		object, info.Head)
 }
 
-// deleteModule removes a module and its file. Its versions are kept, because objects still use them.
+// deleteModule removes a module and its file. The module's versions are kept, because objects still use them.
 func (o *Manager) deleteModule(ctx context.Context, at location, ifMatch string) error {
 	defer o.lock(at)()
 	defer o.Folder.Again(at.path, 0) // triggers relink
@@ -98,7 +101,7 @@ func (o *Manager) deleteModule(ctx context.Context, at location, ifMatch string)
 	return err
 }
 
-// withdraw tells the other stations of a cluster to take an object or module out of service. Its stored data is kept.
+// withdraw tells the other stations of a cluster to take an object or module out of service. The stored data is kept.
 func (o *Manager) withdraw(ctx context.Context, at location, info storage.ObjectInfo) error {
 	if o.Registry == nil || info.Hash == "" {
 		return nil
@@ -110,13 +113,13 @@ func (o *Manager) withdraw(ctx context.Context, at location, info storage.Object
 	return o.Registry.Remove(ctx, at.object, head)
 }
 
-// markDeleting stores one more version without marking it as the working version. If the station crashes before the
-// deletion is stored, or storage refuses it, the file then counts as outdated and is restored. A cluster member
-// restores all missing files anyway.
+// markDeleting stores an extra version without marking it as the working version. If the station crashes before the
+// deletion is stored, or if storage rejects the deletion, the script file then counts as outdated and is restored. Cluster
+// members do not need this step, because they restore all missing files.
 func (o *Manager) markDeleting(ctx context.Context, at location, info storage.ObjectInfo) error {
 	s, _ := o.Lookup(at.object) // storage may be down
 	if info.Hash == "" || info.Working != info.Head || s.Version != info.Head || s.Hash != info.Hash {
-		return nil // the file is restored only for a version that is in service
+		return nil // the file is restored only if a version is in service
 	}
 	e := at.edit(info.Head, storage.Version{Hash: info.Hash, Text: s.Text, Uses: s.uses})
 	e.Version.Number, e.Version.Author, e.Version.Message = info.Head+1, "station", "Before the deletion"
@@ -125,8 +128,8 @@ func (o *Manager) markDeleting(ctx context.Context, at location, info storage.Ob
 
 // storeDeletion ends the object's incarnation on this station. The caller has already removed the file.
 func (o *Manager) storeDeletion(ctx context.Context, at location) error {
-	// Check the path again: the file must be restored if the deletion fails, it may have been saved again in the
-	// meantime, or another script may be waiting for the ID.
+	// Check the path again, for three reasons: the file must be restored if the deletion fails, the file might have been
+	// saved again in the meantime, and another script might be waiting for the ID.
 	defer o.Folder.Again(at.path, 0)
 	if err := o.Kernel.Delete(ctx, at.object); err != nil {
 		return err
@@ -138,8 +141,8 @@ func (o *Manager) storeDeletion(ctx context.Context, at location) error {
 	return nil
 }
 
-// removeSeen removes the file of an object that is being deleted on this station. It keeps a file whose content the
-// station has not seen yet, because that was saved concurrently. info describes the object before the deletion.
+// removeSeen removes the script file of an object that is being deleted on this station. A file with content that the station
+// has not seen yet is kept, because that content was saved during the deletion. info describes the object before the deletion.
 func (o *Manager) removeSeen(ctx context.Context, at location, info storage.ObjectInfo) error {
 	held, err := o.workingHash(ctx, info)
 	if err != nil {
@@ -164,7 +167,7 @@ func (o *Manager) removeFile(path string, file scriptdir.Script, err error) erro
 		return nil
 	}
 	e := errs.New(errs.Unavailable, "file_not_removable",
-		"The file %s cannot be removed, so the object was not deleted; the station's log says why.", path)
+		"The object was not deleted, because the file %s cannot be removed. See the station's log for details.", path)
 	e.Op, e.Err = "sources.Delete", err
 	return e
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestDiffApplies: what the tool patch makes of a diff and the older text is the newer one.
+// TestDiffApplies checks that applying a diff with the patch tool turns the older source into the newer source.
 func TestDiffApplies(t *testing.T) {
 	patch := testenv.Program(t, "patch")
 	random := rand.New(rand.NewPCG(3, 4))
@@ -36,7 +36,7 @@ func TestDiffApplies(t *testing.T) {
 		}
 		if before == after {
 			if len(diff) > 0 {
-				t.Errorf("texts that are the same differ: %q", diff)
+				t.Errorf("diff of equal sources = %q, want none", diff)
 			}
 			continue
 		}

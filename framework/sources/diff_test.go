@@ -11,8 +11,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// hostile gives pairs of texts of 256 KiB that are hard to compare.
-func hostile() map[string][2]string {
+// worstCases returns pairs of 256 KiB sources that are hard to diff.
+func worstCases() map[string][2]string {
 	const size = 256 << 10
 	random := rand.New(rand.NewPCG(1, 2))
 	lines := func(of string) string {
@@ -40,18 +40,19 @@ func hostile() map[string][2]string {
 		"every second line":    {same, every(2, same, "b\n")},
 		"every 20th line":      {same, every(20, same, "b\n")},
 		"all letters":          {lines("abcdefghijklmnopqrstuvwxyz"), lines("abcdefghijklmnopqrstuvwxyz")},
-		"moved by a half":      {few, few[size/2:] + few[:size/2]},
+		"halves swapped":       {few, few[size/2:] + few[:size/2]},
 		"one line":             {strings.Repeat("a", size), strings.Repeat("b", size)},
 		"nothing to something": {"", few},
 		"backwards":            {"x\n" + few, few + "x\n"},
 	}
 }
 
-// TestDiffIsBounded: no two texts take long to compare.
+// TestDiffIsBounded checks that no pair of sources takes long to diff.
 func TestDiffIsBounded(t *testing.T) {
-	for name, texts := range hostile() {
+	for name, texts := range worstCases() {
 		began := time.Now()
-		diff, err := unified("a.lua", storage.Version{Number: 1, Text: []byte(texts[0])}, storage.Version{Number: 2, Text: []byte(texts[1])})
+		from, to := storage.Version{Number: 1, Text: []byte(texts[0])}, storage.Version{Number: 2, Text: []byte(texts[1])}
+		diff, err := unified("a.lua", from, to)
 		took := time.Since(began)
 		t.Logf("%s: %v, %d bytes", name, took.Round(time.Millisecond), len(diff))
 		if err != nil || took > time.Minute || len(diff) == 0 {

@@ -11,8 +11,8 @@ import (
 )
 
 // Draft returns what the object would run if p were saved now: the next version, with the current modules, and with the
-// newest version's embedded files unless p replaces them. Nothing is saved, served or watched. Errors are those of
-// Publish, including errs.Source if the script would be refused.
+// newest version's embedded files unless p replaces those files. Nothing is saved, served or watched. Draft returns the
+// same errors as Publish, including errs.Source if the script would be refused.
 func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
 	at, err := o.locate(ctx, p)
 	if err != nil {
@@ -41,7 +41,7 @@ func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
 }
 
 // drafted is like script, but also provides the embedded files from lib/ that are not in service yet. A real save would
-// put them into service.
+// put those files into service.
 func (o *Manager) drafted(path string, source []byte) *Script {
 	o.linking.RLock()
 	s := o.script(path, source)

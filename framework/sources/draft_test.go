@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// draft gives what GET of a draft answers, or why it would not be saved.
-func (b *bench) draft(object id.Object, text string, files map[string]string) string {
+// draft returns the result of a draft's GET, or the error that saving the draft would produce.
+func (b *fixture) draft(object id.Object, text string, files map[string]string) string {
 	b.t.Helper()
 	s, err := b.Draft(b.t.Context(), Publication{Object: object, Text: []byte(text), Files: files})
 	if err != nil {
@@ -28,14 +28,14 @@ func (b *bench) draft(object id.Object, text string, files map[string]string) st
 	return string(r.Body)
 }
 
-// A draft runs with what a save would give it, or says what a save would say. It changes nothing.
+// TestDraft checks that a draft has the same modules, files and errors as a save, and changes nothing.
 func TestDraft(t *testing.T) {
-	b := newBench(t, "a/shop.lua", shows("one", "page.html"), "a/shop/page.html", "page", "a/shop/new.css", "css",
+	b := newFixture(t, "a/shop.lua", shows("one", "page.html"), "a/shop/page.html", "page", "a/shop/new.css", "css",
 		"lib/m.lua", "return 'module'", "lib/unused.css", "unused", "lib/latin.css", "caf\xe9",
 		"site.lua", "object = { host = 'shop.example.com', access = 'public' }\n"+returns("site"))
 	b.expect("a_shop", "one page")
 	b.awaitSite("shop.example.com", "site")
-	b.rest()
+	b.settle()
 	before := b.Logged()
 	taken := "object = { host = 'shop.example.com', access = 'public' }"
 	for _, x := range []struct {
@@ -55,31 +55,39 @@ func TestDraft(t *testing.T) {
 		{"a_shop", broken, nil, "a/shop.lua:2: syntax error near 'end'"},
 		{"a_shop", "local x = 1\nerror('no')", nil, "a/shop.lua:2: no"},
 		{"a_shop", "", nil, "a/shop.lua: the script is empty"},
-		{"a_shop", shows("two", "lib/latin.css"), nil, "lib/latin.css is no text in UTF-8: line 1 has the byte 0xe9"},
+		{"a_shop", shows("two", "lib/latin.css"), nil, "lib/latin.css is not valid UTF-8: line 1 contains the byte 0xe9"},
 		{"a_shop", shows("two", "none.css"), nil, "a/shop.lua:1: there is no file a/shop/none.css in the scripts folder"},
-		{"a_shop", returns("two"), map[string]string{"x.css": "x"}, `The script does not embed the file "x.css" from its own folder: leave it out.`},
-		{"a_shop", taken, nil, "a/shop.lua:1: `object.host` has shop.example.com, which is a name of the object site already; take it out of one of the two"},
-		{"lib_m", "return 'new'", nil, `"lib_m" is a module: change its file lib/m.lua.`},
+		{
+			"a_shop", returns("two"), map[string]string{"x.css": "x"},
+			`The script does not embed the file "x.css" from its own folder. Remove the file from the request.`,
+		},
+		{
+			"a_shop", taken, nil,
+			"a/shop.lua:1: `object.host` lists shop.example.com, which already belongs to the object site; " +
+				"remove the name from one of the scripts",
+		},
+		{"lib_m", "return 'new'", nil, `"lib_m" is a module. To change it, edit the file lib/m.lua.`},
 	} {
 		if got := b.draft(x.object, x.text, x.files); got != x.want {
 			t.Errorf("%s %q:\ngot  %s\nwant %s", x.object, x.text, got, x.want)
 		}
 	}
-	b.save("lib/unused.css", "nobody embeds it")
-	b.rest()
+	b.save("lib/unused.css", "not embedded")
+	b.settle()
 	if d := cmp.Diff(before, b.Logged()); d != "" {
 		t.Errorf("drafts changed what is in service (-before +after):\n%s", d)
 	}
 	b.expect("a_shop", "one page")
 	b.wantVersions("site", "object = { host = 'shop.example.com', access = 'public' }\n"+returns("site"))
 	if got := b.file("a/shop.lua"); got != shows("one", "page.html") {
-		t.Errorf("the file holds %q", got)
+		t.Errorf("unexpected file content %q", got)
 	}
 }
 
-// A new script may lie in a folder, as its author says. A path that does not fit says why, and nothing is written.
+// TestPathOfNewScript checks that a new script can be saved in a subfolder, and that an invalid path is rejected without writing
+// anything.
 func TestPathOfNewScript(t *testing.T) {
-	b := newBench(t, "there/already.lua", returns("there"), "a_waiting.lua", "", "a/folder.txt", "x")
+	b := newFixture(t, "there/already.lua", returns("there"), "a_waiting.lua", "", "a/folder.txt", "x")
 	b.expect("there_already", "there")
 	outside := t.TempDir()
 	b.must(os.Symlink(outside, b.path("away")))
@@ -88,7 +96,7 @@ func TestPathOfNewScript(t *testing.T) {
 		_, drafted := b.Draft(t.Context(), p)
 		_, err := b.Publish(t.Context(), p)
 		if fmt.Sprint(drafted) != fmt.Sprint(err) {
-			t.Errorf("%q: a draft gives %v, and a save %v", path, drafted, err)
+			t.Errorf("%q: Draft returned %v, but Publish returned %v", path, drafted, err)
 		}
 		return err
 	}
@@ -116,7 +124,7 @@ func TestPathOfNewScript(t *testing.T) {
 		{"a_waiting", "a/waiting.lua", "path_mismatch"},
 	} {
 		if err := put(x.object, x.path); err == nil || errs.From(err).CodeOf() != x.code {
-			t.Errorf("%q for %s gives %v, want %s", x.path, x.object, err, x.code)
+			t.Errorf("path %q for %s: got %v, want %s", x.path, x.object, err, x.code)
 		}
 	}
 	b.must(put("shop_cart", "shop/cart.lua"))
@@ -124,11 +132,11 @@ func TestPathOfNewScript(t *testing.T) {
 	b.must(put("there_already", "there/already.lua"))
 	b.must(put("away_x", "away/x.lua"))
 	if files, err := os.ReadDir(outside); err != nil || len(files) > 0 {
-		t.Errorf("behind a link there are %v, %v", files, err)
+		t.Errorf("files were written through a symbolic link: %v, %v", files, err)
 	}
 	b.expect("shop_cart", "new")
 	if got := b.file("shop/cart.lua"); got != returns("new") {
-		t.Errorf("the file holds %q", got)
+		t.Errorf("unexpected file content %q", got)
 	}
 	b.restart()
 	b.expect("shop_cart", "new")

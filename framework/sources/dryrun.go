@@ -19,7 +19,7 @@ type DryRun struct {
 	Call    model.Call   // for a replay or a job, only Object and RequestID are used
 	Job     string       // name of a job to run as if it were due, instead of Call
 	Replay  string       // request ID of a recorded call to run, instead of Call
-	Draft   *Publication // if not nil, its Text and Files replace the object's source
+	Draft   *Publication // if not nil, Draft.Text and Draft.Files replace the object's source
 	Replies []Reply      // responses for http.fetch, in the order of the requests
 }
 
@@ -31,24 +31,26 @@ type Reply struct {
 	Error  string // if set, the request fails and the other fields are ignored
 }
 
-// maxDryRuns returns the number of concurrent dry runs. Half of the CPUs stay free for real calls.
+// maxDryRuns returns the maximum number of concurrent dry runs. Half of the CPUs stay free for real calls.
 func maxDryRuns() int { return max(1, runtime.GOMAXPROCS(0)/2) }
 
-// DryRun runs a call without changing anything. The call's own error is in the result. Errors: errs.Source for a draft that could
-// not be saved; errs.NotFound and errs.Invalid for a job that cannot run; those of Options.RecordedCall.
+// DryRun runs a call without changing anything. If the call itself fails, its error is reported in the result. DryRun returns
+// errs.Source for a draft that could not be saved, errs.NotFound or errs.Invalid for a job that cannot run, and any error
+// from Options.RecordedCall.
 func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, error) {
 	select {
 	case o.dryRuns <- struct{}{}:
 		defer func() { <-o.dryRuns }()
 	case <-ctx.Done():
-		e := errs.Wrap(errs.Busy, "sources.DryRun", ctx.Err(), "Too many dry runs are in progress; try again later.")
+		e := errs.Wrap(errs.Busy, "sources.DryRun", ctx.Err(), "Too many dry runs are in progress. Try again later.")
 		e.RetryAfter = time.Second
 		return nil, e
 	}
 	run := kernel.DryRun{Call: t.Call, Job: t.Job}
 	if t.Replay != "" {
 		var err error
-		if run.Call, run.Memo, err = o.RecordedCall(t.Call.Object, t.Replay); err != nil {
+		run.Call, run.Memo, err = o.RecordedCall(t.Call.Object, t.Replay)
+		if err != nil {
 			return nil, err
 		}
 		run.Call.RequestID = t.Call.RequestID
@@ -64,37 +66,38 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, er
 	for i := range t.Replies {
 		run.Responses = append(run.Responses, replyResponse(&t.Replies[i]))
 	}
-	tried := &model.DryRunResult{Call: run.Call, Version: runs.Version}
-	if tried.Err = o.admitDryRun(ctx, &run, runs.Script); tried.Err == nil {
-		tried = o.Kernel.Try(ctx, run)
+	result := &model.DryRunResult{Call: run.Call, Version: runs.Version}
+	result.Err = o.admitDryRun(ctx, &run, runs.Script)
+	if result.Err == nil {
+		result = o.Kernel.Try(ctx, run)
 	}
-	c := tried.Call
+	c := result.Call
 	if t.Job != "" {
 		if c.Job == nil { // there is no job to run
-			return nil, tried.Err
+			return nil, result.Err
 		}
-		c.Caller = id.Caller{Roles: []string{id.RoleOperator}} // only operators can try jobs
+		c.Caller = id.Caller{Roles: []string{id.RoleOperator}} // only operators can dry-run jobs
 	}
-	if tried.Err != nil {
-		tried.Err = o.CallerError(tried.Err, c)
+	if result.Err != nil {
+		result.Err = o.CallerError(result.Err, c)
 	}
 	if t.Replay != "" {
 		live, err := o.DeclaredBy(ctx, t.Call.Object)
 		if err != nil {
 			return nil, err
 		}
-		// A draft adds names, but cannot unmask those of the live version or of the version that failed.
-		observe.RedactDryRun(slices.Concat(live.Redact, run.Call.Redact, tried.Call.Redact), tried)
+		// A draft can mask more names, but cannot unmask names that the live version or the failed version masks.
+		observe.RedactDryRun(slices.Concat(live.Redact, run.Call.Redact, result.Call.Redact), result)
 	}
 	if t.Draft != nil {
-		tried.ErrorPage = func(values []model.Field) ([]byte, error) {
-			return o.errorPage(ctx, runs.Script, tried.Call.Caller, values)
+		result.ErrorPage = func(values []model.Field) ([]byte, error) {
+			return o.errorPage(ctx, runs.Script, result.Call.Caller, values)
 		}
 	}
-	return tried, nil
+	return result, nil
 }
 
-// admitDryRun is Admit for a dry run, whose script may be a draft.
+// admitDryRun is like Admit, but for a dry run, whose script may be a draft.
 func (o *Manager) admitDryRun(ctx context.Context, t *kernel.DryRun, draft *Script) error {
 	c := &t.Call
 	switch {
@@ -107,9 +110,9 @@ func (o *Manager) admitDryRun(ctx context.Context, t *kernel.DryRun, draft *Scri
 }
 
 func replyResponse(r *Reply) outgoing.Response {
-	answer := outgoing.Response{Status: r.Status, Header: map[string]string{}, Body: outgoing.Plain(string(r.Body)), Error: r.Error}
+	response := outgoing.Response{Status: r.Status, Header: map[string]string{}, Body: outgoing.Plain(string(r.Body)), Error: r.Error}
 	for _, f := range r.Header {
-		answer.Header[f.Name] = f.Value
+		response.Header[f.Name] = f.Value
 	}
-	return answer
+	return response
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// One `git checkout` changes a script and its page at once.
+// TestGitCheckout checks that a git checkout changes a script and its page atomically.
 func TestGitCheckout(t *testing.T) {
 	testenv.Program(t, "git")
-	b := newBench(t)
+	b := newFixture(t)
 	git := func(args ...string) {
 		t.Helper()
 		cmd := exec.Command("git", append([]string{"-c", "user.name=t", "-c", "user.email=t@t", "-C", b.dir}, args...)...)

@@ -33,9 +33,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// bench is a scripts folder with a station's objects that live on it; the
-// memory outlives a restart.
-type bench struct {
+// fixture is a Manager with a scripts folder and in-memory storage that survives restarts.
+type fixture struct {
 	*Manager
 	t      *testing.T
 	dir    string
@@ -44,19 +43,19 @@ type bench struct {
 	limits kernel.Limits
 	env    map[string]string
 	down   atomic.Bool
-	lost   lost
-	reads  atomic.Pointer[chan struct{}] // each call that reads its log waits for one; nil: none does
+	lost   lostVersions
+	reads  atomic.Pointer[chan struct{}] // if not nil, each log read first receives from this channel
 	end    func()
-	stop   func()        // ends the watch of the files alone
-	ahead  time.Duration // of the wall clock, by which it is wrong
+	stop   func()        // stops only the file watcher
+	ahead  time.Duration // how far the wall clock is ahead
 
-	station id.Station                // s1 where it is empty
-	cluster cluster.Store             // nil for a station on its own
-	members *atomic.Pointer[[]*bench] // stations of the cluster, the one that has founded it first
-	present atomic.Pointer[Manager]   // as other stations see them
-	leave   func()                    // ends the part in it
+	station id.Station                  // defaults to s1
+	cluster cluster.Store               // nil for a standalone station
+	members *atomic.Pointer[[]*fixture] // all stations in the cluster, starting with the one that created it
+	present atomic.Pointer[Manager]     // the Manager that peers see; nil while the station is down
+	leave   func()                      // stops following the registry
 
-	before, after atomic.Pointer[hook] // of each batch of commits, see storagetest.Memory
+	before, after atomic.Pointer[hook] // called around each batch of commits; see storagetest.Memory
 }
 
 type hook func([]storage.Commit) error
@@ -87,29 +86,29 @@ func (l *lockedLog) String() string {
 	return l.b.String()
 }
 
-// frail is a store that can be taken down, and whose versions can be damaged.
-type frail struct {
+// faultyStore is a store that can be taken down, and whose versions can be damaged.
+type faultyStore struct {
 	*storagetest.Queued
 	down  *atomic.Bool
-	lost  *lost
+	lost  *lostVersions
 	reads *atomic.Pointer[chan struct{}]
 }
 
-// lost are the versions whose texts cannot be read, and what is said of them.
-type lost struct {
+// lostVersions maps each unreadable version to the error that is returned when the version is read.
+type lostVersions struct {
 	sync.Map
-	asked atomic.Int64 // how often one was asked for
+	attempts atomic.Int64 // number of attempts to read an unreadable version
 }
 
-func (f frail) Version(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
+func (f faultyStore) Version(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
 	if err, ok := f.lost.Load(lostVersion{object, number}); ok {
-		f.lost.asked.Add(1)
+		f.lost.attempts.Add(1)
 		return storage.Version{}, err.(error)
 	}
 	return f.Storage.Version(ctx, object, number)
 }
 
-func (f frail) Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error) {
+func (f faultyStore) Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error) {
 	if reads := f.reads.Load(); reads != nil {
 		select {
 		case <-*reads:
@@ -119,8 +118,8 @@ func (f frail) Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage,
 	return f.Storage.Logs(ctx, q)
 }
 
-// Versions leaves out those of which not even the row is left.
-func (f frail) Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error) {
+// Versions omits the versions that are lost entirely.
+func (f faultyStore) Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error) {
 	limit := q.Limit
 	q.Limit = storage.MaxPage
 	list, err := f.Storage.Versions(ctx, q)
@@ -136,21 +135,21 @@ type lostVersion struct {
 	number uint64
 }
 
-func (f frail) Up() bool { return !f.down.Load() }
+func (f faultyStore) Up() bool { return !f.down.Load() }
 
-func init() { startPatience, lateTime = 100*time.Millisecond, 100*time.Millisecond }
+func init() { startRetryTime, lateTime = 100*time.Millisecond, 100*time.Millisecond }
 
-// newBench gives a folder with scripts, given as path and text, and starts.
-func newBench(t *testing.T, files ...string) *bench {
+// newFixture starts a station with the given scripts. The files argument alternates between paths and contents.
+func newFixture(t *testing.T, files ...string) *fixture {
 	t.Helper()
 	testenv.Parallel(t)
-	return newSerialBench(t, files...)
+	return newSerialFixture(t, files...)
 }
 
-// newSerialBench is newBench for a test that must not run in parallel with others.
-func newSerialBench(t *testing.T, files ...string) *bench {
+// newSerialFixture is like newFixture, but for a test that must not run in parallel with others.
+func newSerialFixture(t *testing.T, files ...string) *fixture {
 	t.Helper()
-	b := &bench{t: t, dir: t.TempDir(), memory: storagetest.NewMemory(), log: &lockedLog{}, limits: quickLimits(), end: func() {}}
+	b := &fixture{t: t, dir: t.TempDir(), memory: storagetest.NewMemory(), log: &lockedLog{}, limits: quickLimits(), end: func() {}}
 	b.memory.OnCommit, b.memory.AfterCommit = hooked(&b.before), hooked(&b.after)
 	for i := 0; i < len(files); i += 2 {
 		b.write(files[i], files[i+1])
@@ -160,23 +159,24 @@ func newSerialBench(t *testing.T, files ...string) *bench {
 	return b
 }
 
-// quickLimits are those of a station, but for what takes a test long to exceed.
+// quickLimits returns the default limits, but lowers any limit that a test would need a long time to reach.
 func quickLimits() kernel.Limits {
 	l := kernel.DefaultLimits()
 	l.State, l.File = 4<<20, 4<<20
 	return l
 }
 
-func (b *bench) start() {
+func (b *fixture) start() {
 	b.t.Helper()
-	b.must(b.begin())
+	b.must(b.tryStart())
 }
 
-// begin starts, or says why it does not.
-func (b *bench) begin() error {
+// tryStart starts the station and returns any error from Open.
+func (b *fixture) tryStart() error {
 	b.t.Helper()
 	b.station = cmp.Or(b.station, "s1")
-	store := frail{&storagetest.Queued{Storage: b.memory.Open(b.t, plugin.Config{Station: b.station, DataDir: "d"})}, &b.down, &b.lost, &b.reads}
+	queued := &storagetest.Queued{Storage: b.memory.Open(b.t, plugin.Config{Station: b.station, DataDir: "d"})}
+	store := faultyStore{queued, &b.down, &b.lost, &b.reads}
 	log := slog.New(slog.NewTextHandler(b.log, nil))
 	boot, err := store.Boot(b.t.Context())
 	b.must(err)
@@ -200,7 +200,7 @@ func (b *bench) begin() error {
 	}
 	b.Manager = New(Options{
 		Kernel: d, Store: store, Log: log, Limits: luahost.DefaultLimits(), Settings: luahost.Settings{Env: b.env}, Folder: folder,
-		Registry: r, Founder: b.members == nil || (*b.members.Load())[0] == b, History: b.askOthers,
+		Registry: r, Founder: b.members == nil || (*b.members.Load())[0] == b, History: b.fetchVersions,
 	})
 	b.present.Store(b.Manager)
 	began := b.Open(b.t.Context())
@@ -222,43 +222,43 @@ func (b *bench) begin() error {
 	return began
 }
 
-func (b *bench) restart() {
+func (b *fixture) restart() {
 	b.t.Helper()
 	b.end()
 	b.start()
 }
 
-func (b *bench) must(err error) {
+func (b *fixture) must(err error) {
 	b.t.Helper()
 	if err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *bench) path(name string) string { return filepath.Join(b.dir, name) }
+func (b *fixture) path(name string) string { return filepath.Join(b.dir, name) }
 
-func (b *bench) write(name, text string) {
+func (b *fixture) write(name, text string) {
 	b.t.Helper()
 	b.must(os.MkdirAll(filepath.Dir(b.path(name)), 0o755))
 	b.must(os.WriteFile(b.path(name), []byte(text), 0o644))
 }
 
-// save replaces a file as most editors do.
-func (b *bench) save(name, text string) {
+// save replaces a file by renaming, as most editors do.
+func (b *fixture) save(name, text string) {
 	b.t.Helper()
 	b.write(name+"~", text)
 	b.must(os.Rename(b.path(name+"~"), b.path(name)))
 }
 
-func (b *bench) file(name string) string {
+func (b *fixture) file(name string) string {
 	b.t.Helper()
 	text, err := os.ReadFile(b.path(name))
 	b.must(err)
 	return string(text)
 }
 
-// answer gives what GET of an object answers, or its error's code.
-func (b *bench) answer(object id.Object) string {
+// get returns the response body of an object's GET, or the error code if the call fails.
+func (b *fixture) get(object id.Object) string {
 	r, err := b.Kernel.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", RequestID: "r"})
 	if err != nil {
 		return errs.From(err).CodeOf()
@@ -266,33 +266,33 @@ func (b *bench) answer(object id.Object) string {
 	return string(r.Body)
 }
 
-// expect waits until GET of an object answers something, and gives how long that took.
-func (b *bench) expect(object id.Object, want string) time.Duration {
+// expect waits until a GET request to an object returns want, and returns how long that took.
+func (b *fixture) expect(object id.Object, want string) time.Duration {
 	b.t.Helper()
 	began := time.Now()
-	for got := b.answer(object); got != want; got = b.answer(object) {
+	for got := b.get(object); got != want; got = b.get(object) {
 		if time.Since(began) > time.Minute {
-			b.t.Fatalf("%s answers %q; want %q\n%s", object, got, want, b.log)
+			b.t.Fatalf("GET %s = %q, want %q\n%s", object, got, want, b.log)
 		}
 		time.Sleep(time.Millisecond)
 	}
 	return time.Since(began)
 }
 
-func (b *bench) until(what string, ok func() bool) {
+func (b *fixture) until(what string, ok func() bool) {
 	b.t.Helper()
 	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			b.t.Fatalf("this did not happen: %s\n%s", what, b.log)
+			b.t.Fatalf("timed out waiting until %s\n%s", what, b.log)
 		}
 	}
 }
 
-// rest waits until whatever was done to the files so far has been looked at. The folder may
-// just be read when it begins: then the first mark is seen, and what came before it is not.
-func (b *bench) rest() {
+// settle waits until the station has processed all file changes so far. It saves a marker twice, because a scan that is already in
+// progress may see the first marker but miss earlier changes.
+func (b *fixture) settle() {
 	b.t.Helper()
-	name := "mark_" + string(b.station) // a station of a cluster gets those of the others
+	name := "mark_" + string(b.station) // a cluster member also receives the markers of its peers
 	for range 2 {
 		n := marks.Add(1)
 		b.save(name+".lua", returns(fmt.Sprint("mark ", n)))
@@ -302,16 +302,15 @@ func (b *bench) rest() {
 
 var marks atomic.Int64
 
-// versions gives the texts of an object's versions, oldest first, whose numbers
-// must be 1, 2, and so on.
-func (b *bench) versions(object id.Object) []string {
+// versions returns the sources of an object's versions, oldest first. The version numbers must be consecutive.
+func (b *fixture) versions(object id.Object) []string {
 	b.t.Helper()
 	list, err := b.Store.Versions(b.t.Context(), storage.VersionsQuery{Object: object, Limit: storage.MaxPage})
 	b.must(err)
 	texts := make([]string, len(list))
 	for i, v := range list {
-		if v.Number != list[0].Number-uint64(i) { // they begin with 1, unless the object takes the place of a deleted one
-			b.t.Fatalf("version %d of %s is the %dth of %d", v.Number, object, i, len(list))
+		if v.Number != list[0].Number-uint64(i) { // the first number is above 1 if the object replaces a deleted object
+			b.t.Fatalf("version %d of %s is out of sequence at index %d of %d", v.Number, object, i, len(list))
 		}
 		full, err := b.Store.Version(b.t.Context(), object, v.Number)
 		b.must(err)
@@ -320,23 +319,23 @@ func (b *bench) versions(object id.Object) []string {
 	return texts
 }
 
-func (b *bench) wantVersions(object id.Object, want ...string) {
+func (b *fixture) wantVersions(object id.Object, want ...string) {
 	b.t.Helper()
 	if d := gocmp.Diff(want, b.versions(object)); d != "" {
 		b.t.Errorf("versions of %s (-want +got):\n%s\n%s", object, d, b.log)
 	}
 }
 
-func (b *bench) info(object id.Object) storage.ObjectInfo {
+func (b *fixture) info(object id.Object) storage.ObjectInfo {
 	b.t.Helper()
 	info, err := b.Kernel.Info(b.t.Context(), object)
 	b.must(err)
 	return info
 }
 
-func (b *bench) entries(object id.Object) string {
+func (b *fixture) entries(object id.Object) string {
 	b.t.Helper()
-	page, err := b.Store.(frail).Logs(b.t.Context(), storage.LogsQuery{Object: object, Limit: storage.MaxPage, Oldest: true})
+	page, err := b.Store.(faultyStore).Logs(b.t.Context(), storage.LogsQuery{Object: object, Limit: storage.MaxPage, Oldest: true})
 	b.must(err)
 	var all strings.Builder
 	for _, e := range page.Entries {
@@ -345,26 +344,26 @@ func (b *bench) entries(object id.Object) string {
 	return all.String()
 }
 
-// put saves a text as a call over HTTP does, based on the newest version.
-func (b *bench) put(object id.Object, text string) error {
+// put saves a source on top of the newest version, like a request over HTTP.
+func (b *fixture) put(object id.Object, text string) error {
 	_, err := b.Publish(b.t.Context(), Publication{Object: object, Text: []byte(text), Author: "someone"})
 	return err
 }
 
-// putUnwritten does so while the file cannot be written, so that storage alone has the text.
-func (b *bench) putUnwritten(object id.Object, text string) error {
+// putUnwritten is like put, but blocks writing the file, so that only storage has the new source.
+func (b *fixture) putUnwritten(object id.Object, text string) error {
 	path := cmp.Or(b.PathOf(object), string(object)+".lua")
 	draft := b.path(filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".station"))
 	b.must(os.MkdirAll(filepath.Join(draft, "in the way"), 0o755))
-	defer os.RemoveAll(draft) //nolint:errcheck // the test ends with its folder
+	defer os.RemoveAll(draft) //nolint:errcheck // the folder is temporary
 	return b.put(object, text)
 }
 
-// returns is a script whose GET answers a text.
+// returns builds a script whose GET returns text.
 func returns(text string) string { return fmt.Sprintf("function GET() return %q end", text) }
 
 const broken = "local x = 1\nfunction GET( end"
 
-func (b *bench) rollback(object id.Object, version uint64) (Published, error) {
+func (b *fixture) rollback(object id.Object, version uint64) (Published, error) {
 	return b.Rollback(b.t.Context(), Publication{Object: object}, version)
 }

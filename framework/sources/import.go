@@ -21,9 +21,9 @@ type Importer interface {
 	Import(ctx context.Context, object id.Object, r io.Reader) (storage.ObjectInfo, error)
 }
 
-// Import atomically creates an object from an archive, whichever object the archive names, and adds the modules that the station
+// Import atomically creates an object from an archive, ignoring the object ID in the archive, and adds the modules that the station
 // lacks. The object is durable and in service when Import returns. An error from r is returned unchanged, and ctx need not have a
-// deadline. After errs.Unknown the object may exist.
+// deadline. If Import returns errs.Unknown, the object might or might not have been created.
 //
 // The object is reserved rather than locked, so that a slow client does not block other objects and modules.
 func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r io.Reader) (Imported, error) {
@@ -46,8 +46,8 @@ func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r i
 	e := &validator{o: o, object: object, boot: boot.Number, after: after}
 	done, err := o.importReserved(ctx, to, object, r, e)
 	if err != nil {
-		if !errs.Is(err, errs.Unknown) { // after errs.Unknown the object may exist and need its modules
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+		if !errs.Is(err, errs.Unknown) { // after errs.Unknown the object might exist and need its modules
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storageRetryTime)
 			defer cancel()
 			o.removeModules(ctx, e.added)
 		}
@@ -61,8 +61,8 @@ func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r i
 // importReserved imports a reserved object and releases the reservation.
 func (o *Manager) importReserved(ctx context.Context, to Importer, object id.Object, r io.Reader, e *validator) (Imported, error) {
 	sent, err := streamArchive(ctx, to, object, r, e)
-	// A complete archive may have been stored, and must then be put into service even if the client has disconnected.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	// A complete archive might have been stored, in which case the object must be put into service even if the client has disconnected.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storageRetryTime)
 	defer cancel()
 	defer o.lock(location{object: object})()
 	o.mu.Lock()
@@ -87,8 +87,8 @@ func (o *Manager) checkNotImporting(object id.Object) error {
 	return nil
 }
 
-// reserve reserves the ID of an object that does not exist, so that nothing else can create it. If the ID was used
-// before, after is the position from which the imported object continues.
+// reserve reserves the ID of an object that does not exist, so that nothing else can create the object. If the ID was used
+// before, the "after" result is the position from which the imported object continues.
 func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.After, err error) {
 	var known registry.Source
 	if o.Registry != nil {
@@ -113,13 +113,13 @@ func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.
 	exists := ""
 	switch _, missing := o.Lookup(object); {
 	case missing == nil, known.Version.Number > 0 && !known.Deleted && !known.Removed:
-		exists = "There is an object %[1]q already, with the script " + at.path + "."
+		exists = "The object %[1]q already exists, with the script " + at.path + "."
 	case info.Hash != "":
 		exists = "The object %[1]q still has its data, although its script was removed."
 	}
 	if exists != "" {
 		return after, errs.New(errs.Conflict, "object_exists",
-			exists+" Delete it first (station rm %[1]s), or import under another id.", object)
+			exists+" Delete it first with \"station rm %[1]s\", or import under another ID.", object)
 	}
 	switch {
 	case known.Deleted:
@@ -135,9 +135,9 @@ func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.
 	return after, nil
 }
 
-// streamArchive validates an archive while streaming it to storage. Storage creates the object only once it has read to
-// the end, so the end is withheld until the whole archive is valid. sent reports whether storage received all of it; if
-// not, nothing was stored.
+// streamArchive validates an archive while streaming it to storage. Storage creates the object only after reading to the
+// end of the stream, so the end is withheld until the whole archive has been validated. sent reports whether storage
+// received the complete archive; if not, nothing was stored.
 func streamArchive(ctx context.Context, to Importer, object id.Object, r io.Reader, e *validator) (sent bool, err error) {
 	storing, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -165,26 +165,26 @@ func streamArchive(ctx context.Context, to Importer, object id.Object, r io.Read
 		err = e.finish()
 	}
 	if err == nil && !stay() {
-		err = errs.Wrap(errs.Unavailable, "sources.Import", ctx.Err(), "The import was given up before its end.")
+		err = errs.Wrap(errs.Unavailable, "sources.Import", ctx.Err(), "The import was canceled before it finished.")
 	}
 	if from.err != nil {
 		err = from.err
 	}
 	if err == nil {
-		saving, cancel := context.WithTimeout(storing, patience)
+		saving, cancel := context.WithTimeout(storing, storageRetryTime)
 		err = e.o.addModules(saving, e)
 		cancel()
 	}
 	if err != nil {
 		_ = pw.CloseWithError(err)
-		<-stored //nolint:errcheck // it repeats err
+		<-stored //nolint:errcheck // same error as err
 		return false, err
 	}
 	_ = pw.Close()
-	return true, <-stored // no timeout: syncing a large log can take long, and storage either responds or dies
+	return true, <-stored // no timeout: syncing a large log can take a long time, and storage either responds or dies
 }
 
-// source records the read error of r, which the archive reader would otherwise report as a truncated archive.
+// source records any read error from r, which the archive reader would otherwise report as a truncated archive.
 type source struct {
 	r   io.Reader
 	err error
@@ -198,19 +198,20 @@ func (s *source) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// adopt puts an imported object into service and writes its file. open is nil if storage has confirmed the import;
-// otherwise it is the error that left the outcome unknown. The caller holds the object's lock.
+// adopt puts an imported object into service and writes its script file. The open parameter is nil if storage has confirmed
+// the import, and otherwise holds the error that left the outcome unknown. The caller holds the object's lock.
 func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, open error) (done Imported, err error) {
 	at := location{object: object, path: string(object) + ".lua"}
 	var info storage.ObjectInfo
 	err = Retry(ctx, func() (err error) { info, err = o.Kernel.Imported(ctx, object); return err })
 	if err == nil && info.Hash == "" {
 		return done, errs.Wrap(errs.Unavailable, "sources.Import", open,
-			"Storage failed before the object %q was imported, and nothing of it was; try again.", object)
+			"Storage failed during the import of %q, and nothing was imported. Try again.", object)
 	}
 	if err == nil {
 		err = Retry(ctx, func() (err error) {
-			if at.path, err = o.oldPath(ctx, object); err != nil {
+			at.path, err = o.oldPath(ctx, object)
+			if err != nil {
 				return err
 			}
 			if err := o.registerObject(ctx, at); err != nil {
@@ -231,14 +232,15 @@ func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, ope
 	if err != nil {
 		o.Folder.Again(at.path, retryPause)
 		return done, errs.Wrap(errs.Unknown, "sources.Import", errors.Join(err, open),
-			"Storage does not say whether the object %q was imported; look for it once storage answers.", object)
+			"It is unknown whether the object %q was imported. Check again when storage is available.", object)
 	}
 	s, err := o.Find(object)
 	if err != nil {
 		return done, errs.Wrap(errs.Unknown, "sources.Import", err,
-			"The object %q was imported, but a module that it needs has changed meanwhile, so it is out of service: put a source.", object)
+			"The object %q was imported, but it is out of service because a module that it needs changed during the import. "+
+				"Save its script again.", object)
 	}
 	o.Log.Info("object was imported", "object", object, "from", e.header.Object, "path", at.path, "version", s.Version)
-	done.Published = Published{Version: s.Version, Hash: s.Hash, Minted: s.Version != info.Head}
+	done.Published = Published{Version: s.Version, Hash: s.Hash, Created: s.Version != info.Head}
 	return done, nil
 }

@@ -21,35 +21,35 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// counting is a script whose calls leave state and log entries.
+// counting is a script whose calls write state and log entries.
 const counting = `function POST() state.set("n", (state.get("n") or 0) + 1) log.info("counted", {n = state.get("n")}) end
 function GET() return tostring(state.get("n") or 0) end`
 
-func (b *bench) export(object id.Object) []byte {
+func (b *fixture) export(object id.Object) []byte {
 	b.t.Helper()
-	r, err := b.Export(b.t.Context(), b.Store.(frail), object)
+	r, err := b.Export(b.t.Context(), b.Store.(faultyStore), object)
 	b.must(err)
 	archive, err := io.ReadAll(r)
 	b.must(errors.Join(err, r.Close()))
 	return archive
 }
 
-func (b *bench) importAs(object id.Object, archive []byte) (Published, error) {
+func (b *fixture) importAs(object id.Object, archive []byte) (Published, error) {
 	return b.importFrom(b.t.Context(), object, bytes.NewReader(archive))
 }
 
-func (b *bench) importFrom(ctx context.Context, object id.Object, r io.Reader) (Published, error) {
-	done, err := b.Import(ctx, b.Store.(frail), object, r)
+func (b *fixture) importFrom(ctx context.Context, object id.Object, r io.Reader) (Published, error) {
+	done, err := b.Import(ctx, b.Store.(faultyStore), object, r)
 	return done.Published, err
 }
 
-func (b *bench) post(object id.Object) {
+func (b *fixture) post(object id.Object) {
 	b.t.Helper()
 	_, err := b.Kernel.Invoke(b.t.Context(), model.Call{Object: object, Method: "POST", RequestID: "r"})
 	b.must(err)
 }
 
-// unpacked is an archive, without the lines that say whose it is and as of which commit.
+// unpacked returns the contents of an archive, without the object ID and the sequence number.
 func unpacked(t *testing.T, b []byte) map[string][]string {
 	t.Helper()
 	all := map[string][]string{}
@@ -78,10 +78,9 @@ func (u unpack) File(f storage.File, r io.Reader) error {
 	return err
 }
 
-// TestExportImport: what is imported is what was exported, and goes on from there:
-// live, with its file, after a restart too.
+// TestExportImport checks that an imported object equals the exported object, is live, has a script file and survives a restart.
 func TestExportImport(t *testing.T) {
-	b := newBench(t, "a.lua", counting)
+	b := newFixture(t, "a.lua", counting)
 	b.must(b.put("a", counting+"\n-- two"))
 	for range 3 {
 		b.post("a")
@@ -91,14 +90,14 @@ func TestExportImport(t *testing.T) {
 	if want := (Published{Version: 2, Hash: storage.Hash([]byte(counting + "\n-- two"))}); err != nil || done != want {
 		t.Fatalf("%+v, %v, want %+v", done, err, want)
 	}
-	if got := b.answer("b"); got != "3" {
-		t.Errorf("the import answers %q", got)
+	if got := b.get("b"); got != "3" {
+		t.Errorf("GET of the imported object = %q, want 3", got)
 	}
 	if d := cmp.Diff(unpacked(t, whole), unpacked(t, b.export("b"))); d != "" {
-		t.Errorf("what was imported is not what was exported (-exported +then):\n%s", d)
+		t.Errorf("archives differ (-exported +imported):\n%s", d)
 	}
 	if got := b.file("b.lua"); got != counting+"\n-- two" {
-		t.Errorf("its file holds %q", got)
+		t.Errorf("unexpected file content %q", got)
 	}
 	b.post("b")
 	b.post("a")
@@ -112,13 +111,14 @@ func TestExportImport(t *testing.T) {
 		b.restart()
 	}
 	b.save("b.lua", counting+"\n-- three")
-	b.until("a save is a version", func() bool { return len(b.versions("b")) == 3 })
+	b.until("the edit becomes a version", func() bool { return len(b.versions("b")) == 3 })
 }
 
-// TestImportOfADeletedObject: the object is back, as often as it is deleted. Nothing is there that came after its export.
+// TestImportOfADeletedObject checks that an object can be deleted and imported repeatedly, and that nothing written after the export
+// survives.
 func TestImportOfADeletedObject(t *testing.T) {
-	b := newBench(t, "sub/a.lua", counting)
-	b.rest()
+	b := newFixture(t, "sub/a.lua", counting)
+	b.settle()
 	b.must(b.put("sub_a", counting+"\n-- two"))
 	b.post("sub_a")
 	whole := b.export("sub_a")
@@ -131,11 +131,11 @@ func TestImportOfADeletedObject(t *testing.T) {
 		}
 		was := b.info("sub_a")
 		done, err := b.importAs("sub_a", whole)
-		if err != nil || done.Version != was.Head+2 || done.Minted {
-			t.Fatalf("in round %d the import gives %+v, %v; the deleted object had version %d", round, done, err, was.Head)
+		if err != nil || done.Version != was.Head+2 || done.Created {
+			t.Fatalf("round %d: import = %+v, %v; the deleted object had version %d", round, done, err, was.Head)
 		}
-		if b.answer("sub_a") != "1" || b.file("sub/a.lua") != counting+"\n-- two" {
-			t.Errorf("in round %d it answers %q, and its file holds %q", round, b.answer("sub_a"), b.file("sub/a.lua"))
+		if b.get("sub_a") != "1" || b.file("sub/a.lua") != counting+"\n-- two" {
+			t.Errorf("round %d: GET = %q, file = %q", round, b.get("sub_a"), b.file("sub/a.lua"))
 		}
 		if round == 2 {
 			b.restart()
@@ -143,17 +143,17 @@ func TestImportOfADeletedObject(t *testing.T) {
 		got, want := unpacked(t, b.export("sub_a")), unpacked(t, whole)
 		for _, all := range []map[string][]string{got, want} {
 			delete(all, "header")
-			delete(all, "versions") // which have other numbers
+			delete(all, "versions") // the version numbers differ
 		}
 		if d := cmp.Diff(want, got); d != "" {
-			t.Errorf("in round %d not all is back (-exported +then):\n%s", round, d)
+			t.Errorf("round %d: archives differ (-exported +imported):\n%s", round, d)
 		}
 		b.wantVersions("sub_a", counting, counting+"\n-- two")
 	}
-	whole = b.export("sub_a") // it can be exported and imported once more
+	whole = b.export("sub_a") // the object can be exported and imported again
 	b.must(b.Delete(t.Context(), "sub_a", ""))
-	if _, err := b.importAs("sub_a", whole[:len(whole)/2]); errs.From(err).CodeOf() != "bad_archive" || b.answer("sub_a") != "not_found" {
-		t.Errorf("half an archive gives %v, and then %q", err, b.answer("sub_a"))
+	if _, err := b.importAs("sub_a", whole[:len(whole)/2]); errs.From(err).CodeOf() != "bad_archive" || b.get("sub_a") != "not_found" {
+		t.Errorf("truncated archive: got %v, then GET = %q; want bad_archive and not_found", err, b.get("sub_a"))
 	}
 	if _, err := b.importAs("sub_a", whole); err != nil {
 		t.Error(err)
@@ -162,22 +162,25 @@ func TestImportOfADeletedObject(t *testing.T) {
 	b.expect("sub_a", "2")
 }
 
-// TestImportWhereSomethingIs: an id that is taken is refused before a byte is read.
-func TestImportWhereSomethingIs(t *testing.T) {
-	b := newBench(t, "a.lua", counting, "removed.lua", counting, "lib/m.lua", "return {}")
-	b.rest()
+// TestImportOverExistingID checks that an import with an ID that is already in use is rejected before the archive is read.
+func TestImportOverExistingID(t *testing.T) {
+	b := newFixture(t, "a.lua", counting, "removed.lua", counting, "lib/m.lua", "return {}")
+	b.settle()
 	whole := b.export("a")
 	b.must(os.Remove(b.path("removed.lua")))
 	b.expect("removed", "not_found")
 	for object, want := range map[id.Object]string{
-		"a":       `object_exists: There is an object "a" already, with the script a.lua. Delete it first (station rm a), or import under another id.`,
-		"removed": `object_exists: The object "removed" still has its data, although its script was removed. Delete it first (station rm removed), or import under another id.`,
-		"lib_m":   `module_conflict: "lib_m" is a module: change its file lib/m.lua.`,
-		"lib_new": `module_conflict: "lib_new" would be a module: make a file for it in the folder lib of the scripts.`,
+		"a": `object_exists: The object "a" already exists, with the script a.lua. ` +
+			`Delete it first with "station rm a", or import under another ID.`,
+		"removed": `object_exists: The object "removed" still has its data, although its script was removed. ` +
+			`Delete it first with "station rm removed", or import under another ID.`,
+		"lib_m": `module_conflict: "lib_m" is a module. To change it, edit the file lib/m.lua.`,
+		"lib_new": `module_conflict: The ID "lib_new" is reserved for modules. ` +
+			`To create a module, add a file to lib/ in the scripts folder.`,
 	} {
-		_, err := b.importFrom(t.Context(), object, untouched{t})
+		_, err := b.importFrom(t.Context(), object, forbiddenReader{t})
 		if e := errs.From(err); e.CodeOf()+": "+e.Text() != want {
-			t.Errorf("an import as %q gives %v, want %s", object, err, want)
+			t.Errorf("import as %q: got %v, want %s", object, err, want)
 		}
 	}
 	if _, err := b.importAs("b", whole); err != nil {
@@ -185,26 +188,26 @@ func TestImportWhereSomethingIs(t *testing.T) {
 	}
 }
 
-// untouched fails the test where it is read.
-type untouched struct{ *testing.T }
+// forbiddenReader fails the test if it is read.
+type forbiddenReader struct{ *testing.T }
 
-func (r untouched) Read([]byte) (int, error) {
-	r.Error("something was read of an import that cannot be")
+func (r forbiddenReader) Read([]byte) (int, error) {
+	r.Error("the archive of a rejected import was read")
 	return 0, io.EOF
 }
 
-// wantNothing wants neither storage nor a client to know of an object.
-func (b *bench) wantNothing(after string, object id.Object) {
+// wantNothing checks that an object is neither in storage nor visible to callers.
+func (b *fixture) wantNothing(after string, object id.Object) {
 	b.t.Helper()
-	o, err := b.Store.(frail).Load(b.t.Context(), object) // past the mailbox, which remembers
+	o, err := b.Store.(faultyStore).Load(b.t.Context(), object) // bypass the mailbox, which caches the object
 	b.must(err)
-	if o.Sequence != 0 || b.answer(object) != "not_found" {
-		b.t.Fatalf("%s leaves %+v, which answers %q", after, o.ObjectInfo, b.answer(object))
+	if o.Sequence != 0 || b.get(object) != "not_found" {
+		b.t.Fatalf("%s left %+v behind; GET = %q", after, o.ObjectInfo, b.get(object))
 	}
 }
 
-// made gives an archive with one thing that the test puts into it.
-func made(t *testing.T, change func(*contents)) []byte {
+// buildArchive returns a minimal archive, with contents modified by the change function.
+func buildArchive(t *testing.T, change func(*contents)) []byte {
 	t.Helper()
 	stamp := hlc.Stamp{Time: 1 << 16, Station: "s1"}
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -234,7 +237,7 @@ func made(t *testing.T, change func(*contents)) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return append(out.Bytes(), c.behind...)
+	return append(out.Bytes(), c.trailing...)
 }
 
 type contents struct {
@@ -244,7 +247,7 @@ type contents struct {
 	entry    storage.Entry
 	file     storage.File
 	content  io.Reader
-	behind   string
+	trailing string
 }
 
 func (c *contents) text(source string) {
@@ -252,73 +255,77 @@ func (c *contents) text(source string) {
 	v.Text, v.Hash = []byte(source), storage.Hash([]byte(source))
 }
 
-// TestImportRefused: what a station could not have is refused, whatever is wrong with
-// it, and nothing is left of it.
+// TestImportRefused checks that an invalid or oversized archive is rejected and leaves nothing behind.
 func TestImportRefused(t *testing.T) {
-	b := newBench(t, "lib/there.lua", "return {}")
-	b.rest()
+	b := newFixture(t, "lib/there.lua", "return {}")
+	b.settle()
 	l := quickLimits()
 	last := hlc.Stamp{Time: ^hlc.Time(0), Station: "s1"}
 	for name, c := range map[string]struct {
-		change func(*contents)
-		code   string
-		says   string
+		change  func(*contents)
+		code    string
+		message string
 	}{
-		"a script that does not compile": {func(c *contents) { c.text("function") }, "source_invalid", ""},
-		"a script that does not load":    {func(c *contents) { c.text("error('no')") }, "source_invalid", "no"},
-		"a script that is too large":     {func(c *contents) { c.text(strings.Repeat(" ", 1<<20)) }, "source_too_large", ""},
-		"a script that needs a module":   {func(c *contents) { c.text("require 'there' require 'missing'") }, "source_invalid", "'missing'"},
-		"no source":                      {func(c *contents) { c.Head, c.versions = 0, nil }, "bad_archive", "no source"},
-		"a newer version than there is":  {func(c *contents) { c.Head = 2 }, "bad_archive", "newest version"},
-		"an older version than there is": {func(c *contents) {
+		"syntax error":     {func(c *contents) { c.text("function") }, "source_invalid", ""},
+		"load error":       {func(c *contents) { c.text("error('no')") }, "source_invalid", "no"},
+		"script too large": {func(c *contents) { c.text(strings.Repeat(" ", 1<<20)) }, "source_too_large", ""},
+		"missing module":   {func(c *contents) { c.text("require 'there' require 'missing'") }, "source_invalid", "'missing'"},
+		"no source":        {func(c *contents) { c.Head, c.versions = 0, nil }, "bad_archive", "no source"},
+		"head is missing":  {func(c *contents) { c.Head = 2 }, "bad_archive", "newest version"},
+		"version beyond the head": {func(c *contents) {
 			c.versions = append(c.versions, c.versions[0])
 			c.versions[1].Number = 2
 		}, "bad_archive", "newest version"},
-		"a key that is none":                  {func(c *contents) { c.state[0].Key = strings.Repeat("k", storage.MaxKey+1) }, "bad_archive", ""},
-		"a value that is no JSON":             {func(c *contents) { c.state[0].Value = []byte("{") }, "bad_archive", "not JSON"},
-		"a value that is too large":           {func(c *contents) { c.state[0].Value = fmt.Appendf(nil, "%q", strings.Repeat("v", 256<<10)) }, "import_too_large", "value"},
-		"a key that no change can follow":     {func(c *contents) { c.state[0].Stamp = last }, "bad_archive", "year"},
-		"a file that no change can follow":    {func(c *contents) { c.file.Stamp = last }, "bad_archive", "year"},
-		"fields that are no object":           {func(c *contents) { c.entry.Fields = []byte("[1]") }, "bad_archive", "JSON object"},
-		"a boot that none can follow":         {func(c *contents) { c.entry.ID.Boot = 1<<64 - 1 }, "bad_archive", "log entry"},
-		"a boot that leaves few":              {func(c *contents) { c.entry.ID.Boot = 2 + maxBootAhead }, "bad_archive", fmt.Sprint("boot ", 2+maxBootAhead)},
-		"an entry that none can follow":       {func(c *contents) { c.entry.ID.Sequence = 1<<64 - 1 }, "bad_archive", "log entry"},
-		"an entry that is too large":          {func(c *contents) { c.entry.Message = strings.Repeat("m", l.Staged+1) }, "import_too_large", "log entry"},
-		"a sequence that none can follow":     {func(c *contents) { c.Sequence = 1<<64 - 1 }, "bad_archive", ""},
-		"an incarnation that none can follow": {func(c *contents) { c.Incarnation = 1<<64 - 1 }, "bad_archive", ""},
-		"a head that none can follow":         {func(c *contents) { c.Head, c.versions[0].Number = 1<<63, 1<<63 }, "bad_archive", ""},
-		"too many keys that are gone": {func(c *contents) {
+		"value too large": {func(c *contents) {
+			c.state[0].Value = fmt.Appendf(nil, "%q", strings.Repeat("v", 256<<10))
+		}, "import_too_large", "value"},
+		"boot too far ahead": {func(c *contents) {
+			c.entry.ID.Boot = 2 + maxBootAhead
+		}, "bad_archive", fmt.Sprint("boot ", 2+maxBootAhead)},
+		"entry too large": {func(c *contents) { c.entry.Message = strings.Repeat("m", l.Staged+1) }, "import_too_large", "log entry"},
+		"key too long":    {func(c *contents) { c.state[0].Key = strings.Repeat("k", storage.MaxKey+1) }, "bad_archive", ""},
+		"invalid JSON":    {func(c *contents) { c.state[0].Value = []byte("{") }, "bad_archive", "not valid JSON"},
+		"max key stamp":   {func(c *contents) { c.state[0].Stamp = last }, "bad_archive", "year"},
+		"max file stamp":  {func(c *contents) { c.file.Stamp = last }, "bad_archive", "year"},
+		"array as fields": {func(c *contents) { c.entry.Fields = []byte("[1]") }, "bad_archive", "JSON object"},
+		"max boot":        {func(c *contents) { c.entry.ID.Boot = 1<<64 - 1 }, "bad_archive", "log entry"},
+		"max entry ID":    {func(c *contents) { c.entry.ID.Sequence = 1<<64 - 1 }, "bad_archive", "log entry"},
+		"max sequence":    {func(c *contents) { c.Sequence = 1<<64 - 1 }, "bad_archive", ""},
+		"max incarnation": {func(c *contents) { c.Incarnation = 1<<64 - 1 }, "bad_archive", ""},
+		"head too high":   {func(c *contents) { c.Head, c.versions[0].Number = 1<<63, 1<<63 }, "bad_archive", ""},
+		"too many tombstones": {func(c *contents) {
 			c.state = nil
 			for i := range l.State/(64+storage.MaxKey) + 1 {
 				key := fmt.Sprintf("%0*d", storage.MaxKey, i)
 				c.state = append(c.state, storage.StateChange{Key: key, Deleted: true, Stamp: hlc.Stamp{Time: 1, Station: "s1"}})
 			}
 		}, "import_too_large", "state"},
-		"something behind its end": {func(c *contents) { c.behind = "x" }, "bad_archive", "follows"},
-		"much behind its end":      {func(c *contents) { c.behind = strings.Repeat("\x00", 64<<10) }, "bad_archive", "follows"},
+		"trailing byte":         {func(c *contents) { c.trailing = "x" }, "bad_archive", "unexpected data"},
+		"long trailing padding": {func(c *contents) { c.trailing = strings.Repeat("\x00", 64<<10) }, "bad_archive", "unexpected data"},
 		"too much state": {func(c *contents) {
 			value := fmt.Appendf(nil, "%q", strings.Repeat("v", 250<<10))
 			c.state = nil
 			for i := range l.State/len(value) + 1 {
-				c.state = append(c.state, storage.StateChange{Key: fmt.Sprintf("k%06d", i), Value: value, Stamp: hlc.Stamp{Time: 1, Station: "s1"}})
+				key := fmt.Sprintf("k%06d", i)
+				c.state = append(c.state, storage.StateChange{Key: key, Value: value, Stamp: hlc.Stamp{Time: 1, Station: "s1"}})
 			}
 		}, "import_too_large", "state"},
-		"a file that is too large": {func(c *contents) {
+		"file too large": {func(c *contents) {
 			c.file.Size, c.content = l.File+1, io.LimitReader(zeros{}, l.File+1)
-			c.file.Hash = strings.Repeat("0", 64) // it is refused before that is known
+			c.file.Hash = strings.Repeat("0", 64) // the file is rejected before its hash is checked
 		}, "import_too_large", "file"},
 	} {
-		_, err := b.importAs("x", made(t, c.change))
-		if e := errs.From(err); e == nil || e.CodeOf() != c.code || !strings.Contains(e.Text(), c.says) {
-			t.Errorf("%s gives %v, want %s with %q", name, err, c.code, c.says)
+		_, err := b.importAs("x", buildArchive(t, c.change))
+		if e := errs.From(err); e == nil || e.CodeOf() != c.code || !strings.Contains(e.Text(), c.message) {
+			t.Errorf("%s: got %v, want %s with %q", name, err, c.code, c.message)
 		}
 		b.wantNothing(name, "x")
 	}
-	whole := made(t, func(*contents) {})
+	whole := buildArchive(t, func(*contents) {})
 	for n := range len(whole) / 256 {
 		_, err := b.importAs("x", whole[:n*256])
 		if n*256 < len(whole)-1024-512+1 && errs.From(err).CodeOf() != "bad_archive" {
-			t.Errorf("the first %d bytes of %d give %v", n*256, len(whole), err)
+			t.Errorf("first %d of %d bytes: got %v, want bad_archive", n*256, len(whole), err)
 		}
 		if err == nil {
 			b.must(b.Delete(t.Context(), "x", ""))
@@ -327,38 +334,37 @@ func TestImportRefused(t *testing.T) {
 	}
 	broken := errs.New(errs.Unavailable, "gone", "The client is gone.")
 	if _, err := b.importFrom(t.Context(), "y", io.MultiReader(bytes.NewReader(whole), failing{broken})); !errors.Is(err, broken) {
-		t.Errorf("a reader that fails behind the whole gives %v", err)
+		t.Errorf("read error after the archive: got %v, want the reader's error", err)
 	}
 	raw := errors.New("broken")
 	if _, err := b.importFrom(t.Context(), "y", io.MultiReader(bytes.NewReader(whole[:2000]), failing{raw})); !errors.Is(err, raw) {
-		t.Errorf("a reader that fails gives %v", err)
+		t.Errorf("read error within the archive: got %v, want the reader's error", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := b.importFrom(ctx, "y", bytes.NewReader(whole)); err == nil {
-		t.Error("an import that was given up is one")
+		t.Error("a canceled import succeeded")
 	}
-	b.wantNothing("an import that failed", "y")
+	b.wantNothing("a failed import", "y")
 	if _, err := b.importAs("y", append(bytes.Clone(whole), make([]byte, 10<<10)...)); err != nil {
-		t.Errorf("an archive in a whole block of tar gives %v", err)
+		t.Errorf("archive padded to a full tar record: %v", err)
 	}
 	b.expect("y", "7")
 }
 
-// TestImportAtTheLimits: an object with the highest numbers that an archive may name
-// goes on from them, and the station from the boot: it is called, has versions, is
-// exported and ends. A few below them it is imported again, on its station too.
+// TestImportAtTheLimits checks that an object with the highest numbers that an archive allows can still be called, saved, exported and
+// deleted, and that the station continues from the archive's boot number. An object slightly below the limits can also be imported again.
 func TestImportAtTheLimits(t *testing.T) {
-	b := newBench(t)
-	b.rest()
+	b := newFixture(t)
+	b.settle()
 	high := func(less uint64, boot uint64) []byte {
-		return made(t, func(c *contents) {
+		return buildArchive(t, func(c *contents) {
 			c.Incarnation, c.Sequence, c.Head = maxNumber-less, maxNumber-less, maxNumber-less
 			c.versions[0].Number = maxNumber - less
 			c.entry.ID.Boot, c.entry.ID.Sequence = boot, maxNumber-less
 		})
 	}
-	at, err := b.Store.(frail).Boot(t.Context())
+	at, err := b.Store.(faultyStore).Boot(t.Context())
 	b.must(err)
 	for object, archive := range map[id.Object][]byte{
 		"most": high(0, at.Number+maxBootAhead), "now": high(0, at.Number), "nearly": high(100, at.Number+maxBootAhead),
@@ -372,8 +378,9 @@ func TestImportAtTheLimits(t *testing.T) {
 			b.restart()
 		}
 		versions, err := b.Store.Versions(t.Context(), storage.VersionsQuery{Object: object, Limit: 10})
-		if err != nil || len(versions) != 4 || versions[0].Number != versions[3].Number+3 || versions[0].Number < maxNumber-97 || versions[0].Number >= 1<<53 {
-			t.Errorf("%s has the versions %+v, %v", object, versions, err)
+		if err != nil || len(versions) != 4 || versions[0].Number != versions[3].Number+3 ||
+			versions[0].Number < maxNumber-97 || versions[0].Number >= 1<<53 {
+			t.Errorf("versions of %s = %+v, %v", object, versions, err)
 		}
 		whole := b.export(object)
 		if object == "nearly" {
@@ -384,35 +391,33 @@ func TestImportAtTheLimits(t *testing.T) {
 		}
 		b.must(b.Delete(t.Context(), object, ""))
 	}
-	now, err := b.Store.(frail).Boot(t.Context())
+	now, err := b.Store.(faultyStore).Boot(t.Context())
 	if err != nil || now.Number < at.Number+maxBootAhead || now.Number > at.Number+maxBootAhead+20 {
-		t.Errorf("the station is at boot %d, %v", now.Number, err)
+		t.Errorf("boot number = %d, %v; want it to continue from the archive's", now.Number, err)
 	}
 }
 
-// TestKilledAfterTheImport: what storage has of an import is in service after the
-// next start, with its file.
+// TestKilledAfterTheImport checks that an import that reached storage before a crash is in service after the restart, with a script file.
 func TestKilledAfterTheImport(t *testing.T) {
-	b := newBench(t, "a.lua", counting)
-	b.rest()
+	b := newFixture(t, "a.lua", counting)
+	b.settle()
 	b.post("a")
 	whole := b.export("a")
-	if _, err := b.Store.(frail).Import(t.Context(), "b", bytes.NewReader(whole)); err != nil {
+	if _, err := b.Store.(faultyStore).Import(t.Context(), "b", bytes.NewReader(whole)); err != nil {
 		t.Fatal(err)
 	}
 	b.restart()
 	b.expect("b", "1")
 	if got := b.file("b.lua"); got != counting {
-		t.Errorf("its file holds %q", got)
+		t.Errorf("unexpected file content %q", got)
 	}
 	b.wantVersions("b", counting)
 }
 
-// TestImportReserves: while an object is imported nobody else makes or deletes it, and
-// a second import is told.
+// TestImportReserves checks that an object cannot be saved, deleted or imported again while it is being imported.
 func TestImportReserves(t *testing.T) {
-	b := newBench(t, "a.lua", counting)
-	b.rest()
+	b := newFixture(t, "a.lua", counting)
+	b.settle()
 	whole := b.export("a")
 	r, w := io.Pipe()
 	done := make(chan error, 1)
@@ -424,13 +429,13 @@ func TestImportReserves(t *testing.T) {
 	b.must(err)
 	_, again := b.importAs("b", whole)
 	for what, err := range map[string]error{
-		"a second import": again, "a source": b.put("b", counting), "a deletion": b.Delete(t.Context(), "b", ""),
+		"a second import": again, "a save": b.put("b", counting), "a deletion": b.Delete(t.Context(), "b", ""),
 	} {
 		if errs.From(err).CodeOf() != "import_in_progress" {
-			t.Errorf("%s meanwhile gives %v", what, err)
+			t.Errorf("%s during the import: got %v, want import_in_progress", what, err)
 		}
 	}
-	b.must(b.put("c", counting)) // others are not held up
+	b.must(b.put("c", counting)) // other objects are not blocked
 	_, err = w.Write(whole[1000:])
 	b.must(errors.Join(err, w.Close(), <-done))
 	b.must(b.put("b", counting+"\n-- two"))

@@ -16,9 +16,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Each way of saving makes one version, which serves.
+// TestSavesAreLive checks that each way of saving a file creates exactly one version and puts that version into service.
 func TestSavesAreLive(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"), "other.lua", returns("other"))
+	b := newFixture(t, "a.lua", returns("one"), "other.lua", returns("other"))
 	b.expect("a", "one")
 	b.save("a.lua", returns("two"))
 	t.Logf("a save by rename was live after %v", b.expect("a", "two"))
@@ -26,7 +26,7 @@ func TestSavesAreLive(t *testing.T) {
 	t.Logf("a save in place was live after %v", b.expect("a", "three"))
 	f, err := os.OpenFile(b.path("a.lua"), os.O_WRONLY|os.O_TRUNC, 0)
 	b.must(err)
-	for _, part := range strings.SplitAfter(returns("four"), " ") { // each of which is longer than what compiles
+	for _, part := range strings.SplitAfter(returns("four"), " ") { // write in pieces; the partial file does not compile
 		_, err := f.WriteString(part)
 		b.must(err)
 		time.Sleep(scriptdir.Quiet / 4)
@@ -34,23 +34,22 @@ func TestSavesAreLive(t *testing.T) {
 	b.must(f.Close())
 	b.expect("a", "four")
 	b.must(os.Chtimes(b.path("a.lua"), time.Now(), time.Now()))
-	b.rest()
+	b.settle()
 	b.wantVersions("a", returns("one"), returns("two"), returns("three"), returns("four"))
 	b.save("sub/new.lua", returns("new"))
 	b.expect("sub_new", "new")
 	b.wantVersions("other", returns("other"))
 	if info := b.info("a"); info.Working != 4 {
-		t.Errorf("the file is known to hold version %d", info.Working)
+		t.Errorf("working version = %d, want 4", info.Working)
 	}
 	b.restart()
 	b.expect("a", "four")
 	b.wantVersions("a", returns("one"), returns("two"), returns("three"), returns("four"))
 }
 
-// Of quick saves the last is served, and none that was served is minted twice
-// or comes after a newer one.
+// TestQuickSaves checks that after rapid saves the last save is served, and that versions are neither duplicated nor reordered.
 func TestQuickSaves(t *testing.T) {
-	b := newBench(t, "a.lua", returns("begin"))
+	b := newFixture(t, "a.lua", returns("begin"))
 	began := time.Now()
 	for i := range 200 {
 		if i%3 == 0 {
@@ -62,8 +61,8 @@ func TestQuickSaves(t *testing.T) {
 			b.expect("a", fmt.Sprint(i))
 		}
 	}
-	took := time.Since(began) // a file may have been left alone once in each Quiet of it
-	b.rest()
+	took := time.Since(began) // the file can settle at most once per Quiet interval
+	b.settle()
 	last := -1
 	all := b.versions("a")
 	for _, text := range all[1:] {
@@ -74,50 +73,50 @@ func TestQuickSaves(t *testing.T) {
 		last = n
 	}
 	if limit := 6 + int(took/scriptdir.Quiet); last != 199 || len(all) > limit {
-		t.Errorf("%d versions in %v, the last of save %d; want %d at most", len(all), took, last, limit)
+		t.Errorf("got %d versions in %v, ending with save %d; want at most %d, ending with save 199", len(all), took, last, limit)
 	}
 }
 
-// A text that does not load changes nothing that is served, and says why.
+// TestBrokenSave checks that a script that does not load is reported and does not affect the running version.
 func TestBrokenSave(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"))
+	b := newFixture(t, "a.lua", returns("one"))
 	b.save("a.lua", broken)
-	b.until("the text is refused", func() bool { return b.storedError("a").Kind == Refused })
+	b.until("the script is refused", func() bool { return b.storedError("a").Kind == Refused })
 	got := b.storedError("a")
 	if got.Line != 2 || got.File != "a.lua" || got.Message == "" || got.Serving != 1 || got.Hash != storage.Hash([]byte(broken)) {
-		t.Errorf("the trouble is %+v", got)
+		t.Errorf("unexpected source error %+v", got)
 	}
-	b.until("the object's log says so", func() bool { return strings.Contains(b.entries("a"), `ERROR a.lua:2: `) })
+	b.until("the error is in the object's log", func() bool { return strings.Contains(b.entries("a"), `ERROR a.lua:2: `) })
 	b.must(os.Chtimes(b.path("a.lua"), time.Now(), time.Now()))
-	b.rest()
+	b.settle()
 	if n := strings.Count(b.entries("a"), "ERROR"); n != 1 {
-		t.Errorf("the object's log says it %d times", n)
+		t.Errorf("the error was logged %d times, want once", n)
 	}
 	b.expect("a", "one")
 	b.restart()
 	b.expect("a", "one")
 	if got := b.storedError("a"); got.Kind != Refused {
-		t.Errorf("after a restart the trouble is %+v", got)
+		t.Errorf("unexpected source error after a restart: %+v", got)
 	}
 	b.save("a.lua", "error('top')")
-	b.until("what raises when it loads is refused", func() bool { return strings.Contains(b.storedError("a").Message, "top") })
+	b.until("the load error is reported", func() bool { return strings.Contains(b.storedError("a").Message, "top") })
 	b.save("a.lua", returns("two"))
 	b.expect("a", "two")
-	b.until("the trouble is over", func() bool { return b.storedError("a").Kind == "" })
+	b.until("the source error is cleared", func() bool { return b.storedError("a").Kind == "" })
 	b.wantVersions("a", returns("one"), returns("two"))
 
 	b.save("new.lua", broken)
 	b.expect("new", "source_invalid")
-	b.save("new.lua", returns("mended"))
-	b.expect("new", "mended")
-	b.wantVersions("new", returns("mended"))
+	b.save("new.lua", returns("fixed"))
+	b.expect("new", "fixed")
+	b.wantVersions("new", returns("fixed"))
 }
 
-// An empty file is an editor between two steps, while the station runs and when it starts.
+// TestEmptyFile checks that an empty file is treated as a save in progress, both at runtime and at startup.
 func TestEmptyFile(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"))
+	b := newFixture(t, "a.lua", returns("one"))
 	b.write("a.lua", "")
-	b.rest()
+	b.settle()
 	b.expect("a", "one")
 	b.restart()
 	b.expect("a", "one")
@@ -127,10 +126,11 @@ func TestEmptyFile(t *testing.T) {
 	b.wantVersions("a", returns("one"), returns("two"))
 }
 
-// Without its file an object is out of service, with all its data; with it, it goes
-// on where it was.
+// TestRemovalAndReturn checks that an object whose file is removed goes out of service but keeps its data, and resumes when
+// the file is restored.
 func TestRemovalAndReturn(t *testing.T) {
-	b := newBench(t, "a.lua", "function GET() return tostring(state.get('n')) end\nfunction PUT() state.incr('n') end", "b.lua", returns("b"))
+	b := newFixture(t, "a.lua", "function GET() return tostring(state.get('n')) end\nfunction PUT() state.incr('n') end",
+		"b.lua", returns("b"))
 	_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: "PUT", RequestID: "r"})
 	b.must(err)
 	b.expect("a", "1")
@@ -138,7 +138,7 @@ func TestRemovalAndReturn(t *testing.T) {
 	b.must(os.Remove(b.path("a.lua")))
 	b.expect("a", "not_found")
 	if page, _ := b.Page(storage.ObjectsQuery{Prefix: "a"}); len(page) > 0 {
-		t.Errorf("it is listed: %v", page)
+		t.Errorf("the removed object is still listed: %v", page)
 	}
 	b.save("a.lua", one)
 	b.expect("a", "1")
@@ -148,7 +148,7 @@ func TestRemovalAndReturn(t *testing.T) {
 	b.expect("a", "not_found")
 	b.expect("b", "b")
 	if _, err := os.Stat(b.path("a.lua")); err == nil {
-		t.Error("the start has written the file that was removed")
+		t.Error("the removed file was restored at startup")
 	}
 	two := one + "\n"
 	b.save("a.lua", two)
@@ -162,26 +162,25 @@ func TestRemovalAndReturn(t *testing.T) {
 	b.wantVersions("a", one, two)
 }
 
-// A save over HTTP replaces the file, and is one version. What stands in the file is
-// based on the version that it was known to hold.
+// TestSaveOverHTTP checks that a save over HTTP replaces the file and creates one version, which is the base for later file edits.
 func TestSaveOverHTTP(t *testing.T) {
-	b := newBench(t, "sub/a.lua", returns("one"))
+	b := newFixture(t, "sub/a.lua", returns("one"))
 	b.must(os.Chmod(b.path("sub/a.lua"), 0o600))
-	b.rest()
+	b.settle()
 	b.must(b.put("sub_a", returns("two")))
 	b.must(b.put("sub_a", returns("three")))
 	if got := b.file("sub/a.lua"); got != returns("three") {
-		t.Errorf("the file holds %q", got)
+		t.Errorf("unexpected file content %q", got)
 	}
 	if info, err := os.Stat(b.path("sub/a.lua")); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("its mode is %v, %v", info.Mode(), err)
+		t.Errorf("file mode = %v, %v; want 0600", info.Mode(), err)
 	}
 	b.must(b.put("made", returns("made")))
 	b.expect("made", "made")
 	if got := b.file("made.lua"); got != returns("made") {
-		t.Errorf("the new file holds %q", got)
+		t.Errorf("unexpected content of the new file: %q", got)
 	}
-	b.rest()
+	b.settle()
 	b.wantVersions("sub_a", returns("one"), returns("two"), returns("three"))
 	b.wantVersions("made", returns("made"))
 	b.save("sub/a.lua", returns("four"))
@@ -192,43 +191,43 @@ func TestSaveOverHTTP(t *testing.T) {
 	b.wantVersions("sub_a", returns("one"), returns("two"), returns("three"), returns("four"))
 }
 
-// An edit that is based on an older version than the newest reverts nothing: it is
-// left alone and shown, and goes away with its file or with the newest text.
+// TestConflict checks that an edit of an outdated version reverts nothing. The file is kept and reported until it is removed or matches
+// the newest version.
 func TestConflict(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"))
+	b := newFixture(t, "a.lua", returns("one"))
 	inConflict := func() {
 		t.Helper()
-		b.until("the conflict shows", func() bool { return b.storedError("a").Kind == Conflict })
+		b.until("the conflict is reported", func() bool { return b.storedError("a").Kind == Conflict })
 	}
-	b.write("a.lua", returns("edit")) // not told yet
+	b.write("a.lua", returns("edit")) // the watcher has not reported this edit yet
 	b.must(b.put("a", returns("two")))
 	inConflict()
 	b.expect("a", "two")
 	if got := b.file("a.lua"); got != returns("edit") {
-		t.Errorf("the file holds %q", got)
+		t.Errorf("unexpected file content %q", got)
 	}
-	b.until("the object's log tells of it", func() bool { return strings.Contains(b.entries("a"), "source_conflict") })
+	b.until("the conflict is in the object's log", func() bool { return strings.Contains(b.entries("a"), "source_conflict") })
 	b.must(b.put("a", returns("three")))
 	b.save("a.lua", returns("edited more"))
-	b.rest()
+	b.settle()
 	inConflict()
 	b.restart()
 	inConflict()
 	b.expect("a", "three")
 	b.wantVersions("a", returns("one"), returns("two"), returns("three"))
 
-	b.must(os.Remove(b.path("a.lua"))) // gives the edit up
-	b.until("the file is written anew", func() bool {
+	b.must(os.Remove(b.path("a.lua"))) // discards the edit
+	b.until("the file is restored", func() bool {
 		text, err := os.ReadFile(b.path("a.lua"))
 		return err == nil && string(text) == returns("three")
 	})
-	b.until("the conflict is over", func() bool { return b.storedError("a").Kind == "" })
+	b.until("the conflict is resolved", func() bool { return b.storedError("a").Kind == "" })
 	b.expect("a", "three")
 	b.write("a.lua", returns("edit"))
 	b.must(b.put("a", returns("four")))
 	inConflict()
 	b.save("a.lua", returns("four"))
-	b.until("the conflict is over", func() bool { return b.storedError("a").Kind == "" })
+	b.until("the conflict is resolved", func() bool { return b.storedError("a").Kind == "" })
 	b.save("a.lua", returns("five"))
 	b.expect("a", "five")
 	b.wantVersions("a", returns("one"), returns("two"), returns("three"), returns("four"), returns("five"))
@@ -236,45 +235,45 @@ func TestConflict(t *testing.T) {
 	b.write("a.lua", returns("six"))
 	b.must(b.put("a", returns("other")))
 	inConflict()
-	if advice := `run "station save a ` + filepath.Join(b.dir, "a.lua") + `" where the station was started`; !strings.Contains(b.storedError("a").Message, advice) {
+	advice := `run "station save a ` + filepath.Join(b.dir, "a.lua") + `" from the station's working directory`
+	if !strings.Contains(b.storedError("a").Message, advice) {
 		t.Errorf("the message does not say what to do: %s", b.storedError("a").Message)
 	}
-	b.must(b.put("a", b.file("a.lua"))) // which is what that does
-	b.until("the conflict is over", func() bool { return b.storedError("a").Kind == "" })
+	b.must(b.put("a", b.file("a.lua"))) // equivalent to the suggested command
+	b.until("the conflict is resolved", func() bool { return b.storedError("a").Kind == "" })
 	b.expect("a", "six")
 	b.save("a.lua", returns("seven"))
 	b.expect("a", "seven")
 }
 
-// A text that never loaded gives way to what is saved over HTTP, whatever version that
-// is, and is not lost: the object's log keeps it. What is edited then is live.
-func TestBrokenTextGivesWay(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"))
+// TestBrokenFileIsReplaced checks that a save over HTTP replaces a file that never loaded, and that the object's log keeps the file's
+// content. Later edits go live as usual.
+func TestBrokenFileIsReplaced(t *testing.T) {
+	b := newFixture(t, "a.lua", returns("one"))
 	b.save("a.lua", returns("two"))
 	b.expect("a", "two")
-	for i, version := range []uint64{1, 3, 2} { // an older version, the newest, and one that is saved before the file was looked at
+	for i, version := range []uint64{1, 3, 2} { // an older version, the newest version, then a rollback that precedes the watcher
 		b.save("a.lua", broken)
 		if i < 2 {
-			b.until("the text is refused", func() bool { return b.storedError("a").Kind == Refused })
+			b.until("the script is refused", func() bool { return b.storedError("a").Kind == Refused })
 		}
 		_, err := b.rollback("a", version)
 		b.must(err)
 		want := b.versions("a")[version-1]
-		b.until("the file holds what was rolled back to", func() bool { return b.file("a.lua") == want && b.storedError("a").Kind == "" })
+		b.until("the file has the restored version", func() bool { return b.file("a.lua") == want && b.storedError("a").Kind == "" })
 	}
 	if n := strings.Count(b.entries("a"), `"code":"source_replaced"`); n != 3 || !strings.Contains(b.entries("a"), `function GET( end`) {
-		t.Errorf("the log keeps %d texts:\n%s", n, b.entries("a"))
+		t.Errorf("the log has %d replaced sources, want 3:\n%s", n, b.entries("a"))
 	}
 	b.save("a.lua", returns("edit"))
 	b.expect("a", "edit")
 	b.wantVersions("a", returns("one"), returns("two"), returns("one"), returns("two"), returns("edit"))
 }
 
-// Saves over HTTP and of the file at the same time: every version is a text that was
-// saved, none comes twice, the numbers have no gap, and the file holds the newest
-// version or is in conflict.
+// TestRacingSaves saves over HTTP and edits the file concurrently. Every version must contain a source that was saved, no
+// source may appear twice, the version numbers must be consecutive, and the file must match the newest version or be in conflict.
 func TestRacingSaves(t *testing.T) {
-	b := newBench(t, "a.lua", returns("begin"))
+	b := newFixture(t, "a.lua", returns("begin"))
 	var both sync.WaitGroup
 	const rounds = 60
 	both.Go(func() {
@@ -292,40 +291,42 @@ func TestRacingSaves(t *testing.T) {
 		}
 	})
 	both.Wait()
-	b.rest()
+	b.settle()
 	all := b.versions("a")
 	seen := map[string]int{}
 	puts := 0
 	for i, text := range all {
 		if first, twice := seen[text]; twice {
-			t.Errorf("version %d is version %d again: %s", i+1, first, text)
+			t.Errorf("version %d duplicates version %d: %s", i+1, first, text)
 		}
 		seen[text] = i + 1
 		if strings.Contains(text, "put ") {
-			if puts++; !strings.Contains(text, fmt.Sprintf("\"put %d\"", puts-1)) {
+			puts++
+			if !strings.Contains(text, fmt.Sprintf("\"put %d\"", puts-1)) {
 				t.Errorf("put %d was followed by %s", puts-2, text)
 			}
 		}
 	}
 	if puts != rounds {
-		t.Errorf("%d of %d puts are versions", puts, rounds)
+		t.Errorf("%d of %d puts became versions", puts, rounds)
 	}
 	newest := all[len(all)-1]
-	b.until("file and newest version are the same, or in conflict", func() bool {
-		return b.file("a.lua") == newest && b.storedError("a").Kind == "" || b.file("a.lua") != newest && b.storedError("a").Kind == Conflict
+	b.until("the file matches the newest version or is in conflict", func() bool {
+		return b.file("a.lua") == newest && b.storedError("a").Kind == "" ||
+			b.file("a.lua") != newest && b.storedError("a").Kind == Conflict
 	})
 	t.Logf("%d versions; %v", len(all), b.storedError("a"))
 }
 
-// A station that could not write a version into its file does so when it starts again.
+// TestUnwrittenFile checks that a version that could not be written to its file is written at the next startup.
 func TestUnwrittenFile(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"))
+	b := newFixture(t, "a.lua", returns("one"))
 	b.must(b.putUnwritten("a", returns("two")))
 	b.must(b.putUnwritten("made", returns("made")))
 	b.restart()
 	for path, want := range map[string]string{"a.lua": returns("two"), "made.lua": returns("made")} {
 		if got := b.file(path); got != want {
-			t.Errorf("%s holds %q", path, got)
+			t.Errorf("unexpected content of %s: %q", path, got)
 		}
 	}
 	b.expect("a", "two")
@@ -334,23 +335,23 @@ func TestUnwrittenFile(t *testing.T) {
 	b.wantVersions("a", returns("one"), returns("two"))
 	b.wantVersions("made", returns("made"))
 
-	// Somebody else has written it meanwhile.
+	// Another program has written the file in the meantime.
 	b.must(b.putUnwritten("a", returns("three")))
 	b.end()
 	b.write("a.lua", returns("three"))
 	b.start()
 	b.expect("a", "three")
 	if info := b.info("a"); info.Working != 3 {
-		t.Errorf("the file is known to hold version %d", info.Working)
+		t.Errorf("working version = %d, want 3", info.Working)
 	}
 	b.save("a.lua", returns("four"))
 	b.expect("a", "four")
 	b.wantVersions("a", returns("one"), returns("two"), returns("three"), returns("four"))
 }
 
-// An edit that storage cannot take waits for it.
+// TestPending checks that an edit stays pending until the edit can be stored.
 func TestPending(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"))
+	b := newFixture(t, "a.lua", returns("one"))
 	b.down.Store(true)
 	b.save("a.lua", returns("two"))
 	b.until("the edit is pending", func() bool { return b.storedError("a").Kind == Pending })
@@ -361,42 +362,43 @@ func TestPending(t *testing.T) {
 	b.wantVersions("a", returns("one"), returns("two"))
 }
 
-// Of two scripts with one id the second is left out while the first is there.
+// TestTwoFilesOneID checks that the second of two scripts with the same ID is skipped while the first exists.
 func TestTwoFilesOneID(t *testing.T) {
-	b := newBench(t, "a_b.lua", returns("first"))
+	b := newFixture(t, "a_b.lua", returns("first"))
 	b.save("a/b.lua", returns("second"))
-	b.until("both are named", func() bool {
-		return strings.Contains(b.log.String(), "a_b.lua and a/b.lua would both be the object")
+	b.until("the duplicate is logged", func() bool {
+		return strings.Contains(b.log.String(), "a_b.lua and a/b.lua both map to the object")
 	})
 	b.expect("a_b", "first")
 	b.must(os.Remove(b.path("a_b.lua")))
 	b.expect("a_b", "second")
-	b.must(os.Rename(b.path("a/b.lua"), b.path("a_b.lua"))) // it moves
-	b.rest()
+	b.must(os.Rename(b.path("a/b.lua"), b.path("a_b.lua"))) // move the file
+	b.settle()
 	b.expect("a_b", "second")
 	b.wantVersions("a_b", returns("first"), returns("second"))
 }
 
-// A call that has begun ends on the version that it began with.
+// TestCallsEndOnTheirVersion checks that a call in progress finishes on the version that it started with.
 func TestCallsEndOnTheirVersion(t *testing.T) {
-	b := newBench(t, "a.lua", "function GET() local began = time.now() while time.now() - began < 1 do end return 'one' end")
-	answers := make(chan string, 1)
-	go func() { answers <- b.answer("a") }()
+	b := newFixture(t, "a.lua", "function GET() local began = time.now() while time.now() - began < 1 do end return 'one' end")
+	responses := make(chan string, 1)
+	go func() { responses <- b.get("a") }()
 	b.save("a.lua", returns("two"))
 	b.expect("a", "two")
-	if got := <-answers; got != "one" {
-		t.Errorf("the call that had begun answered %q", got)
+	if got := <-responses; got != "one" {
+		t.Errorf("the call in progress returned %q, want one", got)
 	}
 }
 
-// A saved module is live in all objects that use it, and in none that does not load
-// with it.
+// TestModulesAreLive checks that a saved module goes live in all objects that use it, except objects that fail to load with the new
+// module version.
 func TestModulesAreLive(t *testing.T) {
 	uses := func(more string) string {
 		return "local m = require 'm'\n" + more + "\nfunction GET() return m.text end"
 	}
 	module := func(text string) string { return fmt.Sprintf("return { text = %q, old = true }", text) }
-	b := newBench(t, "lib/m.lua", module("one"), "a.lua", uses(""), "choosy.lua", uses("assert(m.old, 'too new')"), "plain.lua", returns("plain"))
+	b := newFixture(t, "lib/m.lua", module("one"), "a.lua", uses(""),
+		"choosy.lua", uses("assert(m.old, 'too new')"), "plain.lua", returns("plain"))
 	b.expect("a", "one")
 	b.save("lib/m.lua", module("two"))
 	t.Logf("a module was live after %v", b.expect("a", "two"))
@@ -404,7 +406,7 @@ func TestModulesAreLive(t *testing.T) {
 
 	b.save("lib/m.lua", "return { text = 'three' }")
 	b.expect("a", "three")
-	b.until("the other says why", func() bool { return strings.Contains(b.storedError("choosy").Message, "too new") })
+	b.until("choosy reports its error", func() bool { return strings.Contains(b.storedError("choosy").Message, "too new") })
 	b.expect("choosy", "two")
 
 	b.save("lib/m.lua", "return {")
@@ -414,27 +416,29 @@ func TestModulesAreLive(t *testing.T) {
 	b.save("lib/m.lua", module("four"))
 	b.expect("a", "four")
 	b.expect("choosy", "four")
-	b.until("the trouble is over", func() bool { return b.storedError("choosy").Kind == "" && b.storedError("lib_m").Kind == "" })
+	b.until("the source error is cleared", func() bool { return b.storedError("choosy").Kind == "" && b.storedError("lib_m").Kind == "" })
 	b.must(os.Remove(b.path("lib/m.lua")))
-	b.until("what uses a module that is gone says so", func() bool { return strings.Contains(b.storedError("a").Message, "there is no module") })
+	b.until("the missing module is reported", func() bool { return strings.Contains(b.storedError("a").Message, "there is no module") })
 	b.expect("a", "four")
 	b.save("lib/m.lua", module("five"))
 	b.expect("a", "five")
-	b.until("and then no more", func() bool { return b.storedError("a").Kind == "" && b.storedError("choosy").Kind == "" })
+	b.until("the source errors are cleared", func() bool { return b.storedError("a").Kind == "" && b.storedError("choosy").Kind == "" })
 	b.must(os.Remove(b.path("lib/m.lua")))
-	b.until("it is gone again", func() bool { return strings.Contains(b.storedError("a").Message, "there is no module") })
+	b.until("the module is missing again", func() bool { return strings.Contains(b.storedError("a").Message, "there is no module") })
 	b.save("lib/m.lua", module("five"))
-	b.until("the same text ends the trouble too", func() bool { return b.storedError("a").Kind == "" && b.storedError("choosy").Kind == "" })
+	b.until("the unchanged module clears the source errors", func() bool {
+		return b.storedError("a").Kind == "" && b.storedError("choosy").Kind == ""
+	})
 
 	b.save("early.lua", "local late = require 'late'\nfunction GET() return late end")
 	b.expect("early", "source_invalid")
 	b.save("lib/late.lua", "return 'there'")
 	b.expect("early", "there")
-	b.rest()
+	b.settle()
 	b.wantVersions("early", "local late = require 'late'\nfunction GET() return late end")
 	b.wantVersions("plain", returns("plain"))
 	if n := len(b.versions("a")); n != 5 {
-		t.Errorf("a has %d versions, want 5: one of each text of the module that it loads with", n)
+		t.Errorf("a has %d versions, want 5: one for each module version that it loads with", n)
 	}
 	if n := len(b.versions("choosy")); n != 4 {
 		t.Errorf("choosy has %d versions, want 4", n)
@@ -442,32 +446,32 @@ func TestModulesAreLive(t *testing.T) {
 	b.restart()
 	b.expect("a", "five")
 	if n := len(b.versions("a")); n != 5 {
-		t.Errorf("a restart made %d versions of a", n-5)
+		t.Errorf("a restart created %d versions of a", n-5)
 	}
 	if info := b.info("a"); info.Working != info.Head {
-		t.Errorf("the file of a is known to hold version %d of %d", info.Working, info.Head)
+		t.Errorf("working version of a = %d, want %d", info.Working, info.Head)
 	}
 }
 
-// A file that cannot be replaced keeps no version from serving, and that shows; a file
-// that cannot be read changes nothing.
+// TestFileInTheWay checks that a file that cannot be replaced is reported but does not block the new version, and that an unreadable
+// file changes nothing.
 func TestFileInTheWay(t *testing.T) {
-	b := newBench(t, "real/a.lua", returns("one"), "b.lua", returns("b"))
+	b := newFixture(t, "real/a.lua", returns("one"), "b.lua", returns("b"))
 	b.must(os.Symlink("real/a.lua", b.path("link.lua")))
 	b.restart()
 	b.expect("link", "one")
 	b.must(b.put("link", returns("two")))
 	b.expect("link", "two")
 	if got := b.storedError("link"); got.Kind != Behind || !strings.Contains(got.Message, "link") {
-		t.Errorf("the trouble is %+v", got)
+		t.Errorf("unexpected source error %+v", got)
 	}
 	if got := b.file("real/a.lua"); got != returns("one") {
-		t.Errorf("where the link leads there is %q", got)
+		t.Errorf("link target = %q, want it unchanged", got)
 	}
 	b.restart()
 	b.expect("link", "two")
 	b.must(os.Remove(b.path("link.lua")))
-	b.until("a file takes the place of the link", func() bool {
+	b.until("a file replaces the link", func() bool {
 		info, err := os.Lstat(b.path("link.lua"))
 		return err == nil && info.Mode().IsRegular() && b.storedError("link").Kind == ""
 	})
@@ -475,17 +479,17 @@ func TestFileInTheWay(t *testing.T) {
 	b.wantVersions("real_a", returns("one"))
 
 	b.must(os.Remove(b.path("b.lua")))
-	b.must(os.Mkdir(b.path("b.lua"), 0o755)) // with no moment without it to be told
+	b.must(os.Mkdir(b.path("b.lua"), 0o755)) // immediately, so that the watcher never reports the file as missing
 	b.must(os.WriteFile(b.path("b.lua/x.lua"), []byte(returns("x")), 0o644))
 	b.expect("b.lua_x", "x")
-	b.until("what stands there is no script", func() bool { return strings.Contains(b.storedError("b").Message, "regular") })
+	b.until("the folder is reported", func() bool { return strings.Contains(b.storedError("b").Message, "regular") })
 	b.expect("b", "b")
 }
 
-// What was imported from the prototype and is no Lua gets no file; what is stored and
-// loads does.
+// TestImported checks that a script file is written for a stored source that loads, but not for a non-Lua source that was imported
+// from the prototype.
 func TestImported(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	ctx := t.Context()
 	for object, text := range map[id.Object]string{"python": "def GET(): pass", "lua": returns("lua")} {
 		b.must(b.Kernel.Publish(ctx, kernel.Publication{Object: object, Version: storage.Version{
@@ -497,7 +501,7 @@ func TestImported(t *testing.T) {
 		b.expect("lua", "lua")
 		b.expect("python", "not_found")
 		if _, err := os.Stat(b.path("python.lua")); err == nil {
-			t.Fatal("Python became a script")
+			t.Fatal("a Python source was written as a script")
 		}
 	}
 	b.save("python.lua", returns("now Lua"))

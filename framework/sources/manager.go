@@ -1,6 +1,6 @@
-// Package sources puts scripts into service as objects. It keeps their files, their versions in storage and, in a cluster, the
-// registry consistent. It also provides what depends on an object's script: metadata, access checks, tests and dry runs.
-// DESIGN.md maps the files.
+// Package sources puts scripts into service as objects. It keeps the script files, the stored versions and, in a cluster, the
+// registry consistent with each other. It also provides the features that depend on an object's script: metadata, access
+// checks, tests and dry runs. DESIGN.md describes what each file contains.
 package sources
 
 import (
@@ -60,14 +60,14 @@ type Store interface {
 // Manager tracks the objects in service and the modules. It is safe for concurrent use.
 type Manager struct {
 	Options
-	heads    map[id.Object]storage.ObjectInfo // storage info of all objects; set only during startup
-	patient  time.Time                        // until this time, startup retries storage failures in place
-	watching bool                             // startup has finished
-	began    time.Time                        // when startup finished
-	joined   bool                             // the station started in a cluster with no objects of its own
+	heads         map[id.Object]storage.ObjectInfo // storage info for all objects; set only during startup
+	retryDeadline time.Time                        // until this time, startup waits and retries after a storage failure
+	watching      bool                             // startup has finished
+	began         time.Time                        // when startup finished
+	joined        bool                             // the station started in a cluster without any local objects
 
-	linking sync.RWMutex // held for writing while a module changes; taken before locks
-	locks   locks        // held while the source of an object changes
+	linking sync.RWMutex // held for writing while a module changes; acquired before the locks field
+	locks   locks        // held while an object's source changes
 	modules modules      // guarded by linking
 	sites   sites
 
@@ -76,7 +76,7 @@ type Manager struct {
 	mu           sync.RWMutex
 	all          btree.Map[id.Object, Served] // objects and modules
 	sourceErrors map[id.Object]SourceError
-	unsure       map[id.Object]string // hashes of sources written to files whose commit outcome is unknown
+	unsure       map[id.Object]string // hashes of sources that were written to disk but might not have been committed
 	importing    map[id.Object]bool   // objects reserved by an import
 }
 
@@ -103,7 +103,7 @@ func New(o Options) *Manager {
 type Served struct {
 	model.Source
 	Script  *Script // nil for a module
-	Shares  bool    // the script may set object.cors
+	Shares  bool    // the script might set object.cors
 	uses    []storage.Use
 	hasFile bool // the file has been seen since the station started
 }
@@ -141,14 +141,15 @@ func (o *Manager) list(at location, version uint64, hash string, uses []storage.
 	defer o.mu.Unlock()
 	was, _ := o.all.Get(at.object)
 	s.hasFile = was.hasFile
-	if o.all.Set(at.object, s); was.OutOfService() != nil && s.OutOfService() == nil {
-		o.Log.Info("object is in service again", "object", at.object, "path", at.path, "version", version)
+	o.all.Set(at.object, s)
+	if was.OutOfService() != nil && s.OutOfService() == nil {
+		o.Log.Info("object is back in service", "object", at.object, "path", at.path, "version", version)
 	}
 	o.Changes.Touch(at.object)
 }
 
-// mentions reports whether a word occurs in a script or in one of its modules. If it does not, the script cannot
-// declare that field and need not be loaded to check.
+// mentions reports whether a word occurs in a script or in one of the script's modules. If the word does not occur, the
+// script cannot declare a field with that name, so there is no need to load the script.
 func (o *Manager) mentions(s Served, word string) bool {
 	return bytes.Contains(s.Text, []byte(word)) || slices.ContainsFunc(s.uses, func(u storage.Use) bool {
 		module, err := o.Lookup(u.Module)
@@ -175,7 +176,7 @@ func (o *Manager) drop(object id.Object) {
 	o.Changes.Touch(object)
 }
 
-// Lookup returns an object in service, or a module. It returns errs.NotFound if there is none, and errs.Invalid for a
+// Lookup returns an object in service, or a module. It returns errs.NotFound if neither exists, and errs.Invalid for a
 // malformed ID.
 func (o *Manager) Lookup(object id.Object) (Served, error) {
 	o.mu.RLock()
@@ -253,7 +254,7 @@ func (o *Manager) Page(q storage.ObjectsQuery) (page []model.Source, more bool) 
 	return page, more
 }
 
-// lock serializes changes to the source of an object. Locking a module locks all sources, because a module change may
+// lock serializes changes to an object's source. Locking a module locks all sources, because a module change may
 // create a new version of any object.
 func (o *Manager) lock(at location) (unlock func()) {
 	if at.module != "" {
@@ -278,13 +279,13 @@ func (l *locks) of(object id.Object) *sync.Mutex {
 	return &l[maphash.String(seed, string(object))%uint64(len(l))]
 }
 
-// CheckInService returns the error of Find.
+// CheckInService returns the error that Find would return.
 func (o *Manager) CheckInService(object id.Object) error {
 	_, err := o.Find(object)
 	return err
 }
 
-// Current returns the source of an object or module. Errors are those of Lookup.
+// Current returns the source of an object or module. It returns the same errors as Lookup.
 func (o *Manager) Current(object id.Object) (s model.Source, isModule bool, err error) {
 	served, err := o.Lookup(object)
 	return served.Source, served.Script == nil, err

@@ -24,8 +24,8 @@ type Metadata struct {
 	Routes   []string // patterns of the other routes of the object's site, in script order
 
 	Versions    uint64   // number of versions
-	Entries     uint64   // number of log entries, at most MaxCounted
-	MoreEntries bool     // the log has more than Entries entries
+	Entries     uint64   // number of log entries, capped at MaxCounted
+	MoreEntries bool     // the log has more entries than were counted
 	Keys        []string // state keys in byte order, at most MaxCounted
 	MoreKeys    bool     // the state has more keys than Keys lists
 
@@ -33,8 +33,8 @@ type Metadata struct {
 }
 
 const (
-	// MaxCounted limits the log entries that Metadata counts and the keys that it lists, so that its cost does not grow
-	// with the object.
+	// MaxCounted limits how many log entries Metadata counts and how many keys it lists, so that the cost of Metadata does
+	// not grow with the object's size.
 	MaxCounted = 1000
 	// MaxDeclared is the size limit of a script's declarations, in bytes. Fields that do not fit, or cannot be encoded
 	// as JSON, are omitted.
@@ -47,7 +47,7 @@ type SourceError struct {
 	Time    time.Time // when the error first occurred, with microsecond precision
 	Hash    string    // hash of the file's content; empty if unknown
 	File    string    // the script or module with the error, relative to the scripts folder
-	Line    int       // 0 if none
+	Line    int       // 0 if the error has no line number
 	Message string
 	Serving uint64 // the version that stays in service; 0 if none
 }
@@ -59,12 +59,12 @@ type SourceErrorKind string
 const (
 	Refused  SourceErrorKind = "refused"  // the file does not compile or load, or the object already has another file
 	Conflict SourceErrorKind = "conflict" // the file is an edit of a version that is no longer the newest
-	Pending  SourceErrorKind = "pending"  // the edit could not be stored or the object could not be read; will be retried
+	Pending  SourceErrorKind = "pending"  // the edit could not be stored or the object could not be read; the station will retry
 	Behind   SourceErrorKind = "behind"   // the file could not be replaced by the newest version
 )
 
-// Metadata returns what the script of an object or module declares, and what storage holds for it. It bypasses the object's
-// mailbox, so it also works while calls hang.
+// Metadata returns the declarations and a summary of the stored data for an object or module. It bypasses the object's
+// mailbox, so it works even while calls are hanging.
 func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Object) (Metadata, error) {
 	s, err := o.Lookup(object)
 	if err != nil {
@@ -76,7 +76,8 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 		if err != nil {
 			return Metadata{}, err
 		}
-		if m.Declared, m.Methods = d.Fields, d.Methods; d.Routes != nil {
+		m.Declared, m.Methods = d.Fields, d.Methods
+		if d.Routes != nil {
 			m.Routes = d.Routes.Patterns
 		}
 	}
@@ -87,7 +88,7 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 		m.SourceError = &t
 	}
 	if s.OutOfService() != nil {
-		return m, nil //nolint:nilerr // its stored data may be unreadable
+		return m, nil //nolint:nilerr // the object's stored data might be unreadable
 	}
 	if err := model.EachVersion(ctx, o.Store, object, func(*storage.Version) bool { m.Versions++; return false }); err != nil {
 		return Metadata{}, err
@@ -100,7 +101,7 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 	return m, err
 }
 
-// logPages is the number of log pages that Metadata reads. Storage ends a page early on a busy machine.
+// logPages is the number of log pages that Metadata reads. Storage can return short pages on a busy machine.
 const logPages = 16
 
 // countEntries counts an object's log entries up to MaxCounted, and reports whether there are more.
@@ -121,7 +122,7 @@ func (o *Manager) countEntries(ctx context.Context, object id.Object) (count uin
 	return count, q.Cursor != "", nil
 }
 
-// keyPages is the number of state pages that Metadata reads for key names. A page of large values has about 4 MiB.
+// keyPages is the number of state pages that Metadata reads for key names. A page of large values holds about 4 MiB.
 const keyPages = 4
 
 // keys returns the first keys of an object's state, and reports whether there are more.
@@ -136,14 +137,15 @@ func (o *Manager) keys(ctx context.Context, object id.Object) (keys []string, mo
 		for _, item := range page.Items {
 			keys = append(keys, item.Key)
 		}
-		if q.After = page.Next; page.Next == "" || len(keys) == MaxCounted {
+		q.After = page.Next
+		if page.Next == "" || len(keys) == MaxCounted {
 			break
 		}
 	}
 	return keys, q.After != "", nil
 }
 
-// Details is what a listing shows about an object in addition to its source.
+// Details holds the information that a listing shows in addition to an object's source.
 type Details struct {
 	Description string    // declared by the script; empty if the script could not be loaded in time
 	Changed     time.Time // when the running version was saved

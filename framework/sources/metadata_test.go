@@ -17,20 +17,21 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-func (b *bench) metadata(object id.Object) Metadata {
+func (b *fixture) metadata(object id.Object) Metadata {
 	b.t.Helper()
 	m, err := b.Metadata(b.t.Context(), operator, object)
 	b.must(err)
 	return m
 }
 
-// TestMetadata: what a script declares, and what there is of its object.
+// TestMetadata checks that the metadata includes the script's declarations and a summary of the stored object.
 func TestMetadata(t *testing.T) {
-	text := `object = { name = "Notes", version = 1.5, author = "ada", actions = { "clear" }, tags = { "a", "b" }, nested = { x = { y = json.null } },
+	text := `object = { name = "Notes", version = 1.5, author = "ada", actions = { "clear" },
+	  tags = { "a", "b" }, nested = { x = { y = json.null } },
 	  fn = print, nan = 0/0, huge = string.rep("x", 70000), [1] = "no field" }
 	function clear() end
 	function GET() state.set("k", 1) log.info("one") end`
-	b := newBench(t, "sub/notes.lua", text)
+	b := newFixture(t, "sub/notes.lua", text)
 	b.expect("sub_notes", "")
 	want := Metadata{
 		Object: "sub_notes", Path: "sub/notes.lua", Version: 1, Hash: storage.Hash([]byte(text)),
@@ -38,7 +39,7 @@ func TestMetadata(t *testing.T) {
 		Methods:  []string{"GET", "HEAD", "POST", "OPTIONS"}, Versions: 1, Keys: []string{"k"},
 	}
 	got := b.metadata("sub_notes")
-	want.Entries = got.Entries // it was called until it answered
+	want.Entries = got.Entries // b.expect might have called the object several times
 	if d := cmp.Diff(want, got); d != "" || got.Entries == 0 {
 		t.Errorf("%d entries; (-want +got):\n%s", got.Entries, d)
 	}
@@ -49,16 +50,15 @@ func TestMetadata(t *testing.T) {
 	}
 	b.save("plain.lua", returns("plain"))
 	b.expect("plain", "plain")
-	b.until("it is listed", func() bool { _, err := b.Find("plain"); return err == nil }) // it answers before that
+	b.until("it is listed", func() bool { _, err := b.Find("plain"); return err == nil }) // calls work just before it is listed
 	if got := b.metadata("plain"); got.Declared != nil || got.SourceError != nil || got.Keys != nil {
-		t.Errorf("a script that declares nothing: %+v", got)
+		t.Errorf("metadata of a script without declarations = %+v", got)
 	}
 }
 
-// TestMetadataIsBounded: fields of a script, entries and keys are counted up to a
-// bound, and that more are there is said.
+// TestMetadataIsBounded checks that declarations, log entries and keys are truncated at their limits, and that the metadata reports this.
 func TestMetadataIsBounded(t *testing.T) {
-	b := newBench(t, "a.lua", `object = {}
+	b := newFixture(t, "a.lua", `object = {}
 	for i = 1, 100 do object["f" .. i] = string.rep("x", 1000) end
 	function GET()
 	  local before = #state.keys()
@@ -71,40 +71,44 @@ func TestMetadataIsBounded(t *testing.T) {
 			t.Fatalf("%d keys: %s, %v", n, r.Body, err)
 		}
 		m := b.metadata("a")
-		if bound := min(n, MaxCounted); len(m.Keys) != bound || m.Entries != uint64(bound) || m.MoreKeys != (n > bound) || m.MoreEntries != (n > bound) || !slices.IsSorted(m.Keys) {
-			t.Errorf("of %d: %d keys, more %v; %d entries, more %v", n, len(m.Keys), m.MoreKeys, m.Entries, m.MoreEntries)
+		bound := min(n, MaxCounted)
+		if len(m.Keys) != bound || m.Entries != uint64(bound) || m.MoreKeys != (n > bound) || m.MoreEntries != (n > bound) ||
+			!slices.IsSorted(m.Keys) {
+			t.Errorf("with %d of each: got %d keys (more %v) and %d entries (more %v)",
+				n, len(m.Keys), m.MoreKeys, m.Entries, m.MoreEntries)
 		}
 		var fields map[string]string
 		if err := json.Unmarshal(m.Declared, &fields); err != nil || len(m.Declared) > MaxDeclared || len(fields) < 60 {
-			t.Errorf("%d bytes declare %d fields, %v", len(m.Declared), len(fields), err)
+			t.Errorf("declarations have %d bytes and %d fields, error %v", len(m.Declared), len(fields), err)
 		}
 	}
 }
 
-// TestMetadataCountsLives: the versions that are there count, not their numbers.
-func TestMetadataCountsLives(t *testing.T) {
-	b := newBench(t)
-	made := 0
-	for life, versions := range []int{1, 3, 1, 7, 2} {
+// TestMetadataCountsVersions checks that Versions counts the versions of the current incarnation, regardless of their numbers.
+func TestMetadataCountsVersions(t *testing.T) {
+	b := newFixture(t)
+	number := 0
+	for incarnation, versions := range []int{1, 3, 1, 7, 2} {
 		for n := 1; n <= versions; n++ {
-			made++
-			b.must(b.put("a", returns(fmt.Sprint(made))))
-			if m := b.metadata("a"); m.Versions != uint64(n) || m.Version != uint64(made) {
-				t.Errorf("in life %d after %d versions of %d: %d of %d", life+1, n, made, m.Versions, m.Version)
+			number++
+			b.must(b.put("a", returns(fmt.Sprint(number))))
+			if m := b.metadata("a"); m.Versions != uint64(n) || m.Version != uint64(number) {
+				t.Errorf("incarnation %d: want %d versions up to number %d, got %d up to %d",
+					incarnation+1, n, number, m.Versions, m.Version)
 			}
 		}
-		b.must(b.kill("a"))
-		made++ // the deletion takes a number
+		b.must(b.deleteObject("a"))
+		number++ // the deletion uses up a number
 	}
 }
 
-// TestMetadataShowsSourceError: what is wrong with the file shows, and is gone once mended.
+// TestMetadataShowsSourceError checks that the metadata shows a source error until the error is fixed.
 func TestMetadataShowsSourceError(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"), "lib/m.lua", "return {}", "new.lua", broken)
+	b := newFixture(t, "a.lua", returns("one"), "lib/m.lua", "return {}", "new.lua", broken)
 	shows := func(object id.Object, want *SourceError) {
 		t.Helper()
 		var got *SourceError
-		b.until("the trouble shows", func() bool {
+		b.until("the source error changes", func() bool {
 			got = b.metadata(object).SourceError
 			return (got == nil) == (want == nil) && (got == nil || got.Kind == want.Kind)
 		})
@@ -112,7 +116,7 @@ func TestMetadataShowsSourceError(t *testing.T) {
 			return
 		}
 		if got.Time.IsZero() || got.Message == "" {
-			t.Errorf("%+v", got)
+			t.Errorf("the source error has no time or message: %+v", got)
 		}
 		want.Time, want.Message = got.Time, got.Message
 		if d := cmp.Diff(want, got); d != "" {
@@ -123,11 +127,11 @@ func TestMetadataShowsSourceError(t *testing.T) {
 	refused := &SourceError{Kind: Refused, Hash: hash(broken), File: "new.lua", Line: 2}
 	shows("new", refused)
 	if m := b.metadata("new"); m.Version != 0 || m.Declared != nil || m.Methods != nil {
-		t.Errorf("a script that has never loaded: %+v", m)
+		t.Errorf("metadata of a script that never loaded = %+v", m)
 	}
 	m, err := b.Metadata(t.Context(), id.Caller{}, "new")
 	if err != nil || m.SourceError == nil || m.SourceError.Line != 0 {
-		t.Errorf("who may not see the source learns %+v, %v", m.SourceError, err)
+		t.Errorf("source error for a visitor = %+v, %v; want one without a line", m.SourceError, err)
 	}
 
 	b.save("a.lua", broken)
@@ -159,9 +163,9 @@ func TestMetadataShowsSourceError(t *testing.T) {
 	shows("a", &SourceError{Kind: Behind, Hash: hash(returns("four")), File: "a.lua", Serving: 5})
 }
 
-// TestMetadataOfABusyObject: it waits for no call.
+// TestMetadataOfABusyObject checks that Metadata does not wait for a call in progress.
 func TestMetadataOfABusyObject(t *testing.T) {
-	b := newBench(t, "a.lua", "function GET() state.set('n', 1) return 'done' end")
+	b := newFixture(t, "a.lua", "function GET() state.set('n', 1) return 'done' end")
 	entered, leave := make(chan struct{}), make(chan struct{})
 	b.before.Store(new(hook(func(batch []storage.Commit) error {
 		if batch[0].Object == "a" {
@@ -170,21 +174,21 @@ func TestMetadataOfABusyObject(t *testing.T) {
 		}
 		return nil
 	})))
-	answers := make(chan string, 1)
-	go func() { answers <- b.answer("a") }()
+	responses := make(chan string, 1)
+	go func() { responses <- b.get("a") }()
 	<-entered
 	if m := b.metadata("a"); m.Version != 1 || len(m.Methods) != 3 || len(m.Keys) != 0 {
-		t.Errorf("%+v", m)
+		t.Errorf("unexpected metadata: %+v", m)
 	}
 	close(leave)
-	if got := <-answers; got != "done" {
-		t.Errorf("the call answered %q", got)
+	if got := <-responses; got != "done" {
+		t.Errorf("the call returned %q, want done", got)
 	}
 }
 
-// TestReadsOfModules: a module is read as an object is, and only that.
+// TestReadsOfModules checks that a module can be read like an object, but not called, tested or saved.
 func TestReadsOfModules(t *testing.T) {
-	b := newBench(t, "lib/util/m.lua", "return 1", "a.lua", "require 'util.m'\n"+returns("a"))
+	b := newFixture(t, "lib/util/m.lua", "return 1", "a.lua", "require 'util.m'\n"+returns("a"))
 	b.save("lib/util/m.lua", "return 2")
 	h := b.Manager
 	ctx := t.Context()
@@ -201,13 +205,15 @@ func TestReadsOfModules(t *testing.T) {
 	if v, _, err := h.Version(ctx, m, 1); err != nil || string(v.Text) != "return 1" {
 		t.Errorf("version 1: %s, %v", v.Text, err)
 	}
-	if diff, err := h.Diff(ctx, m, 1, 0); err != nil || !strings.Contains(string(diff), "\n-return 1\n") || !strings.Contains(string(diff), "\n+return 2\n") {
+	diff, err := h.Diff(ctx, m, 1, 0)
+	if err != nil || !strings.Contains(string(diff), "\n-return 1\n") || !strings.Contains(string(diff), "\n+return 2\n") {
 		t.Errorf("diff: %s, %v", diff, err)
 	}
 	if _, err := logs.New(h.Store, h).Read(ctx, storage.LogsQuery{Object: m, Limit: 10}); err != nil {
 		t.Error(err)
 	}
-	if got := b.metadata(m); got.Path != "lib/util/m.lua" || got.Versions != 2 || got.Version != 2 || got.Methods != nil || got.Declared != nil {
+	got := b.metadata(m)
+	if got.Path != "lib/util/m.lua" || got.Versions != 2 || got.Version != 2 || got.Methods != nil || got.Declared != nil {
 		t.Errorf("metadata: %+v", got)
 	}
 	for what, read := range map[string]func() error{
@@ -237,15 +243,15 @@ func TestReadsOfModules(t *testing.T) {
 		t.Errorf("after a restart: %+v, %v", s, err)
 	}
 	b.must(os.Remove(b.path("lib/util/m.lua")))
-	b.until("a module without its file is gone", func() bool {
+	b.until("the module is removed", func() bool {
 		_, _, err := b.Source(m)
 		return errs.Is(err, errs.NotFound)
 	})
 }
 
-// TestDiff: which versions are compared, and which are none.
+// TestDiff checks which versions Diff compares, and the errors for unknown versions.
 func TestDiff(t *testing.T) {
-	b := newBench(t, "sub/a.lua", "function GET()\n  return 'one'\nend\n")
+	b := newFixture(t, "sub/a.lua", "function GET()\n  return 'one'\nend\n")
 	b.must(b.put("sub_a", "function GET()\n  return 'two'\nend\n"))
 	h := b.Manager
 	want := "--- sub/a.lua\tversion 1\n+++ sub/a.lua\tversion 2\n@@ -1,3 +1,3 @@\n function GET()\n-  return 'one'\n+  return 'two'\n end\n"
@@ -255,7 +261,7 @@ func TestDiff(t *testing.T) {
 		}
 	}
 	if got, err := h.Diff(t.Context(), "sub_a", 2, 0); err != nil || len(got) > 0 {
-		t.Errorf("of the newest to itself: %q, %v", got, err)
+		t.Errorf("diff of the newest version with itself = %q, %v; want none", got, err)
 	}
 	for _, c := range []struct {
 		object         id.Object

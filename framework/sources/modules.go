@@ -16,22 +16,22 @@ import (
 )
 
 // modules holds the modules that scripts may require. Modules are versioned like objects. Each version of an object
-// pins the versions of its modules, so that its behavior does not change later.
+// pins the versions of its modules, so that the version's behavior does not change later.
 type modules struct {
 	newest   luahost.Modules      // copy-on-write, so scripts may keep a reference
 	versions map[id.Object]uint64 // version numbers of the modules in newest
-	changed  bool                 // a module has changed, so refused scripts may load now
-	edited   bool                 // a module was edited on this station, which must therefore relink the objects
+	changed  bool                 // a module has changed, so refused scripts might load now
+	edited   bool                 // a module was edited on this station, so this station must relink the objects
 }
 
 func isModule(object id.Object) bool { return strings.HasPrefix(string(object), "lib_") }
 
-// mentionsRequire reports whether a text may refer to a module. It is a cheap check that avoids compiling the text.
+// mentionsRequire reports whether a script might refer to a module. It is a cheap check that avoids compiling the script.
 func mentionsRequire(text []byte) bool {
 	return bytes.Contains(text, []byte("require")) || bytes.Contains(text, []byte("embed"))
 }
 
-// requiring returns a stub script that requires text as a module. It loads only if the module is valid.
+// requiring returns a stub script that requires text as a module. The stub loads only if the module is valid.
 func (o *Manager) requiring(at location, text []byte) *Script {
 	p := o.script(at.path, luahost.Naming(at.module))
 	p.modules = maps.Clone(p.modules)
@@ -73,7 +73,7 @@ func (o *Manager) setModule(at location, module luahost.Module, text []byte, ver
 	o.all.Set(at.object, now)
 }
 
-// dropModule removes a module. Objects that use it keep their pinned version.
+// dropModule removes a module. Objects that use the module keep their pinned version.
 func (o *Manager) dropModule(at location) {
 	m := &o.modules
 	m.newest, m.versions = maps.Clone(m.newest), maps.Clone(m.versions)
@@ -84,9 +84,9 @@ func (o *Manager) dropModule(at location) {
 	o.Log.Info("module was removed", "module", at.module, "path", at.path)
 }
 
-// relink updates objects after modules have changed. Each object that uses a changed module gets a new version, or
-// keeps its current one if it does not load with the change. In a cluster, only the station where the module was edited
-// creates these versions. relink also retries refused scripts, which may load now.
+// relink updates objects after modules have changed. Each object that uses a changed module gets a new version. An object
+// that fails to load with the changed module keeps its current version. In a cluster, only the station where the module was
+// edited creates the new versions. relink also retries refused scripts, which might load now.
 func (o *Manager) relink(ctx context.Context) {
 	m := &o.modules
 	o.linking.RLock() // check under the read lock first: the write lock blocks all source changes
@@ -106,7 +106,7 @@ func (o *Manager) relink(ctx context.Context) {
 	o.mu.RLock()
 	o.all.Scan(func(object id.Object, s Served) bool {
 		t := o.sourceErrors[object]
-		ofFile := t.Hash != s.Hash // if false, the running text fails to load with the newest modules
+		ofFile := t.Hash != s.Hash // if false, the running source fails to load with the newest modules
 		if m.edited && !m.have(s.uses) || t.Kind == Refused && !ofFile && len(s.uses) > 0 {
 			all = append(all, s)
 		}
@@ -120,7 +120,7 @@ func (o *Manager) relink(ctx context.Context) {
 		o.Folder.Again(path, 0)
 	}
 	if err := forEachParallel(ctx, all, o.relinkOne); err != nil {
-		o.Log.Warn("not all objects have the modules as they are now; that is tried again", "error", err)
+		o.Log.Warn("cannot update all objects to the current modules; retrying", "error", err)
 		m.changed = true
 		o.relinkLater()
 		return
@@ -136,7 +136,7 @@ func (o *Manager) relinkLater() {
 	}
 }
 
-// relinkOne updates an object to the newest modules. It keeps a source error that the file itself causes.
+// relinkOne updates an object to the newest modules. It does not clear a source error caused by the object's own file.
 func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	at := location{object: s.Object, path: s.Path}
 	info, err := o.Kernel.Info(ctx, at.object)
@@ -162,7 +162,7 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	return err
 }
 
-// have reports whether all versions in uses are the newest ones.
+// have reports whether all versions in uses are the newest module versions.
 func (m *modules) have(uses []storage.Use) bool {
 	return !slices.ContainsFunc(uses, func(u storage.Use) bool { return m.versions[u.Module] != u.Version })
 }
@@ -177,8 +177,8 @@ func (m *modules) uses(s *Script) (uses []storage.Use) {
 	return uses
 }
 
-// modulesOf returns the modules that a stored version pins, and their texts, both by name. It omits modules that this
-// station lacks, which can happen for an imported object; loading the script then reports them as missing.
+// modulesOf returns the modules that a stored version pins and their source code, both keyed by module name. Modules that
+// this station lacks are omitted, which can happen for an imported object. Loading the script then reports them as missing.
 func (o *Manager) modulesOf(
 	ctx context.Context, text []byte, uses []storage.Use,
 ) (all luahost.Modules, texts map[string][]byte, err error) {
@@ -218,13 +218,12 @@ func (o *Manager) headUses(ctx context.Context, object id.Object) ([]storage.Use
 	return list[0].Uses, nil
 }
 
-// changedUses describes the differences between two lists of module versions. It returns an empty string if there are
-// none.
+// changedUses describes the differences between two lists of module versions. It returns an empty string if the lists are equal.
 func changedUses(old, now []storage.Use) string {
 	var parts []string
 	for _, u := range now {
 		if !slices.Contains(old, u) {
-			parts = append(parts, fmt.Sprintf("%s is version %d", u.Module, u.Version))
+			parts = append(parts, fmt.Sprintf("%s is now at version %d", u.Module, u.Version))
 		}
 	}
 	for _, u := range old {

@@ -22,8 +22,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Publish stores a script and its embedded files as the newest version, puts it into service and updates its file. Calls in
-// progress finish on their old version. After an error the old version keeps running; after errs.Unknown the new one may be stored.
+// Publish stores a script and its embedded files as the newest version, puts that version into service and updates the script
+// file. Calls in progress finish on the old version. After an error, the old version keeps running. If the error is
+// errs.Unknown, the new version might have been stored anyway.
 func (o *Manager) Publish(ctx context.Context, p Publication) (Published, error) {
 	if _, err := id.ParseObject(string(p.Object)); err != nil {
 		return Published{}, err
@@ -34,7 +35,7 @@ func (o *Manager) Publish(ctx context.Context, p Publication) (Published, error)
 	return o.save(ctx, p, o.withTexts)
 }
 
-// Rollback publishes an older version again, even if it is not valid UTF-8. It ignores p.Text and p.Files.
+// Rollback publishes an older version again, even if the source is not valid UTF-8. It ignores p.Text and p.Files.
 func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (Published, error) {
 	v, err := o.sourceVersion(ctx, p.Object, version)
 	if err != nil {
@@ -55,7 +56,7 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 	}{{"author", p.Author, MaxAuthor}, {"message", p.Message, MaxMessage}} {
 		if len(f.text) > f.limit || !utf8.ValidString(f.text) {
 			return Published{}, errs.New(errs.Invalid, "bad_version_text",
-				"The %s of a version is up to %d bytes of UTF-8.", f.name, f.limit)
+				"A version's %s must be valid UTF-8 and at most %d bytes long.", f.name, f.limit)
 		}
 	}
 	_, shared := luahost.Embeds(p.Text)
@@ -72,15 +73,15 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 		}
 		if o.Registry == nil || p.IfMatch != "" || errs.From(err).CodeOf() != registry.CodeStaleBase || ctx.Err() != nil {
 			return done, err
-		} // otherwise another station saved first: retry on top of its version
+		} // otherwise another station saved first: retry on top of that station's version
 	}
 }
 
 // errBehind means that a save needs the embedded files of a version that this station has not received yet.
-var errBehind = errs.New(errs.Unavailable, "", "This station is about to get a newer version of the object; try again.")
+var errBehind = errs.New(errs.Unavailable, "", "This station has not received the newest version of the object yet. Try again.")
 
-// withTexts joins a script with its embedded files. It takes each file from the request, or else from the newest
-// version, or else from the scripts folder.
+// withTexts combines a script with its embedded files. Each file comes from the first place that has it: the request, the
+// newest version, or the scripts folder.
 func (o *Manager) withTexts(at location, p Publication, newest storage.ObjectInfo) ([]byte, error) {
 	s, err := o.Lookup(at.object)
 	own, _ := luahost.Embeds(p.Text)
@@ -88,14 +89,14 @@ func (o *Manager) withTexts(at location, p Publication, newest storage.ObjectInf
 		return nil, errBehind
 	}
 	if s.Version == 0 {
-		s.Text = nil // the listed text does not load
+		s.Text = nil // the object's current source does not load
 	}
 	source := o.Folder.Source(at.path, p.Text, s.Text, p.Files)
 	sent := slices.Sorted(maps.Keys(p.Files))
 	if i := slices.IndexFunc(sent, func(name string) bool { return !slices.Contains(own, name) }); i >= 0 {
 		if _, err := luahost.CompileFile(at.path, source); err == nil { // otherwise install reports the error
 			return nil, errs.New(errs.Invalid, "not_embedded",
-				"The script does not embed the file %q from its own folder: leave it out.", textutil.Clip(sent[i], 64))
+				"The script does not embed the file %q from its own folder. Remove the file from the request.", textutil.Clip(sent[i], 64))
 		}
 	}
 	return source, nil
@@ -116,7 +117,7 @@ func (o *Manager) publish(ctx context.Context, p Publication, build buildFunc) (
 	}
 	if p.IfMatch != "" && p.IfMatch != info.Hash {
 		return Published{}, errs.New(errs.Precondition, "",
-			"The change is of another version of %q than %d, the newest: read that one and apply the change to it.", p.Object, info.Head)
+			"The change to %q is not based on its newest version (%d). Reapply your change to that version.", p.Object, info.Head)
 	}
 	source, err := build(at, p, info)
 	if err != nil {
@@ -127,7 +128,7 @@ func (o *Manager) publish(ctx context.Context, p Publication, build buildFunc) (
 	if err != nil {
 		return Published{}, err
 	}
-	return Published{Version: done.Version.Number, Hash: done.Version.Hash, Minted: done.Created}, nil
+	return Published{Version: done.Version.Number, Hash: done.Version.Hash, Created: done.Created}, nil
 }
 
 // newest returns an object's storage info, updated from the registry if another station has just saved a newer version.
@@ -146,19 +147,19 @@ func (o *Manager) locateObject(ctx context.Context, object id.Object) (location,
 	s, err := o.Lookup(object)
 	switch {
 	case err == nil && s.Script == nil:
-		return location{}, errs.New(errs.Conflict, "module_conflict", "%q is a module: change its file %s.", object, s.Path)
+		return location{}, errs.New(errs.Conflict, "module_conflict", "%q is a module. To change it, edit the file %s.", object, s.Path)
 	case err == nil:
 		return location{object: object, path: s.Path}, nil
 	case isModule(object):
 		return location{}, errs.New(errs.Conflict, "module_conflict",
-			"%q would be a module: make a file for it in the folder lib of the scripts.", object)
+			"The ID %q is reserved for modules. To create a module, add a file to lib/ in the scripts folder.", object)
 	}
 	path, err := o.oldPath(ctx, object)
 	return location{object: object, path: path}, err
 }
 
 // locate returns the current or future location of a publication's script. It returns errs.Invalid if p.Path does not
-// map to the object's ID, and errs.Conflict if the script already has another path or the ID is that of a module.
+// map to the object's ID, and errs.Conflict if the script already has another path or the ID belongs to a module.
 func (o *Manager) locate(ctx context.Context, p Publication) (location, error) {
 	at, err := o.locateObject(ctx, p.Object)
 	if err != nil || p.Path == "" || p.Path == at.path {
@@ -166,7 +167,8 @@ func (o *Manager) locate(ctx context.Context, p Publication) (location, error) {
 	}
 	if !scriptdir.IsPathOf(p.Path, p.Object) {
 		return at, errs.New(errs.Invalid, "bad_path",
-			"%q is not the path of the script of %q: that is the id with .lua behind it, and may have a / in the place of each _. It names no hidden folder.",
+			"%q is not a valid script path for %q. Use the ID followed by .lua; you can replace any _ with /. "+
+				"Hidden folders are not allowed.",
 			textutil.Clip(p.Path, 64), p.Object)
 	}
 	files := o.Folder.Twins(p.Object) // includes files that are not in service
@@ -176,21 +178,21 @@ func (o *Manager) locate(ctx context.Context, p Publication) (location, error) {
 	for _, file := range files {
 		if file.Path != p.Path {
 			return at, errs.New(errs.Conflict, "path_mismatch",
-				"The script of %q is %s already: leave the path out, or rename that file first.", p.Object, file.Path)
+				"The script for %q is already at %s. Omit the path, or rename that file first.", p.Object, file.Path)
 		}
 	}
 	at.path = p.Path
 	return at, nil
 }
 
-// edit returns an edit based on version base, stamped with the current time.
+// edit returns an edit of the given base version, stamped with the current time.
 func (at location) edit(base uint64, v storage.Version) registry.Edit {
 	v.Time = time.Now().UTC().Truncate(time.Microsecond)
 	return registry.Edit{Object: at.object, Path: at.path, Base: base, Version: v}
 }
 
 // install validates an edit, stores it as the newest version and serves it with the newest modules. p is the edited
-// script or, for a module, a stub that requires it. install returns errs.Source if p does not load, errs.Conflict if
+// script or, for a module, a stub that requires the module. install returns errs.Source if p does not load, errs.Conflict if
 // the base is not the newest version, or an error from storage or the registry.
 func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
 	names, err := p.check()
@@ -220,7 +222,7 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 	return done, nil
 }
 
-// nextVersion assigns a version to an edit. In a cluster, the registry assigns it.
+// nextVersion assigns a version number to an edit. In a cluster, the registry assigns the number.
 func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Published, error) {
 	if o.Registry != nil {
 		return o.Registry.Publish(ctx, e)
@@ -235,15 +237,16 @@ func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Pu
 		Version:     registry.Version{Number: info.Head, Hash: info.Hash},
 	}
 	if info.Hash == e.Version.Hash {
-		if head.Version.Uses, err = o.headUses(ctx, e.Object); err != nil {
+		head.Version.Uses, err = o.headUses(ctx, e.Object)
+		if err != nil {
 			return registry.Published{}, err
 		}
 	}
 	return registry.Next(head, e)
 }
 
-// applySource stores the newest source of an object or module and puts it into service. It also updates the file,
-// unless fromFile is set. If p is nil, the script runs with the module versions that s pins.
+// applySource stores the newest source of an object or module and puts that source into service. Unless fromFile is set,
+// the script file is updated too. If p is nil, the script runs with the module versions that s pins.
 func (o *Manager) applySource(ctx context.Context, at location, s registry.Source, p *Script, fromFile bool) (err error) {
 	if err := o.catchUp(ctx, s); err != nil {
 		return err
@@ -274,7 +277,7 @@ func (o *Manager) applySource(ctx context.Context, at location, s registry.Sourc
 		o.sawFile(at.object)
 		o.clearError(at)
 	} else if err := o.syncFile(ctx, at); err != nil {
-		o.Log.Warn("the script's file will be written once storage answers", "object", at.object, "path", at.path, "error", err)
+		o.Log.Warn("cannot update the script file until storage is available; retrying", "object", at.object, "path", at.path, "error", err)
 		o.Folder.Again(at.path, retryPause)
 	}
 	return nil
@@ -294,8 +297,8 @@ func (o *Manager) listVersion(ctx context.Context, at location, v storage.Versio
 	}
 }
 
-// store writes a version to its file, then commits it as the working version. After a crash in between, the next start
-// finds an edited file and accepts it. inFile is false if the file was left unchanged.
+// store writes a version to the script file, then commits the version as the working version. If the station crashes between
+// the two steps, it finds an edited file at the next startup and accepts the edit. inFile is false if the file was left unchanged.
 func (o *Manager) store(ctx context.Context, at location, p kernel.Publication) (inFile bool, err error) {
 	if p.FromFile {
 		return true, o.Kernel.Publish(ctx, p)
@@ -321,14 +324,14 @@ func (o *Manager) store(ctx context.Context, at location, p kernel.Publication) 
 		end = change.Undo
 	}
 	if failed := end(); failed != nil {
-		o.Log.Error("a save could not be ended in the scripts folder", "object", at.object, "path", at.path, "error", failed)
+		o.Log.Error("cannot finish saving a script to the scripts folder", "object", at.object, "path", at.path, "error", failed)
 	}
 	return inFile, err
 }
 
-// writeFile writes a version to its file before the version is stored. It leaves the file unchanged if the file may
-// hold an unsaved edit, or if the newest version is not the working version, because a crash would then cause a
-// conflict. See reconcile.
+// writeFile writes a version to the script file before the version is stored. The file is left unchanged if it might hold
+// an unsaved edit. It is also left unchanged if the newest version is not the working version, because a crash would then
+// cause a conflict. See reconcile.
 func (o *Manager) writeFile(ctx context.Context, at location, v storage.Version) (c *scriptdir.Change, inFile bool, err error) {
 	info, err := o.Kernel.Info(ctx, at.object)
 	if err != nil {
@@ -356,7 +359,7 @@ func (o *Manager) writeFile(ctx context.Context, at location, v storage.Version)
 	return c, err == nil, nil // reconcile retries and reports the error
 }
 
-// syncFile reads an object's file and reconciles the object with it.
+// syncFile reads an object's file and reconciles the object with that file.
 func (o *Manager) syncFile(ctx context.Context, at location) error {
 	file, unread := o.Folder.Read(at.path)
 	info, err := o.info(ctx, at.object)
@@ -366,7 +369,7 @@ func (o *Manager) syncFile(ctx context.Context, at location) error {
 	return o.syncScript(ctx, at, file, unread, info)
 }
 
-// logSaved logs an event of a version at info level if the version was saved while this station was running. Older
+// logSaved logs a message about a version at info level if the version was saved while this station was running. Older
 // versions are logged at debug level; otherwise starting or joining a cluster would log one line per object.
 func (o *Manager) logSaved(ctx context.Context, saved time.Time, message string, args ...any) {
 	if !o.watching || saved.Before(o.began) {

@@ -9,11 +9,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestPublish: what is refused changes nothing, neither version nor file nor what
-// serves.
+// TestPublish checks that a rejected save does not change the versions, the file or the running script.
 func TestPublish(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
-	b.rest()
+	b := newFixture(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
+	b.settle()
 	publish := func(p Publication) (Published, error) { return b.Publish(t.Context(), p) }
 	long := strings.Repeat("x", MaxMessage+1)
 	for name, c := range map[string]struct {
@@ -31,11 +30,11 @@ func TestPublish(t *testing.T) {
 		"a new module":         {Publication{Object: "lib_n", Text: []byte("return 1")}, errs.Conflict, 0},
 		"a long message":       {Publication{Object: "a", Text: []byte(returns("x")), Message: long}, errs.Invalid, 0},
 		"a long author":        {Publication{Object: "a", Text: []byte(returns("x")), Author: long}, errs.Invalid, 0},
-		"an author of no text": {Publication{Object: "a", Text: []byte(returns("x")), Author: "\xff"}, errs.Invalid, 0},
+		"invalid UTF-8 author": {Publication{Object: "a", Text: []byte(returns("x")), Author: "\xff"}, errs.Invalid, 0},
 	} {
 		_, err := publish(c.p)
 		if e := errs.From(err); e == nil || e.Kind != c.kind || e.Line != c.line {
-			t.Errorf("%s: %+v, want %v at line %d", name, e, c.kind, c.line)
+			t.Errorf("%s: got %+v, want %v at line %d", name, e, c.kind, c.line)
 		}
 	}
 	b.wantVersions("a", returns("one"))
@@ -45,32 +44,32 @@ func TestPublish(t *testing.T) {
 		t.Error("the file of a script that does not load was written")
 	}
 	if got := b.storedError("a").Kind; got != "" {
-		t.Errorf("the file of a is in trouble: %s", got)
+		t.Errorf("a has the source error %s, want none", got)
 	}
 
 	done, err := publish(Publication{Object: "a", Text: []byte(returns("two")), IfMatch: storage.Hash([]byte(returns("one")))})
-	if err != nil || done != (Published{Version: 2, Hash: storage.Hash([]byte(returns("two"))), Minted: true}) {
+	if err != nil || done != (Published{Version: 2, Hash: storage.Hash([]byte(returns("two"))), Created: true}) {
 		t.Errorf("%+v, %v", done, err)
 	}
 	b.expect("a", "two")
-	if done, err = publish(Publication{Object: "a", Text: []byte(returns("two"))}); err != nil || done.Version != 2 || done.Minted {
-		t.Errorf("the same text again: %+v, %v", done, err)
+	if done, err = publish(Publication{Object: "a", Text: []byte(returns("two"))}); err != nil || done.Version != 2 || done.Created {
+		t.Errorf("saving the same source again: got %+v, %v; want no new version", done, err)
 	}
 	b.wantVersions("a", returns("one"), returns("two"))
 }
 
-// TestPublishPutsBack: an object whose file was removed is in service again with any
-// text, also the one that it had.
-func TestPublishPutsBack(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"))
-	b.rest()
+// TestPublishRestoresObject checks that saving any source, even the previous source, puts an object whose file was removed back into
+// service.
+func TestPublishRestoresObject(t *testing.T) {
+	b := newFixture(t, "a.lua", returns("one"))
+	b.settle()
 	for _, text := range []string{returns("one"), returns("two")} {
 		b.must(os.Remove(b.path("a.lua")))
 		b.expect("a", "not_found")
 		b.must(b.put("a", text))
-		b.rest()
+		b.settle()
 		if got := b.file("a.lua"); got != text {
-			t.Errorf("the file holds %q, want %q", got, text)
+			t.Errorf("file = %q, want %q", got, text)
 		}
 		if _, err := b.Find("a"); err != nil {
 			t.Error(err)
@@ -80,14 +79,14 @@ func TestPublishPutsBack(t *testing.T) {
 	b.wantVersions("a", returns("one"), returns("two"))
 }
 
-// TestDescription: a list of objects has what each says of itself, and not all of a long text.
+// TestDescription checks that the description is taken from the declarations and truncated if it is long.
 func TestDescription(t *testing.T) {
 	for fields, want := range map[string]string{
 		``: "", `{"name":"x"}`: "", `{"description":"Counts"}`: "Counts", `{"description":7}`: "",
 		`{"description":"` + strings.Repeat("ü", 200) + `"}`: strings.Repeat("ü", 126) + "…",
 	} {
 		if got := description([]byte(fields)); got != want {
-			t.Errorf("%.40s gives %q", fields, got)
+			t.Errorf("description(%.40s) = %q", fields, got)
 		}
 	}
 }

@@ -18,26 +18,26 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// changes is one object that is changed at random, and what may have become of it.
+// changes applies random changes to one object, and tracks the possible outcomes.
 type changes struct {
-	*bench
-	mu        sync.Mutex
-	n         int
-	written   map[string]writing
-	minted    map[uint64]string // what an acknowledged change made
-	rolled    map[uint64]bool   // by a rollback
-	removed   string            // what the file held when it was last removed; of toFile alone
-	elsewhere bool              // there were changes that did not come from the file since it was in step
+	*fixture
+	mu           sync.Mutex
+	n            int
+	written      map[string]writing
+	acknowledged map[uint64]string // the source of each acknowledged version
+	rolled       map[uint64]bool   // versions that a rollback created
+	removed      string            // the file's content when it was last removed; used only by toFile
+	elsewhere    bool              // there were saves over HTTP since the file was last in sync
 }
 
-// writing is a text that was written once.
+// writing describes one write of a source to the file.
 type writing struct {
 	loads  bool
-	onTop  string // what the file held, or had held when it was removed
-	surely bool   // nobody could change that in between
+	onTop  string // the file's previous content, or its content when it was removed
+	surely bool   // onTop is certain, because the object was locked
 }
 
-// text gives one that was never written before.
+// text returns a source that has not been used before.
 func (c *changes) text(loads bool) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,18 +50,18 @@ func (c *changes) text(loads bool) string {
 	return text
 }
 
-// made notes a change that was acknowledged.
-func (c *changes) made(done Published, text string, rolled bool) {
+// record records an acknowledged change.
+func (c *changes) record(done Published, text string, rolled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.elsewhere = true
-	if !done.Minted {
+	if !done.Created {
 		return
 	}
-	if other, twice := c.minted[done.Version]; twice {
-		c.t.Errorf("version %d was given to %q and to %q", done.Version, other, text)
+	if other, twice := c.acknowledged[done.Version]; twice {
+		c.t.Errorf("version %d was assigned to both %q and %q", done.Version, other, text)
 	}
-	c.minted[done.Version] = text
+	c.acknowledged[done.Version] = text
 	c.rolled[done.Version] = rolled
 }
 
@@ -77,24 +77,24 @@ func (c *changes) overHTTP(r *rand.Rand) {
 		c.must(err)
 		done, err := c.rollback("a", v.Number)
 		if err == nil {
-			c.made(done, string(v.Text), true)
+			c.record(done, string(v.Text), true)
 		} else if !errs.Is(err, errs.NotFound) { // out of service
 			c.t.Errorf("rollback to %d: %v", v.Number, err)
 		}
 		return
-	case 1: // what does not load
+	case 1: // a source that does not load
 		p.Text = []byte(c.text(false))
 		if _, err := c.Publish(ctx, p); !errs.Is(err, errs.Source) {
-			c.t.Errorf("a text that does not load: %v", err)
+			c.t.Errorf("source that does not load: got %v, want a source error", err)
 		}
 		return
-	case 2: // a change of a version that is none
+	case 2: // a change based on a version that does not exist
 		p.Text, p.IfMatch = []byte(c.text(false)), storage.Hash(nil)
 		if _, err := c.Publish(ctx, p); !errs.Is(err, errs.Precondition) {
-			c.t.Errorf("a change of no version: %v", err)
+			c.t.Errorf("unknown base: got %v, want Precondition", err)
 		}
 		return
-	case 3: // a change of the newest, which another may come before
+	case 3: // a change based on the newest version, which may lose a race
 		if s, err := c.Lookup("a"); err == nil {
 			p.IfMatch = s.Hash
 		}
@@ -104,14 +104,13 @@ func (c *changes) overHTTP(r *rand.Rand) {
 	done, err := c.Publish(ctx, p)
 	switch {
 	case err == nil:
-		c.made(done, text, false)
+		c.record(done, text, false)
 	case p.IfMatch == "" || !errs.Is(err, errs.Precondition):
 		c.t.Errorf("put: %v", err)
 	}
 }
 
-// toFile does one thing to the file: now and then while the station does nothing to it, so
-// that it is known of what the text is a change.
+// toFile makes one random change to the file. It sometimes locks the object first, so that the base of the edit is known.
 func (c *changes) toFile(r *rand.Rand) {
 	path := c.path("a.lua")
 	do := r.IntN(8)
@@ -156,9 +155,9 @@ func (c *changes) toFile(r *rand.Rand) {
 	}
 }
 
-// standing says what is wrong with how the file, the newest version, what is served and
-// the trouble stand to each other once all is quiet; empty where nothing is.
-func (c *changes) standing() string {
+// inconsistency describes how the file, the newest version, the running version and the source error disagree once the station is idle.
+// It returns "" if they are consistent.
+func (c *changes) inconsistency() string {
 	all := c.versions("a")
 	newest := all[len(all)-1]
 	text, err := os.ReadFile(c.path("a.lua"))
@@ -167,27 +166,28 @@ func (c *changes) standing() string {
 	file := string(text)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && missing == nil:
-		return "the file is gone, and the object is in service"
+		return "the file is gone, but the object is in service"
 	case errors.Is(err, fs.ErrNotExist):
 		return ""
 	case err != nil || missing != nil:
-		return fmt.Sprintf("the file is there (%v), and the object is not (%v)", err, missing)
+		return fmt.Sprintf("the file exists (%v), but the object does not (%v)", err, missing)
 	case string(s.Text) != newest:
-		return fmt.Sprintf("%q is served, and the newest is %q", s.Text, newest)
+		return fmt.Sprintf("%q is served, but the newest version is %q", s.Text, newest)
 	case file == newest && kind == "", kind == Refused && !c.written[file].loads, kind == Conflict && file != newest && c.elsewhere:
 		if file == newest {
 			c.elsewhere = false
 		}
 		return ""
 	}
-	return fmt.Sprintf("the file holds %q, the newest version is %q, and the trouble is %q (changed over HTTP too: %v)", file, newest, kind, c.elsewhere)
+	return fmt.Sprintf("file = %q, newest version = %q, source error = %q, changed over HTTP = %v", file, newest, kind, c.elsewhere)
 }
 
-// base gives the version of which a text in the file was a change, where that is known.
+// base returns the version on which an edit of the file was based, if that is known.
 func (c *changes) base(text string, versions map[string]int) (string, bool) {
 	for {
 		w := c.written[text]
-		if text = w.onTop; !w.surely || text == "" {
+		text = w.onTop
+		if !w.surely || text == "" {
 			return "", false
 		}
 		if versions[text] > 0 {
@@ -196,48 +196,47 @@ func (c *changes) base(text string, versions map[string]int) (string, bool) {
 	}
 }
 
-// history holds the versions to what was acknowledged and written.
-func (c *changes) history() {
+// checkHistory compares the versions with the acknowledged saves and the written files.
+func (c *changes) checkHistory() {
 	c.t.Helper()
 	all := c.versions("a")
 	seen := map[string]int{}
 	for i, text := range all {
 		number := uint64(i + 1)
 		if !c.written[text].loads {
-			c.t.Errorf("version %d is a text that nobody wrote, or that does not load: %q", number, text)
+			c.t.Errorf("version %d was never written or does not load: %q", number, text)
 		}
 		if seen[text] > 0 && !c.rolled[number] {
-			c.t.Errorf("version %d is version %d again, and nobody rolled back: %q", number, seen[text], text)
+			c.t.Errorf("version %d duplicates version %d without a rollback: %q", number, seen[text], text)
 		}
-		if _, acknowledged := c.minted[number]; !acknowledged && i > 0 { // it came from the file
+		if _, acknowledged := c.acknowledged[number]; !acknowledged && i > 0 { // the version came from the file
 			if base, known := c.base(text, seen); known && base != all[i-1] {
-				c.t.Errorf("version %d is a change of %q, and came on top of %q: it reverts that", number, base, all[i-1])
+				c.t.Errorf("version %d is based on %q, but follows and therefore reverts %q", number, base, all[i-1])
 			}
 		}
 		seen[text] = i + 1
 	}
-	for _, number := range slices.Sorted(maps.Keys(c.minted)) {
-		if number > uint64(len(all)) || all[number-1] != c.minted[number] {
-			c.t.Errorf("version %d was acknowledged for %q and is not that", number, c.minted[number])
+	for _, number := range slices.Sorted(maps.Keys(c.acknowledged)) {
+		if number > uint64(len(all)) || all[number-1] != c.acknowledged[number] {
+			c.t.Errorf("version %d was acknowledged as %q, but has a different source", number, c.acknowledged[number])
 		}
 	}
 }
 
-// TestRandomChanges changes one object in all ways at once, round after round, with
-// restarts of the station and files that cannot be written. After each round
-// the file holds the newest version, or says why not; after all of them each change
-// that was acknowledged is a version, once, and nothing came back by itself.
+// TestRandomChanges changes one object in all ways at once, over many rounds, with restarts and unwritable files. After each round, the
+// file must match the newest version or have a source error. At the end, each acknowledged change must be exactly one version, and no
+// old source may have reappeared.
 func TestRandomChanges(t *testing.T) {
 	seed := testenv.Seed(t)
-	c := &changes{written: map[string]writing{}, minted: map[uint64]string{}, rolled: map[uint64]bool{}}
+	c := &changes{written: map[string]writing{}, acknowledged: map[uint64]string{}, rolled: map[uint64]bool{}}
 	c.written[returns("begin")] = writing{loads: true}
-	c.bench = newBench(t, "a.lua", returns("begin"))
-	c.rest()
+	c.fixture = newFixture(t, "a.lua", returns("begin"))
+	c.settle()
 	r := rand.New(rand.NewPCG(seed, 0))
 	for round := range testenv.Size(12, 400) {
-		if c.storedError("a").Kind == Conflict && r.IntN(3) > 0 { // whose edit it is gives it up
+		if c.storedError("a").Kind == Conflict && r.IntN(3) > 0 { // the author discards the edit
 			c.must(os.Remove(c.path("a.lua")))
-			c.until("the conflict is over", func() bool { return c.storedError("a").Kind == "" })
+			c.until("the conflict is resolved", func() bool { return c.storedError("a").Kind == "" })
 		}
 		var both sync.WaitGroup
 		ways := [][]func(*rand.Rand){{c.toFile}, {c.overHTTP}, {c.overHTTP, c.toFile}}
@@ -257,10 +256,10 @@ func TestRandomChanges(t *testing.T) {
 		case 1:
 			c.unwritten()
 		}
-		c.rest()
+		c.settle()
 		wrong := ""
 		for end := time.Now().Add(testenv.Patience); ; time.Sleep(5 * time.Millisecond) {
-			if wrong = c.standing(); wrong == "" {
+			if wrong = c.inconsistency(); wrong == "" {
 				break
 			}
 			if time.Now().After(end) {
@@ -271,22 +270,22 @@ func TestRandomChanges(t *testing.T) {
 			break
 		}
 	}
-	c.history()
+	c.checkHistory()
 	c.restart()
-	c.until("all stands as before", func() bool { return c.standing() == "" })
-	c.history()
+	c.until("the object is consistent again", func() bool { return c.inconsistency() == "" })
+	c.checkHistory()
 	all := c.versions("a")
-	t.Logf("%d texts, %d acknowledged changes, %d versions", len(c.written), len(c.minted), len(all))
+	t.Logf("%d sources, %d acknowledged changes, %d versions", len(c.written), len(c.acknowledged), len(all))
 	if t.Failed() {
 		t.Logf("%s\n%s", strings.Join(all, "\n"), c.log)
 	}
 }
 
-// unwritten puts a text whose file cannot be written, and starts again.
+// unwritten saves a source whose file cannot be written, and restarts the station.
 func (c *changes) unwritten() {
 	c.t.Helper()
 	text := c.text(true)
 	c.must(c.putUnwritten("a", text))
-	c.made(Published{Version: c.info("a").Head, Minted: true}, text, false)
+	c.record(Published{Version: c.info("a").Head, Created: true}, text, false)
 	c.restart()
 }

@@ -38,9 +38,9 @@ func (o *Manager) workingHash(ctx context.Context, info storage.ObjectInfo) (str
 	return list[0].Hash, nil
 }
 
-// reconcile applies the rules in DESIGN.md to an object or module and its file, which is nil if missing. It is
-// idempotent. The caller holds the object's lock. It returns an error only if storage or the registry fails; any other
-// problem is recorded as a source error.
+// reconcile applies the rules in DESIGN.md to an object or module and its script file; file is nil if the file is missing.
+// reconcile is idempotent. It returns an error only if storage or the registry fails; any other problem is recorded as a
+// source error. The caller holds the object's lock.
 func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Script, info storage.ObjectInfo) error {
 	removed := o.isRemoved(at.object)
 	_, out := o.Lookup(at.object)
@@ -48,7 +48,7 @@ func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Sc
 	switch {
 	case file == nil:
 		return o.reconcileMissing(ctx, at, info)
-	case removed && (out == nil || untouched): // follow handles the file
+	case removed && (out == nil || untouched): // Manager.follow handles the file
 		return nil
 	case !removed && file.Hash == info.Hash:
 		if info.Working != info.Head {
@@ -80,7 +80,7 @@ func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Sc
 	case removed: // a new save restores a removed object
 	case info.Hash != "" && file.Hash == held, half:
 		return o.refresh(ctx, at, file, info)
-	// As far as is known, the file is an edit of the newest version.
+	// As far as the station can tell, the file is an edit of the newest version.
 	case info.Hash == "", held == info.Hash, held == "" && o.Registry == nil:
 	default:
 		return o.reportConflict(ctx, at, *file, info)
@@ -89,7 +89,7 @@ func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Sc
 }
 
 // halfReplaced reports whether a script and its embedded files are a mix of the working version and the newest version,
-// which means that the station crashed while replacing them. If untouched is set, embedded files may also be missing.
+// which means that the station crashed while replacing the files. If untouched is set, embedded files may also be missing.
 func (o *Manager) halfReplaced(ctx context.Context, info storage.ObjectInfo, source []byte, untouched bool) (bool, error) {
 	script, texts := luahost.Split(source)
 	if info.Working == 0 || info.Working == info.Head && !untouched || len(texts) == 0 {
@@ -124,7 +124,7 @@ func (o *Manager) reconcileMissing(ctx context.Context, at location, info storag
 	case o.Registry == nil:
 	case !s.hasFile, o.Folder.Untouched(at.path): // the file was not removed on purpose
 		o.Log.Warn(fmt.Sprintf(
-			"script is missing, and is written again; to delete it on all stations, run \"station rm %s\"", at.object),
+			"restoring a missing script; to delete it on all stations, run \"station rm %s\"", at.object),
 			"path", at.path)
 		return o.refresh(ctx, at, nil, info)
 	default:
@@ -140,8 +140,8 @@ func (o *Manager) reconcileMissing(ctx context.Context, at location, info storag
 	return nil
 }
 
-// leftover handles a script that has not been written since the station started. It may date from before a downtime, or
-// come from an older container image. done is false for an edit that was made while the station was down.
+// leftover handles a script file that has not been written since the station started. Such a file might date from before an
+// outage, or come from an older container image. done is false if the file was edited while the station was down.
 func (o *Manager) leftover(ctx context.Context, at location, file *scriptdir.Script, info storage.ObjectInfo) (done bool, err error) {
 	if info.Hash == "" {
 		source, known := o.Registry.Source(at.object)
@@ -149,7 +149,7 @@ func (o *Manager) leftover(ctx context.Context, at location, file *scriptdir.Scr
 		case source.Deleted:
 			o.skipFile(at, "its object was deleted in the cluster")
 		case o.joined && !known:
-			o.skipFile(at, "it was here when the station joined its cluster")
+			o.skipFile(at, "it was already here when the station joined the cluster")
 		}
 		return o.joined || source.Deleted, nil // for a known object, the registry will deliver the source
 	}
@@ -159,16 +159,17 @@ func (o *Manager) leftover(ctx context.Context, at location, file *scriptdir.Scr
 	}
 	if info.Working == info.Head {
 		o.Log.Warn(fmt.Sprintf(
-			"script was older than the newest version, which takes its place; to go back, run \"station rollback %s %d\"",
+			"replacing an outdated script with the newest version; to go back, run \"station rollback %s %d\"",
 			at.object, number), "path", at.path)
 	}
 	return true, o.refresh(ctx, at, file, info)
 }
 
-// skipFile ignores a file until it is saved again.
+// skipFile ignores a file until the file is saved again.
 func (o *Manager) skipFile(at location, why string) {
 	o.Folder.Leave(at.path)
-	o.Log.Warn("script is not published, since "+why+": save it again if all stations shall have it", "object", at.object, "path", at.path)
+	o.Log.Warn("script was not published, because "+why+"; save it again to publish it to all stations",
+		"object", at.object, "path", at.path)
 }
 
 // numberOf returns the number of the newest version with the given hash, or 0 if there is none.
@@ -191,13 +192,13 @@ func (o *Manager) isRemoved(object id.Object) bool {
 	return s.Removed
 }
 
-// refresh writes the newest version to an outdated or missing file, and serves it.
+// refresh writes the newest version to an outdated or missing file, and serves that version.
 func (o *Manager) refresh(ctx context.Context, at location, file *scriptdir.Script, info storage.ObjectInfo) error {
 	head, err := o.Store.Version(ctx, at.object, info.Head)
 	if err != nil {
 		return err
 	}
-	// An imported source that is not Lua is not written: the object waits for a script.
+	// An imported source that is not Lua is not written to a file. The object waits until a Lua script is saved.
 	if _, err := luahost.Compile(head.Text); err != nil && info.Working == 0 && at.module == "" {
 		return o.Kernel.SetWorking(ctx, at.object, info.Head)
 	}
@@ -292,7 +293,7 @@ func (o *Manager) acceptEdit(ctx context.Context, at location, file scriptdir.Sc
 	return err
 }
 
-// changedTexts returns a suffix for the version message that lists the files that differ from the running version. It
+// changedTexts returns a suffix for the version message, listing the files that differ from the running version. The suffix
 // is empty if no embedded file has changed.
 func (o *Manager) changedTexts(at location, source []byte) string {
 	s, err := o.Lookup(at.object)
@@ -316,8 +317,9 @@ func (o *Manager) changedTexts(at location, source []byte) string {
 	return textutil.Clip(" (changed: "+strings.Join(changed, ", "), MaxMessage/2) + ")"
 }
 
-// serveLastGood keeps an object in service although its file cannot be served, and returns the version that it runs:
-// the current one, or else the newest stored one. If neither loads, calls return the error, so that the author sees it.
+// serveLastGood keeps an object in service when its script file cannot be served. It returns the version that the object
+// runs: the current version, or else the newest stored version. If neither version loads, calls to the object return the
+// error, so that the script's author sees the problem.
 func (o *Manager) serveLastGood(ctx context.Context, at location, text []byte, info storage.ObjectInfo, why error) (uint64, error) {
 	if s, err := o.Lookup(at.object); err == nil && s.Version > 0 {
 		return s.Version, nil
@@ -346,7 +348,7 @@ func (o *Manager) serveLastGood(ctx context.Context, at location, text []byte, i
 	return 0, nil
 }
 
-// serveError makes an object or module fail with why. text is nil if the source is not at fault.
+// serveError makes an object or module fail with the given error. text is nil if the source is not at fault.
 func (o *Manager) serveError(at location, text []byte, info storage.ObjectInfo, why error) {
 	switch {
 	case at.module != "":
@@ -372,5 +374,5 @@ func (o *Manager) remove(at location) {
 	}
 	o.Kernel.Withdraw(at.object)
 	o.drop(at.object)
-	o.Log.Info("script was removed, and its object is out of service; its data stays", "object", at.object, "path", at.path)
+	o.Log.Info("script was removed; its object is out of service, but keeps its data", "object", at.object, "path", at.path)
 }

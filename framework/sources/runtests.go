@@ -11,10 +11,10 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Limits on running the tests of scripts on a live station.
+// Limits on running script tests on a live station.
 const (
 	TestRuns = 2                // number of scripts whose tests may run concurrently
-	TestTime = 30 * time.Second // time limit for all tests of one script, including the wait
+	TestTime = 30 * time.Second // time limit for all tests of one script, including time spent waiting to start
 )
 
 // Test runs the tests of an object's current script without reading or changing the object. Failed tests appear in the
@@ -27,7 +27,7 @@ func (o *Manager) Test(ctx context.Context, object id.Object) (scripttest.Report
 	return o.test(ctx, s)
 }
 
-// TestDraft is like Test for an unsaved source. It can also return the errors of Draft.
+// TestDraft is like Test, but for an unsaved source. It can also return any error from Draft.
 func (o *Manager) TestDraft(ctx context.Context, p Publication) (scripttest.Report, error) {
 	s, err := o.loadDraft(ctx, p)
 	if err != nil {
@@ -49,7 +49,7 @@ func (o *Manager) test(ctx context.Context, s Served) (scripttest.Report, error)
 	case o.testRuns <- struct{}{}:
 		defer func() { <-o.testRuns }()
 	case <-ctx.Done():
-		e := errs.Wrap(errs.Busy, "sources.Test", ctx.Err(), "The tests of %d other scripts are running; try again later.", TestRuns)
+		e := errs.Wrap(errs.Busy, "sources.Test", ctx.Err(), "Tests are already running for %d other scripts. Try again later.", TestRuns)
 		e.RetryAfter = time.Second
 		return scripttest.Report{}, e
 	}

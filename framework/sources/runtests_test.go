@@ -21,13 +21,13 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// A test that takes long holds up no call of its object, also where one script
-// runs at a time, and touches nothing of the object.
-func TestCallsRunBesideATest(t *testing.T) {
+// TestCallsRunDuringTest checks that a long-running script test neither blocks calls nor changes the object, even with a single script
+// slot.
+func TestCallsRunDuringTest(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.VMs = 1
 	queued := &storagetest.Queued{Storage: storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "d"})}
-	memory := frail{queued, new(atomic.Bool), new(lost), new(atomic.Pointer[chan struct{}])}
+	memory := faultyStore{queued, new(atomic.Bool), new(lostVersions), new(atomic.Pointer[chan struct{}])}
 	d := kernel.New(kernel.Options{
 		Station: "s1", Store: memory,
 		Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler), Limits: limits,
@@ -61,16 +61,16 @@ function test_it() state.set("n", 41) log.info("began") while true do end end`),
 	}()
 	for end := time.Now().Add(testenv.Patience); len(h.testRuns) == 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("the test does not begin")
+			t.Fatal("the test did not start")
 		}
 	}
-	for n := range 20 { // the test has the only slot before the last of them
+	for n := range 20 { // there is only one slot, and the script's test acquires it before the last call runs
 		r, err := d.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", RequestID: "r"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if string(r.Body) != strconv.Itoa(n+1) {
-			t.Fatalf("call %d gave %s", n+1, r.Body)
+			t.Fatalf("call %d returned %s", n+1, r.Body)
 		}
 	}
 	select {
@@ -82,19 +82,19 @@ function test_it() state.set("n", 41) log.info("began") while true do end end`),
 	select {
 	case err := <-ended:
 		if !errs.Is(err, errs.Unavailable) {
-			t.Errorf("a test that was stopped gave %v", err)
+			t.Errorf("canceled test: got %v, want Unavailable", err)
 		}
 	case <-time.After(testenv.Patience):
-		t.Fatal("the test goes on after its caller went")
+		t.Fatal("the test kept running after it was canceled")
 	}
 	if len(h.testRuns) != 0 {
-		t.Error("the run still counts")
+		t.Error("the run did not release its slot")
 	}
 }
 
-// Tests beyond the number that may run at once wait, and are told so in the end.
-func TestRunsOfTestsAreBounded(t *testing.T) {
-	h := newBench(t, "a.lua", returns("")).Manager
+// TestConcurrentRunsAreBounded checks that test runs beyond the limit wait, and eventually fail as busy.
+func TestConcurrentRunsAreBounded(t *testing.T) {
+	h := newFixture(t, "a.lua", returns("")).Manager
 	for range TestRuns {
 		h.testRuns <- struct{}{}
 	}
@@ -102,12 +102,12 @@ func TestRunsOfTestsAreBounded(t *testing.T) {
 	defer cancel()
 	_, err := h.Test(ctx, "a")
 	if e := errs.From(err); e == nil || e.Kind != errs.Busy || e.RetryAfter == 0 {
-		t.Errorf("got %v, want busy with a time to come back", err)
+		t.Errorf("got %v, want Busy with RetryAfter", err)
 	}
 	if _, err := h.Test(ctx, "b"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("an unknown object gave %v", err)
+		t.Errorf("unknown object: got %v, want NotFound", err)
 	}
 	if _, err := h.Test(ctx, "../a"); !errs.Is(err, errs.Invalid) {
-		t.Errorf("a bad id gave %v", err)
+		t.Errorf("invalid ID: got %v, want Invalid", err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// onSave has f decide about each commit that brings a version of an object.
+// onSave returns a hook that calls f for each commit that stores a version of the object.
 func onSave(object id.Object, f func(storage.Commit) error) *hook {
 	return new(hook(func(batch []storage.Commit) error {
 		for _, c := range batch {
@@ -21,71 +21,74 @@ func onSave(object id.Object, f func(storage.Commit) error) *hook {
 	}))
 }
 
-// A save is in its file before it is stored, and one commit has both the version and that.
+// TestSaveIsOneCommit checks that a save writes the file first, and then stores the version and marks it as the working version in one
+// commit.
 func TestSaveIsOneCommit(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"))
-	b.rest()
+	b := newFixture(t, "a.lua", returns("one"))
+	b.settle()
 	for _, object := range []id.Object{"a", "made"} {
 		before := b.info(object)
 		b.before.Store(onSave(object, func(c storage.Commit) error {
 			if c.Working != c.Version.Number {
-				t.Errorf("of version %d the commit says that the file holds %d", c.Version.Number, c.Working)
+				t.Errorf("commit of version %d has the working version %d", c.Version.Number, c.Working)
 			}
 			if got := b.file(string(object) + ".lua"); got != returns("two") {
-				t.Errorf("while it is stored the file holds %q", got)
+				t.Errorf("file during the commit = %q, want the new source", got)
 			}
 			return nil
 		}))
 		b.must(b.put(object, returns("two")))
 		if now := b.info(object); now.Sequence != before.Sequence+1 || now.Head != before.Head+1 {
-			t.Errorf("a save has made %+v of %+v", now, before)
+			t.Errorf("info after a save = %+v, before %+v; want one more commit and version", now, before)
 		}
-		if got := b.answer(object); got != "two" {
-			t.Errorf("the object answers %q", got)
+		if got := b.get(object); got != "two" {
+			t.Errorf("GET = %q, want two", got)
 		}
 	}
 }
 
-// What storage refuses leaves nothing, neither now nor later, and takes no save of the file along.
+// TestSaveThatIsNotStored checks that a save that storage rejects leaves nothing behind, and does not undo a concurrent edit of the
+// file.
 func TestSaveThatIsNotStored(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"), "b.lua", returns("one"))
-	b.rest()
+	b := newFixture(t, "a.lua", returns("one"), "b.lua", returns("one"))
+	b.settle()
 	full := errs.New(errs.Unavailable, "", "The disk is full.")
 	b.before.Store(new(hook(func(batch []storage.Commit) error { return full })))
 	for _, object := range []id.Object{"a", "made"} {
 		if err := b.put(object, returns("two")); !errs.Is(err, errs.Unavailable) {
-			t.Errorf("a save that is not stored: %v", err)
+			t.Errorf("rejected save: got %v, want Unavailable", err)
 		}
 	}
 	b.before.Store(onSave("b", func(storage.Commit) error { b.save("b.lua", returns("three")); return full }))
 	if err := b.put("b", returns("two")); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("a save that is not stored: %v", err)
+		t.Errorf("rejected save: got %v, want Unavailable", err)
 	}
 	b.before.Store(nil)
 	b.expect("b", "three")
 	for range 2 {
-		b.rest()
+		b.settle()
 		b.expect("a", "one")
-		b.gone("made")
+		b.wantGone("made")
 		b.wantVersions("a", returns("one"))
 		b.wantVersions("b", returns("one"), returns("three"))
 		if got := b.file("a.lua"); got != returns("one") {
-			t.Errorf("the file holds %q", got)
+			t.Errorf("unexpected file content %q", got)
 		}
 		b.restart()
 	}
 }
 
-// If it is not known whether a save was stored, it is live a little later, once. The next save may come before.
-func TestSaveWithoutAnAnswer(t *testing.T) {
-	b := newBench(t, "a.lua", returns("one"), "b.lua", returns("one"), "c.lua", returns("one"))
-	b.rest()
+// TestSaveWithUnknownOutcome checks that a save with an unknown outcome goes live shortly afterward, exactly once, unless a later save
+// comes first.
+func TestSaveWithUnknownOutcome(t *testing.T) {
+	b := newFixture(t, "a.lua", returns("one"), "b.lua", returns("one"), "c.lua", returns("one"))
+	b.settle()
 	unknown := errs.New(errs.Unknown, "", "The storage died.")
 	failing := func(storage.Commit) error { return unknown }
 	for object, when := range map[id.Object]interface{ Store(*hook) }{"a": &b.before, "b": &b.after} {
 		when.Store(onSave(object, failing))
 		if err := b.put(object, returns("two")); !errs.Is(err, errs.Unknown) {
-			t.Errorf("a save without an answer: %v", err)
+			t.Errorf("unacknowledged save: got %v, want Unknown", err)
 		}
 		when.Store(nil)
 		b.expect(object, "two")
@@ -94,33 +97,33 @@ func TestSaveWithoutAnAnswer(t *testing.T) {
 	for _, object := range []id.Object{"c", "made"} {
 		b.before.Store(onSave(object, failing))
 		if err := b.put(object, returns("two")); !errs.Is(err, errs.Unknown) {
-			t.Errorf("a save without an answer: %v", err)
+			t.Errorf("unacknowledged save: got %v, want Unknown", err)
 		}
 		b.before.Store(nil)
 		b.must(b.put(object, returns("three")))
-		b.rest()
+		b.settle()
 		b.expect(object, "three")
 		if got := b.storedError(object); got.Kind != "" || b.file(string(object)+".lua") != returns("three") {
-			t.Errorf("the file holds %q, and the trouble is %+v", b.file(string(object)+".lua"), got)
+			t.Errorf("file = %q, source error = %+v", b.file(string(object)+".lua"), got)
 		}
 	}
 }
 
-// A save waits for the call that runs, and for none of those that wait, however many there are.
+// TestSaveOfABusyObject checks that a save waits for the running call, but not for the queued ones.
 func TestSaveOfABusyObject(t *testing.T) {
-	b := newBench(t, "a.lua", "function GET() log.query{} return 'one' end")
+	b := newFixture(t, "a.lua", "function GET() log.query{} return 'one' end")
 	b.end()
 	b.limits.Waiting, b.limits.Time, b.limits.MaxTime = 8, testenv.Patience, testenv.Patience
 	b.start()
-	b.rest()
+	b.settle()
 	reads := make(chan struct{})
 	b.reads.Store(&reads)
-	answers, calls := make(chan string), 0
+	responses, calls := make(chan string), 0
 	b.until("the queue is full", func() bool {
 		calls++
-		go func() { answers <- b.answer("a") }()
+		go func() { responses <- b.get("a") }()
 		select {
-		case got := <-answers:
+		case got := <-responses:
 			calls--
 			return got == "busy"
 		default:
@@ -140,8 +143,8 @@ func TestSaveOfABusyObject(t *testing.T) {
 	b.must(<-saved)
 	close(reads)
 	for range calls {
-		if got := <-answers; got != "one" && got != "two" && got != "busy" {
-			t.Errorf("a call answers %q", got)
+		if got := <-responses; got != "one" && got != "two" && got != "busy" {
+			t.Errorf("unexpected response %q", got)
 		}
 	}
 	b.expect("a", "two")

@@ -72,8 +72,8 @@ func outOfService(object id.Object, why error) error {
 	return e
 }
 
-// OutOfService returns the reason why a listed object has no source to run, or nil if it has one. The Hash of such an
-// object is that of its newest version, so that a fixed source can be saved on top of it.
+// OutOfService returns the reason why a listed object has no source to run, or nil if the object has a source. Such an object's
+// Hash is the hash of its newest version, so that a fixed source can be saved on top of that version.
 func (s *Served) OutOfService() error {
 	if s.Script == nil || s.Version > 0 || s.Script.text != nil {
 		return nil
@@ -81,10 +81,11 @@ func (s *Served) OutOfService() error {
 	return s.Script.err
 }
 
-// compile compiles the script and links its modules, once. It returns errs.Source, or the error passed to failing.
+// compile compiles the script and links its modules on the first call. It returns errs.Source, or the error passed to failing.
 func (s *Script) compile() (*luahost.Program, error) {
 	s.once.Do(func() {
-		if s.program, s.err = luahost.CompileFile(s.file, s.text); s.err == nil {
+		s.program, s.err = luahost.CompileFile(s.file, s.text)
+		if s.err == nil {
 			s.program.Settings = s.settings
 			s.program, s.names, s.err = s.program.Link(s.modules)
 		}
@@ -95,11 +96,11 @@ func (s *Script) compile() (*luahost.Program, error) {
 // HasSchedules implements kernel.Program.
 func (s *Script) HasSchedules() bool { return bytes.Contains(s.text, []byte("schedules")) }
 
-// Recorded implements kernel.Program. If the text contains the word "recorded", the result is false until the script
+// Recorded implements kernel.Program. If the script's source contains the word "recorded", the result is false until the script
 // has loaded.
 func (s *Script) Recorded() bool { return s.recorded.Load() }
 
-// NewVM implements kernel.Program. Errors are those of Load.
+// NewVM implements kernel.Program. It returns the same errors as Load.
 func (s *Script) NewVM(pass func()) (kernel.VM, error) {
 	vm, err := s.Load(pass)
 	if err != nil {
@@ -132,7 +133,7 @@ func (s *Script) loads() error {
 	return err
 }
 
-// check validates the script as a new version and returns its host names. It returns errs.Source if the script is
+// check validates the script as a new version and returns the host names that the script declares. It returns errs.Source if the script is
 // invalid.
 func (s *Script) check() (names []string, err error) {
 	vm, err := s.Load(nil)
@@ -159,7 +160,7 @@ type Declared struct {
 	Hosts       []string      // host names of the object's site
 	Readers     []string      // origins that may read the object's responses
 	Redact      redact.Names  // masked in addition to the built-in names
-	ErrorPage   string        // error page template of the site; empty if there is none
+	ErrorPage   string        // the site's error page template; empty if there is none
 	Description string        // taken from Fields and truncated to maxDescription
 	Late        bool          // loading timed out, so all other fields are empty
 }
@@ -185,8 +186,9 @@ func (o *Manager) Declared(ctx context.Context, s *Script) (*Declared, error) {
 		d.Redact = vm.Redact()
 		d.ErrorPage = vm.ErrorPage()
 		var wrong error
-		if d.Access, wrong = vm.Access(); wrong != nil {
-			o.Log.Warn("nobody but operators may call an object, since its object.access has no meaning", "error", wrong)
+		d.Access, wrong = vm.Access()
+		if wrong != nil {
+			o.Log.Warn("object.access is invalid, so only operators can call the object", "error", wrong)
 		}
 		d.Public = d.Routes.Methods("/", d.Access)
 	})
@@ -217,19 +219,19 @@ func (o *Manager) Saved(ctx context.Context, s Served) (time.Time, error) {
 
 // description extracts the description from a script's declared fields. It ignores values that are not strings.
 func description(fields []byte) string {
-	var says struct{ Description any }
-	if len(fields) == 0 || json.Unmarshal(fields, &says) != nil {
+	var declared struct{ Description any }
+	if len(fields) == 0 || json.Unmarshal(fields, &declared) != nil {
 		return ""
 	}
-	text, _ := says.Description.(string)
+	text, _ := declared.Description.(string)
 	if len(text) > maxDescription {
 		text = strings.ToValidUTF8(text[:maxDescription-len("…")], "") + "…"
 	}
 	return text
 }
 
-// DeclaredBy returns the declarations of an object's script, which it loads if necessary. They are empty if the script does not
-// load or the object is not in service.
+// DeclaredBy returns the declarations of an object's script, loading the script if necessary. The declarations are empty if
+// the script does not load or the object is not in service.
 func (o *Manager) DeclaredBy(ctx context.Context, object id.Object) (*Declared, error) {
 	s, err := o.Find(object)
 	if err != nil {

@@ -19,17 +19,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// sites maps host names to objects. A script's host names are known only after it has loaded. Each script that may
-// declare some is therefore resolved once, when it is put into service, and lookups wait for that.
+// sites maps host names to objects. A script's host names are known only after the script has loaded. Each script that might
+// declare host names is therefore resolved once, when it is put into service, and lookups wait until that is done.
 type sites struct {
-	mu      sync.RWMutex
-	names   map[string][]id.Object // objects that declare each name; visitors reach the first
-	all     map[id.Object]*site    // objects in service that may have host names
-	unasked map[id.Object]bool     // the subset of all that is not resolved yet
-	settled chan struct{}          // closed when unasked becomes empty; nil while it is empty
-	wake    chan struct{}          // wakes resolveSites when unasked grows
-	known   atomic.Bool            // the scripts found at startup are resolved, so the oldest owner of each name is known
-	refused map[string][]string    // host names of the files that were refused because a name is taken, by path
+	mu         sync.RWMutex
+	names      map[string][]id.Object // objects that declare each name; visitors reach the first
+	all        map[id.Object]*site    // objects in service that might have host names
+	unresolved map[id.Object]bool     // objects in the all map that are not resolved yet
+	settled    chan struct{}          // closed when unresolved becomes empty; nil if nothing is unresolved
+	wake       chan struct{}          // wakes resolveSites when unresolved grows
+	known      atomic.Bool            // the scripts found at startup are resolved, so the oldest owner of each name is known
+	refused    map[string][]string    // host names declared by each file that was refused because a name was taken, keyed by path
 
 	saving sync.Mutex // held while a script with host names is saved; taken before mu
 }
@@ -42,11 +42,11 @@ type site struct {
 
 func newSites() sites {
 	return sites{
-		names:   map[string][]id.Object{},
-		all:     map[id.Object]*site{},
-		unasked: map[id.Object]bool{},
-		wake:    make(chan struct{}, 1),
-		refused: map[string][]string{},
+		names:      map[string][]id.Object{},
+		all:        map[id.Object]*site{},
+		unresolved: map[id.Object]bool{},
+		wake:       make(chan struct{}, 1),
+		refused:    map[string][]string{},
 	}
 }
 
@@ -74,7 +74,7 @@ func (o *Manager) Site(ctx context.Context, name string) (id.Object, error) {
 func (s *sites) isResolved(object id.Object) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.all[object] != nil && !s.unasked[object]
+	return s.all[object] != nil && !s.unresolved[object]
 }
 
 func (s *sites) find(name string) id.Object {
@@ -109,12 +109,12 @@ func (s *sites) settle(ctx context.Context) error {
 		return &errs.Error{
 			Kind:       errs.Unavailable,
 			RetryAfter: time.Second,
-			Message:    "The station is still loading scripts, and one of them may have this host name; try again.",
+			Message:    "The station is still loading scripts, and one of them may serve this host name. Try again.",
 		}
 	}
 }
 
-// putSite queues an object's new script for resolveSites. The object keeps its current host names until then.
+// putSite queues an object's new script for resolveSites. The object keeps its current host names until the script is resolved.
 func (o *Manager) putSite(served Served) {
 	if !o.mentions(served, "host") { // the script cannot set object.host
 		o.dropSite(served.Object)
@@ -127,7 +127,7 @@ func (o *Manager) putSite(served Served) {
 		s.all[served.Object] = &site{}
 	}
 	s.all[served.Object].script = served.Script
-	s.unasked[served.Object] = true
+	s.unresolved[served.Object] = true
 	if s.settled == nil {
 		s.settled = make(chan struct{})
 	}
@@ -145,14 +145,14 @@ func (o *Manager) dropSite(object id.Object) {
 	if s.all[object] != nil {
 		o.setHostNames(object, nil)
 		delete(s.all, object)
-		s.asked(object)
+		s.markResolved(object)
 	}
 }
 
-// asked marks an object as resolved, so that lookups stop waiting for it. The caller holds s.mu.
-func (s *sites) asked(object id.Object) {
-	delete(s.unasked, object)
-	if len(s.unasked) == 0 && s.settled != nil {
+// markResolved marks an object as resolved, so that lookups stop waiting for it. The caller holds s.mu.
+func (s *sites) markResolved(object id.Object) {
+	delete(s.unresolved, object)
+	if len(s.unresolved) == 0 && s.settled != nil {
 		close(s.settled)
 		s.settled = nil
 	}
@@ -174,7 +174,7 @@ func (o *Manager) resolveSites(ctx context.Context) {
 			some, late, retry = late, some, nil
 		case <-o.sites.wake:
 			o.sites.mu.RLock()
-			for object := range o.sites.unasked {
+			for object := range o.sites.unresolved {
 				some[object] = o.sites.all[object].script
 			}
 			o.sites.mu.RUnlock()
@@ -192,7 +192,7 @@ func (o *Manager) resolveSites(ctx context.Context) {
 	}
 }
 
-// resolveSite assigns an object the host names that its script declares. It returns false if it must be retried.
+// resolveSite assigns an object the host names that its script declares. It returns false if resolution must be retried.
 func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Script) bool {
 	names, born, err := o.namesOf(ctx, object, script)
 	s := &o.sites
@@ -202,27 +202,27 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 		return true
 	}
 	if err != nil {
-		if s.unasked[object] {
-			o.Log.Warn("an object has no host name yet, since its script could not be loaded; that is tried again",
+		if s.unresolved[object] {
+			o.Log.Warn("cannot load an object's script to read its host names; retrying",
 				"object", object, "error", err)
 		}
-		s.asked(object)
+		s.markResolved(object)
 		return false
 	}
 	s.all[object].born = born
 	o.setHostNames(object, names)
-	s.asked(object)
+	s.markResolved(object)
 	return true
 }
 
-// namesOf returns the host names that a script declares, and the time of its object's first version.
+// namesOf returns the host names that a script declares, and the time when the object's first version was created.
 func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, err error) {
 	d, err := o.Declared(ctx, script)
 	switch {
 	case err != nil:
 		return nil, born, err
 	case d.Late:
-		return nil, born, errors.New("it takes too long")
+		return nil, born, errors.New("loading timed out")
 	case len(d.Hosts) == 0:
 		return nil, born, nil
 	}
@@ -230,7 +230,7 @@ func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script)
 	return d.Hosts, born, err
 }
 
-// setHostNames replaces the host names of an object. If several objects declare a name, visitors reach the oldest. The
+// setHostNames replaces the host names of an object. If several objects declare a name, visitors reach the oldest object. The
 // caller holds o.sites.mu.
 func (o *Manager) setHostNames(object id.Object, names []string) {
 	s := &o.sites
@@ -243,10 +243,11 @@ func (o *Manager) setHostNames(object id.Object, names []string) {
 		}
 		have := append([]id.Object{object}, s.names[name]...)
 		slices.SortFunc(have, func(a, b id.Object) int { return cmp.Or(s.all[a].born.Compare(s.all[b].born), cmp.Compare(a, b)) })
-		if s.names[name] = have; len(have) > 1 {
-			o.Log.Error("several objects have the same name in object.host; visitors find the oldest one",
+		s.names[name] = have
+		if len(have) > 1 {
+			o.Log.Error("several objects declare the same name in object.host; visitors reach the oldest one",
 				"host", name, "found", have[0], "not_found", have[1:],
-				"what_to_do", "take the name out of the other scripts")
+				"what_to_do", "remove the name from the other scripts")
 		}
 	}
 	freed := false
@@ -269,8 +270,8 @@ func (o *Manager) setHostNames(object id.Object, names []string) {
 }
 
 // claimNames checks that no other object has one of the script's host names, and blocks other saves of scripts with
-// host names until release is called. During startup no name is refused; the older object keeps it. claimNames returns
-// errs.Source if a name is taken, and errs.Unavailable if scripts are still loading.
+// host names until release is called. During startup, no script is refused, and a contested name goes to the older object.
+// claimNames returns errs.Source if a name is taken, and errs.Unavailable if scripts are still loading.
 func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names []string, fromFile bool) (release func(), err error) {
 	s := &o.sites
 	if len(names) == 0 || !o.watching {
@@ -301,9 +302,9 @@ func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names 
 	return s.saving.Unlock, nil
 }
 
-// freeNames releases those names whose owner is about to lose them. Either the owner's file is gone, as after a rename,
-// or its file has dropped the name but was refused because it wants another one, as when two scripts swap names. If the
-// file is restored, the owner gets its names back.
+// freeNames releases host names that their current owner is about to give up. There are two cases: the owner's file is gone,
+// as after a rename, or the file no longer declares the name but was refused for claiming another name, as when two scripts
+// swap names. If the file is restored, the owner gets its names back.
 func (o *Manager) freeNames(at location, names []string) {
 	s := &o.sites
 	free := map[location][]string{}
@@ -341,7 +342,7 @@ func (s *sites) accept(path string) {
 	delete(s.refused, path)
 }
 
-// checkNames returns an error if an imported script declares a host name that another object has.
+// checkNames returns an error if an imported script declares a host name that another object already uses.
 func (o *Manager) checkNames(p *Script) error {
 	vm, err := p.Load(nil)
 	if err != nil {
@@ -352,7 +353,8 @@ func (o *Manager) checkNames(p *Script) error {
 	for _, name := range names {
 		if other := o.sites.find(name); other != "" {
 			return p.program.HostError(
-				"`object.host` has %s, which is a name of the object %s already; delete that object first, or take the name out of its script and export it again",
+				"`object.host` lists %s, which already belongs to the object %s; "+
+					"delete that object first, or remove the name from the script and export the object again",
 				name, other)
 		}
 	}
@@ -360,5 +362,6 @@ func (o *Manager) checkNames(p *Script) error {
 }
 
 func (s *Script) nameTaken(name string, other id.Object) error {
-	return s.program.HostError("`object.host` has %s, which is a name of the object %s already; take it out of one of the two", name, other)
+	return s.program.HostError("`object.host` lists %s, which already belongs to the object %s; remove the name from one of the scripts",
+		name, other)
 }

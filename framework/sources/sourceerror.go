@@ -36,8 +36,8 @@ func (o *Manager) refuse(ctx context.Context, at location, text []byte, info sto
 	return nil
 }
 
-// reportConflict reports an edit of an older version and leaves the file unchanged. A file that does not load is
-// replaced instead.
+// reportConflict reports that a file was edited from an outdated version, and leaves the file unchanged. If the file does
+// not load, it is replaced instead.
 func (o *Manager) reportConflict(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) error {
 	if replaced, err := o.replaceBroken(ctx, at, file, info); replaced || err != nil {
 		return err
@@ -47,14 +47,15 @@ func (o *Manager) reportConflict(ctx context.Context, at location, file scriptdi
 		return err
 	}
 	message := fmt.Sprintf(
-		"the file is a change of version %d, and the newest is version %d: put that one's changes into the file too and run \"station save %s %s\" where the station was started, or remove the file to have the newest version written",
+		"the file is based on version %d, but the newest version is %d; merge that version's changes into the file and "+
+			"run \"station save %s %s\" from the station's working directory, or delete the file to restore the newest version",
 		info.Working, info.Head, at.object, o.Folder.Path(at.path))
 	o.reportError(ctx, at, SourceError{Kind: Conflict, Hash: file.Hash, File: at.path, Serving: serving, Message: message})
 	return nil
 }
 
-// replaceBroken overwrites a file that does not load with the newest version, which was saved elsewhere. It reports
-// whether it did so.
+// replaceBroken overwrites a file that fails to load, using the newest version, which was saved elsewhere. It reports
+// whether the file was replaced.
 func (o *Manager) replaceBroken(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) (bool, error) {
 	if broken, err := o.logBrokenText(ctx, at, file, info.Head); !broken || err != nil {
 		return false, err
@@ -62,8 +63,8 @@ func (o *Manager) replaceBroken(ctx context.Context, at location, file scriptdir
 	return true, o.refresh(ctx, at, &file, info)
 }
 
-// logBrokenText copies a file that does not load to the object's log before a version replaces it, and reports whether
-// it did so. It skips a file that is in conflict, because the author may have started to merge it.
+// logBrokenText copies a file that fails to load into the object's log before the file is overwritten, and reports whether
+// a copy was made. A file that is in conflict is skipped, because the author may have started merging it.
 func (o *Manager) logBrokenText(ctx context.Context, at location, file scriptdir.Script, version uint64) (broken bool, err error) {
 	if at.module != "" || o.storedError(at.object).Kind == Conflict {
 		return false, nil
@@ -75,7 +76,7 @@ func (o *Manager) logBrokenText(ctx context.Context, at location, file scriptdir
 	if !utf8.Valid(file.Text) {
 		text = file.Text // JSON encodes bytes as base64
 	}
-	message := fmt.Sprintf("%s held a text that does not load: version %d takes its place, and this entry keeps it", at.path, version)
+	message := fmt.Sprintf("%s did not load and was replaced by version %d; this entry contains its previous content", at.path, version)
 	err = o.logToObject(ctx, at.object, storage.Warning, message, map[string]any{"code": "source_replaced", "path": at.path, "text": text})
 	return err == nil, err
 }
@@ -105,10 +106,11 @@ func (o *Manager) reportError(ctx context.Context, at location, t SourceError) {
 	}
 	o.Changes.Touch(at.object)
 	log, message := o.Log.Error, map[SourceErrorKind]string{
-		Refused: "script does not load", Conflict: "script is in conflict", Pending: "object is out of service", Behind: "script is behind",
+		Refused: "script does not load", Conflict: "script is in conflict",
+		Pending: "object is out of service", Behind: "script file is out of date",
 	}[t.Kind]
 	if t.Kind == Pending && t.Serving > 0 {
-		log, message = o.Log.Warn, "script is pending"
+		log, message = o.Log.Warn, "script is not live yet; retrying"
 	}
 	where := t.File
 	if t.Line > 0 {
@@ -122,17 +124,17 @@ func (o *Manager) reportError(ctx context.Context, at location, t SourceError) {
 	}
 	log(message, "object", at.object, "path", at.path, "serving_version", t.Serving, "error", text)
 	if t.Kind == Pending {
-		return // storage is not available for the object's log
+		return // the object's log cannot be written without storage
 	}
 	err := o.logToObject(ctx, at.object, storage.Error, text, map[string]any{
 		"code": "source_" + string(t.Kind), "path": at.path, "file": t.File, "line": t.Line, "serving_version": t.Serving,
 	})
 	if err != nil {
-		o.Log.Warn("an object's log does not tell what is wrong with its script", "object", at.object, "error", err)
+		o.Log.Warn("cannot write a source error to the object's log", "object", at.object, "error", err)
 	}
 }
 
-// clearError clears an object's source error once the object runs the content of its file.
+// clearError clears an object's source error once the object is running the code in its file.
 func (o *Manager) clearError(at location) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -174,22 +176,22 @@ func (o *Manager) SourceError(s Served) SourceError {
 	return t
 }
 
-// maxQuoted limits the bytes of an error message that a health problem quotes.
+// maxQuoted is the maximum number of bytes that a health problem quotes from an error message.
 const maxQuoted = 300
 
 // HealthReasons reports the source errors as health problems.
 func (o *Manager) HealthReasons(context.Context) (all []health.Reason) {
 	for object, t := range o.SourceErrors() {
 		r := health.Reason{Kind: health.ReasonScript, Grade: health.Warning, Object: object, Since: t.Time}
-		serves := fmt.Sprintf("version %d goes on", t.Serving)
+		serves := fmt.Sprintf("version %d is still running", t.Serving)
 		if t.Serving == 0 {
-			r.Grade, serves = health.Critical, "no version runs"
+			r.Grade, serves = health.Critical, "no version is running"
 		}
 		at := t.File
 		if t.Line > 0 {
 			at = fmt.Sprintf("%s:%d", t.File, t.Line)
 		}
-		r.Problem = fmt.Sprintf("The file of %s is not in service (%s), and %s: %s: %s",
+		r.Problem = fmt.Sprintf("The script file for %s is not live (%s), and %s. Error in %s: %s",
 			object, t.Kind, serves, at, health.Ended(textutil.Clip(t.Message, maxQuoted)))
 		all = append(all, r)
 	}

@@ -12,16 +12,16 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// patience is how long to wait for storage to come back after it has died.
-const patience = time.Minute
+// storageRetryTime is how long to wait for storage to restart after a crash.
+const storageRetryTime = time.Minute
 
-// startPatience is how long startup retries individual objects for which storage fails. Tests shorten it.
-var startPatience = 5 * time.Second
+// startRetryTime is how long startup retries an individual object after storage errors. Tests shorten it.
+var startRetryTime = 5 * time.Second
 
-// Retry calls f again while it fails with a transient storage error, which gives the supervisor time to restart
+// Retry calls f again while it fails with a transient storage error, so that the supervisor has time to restart
 // storage. f must be idempotent.
 func Retry(ctx context.Context, f func() error) error {
-	return retryUntil(ctx, time.Now().Add(patience), f)
+	return retryUntil(ctx, time.Now().Add(storageRetryTime), f)
 }
 
 func retryUntil(ctx context.Context, until time.Time, f func() error) error {
@@ -71,9 +71,9 @@ func (o *Manager) Open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	o.patient = time.Now().Add(startPatience)
+	o.retryDeadline = time.Now().Add(startRetryTime)
 	o.syncChanges(ctx, append(paths, missing...))
-	o.heads, o.patient = nil, time.Time{}
+	o.heads, o.retryDeadline = nil, time.Time{}
 	o.modules.changed, o.modules.edited = true, true // a crash may have interrupted a relink
 	if o.Registry != nil {
 		o.relinkLater() // startup must not wait for the registry
@@ -141,16 +141,17 @@ func (o *Manager) missing(ctx context.Context, paths []string) (missing []string
 	return missing, nil
 }
 
-// readFrom starts the message of a version that was read from a file. The path follows it.
+// readFrom is the message prefix for a version that was read from a file. The file's path follows the prefix.
 const readFrom = "Read from "
 
-// oldPath returns the path for an object that has no file. If the version messages show where its file was, on this
-// station or on the one that exported it, oldPath returns that path.
+// oldPath returns the script path for an object that has no file. If the version messages record the file's former
+// location, on this station or on the station that exported the object, oldPath returns that path.
 func (o *Manager) oldPath(ctx context.Context, object id.Object) (string, error) {
 	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: storage.MaxPage})
 	for _, v := range list {
 		path, ok := strings.CutPrefix(v.Message, readFrom)
-		if path, _, _ = strings.Cut(path, " "); ok && scriptdir.IsPathOf(path, object) { // see changedTexts
+		path, _, _ = strings.Cut(path, " ")
+		if ok && scriptdir.IsPathOf(path, object) { // see changedTexts
 			return path, nil
 		}
 	}

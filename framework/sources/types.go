@@ -12,7 +12,7 @@ type Publication struct {
 	Files   map[string]string // embedded files to replace, by name within the script's own folder
 	IfMatch string            // hash that the newest version must have; empty for an unconditional save
 	Author  string            // up to MaxAuthor bytes of UTF-8; empty if unknown
-	Message string            // up to MaxMessage bytes of UTF-8 that describe the change
+	Message string            // description of the change; up to MaxMessage bytes of UTF-8
 }
 
 // Size limits, in bytes, for the author and message of a version.
@@ -25,7 +25,7 @@ const (
 type Published struct {
 	Version uint64
 	Hash    string // SHA-256 of the text, 64 hex digits
-	Minted  bool   // a version was created; false if the newest version already had this text
+	Created bool   // a version was created; false if the newest version already had this text
 }
 
 // Imported is the result of an import. Modules are identified by their paths relative to the scripts folder.
@@ -34,5 +34,5 @@ type Imported struct {
 	Added     []string // modules that the import added to the station
 	Different []string // modules whose text differs between the station and the archive
 	Jobs      int      // number of jobs paused until an operator resumes them
-	Schedules int      // number of schedules paused in the same way
+	Schedules int      // number of schedules paused until an operator resumes them
 }

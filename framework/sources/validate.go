@@ -3,6 +3,7 @@ package sources
 import (
 	"io"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/sdk/errs"
@@ -12,17 +13,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// maxNumber is the highest sequence, version, boot or other number that an archive may contain. It is half of the
-// largest integer that JSON represents exactly, which leaves as many numbers for later use.
+// maxNumber is the upper limit for sequence numbers, version numbers, boot numbers and other numbers in an archive. It is
+// half the largest integer that JSON represents exactly, which leaves headroom for the numbers to grow after an import.
 const maxNumber = 1 << 52
 
-// maxBootAhead limits how far an archive's boot numbers for this station may exceed its current one. The station's next
-// boot number must follow them and becomes part of every log entry ID, and later archives must still be valid. In a
-// cluster, boot numbers are derived from the time and are about 2^47; see kernel.New.
+// maxBootAhead limits how far this station's boot numbers in an archive may exceed its current boot number. The limit is
+// needed because the station's next boot number must be higher still and becomes part of every log entry ID, yet later
+// archives must remain valid. In a cluster, boot numbers are derived from the time and are about 2^47; see kernel.New.
 const maxBootAhead = 1 << 48
 
-// maxYear is the latest year allowed in an archive's timestamps. It is generous because a station with a wrong clock
-// may have written any time, but a later timestamp must still be possible.
+// maxYear is the latest year allowed in an archive's timestamps. The limit is generous because a station with an incorrect
+// clock could have written any date, but it must still be possible to create a later timestamp.
 const maxYear = 9999
 
 // validator is an archive.Sink that checks whether this station can import an archive. It discards the data.
@@ -30,12 +31,12 @@ type validator struct {
 	o      *Manager
 	object id.Object
 	boot   uint64        // this station's current boot number
-	after  archive.After // where the object continues; zero if its ID was never used
+	after  archive.After // where the imported object's history starts; zero if the ID was never used
 
 	modules   []archivedModule // modules in the archive
 	linked    luahost.Modules  // modules that the script is linked with
-	lacking   []archivedModule // the subset of modules that the object needs and the station lacks
-	added     []archivedModule // the subset of lacking that was saved
+	lacking   []archivedModule // archived modules that the object needs and the station lacks
+	added     []archivedModule // modules from the lacking field that were saved
 	different []string         // paths of modules whose text differs on this station
 
 	header archive.Header
@@ -65,7 +66,7 @@ func (e *validator) check(c storage.Commit) error {
 func numbers(what string, list ...uint64) error {
 	for _, n := range list {
 		if n > maxNumber {
-			return badArchive("The archive names %s with the number %d; the highest is %d.", what, n, uint64(maxNumber))
+			return badArchive("The archive contains %s with the number %d, which exceeds the limit of %d.", what, n, uint64(maxNumber))
 		}
 	}
 	return nil
@@ -74,20 +75,20 @@ func numbers(what string, list ...uint64) error {
 // checkStamp returns an error if a timestamp is too far in the future for a later change to follow it.
 func checkStamp(s hlc.Stamp, what, name string) error {
 	if year := s.Time.Wall().Year(); year > maxYear {
-		return badArchive("The %s %q was changed in the year %d; the last one that a station takes is %d.", what, name, year, maxYear)
+		return badArchive("The %s %q has a timestamp in the year %d. The latest year allowed is %d.", what, name, year, maxYear)
 	}
 	return nil
 }
 
 func (e *validator) Begin(h archive.Header) error {
 	e.header = h
-	if h.TakesPlace {
-		return badArchive("The archive begins with a part that only the station itself may write.")
+	if h.ReplacesDeleted {
+		return badArchive("The archive starts with an internal entry that only the station itself may write.")
 	}
 	if h.Head == 0 {
-		return badArchive("The archive of %q holds no source.", h.Object)
+		return badArchive("The archive of %q contains no source.", h.Object)
 	}
-	return numbers("its object", h.Incarnation, h.Sequence, h.Head)
+	return numbers("an object", h.Incarnation, h.Sequence, h.Head)
 }
 
 func (e *validator) State(c storage.StateChange) error {
@@ -95,15 +96,17 @@ func (e *validator) State(c storage.StateChange) error {
 		return err
 	}
 	if limit := e.o.Limits.Value; len(c.Value) > limit {
-		return importTooLarge("The value of the key %q has %d bytes; a value may have %d.", c.Key, len(c.Value), limit)
+		return importTooLarge("The value of the key %q is %d bytes long, which exceeds the limit of %s.",
+			c.Key, len(c.Value), textutil.Size(int64(limit)))
 	}
 	size := &e.state
-	if c.Deleted { // a tombstone is not state, but loading the object reads it
+	if c.Deleted { // a tombstone does not count as state, but is read when the object loads
 		size = &e.gone
 	}
 	*size += kernel.StateSize(len(c.Key), len(c.Value))
 	if limit := e.o.Kernel.Limits.State; *size > limit {
-		return importTooLarge("The state of an object may have %d bytes, and as many of keys that are gone.", limit)
+		return importTooLarge("The state in the archive exceeds the limit of %s, which applies separately to live and deleted keys.",
+			textutil.Size(int64(limit)))
 	}
 	return checkStamp(c.Stamp, "key", c.Key)
 }
@@ -138,11 +141,11 @@ func (e *validator) File(f storage.File, content io.Reader) error {
 	e.bytes += f.Size
 	switch l := e.o.Kernel.Limits; {
 	case f.Size > l.File:
-		return importTooLarge("The file %q has %d bytes; a file may have %d.", f.Name, f.Size, l.File)
+		return importTooLarge("The file %q is %d bytes long, which exceeds the limit of %s.", f.Name, f.Size, textutil.Size(l.File))
 	case e.bytes > l.Files:
-		return importTooLarge("The files of an object may have %d bytes together.", l.Files)
+		return importTooLarge("The files in the archive exceed the total limit of %s for one object.", textutil.Size(l.Files))
 	case e.count > l.FileCount:
-		return importTooLarge("An object may have %d files.", l.FileCount)
+		return importTooLarge("The archive exceeds the limit of %d files for one object.", l.FileCount)
 	}
 	_, err := io.Copy(io.Discard, content) // the content is verified only when read to the end
 	return err
@@ -154,11 +157,11 @@ func (e *validator) Entry(entry storage.Entry) error {
 	}
 	if limit := e.boot + maxBootAhead; entry.ID.Station == e.o.Kernel.Station && entry.ID.Boot > limit {
 		return badArchive(
-			"The archive names the boot %d of this station, which is at its boot %d; the highest that it can go on from is %d.",
+			"The archive refers to boot %d of this station, whose current boot number is %d. The highest number allowed is %d.",
 			entry.ID.Boot, e.boot, limit)
 	}
 	if limit := e.o.Kernel.Limits.Staged; len(entry.Message)+len(entry.Fields) > limit {
-		return importTooLarge("The log entry %s is larger than %d bytes.", entry.ID, limit)
+		return importTooLarge("The log entry %s exceeds the limit of %s.", entry.ID, textutil.Size(int64(limit)))
 	}
 	return e.check(storage.Commit{Entries: []storage.Entry{entry}})
 }
@@ -166,7 +169,7 @@ func (e *validator) Entry(entry storage.Entry) error {
 // finish checks that the archive contained its newest version.
 func (e *validator) finish() error {
 	if e.last != e.header.Head {
-		return badArchive("The newest version of the archive is %d, and its source ends with version %d.", e.header.Head, e.last)
+		return badArchive("The archive lists %d as its newest version, but the last version that it contains is %d.", e.header.Head, e.last)
 	}
 	return nil
 }

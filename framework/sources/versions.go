@@ -15,11 +15,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Source returns the script of an object or module, and the files that it embeds from its own folder, by name.
+// Source returns the script of an object or module, and the files embedded from the script's own folder, keyed by name.
 func (o *Manager) Source(object id.Object) (model.Source, map[string]string, error) {
 	s, err := o.Lookup(object)
 	if err == nil {
-		err = s.OutOfService() // a missing text must not look like an empty script
+		err = s.OutOfService() // a missing source must not look like an empty script
 	}
 	if err != nil {
 		return model.Source{}, nil, err
@@ -47,7 +47,7 @@ func (o *Manager) Versions(ctx context.Context, q storage.VersionsQuery) ([]stor
 	return o.Store.Versions(ctx, q)
 }
 
-// Version returns one version, split as by Source. Its hash covers the script and the embedded files.
+// Version returns one version, split into script and embedded files as in Source. The version's hash covers both.
 func (o *Manager) Version(ctx context.Context, object id.Object, number uint64) (v storage.Version, files map[string]string, err error) {
 	v, err = o.sourceVersion(ctx, object, number)
 	v.Text, files = split(v.Text)
@@ -66,7 +66,7 @@ func (o *Manager) sourceVersion(ctx context.Context, object id.Object, number ui
 	return v, err
 }
 
-// Diff returns a unified diff between two versions. If newest is 0, it compares with the latest version.
+// Diff returns a unified diff between two versions. If newest is 0, the latest version is used.
 func (o *Manager) Diff(ctx context.Context, object id.Object, oldest, newest uint64) ([]byte, error) {
 	s, err := o.Lookup(object)
 	if err != nil {
@@ -92,8 +92,8 @@ func (o *Manager) Diff(ctx context.Context, object id.Object, oldest, newest uin
 	return unified(s.Path, from, to)
 }
 
-// unified returns a unified diff of the script and of each embedded file that changed. The library stops searching for the
-// shortest diff after a bounded number of differences, so no input takes long.
+// unified returns a unified diff of the script and of each embedded file that changed. The diff library stops searching for the
+// shortest diff after a bounded number of differences, so Diff is fast on any input.
 func unified(path string, from, to storage.Version) ([]byte, error) {
 	before, names := textsOf(path, from)
 	after, others := textsOf(path, to)
@@ -109,14 +109,14 @@ func unified(path string, from, to storage.Version) ([]byte, error) {
 		text, err := udiff.ToUnified(label(from), label(to), before[name], edits, udiff.DefaultContextLines)
 		if err != nil {
 			return nil, errs.Wrap(errs.Internal, "sources.Diff", err,
-				"The versions %d and %d of %q cannot be compared.", from.Number, to.Number, name)
+				"Cannot compare versions %d and %d of %q.", from.Number, to.Number, name)
 		}
 		all.WriteString(text)
 	}
 	return []byte(all.String()), nil
 }
 
-// textsOf returns the script and the embedded files of a version by path, and the paths in order.
+// textsOf returns a version's script and embedded files, keyed by path, along with an ordered list of the paths.
 func textsOf(path string, v storage.Version) (all map[string]string, names []string) {
 	script, texts := luahost.Split(v.Text)
 	all, names = map[string]string{path: string(script)}, []string{path}

@@ -34,15 +34,15 @@ func (o *Manager) Watch(ctx context.Context) (end func()) {
 			all.Go(func() { o.syncChanges(ctx, paths); o.relink(ctx) })
 		})
 	})
-	asking, stopAsking := context.WithCancel(context.WithoutCancel(ctx)) // calls outlive ctx and still need host names
-	all.Go(func() { o.resolveSites(asking) })
+	resolving, stopResolving := context.WithCancel(context.WithoutCancel(ctx)) // calls outlive ctx and still need host names
+	all.Go(func() { o.resolveSites(resolving) })
 	if o.Registry != nil {
 		all.Go(func() { o.follow(ctx) })
 		all.Go(func() { o.adoptAll(ctx) })
 	}
 	return func() {
 		cancel()
-		stopAsking()
+		stopResolving()
 		all.Wait()
 	}
 }
@@ -56,7 +56,7 @@ func (o *Manager) syncChanges(ctx context.Context, paths []string) {
 		object, module, err := scriptdir.Name(path)
 		switch there := o.Folder.Has(path); {
 		case err != nil && there:
-			o.Log.Warn("script is left out", "path", path, "error", err)
+			o.Log.Warn("skipping script", "path", path, "error", err)
 		case err != nil:
 		case module != "":
 			modules = append(modules, path)
@@ -79,14 +79,14 @@ func (o *Manager) syncChanges(ctx context.Context, paths []string) {
 	_ = forEachParallel(ctx, gone, func(ctx context.Context, path string) error { o.changed(ctx, path); return nil })
 }
 
-// sortTwins sorts scripts that map to the same object, so that the one to keep is first: the one that holds the newest
-// version, or else the one at the object's previous path.
+// sortTwins sorts scripts that map to the same object, so that the script to keep comes first. That is the script that
+// matches the newest version or, failing that, the script at the object's previous path.
 func (o *Manager) sortTwins(ctx context.Context, object id.Object, paths []string) []string {
 	if len(paths) < 2 {
 		return paths
 	}
-	info, _ := o.info(ctx, object)   // if storage fails, the first path gets the object,
-	old, _ := o.oldPath(ctx, object) // provided that storage then accepts it
+	info, _ := o.info(ctx, object)   // if storage fails, the first path defines the object,
+	old, _ := o.oldPath(ctx, object) // provided that storage then accepts the script
 	rank := func(path string) int {
 		switch s, _ := o.Folder.Read(path); {
 		case s.Hash != "" && s.Hash == info.Hash:
@@ -123,7 +123,7 @@ func (o *Manager) inOrder(paths []string) (sorted []string) {
 	requires := map[string][]string{}
 	for _, path := range paths {
 		requires[path] = nil
-		if s, err := o.Folder.Read(path); err == nil { // changed reports read errors
+		if s, err := o.Folder.Read(path); err == nil { // Manager.changed reports read errors
 			if p, err := luahost.Compile(s.Text); err == nil {
 				requires[path] = p.Requires()
 			}
@@ -147,7 +147,7 @@ func (o *Manager) inOrder(paths []string) (sorted []string) {
 	return sorted
 }
 
-// changed reconciles an object with the current content of its file, after loading the files that it embeds from lib/.
+// changed reconciles an object with the current content of its script file, after loading any files embedded from lib/.
 func (o *Manager) changed(ctx context.Context, path string) {
 	if lacking := o.changedWith(ctx, path, false); len(lacking) > 0 {
 		o.loadSharedTexts(ctx, lacking)
@@ -155,8 +155,8 @@ func (o *Manager) changed(ctx context.Context, path string) {
 	}
 }
 
-// changedWith does the work of changed. If all is false and the file embeds files from lib/ that are not in service, it
-// only returns their paths: loading a module requires that no lock is held.
+// changedWith implements changed. If the all argument is false and the script embeds lib/ files that are not in service,
+// changedWith only returns the paths of those files, because a module cannot be loaded while a lock is held.
 func (o *Manager) changedWith(ctx context.Context, path string, all bool) (lacking []string) {
 	object, module, _ := scriptdir.Name(path)
 	at := location{object, module, path}
@@ -166,7 +166,8 @@ func (o *Manager) changedWith(ctx context.Context, path string, all bool) (lacki
 		return nil
 	}
 	file, unread := o.Folder.Read(path)
-	if lacking = o.lacking(file.Shared); len(lacking) > 0 && !all {
+	lacking = o.lacking(file.Shared)
+	if len(lacking) > 0 && !all {
 		return lacking
 	}
 	if !o.claim(at, !errors.Is(unread, fs.ErrNotExist)) {
@@ -174,7 +175,7 @@ func (o *Manager) changedWith(ctx context.Context, path string, all bool) (lacki
 	}
 	info, err := o.info(ctx, object)
 	if err == nil {
-		err = retryUntil(ctx, o.patient, func() error { return o.syncScript(ctx, at, file, unread, info) })
+		err = retryUntil(ctx, o.retryDeadline, func() error { return o.syncScript(ctx, at, file, unread, info) })
 	}
 	if unread == nil {
 		o.sawFile(object)
@@ -202,8 +203,8 @@ func (o *Manager) syncScript(ctx context.Context, at location, file scriptdir.Sc
 		}
 		_, err := o.serveLastGood(ctx, at, nil, info, unread)
 		return err
-	case unknown != nil && info.Hash == "" && at.module == "": // a module goes on to refuse, so that its users see the error
-		o.Log.Warn("script is left out", "path", at.path, "error", unread)
+	case unknown != nil && info.Hash == "" && at.module == "": // modules are refused below, so that dependent scripts see the error
+		o.Log.Warn("skipping script", "path", at.path, "error", unread)
 		return nil
 	}
 	return o.refuse(ctx, at, nil, info, errs.New(errs.Source, "", "the file cannot be read: %v", unread))
@@ -219,14 +220,14 @@ func (o *Manager) reportSyncError(ctx context.Context, at location, file scriptd
 	o.reportError(ctx, at, SourceError{Kind: Pending, File: at.path, Message: why.Error(), Hash: file.Hash, Serving: serving})
 }
 
-// claim reports whether the file at the location may define its object, which it may not while the object's current
-// file is another one that still exists. When a file is removed, claim has the other files for the same ID checked
-// again.
+// claim reports whether the file at the given location is allowed to define its object. The result is false if the object
+// is already defined by another file that still exists. When a file is removed, claim schedules a recheck of the other
+// files that map to the same ID.
 func (o *Manager) claim(at location, there bool) bool {
 	owner := o.PathOf(at.object)
 	if owner != "" && owner != at.path && (!there || o.Folder.Has(owner)) {
 		if there {
-			o.Log.Error("script is left out", "path", at.path, "error", scriptdir.Twice{Object: at.object, Path: at.path, Other: owner})
+			o.Log.Error("skipping script", "path", at.path, "error", scriptdir.Twice{Object: at.object, Path: at.path, Other: owner})
 		}
 		return false
 	}

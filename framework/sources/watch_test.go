@@ -15,11 +15,11 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// checkout gives the files of a release: scripts that load with the modules of the same
-// release alone, of which one is new, and a script that has moved.
+// checkout returns a release's files. The scripts load only with modules from the same release. Each release adds one module and moves
+// one script.
 func checkout(release, scripts int) map[string]string {
 	fits := func(module string) string {
-		return fmt.Sprintf("assert(require '%s' == %d, 'this is of another release')\n", module, release)
+		return fmt.Sprintf("assert(require '%s' == %d, 'module from another release')\n", module, release)
 	}
 	files := map[string]string{
 		"lib/first.lua":                        fits("second") + fmt.Sprintf("return %d", release),
@@ -33,9 +33,9 @@ func checkout(release, scripts int) map[string]string {
 	return files
 }
 
-// copyOver brings a folder from one release to the next, file by file in any order, and
-// gives the longest time in which nothing changed.
-func (b *bench) copyOver(random *rand.Rand, from, to map[string]string) (pause time.Duration) {
+// copyOver updates the folder from one release to the next, one file at a time in random order. It returns the longest pause between two
+// changes.
+func (b *fixture) copyOver(random *rand.Rand, from, to map[string]string) (pause time.Duration) {
 	b.t.Helper()
 	var all []string
 	for path := range to {
@@ -62,8 +62,8 @@ func (b *bench) copyOver(random *rand.Rand, from, to map[string]string) (pause t
 	return pause
 }
 
-// TestCheckout: a module and 100 scripts that need its new version come at once. Each
-// object gets one new version, each answers at all times, and nothing goes wrong.
+// TestCheckout checks that when a module and 100 scripts that need its new version change together, each object gets one new version and
+// responds throughout, without errors or warnings.
 func TestCheckout(t *testing.T) {
 	const scripts = 100
 	files := checkout(0, scripts)
@@ -71,8 +71,8 @@ func TestCheckout(t *testing.T) {
 	for path, text := range files {
 		list = append(list, path, text)
 	}
-	b := newBench(t, list...)
-	b.rest()
+	b := newFixture(t, list...)
+	b.settle()
 	objects := []id.Object{"moves_about"}
 	for i := range scripts {
 		objects = append(objects, id.Object(fmt.Sprintf("s%d", i)))
@@ -96,7 +96,7 @@ func TestCheckout(t *testing.T) {
 				default:
 				}
 				object := objects[i%len(objects)]
-				if got := b.answer(object); got != fmt.Sprint(release) && got != fmt.Sprint(release-1) {
+				if got := b.get(object); got != fmt.Sprint(release) && got != fmt.Sprint(release-1) {
 					wrong.Store(object, got)
 				}
 			}
@@ -107,24 +107,24 @@ func TestCheckout(t *testing.T) {
 		for _, object := range objects {
 			b.expect(object, fmt.Sprint(release))
 		}
-		b.rest()
+		b.settle()
 		close(done)
 		calls.Wait()
 		if pause > scriptdir.Quiet {
-			t.Logf("release %d was copied with a pause of %v: that may be two changes", release, pause)
+			t.Logf("release %d was copied with a pause of %v, so it may count as two changes", release, pause)
 			continue
 		}
 		for _, object := range objects {
 			if got := b.info(object).Head - before[object]; got != 1 {
-				t.Errorf("release %d made %d versions of %s", release, got, object)
+				t.Errorf("release %d created %d versions of %s, want 1", release, got, object)
 			}
 		}
 		wrong.Range(func(object, got any) bool {
-			t.Errorf("during release %d %s answered %s", release, object, got)
+			t.Errorf("during release %d, %s returned %s", release, object, got)
 			return true
 		})
-		if said := b.log.String()[logged:]; strings.Contains(said, "level=ERROR") || strings.Contains(said, "level=WARN") {
-			t.Errorf("release %d was not taken in quietly:\n%s", release, said)
+		if log := b.log.String()[logged:]; strings.Contains(log, "level=ERROR") || strings.Contains(log, "level=WARN") {
+			t.Errorf("release %d caused errors or warnings:\n%s", release, log)
 		}
 		if t.Failed() {
 			return

@@ -27,7 +27,7 @@ var _ store = (*disk)(nil)
 
 func openDisk(folder string, log hclog.Logger) (*disk, error) {
 	fail := func(err error) (*disk, error) {
-		return nil, errs.Wrap(errs.Unavailable, "cluster.Configure", err, "The folder %s of the cluster plugin cannot be used.", folder)
+		return nil, errs.Wrap(errs.Unavailable, "cluster.Configure", err, "Cannot use the cluster plugin's folder %s.", folder)
 	}
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return fail(err)
@@ -37,7 +37,7 @@ func openDisk(folder string, log hclog.Logger) (*disk, error) {
 		BoltOptions: &bbolt.Options{NoFreelistSync: true, Timeout: time.Second},
 	})
 	if errors.Is(err, bolterrors.ErrTimeout) {
-		return nil, errs.New(errs.Unavailable, "folder_in_use", "Another process uses the folder %s of the cluster plugin.", folder)
+		return nil, errs.New(errs.Unavailable, "folder_in_use", "Another process is using the cluster plugin's folder %s.", folder)
 	}
 	if err != nil {
 		return fail(err)

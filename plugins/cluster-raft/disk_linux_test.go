@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// A disk that is full shows in the plugin's health, and with room again it goes on.
+// TestFullDisk checks that a full disk makes the plugin unhealthy, and that the plugin recovers once space is available again.
 func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"); err != nil {
@@ -37,7 +37,7 @@ func TestFullDisk(t *testing.T) {
 	if err := r.Configure(t.Context(), plugin.Config{Station: "a", DataDir: filepath.Join(dir, "raft")}); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Open(t.Context(), cluster.Open{ID: "a", Found: true, Network: network}); err != nil {
+	if err := r.Open(t.Context(), cluster.Open{ID: "a", Bootstrap: true, Network: network}); err != nil {
 		t.Fatal(err)
 	}
 	value := json.RawMessage(`"` + strings.Repeat("x", 20<<10) + `"`)
@@ -49,7 +49,7 @@ func TestFullDisk(t *testing.T) {
 				return
 			}
 			if time.Now().After(end) {
-				t.Fatalf("not within a minute: %s; the last change gives %v, Health %+v", what, err, r.Health(t.Context()))
+				t.Fatalf("timed out waiting until %s; last error %v, health %+v", what, err, r.Health(t.Context()))
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func TestFullDisk(t *testing.T) {
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	until("it goes on", func(err error) bool { return err == nil && r.Health(t.Context()).OK })
+	until("the plugin recovers", func(err error) bool { return err == nil && r.Health(t.Context()).OK })
 	if err := r.Close(t.Context()); err != nil {
 		t.Error(err)
 	}

@@ -34,7 +34,7 @@ func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore implements raft.FSM.
 func (f fsm) Restore(from io.ReadCloser) error {
-	defer from.Close() //nolint:errcheck // it was only read
+	defer from.Close() //nolint:errcheck // read-only
 	data, err := io.ReadAll(from)
 	if err != nil {
 		return err

@@ -16,34 +16,34 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// keys are those that the clients change.
+// keys are the keys that the clients change.
 var keys = [2]string{"x", "y"}
 
-// world is the whole store, as the model has it.
-type world struct {
+// storeState is the model's state of the whole store.
+type storeState struct {
 	revision  uint64
 	revisions [len(keys)]uint64
 	values    [len(keys)]int
 }
 
-// operation is what a client asks for: to put a value, or to read all.
+// operation is a client's request: a write of one value, or a read of all values.
 type operation struct {
-	key, value  int // no value: a read
+	key, value  int // value 0 means a read
 	conditional bool
-	revision    uint64 // that the key must have
+	revision    uint64 // the revision that the key must have, if conditional
 }
 
-// result is what the client learnt.
+// result is the outcome that the client observed.
 type result struct {
-	known   bool // else it gave up
+	known   bool // false if the client gave up
 	changed cluster.Changed
-	read    world
+	read    storeState
 }
 
 var model = porcupine.Model{
-	Init: func() any { return world{} },
+	Init: func() any { return storeState{} },
 	Step: func(state, input, output any) (bool, any) {
-		w, o, r := state.(world), input.(operation), output.(result)
+		w, o, r := state.(storeState), input.(operation), output.(result)
 		if o.value == 0 {
 			return !r.known || r.read == w, w
 		}
@@ -54,18 +54,18 @@ var model = porcupine.Model{
 		}
 		return !r.known || r.changed == cluster.Changed{Applied: applied, Revision: w.revision}, w
 	},
-	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v gives %+v", input, output) },
+	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v -> %+v", input, output) },
 }
 
-// faults are what the stations may do wrong.
+// faults are bugs that a test injects to verify that the checker finds them.
 type faults struct {
-	forget    bool // who asks again is taken for somebody else
-	careless  bool // conditions are not checked
-	staleRead bool // who led lately answers a read by itself
+	newIDOnRetry  bool // a retry gets a new change ID
+	skipCondition bool // conditions are not checked
+	staleRead     bool // a former leader serves reads locally
 }
 
-// TestLinearizable: clients change and read while leaders are killed and stations parted from each
-// other, and lose a fifth of the answers. What they see could have happened one after the other.
+// TestLinearizable checks that concurrent reads and writes are linearizable while leaders are killed, stations are partitioned, and a
+// fifth of the responses are lost.
 func TestLinearizable(t *testing.T) {
 	random := testenv.Rand(t)
 	for i := range testenv.Size(10, 200) {
@@ -77,9 +77,9 @@ func TestLinearizable(t *testing.T) {
 
 func TestFaultsAreFound(t *testing.T) {
 	for what, f := range map[string]faults{
-		"a retry is applied twice":     {forget: true},
-		"a condition is not checked":   {careless: true},
-		"an old leader answers a read": {staleRead: true},
+		"a retry is applied twice":    {newIDOnRetry: true},
+		"a condition is not checked":  {skipCondition: true},
+		"an old leader serves a read": {staleRead: true},
 	} {
 		random := testenv.Rand(t)
 		n := 1
@@ -92,7 +92,7 @@ func TestFaultsAreFound(t *testing.T) {
 	}
 }
 
-// history is what some clients did and saw, in its order.
+// history records the clients' operations and results in order.
 type history struct {
 	*stations
 	faults  faults
@@ -103,7 +103,7 @@ type history struct {
 	events []porcupine.Event
 }
 
-// newHistory makes one, of about half a minute.
+// newHistory generates a history that covers about half a minute of simulated time.
 func newHistory(t *testing.T, random *rand.Rand, f faults) *history {
 	h := &history{faults: f, random: random}
 	synctest.Test(t, func(t *testing.T) {
@@ -116,7 +116,7 @@ func newHistory(t *testing.T, random *rand.Rand, f faults) *history {
 			h.clients.Wait()
 			close(done)
 		}()
-		h.trouble(done)
+		h.injectFailures(done)
 	})
 	return h
 }
@@ -143,8 +143,8 @@ func (h *history) note(client int, kind porcupine.EventKind, id int, value any) 
 	return id
 }
 
-// trouble kills stations, parts them from the others, or has them take snapshots, one at a time.
-func (h *history) trouble(done <-chan struct{}) {
+// injectFailures kills stations, partitions them or makes them take snapshots, one at a time.
+func (h *history) injectFailures(done <-chan struct{}) {
 	for {
 		select {
 		case <-done:
@@ -165,15 +165,15 @@ func (h *history) trouble(done <-chan struct{}) {
 			time.Sleep(h.upTo(4 * time.Second))
 			h.network.Connect(victim)
 		case 2:
-			_ = h.at(victim).node.Load().raft.Snapshot().Error() // there may be nothing new
+			_ = h.at(victim).node.Load().raft.Snapshot().Error() // fails if there is nothing new to snapshot
 		}
 	}
 }
 
-// client does one thing after the other. The first one only reads.
+// client performs a sequence of operations. Client 0 only reads.
 func (h *history) client(number int) {
-	var last world
-	var leader string // as far as the client knows
+	var last storeState
+	var leader string // the last leader known to the client
 	for n := range 20 {
 		time.Sleep(h.upTo(500 * time.Millisecond))
 		o := operation{key: h.random.IntN(len(keys))}
@@ -182,11 +182,11 @@ func (h *history) client(number int) {
 			o.revision = last.revisions[o.key]
 		}
 		id := h.note(number, porcupine.CallEvent, 0, o)
-		r := h.ask(fmt.Sprintf("%d-%d", number, n), o, &leader)
+		r := h.submit(fmt.Sprintf("%d-%d", number, n), o, &leader)
 		if r.known {
 			h.note(number, porcupine.ReturnEvent, id, r)
 		} else {
-			defer h.note(number, porcupine.ReturnEvent, id, r) // it may still happen
+			defer h.note(number, porcupine.ReturnEvent, id, r) // the operation may still take effect
 			return
 		}
 		if o.value == 0 {
@@ -195,45 +195,45 @@ func (h *history) client(number int) {
 	}
 }
 
-// ask asks one station after the other until it learns what became of the operation.
-func (h *history) ask(id string, o operation, leader *string) result {
+// submit sends an operation to random stations until the outcome is known.
+func (h *history) submit(id string, o operation, leader *string) result {
 	c := cluster.Change{ID: id}
 	if o.value > 0 {
 		c.Put = map[string]json.RawMessage{keys[o.key]: json.RawMessage(strconv.Itoa(o.value))}
 	}
-	if o.conditional && !h.faults.careless {
+	if o.conditional && !h.faults.skipCondition {
 		c.If = map[string]uint64{keys[o.key]: o.revision}
 	}
 	if old := h.at(*leader); old != nil && o.value == 0 && h.faults.staleRead {
-		return result{known: true, read: old.world()}
+		return result{known: true, read: old.storeState()}
 	}
 	for try := range 200 {
-		if h.faults.forget {
+		if h.faults.newIDOnRetry {
 			c.ID = fmt.Sprintf("%s-%d", id, try)
 		}
 		ids := h.ids()
 		at := ids[h.random.IntN(len(ids))]
 		r := h.at(at)
 		if r == nil {
-			continue // it was killed just now
+			continue // the station was just killed
 		}
 		changed, err := r.Change(h.Context(), c)
 		if err == nil && h.random.IntN(5) > 0 {
 			*leader = at
-			return result{known: true, changed: changed, read: r.world()}
+			return result{known: true, changed: changed, read: r.storeState()}
 		}
 		time.Sleep(h.upTo(100 * time.Millisecond))
 	}
 	return result{}
 }
 
-// world gives what a station knows. It is the newest if the station has just decided a change.
-func (r *Raft) world() (w world) {
+// storeState returns the station's state, which is up to date if the station has just committed a change.
+func (r *Raft) storeState() (w storeState) {
 	news, _ := r.state.Since(0)
 	w.revision = news.Revision
 	for i, key := range keys {
 		w.revisions[i] = news.Items[key].Revision
-		w.values[i], _ = strconv.Atoi(string(news.Items[key].Value)) // none at first
+		w.values[i], _ = strconv.Atoi(string(news.Items[key].Value)) // zero for a missing key
 	}
 	return w
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // logger returns an hclog.Logger that forwards to log at debug level. Raft logs repeatedly while a station is
-// unreachable, whereas the kernel reports that once.
+// unreachable, whereas the kernel reports the outage only once.
 func logger(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off, Output: io.Discard})
 	l.RegisterSink(sink{log})

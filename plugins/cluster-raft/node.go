@@ -17,9 +17,9 @@ const (
 	electionTimeout = time.Second
 	// A leader steps down after this long without contact with a quorum.
 	leaseTimeout = 500 * time.Millisecond
-	// Followers learn of a commit within twice this time, even if no other change follows.
+	// Followers learn of a commit within twice this interval, even if no other change follows.
 	commitTimeout = 100 * time.Millisecond
-	// How long a change to the store or the membership waits for earlier ones.
+	// How long a change to the store or the membership waits for earlier changes to finish.
 	queueTimeout = 5 * time.Second
 )
 
@@ -50,27 +50,27 @@ func openNode(o cluster.Open, state *cluster.State, s store, log hclog.Logger) (
 	}
 	r, err := raft.NewRaft(config, fsm{state}, s, s, s, t)
 	if err != nil {
-		return nil, errs.Wrap(errs.Unavailable, "cluster.Open", err, "Raft cannot use its folder.")
+		return nil, errs.Wrap(errs.Unavailable, "cluster.Open", err, "The cluster plugin cannot use the Raft data in its folder.")
 	}
 	t.raft.Store(r)
 	return &node{raft: r, transport: t}, nil
 }
 
-// prepare bootstraps or recovers a cluster if o requests it.
+// prepare bootstraps or recovers a cluster if the options request it.
 func prepare(o cluster.Open, config *raft.Config, s store, t raft.Transport) error {
 	alone := raft.Configuration{Servers: []raft.Server{{ID: config.LocalID, Address: raft.ServerAddress(o.ID)}}}
 	used, err := raft.HasExistingState(s, s, s)
 	switch {
 	case err != nil:
 	case o.Recover && !used:
-		return errs.New(errs.Invalid, "", "There is nothing to recover: this station has taken part in no cluster.")
+		return errs.New(errs.Invalid, "", "There is nothing to recover: this station has never been part of a cluster.")
 	case o.Recover:
 		err = raft.RecoverCluster(config, fsm{cluster.NewState()}, s, s, s, t, alone)
-	case o.Found && !used: // otherwise an earlier process already bootstrapped it
+	case o.Bootstrap && !used: // otherwise an earlier process already bootstrapped the cluster
 		err = raft.BootstrapCluster(config, s, s, s, t, alone)
 	}
 	if err != nil {
-		return errs.Wrap(errs.Unavailable, "cluster.Open", err, "Raft cannot use its folder.")
+		return errs.Wrap(errs.Unavailable, "cluster.Open", err, "The cluster plugin cannot use the Raft data in its folder.")
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func prepare(o cluster.Open, config *raft.Config, s store, t raft.Transport) err
 // close transfers leadership, if possible, and shuts the node down.
 func (n *node) close() {
 	if n.leads() {
-		_ = n.raft.LeadershipTransfer().Error() // on failure, the others hold an election after a timeout
+		_ = n.raft.LeadershipTransfer().Error() // on failure, the other stations hold an election after a timeout
 	}
 	n.halt()
 }
@@ -122,11 +122,11 @@ func (n *node) setMember(s cluster.Member) error {
 	return nil
 }
 
-// undecided wraps the error of a change that Raft rejected or did not commit in time.
+// undecided wraps the error for a change that Raft rejected or did not commit in time.
 func undecided(op string, err error) error {
-	e := errs.Wrap(errs.Unavailable, op, err, "The stations of the cluster could not decide this in time.")
+	e := errs.Wrap(errs.Unavailable, op, err, "The cluster could not commit the change in time.")
 	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		e.Code, e.Message = cluster.NotLeader, "This station does not lead the cluster."
+		e.Code, e.Message = cluster.NotLeader, "This station is not the cluster leader."
 	}
 	return e
 }

@@ -1,5 +1,5 @@
-// Package clusterraft is the bundled cluster plugin. It implements the store of sdk/cluster with hashicorp/raft. It
-// needs no addresses or TLS, because the kernel provides the connections to other stations.
+// Package clusterraft is the bundled cluster plugin. It uses hashicorp/raft to implement the store defined in sdk/cluster.
+// The plugin needs no address or TLS settings, because the kernel provides the connections to other stations.
 //
 // See node.go for how Raft is configured and run.
 package clusterraft
@@ -48,11 +48,11 @@ func (r *Raft) Configure(_ context.Context, c plugin.Config) error {
 	return err
 }
 
-// Health implements plugin.Plugin. A missing leader does not make the plugin unhealthy; Status reports that.
+// Health implements plugin.Plugin. A missing leader does not make the plugin unhealthy; that condition is reported by Status.
 func (r *Raft) Health(context.Context) plugin.Health {
 	if r.disk != nil {
 		if err := r.disk.problem(); err != nil {
-			return plugin.Health{Problem: "The disk did not take what the stations agreed on: " + err.Error()}
+			return plugin.Health{Problem: "Cannot write the Raft log to disk: " + err.Error()}
 		}
 	}
 	return plugin.Health{OK: true}
@@ -72,7 +72,7 @@ func (r *Raft) Close(context.Context) error {
 // Open implements cluster.Voters.
 func (r *Raft) Open(_ context.Context, o cluster.Open) error {
 	if r.disk == nil || r.node.Load() != nil {
-		return errs.New(errs.Invalid, "", "The cluster plugin is opened once, after Configure.")
+		return errs.New(errs.Invalid, "", "Open must be called exactly once, after Configure.")
 	}
 	n, err := openNode(o, r.state, r.disk, logger(r.log))
 	if err != nil {
@@ -86,7 +86,7 @@ func (r *Raft) opened() (*node, error) {
 	if n := r.node.Load(); n != nil {
 		return n, nil
 	}
-	return nil, errs.New(errs.Unavailable, "", "This station does not take part in its cluster yet.")
+	return nil, errs.New(errs.Unavailable, "", "This station has not started Raft yet.")
 }
 
 // Change implements cluster.Store.
@@ -99,7 +99,7 @@ func (r *Raft) Change(_ context.Context, c cluster.Change) (cluster.Changed, err
 }
 
 // Watch implements cluster.Store.
-func (r *Raft) Watch(ctx context.Context, after uint64) (cluster.News, error) {
+func (r *Raft) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
 	for {
 		news, changed := r.state.Since(after)
 		if news.Revision > after {
@@ -108,7 +108,7 @@ func (r *Raft) Watch(ctx context.Context, after uint64) (cluster.News, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return cluster.News{}, ctx.Err()
+			return cluster.Delta{}, ctx.Err()
 		}
 	}
 }
@@ -141,13 +141,13 @@ func (r *Raft) Metrics(context.Context) []plugin.Metric {
 		}
 	}
 	return []plugin.Metric{
-		{Name: "term", Help: "Number of the newest election that this station knows of.", Type: plugin.Gauge, Samples: plugin.One(term)},
+		{Name: "term", Help: "Current Raft term.", Type: plugin.Gauge, Samples: plugin.One(term)},
 		{
 			Name:    "commit_index",
-			Help:    "Number of the newest entry that the stations agreed on.",
+			Help:    "Index of the last committed Raft log entry.",
 			Type:    plugin.Gauge,
 			Samples: plugin.One(index),
 		},
-		{Name: "leader", Help: "1 if this station leads the cluster.", Type: plugin.Gauge, Samples: plugin.One(leads)},
+		{Name: "leader", Help: "1 if this station is the leader, otherwise 0.", Type: plugin.Gauge, Samples: plugin.One(leads)},
 	}
 }

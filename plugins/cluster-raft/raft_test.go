@@ -14,13 +14,13 @@ func TestLeaderDies(t *testing.T) {
 		s := newThree(t)
 		s.put(1)
 		s.kill("a")
-		s.put(2) // within 5 s
+		s.put(2) // waits up to 5 s for a leader
 		s.start(cluster.Open{ID: "a"})
 		s.knows("a", 2)
 	})
 }
 
-// A station that was away for minutes follows at once when it is back.
+// TestLongAbsence checks that a station that was offline for several minutes catches up immediately when it returns.
 func TestLongAbsence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newThree(t)
@@ -33,7 +33,7 @@ func TestLongAbsence(t *testing.T) {
 	})
 }
 
-// A station that missed more changes than the leader's log has gets all of them at once.
+// TestSnapshot checks that a station that has missed more changes than the leader's log holds catches up from a snapshot.
 func TestSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newThree(t)
@@ -45,25 +45,26 @@ func TestSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		if first, err := s.disks["a"].FirstIndex(); err != nil || first < 100 {
-			t.Errorf("the log begins with %d, %v", first, err)
+			t.Errorf("FirstIndex() = %d, %v; want a truncated log", first, err)
 		}
 		s.network.Connect("b")
 		s.knows("b", 1199)
 	})
 }
 
-// A leader that closes leaves no pause: another one leads at once.
+// TestLeaderCloses checks that a leader that shuts down gracefully is replaced immediately.
 func TestLeaderCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newThree(t)
 		began := time.Now()
 		s.at("a").node.Load().close()
-		s.until(time.Second, "another leader", func() bool { return s.status("b").Leads || s.status("c").Leads })
-		t.Logf("another station leads after %v", time.Since(began))
+		s.until(time.Second, "there is a new leader", func() bool { return s.status("b").Leads || s.status("c").Leads })
+		t.Logf("leadership was transferred after %v", time.Since(began))
 	})
 }
 
-// The last voter of three decides nothing, until it recovers the cluster. The others are not in it then.
+// TestRecover checks that the sole survivor of three voters commits nothing until it performs a cluster recovery, which
+// removes the other members.
 func TestRecover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newThree(t)
@@ -72,18 +73,19 @@ func TestRecover(t *testing.T) {
 		s.kill("a")
 		s.kill("b")
 		time.Sleep(5 * time.Second)
-		if _, err := s.at("c").Change(t.Context(), cluster.Change{ID: "x"}); !errs.Is(err, errs.Unavailable) || errs.From(err).Code != cluster.NotLeader {
-			t.Errorf("a change without a majority gives %v", err)
+		_, err := s.at("c").Change(t.Context(), cluster.Change{ID: "x"})
+		if !errs.Is(err, errs.Unavailable) || errs.From(err).Code != cluster.NotLeader {
+			t.Errorf("Change without a majority: got %v, want not_leader", err)
 		}
 		if st := s.status("c"); st.Leader != "" || st.Follows {
-			t.Errorf("without a majority the status is %+v", st)
+			t.Errorf("status without a majority = %+v, want no leader", st)
 		}
 		s.kill("c")
 		s.start(cluster.Open{ID: "c", Recover: true})
 		s.put(2)
 		s.knows("c", 2)
 		if st := s.status("c"); len(st.Members) != 1 || !st.Members["c"] {
-			t.Errorf("after the recovery there are %v", st.Members)
+			t.Errorf("members after recovery = %v, want only c", st.Members)
 		}
 	})
 }
@@ -100,10 +102,10 @@ func TestMembers(t *testing.T) {
 		setMember(cluster.Member{ID: "b"})
 		setMember(cluster.Member{ID: "c", Remove: true})
 		if st := s.status("a"); len(st.Members) != 2 || !st.Members["a"] || st.Members["b"] {
-			t.Errorf("the members are %v", st.Members)
+			t.Errorf("members = %v, want the voter a and the nonvoter b", st.Members)
 		}
 		if err := s.at("b").SetMember(t.Context(), cluster.Member{ID: "c"}); errs.From(err).Code != cluster.NotLeader {
-			t.Errorf("SetMember on a follower returns %v", err)
+			t.Errorf("SetMember on a follower: got %v, want not_leader", err)
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// stations are the plugins of a cluster, in a bubble of testing/synctest, where an election costs no time.
+// stations runs the plugins of a cluster in a testing/synctest bubble, where elections take no real time.
 type stations struct {
 	*testing.T
 	network *clustertest.Network
@@ -30,7 +30,7 @@ type stations struct {
 	changes int
 }
 
-// memory is a disk that is as fast as memory, and outlives its station.
+// memory is an in-memory disk that survives restarts of its station.
 type memory struct {
 	*raft.InmemStore
 	*raft.InmemSnapshotStore
@@ -43,15 +43,15 @@ func newStations(t *testing.T) *stations {
 		for _, id := range s.ids() {
 			s.kill(id)
 		}
-		time.Sleep(time.Minute) // of the bubble's clock: what still ends by itself does
+		time.Sleep(time.Minute) // simulated time, so that remaining goroutines can exit
 	})
 	return s
 }
 
-// newThree gives three stations that vote; a leads.
+// newThree returns a cluster of three voters with "a" as the leader.
 func newThree(t *testing.T) *stations {
 	s := newStations(t)
-	a := s.start(cluster.Open{ID: "a", Found: true})
+	a := s.start(cluster.Open{ID: "a", Bootstrap: true})
 	s.leader()
 	for _, id := range []string{"b", "c"} {
 		s.start(cluster.Open{ID: id})
@@ -62,8 +62,8 @@ func newThree(t *testing.T) *stations {
 			s.until(time.Second, id+" follows", func() bool { return s.status(id).Follows })
 		}
 	}
-	for _, id := range []string{"b", "c"} { // one that has not heard yet who votes would not vote for the other
-		s.until(time.Second, id+" knows who votes", func() bool {
+	for _, id := range []string{"b", "c"} { // a station does not vote for a peer until it knows that the peer is a voter
+		s.until(time.Second, id+" knows the voters", func() bool {
 			servers := s.at(id).node.Load().raft.GetConfiguration().Configuration().Servers
 			return len(servers) == 3 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 		})
@@ -78,7 +78,7 @@ func (s *stations) start(o cluster.Open) *Raft {
 		disk = memory{raft.NewInmemStore(), raft.NewInmemSnapshotStore()}
 		s.disks[o.ID] = disk
 	}
-	o.Network = slow{s.network.Join(o.ID), s.delays}
+	o.Network = slowNetwork{s.network.Join(o.ID), s.delays}
 	s.network.Connect(o.ID)
 	r := New(slog.New(slog.DiscardHandler), "test")
 	n, err := openNode(o, r.state, disk, logger(r.log))
@@ -92,7 +92,7 @@ func (s *stations) start(o cluster.Open) *Raft {
 	return r
 }
 
-// kill ends a station at once: it makes nobody else the leader.
+// kill stops a station immediately, without transferring leadership.
 func (s *stations) kill(id string) {
 	s.mu.Lock()
 	r := s.running[id]
@@ -102,7 +102,7 @@ func (s *stations) kill(id string) {
 	r.node.Load().halt()
 }
 
-// at gives a station, nil if it is down.
+// at returns a station's plugin, or nil if it is down.
 func (s *stations) at(id string) *Raft {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,22 +118,22 @@ func (s *stations) ids() (ids []string) {
 	return ids
 }
 
-// until waits at most for a time.
+// until waits up to the given duration for a condition to become true.
 func (s *stations) until(most time.Duration, what string, done func() bool) {
 	s.Helper()
 	for end := time.Now().Add(most); !done(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			s.Fatalf("%v have passed, and still not: %s", most, what)
+			s.Fatalf("timed out after %v waiting until %s", most, what)
 		}
 	}
 }
 
 func (s *stations) status(id string) cluster.Status { return s.at(id).node.Load().status() }
 
-// leader waits until one of the stations leads, which takes 5 s at most.
+// leader waits up to 5 s for a leader and returns its ID.
 func (s *stations) leader() (leader string) {
 	s.Helper()
-	s.until(5*time.Second, "a leader", func() bool {
+	s.until(5*time.Second, "there is a leader", func() bool {
 		for _, id := range s.ids() {
 			if s.status(id).Leads {
 				leader = id
@@ -144,7 +144,7 @@ func (s *stations) leader() (leader string) {
 	return leader
 }
 
-// put puts the key k on the leader.
+// put sets the key k on the leader.
 func (s *stations) put(value int) {
 	s.Helper()
 	s.changes++
@@ -154,7 +154,7 @@ func (s *stations) put(value int) {
 	}
 }
 
-// knows waits until a station knows the value of k.
+// knows waits until a station has the given value of k.
 func (s *stations) knows(id string, value int) {
 	s.Helper()
 	s.until(time.Second, fmt.Sprintf("%s knows that k is %d", id, value), func() bool {
@@ -163,13 +163,13 @@ func (s *stations) knows(id string, value int) {
 	})
 }
 
-// slow is a network on which each message takes up to 2 ms.
-type slow struct {
+// slowNetwork delays each message by up to 2 ms.
+type slowNetwork struct {
 	cluster.Network
 	delays *rand.Rand
 }
 
-func (s slow) Accept() (net.Conn, error) {
+func (s slowNetwork) Accept() (net.Conn, error) {
 	c, err := s.Network.Accept()
 	return slowConn{c, s.delays}, err
 }

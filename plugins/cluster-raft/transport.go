@@ -37,7 +37,7 @@ func newTransport(o cluster.Open, log hclog.Logger) *transport {
 }
 
 // AppendEntries implements raft.Transport. It retries at a fixed interval while the station is unreachable. Raft's own
-// exponential backoff reaches 10 s, which would delay a station that has come back.
+// exponential backoff reaches 10 s, which would delay a returning station's catch-up.
 func (t *transport) AppendEntries(
 	to raft.ServerID, at raft.ServerAddress, args *raft.AppendEntriesRequest, reply *raft.AppendEntriesResponse,
 ) error {
@@ -55,7 +55,7 @@ func (t *transport) AppendEntries(
 	}
 }
 
-// replicates reports whether this station is still the leader in term and the target is still a member.
+// replicates reports whether this station is still the leader in the given term and the target is still a member.
 func (t *transport) replicates(to raft.ServerID, term uint64) bool {
 	r := t.raft.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&

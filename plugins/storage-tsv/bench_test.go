@@ -22,13 +22,13 @@ func BenchmarkCommit(b *testing.B) {
 	storagetest.BenchCommits(b, func() storage.Storage { return New(slog.New(slog.DiscardHandler), "test") })
 }
 
-// BenchmarkFile writes and reads a file of 100 MiB, in process and through gRPC.
+// BenchmarkFile writes and reads a 100 MiB file, in process and over gRPC.
 func BenchmarkFile(b *testing.B) {
 	const size = 100 << 20
 	for _, way := range []string{"InProcess", "GRPC"} {
 		store := func(b *testing.B) storage.Storage {
 			s := New(slog.New(slog.DiscardHandler), "test")
-			if err := s.Configure(b.Context(), plugin.Config{Station: here, DataDir: b.TempDir()}); err != nil {
+			if err := s.Configure(b.Context(), plugin.Config{Station: testStation, DataDir: b.TempDir()}); err != nil {
 				b.Fatal(err)
 			}
 			b.Cleanup(func() { _ = s.Close(context.Background()) })
@@ -57,7 +57,7 @@ func BenchmarkFile(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			c := counting("a", 1)
+			c := smallCommit("a", 1)
 			c.Files = []storage.FileChange{{Upload: u.ID, File: storage.File{Name: "f", Size: u.Size, Hash: u.Hash, Stamp: c.Stamp}}}
 			if err := s.Commit(b.Context(), []storage.Commit{c})[0]; err != nil {
 				b.Fatal(err)
@@ -78,28 +78,30 @@ func BenchmarkFile(b *testing.B) {
 	}
 }
 
-// zeros is a source that costs nothing.
+// zeros is an endless reader that does no work.
 type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { return len(b), nil }
 
-// counting is a typical small commit.
-func counting(name id.Object, sequence uint64) storage.Commit {
-	st := hlc.Stamp{Time: hlc.Time(sequence), Station: here}
+// smallCommit returns a typical small commit.
+func smallCommit(name id.Object, sequence uint64) storage.Commit {
+	st := hlc.Stamp{Time: hlc.Time(sequence), Station: testStation}
 	return storage.Commit{
 		Object: name, Incarnation: 1, Sequence: sequence, Stamp: st, RequestID: "0198c0de-1111-7000-8000-000000000000", Source: 1,
-		State:   []storage.StateChange{{Key: "count", Value: []byte("12345"), Stamp: st}},
-		Entries: []storage.Entry{{ID: id.Entry{Station: here, Boot: 1, Sequence: sequence}, Level: storage.Info, Message: "counted"}},
+		State: []storage.StateChange{{Key: "count", Value: []byte("12345"), Stamp: st}},
+		Entries: []storage.Entry{
+			{ID: id.Entry{Station: testStation, Boot: 1, Sequence: sequence}, Level: storage.Info, Message: "counted"},
+		},
 	}
 }
 
-// BenchmarkPending reads a page of an object of which so many commits are pending, all
-// of the same key or each of its own.
+// BenchmarkPending reads one page from an object with many pending commits. The commits either all set the same key or
+// each set a different key.
 func BenchmarkPending(b *testing.B) {
 	for _, n := range []uint64{20, 2_000, 10_000} {
-		for what, commit := range map[string]func(id.Object, uint64) storage.Commit{"OneKey": counting, "OwnKeys": numbered} {
+		for what, commit := range map[string]func(id.Object, uint64) storage.Commit{"OneKey": smallCommit, "OwnKeys": numberedCommit} {
 			m := newMemFS()
-			s := openStore(b, plugin.Config{Station: here, DataDir: "/data"}, func(s *Store) {
+			s := openStore(b, plugin.Config{Station: testStation, DataDir: "/data"}, func(s *Store) {
 				s.openFS = func(string) (vfs.FS, error) { return m, nil }
 				s.manual, s.segmentSize = true, 4<<20
 			})
@@ -120,7 +122,7 @@ func BenchmarkPending(b *testing.B) {
 					_, err := s.Logs(b.Context(), storage.LogsQuery{Object: "a", Limit: 20})
 					return err
 				}},
-				{"Since", func() error { // looks at the times of all entries
+				{"Since", func() error { // scans the time of every entry
 					_, err := s.Logs(b.Context(), storage.LogsQuery{Object: "a", Limit: 20, Since: time.Now()})
 					return err
 				}},
@@ -142,17 +144,17 @@ func BenchmarkPending(b *testing.B) {
 	}
 }
 
-// BenchmarkLoneCommit commits so seldom that each commit finds the flusher idle.
+// BenchmarkLoneCommit spaces commits so far apart that the flusher is always idle.
 func BenchmarkLoneCommit(b *testing.B) {
 	s := New(slog.New(slog.DiscardHandler), "test")
-	if err := s.Configure(b.Context(), plugin.Config{Station: here, DataDir: b.TempDir()}); err != nil {
+	if err := s.Configure(b.Context(), plugin.Config{Station: testStation, DataDir: b.TempDir()}); err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = s.Close(context.Background()) })
 	var took []time.Duration
 	for n := uint64(1); b.Loop(); n++ {
 		time.Sleep(3 * flushDelay)
-		c := counting("a", n)
+		c := smallCommit("a", n)
 		began := time.Now()
 		err := s.Commit(b.Context(), []storage.Commit{c})[0]
 		took = append(took, time.Since(began))

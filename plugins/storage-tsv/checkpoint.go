@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// checkpoint syncs all flushed data, records that in objects.tsv, and only then removes the sealed segments.
+// checkpoint syncs all flushed data, records the checkpoint in objects.tsv, and only then removes the sealed segments.
 func (s *Store) checkpoint(sealed []uint64) error {
 	if err := s.syncDamaged(); err != nil {
 		return err
@@ -33,7 +33,7 @@ func (s *Store) checkpoint(sealed []uint64) error {
 	if err := s.dropSegments(sealed); err != nil {
 		return err
 	}
-	return s.tidyLogs(covered)
+	return s.maintainLogs(covered)
 }
 
 // syncTouched syncs the files that the flusher wrote, then the directories whose entries changed, then their parents.
@@ -70,20 +70,20 @@ func (s *Store) syncTouched() error {
 }
 
 // syncTable syncs one of an object's tables. If the table has become unusable since it was written, syncTable
-// quarantines it, because otherwise every later checkpoint would fail.
+// quarantines the table, because otherwise every later checkpoint would fail.
 func (s *Store) syncTable(o *object, k kind) error {
 	o.files.Lock()
 	defer o.files.Unlock()
 	name := o.table(k).name
 	err := vfs.SyncFile(s.fs, name)
-	if ofFile(err) {
-		return s.giveUp(o, name, &o.touched[k], err)
+	if isFileError(err) {
+		return s.quarantine(o, name, &o.touched[k], err)
 	}
 	return err
 }
 
-// writeRows appends the rows of the touched objects to objects.tsv. It rewrites the file instead if more than half of
-// the lines would be stale.
+// writeRows appends the touched objects' rows to objects.tsv. If more than half of the lines would then be stale, it
+// rewrites the file instead.
 func (s *Store) writeRows() error {
 	if len(s.flusher.touched) == 0 {
 		return nil
@@ -130,7 +130,7 @@ func (s *Store) rewriteRows() error {
 	return nil
 }
 
-// dropSegments removes sealed segments without syncing the directory. A segment that reappears after a power cut holds
+// dropSegments removes sealed segments without syncing the directory. A segment that reappears after a power failure holds
 // nothing new, and the removal becomes durable when the next segment is created.
 func (s *Store) dropSegments(sealed []uint64) error {
 	for _, n := range sealed {

@@ -18,20 +18,20 @@ func commitTo(tb testing.TB, s *Store, n int, sequence uint64) {
 	tb.Helper()
 	batch := make([]storage.Commit, n)
 	for i := range batch {
-		batch[i] = counting(id.Object(fmt.Sprintf("o%d", i)), sequence)
+		batch[i] = smallCommit(id.Object(fmt.Sprintf("o%d", i)), sequence)
 	}
 	if err := errors.Join(s.Commit(context.Background(), batch)...); err != nil {
 		tb.Fatal(err)
 	}
 }
 
-// TestCheckpointOfManyObjects counts what a checkpoint syncs: each file of a
-// few objects, the file system for many.
+// TestCheckpointOfManyObjects checks that a checkpoint syncs individual files when few objects have changed, and the
+// whole file system when many have changed.
 func TestCheckpointOfManyObjects(t *testing.T) {
 	for objects, all := range map[int]int{syncAllAbove: 0, syncAllAbove + 1: 1} {
-		var ended error
+		var fatalErr error
 		m := newMemFS()
-		s := memStore(t, m, &ended)
+		s := memStore(t, m, &fatalErr)
 		commitTo(t, s, objects, 1)
 		ops := map[string]int{}
 		m.fail = func(op, _ string) error { ops[op]++; return nil }
@@ -39,20 +39,20 @@ func TestCheckpointOfManyObjects(t *testing.T) {
 			t.Fatal(err)
 		}
 		if ops["syncall"] != all || (ops["sync"] > 2) == (all == 1) {
-			t.Errorf("%d objects: %v, want %d of syncall", objects, ops, all)
+			t.Errorf("%d objects: got operations %v, want %d syncall", objects, ops, all)
 		}
 		m.fail = nil
-		s = memStore(t, m.after(lost, nil), &ended)
+		s = memStore(t, m.after(lost, nil), &fatalErr)
 		if o, err := s.Load(t.Context(), "o1"); err != nil || len(o.State) != 1 || s.start.replayed != 0 {
-			t.Errorf("after a power cut: %+v, %v; %d replayed", o, err, s.start.replayed)
+			t.Errorf("after a power failure: %+v, %v; %d replayed", o, err, s.start.replayed)
 		}
 	}
 }
 
-func TestFailedSyncAllEndsTheStore(t *testing.T) {
-	var ended error
+func TestFailedSyncAllStopsStore(t *testing.T) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	commitTo(t, s, syncAllAbove+1, 1)
 	m.fail = func(op, _ string) error {
 		if op == "syncall" {
@@ -60,16 +60,16 @@ func TestFailedSyncAllEndsTheStore(t *testing.T) {
 		}
 		return nil
 	}
-	if err := s.round(true); !errors.Is(err, syscall.EIO) || !errors.Is(ended, syscall.EIO) {
-		t.Errorf("round: %v, ended with %v; want EIO", err, ended)
+	if err := s.round(true); !errors.Is(err, syscall.EIO) || !errors.Is(fatalErr, syscall.EIO) {
+		t.Errorf("round error = %v, fatal error = %v; want EIO for both", err, fatalErr)
 	}
 }
 
-// TestSyncAllUnsupported falls back to one sync per file.
+// TestSyncAllUnsupported checks that a checkpoint falls back to one sync per file.
 func TestSyncAllUnsupported(t *testing.T) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	commitTo(t, s, syncAllAbove+1, 1)
 	syncs := 0
 	m.fail = func(op, _ string) error {
@@ -86,14 +86,13 @@ func TestSyncAllUnsupported(t *testing.T) {
 	}
 }
 
-// BenchmarkCheckpoint checkpoints small changes of 20,000 objects, file by file
-// and at once.
+// BenchmarkCheckpoint checkpoints small changes to 20,000 objects, with one sync per file and with SyncAll.
 func BenchmarkCheckpoint(b *testing.B) {
 	for name, above := range map[string]int{"ByFile": 1 << 30, "AtOnce": syncAllAbove} {
 		b.Run(name, func(b *testing.B) {
 			s := New(slog.New(slog.DiscardHandler), "test")
 			s.manual, s.syncAllAbove = true, above
-			if err := s.Configure(b.Context(), plugin.Config{Station: here, DataDir: b.TempDir()}); err != nil {
+			if err := s.Configure(b.Context(), plugin.Config{Station: testStation, DataDir: b.TempDir()}); err != nil {
 				b.Fatal(err)
 			}
 			defer func() { _ = s.Close(context.Background()) }()

@@ -20,8 +20,8 @@ const (
 	indexSmall = 50 << 10 // an index up to this size is never rewritten
 )
 
-// diskName returns the on-disk name of an object's file. Slashes become backslashes, which file names cannot contain,
-// and names that the store reserves get a % prefix. Distinct names never collide.
+// diskName returns the on-disk name of an object's file. Slashes become backslashes, which are not allowed in the original
+// names, and names reserved by the store get a % prefix. Distinct names never collide.
 func diskName(name string) string {
 	name = strings.ReplaceAll(name, "/", `\`)
 	if name[0] == '%' || name[0] == '.' || name == indexFile || strings.HasSuffix(name, ".tmp") {
@@ -32,7 +32,7 @@ func diskName(name string) string {
 
 func (o *object) filePath(name string) string { return fileKind.dir(o.id) + "/" + diskName(name) }
 
-// newestFiles returns the newest change of each file, and the upload IDs of the changes that they supersede.
+// newestFiles returns the newest change to each file, and the upload IDs from the superseded changes.
 func newestFiles(pending []change) (newest []*storage.FileChange, superseded []string) {
 	seen := map[string]bool{}
 	for i := len(pending) - 1; i >= 0; i-- {
@@ -58,7 +58,7 @@ func (s *Store) flushFiles(o *object, pending []change) error {
 	if len(newest) == 0 {
 		return nil
 	}
-	if err := s.readyFiles(o.id); err != nil {
+	if err := s.prepareFilesFolder(o.id); err != nil {
 		return err
 	}
 	for _, e := range o.exports {
@@ -87,49 +87,49 @@ func (s *Store) flushFiles(o *object, pending []change) error {
 	if err := s.flushLines(o, fileKind, b); err != nil {
 		return err
 	}
-	err := s.tidyIndex(o)
+	err := s.compactIndex(o)
 	if _, ok := errors.AsType[vfs.SyncError](err); ok || err == nil {
 		return err
 	}
 	// The flush itself succeeded. A later change retries the rewrite.
-	s.log.Warn("an index could not be rewritten", "file", o.table(fileKind).name, "error", err)
+	s.log.Warn("cannot rewrite file index", "file", o.table(fileKind).name, "error", err)
 	return nil
 }
 
-// placeFile renames an upload to its final name. If the upload is missing, the previous process already renamed it:
-// only a later change could have put other content there, and f is the newest change. placeFile checks only the size,
-// which is cheap. Readers verify the hash.
+// placeFile renames an upload to its final name. A missing upload means that the previous process already renamed it: f is
+// the newest change, so nothing can have overwritten the file since. placeFile checks only the size, which is cheap;
+// readers verify the hash.
 func (s *Store) placeFile(o *object, f *storage.FileChange) error {
 	from, to := uploadPath(o.id, f.Upload), o.filePath(f.Name)
 	err := s.retryAfterQuarantine(o, to, &o.touched[fileKind], func() error { return vfs.UnlessMissing(s.fs.Rename(from, to)) })
 	if err != nil {
 		return err
 	}
-	c, err := s.openThere(to)
+	c, err := s.openIfExists(to)
 	if err != nil {
 		return err
 	}
 	if c == nil {
-		s.badContent(o, fileKind, to, "its bytes are lost: neither the file nor its upload "+f.Upload+" is there")
+		s.reportBadContent(o, fileKind, to, "both the file and its upload "+f.Upload+" are missing")
 		return nil
 	}
 	defer c.Close()
 	size, err := c.Size()
 	if err == nil && size != f.Size {
-		s.badContent(o, fileKind, to, fmt.Sprintf("it has %d bytes, %d were stored", size, f.Size))
+		s.reportBadContent(o, fileKind, to, fmt.Sprintf("its size is %d bytes instead of %d", size, f.Size))
 	}
 	return err
 }
 
-// badContent reports, once per file, that the content does not match the size or hash recorded in its table.
-func (s *Store) badContent(o *object, k kind, name, why string) {
+// reportBadContent reports, once per file, that the content does not match the size or hash recorded in the table.
+func (s *Store) reportBadContent(o *object, k kind, name, why string) {
 	if report, _ := s.damage.note(name, 0); report {
-		s.log.Warn("damage: a file is not what was stored", "file", name, "index", o.table(k).name, "why", why)
+		s.log.Warn("damage: file does not match its recorded size or hash", "file", name, "index", o.table(k).name, "why", why)
 	}
 }
 
-// tidyIndex compacts and sorts an index once it has doubled in size. It preserves unreadable lines.
-func (s *Store) tidyIndex(o *object) error {
+// compactIndex compacts and sorts an index once the index has doubled in size. Unreadable lines are preserved.
+func (s *Store) compactIndex(o *object) error {
 	size := o.touched[fileKind].size
 	if size <= max(o.indexed, indexSmall) {
 		return nil
@@ -137,7 +137,7 @@ func (s *Store) tidyIndex(o *object) error {
 	o.indexed = 2 * size // back off even if the rewrite fails
 	t := o.table(fileKind)
 	b := []byte(t.header)
-	t.left = func(_ io.ReaderAt, _ int64, line []byte) error {
+	t.onBadLine = func(_ io.ReaderAt, _ int64, line []byte) error {
 		b = append(append(b, line...), '\n')
 		return nil
 	}
@@ -166,13 +166,13 @@ func (s *Store) eachFile(index table, use func(storage.File)) error {
 	}))
 }
 
-// wipe removes the files of an older incarnation. It only removes files that the store created, and readers that have
-// them open are unaffected. older holds the unflushed changes of older incarnations, and pending those of the current
-// one.
+// wipe removes an older incarnation's files. Only files created by the store are removed, and readers that have them open
+// are unaffected. The older argument holds the unflushed changes from older incarnations, and pending holds those from
+// the current incarnation.
 func (s *Store) wipe(o *object, older, pending []change) error {
 	for k := range fileKind {
 		names, err := s.fs.ReadDir(k.dir(o.id))
-		if err != nil && !ofFile(err) {
+		if err != nil && !isFileError(err) {
 			return err
 		}
 		for _, n := range names {
@@ -195,23 +195,23 @@ func (s *Store) drop(o *object, name string, t *mark) error {
 	case err == nil:
 		*t = mark{names: true}
 	case errors.Is(err, fs.ErrNotExist):
-	case ofFile(err):
+	case isFileError(err):
 		*t = mark{}
-		return s.giveUp(o, name, t, err)
+		return s.quarantine(o, name, t, err)
 	default:
 		return err
 	}
 	return nil
 }
 
-// wipeFiles removes the uploaded files of an older incarnation: those named by the index or by an unflushed commit, and
-// the uploads of such commits. It keeps any name that the current incarnation sets. Either the new upload is about to
-// replace that file, or this is a replay of a completed flush and the file is the only copy of the upload.
+// wipeFiles removes an older incarnation's uploaded files: the files named by the index or by an unflushed commit, and the
+// uploads of such commits. A file is kept if the current incarnation writes to the same name. In that case, either the new
+// upload is about to replace the file, or a completed flush is being replayed and the file is the upload's only copy.
 func (s *Store) wipeFiles(o *object, older, pending []change) error {
 	index := o.table(fileKind)
 	paths := map[string]bool{}
 	err := s.eachFile(index, func(g storage.File) { paths[o.filePath(g.Name)] = true })
-	if err != nil && !ofFile(err) { // drop quarantines an unusable index below
+	if err != nil && !isFileError(err) { // drop quarantines an unusable index below
 		return err
 	}
 	for i := range older {
@@ -251,10 +251,10 @@ func (s *Store) wipeFiles(o *object, older, pending []change) error {
 	return nil
 }
 
-// keepUploads is called at startup if the journal is damaged. A lost line may have referred to an upload that has no
+// quarantineUploads is called at startup if the journal is damaged. A lost line may have referred to an upload that has no
 // other copy, so all unreferenced uploads are moved to damaged/ instead of being removed. That folder is already
 // durable, because it holds the copy of the damaged line.
-func (s *Store) keepUploads() error {
+func (s *Store) quarantineUploads() error {
 	names, err := s.fs.ReadDir("files")
 	if err != nil {
 		return err
@@ -264,8 +264,8 @@ func (s *Store) keepUploads() error {
 		if err != nil {
 			continue
 		}
-		left, err := s.leftUploads(name)
-		if ofFile(err) {
+		left, err := s.staleUploads(name)
+		if isFileError(err) {
 			continue // not a directory
 		} else if err != nil {
 			return err
@@ -276,8 +276,7 @@ func (s *Store) keepUploads() error {
 				return err
 			}
 			s.damage.unsynced.Store(true)
-			s.log.Warn("damage: an upload that no readable commit names is kept, since one that is damaged may have named it",
-				"file", from, "moved_to", to)
+			s.log.Warn("damage: quarantined an upload that may belong to a damaged commit", "file", from, "moved_to", to)
 		}
 	}
 	return s.syncDamaged()

@@ -20,10 +20,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// putting is a commit of object a that sets files to contents.
-func putting(t testing.TB, s *Store, n uint64, contents map[string]string) storage.Commit {
+// fileCommit uploads contents, keyed by file name, and returns commit n of object "a", which stores those files.
+func fileCommit(t testing.TB, s *Store, n uint64, contents map[string]string) storage.Commit {
 	t.Helper()
-	c := numbered("a", n)
+	c := numberedCommit("a", n)
 	for name, content := range contents {
 		u, err := s.WriteFile(t.Context(), "a", strings.NewReader(content))
 		if err != nil {
@@ -37,7 +37,7 @@ func putting(t testing.TB, s *Store, n uint64, contents map[string]string) stora
 
 func put(t testing.TB, s *Store, n uint64, contents map[string]string) {
 	t.Helper()
-	if err := s.Commit(t.Context(), []storage.Commit{putting(t, s, n, contents)})[0]; err != nil {
+	if err := s.Commit(t.Context(), []storage.Commit{fileCommit(t, s, n, contents)})[0]; err != nil {
 		t.Fatalf("commit %d: %v", n, err)
 	}
 }
@@ -66,7 +66,10 @@ func wantFiles(t testing.TB, s *Store, contents map[string]string) {
 }
 
 func FuzzFileName(f *testing.F) {
-	for _, s := range []string{"a", "index.tsv", "%index.tsv", "a.tmp", ".upload-1-1", ".", "..", "a/b", "a/index.tsv", "a/b.tmp", `a\b`, "%", "%%", "\x00", "ü", "index.tsv.tmp"} {
+	for _, s := range []string{
+		"a", "index.tsv", "%index.tsv", "a.tmp", ".upload-1-1", ".", "..", "a/b", "a/index.tsv", "a/b.tmp", `a\b`,
+		"%", "%%", "\x00", "ü", "index.tsv.tmp",
+	} {
 		f.Add(s, "%"+s)
 	}
 	f.Fuzz(func(t *testing.T, a, b string) {
@@ -75,26 +78,26 @@ func FuzzFileName(f *testing.F) {
 		}
 		da, db := diskName(a), diskName(b)
 		if (a == b) != (da == db) {
-			t.Errorf("%q and %q are on disk %q and %q", a, b, da, db)
+			t.Errorf("%q and %q have the disk names %q and %q", a, b, da, db)
 		}
 		p := path.Clean("files/o/" + da)
 		if path.Dir(p) != "files/o" || p != "files/o/"+da || len(da) > 255 || strings.ContainsRune(da, 0) {
-			t.Errorf("%q is on disk %q, at %q", a, da, p)
+			t.Errorf("%q has the unsafe disk name %q (path %q)", a, da, p)
 		}
 		if da == indexFile || strings.HasPrefix(da, ".") || strings.HasSuffix(da, ".tmp") && da[0] != '%' {
-			t.Errorf("%q is on disk %q, which is the store's own", a, da)
+			t.Errorf("%q has the disk name %q, which the store reserves", a, da)
 		}
 	})
 }
 
 func TestDamagedContent(t *testing.T) {
 	for how, damage := range map[string]func(string) error{
-		"flipped":  func(p string) error { return os.WriteFile(p, []byte("Xontent"), 0o600) },
-		"cut":      func(p string) error { return os.Truncate(p, 3) },
-		"emptied":  func(p string) error { return os.Truncate(p, 0) },
-		"longer":   func(p string) error { return os.WriteFile(p, []byte("content, and more"), 0o600) },
-		"removed":  os.Remove,
-		"a folder": func(p string) error { return errors.Join(os.Remove(p), os.Mkdir(p, 0o700)) },
+		"flipped":   func(p string) error { return os.WriteFile(p, []byte("Xontent"), 0o600) },
+		"truncated": func(p string) error { return os.Truncate(p, 3) },
+		"emptied":   func(p string) error { return os.Truncate(p, 0) },
+		"longer":    func(p string) error { return os.WriteFile(p, []byte("content, and more"), 0o600) },
+		"removed":   os.Remove,
+		"a folder":  func(p string) error { return errors.Join(os.Remove(p), os.Mkdir(p, 0o700)) },
 	} {
 		t.Run(how, func(t *testing.T) {
 			f := newFolder(t)
@@ -109,17 +112,18 @@ func TestDamagedContent(t *testing.T) {
 			s = f.open()
 			for range 2 {
 				got, err := readFile(s, "f")
-				if !errs.Is(err, errs.Corrupt) || !strings.Contains(err.Error(), `"f"`) || !strings.Contains(err.Error(), "files/a/index.tsv") {
+				if !errs.Is(err, errs.Corrupt) || !strings.Contains(err.Error(), `"f"`) ||
+					!strings.Contains(err.Error(), "files/a/index.tsv") {
 					t.Errorf("got %q, %v; want errs.Corrupt that names the file and its index", got, err)
 				}
 				if len(got) >= len("content") {
-					t.Errorf("%q was given: as many bytes as the file has", got)
+					t.Errorf("read %q, want fewer bytes than the file's size", got)
 				}
 			}
 			if got, err := readFile(s, "g"); err != nil || got != "other" {
 				t.Errorf("the other file: %q, %v", got, err)
 			}
-			f.logged("level=WARN", "damage", "file=files/a/f")
+			f.wantLogged("level=WARN", "damage", "file=files/a/f")
 			if n := s.damage.count(); n != 1 {
 				t.Errorf("%d reports, want one", n)
 			}
@@ -127,7 +131,7 @@ func TestDamagedContent(t *testing.T) {
 	}
 }
 
-// TestEditedContent accepts an edit as the error says.
+// TestEditedContent checks that the store accepts an edited file once the index is updated as the error message advises.
 func TestEditedContent(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
@@ -144,7 +148,7 @@ func TestEditedContent(t *testing.T) {
 	s = f.open()
 	wantFiles(t, s, map[string]string{"f": "repaired!!"})
 	if s.damage.count() != 0 {
-		t.Error("an edit counts as damage")
+		t.Error("an edit was reported as damage")
 	}
 }
 
@@ -156,9 +160,10 @@ func TestIndexIsRewritten(t *testing.T) {
 	rounds := func(times int) {
 		for range times {
 			n++
-			c := numbered("a", n)
+			c := numberedCommit("a", n)
 			for k := range 300 {
-				c.Files = append(c.Files, storage.FileChange{File: storage.File{Name: fmt.Sprint(k), Time: time.Unix(1, 0), Stamp: c.Stamp, Deleted: true}})
+				file := storage.File{Name: fmt.Sprint(k), Time: time.Unix(1, 0), Stamp: c.Stamp, Deleted: true}
+				c.Files = append(c.Files, storage.FileChange{File: file})
 			}
 			if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c})[0], s.round(false)); err != nil {
 				t.Fatal(err)
@@ -168,18 +173,19 @@ func TestIndexIsRewritten(t *testing.T) {
 	lines := func() int { return bytes.Count(f.read("files/a/index.tsv"), []byte("\n")) }
 	rounds(3)
 	if lines() != 1+901 {
-		t.Fatalf("%d lines, want 902: not large enough yet", lines())
+		t.Fatalf("got %d lines, want 902 (too small for a rewrite)", lines())
 	}
 	b := f.read("files/a/index.tsv")
-	b[bytes.Index(b, []byte("\n7\t"))+1] ^= 1 // another name: the columns can be read
+	b[bytes.Index(b, []byte("\n7\t"))+1] ^= 1 // changes the name but leaves the line parsable
 	f.write("files/a/index.tsv", b)
 	rounds(1)
 	if lines() != 1+301+1 {
-		t.Errorf("%d lines, want 302 and the one that cannot be read", lines())
+		t.Errorf("got %d lines, want 302 plus the damaged line", lines())
 	}
 	var names, bad []string
 	for line := range bytes.Lines(f.read("files/a/index.tsv")) {
-		if line = bytes.TrimSuffix(line, []byte("\n")); len(names) > 0 && !record.Sealed(line) {
+		line = bytes.TrimSuffix(line, []byte("\n"))
+		if len(names) > 0 && !record.Sealed(line) {
 			bad = append(bad, string(line[:2]))
 			continue
 		}
@@ -187,7 +193,7 @@ func TestIndexIsRewritten(t *testing.T) {
 		names = append(names, name)
 	}
 	if !slices.Equal(bad, []string{"6\t"}) {
-		t.Errorf("lines without their checksums: %q; want the one that was damaged", bad)
+		t.Errorf("lines without a valid checksum: got %q, want only the damaged line", bad)
 	}
 	if !slices.IsSorted(names[1:]) {
 		t.Error("the new index is not sorted")
@@ -197,13 +203,13 @@ func TestIndexIsRewritten(t *testing.T) {
 	wantFiles(t, s, map[string]string{"f": "content"})
 	rounds(5)
 	if lines() > 1+1000+300 {
-		t.Errorf("%d lines: the index is not rewritten in a second run", lines())
+		t.Errorf("got %d lines; the index was not rewritten after a restart", lines())
 	}
 	wantFiles(t, s, map[string]string{"f": "content"})
 }
 
-// TestBadFileOfFiles puts something else where the store's own files belong.
-func TestBadFileOfFiles(t *testing.T) {
+// TestBlockedFilePaths checks that the store quarantines anything that blocks a path in files/.
+func TestBlockedFilePaths(t *testing.T) {
 	for name, moved := range map[string]string{
 		"files/a/index.tsv": "damaged/index-a-1", "files/a/" + strings.Repeat("f", 200): "damaged/file-a-1", "files/a": "damaged/files-a-1",
 	} {
@@ -223,7 +229,7 @@ func TestBadFileOfFiles(t *testing.T) {
 			if _, err := os.Stat(f.path(moved)); err != nil {
 				t.Error(err)
 			}
-			f.logged("level=ERROR", "moved_to="+moved)
+			f.wantLogged("level=ERROR", "moved_to="+moved)
 			wantFiles(t, s, want)
 			f.kill(s)
 			wantFiles(t, f.open(), want)
@@ -231,7 +237,7 @@ func TestBadFileOfFiles(t *testing.T) {
 	}
 }
 
-// TestNewIncarnationDropsFiles: what the store has not made stays.
+// TestNewIncarnationDropsFiles checks that a new incarnation removes the old files, but not files that the store did not create.
 func TestNewIncarnationDropsFiles(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
@@ -240,8 +246,8 @@ func TestNewIncarnationDropsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.write("files/a/notes.txt", []byte("mine"))
-	pending := putting(t, s, 2, map[string]string{"h": "never flushed"})
-	next := putting(t, s, 3, map[string]string{"i": "of the new incarnation"})
+	pending := fileCommit(t, s, 2, map[string]string{"h": "never flushed"})
+	next := fileCommit(t, s, 3, map[string]string{"i": "of the new incarnation"})
 	next.Incarnation = 2
 	if err := errors.Join(s.Commit(t.Context(), []storage.Commit{pending, next})...); err != nil {
 		t.Fatal(err)
@@ -251,68 +257,67 @@ func TestNewIncarnationDropsFiles(t *testing.T) {
 	}
 	wantFiles(t, s, map[string]string{"i": "of the new incarnation"})
 	if names, err := s.fs.ReadDir("files/a"); err != nil || !slices.Equal(names, []string{"i", "index.tsv", "notes.txt"}) {
-		t.Errorf("left are %v, %v", names, err)
+		t.Errorf("remaining files: %v, %v", names, err)
 	}
 }
 
-// TestNamesAreDurable cuts the power behind a checkpoint, of one object's files by
-// themselves and of the whole file system.
+// TestNamesAreDurable cuts the power after a checkpoint, both with per-file syncs and with SyncAll.
 func TestNamesAreDurable(t *testing.T) { namesAreDurable(t) }
 
 func namesAreDurable(t testing.TB) {
 	for _, above := range []int{0, 64} {
-		var ended error
+		var fatalErr error
 		m := newMemFS()
-		s := memStore(t, m, &ended)
+		s := memStore(t, m, &fatalErr)
 		s.syncAllAbove = above
 		put(t, s, 1, map[string]string{"f": "one", "g": "gone"})
 		if err := s.round(true); err != nil {
 			t.Fatal(err)
 		}
-		c := putting(t, s, 2, map[string]string{"f": "two"})
+		c := fileCommit(t, s, 2, map[string]string{"f": "two"})
 		c.Files = append(c.Files, storage.FileChange{File: storage.File{Name: "g", Time: time.Unix(2, 0), Stamp: c.Stamp, Deleted: true}})
 		if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c})[0], s.round(true)); err != nil {
 			t.Fatal(err)
 		}
 		m = m.after(lost, nil)
-		wantFiles(t, memStore(t, m, &ended), map[string]string{"f": "two"})
+		wantFiles(t, memStore(t, m, &fatalErr), map[string]string{"f": "two"})
 		if names, _ := m.ReadDir("files/a"); !slices.Equal(names, []string{"f", "index.tsv"}) {
-			t.Errorf("left are %v", names)
+			t.Errorf("remaining files: %v", names)
 		}
 	}
 }
 
-// TestPowerCutWithinAWipe: what the index of an older incarnation names is gone for good
-// before the index is, in whatever order the names reach the disk.
-func TestPowerCutWithinAWipe(t *testing.T) { powerCutWithinAWipe(t) }
+// TestPowerCutDuringWipe checks that an older incarnation's files are durably removed before the index is,
+// regardless of the order in which directory changes reach the disk.
+func TestPowerCutDuringWipe(t *testing.T) { powerCutDuringWipe(t) }
 
-func powerCutWithinAWipe(t testing.TB) {
-	var ended error
+func powerCutDuringWipe(t testing.TB) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	put(t, s, 1, map[string]string{"f": "one", "g": "one"})
-	c := numbered("a", 2)
+	c := numberedCommit("a", 2)
 	c.Incarnation = 2
 	if err := errors.Join(s.round(true), s.Commit(t.Context(), []storage.Commit{c})[0], s.round(false)); err != nil {
 		t.Fatal(err)
 	}
 	for seed := range uint64(50) {
 		m := m.after(mixed, rand.New(rand.NewPCG(seed, 0)))
-		s := memStore(t, m, &ended)
+		s := memStore(t, m, &fatalErr)
 		if err := s.round(true); err != nil {
 			t.Fatal(err)
 		}
 		if names, _ := m.ReadDir("files/a"); len(names) > 0 {
-			t.Fatalf("seed %d: left are %v", seed, names)
+			t.Fatalf("seed %d: remaining files: %v", seed, names)
 		}
 	}
 }
 
-// TestFailedRoundOfFiles fails the index: the upload has its name already.
-func TestFailedRoundOfFiles(t *testing.T) {
-	var ended error
+// TestFailedIndexWrite fails the index write after the upload has been renamed into place.
+func TestFailedIndexWrite(t *testing.T) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	put(t, s, 1, map[string]string{"f": "one", "g": "g"})
 	m.fail = func(op, name string) error {
 		if op == "write" && name == "files/a/index.tsv" {
@@ -327,7 +332,7 @@ func TestFailedRoundOfFiles(t *testing.T) {
 	put(t, s, 2, map[string]string{"f": "two"})
 	wantFiles(t, s, map[string]string{"f": "two", "g": "g"})
 	_ = s.round(true)
-	wantFiles(t, memStore(t, m.after(killed, nil), &ended), map[string]string{"f": "two", "g": "g"})
+	wantFiles(t, memStore(t, m.after(killed, nil), &fatalErr), map[string]string{"f": "two", "g": "g"})
 	m.fail = nil
 	if err := s.round(true); err != nil {
 		t.Fatal(err)

@@ -27,25 +27,25 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-const here id.Station = "st-1"
+const testStation id.Station = "st-1"
 
-// history is what a workload knows of each object: the commits that were
-// acknowledged, and behind them those whose outcome is unknown.
+// history records a workload's commits for each object: the acknowledged commits, followed by those with an unknown
+// outcome.
 type history struct {
 	acked, unknown map[id.Object][]storage.Commit
 	boot           uint64
 	tick           uint64
-	bytes          map[string]string // of files, by their hash
-	renamed        map[string]int    // how often a file of that name was replaced
+	bytes          map[string]string // file contents by hash
+	renamed        map[string]int    // number of times each file name was replaced
 
 	mode         fsyncMode
-	order        []id.Object // of all of these commits, as the journal has them
-	acknowledged int         // of order
-	synced       int         // of order: these a power cut must leave
-	cut          bool        // the power went since the last settle
+	order        []id.Object // the object of each commit, in journal order
+	acknowledged int         // number of acknowledged commits at the start of h.order
+	synced       int         // number of commits at the start of h.order that must survive a power failure
+	cut          bool        // the power was cut since the last call to verify
 }
 
-// watch notes what is known to be synced.
+// watch records how many commits are known to be synced.
 func (h *history) watch(s *Store, m *memFS) {
 	j := &s.journal
 	if !m.crashed() && !s.dead.Load() && (int(j.Files.Load()) == len(j.Sealed) || j.Durable == j.Used) {
@@ -53,20 +53,25 @@ func (h *history) watch(s *Store, m *memFS) {
 	}
 }
 
-// crash gives the file system that the next start finds.
-func (h *history) crash(m *memFS, f fate, rnd *rand.Rand) *memFS {
+// crash returns the file system as the next startup will find it.
+func (h *history) crash(m *memFS, f crashMode, rnd *rand.Rand) *memFS {
 	h.cut = h.cut || f != killed
 	return m.after(f, rnd)
 }
 
 func newHistory() *history {
-	return &history{mode: fsyncAlways, acked: map[id.Object][]storage.Commit{}, unknown: map[id.Object][]storage.Commit{}, bytes: map[string]string{}}
+	return &history{
+		mode:    fsyncAlways,
+		acked:   map[id.Object][]storage.Commit{},
+		unknown: map[id.Object][]storage.Commit{},
+		bytes:   map[string]string{},
+	}
 }
 
-// next gives a random valid commit of the object behind the given ones.
+// next returns a random valid commit that follows the commits in before.
 func (h *history) next(rnd *rand.Rand, name id.Object, before []storage.Commit) storage.Commit {
 	h.tick++
-	st := hlc.Stamp{Time: hlc.Time(h.tick) << 16, Station: here}
+	st := hlc.Stamp{Time: hlc.Time(h.tick) << 16, Station: testStation}
 	c := storage.Commit{Object: name, Incarnation: 1, Sequence: uint64(len(before)) + 1, Stamp: st}
 	head := uint64(0)
 	for _, b := range before {
@@ -90,8 +95,12 @@ func (h *history) next(rnd *rand.Rand, name id.Object, before []storage.Commit) 
 	for range rnd.IntN(3) {
 		h.tick++
 		late := int64(rnd.IntN(2) * rnd.IntN(20))
-		c.Entries = append(c.Entries, storage.Entry{ID: id.Entry{Station: here, Boot: 1, Sequence: h.tick}, Time: time.Unix(int64(h.tick)-late, 0).UTC(),
-			Level: storage.Info, Message: strings.Repeat("m\n", rnd.IntN(20))})
+		c.Entries = append(c.Entries, storage.Entry{
+			ID:      id.Entry{Station: testStation, Boot: 1, Sequence: h.tick},
+			Time:    time.Unix(int64(h.tick)-late, 0).UTC(),
+			Level:   storage.Info,
+			Message: strings.Repeat("m\n", rnd.IntN(20)),
+		})
 	}
 	if rnd.IntN(5) == 0 {
 		c.Version = version(head+1, fmt.Sprintf("return %d", h.tick))
@@ -111,10 +120,11 @@ func (h *history) next(rnd *rand.Rand, name id.Object, before []storage.Commit) 
 
 func version(number uint64, source string) *storage.Version {
 	sum := sha256.Sum256([]byte(source))
-	return &storage.Version{Number: number, Time: time.Unix(1, 0).UTC(), Author: "a", Hash: hex.EncodeToString(sum[:]), Text: []byte(source)}
+	hash := hex.EncodeToString(sum[:])
+	return &storage.Version{Number: number, Time: time.Unix(1, 0).UTC(), Author: "a", Hash: hash, Text: []byte(source)}
 }
 
-// commit commits a random batch and notes what became of it.
+// commit submits a random batch of commits and records the outcome.
 func (h *history) commit(t testing.TB, s *Store, rnd *rand.Rand) {
 	var batch []storage.Commit
 	staged := map[id.Object][]storage.Commit{}
@@ -144,10 +154,9 @@ func (h *history) commit(t testing.TB, s *Store, rnd *rand.Rand) {
 	}
 }
 
-// settle compares everything that the store says with the history: it holds
-// the first commits of the journal's order, all of those that must not be lost,
-// and nothing else. It takes what turned out of the others.
-func (h *history) settle(t testing.TB, s *Store) {
+// verify checks that the store holds exactly a prefix of the commits in journal order, including every commit that
+// must have survived. verify then updates the history to match.
+func (h *history) verify(t testing.TB, s *Store) {
 	t.Helper()
 	left := map[id.Object]uint64{}
 	total := 0
@@ -164,14 +173,14 @@ func (h *history) settle(t testing.TB, s *Store) {
 		least = h.synced
 	}
 	if total < least || total > len(h.order) {
-		t.Fatalf("%d commits are there; of %d in all, %d must be", total, len(h.order), least)
+		t.Fatalf("%d of %d commits survived, want at least %d", total, len(h.order), least)
 	}
 	for _, name := range h.order[:total] {
 		left[name]--
 	}
 	for name, n := range left {
 		if n != 0 {
-			t.Fatalf("what is there are not the first %d commits of the journal: %s differs by %d", total, name, int64(n))
+			t.Fatalf("the surviving commits are not the first %d in the journal: %s differs by %d", total, name, int64(n))
 		}
 	}
 	h.order, h.acknowledged, h.synced, h.cut = h.order[:total], total, min(h.synced, total), false
@@ -183,13 +192,13 @@ func (h *history) settle(t testing.TB, s *Store) {
 		all := append(slices.Clone(h.acked[name]), h.unknown[name]...)
 		all = all[:got.Sequence]
 		h.acked[name], h.unknown[name] = all, nil
-		same(t, name, s, got, all)
-		h.sameFiles(t, name, s, all)
+		checkObject(t, name, s, got, all)
+		h.checkFiles(t, name, s, all)
 	}
 }
 
-// same checks that an object is exactly what its commits make.
-func same(t testing.TB, name id.Object, s *Store, got storage.Object, commits []storage.Commit) {
+// checkObject checks that an object is exactly the result of its commits.
+func checkObject(t testing.TB, name id.Object, s *Store, got storage.Object, commits []storage.Commit) {
 	t.Helper()
 	want := storage.Object{ObjectInfo: storage.ObjectInfo{Object: name}}
 	state := map[string]storage.StateChange{}
@@ -220,31 +229,32 @@ func same(t testing.TB, name id.Object, s *Store, got storage.Object, commits []
 		}
 	}
 	slices.SortFunc(want.State, func(a, b storage.StateChange) int { return strings.Compare(a.Key, b.Key) })
-	got.Boot, got.Boot, got.Entries = 0, 0, 0
+	got.Boot, got.Entries = 0, 0
 	diff(t, "state of "+string(name), got, want)
 	live := slices.DeleteFunc(slices.Clone(want.State), func(c storage.StateChange) bool { return c.Deleted })
-	diff(t, "keys of "+string(name), pages(t, s, storage.StateQuery{Object: name, Limit: 2}), live)
+	diff(t, "keys of "+string(name), readKeys(t, s, storage.StateQuery{Object: name, Limit: 2}), live)
 	page, err := s.Logs(context.Background(), storage.LogsQuery{Object: name, Limit: 1000, Oldest: true})
 	if err != nil {
 		t.Fatalf("Logs: %v", err)
 	}
 	diff(t, "log of "+string(name), page.Entries, log)
-	sameRanges(t, s, name, log)
+	checkRanges(t, s, name, log)
 	list, err := s.Versions(context.Background(), storage.VersionsQuery{Object: name, Limit: 1000})
 	if err != nil {
 		t.Fatalf("Versions: %v", err)
 	}
 	slices.Reverse(list)
 	for i := range list {
-		if list[i], err = s.Version(context.Background(), name, list[i].Number); err != nil {
+		list[i], err = s.Version(context.Background(), name, list[i].Number)
+		if err != nil {
 			t.Fatalf("Version: %v", err)
 		}
 	}
 	diff(t, "versions of "+string(name), list, versions)
 }
 
-// sameRanges asks for parts of a log by their times, in small pages.
-func sameRanges(t testing.TB, s *Store, name id.Object, log []storage.Entry) {
+// checkRanges checks time-range queries on a log, using small pages.
+func checkRanges(t testing.TB, s *Store, name id.Object, log []storage.Entry) {
 	t.Helper()
 	for i, e := range log {
 		if i%5 != 2 {
@@ -252,7 +262,7 @@ func sameRanges(t testing.TB, s *Store, name id.Object, log []storage.Entry) {
 		}
 		for _, oldest := range []bool{true, false} {
 			q := storage.LogsQuery{Object: name, Since: e.Time, Until: e.Time.Add(9 * time.Second), Limit: 4, Oldest: oldest}
-			got, err := walk(s, q)
+			got, err := readLog(s, q)
 			if err != nil {
 				t.Fatalf("Logs %+v: %v", q, err)
 			}
@@ -260,12 +270,12 @@ func sameRanges(t testing.TB, s *Store, name id.Object, log []storage.Entry) {
 			if !oldest {
 				slices.Reverse(want)
 			}
-			diff(t, fmt.Sprintf("a range of the log of %s", name), got, want)
+			diff(t, fmt.Sprintf("log range of %s", name), got, want)
 		}
 	}
 }
 
-// inRange is what the law says of Since and Until.
+// inRange returns the entries that the storage contract specifies for Since and Until.
 func inRange(log []storage.Entry, since, until time.Time) (want []storage.Entry) {
 	newest := time.Time{}
 	for _, e := range log {
@@ -279,22 +289,23 @@ func inRange(log []storage.Entry, since, until time.Time) (want []storage.Entry)
 	return want
 }
 
-// walk reads all pages of a query.
-func walk(s *Store, q storage.LogsQuery) (all []storage.Entry, err error) {
+// readLog reads all pages of a query.
+func readLog(s *Store, q storage.LogsQuery) (all []storage.Entry, err error) {
 	for {
 		p, err := s.Logs(context.Background(), q)
 		if err != nil {
 			return all, err
 		}
 		all = append(all, p.Entries...)
-		if q.Cursor = p.Next; q.Cursor == "" {
+		q.Cursor = p.Next
+		if q.Cursor == "" {
 			return all, nil
 		}
 	}
 }
 
-// pages walks the keys to their end.
-func pages(t testing.TB, s *Store, q storage.StateQuery) []storage.StateChange {
+// readKeys reads all pages of a state query.
+func readKeys(t testing.TB, s *Store, q storage.StateQuery) []storage.StateChange {
 	t.Helper()
 	var all []storage.StateChange
 	for {
@@ -303,25 +314,25 @@ func pages(t testing.TB, s *Store, q storage.StateQuery) []storage.StateChange {
 			t.Fatalf("State: %v", err)
 		}
 		all = append(all, p.Items...)
-		if q.After = p.Next; q.After == "" {
+		q.After = p.Next
+		if q.After == "" {
 			return all
 		}
 	}
 }
 
-// diff compares. Nearly all that it is given is equal, which cmp takes a hundred
-// times as long to find out.
+// diff fails the test if got and want differ.
 func diff(t testing.TB, what string, got, want any) {
 	t.Helper()
 	if reflect.DeepEqual(got, want) {
-		return // cmp is slow
+		return // the common case, in which cmp.Diff is about 100 times slower
 	}
 	if d := cmp.Diff(want, got, cmpopts.EquateEmpty()); d != "" {
 		t.Fatalf("%s (-want +got):\n%s", what, d)
 	}
 }
 
-// start opens a store on m; nil means that it could not.
+// start opens a store on m. It returns nil if m crashes during startup.
 func (h *history) start(t testing.TB, m *memFS) *Store {
 	t.Helper()
 	s := New(slog.New(slog.DiscardHandler), "test")
@@ -333,10 +344,11 @@ func (h *history) start(t testing.TB, m *memFS) *Store {
 		return nil
 	}
 	s.fatal = func(error) {}
-	s.manual, s.segmentSize, s.syncAllAbove = true, 1500, 1 // both ways of a checkpoint
+	s.manual, s.segmentSize, s.syncAllAbove = true, 1500, 1 // exercises both kinds of checkpoint
 	s.logSize = 200                                         // a few entries
 	s.levels = levelSizes{recent: 80, middle: 120}          // several merges of both kinds
-	if err := s.Configure(context.Background(), plugin.Config{Station: here, DataDir: "/data", Options: map[string]string{"fsync": string(h.mode)}}); err != nil {
+	config := plugin.Config{Station: testStation, DataDir: "/data", Options: map[string]string{"fsync": string(h.mode)}}
+	if err := s.Configure(context.Background(), config); err != nil {
 		if !errors.Is(err, errCrash) {
 			t.Fatalf("Configure: %v", err)
 		}
@@ -350,7 +362,7 @@ func (h *history) start(t testing.TB, m *memFS) *Store {
 	return s
 }
 
-// work drives a store until its end or the crash.
+// work runs random operations on a store, and stops early if m crashes.
 func (h *history) work(t testing.TB, s *Store, rnd *rand.Rand, m *memFS, steps int) {
 	for range steps {
 		if m.crashed() {
@@ -360,7 +372,7 @@ func (h *history) work(t testing.TB, s *Store, rnd *rand.Rand, m *memFS, steps i
 		case 8:
 			_ = s.tick()
 		case 0, 1:
-			_ = s.round(false) // a crash fails it
+			_ = s.round(false) // fails after a crash
 		case 2:
 			_ = s.round(rnd.IntN(3) == 0)
 		default:
@@ -375,7 +387,7 @@ func (h *history) work(t testing.TB, s *Store, rnd *rand.Rand, m *memFS, steps i
 	}
 }
 
-// tick is what the goroutines of a store do beside rounds.
+// tick syncs the journal once, as syncRegularly does.
 func (s *Store) tick() error {
 	s.journalMu.Lock()
 	err := s.journal.Flush()
@@ -386,17 +398,17 @@ func (s *Store) tick() error {
 	return err
 }
 
-// modeOf gives each fsync mode to some of the seeds, always to half of them.
+// modeOf returns the fsync mode for a seed. Half of the seeds use fsyncAlways.
 func modeOf(seed uint64) fsyncMode {
 	return [...]fsyncMode{fsyncAlways, fsyncInterval, fsyncNever, fsyncAlways}[seed%4]
 }
 
-// crashRun runs one workload that crashes at one operation, twice over, and
-// checks what is left. It says whether the crash came before the end.
-func crashRun(t testing.TB, seed uint64, at int, f fate, renamed map[string]int) bool {
+// crashRun runs a workload that crashes at the given operation, crashes again during recovery, and checks the surviving data.
+// It reports whether the workload reached the crash point.
+func crashRun(t testing.TB, seed uint64, at int, f crashMode, renamed map[string]int) bool {
 	t.Helper()
 	rnd := rand.New(rand.NewPCG(seed, uint64(at)<<2|uint64(f)))
-	work := rand.New(rand.NewPCG(seed, 0)) // the same operations for each at
+	work := rand.New(rand.NewPCG(seed, 0)) // the same workload for every crash point
 	h, m := newHistory(), newMemFS()
 	h.renamed, h.mode = renamed, modeOf(seed)
 	m.crashAt = at
@@ -406,10 +418,10 @@ func crashRun(t testing.TB, seed uint64, at int, f fate, renamed map[string]int)
 			_ = s.Close(context.Background())
 		}
 	}
-	came := m.crashed()
-	for _, again := range []int{1 + rnd.IntN(60), 0} { // the next start crashes too, in any way
+	crashed := m.crashed()
+	for _, again := range []int{1 + rnd.IntN(60), 0} { // the next run crashes too, in a random mode
 		m = h.crash(m, f, rnd)
-		f = fate(rnd.IntN(3))
+		f = crashMode(rnd.IntN(3))
 		m.crashAt = again
 		s := h.start(t, m)
 		if s == nil {
@@ -417,45 +429,46 @@ func crashRun(t testing.TB, seed uint64, at int, f fate, renamed map[string]int)
 		}
 		if !m.crashed() {
 			m.crashAt = 0
-			h.settle(t, s)
+			h.verify(t, s)
 			h.watch(s, m)
 			m.crashAt = again
 		}
 		h.work(t, s, work, m, 8)
 		if !m.crashed() {
 			m.crashAt = 0
-			h.settle(t, s)
+			h.verify(t, s)
 		}
 	}
 	m = h.crash(m, lost, rnd)
 	s := h.start(t, m)
-	h.settle(t, s)
-	h.nothingLeft(t, s, m)
-	return came
+	h.verify(t, s)
+	h.checkNoStrayFiles(t, s, m)
+	return crashed
 }
 
-// TestCrashEverywhere crashes at every operation of a workload, or at every 20th without the soak tag: each commit
-// that was acknowledged is there, whole, and nothing else is; where commits are
-// not synced one by one, a power cut takes only the last of them.
+// TestCrashEverywhere crashes at every operation of a workload, or at every 20th operation without the soak tag. Every
+// acknowledged commit must survive intact, and no other data may appear. If commits are not synced individually, a
+// power failure may lose only the most recent ones.
 func TestCrashEverywhere(t *testing.T) {
 	testenv.SkipIfRace(t)
 	seeds, stride, minRuns := testenv.Size[uint64](1, 20), testenv.Size(20, 1), testenv.Size(1, 2000)
 	runs, renamed := 0, map[string]int{}
 	for seed := range seeds {
-		for _, f := range []fate{lost, killed, mixed} {
+		for _, f := range []crashMode{lost, killed, mixed} {
 			for at := 1 + int(f)*stride/3; ; at += stride {
-				came := false
-				name := fmt.Sprintf("seed %d, fate %d, operation %d", seed, f, at)
-				if !t.Run(name, func(t *testing.T) { came = crashRun(t, seed, at, f, renamed) }) || !came {
+				crashed := false
+				name := fmt.Sprintf("seed %d, mode %d, operation %d", seed, f, at)
+				if !t.Run(name, func(t *testing.T) { crashed = crashRun(t, seed, at, f, renamed) }) || !crashed {
 					break
 				}
 				runs++
 			}
 		}
 	}
-	t.Logf("%d crash points in %d workloads, with %d merges into middle.tsv and %d into base.tsv", runs, seeds, renamed["middle.tsv"], renamed["base.tsv"])
+	t.Logf("%d crash points in %d workloads, with %d merges into middle.tsv and %d into base.tsv",
+		runs, seeds, renamed["middle.tsv"], renamed["base.tsv"])
 	if renamed["middle.tsv"] < runs || renamed["base.tsv"] < runs/2 {
-		t.Error("too few merges for a test of them")
+		t.Error("the workloads triggered too few merges")
 	}
 	if runs < minRuns {
 		t.Errorf("%d crash points; want at least %d", runs, minRuns)

@@ -11,12 +11,12 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestTornTailThatWasFlushed: the disk lost a batch that it had, and what is
-// committed next begins where the good part ends.
+// TestTornTailThatWasFlushed simulates a disk that loses a batch after the batch was flushed. The next commit must continue
+// from the intact part of the journal.
 func TestTornTailThatWasFlushed(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 5)
+	commitRange(t, s, "a", 1, 5)
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
@@ -26,24 +26,24 @@ func TestTornTailThatWasFlushed(t *testing.T) {
 	f.write("journal/000001.tsv", b)
 	s = f.open()
 	if s.start.Torn == 0 || s.start.replayed != 4 {
-		t.Errorf("%d bytes were cut off and %d commits replayed; want the last of 5 torn", s.start.Torn, s.start.replayed)
+		t.Errorf("truncated %d bytes and replayed %d commits; want a torn tail and 4 commits", s.start.Torn, s.start.replayed)
 	}
-	wantCount(t, s, "a", 1, 2, 3, 4, 5)
-	count(t, s, "b", 1, 1)
+	wantCommits(t, s, "a", 1, 2, 3, 4, 5)
+	commitRange(t, s, "b", 1, 1)
 	f.kill(s)
 	s = f.open()
-	wantCount(t, s, "a", 1, 2, 3, 4, 5)
-	wantCount(t, s, "b", 1)
-	if p, err := s.State(t.Context(), storage.StateQuery{Object: "a", Prefix: "n", Limit: 1}); err != nil || string(p.Items[0].Value) != "5" {
-		t.Errorf("n is %v, %v after a second start; want 5, which the journal has lost", p.Items, err)
+	wantCommits(t, s, "a", 1, 2, 3, 4, 5)
+	wantCommits(t, s, "b", 1)
+	p, err := s.State(t.Context(), storage.StateQuery{Object: "a", Prefix: "n", Limit: 1})
+	if err != nil || string(p.Items[0].Value) != "5" {
+		t.Errorf("n is %v, %v after the second restart; want 5, the value that the journal lost", p.Items, err)
 	}
 	if strings.Contains(f.log.String(), "does not continue") {
-		t.Error("the chain goes on from a batch that was cut off")
+		t.Error("the checksum chain continues from a truncated batch")
 	}
 }
 
-// TestEditedLogAfterKill: a person adds and changes entries while the journal
-// still holds them.
+// TestEditedLogAfterKill adds and changes log entries by hand while the journal still holds the originals.
 func TestEditedLogAfterKill(t *testing.T) {
 	const typed = "\t2026-01-02T03:04:05Z\tINFO\tby hand\t\n"
 	for name, c := range map[string]struct {
@@ -56,7 +56,7 @@ func TestEditedLogAfterKill(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFolder(t)
 			s := f.open()
-			count(t, s, "a", 1, 5)
+			commitRange(t, s, "a", 1, 5)
 			if err := s.round(false); err != nil {
 				t.Fatal(err)
 			}
@@ -78,7 +78,7 @@ func TestEditedLogAfterKill(t *testing.T) {
 					}
 				}
 				if !slices.Equal(got, c.want) || by != 1 {
-					t.Errorf("entries %v, %d of them by hand; want %v and 1", got, by, c.want)
+					t.Errorf("got entries %v with %d hand edits; want %v with 1", got, by, c.want)
 				}
 				if err := s.round(true); err != nil {
 					t.Fatal(err)
@@ -88,12 +88,11 @@ func TestEditedLogAfterKill(t *testing.T) {
 	}
 }
 
-// TestNothingIsCutWithoutACopy: where damaged/lines.tsv cannot be written, what
-// would be cut off stays.
-func TestNothingIsCutWithoutACopy(t *testing.T) {
+// TestNoTruncationWithoutCopy checks that damaged data is not truncated if damaged/lines.tsv cannot be written.
+func TestNoTruncationWithoutCopy(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 2)
+	commitRange(t, s, "a", 1, 2)
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +104,7 @@ func TestNothingIsCutWithoutACopy(t *testing.T) {
 	}
 	s = f.open()
 	if _, err := s.Load(t.Context(), "a"); err == nil {
-		t.Error("the last line was cut off without a copy")
+		t.Error("the last line was truncated without a copy")
 	}
 	for _, name := range []string{"logs/a/log.tsv", "state/a/state.tsv"} {
 		if !bytes.Contains(f.read(name), []byte("precious")) {
@@ -115,7 +114,7 @@ func TestNothingIsCutWithoutACopy(t *testing.T) {
 	if err := errors.Join(os.Remove(f.path("damaged/lines.tsv")), s.round(true)); err != nil {
 		t.Fatal(err)
 	}
-	wantCount(t, s, "a", 1, 2)
+	wantCommits(t, s, "a", 1, 2)
 	if !bytes.Contains(f.read("damaged/lines.tsv"), []byte("precious")) {
 		t.Error("damaged/lines.tsv has no copy")
 	}

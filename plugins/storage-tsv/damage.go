@@ -21,8 +21,8 @@ import (
 // log or exhaust memory.
 const maxReports = 100
 
-// cheapCount is the largest offset for which a report includes the line number. Counting lines beyond it would cost a
-// scan of a long log for each bad line.
+// cheapCount is the largest offset for which a report includes the line number. Counting lines beyond that offset would mean
+// scanning a long log for each bad line.
 const cheapCount = 4 << 20
 
 // damage tracks reported damage, so that each bad line is reported only once.
@@ -39,8 +39,8 @@ type damage struct {
 
 func (d *damage) count() int { return int(d.lines.Load()) }
 
-// note records a bad line unless it is already known. report is true if the caller should report the line. more is true
-// for the first line that exceeds maxReports in its file.
+// note records a bad line unless the line is already known. The report result is true if the caller should report the line.
+// The more result is true for the first bad line beyond a file's maxReports limit.
 func (d *damage) note(name string, at int64) (report, more bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -65,23 +65,24 @@ func (d *damage) forget(name string) {
 	delete(d.seen, name)
 }
 
-// leaveOut reports an unreadable line once, up to maxReports lines per file. The line stays in f.
-func (s *Store) leaveOut(name string, f io.ReaderAt, at int64, raw []byte, how text.Verdict) {
+// reportBadLine reports an unreadable line once, up to maxReports lines per file. The line stays in f.
+func (s *Store) reportBadLine(name string, f io.ReaderAt, at int64, raw []byte, how text.Verdict) {
 	report, more := s.damage.note(name, at)
 	if more {
-		s.log.Warn("damage: and more of this file, left out without a report each", "file", name)
+		s.log.Warn("damage: too many bad lines; skipping further ones without logging them", "file", name)
 	}
 	if report {
-		why := "it cannot be read"
+		why := "the line cannot be parsed"
 		if how == text.Damaged {
 			why = "the checksum does not match"
 		}
-		s.log.Warn("damage: a line is left out; it stays in its file", append(whereabouts(name, f, at), "bytes", len(raw), "why", why)...)
+		attrs := append(lineAttrs(name, f, at), "bytes", len(raw), "why", why)
+		s.log.Warn("damage: skipped a bad line, which remains in the file", attrs...)
 	}
 }
 
-// whereabouts returns log attributes that locate a line.
-func whereabouts(name string, f io.ReaderAt, at int64) []any {
+// lineAttrs returns log attributes that locate a line.
+func lineAttrs(name string, f io.ReaderAt, at int64) []any {
 	if at > cheapCount {
 		return []any{"file", name, "offset", at}
 	}
@@ -90,13 +91,12 @@ func whereabouts(name string, f io.ReaderAt, at int64) []any {
 
 const damagedHeader = "time\tfile\toffset\tline\twhy\ttext\tcrc\n"
 
-// quarantineBytes reports bytes that are about to be discarded and durably copies them to damaged/lines.tsv. If it
-// returns an error, the caller must leave the bytes in place, since there is no copy. A failed fsync is returned as a
-// vfs.SyncError.
+// quarantineBytes reports bytes that are about to be discarded and durably copies them to damaged/lines.tsv. On error, the
+// caller must leave the bytes in place, since there is no copy. A failed fsync is returned as a vfs.SyncError.
 func (s *Store) quarantineBytes(name string, f io.ReaderAt, at int64, raw []byte, why string) error {
 	s.damage.lines.Add(1)
-	where := whereabouts(name, f, at)
-	s.log.Warn("damage: left out, a copy is in damaged/lines.tsv", append(where, "bytes", len(raw), "why", why)...)
+	where := lineAttrs(name, f, at)
+	s.log.Warn("damage: moving bad data to damaged/lines.tsv", append(where, "bytes", len(raw), "why", why)...)
 	b := append(text.AppendTime(nil, time.Now()), '\t')
 	b = append(text.Append(b, name), '\t')
 	b = append(text.AppendNumber(b, uint64(at)), '\t')
@@ -104,14 +104,14 @@ func (s *Store) quarantineBytes(name string, f io.ReaderAt, at int64, raw []byte
 		b = text.AppendNumber(b, uint64(record.Number(f, at)))
 	}
 	b = append(text.Append(append(b, '\t'), why), '\t')
-	err := s.keepCopy(text.Seal(text.Append(b, raw), 0))
+	err := s.saveDamagedLine(text.Seal(text.Append(b, raw), 0))
 	if err != nil {
-		s.log.Error("the copy of a damaged line could not be written", append(where, "error", err)...)
+		s.log.Error("cannot save a copy of a damaged line", append(where, "error", err)...)
 	}
 	return err
 }
 
-func (s *Store) keepCopy(line []byte) error {
+func (s *Store) saveDamagedLine(line []byte) error {
 	s.damage.copies.Lock()
 	defer s.damage.copies.Unlock()
 	if err := s.fs.Mkdir("damaged"); err != nil {
@@ -141,13 +141,13 @@ func (s *Store) keepCopy(line []byte) error {
 	return s.fs.SyncDir(".")
 }
 
-// ofFile reports whether err is specific to one file, such as a bad sector or a directory in the file's place. Errors
-// such as a full disk or too many open files are not, since they would affect any file.
+// isFileError reports whether err is specific to one file, such as a bad sector or a directory in the file's place. Errors
+// such as a full disk or too many open files do not count, since they would affect any file.
 //
 // Permission errors do not count either. The content is intact, and an object that continued without it would serve the
-// wrong state. The file stays in place until the operator fixes its permissions, and each failed attempt names the
+// wrong state. The file stays in place until the operator fixes its permissions, and every resulting error names the
 // file.
-func ofFile(err error) bool {
+func isFileError(err error) bool {
 	if _, ok := errors.AsType[vfs.SyncError](err); ok || err == nil {
 		return false
 	}
@@ -156,12 +156,12 @@ func ofFile(err error) bool {
 	}, func(general syscall.Errno) bool { return errors.Is(err, general) })
 }
 
-// retryAfterQuarantine runs an operation on one of an object's files. If the file itself makes it fail, the file is
-// quarantined and the operation runs again. One bad file must not block the flusher, because that would eventually stop
-// all objects.
+// retryAfterQuarantine runs an operation on one of an object's files. If the operation fails because of the file itself, the
+// file is quarantined and the operation is retried. One bad file must not block the flusher, because a blocked flusher
+// would eventually stall all objects.
 func (s *Store) retryAfterQuarantine(o *object, name string, t *mark, do func() error) error {
 	cause := do()
-	if !ofFile(cause) {
+	if !isFileError(cause) {
 		return cause
 	}
 	from, quarantined, err := s.quarantineFile(o, name)
@@ -169,8 +169,8 @@ func (s *Store) retryAfterQuarantine(o *object, name string, t *mark, do func() 
 		return errors.Join(cause, err)
 	}
 	if err := do(); err != nil {
-		// A new file fails too, so the old one was not the cause. Restore it. If the leftovers of the retry cannot be
-		// removed and are in the way, the rename reports that.
+		// The operation also fails with a new file, so the old file was not the cause and is restored. If the retry left
+		// something in the way that cannot be removed, the rename returns an error.
 		_ = s.fs.Remove(name)
 		if from != name {
 			_ = s.fs.Remove(from)
@@ -180,8 +180,8 @@ func (s *Store) retryAfterQuarantine(o *object, name string, t *mark, do func() 
 	return s.finishQuarantine(from, quarantined, t, cause)
 }
 
-// giveUp quarantines an unusable file when there is no operation to retry.
-func (s *Store) giveUp(o *object, name string, t *mark, cause error) error {
+// quarantine moves an unusable file to damaged/. Use it when there is no operation to retry.
+func (s *Store) quarantine(o *object, name string, t *mark, cause error) error {
 	from, quarantined, err := s.quarantineFile(o, name)
 	if err != nil {
 		return errors.Join(cause, err)
@@ -190,8 +190,8 @@ func (s *Store) giveUp(o *object, name string, t *mark, cause error) error {
 	return s.finishQuarantine(from, quarantined, t, cause)
 }
 
-// quarantineFile moves a file to damaged/<kind>-<object>-<n>. If the file's parent is not a directory, it moves the
-// parent instead.
+// quarantineFile moves a file to damaged/<kind>-<object>-<n>. If the file's parent is not a directory, the parent is
+// moved instead.
 func (s *Store) quarantineFile(o *object, name string) (from, quarantined string, err error) {
 	from = name
 	what := strings.TrimSuffix(path.Base(name), path.Ext(name))
@@ -223,17 +223,18 @@ func (s *Store) moveToQuarantine(from, begin string) (quarantined string, err er
 	return quarantined, s.fs.Rename(from, quarantined)
 }
 
-// finishQuarantine logs the quarantine, and makes the new name durable before a checkpoint can make the loss of the old one durable.
+// finishQuarantine logs the quarantine and syncs the new name. The sync must happen before a checkpoint makes the removal
+// of the old name durable.
 func (s *Store) finishQuarantine(from, quarantined string, t *mark, cause error) error {
 	t.names = true
-	s.log.Error("damage: a file cannot be used; it was quarantined, and a new one is begun in its place",
+	s.log.Error("damage: quarantined an unusable file; a new file will replace it",
 		"file", from, "moved_to", quarantined, "error", cause)
 	s.damage.unsynced.Store(true)
 	return s.syncDamaged()
 }
 
-// syncDamaged makes moves into damaged/ durable. If that folder cannot be opened, the next checkpoint or import tries
-// again first.
+// syncDamaged makes moves into damaged/ durable. If that folder cannot be opened, the next checkpoint or import
+// starts by retrying the sync.
 func (s *Store) syncDamaged() error {
 	if !s.damage.unsynced.Swap(false) {
 		return nil

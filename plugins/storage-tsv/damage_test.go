@@ -21,41 +21,42 @@ import (
 func TestTornTailIsCut(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	f.kill(s)
 	whole := usedPart(f.read("journal/000001.tsv"))
-	torn := linesOf(new(numbered("a", 4))) // without its batch line
+	torn := linesOf(new(numberedCommit("a", 4))) // without its batch line
 	f.write("journal/000001.tsv", slices.Concat(whole, torn, newlines))
 	s = f.open()
-	wantCount(t, s, "a", 1, 2, 3)
-	f.logged("torn tail", fmt.Sprintf("bytes=%d", len(torn)-bytes.Count(torn, []byte{'\n'})))
+	wantCommits(t, s, "a", 1, 2, 3)
+	f.wantLogged("torn tail", fmt.Sprintf("bytes=%d", len(torn)-bytes.Count(torn, []byte{'\n'})))
 	if s.damage.count() != 0 {
-		t.Error("a torn tail counts as damage")
+		t.Error("a torn tail was reported as damage")
 	}
 	if b := f.read("journal/000001.tsv"); !bytes.Equal(b, slices.Concat(whole, cutLine)) {
-		t.Errorf("the segment has %d bytes after the cut, want %d and the line that says so", len(b), len(whole))
+		t.Errorf("the segment has %d bytes after truncation, want %d plus the cut marker", len(b), len(whole))
 	}
-	count(t, s, "a", 4, 4)
+	commitRange(t, s, "a", 4, 4)
 }
 
 func TestFlippedByteInJournal(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	if r := s.Commit(t.Context(), []storage.Commit{numbered("a", 1), numbered("b", 1), numbered("c", 1)}); slices.ContainsFunc(r, func(err error) bool { return err != nil }) {
+	r := s.Commit(t.Context(), []storage.Commit{numberedCommit("a", 1), numberedCommit("b", 1), numberedCommit("c", 1)})
+	if errors.Join(r...) != nil {
 		t.Fatal(r)
 	}
-	count(t, s, "a", 2, 4)
+	commitRange(t, s, "a", 2, 4)
 	f.kill(s)
 	b := f.read("journal/000001.tsv")
 	b[bytes.Index(b, []byte("commit\tb"))+80] ^= 1
 	f.write("journal/000001.tsv", b)
 	s = f.open()
-	wantCount(t, s, "a", 1, 2, 3, 4)
-	wantCount(t, s, "c", 1)
+	wantCommits(t, s, "a", 1, 2, 3, 4)
+	wantCommits(t, s, "c", 1)
 	if o, _ := s.Load(t.Context(), "b"); len(o.State) != 0 {
 		t.Errorf("the damaged commit left %v", o.State)
 	}
-	f.logged("journal/000001.tsv", "line=7", "damaged/lines.tsv")
+	f.wantLogged("journal/000001.tsv", "line=7", "damaged/lines.tsv")
 	if !bytes.Contains(f.read("damaged/lines.tsv"), []byte("journal/000001.tsv")) {
 		t.Error("damaged/lines.tsv does not hold the line")
 	}
@@ -64,7 +65,7 @@ func TestFlippedByteInJournal(t *testing.T) {
 func TestDamagedAndEditedLines(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 4)
+	commitRange(t, s, "a", 1, 4)
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -95,19 +96,20 @@ func TestDamagedAndEditedLines(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(p.Entries) != 4 || p.Entries[0].Message != "typed" {
-			t.Errorf("log %+v, want 4 entries, the typed one first", p.Entries)
+			t.Errorf("got log %+v, want 4 entries with the hand-written one first", p.Entries)
 		}
 	}
 	if d := s.damage.count(); d != 3 {
-		t.Errorf("%d damaged lines, want 3, however often they are read", d)
+		t.Errorf("got %d damaged lines, want 3 (each counted once)", d)
 	}
-	f.logged("file=state/a/state.tsv line=3 offset=", "file=logs/a/log.tsv line=4 offset=", " boot=2 objects=1 fsync=") // no lines that somebody has edited
+	// The startup summary must not report any hand-edited lines.
+	f.wantLogged("file=state/a/state.tsv line=3 offset=", "file=logs/a/log.tsv line=4 offset=", " boot=2 objects=1 fsync=")
 }
 
 func TestDamagedVersion(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	c := numbered("a", 1)
+	c := numberedCommit("a", 1)
 	c.Version = version(1, "return 1")
 	if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 		t.Fatal(err)
@@ -122,21 +124,21 @@ func TestDamagedVersion(t *testing.T) {
 	}
 }
 
-// TestLostRow loses the row of an object, and the whole of objects.tsv.
+// TestLostRow checks recovery from a damaged row and from a missing objects.tsv.
 func TestLostRow(t *testing.T) {
 	for _, how := range []string{"flipped", "removed"} {
 		t.Run(how, func(t *testing.T) {
 			f := newFolder(t)
 			s := f.open()
-			c := numbered("a", 1)
+			c := numberedCommit("a", 1)
 			c.Version = version(1, "return 1")
-			if err := s.Commit(t.Context(), []storage.Commit{c, numbered("b", 1)})[0]; err != nil {
+			if err := s.Commit(t.Context(), []storage.Commit{c, numberedCommit("b", 1)})[0]; err != nil {
 				t.Fatal(err)
 			}
 			if err := s.round(true); err != nil {
 				t.Fatal(err)
 			}
-			count(t, s, "a", 2, 3)
+			commitRange(t, s, "a", 2, 3)
 			f.kill(s)
 			b := f.read("objects.tsv")
 			b[bytes.Index(b, []byte("\na\t"))+3] ^= 1
@@ -147,28 +149,28 @@ func TestLostRow(t *testing.T) {
 				}
 			}
 			s = f.open()
-			wantCount(t, s, "a", 1, 2, 3)
-			wantCount(t, s, "b", 1)
+			wantCommits(t, s, "a", 1, 2, 3)
+			wantCommits(t, s, "b", 1)
 			o, _ := s.Load(t.Context(), "a")
 			if o.Sequence != 3 || o.Head != 1 {
 				t.Errorf("sequence %d, head %d; want 3 and 1", o.Sequence, o.Head)
 			}
-			count(t, s, "a", 4, 4)
+			commitRange(t, s, "a", 4, 4)
 			if err := s.Close(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			wantCount(t, f.open(), "a", 1, 2, 3, 4)
+			wantCommits(t, f.open(), "a", 1, 2, 3, 4)
 		})
 	}
 }
 
-// TestLostRowOfALaterIncarnation loses the row of an object in its second
-// incarnation: the journal says so, and its files are kept.
+// TestLostRowOfALaterIncarnation simulates losing the row of an object that is in its second incarnation. The store must
+// recover the incarnation number from the journal and keep the object's files.
 func TestLostRowOfALaterIncarnation(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	for n := uint64(1); n <= 3; n++ {
-		c := numbered("a", n)
+		c := numberedCommit("a", n)
 		c.Incarnation = 2
 		if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 			t.Fatal(err)
@@ -185,7 +187,7 @@ func TestLostRowOfALaterIncarnation(t *testing.T) {
 	}
 	s = f.open()
 	for range 2 {
-		wantCount(t, s, "a", 1, 2, 3)
+		wantCommits(t, s, "a", 1, 2, 3)
 		if o, _ := s.Load(t.Context(), "a"); o.Incarnation != 2 || o.Sequence != 3 {
 			t.Errorf("incarnation %d, sequence %d; want 2 and 3", o.Incarnation, o.Sequence)
 		}
@@ -195,9 +197,8 @@ func TestLostRowOfALaterIncarnation(t *testing.T) {
 	}
 }
 
-// TestFailedFsyncOfACopy: what is going to be cut off is copied first. Where the
-// copy or its name cannot be synced the store ends, as after any failed fsync, and
-// nothing is cut off: whether a reader meets it, the flusher or a start.
+// TestFailedFsyncOfACopy injects a failure into each sync of the copy that is saved before damaged data is truncated. The
+// store must stop without truncating anything, whether the damage is found by a reader, by the flusher or during startup.
 func TestFailedFsyncOfACopy(t *testing.T) {
 	start := func(t *testing.T, m *memFS, s *Store) error {
 		if err := s.abandon(); err != nil {
@@ -206,44 +207,45 @@ func TestFailedFsyncOfACopy(t *testing.T) {
 		again := New(slog.New(slog.DiscardHandler), "test")
 		again.openFS = func(string) (vfs.FS, error) { return m, nil }
 		again.manual, again.segmentSize = true, smallSegment
-		return again.Configure(t.Context(), plugin.Config{Station: here, DataDir: "/data"})
+		return again.Configure(t.Context(), plugin.Config{Station: testStation, DataDir: "/data"})
 	}
+	tear := func(b []byte) []byte { return append(b, "precious"...) }
 	for who, c := range map[string]struct {
-		file  string
-		spoil func([]byte) []byte
-		meet  func(*testing.T, *memFS, *Store) error
+		file    string
+		damage  func([]byte) []byte
+		trigger func(*testing.T, *memFS, *Store) error
 	}{
-		"reader": {"state/a/state.tsv", func(b []byte) []byte { return append(b, "precious"...) }, func(t *testing.T, _ *memFS, s *Store) error {
+		"reader": {"state/a/state.tsv", tear, func(t *testing.T, _ *memFS, s *Store) error {
 			_, err := s.Load(t.Context(), "a")
 			return err
 		}},
-		"flusher": {"state/a/state.tsv", func(b []byte) []byte { return append(b, "precious"...) }, func(_ *testing.T, _ *memFS, s *Store) error {
+		"flusher": {"state/a/state.tsv", tear, func(_ *testing.T, _ *memFS, s *Store) error {
 			return s.round(false)
 		}},
 		"start, log": {"logs/a/log.tsv", func(b []byte) []byte { return append(b, "precious\n"...) }, start},
 		"start, journal": {"journal/000001.tsv", func(b []byte) []byte {
-			return bytes.Replace(b, []byte("log\tst-1.1."), []byte("precious-1.1."), 2) // one copy is tried
+			return bytes.Replace(b, []byte("log\tst-1.1."), []byte("precious-1.1."), 2) // only the first copy is attempted
 		}, start},
 	} {
 		for _, what := range []string{"sync damaged/lines.tsv", "syncdir damaged", "syncdir ."} {
 			t.Run(who+","+what, func(t *testing.T) {
 				m := newMemFS()
-				var ended error
-				s := memStore(t, m, &ended)
-				count(t, s, "a", 1, 2)
+				var fatalErr error
+				s := memStore(t, m, &fatalErr)
+				commitRange(t, s, "a", 1, 2)
 				if err := s.round(false); err != nil {
 					t.Fatal(err)
 				}
-				count(t, s, "a", 3, 3)
+				commitRange(t, s, "a", 3, 3)
 				n := m.find(c.file)
-				n.data = c.spoil(bytes.Clone(n.data))
+				n.data = c.damage(bytes.Clone(n.data))
 				failed := false
 				m.fail = func(op, name string) error {
 					if m.find("damaged/lines.tsv") == nil {
 						return nil
 					}
 					if failed && (op == "sync" || op == "syncdir" || op == "rename" || op == "truncate") {
-						t.Errorf("%s of %s after an fsync that failed", op, name)
+						t.Errorf("%s of %s after a failed fsync", op, name)
 					}
 					if op+" "+name != what {
 						return nil
@@ -251,57 +253,60 @@ func TestFailedFsyncOfACopy(t *testing.T) {
 					failed = true
 					return syscall.EIO
 				}
-				if err := c.meet(t, m, s); err == nil || !failed {
-					t.Errorf("got %v", err)
+				if err := c.trigger(t, m, s); err == nil || !failed {
+					t.Errorf("got error %v, fsync failed = %v; want an error from the failed fsync", err, failed)
 				}
-				if ended == nil && !bytes.HasPrefix([]byte(who), []byte("start")) { // whose error ends the process
-					t.Error("the store goes on")
+				if fatalErr == nil && !bytes.HasPrefix([]byte(who), []byte("start")) { // a startup error ends the process anyway
+					t.Error("the store did not stop")
 				}
 				if !bytes.Contains(m.find(c.file).data, []byte("precious")) {
-					t.Errorf("%s has lost what has no copy", c.file)
+					t.Errorf("%s was truncated without a durable copy", c.file)
 				}
 			})
 		}
 	}
 }
 
-// TestNoCopyOfTheJournal: a start that cannot keep a copy of what is damaged in the
-// journal says so and drops nothing: the next one has all that this one had.
-func TestNoCopyOfTheJournal(t *testing.T) {
-	for what, spoil := range map[string]func(b []byte) []byte{
-		"a line":                   func(b []byte) []byte { return bytes.Replace(b, []byte("log\tst-1.1.2"), []byte("precious-1.1.2"), 1) },
-		"two lines":                func(b []byte) []byte { return bytes.Replace(b, []byte("log\tst-1.1."), []byte("precious-1.1."), 2) },
-		"a header line":            func(b []byte) []byte { return bytes.Replace(b, []byte("journal\t1"), []byte("precious\t1"), 1) },
-		"a newline between lines":  func(b []byte) []byte { return bytes.Replace(b, []byte("\nlog\tst-1.1.2"), []byte("xlog\tst-1.1.2"), 1) },
-		"the chain of a batch":     func(b []byte) []byte { i := bytes.Index(b, []byte("\nbatch\t3")); b[i-1] ^= 1; return b },
-		"a line of a full segment": nil,
+// TestJournalDamageCopyFails checks that startup fails, and discards nothing, if it cannot save a copy of damaged journal
+// data. The next startup must find the same data.
+func TestJournalDamageCopyFails(t *testing.T) {
+	replace := func(from, to string, n int) func([]byte) []byte {
+		return func(b []byte) []byte { return bytes.Replace(b, []byte(from), []byte(to), n) }
+	}
+	for what, damage := range map[string]func(b []byte) []byte{
+		"one line":               replace("log\tst-1.1.2", "precious-1.1.2", 1),
+		"two lines":              replace("log\tst-1.1.", "precious-1.1.", 2),
+		"header line":            replace("journal\t1", "precious\t1", 1),
+		"newline between lines":  replace("\nlog\tst-1.1.2", "xlog\tst-1.1.2", 1),
+		"batch chain":            func(b []byte) []byte { i := bytes.Index(b, []byte("\nbatch\t3")); b[i-1] ^= 1; return b },
+		"line in a full segment": nil,
 	} {
 		for _, op := range []string{"mkdir damaged", "create damaged/lines.tsv", "write damaged/lines.tsv"} {
 			for _, cause := range []syscall.Errno{syscall.ENOSPC, syscall.EIO, syscall.EACCES} {
-				t.Run(fmt.Sprint(what, ",", op, ",", cause), func(t *testing.T) { noCopyOfTheJournal(t, spoil, op, cause) })
+				t.Run(fmt.Sprint(what, ",", op, ",", cause), func(t *testing.T) { journalDamageCopyFails(t, damage, op, cause) })
 			}
 		}
 	}
 }
 
-func noCopyOfTheJournal(t *testing.T, spoil func([]byte) []byte, op string, cause syscall.Errno) {
-	var ended error
+func journalDamageCopyFails(t *testing.T, damage func([]byte) []byte, op string, cause syscall.Errno) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 4)
-	if spoil == nil {
-		spoil = func(b []byte) []byte { return bytes.Replace(b, []byte("log\tst-1.1.2"), []byte("precious-1.1.2"), 1) }
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 4)
+	if damage == nil {
+		damage = func(b []byte) []byte { return bytes.Replace(b, []byte("log\tst-1.1.2"), []byte("precious-1.1.2"), 1) }
 		if err := s.journal.Seal(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	count(t, s, "b", 1, 2)
+	commitRange(t, s, "b", 1, 2)
 	if err := s.abandon(); err != nil {
 		t.Fatal(err)
 	}
 	n := m.find(journal.Name(1))
-	n.put(spoil(bytes.Clone(n.data)))
-	spoilt := usedPart(n.data)
+	n.put(damage(bytes.Clone(n.data)))
+	damaged := usedPart(n.data)
 	m.fail = func(o, name string) error {
 		if o+" "+name == op {
 			return cause
@@ -311,23 +316,24 @@ func noCopyOfTheJournal(t *testing.T, spoil func([]byte) []byte, op string, caus
 	refused := New(slog.New(slog.DiscardHandler), "test")
 	refused.openFS = func(string) (vfs.FS, error) { return m, nil }
 	refused.manual, refused.segmentSize = true, smallSegment
-	err := refused.Configure(t.Context(), plugin.Config{Station: here, DataDir: "/data"})
-	if !isUnavailable(err) || !errors.Is(err, cause) || !strings.Contains(err.Error(), vfs.Says(cause)) || !strings.Contains(err.Error(), journal.Name(1)) {
-		t.Fatalf("got %v, want errs.Unavailable that says why", err)
+	err := refused.Configure(t.Context(), plugin.Config{Station: testStation, DataDir: "/data"})
+	if !isUnavailable(err) || !errors.Is(err, cause) || !strings.Contains(err.Error(), vfs.Describe(cause)) ||
+		!strings.Contains(err.Error(), journal.Name(1)) {
+		t.Fatalf("got %v, want errs.Unavailable that names the cause and the segment", err)
 	}
-	if got := usedPart(m.find(journal.Name(1)).data); !bytes.Equal(got, spoilt) {
-		t.Errorf("the segment has %d bytes, %d before:\n%s", len(got), len(spoilt), got)
+	if got := usedPart(m.find(journal.Name(1)).data); !bytes.Equal(got, damaged) {
+		t.Errorf("the segment has %d bytes, want the original %d:\n%s", len(got), len(damaged), got)
 	}
 	m.fail = nil
 	m = m.after(lost, nil)
-	s = memStore(t, m, &ended)
+	s = memStore(t, m, &fatalErr)
 	if o, err := s.Load(t.Context(), "b"); err != nil || o.Sequence != 2 {
 		t.Errorf("b is at sequence %d, %v; want 2", o.Sequence, err)
 	}
-	if err := s.round(true); err != nil { // which drops the segment
+	if err := s.round(true); err != nil { // removes the segment
 		t.Fatal(err)
 	}
 	if n := m.after(lost, nil).find("damaged/lines.tsv"); n == nil || m.find(journal.Name(1)) != nil {
-		t.Errorf("the segment went without a copy: %v", m.root.list())
+		t.Errorf("want the segment removed and a copy in damaged/lines.tsv, got: %v", m.root.list())
 	}
 }

@@ -19,9 +19,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestFolderThatCannotBeOpened has no descriptor left at one place of a workload where
-// a folder is about to be synced, and at the next few: nothing has reached the disk, so
-// the store goes on, and what was acknowledged outlives a power cut, at once or later.
+// TestFolderThatCannotBeOpened simulates running out of file descriptors for a few consecutive folder syncs. Because no fsync
+// was attempted, the store must keep running, and acknowledged commits must survive an immediate or later power failure.
 func TestFolderThatCannotBeOpened(t *testing.T) {
 	const each = 8
 	folders, runs := map[string]int{}, 0
@@ -38,60 +37,61 @@ func TestFolderThatCannotBeOpened(t *testing.T) {
 	}
 }
 
-func withoutDescriptor(t *testing.T, seed uint64, at int, folders map[string]int) (came bool) {
+func withoutDescriptor(t *testing.T, seed uint64, at int, folders map[string]int) (reached bool) {
 	rnd := rand.New(rand.NewPCG(seed, uint64(at)))
 	h, m := newHistory(), newMemFS()
 	h.mode = modeOf(seed)
 	s := h.start(t, m)
-	s.fatal = func(err error) { t.Fatalf("seed %d, folder %d: the store ended: %v", seed, at, err) }
+	s.fatal = func(err error) { t.Fatalf("seed %d, folder %d: the store stopped: %v", seed, at, err) }
 	if seed == 3 {
-		s.syncAllAbove = 100 // each object's folders, one by one
+		s.syncAllAbove = 100 // sync each folder individually
 	}
 	opened, times := 0, 1+rnd.IntN(3)
 	m.fail = func(op, name string) error {
 		if op != "opendir" {
 			return nil
 		}
-		if opened++; opened < at || opened >= at+times {
+		opened++
+		if opened < at || opened >= at+times {
 			return nil
 		}
 		folders[name]++
 		return syscall.EMFILE
 	}
-	work := rand.New(rand.NewPCG(seed, 0)) // the same operations for each at
+	work := rand.New(rand.NewPCG(seed, 0)) // the same workload for every failure point
 	for range 40 {
 		h.work(t, s, work, m, 1)
 		if opened >= at && rnd.IntN(4) == 0 {
 			break
 		}
 	}
-	came = opened >= at
+	reached = opened >= at
 	if rnd.IntN(2) == 0 {
 		m.fail = nil
 		if err := s.round(true); err != nil || !s.Health(t.Context()).OK {
 			t.Fatalf("seed %d, folder %d: the store did not recover: %v, %+v", seed, at, err, s.Health(t.Context()))
 		}
 	}
-	for _, f := range []fate{mixed, lost} {
+	for _, f := range []crashMode{mixed, lost} {
 		m = h.crash(m, f, rnd)
 		s = h.start(t, m)
-		h.settle(t, s)
+		h.verify(t, s)
 	}
-	h.nothingLeft(t, s, m)
-	return came
+	h.checkNoStrayFiles(t, s, m)
+	return reached
 }
 
-// TestQuarantineWithoutDescriptor: a file that was moved to damaged/ while that folder
-// could not be opened is there when its loss in its own folder is durable.
+// TestQuarantineWithoutDescriptor quarantines a file while damaged/ cannot be opened. The file's new name must be
+// durable before the removal of its old name is.
 func TestQuarantineWithoutDescriptor(t *testing.T) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	count(t, s, "a", 3, 3)
+	commitRange(t, s, "a", 3, 3)
 	failed, opened := false, false
 	m.fail = func(op, name string) error {
 		switch {
@@ -104,73 +104,73 @@ func TestQuarantineWithoutDescriptor(t *testing.T) {
 		}
 		return nil
 	}
-	if err := s.round(true); err == nil || !opened || ended != nil {
-		t.Fatalf("the round gave %v, the folder was opened: %v, the store ended: %v", err, opened, ended)
+	if err := s.round(true); err == nil || !opened || fatalErr != nil {
+		t.Fatalf("round error = %v, open attempted = %v, fatal error = %v; want an error, true, nil", err, opened, fatalErr)
 	}
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
 	m = m.after(lost, nil)
 	if n := m.find("damaged/state-a-1"); n == nil || !bytes.Contains(n.data, []byte("\nk2\t")) {
-		t.Errorf("what was quarantined is lost: %v", m.root.list())
+		t.Errorf("the quarantined file was lost: %v", m.root.list())
 	}
 }
 
-// TestUploadWithoutFolder: a folder that somebody takes away while a file is uploaded
-// costs that file.
+// TestUploadWithoutFolder checks that removing a folder during an upload fails only that upload.
 func TestUploadWithoutFolder(t *testing.T) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	feed, done := uploading(t, s, "a")
+	s := memStore(t, m, &fatalErr)
+	feed, done := startUpload(t, s, "a")
 	m.mu.Lock()
 	m.find("files").change(nameChange{"a": nil})
 	m.mu.Unlock()
 	_ = feed.Close()
-	if err := <-done; !errs.Is(err, errs.Unavailable) || ended != nil {
-		t.Errorf("WriteFile: %v, the store ended: %v", err, ended)
+	if err := <-done; !errs.Is(err, errs.Unavailable) || fatalErr != nil {
+		t.Errorf("WriteFile: %v, fatal error: %v", err, fatalErr)
 	}
 	put(t, s, 1, map[string]string{"f": "one"})
 	wantFiles(t, s, map[string]string{"f": "one"})
 }
 
-// TestImportTakesUploadsAway: an import quarantines a folder of no object, and with it
-// what was uploaded. No commit can name that any more, and the upload that goes on ends.
-func TestImportTakesUploadsAway(t *testing.T) {
-	h, b := archived(t)
-	var ended error
+// TestImportInvalidatesUploads checks that an import quarantines an orphaned folder along with the uploads in that folder.
+// Commits can no longer use those uploads, and an upload in progress fails.
+func TestImportInvalidatesUploads(t *testing.T) {
+	h, b := exportedWorkload(t)
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	u, err := s.WriteFile(t.Context(), "o1", strings.NewReader("whole"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	feed, done := uploading(t, s, "o1")
+	feed, done := startUpload(t, s, "o1")
 	if _, err := s.Import(t.Context(), "o1", bytes.NewReader(b)); err != nil {
 		t.Fatal(err)
 	}
 	_ = feed.Close()
-	if err := <-done; !errs.Is(err, errs.Unavailable) || ended != nil {
-		t.Errorf("the upload that went on: %v, the store ended: %v", err, ended)
+	if err := <-done; !errs.Is(err, errs.Unavailable) || fatalErr != nil {
+		t.Errorf("upload in progress: %v, fatal error: %v", err, fatalErr)
 	}
 	commits := h.acked["o1"]
 	c := commits[len(commits)-1]
 	c.Sequence, c.Version, c.State, c.Entries, c.Working = c.Sequence+1, nil, nil, nil, 0
-	c.Files = []storage.FileChange{{Upload: u.ID, File: storage.File{Name: "f", Size: u.Size, Hash: u.Hash, Time: time.Unix(1, 0), Stamp: c.Stamp}}}
+	file := storage.File{Name: "f", Size: u.Size, Hash: u.Hash, Time: time.Unix(1, 0), Stamp: c.Stamp}
+	c.Files = []storage.FileChange{{Upload: u.ID, File: file}}
 	if err := s.Commit(t.Context(), batchOf(c))[0]; errs.From(err).CodeOf() != "no_upload" {
-		t.Errorf("a commit of what the import took away: %v", err)
+		t.Errorf("commit of a quarantined upload: got %v, want no_upload", err)
 	}
 }
 
-// TestImportIsPlacedBesideUploads: uploads of the object that begin while its folders
-// are put in their places do not stand in the way.
-func TestImportIsPlacedBesideUploads(t *testing.T) {
-	_, b := archived(t)
-	var ended error
+// TestUploadDuringImport checks that an upload cannot break an import by starting while the import's folders
+// are being renamed into place.
+func TestUploadDuringImport(t *testing.T) {
+	_, b := exportedWorkload(t)
+	var fatalErr error
 	f := &placingFS{memFS: newMemFS()}
-	s := openStore(t, plugin.Config{Station: here, DataDir: "/data"}, func(s *Store) {
+	s := openStore(t, plugin.Config{Station: testStation, DataDir: "/data"}, func(s *Store) {
 		s.openFS = func(string) (vfs.FS, error) { return f, nil }
-		s.fatal = func(err error) { ended = err }
+		s.fatal = func(err error) { fatalErr = err }
 		s.manual, s.segmentSize = true, smallSegment
 	})
 	if _, err := s.WriteFile(t.Context(), "o1", strings.NewReader("before")); err != nil {
@@ -183,7 +183,7 @@ func TestImportIsPlacedBesideUploads(t *testing.T) {
 				t.Errorf("WriteFile: %v", err)
 			}
 		}
-		if p := &s.uploads.preparing; p.TryLock() { // nothing keeps it from making the folder
+		if p := &s.uploads.preparing; p.TryLock() { // nothing stops the upload from creating the folder
 			p.Unlock()
 			write()
 			return
@@ -192,13 +192,13 @@ func TestImportIsPlacedBesideUploads(t *testing.T) {
 	}
 	_, err := s.Import(t.Context(), "o1", bytes.NewReader(b))
 	uploads.Wait()
-	if err != nil || ended != nil {
-		t.Errorf("Import: %v, the store ended: %v", err, ended)
+	if err != nil || fatalErr != nil {
+		t.Errorf("Import: %v, fatal error: %v", err, fatalErr)
 	}
 }
 
-// placingFS calls placing before the files of an import get their place, which must
-// not be taken.
+// placingFS calls placing just before an import's files folder is renamed into place. The rename fails if the target
+// exists.
 type placingFS struct {
 	*memFS
 	placing func()
@@ -220,10 +220,10 @@ func (f *placingFS) Rename(from, to string) error {
 	return f.memFS.Rename(from, to)
 }
 
-// descriptorsFS counts the files that are open.
+// descriptorsFS tracks the current and peak number of open files.
 type descriptorsFS struct {
 	*memFS
-	open, limit atomic.Int64
+	open, peak atomic.Int64
 }
 
 type countedFile struct {
@@ -238,7 +238,7 @@ func (f *descriptorsFS) Open(name string, m vfs.Mode) (vfs.File, error) {
 		return nil, err
 	}
 	n := f.open.Add(1)
-	f.limit.Store(max(n, f.limit.Load()))
+	f.peak.Store(max(n, f.peak.Load()))
 	return &countedFile{File: h, f: f}, nil
 }
 
@@ -247,12 +247,11 @@ func (h *countedFile) Close() error {
 	return h.File.Close()
 }
 
-// exporting opens a store with an object a of so many files, which are flushed,
-// and begins to export it.
-func exporting(t *testing.T, files int) (*Store, *descriptorsFS, map[string]string, io.ReadCloser) {
+// startExport opens a store, flushes the given number of files to object "a", and starts exporting that object.
+func startExport(t *testing.T, files int) (*Store, *descriptorsFS, map[string]string, io.ReadCloser) {
 	t.Helper()
 	f := &descriptorsFS{memFS: newMemFS()}
-	s := openStore(t, plugin.Config{Station: here, DataDir: "/data"}, func(s *Store) {
+	s := openStore(t, plugin.Config{Station: testStation, DataDir: "/data"}, func(s *Store) {
 		s.openFS = func(string) (vfs.FS, error) { return f, nil }
 		s.manual, s.segmentSize = true, smallSegment
 	})
@@ -269,7 +268,7 @@ func exporting(t *testing.T, files int) (*Store, *descriptorsFS, map[string]stri
 	for name, content := range pending {
 		view[name] = content
 	}
-	f.limit.Store(f.open.Load())
+	f.peak.Store(f.open.Load())
 	r, err := s.Export(t.Context(), "a")
 	if err != nil {
 		t.Fatal(err)
@@ -278,22 +277,23 @@ func exporting(t *testing.T, files int) (*Store, *descriptorsFS, map[string]stri
 	return s, f, view, r
 }
 
-// TestExportOpensFilesOneByOne: an export holds the files that are changed before it
-// comes to them, and gives the object as it was when it began.
+// TestExportOpensFilesOneByOne checks that an export keeps only a few files open, yet returns the object as it was when the
+// export started, even if files change in the meantime.
 func TestExportOpensFilesOneByOne(t *testing.T) {
-	s, f, view, r := exporting(t, 200)
+	s, f, view, r := startExport(t, 200)
 	round := func(n uint64, contents map[string]string, deleted ...string) {
 		t.Helper()
-		c := putting(t, s, n, contents)
+		c := fileCommit(t, s, n, contents)
 		for _, name := range deleted {
-			c.Files = append(c.Files, storage.FileChange{File: storage.File{Name: name, Time: time.Unix(1, 0), Stamp: c.Stamp, Deleted: true}})
+			file := storage.File{Name: name, Time: time.Unix(1, 0), Stamp: c.Stamp, Deleted: true}
+			c.Files = append(c.Files, storage.FileChange{File: file})
 		}
 		if err := s.Commit(t.Context(), batchOf(c))[0]; err != nil {
 			t.Fatal(err)
 		}
 	}
 	round(3, map[string]string{"f0001": "later", "f0100": "later", "other": "later"}, "f0101", "new")
-	for n := uint64(4); n < 8; n++ { // f0002, which was pending, gets its name first
+	for n := uint64(4); n < 8; n++ { // the pending f0002 is renamed into place first
 		if err := s.round(false); err != nil {
 			t.Fatal(err)
 		}
@@ -305,8 +305,8 @@ func TestExportOpensFilesOneByOne(t *testing.T) {
 	if _, err := s.Import(t.Context(), "b", r); err != nil {
 		t.Fatal(err)
 	}
-	if n := f.limit.Load(); n > 40 {
-		t.Errorf("%d files were open at a time", n)
+	if n := f.peak.Load(); n > 40 {
+		t.Errorf("%d files were open at once", n)
 	}
 	got := map[string]string{}
 	list, err := s.Files(t.Context(), storage.FilesQuery{Object: "b", Limit: 1000})
@@ -325,11 +325,11 @@ func TestExportOpensFilesOneByOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	diff(t, "the files of the copy", got, view)
+	diff(t, "imported files", got, view)
 	wantClosed(t, s, f)
 }
 
-// wantClosed waits until no export of object a is left, and with it no open file.
+// wantClosed waits until all exports of object "a" have ended, and checks that no files were left open.
 func wantClosed(t *testing.T, s *Store, f *descriptorsFS) {
 	t.Helper()
 	o := s.objects.get("a")
@@ -340,7 +340,7 @@ func wantClosed(t *testing.T, s *Store, f *descriptorsFS) {
 	}
 	for late := time.Now().Add(time.Minute); left() > 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(late) {
-			t.Fatal("the export is still known")
+			t.Fatal("the export is still registered")
 		}
 	}
 	n := f.open.Load()
@@ -352,16 +352,16 @@ func wantClosed(t *testing.T, s *Store, f *descriptorsFS) {
 	}
 }
 
-// TestExportOfChangedFiles: an export keeps no more than maxHeld files open for what
-// changes before it comes to it, and an incarnation that ends, ends it.
+// TestExportOfChangedFiles checks that an export fails cleanly if more than maxHeld files change before they are
+// exported, or if the object's incarnation ends.
 func TestExportOfChangedFiles(t *testing.T) {
 	for _, how := range []string{"many", "incarnation"} {
 		t.Run(how, func(t *testing.T) {
-			s, f, view, r := exporting(t, maxHeld+50)
+			s, f, view, r := startExport(t, maxHeld+50)
 			for name := range view {
 				view[name] += ", later"
 			}
-			c := putting(t, s, 3, view)
+			c := fileCommit(t, s, 3, view)
 			if how == "incarnation" {
 				c.Incarnation = 2
 			}
@@ -371,14 +371,14 @@ func TestExportOfChangedFiles(t *testing.T) {
 			if err := s.round(true); err != nil {
 				t.Fatal(err)
 			}
-			if n := f.limit.Load(); n > maxHeld+40 {
-				t.Errorf("%d files were open at a time", n)
+			if n := f.peak.Load(); n > maxHeld+40 {
+				t.Errorf("%d files were open at once", n)
 			}
 			if _, err := io.Copy(io.Discard, r); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "Try again") {
-				t.Errorf("the export gave %v", err)
+				t.Errorf("export: got %v, want errs.Unavailable that suggests a retry", err)
 			}
 			if s.damage.count() > 0 {
-				t.Error("what has changed is taken for damage")
+				t.Error("changed files were reported as damage")
 			}
 			wantFiles(t, s, view)
 			wantClosed(t, s, f)

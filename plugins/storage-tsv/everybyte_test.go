@@ -21,18 +21,17 @@ import (
 // damageStride is the distance between the bytes that TestEveryByte damages.
 var damageStride = testenv.Size(1009, 1)
 
-// stroke is one damage: a byte of a file changed, or the file cut before it.
-type stroke struct {
+// corruption is a single instance of damage: a file has one byte changed, or is truncated before that byte.
+type corruption struct {
 	file string
 	at   int
 	how  string
 }
 
-// hows are the ways of damage. A flipped low bit leaves text that only a checksum
-// tells from what was written: another digit, another letter, no tab. A flipped high
-// bit leaves what is no text. A newline makes two lines of one, the first of which
-// may look as if a person had typed it; in place of a newline a tab makes one of two.
-var hows = map[string]func(b []byte, at int) []byte{
+// corruptors are the kinds of damage. Flipping the low bit leaves plausible text that only a checksum can detect.
+// Flipping the high bit produces invalid UTF-8. Inserting a newline splits a line, and the first half may look like a
+// hand edit. Replacing a newline with a tab joins two lines.
+var corruptors = map[string]func(b []byte, at int) []byte{
 	"cut":      func(b []byte, at int) []byte { return b[:at:at] },
 	"low bit":  func(b []byte, at int) []byte { b[at] ^= 0x01; return b },
 	"high bit": func(b []byte, at int) []byte { b[at] ^= 0x80; return b },
@@ -46,16 +45,15 @@ var hows = map[string]func(b []byte, at int) []byte{
 	},
 }
 
-// derived says of a kind of file that what it holds can be made again: damage is
-// no loss, and need not be reported.
+// derived reports whether a file holds only copies of other data. Damage to such a file need not be reported.
 func derived(name string) bool {
 	return strings.HasPrefix(name, "damaged/")
 }
 
-// touched gives the facts that the damage may have changed: those of the lines
-// that hold the byte, or any byte behind a cut; a newline belongs to the lines on both
-// sides. Of the journal a commit is the unit, and its last batch is: that may be torn.
-func (p *specimen) touched(d stroke, good []byte) (keys []string, tail int) {
+// touched returns the facts that the damage may have changed: the facts in lines that contain the damaged byte or that
+// follow a truncation point. A newline belongs to both adjacent lines. In the journal, damage affects a whole commit.
+// Damage to the last batch can affect that whole batch, because the batch may be treated as torn.
+func (p *fixture) touched(d corruption, good []byte) (keys []string, tail int) {
 	add := func(k string) { keys = append(keys, k) }
 	dir, rest, _ := strings.Cut(d.file, "/")
 	object, base, _ := strings.Cut(rest, "/")
@@ -80,9 +78,9 @@ func (p *specimen) touched(d stroke, good []byte) (keys []string, tail int) {
 	for line := range bytes.Lines(good) {
 		from := pos
 		pos += len(line)
-		hit := from-1 <= d.at && d.at < pos // the newline before it, destroyed, makes it one with the line before
+		hit := from-1 <= d.at && d.at < pos // destroying the preceding newline joins this line to the previous one
 		if d.how == "cut" {
-			hit = d.at < pos-1 // its newline alone is put back
+			hit = d.at < pos-1 // a missing final newline is restored
 		}
 		name, _, _ := strings.Cut(string(line), "\t")
 		switch {
@@ -94,19 +92,18 @@ func (p *specimen) touched(d stroke, good []byte) (keys []string, tail int) {
 	return keys, -1
 }
 
-// touchedCommits is touched for a segment; tail is where its last batch begins,
-// or the one that a cut has made the last.
-func (p *specimen) touchedCommits(d stroke, good []byte) (keys []string, tail int) {
+// touchedCommits is like touched, but for a journal segment. tail is the offset of the last batch, after any truncation.
+func (p *fixture) touchedCommits(d corruption, good []byte) (keys []string, tail int) {
 	used := usedPart(good)
 	lastLine := bytes.LastIndexByte(used[:len(used)-1], '\n') + 1
 	last := bytes.LastIndex(used[:lastLine], []byte("\nbatch\t")) + 1
-	last += bytes.IndexByte(used[last:], '\n') + 1 // behind the batch line, or the header
+	last += bytes.IndexByte(used[last:], '\n') + 1 // just after the previous batch line or the header
 	pos, from, tail := 0, 0, last
 	if d.at < bytes.IndexByte(used, '\n') && d.how == "cut" {
 		tail = 0
 	}
 	var object, sequence string
-	take := func(to int) {
+	endCommit := func(to int) {
 		if object == "" {
 			return
 		}
@@ -121,17 +118,17 @@ func (p *specimen) touchedCommits(d stroke, good []byte) (keys []string, tail in
 		}
 		object = ""
 	}
-	began := 0 // of the batch
+	began := 0 // offset of the current batch
 	for line := range bytes.Lines(used) {
 		cols := strings.Split(string(line), "\t")
 		switch cols[0] {
 		case "commit":
-			take(pos)
+			endCommit(pos)
 			object, sequence, from = cols[1], cols[3], pos
 		case "batch":
-			take(pos)
+			endCommit(pos)
 			if d.how == "cut" {
-				// Where a cut has taken a batch line, all of the batch may be taken for torn.
+				// If the truncation removed a batch line, the whole batch may be treated as torn.
 				if end := pos + len(line); began <= d.at && d.at < end {
 					tail = began
 				}
@@ -143,13 +140,13 @@ func (p *specimen) touchedCommits(d stroke, good []byte) (keys []string, tail in
 		}
 	}
 	if d.how == "cut" {
-		keys = append(keys, p.between(used, tail)...)
+		keys = append(keys, p.factsAfter(used, tail)...)
 	}
 	return keys, tail
 }
 
-// between gives the facts of the commits that stand behind an offset.
-func (p *specimen) between(used []byte, from int) (keys []string) {
+// factsAfter returns the facts of the commits after offset from.
+func (p *fixture) factsAfter(used []byte, from int) (keys []string) {
 	for line := range strings.Lines(string(used[from:])) {
 		cols := strings.Split(line, "\t")
 		if cols[0] != "commit" {
@@ -165,35 +162,35 @@ func (p *specimen) between(used []byte, from int) (keys []string) {
 	return keys
 }
 
-// TestEveryByte damages each byte of each kind of file in four ways: a start
-// succeeds, every commit and line that does not hold the byte is there, what is lost is
-// reported, and the store goes on.
+// TestEveryByte damages each byte of each kind of file in four ways. Startup must succeed, all commits and lines that
+// do not contain the byte must survive, any loss must be reported, and the store must keep working.
 func TestEveryByte(t *testing.T) {
 	testenv.SkipIfRace(t)
 	runs := 0
 	for _, journal := range []string{"pending", "flushed", "single"} {
-		p := newSpecimen(t, journal)
-		diff(t, "the specimen", p.read(t, p.open(t, p.fs.after(lost, nil), slog.DiscardHandler)), p.all)
+		p := newFixture(t, journal)
+		diff(t, "the fixture", p.read(t, p.open(t, p.fs.after(lost, nil), slog.DiscardHandler)), p.all)
 		for _, name := range p.fs.files() {
-			if dir, rest, _ := strings.Cut(name, "/"); slices.Contains([]string{"state", "logs", "versions", "files"}, dir) && rest[0] != 'a' {
-				continue // the same kinds
+			dir, rest, _ := strings.Cut(name, "/")
+			if slices.Contains([]string{"state", "logs", "versions", "files"}, dir) && rest[0] != 'a' {
+				continue // other objects have the same kinds of files as "a"
 			}
 			if name == "lock" || journal == "single" && !strings.HasPrefix(name, "journal/") {
 				continue
 			}
 			t.Run(journal+"/"+name, func(t *testing.T) {
 				good := p.fs.find(name).data
-				used := len(bytes.TrimRight(good, "\n")) + 1 // a segment is filled with newlines
+				used := len(bytes.TrimRight(good, "\n")) + 1 // a segment is padded with newlines
 				for at := runs % damageStride; at < min(used, len(good)); at += damageStride {
-					for _, how := range slices.Sorted(maps.Keys(hows)) {
+					for _, how := range slices.Sorted(maps.Keys(corruptors)) {
 						runs++
-						p.strike(t, stroke{name, at, how})
+						p.checkCorruption(t, corruption{name, at, how})
 					}
 				}
-				for at := range min(used, len(good)) { // what ends in a whole line without its newline
+				for at := range min(used, len(good)) { // truncate just before each newline
 					if good[at] == '\n' && !isContent(name) && !strings.HasPrefix(name, "journal/") {
 						runs++
-						p.strike(t, stroke{name, at, "cut"})
+						p.checkCorruption(t, corruption{name, at, "cut"})
 					}
 				}
 			})
@@ -202,12 +199,12 @@ func TestEveryByte(t *testing.T) {
 	t.Logf("%d cases", runs)
 }
 
-func (p *specimen) strike(t *testing.T, d stroke) {
+func (p *fixture) checkCorruption(t *testing.T, d corruption) {
 	t.Helper()
 	m := p.fs.after(lost, nil)
 	n := m.find(d.file)
 	good := n.data
-	n.data = hows[d.how](bytes.Clone(good), d.at)
+	n.data = corruptors[d.how](bytes.Clone(good), d.at)
 	n.durable = n.data
 	bad := n.data
 	var log bytes.Buffer
@@ -219,7 +216,7 @@ func (p *specimen) strike(t *testing.T, d stroke) {
 		}
 	}()
 	s := p.open(t, m, handler)
-	if d.at%2 == 0 { // another start finds what the first has left
+	if d.at%2 == 0 { // also check a second startup on the repaired folder
 		if err := s.abandon(); err != nil {
 			t.Fatal(err)
 		}
@@ -241,18 +238,18 @@ func (p *specimen) strike(t *testing.T, d stroke) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := p.rich(t, s, name, o.Sequence+1, "after")
+		c := p.newCommit(t, s, name, o.Sequence+1, "after")
 		c.Incarnation, c.Version, c.Files = max(o.Incarnation, 1), nil, nil
 		c.Stamp.Time = 1 << 40
 		c.State[0].Stamp = c.Stamp
 		c.Entries[0].ID.Boot = 99
 		if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c})...); err != nil {
-			t.Fatalf("a commit after it: %v", err)
+			t.Fatalf("commit after the damage: %v", err)
 		}
 		maps.Copy(got, p.factsOf(&c))
 	}
 	if err := s.round(true); err != nil {
-		t.Fatalf("a checkpoint after it: %v", err)
+		t.Fatalf("checkpoint after the damage: %v", err)
 	}
 	for _, l := range []level{base, middle} {
 		if n := m.find(s.objects.get("a").levelPath(l)); n != nil && !bytes.Contains(n.data, []byte("\nsorted\t")) {
@@ -263,11 +260,11 @@ func (p *specimen) strike(t *testing.T, d stroke) {
 	if err := s.abandon(); err != nil {
 		t.Fatal(err)
 	}
-	diff(t, "after another start", p.read(t, p.open(t, m, handler)), got)
+	diff(t, "after a restart", p.read(t, p.open(t, m, handler)), got)
 }
 
-// compare checks what was read, and says whether the damage has changed anything.
-func (p *specimen) compare(t *testing.T, d stroke, good []byte, got facts) (changed bool) {
+// compare checks the facts that were read, and reports whether the damage changed any of them.
+func (p *fixture) compare(t *testing.T, d corruption, good []byte, got facts) (changed bool) {
 	t.Helper()
 	touched, _ := p.touched(d, good)
 	for k, want := range p.all {
@@ -278,9 +275,9 @@ func (p *specimen) compare(t *testing.T, d stroke, good []byte, got facts) (chan
 		changed = true
 		switch {
 		case !slices.Contains(touched, k):
-			t.Errorf("%s is %q, %v; want %q: its line was not touched", k, v, there, want)
+			t.Errorf("%s is %q, %v; want %q because its line was not damaged", k, v, there, want)
 		case there && v != corrupt && !slices.Contains(p.older[k], v):
-			t.Errorf("%s is %q, which it never was", k, v)
+			t.Errorf("%s is %q, a value that it never had", k, v)
 		}
 	}
 	for k, v := range got {
@@ -291,40 +288,40 @@ func (p *specimen) compare(t *testing.T, d stroke, good []byte, got facts) (chan
 	return changed
 }
 
-var tornReport = regexp.MustCompile(`the journal's torn tail is cut off.* file=(\S+) bytes=(\d+)`)
+var tornReport = regexp.MustCompile(`truncated the journal's torn tail.* file=(\S+) bytes=(\d+)`)
 
-// wantReport checks that the log says where the damage is.
-func (p *specimen) wantReport(t *testing.T, d stroke, good, bad []byte, changed bool, log string) {
+// wantReport checks that the log reports the location of the damage.
+func (p *fixture) wantReport(t *testing.T, d corruption, good, bad []byte, changed bool, log string) {
 	t.Helper()
 	if derived(d.file) {
 		if strings.Contains(log, `msg="damage`) {
-			t.Error("damage is reported of what can be made again")
+			t.Error("damage to a derived file was reported")
 		}
 		return
 	}
 	if torn := tornReport.FindStringSubmatch(log); torn != nil && strings.HasPrefix(d.file, "journal/") {
 		_, tail := p.touchedCommits(d, good)
-		if d.how != "cut" { // a header without its newline takes the first commit's line with it
+		if d.how != "cut" { // a header that loses its newline swallows the first commit line
 			tail = max(tail, bytes.IndexByte(bad, '\n')+1)
 		}
 		want := len(bytes.ReplaceAll(bad[min(tail, len(bad)):], []byte("\n"), nil))
 		if torn[1] != d.file || torn[2] != strconv.Itoa(want) {
-			t.Errorf("reported is a torn tail of %s bytes in %s, want %d in %s", torn[2], torn[1], want, d.file)
+			t.Errorf("the log reports a torn tail of %s bytes in %s, want %d in %s", torn[2], torn[1], want, d.file)
 		}
 		return
 	}
 	first := bytes.Count(good[:d.at], []byte("\n")) + 1
-	last := first + 1 // a newline divides two lines
+	last := first + 1 // a newline affects two lines
 	switch {
 	case d.wholeLines(good):
 	case isContent(d.file):
-		if changed && !regexp.MustCompile(`msg="damage: a .* file=`+path.Dir(d.file)+`/\S+ `).MatchString(log) {
-			t.Error("no report that names the file")
+		if changed && !regexp.MustCompile(`msg="damage: file does not match .* file=`+path.Dir(d.file)+`/\S+ `).MatchString(log) {
+			t.Error("no report names the file")
 		}
 		return
 	case d.how == "cut" && d.at == len(good)-1 && !strings.HasPrefix(d.file, "journal/"):
-		return // the last newline, which is put back
-	case strings.HasPrefix(d.file, "journal/"): // of a batch that is damaged as a whole the first line is named
+		return // a missing final newline is restored
+	case strings.HasPrefix(d.file, "journal/"): // damage to a whole batch is reported at its first line
 		line := bytes.LastIndexByte(good[:d.at], '\n') + 1
 		first = bytes.Count(good[:bytes.LastIndex(good[:line], []byte("\nbatch\t"))+1], []byte("\n")) + 1
 	}
@@ -335,15 +332,16 @@ func (p *specimen) wantReport(t *testing.T, d stroke, good, bad []byte, changed 
 	}
 	switch {
 	case !d.wholeLines(good):
-		t.Errorf("no report that names line %d to %d of the file, changed %v", first, last, changed)
-	case d.file == objectsFile && rows(bad) < rows(good) && !strings.Contains(log, "rows of objects are lost"):
+		t.Errorf("no report names a line from %d to %d (data changed: %v)", first, last, changed)
+	case d.file == objectsFile && rows(bad) < rows(good) && !strings.Contains(log, "object rows have disappeared"):
 		t.Error("no report of lost rows")
-	case changed && strings.HasPrefix(d.file, "journal/") && d.file != p.last() && !strings.Contains(log, "does not continue the one before"):
-		t.Error("no report that names the segment behind a gap")
+	case changed && strings.HasPrefix(d.file, "journal/") && d.file != p.last() &&
+		!strings.Contains(log, "does not continue from the previous one"):
+		t.Error("no report names the segment after the gap")
 	}
 }
 
-// rows gives how many objects a part of objects.tsv names.
+// rows returns the number of distinct objects in part of objects.tsv.
 func rows(b []byte) int {
 	names := map[string]bool{}
 	for line := range strings.Lines(string(b)) {
@@ -354,24 +352,23 @@ func rows(b []byte) int {
 	return len(names)
 }
 
-// last gives the name of the last segment.
-func (p *specimen) last() string {
+// last returns the name of the last segment.
+func (p *fixture) last() string {
 	names := slices.DeleteFunc(p.fs.files(), func(name string) bool { return !strings.HasPrefix(name, "journal/0") })
 	return names[len(names)-1]
 }
 
-// wholeLines says of a cut that it leaves a file as if nobody had ever written
-// the lines behind it: the file itself does not show that they are lost.
-func (d stroke) wholeLines(good []byte) bool {
+// wholeLines reports whether d truncates the file at a line boundary, which leaves no sign that lines were lost.
+func (d corruption) wholeLines(good []byte) bool {
 	return d.how == "cut" && (d.at == 0 || good[d.at-1] == '\n' || good[d.at] == '\n')
 }
 
-// isContent says of a file that it is no table.
+// isContent reports whether a file holds a script or uploaded content rather than a table.
 func isContent(name string) bool {
 	return path.Ext(name) == ".lua" || strings.HasPrefix(name, "files/") && path.Base(name) != indexFile
 }
 
-// files gives the paths of all files.
+// files returns the paths of all files.
 func (m *memFS) files() (names []string) {
 	var walk func(dir string, n *node)
 	walk = func(dir string, n *node) {

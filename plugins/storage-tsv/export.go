@@ -21,7 +21,7 @@ import (
 func (s *Store) Export(_ context.Context, name id.Object) (io.ReadCloser, error) {
 	return reading(s, "storage.Export", name, nil, func(o *object) (io.ReadCloser, error) {
 		if s.objects.get(name) == nil {
-			return nil, errs.New(errs.NotFound, "", "There is no object %q.", name)
+			return nil, errs.New(errs.NotFound, "", "Object %q does not exist.", name)
 		}
 		e, err := s.openExport(o)
 		if s.unsealed(o, err) {
@@ -51,7 +51,7 @@ type export struct {
 	state    []storage.StateChange
 	log      *logView
 	versions []storage.Version    // newest first; pending versions include their source
-	files    []storage.FileChange // pending files include their upload IDs, which the flusher may since have renamed
+	files    []storage.FileChange // pending files include their upload IDs; the flusher may since have renamed the uploads
 
 	// Guarded by o.files.
 	held  map[string]vfs.File // files opened just before the flusher replaced or removed them
@@ -59,11 +59,11 @@ type export struct {
 	begun string              // name of the last file opened; files are exported in name order
 }
 
-// maxHeld limits how many files an export keeps open because they changed before it reached them. All other files are
-// opened on demand.
+// maxHeld limits the number of files that an export keeps open. A file is kept open if it changes before it has been exported.
+// All other files are opened on demand.
 const maxHeld = 512
 
-// openExport takes the snapshot. It holds o.files to exclude flushes, and concurrent commits are not part of the
+// openExport takes the snapshot while holding o.files, which blocks flushes. Concurrent commits are not part of the
 // snapshot. An object can have more files than the process has file descriptors, so each file is opened only when it is
 // exported or when the flusher is about to change it.
 func (s *Store) openExport(o *object) (*export, error) {
@@ -78,13 +78,16 @@ func (s *Store) openExport(o *object) (*export, error) {
 	if err := s.eachKept(v, func(c storage.StateChange) { e.state = append(e.state, c) }); err != nil {
 		return nil, err
 	}
-	if e.versions, err = s.versionsIn(o, &e.view, 0, math.MaxInt); err != nil {
+	e.versions, err = s.versionsIn(o, &e.view, 0, math.MaxInt)
+	if err != nil {
 		return nil, err
 	}
-	if e.files, err = s.listFiles(o.table(fileKind), &e.view); err != nil {
+	e.files, err = s.listFiles(o.table(fileKind), &e.view)
+	if err != nil {
 		return nil, err
 	}
-	if e.log, err = s.viewLog(o, e.view); err == nil {
+	e.log, err = s.viewLog(o, e.view)
+	if err == nil {
 		o.exports = append(o.exports, e)
 	}
 	return e, err
@@ -97,7 +100,7 @@ func (e *export) file(name string) (i int, there bool) {
 // hold opens the files that are about to change, if the export has yet to read them. The caller holds o.files.
 func (e *export) hold(changes []*storage.FileChange) {
 	if e.o.snapshot().Incarnation != e.Incarnation {
-		return // its files are gone
+		return // the exported incarnation's files are gone
 	}
 	for _, c := range changes {
 		_, held := e.held[c.Name]

@@ -20,32 +20,32 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// smallSegment is a segment size that a test may write as often as it likes.
+// smallSegment is a segment size that is cheap for tests to preallocate.
 const smallSegment = 64 << 10
 
 func TestKillAfterFlush(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 5)
+	commitRange(t, s, "a", 1, 5)
 	if err := s.round(true); err != nil { // flushed and checkpointed
 		t.Fatal(err)
 	}
-	count(t, s, "a", 6, 9)
+	commitRange(t, s, "a", 6, 9)
 	if err := s.round(false); err != nil { // flushed, not checkpointed
 		t.Fatal(err)
 	}
-	count(t, s, "a", 10, 11)
+	commitRange(t, s, "a", 10, 11)
 	f.kill(s)
 	if n := bytes.Count(f.read("logs/a/log.tsv"), []byte{'\n'}); n != 10 {
-		t.Fatalf("log.tsv has %d lines, the test wants a header and 9 entries", n)
+		t.Fatalf("log.tsv has %d lines, want a header and 9 entries", n)
 	}
 	for range 3 {
 		s = f.open()
-		wantCount(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11)
+		wantCommits(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11)
 		if err := s.round(false); err != nil {
 			t.Fatal(err)
 		}
-		wantCount(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11)
+		wantCommits(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11)
 		f.kill(s)
 	}
 }
@@ -57,8 +57,9 @@ func TestLockedFolder(t *testing.T) {
 	soon, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	err := second.Configure(soon, f.config)
-	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) || !strings.Contains(err.Error(), f.config.DataDir) {
-		t.Errorf("got %v, want errs.Unavailable with the holder and the path", err)
+	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) ||
+		!strings.Contains(err.Error(), f.config.DataDir) {
+		t.Errorf("got %v, want errs.Unavailable that names the lock holder and the path", err)
 	}
 	third := New(slog.New(slog.DiscardHandler), "test")
 	done := make(chan error, 1)
@@ -67,7 +68,7 @@ func TestLockedFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := <-done; err != nil {
-		t.Errorf("a folder that is released within the wait: %v", err)
+		t.Errorf("Configure failed although the lock was released in time: %v", err)
 	}
 	_ = third.Close(t.Context())
 }
@@ -80,7 +81,7 @@ func TestForeignFolder(t *testing.T) {
 	c := f.config
 	c.Station = "other"
 	err := New(slog.New(slog.DiscardHandler), "test").Configure(t.Context(), c)
-	if !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), string(here)) || !strings.Contains(err.Error(), "other") {
+	if !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), string(testStation)) || !strings.Contains(err.Error(), "other") {
 		t.Errorf("got %v, want errs.Invalid that names both stations", err)
 	}
 	for _, format := range []string{"2", "4"} {
@@ -92,7 +93,7 @@ func TestForeignFolder(t *testing.T) {
 	}
 }
 
-func TestLostBootStillRises(t *testing.T) {
+func TestLostBootNumberStillIncreases(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	first, _ := s.Boot(t.Context())
@@ -109,7 +110,7 @@ func TestLostBootStillRises(t *testing.T) {
 func TestPermissions(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	c := numbered("a", 1)
+	c := numberedCommit("a", 1)
 	c.Version = version(1, "return 1")
 	_ = s.Commit(t.Context(), []storage.Commit{c})
 	_ = s.round(false)
@@ -128,20 +129,20 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
-// memStore opens a store on a file system that fails what fail says.
-func memStore(t testing.TB, m *memFS, ended *error) *Store {
-	return openStore(t, plugin.Config{Station: here, DataDir: "/data"}, func(s *Store) {
+// memStore opens a store on m with a manual flusher. A fatal error is stored in fatalErr.
+func memStore(t testing.TB, m *memFS, fatalErr *error) *Store {
+	return openStore(t, plugin.Config{Station: testStation, DataDir: "/data"}, func(s *Store) {
 		s.openFS = func(string) (vfs.FS, error) { return m, nil }
-		s.fatal = func(err error) { *ended = err }
+		s.fatal = func(err error) { *fatalErr = err }
 		s.manual, s.segmentSize = true, smallSegment
 	})
 }
 
 func TestFullDisk(t *testing.T) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
 	m.fail = func(op, _ string) error {
 		if op == "write" || op == "create" {
 			return syscall.ENOSPC
@@ -149,7 +150,7 @@ func TestFullDisk(t *testing.T) {
 		return nil
 	}
 	for range 3 {
-		for _, err := range s.Commit(t.Context(), []storage.Commit{numbered("a", 3), numbered("b", 1)}) {
+		for _, err := range s.Commit(t.Context(), []storage.Commit{numberedCommit("a", 3), numberedCommit("b", 1)}) {
 			if !errs.Is(err, errs.Unavailable) || !errors.Is(err, syscall.ENOSPC) {
 				t.Errorf("got %v, want errs.Unavailable because of ENOSPC", err)
 			}
@@ -159,46 +160,46 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("health is %+v while no commit can be written", h)
 	}
 	if err := s.round(false); err == nil {
-		t.Error("a flush on a full disk succeeded")
+		t.Error("a flush succeeded on a full disk")
 	}
 	if h := s.Health(t.Context()); h.OK {
-		t.Error("health is fine while nothing can be flushed")
+		t.Error("the store is healthy although it cannot flush")
 	}
-	wantCount(t, s, "a", 1, 2)
+	wantCommits(t, s, "a", 1, 2)
 	m.fail = nil
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
 	if h := s.Health(t.Context()); h.OK {
-		t.Error("health is fine before a commit was written again: what was flushed needs no room of the journal")
+		t.Error("the store is healthy before a commit has succeeded; a flush does not prove that the journal has room")
 	}
-	count(t, s, "a", 3, 4)
+	commitRange(t, s, "a", 3, 4)
 	if h := s.Health(t.Context()); !h.OK {
-		t.Errorf("health is %+v after a commit was written again", h)
+		t.Errorf("health is %+v after a successful commit", h)
 	}
 	for range 2 {
 		if err := s.round(true); err != nil {
 			t.Fatal(err)
 		}
-		wantCount(t, s, "a", 1, 2, 3, 4)
+		wantCommits(t, s, "a", 1, 2, 3, 4)
 	}
-	if h := s.Health(t.Context()); !h.OK || ended != nil {
-		t.Errorf("health %+v, ended %v; want a store that has recovered", h, ended)
+	if h := s.Health(t.Context()); !h.OK || fatalErr != nil {
+		t.Errorf("health %+v, fatal error %v; want a recovered store", h, fatalErr)
 	}
-	again := memStore(t, m.after(killed, nil), &ended)
-	wantCount(t, again, "a", 1, 2, 3, 4)
+	again := memStore(t, m.after(killed, nil), &fatalErr)
+	wantCommits(t, again, "a", 1, 2, 3, 4)
 	if again.damage.count() != 0 {
 		t.Errorf("%d damaged lines after a full disk", again.damage.count())
 	}
 }
 
-// TestFailedWriteIsTakenBack fails writes whose bytes have arrived: a commit
-// that was refused must not turn up at the next start.
-func TestFailedWriteIsTakenBack(t *testing.T) {
-	var ended error
+// TestFailedWriteIsRolledBack makes writes fail after their bytes have reached the file. A rejected commit must not
+// reappear after a restart.
+func TestFailedWriteIsRolledBack(t *testing.T) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
 	m.late = true
 	m.fail = func(op, _ string) error {
 		if op == "write" {
@@ -206,7 +207,7 @@ func TestFailedWriteIsTakenBack(t *testing.T) {
 		}
 		return nil
 	}
-	if err := s.Commit(t.Context(), []storage.Commit{numbered("a", 3)})[0]; !errs.Is(err, errs.Unavailable) {
+	if err := s.Commit(t.Context(), []storage.Commit{numberedCommit("a", 3)})[0]; !errs.Is(err, errs.Unavailable) {
 		t.Errorf("got %v, want errs.Unavailable", err)
 	}
 	m.fail = func(op, name string) error {
@@ -216,59 +217,58 @@ func TestFailedWriteIsTakenBack(t *testing.T) {
 		return nil
 	}
 	if err := s.round(false); err == nil {
-		t.Error("a flush succeeded whose writes fail")
+		t.Error("a flush succeeded although its writes failed")
 	}
-	wantCount(t, s, "a", 1, 2)
+	wantCommits(t, s, "a", 1, 2)
 	m.fail = nil
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
-	wantCount(t, s, "a", 1, 2)
-	wantCount(t, memStore(t, m.after(lost, nil), &ended), "a", 1, 2)
-	s = memStore(t, m.after(killed, nil), &ended)
-	wantCount(t, s, "a", 1, 2)
-	count(t, s, "a", 3, 3)
+	wantCommits(t, s, "a", 1, 2)
+	wantCommits(t, memStore(t, m.after(lost, nil), &fatalErr), "a", 1, 2)
+	s = memStore(t, m.after(killed, nil), &fatalErr)
+	wantCommits(t, s, "a", 1, 2)
+	commitRange(t, s, "a", 3, 3)
 }
 
-// TestWriteThatCannotBeTakenBack ends the store.
-func TestWriteThatCannotBeTakenBack(t *testing.T) {
-	var ended error
+// TestFailedRollbackStopsStore checks that the store stops if it cannot roll back a failed write.
+func TestFailedRollbackStopsStore(t *testing.T) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
 	m.fail = func(op, _ string) error {
 		if op == "write" || op == "truncate" {
 			return syscall.EIO
 		}
 		return nil
 	}
-	if err := s.Commit(t.Context(), []storage.Commit{numbered("a", 3)})[0]; !errs.Is(err, errs.Unknown) || ended == nil {
-		t.Errorf("got %v, ended %v; want errs.Unknown and the end", err, ended)
+	if err := s.Commit(t.Context(), []storage.Commit{numberedCommit("a", 3)})[0]; !errs.Is(err, errs.Unknown) || fatalErr == nil {
+		t.Errorf("got %v, fatal error %v; want errs.Unknown and a fatal error", err, fatalErr)
 	}
 }
 
-// TestReappearingSegment puts a dropped segment back, as a power cut may do
-// before the removal of its name is durable.
+// TestReappearingSegment restores a removed segment, as can happen in a power failure if the removal was not yet durable.
 func TestReappearingSegment(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	old := f.read("journal/000001.tsv")
 	for range 2 {
 		if err := s.round(true); err != nil {
 			t.Fatal(err)
 		}
 		o, _ := s.Load(t.Context(), "a")
-		count(t, s, "a", o.Sequence+1, o.Sequence+3)
+		commitRange(t, s, "a", o.Sequence+1, o.Sequence+3)
 	}
 	f.write("journal/000001.tsv", old)
 	f.kill(s)
 	s = f.open()
-	wantCount(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9)
+	wantCommits(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	wantCount(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9)
+	wantCommits(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9)
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -277,14 +277,14 @@ func TestReappearingSegment(t *testing.T) {
 	if o, _ := s.Load(t.Context(), "a"); o.Sequence != 9 || s.start.replayed != 0 {
 		t.Errorf("sequence %d with %d commits replayed, want 9 and none", o.Sequence, s.start.replayed)
 	}
-	wantCount(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9)
+	wantCommits(t, s, "a", 1, 2, 3, 4, 5, 6, 7, 8, 9)
 }
 
-func TestFailedFsyncEndsTheStore(t *testing.T) {
-	var ended error
+func TestFailedFsyncStopsStore(t *testing.T) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
 	syncs := 0
 	m.fail = func(op, _ string) error {
 		if op == "sync" {
@@ -293,21 +293,21 @@ func TestFailedFsyncEndsTheStore(t *testing.T) {
 		}
 		return nil
 	}
-	if err := s.Commit(t.Context(), []storage.Commit{numbered("a", 3)})[0]; !errs.Is(err, errs.Unknown) {
+	if err := s.Commit(t.Context(), []storage.Commit{numberedCommit("a", 3)})[0]; !errs.Is(err, errs.Unknown) {
 		t.Errorf("got %v, want errs.Unknown", err)
 	}
-	if !errors.Is(ended, syscall.EIO) {
-		t.Errorf("the process was ended with %v, want EIO", ended)
+	if !errors.Is(fatalErr, syscall.EIO) {
+		t.Errorf("fatal error = %v, want EIO", fatalErr)
 	}
-	if err := s.Commit(t.Context(), []storage.Commit{numbered("a", 3)})[0]; !errs.Is(err, errs.Unavailable) {
-		t.Errorf("a commit after it: %v, want errs.Unavailable", err)
+	if err := s.Commit(t.Context(), []storage.Commit{numberedCommit("a", 3)})[0]; !errs.Is(err, errs.Unavailable) {
+		t.Errorf("next commit: got %v, want errs.Unavailable", err)
 	}
 	if h := s.Health(t.Context()); h.OK {
-		t.Error("health is fine after a failed fsync")
+		t.Error("the store is healthy after a failed fsync")
 	}
 	_ = s.Close(t.Context())
 	if syncs != 1 {
-		t.Errorf("fsync was tried %d times, want once", syncs)
+		t.Errorf("fsync was attempted %d times, want once", syncs)
 	}
 }
 
@@ -315,23 +315,23 @@ func TestFailedFsyncEndsTheStore(t *testing.T) {
 func TestBackPressure(t *testing.T) {
 	f := newFolder(t)
 	s := openStore(t, f.config, func(s *Store) { s.manual, s.segmentSize = true, 1 })
-	count(t, s, "a", 1, maxSealed+1)
+	commitRange(t, s, "a", 1, maxSealed+1)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if err := s.Commit(ctx, []storage.Commit{numbered("a", maxSealed+2)})[0]; !errs.Is(err, errs.Unavailable) {
-		t.Errorf("got %v, want errs.Unavailable: there is no room until a round ends", err)
+	if err := s.Commit(ctx, []storage.Commit{numberedCommit("a", maxSealed+2)})[0]; !errs.Is(err, errs.Unavailable) {
+		t.Errorf("got %v, want errs.Unavailable because the journal is full", err)
 	}
 	done := make(chan error, 1)
-	go func() { done <- s.Commit(context.Background(), []storage.Commit{numbered("a", maxSealed+2)})[0] }()
+	go func() { done <- s.Commit(context.Background(), []storage.Commit{numberedCommit("a", maxSealed+2)})[0] }()
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-done; err != nil {
-		t.Errorf("a commit that waited: %v", err)
+		t.Errorf("blocked commit: %v", err)
 	}
 	left, err := os.ReadDir(f.path("journal"))
 	if err != nil || len(left) > 1 {
-		t.Errorf("%d segments are left, want the last at most: %v", len(left), err)
+		t.Errorf("%d segments remain, want at most 1: %v", len(left), err)
 	}
 }
 
@@ -340,7 +340,7 @@ func TestScanLimit(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	s.scan.lines = 10
-	count(t, s, "a", 1, 25)
+	commitRange(t, s, "a", 1, 25)
 	for _, q := range []storage.LogsQuery{
 		{Levels: []storage.Level{storage.Error}}, {Text: "nowhere"}, {Fields: []storage.FieldFilter{{Name: "user", Value: "ann"}}},
 	} {
@@ -358,7 +358,7 @@ func TestScanLimit(t *testing.T) {
 func TestInvalidUTF8InMessages(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	c := numbered("a", 1)
+	c := numberedCommit("a", 1)
 	c.Entries[0].Message = "a\xff\xfeb\xc3"
 	if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 		t.Fatal(err)

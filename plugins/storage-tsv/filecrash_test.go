@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// addFiles gives a commit changes of files, and leaves some uploads to nobody.
+// addFiles adds random file changes to a commit. It also abandons some uploads.
 func (h *history) addFiles(t testing.TB, s *Store, rnd *rand.Rand, c *storage.Commit) {
 	for _, name := range []string{"%b ü", ".c", "index.tsv"} {
 		what := rnd.IntN(20)
@@ -52,7 +52,7 @@ func (h *history) addFiles(t testing.TB, s *Store, rnd *rand.Rand, c *storage.Co
 	}
 }
 
-// filesOf is what the commits make of an object's files.
+// filesOf returns the files that result from an object's commits.
 func filesOf(commits []storage.Commit) []storage.File {
 	files := map[string]storage.File{}
 	for i, c := range commits {
@@ -70,8 +70,8 @@ func filesOf(commits []storage.Commit) []storage.File {
 	return list
 }
 
-// sameFiles checks that an object's files are exactly what its commits make, byte for byte.
-func (h *history) sameFiles(t testing.TB, name id.Object, s *Store, commits []storage.Commit) {
+// checkFiles checks that an object's files match its commits byte for byte.
+func (h *history) checkFiles(t testing.TB, name id.Object, s *Store, commits []storage.Commit) {
 	t.Helper()
 	want := filesOf(commits)
 	if o := s.objects.get(name); o != nil {
@@ -87,12 +87,12 @@ func (h *history) sameFiles(t testing.TB, name id.Object, s *Store, commits []st
 		_, r, err := s.ReadFile(context.Background(), name, f.Name, 0)
 		if f.Deleted {
 			if !errs.Is(err, errs.NotFound) {
-				t.Fatalf("ReadFile of the deleted %q of %s: %v", f.Name, name, err)
+				t.Fatalf("ReadFile of deleted file %q in %s: %v", f.Name, name, err)
 			}
 			continue
 		}
 		if err != nil {
-			t.Fatalf("ReadFile of %q of %s: %v", f.Name, name, err)
+			t.Fatalf("ReadFile of %q in %s: %v", f.Name, name, err)
 		}
 		b, err := io.ReadAll(r)
 		if err != nil || string(b) != h.bytes[f.Hash] {
@@ -101,16 +101,15 @@ func (h *history) sameFiles(t testing.TB, name id.Object, s *Store, commits []st
 	}
 }
 
-// nothingLeft checks that the folders hold nothing but the files there are, once
-// they have been written to and everything is flushed.
-func (h *history) nothingLeft(t testing.TB, s *Store, m *memFS) {
+// checkNoStrayFiles checks that no stray files remain once everything is flushed and stale uploads are cleaned up.
+func (h *history) checkNoStrayFiles(t testing.TB, s *Store, m *memFS) {
 	t.Helper()
 	if err := s.round(true); err != nil {
 		t.Fatalf("round: %v", err)
 	}
 	for name, commits := range h.acked {
-		h.sameFiles(t, name, s, commits)
-		if err := s.readyFiles(name); err != nil {
+		h.checkFiles(t, name, s, commits)
+		if err := s.prepareFilesFolder(name); err != nil {
 			t.Fatal(err)
 		}
 		var want []string
@@ -125,7 +124,7 @@ func (h *history) nothingLeft(t testing.TB, s *Store, m *memFS) {
 		}
 		slices.Sort(want)
 		got, _ := m.ReadDir(fileKind.dir(name))
-		diff(t, "what is in the folder of "+string(name), got, want)
+		diff(t, "files folder of "+string(name), got, want)
 	}
 	for _, n := range m.find("damaged").list() {
 		if n != "lines.tsv" { // torn lines of logs and tables

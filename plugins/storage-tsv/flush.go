@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// flusher is the state of the background writer, which copies commits from the journal to the objects' files. It
-// removes a segment once all of its commits are durable in those files.
+// flusher is the state of the background writer, which copies commits from the journal to the objects' files. The writer
+// removes a segment once all of the segment's commits are durable in those files.
 type flusher struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup       // tracks runFlusher and syncRegularly
@@ -26,17 +26,17 @@ type flusher struct {
 	buf     []byte
 	swept   int // position of the log retention sweep in the object list
 
-	oversized map[*object]struct{} // objects whose logs the next checkpoint trims
+	oversized map[*object]struct{} // objects whose logs will be trimmed at the next checkpoint
 }
 
-// dirt holds the work queued for the flusher.
-type dirt struct {
+// workQueues holds the work queued for the flusher.
+type workQueues struct {
 	changed queue
 	merges  queue         // objects whose state files need a merge
 	work    chan struct{} // signals that there is work
 	urgent  chan struct{} // signals that a segment is full
 
-	unchecked queue // objects whose logs may be oversized without having been written to
+	unchecked queue // objects whose logs might be oversized even without a recent write
 }
 
 // queue is a list of objects waiting for the flusher. It is safe for concurrent use.
@@ -59,8 +59,8 @@ func (q *queue) drain() []*object {
 	return list
 }
 
-// takeLast removes and returns up to n of the most recently added objects.
-func (q *queue) takeLast(n int) []*object {
+// popLast removes and returns up to n of the most recently added objects.
+func (q *queue) popLast(n int) []*object {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	rest := max(len(q.list)-n, 0)
@@ -69,7 +69,7 @@ func (q *queue) takeLast(n int) []*object {
 	return list
 }
 
-func (d *dirt) wake(urgent bool) {
+func (d *workQueues) wake(urgent bool) {
 	signal(d.work)
 	if urgent {
 		signal(d.urgent)
@@ -91,7 +91,7 @@ const roomPoll = 5 * time.Millisecond
 func (s *Store) waitForRoom(ctx context.Context) error {
 	for {
 		if err := ctx.Err(); err != nil {
-			return errs.Wrap(errs.Unavailable, "storage.Commit", err, "The change was given up before it was written.")
+			return errs.Wrap(errs.Unavailable, "storage.Commit", err, "The change was canceled before it was written.")
 		}
 		s.journalMu.Lock()
 		sealed := len(s.journal.Sealed)
@@ -99,10 +99,10 @@ func (s *Store) waitForRoom(ctx context.Context) error {
 		if sealed <= maxSealed {
 			return nil
 		}
-		if failed := s.trouble[flusherPart].Load(); failed != nil {
-			return errs.Wrap(errs.Unavailable, "storage.Commit", *failed, "%s; nothing was stored.", vfs.Says(*failed))
+		if failed := s.problems[flusherPart].Load(); failed != nil {
+			return errs.Wrap(errs.Unavailable, "storage.Commit", *failed, "%s. Nothing was stored.", vfs.Describe(*failed))
 		}
-		signal(s.dirt.urgent)
+		signal(s.queues.urgent)
 		select {
 		case <-time.After(roomPoll):
 		case <-ctx.Done():
@@ -111,12 +111,12 @@ func (s *Store) waitForRoom(ctx context.Context) error {
 }
 
 func (s *Store) startFlusher() {
-	s.dirt.work, s.dirt.urgent = make(chan struct{}, 1), make(chan struct{}, 1)
+	s.queues.work, s.queues.urgent = make(chan struct{}, 1), make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.flusher.stop = cancel
 	s.flusher.oversized = map[*object]struct{}{}
 	for _, name := range s.objects.list() { // the limit may have been lowered, or a crash may have interrupted a trim
-		s.dirt.unchecked.add(s.objects.get(name))
+		s.queues.unchecked.add(s.objects.get(name))
 	}
 	if s.manual {
 		return
@@ -135,15 +135,15 @@ func (s *Store) stopFlusher() {
 	if stop != nil {
 		stop()
 		s.flusher.running.Wait()
-		s.is(flusherPart, errors.New("The storage is closing."))
+		s.setHealth(flusherPart, errors.New("Storage is shutting down."))
 	}
 }
 
-// runFlusher is the flusher's goroutine. Commits do not wake it during a pause; only urgent work does.
+// runFlusher is the flusher's goroutine. During a pause, only urgent work wakes the flusher; ordinary commits do not.
 func (s *Store) runFlusher(ctx context.Context) {
 	checkpoint := time.NewTimer(0) // fires at once, to checkpoint the replayed commits
 	defer checkpoint.Stop()
-	work := s.dirt.work // nil during a pause
+	work := s.queues.work // nil during a pause
 	var rested <-chan time.Time
 	for {
 		due := false
@@ -152,23 +152,23 @@ func (s *Store) runFlusher(ctx context.Context) {
 			return
 		case <-checkpoint.C:
 			due = true
-		case <-s.dirt.urgent:
+		case <-s.queues.urgent:
 		case <-work:
 		case <-rested:
-			work, rested = s.dirt.work, nil
+			work, rested = s.queues.work, nil
 			continue
 		}
 		began := time.Now()
 		if err := s.round(due); err != nil {
-			s.log.Error("flushing commits failed; the journal keeps them", "error", err)
+			s.log.Error("cannot flush commits; they remain in the journal", "error", err)
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(retryDelay):
-				signal(s.dirt.urgent)
+				signal(s.queues.urgent)
 			}
 		}
-		work, rested = nil, time.After(cmp.Or(unsyncedModes[s.fsync].rest, s.restAfter(time.Since(began))))
+		work, rested = nil, time.After(cmp.Or(unsyncedModes[s.fsync].rest, s.pauseAfter(time.Since(began))))
 		if due {
 			checkpoint.Reset(checkpointEvery)
 		}
@@ -178,14 +178,14 @@ func (s *Store) runFlusher(ctx context.Context) {
 	}
 }
 
-// restAfter returns the pause after a round of the given duration. The pause is at least flushDelay and grows with the
-// round, up to a cap, so that the flusher works only a small fraction of the time.
-func (s *Store) restAfter(took time.Duration) time.Duration {
-	return min(max(s.flushDelay, restShare*took), restShare*s.flushDelay)
+// pauseAfter returns how long to pause after a round of the given duration. The pause is at least flushDelay and grows with
+// the round's duration, up to a cap, so that the flusher is busy only a small fraction of the time.
+func (s *Store) pauseAfter(took time.Duration) time.Duration {
+	return min(max(s.flushDelay, pauseRatio*took), pauseRatio*s.flushDelay)
 }
 
-// round flushes the pending commits. It then checkpoints if a segment is full, a log is oversized or all is set. It
-// must not be called concurrently.
+// round flushes the pending commits. It then runs a checkpoint if a segment is full, a log is oversized or the all
+// argument is true. Calls to round must not overlap.
 func (s *Store) round(all bool) error {
 	s.journalMu.Lock()
 	var err error
@@ -212,11 +212,11 @@ func (s *Store) round(all bool) error {
 		s.failStop(fe)
 	}
 	if err != nil {
-		s.is(flusherPart, fmt.Errorf("%s: %w", vfs.Says(err), err))
+		s.setHealth(flusherPart, fmt.Errorf("%s: %w", vfs.Describe(err), err))
 	} else {
-		s.is(flusherPart, nil)
-		if all { // an unhealthy store gets no commits, so none would ever clear the journal's error
-			s.is(journalPart, nil)
+		s.setHealth(flusherPart, nil)
+		if all { // an unhealthy store receives no commits, so no commit would ever clear the journal's error
+			s.setHealth(journalPart, nil)
 		}
 	}
 	if !s.dead.Load() {
@@ -233,7 +233,7 @@ func (s *Store) flushAll() error {
 			s.flusher.buf = nil // do not retain an unusually large buffer
 		}
 	}()
-	list, err := s.takeDirty()
+	list, err := s.drainDirty()
 	if err != nil {
 		return err
 	}
@@ -251,11 +251,11 @@ func (s *Store) flushAll() error {
 			return err // nothing may be written after a failed fsync
 		}
 		o.mu.Lock()
-		again := !o.queued // a commit may have requeued it already
+		again := !o.queued // a commit may have already requeued the object
 		o.queued = true
 		o.mu.Unlock()
 		if again {
-			s.dirt.changed.add(o)
+			s.queues.changed.add(o)
 		}
 	}
 	return errors.Join(failed...)
@@ -267,16 +267,16 @@ type dirty struct {
 	view view
 }
 
-// takeDirty syncs the journal, drains the queue of changed objects and snapshots each one. The snapshots therefore
+// drainDirty syncs the journal, drains the queue of changed objects and snapshots each object. The snapshots therefore
 // contain only durable commits. Later commits wait for the next round.
-func (s *Store) takeDirty() ([]dirty, error) {
+func (s *Store) drainDirty() ([]dirty, error) {
 	s.journalMu.Lock()
 	defer s.journalMu.Unlock()
 	if err := s.journal.Flush(); err != nil {
 		return nil, err
 	}
 	var list []dirty
-	for _, o := range s.dirt.changed.drain() {
+	for _, o := range s.queues.changed.drain() {
 		o.mu.Lock()
 		o.queued = false
 		o.mu.Unlock()
@@ -306,7 +306,7 @@ func (s *Store) syncRegularly(ctx context.Context) {
 	}
 }
 
-// maxErrors limits the number of objects in the error of a failed round, since a full disk fails all of them.
+// maxErrors limits how many objects are listed in a failed round's error, since a full disk makes every object fail.
 const maxErrors = 4
 
 // flushObject appends an object's pending commits to its files. Each step appends either all of its lines or none, and
@@ -348,7 +348,7 @@ func (s *Store) flushObject(o *object, v view) error {
 	return nil
 }
 
-// flushState appends the newest change of each key to state.tsv, in key order.
+// flushState appends the newest change to each key to state.tsv, in key order.
 func (s *Store) flushState(o *object, pending []change) error {
 	b := s.flusher.buf[:0]
 	next := pendingRun(pending, keyRange{})
@@ -366,7 +366,7 @@ func (s *Store) flushState(o *object, pending []change) error {
 	return nil
 }
 
-// flushVersions atomically writes and syncs each source file before it appends the metadata line that refers to it.
+// flushVersions atomically writes and syncs each source file before appending the metadata line that refers to the file.
 func (s *Store) flushVersions(o *object, pending []change) error {
 	var b []byte
 	for i := range pending {
@@ -389,7 +389,7 @@ func (s *Store) flushVersions(o *object, pending []change) error {
 	return nil
 }
 
-// flushLines appends lines to one of an object's tables and marks it for the next checkpoint to sync.
+// flushLines appends lines to one of an object's tables and marks the table to be synced at the next checkpoint.
 func (s *Store) flushLines(o *object, k kind, lines []byte) error {
 	if len(lines) == 0 {
 		return nil

@@ -19,18 +19,18 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// What stands in a journal behind its last batch.
+// Data that can follow the last batch in a journal segment.
 var (
 	newlines = bytes.Repeat([]byte{'\n'}, record.BlockSize)
 	cutLine  = text.Seal([]byte("cut"), 0)
 )
 
-// usedPart is a segment without the newlines that fill it.
+// usedPart returns a segment without its newline padding.
 func usedPart(segment []byte) []byte {
 	return append(bytes.TrimRight(segment, "\n"), '\n')
 }
 
-// folder is a real data folder with what its stores logged.
+// folder is a real data folder, together with the log output of the stores opened on it.
 type folder struct {
 	t      *testing.T
 	config plugin.Config
@@ -55,10 +55,10 @@ func (l *lockedBuffer) String() string {
 }
 
 func newFolder(t *testing.T) *folder {
-	return &folder{t: t, config: plugin.Config{Station: here, DataDir: filepath.Join(t.TempDir(), "deep", "data")}}
+	return &folder{t: t, config: plugin.Config{Station: testStation, DataDir: filepath.Join(t.TempDir(), "deep", "data")}}
 }
 
-// open opens the folder with a store whose flusher the test drives.
+// open opens the folder with a manual flusher.
 func (f *folder) open() *Store {
 	f.t.Helper()
 	return openStore(f.t, f.config, func(s *Store) {
@@ -67,7 +67,7 @@ func (f *folder) open() *Store {
 	})
 }
 
-// kill ends the store as a kill of its process would.
+// kill stops the store as if its process had been killed.
 func (f *folder) kill(s *Store) {
 	f.t.Helper()
 	if err := s.abandon(); err != nil {
@@ -93,33 +93,33 @@ func (f *folder) write(name string, b []byte) {
 	}
 }
 
-func (f *folder) logged(parts ...string) {
+func (f *folder) wantLogged(parts ...string) {
 	f.t.Helper()
 	for _, p := range parts {
 		if !strings.Contains(f.log.String(), p) {
-			f.t.Errorf("the log does not say %q:\n%s", p, f.log.String())
+			f.t.Errorf("the log does not contain %q:\n%s", p, f.log.String())
 		}
 	}
 }
 
-// count commits the sequences from a to b of the object, one batch each.
-func count(t testing.TB, s *Store, name id.Object, a, b uint64) {
+// commitRange commits sequence numbers a through b for an object, each in its own batch.
+func commitRange(t testing.TB, s *Store, name id.Object, a, b uint64) {
 	t.Helper()
 	for n := a; n <= b; n++ {
-		if err := s.Commit(t.Context(), []storage.Commit{numbered(name, n)})[0]; err != nil {
+		if err := s.Commit(t.Context(), []storage.Commit{numberedCommit(name, n)})[0]; err != nil {
 			t.Fatalf("commit %d: %v", n, err)
 		}
 	}
 }
 
-// linesOf gives the lines of a commit in the journal.
+// linesOf returns the journal encoding of a commit.
 func linesOf(c *storage.Commit) []byte {
 	return journal.Append(nil, c, logLines(c.Entries))
 }
 
-// numbered is a commit that sets "n" and the key of its sequence, and logs one entry.
-func numbered(name id.Object, n uint64) storage.Commit {
-	c := counting(name, n)
+// numberedCommit returns commit n of an object. It sets the keys "n" and "k<n>", and logs one entry.
+func numberedCommit(name id.Object, n uint64) storage.Commit {
+	c := smallCommit(name, n)
 	c.State = []storage.StateChange{
 		{Key: "n", Value: fmt.Append(nil, n), Stamp: c.Stamp},
 		{Key: fmt.Sprintf("k%d", n), Value: fmt.Append(nil, n), Stamp: c.Stamp},
@@ -127,8 +127,8 @@ func numbered(name id.Object, n uint64) storage.Commit {
 	return c
 }
 
-// wantCount checks that an object holds exactly the sequences.
-func wantCount(t testing.TB, s *Store, name id.Object, sequences ...uint64) {
+// wantCommits checks that an object holds the keys and log entries of exactly the given commits.
+func wantCommits(t testing.TB, s *Store, name id.Object, sequences ...uint64) {
 	t.Helper()
 	o, err := s.Load(t.Context(), name)
 	if err != nil {

@@ -12,18 +12,19 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// formatDue is when the objects in testdata/format-3 are due. Commits in the journal have changed "written" and "done".
+// formatDue holds the due times of the objects in testdata/format-3. The journal holds commits for "written" and "done".
 var formatDue = map[id.Object]uint64{"copy": storage.Held, "rests": 1766492872000000, "written": 1766579272000000, "done": 0}
 
-// TestFormat3 opens a folder whose objects act by themselves.
+// TestFormat3 opens a checked-in format 3 folder whose objects have due times.
 func TestFormat3(t *testing.T) {
 	f := newFolder(t)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(f.config.DataDir), 0o700), os.CopyFS(f.config.DataDir, os.DirFS("testdata/format-3"))); err != nil {
+	parent := filepath.Dir(f.config.DataDir)
+	if err := errors.Join(os.MkdirAll(parent, 0o700), os.CopyFS(f.config.DataDir, os.DirFS("testdata/format-3"))); err != nil {
 		t.Fatal(err)
 	}
 	for _, from := range []string{"the journal", "the files alone"} {
 		s := f.open()
-		diff(t, "when the objects are due, from "+from, dueOf(t, s), formatDue)
+		diff(t, "due times from "+from, dueOf(t, s), formatDue)
 		if err := s.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +44,7 @@ func dueOf(t *testing.T, s *Store) map[id.Object]uint64 {
 	return due
 }
 
-// TestDueFormat: how an object's row says when it is due.
+// TestDueFormat checks how a row encodes the object's due time.
 func TestDueFormat(t *testing.T) {
 	row := func(head string) string { return "a\t1\t9\t0\t" + head + "\t\t5\t" }
 	for head, want := range map[string]storage.ObjectInfo{
@@ -54,7 +55,7 @@ func TestDueFormat(t *testing.T) {
 		want.Object, want.Incarnation, want.Sequence = "a", 1, 9
 		got, ok := parseRow(bytes.Split([]byte(row(head)), []byte{'\t'}))
 		if !ok || got != (tip{want, 5}) {
-			t.Errorf("%q reads as %+v, %v", head, got, ok)
+			t.Errorf("%q parses as %+v, %v", head, got, ok)
 		}
 		if b := appendRow(nil, &got); string(b) != row(head) {
 			t.Errorf("%+v is written as %q, want %q", got, b, row(head))
@@ -62,17 +63,18 @@ func TestDueFormat(t *testing.T) {
 	}
 	for _, head := range []string{"7 due@", "7 due@0", "7 due@x", "7 due@5 due@5", "7 due@5 file@6", "7due@5", " due@5"} {
 		if got, ok := parseRow(bytes.Split([]byte(row(head)), []byte{'\t'})); ok {
-			t.Errorf("%q reads as %+v", head, got)
+			t.Errorf("%q parses as %+v", head, got)
 		}
 	}
 }
 
-// TestRepairedDue: a person may type when an object is due. If its row is lost, it is due at once, so that its jobs go on.
+// TestRepairedDue checks that a due time can be edited by hand. If the edit invalidates the row, the object becomes
+// due immediately, so that its jobs resume.
 func TestRepairedDue(t *testing.T) {
 	for typed, want := range map[string]uint64{" due@77": 77, "": 0, " due@soon": 2} {
 		f := newFolder(t)
 		s := f.open()
-		c := numbered("a", 1)
+		c := numberedCommit("a", 1)
 		c.Due = 50
 		if err := errors.Join(s.Commit(t.Context(), batchOf(c))[0], s.Close(t.Context())); err != nil {
 			t.Fatal(err)
@@ -82,7 +84,7 @@ func TestRepairedDue(t *testing.T) {
 		f.write(objectsFile, []byte(objectsHeader+row+"\n"))
 		for range 2 {
 			s = f.open()
-			diff(t, "when the object is due, typed as "+typed, dueOf(t, s), map[id.Object]uint64{"a": want})
+			diff(t, "due time after editing it to "+typed, dueOf(t, s), map[id.Object]uint64{"a": want})
 			if err := s.Close(t.Context()); err != nil {
 				t.Fatal(err)
 			}

@@ -19,12 +19,12 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// An import writes and syncs an object's files in temporary folders next to those of the other objects. Syncing its row
-// in objects.tsv commits the import, after which the folders are renamed into place.
+// An import writes and syncs an object's files in temporary folders next to the other objects' folders. The import is
+// committed by syncing the object's row in objects.tsv, after which the folders are renamed into place.
 //
-// The marker file incoming/{id} exists from before the first write until after the last rename. Startup uses it to
-// finish an import whose row exists and to roll back any other. The marker contains the sequence of the deleted object
-// that the import replaces, and the import's row has a higher sequence.
+// The marker file incoming/{id} exists from before the first write until after the last rename. At startup, the store finishes
+// a marked import if its row exists, and rolls the import back otherwise. The marker holds the sequence number of the deleted
+// object that the import replaces; the imported row has a higher sequence number.
 
 func (k kind) importDir(name id.Object) string { return k.folder() + "/.import-" + string(name) }
 
@@ -40,10 +40,12 @@ func (s *Store) Import(ctx context.Context, name id.Object, r io.Reader) (storag
 	}
 	defer s.unreserve(name)
 	in := &importer{ctx: ctx, s: s, name: name, newest: logfile.NoTime}
-	if in.before = s.objects.get(name); in.before != nil {
-		in.there = in.before.snapshot().ObjectInfo
+	in.before = s.objects.get(name)
+	if in.before != nil {
+		in.beforeInfo = in.before.snapshot().ObjectInfo
 	}
-	for _, step := range []func() error{in.prepare, func() error { return archive.Read(r, in) }, in.syncFiles, in.awaitFlusher, in.commit} {
+	read := func() error { return archive.Read(r, in) }
+	for _, step := range []func() error{in.prepare, read, in.syncFiles, in.awaitFlusher, in.commit} {
 		if err := step(); err != nil {
 			return storage.ObjectInfo{}, in.failed(err)
 		}
@@ -51,17 +53,17 @@ func (s *Store) Import(ctx context.Context, name id.Object, r io.Reader) (storag
 	return in.tip.ObjectInfo, nil
 }
 
-// importPatience is how long an import waits for another import of the same object. An aborted import may still be
+// importWait is how long an import waits for another import of the same object. An aborted import may still be
 // cleaning up when its client retries.
-const importPatience = 2 * time.Second
+const importWait = 2 * time.Second
 
-// reserve reserves an object name for an import.
+// reserve claims an object ID for an import.
 func (s *Store) reserve(ctx context.Context, name id.Object) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
 	s.leave()
-	for late := time.Now().Add(importPatience); ; {
+	for late := time.Now().Add(importWait); ; {
 		s.journalMu.Lock()
 		runs := s.importing[name]
 		s.importing[name] = true
@@ -70,12 +72,12 @@ func (s *Store) reserve(ctx context.Context, name id.Object) error {
 		case !runs:
 			return nil
 		case time.Now().After(late):
-			return errs.New(errs.Conflict, "import_in_progress", "Object %q is being imported.", name)
+			return errs.New(errs.Conflict, "import_in_progress", "Object %q is already being imported.", name)
 		}
 		select {
 		case <-time.After(roomPoll):
 		case <-ctx.Done():
-			return errs.Wrap(errs.Unavailable, "storage.Import", ctx.Err(), "The import was given up before it began.")
+			return errs.Wrap(errs.Unavailable, "storage.Import", ctx.Err(), "The import was canceled before it started.")
 		}
 	}
 }
@@ -92,17 +94,17 @@ type importer struct {
 	s    *Store
 	name id.Object
 
-	before *object            // deleted object that the import replaces, or nil
-	there  storage.ObjectInfo // info of that deleted object
+	before     *object            // deleted object that the import replaces, or nil
+	beforeInfo storage.ObjectInfo // metadata of the deleted object being replaced
 
 	tip    tip
-	own    uint64                // highest log entry sequence from this station's current boot
-	boot   uint64                // this station's highest boot number in a log entry
+	own    uint64                // highest log sequence number this station has written since it started
+	boot   uint64                // highest boot number found in this station's log entries
 	tables [allKinds]*vfs.Writer // nil until the table is created
 	made   bool                  // the row was written, so the object may exist
 
 	closed []logfile.Name // full log files
-	active logfile.Name   // name of log.tsv; zero if it has no entries
+	active logfile.Name   // name of log.tsv; zero if the file has no entries
 	newest int64          // running maximum of the entry times
 }
 
@@ -123,7 +125,7 @@ func (in *importer) failed(err error) error {
 	if e, ok := errors.AsType[*errs.Error](err); ok {
 		return e
 	}
-	return errs.Wrap(errs.Unavailable, "storage.Import", err, "%s; nothing of object %q was imported.", vfs.Says(err), in.name)
+	return errs.Wrap(errs.Unavailable, "storage.Import", err, "%s. Object %q was not imported.", vfs.Describe(err), in.name)
 }
 
 // write creates and syncs a file with the given content.
@@ -144,7 +146,7 @@ func (in *importer) prepare() error {
 	if err := in.s.fs.Mkdir("incoming"); err != nil {
 		return err
 	}
-	if err := in.write(importMarker(in.name), strings.NewReader(strconv.FormatUint(in.there.Sequence, 10))); err != nil {
+	if err := in.write(importMarker(in.name), strings.NewReader(strconv.FormatUint(in.beforeInfo.Sequence, 10))); err != nil {
 		return err
 	}
 	if err := errors.Join(in.s.fs.SyncDir("incoming"), in.s.fs.SyncDir(".")); err != nil {
@@ -163,7 +165,7 @@ func (in *importer) prepare() error {
 
 // Begin implements archive.Sink.
 func (in *importer) Begin(h archive.Header) error {
-	if err := h.CheckPlace(in.there); err != nil {
+	if err := h.CheckReplace(in.beforeInfo); err != nil {
 		return err
 	}
 	in.tip.ObjectInfo = storage.ObjectInfo{
@@ -189,7 +191,8 @@ func (in *importer) beginTable(k kind) (err error) {
 	if k == stateKind {
 		name = base.file()
 	}
-	if in.tables[k], err = vfs.NewWriter(in.s.fs, k.importDir(in.name)+"/"+name); err == nil {
+	in.tables[k], err = vfs.NewWriter(in.s.fs, k.importDir(in.name)+"/"+name)
+	if err == nil {
 		_, err = io.WriteString(in.tables[k], t.header)
 	}
 	return err
@@ -248,7 +251,7 @@ func (in *importer) File(f storage.File, content io.Reader) error {
 // Entry implements archive.Sink.
 func (in *importer) Entry(e storage.Entry) error {
 	if err := in.ctx.Err(); err != nil {
-		return errs.Wrap(errs.Unavailable, "storage.Import", err, "The import was given up before its end.")
+		return errs.Wrap(errs.Unavailable, "storage.Import", err, "The import was canceled before it finished.")
 	}
 	if e.ID.Station == in.s.station {
 		in.boot = max(in.boot, e.ID.Boot)
@@ -256,7 +259,8 @@ func (in *importer) Entry(e storage.Entry) error {
 			in.own = max(in.own, e.ID.Sequence)
 		}
 	}
-	if in.newest = max(in.newest, logfile.Micro(e.Time)); in.active == (logfile.Name{}) {
+	in.newest = max(in.newest, logfile.Micro(e.Time))
+	if in.active == (logfile.Name{}) {
 		in.active = logfile.After(in.closed, in.newest)
 	}
 	if err := in.line(logKind, text.AppendEntry(nil, &e)); err != nil {

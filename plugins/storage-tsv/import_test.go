@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// archived gives the archive of an object that a workload has made, with its history.
-func archived(t testing.TB) (*history, []byte) {
+// exportedWorkload runs a random workload and returns its history and an archive of object "o1".
+func exportedWorkload(t testing.TB) (*history, []byte) {
 	t.Helper()
 	h, m := newHistory(), newMemFS()
 	s := h.start(t, m)
@@ -31,29 +31,28 @@ func archived(t testing.TB) (*history, []byte) {
 	return h, b
 }
 
-// TestImportCrashes crashes at every operation of an import and of the start
-// after it: the object is there as it was exported, or not at all, and it is
-// there if Import had said so. What another object holds is not touched. So it is if an object
-// of that name was deleted before.
+// TestImportCrashes crashes at every operation of an import, and again during the next startup. The object must be
+// either complete or absent, and must exist if Import succeeded. Other objects must be unaffected. The same applies
+// if the import replaces a deleted object.
 func TestImportCrashes(t *testing.T) {
-	from, archive := archived(t)
+	from, archive := exportedWorkload(t)
 	for _, replace := range []bool{false, true} {
 		there, gone := 0, 0
-		for _, f := range []fate{lost, killed, mixed} {
+		for _, f := range []crashMode{lost, killed, mixed} {
 			for at := 1; importCrash(t, from, archive, replace, f, at, &there, &gone); at++ {
 			}
 		}
-		t.Logf("%d starts found the object, %d did not", there, gone)
+		t.Logf("%d restarts found the object, %d did not", there, gone)
 		if there < 20 || gone < 20 {
-			t.Error("the crashes came at one side of the import alone")
+			t.Error("too few crashes on one side of the import's commit point")
 		}
 	}
 }
 
-// deleteFirst makes an object that an import takes the place of, and deletes it. It gives what that import has before the
-// archive, and changes the commits that the archive was made of to those that are there then.
+// deleteFirst creates and deletes the object that an import will replace. It returns the archive prefix needed for that
+// import, and updates the given commits to the incarnation number that they will have after the import.
 func deleteFirst(t testing.TB, s *Store, commits []storage.Commit) []byte {
-	c := numbered("o1", 1)
+	c := numberedCommit("o1", 1)
 	c.Version = &storage.Version{Number: 1, Time: c.Entries[0].Time, Hash: storage.Hash(nil)}
 	for _, c := range []storage.Commit{c, {Object: "o1", Incarnation: 2, Sequence: 2, Stamp: c.Stamp}} {
 		if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c})[0], s.round(c.Sequence == 1)); err != nil {
@@ -73,23 +72,22 @@ func deleteFirst(t testing.TB, s *Store, commits []storage.Commit) []byte {
 	return b.Bytes()
 }
 
-// importCrash crashes one import at one operation, and says whether that came
-// before its end.
-func importCrash(t testing.TB, from *history, archive []byte, replace bool, f fate, at int, there, gone *int) bool {
+// importCrash crashes an import at the given operation. It reports whether the import reached the crash point.
+func importCrash(t testing.TB, from *history, archive []byte, replace bool, f crashMode, at int, there, gone *int) bool {
 	commits := slices.Clone(from.acked["o1"])
 	for i := range commits {
-		commits[i].Working, commits[i].Due = 0, storage.Held // no script file comes with an archive, and a copy does not act
+		commits[i].Working, commits[i].Due = 0, storage.Held // archives have no script file, and imported jobs are paused
 	}
 	rnd := rand.New(rand.NewPCG(uint64(at), uint64(f)))
 	m := newMemFS()
 	h := newHistory()
 	h.bytes = from.bytes
 	s := h.start(t, m)
-	other := numbered("other", 1)
+	other := numberedCommit("other", 1)
 	if err := s.Commit(t.Context(), []storage.Commit{other})[0]; err != nil {
 		t.Fatal(err)
 	}
-	nothing := uint64(0) // the sequence without the import
+	nothing := uint64(0) // the expected sequence number if the import is rolled back
 	if replace {
 		archive, nothing = append(deleteFirst(t, s, commits), archive...), 2
 	}
@@ -99,7 +97,7 @@ func importCrash(t testing.TB, from *history, archive []byte, replace bool, f fa
 	if !done && !errs.Is(err, errs.Unavailable) && !errs.Is(err, errs.Unknown) {
 		t.Fatalf("crash at %d: %v", at, err)
 	}
-	came := m.crashed()
+	crashed := m.crashed()
 	for _, again := range []int{1 + rnd.IntN(30), 0} {
 		m = m.after(f, rnd)
 		m.crashAt = again
@@ -114,44 +112,44 @@ func importCrash(t testing.TB, from *history, archive []byte, replace bool, f fa
 		switch {
 		case got.Sequence != nothing:
 			h.acked["o1"] = commits
-			same(t, "o1", s, got, commits)
-			h.sameFiles(t, "o1", s, commits)
+			checkObject(t, "o1", s, got, commits)
+			h.checkFiles(t, "o1", s, commits)
 			done = true
 			*there++
 		case done:
-			t.Fatalf("fate %d, crash at %d: the import was acknowledged and is not there", f, at)
+			t.Fatalf("mode %d, crash at %d: the import was acknowledged but the object is missing", f, at)
 		case len(got.State) > 0 || got.Hash != "":
-			t.Fatalf("fate %d, crash at %d: the deleted object has %+v", f, at, got)
+			t.Fatalf("mode %d, crash at %d: the deleted object has %+v", f, at, got)
 		default:
 			*gone++
 		}
 		if o, err := s.Load(t.Context(), "other"); err != nil || o.Sequence != 1 || len(o.State) != 2 {
-			t.Fatalf("fate %d, crash at %d: the other object is %+v, %v", f, at, o, err)
+			t.Fatalf("mode %d, crash at %d: the other object is %+v, %v", f, at, o, err)
 		}
 		if names := m.find("incoming").list(); len(names) != 0 {
-			t.Fatalf("fate %d, crash at %d: incoming/ holds %v", f, at, names)
+			t.Fatalf("mode %d, crash at %d: incoming/ holds %v", f, at, names)
 		}
 		for kind := range allKinds {
 			if m.find(kind.importDir("o1")) != nil {
-				t.Fatalf("fate %d, crash at %d: %s is left", f, at, kind.importDir("o1"))
+				t.Fatalf("mode %d, crash at %d: %s was not removed", f, at, kind.importDir("o1"))
 			}
 		}
 		m.crashAt = again
 	}
-	return came
+	return crashed
 }
 
-// TestExportWhileChanging exports an object while it is changed, flushed and
-// checkpointed: each archive is the object as one of its commits left it.
+// TestExportWhileChanging exports an object while it is being changed, flushed and checkpointed. Each archive must be
+// a consistent snapshot as of some commit.
 func TestExportWhileChanging(t *testing.T) {
 	f := newFolder(t)
 	s := openStore(t, f.config, func(s *Store) { s.segmentSize, s.flushDelay, s.logSize = 16<<10, 0, 600 })
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for n := uint64(4); n < 400; n++ {
-			if err := s.Commit(context.Background(), []storage.Commit{numbered("a", n)})[0]; err != nil {
+			if err := s.Commit(context.Background(), []storage.Commit{numberedCommit("a", n)})[0]; err != nil {
 				t.Errorf("commit %d: %v", n, err)
 				return
 			}
@@ -164,7 +162,7 @@ func TestExportWhileChanging(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		name := numbered("a", 1).Object + "-" + "x"
+		name := numberedCommit("a", 1).Object + "-" + "x"
 		for range n {
 			name += "x"
 		}
@@ -177,7 +175,7 @@ func TestExportWhileChanging(t *testing.T) {
 			all = append(all, k+1)
 		}
 		if len(all) <= 1000 {
-			wantCount(t, to, i.Object, all...)
+			wantCommits(t, to, i.Object, all...)
 		}
 		select {
 		case <-done:

@@ -17,7 +17,7 @@ import (
 // An object's state is a small log-structured merge tree of up to three files with the same line format. The flusher
 // appends to state.tsv. When state.tsv grows too large it is merged into middle.tsv, which in turn is merged into
 // base.tsv. Those two files are sorted bytewise by key, contain each key once, and are only ever replaced atomically.
-// The value of a key is its last line in the newest file that contains it.
+// A key's value comes from the last line for that key in the newest file that contains the key.
 
 // level identifies a state file. Lower levels are older.
 type level int
@@ -49,8 +49,8 @@ func (z levelSizes) middleOver(base int64) int64 {
 }
 
 // sealWord starts the seal, the last line of a sorted file. The seal consists of this word, the line's own offset and a
-// checksum, which is one column fewer than a state line. Editing the file shifts the seal or adds lines after it, which
-// tells the store not to rely on the order.
+// checksum, so it has one column fewer than a state line. Editing the file shifts the seal or adds lines after the seal,
+// which tells the store not to rely on the sort order.
 const sealWord = "sorted\t"
 
 func appendSeal(b []byte, at int64) []byte {
@@ -78,7 +78,8 @@ type stateFile struct {
 // openLevel opens a state file and checks its seal. The caller holds o.files.
 func (s *Store) openLevel(o *object, l level) (t stateFile, err error) {
 	t.name = o.levelPath(l)
-	if t.f, t.size, err = s.openWhole(t.name, vfs.Read); err != nil {
+	t.f, t.size, err = s.openWhole(t.name, vfs.Read)
+	if err != nil {
 		return t, vfs.UnlessMissing(err)
 	}
 	if l == recent || o.unsorted {
@@ -90,7 +91,8 @@ func (s *Store) openLevel(o *object, l level) (t stateFile, err error) {
 		return t, errors.Join(err, t.f.Close())
 	}
 	start := bytes.LastIndexByte(bytes.TrimSuffix(tail, []byte{'\n'}), '\n') + 1
-	if at += int64(start); bytes.Equal(tail[start:], appendSeal(nil, at)) {
+	at += int64(start)
+	if bytes.Equal(tail[start:], appendSeal(nil, at)) {
 		t.size, t.sorted = at, true
 	}
 	return t, nil
@@ -117,7 +119,7 @@ func (s *Store) openState(o *object) (*stateView, error) {
 	return s.viewState(o, o.snapshot())
 }
 
-// viewState is like openState, but the caller has held o.files since it took the view.
+// viewState is like openState, but the caller has held o.files since taking the view.
 func (s *Store) viewState(o *object, at view) (*stateView, error) {
 	v := &stateView{view: at}
 	if !v.onDisk {
@@ -134,8 +136,8 @@ func (s *Store) viewState(o *object, at view) (*stateView, error) {
 	return v, nil
 }
 
-// errUnsorted means that a sealed file has a key out of order, because an edit moved whole lines.
-var errUnsorted = errors.New("a file of state is not sorted")
+// errUnsorted means that a sealed file is not sorted by key, because an edit moved whole lines.
+var errUnsorted = errors.New("state file is not sorted")
 
 // unsealed reports whether err is errUnsorted. If so, it marks the object's state files to be read in full until they
 // are re-sorted.
@@ -149,20 +151,20 @@ func (s *Store) unsealed(o *object, err error) bool {
 	return true
 }
 
-// readState calls use with a view of an object's state, and calls it again if a file turns out to be unsorted. It
-// requests a merge if the files need one.
+// readState calls use with a view of an object's state, and repeats the call if a file turns out to be unsorted. It also
+// requests a merge if one is needed.
 func (s *Store) readState(o *object, use func(*stateView) error) error {
 	for {
 		v, err := s.openState(o)
 		if err != nil {
-			if ofFile(err) {
+			if isFileError(err) {
 				s.wantMerge(o)
 			}
 			return err
 		}
 		for _, t := range v.files[:recent] {
 			if t.f != nil && !t.sorted && s.wantMerge(o) {
-				s.log.Warn("a file of state has been changed from outside: it is read whole until it has been sorted again", "file", t.name)
+				s.log.Warn("state file was modified externally; reading it in full until it is sorted again", "file", t.name)
 			}
 		}
 		if v.files[recent].size > s.levels.recent {
@@ -183,27 +185,27 @@ func (s *Store) wantMerge(o *object) bool {
 	o.merging = true
 	o.mu.Unlock()
 	if first {
-		s.dirt.merges.add(o)
-		s.dirt.wake(false)
+		s.queues.merges.add(o)
+		s.queues.wake(false)
 	}
 	return first
 }
 
-// mergeTurn is how long a round may keep merging while a full segment is waiting. If it were zero, sustained load would
+// mergeBudget is how long a round may keep merging while a full segment is waiting. Without this budget, sustained load would
 // starve merges.
-const mergeTurn = 100 * time.Millisecond
+const mergeBudget = 100 * time.Millisecond
 
-// mergeAll merges the state files of the queued objects, one at a time. A failed merge loses no data and blocks
-// nothing. It is retried in the next full round, which runs once a minute.
+// mergeAll merges the queued objects' state files, one object at a time. A failed merge loses no data and blocks
+// nothing, and is retried in the next full round, which runs once a minute.
 func (s *Store) mergeAll(all bool) {
 	c := &s.flusher
-	c.merges = append(c.merges, s.dirt.merges.drain()...)
+	c.merges = append(c.merges, s.queues.merges.drain()...)
 	if all {
 		c.merges, c.failing = append(c.merges, c.failing...), nil
 	}
 	for began := time.Now(); len(c.merges) > 0; {
-		if !all && len(s.dirt.urgent) > 0 && time.Since(began) > mergeTurn {
-			return // the full segment has priority; merging resumes after its round
+		if !all && len(s.queues.urgent) > 0 && time.Since(began) > mergeBudget {
+			return // the full segment has priority; merging resumes after the segment is flushed
 		}
 		o := c.merges[0]
 		c.merges = c.merges[1:]
@@ -216,20 +218,20 @@ func (s *Store) mergeAll(all bool) {
 		if err != nil {
 			c.failing = append(c.failing, o)
 			s.setMerging(o, true) // ignore requests until the retry
-			s.log.Error("merging an object's files of state failed; they stay as they are", "object", o.id, "error", err)
-			s.is(mergePart, fmt.Errorf("The storage cannot merge the files of object %q: %w", o.id, err))
+			s.log.Error("cannot merge state files; leaving them unchanged", "object", o.id, "error", err)
+			s.setHealth(mergePart, fmt.Errorf("Cannot merge the state files of object %q: %w", o.id, err))
 		}
 	}
 	if len(c.failing) == 0 {
-		s.is(mergePart, nil)
+		s.setHealth(mergePart, nil)
 	}
 }
 
 // mergeObject merges state.tsv into middle.tsv and middle.tsv into base.tsv, as needed. It also re-sorts files whose
 // order is unreliable.
 //
-// Only the flusher modifies these files, so it reads them and writes the new file without holding o.files. It takes the
-// lock briefly to rename and remove files.
+// Only the flusher modifies these files, so mergeObject reads them and writes the new file without holding o.files. The
+// lock is taken only briefly, to rename and remove files.
 func (s *Store) mergeObject(o *object) error {
 	if err := s.dropUnusable(o); err != nil {
 		return err
@@ -255,15 +257,15 @@ func (s *Store) setMerging(o *object, merging bool) {
 	o.merging = merging
 }
 
-// dropUnusable quarantines anything that has the name of a state file but cannot be one, such as a directory. A file
-// with a bad sector stays in place, because most of it is recoverable and a failing merge blocks nothing.
+// dropUnusable quarantines anything that has a state file's name but cannot be a state file, such as a directory. A file
+// with a bad sector stays in place, because most of its content is recoverable and a failing merge blocks nothing.
 func (s *Store) dropUnusable(o *object) error {
 	o.files.Lock()
 	defer o.files.Unlock()
 	for l := range allLevels {
 		t, err := s.openLevel(o, l)
-		if ofFile(err) && !errors.Is(err, syscall.EIO) {
-			err = s.giveUp(o, t.name, &mark{}, err) // leave the mark of state.tsv unchanged
+		if isFileError(err) && !errors.Is(err, syscall.EIO) {
+			err = s.quarantine(o, t.name, &mark{}, err) // leave the mark of state.tsv unchanged
 		} else if t.f != nil {
 			_ = t.f.Close() // read-only
 		}
@@ -291,9 +293,9 @@ func (s *Store) mergeWhereDue(o *object, to level) error {
 	return nil
 }
 
-// mergeInto merges level to+1 into level to. It writes and syncs a temporary file, renames it into place, and removes
-// the newer level once the rename is durable. A crash before the removal leaves the same values in both files, which is
-// harmless.
+// mergeInto merges the next newer level into the given level. It writes and syncs a temporary file, renames that file into
+// place, and removes the newer level once the rename is durable. A crash before the removal leaves the same values in both
+// files, which is harmless.
 func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 	above := &v.files[to+1]
 	name := o.levelPath(to)
@@ -305,7 +307,7 @@ func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 		return err
 	}
 	if to+1 == recent && above.f != nil {
-		// Otherwise a power cut could leave a partial state.tsv that shadows newer values in the merged file.
+		// Otherwise a power failure could leave a partial state.tsv that shadows newer values in the merged file.
 		if err := vfs.SyncFile(s.fs, above.name); err != nil {
 			return err
 		}
@@ -336,8 +338,8 @@ func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 	return err
 }
 
-// merge combines files, ordered newest first, into one sorted and synced file. It removes that file on failure.
-// Unreadable lines are copied unchanged for manual recovery. Tombstones no newer than forgotten are dropped.
+// merge combines the given files, ordered newest first, into one sorted and synced file, which is removed on failure.
+// Unreadable lines are copied unchanged for manual recovery. Tombstones dated at or before the forgotten time are dropped.
 func (s *Store) merge(name string, forgotten hlc.Time, files ...*stateFile) error {
 	w, err := vfs.NewWriter(s.fs, name)
 	if err != nil {

@@ -21,9 +21,9 @@ const groupOf = 20
 
 func benchKey(i int) string { return fmt.Sprintf("g%05d.%02d", i/groupOf, i%groupOf) }
 
-// setting is a commit that sets keys to values of 20 bytes.
-func setting(sequence uint64, keys ...int) storage.Commit {
-	st := hlc.Stamp{Time: hlc.Time(sequence) << 16, Station: here}
+// keysCommit returns a commit that sets keys to 20-byte values.
+func keysCommit(sequence uint64, keys ...int) storage.Commit {
+	st := hlc.Stamp{Time: hlc.Time(sequence) << 16, Station: testStation}
 	c := storage.Commit{Object: "big", Incarnation: 1, Sequence: sequence, Stamp: st}
 	for _, i := range keys {
 		c.State = append(c.State, storage.StateChange{Key: benchKey(i), Value: fmt.Appendf(nil, `"%018d"`, sequence), Stamp: st})
@@ -36,21 +36,21 @@ func benchStore(b *testing.B, dir string, with ...func(*Store)) *Store {
 	for _, f := range with {
 		f(s)
 	}
-	if err := s.Configure(b.Context(), plugin.Config{Station: here, DataDir: dir}); err != nil {
+	if err := s.Configure(b.Context(), plugin.Config{Station: testStation, DataDir: dir}); err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = s.Close(context.Background()) })
 	return s
 }
 
-// fillBig sets n keys in no order, 50 at a time, and gives the last sequence.
+// fillBig sets n keys in random order, 50 per commit, and returns the last sequence number.
 func fillBig(b *testing.B, s *Store, n int) uint64 {
 	order := rand.New(rand.NewPCG(1, 2)).Perm(n)
 	sequence := uint64(0)
 	for len(order) > 0 {
 		k := min(50, len(order))
 		sequence++
-		if err := s.Commit(b.Context(), []storage.Commit{setting(sequence, order[:k]...)})[0]; err != nil {
+		if err := s.Commit(b.Context(), []storage.Commit{keysCommit(sequence, order[:k]...)})[0]; err != nil {
 			b.Fatal(err)
 		}
 		order = order[k:]
@@ -60,8 +60,8 @@ func fillBig(b *testing.B, s *Store, n int) uint64 {
 
 var benchSizes = []int{100, 10_000, 100_000}
 
-// BenchmarkState asks for the 20 keys of a random prefix, after a restart.
-// first-µs is the very first question.
+// BenchmarkState restarts the store and queries random prefixes that each match 20 keys. The first-µs metric is the duration of the
+// first query.
 func BenchmarkState(b *testing.B) {
 	for _, n := range benchSizes {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -73,18 +73,18 @@ func BenchmarkState(b *testing.B) {
 			}
 			s = benchStore(b, dir)
 			rnd := rand.New(rand.NewPCG(3, 4))
-			ask := func() {
+			query := func() {
 				q := storage.StateQuery{Object: "big", Prefix: fmt.Sprintf("g%05d.", rnd.IntN(n/groupOf)), Limit: groupOf}
 				if p, err := s.State(b.Context(), q); err != nil || len(p.Items) != groupOf || p.Next != "" {
 					b.Fatalf("%d items, next %q, %v", len(p.Items), p.Next, err)
 				}
 			}
 			began := time.Now()
-			ask()
+			query()
 			first := time.Since(began)
 			b.ReportAllocs()
 			for b.Loop() {
-				ask()
+				query()
 			}
 			b.ReportMetric(float64(first.Microseconds()), "first-µs")
 		})
@@ -112,9 +112,8 @@ func BenchmarkLoad(b *testing.B) {
 	}
 }
 
-// BenchmarkSets sets 5,000 keys, 10 to a commit and 8 commits to a batch, in
-// turn in an object that has 100,000 keys and in a new one, in two stores. ratio
-// is how many sets a second the first makes of those of the second.
+// BenchmarkSets sets 5,000 keys, with 10 keys per commit and 8 commits per batch. It alternates between an object with
+// 100,000 keys and a new object in another store. The ratio metric is the first throughput divided by the second.
 func BenchmarkSets(b *testing.B) {
 	big := benchStore(b, b.TempDir())
 	from := fillBig(b, big, 100_000)
@@ -129,7 +128,7 @@ func BenchmarkSets(b *testing.B) {
 				for j := range keys {
 					keys[j] = first + j
 				}
-				batch = append(batch, setting(from+uint64(i+k)+1, keys...))
+				batch = append(batch, keysCommit(from+uint64(i+k)+1, keys...))
 			}
 			for _, err := range s.Commit(b.Context(), batch) {
 				if err != nil {
@@ -153,9 +152,8 @@ func BenchmarkSets(b *testing.B) {
 	b.ReportMetric(empty.Seconds()/full.Seconds(), "ratio")
 }
 
-// BenchmarkWritten sets single keys of an object with 100,000, a round of the
-// flusher every 100: written is how many bytes go into the files of state for each
-// byte of a line that is set.
+// BenchmarkWritten measures write amplification. It sets individual keys in an object with 100,000 keys, and flushes
+// after every 100 commits. The metric is the number of bytes written to the state files per byte of changed lines.
 func BenchmarkWritten(b *testing.B) {
 	dir := b.TempDir()
 	s := benchStore(b, dir)
@@ -177,7 +175,7 @@ func BenchmarkWritten(b *testing.B) {
 		var batch []storage.Commit
 		for range 100 {
 			from++
-			batch = append(batch, setting(from, rnd.IntN(100_000)))
+			batch = append(batch, keysCommit(from, rnd.IntN(100_000)))
 			lines += int64(len(text.Seal(text.AppendChange(nil, &batch[len(batch)-1].State[0]), 0)))
 		}
 		for _, err := range s.Commit(b.Context(), batch) {
@@ -192,7 +190,7 @@ func BenchmarkWritten(b *testing.B) {
 	b.ReportMetric(float64(bytes)/float64(lines), "written/byte")
 }
 
-// writtenFS counts what is written below state/.
+// writtenFS counts the bytes written under state/.
 type writtenFS struct {
 	vfs.FS
 	bytes *int64
@@ -216,11 +214,11 @@ func (c writtenFile) WriteAt(b []byte, at int64) (int, error) {
 	return c.File.WriteAt(b, at)
 }
 
-// BenchmarkMergeBase merges a middle.tsv into a base of 64 MiB.
+// BenchmarkMergeBase merges middle.tsv into a 64 MiB base.tsv.
 func BenchmarkMergeBase(b *testing.B) {
 	dir := b.TempDir()
 	s := benchStore(b, dir, func(s *Store) { s.manual = true })
-	if err := s.Commit(b.Context(), []storage.Commit{setting(1, 1)})[0]; err != nil {
+	if err := s.Commit(b.Context(), []storage.Commit{keysCommit(1, 1)})[0]; err != nil {
 		b.Fatal(err)
 	}
 	if err := s.round(false); err != nil {
@@ -228,7 +226,7 @@ func BenchmarkMergeBase(b *testing.B) {
 	}
 	lines := []byte(text.StateHeader)
 	for i := 0; len(lines) < 64<<20; i++ {
-		c := setting(1, i).State[0]
+		c := keysCommit(1, i).State[0]
 		start := len(lines)
 		lines = text.Seal(text.AppendChange(lines, &c), start)
 	}
@@ -236,7 +234,7 @@ func BenchmarkMergeBase(b *testing.B) {
 	if err := vfs.Replace(s.fs, o.levelPath(base), appendSeal(lines, int64(len(lines))), false); err != nil {
 		b.Fatal(err)
 	}
-	few := text.Seal(text.AppendChange([]byte(text.StateHeader), &setting(2, 7).State[0]), len(text.StateHeader))
+	few := text.Seal(text.AppendChange([]byte(text.StateHeader), &keysCommit(2, 7).State[0]), len(text.StateHeader))
 	for b.Loop() {
 		if err := vfs.Replace(s.fs, o.levelPath(middle), appendSeal(few, int64(len(few))), false); err != nil {
 			b.Fatal(err)

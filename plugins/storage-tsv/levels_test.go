@@ -24,15 +24,15 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// put commits the keys of object a with the sequence as their value; a key that
-// begins with "-" is deleted.
+// setKeys sets keys of object "a" to the sequence number. A key with the prefix "-" is deleted instead.
 func setKeys(t testing.TB, s *Store, sequence uint64, keys ...string) {
 	t.Helper()
-	st := hlc.Stamp{Time: hlc.Time(sequence) << 16, Station: here}
+	st := hlc.Stamp{Time: hlc.Time(sequence) << 16, Station: testStation}
 	c := storage.Commit{Object: "a", Incarnation: 1, Sequence: sequence, Stamp: st}
 	for _, k := range keys {
 		ch := storage.StateChange{Key: strings.TrimPrefix(k, "-"), Stamp: st}
-		if ch.Deleted = ch.Key != k; !ch.Deleted {
+		ch.Deleted = ch.Key != k
+		if !ch.Deleted {
 			ch.Value = fmt.Append(nil, sequence)
 		}
 		c.State = append(c.State, ch)
@@ -42,9 +42,9 @@ func setKeys(t testing.TB, s *Store, sequence uint64, keys ...string) {
 	}
 }
 
-// held gives what Load says of object a, as key=value, and checks that State says
-// the same; a tombstone has no value.
-func held(t testing.TB, s *Store) []string {
+// loadState returns the state of object "a" as key=value strings, and checks that Load and State agree. Tombstones
+// have an empty value.
+func loadState(t testing.TB, s *Store) []string {
 	t.Helper()
 	o, err := s.Load(t.Context(), "a")
 	if err != nil {
@@ -55,13 +55,12 @@ func held(t testing.TB, s *Store) []string {
 		list = append(list, c.Key+"="+string(c.Value))
 	}
 	live := slices.DeleteFunc(slices.Clone(o.State), func(c storage.StateChange) bool { return c.Deleted })
-	diff(t, "State after Load", pages(t, s, storage.StateQuery{Object: "a", Limit: 2}), live)
+	diff(t, "State after Load", readKeys(t, s, storage.StateQuery{Object: "a", Limit: 2}), live)
 	return list
 }
 
-// threeFiles makes an object a that has lines in each file: b1 to b6 in
-// base.tsv, b2, m1 and m2 in middle.tsv, b3, m2, n1 and the tombstone of b4 in
-// state.tsv.
+// threeFiles creates object "a" with keys in all three state files: b1 to b6 in base.tsv; b2, m1 and m2 in middle.tsv;
+// and b3, m2, n1 and a tombstone for b4 in state.tsv.
 func threeFiles(t *testing.T, f *folder) {
 	t.Helper()
 	s := f.open()
@@ -83,12 +82,16 @@ func threeFiles(t *testing.T, f *folder) {
 	}
 }
 
-var threeHold = []string{"b1=1", "b2=2", "b3=3", "b4=", "b5=1", "b6=1", "m1=2", "m2=3", "n1=3", "sorted=1"}
+var threeFilesState = []string{"b1=1", "b2=2", "b3=3", "b4=", "b5=1", "b6=1", "m1=2", "m2=3", "n1=3", "sorted=1"}
 
 func TestThreeFiles(t *testing.T) {
 	f := newFolder(t)
 	threeFiles(t, f)
-	for name, keys := range map[string]string{"base.tsv": "b1 b2 b3 b4 b5 b6 sorted sorted", "middle.tsv": "b2 m1 m2 sorted", "state.tsv": "b3 b4 m2 n1"} {
+	for name, keys := range map[string]string{
+		"base.tsv":   "b1 b2 b3 b4 b5 b6 sorted sorted",
+		"middle.tsv": "b2 m1 m2 sorted",
+		"state.tsv":  "b3 b4 m2 n1",
+	} {
 		var got []string
 		for line := range strings.Lines(strings.TrimPrefix(string(f.read("state/a/"+name)), text.StateHeader)) {
 			key, _, _ := strings.Cut(line, "\t")
@@ -101,27 +104,27 @@ func TestThreeFiles(t *testing.T) {
 			t.Errorf("%s holds %s, want %s", name, s, keys)
 		}
 	}
-	diff(t, "state", held(t, f.open()), threeHold)
+	diff(t, "state", loadState(t, f.open()), threeFilesState)
 }
 
-// TestStateEditedByHand edits the sorted files as a person would.
+// TestStateEditedByHand checks that typical manual edits to the sorted files take effect.
 func TestStateEditedByHand(t *testing.T) {
 	for what, c := range map[string]struct {
 		file string
 		edit func(string) string
-		want string // in place of what threeFiles holds
+		want string // differences from the state that threeFiles creates
 	}{
 		"lines at the end":      {"base.tsv", func(s string) string { return s + "b0\t7\t9.0.st-1\nb1\t8\t9.0.st-1\n" }, "b0=7 b1=8"},
 		"no newline at the end": {"middle.tsv", func(s string) string { return strings.TrimSuffix(s, "\n") }, ""},
 		"a line moved": {"base.tsv", func(s string) string {
 			lines := strings.SplitAfter(s, "\n")
-			lines[1], lines[5] = lines[5], lines[1] // of the same length, so that the seal is right
+			lines[1], lines[5] = lines[5], lines[1] // same length, so the seal stays valid
 			return strings.Join(lines, "")
 		}, ""},
 		"a value changed":    {"base.tsv", func(s string) string { return replaceLine(s, "b5\t1", "b5\t\"mine\"\t1.0.st-1") }, `b5="mine"`},
 		"a line removed":     {"middle.tsv", func(s string) string { return replaceLine(s, "m1\t2", "") }, "m1"},
 		"a checksum removed": {"middle.tsv", func(s string) string { return replaceLine(s, "m1\t2", "m1\t2\t2.0.st-1") }, ""},
-		"as Windows does it": {"base.tsv", func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") }, ""},
+		"CRLF line endings":  {"base.tsv", func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") }, ""},
 		"emptied":            {"middle.tsv", func(string) string { return "" }, "b2=1 m1"},
 	} {
 		t.Run(what, func(t *testing.T) {
@@ -130,25 +133,26 @@ func TestStateEditedByHand(t *testing.T) {
 			name := "state/a/" + c.file
 			f.write(name, []byte(c.edit(string(f.read(name)))))
 			want := map[string]string{}
-			for _, kv := range slices.Concat(threeHold, strings.Fields(c.want)) {
+			for _, kv := range slices.Concat(threeFilesState, strings.Fields(c.want)) {
 				k, _, there := strings.Cut(kv, "=")
-				if want[k] = kv; !there {
+				want[k] = kv
+				if !there {
 					delete(want, k)
 				}
 			}
 			s := f.open()
-			diff(t, "state", held(t, s), slices.Sorted(maps.Values(want)))
-			said := 1
-			if what == "no newline at the end" { // which is put there
-				said = 0
+			diff(t, "state", loadState(t, s), slices.Sorted(maps.Values(want)))
+			warnings := 1
+			if what == "no newline at the end" { // the store restores the newline
+				warnings = 0
 			}
-			if n := strings.Count(f.log.String(), "changed from outside"); n != said {
-				t.Errorf("it was said %d times that the file was changed, want %d", n, said)
+			if n := strings.Count(f.log.String(), "modified externally"); n != warnings {
+				t.Errorf("got %d warnings about the modified file, want %d", n, warnings)
 			}
 			if err := s.round(false); err != nil {
 				t.Fatal(err)
 			}
-			diff(t, "state after a round", held(t, s), slices.Sorted(maps.Values(want)))
+			diff(t, "state after a round", loadState(t, s), slices.Sorted(maps.Values(want)))
 			v, err := s.openState(s.objects.get("a"))
 			if err != nil {
 				t.Fatal(err)
@@ -159,14 +163,14 @@ func TestStateEditedByHand(t *testing.T) {
 					t.Errorf("%s has not been sorted again", l.file())
 				}
 			}
-			if n := strings.Count(f.log.String(), "changed from outside"); n != said || s.damage.count() > 0 {
-				t.Errorf("said %d times, %d damaged lines:\n%s", n, s.damage.count(), f.log.String())
+			if n := strings.Count(f.log.String(), "modified externally"); n != warnings || s.damage.count() > 0 {
+				t.Errorf("got %d warnings and %d damaged lines:\n%s", n, s.damage.count(), f.log.String())
 			}
 		})
 	}
 }
 
-// replaceLine puts another line in the place of the one that begins so.
+// replaceLine replaces the line that has the given prefix. An empty replacement removes the line.
 func replaceLine(s, begins, line string) string {
 	i := strings.Index(s, "\n"+begins) + 1
 	n := strings.Index(s[i:], "\n") + 1
@@ -176,12 +180,12 @@ func replaceLine(s, begins, line string) string {
 	return s[:i] + line + s[i+n:]
 }
 
-// TestMergeFails: where a merge cannot be written nothing is lost, others go on,
-// and it is made up for. A line that cannot be read stays in the state.
+// TestMergeFails checks that a failed merge loses nothing, does not block other objects, and is retried. Unreadable
+// lines must survive the merge.
 func TestMergeFails(t *testing.T) {
 	m := newMemFS()
-	var ended error
-	s := memStore(t, m, &ended)
+	var fatalErr error
+	s := memStore(t, m, &fatalErr)
 	s.levels = levelSizes{recent: 50, middle: 1 << 20}
 	full := true
 	m.fail = func(op, name string) error {
@@ -198,14 +202,14 @@ func TestMergeFails(t *testing.T) {
 	m.find("state/a/state.tsv").data = append(m.find("state/a/state.tsv").data, "what is this\n"...)
 	s.levels.recent = 50
 	setKeys(t, s, 2, "c", "d")
-	count(t, s, "b", 1, 1)
+	commitRange(t, s, "b", 1, 1)
 	if err := s.round(true); err != nil {
-		t.Fatalf("a merge that failed fails the round: %v", err)
+		t.Fatalf("a failed merge caused the round to fail: %v", err)
 	}
-	wantCount(t, s, "b", 1)
-	diff(t, "state", held(t, s), []string{"a=1", "b=1", "c=2", "d=2"})
+	wantCommits(t, s, "b", 1)
+	diff(t, "state", loadState(t, s), []string{"a=1", "b=1", "c=2", "d=2"})
 	if s.Health(t.Context()).OK || m.find("state/a/middle.tsv") != nil || m.find("state/a/state.tsv") == nil {
-		t.Errorf("health %+v after a merge that failed", s.Health(t.Context()))
+		t.Errorf("health %+v after a failed merge", s.Health(t.Context()))
 	}
 	setKeys(t, s, 3, "e")
 	if err := s.round(false); err != nil || s.Health(t.Context()).OK {
@@ -213,29 +217,28 @@ func TestMergeFails(t *testing.T) {
 	}
 	full = false
 	if err := s.round(true); err != nil || !s.Health(t.Context()).OK {
-		t.Errorf("with room again: %v, health %+v", err, s.Health(t.Context()))
+		t.Errorf("after freeing space: %v, health %+v", err, s.Health(t.Context()))
 	}
 	if m.find("state/a/middle.tsv") == nil || m.find("state/a/state.tsv") != nil {
-		t.Error("the merge was not made up for")
+		t.Error("the merge was not retried")
 	}
-	diff(t, "state", held(t, s), []string{"a=1", "b=1", "c=2", "d=2", "e=3"})
+	diff(t, "state", loadState(t, s), []string{"a=1", "b=1", "c=2", "d=2", "e=3"})
 	if !bytes.Contains(m.find("state/a/middle.tsv").data, []byte("\nwhat is this\n")) {
-		t.Error("the line that cannot be read is gone")
+		t.Error("the unreadable line was lost")
 	}
-	if ended != nil {
-		t.Error(ended)
+	if fatalErr != nil {
+		t.Error(fatalErr)
 	}
 }
 
-// TestPowerCutInMerge cuts the power between a merge and the removal of what was
-// merged, and damages the journal: an older value that was durable in state.tsv
-// does not come back above the newer one.
+// TestPowerCutInMerge cuts the power after a merge but before state.tsv is removed, and damages the journal. An older
+// durable value in state.tsv must not shadow the newer one.
 func TestPowerCutInMerge(t *testing.T) { powerCutInMerge(t) }
 
 func powerCutInMerge(t testing.TB) {
 	m := newMemFS()
-	var ended error
-	s := memStore(t, m, &ended)
+	var fatalErr error
+	s := memStore(t, m, &fatalErr)
 	setKeys(t, s, 1, "a")
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
@@ -266,11 +269,10 @@ func powerCutInMerge(t testing.TB) {
 	if !hit {
 		t.Fatal("the journal does not hold the change")
 	}
-	diff(t, "state", held(t, memStore(t, m, &ended)), []string{"a=2"})
+	diff(t, "state", loadState(t, memStore(t, m, &fatalErr)), []string{"a=2"})
 }
 
-// TestUnusableLevel puts a directory where a sorted file belongs: it is moved
-// aside, and the other files are read.
+// TestUnusableLevel replaces a sorted file with a directory. The store must quarantine the directory and read the other files.
 func TestUnusableLevel(t *testing.T) {
 	for l, want := range map[level][]string{
 		base:   {"b2=2", "b3=3", "b4=", "m1=2", "m2=3", "n1=3"},
@@ -285,19 +287,19 @@ func TestUnusableLevel(t *testing.T) {
 			}
 			s := f.open()
 			if _, err := s.Load(t.Context(), "a"); err == nil {
-				t.Error("Load does not say that a file cannot be read")
+				t.Error("Load succeeded despite an unreadable file")
 			}
 			if err := s.round(false); err != nil {
 				t.Fatal(err)
 			}
-			diff(t, "state", held(t, s), want)
-			f.logged("level=ERROR", "moved_to=damaged/"+strings.TrimSuffix(l.file(), ".tsv")+"-a-1")
+			diff(t, "state", loadState(t, s), want)
+			f.wantLogged("level=ERROR", "moved_to=damaged/"+strings.TrimSuffix(l.file(), ".tsv")+"-a-1")
 		})
 	}
 }
 
-// TestHotKey increments one counter many times, a million in a soak: what is left
-// on disk is bounded by the figures, and not by the count.
+// TestHotKey increments one counter many times (a million times with the soak tag). Disk usage must be bounded by the level
+// sizes, not by the number of updates.
 func TestHotKey(t *testing.T) {
 	testenv.SkipIfRace(t)
 	times := testenv.Size(5_000, 1_000_000)
@@ -309,18 +311,18 @@ func TestHotKey(t *testing.T) {
 		batch := make([]storage.Commit, 1000)
 		for i := range batch {
 			sequence++
-			st := hlc.Stamp{Time: hlc.Time(sequence) << 16, Station: here}
+			st := hlc.Stamp{Time: hlc.Time(sequence) << 16, Station: testStation}
 			batch[i] = storage.Commit{Object: "a", Incarnation: 1, Sequence: sequence, Stamp: st,
 				State: []storage.StateChange{{Key: "count", Value: fmt.Append(nil, sequence), Stamp: st}}}
 		}
 		if err := errors.Join(s.Commit(t.Context(), batch)...); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.round(false); err != nil { // a line each
+		if err := s.round(false); err != nil { // writes one line per round
 			t.Fatal(err)
 		}
 	}
-	diff(t, "state", held(t, s), []string{fmt.Sprintf("count=%d", times)})
+	diff(t, "state", loadState(t, s), []string{fmt.Sprintf("count=%d", times)})
 	files, err := os.ReadDir(f.path("state/a"))
 	if err != nil {
 		t.Fatal(err)
@@ -334,11 +336,11 @@ func TestHotKey(t *testing.T) {
 		size += i.Size()
 	}
 	if size > s.levels.recent+1<<10 {
-		t.Errorf("%d bytes are left of one key, want about %d at the most", size, s.levels.recent)
+		t.Errorf("one key uses %d bytes, want at most about %d", size, s.levels.recent)
 	}
 }
 
-// TestManyTombstones: a page looks at a bounded number of keys.
+// TestManyTombstones checks that a page scans a bounded number of keys.
 func TestManyTombstones(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
@@ -359,7 +361,7 @@ func TestManyTombstones(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	diff(t, "keys", len(pages(t, s, storage.StateQuery{Object: "a", Limit: 5})), 1)
+	diff(t, "keys", len(readKeys(t, s, storage.StateQuery{Object: "a", Limit: 5})), 1)
 }
 
 // TestReadersAndMerges reads while merges of both kinds replace the files.
@@ -403,8 +405,8 @@ func TestReadersAndMerges(t *testing.T) {
 	wg.Wait()
 }
 
-// TestStateProperty compares Load and State with a map, over random commits,
-// rounds, closes and kills.
+// TestStateProperty compares the results of Load and State with a reference map during a random sequence of commits,
+// flush rounds, clean shutdowns and kills.
 func TestStateProperty(t *testing.T) {
 	testenv.SkipIfRace(t)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -415,7 +417,7 @@ func TestStateProperty(t *testing.T) {
 		open := func() *Store {
 			s := New(slog.New(slog.DiscardHandler), "test")
 			s.openFS, s.manual, s.segmentSize, s.levels = openUnsynced, true, smallSegment, levelSizes{recent: 300, middle: 600}
-			if err := s.Configure(context.Background(), plugin.Config{Station: here, DataDir: dir}); err != nil {
+			if err := s.Configure(context.Background(), plugin.Config{Station: testStation, DataDir: dir}); err != nil {
 				rt.Fatal(err)
 			}
 			return s
@@ -423,12 +425,13 @@ func TestStateProperty(t *testing.T) {
 		s, sequence, forgotten, want := open(), uint64(0), hlc.Time(0), map[string]storage.StateChange{}
 		defer func() { _ = s.Close(context.Background()) }()
 		key := rapid.Custom(func(rt *rapid.T) string {
-			return rapid.SampledFrom([]string{"", "a", "a\t", "a\\", "é"}).Draw(rt, "start") + fmt.Sprint(rapid.IntRange(0, 200).Draw(rt, "n"))
+			start := rapid.SampledFrom([]string{"", "a", "a\t", "a\\", "é"}).Draw(rt, "start")
+			return start + fmt.Sprint(rapid.IntRange(0, 200).Draw(rt, "n"))
 		})
 		rt.Repeat(map[string]func(*rapid.T){
 			"commit": func(rt *rapid.T) {
 				sequence++
-				st := hlc.Stamp{Time: hlc.Time(sequence) << 16, Station: here}
+				st := hlc.Stamp{Time: hlc.Time(sequence) << 16, Station: testStation}
 				c := storage.Commit{Object: "a", Incarnation: 1, Sequence: sequence, Stamp: st}
 				for _, k := range rapid.SliceOfNDistinct(key, 1, 20, rapid.ID).Draw(rt, "keys") {
 					ch := storage.StateChange{Key: k, Value: fmt.Append(nil, sequence), Stamp: st}
@@ -484,7 +487,8 @@ func compareState(rt *rapid.T, s *Store, want map[string]storage.StateChange, ke
 		}
 	}
 	for i, k := range slices.Sorted(maps.Keys(want)) {
-		if c := o.State[i]; c.Key != k || string(c.Value) != string(want[k].Value) || c.Deleted != want[k].Deleted || c.Stamp != want[k].Stamp {
+		c := o.State[i]
+		if c.Key != k || string(c.Value) != string(want[k].Value) || c.Deleted != want[k].Deleted || c.Stamp != want[k].Stamp {
 			rt.Fatalf("Load: %+v, want %+v", c, want[k])
 		}
 	}
@@ -501,13 +505,13 @@ func compareState(rt *rapid.T, s *Store, want map[string]storage.StateChange, ke
 	}
 }
 
-// TestMergeOnAFullDisk leaves no part of the new file there.
+// TestMergeOnAFullDisk checks that a failed merge removes its partial output.
 func TestMergeOnAFullDisk(t *testing.T) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	s.levels = levelSizes{recent: 1, middle: 1 << 20}
-	count(t, s, "a", 1, 2)
+	commitRange(t, s, "a", 1, 2)
 	m.fail = func(op, name string) error {
 		if op == "write" && strings.HasSuffix(name, ".tmp") {
 			return syscall.ENOSPC
@@ -518,6 +522,6 @@ func TestMergeOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if names, err := m.ReadDir("state/a"); err != nil || !slices.Equal(names, []string{"state.tsv"}) || s.Health(t.Context()).OK {
-		t.Errorf("left are %v, %v; health is %+v", names, err, s.Health(t.Context()))
+		t.Errorf("remaining files: %v, %v; health is %+v", names, err, s.Health(t.Context()))
 	}
 }

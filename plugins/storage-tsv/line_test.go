@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// FuzzLine reads arbitrary lines, which must not panic, and checks that a
-// sealed line is whole and that a flipped bit makes it damaged.
+// FuzzLine checks that parsing arbitrary lines never panics, that a line with a checksum is intact, and that flipping
+// a bit invalidates the line.
 func FuzzLine(f *testing.F) {
 	f.Add([]byte("key\t1\t5.0.st-1"), uint16(3))
 	f.Add(text.Seal([]byte("st-1.1.2\t2026-01-02T03:04:05.000006Z\tINFO\tm\t{}"), 0), uint16(9))
@@ -29,22 +29,22 @@ func FuzzLine(f *testing.F) {
 		if how := text.Split(line, cols[:text.StateColumns]); how != text.Damaged {
 			text.ParseChange(cols, how)
 		}
-		if line = bytes.ReplaceAll(line, []byte{'\n'}, nil); bytes.Count(line, []byte{'\t'}) != text.StateColumns-1 {
+		line = bytes.ReplaceAll(line, []byte{'\n'}, nil)
+		if bytes.Count(line, []byte{'\t'}) != text.StateColumns-1 {
 			return
 		}
 		sealed := bytes.TrimSuffix(text.Seal(bytes.Clone(line), 0), []byte{'\n'})
 		if v := text.Split(sealed, cols[:text.StateColumns]); v != text.Whole {
-			t.Fatalf("%q is %d", sealed, v)
+			t.Fatalf("Split(%q) = %d, want text.Whole", sealed, v)
 		}
 		sealed[int(flip)%len(sealed)] ^= 1 << (flip % 8)
 		if v := text.Split(sealed, cols[:text.StateColumns]); v == text.Whole {
-			t.Errorf("%q is whole after a flipped bit", sealed)
+			t.Errorf("%q is still valid after a bit flip", sealed)
 		}
 	})
 }
 
-// TestLineReaders reads the same lines from both ends, across blocks and the
-// pieces of a log.
+// TestLineReaders reads the same lines forward and backward, across block boundaries and pending log chunks.
 func TestLineReaders(t *testing.T) {
 	var want []string
 	var pending []change
@@ -79,12 +79,12 @@ func TestLineReaders(t *testing.T) {
 		}
 		again := make([]byte, len(line)+1)
 		if err := vfs.ReadFull(c, again, at); err != nil || string(again) != string(line)+"\n" {
-			t.Fatalf("the line at %d is another: %v", at, err)
+			t.Fatalf("the line does not match the data at offset %d: %v", at, err)
 		}
 		back = append(back, string(line))
 	}
 	slices.Reverse(back)
 	if !slices.Equal(got, want) || !slices.Equal(back, want) {
-		t.Errorf("%d lines forwards, %d backwards, want %d", len(got), len(back), len(want))
+		t.Errorf("%d lines forward, %d backward, want %d", len(got), len(back), len(want))
 	}
 }

@@ -12,19 +12,19 @@ import (
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
 )
 
-// logFiles caches information about the files of a log.
+// logFiles caches information about a log's files.
 type logFiles struct {
-	closed []logfile.Name            // oldest first; elements are immutable
-	times  map[logfile.Name][]moment // time index of each file that has been searched by time
-	sizes  []int64                   // sizes of the first closed files; see closedLogSize
-	stale  []logfile.Name            // files that trimming has dropped from the log but not yet removed
+	closed []logfile.Name               // oldest first; elements are immutable
+	times  map[logfile.Name][]timePoint // time index of each file that has been searched by time
+	sizes  []int64                      // sizes of the first closed files; see closedLogSize
+	stale  []logfile.Name               // files that trimming has dropped from the log but not yet removed
 }
 
-// moment is a point in the time index of a closed file. It holds the offset of an entry or of the end of the file, and
+// timePoint is a point in the time index of a closed file. It holds the offset of an entry or of the end of the file, and
 // the running maximum of the entry times before that offset.
-type moment struct{ at, newest int64 }
+type timePoint struct{ at, newest int64 }
 
-// listLog returns the files of a log, reading the directory if they are not cached. The caller holds o.files.
+// listLog returns a log's files, reading the directory if the list is not cached. The caller holds o.files.
 func (s *Store) listLog(o *object) (*logFiles, error) {
 	if o.log != nil {
 		return o.log, nil
@@ -33,7 +33,7 @@ func (s *Store) listLog(o *object) (*logFiles, error) {
 	if err := vfs.UnlessMissing(err); err != nil {
 		return nil, err
 	}
-	l := &logFiles{times: map[logfile.Name][]moment{}}
+	l := &logFiles{times: map[logfile.Name][]timePoint{}}
 	for _, file := range names {
 		base, ok := strings.CutSuffix(file, ".tsv")
 		if n, is := logfile.Parse(base); ok && is {
@@ -69,12 +69,12 @@ func (s *Store) flushLog(o *object, pending []change) error {
 	return s.flushLines(o, logKind, b)
 }
 
-// tidyLog rotates and prunes a log. It closes log.tsv if the file is full or, when log_retention is set, old. It trims
-// a log that checkLog found oversized, and removes closed files whose newest entry has expired.
+// maintainLog rotates and prunes a log. It closes log.tsv if the file is full, or if log_retention is set and the file is old.
+// It also trims the log if checkLog marked it as oversized, and removes closed files whose newest entry has expired.
 //
 // The caller holds o.files. A checkpoint must have covered the entries on disk, so that a replay cannot write them
 // again.
-func (s *Store) tidyLog(o *object) error {
+func (s *Store) maintainLog(o *object) error {
 	at := o.snapshot()
 	at.pending = nil
 	v, err := s.viewLog(o, at)
@@ -99,7 +99,7 @@ func (s *Store) tidyLog(o *object) error {
 	}
 	for len(l.closed) > 0 && s.tooOld(l.closed[0].Time, s.logRetention) {
 		oldest := l.closed[0]
-		if len(l.closed) == 1 || !s.tooOld(l.closed[1].Time, s.logRetention) { // otherwise it ends before an expired time
+		if len(l.closed) == 1 || !s.tooOld(l.closed[1].Time, s.logRetention) { // otherwise all of its entries have expired
 			newest, err := s.endOfClosed(o, oldest)
 			if err != nil || !s.tooOld(newest, s.logRetention) {
 				return err
@@ -109,7 +109,7 @@ func (s *Store) tidyLog(o *object) error {
 		if err := s.removeLogFile(o, oldest); err != nil {
 			return err
 		}
-		s.log.Info("a file of a log was removed: its entries are older than the log is kept", "file", path)
+		s.log.Info("removed a log file that is older than log_retention", "file", path)
 		l.closed, l.sizes = l.closed[1:], nil
 		delete(l.times, oldest)
 	}
@@ -139,23 +139,23 @@ func (s *Store) endOfClosed(o *object, name logfile.Name) (int64, error) {
 		return 0, err
 	}
 	defer f.Close()
-	list, err := s.moments(o, name, &logFile{path: path, r: f, size: size})
+	list, err := s.timeIndex(o, name, &logFile{path: path, r: f, size: size})
 	if err != nil {
 		return 0, err
 	}
 	return list[len(list)-1].newest, nil
 }
 
-// moments returns the sparse time index of a closed file, with a point at the start, every 64 KiB and at the end. It
-// rebuilds the cached index if an edit has changed the file's size. The caller holds o.files.
-func (s *Store) moments(o *object, name logfile.Name, f *logFile) ([]moment, error) {
+// timeIndex returns a closed file's sparse time index, which has a point at the start, every 64 KiB and at the end. The
+// cached index is rebuilt if an edit has changed the file's size. The caller holds o.files.
+func (s *Store) timeIndex(o *object, name logfile.Name, f *logFile) ([]timePoint, error) {
 	list := o.log.times[name]
 	if list != nil && list[len(list)-1].at == f.size {
 		return list, nil
 	}
-	list = []moment{{0, name.Time}}
+	list = []timePoint{{0, name.Time}}
 	last := list[0]
-	err := s.eachTime(f, last, func(m moment, newest int64) bool {
+	err := s.eachTime(f, last, func(m timePoint, newest int64) bool {
 		if m.at >= list[len(list)-1].at+record.BlockSize {
 			list = append(list, m)
 		}
@@ -165,7 +165,7 @@ func (s *Store) moments(o *object, name logfile.Name, f *logFile) ([]moment, err
 	if err != nil {
 		return nil, err
 	}
-	list = append(list, moment{f.size, last.newest})
+	list = append(list, timePoint{f.size, last.newest})
 	o.log.times[name] = list
 	return list, nil
 }
@@ -174,19 +174,19 @@ func (o *object) closedPath(n logfile.Name) string {
 	return logKind.dir(o.id) + "/" + n.Base() + ".tsv"
 }
 
-// Each checkpoint checks 1/sweepShare of all logs, plus sweepLeast more, for expired entries. Checkpoints run at least
+// Each checkpoint checks 1/sweepShare of all logs, plus another sweepMin logs, for expired entries. Checkpoints run at least
 // once a minute, so even an idle log is checked within an hour.
 const (
 	sweepShare = 60
-	sweepLeast = 64
+	sweepMin   = 64
 )
 
-// tidyLogs calls tidyLog for the objects that a checkpoint has covered, and for the next share of all objects.
-func (s *Store) tidyLogs(covered []*object) error {
-	defer clear(s.flusher.oversized) // after a failure, the next write to the log tries again
+// maintainLogs calls maintainLog for the objects that a checkpoint has covered, and for the next group of objects in the retention sweep.
+func (s *Store) maintainLogs(covered []*object) error {
+	defer clear(s.flusher.oversized) // after a failure, the next write to the log triggers a retry
 	written := len(covered)
 	if ids := s.objects.list(); s.logRetention > 0 {
-		for range min(len(ids), len(ids)/sweepShare+sweepLeast) {
+		for range min(len(ids), len(ids)/sweepShare+sweepMin) {
 			s.flusher.swept = (s.flusher.swept + 1) % len(ids)
 			covered = append(covered, s.objects.get(ids[s.flusher.swept]))
 		}
@@ -195,7 +195,7 @@ func (s *Store) tidyLogs(covered []*object) error {
 	for i, o := range covered {
 		o.files.Lock()
 		known := o.log != nil || i < written
-		err := s.tidyLog(o)
+		err := s.maintainLog(o)
 		if !known {
 			o.log = nil // idle objects should not use memory
 		}
@@ -204,7 +204,7 @@ func (s *Store) tidyLogs(covered []*object) error {
 			return err
 		}
 		if err != nil && i >= written { // a failed sweep must not block commits
-			s.log.Error("old entries of a log could not be removed; it is tried again", "object", o.id, "error", err)
+			s.log.Error("cannot remove expired log entries; will retry", "object", o.id, "error", err)
 		} else if err != nil && len(failed) < maxErrors {
 			failed = append(failed, err)
 		}

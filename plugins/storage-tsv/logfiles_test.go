@@ -20,10 +20,10 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// logged commits one entry with a message of so many bytes, at a time in seconds.
-func logged(t testing.TB, s *Store, name id.Object, n uint64, seconds int64, size int) storage.Entry {
+// commitEntry commits and returns one log entry with the given Unix time and message size.
+func commitEntry(t testing.TB, s *Store, name id.Object, n uint64, seconds int64, size int) storage.Entry {
 	t.Helper()
-	c := counting(name, n)
+	c := smallCommit(name, n)
 	c.State = nil
 	e := &c.Entries[0]
 	e.Time, e.Message = time.Unix(seconds, 0).UTC(), strings.Repeat("m", size)
@@ -33,8 +33,8 @@ func logged(t testing.TB, s *Store, name id.Object, n uint64, seconds int64, siz
 	return *e
 }
 
-// small opens the folder with small log files and a flusher that the test drives.
-func (f *folder) small(size int64, with ...func(*Store)) *Store {
+// openWithLogSize opens the folder with the given log file size and a manual flusher.
+func (f *folder) openWithLogSize(size int64, with ...func(*Store)) *Store {
 	f.t.Helper()
 	return openStore(f.t, f.config, append([]func(*Store){func(s *Store) {
 		s.openFS, s.manual, s.segmentSize, s.logSize = openUnsynced, true, 2<<20, size
@@ -42,7 +42,7 @@ func (f *folder) small(size int64, with ...func(*Store)) *Store {
 	}}, with...)...)
 }
 
-// logDir gives the names in the folder of a log that match a pattern.
+// logDir returns the paths in an object's log folder that match a pattern.
 func (f *folder) logDir(name, pattern string) []string {
 	f.t.Helper()
 	list, err := filepath.Glob(f.path("logs/" + name + "/" + pattern))
@@ -55,7 +55,7 @@ func (f *folder) logDir(name, pattern string) []string {
 func wantLog(t testing.TB, s *Store, name id.Object, want []storage.Entry) {
 	t.Helper()
 	for _, oldest := range []bool{true, false} {
-		got, err := walk(s, storage.LogsQuery{Object: name, Limit: 7, Oldest: oldest})
+		got, err := readLog(s, storage.LogsQuery{Object: name, Limit: 7, Oldest: oldest})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,18 +64,18 @@ func wantLog(t testing.TB, s *Store, name id.Object, want []storage.Entry) {
 		}
 		diff(t, "log", got, want)
 	}
-	sameRanges(t, s, name, want)
+	checkRanges(t, s, name, want)
 }
 
-// TestLogFiles closes files: no line is split, each begins with the header, none
-// changes any more, and all that was logged is found, also by the next start.
+// TestLogFiles checks log rotation. Closed files must start with the header, contain only complete lines and never
+// change. All entries must remain readable, including after a restart.
 func TestLogFiles(t *testing.T) {
 	f := newFolder(t)
-	s := f.small(500)
+	s := f.openWithLogSize(500)
 	var want []storage.Entry
 	closed := map[string][]byte{}
 	for n := range uint64(120) {
-		want = append(want, logged(t, s, "a", n+1, int64(1000+n/20), 20)) // several files of one time
+		want = append(want, commitEntry(t, s, "a", n+1, int64(1000+n/20), 20)) // several files share a start time
 		if n%9 == 0 {
 			if err := s.round(n%18 == 0); err != nil {
 				t.Fatal(err)
@@ -84,7 +84,7 @@ func TestLogFiles(t *testing.T) {
 		}
 		if n%40 == 39 {
 			f.kill(s)
-			s = f.small(500)
+			s = f.openWithLogSize(500)
 			wantLog(t, s, "a", want)
 		}
 	}
@@ -99,13 +99,13 @@ func TestLogFiles(t *testing.T) {
 		}
 	}
 	if len(closed) < 5 || len(f.logDir("a", "*_2.tsv")) == 0 {
-		t.Fatalf("%d closed files, the test wants several of one time: %v", len(closed), f.logDir("a", "*"))
+		t.Fatalf("got %d closed files, want at least 5, some with the same start time: %v", len(closed), f.logDir("a", "*"))
 	}
-	for _, l := range []int64{500, 1 << 20} { // also opened with another size
+	for _, l := range []int64{500, 1 << 20} { // also reopen with a different file size
 		if err := s.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		s = f.small(l)
+		s = f.openWithLogSize(l)
 		wantLog(t, s, "a", want)
 	}
 	for name, b := range closed {
@@ -113,7 +113,7 @@ func TestLogFiles(t *testing.T) {
 			t.Errorf("%s has changed: %v", name, err)
 		}
 	}
-	c := numbered("a", 121)
+	c := numberedCommit("a", 121)
 	c.Incarnation = 2
 	if err := errors.Join(append(s.Commit(t.Context(), []storage.Commit{c}), s.round(true))...); err != nil {
 		t.Fatal(err)
@@ -121,14 +121,14 @@ func TestLogFiles(t *testing.T) {
 	if left := f.logDir("a", "*"); len(left) != 1 {
 		t.Errorf("a new incarnation begins with %v, want log.tsv", left)
 	}
-	wantCount(t, s, "a", 121)
+	wantCommits(t, s, "a", 121)
 }
 
-// TestCursorsAcrossClosing takes a cursor at every entry while a part is pending,
-// and uses it after the file has been closed between the two, and after a kill.
+// TestCursorsAcrossClosing obtains a cursor at every entry while some entries are pending. The cursors must stay valid
+// after the log is rotated between the flushed and pending entries, and after a kill.
 func TestCursorsAcrossClosing(t *testing.T) {
 	f := newFolder(t)
-	s := f.small(400)
+	s := f.openWithLogSize(400)
 	var want []storage.Entry
 	for n := range uint64(30) {
 		if n == 12 {
@@ -136,7 +136,7 @@ func TestCursorsAcrossClosing(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		want = append(want, logged(t, s, "a", n+1, int64(n), 10))
+		want = append(want, commitEntry(t, s, "a", n+1, int64(n), 10))
 	}
 	down := slices.Clone(want)
 	slices.Reverse(down)
@@ -153,17 +153,21 @@ func TestCursorsAcrossClosing(t *testing.T) {
 				t.Fatal(err)
 			}
 			q.Cursor = p.Next
-			marks = append(marks, mark{q, map[bool][]storage.Entry{true: want, false: down}[oldest][i:]})
+			order := down
+			if oldest {
+				order = want
+			}
+			marks = append(marks, mark{q, order[i:]})
 		}
 	}
 	check := func(when string) {
 		t.Helper()
 		for _, m := range marks {
-			got, err := walk(s, m.q)
+			got, err := readLog(s, m.q)
 			if err != nil {
 				t.Fatalf("%s, %+v: %v", when, m.q, err)
 			}
-			diff(t, when+": behind a cursor", got, m.left)
+			diff(t, when+": entries after the cursor", got, m.left)
 		}
 	}
 	check("pending")
@@ -172,22 +176,21 @@ func TestCursorsAcrossClosing(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := len(f.logDir("a", "log-*.tsv")); n != i+1 {
-			t.Fatalf("%d closed files, the test wants %d", n, i+1)
+			t.Fatalf("got %d closed files, want %d", n, i+1)
 		}
 		check("closed")
 	}
 	f.kill(s)
-	s = f.small(400)
+	s = f.openWithLogSize(400)
 	check("after a kill")
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s = f.small(400)
+	s = f.openWithLogSize(400)
 	check("after a stop")
 }
 
-// TestReadersWhileFilesClose reads in both directions while files are closed,
-// removed and wiped.
+// TestReadersWhileFilesClose reads a log in both directions while its files are being rotated, removed and wiped.
 func TestReadersWhileFilesClose(t *testing.T) {
 	f := newFolder(t)
 	s := openStore(t, f.config, func(s *Store) { s.logSize, s.segmentSize, s.flushDelay = 600, 4<<10, 0 })
@@ -202,15 +205,15 @@ func TestReadersWhileFilesClose(t *testing.T) {
 				default:
 				}
 				q := storage.LogsQuery{Object: "a", Limit: 20, Oldest: oldest, Since: time.Unix(50, 0)}
-				all, err := walk(s, q)
-				if err != nil && !errs.Is(err, errs.Invalid) { // the cursor is of the incarnation before
+				all, err := readLog(s, q)
+				if err != nil && !errs.Is(err, errs.Invalid) { // the cursor may belong to the previous incarnation
 					t.Errorf("Logs: %v", err)
 					return
 				}
 				for i := 1; i < len(all) && err == nil; i++ {
 					step := int64(all[i].ID.Sequence) - int64(all[i-1].ID.Sequence)
 					if oldest && step != 1 || !oldest && step != -1 {
-						t.Errorf("entry %v behind %v", all[i].ID, all[i-1].ID)
+						t.Errorf("entry %v follows %v", all[i].ID, all[i-1].ID)
 						return
 					}
 				}
@@ -222,7 +225,7 @@ func TestReadersWhileFilesClose(t *testing.T) {
 	for incarnation := range uint64(3) {
 		for range commits {
 			n++
-			c := counting("a", n)
+			c := smallCommit("a", n)
 			c.Incarnation, c.Entries[0].Time = incarnation+1, time.Unix(int64(n), 0)
 			if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 				t.Fatal(err)
@@ -233,24 +236,24 @@ func TestReadersWhileFilesClose(t *testing.T) {
 	readers.Wait()
 }
 
-// TestClosedFileUnusable puts a directory in the place of a closed file: that costs
-// the pages over it, and neither the start nor what comes later.
+// TestClosedFileUnusable replaces a closed log file with a directory. Only queries that read that file are allowed to fail;
+// startup and newer entries must be unaffected.
 func TestClosedFileUnusable(t *testing.T) {
 	f := newFolder(t)
-	s := f.small(300)
-	count(t, s, "a", 1, 12)
+	s := f.openWithLogSize(300)
+	commitRange(t, s, "a", 1, 12)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	count(t, s, "a", 13, 14)
+	commitRange(t, s, "a", 13, 14)
 	f.kill(s)
 	list := f.logDir("a", "log-*.tsv")
 	bad := list[len(list)-1]
 	if err := errors.Join(os.Remove(bad), os.Mkdir(bad, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	s = f.small(300)
-	f.logged("a file of a log cannot be read", filepath.Base(bad))
+	s = f.openWithLogSize(300)
+	f.wantLogged("cannot read log file", filepath.Base(bad))
 	for range 2 {
 		p, err := s.Logs(t.Context(), storage.LogsQuery{Object: "a", Limit: 1})
 		if err != nil || len(p.Entries) != 1 {
@@ -265,11 +268,11 @@ func TestClosedFileUnusable(t *testing.T) {
 	}
 }
 
-// TestViewOfAnOlderIncarnation opens a closed file whose name the next incarnation has used again.
+// TestViewOfAnOlderIncarnation checks that an old view cannot open a file whose name the next incarnation has reused.
 func TestViewOfAnOlderIncarnation(t *testing.T) {
 	f := newFolder(t)
-	s := f.small(300)
-	count(t, s, "a", 1, 10)
+	s := f.openWithLogSize(300)
+	commitRange(t, s, "a", 1, 10)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
@@ -280,7 +283,7 @@ func TestViewOfAnOlderIncarnation(t *testing.T) {
 	}
 	defer v.close()
 	for n := uint64(11); n < 21; n++ {
-		c := numbered("a", n)
+		c := numberedCommit("a", n)
 		c.Incarnation = 2
 		if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 			t.Fatal(err)
@@ -290,19 +293,19 @@ func TestViewOfAnOlderIncarnation(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(f.path(s.objects.get("a").closedPath(v.name(0)))); err != nil {
-		t.Fatalf("the test wants a file of that name: %v", err)
+		t.Fatalf("the next incarnation did not reuse the file name: %v", err)
 	}
 	if _, err := v.open(0); !errors.Is(err, errGone) {
 		t.Errorf("a file of the next incarnation was opened: %v", err)
 	}
 }
 
-// TestClosedFileRemovedByHand removes a file while the store runs.
+// TestClosedFileRemovedByHand removes a closed log file while the store is running.
 func TestClosedFileRemovedByHand(t *testing.T) {
 	f := newFolder(t)
-	s := f.small(300)
+	s := f.openWithLogSize(300)
 	for n := uint64(1); n < 24; n += 8 {
-		count(t, s, "a", n, n+7)
+		commitRange(t, s, "a", n, n+7)
 		if err := s.round(true); err != nil {
 			t.Fatal(err)
 		}
@@ -310,8 +313,8 @@ func TestClosedFileRemovedByHand(t *testing.T) {
 	if err := os.Remove(f.logDir("a", "log-*.tsv")[1]); err != nil {
 		t.Fatal(err)
 	}
-	got, err := walk(s, storage.LogsQuery{Object: "a", Limit: 100})
+	got, err := readLog(s, storage.LogsQuery{Object: "a", Limit: 100})
 	if err != nil || len(got) != 16 {
-		t.Errorf("%d entries, %v; want those of the files that are left", len(got), err)
+		t.Errorf("got %d entries, %v; want the 16 in the remaining files", len(got), err)
 	}
 }

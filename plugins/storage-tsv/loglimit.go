@@ -15,22 +15,22 @@ import (
 
 const (
 	defaultMaxLogSize = 1 << 30
-	minMaxLogSize     = 64 << 10 // rejects a value that was meant as megabytes
+	minMaxLogSize     = 64 << 10 // catches a value given in megabytes instead of bytes
 	logHeaderSize     = int64(len(text.LogHeader))
 	trimTempFile      = "log.tmp"
 )
 
 // removedLogFile describes the newest file that trimming removed completely.
-// A cursor can name this file and still point past its end, into the next file.
+// A cursor that names the removed file can still be valid if its offset points past the file's end, into the next file.
 type removedLogFile struct {
 	name logfile.Name
 	end  int64 // the cursor offset of the end of the file
 	next logfile.Name
 }
 
-// checkLogs looks for oversized logs among some of the objects that were imported or not yet checked since startup.
+// checkLogs looks for oversized logs in the next batch of objects that have not been checked since startup or import.
 func (s *Store) checkLogs() {
-	for _, o := range s.dirt.unchecked.takeLast(s.objects.len()/sweepShare + sweepLeast) {
+	for _, o := range s.queues.unchecked.popLast(s.objects.len()/sweepShare + sweepMin) {
 		o.files.Lock()
 		cached := o.log != nil
 		size, err := s.logFileSize(o.table(logKind).name)
@@ -46,7 +46,7 @@ func (s *Store) checkLogs() {
 	}
 }
 
-// checkLog schedules a checkpoint that trims the log if it is oversized.
+// checkLog schedules a checkpoint to trim the log if the log is oversized.
 // activeSize is the size of log.tsv. The caller holds o.files.
 func (s *Store) checkLog(o *object, activeSize int64) {
 	if !o.snapshot().onDisk {
@@ -62,10 +62,10 @@ func (s *Store) checkLog(o *object, activeSize int64) {
 	}
 }
 
-// logFileSize returns the size of a log file. A missing or unusable file counts as empty; readers report it.
+// logFileSize returns the size of a log file. A missing or unusable file counts as empty; readers report the problem.
 func (s *Store) logFileSize(path string) (int64, error) {
 	f, err := s.fs.Open(path, vfs.Read)
-	if ofFile(err) {
+	if isFileError(err) {
 		return 0, nil
 	}
 	if err != nil {
@@ -119,7 +119,7 @@ func (s *Store) trimLog(o *object) error {
 	return s.removeStaleLogFiles(o)
 }
 
-// trimLogFile makes closed file i the start of the log, with at most keep bytes of its newest entries.
+// trimLogFile makes closed file i the start of the log, retaining at most keep bytes of the file's newest entries.
 func (s *Store) trimLogFile(o *object, i int, keep int64) error {
 	l := o.log
 	name := l.closed[i]
@@ -139,7 +139,7 @@ func (s *Store) trimLogFile(o *object, i int, keep int64) error {
 	temp := logKind.dir(o.id) + "/" + trimTempFile
 	err = s.writeLogFile(temp, io.NewSectionReader(f, cut, size-cut))
 	if err == nil {
-		// If log.tsv was just closed, a power cut must not bring it back beside its trimmed copy.
+		// If log.tsv was just closed, a power failure must not restore log.tsv alongside its trimmed copy.
 		err = s.fs.SyncDir(logKind.dir(o.id))
 	}
 	if err == nil {
@@ -159,7 +159,7 @@ func (s *Store) trimLogFile(o *object, i int, keep int64) error {
 	return nil
 }
 
-// writeLogFile writes and syncs a file that contains the log header and lines.
+// writeLogFile writes and syncs a file that contains the log header and the given lines.
 func (s *Store) writeLogFile(path string, lines io.Reader) error {
 	w, err := vfs.NewWriter(s.fs, path)
 	if err != nil {

@@ -24,14 +24,14 @@ type limitedLog struct {
 }
 
 func openLimited(f *folder, t *testing.T, limit int64) *limitedLog {
-	return &limitedLog{Store: f.small(1000, func(s *Store) { s.maxLogSize = limit }), t: t}
+	return &limitedLog{Store: f.openWithLogSize(1000, func(s *Store) { s.maxLogSize = limit }), t: t}
 }
 
 func (l *limitedLog) add(count int) {
 	l.t.Helper()
 	for range count {
 		n := len(l.all) + 1
-		l.all = append(l.all, logged(l.t, l.Store, "a", uint64(n), int64(1000+n/50), 50))
+		l.all = append(l.all, commitEntry(l.t, l.Store, "a", uint64(n), int64(1000+n/50), 50))
 	}
 }
 
@@ -44,14 +44,14 @@ func (l *limitedLog) flush(checkpoint bool) {
 
 func (l *limitedLog) read(cursor string) []storage.Entry {
 	l.t.Helper()
-	entries, err := walk(l.Store, storage.LogsQuery{Object: "a", Limit: 50, Oldest: true, Cursor: cursor})
+	entries, err := readLog(l.Store, storage.LogsQuery{Object: "a", Limit: 50, Oldest: true, Cursor: cursor})
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	return entries
 }
 
-// wantTrimmed checks that the log fills most of its limit, with the newest entries.
+// wantTrimmed checks that the log is close to its size limit and holds the newest entries.
 func (l *limitedLog) wantTrimmed() {
 	l.t.Helper()
 	size, err := l.fs.DirSize("logs/a")
@@ -62,15 +62,15 @@ func (l *limitedLog) wantTrimmed() {
 }
 
 func TestLogLimitDefault(t *testing.T) {
-	if got := newFolder(t).small(1000).maxLogSize; got != 1<<30 {
+	if got := newFolder(t).openWithLogSize(1000).maxLogSize; got != 1<<30 {
 		t.Errorf("default limit = %d, want 1 GiB", got)
 	}
 }
 
-// TestLogLimit checks that the round that exceeds the limit also trims the log, however large the burst is.
+// TestLogLimit checks that a log is trimmed in the same flush round in which it exceeds the limit, however large the burst is.
 func TestLogLimit(t *testing.T) {
 	l := openLimited(newFolder(t), t, testLogLimit)
-	other := logged(t, l.Store, "b", 1, 1000, 50)
+	other := commitEntry(t, l.Store, "b", 1, 1000, 50)
 	for i, burst := range []int{500, 1, 1, 5, 10, 10, 3, 40, 200, 7, 7, 7, 7, 7, 7, 7, 7, 7} {
 		l.add(burst)
 		l.flush(i%3 == 2)
@@ -78,7 +78,7 @@ func TestLogLimit(t *testing.T) {
 	}
 	wantLog(t, l.Store, "b", []storage.Entry{other})
 
-	deletion := storage.Commit{Object: "a", Incarnation: 2, Sequence: uint64(len(l.all) + 1), Stamp: counting("a", 9999).Stamp}
+	deletion := storage.Commit{Object: "a", Incarnation: 2, Sequence: uint64(len(l.all) + 1), Stamp: smallCommit("a", 9999).Stamp}
 	if err := l.Commit(t.Context(), []storage.Commit{deletion})[0]; err != nil {
 		t.Fatal(err)
 	}
@@ -103,9 +103,9 @@ func TestLogLimitLowered(t *testing.T) {
 
 func TestEntryAboveLogLimit(t *testing.T) {
 	l := openLimited(newFolder(t), t, testLogLimit)
-	logged(t, l.Store, "a", 1, 1000, 2*testLogLimit)
+	commitEntry(t, l.Store, "a", 1, 1000, 2*testLogLimit)
 	l.flush(false)
-	next := logged(t, l.Store, "a", 2, 1000, 50)
+	next := commitEntry(t, l.Store, "a", 2, 1000, 50)
 	l.flush(false)
 	wantLog(t, l.Store, "a", []storage.Entry{next})
 }
@@ -119,7 +119,7 @@ func TestCursorsSurviveTrimming(t *testing.T) {
 	for range 40 {
 		l.add(1 + rnd.IntN(30))
 		if rnd.IntN(2) == 0 { // the new entries arrive during a checkpoint, so their cursors point past the end of the closed file
-			page, err := l.Logs(t.Context(), storage.LogsQuery{Object: "a", Limit: 3, Places: true})
+			page, err := l.Logs(t.Context(), storage.LogsQuery{Object: "a", Limit: 3, WithCursors: true})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -147,13 +147,14 @@ func TestCursorsSurviveTrimming(t *testing.T) {
 	}
 	l.add(200)
 	l.flush(false)
-	older, err := walk(l.Store, storage.LogsQuery{Object: "a", Limit: 5, Cursor: page.Next})
+	older, err := readLog(l.Store, storage.LogsQuery{Object: "a", Limit: 5, Cursor: page.Next})
 	if err != nil || len(older) > 0 {
 		t.Errorf("paging back into removed entries returned %d entries, %v", len(older), err)
 	}
 }
 
-// TestExportWhileTrimming checks that an export keeps entries that are removed while it runs, and that an import is trimmed.
+// TestExportWhileTrimming checks that an export includes entries that are removed while the export is running, and that an imported log
+// is trimmed.
 func TestExportWhileTrimming(t *testing.T) {
 	source := openLimited(newFolder(t), t, 4*testLogLimit)
 	for range 30 {
@@ -183,8 +184,8 @@ func TestExportWhileTrimming(t *testing.T) {
 	target.wantTrimmed()
 }
 
-// trimCrash runs a workload that crashes at an operation and checks the recovery. It reports whether the crash happened.
-func trimCrash(t testing.TB, seed uint64, f fate, at int) bool {
+// trimCrash runs a workload that crashes at the given operation, and checks recovery. It reports whether the crash happened.
+func trimCrash(t testing.TB, seed uint64, f crashMode, at int) bool {
 	const limit = 2000
 	m := newMemFS()
 	m.crashAt = at
@@ -193,13 +194,13 @@ func trimCrash(t testing.TB, seed uint64, f fate, at int) bool {
 		s.openFS = func(string) (vfs.FS, error) { return m, nil }
 		s.fatal = func(error) {}
 		s.manual, s.segmentSize, s.logSize, s.maxLogSize = true, 8000, 400, limit
-		return s, s.Configure(t.Context(), plugin.Config{Station: here, DataDir: "/data"})
+		return s, s.Configure(t.Context(), plugin.Config{Station: testStation, DataDir: "/data"})
 	}
 	var sent []storage.Entry
 	acknowledged := uint64(0)
 	s, err := open()
 	for n := uint64(1); err == nil && n <= 90 && !m.crashed(); n++ {
-		c := counting("a", n)
+		c := smallCommit("a", n)
 		c.State = nil
 		c.Entries[0].Time = time.Unix(int64(1000+n/20), 0).UTC()
 		sent = append(sent, c.Entries[0])
@@ -223,13 +224,13 @@ func trimCrash(t testing.TB, seed uint64, f fate, at int) bool {
 	}
 	o, err := s.Load(t.Context(), "a")
 	if err != nil && !errs.Is(err, errs.NotFound) || o.Sequence < acknowledged {
-		t.Fatalf("fate %d, operation %d: recovered %d of %d commits, %v", f, at, o.Sequence, acknowledged, err)
+		t.Fatalf("mode %d, operation %d: recovered %d of %d commits, %v", f, at, o.Sequence, acknowledged, err)
 	}
 	sent = sent[:o.Sequence]
 	for range 2 { // before and after the first checkpoint
-		got, err := walk(s, storage.LogsQuery{Object: "a", Limit: 100, Oldest: true})
+		got, err := readLog(s, storage.LogsQuery{Object: "a", Limit: 100, Oldest: true})
 		if err != nil || len(got) > len(sent) || len(got) < min(len(sent), 15) {
-			t.Fatalf("fate %d, operation %d: %d of %d entries remain, %v", f, at, len(got), len(sent), err)
+			t.Fatalf("mode %d, operation %d: %d of %d entries remain, %v", f, at, len(got), len(sent), err)
 		}
 		diff(t, "recovered log", got, append([]storage.Entry(nil), sent[len(sent)-len(got):]...))
 		if err := s.round(true); err != nil {
@@ -238,7 +239,7 @@ func trimCrash(t testing.TB, seed uint64, f fate, at int) bool {
 	}
 	size, err := m.DirSize("logs/a")
 	if vfs.UnlessMissing(err) != nil || size > limit {
-		t.Fatalf("fate %d, operation %d: log size = %d, %v", f, at, size, err)
+		t.Fatalf("mode %d, operation %d: log size = %d, %v", f, at, size, err)
 	}
 	return crashed
 }

@@ -14,24 +14,24 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestLogRetention removes what is too old, by the running maximum, and
-// nothing else. Cursors into what is gone go on with what is left.
+// TestLogRetention checks that only expired entries are removed, judged by the running maximum of their times. A
+// cursor that points to a removed entry resumes at the remaining entries.
 func TestLogRetention(t *testing.T) {
 	f := newFolder(t)
 	now := time.Unix(1000, 0)
 	keep := func(s *Store) {
 		s.logRetention, s.now = 800*time.Second, func() time.Time { return now }
 	}
-	s := f.small(1<<20, keep)
+	s := f.openWithLogSize(1<<20, keep)
 	var want []storage.Entry
-	for n := range uint64(40) { // one entry in 25 s, a file in 100 s and some
+	for n := range uint64(40) { // one entry every 25 s, and a new file roughly every 100 s
 		now = time.Unix(1000+25*int64(n), 0)
 		at := now.Unix()
 		if n%4 == 3 {
-			at -= 600 // late: kept with the file that it arrived in
+			at -= 600 // a late entry expires with the file that it was written to
 		}
-		want = append(want, logged(t, s, "a", n+1, at, 5))
-		logged(t, s, "idle", n+1, at, 5)
+		want = append(want, commitEntry(t, s, "a", n+1, at, 5))
+		commitEntry(t, s, "idle", n+1, at, 5)
 		if err := s.round(true); err != nil {
 			t.Fatal(err)
 		}
@@ -52,34 +52,34 @@ func TestLogRetention(t *testing.T) {
 		t.Fatal(err)
 	}
 	if up.Next == "" || down.Next == "" {
-		t.Fatal("a page has no next")
+		t.Fatal("a page has no Next cursor")
 	}
 	now = now.Add(600 * time.Second)
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s = f.small(1<<20, keep)
+	s = f.openWithLogSize(1<<20, keep)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	got, err := walk(s, storage.LogsQuery{Object: "a", Limit: 7, Oldest: true})
+	got, err := readLog(s, storage.LogsQuery{Object: "a", Limit: 7, Oldest: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	old := now.Add(-800 * time.Second)
 	left := want[len(want)-len(got):]
-	diff(t, "what is left", got, left)
+	diff(t, "remaining entries", got, left)
 	kept := inRange(want, old, now.Add(time.Hour))
 	if len(kept) == 0 || len(left) < len(kept) || len(left) > len(kept)+8 {
-		t.Errorf("%d entries are left, %d are not too old", len(left), len(kept))
+		t.Errorf("%d entries remain, but %d are unexpired", len(left), len(kept))
 	}
-	rest, err := walk(s, storage.LogsQuery{Object: "a", Limit: 7, Oldest: true, Cursor: up.Next})
+	rest, err := readLog(s, storage.LogsQuery{Object: "a", Limit: 7, Oldest: true, Cursor: up.Next})
 	if err != nil {
 		t.Fatal(err)
 	}
-	diff(t, "upwards from a file that was removed", rest, left)
-	if rest, err = walk(s, storage.LogsQuery{Object: "a", Limit: 7, Cursor: down.Next}); err != nil || len(rest) != 0 {
-		t.Errorf("downwards into what was removed: %v, %v", rest, err)
+	diff(t, "paging forward from a removed file", rest, left)
+	if rest, err = readLog(s, storage.LogsQuery{Object: "a", Limit: 7, Cursor: down.Next}); err != nil || len(rest) != 0 {
+		t.Errorf("paging backward into removed entries: %v, %v", rest, err)
 	}
 	now = now.Add(2000 * time.Second)
 	if err := s.round(true); err != nil {
@@ -87,37 +87,37 @@ func TestLogRetention(t *testing.T) {
 	}
 	for _, name := range []string{"a", "idle"} {
 		if list := f.logDir(name, "*"); len(list) != 0 {
-			t.Errorf("left of a log that is too old: %v", list)
+			t.Errorf("files remain in an expired log: %v", list)
 		}
 	}
-	last := logged(t, s, "a", 41, now.Unix(), 5)
+	last := commitEntry(t, s, "a", 41, now.Unix(), 5)
 	wantLog(t, s, "a", []storage.Entry{last})
 	if s.objects.get("idle").log != nil {
-		t.Error("a sweep keeps what it read of a log that nobody asks about")
+		t.Error("the sweep cached the file list of an idle log")
 	}
 }
 
-// TestSweepByItself waits for the flusher's own sweep at the start.
-func TestSweepByItself(t *testing.T) {
+// TestBackgroundSweep checks that the background flusher removes expired entries after startup.
+func TestBackgroundSweep(t *testing.T) {
 	f := newFolder(t)
-	s := f.small(1 << 20)
-	logged(t, s, "a", 1, 1000, 5)
+	s := f.openWithLogSize(1 << 20)
+	commitEntry(t, s, "a", 1, 1000, 5)
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	openStore(t, f.config, func(s *Store) { s.logRetention = time.Hour })
 	for end := time.Now().Add(time.Minute); len(f.logDir("a", "*")) > 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("still there: %v", f.logDir("a", "*"))
+			t.Fatalf("expired files remain: %v", f.logDir("a", "*"))
 		}
 	}
 }
 
-// TestOldLogThatStays: a log that nobody writes to, and of which a file cannot be read, does not make the storage unwell.
-func TestOldLogThatStays(t *testing.T) {
+// TestSweepFailureIsNotFatal checks that an unreadable file in an idle log does not make the store unhealthy.
+func TestSweepFailureIsNotFatal(t *testing.T) {
 	f := newFolder(t)
-	s := f.small(1<<20, func(s *Store) { s.logRetention = time.Hour })
-	logged(t, s, "idle", 1, time.Now().Unix(), 5)
+	s := f.openWithLogSize(1<<20, func(s *Store) { s.logRetention = time.Hour })
+	commitEntry(t, s, "idle", 1, time.Now().Unix(), 5)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
@@ -128,15 +128,15 @@ func TestOldLogThatStays(t *testing.T) {
 	if err := s.round(true); err != nil {
 		t.Error(err)
 	}
-	f.logged("old entries of a log could not be removed", "object=idle")
+	f.wantLogged("cannot remove expired log entries", "object=idle")
 }
 
-// TestCrashWithRetention crashes at every operation of a workload whose old
-// entries are removed: nothing else is lost, nothing stands twice or elsewhere.
+// TestCrashWithRetention crashes at every operation of a workload in which entries expire. Unexpired entries must not
+// be lost, and no entry may be duplicated or reordered.
 func TestCrashWithRetention(t *testing.T) {
 	const keep = 40 * time.Second
 	runs, removed := 0, 0
-	for _, fate := range []fate{lost, killed, mixed} {
+	for _, mode := range []crashMode{lost, killed, mixed} {
 		for at := 1; ; at++ {
 			rnd := rand.New(rand.NewPCG(7, uint64(at)))
 			m := newMemFS()
@@ -149,7 +149,7 @@ func TestCrashWithRetention(t *testing.T) {
 				s.fatal = func(error) {}
 				s.manual, s.segmentSize, s.logSize, s.syncAllAbove = true, 2000, 400, 1<<30
 				s.logRetention, s.now = keep, func() time.Time { return time.Unix(clock, 0) }
-				if err := s.Configure(t.Context(), plugin.Config{Station: here, DataDir: "/data"}); err != nil {
+				if err := s.Configure(t.Context(), plugin.Config{Station: testStation, DataDir: "/data"}); err != nil {
 					if !m.crashed() {
 						t.Fatalf("Configure: %v", err)
 					}
@@ -163,7 +163,7 @@ func TestCrashWithRetention(t *testing.T) {
 						return
 					}
 					clock += 3
-					c := counting("a", n+1)
+					c := smallCommit("a", n+1)
 					c.Entries[0].Time = time.Unix(clock-int64(n%3)*4, 0).UTC()
 					switch err := s.Commit(t.Context(), []storage.Commit{c})[0]; {
 					case err == nil || errs.Is(err, errs.Unknown):
@@ -173,10 +173,10 @@ func TestCrashWithRetention(t *testing.T) {
 						t.Fatalf("Commit: %v", err)
 					}
 					if i%9 == 4 {
-						clock += 100 // what no checkpoint has covered is too old at once
+						clock += 100 // entries expire before a checkpoint has covered them
 					}
 					if i%3 == 1 {
-						_ = s.round(i%4 == 0) // a crash fails it
+						_ = s.round(i%4 == 0) // fails after a crash
 					}
 				}
 			}
@@ -186,32 +186,32 @@ func TestCrashWithRetention(t *testing.T) {
 					t.Fatalf("%d commits, %+v, %v", n, o, err)
 				}
 				acked, n = acked[:o.Sequence], o.Sequence
-				got, err := walk(s, storage.LogsQuery{Object: "a", Limit: 5, Oldest: true})
+				got, err := readLog(s, storage.LogsQuery{Object: "a", Limit: 5, Oldest: true})
 				if err != nil {
 					t.Fatal(err)
 				}
-				young := inRange(acked, time.Unix(clock, 0).Add(-keep), time.Unix(clock+1000, 0))
+				unexpired := inRange(acked, time.Unix(clock, 0).Add(-keep), time.Unix(clock+1000, 0))
 				rest := acked
 				for _, e := range got { // in order, each once
 					i := slices.IndexFunc(rest, func(a storage.Entry) bool { return a.ID == e.ID })
 					if i < 0 {
-						t.Fatalf("fate %d, operation %d: entry %v is there twice or out of order", fate, at, e.ID)
+						t.Fatalf("mode %d, operation %d: entry %v is duplicated or out of order", mode, at, e.ID)
 					}
 					rest = rest[i+1:]
 				}
-				if k := len(got) - len(young); k < 0 {
-					t.Fatalf("fate %d, operation %d: %d entries, %d are young", fate, at, len(got), len(young))
+				if k := len(got) - len(unexpired); k < 0 {
+					t.Fatalf("mode %d, operation %d: got %d entries, want at least %d", mode, at, len(got), len(unexpired))
 				} else {
-					diff(t, "young entries", got[k:], young)
+					diff(t, "unexpired entries", got[k:], unexpired)
 				}
 				removed += len(acked) - len(got)
 			}
 			if s := open(); s != nil {
 				work(s, 40)
 			}
-			came := m.crashed()
+			crashed := m.crashed()
 			for range 2 {
-				m = m.after(fate, rnd)
+				m = m.after(mode, rnd)
 				s := open()
 				settle(s)
 				m.crashAt = m.ops + 1 + rnd.IntN(80)
@@ -219,7 +219,8 @@ func TestCrashWithRetention(t *testing.T) {
 			}
 			m = m.after(lost, rnd)
 			settle(open())
-			if runs++; !came {
+			runs++
+			if !crashed {
 				break
 			}
 		}

@@ -35,8 +35,8 @@ func (s *Store) Logs(_ context.Context, q storage.LogsQuery) (storage.LogsPage, 
 	})
 }
 
-// maxTries limits how often a page is attempted. A page starts over if a file in its view is removed or wiped before it
-// is opened.
+// maxTries limits the number of attempts to read a page. The read starts over if a file in the view is removed or wiped
+// before the file can be opened.
 const maxTries = 8
 
 func (s *Store) logsPage(o *object, q storage.LogsQuery) (storage.LogsPage, error) {
@@ -52,7 +52,7 @@ func (s *Store) logsPage(o *object, q storage.LogsQuery) (storage.LogsPage, erro
 }
 
 func badCursor(c string) error {
-	return errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of this log.", c)
+	return errs.New(errs.Invalid, "bad_cursor", "%q is not a valid cursor for this log.", c)
 }
 
 // pager builds one page from the filtered lines between two positions. It also implements record.Reader for those
@@ -64,10 +64,10 @@ type pager struct {
 	began  time.Time
 	page   storage.LogsPage
 
-	lines  record.Reader // reader for the current file
-	file   int           // index of the current file
-	looked int           // number of lines scanned, including blank ones
-	bytes  int           // total size of the page's entries
+	lines   record.Reader // reader for the current file
+	file    int           // index of the current file
+	scanned int           // number of lines scanned, including blank ones
+	bytes   int           // total size of the page's entries
 }
 
 func (p *pager) run() (storage.LogsPage, error) {
@@ -82,9 +82,9 @@ func (p *pager) run() (storage.LogsPage, error) {
 	return p.page, err
 }
 
-// bounds returns the range to scan: the query's time range, narrowed by its cursor. It skips the search for a time if
-// the cursor is already past the file that contains it.
-func (p *pager) bounds() (from, to place, err error) {
+// bounds returns the range to scan: the query's time range, narrowed by the query's cursor. The search for a time is skipped
+// if the cursor is already past the file that contains that time.
+func (p *pager) bounds() (from, to logPosition, err error) {
 	to = p.v.endPosition()
 	if p.q.Cursor != "" {
 		at, err := p.cursor()
@@ -119,7 +119,7 @@ func (p *pager) bounds() (from, to place, err error) {
 }
 
 // piece scans the part of the range that is in the current file.
-func (p *pager) piece(from, to place) error {
+func (p *pager) piece(from, to logPosition) error {
 	if p.file == to.file && to.at == 0 {
 		return nil
 	}
@@ -134,13 +134,15 @@ func (p *pager) piece(from, to place) error {
 	if p.file == to.file {
 		end = min(end, to.at)
 	}
-	if p.lines = record.ReadBackward(f.r, start, end); p.q.Oldest {
+	if p.q.Oldest {
 		p.lines = record.ReadForward(f.r, start, end)
+	} else {
+		p.lines = record.ReadBackward(f.r, start, end)
 	}
 	return p.v.s.eachLine(logTable(f.path), f.r, p, p.add)
 }
 
-// Next implements record.Reader. It ends a full page with a cursor only if another line exists.
+// Next implements record.Reader. A full page gets a cursor only if more lines follow.
 func (p *pager) Next() (line []byte, at int64, err error) {
 	line, at, err = p.lines.Next()
 	if err == nil && at == 0 && record.IsHeader(line, text.LogHeader) {
@@ -150,14 +152,14 @@ func (p *pager) Next() (line []byte, at int64, err error) {
 		return nil, 0, err
 	}
 	if p.full() {
-		next := place{p.file, at}
+		next := logPosition{p.file, at}
 		if !p.q.Oldest {
 			next.at += int64(len(line)) + 1
 		}
 		p.page.Next = p.cursorAt(p.q.Oldest, next)
 		return nil, 0, io.EOF
 	}
-	p.looked++
+	p.scanned++
 	return line, at, nil
 }
 
@@ -169,7 +171,7 @@ func (p *pager) prefix(oldest bool) string {
 	return d + strconv.FormatUint(p.v.Incarnation, 10) + "."
 }
 
-func (p *pager) cursorAt(oldest bool, at place) string {
+func (p *pager) cursorAt(oldest bool, at logPosition) string {
 	name := p.v.name(at.file)
 	return p.prefix(oldest) + name.String() + "." + strconv.FormatInt(name.Trimmed+at.at, 10)
 }
@@ -177,13 +179,13 @@ func (p *pager) cursorAt(oldest bool, at place) string {
 // cursor resolves the query's cursor, which consists of a file name and the offset of a line. Offsets include any bytes
 // trimmed from the file. An offset past the end of a file that has since been closed continues in the next file. If the
 // file has been removed, the cursor resolves to the start of the next remaining file.
-func (p *pager) cursor() (place, error) {
+func (p *pager) cursor() (logPosition, error) {
 	rest, ok := strings.CutPrefix(p.q.Cursor, p.prefix(p.q.Oldest))
 	file, digits, dot := strings.Cut(rest, ".")
 	name, named := logfile.ParseCursor(file)
 	at, err := strconv.ParseInt(digits, 10, 64)
 	if !ok || !dot || !named || err != nil || at < 0 {
-		return place{}, badCursor(p.q.Cursor)
+		return logPosition{}, badCursor(p.q.Cursor)
 	}
 	i, there := p.v.find(name)
 	r := p.v.removed
@@ -192,12 +194,12 @@ func (p *pager) cursor() (place, error) {
 		at += logHeaderSize - r.end
 	}
 	if !there && p.v.Sequence > 0 { // the log existed, so the file was removed
-		return place{i, 0}, nil
+		return logPosition{i, 0}, nil
 	}
 	for n := i; there && n <= p.v.last(); n++ {
 		f, err := p.v.open(n)
 		if err != nil {
-			return place{}, err
+			return logPosition{}, err
 		}
 		if n > i {
 			at += int64(len(text.LogHeader))
@@ -205,7 +207,7 @@ func (p *pager) cursor() (place, error) {
 		trimmed := p.v.name(n).Trimmed
 		at -= trimmed
 		if trimmed > 0 && at < logHeaderSize {
-			return place{n, 0}, nil
+			return logPosition{n, 0}, nil
 		}
 		if at > f.size {
 			at -= f.size
@@ -215,34 +217,35 @@ func (p *pager) cursor() (place, error) {
 		if at > 0 {
 			err = vfs.ReadFull(f.r, before, at-1)
 		}
-		if there = before[0] == '\n'; there || err != nil {
-			return place{n, at}, err
+		there = before[0] == '\n'
+		if there || err != nil {
+			return logPosition{n, at}, err
 		}
 	}
-	return place{}, badCursor(p.q.Cursor)
+	return logPosition{}, badCursor(p.q.Cursor)
 }
 
 // full reports whether the page has reached a limit. A page always scans at least one line.
 func (p *pager) full() bool {
-	n, l := p.looked, &p.v.s.scan
+	n, l := p.scanned, &p.v.s.scan
 	return len(p.page.Entries) >= p.q.Limit || p.bytes >= l.bytes || n >= l.lines ||
 		n > 0 && n%256 == 0 && time.Since(p.began) > l.time
 }
 
-// add appends the row's entry to the page if it matches the query.
+// add appends the row's entry to the page if the entry matches the query.
 func (p *pager) add(r row) (ok bool, err error) {
 	p.page.Scanned++
-	if r.how == text.Whole && !p.filter.TakesLevel(storage.Level(r.cols[2])) {
+	if r.how == text.Whole && !p.filter.MatchLevel(storage.Level(r.cols[2])) {
 		return true, nil
 	}
 	e, ok := text.ParseEntry(r.cols, r.how)
-	if !ok || !p.filter.Takes(&e) {
+	if !ok || !p.filter.Match(&e) {
 		return ok, nil
 	}
 	p.page.Entries = append(p.page.Entries, e)
 	p.bytes += len(e.Message) + len(e.Fields)
-	if p.q.Places {
-		p.page.Cursors = append(p.page.Cursors, p.cursorAt(true, place{p.file, r.end}))
+	if p.q.WithCursors {
+		p.page.Cursors = append(p.page.Cursors, p.cursorAt(true, logPosition{p.file, r.end}))
 	}
 	return true, nil
 }

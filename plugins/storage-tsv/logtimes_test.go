@@ -16,17 +16,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// blocks makes a log of three closed files and an active one, each of several blocks.
-func blocks(t *testing.T) (*folder, []storage.Entry) {
+// multiBlockLog creates a log with three closed files and an active one, each several blocks long.
+func multiBlockLog(t *testing.T) (*folder, []storage.Entry) {
 	f := newFolder(t)
-	s := f.small(300_000)
+	s := f.openWithLogSize(300_000)
 	var want []storage.Entry
 	for n := range uint64(140) {
 		at := int64(1000 + n)
 		if n%6 == 5 {
 			at -= 20
 		}
-		want = append(want, logged(t, s, "a", n+1, at, 8000))
+		want = append(want, commitEntry(t, s, "a", n+1, at, 8000))
 		if n%40 == 39 {
 			if err := s.round(true); err != nil {
 				t.Fatal(err)
@@ -42,13 +42,13 @@ func blocks(t *testing.T) (*folder, []storage.Entry) {
 	return f, want
 }
 
-// TestEditedLogFiles removes a line from the middle of a file, and edits one, with the
-// station stopped: times are found as the files now say.
+// TestEditedLogFiles removes, changes or inserts a line in the middle of a log file while the station is stopped.
+// Searches by time must reflect the edit.
 func TestEditedLogFiles(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		for _, edit := range []string{"removed", "changed", "unreadable"} {
 			t.Run(fmt.Sprintf("%s,%v", edit, closed), func(t *testing.T) {
-				f, want := blocks(t)
+				f, want := multiBlockLog(t)
 				name, i := f.path("logs/a/log.tsv"), 130
 				if closed {
 					name, i = f.logDir("a", "log-*.tsv")[1], 50
@@ -63,7 +63,7 @@ func TestEditedLogFiles(t *testing.T) {
 				case "removed":
 					lines = slices.Delete(lines, k, k+1)
 					want = slices.Delete(want, i, i+1)
-				case "unreadable": // and so no entry, whatever time it names
+				case "unreadable": // not a valid entry, so its time is ignored
 					lines = slices.Insert(lines, k, []byte("st-1.1.777\t2030-01-01T00:00:00Z\tNO LEVEL\t\t\n"))
 				case "changed":
 					want[i].Time, want[i].Message = want[i].Time.Add(7*time.Second), "edited"
@@ -72,9 +72,9 @@ func TestEditedLogFiles(t *testing.T) {
 				if err := os.WriteFile(name, bytes.Join(lines, nil), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				s := f.small(300_000)
+				s := f.openWithLogSize(300_000)
 				wantLog(t, s, "a", want)
-				want = append(want, logged(t, s, "a", 141, 5000, 10))
+				want = append(want, commitEntry(t, s, "a", 141, 5000, 10))
 				if err := s.round(true); err != nil {
 					t.Fatal(err)
 				}
@@ -84,7 +84,7 @@ func TestEditedLogFiles(t *testing.T) {
 	}
 }
 
-// countingFS counts what is read of the logs.
+// countingFS counts the bytes read and the directories listed under logs/.
 type countingFS struct {
 	vfs.FS
 	mu    sync.Mutex
@@ -121,13 +121,12 @@ func (f countingFile) ReadAt(b []byte, at int64) (int, error) {
 	return f.File.ReadAt(b, at)
 }
 
-// TestLogReadsLittle counts bytes: a start reads nothing of a log that nobody
-// asks about, an append next to nothing, and a search by time one file for each end
-// of the range. Where a file is closed, the next search reads some blocks of it.
+// TestLogReadsLittle counts the bytes read. Startup reads nothing from an idle log, and an append reads almost nothing.
+// A search by time reads one file for each end of the range, and repeating the search reads only a few blocks of a closed file.
 func TestLogReadsLittle(t *testing.T) {
-	f, want := blocks(t)
+	f, want := multiBlockLog(t)
 	c := &countingFS{}
-	s := f.small(300_000, func(s *Store) {
+	s := f.openWithLogSize(300_000, func(s *Store) {
 		s.openFS = func(dir string) (vfs.FS, error) {
 			fs, err := vfs.Open(dir)
 			c.FS = fs
@@ -142,16 +141,16 @@ func TestLogReadsLittle(t *testing.T) {
 		c.bytes = 0
 	}
 	if c.lists != 0 {
-		t.Errorf("the start listed %d logs", c.lists)
+		t.Errorf("startup listed %d logs", c.lists)
 	}
 	spent("start", 0)
-	logged(t, s, "a", 141, 2000, 10)
+	commitEntry(t, s, "a", 141, 2000, 10)
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
 	spent("the first append", 16)
 	for n := range uint64(5) {
-		logged(t, s, "a", 142+n, 2000, 10)
+		commitEntry(t, s, "a", 142+n, 2000, 10)
 		if err := s.round(false); err != nil {
 			t.Fatal(err)
 		}

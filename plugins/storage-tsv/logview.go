@@ -22,14 +22,14 @@ import (
 // A cursor consists of a direction ("n" or "o"), the incarnation, and the file and offset at which the previous page
 // ended.
 
-// place is the position of a line: a file index, oldest first, and an offset in that file. Offset 0 precedes the file's
+// logPosition is the position of a line: a file index, oldest first, and an offset in that file. Offset 0 precedes the file's
 // first entry.
-type place struct {
+type logPosition struct {
 	file int
 	at   int64
 }
 
-func (p place) compare(q place) int {
+func (p logPosition) compare(q logPosition) int {
 	return cmp.Or(cmp.Compare(p.file, q.file), cmp.Compare(p.at, q.at))
 }
 
@@ -39,7 +39,7 @@ type logView struct {
 	s      *Store
 	o      *object
 	closed []logfile.Name
-	active logfile.Name // name of log.tsv with its pending lines; zero if there are no entries
+	active logfile.Name // name of log.tsv (including pending lines); zero if there are no entries
 	files  map[int]*logFile
 
 	removed *removedLogFile
@@ -57,7 +57,7 @@ type logFile struct {
 	size int64
 }
 
-// viewLog returns the log as of a view. The caller has held o.files since it took the view.
+// viewLog returns the log as of a view. The caller has held o.files since taking the view.
 func (s *Store) viewLog(o *object, at view) (*logView, error) {
 	v := &logView{view: at, s: s, o: o, files: map[int]*logFile{}}
 	a := &logFile{path: o.table(logKind).name}
@@ -67,7 +67,8 @@ func (s *Store) viewLog(o *object, at view) (*logView, error) {
 			return nil, err
 		}
 		v.closed, v.removed = l.closed, o.removedLog
-		if a.f, a.size, err = s.openWhole(a.path, vfs.Read); vfs.UnlessMissing(err) != nil {
+		a.f, a.size, err = s.openWhole(a.path, vfs.Read)
+		if vfs.UnlessMissing(err) != nil {
 			return nil, err
 		}
 	}
@@ -125,18 +126,18 @@ func (w *wholeLog) ReadAt(b []byte, at int64) (n int, err error) {
 	return n, nil
 }
 
-// nameActive sets v.active to the name that log.tsv will get when it is closed, which depends on its first entry.
+// nameActive sets v.active to the name that log.tsv will have once it is closed. The name depends on the file's first entry.
 func (v *logView) nameActive(a *logFile) error {
 	newest := int64(logfile.NoTime)
 	if n := len(v.closed); n > 0 {
 		var err error
-		if newest, err = v.s.endOfClosed(v.o, v.closed[n-1]); ofFile(err) {
+		if newest, err = v.s.endOfClosed(v.o, v.closed[n-1]); isFileError(err) {
 			newest = v.closed[n-1].Time // readers of that file report the error
 		} else if err != nil {
 			return err
 		}
 	}
-	return v.s.eachTime(a, moment{0, newest}, func(_ moment, first int64) bool {
+	return v.s.eachTime(a, timePoint{0, newest}, func(_ timePoint, first int64) bool {
 		v.active = logfile.After(v.closed, first)
 		return false
 	})
@@ -151,8 +152,8 @@ func (v *logView) close() {
 	}
 }
 
-// hold opens a file that is about to be removed, if the export has yet to read it. If the file cannot be held,
-// the export fails with errGone when it gets there. The caller holds o.files.
+// hold opens a file that is about to be removed, if the export has not read that file yet. If the file cannot be held open,
+// the export fails with errGone on reaching the file. The caller holds o.files.
 func (v *logView) hold(name logfile.Name) {
 	i := slices.Index(v.closed, name)
 	if i < v.opened || v.held[i] != nil || len(v.held) >= maxHeld {
@@ -169,8 +170,8 @@ func (v *logView) hold(name logfile.Name) {
 	v.held[i] = &logFile{path: path, f: f, r: f, size: size}
 }
 
-// done releases a closed file that has been read completely. A log can have more files than the process has file
-// descriptors.
+// done releases a closed file that has been read completely. This is necessary because a log can have more files than the
+// process has file descriptors.
 func (v *logView) done(i int) {
 	if i < v.last() {
 		_ = v.files[i].f.Close() // read-only
@@ -181,7 +182,7 @@ func (v *logView) done(i int) {
 // last returns the index of log.tsv.
 func (v *logView) last() int { return len(v.closed) }
 
-func (v *logView) endPosition() place { return place{v.last(), v.files[v.last()].size} }
+func (v *logView) endPosition() logPosition { return logPosition{v.last(), v.files[v.last()].size} }
 
 func (v *logView) name(i int) logfile.Name {
 	if i < len(v.closed) {
@@ -190,18 +191,18 @@ func (v *logView) name(i int) logfile.Name {
 	return v.active
 }
 
-// find returns the index of a file, or of its successor if the file has been removed. A name that is newer than all
-// files refers to log.tsv, whose name can move back to the time of its own first entry once the earlier files are
-// removed.
+// find returns the index of the named file, or of the next file if the named file has been removed. A name that is newer
+// than all files refers to log.tsv, because the time in that file's name can move back to the time of its first entry
+// once the earlier files are removed.
 func (v *logView) find(n logfile.Name) (i int, there bool) {
 	i = sort.Search(len(v.closed), func(i int) bool { return v.closed[i].Compare(n) >= 0 })
 	return i, v.name(i).Compare(n) == 0 || i == v.last() && v.active != (logfile.Name{}) && v.active.Compare(n) < 0
 }
 
 // errGone means that the files have changed since the view was taken.
-var errGone = errors.New("the files of the object have changed since the read began")
+var errGone = errors.New("object's files changed during the read")
 
-// open opens a file of the view. The object's next incarnation could have a file with the same name, so open checks the
+// open opens one of the view's files. The object's next incarnation could have a file with the same name, so open checks the
 // incarnation while holding o.files.
 func (v *logView) open(i int) (*logFile, error) {
 	if f := v.files[i]; f != nil {
@@ -248,43 +249,43 @@ func (v *logView) fileOf(t int64) int {
 
 // seek returns the position of the first entry whose running maximum time is at least t, or the end of the log. It
 // reads at most one file, and only part of a closed file that is already indexed.
-func (v *logView) seek(t int64) (place, error) {
+func (v *logView) seek(t int64) (logPosition, error) {
 	i := v.fileOf(t)
 	if i < 0 {
-		return place{}, nil
+		return logPosition{}, nil
 	}
 	f, err := v.open(i)
 	if err != nil {
-		return place{}, err
+		return logPosition{}, err
 	}
-	found, from := place{i, f.size}, moment{0, v.name(i).Time}
+	found, from := logPosition{i, f.size}, timePoint{0, v.name(i).Time}
 	if i < v.last() {
-		found = place{i + 1, 0}
+		found = logPosition{i + 1, 0}
 		if from, err = v.before(i, f, t); err != nil {
-			return place{}, err
+			return logPosition{}, err
 		}
 	}
-	return found, v.s.eachTime(f, from, func(m moment, newest int64) bool {
+	return found, v.s.eachTime(f, from, func(m timePoint, newest int64) bool {
 		if newest >= t {
-			found = place{i, m.at}
+			found = logPosition{i, m.at}
 		}
 		return newest < t
 	})
 }
 
 // before returns the last point before t in the time index of a closed file.
-func (v *logView) before(i int, f *logFile, t int64) (moment, error) {
+func (v *logView) before(i int, f *logFile, t int64) (timePoint, error) {
 	v.o.files.Lock()
 	defer v.o.files.Unlock()
 	if !v.current() {
-		return moment{}, errGone
+		return timePoint{}, errGone
 	}
 	if _, err := v.s.listLog(v.o); err != nil {
-		return moment{}, err
+		return timePoint{}, err
 	}
-	list, err := v.s.moments(v.o, v.closed[i], f)
+	list, err := v.s.timeIndex(v.o, v.closed[i], f)
 	if err != nil {
-		return moment{}, err
+		return timePoint{}, err
 	}
 	n := sort.Search(len(list), func(k int) bool { return list[k].newest >= t })
 	return list[max(n, 1)-1], nil
@@ -292,7 +293,7 @@ func (v *logView) before(i int, f *logFile, t int64) (moment, error) {
 
 // eachTime calls use for each entry of a file, starting at from, until use returns false. newest is the running maximum
 // of the times up to and including the entry.
-func (s *Store) eachTime(f *logFile, from moment, use func(m moment, newest int64) bool) error {
+func (s *Store) eachTime(f *logFile, from timePoint, use func(m timePoint, newest int64) bool) error {
 	lines := record.ReadForward(f.r, from.at, f.size)
 	lines.Block = 4 << 10
 	return s.eachLine(logTable(f.path), f.r, lines, func(r row) (bool, error) {
@@ -303,8 +304,9 @@ func (s *Store) eachTime(f *logFile, from moment, use func(m moment, newest int6
 		if !ok {
 			return false, nil
 		}
-		m := moment{r.at, from.newest}
-		if from.newest = max(from.newest, logfile.Micro(t)); !use(m, from.newest) {
+		m := timePoint{r.at, from.newest}
+		from.newest = max(from.newest, logfile.Micro(t))
+		if !use(m, from.newest) {
 			return true, io.EOF
 		}
 		return true, nil

@@ -16,40 +16,39 @@ import (
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
 )
 
-// memFS is a file system in memory that tells what a program wrote from what is
-// durable: a file's content after Sync, a name after SyncDir of its directory.
-// It can crash before any of its operations, or fail them.
+// memFS is an in-memory file system that distinguishes written data from durable data. File content becomes durable
+// on Sync, and a name becomes durable when SyncDir is called on its directory. Tests can inject a crash or an error at any operation.
 type memFS struct {
 	mu      sync.Mutex
 	root    *node
-	ops     int                         // operations that change something, so far
-	crashAt int                         // the operation that does not happen, nor any after it; 0 for none
-	fail    func(op, name string) error // decides whether an operation fails, or nil
-	late    bool                        // a write that fails has written all of its bytes, not half
+	ops     int                         // number of mutating operations so far
+	crashAt int                         // this operation and all later ones fail; 0 disables the crash
+	fail    func(op, name string) error // if set, returns the error to inject into an operation
+	late    bool                        // a failed write stores all of its bytes instead of half
 	locked  bool
-	ignore  func(op, name string) bool // of a sync: it makes nothing durable
+	ignore  func(op, name string) bool // if set, selects syncs that silently do nothing
 }
 
-// node is a file or a directory, as it is seen and as it is on the platter.
+// node is a file or directory, with both its visible and its durable content.
 type node struct {
 	data, durable     []byte
 	names, durableDir map[string]*node // nil for a file
-	changes           []nameChange     // of names, since they were durable
+	changes           []nameChange     // directory changes since the last sync
 }
 
-var errCrash = errors.New("the machine is down")
+var errCrash = errors.New("simulated crash")
 
 func newDir() *node { return &node{names: map[string]*node{}, durableDir: map[string]*node{}} }
 
 func newMemFS() *memFS { return &memFS{root: newDir(), ignore: ignoreSync} }
 
-// ignoreSync is what new file systems get, for TestEverySyncCounts.
+// ignoreSync is the default for memFS.ignore. TestEverySyncCounts sets it.
 var ignoreSync func(op, name string) bool
 
 func (m *memFS) ignores(op, name string) bool { return m.ignore != nil && m.ignore(op, name) }
 
-// step begins an operation that changes something; half says that a write may
-// still reach half of its bytes.
+// step starts a mutating operation and returns any injected error. The half result is true if a failed write still stores some
+// of its bytes.
 func (m *memFS) step(op, name string) (err error, half bool) {
 	if m.crashed() {
 		return errCrash, false
@@ -226,7 +225,7 @@ func (m *memFS) Lock(context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.locked {
-		return errors.New("it is locked")
+		return errors.New("already locked")
 	}
 	m.locked = true
 	return nil
@@ -303,34 +302,34 @@ func (f *memFile) Sync() error {
 		return vfs.SyncError{Err: err}
 	}
 	if !f.m.ignores("sync", f.name) {
-		f.n.durable = f.n.data // data is replaced, never changed
+		f.n.durable = f.n.data // data is copied on write, so sharing it is safe
 	}
 	return nil
 }
 
 func (f *memFile) Close() error { return nil }
 
-// fate is what becomes of what was not durable when the power went.
-type fate int
+// crashMode determines what happens to unsynced data in a crash.
+type crashMode int
 
 const (
-	lost   fate = iota // all of it is gone
-	killed             // nothing happens to it: the process died, not the machine
-	mixed              // each name and each stretch of bytes by itself
+	lost   crashMode = iota // power failure: all unsynced data is lost
+	killed                  // only the process dies, so unsynced data survives
+	mixed                   // power failure: each name and each sector randomly survives or is lost
 )
 
-// after gives the file system that is found after a crash.
-func (m *memFS) after(f fate, rnd *rand.Rand) *memFS {
+// after returns the file system as it would be after a crash.
+func (m *memFS) after(f crashMode, rnd *rand.Rand) *memFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if f == killed {
-		return &memFS{root: m.root, ignore: m.ignore} // what was not durable still is not
+		return &memFS{root: m.root, ignore: m.ignore} // unsynced data stays unsynced
 	}
 	seen := map[*node]*node{}
 	return &memFS{root: m.root.after(f, rnd, seen), ignore: m.ignore}
 }
 
-func (n *node) after(f fate, rnd *rand.Rand, seen map[*node]*node) *node {
+func (n *node) after(f crashMode, rnd *rand.Rand, seen map[*node]*node) *node {
 	if done := seen[n]; done != nil {
 		return done
 	}
@@ -357,10 +356,9 @@ func (n *node) after(f fate, rnd *rand.Rand, seen map[*node]*node) *node {
 	return out
 }
 
-// nameChange is what one operation did to the names of a directory; nil is a name
-// that is gone. All of it reaches the disk or none: a rename within a directory is
-// one step of a file system's own journal. A later change may be there and an
-// earlier one not.
+// nameChange is one operation's effect on a directory; a nil value marks a removed name. Each change reaches the disk
+// atomically, like a rename within a directory on a journaling file system. Separate changes may reach the disk in
+// any order.
 type nameChange map[string]*node
 
 func (c nameChange) apply(names map[string]*node) {
@@ -378,14 +376,12 @@ func (n *node) change(c nameChange) {
 	n.changes = append(n.changes, c)
 }
 
-// sector is what of a file reaches the disk as one. It is smaller than those of
-// disks so that a small batch has several.
+// sector is the unit of atomic writes. It is smaller than a real disk sector, so that even a small batch spans several sectors.
 const sector = 64
 
-// content is what is left of a file. Of what was written over and not synced,
-// any sector may be there or not. Of bytes that were appended, a part may be, with
-// zeros where the size grew before the bytes, at the end or in one sector.
-func (n *node) content(f fate, rnd *rand.Rand) []byte {
+// content returns a file's data after a crash. Each unsynced, overwritten sector may hold its old or new bytes. Appended
+// data may survive only in part, with zeros at the end or in one sector if the size was updated before the data.
+func (n *node) content(f crashMode, rnd *rand.Rand) []byte {
 	switch {
 	case f == lost:
 		return n.durable

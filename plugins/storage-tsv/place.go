@@ -12,19 +12,19 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// awaitFlusher waits until the flusher has processed all pending commits of the deleted object and removed its files.
+// awaitFlusher waits until the flusher has processed the deleted object's pending commits and removed that object's files.
 // The import blocks new commits to the object.
 func (in *importer) awaitFlusher() error {
 	s := in.s
 	for in.before != nil && in.before.snapshot().all > 0 {
-		if failed := s.trouble[flusherPart].Load(); failed != nil {
+		if failed := s.problems[flusherPart].Load(); failed != nil {
 			return *failed
 		}
-		signal(s.dirt.urgent)
+		signal(s.queues.urgent)
 		select {
 		case <-time.After(roomPoll):
 		case <-in.ctx.Done():
-			return errs.Wrap(errs.Unavailable, "storage.Import", in.ctx.Err(), "The import was given up before its end.")
+			return errs.Wrap(errs.Unavailable, "storage.Import", in.ctx.Err(), "The import was canceled before it finished.")
 		}
 	}
 	return nil
@@ -65,7 +65,8 @@ func (in *importer) commit() error {
 	}
 	if err != nil {
 		s.failStop(err)
-		return errs.Wrap(errs.Unknown, "storage.Import", err, "%s; object %q may be there after the next start.", vfs.Says(err), in.name)
+		return errs.Wrap(errs.Unknown, "storage.Import", err,
+			"%s. Restart the station, then check whether object %q was imported.", vfs.Describe(err), in.name)
 	}
 	s.journalMu.Lock()
 	defer s.journalMu.Unlock()
@@ -75,15 +76,15 @@ func (in *importer) commit() error {
 	if in.before == nil {
 		s.objects.add(o)
 	}
-	s.dirt.unchecked.add(o)
-	s.dirt.wake(false)
+	s.queues.unchecked.add(o)
+	s.queues.wake(false)
 	s.observe(max(in.tip.high, hlc.Time(s.high.Load())))
 	return nil
 }
 
-// clear frees the names of the import's target folders. It removes the empty folders of a deleted object and
-// quarantines anything else, which belongs to no object. Uploads in those folders are forgotten, whether or not they
-// are complete.
+// clear frees up the import's target folder names. It removes a deleted object's empty folders and quarantines anything
+// else found there, since such data belongs to no object. The store stops tracking uploads in those folders, whether or
+// not the uploads are complete.
 func (in *importer) clear() error {
 	s := in.s
 	for k := range allKinds {
@@ -102,7 +103,7 @@ func (in *importer) clear() error {
 		if err != nil {
 			return err
 		}
-		s.log.Warn("a folder of no object is in the way of an import; it was quarantined", "folder", dir, "moved_to", to)
+		s.log.Warn("quarantined an orphaned folder that blocked an import", "folder", dir, "moved_to", to)
 		s.damage.unsynced.Store(true)
 	}
 	s.uploads.drop(in.name)
@@ -141,10 +142,10 @@ func (s *Store) finishImports() error {
 		before, _ := text.ParseNumber(marker) // 0 if the object did not exist
 		if o := s.objects.get(name); o == nil || o.tip.Sequence <= before {
 			err = s.dropImport(name)
-			s.log.Warn("an import did not come to its end; what it left is removed", "object", name, "error", err)
+			s.log.Warn("rolled back an interrupted import", "object", name, "error", err)
 		} else {
 			err = s.placeImport(name)
-			s.log.Info("an import was brought to its end", "object", name, "took", time.Since(began), "error", err)
+			s.log.Info("completed an interrupted import", "object", name, "took", time.Since(began), "error", err)
 		}
 		if err != nil {
 			return err

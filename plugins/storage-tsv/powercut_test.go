@@ -20,18 +20,18 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Each test here cuts the power behind one step that random workloads reach
-// seldom or never. TestEverySyncCounts runs them with a sync left out.
+// Each test in this file cuts the power after a step that random workloads rarely or never reach. TestEverySyncCounts
+// reruns these tests with one sync omitted.
 
-// mixtures calls use with several of the file systems that a power cut may leave.
-func mixtures(m *memFS, use func(*memFS)) {
+// eachPowerCut calls use with several file system states that could result from a power failure.
+func eachPowerCut(m *memFS, use func(*memFS)) {
 	for seed := range uint64(40) {
 		use(m.after(mixed, rand.New(rand.NewPCG(seed, 0))))
 	}
 }
 
-// memStart opens a store on m in the mode; the machine may crash meanwhile. What
-// the store logs comes with it.
+// memStart opens a store on m with the given fsync mode, and returns the store and its log output. memStart tolerates a crash
+// during startup.
 func memStart(t testing.TB, m *memFS, mode fsyncMode) (*Store, *lockedBuffer) {
 	t.Helper()
 	var log lockedBuffer
@@ -39,15 +39,16 @@ func memStart(t testing.TB, m *memFS, mode fsyncMode) (*Store, *lockedBuffer) {
 	s.openFS = func(string) (vfs.FS, error) { return m, nil }
 	s.fatal = func(error) {}
 	s.manual, s.segmentSize = true, smallSegment
-	err := s.Configure(t.Context(), plugin.Config{Station: here, DataDir: "/data", Options: map[string]string{"fsync": string(mode)}})
+	config := plugin.Config{Station: testStation, DataDir: "/data", Options: map[string]string{"fsync": string(mode)}}
+	err := s.Configure(t.Context(), config)
 	if err != nil && !m.crashed() {
 		t.Fatalf("Configure: %v", err)
 	}
 	return s, &log
 }
 
-// dieAt has the machine crash at the first operation that at names.
-func (m *memFS) dieAt(at func(op, name string) bool) {
+// crashWhen makes m crash at the first operation for which at returns true.
+func (m *memFS) crashWhen(at func(op, name string) bool) {
 	m.fail = func(op, name string) error {
 		if !at(op, name) {
 			return nil
@@ -60,26 +61,25 @@ func (m *memFS) dieAt(at func(op, name string) bool) {
 func wantCrash(t testing.TB, m *memFS) {
 	t.Helper()
 	if !m.crashed() {
-		t.Fatal("the operation to crash at was not reached")
+		t.Fatal("the crash point was not reached")
 	}
 }
 
-// put gives a file other bytes, durably.
+// put durably replaces a file's content.
 func (n *node) put(data []byte) { n.data, n.durable = data, data }
 
-// TestQuarantineIsDurable: a file that was moved to damaged/ is there when its
-// loss in its own folder is durable.
+// TestQuarantineIsDurable checks that a file's name in damaged/ is durable before the removal of its old name is.
 func TestQuarantineIsDurable(t *testing.T) { quarantineIsDurable(t) }
 
 func quarantineIsDurable(t testing.TB) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	count(t, s, "a", 3, 3)
+	commitRange(t, s, "a", 3, 3)
 	failed := false
 	m.fail = func(op, name string) error {
 		if op == "write" && name == "state/a/state.tsv" && !failed {
@@ -93,42 +93,41 @@ func quarantineIsDurable(t testing.TB) {
 	}
 	m = m.after(lost, nil)
 	if n := m.find("damaged/state-a-1"); n == nil || !bytes.Contains(n.data, []byte("\nk2\t")) {
-		t.Errorf("what was quarantined is lost: %v", m.root.list())
+		t.Errorf("the quarantined file was lost: %v", m.root.list())
 	}
 }
 
-// TestRewrittenRowsAreDurable: the rows that a checkpoint rewrites are there
-// once the journal is gone.
+// TestRewrittenRowsAreDurable checks that a rewritten objects.tsv is durable before the journal is removed.
 func TestRewrittenRowsAreDurable(t *testing.T) { rewrittenRowsAreDurable(t) }
 
 func rewrittenRowsAreDurable(t testing.TB) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
-	s.flusher.rows = 5000 // so that they are rewritten
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
+	s.flusher.rows = 5000 // forces a rewrite
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
 	if s.flusher.rows != 1 {
-		t.Fatalf("%d rows: they were not rewritten", s.flusher.rows)
+		t.Fatalf("got %d rows, want 1 after a rewrite", s.flusher.rows)
 	}
-	mixtures(m, func(m *memFS) { wantCount(t, memStore(t, m, &ended), "a", 1, 2) })
+	eachPowerCut(m, func(m *memFS) { wantCommits(t, memStore(t, m, &fatalErr), "a", 1, 2) })
 }
 
-// TestRewrittenIndexIsWhole: an index that takes the place of a longer one has
-// its bytes when it has its name.
-func TestRewrittenIndexIsWhole(t *testing.T) { rewrittenIndexIsWhole(t) }
+// TestRewrittenIndexIsDurable checks that a rewritten index is durable before it replaces the old one.
+func TestRewrittenIndexIsDurable(t *testing.T) { rewrittenIndexIsDurable(t) }
 
-func rewrittenIndexIsWhole(t testing.TB) {
-	var ended error
+func rewrittenIndexIsDurable(t testing.TB) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	put(t, s, 1, map[string]string{"f": "content"})
 	for n := range uint64(4) {
-		c := numbered("a", n+2)
+		c := numberedCommit("a", n+2)
 		for k := range 300 {
-			c.Files = append(c.Files, storage.FileChange{File: storage.File{Name: fmt.Sprint(k), Time: time.Unix(1, 0), Stamp: c.Stamp, Deleted: true}})
+			file := storage.File{Name: fmt.Sprint(k), Time: time.Unix(1, 0), Stamp: c.Stamp, Deleted: true}
+			c.Files = append(c.Files, storage.FileChange{File: file})
 		}
 		if err := errors.Join(s.Commit(t.Context(), batchOf(c))[0], s.round(n < 3)); err != nil {
 			t.Fatal(err)
@@ -139,21 +138,21 @@ func rewrittenIndexIsWhole(t testing.TB) {
 	}
 	for seed := range uint64(10) {
 		m := m.after(mixed, rand.New(rand.NewPCG(seed, 0)))
-		wantFiles(t, memStore(t, m, &ended), map[string]string{"f": "content"})
+		wantFiles(t, memStore(t, m, &fatalErr), map[string]string{"f": "content"})
 	}
 }
 
-// TestKeptUploadsAreDurable: an upload that a damaged commit may have named is
-// in damaged/ or where it was when the start goes on to write rows.
+// TestKeptUploadsAreDurable crashes while startup rewrites objects.tsv. An upload that may belong to a damaged commit
+// must survive, either in damaged/ or in its original location.
 func TestKeptUploadsAreDurable(t *testing.T) { keptUploadsAreDurable(t) }
 
 func keptUploadsAreDurable(t testing.TB) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	put(t, s, 1, map[string]string{"f": "one"})
 	put(t, s, 2, map[string]string{"f": "two"})
-	count(t, s, "b", 1, 2) // whole batches behind it
+	commitRange(t, s, "b", 1, 2) // intact batches follow the damaged one
 	n := m.find("journal/000001.tsv")
 	b := bytes.Clone(n.data)
 	b[bytes.LastIndex(b, []byte("file\tf"))+8] ^= 1
@@ -168,48 +167,48 @@ func keptUploadsAreDurable(t testing.TB) {
 	}
 	memStart(t, m, fsyncAlways)
 	wantCrash(t, m)
-	mixtures(m, func(m *memFS) {
+	eachPowerCut(m, func(m *memFS) {
 		if m.find("damaged/upload-a-1-2") == nil && m.find(uploadPath("a", "1-2")) == nil {
-			t.Errorf("the upload is lost: %v", m.root.list())
+			t.Errorf("the upload was lost: %v", m.root.list())
 		}
 	})
 }
 
-// TestCopiesAreDurable: what is cut off is in damaged/lines.tsv or still there.
+// TestCopiesAreDurable checks that truncated data survives a power failure, either in damaged/lines.tsv or in the original file.
 func TestCopiesAreDurable(t *testing.T) { copiesAreDurable(t) }
 
 func copiesAreDurable(t testing.TB) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
 	n := m.find("state/a/state.tsv")
 	n.put(append(bytes.Clone(n.data), "precious"...))
-	wantCount(t, s, "a", 1, 2) // which cuts it off
+	wantCommits(t, s, "a", 1, 2) // reading truncates the incomplete line
 	if bytes.Contains(n.data, []byte("precious")) {
-		t.Fatal("nothing was cut off")
+		t.Fatal("nothing was truncated")
 	}
-	mixtures(m, func(m *memFS) {
+	eachPowerCut(m, func(m *memFS) {
 		if bytes.Contains(m.find("state/a/state.tsv").data, []byte("precious")) {
 			return
 		}
 		if c := m.find("damaged/lines.tsv"); c == nil || !bytes.Contains(c.data, []byte("precious")) {
-			t.Errorf("what was cut off is lost: %v", m.root.list())
+			t.Errorf("the truncated data was lost: %v", m.root.list())
 		}
 	})
 }
 
-// TestFolderInTheWayIsKept: what an import quarantines is there after it.
-func TestFolderInTheWayIsKept(t *testing.T) { folderInTheWayIsKept(t) }
+// TestOrphanedFolderIsKept checks that a folder quarantined by an import survives a power failure.
+func TestOrphanedFolderIsKept(t *testing.T) { orphanedFolderIsKept(t) }
 
-func folderInTheWayIsKept(t testing.TB) {
-	_, archive := archived(t)
-	var ended error
+func orphanedFolderIsKept(t testing.TB) {
+	_, archive := exportedWorkload(t)
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	mine, foreign := &node{}, newDir()
 	mine.put([]byte("mine"))
 	foreign.names["mine"], foreign.durableDir["mine"] = mine, mine
@@ -219,19 +218,19 @@ func folderInTheWayIsKept(t testing.TB) {
 	}
 	m = m.after(lost, nil)
 	if n := m.find("damaged/state-o1-1/mine"); n == nil || string(n.data) != "mine" {
-		t.Errorf("what was in the way is lost: %v", m.root.list())
+		t.Errorf("the quarantined folder was lost: %v", m.root.list())
 	}
 }
 
-// TestRefusedCommitStaysAway: the bytes of a write that failed reach the disk
-// before they are taken back, and the power goes right behind the refusal.
-func TestRefusedCommitStaysAway(t *testing.T) { refusedCommitStaysAway(t) }
+// TestRollbackIsDurable checks that a rejected commit does not reappear if its bytes reach the disk before the
+// rollback and the power is cut immediately after the rollback.
+func TestRollbackIsDurable(t *testing.T) { rollbackIsDurable(t) }
 
-func refusedCommitStaysAway(t testing.TB) {
-	var ended error
+func rollbackIsDurable(t testing.TB) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
 	m.late = true
 	m.fail = func(op, name string) error {
 		n := m.find(name)
@@ -239,59 +238,57 @@ func refusedCommitStaysAway(t testing.TB) {
 		case "write":
 			return syscall.EIO
 		case "truncate":
-			n.durable = n.data // written back by itself
+			n.durable = n.data // simulates background writeback
 		}
 		return nil
 	}
-	if err := s.Commit(t.Context(), batchOf(numbered("a", 3)))[0]; !errs.Is(err, errs.Unavailable) {
+	if err := s.Commit(t.Context(), batchOf(numberedCommit("a", 3)))[0]; !errs.Is(err, errs.Unavailable) {
 		t.Fatalf("got %v, want errs.Unavailable", err)
 	}
-	wantCount(t, memStore(t, m.after(lost, nil), &ended), "a", 1, 2)
+	wantCommits(t, memStore(t, m.after(lost, nil), &fatalErr), "a", 1, 2)
 }
 
-// TestRemovedSegmentsStayAway: the process dies behind the removal of segments, which
-// nothing has synced, and the next one begins at number 1 again: what it then loses is
-// the last of its commits, and no old segment stands behind its own.
-func TestRemovedSegmentsStayAway(t *testing.T) { removedSegmentsStayAway(t) }
+// TestSegmentRemovalIsDurable kills the process after an unsynced removal of segments, so that the next process starts
+// again at segment 1. A later power failure may lose recent commits, but must not bring back an old segment after the new one.
+func TestSegmentRemovalIsDurable(t *testing.T) { segmentRemovalIsDurable(t) }
 
-func removedSegmentsStayAway(t testing.TB) {
+func segmentRemovalIsDurable(t testing.TB) {
 	for _, work := range []func(*Store, *memFS){
-		func(s *Store, _ *memFS) { count(t, s, "a", 3, 8) },
-		func(s *Store, m *memFS) { dieInBegin(t, s, m) },
+		func(s *Store, _ *memFS) { commitRange(t, s, "a", 3, 8) },
+		func(s *Store, m *memFS) { crashInCreateSegment(t, s, m) },
 	} {
 		m := newMemFS()
 		s, _ := memStart(t, m, fsyncInterval)
 		s.journal.Size = 1
-		count(t, s, "a", 1, 2)
+		commitRange(t, s, "a", 1, 2)
 		if err := s.round(true); err != nil {
 			t.Fatal(err)
 		}
 		m = m.after(killed, nil)
 		s, _ = memStart(t, m, fsyncInterval)
 		if s.start.Segments != 0 {
-			t.Fatalf("%d segments are left", s.start.Segments)
+			t.Fatalf("%d segments remain", s.start.Segments)
 		}
 		work(s, m)
-		mixtures(m, func(m *memFS) {
+		eachPowerCut(m, func(m *memFS) {
 			s, log := memStart(t, m, fsyncInterval)
 			if strings.Contains(log.String(), "does not continue") || s.damage.count() > 0 {
-				t.Errorf("a power cut looks like damage:\n%s", log.String())
+				t.Errorf("a power failure looks like damage:\n%s", log.String())
 			}
 		})
 	}
 }
 
-// TestCutOffStaysAway: commits that one start has cut off as torn, or that stood in
-// a segment which it has removed, are not there at a later one, wherever behind that
-// start the power goes.
-func TestCutOffStaysAway(t *testing.T) { cutOffStaysAway(t) }
+// TestTruncationIsDurable checks that commits discarded at startup, by truncating a torn tail or removing a segment, never
+// reappear after a later power failure.
+func TestTruncationIsDurable(t *testing.T) { truncationIsDurable(t) }
 
-func cutOffStaysAway(t testing.TB) {
+func truncationIsDurable(t testing.TB) {
 	for bad, gone := range map[string]string{"journal\t1": "bcd", "commit\tc": "cd"} {
 		m := newMemFS()
 		s, _ := memStart(t, m, fsyncInterval)
 		for _, o := range []id.Object{"b", "c", "d"} {
-			count(t, s, o, 1, 1)
+			commitRange(t, s, o, 1, 1)
 		}
 		n := m.find(journal.Name(1))
 		b := bytes.Clone(n.data)
@@ -311,82 +308,85 @@ func cutOffStaysAway(t testing.TB) {
 		s, _ = memStart(t, m, fsyncInterval)
 		wantGone(s)
 		wantGoneLater := func() {
-			mixtures(m, func(m *memFS) {
+			eachPowerCut(m, func(m *memFS) {
 				s, _ := memStart(t, m, fsyncInterval)
 				wantGone(s)
 			})
 		}
-		dieInBegin(t, s, m)
+		crashInCreateSegment(t, s, m)
 		wantGoneLater()
 		m = m.after(lost, nil)
 		s, _ = memStart(t, m, fsyncInterval)
-		count(t, s, "x", 1, 1)
+		commitRange(t, s, "x", 1, 1)
 		wantGoneLater()
 	}
 }
 
-// dieInBegin has the machine crash while the next segment gets its name.
-func dieInBegin(t testing.TB, s *Store, m *memFS) {
-	m.dieAt(func(op, name string) bool { return op == "syncdir" && name == "journal" })
-	_ = s.Commit(t.Context(), batchOf(numbered("x", 1)))
+// crashInCreateSegment makes m crash while the name of the next segment is being synced.
+func crashInCreateSegment(t testing.TB, s *Store, m *memFS) {
+	m.crashWhen(func(op, name string) bool { return op == "syncdir" && name == "journal" })
+	_ = s.Commit(t.Context(), batchOf(numberedCommit("x", 1)))
 	wantCrash(t, m)
 }
 
-// TestSegmentWithoutBatchStaysAway: two power cuts, each while a segment gets its name,
-// are no damage, for which a start would keep the uploads that no commit names.
-func TestSegmentWithoutBatchStaysAway(t *testing.T) { segmentWithoutBatchStaysAway(t) }
+// TestEmptySegmentRemovalIsDurable cuts the power twice, each time while a segment is being created. Startup must not
+// treat that as damage, which would quarantine uncommitted uploads.
+func TestEmptySegmentRemovalIsDurable(t *testing.T) { emptySegmentRemovalIsDurable(t) }
 
-func segmentWithoutBatchStaysAway(t testing.TB) {
+func emptySegmentRemovalIsDurable(t testing.TB) {
 	for _, mode := range []fsyncMode{fsyncAlways, fsyncNever} {
 		m := newMemFS()
 		s, _ := memStart(t, m, mode)
-		if _, err := s.WriteFile(t.Context(), "a", strings.NewReader("of no commit")); err != nil {
+		if _, err := s.WriteFile(t.Context(), "a", strings.NewReader("uncommitted")); err != nil {
 			t.Fatal(err)
 		}
-		dieInBegin(t, s, m)
+		crashInCreateSegment(t, s, m)
 		m = m.after(killed, nil)
-		m.find(journal.Name(1)).put(nil) // the disk has its name, and none of its bytes
+		m.find(journal.Name(1)).put(nil) // the name reached the disk, but the content did not
 		if err := m.SyncDir("journal"); err != nil {
 			t.Fatal(err)
 		}
 		s, _ = memStart(t, m, mode)
-		dieInBegin(t, s, m)
-		mixtures(m, func(m *memFS) {
+		crashInCreateSegment(t, s, m)
+		eachPowerCut(m, func(m *memFS) {
 			if s, log := memStart(t, m, mode); s.damage.count() > 0 || m.find("damaged") != nil {
-				t.Errorf("fsync %s: a power cut looks like damage:\n%s", mode, log.String())
+				t.Errorf("fsync %s: a power failure looks like damage:\n%s", mode, log.String())
 			}
 		})
 	}
 }
 
-// TestReplayedStays: what a start has replayed, and shows, is there at a later one,
-// also where the process before had not synced it.
-func TestReplayedStays(t *testing.T) { replayedStays(t) }
+// TestReplayIsDurable checks that replayed commits survive a power failure, even if the previous process never synced them.
+func TestReplayIsDurable(t *testing.T) { replayIsDurable(t) }
 
-func replayedStays(t testing.TB) {
+func replayIsDurable(t testing.TB) {
 	m := newMemFS()
 	s, _ := memStart(t, m, fsyncInterval)
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	m = m.after(killed, nil)
 	s, _ = memStart(t, m, fsyncInterval)
-	wantCount(t, s, "a", 1, 2, 3)
+	wantCommits(t, s, "a", 1, 2, 3)
 	s, _ = memStart(t, m.after(lost, nil), fsyncInterval)
-	wantCount(t, s, "a", 1, 2, 3)
+	wantCommits(t, s, "a", 1, 2, 3)
 }
 
-// TestClosedLogIsNotLost: a file of a log that is closed keeps one of its names,
-// whether the process goes on behind the rename or the next one does.
+// TestClosedLogIsNotLost checks that a rotated log file survives a power failure under one of its two names, whether or not
+// the process restarts after the rename.
 func TestClosedLogIsNotLost(t *testing.T) { closedLogIsNotLost(t) }
 
 func closedLogIsNotLost(t testing.TB) {
 	for _, killedBetween := range []bool{false, true} {
-		var ended error
+		var fatalErr error
 		m := newMemFS()
-		s := memStore(t, m, &ended)
+		s := memStore(t, m, &fatalErr)
 		s.logSize = 300
 		var want []storage.Entry
-		add := func(s *Store) { want = append(want, logged(t, s, "a", uint64(len(want)+1), int64(len(want)), 10)) }
-		for names, _ := m.ReadDir("logs/a"); !slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, "log-") }); names, _ = m.ReadDir("logs/a") {
+		add := func(s *Store) { want = append(want, commitEntry(t, s, "a", uint64(len(want)+1), int64(len(want)), 10)) }
+		rotated := func() bool {
+			names, _ := m.ReadDir("logs/a")
+			return slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, "log-") })
+		}
+		for !rotated() {
 			add(s)
 			if err := s.round(true); err != nil {
 				t.Fatal(err)
@@ -395,23 +395,24 @@ func closedLogIsNotLost(t testing.TB) {
 		add(s)
 		if killedBetween {
 			m = m.after(killed, nil)
-			s = memStore(t, m, &ended)
+			s = memStore(t, m, &fatalErr)
 		}
 		if err := s.round(false); err != nil {
 			t.Fatal(err)
 		}
 		if m.find("logs/a/log.tsv") == nil {
-			t.Fatal("no file was begun")
+			t.Fatal("no new log.tsv was created")
 		}
-		mixtures(m, func(m *memFS) { wantLog(t, memStore(t, m, &ended), "a", want) })
+		eachPowerCut(m, func(m *memFS) { wantLog(t, memStore(t, m, &fatalErr), "a", want) })
 	}
 }
 
-// TestJournalIsSyncedRegularly: in the mode interval a commit becomes durable also
-// while the flusher, which syncs the journal when it begins a round, is held up.
+// TestJournalIsSyncedRegularly checks that commits become durable in interval mode even while the flusher, which also
+// syncs the journal, is blocked.
 func TestJournalIsSyncedRegularly(t *testing.T) {
 	m := newMemFS()
-	s := openStore(t, plugin.Config{Station: here, DataDir: "/data", Options: map[string]string{"fsync": string(fsyncInterval)}}, func(s *Store) {
+	config := plugin.Config{Station: testStation, DataDir: "/data", Options: map[string]string{"fsync": string(fsyncInterval)}}
+	s := openStore(t, config, func(s *Store) {
 		s.openFS = func(string) (vfs.FS, error) { return m, nil }
 	})
 	durable := func() bool {
@@ -420,7 +421,7 @@ func TestJournalIsSyncedRegularly(t *testing.T) {
 		return s.journal.Durable == s.journal.Used
 	}
 	for n := range uint64(2) { // the first sync may be the flusher's
-		count(t, s, "a", n+1, n+1)
+		commitRange(t, s, "a", n+1, n+1)
 		if n == 0 {
 			o := s.objects.get("a")
 			o.files.Lock()
@@ -432,6 +433,6 @@ func TestJournalIsSyncedRegularly(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		wantCount(t, memStore(t, m.after(lost, nil), new(error)), "a", []uint64{1, 2}[:n+1]...)
+		wantCommits(t, memStore(t, m.after(lost, nil), new(error)), "a", []uint64{1, 2}[:n+1]...)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestOneBadFile puts a directory where a file of one object belongs: the
-// others are flushed, and the station goes on, also from the next start.
+// TestOneBadFile replaces one of an object's files with a directory. Other objects must still be flushed, and the store
+// must keep working, including after a restart.
 func TestOneBadFile(t *testing.T) {
 	for name, moved := range map[string]string{
 		"state/a/state.tsv":       "damaged/state-a-1",
@@ -23,7 +23,7 @@ func TestOneBadFile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFolder(t)
 			s := f.open()
-			c := numbered("a", 1)
+			c := numberedCommit("a", 1)
 			c.Version = version(1, "return 1")
 			if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 				t.Fatal(err)
@@ -35,9 +35,9 @@ func TestOneBadFile(t *testing.T) {
 			if err := os.MkdirAll(f.path(name+"/mine"), 0o700); err != nil {
 				t.Fatal(err)
 			}
-			c = numbered("a", 2)
+			c = numberedCommit("a", 2)
 			c.Version = version(2, "return 2")
-			if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c, numbered("b", 1)})...); err != nil {
+			if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c, numberedCommit("b", 1)})...); err != nil {
 				t.Fatal(err)
 			}
 			if err := s.round(true); err != nil {
@@ -46,62 +46,61 @@ func TestOneBadFile(t *testing.T) {
 			if _, err := os.Stat(f.path(moved + "/mine")); err != nil {
 				t.Error(err)
 			}
-			f.logged("level=ERROR", "moved_to="+moved)
-			wantCount(t, s, "b", 1)
+			f.wantLogged("level=ERROR", "moved_to="+moved)
+			wantCommits(t, s, "b", 1)
 			if v, err := s.Version(t.Context(), "a", 2); err != nil || string(v.Text) != "return 2" {
 				t.Errorf("version 2: %q, %v", v.Text, err)
 			}
 			f.kill(s)
-			wantCount(t, f.open(), "b", 1)
+			wantCommits(t, f.open(), "b", 1)
 		})
 	}
 }
 
-// TestIntactFilesAreNotQuarantined: what another file would meet too, and rights
-// that somebody took away, are no reason to go on without a file.
+// TestIntactFilesAreNotQuarantined checks that permission errors, and errors that would affect any file, do not cause
+// a quarantine.
 func TestIntactFilesAreNotQuarantined(t *testing.T) {
 	for errno, moved := range map[syscall.Errno]bool{
 		syscall.EIO: true, syscall.EISDIR: true, syscall.ENOTDIR: true, syscall.ELOOP: true,
 		syscall.ENOSPC: false, syscall.EMFILE: false, syscall.EROFS: false, syscall.EACCES: false, syscall.EPERM: false,
 	} {
-		if err := (&os.PathError{Op: "open", Path: "state/a/state.tsv", Err: errno}); ofFile(err) != moved {
+		if err := (&os.PathError{Op: "open", Path: "state/a/state.tsv", Err: errno}); isFileError(err) != moved {
 			t.Errorf("%v: quarantined %v, want %v", err, !moved, moved)
 		}
 	}
 }
 
-// TestBadFolder puts a file where the folder of an object belongs.
+// TestBadFolder checks that a file in place of an object's folder is quarantined.
 func TestBadFolder(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	f.write("logs/a", []byte("mine"))
-	count(t, s, "a", 1, 2)
+	commitRange(t, s, "a", 1, 2)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	wantCount(t, s, "a", 1, 2)
+	wantCommits(t, s, "a", 1, 2)
 	if b := f.read("damaged/logs-a-1"); string(b) != "mine" {
 		t.Errorf("quarantined: %q", b)
 	}
 }
 
-// TestBadLogAtStart: a log that cannot be cut back does not keep the folder
-// from opening.
+// TestBadLogAtStart checks that a log that cannot be truncated does not prevent startup.
 func TestBadLogAtStart(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	f.kill(s)
 	if err := os.MkdirAll(f.path("logs/a/log.tsv"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	s = f.open()
-	wantCount(t, s, "a", 1, 2, 3)
-	f.logged("moved_to=damaged/log-a-1")
+	wantCommits(t, s, "a", 1, 2, 3)
+	f.wantLogged("moved_to=damaged/log-a-1")
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	wantCount(t, s, "a", 1, 2, 3)
+	wantCommits(t, s, "a", 1, 2, 3)
 }
 
 // TestFileUnusableAtCheckpoint replaces a file between its flush and the
@@ -109,8 +108,8 @@ func TestBadLogAtStart(t *testing.T) {
 func TestFileUnusableAtCheckpoint(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 1)
-	count(t, s, "b", 1, 1)
+	commitRange(t, s, "a", 1, 1)
+	commitRange(t, s, "b", 1, 1)
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
@@ -120,25 +119,24 @@ func TestFileUnusableAtCheckpoint(t *testing.T) {
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	f.logged("moved_to=damaged/log-a-1")
-	wantCount(t, s, "b", 1)
+	f.wantLogged("moved_to=damaged/log-a-1")
+	wantCommits(t, s, "b", 1)
 }
 
-// TestFailingObjectHoldsNobodyUp fails the log of one object: the others are
-// flushed, what it could write is not written again, and as a new file
-// fails too the old one stays where it is.
-func TestFailingObjectHoldsNobodyUp(t *testing.T) {
+// TestFailingObjectDoesNotBlockOthers makes all writes to one object's log fail. Other objects must still be flushed, and
+// completed steps must not be repeated. The old log must stay in place, because writes to a new file fail too.
+func TestFailingObjectDoesNotBlockOthers(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
 		t.Run(errno.Error(), func(t *testing.T) {
-			var ended error
+			var fatalErr error
 			m := newMemFS()
-			s := memStore(t, m, &ended)
-			count(t, s, "a", 1, 1)
+			s := memStore(t, m, &fatalErr)
+			commitRange(t, s, "a", 1, 1)
 			if err := s.round(true); err != nil {
 				t.Fatal(err)
 			}
-			count(t, s, "a", 2, 2)
-			count(t, s, "b", 1, 1)
+			commitRange(t, s, "a", 2, 2)
+			commitRange(t, s, "b", 1, 1)
 			m.fail = func(op, name string) error {
 				if op == "write" && name == "logs/a/log.tsv" {
 					return errno
@@ -147,11 +145,11 @@ func TestFailingObjectHoldsNobodyUp(t *testing.T) {
 			}
 			for n := uint64(3); n < 6; n++ {
 				if err := s.round(false); !errors.Is(err, errno) || !strings.Contains(err.Error(), "object a") {
-					t.Fatalf("round: %v, want %v of object a", err, errno)
+					t.Fatalf("round: %v, want %v for object a", err, errno)
 				}
-				count(t, s, "a", n, n)
+				commitRange(t, s, "a", n, n)
 			}
-			wantCount(t, s, "a", 1, 2, 3, 4, 5)
+			wantCommits(t, s, "a", 1, 2, 3, 4, 5)
 			if n := len(s.objects.get("b").snapshot().pending); n != 0 {
 				t.Errorf("%d commits of b are pending", n)
 			}
@@ -161,29 +159,29 @@ func TestFailingObjectHoldsNobodyUp(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			wantCount(t, s, "a", 1, 2, 3, 4, 5)
+			wantCommits(t, s, "a", 1, 2, 3, 4, 5)
 			for key, times := range map[string]int{"\nk2\t": 1, "\nk5\t": 1, "\nn\t": 5} {
 				if n := bytes.Count(m.find("state/a/state.tsv").data, []byte(key)); n != times {
 					t.Errorf("state.tsv has %q %d times, want %d", key, n, times)
 				}
 			}
-			if ended != nil {
-				t.Errorf("the store ended: %v", ended)
+			if fatalErr != nil {
+				t.Errorf("the store stopped: %v", fatalErr)
 			}
 		})
 	}
 }
 
-// TestFailureBehindAWipe: what a second try finds is its own, not the incarnation before's.
-func TestFailureBehindAWipe(t *testing.T) {
-	var ended error
+// TestFailureAfterWipe checks that a retried flush does not wipe the new incarnation's data along with the old incarnation's.
+func TestFailureAfterWipe(t *testing.T) {
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	count(t, s, "a", 1, 2)
+	s := memStore(t, m, &fatalErr)
+	commitRange(t, s, "a", 1, 2)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	c := numbered("a", 3)
+	c := numberedCommit("a", 3)
 	c.Incarnation = 2
 	if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 		t.Fatal(err)
@@ -195,22 +193,22 @@ func TestFailureBehindAWipe(t *testing.T) {
 		return nil
 	}
 	if err := s.round(false); err == nil {
-		t.Fatal("a round succeeded whose write fails")
+		t.Fatal("a round succeeded although its write failed")
 	}
-	wantCount(t, s, "a", 3)
+	wantCommits(t, s, "a", 3)
 	m.fail = nil
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	wantCount(t, s, "a", 3)
-	wantCount(t, memStore(t, m.after(lost, nil), &ended), "a", 3)
+	wantCommits(t, s, "a", 3)
+	wantCommits(t, memStore(t, m.after(lost, nil), &fatalErr), "a", 3)
 }
 
-// TestNewIncarnationKeepsForeignFiles: what the store has not made it does not remove.
+// TestNewIncarnationKeepsForeignFiles checks that the store removes only files that it created.
 func TestNewIncarnationKeepsForeignFiles(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	c := numbered("a", 1)
+	c := numberedCommit("a", 1)
 	c.Version = version(1, "return 1")
 	if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 		t.Fatal(err)
@@ -220,7 +218,7 @@ func TestNewIncarnationKeepsForeignFiles(t *testing.T) {
 	}
 	f.write("versions/a/notes.txt", []byte("mine"))
 	f.write("versions/a/v1.lua.tmp", nil)
-	c = numbered("a", 2)
+	c = numberedCommit("a", 2)
 	c.Incarnation = 2
 	if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 		t.Fatal(err)
@@ -230,6 +228,6 @@ func TestNewIncarnationKeepsForeignFiles(t *testing.T) {
 	}
 	left, err := os.ReadDir(f.path("versions/a"))
 	if err != nil || len(left) != 2 || left[0].Name() != ".git" || left[1].Name() != "notes.txt" {
-		t.Errorf("left are %v, %v; want .git and notes.txt", left, err)
+		t.Errorf("remaining files: %v, %v; want .git and notes.txt", left, err)
 	}
 }

@@ -72,7 +72,8 @@ func (s *Store) size(o *object) (size int64, err error) {
 		for i := range c.state {
 			size += int64(len(c.state[i].Key) + len(c.state[i].Value))
 		}
-		if size += int64(len(c.log)); c.version != nil {
+		size += int64(len(c.log))
+		if c.version != nil {
 			size += int64(len(c.version.Text))
 		}
 	}
@@ -96,8 +97,8 @@ func (s *Store) object(name id.Object) *object {
 	return o
 }
 
-// reading calls read on an object while keeping the store open. If invalid is not nil, it returns that error instead.
-// The result is the zero value on any error.
+// reading calls read on an object while keeping the store open. If the invalid argument is not nil, that error is returned
+// without calling read. On any error, the result is the zero value.
 func reading[T any](s *Store, op string, name id.Object, invalid error, read func(*object) (T, error)) (none T, err error) {
 	if err := s.enter(); err != nil {
 		return none, err
@@ -106,15 +107,15 @@ func reading[T any](s *Store, op string, name id.Object, invalid error, read fun
 	if invalid != nil {
 		return none, invalid
 	}
-	answer, err := read(s.object(name))
+	result, err := read(s.object(name))
 	if err != nil {
 		return none, s.readError(op, name, err)
 	}
-	return answer, nil
+	return result, nil
 }
 
-// readError converts a read failure into an errs.Error. A read can also fail in an fsync, when it quarantines the torn
-// end of a file. In that case readError stops the store.
+// readError converts a read failure into an errs.Error. A read can also fail during an fsync, while quarantining the torn
+// end of a file. In that case, readError stops the store.
 func (s *Store) readError(op string, o id.Object, err error) error {
 	if e, ok := errors.AsType[*errs.Error](err); ok {
 		return e
@@ -124,9 +125,9 @@ func (s *Store) readError(op string, o id.Object, err error) error {
 	}
 	if errors.Is(err, errGone) {
 		return errs.Wrap(errs.Unavailable, op, err,
-			"Object %q lost a part of its log, changed many files, or ended, while it was read. Try again.", o)
+			"Object %q was deleted, had its log trimmed, or had many files changed while it was being read. Try again.", o)
 	}
-	return errs.Wrap(errs.Unavailable, op, err, "The data of object %q cannot be read.", o)
+	return errs.Wrap(errs.Unavailable, op, err, "Cannot read the data of object %q.", o)
 }
 
 // Versions implements storage.Storage.
@@ -150,9 +151,9 @@ func (s *Store) versionLines(o *object, before uint64, limit int) ([]storage.Ver
 	return s.versionsIn(o, &v, before, limit)
 }
 
-// versionsIn is like versionLines, but the caller has held o.files since it took the view.
+// versionsIn is like versionLines, but the caller has held o.files since taking the view.
 func (s *Store) versionsIn(o *object, at *view, before uint64, limit int) (list []storage.Version, err error) {
-	take := func(v *storage.Version) (end error) {
+	add := func(v *storage.Version) (end error) {
 		if before == 0 || v.Number < before {
 			list = append(list, *v)
 			before = v.Number
@@ -164,7 +165,7 @@ func (s *Store) versionsIn(o *object, at *view, before uint64, limit int) (list 
 	}
 	for i := len(at.pending) - 1; i >= 0 && len(list) < limit; i-- {
 		if v := at.pending[i].version; v != nil {
-			_ = take(v)
+			_ = add(v)
 		}
 	}
 	if !at.onDisk || len(list) == limit {
@@ -175,7 +176,7 @@ func (s *Store) versionsIn(o *object, at *view, before uint64, limit int) (list 
 		if !ok {
 			return false, nil
 		}
-		return true, take(&v)
+		return true, add(&v)
 	})
 	return list, vfs.UnlessMissing(err)
 }
@@ -194,7 +195,8 @@ func (s *Store) Version(_ context.Context, name id.Object, number uint64) (stora
 				v.Text = slices.Clone(v.Text)
 				return v, nil
 			}
-			if v.Text, err = s.versionText(o, incarnation, &v); !errors.Is(err, errGone) {
+			v.Text, err = s.versionText(o, incarnation, &v)
+			if !errors.Is(err, errGone) {
 				return v, err
 			}
 		}
@@ -202,8 +204,8 @@ func (s *Store) Version(_ context.Context, name id.Object, number uint64) (stora
 	})
 }
 
-// versionText reads the source of a version in the given incarnation. On a hash mismatch, it returns errGone if the
-// incarnation has ended. Otherwise it reports the damage and returns errs.Corrupt.
+// versionText reads a version's source in the given incarnation. On a hash mismatch, it returns errGone if the incarnation
+// has ended; otherwise it reports the damage and returns errs.Corrupt.
 func (s *Store) versionText(o *object, incarnation uint64, v *storage.Version) ([]byte, error) {
 	name := versionPath(o, v.Number)
 	b, err := vfs.ReadAll(s.fs, name)
@@ -213,8 +215,8 @@ func (s *Store) versionText(o *object, incarnation uint64, v *storage.Version) (
 	if o.snapshot().Incarnation != incarnation { // wiped between the two reads
 		return nil, errGone
 	}
-	s.badContent(o, versionKind, name, "its hash is "+storage.Hash(b))
-	return nil, errs.New(errs.Corrupt, "", "The text of version %d of object %q in %s does not match its hash.", v.Number, o.id, name)
+	s.reportBadContent(o, versionKind, name, "it has an unexpected hash, "+storage.Hash(b))
+	return nil, errs.New(errs.Corrupt, "", "Version %d of object %q is damaged: %s does not match its hash.", v.Number, o.id, name)
 }
 
 // Files implements storage.Storage. It reads index.tsv, where the last line for a name wins, and applies the pending
@@ -234,8 +236,8 @@ func (s *Store) Files(_ context.Context, q storage.FilesQuery) (list []storage.F
 	})
 }
 
-// listFiles returns the files of a view, sorted by name. Pending files include their upload IDs. Tombstones are
-// included unless they are forgotten. The caller has held o.files since it took the view.
+// listFiles returns a view's files, sorted by name. Pending files include their upload IDs. Tombstones are
+// included unless they have expired. The caller has held o.files since taking the view.
 func (s *Store) listFiles(index table, v *view) (list []storage.FileChange, err error) {
 	files := map[string]storage.FileChange{}
 	if v.onDisk {
@@ -264,7 +266,7 @@ func (s *Store) ReadFile(_ context.Context, name id.Object, file string, from in
 				_ = c.Close() // read-only
 			}
 			return g, errs.New(errs.Invalid, "bad_offset",
-				"File %q of object %q has %d bytes; it cannot be read from %d.", file, name, g.Size, from)
+				"File %q of object %q is %d bytes long, so offset %d is out of range.", file, name, g.Size, from)
 		}
 		r, err = s.fileReader(o, &g, c, from)
 		return g, err
@@ -278,15 +280,15 @@ func (s *Store) ReadUpload(_ context.Context, name id.Object, upload string) (u 
 		var f vfs.File
 		known := s.unused(name, upload)
 		if known != nil {
-			if f, err = s.openThere(uploadPath(name, upload)); err != nil { // opened outside the lock, which commits need
+			if f, err = s.openIfExists(uploadPath(name, upload)); err != nil { // opened outside the lock, which commits need
 				return u, err
 			}
 		}
 		if f == nil { // includes an upload that was just committed and renamed
-			return u, errs.New(errs.NotFound, "no_upload", "There is no upload %q of object %q.", upload, name)
+			return u, errs.New(errs.NotFound, "no_upload", "Upload %q of object %q does not exist.", upload, name)
 		}
 		content := &reader{s: s, object: name, f: f, size: known.Size, want: known.Hash, corrupt: func(why string) error {
-			return errs.New(errs.Corrupt, "", "An upload of object %q is not what was stored: %s.", name, why)
+			return errs.New(errs.Corrupt, "", "An upload for object %q is damaged: %s.", name, why)
 		}}
 		r, err = content.checkSize()
 		return known.Upload, err
@@ -324,19 +326,19 @@ func (s *Store) openFile(o *object, name string) (g storage.File, c vfs.File, er
 	return g, c, err
 }
 
-// openBytes opens a file's content, or returns nil if it is missing. It tries both names of a pending upload, because
-// the previous process or a failed round may already have renamed it.
+// openBytes opens a file's content, or returns nil if the content is missing. For a pending upload, it tries both the upload
+// name and the final name, because the previous process or a failed round may already have renamed the upload.
 func (s *Store) openBytes(o *object, f *storage.FileChange) (vfs.File, error) {
 	if f.Upload != "" {
-		if c, err := s.openThere(uploadPath(o.id, f.Upload)); c != nil || err != nil {
+		if c, err := s.openIfExists(uploadPath(o.id, f.Upload)); c != nil || err != nil {
 			return c, err
 		}
 	}
-	return s.openThere(o.filePath(f.Name))
+	return s.openIfExists(o.filePath(f.Name))
 }
 
-// reader reads content that is immutable while open, and verifies its size and hash. On a mismatch it withholds the
-// final bytes, so that a client that only counts bytes cannot mistake corrupt content for a complete file.
+// reader reads content that is immutable while open, and verifies the content's size and hash. On a mismatch, the final
+// bytes are withheld, so that a client that only counts bytes cannot mistake corrupt content for a complete file.
 type reader struct {
 	s       *Store
 	object  id.Object
@@ -351,13 +353,13 @@ type reader struct {
 // fileReader returns a reader for a file, starting at offset from. c is nil if the content is missing.
 func (s *Store) fileReader(o *object, g *storage.File, c vfs.File, from int64) (io.ReadCloser, error) {
 	r := &reader{s: s, object: o.id, f: c, at: from, size: g.Size, want: g.Hash, corrupt: func(why string) error {
-		s.badContent(o, fileKind, o.filePath(g.Name), why)
-		return errs.New(errs.Corrupt, "", "File %q of object %q is not what was stored: %s. "+
-			"If somebody has edited %s on purpose, put its new size and hash into its last line in %s and remove that line's checksum.",
+		s.reportBadContent(o, fileKind, o.filePath(g.Name), why)
+		return errs.New(errs.Corrupt, "", "File %q of object %q is damaged: %s. "+
+			"If you edited %s on purpose, update the size and hash in the last line for that file in %s, and remove that line's checksum.",
 			g.Name, o.id, why, o.filePath(g.Name), o.table(fileKind).name)
 	}}
 	if c == nil {
-		return nil, r.corrupt("its bytes are missing")
+		return nil, r.corrupt("its content is missing")
 	}
 	return r.checkSize()
 }
@@ -370,7 +372,7 @@ func (r *reader) checkSize() (io.ReadCloser, error) {
 	case err != nil:
 		err = r.s.readError("storage.ReadFile", r.object, err)
 	case size != r.size:
-		err = r.corrupt(fmt.Sprintf("it has %d bytes, %d were stored", size, r.size))
+		err = r.corrupt(fmt.Sprintf("its size is %d bytes instead of %d", size, r.size))
 	case r.at == 0:
 		r.hash = sha256.New()
 		if size == 0 {
@@ -390,7 +392,7 @@ func (r *reader) Read(b []byte) (int, error) {
 		return 0, io.EOF
 	}
 	if err := vfs.ReadFull(r.f, b, r.at); errors.Is(err, io.ErrUnexpectedEOF) {
-		return 0, r.corrupt("it was cut while it was read")
+		return 0, r.corrupt("it was truncated during the read")
 	} else if err != nil {
 		return 0, r.s.readError("storage.ReadFile", r.object, err)
 	}
@@ -408,7 +410,7 @@ func (r *reader) Read(b []byte) (int, error) {
 
 func (r *reader) check() error {
 	if sum := hex.EncodeToString(r.hash.Sum(nil)); sum != r.want {
-		return r.corrupt("its hash is " + sum)
+		return r.corrupt("it has an unexpected hash, " + sum)
 	}
 	return nil
 }

@@ -13,31 +13,31 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// TestVersionWhileItIsCommitted asks for a version that is committed between
-// the question and the look into the files.
+// TestVersionWhileItIsCommitted requests a version that is committed after the call starts but before the call reads
+// the object's files.
 func TestVersionWhileItIsCommitted(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	c := numbered("a", 1)
+	c := numberedCommit("a", 1)
 	c.Version = version(1, "return 1")
 	if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 		t.Fatal(err)
 	}
 	o := s.objects.get("a")
 	o.files.Lock() // as the flusher does
-	type answer struct {
+	type result struct {
 		v   storage.Version
 		err error
 	}
-	done, asked := make(chan answer, 1), make(chan struct{})
+	done, started := make(chan result, 1), make(chan struct{})
 	go func() {
-		close(asked)
+		close(started)
 		v, err := s.Version(t.Context(), "a", 2)
-		done <- answer{v, err}
+		done <- result{v, err}
 	}()
-	<-asked
-	time.Sleep(20 * time.Millisecond) // only makes it likely that the question waits; the answer is right either way
-	c = numbered("a", 2)
+	<-started
+	time.Sleep(20 * time.Millisecond) // makes it likely that the call is blocked; the test passes either way
+	c = numberedCommit("a", 2)
 	c.Version = version(2, "return 2")
 	if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 		t.Fatal(err)
@@ -48,21 +48,24 @@ func TestVersionWhileItIsCommitted(t *testing.T) {
 	}
 	list, err := s.Versions(t.Context(), storage.VersionsQuery{Object: "a", Limit: 5})
 	if err != nil || len(list) != 2 || list[0].Text != nil {
-		t.Errorf("%+v, %v; want two versions without text", list, err)
+		t.Errorf("%+v, %v; want two versions without their source", list, err)
 	}
 }
 
-// TestDamageFarIntoALog: lines are counted only where that is cheap, and a log
-// that is damaged as a whole is reported by its first lines.
+// TestDamageFarIntoALog checks that reports omit line numbers when counting lines would be expensive, and that the
+// number of reports per file is limited.
 func TestDamageFarIntoALog(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 1)
+	commitRange(t, s, "a", 1, 1)
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	log := f.read("logs/a/log.tsv")
-	log = text.Seal(text.AppendEntry(log, &storage.Entry{ID: id.Entry{Station: here, Boot: 1, Sequence: 2}, Level: storage.Info, Message: strings.Repeat("x", cheapCount)}), len(log))
+	large := storage.Entry{
+		ID: id.Entry{Station: testStation, Boot: 1, Sequence: 2}, Level: storage.Info, Message: strings.Repeat("x", cheapCount),
+	}
+	log = text.Seal(text.AppendEntry(log, &large), len(log))
 	at := len(log)
 	log = append(log, strings.Repeat("bad\n", 3*maxReports)...)
 	f.write("logs/a/log.tsv", log)
@@ -73,24 +76,24 @@ func TestDamageFarIntoALog(t *testing.T) {
 			t.Fatalf("%d entries, %v; want 1, which fills the page", len(p.Entries), err)
 		}
 	}
-	f.logged(fmt.Sprintf("offset=%d", at+4*(3*maxReports-1)), "and more of this file")
+	f.wantLogged(fmt.Sprintf("offset=%d", at+4*(3*maxReports-1)), "too many bad lines")
 	if strings.Contains(f.log.String(), "line=") {
 		t.Error("a long log was read to count its lines")
 	}
-	if n := strings.Count(f.log.String(), "a line is left out"); n != maxReports {
+	if n := strings.Count(f.log.String(), "skipped a bad line"); n != maxReports {
 		t.Errorf("%d lines were reported, want %d", n, maxReports)
 	}
-	if n := strings.Count(f.log.String(), "and more of this file"); n != 1 {
-		t.Errorf("'and more' was said %d times", n)
+	if n := strings.Count(f.log.String(), "too many bad lines"); n != 1 {
+		t.Errorf("the report limit was logged %d times, want once", n)
 	}
 }
 
-// TestLinesFromAnEditor: lines that end in \r\n are taken as edited ones, also
-// the header; fields that are no JSON object are damage.
+// TestLinesFromAnEditor checks that lines ending in \r\n, including the header, are accepted as hand edits. It also
+// checks that a log line counts as damaged if its fields column is not a JSON object.
 func TestLinesFromAnEditor(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -108,16 +111,16 @@ func TestLinesFromAnEditor(t *testing.T) {
 		t.Errorf("%+v, %v; want four keys and sequence 3", o, err)
 	}
 	if n := s.damage.count(); n != 2 {
-		t.Errorf("%d damaged lines, want the two whose fields are no JSON object", n)
+		t.Errorf("%d damaged lines, want the two whose fields are not a JSON object", n)
 	}
-	f.logged("lines_edited_by_hand=1") // the row of a: the one that the start read
+	f.wantLogged("lines_edited_by_hand=1") // startup reads only the row for "a"
 }
 
 // TestBlankLinesCount pages through a log that is mostly blank.
 func TestBlankLinesCount(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 1)
+	commitRange(t, s, "a", 1, 1)
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -134,14 +137,14 @@ func TestBlankLinesCount(t *testing.T) {
 	}
 }
 
-// TestPendingChangesOfOneKey: what a page takes of memory does not grow with the commits
-// that no file holds yet, but for one piece: a hot key leaves thousands.
+// TestPendingChangesOfOneKey checks that the number of allocations per page does not grow with the number of pending
+// commits. A hot key can have thousands of pending changes.
 func TestPendingChangesOfOneKey(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	var batch []storage.Commit
 	for n := range uint64(2000) {
-		batch = append(batch, counting("a", n+1))
+		batch = append(batch, smallCommit("a", n+1))
 	}
 	if err := errors.Join(s.Commit(t.Context(), batch)...); err != nil {
 		t.Fatal(err)
@@ -157,7 +160,7 @@ func TestPendingChangesOfOneKey(t *testing.T) {
 		},
 	} {
 		if n, err := read(); err != nil || n != map[string]int{"Logs": 20, "State": 1}[what] {
-			t.Fatalf("%s gives %d, %v", what, n, err)
+			t.Fatalf("%s returned %d items, %v", what, n, err)
 		}
 		if n := testing.AllocsPerRun(10, func() { _, _ = read() }); n > 500 {
 			t.Errorf("%s allocates %v times over 2,000 pending commits", what, n)

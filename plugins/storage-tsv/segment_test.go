@@ -16,52 +16,53 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestCommitChangesNoSize: a segment is filled before its batches come, so that a commit
-// writes neither size nor blocks. Without room for that commits go on.
-func TestCommitChangesNoSize(t *testing.T) {
+// TestSegmentPreallocation checks that segments are preallocated, so that a commit does not change the file size.
+// Commits must still succeed if there is not enough disk space to preallocate.
+func TestSegmentPreallocation(t *testing.T) {
 	for _, full := range []bool{false, true} {
-		var ended error
+		var fatalErr error
 		m, writes := newMemFS(), 0
 		m.fail = func(op, name string) error {
 			if op == "write" && name == journal.Name(1) {
-				if writes++; writes == 2 && full { // behind the header line
+				writes++
+				if writes == 2 && full { // the first write after the header line
 					return syscall.ENOSPC
 				}
 			}
 			return nil
 		}
-		s := memStore(t, m, &ended)
-		count(t, s, "a", 1, 5)
+		s := memStore(t, m, &fatalErr)
+		commitRange(t, s, "a", 1, 5)
 		if n := len(m.find(journal.Name(1)).data); full != (n == int(s.journal.Used)) || !full && n != smallSegment {
-			t.Errorf("without room: %v; the segment has %d bytes, %d of them used", full, n, s.journal.Used)
+			t.Errorf("disk full = %v: the segment has %d bytes, %d of them used", full, n, s.journal.Used)
 		}
-		wantCount(t, s, "a", 1, 2, 3, 4, 5)
+		wantCommits(t, s, "a", 1, 2, 3, 4, 5)
 	}
 }
 
-// TestFlippedByteInUnusedPart is a torn tail: it costs nothing and is said.
+// TestFlippedByteInUnusedPart checks that damage to the padding is logged as a torn tail and causes no data loss.
 func TestFlippedByteInUnusedPart(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	f.kill(s)
 	b := f.read("journal/000001.tsv")
 	b[smallSegment/2] ^= 1
 	f.write("journal/000001.tsv", b)
 	s = f.open()
-	wantCount(t, s, "a", 1, 2, 3)
-	f.logged("torn tail", "bytes=1\n", "torn_bytes_cut=1 ", "level=WARN msg=\"data folder opened\"")
+	wantCommits(t, s, "a", 1, 2, 3)
+	f.wantLogged("torn tail", "bytes=1\n", "torn_bytes_cut=1 ", "level=WARN msg=\"data folder opened\"")
 	if s.damage.count() != 0 {
-		t.Error("a flipped byte in the unused part counts as damage")
+		t.Error("a flipped byte in the unused part was reported as damage")
 	}
 }
 
-// TestLostSectors blanks a stretch within batches that were durable: it costs
-// the commits it touches, and one report each and not one per newline.
+// TestLostSectors blanks a range of bytes in durable batches. Only the affected commits may be lost, and the damage
+// must not be reported separately for each blank line.
 func TestLostSectors(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 100)
+	commitRange(t, s, "a", 1, 100)
 	f.kill(s)
 	b := f.read("journal/000001.tsv")
 	from := bytes.Index(b, []byte("\tk10\t"))
@@ -77,8 +78,8 @@ func TestLostSectors(t *testing.T) {
 	}
 }
 
-// TestNothingFlushedBeforeItsSync holds a store in the modes whose commits are
-// not synced: no file of an object is written before the journal's fsync.
+// TestNothingFlushedBeforeItsSync checks that, in the modes that do not sync each commit, the journal is synced before
+// any of an object's files is written.
 func TestNothingFlushedBeforeItsSync(t *testing.T) {
 	for _, mode := range []fsyncMode{fsyncInterval, fsyncNever} {
 		m := newMemFS()
@@ -91,13 +92,13 @@ func TestNothingFlushedBeforeItsSync(t *testing.T) {
 			return nil
 		}
 		commitTo(t, s, 1, 1)
-		if got := strings.Join(ops, " "); strings.Contains(got, "sync journal") { // but for the name of its segment
+		if got := strings.Join(ops, " "); strings.Contains(got, "sync journal") { // only the directory may be synced
 			t.Errorf("%s: a commit synced: %v", mode, got)
 		}
 		commitTo(t, s, 1, 2)
 		for line := range bytes.Lines(m.find("journal/000001.tsv").data) {
 			if cols := strings.Split(string(line), "\t"); cols[0] == "batch" && cols[2] != fmt.Sprint(s.journal.Durable) {
-				t.Errorf("%s: a batch says that %s bytes are durable, %d are", mode, cols[2], s.journal.Durable)
+				t.Errorf("%s: a batch records %s durable bytes, want %d", mode, cols[2], s.journal.Durable)
 			}
 		}
 		ops = nil
@@ -105,11 +106,11 @@ func TestNothingFlushedBeforeItsSync(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(ops) == 0 || ops[0] != "sync journal" {
-			t.Errorf("%s: a round began with %v, want the sync of the journal", mode, ops)
+			t.Errorf("%s: a round began with %v, want a journal sync", mode, ops)
 		}
-		// What comes after the sync waits for the next round.
+		// Commits that arrive after the sync wait for the next round.
 		commitTo(t, s, 1, 3)
-		list, err := s.takeDirty()
+		list, err := s.drainDirty()
 		if err != nil || len(list) != 1 {
 			t.Fatal(list, err)
 		}
@@ -123,7 +124,7 @@ func TestNothingFlushedBeforeItsSync(t *testing.T) {
 	}
 }
 
-// TestOptions checks what is taken and what is said of the rest.
+// TestOptions checks that valid settings are accepted, and that errors for invalid settings list the allowed values.
 func TestOptions(t *testing.T) {
 	for value, want := range map[string]string{"0": "0s", "720h": "720h0m0s", "30d": "720h0m0s", "90m": "1h30m0s"} {
 		if o, err := schema.Parse(map[string]string{"log_retention": value}); err != nil || o.Duration("log_retention").String() != want {
@@ -131,42 +132,44 @@ func TestOptions(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ name, value, allowed string }{
-		{"fsync", "sometimes", "always, interval or never"}, {"fsync", "", "always, interval or never"}, {"log_retention", "soon", "30d"}, {"log_retention", "", "30d"},
+		{"fsync", "sometimes", "always, interval or never"}, {"fsync", "", "always, interval or never"},
+		{"log_retention", "soon", "30d"}, {"log_retention", "", "30d"},
 		{"log_retention", "-1h", "30d"}, {"log_retention", "d", "30d"}, {"log_retention", "200000d", "30d"},
-		{"colour", "red", "fsync, log_retention and max_log_size"},
+		{"color", "red", "fsync, log_retention, max_log_size"},
 		{"max_log_size", "100", "from 65536"}, {"max_log_size", "0", "from 65536"},
 	} {
 		config := newFolder(t).config
 		config.Options = map[string]string{c.name: c.value}
 		err := New(slog.New(slog.DiscardHandler), "test").Configure(t.Context(), config)
 		if err == nil || !strings.Contains(err.Error(), c.name) || !strings.Contains(err.Error(), c.allowed) {
-			t.Errorf("%s=%q: %v; want an error that says %q", c.name, c.value, err, c.allowed)
+			t.Errorf("%s=%q: %v; want an error that contains %q", c.name, c.value, err, c.allowed)
 		}
 		if _, err := os.Stat(config.DataDir); err == nil {
-			t.Errorf("%s=%q: the data folder was made", c.name, c.value)
+			t.Errorf("%s=%q: the data folder was created", c.name, c.value)
 		}
 	}
 }
 
-// TestStartReport reads the one line of a start.
+// TestStartReport checks the one-line startup summary.
 func TestStartReport(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	f.kill(s)
 	f.config.Options = map[string]string{"fsync": "interval", "log_retention": "30d"}
 	var log lockedBuffer
 	openStore(t, f.config, func(s *Store) { s.log = slog.New(slog.NewTextHandler(&log, nil)); s.manual = true })
 	for _, want := range []string{
-		"level=INFO msg=\"data folder opened\"", " boot=2 ", " objects=1 ", " commits_replayed=3 ", " journal_segments=1 fsync=interval ", " log_retention=720h0m0s ", " took=",
+		"level=INFO msg=\"data folder opened\"", " boot=2 ", " objects=1 ", " commits_replayed=3 ",
+		" journal_segments=1 fsync=interval ", " log_retention=720h0m0s ", " took=",
 		"level=WARN msg=\"fsync is interval",
 	} {
 		if !strings.Contains(log.String(), want) {
-			t.Errorf("the log does not say %q:\n%s", want, log.String())
+			t.Errorf("the log does not contain %q:\n%s", want, log.String())
 		}
 	}
 	if n := strings.Count(log.String(), "data folder opened"); n != 1 {
-		t.Errorf("%d reports", n)
+		t.Errorf("got %d startup summaries, want 1", n)
 	}
 }
 
@@ -174,9 +177,8 @@ func batchOf(c storage.Commit) []storage.Commit { return []storage.Commit{c} }
 
 func isUnavailable(err error) bool { return errs.Is(err, errs.Unavailable) }
 
-// TestEveryOperationFails fails each operation of a workload in turn, once and
-// from then on: no acknowledged commit is lost, what is refused says why, and
-// the store goes on afterwards, but for a failed fsync, which ends it.
+// TestEveryOperationFails fails each operation of a workload in turn, either once or persistently. No acknowledged
+// commit may be lost, and errors must name the cause. The store must recover afterward unless an fsync failed.
 func TestEveryOperationFails(t *testing.T) {
 	for _, cause := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
 		for _, persistent := range []bool{false, true} {
@@ -189,19 +191,20 @@ func TestEveryOperationFails(t *testing.T) {
 
 func failAt(t *testing.T, cause syscall.Errno, persistent bool, at int) bool {
 	m := newMemFS()
-	var ended error
-	s := openStore(t, plugin.Config{Station: here, DataDir: "/data"}, func(s *Store) {
+	var fatalErr error
+	s := openStore(t, plugin.Config{Station: testStation, DataDir: "/data"}, func(s *Store) {
 		s.openFS = func(string) (vfs.FS, error) { return m, nil }
-		s.fatal = func(err error) { ended = err }
+		s.fatal = func(err error) { fatalErr = err }
 		s.manual, s.segmentSize = true, 1500
 	})
 	ops := 0
 	m.fail = func(_, name string) error {
-		// A bad sector of an object's own file costs that file: see quarantine_test.go.
+		// A bad sector in one of an object's files causes data to be quarantined; quarantine_test.go covers that case.
 		if cause == syscall.EIO && !strings.HasPrefix(name, "journal") && name != objectsFile {
 			return nil
 		}
-		if ops++; ops == at || persistent && ops > at {
+		ops++
+		if ops == at || persistent && ops > at {
 			return cause
 		}
 		return nil
@@ -209,28 +212,28 @@ func failAt(t *testing.T, cause syscall.Errno, persistent bool, at int) bool {
 	var kept []uint64
 	try := func() {
 		n := uint64(len(kept) + 1)
-		c := numbered("a", n)
+		c := numberedCommit("a", n)
 		switch err := s.Commit(t.Context(), batchOf(c))[0]; {
 		case err == nil:
 			kept = append(kept, n)
-		case ended == nil && !strings.Contains(err.Error(), vfs.Says(cause)):
-			t.Errorf("commit %d: %v; want %q in it", n, err, vfs.Says(cause))
-		case ended == nil && !isUnavailable(err):
+		case fatalErr == nil && !strings.Contains(err.Error(), vfs.Describe(cause)):
+			t.Errorf("commit %d: %v; want %q in it", n, err, vfs.Describe(cause))
+		case fatalErr == nil && !isUnavailable(err):
 			t.Errorf("commit %d: %v; want errs.Unavailable", n, err)
 		}
 	}
 	for i := range 12 {
-		if ended != nil {
+		if fatalErr != nil {
 			break
 		}
 		try()
 		if i%3 == 2 {
-			_ = s.round(i%2 == 0) // it may fail
+			_ = s.round(i%2 == 0) // the round is allowed to fail
 		}
 	}
-	came := ops >= at
+	reached := ops >= at
 	m.fail = nil
-	if ended == nil {
+	if fatalErr == nil {
 		before := len(kept)
 		if err := s.round(true); err != nil {
 			t.Fatalf("after the fault: %v", err)
@@ -239,13 +242,13 @@ func failAt(t *testing.T, cause syscall.Errno, persistent bool, at int) bool {
 		if len(kept) != before+1 || !s.Health(t.Context()).OK {
 			t.Errorf("the store did not recover: %+v", s.Health(t.Context()))
 		}
-		wantCount(t, s, "a", kept...)
+		wantCommits(t, s, "a", kept...)
 	}
 	_ = s.abandon()
-	again := memStore(t, m.after(lost, nil), &ended)
+	again := memStore(t, m.after(lost, nil), &fatalErr)
 	o, err := again.Load(t.Context(), "a")
 	if err != nil || int(o.Sequence) < len(kept) || int(o.Sequence) > len(kept)+1 {
-		t.Errorf("sequence %d after a power cut, %v; %d commits were acknowledged", o.Sequence, err, len(kept))
+		t.Errorf("sequence %d after a power failure, %v; %d commits were acknowledged", o.Sequence, err, len(kept))
 	}
-	return came
+	return reached
 }

@@ -20,38 +20,41 @@ type replay struct {
 	journal.Found
 	s        *Store
 	replayed int                  // number of commits replayed
-	boot     uint64               // this station's highest boot number in a log entry
+	boot     uint64               // highest boot number found in this station's log entries
 	entries  map[*object]entryIDs // log entries that became pending
 }
 
-// readJournal replays the journal. Every commit that is not known to be in the object's files becomes pending, as if it
-// had just been committed.
+// readJournal replays the journal. Unless a commit is known to be in the object's files already, the commit becomes
+// pending, as if it had just been made.
 func (s *Store) readJournal() error {
 	r := &s.start
 	*r = replay{s: s, entries: map[*object]entryIDs{}}
-	s.journal.Options = journal.Options{FS: s.fs, Log: s.log, Size: s.segmentSize, Always: s.fsync == fsyncAlways, Syncs: s.journal.Syncs}
+	s.journal.Options = journal.Options{
+		FS: s.fs, Log: s.log, Size: s.segmentSize, Always: s.fsync == fsyncAlways, Syncs: s.journal.Syncs,
+	}
 	var err error
-	if r.Found, err = s.journal.Replay(r); err != nil {
+	r.Found, err = s.journal.Replay(r)
+	if err != nil {
 		return err
 	}
-	if err := r.settle(); err != nil {
+	if err := r.reconcile(); err != nil {
 		return err
 	}
 	r.entries = nil
 	if r.Damaged {
-		if err := s.keepUploads(); err != nil {
+		if err := s.quarantineUploads(); err != nil {
 			return err
 		}
 	}
 	if r.boot >= s.boot {
 		s.boot = r.boot + 1
-		s.log.Warn("the boot number of the data folder is behind its journal; it goes on from there", "path", s.dir, "boot", s.boot)
+		s.log.Warn("stored boot number is out of date; continuing from the one in the journal", "path", s.dir, "boot", s.boot)
 	}
 	if r.Segments == 0 {
 		return nil
 	}
-	// The rows just read may exist only in the page cache. Make them durable before a checkpoint relies on them to
-	// remove segments.
+	// The rows just read may exist only in the page cache. Make them durable now, because a checkpoint assumes that
+	// they are on disk when it removes journal segments.
 	return s.rewriteRows()
 }
 
@@ -62,11 +65,13 @@ func (r *replay) Damage(name string, segment []byte, at int64, part []byte, why 
 		return nil
 	}
 	return errs.Wrap(errs.Unavailable, "storage.Configure", err,
-		"%s: a damaged line of %s in the data folder %s could not be copied to damaged/lines.tsv, and nothing is left out without a copy; make room there or repair that file, and start again.",
-		vfs.Says(err), name, r.s.dir)
+		"%s. A damaged line in %s (data folder %s) could not be saved to damaged/lines.tsv. "+
+			"Free some disk space or repair the damaged line, then restart the station.",
+		vfs.Describe(err), name, r.s.dir)
 }
 
-// Apply makes a commit pending unless the files are known to hold it. It accepts gaps in the sequence, which damage can cause.
+// Apply marks a commit as pending unless it is known to be in the object's files already. Gaps in the sequence numbers
+// are allowed, because journal damage can cause them.
 func (r *replay) Apply(c *storage.Commit) error {
 	s := r.s
 	if err := storage.CheckCommit(c); err != nil {
@@ -75,7 +80,7 @@ func (r *replay) Apply(c *storage.Commit) error {
 	for i := range c.Files {
 		f := &c.Files[i]
 		if _, ok := parseUploadID(f.Upload); !f.Deleted && !ok { // the ID becomes part of a path
-			return errs.New(errs.Invalid, "no_upload", "There is no upload %q of object %q.", f.Upload, c.Object)
+			return errs.New(errs.Invalid, "no_upload", "Upload %q of object %q does not exist.", f.Upload, c.Object)
 		}
 	}
 	r.boot = max(r.boot, namedBoot(c, s.station))
@@ -91,7 +96,7 @@ func (r *replay) Apply(c *storage.Commit) error {
 		o.held = c.Incarnation // keeps the files of an object whose row was lost
 	}
 	if c.Sequence != o.tip.Sequence+1 {
-		s.log.Warn("commits of an object are missing in the journal", "object", c.Object, "from", o.tip.Sequence+1, "to", c.Sequence-1)
+		s.log.Warn("commits are missing from the journal", "object", c.Object, "from", o.tip.Sequence+1, "to", c.Sequence-1)
 	}
 	g := staged{tip: o.tip}
 	g.apply(c, s.station, 0)
@@ -99,7 +104,7 @@ func (r *replay) Apply(c *storage.Commit) error {
 	o.pending = append(o.pending, g.changes...)
 	if !o.queued {
 		o.queued = true
-		s.dirt.changed.add(o)
+		s.queues.changed.add(o)
 		// The previous process may have created files without syncing their directories.
 		for k := range o.touched {
 			o.touched[k].names = true
@@ -116,25 +121,25 @@ func (r *replay) Apply(c *storage.Commit) error {
 	return nil
 }
 
-// settle reconciles the pending commits with the data that the previous process had already flushed, so that no log
+// reconcile checks the pending commits against the data that the previous process had already flushed, so that no log
 // entry is duplicated and no older value overwrites a newer one.
-func (r *replay) settle() error {
+func (r *replay) reconcile() error {
 	s := r.s
 	for o, ids := range r.entries {
 		err := s.cutLog(o, ids, r.Lost)
-		if ofFile(err) {
-			err = s.giveUp(o, o.table(logKind).name, &o.touched[logKind], err)
+		if isFileError(err) {
+			err = s.quarantine(o, o.table(logKind).name, &o.touched[logKind], err)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	if !r.Lost {
-		return nil // the journal holds the newest change of each key
+		return nil // the journal holds the newest change to each key
 	}
-	for _, o := range s.dirt.changed.list {
+	for _, o := range s.queues.changed.list {
 		if err := s.dropOlder(o); err != nil {
-			s.log.Error("what the files of an object hold could not be compared with the damaged journal", "object", o.id, "error", err)
+			s.log.Error("cannot compare the object's files with the damaged journal", "object", o.id, "error", err)
 		}
 	}
 	return nil
@@ -143,13 +148,13 @@ func (r *replay) settle() error {
 // entryIDs is a set of log entry IDs, formatted as in the first column of a log line.
 type entryIDs map[string]bool
 
-// cutLog prevents duplicate log entries after a replay. It truncates the entries of pending commits from the end of
-// log.tsv, back to the last valid line that is either not pending or hand-written. Garbage left there by a power cut is
+// cutLog prevents duplicate log entries after a replay. It truncates log.tsv after the last valid line that is either
+// hand-written or not part of a pending commit. Any garbage that a power failure left at the end of the file is
 // quarantined.
 //
-// Pending entries can also precede a line that must be kept, because that line is hand-written or the journal lost its
-// commit. They can also be in a closed file, if the object's row was lost. Such entries stay in the log and are removed
-// from the pending commits instead.
+// Truncation cannot remove every pending entry. An entry may precede a line that must be kept (a hand-written line, or
+// a line whose commit was lost from the journal). If the object's row was lost, an entry may also be in a closed log
+// file. Such entries stay in the log and are removed from the pending commits instead.
 func (s *Store) cutLog(o *object, ids entryIDs, journalDamaged bool) error {
 	if !o.snapshot().onDisk {
 		return nil // the log belongs to an older incarnation, and the flusher will remove it
@@ -175,18 +180,18 @@ func (s *Store) cutLog(o *object, ids entryIDs, journalDamaged bool) error {
 	return s.dropKept(o, ids)
 }
 
-// endOfKept returns the offset at which to truncate the log. sure reports that the last remaining entry is not pending,
-// which implies that no earlier entry is.
+// endOfKept returns the offset at which to truncate the log. sure is true if the last remaining entry is not pending,
+// which implies that no earlier entry is pending either.
 func (s *Store) endOfKept(name string, f vfs.File, size int64, ids entryIDs) (cut int64, sure bool, err error) {
 	cut = size
 	t := logTable(name)
-	t.left = func(f io.ReaderAt, at int64, line []byte) error {
-		err := s.quarantineBytes(name, f, at, line, "unreadable behind the last entry that was known to be durable")
+	t.onBadLine = func(f io.ReaderAt, at int64, line []byte) error {
+		err := s.quarantineBytes(name, f, at, line, "unreadable line after the last durable entry")
 		if _, ok := errors.AsType[vfs.SyncError](err); ok {
 			return err
 		}
 		if err != nil {
-			return io.EOF // already logged; keep the line, since it has no copy
+			return io.EOF // the error is already logged; keep the line, since it could not be quarantined
 		}
 		cut = at
 		return nil
@@ -205,8 +210,8 @@ func (s *Store) endOfKept(name string, f vfs.File, size int64, ids entryIDs) (cu
 	return cut, sure, err
 }
 
-// dropKept removes the pending log lines that are already in the log. It scans at most twice as many lines as are
-// pending, plus a margin.
+// dropKept removes entries from the pending commits if they are already in the log. It scans at most twice as many
+// lines as there are pending entries, plus a margin.
 func (s *Store) dropKept(o *object, ids entryIDs) error {
 	l, err := s.listLog(o)
 	if err != nil {
@@ -214,13 +219,14 @@ func (s *Store) dropKept(o *object, ids entryIDs) error {
 	}
 	kept, left := entryIDs{}, 2*len(ids)+1000
 	t := o.table(logKind)
-	t.left = func(io.ReaderAt, int64, []byte) error { left--; return nil } // readers of the log report the damage
+	t.onBadLine = func(io.ReaderAt, int64, []byte) error { left--; return nil } // readers of the log report the damage
 	for i := len(l.closed); i >= 0 && left > 0; i-- {
 		if i < len(l.closed) {
 			t.name = o.closedPath(l.closed[i])
 		}
 		err := s.eachRow(t, true, func(r row) (bool, error) {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				return true, io.EOF
 			}
 			_, ok := text.ParseEntry(r.cols, r.how)
@@ -229,8 +235,8 @@ func (s *Store) dropKept(o *object, ids entryIDs) error {
 			}
 			return ok, nil
 		})
-		if err = vfs.UnlessMissing(err); ofFile(err) {
-			s.log.Error("a file of a log cannot be read", "file", t.name, "error", err)
+		if err = vfs.UnlessMissing(err); isFileError(err) {
+			s.log.Error("cannot read log file", "file", t.name, "error", err)
 		} else if err != nil {
 			return err
 		}
@@ -251,7 +257,7 @@ func (s *Store) dropKept(o *object, ids entryIDs) error {
 }
 
 // dropOlder removes the pending changes for which the files already have a newer value. This happens if a commit was
-// flushed and then lost from the journal. Overwriting it with older values would leave it partially applied.
+// flushed and then lost from the journal. Writing the older values would partially undo that commit.
 func (s *Store) dropOlder(o *object) error {
 	keys, files := map[string]hlc.Stamp{}, map[string]hlc.Stamp{}
 	hold := func(held map[string]hlc.Stamp, name string, stamp hlc.Stamp) {

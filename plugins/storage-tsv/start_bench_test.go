@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// BenchmarkStart starts the store on an empty folder, and after a kill with all
-// the full segments that may wait and one more that is half full.
+// BenchmarkStart measures startup time in two cases: with an empty folder, and after a kill that left the maximum
+// number of full journal segments plus one half-full segment.
 func BenchmarkStart(b *testing.B) {
 	killed := b.TempDir()
 	commits := leaveJournal(b, killed)
@@ -31,14 +31,14 @@ func BenchmarkStart(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				// A journal is on the disk: the start does not have to write it.
+				// Sync the copy first, since a real journal would already be on disk.
 				if err := errors.Join(fs.SyncAll(), fs.Close()); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 					b.Fatal(err)
 				}
 				s := New(slog.New(slog.DiscardHandler), "test")
 				s.manual = true
 				b.StartTimer()
-				if err := s.Configure(b.Context(), plugin.Config{Station: here, DataDir: dir}); err != nil {
+				if err := s.Configure(b.Context(), plugin.Config{Station: testStation, DataDir: dir}); err != nil {
 					b.Fatal(err)
 				}
 				b.StopTimer()
@@ -54,19 +54,19 @@ func BenchmarkStart(b *testing.B) {
 	}
 }
 
-// leaveJournal commits to 64 objects without flushing, ends the
-// store as a kill does, and says how many commits its journal holds.
+// leaveJournal commits to 64 objects without flushing, then kills the store. It returns the number of commits in the
+// journal.
 func leaveJournal(b *testing.B, dir string) (commits int) {
 	b.Helper()
 	s := New(slog.New(slog.DiscardHandler), "test")
 	s.manual = true
-	if err := s.Configure(b.Context(), plugin.Config{Station: here, DataDir: dir}); err != nil {
+	if err := s.Configure(b.Context(), plugin.Config{Station: testStation, DataDir: dir}); err != nil {
 		b.Fatal(err)
 	}
 	for len(s.journal.Sealed) < maxSealed || s.journal.Used < segmentSize/2 {
 		batch := make([]storage.Commit, 64)
 		for i := range batch {
-			batch[i] = counting(id.Object(fmt.Sprintf("counter-%d", i)), uint64(commits/64+1))
+			batch[i] = smallCommit(id.Object(fmt.Sprintf("counter-%d", i)), uint64(commits/64+1))
 		}
 		for _, err := range s.Commit(context.Background(), batch) {
 			if err != nil {

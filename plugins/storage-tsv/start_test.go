@@ -12,15 +12,15 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestBootBehindTheJournal loses the boot number on a machine whose clock is
-// behind it, and brings an old one back.
-func TestBootBehindTheJournal(t *testing.T) {
+// TestStaleBootNumber checks that the new boot number exceeds every boot number in the journal. This must hold even if
+// station.tsv is stale, or if station.tsv is lost and the clock is too far behind to supply a higher number.
+func TestStaleBootNumber(t *testing.T) {
 	for _, how := range []string{"lost", "old"} {
 		t.Run(how, func(t *testing.T) {
 			f := newFolder(t)
 			s := f.open()
 			old := f.read("station.tsv")
-			c := numbered("a", 1)
+			c := numberedCommit("a", 1)
 			c.Entries[0].ID.Boot = uint64(time.Now().Unix()) + 1000
 			if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 				t.Fatal(err)
@@ -33,16 +33,16 @@ func TestBootBehindTheJournal(t *testing.T) {
 				}
 			}
 			if b, _ := f.open().Boot(t.Context()); b.Number != c.Entries[0].ID.Boot+1 {
-				t.Errorf("boot %d behind the journal's %d", b.Number, c.Entries[0].ID.Boot)
+				t.Errorf("got boot %d, want one more than the journal's %d", b.Number, c.Entries[0].ID.Boot)
 			}
 		})
 	}
 }
 
-// TestFirstStartKilled kills the first start at each operation: the next one
-// does not take the folder for one that has lost its boot number.
+// TestFirstStartKilled kills the first startup at each operation. The next startup must not conclude that the boot
+// number was lost.
 func TestFirstStartKilled(t *testing.T) {
-	for _, f := range []fate{killed, lost} {
+	for _, f := range []crashMode{killed, lost} {
 		for at := 1; ; at++ {
 			m := newMemFS()
 			m.crashAt = at
@@ -53,7 +53,7 @@ func TestFirstStartKilled(t *testing.T) {
 			}
 			m = m.after(f, nil)
 			var log lockedBuffer
-			s := openStore(t, plugin.Config{Station: here, DataDir: "/data"}, func(s *Store) {
+			s := openStore(t, plugin.Config{Station: testStation, DataDir: "/data"}, func(s *Store) {
 				s.openFS = func(string) (vfs.FS, error) { return m, nil }
 				s.log = slog.New(slog.NewTextHandler(&log, nil))
 				s.manual = true

@@ -25,7 +25,7 @@ func (s *Store) Load(_ context.Context, name id.Object) (storage.Object, error) 
 	})
 }
 
-// eachKept calls use for every key of an object, except for forgotten tombstones.
+// eachKept calls use for every key of an object, except for expired tombstones.
 func (s *Store) eachKept(v *stateView, use func(storage.StateChange)) error {
 	return s.eachChange(v, true, func(c storage.StateChange) {
 		if !v.forgot(c.Deleted, c.Stamp) {
@@ -93,7 +93,8 @@ func (s *Store) statePage(v *stateView, q storage.StateQuery) (page storage.Stat
 // keyRange selects the keys that start with prefix and are greater than after.
 type keyRange struct{ prefix, after string }
 
-// before reports whether key sorts before the range. The range ends at the first later key that lacks the prefix.
+// before reports whether key sorts before the range. The range ends at the first key that does not sort before it and
+// does not start with the prefix.
 func (r keyRange) before(key string) bool { return key <= r.after || key < r.prefix }
 
 // item is a key and its value, from either a file or a pending change.
@@ -103,7 +104,7 @@ type item struct {
 	at   int64  // offset of the line
 }
 
-// run is an iterator over items in key order, with each key at most once. It returns io.EOF after the last item.
+// run is an iterator over items in key order, yielding each key at most once. It returns io.EOF after the last item.
 type run func() (item, error)
 
 // badLine is called for each unreadable line.
@@ -111,7 +112,7 @@ type badLine func(t *stateFile, at int64, line []byte, how text.Verdict)
 
 // lines iterates over the items in file order, starting at offset from.
 func (t *stateFile) lines(from int64, block int, bad badLine) run {
-	lines := record.ReadForward(t.f, from, t.size) // never reuses its buffer, so items stay valid
+	lines := record.ReadForward(t.f, from, t.size) // the reader never reuses its buffer, so items stay valid
 	lines.Block = block
 	var cols [text.StateColumns][]byte
 	return func() (item, error) {
@@ -121,12 +122,12 @@ func (t *stateFile) lines(from int64, block int, bad badLine) run {
 				return item{}, err
 			}
 			if isSeal(line) || len(line) == 0 || at == 0 && record.IsHeader(line, text.StateHeader) {
-				continue // lines may follow the seal
+				continue // more lines may follow the seal line
 			}
 			how := text.Split(line, cols[:])
 			if how != text.Damaged {
 				c, ok := text.ParseChange(cols[:], how)
-				if ok && how == text.ByHand { // re-encode it with a checksum
+				if ok && how == text.ByHand { // re-encode the hand-edited line with a checksum
 					line = bytes.TrimSuffix(text.Seal(text.AppendChange(nil, &c), 0), []byte{'\n'})
 				}
 				if ok {
@@ -138,8 +139,8 @@ func (t *stateFile) lines(from int64, block int, bad badLine) run {
 	}
 }
 
-// run iterates in key order over the items that are not before the range. It reads the entire file if the file is not
-// known to be sorted.
+// run iterates over the items in key order, skipping those that sort before the key range. It reads the entire file if
+// the file is not known to be sorted.
 func (t *stateFile) run(keys keyRange, bad badLine) (run, error) {
 	if t.sorted {
 		return t.sortedRun(keys, bad)
@@ -179,14 +180,15 @@ func (t *stateFile) sortedRun(keys keyRange, bad badLine) (run, error) {
 			if it.Key <= last {
 				return it, errUnsorted
 			}
-			if last = it.Key; !keys.before(it.Key) {
+			last = it.Key
+			if !keys.before(it.Key) {
 				return it, nil
 			}
 		}
 	}, nil
 }
 
-// seekBlock is the range size at which seek stops bisecting and leaves the rest to a linear scan.
+// seekBlock is the range size at which seek stops bisecting and switches to a linear scan.
 const seekBlock = 4 << 10
 
 // seek uses binary search to find a line offset such that all earlier keys are before the range. Each probe reads the
@@ -196,7 +198,7 @@ func (t *stateFile) seek(keys keyRange) (int64, error) {
 	from, to := int64(0), t.size
 	for to-from > seekBlock {
 		half := from + (to-from)/2
-		it, err := t.behind(half)
+		it, err := t.itemAfter(half)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return 0, err
 		}
@@ -216,8 +218,8 @@ func (t *stateFile) seek(keys keyRange) (int64, error) {
 	return from, nil
 }
 
-// behind returns the item on the first complete line that starts after offset at.
-func (t *stateFile) behind(at int64) (item, error) {
+// itemAfter returns the item on the first complete line that starts after offset at.
+func (t *stateFile) itemAfter(at int64) (item, error) {
 	rest := record.ReadForward(t.f, at, t.size)
 	rest.Block = 1 << 10
 	line, _, err := rest.Next()
@@ -228,7 +230,7 @@ func (t *stateFile) behind(at int64) (item, error) {
 	return t.lines(at+int64(len(line))+1, 1<<10, func(*stateFile, int64, []byte, text.Verdict) {})()
 }
 
-// inMemory sorts items, which must be ordered oldest first, and iterates over the newest item of each key.
+// inMemory sorts items, which must be ordered oldest first, and iterates over the newest item for each key.
 func inMemory(items []item) run {
 	slices.SortStableFunc(items, func(a, b item) int { return strings.Compare(a.Key, b.Key) })
 	at := 0
@@ -244,8 +246,8 @@ func inMemory(items []item) run {
 	}
 }
 
-// pendingRun iterates over the pending state changes. A hot key can have thousands of them, so pendingRun keeps only
-// the newest change of each key before sorting.
+// pendingRun iterates over the pending state changes. A hot key can have thousands of pending changes, so pendingRun
+// keeps only the newest change to each key before sorting.
 func pendingRun(pending []change, keys keyRange) run {
 	var items []item
 	seen := map[string]struct{}{}
@@ -269,10 +271,10 @@ func pendingRun(pending []change, keys keyRange) run {
 	}
 }
 
-// merged merges several runs into one. If more than one run has a key, the first run wins.
+// merged combines several runs into one. If more than one run has a key, the first run wins.
 func merged(runs ...run) run {
 	heads := make([]item, len(runs)) // the key is empty once a run is exhausted
-	spent := make([]bool, len(runs)) // the head was returned or superseded
+	spent := make([]bool, len(runs)) // true if the run's head item was returned or superseded
 	for i := range spent {
 		spent[i] = true
 	}
@@ -311,7 +313,9 @@ func (s *Store) state(v *stateView, keys keyRange, pending bool) (run, error) {
 		if t.f == nil {
 			continue
 		}
-		r, err := t.run(keys, func(t *stateFile, at int64, line []byte, how text.Verdict) { s.leaveOut(t.name, t.f, at, line, how) })
+		r, err := t.run(keys, func(t *stateFile, at int64, line []byte, how text.Verdict) {
+			s.reportBadLine(t.name, t.f, at, line, how)
+		})
 		if err != nil {
 			return nil, err
 		}

@@ -25,8 +25,8 @@ const (
 var objectsTable = table{name: objectsFile, header: objectsHeader, columns: objectsColumns}
 
 // readStation validates the folder's owner and format, and sets s.boot to the stored boot number plus one. If the boot
-// number is lost, it continues from the current Unix time in seconds. That exceeds any real boot count, so the number
-// still increases and no entry ID is reused.
+// number is lost, numbering continues from the current Unix time in seconds. That value exceeds any realistic boot
+// count, so the boot number still increases and no entry ID is reused.
 func (s *Store) readStation() error {
 	values, found, err := s.stationValues()
 	if err != nil {
@@ -36,7 +36,8 @@ func (s *Store) readStation() error {
 		return errs.New(errs.Invalid, "", "The data folder %s belongs to station %q, not to station %q.", s.dir, st, s.station)
 	}
 	if v, ok := text.ParseNumber([]byte(values["format"])); ok && v != formatVersion {
-		return errs.New(errs.Invalid, "", "The data folder %s has format %d; this program knows format %d.", s.dir, v, formatVersion)
+		return errs.New(errs.Invalid, "", "The data folder %s uses format %d, but this release supports only format %d.",
+			s.dir, v, formatVersion)
 	}
 	high, _ := text.ParseNumber([]byte(values["high"]))
 	s.observe(hlc.Time(high))
@@ -44,11 +45,11 @@ func (s *Store) readStation() error {
 	last, ok := text.ParseNumber([]byte(values["boot"]))
 	if !ok && (found || s.holdsData()) {
 		last = uint64(time.Now().Unix())
-		s.log.Warn("the boot number of the data folder is lost; it goes on from the clock", "path", s.dir, "boot", last+1)
+		s.log.Warn("boot number was lost; deriving a new one from the clock", "path", s.dir, "boot", last+1)
 	}
 	s.boot = last + 1
 	if !found && !ok && last == 0 {
-		// Write station.tsv before any data, so that a folder with data but no station.tsv must have lost it.
+		// Write station.tsv before any data, so that data without a station.tsv always means that the file was lost.
 		return s.writeStation()
 	}
 	return nil
@@ -59,34 +60,35 @@ func (s *Store) stationValues() (values map[string]string, found bool, err error
 	values = map[string]string{}
 	typed := map[string]string{}
 	bad := s.damage.count()
-	t := s.keeping(table{name: stationFile, header: stationHeader, columns: 2})
+	t := s.withQuarantine(table{name: stationFile, header: stationHeader, columns: 2})
 	err = s.eachRow(t, false, func(r row) (bool, error) {
 		name := string(r.cols[0])
 		value, ok := text.Parse(r.cols[1])
 		if r.how == text.ByHand {
-			ok = ok && typedValue(name, value)
+			ok = ok && validHandEdit(name, value)
 			typed[name] = string(value)
 		} else {
 			values[name] = string(value)
 		}
 		return ok, nil
 	})
-	if s.damage.count() == bad { // otherwise a typed line may be a fragment, which could lower the boot number
+	// Ignore hand edits in a damaged file: a line without a checksum might be a fragment that would lower the boot number.
+	if s.damage.count() == bad {
 		maps.Copy(values, typed)
 	}
 	return values, !errors.Is(err, fs.ErrNotExist), vfs.UnlessMissing(err)
 }
 
-// keeping returns t configured to quarantine unreadable lines. It is for tables that are about to be rewritten.
-func (s *Store) keeping(t table) table {
-	t.left = func(f io.ReaderAt, at int64, line []byte) error {
-		return s.quarantineBytes(t.name, f, at, line, "it cannot be read")
+// withQuarantine returns t configured to quarantine unreadable lines. It is for tables that are about to be rewritten.
+func (s *Store) withQuarantine(t table) table {
+	t.onBadLine = func(f io.ReaderAt, at int64, line []byte) error {
+		return s.quarantineBytes(t.name, f, at, line, "the line cannot be parsed")
 	}
 	return t
 }
 
-// typedValue reports whether a value without a checksum is a plausible hand edit.
-func typedValue(name string, value []byte) bool {
+// validHandEdit reports whether a value without a checksum is a plausible hand edit.
+func validHandEdit(name string, value []byte) bool {
 	if name == "station" {
 		_, err := id.ParseStation(string(value))
 		return err == nil
@@ -120,8 +122,8 @@ func (s *Store) writeStation() error {
 	return vfs.Replace(s.fs, stationFile, b, true)
 }
 
-// raiseBoot durably ensures that future boot numbers exceed named, a boot number found in a log entry. The caller holds
-// rowsMu.
+// raiseBoot durably ensures that future boot numbers exceed named, a boot number found in a log entry. The caller must
+// hold rowsMu.
 func (s *Store) raiseBoot(named uint64) error {
 	if named <= max(s.boot, s.bootFloor) {
 		return nil
@@ -130,10 +132,10 @@ func (s *Store) raiseBoot(named uint64) error {
 	return s.writeStation()
 }
 
-// readObjects loads objects.tsv. The first startup creates that file, so if it is missing later, it was lost.
+// readObjects loads objects.tsv. The first startup creates that file, so a missing file on a later startup indicates data loss.
 func (s *Store) readObjects() error {
 	bad := s.damage.count()
-	err := s.eachRow(s.keeping(objectsTable), false, func(r row) (bool, error) {
+	err := s.eachRow(s.withQuarantine(objectsTable), false, func(r row) (bool, error) {
 		t, ok := parseRow(r.cols)
 		if ok {
 			s.flusher.rows++
@@ -142,26 +144,27 @@ func (s *Store) readObjects() error {
 		return ok, nil
 	})
 	if errors.Is(err, fs.ErrNotExist) {
-		return s.rescueRows()
+		return s.rebuildRows()
 	}
 	if err != nil {
 		return err
 	}
 	before := s.rows
-	if s.rows = uint64(s.objects.len()); s.rows < before {
+	s.rows = uint64(s.objects.len())
+	if s.rows < before {
 		s.damage.lines.Add(1)
-		s.log.Warn("damage: rows of objects are lost, of which the file shows no trace",
+		s.log.Warn("damage: object rows have disappeared since the last startup",
 			"file", objectsFile, "rows", s.rows, "at_the_last_start", before)
 	}
 	if s.damage.count() == bad {
 		return nil
 	}
-	return s.rescueRows()
+	return s.rebuildRows()
 }
 
-// rescueRows reconstructs lost rows and rewrites objects.tsv.
-func (s *Store) rescueRows() error {
-	if err := s.rescue(); err != nil {
+// rebuildRows reconstructs lost rows and rewrites objects.tsv.
+func (s *Store) rebuildRows() error {
+	if err := s.rebuildFromFiles(); err != nil {
 		return err
 	}
 	s.rows = uint64(s.objects.len())
@@ -180,10 +183,11 @@ func (s *Store) place(t tip) *object {
 	return o
 }
 
-// rescue reconstructs lost rows by scanning the object folders, which a normal startup never does. The head comes from
-// the object's versions. The other fields cannot be recovered from the files: the incarnation defaults to 1, the
-// sequence continues from the journal or a surviving row, and the due time is set to lostDue.
-func (s *Store) rescue() error {
+// rebuildFromFiles reconstructs lost rows by scanning the object folders. A normal startup never performs this scan.
+// The head version is derived from the object's stored versions. The other fields cannot be recovered from the files:
+// the incarnation defaults to 1, the sequence number continues from the journal or a surviving row, and the due time is
+// set to lostDue.
+func (s *Store) rebuildFromFiles() error {
 	for k := range allKinds {
 		names, err := s.fs.ReadDir(k.folder())
 		if err != nil {
@@ -195,17 +199,17 @@ func (s *Store) rescue() error {
 				continue
 			}
 			if k == fileKind {
-				if flushed, err := s.exists(k.dir(name) + "/" + indexFile); !flushed && (err == nil || ofFile(err)) {
+				if flushed, err := s.exists(k.dir(name) + "/" + indexFile); !flushed && (err == nil || isFileError(err)) {
 					continue // the folder has only uncommitted uploads
 				}
 			}
 			o := s.objects.get(name)
 			if o == nil {
-				s.log.Warn("the object's row in objects.tsv is lost; it is put back from its files", "object", n)
+				s.log.Warn("row is missing from objects.tsv; rebuilding it from the object's files", "object", n)
 				o = s.place(tip{ObjectInfo: storage.ObjectInfo{Object: name, Incarnation: 1, Due: lostDue}})
 			}
-			if err := s.rescueHead(o); ofFile(err) {
-				s.log.Error("the versions of an object whose row is lost cannot be read", "object", n, "error", err)
+			if err := s.rebuildHead(o); isFileError(err) {
+				s.log.Error("cannot read the object's versions to rebuild its row", "object", n, "error", err)
 			} else if err != nil {
 				return err
 			}
@@ -217,7 +221,7 @@ func (s *Store) rescue() error {
 // lostDue is a due time far in the past. It makes the kernel inspect the object and resume its jobs.
 const lostDue = storage.Held + 1
 
-func (s *Store) rescueHead(o *object) error {
+func (s *Store) rebuildHead(o *object) error {
 	list, err := s.versionLines(o, 0, 1)
 	if err == nil && len(list) == 1 && list[0].Number > o.tip.Head {
 		o.tip.Head, o.tip.Hash = list[0].Number, list[0].Hash

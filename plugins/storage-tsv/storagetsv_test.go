@@ -9,13 +9,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// cheap is for all but one of the variants: no fsync, and small segments to fill.
+// cheap speeds up a store by disabling fsync and using small segments.
 func cheap(s *Store) { s.openFS, s.segmentSize = openUnsynced, smallSegment }
 
-// flushed flushes each batch before it returns the results.
-type flushed struct{ *Store }
+// flushingStore is a store whose Commit method flushes each batch before returning.
+type flushingStore struct{ *Store }
 
-func (s flushed) Commit(ctx context.Context, c []storage.Commit) []error {
+func (s flushingStore) Commit(ctx context.Context, c []storage.Commit) []error {
 	r := s.Store.Commit(ctx, c)
 	if err := s.enter(); err == nil {
 		defer s.leave()
@@ -26,12 +26,12 @@ func (s flushed) Commit(ctx context.Context, c []storage.Commit) []error {
 	return r
 }
 
-// mortal ends as a process does that is killed.
-type mortal struct{ *Store }
+// killedStore is a store whose Close simulates a killed process.
+type killedStore struct{ *Store }
 
-func (s mortal) Close(context.Context) error { return s.abandon() }
+func (s killedStore) Close(context.Context) error { return s.abandon() }
 
-// abandon releases what a dead process would, and writes nothing.
+// abandon releases the store's resources without writing anything, as if the process had died.
 func (s *Store) abandon() error {
 	s.stopFlusher()
 	s.lifecycle.Lock()
@@ -44,17 +44,17 @@ func (s *Store) abandon() error {
 	return s.fs.Close()
 }
 
-// newStore gives a store that waits for Configure.
+// newStore returns an unconfigured store.
 func newStore(t testing.TB, with ...func(*Store)) *Store {
 	s := New(slog.New(slog.NewTextHandler(t.Output(), nil)), "test")
-	s.fatal = func(err error) { t.Errorf("the store ended itself: %v", err) }
+	s.fatal = func(err error) { t.Errorf("the store stopped: %v", err) }
 	for _, f := range with {
 		f(s)
 	}
 	return s
 }
 
-// openStore gives a configured store that ends with the test.
+// openStore returns a configured store that is closed when the test ends.
 func openStore(t testing.TB, c plugin.Config, with ...func(*Store)) *Store {
 	t.Helper()
 	s := newStore(t, with...)

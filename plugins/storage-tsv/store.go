@@ -1,8 +1,8 @@
-// Package storagetsv is the bundled storage plugin. It keeps all object data in text files that work with cat, an
+// Package storagetsv is the bundled storage plugin. It keeps all object data in text files that you can use with cat, an
 // editor and git. Reads never return data that has not been committed to the journal. The package does not run objects
 // or communicate with other stations.
 //
-// DESIGN.md describes the file formats and the reasons for them.
+// DESIGN.md describes the file formats and their rationale.
 package storagetsv
 
 import (
@@ -31,13 +31,13 @@ import (
 // Limits and timings. See DESIGN.md for the background.
 const (
 	segmentSize     = 16 << 20              // size at which a journal segment is full
-	logSize         = 1 << 20               // size at which a log file is closed; a search by time reads one file
+	logSize         = 1 << 20               // size at which a log file is closed; a search by timestamp reads only one file
 	maxSealed       = 4                     // number of full segments that may wait to be flushed
 	flushDelay      = 50 * time.Millisecond // minimum pause between flusher rounds, so that updates to a key coalesce
-	restShare       = 20                    // ratio of the flusher's pause to its work; also caps the pause, in flushDelays
+	pauseRatio      = 20                    // ratio of the flusher's pause time to its work time; a pause is at most pauseRatio*flushDelay
 	retryDelay      = time.Second           // pause after a failed round
 	checkpointEvery = time.Minute           // maximum time between a change and the checkpoint that covers it
-	syncAllAbove    = 64                    // a checkpoint of more objects than this syncs the whole file system
+	syncAllAbove    = 64                    // a checkpoint that covers more than this many objects syncs the whole file system
 	recentOver      = 64 << 10              // size above which state.tsv is merged
 	middleOver      = 512 << 10             // minimum size at which middle.tsv is merged
 )
@@ -63,7 +63,7 @@ type Store struct {
 	lifecycle sync.RWMutex // read-locked during each call; write-locked by Configure and Close
 	used      bool         // Configure or Close has been called
 	open      bool
-	trouble   [allParts]atomic.Pointer[error]
+	problems  [allParts]atomic.Pointer[error]
 	dead      atomic.Bool // a write had an unknown outcome, so all calls fail
 
 	fs      vfs.FS
@@ -82,13 +82,13 @@ type Store struct {
 	journal journal.Journal // guarded by journalMu
 	start   replay          // result of the journal replay
 	flusher flusher         // owned by the flusher goroutine
-	dirt    dirt            // work queued for the flusher
+	queues  workQueues      // work queued for the flusher
 	damage  damage
 	rowsMu  sync.Mutex // guards objects.tsv and flusher.rows; taken before journalMu
 
 	importing map[id.Object]bool // guarded by journalMu
-	bootFloor uint64             // boot numbers up to this one must not be issued; guarded by rowsMu
-	bootNamed uint64             // this station's highest boot number in a committed entry; guarded by journalMu
+	bootFloor uint64             // boot numbers up to and including this value must not be issued; guarded by rowsMu
+	bootNamed uint64             // highest boot number in this station's committed log entries; guarded by journalMu
 
 	uploads uploads
 
@@ -100,17 +100,24 @@ var _ storage.Storage = (*Store)(nil)
 // New returns an unconfigured store. version is the plugin version that Info reports.
 func New(log *slog.Logger, version string) *Store {
 	s := &Store{
-		log:       log,
-		version:   version,
-		journal:   journal.Journal{Options: journal.Options{Syncs: plugin.NewDurations()}},
-		damage:    damage{seen: map[string]map[int64]bool{}},
-		importing: map[id.Object]bool{}, uploads: uploads{byID: map[string]*uploadState{}, ready: map[id.Object]bool{}},
-		openFS: vfs.Open, segmentSize: segmentSize, flushDelay: flushDelay, syncAllAbove: syncAllAbove,
-		uploadTTL: storage.UploadTTL, logSize: logSize, now: time.Now,
-		scan: scanLimits{lines: 100_000, bytes: 4 << 20, time: 250 * time.Millisecond}, levels: levelSizes{recentOver, middleOver},
+		log:          log,
+		version:      version,
+		journal:      journal.Journal{Options: journal.Options{Syncs: plugin.NewDurations()}},
+		damage:       damage{seen: map[string]map[int64]bool{}},
+		importing:    map[id.Object]bool{},
+		uploads:      uploads{byID: map[string]*uploadState{}, ready: map[id.Object]bool{}},
+		openFS:       vfs.Open,
+		segmentSize:  segmentSize,
+		flushDelay:   flushDelay,
+		syncAllAbove: syncAllAbove,
+		uploadTTL:    storage.UploadTTL,
+		logSize:      logSize,
+		now:          time.Now,
+		scan:         scanLimits{lines: 100_000, bytes: 4 << 20, time: 250 * time.Millisecond},
+		levels:       levelSizes{recentOver, middleOver},
 	}
 	s.fatal = func(err error) {
-		s.log.Error("the storage ends: what was written may not be durable", "error", err)
+		s.log.Error("storage is exiting because recent writes may not be durable", "error", err)
 		os.Exit(1)
 	}
 	return s
@@ -128,27 +135,28 @@ func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
 	if s.used {
-		return errs.New(errs.Invalid, "", "A store is configured once.")
+		return errs.New(errs.Invalid, "", "The store has already been configured or closed.")
 	}
 	s.used = true
 	if _, err := id.ParseStation(string(c.Station)); err != nil {
 		return err
 	}
 	if !filepath.IsAbs(c.DataDir) {
-		return errs.New(errs.Invalid, "", "%q is not the absolute path of a data folder.", c.DataDir)
+		return errs.New(errs.Invalid, "", "The data folder must be an absolute path, not %q.", c.DataDir)
 	}
 	v, err := schema.Parse(c.Options)
 	if err != nil {
 		return err
 	}
-	s.fsync, s.logRetention = fsyncMode(v.String("fsync")), cmp.Or(s.logRetention, v.Duration("log_retention")) // tests may preset it
+	s.fsync = fsyncMode(v.String("fsync"))
+	s.logRetention = cmp.Or(s.logRetention, v.Duration("log_retention")) // tests may preset it
 	s.maxLogSize = cmp.Or(s.maxLogSize, v.Integer("max_log_size"))
 	s.dir, s.station = c.DataDir, c.Station
 	if err := s.openFolder(ctx); err != nil {
 		if e, ok := errors.AsType[*errs.Error](err); ok {
 			return e
 		}
-		return errs.Wrap(errs.Unavailable, "storage.Configure", err, "The data folder %s cannot be used.", s.dir)
+		return errs.Wrap(errs.Unavailable, "storage.Configure", err, "Cannot open the data folder %s.", s.dir)
 	}
 	s.open = true
 	s.startFlusher()
@@ -157,11 +165,13 @@ func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
 
 func (s *Store) openFolder(ctx context.Context) (err error) {
 	began := time.Now()
-	if s.fs, err = s.openFS(s.dir); err != nil {
+	s.fs, err = s.openFS(s.dir)
+	if err != nil {
 		return err
 	}
 	lock := func() error { return s.fs.Lock(ctx) }
-	for _, step := range []func() error{lock, s.makeFolders, s.readStation, s.readObjects, s.finishImports, s.readJournal, s.writeStation} {
+	steps := []func() error{lock, s.makeFolders, s.readStation, s.readObjects, s.finishImports, s.readJournal, s.writeStation}
+	for _, step := range steps {
 		if err := step(); err != nil {
 			_ = s.fs.Close()
 			return err
@@ -171,8 +181,8 @@ func (s *Store) openFolder(ctx context.Context) (err error) {
 	return nil
 }
 
-// makeFolders creates any missing top-level folders. They need not be durable until station.tsv is written, which is
-// the last step of startup and also syncs their names.
+// makeFolders creates any missing top-level folders. It does not sync them, because the last step of startup writes
+// station.tsv and syncs the data folder, which makes the new folders durable too.
 func (s *Store) makeFolders() error {
 	err := s.fs.Mkdir("journal")
 	for k := range allKinds {
@@ -181,14 +191,14 @@ func (s *Store) makeFolders() error {
 	return err
 }
 
-// enter keeps the store open until the caller calls leave. It fails if the store is closed or has stopped.
+// enter keeps the store open until the matching call to leave. It fails if the store is closed or has stopped.
 func (s *Store) enter() error {
 	s.lifecycle.RLock()
 	if s.open && !s.dead.Load() {
 		return nil
 	}
 	s.lifecycle.RUnlock()
-	return errs.New(errs.Unavailable, "", "The storage is not open.")
+	return errs.New(errs.Unavailable, "", "Storage is not open.")
 }
 
 func (s *Store) leave() { s.lifecycle.RUnlock() }
@@ -196,8 +206,8 @@ func (s *Store) leave() { s.lifecycle.RUnlock() }
 // failStop stops the store after a write with an unknown outcome: an fsync failed, or a partial write could not be undone.
 func (s *Store) failStop(err error) {
 	s.dead.Store(true)
-	s.is(wholeStore, fmt.Errorf("The storage has ended: %w", err))
-	s.is(flusherPart, err) // releases commits that are waiting for the flusher
+	s.setHealth(wholeStore, fmt.Errorf("Storage has stopped: %w", err))
+	s.setHealth(flusherPart, err) // releases commits that are waiting for the flusher
 	s.fatal(err)
 }
 
@@ -212,20 +222,20 @@ const (
 	allParts
 )
 
-// is records the health of a component. A nil err means healthy.
-func (s *Store) is(p part, err error) {
+// setHealth records the health of a component. A nil err means healthy.
+func (s *Store) setHealth(p part, err error) {
 	if err == nil {
-		s.trouble[p].Store(nil)
+		s.problems[p].Store(nil)
 		return
 	}
 	why := err // copied so that the healthy path does not allocate
-	s.trouble[p].Store(&why)
+	s.problems[p].Store(&why)
 }
 
 // Health implements plugin.Plugin. It does no I/O.
 func (s *Store) Health(context.Context) plugin.Health {
-	for i := range s.trouble {
-		if err := s.trouble[i].Load(); err != nil {
+	for i := range s.problems {
+		if err := s.problems[i].Load(); err != nil {
 			return plugin.Health{Problem: (*err).Error()}
 		}
 	}
@@ -247,10 +257,11 @@ func (s *Store) Close(context.Context) error {
 	if !s.dead.Load() {
 		err = errors.Join(s.round(true), s.dropUploads(func(*uploadState) bool { return true }))
 	}
-	s.is(wholeStore, errors.New("The storage is closed."))
+	s.setHealth(wholeStore, errors.New("Storage is closed."))
 	s.journal.Close()
 	if err = errors.Join(err, s.fs.Close()); err != nil {
-		return errs.Wrap(errs.Unavailable, "storage.Close", err, "The data folder %s was not closed in order; its journal is kept.", s.dir)
+		return errs.Wrap(errs.Unavailable, "storage.Close", err,
+			"The data folder %s was not closed cleanly. Its journal will be replayed at the next startup.", s.dir)
 	}
 	return nil
 }
@@ -313,8 +324,8 @@ func (d *directory) list() []id.Object {
 }
 
 // fsyncMode determines when the journal is synced. In every mode, a commit is durable in the journal before it is
-// flushed to the object's files, and a failed fsync stops the store. A power cut can only lose the most recently
-// acknowledged commits, and never part of a commit.
+// flushed to the object's files, and a failed fsync stops the store. A power failure can lose only the most recently
+// acknowledged commits, and never leaves a commit partially applied.
 type fsyncMode string
 
 const (
@@ -323,32 +334,34 @@ const (
 	fsyncNever    fsyncMode = "never"    // only before a flush, once a minute
 )
 
-// syncEvery is the maximum age of a commit that a power cut can lose in interval mode.
+// syncEvery is the maximum age of a commit that a power failure can lose in interval mode.
 const syncEvery = time.Second
 
 // unsyncedModes describes the modes that do not sync each commit. rest is the pause between flusher rounds, each of
-// which syncs the journal first. takes describes the commits that a power cut can lose.
+// which syncs the journal first. atRisk describes the commits that a power failure can lose.
 var unsyncedModes = map[fsyncMode]struct {
-	rest  time.Duration
-	takes string
+	rest   time.Duration
+	atRisk string
 }{
-	fsyncInterval: {syncEvery, "in the second before it"},
-	fsyncNever:    {checkpointEvery, "in the minute before it, or more under load"},
+	fsyncInterval: {syncEvery, "in the last second"},
+	fsyncNever:    {checkpointEvery, "in the last minute, or longer under load"},
 }
 
-// schema declares the settings of the plugin.
+// schema declares the plugin's settings.
 var schema = plugin.Schema{
 	{
 		Name:    "fsync",
 		Type:    plugin.String,
 		Default: string(fsyncAlways),
 		OneOf:   []string{string(fsyncAlways), string(fsyncInterval), string(fsyncNever)},
-		Doc: "When changes are synced to disk. always: before they are acknowledged. interval: within a second; a power cut may take the last second. " +
-			"never: about once a minute; a power cut may take what came since. A crash or a kill of the station takes nothing in any mode.",
+		Doc: `When to sync changes to disk: "always" (before each change is acknowledged), "interval" (within a second) or ` +
+			`"never" (only by a background sync, about once a minute). A power failure can lose changes that have not been synced. ` +
+			"If only the station process crashes or is killed, no changes are lost in any mode.",
 	},
 	{
 		Name: "log_retention", Type: plugin.Duration, Default: "0",
-		Doc: "How long log entries are kept at least, such as 720h or 30d, and at most an eighth longer. 0 keeps them for ever.",
+		Doc: "How long to keep log entries, such as 720h or 30d. Entries might be kept up to 12.5% longer than this. " +
+			"Use 0 to keep them forever.",
 	},
 	{
 		Name:    "max_log_size",
@@ -356,7 +369,8 @@ var schema = plugin.Schema{
 		Default: strconv.Itoa(defaultMaxLogSize),
 		Min:     minMaxLogSize,
 		Max:     1 << 50,
-		Doc:     "Size limit of each object's log, in bytes. A log that exceeds it loses its oldest entries, regardless of log_retention.",
+		Doc: "Maximum size of each object's log, in bytes. When a log exceeds this size, its oldest entries are deleted, " +
+			"regardless of log_retention.",
 	},
 }
 
@@ -367,7 +381,7 @@ func (s *Store) opened(took time.Duration) {
 	if s.damage.count() > 0 || s.start.Torn > 0 {
 		level = slog.LevelWarn
 	}
-	retention := "for ever"
+	retention := "forever"
 	if s.logRetention > 0 {
 		retention = s.logRetention.String()
 	}
@@ -390,7 +404,7 @@ func (s *Store) opened(took time.Duration) {
 	found = append(found, "took", took.Round(time.Millisecond).String())
 	s.log.Log(context.Background(), level, "data folder opened", found...)
 	if m, is := unsyncedModes[s.fsync]; is {
-		s.log.Warn("fsync is " + string(s.fsync) + ": a power cut may take changes that were acknowledged " + m.takes)
+		s.log.Warn("fsync is " + string(s.fsync) + ": a power failure can lose changes acknowledged " + m.atRisk)
 	}
 }
 
@@ -400,19 +414,19 @@ func (s *Store) Metrics(context.Context) []plugin.Metric {
 		s.journal.Syncs.Metric("fsync_duration_seconds", "Duration of journal fsyncs."),
 		{
 			Name:    "journal_written_bytes_total",
-			Help:    "Bytes that were written to the journal.",
+			Help:    "Bytes written to the journal.",
 			Type:    plugin.Counter,
 			Samples: plugin.One(float64(s.journal.Written.Load())),
 		},
 		{
 			Name:    "journal_segments",
-			Help:    "Files of the journal that are not flushed yet, the one that grows included.",
+			Help:    "Number of journal segments not yet flushed, including the active one.",
 			Type:    plugin.Gauge,
 			Samples: plugin.One(float64(s.journal.Files.Load())),
 		},
 		{
 			Name:    "objects",
-			Help:    "Objects that the storage knows, deleted ones and modules included.",
+			Help:    "Number of objects in storage, including modules and deleted objects.",
 			Type:    plugin.Gauge,
 			Samples: plugin.One(float64(s.objects.len())),
 		},

@@ -19,10 +19,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// The checks that TestEveryByte cannot tell from each other, or whose case no
-// single damaged byte makes, one by one.
+// These tests cover integrity checks that TestEveryByte cannot isolate, or that a single damaged byte cannot trigger.
 
-// wantSealed checks that each line which a folder holds has its checksum.
+// wantSealed checks that every line in a data folder has a valid checksum.
 func wantSealed(t *testing.T, m *memFS) {
 	t.Helper()
 	kinds := map[string]int{}
@@ -38,26 +37,28 @@ func wantSealed(t *testing.T, m *memFS) {
 			}
 			kinds[dir+path.Ext(name)]++
 			if !record.Sealed(line) {
-				t.Errorf("%s: a line without its checksum: %q", name, line)
+				t.Errorf("%s: a line has no valid checksum: %q", name, line)
 			}
 		}
 	}
-	for _, k := range []string{"damaged.tsv", "files.tsv", "journal.tsv", "logs.tsv", "state.tsv", "versions.tsv", "objects.tsv.tsv", "station.tsv.tsv"} {
+	for _, k := range []string{
+		"damaged.tsv", "files.tsv", "journal.tsv", "logs.tsv", "state.tsv", "versions.tsv", "objects.tsv.tsv", "station.tsv.tsv",
+	} {
 		if kinds[k] == 0 {
 			t.Errorf("no lines in %s", k)
 		}
 	}
 }
 
-// TestEveryLineIsSealed: what the store writes never looks as if a person had.
+// TestEveryLineIsSealed checks that the store never writes a line that looks like a hand edit.
 func TestEveryLineIsSealed(t *testing.T) {
-	p := newSpecimen(t, "flushed")
+	p := newFixture(t, "flushed")
 	m := p.fs.after(killed, nil)
 	s := p.open(t, m, slog.DiscardHandler)
-	n := m.find("state/b/state.tsv") // which the merge below seals
+	n := m.find("state/b/state.tsv") // the merge below adds a checksum to the hand-written line
 	n.data = append(n.data, "by hand\t1\t9.0.st-1\n"...)
 	s.levels = levelSizes{}
-	c := numbered("b", s.objects.get("b").snapshot().Sequence+1)
+	c := numberedCommit("b", s.objects.get("b").snapshot().Sequence+1)
 	c.Incarnation = 1
 	if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c})[0], s.round(true)); err != nil {
 		t.Fatal(err)
@@ -75,9 +76,9 @@ func TestEveryLineIsSealed(t *testing.T) {
 	}
 	defer v.close()
 	if !v.files[base].sorted {
-		t.Error("an imported file of state has no seal")
+		t.Error("an imported state file has no seal")
 	}
-	more := numbered("copy", s.objects.get("copy").snapshot().Sequence+1)
+	more := numberedCommit("copy", s.objects.get("copy").snapshot().Sequence+1)
 	more.Stamp.Time = 1 << 40
 	more.Version = version(s.objects.get("copy").snapshot().Head+1, "return 1")
 	more.State[0].Stamp, more.State[1].Stamp = more.Stamp, more.Stamp
@@ -88,7 +89,7 @@ func TestEveryLineIsSealed(t *testing.T) {
 	if err := s.abandon(); err != nil {
 		t.Fatal(err)
 	}
-	// A torn tail, so that a line says that one was cut off.
+	// Add a torn tail, so that startup writes the cut marker.
 	last := m.find(journal.Name(s.journal.Last))
 	last.data = append(usedPart(last.data), "commit\ttorn"...)
 	s = p.open(t, m, slog.DiscardHandler)
@@ -96,13 +97,12 @@ func TestEveryLineIsSealed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.HasSuffix(m.find(journal.Name(s.journal.Last)).data, cutLine) || !record.Sealed(bytes.TrimSuffix(cutLine, []byte{'\n'})) {
-		t.Error("no line that says that a tail was cut off")
+		t.Error("the segment does not end with a valid cut marker")
 	}
 	wantSealed(t, m)
 }
 
-// TestDamagedLineOfAnIndex: a line whose columns can be read and whose checksum is
-// wrong names no file, however the file is asked for.
+// TestDamagedLineOfAnIndex checks that both Files and ReadFile ignore a parsable index line with a wrong checksum.
 func TestDamagedLineOfAnIndex(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
@@ -118,7 +118,7 @@ func TestDamagedLineOfAnIndex(t *testing.T) {
 	}
 }
 
-// TestEmptiedContent: no byte is read of an empty file, and its hash is compared.
+// TestEmptiedContent checks that the hash of an empty file is verified even though no bytes are read.
 func TestEmptiedContent(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
@@ -126,7 +126,7 @@ func TestEmptiedContent(t *testing.T) {
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	line := bytes.Replace(f.read("files/a/index.tsv"), []byte("\t7\t"), []byte("\t0\t"), 1) // by hand, the hash forgotten
+	line := bytes.Replace(f.read("files/a/index.tsv"), []byte("\t7\t"), []byte("\t0\t"), 1) // a hand edit that omits the new hash
 	f.write("files/a/index.tsv", append(line[:bytes.LastIndexByte(line, '\t')], '\n'))
 	f.write("files/a/f", nil)
 	if _, err := readFile(f.open(), "f"); !errs.Is(err, errs.Corrupt) {
@@ -134,9 +134,8 @@ func TestEmptiedContent(t *testing.T) {
 	}
 }
 
-// TestContentCutWhileRead: the rest of a file that becomes shorter is damage, and
-// no failure of the disk.
-func TestContentCutWhileRead(t *testing.T) {
+// TestContentTruncatedDuringRead checks that a file truncated during a read is reported as corrupt, not as a disk failure.
+func TestContentTruncatedDuringRead(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	put(t, s, 1, map[string]string{"f": "content"})
@@ -156,27 +155,26 @@ func TestContentCutWhileRead(t *testing.T) {
 	}
 }
 
-// TestUploadLostBeforeItsTurn: the flush says what it could not place, also
-// where nobody reads the file.
-func TestUploadLostBeforeItsTurn(t *testing.T) {
+// TestUploadLostBeforeFlush checks that the flusher reports a missing or truncated upload even if the file is never read.
+func TestUploadLostBeforeFlush(t *testing.T) {
 	for how, damage := range map[string]func(string) error{
-		"its bytes are lost":            os.Remove,
-		"it has 3 bytes, 7 were stored": func(p string) error { return os.Truncate(p, 3) },
+		"are missing":                      os.Remove,
+		"its size is 3 bytes instead of 7": func(p string) error { return os.Truncate(p, 3) },
 	} {
 		f := newFolder(t)
 		s := f.open()
-		c := putting(t, s, 1, map[string]string{"f": "content"})
+		c := fileCommit(t, s, 1, map[string]string{"f": "content"})
 		if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 			t.Fatal(err)
 		}
 		if err := errors.Join(damage(f.path(uploadPath("a", c.Files[0].Upload))), s.round(true)); err != nil {
 			t.Fatal(err)
 		}
-		f.logged("damage: a file is not what was stored", "file=files/a/f", how)
+		f.wantLogged("damage: file does not match", "file=files/a/f", how)
 	}
 }
 
-// TestExportOfDamage: what is damaged does not travel as if it were whole.
+// TestExportOfDamage checks that an export never passes off damaged data as intact.
 func TestExportOfDamage(t *testing.T) {
 	for how, damage := range map[string]func(string) error{
 		"removed": os.Remove,
@@ -202,7 +200,7 @@ func TestExportOfDamage(t *testing.T) {
 	}
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
@@ -214,56 +212,55 @@ func TestExportOfDamage(t *testing.T) {
 	if _, err := s.Import(t.Context(), "b", r); err != nil {
 		t.Fatal(err)
 	}
-	if log, err := walk(s, storage.LogsQuery{Object: "b", Limit: 10}); err != nil || len(log) != 2 {
+	if log, err := readLog(s, storage.LogsQuery{Object: "b", Limit: 10}); err != nil || len(log) != 2 {
 		t.Errorf("the copy has %d entries, %v; want 2", len(log), err)
 	}
 }
 
-// TestDamagedEntryIsWrittenAgain: of an entry that the journal still holds a
-// damaged line is not taken for its line, where a typed one keeps the log from being cut.
+// TestDamagedEntryIsWrittenAgain checks that a replayed entry is written again if its log line is damaged, even when
+// a hand-written line prevents the log from being truncated.
 func TestDamagedEntryIsWrittenAgain(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 3)
+	commitRange(t, s, "a", 1, 3)
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
 	f.kill(s)
 	log := f.read("logs/a/log.tsv")
 	at := bytes.Index(log, []byte("st-1.1.2\t"))
-	log[at+bytes.IndexByte(log[at:], '\n')-1] ^= 1 // its checksum
+	log[at+bytes.IndexByte(log[at:], '\n')-1] ^= 1 // corrupts the line's checksum
 	f.write("logs/a/log.tsv", append(log, "st-1.1.77\t2026-01-02T03:04:05Z\tINFO\ttyped\t\n"...))
 	s = f.open()
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	got, err := walk(s, storage.LogsQuery{Object: "a", Limit: 10, Oldest: true})
+	got, err := readLog(s, storage.LogsQuery{Object: "a", Limit: 10, Oldest: true})
 	if err != nil || len(got) != 4 || !slices.ContainsFunc(got, func(e storage.Entry) bool { return e.ID.Sequence == 2 }) {
 		t.Errorf("the log is %v, %v", got, err)
 	}
 }
 
-// TestLogEditedWhileItIsKnown: the place where the next lines go is never taken
-// from memory where the file has another size.
-func TestLogEditedWhileItIsKnown(t *testing.T) {
+// TestLogEditedWhileCached checks that an append uses the log file's actual size rather than a cached one.
+func TestLogEditedWhileCached(t *testing.T) {
 	f := newFolder(t)
-	s := f.small(300_000)
-	want := []storage.Entry{logged(t, s, "a", 1, 1000, 10)}
+	s := f.openWithLogSize(300_000)
+	want := []storage.Entry{commitEntry(t, s, "a", 1, 1000, 10)}
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
 	typed := want[0]
 	typed.ID.Sequence, typed.Message = 77, "typed"
 	f.write("logs/a/log.tsv", append(text.AppendEntry(f.read("logs/a/log.tsv"), &typed), '\n'))
-	want = append(want, typed, logged(t, s, "a", 2, 1001, 10))
+	want = append(want, typed, commitEntry(t, s, "a", 2, 1001, 10))
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
 	wantLog(t, s, "a", want)
 }
 
-// TestMovedLines: a file of state in which a person has moved lines, so that its
-// seal stands where it says, is not searched by halving.
+// TestMovedLines checks that the store does not rely on binary search in a state file whose lines were reordered
+// without invalidating its seal.
 func TestMovedLines(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
@@ -281,6 +278,6 @@ func TestMovedLines(t *testing.T) {
 	f.write("state/a/base.tsv", bytes.Join(slices.Concat(lines[:1], lines[first:1+len(keys)], lines[1:first], lines[1+len(keys):]), nil))
 	p, err := f.open().State(t.Context(), storage.StateQuery{Object: "a", After: "k799", Limit: 1000})
 	if err != nil || len(p.Items) != 200 {
-		t.Errorf("%d keys behind k799, %v; want 200", len(p.Items), err)
+		t.Errorf("%d keys after k799, %v; want 200", len(p.Items), err)
 	}
 }

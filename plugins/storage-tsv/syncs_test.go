@@ -21,29 +21,29 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// syncSite is a place in the product where a sync is asked for.
+// syncSite is a call site in the product code that requests a sync.
 type syncSite struct {
 	sitePlace
-	dir      string // of a syncdir whose name is a literal
+	dir      string // argument of SyncDir, if it is a literal
 	function string
 }
 
-// sitePlace is what is known of a site when the sync is asked for.
+// sitePlace is the part of a syncSite that can be determined at run time.
 type sitePlace struct {
 	file string
 	line int
-	op   string // sync, syncdir or syncall, as the memFS calls it
+	op   string // sync, syncdir or syncall, as named by memFS
 }
 
 func (s *syncSite) String() string {
 	return strings.TrimSpace(fmt.Sprintf("%s:%d %s %s %s", s.file, s.line, s.function, s.op, s.dir))
 }
 
-// syncWrappers are functions that sync for those who call them: the call of one
-// is a site, and what stands in it is none.
+// syncWrappers are functions that sync on behalf of their callers. A call to a wrapper counts as a sync site, but the
+// syncs inside the wrapper do not.
 var syncWrappers = []string{"SyncFile", "Replace", "Finish"}
 
-// syncSites reads the sites from the source of the product, so that none is forgotten.
+// syncSites finds the sync sites by parsing the product code, so that none can be missed.
 func syncSites(t *testing.T) []*syncSite {
 	t.Helper()
 	names, err := filepath.Glob("*.go")
@@ -83,7 +83,7 @@ func syncSites(t *testing.T) []*syncSite {
 	return sites
 }
 
-// syncOps gives what a call syncs, and the name of the folder where that is a literal.
+// syncOps returns the sync operations that a call performs, and the folder name if it is a literal.
 func syncOps(call *ast.CallExpr) (ops []string, dir string) {
 	f, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
@@ -100,7 +100,7 @@ func syncOps(call *ast.CallExpr) (ops []string, dir string) {
 	case "SyncAll":
 		return []string{"syncall"}, ""
 	case "Replace":
-		if len(call.Args) != 4 { // strings.Replace has as many, and no name that ends it
+		if len(call.Args) != 4 { // vfs.Replace has four arguments
 			return nil, ""
 		}
 		if named, ok := call.Args[3].(*ast.Ident); ok && named.Name == "false" {
@@ -111,8 +111,7 @@ func syncOps(call *ast.CallExpr) (ops []string, dir string) {
 	return nil, ""
 }
 
-// siteIndex finds sites by their places. Syncs of several folders on one line are
-// told apart by the names of the folders.
+// siteIndex looks up sites by location. It uses folder names to distinguish several syncs on one line.
 type siteIndex map[sitePlace][]*syncSite
 
 func indexSites(t *testing.T, sites []*syncSite) siteIndex {
@@ -121,7 +120,7 @@ func indexSites(t *testing.T, sites []*syncSite) siteIndex {
 	for _, s := range sites {
 		for _, other := range x[s.sitePlace] {
 			if s.dir == "" || other.dir == "" || s.dir == other.dir {
-				t.Fatalf("%s: two syncs on one line cannot be told apart; give each a line of its own", s)
+				t.Fatalf("%s: two syncs on one line cannot be told apart; put each on its own line", s)
 			}
 		}
 		x[s.sitePlace] = append(x[s.sitePlace], s)
@@ -129,9 +128,8 @@ func indexSites(t *testing.T, sites []*syncSite) siteIndex {
 	return x
 }
 
-// asking gives the site from which the memFS is asked for a sync, now; nil where
-// that is a test.
-func (x siteIndex) asking(op, name string) *syncSite {
+// caller returns the call site of the memFS sync in progress, or nil if the caller is a test.
+func (x siteIndex) caller(op, name string) *syncSite {
 	var pcs [32]uintptr
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
 	for more := true; more; {
@@ -153,14 +151,14 @@ func (x siteIndex) asking(op, name string) *syncSite {
 	return nil
 }
 
-// recorder is a testing.TB that keeps its first failure to itself.
+// recorder is a testing.TB that records its first failure instead of reporting it.
 type recorder struct {
 	testing.TB
 	failure  string
 	cleanups []func()
 }
 
-// recorderStop is the panic that ends the test of a recorder.
+// recorderStop is the panic value that aborts a test running under a recorder.
 type recorderStop struct{}
 
 func (r *recorder) Helper()             {}
@@ -184,7 +182,7 @@ func (r *recorder) Fatal(a ...any) {
 
 func (r *recorder) Fatalf(f string, a ...any) { r.Fatal(fmt.Sprintf(f, a...)) }
 
-// failureOf runs a test and gives its first failure; a panic is one.
+// failureOf runs a test and returns its first failure. A panic counts as a failure.
 func failureOf(t testing.TB, run func(testing.TB)) string {
 	r := &recorder{TB: t}
 	func() {
@@ -197,24 +195,24 @@ func failureOf(t testing.TB, run func(testing.TB)) string {
 	}()
 	failure := r.failure
 	for _, f := range slices.Backward(r.cleanups) {
-		f() // what it says is nothing new
+		f() // failures during cleanup are ignored
 	}
 	return failure
 }
 
-// workload is a test that may notice that a sync is missing, at any of its points.
+// workload is a test that may detect a missing sync at any of its crash points.
 type workload struct {
 	name   string
 	points []string
 	run    func(t testing.TB, point int)
 }
 
-// failure gives how the test fails at a point.
+// failure runs the workload at one crash point and returns its failure message, if any.
 func (w *workload) failure(t *testing.T, point int) string {
 	return failureOf(t, func(t testing.TB) { w.run(t, point) })
 }
 
-// syncWorkloads are in the order in which they are tried: the short ones first.
+// syncWorkloads returns the workloads in the order in which they are tried, shortest first.
 func syncWorkloads(t *testing.T) []workload {
 	t.Helper()
 	var list []workload
@@ -224,58 +222,61 @@ func syncWorkloads(t *testing.T) []workload {
 	}{
 		{"TestPowerCutInMerge", powerCutInMerge},
 		{"TestNamesAreDurable", namesAreDurable},
-		{"TestPowerCutWithinAWipe", powerCutWithinAWipe},
+		{"TestPowerCutWithinAWipe", powerCutDuringWipe},
 		{"TestQuarantineIsDurable", quarantineIsDurable},
 		{"TestRewrittenRowsAreDurable", rewrittenRowsAreDurable},
-		{"TestRewrittenIndexIsWhole", rewrittenIndexIsWhole},
+		{"TestRewrittenIndexIsWhole", rewrittenIndexIsDurable},
 		{"TestKeptUploadsAreDurable", keptUploadsAreDurable},
 		{"TestCopiesAreDurable", copiesAreDurable},
-		{"TestFolderInTheWayIsKept", folderInTheWayIsKept},
-		{"TestRefusedCommitStaysAway", refusedCommitStaysAway},
-		{"TestRemovedSegmentsStayAway", removedSegmentsStayAway},
-		{"TestCutOffStaysAway", cutOffStaysAway},
-		{"TestSegmentWithoutBatchStaysAway", segmentWithoutBatchStaysAway},
-		{"TestReplayedStays", replayedStays},
+		{"TestFolderInTheWayIsKept", orphanedFolderIsKept},
+		{"TestRefusedCommitStaysAway", rollbackIsDurable},
+		{"TestRemovedSegmentsStayAway", segmentRemovalIsDurable},
+		{"TestCutOffStaysAway", truncationIsDurable},
+		{"TestSegmentWithoutBatchStaysAway", emptySegmentRemovalIsDurable},
+		{"TestReplayedStays", replayIsDurable},
 		{"TestClosedLogIsNotLost", closedLogIsNotLost},
 	} {
 		list = append(list, workload{c.name, []string{""}, func(t testing.TB, _ int) { c.run(t) }})
 	}
-	from, archive := archived(t)
-	imports := crashes("TestImportCrashes", 400, func(i int) (uint64, fate, int) {
+	from, archive := exportedWorkload(t)
+	imports := crashes("TestImportCrashes", 400, func(i int) (uint64, crashMode, int) {
 		replace := uint64(i / 2 % 2)
-		if i = i/4*2 + i%2; i < 20 {
-			return replace, [...]fate{lost, mixed}[i%2], 100 - i/2 // behind its end
+		i = i/4*2 + i%2
+		if i < 20 {
+			return replace, [...]crashMode{lost, mixed}[i%2], 100 - i/2 // after the import has finished
 		}
-		return replace, [...]fate{lost, mixed}[i%2], i/2 - 9
-	}, func(t testing.TB, replace uint64, f fate, at int) {
+		return replace, [...]crashMode{lost, mixed}[i%2], i/2 - 9
+	}, func(t testing.TB, replace uint64, f crashMode, at int) {
 		var there, gone int
 		importCrash(t, from, archive, replace > 0, f, at, &there, &gone)
 	})
 	rnd := rand.New(rand.NewPCG(1, 1)) // the same points each time
-	everywhere := crashes("TestCrashEverywhere", 300, func(int) (uint64, fate, int) {
-		return rnd.Uint64N(8), [...]fate{lost, lost, mixed, killed}[rnd.IntN(4)], 1 + rnd.IntN(500)
-	}, func(t testing.TB, seed uint64, f fate, at int) { crashRun(t, seed, at, f, nil) })
-	trims := crashes("TestCrashWhileTrimming", 900, func(i int) (uint64, fate, int) {
-		return uint64(i), [...]fate{lost, mixed, mixed}[i%3], 1 + rnd.IntN(400)
-	}, func(t testing.TB, seed uint64, f fate, at int) { trimCrash(t, seed, f, at) })
+	everywhere := crashes("TestCrashEverywhere", 300, func(int) (uint64, crashMode, int) {
+		return rnd.Uint64N(8), [...]crashMode{lost, lost, mixed, killed}[rnd.IntN(4)], 1 + rnd.IntN(500)
+	}, func(t testing.TB, seed uint64, f crashMode, at int) { crashRun(t, seed, at, f, nil) })
+	trims := crashes("TestCrashWhileTrimming", 900, func(i int) (uint64, crashMode, int) {
+		return uint64(i), [...]crashMode{lost, mixed, mixed}[i%3], 1 + rnd.IntN(400)
+	}, func(t testing.TB, seed uint64, f crashMode, at int) { trimCrash(t, seed, f, at) })
 	return append(list, imports, everywhere, trims)
 }
 
-// crashes is a workload of n crashes.
-func crashes(name string, n int, draw func(i int) (seed uint64, f fate, at int), run func(t testing.TB, seed uint64, f fate, at int)) workload {
+// crashes returns a workload with n crash points.
+func crashes(
+	name string, n int, draw func(i int) (seed uint64, f crashMode, at int), run func(t testing.TB, seed uint64, f crashMode, at int),
+) workload {
 	w := workload{name: name}
 	var runs []func(testing.TB)
 	for i := range n {
 		seed, f, at := draw(i)
-		w.points = append(w.points, fmt.Sprintf("seed %d, fate %d, operation %d", seed, f, at))
+		w.points = append(w.points, fmt.Sprintf("seed %d, mode %d, operation %d", seed, f, at))
 		runs = append(runs, func(t testing.TB) { run(t, seed, f, at) })
 	}
 	w.run = func(t testing.TB, point int) { runs[point](t) }
 	return w
 }
 
-// TestEverySyncCounts leaves out each sync of the product in turn: a test that
-// cuts the power must fail. What no test misses is no promise, and costs time.
+// TestEverySyncCounts omits each sync in the product code in turn, and requires some power-cut test to fail. A sync
+// that no test depends on is either untested or a waste of time.
 func TestEverySyncCounts(t *testing.T) {
 	testenv.SkipIfRace(t)
 	began := time.Now()
@@ -283,7 +284,7 @@ func TestEverySyncCounts(t *testing.T) {
 	index := indexSites(t, sites)
 	workloads := syncWorkloads(t)
 	defer func() { ignoreSync = nil }()
-	// First with all syncs in their places: nothing fails, and each site is reached.
+	// First run with all syncs enabled, to check that nothing fails and to record which sites are reached.
 	reached := map[*syncSite]map[*workload]bool{}
 	for _, s := range sites {
 		reached[s] = map[*workload]bool{}
@@ -291,37 +292,37 @@ func TestEverySyncCounts(t *testing.T) {
 	for i := range workloads {
 		w := &workloads[i]
 		ignoreSync = func(op, name string) bool {
-			if s := index.asking(op, name); s != nil {
+			if s := index.caller(op, name); s != nil {
 				reached[s][w] = true
 			}
 			return false
 		}
 		for p := range min(len(w.points), 50) {
 			if failure := w.failure(t, p); failure != "" {
-				t.Fatalf("%s %s fails by itself: %s", w.name, w.points[p], failure)
+				t.Fatalf("%s %s fails with all syncs enabled: %s", w.name, w.points[p], failure)
 			}
 		}
 	}
 	for _, s := range sites {
-		ignoreSync = func(op, name string) bool { return index.asking(op, name) == s }
-		switch w, point := missedBy(t, workloads, reached[s]); {
+		ignoreSync = func(op, name string) bool { return index.caller(op, name) == s }
+		switch w, point := firstFailure(t, workloads, reached[s]); {
 		case w != nil:
 			ignoreSync = nil
 			if failure := w.failure(t, point); failure != "" {
-				t.Fatalf("%s %s fails by itself: %s", w.name, w.points[point], failure)
+				t.Fatalf("%s %s fails with all syncs enabled: %s", w.name, w.points[point], failure)
 			}
 			t.Logf("%-52s -> %s %s", s, w.name, w.points[point])
 		case len(reached[s]) == 0:
-			t.Errorf("%s: no test of crashes comes here; add one to syncWorkloads", s)
+			t.Errorf("%s: no crash test reaches this sync; add one to syncWorkloads", s)
 		default:
-			t.Errorf("%s: no test misses it. Add one that does to syncWorkloads, or delete the sync if another one always comes in time", s)
+			t.Errorf("%s: no test fails without this sync; add one to syncWorkloads, or delete the sync if it is redundant", s)
 		}
 	}
 	t.Logf("%d syncs in %v", len(sites), time.Since(began).Round(time.Millisecond))
 }
 
-// missedBy gives the first workload that fails as things are, and its point.
-func missedBy(t *testing.T, workloads []workload, tried map[*workload]bool) (*workload, int) {
+// firstFailure returns the first workload and crash point that fail when the sync selected by ignoreSync is skipped.
+func firstFailure(t *testing.T, workloads []workload, tried map[*workload]bool) (*workload, int) {
 	t.Helper()
 	for i := range workloads {
 		w := &workloads[i]

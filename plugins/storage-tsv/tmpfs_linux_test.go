@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// TestSmallDisk fills a real file system of 2 MiB: with segments that do not
-// fit it, and with small ones that are filled ahead.
+// TestSmallDisk fills a real 2 MiB file system twice: once with journal segments that are too large to fit, and once
+// with small, fully preallocated segments.
 func TestSmallDisk(t *testing.T) {
 	for name, size := range map[string]int64{"Unfilled": segmentSize, "Filled": 128 << 10} {
 		t.Run(name, func(t *testing.T) { smallDisk(t, size) })
@@ -25,7 +25,7 @@ func TestSmallDisk(t *testing.T) {
 func smallDisk(t *testing.T, size int64) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"); err != nil {
-		t.Skipf("cannot mount a small file system here (that needs root): %v", err)
+		t.Skipf("cannot mount a small file system (requires root): %v", err)
 	}
 	t.Cleanup(func() {
 		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
@@ -36,7 +36,7 @@ func smallDisk(t *testing.T, size int64) {
 	if err := os.WriteFile(ballast, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	config := plugin.Config{Station: here, DataDir: filepath.Join(dir, "data")}
+	config := plugin.Config{Station: testStation, DataDir: filepath.Join(dir, "data")}
 	with := func(s *Store) {
 		s.manual, s.segmentSize = true, size
 		s.log = slog.New(slog.DiscardHandler)
@@ -46,16 +46,16 @@ func smallDisk(t *testing.T, size int64) {
 	refused := 0
 	for n := uint64(1); refused < 3; n++ {
 		if n > 20_000 {
-			t.Fatal("the disk does not become full")
+			t.Fatal("the disk never filled up")
 		}
 		if len(s.journal.Sealed) > 0 {
-			_ = s.round(false) // a full disk fails it
+			_ = s.round(false) // fails once the disk is full
 		}
-		if err := s.Commit(t.Context(), batchOf(numbered("a", n)))[0]; err == nil {
+		if err := s.Commit(t.Context(), batchOf(numberedCommit("a", n)))[0]; err == nil {
 			kept = append(kept, n)
 			continue
 		} else if !errors.Is(err, syscall.ENOSPC) || !isUnavailable(err) || !strings.Contains(err.Error(), "The disk is full") {
-			t.Fatalf("commit %d: %v; want errs.Unavailable that says that the disk is full", n, err)
+			t.Fatalf("commit %d: %v; want errs.Unavailable that reports a full disk", n, err)
 		}
 		n--
 		refused++
@@ -66,11 +66,11 @@ func smallDisk(t *testing.T, size int64) {
 		t.Fatal(err)
 	}
 	if err := s.round(true); err != nil {
-		t.Fatalf("with room again: %v", err)
+		t.Fatalf("after freeing space: %v", err)
 	}
 	next := uint64(len(kept) + 1)
 	for n := next; n < next+5; n++ {
-		if err := s.Commit(t.Context(), batchOf(numbered("a", n)))[0]; err != nil {
+		if err := s.Commit(t.Context(), batchOf(numberedCommit("a", n)))[0]; err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -80,7 +80,7 @@ func smallDisk(t *testing.T, size int64) {
 	wantKeys(t, openStore(t, config, with), len(kept)+5)
 }
 
-// wantKeys checks that an object holds the keys of its first n commits.
+// wantKeys checks that an object holds the keys written by its first n commits.
 func wantKeys(t *testing.T, s *Store, n int) {
 	t.Helper()
 	o, err := s.Load(t.Context(), "a")

@@ -6,9 +6,8 @@ import (
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
 )
 
-// unsyncedFS is a real folder whose fsyncs do nothing. It is for tests that kill
-// processes, start many stores and damage bytes: no power goes there, so that
-// what a disk would have kept makes no difference, and an fsync costs only time.
+// unsyncedFS is a real folder with fsync disabled. It speeds up tests that kill stores or damage files. Those tests
+// never simulate a power failure, so they do not depend on durability.
 type unsyncedFS struct{ vfs.FS }
 
 type unsyncedFile struct{ vfs.File }
@@ -28,7 +27,7 @@ func (f unsyncedFS) Open(name string, m vfs.Mode) (vfs.File, error) {
 }
 
 func (f unsyncedFS) SyncDir(name string) error {
-	_, err := f.ReadDir(name) // one that is missing stays an error
+	_, err := f.ReadDir(name) // a missing folder is still an error
 	return err
 }
 

@@ -33,10 +33,10 @@ const (
 type uploads struct {
 	mu   sync.Mutex
 	last uint64                  // number of the most recent upload
-	byID map[string]*uploadState // includes uploads in progress; removing a complete one requires journalMu
+	byID map[string]*uploadState // includes uploads in progress; removing a completed upload requires journalMu
 
-	preparing sync.Mutex         // held while a folder is prepared, or replaced by an import
-	ready     map[id.Object]bool // the object's folder is durable and free of stale uploads; guarded by preparing
+	preparing sync.Mutex         // held while a folder is being prepared or is being replaced by an import
+	ready     map[id.Object]bool // objects whose folders are durable and free of stale uploads; guarded by preparing
 }
 
 // uploadState describes a staged upload.
@@ -50,7 +50,7 @@ type uploadState struct {
 // earlier runs are recognizable.
 func uploadID(boot, n uint64) string { return fmt.Sprintf("%d-%d", boot, n) }
 
-// parseUploadID returns the boot number of an upload ID. It is strict because the ID becomes part of a path.
+// parseUploadID returns the boot number in an upload ID. Parsing is strict because the ID becomes part of a path.
 func parseUploadID(s string) (boot uint64, ok bool) {
 	b, n, _ := strings.Cut(s, "-")
 	boot, ok1 := text.ParseNumber([]byte(b))
@@ -72,7 +72,7 @@ func (s *Store) WriteFile(ctx context.Context, name id.Object, r io.Reader) (sto
 		return storage.Upload{}, err
 	}
 	w := uploadWriter{s: s, uploadState: &uploadState{object: name}, hash: sha256.New()}
-	if err := w.held(w.create); err != nil {
+	if err := w.whileOpen(w.create); err != nil {
 		return storage.Upload{}, err
 	}
 	defer w.f.Close()
@@ -81,20 +81,20 @@ func (s *Store) WriteFile(ctx context.Context, name id.Object, r io.Reader) (sto
 	for b := *chunk; ; {
 		n, end, err := storage.ReadChunk(r, b)
 		if err == nil && ctx.Err() != nil {
-			err = errs.Wrap(errs.Unavailable, "storage.WriteFile", ctx.Err(), "The file was given up before it was written.")
+			err = errs.Wrap(errs.Unavailable, "storage.WriteFile", ctx.Err(), "The upload was canceled before it finished.")
 		}
 		if err != nil {
-			_ = w.held(w.giveUp) // errors are logged, and a closed store has already removed the upload
+			_ = w.whileOpen(w.abort) // errors are logged, and a closed store has already removed the upload
 			return storage.Upload{}, err
 		}
-		if err := w.held(func() error { return w.write(b[:n]) }); err != nil {
+		if err := w.whileOpen(func() error { return w.write(b[:n]) }); err != nil {
 			return storage.Upload{}, err
 		}
 		if end {
 			break
 		}
 	}
-	if err := w.held(w.finish); err != nil {
+	if err := w.whileOpen(w.finish); err != nil {
 		return storage.Upload{}, err
 	}
 	return w.Upload, nil
@@ -108,8 +108,8 @@ type uploadWriter struct {
 	hash hash.Hash
 }
 
-// held runs step while keeping the store open. If step fails, held removes the upload.
-func (w *uploadWriter) held(step func() error) error {
+// whileOpen runs step while keeping the store open. If step fails, whileOpen removes the upload.
+func (w *uploadWriter) whileOpen(step func() error) error {
 	if err := w.s.enter(); err != nil {
 		return err
 	}
@@ -121,8 +121,8 @@ func (w *uploadWriter) held(step func() error) error {
 	if _, ok := errors.AsType[vfs.SyncError](err); ok {
 		w.s.failStop(err)
 	}
-	return errs.Wrap(errs.Unavailable, "storage.WriteFile", errors.Join(err, w.giveUp()),
-		"The file could not be written; nothing was stored.")
+	return errs.Wrap(errs.Unavailable, "storage.WriteFile", errors.Join(err, w.abort()),
+		"The file could not be written. Nothing was stored.")
 }
 
 func (w *uploadWriter) create() (err error) {
@@ -133,7 +133,7 @@ func (w *uploadWriter) create() (err error) {
 	u.byID[w.ID] = w.uploadState
 	u.mu.Unlock()
 	for range 2 {
-		if err = w.s.readyFiles(w.object); err == nil {
+		if err = w.s.prepareFilesFolder(w.object); err == nil {
 			w.f, err = w.s.fs.Open(uploadPath(w.object, w.ID), vfs.Create)
 		}
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
@@ -156,12 +156,12 @@ func (w *uploadWriter) write(b []byte) error {
 	return err
 }
 
-// finish makes the upload durable and available to commits. A failed fsync of the file is not fatal, because the file
-// is removed and nothing depends on it. A failed fsync of the folder is fatal, because it also covers the names of
-// other files.
+// finish makes the upload durable and available to commits. If syncing the file fails, the store keeps running,
+// because the file is removed and nothing depends on it. If syncing the folder fails, the store stops, because that
+// sync also covers the directory entries of other files.
 func (w *uploadWriter) finish() error {
 	if err := w.f.Sync(); err != nil {
-		return cmp.Or(errors.Unwrap(err), err) // unwrap the vfs.SyncError, which would stop the store
+		return cmp.Or(errors.Unwrap(err), err) // unwrap the vfs.SyncError, which would otherwise stop the store
 	}
 	if err := w.s.fs.SyncDir(fileKind.dir(w.object)); err != nil {
 		return err
@@ -169,14 +169,14 @@ func (w *uploadWriter) finish() error {
 	w.s.uploads.mu.Lock()
 	defer w.s.uploads.mu.Unlock()
 	if w.s.uploads.byID[w.ID] == nil {
-		return errors.New("an import has taken the place of the object's folder")
+		return errors.New("an import replaced the object's folder")
 	}
 	w.Hash, w.since = hex.EncodeToString(w.hash.Sum(nil)), time.Now()
 	return nil
 }
 
-// giveUp removes an incomplete upload.
-func (w *uploadWriter) giveUp() error {
+// abort removes an incomplete upload.
+func (w *uploadWriter) abort() error {
 	w.s.uploads.mu.Lock()
 	delete(w.s.uploads.byID, w.ID)
 	w.s.uploads.mu.Unlock()
@@ -193,11 +193,11 @@ func (u *uploads) drop(name id.Object) {
 
 func (s *Store) removeUpload(o id.Object, upload string) error {
 	if s.dead.Load() {
-		return nil // a later run removes it
+		return nil // the upload will be removed after a restart
 	}
 	err := vfs.UnlessMissing(s.fs.Remove(uploadPath(o, upload)))
 	if err != nil {
-		s.log.Error("an upload could not be removed", "file", uploadPath(o, upload), "error", err)
+		s.log.Error("cannot remove upload", "file", uploadPath(o, upload), "error", err)
 	}
 	return err
 }
@@ -210,7 +210,8 @@ func (s *Store) DropUpload(_ context.Context, name id.Object, upload string) err
 	defer s.leave()
 	err := s.dropUploads(func(u *uploadState) bool { return u.ID == upload && u.object == name && !u.since.IsZero() })
 	if err != nil {
-		return errs.Wrap(errs.Unavailable, "storage.DropUpload", err, "An upload could not be removed; the next start will do so.")
+		return errs.Wrap(errs.Unavailable, "storage.DropUpload", err,
+			"The upload could not be removed. It will be cleaned up after a restart.")
 	}
 	return nil
 }
@@ -218,7 +219,7 @@ func (s *Store) DropUpload(_ context.Context, name id.Object, upload string) err
 // dropUploads removes the uploads for which the predicate returns true.
 func (s *Store) dropUploads(which func(*uploadState) bool) (failed error) {
 	var drop []*uploadState
-	s.journalMu.Lock() // excludes a concurrent commit that uses them
+	s.journalMu.Lock() // prevents a concurrent commit from using these uploads
 	s.uploads.mu.Lock()
 	for n, u := range s.uploads.byID {
 		if which(u) {
@@ -260,7 +261,7 @@ func (s *Store) use(b *batch, c *storage.Commit) error {
 		u := s.unused(c.Object, f.Upload)
 		if u == nil || slices.Contains(b.uploads, f.Upload) || slices.Contains(used, f.Upload) || u.Size != f.Size || u.Hash != f.Hash {
 			return errs.New(errs.Invalid, "no_upload",
-				"There is no upload %q of object %q with the size and the hash of file %q.", f.Upload, c.Object, f.Name)
+				"Upload %q of object %q does not exist, or does not match the size and hash of file %q.", f.Upload, c.Object, f.Name)
 		}
 		used = append(used, f.Upload)
 	}
@@ -268,7 +269,7 @@ func (s *Store) use(b *batch, c *storage.Commit) error {
 	return nil
 }
 
-// used forgets the uploads that a written batch has consumed.
+// used stops tracking the uploads that a batch has consumed, once the batch has been written.
 func (u *uploads) used(list []string) {
 	if len(list) == 0 {
 		return
@@ -280,9 +281,10 @@ func (u *uploads) used(list []string) {
 	}
 }
 
-// readyFiles durably creates an object's files folder and, once per run, removes uploads left by earlier runs. Startup
-// does not scan every folder, so an object that is never written again keeps its stale uploads.
-func (s *Store) readyFiles(name id.Object) error {
+// prepareFilesFolder durably creates an object's files folder. The first time it is called for an object after startup,
+// it also removes uploads left over from earlier runs. Startup does not scan every folder, so stale uploads remain if
+// the object is never written to again.
+func (s *Store) prepareFilesFolder(name id.Object) error {
 	u := &s.uploads
 	u.preparing.Lock()
 	defer u.preparing.Unlock()
@@ -293,9 +295,9 @@ func (s *Store) readyFiles(name id.Object) error {
 	if err := s.fs.Mkdir(dir); err != nil {
 		return err
 	}
-	left, err := s.leftUploads(name)
+	left, err := s.staleUploads(name)
 	if errors.Is(err, syscall.ENOTDIR) {
-		if err = s.giveUp(&object{id: name}, dir+"/"+indexFile, &mark{}, err); err == nil {
+		if err = s.quarantine(&object{id: name}, dir+"/"+indexFile, &mark{}, err); err == nil {
 			err = s.fs.Mkdir(dir)
 		}
 	}
@@ -303,8 +305,8 @@ func (s *Store) readyFiles(name id.Object) error {
 		return err
 	}
 	for _, n := range left {
-		s.log.Info("an upload that no commit has named is removed", "file", dir+"/"+n)
-		if err := vfs.UnlessMissing(s.fs.Remove(dir + "/" + n)); err != nil { // it may have just been flushed
+		s.log.Info("removing an uncommitted upload", "file", dir+"/"+n)
+		if err := vfs.UnlessMissing(s.fs.Remove(dir + "/" + n)); err != nil { // the upload may have just been flushed
 			return err
 		}
 	}
@@ -315,8 +317,9 @@ func (s *Store) readyFiles(name id.Object) error {
 	return nil
 }
 
-// leftUploads returns the file names of uploads from earlier runs that no pending commit refers to.
-func (s *Store) leftUploads(name id.Object) ([]string, error) {
+// staleUploads returns the file names of uploads that are left over from earlier runs and are not referenced by any
+// pending commit.
+func (s *Store) staleUploads(name id.Object) ([]string, error) {
 	names, err := s.fs.ReadDir(fileKind.dir(name))
 	if err != nil {
 		return nil, err

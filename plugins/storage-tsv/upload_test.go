@@ -21,15 +21,15 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestUploadFailures fails each operation of a WriteFile: nothing is left of it,
-// and the store goes on.
+// TestUploadFailures fails each operation of WriteFile in turn. The upload must be removed, and the store must keep
+// working.
 func TestUploadFailures(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
 		for _, op := range []string{"create", "write", "sync"} {
 			t.Run(op+" "+errno.Error(), func(t *testing.T) {
-				var ended error
+				var fatalErr error
 				m := newMemFS()
-				s := memStore(t, m, &ended)
+				s := memStore(t, m, &fatalErr)
 				put(t, s, 1, map[string]string{"f": "one"})
 				m.fail = func(o, name string) error {
 					if o == op && strings.Contains(name, uploadPrefix) {
@@ -46,40 +46,40 @@ func TestUploadFailures(t *testing.T) {
 					t.Fatal(err)
 				}
 				if names, _ := m.ReadDir("files/a"); !slices.Equal(names, []string{"f", "index.tsv"}) {
-					t.Errorf("left are %v", names)
+					t.Errorf("remaining files: %v", names)
 				}
 				put(t, s, 2, map[string]string{"f": "two"})
 				wantFiles(t, s, map[string]string{"f": "two"})
-				if ended != nil || len(s.uploads.byID) != 0 {
-					t.Errorf("the store ended: %v; it knows uploads %v", ended, s.uploads.byID)
+				if fatalErr != nil || len(s.uploads.byID) != 0 {
+					t.Errorf("fatal error = %v, uploads = %v; want neither", fatalErr, s.uploads.byID)
 				}
 			})
 		}
 	}
 }
 
-// TestFolderSyncFails: an fsync of names that other files rest on ends the store.
+// TestFolderSyncFails checks that a failed folder fsync stops the store, since other files depend on that fsync.
 func TestFolderSyncFails(t *testing.T) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
+	s := memStore(t, m, &fatalErr)
 	m.fail = func(op, name string) error {
 		if op == "syncdir" && name == "files/a" {
 			return syscall.EIO
 		}
 		return nil
 	}
-	if _, err := s.WriteFile(t.Context(), "a", strings.NewReader("x")); !errs.Is(err, errs.Unavailable) || ended == nil {
-		t.Errorf("WriteFile: %v; the store ended: %v", err, ended)
+	if _, err := s.WriteFile(t.Context(), "a", strings.NewReader("x")); !errs.Is(err, errs.Unavailable) || fatalErr == nil {
+		t.Errorf("WriteFile: %v; fatal error: %v", err, fatalErr)
 	}
 }
 
-// TestFailedCommitKeepsItsUploads: the same commit succeeds once there is room.
+// TestFailedCommitKeepsItsUploads checks that a commit that failed on a full disk can be retried with the same uploads.
 func TestFailedCommitKeepsItsUploads(t *testing.T) {
-	var ended error
+	var fatalErr error
 	m := newMemFS()
-	s := memStore(t, m, &ended)
-	c := putting(t, s, 1, map[string]string{"f": "one"})
+	s := memStore(t, m, &fatalErr)
+	c := fileCommit(t, s, 1, map[string]string{"f": "one"})
 	m.fail = func(op, name string) error {
 		if op == "write" && strings.HasPrefix(name, "journal/") {
 			return syscall.ENOSPC
@@ -99,13 +99,13 @@ func TestFailedCommitKeepsItsUploads(t *testing.T) {
 func TestUploadsExpire(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	count(t, s, "a", 1, 1)
-	c := putting(t, s, 2, map[string]string{"f": "one"})
+	commitRange(t, s, "a", 1, 1)
+	c := fileCommit(t, s, 2, map[string]string{"f": "one"})
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(f.path("files/a/" + uploadPrefix + c.Files[0].Upload)); err != nil {
-		t.Fatalf("an upload was removed before its time: %v", err)
+		t.Fatalf("an upload was removed before it expired: %v", err)
 	}
 	s.uploadTTL = 0
 	if err := s.Commit(t.Context(), []storage.Commit{c})[0]; errs.From(err).CodeOf() != "no_upload" {
@@ -115,48 +115,48 @@ func TestUploadsExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	if names, err := s.fs.ReadDir("files/a"); err != nil || len(names) != 0 {
-		t.Errorf("left are %v, %v", names, err)
+		t.Errorf("remaining files: %v, %v", names, err)
 	}
 }
 
-// TestLeftUploads kills a store with uploads: those that a commit names stay, the
-// others go when the folder is written to again. One that closes leaves none.
-func TestLeftUploads(t *testing.T) {
+// TestLeftoverUploads kills a store that has staged uploads. Committed uploads must survive, and uncommitted uploads
+// must be removed on the next write to the folder. A clean shutdown must leave no uploads behind.
+func TestLeftoverUploads(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	put(t, s, 1, map[string]string{"f": "one"})
-	_ = putting(t, s, 2, map[string]string{"g": "left"})
+	_ = fileCommit(t, s, 2, map[string]string{"g": "left"})
 	f.kill(s)
 	s = f.open()
 	if names, _ := s.fs.ReadDir("files/a"); len(names) != 2 {
-		t.Fatalf("the test wants two uploads, there are %v", names)
+		t.Fatalf("got %v, want two uploads", names)
 	}
-	_ = putting(t, s, 2, map[string]string{"g": "left"})
+	_ = fileCommit(t, s, 2, map[string]string{"g": "left"})
 	if names, _ := s.fs.ReadDir("files/a"); !slices.Equal(names, []string{".upload-1-1", ".upload-2-1"}) {
-		t.Errorf("after a write there are %v", names)
+		t.Errorf("files after a write: %v", names)
 	}
 	wantFiles(t, s, map[string]string{"f": "one"})
-	feed, done := uploading(t, s, "a")
-	if err := s.Close(t.Context()); err != nil { // and does not wait for the slow one
+	feed, done := startUpload(t, s, "a")
+	if err := s.Close(t.Context()); err != nil { // must not wait for the unfinished upload
 		t.Fatal(err)
 	}
 	_ = feed.Close()
 	if err := <-done; !errs.Is(err, errs.Unavailable) {
-		t.Errorf("WriteFile whose store was closed: %v", err)
+		t.Errorf("WriteFile after Close: got %v, want errs.Unavailable", err)
 	}
 	s = f.open()
 	if names, _ := s.fs.ReadDir("files/a"); !slices.Equal(names, []string{"f", "index.tsv"}) {
-		t.Errorf("after Close there are %v", names)
+		t.Errorf("files after Close: %v", names)
 	}
 }
 
-// TestUploadOfADamagedCommit: the bytes that a damaged line may have named are kept.
+// TestUploadOfADamagedCommit checks that an upload is kept if a damaged journal line might refer to that upload.
 func TestUploadOfADamagedCommit(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	put(t, s, 1, map[string]string{"f": "one"})
 	put(t, s, 2, map[string]string{"f": "two"})
-	count(t, s, "b", 1, 2) // whole batches behind it
+	commitRange(t, s, "b", 1, 2) // intact batches follow the damaged one
 	f.kill(s)
 	b := f.read("journal/000001.tsv")
 	b[bytes.LastIndex(b, []byte("file\tf"))+8] ^= 1
@@ -169,17 +169,18 @@ func TestUploadOfADamagedCommit(t *testing.T) {
 	if b := f.read("damaged/upload-a-1-2"); string(b) != "two" {
 		t.Errorf("the upload of the damaged commit is %q", b)
 	}
-	f.logged("moved_to=damaged/upload-a-1-2")
+	f.wantLogged("moved_to=damaged/upload-a-1-2")
 	wantFiles(t, s, map[string]string{"f": "one"})
 }
 
-// TestLostCommitIsNotUndone: the journal loses a change of a file that is flushed; the one before it does not come to stand above it.
+// TestLostCommitIsNotUndone damages the journal record of a file change that has already been flushed. Replaying an
+// earlier change must not overwrite the file's newer content.
 func TestLostCommitIsNotUndone(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	put(t, s, 1, map[string]string{"f": "one"})
 	put(t, s, 2, map[string]string{"f": "two"})
-	count(t, s, "b", 1, 2)
+	commitRange(t, s, "b", 1, 2)
 	if err := s.round(false); err != nil {
 		t.Fatal(err)
 	}
@@ -195,12 +196,12 @@ func TestLostCommitIsNotUndone(t *testing.T) {
 	wantFiles(t, s, map[string]string{"f": "two"})
 }
 
-// TestLostRowOfFilesAlone: an object that has nothing but files is found again,
-// and one that has only uploads is none.
-func TestLostRowOfFilesAlone(t *testing.T) {
+// TestLostRowWithOnlyFiles checks that recovery finds an object that has only files, and ignores a folder that has only
+// uncommitted uploads.
+func TestLostRowWithOnlyFiles(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
-	c := putting(t, s, 1, map[string]string{"f": "one"})
+	c := fileCommit(t, s, 1, map[string]string{"f": "one"})
 	c.State, c.Entries = nil, nil
 	if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c})[0], s.round(true)); err != nil {
 		t.Fatal(err)
@@ -215,20 +216,20 @@ func TestLostRowOfFilesAlone(t *testing.T) {
 	s = f.open()
 	wantFiles(t, s, map[string]string{"f": "one"})
 	if list, _ := s.Objects(t.Context(), storage.ObjectsQuery{Limit: 10}); len(list) != 1 {
-		t.Errorf("objects %v, want a alone", list)
+		t.Errorf("got objects %v, want only a", list)
 	}
 }
 
-// TestReadUploadHoldsNoCommitUp: a disk that hangs while an upload is opened holds up
-// nobody else, and an upload that is used meanwhile is read or is not there.
-func TestReadUploadHoldsNoCommitUp(t *testing.T) {
+// TestReadUploadDoesNotBlockCommits checks that commits proceed while ReadUpload is blocked opening a file. If a commit
+// uses the upload in the meantime, the read must either succeed or report that the upload does not exist.
+func TestReadUploadDoesNotBlockCommits(t *testing.T) {
 	for _, flushed := range []bool{false, true} {
-		f := &hangingFS{memFS: newMemFS(), opening: make(chan struct{}), goOn: make(chan struct{})}
-		s := openStore(t, plugin.Config{Station: here, DataDir: "/data"}, func(s *Store) {
+		f := &hangingFS{memFS: newMemFS(), opening: make(chan struct{}), resume: make(chan struct{})}
+		s := openStore(t, plugin.Config{Station: testStation, DataDir: "/data"}, func(s *Store) {
 			s.openFS = func(string) (vfs.FS, error) { return f, nil }
 			s.manual, s.segmentSize = true, smallSegment
 		})
-		c := putting(t, s, 1, map[string]string{"f": "content"})
+		c := fileCommit(t, s, 1, map[string]string{"f": "content"})
 		f.hangs = uploadPath("a", c.Files[0].Upload)
 		type result struct {
 			content string
@@ -253,50 +254,50 @@ func TestReadUploadHoldsNoCommitUp(t *testing.T) {
 				t.Fatal(err)
 			}
 		case <-time.After(time.Minute):
-			t.Fatal("a commit waits for the disk that a read waits for")
+			t.Fatal("a hanging read blocked a commit")
 		}
 		if flushed {
 			if err := s.round(false); err != nil {
 				t.Fatal(err)
 			}
 		}
-		close(f.goOn)
+		close(f.resume)
 		switch got := <-read; {
 		case flushed && errs.From(got.err).CodeOf() != "no_upload":
-			t.Errorf("an upload that was used and flushed meanwhile gives %q, %v", got.content, got.err)
+			t.Errorf("reading a committed and flushed upload: got %q, %v; want no_upload", got.content, got.err)
 		case !flushed && (got.err != nil || got.content != "content"):
-			t.Errorf("an upload that was used meanwhile gives %q, %v", got.content, got.err)
+			t.Errorf("reading a committed upload: got %q, %v; want its content", got.content, got.err)
 		}
 		wantFiles(t, s, map[string]string{"f": "content"})
 	}
 }
 
-// hangingFS hangs when one file is opened to read, until it may go on.
+// hangingFS blocks the first read-only Open of one file until resume is closed.
 type hangingFS struct {
 	*memFS
-	hangs         string
-	opening, goOn chan struct{}
-	once          sync.Once
+	hangs           string
+	opening, resume chan struct{}
+	once            sync.Once
 }
 
 func (f *hangingFS) Open(name string, m vfs.Mode) (vfs.File, error) {
 	if m == vfs.Read && name == f.hangs {
 		f.once.Do(func() {
 			close(f.opening)
-			<-f.goOn
+			<-f.resume
 		})
 	}
 	return f.memFS.Open(name, m)
 }
 
-// TestCommitWithoutFilesClaimsNothing: it takes no lock that uploads use.
-func TestCommitWithoutFilesClaimsNothing(t *testing.T) {
+// TestCommitWithoutFilesSkipsUploadsLock checks that a commit without files does not take the uploads lock.
+func TestCommitWithoutFilesSkipsUploadsLock(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	put(t, s, 1, map[string]string{"f": "content"})
 	s.uploads.mu.Lock()
 	done := make(chan []error, 1)
-	go func() { done <- s.Commit(context.Background(), []storage.Commit{numbered("a", 2)}) }()
+	go func() { done <- s.Commit(context.Background(), []storage.Commit{numberedCommit("a", 2)}) }()
 	select {
 	case results := <-done:
 		s.uploads.mu.Unlock()
@@ -305,29 +306,29 @@ func TestCommitWithoutFilesClaimsNothing(t *testing.T) {
 		}
 	case <-time.After(time.Minute):
 		s.uploads.mu.Unlock()
-		t.Error("a commit without files waits for the lock of the uploads")
+		t.Error("a commit without files blocked on the uploads lock")
 	}
 }
 
-// uploading begins an upload of which a chunk has come, and more is to come from feed.
-func uploading(t *testing.T, s *Store, object id.Object) (feed *io.PipeWriter, done <-chan error) {
+// startUpload starts an upload and writes its first chunk. The caller supplies the rest through feed.
+func startUpload(t *testing.T, s *Store, object id.Object) (feed *io.PipeWriter, done <-chan error) {
 	t.Helper()
 	r, feed := io.Pipe()
-	ended := make(chan error)
+	result := make(chan error)
 	go func() {
 		_, err := s.WriteFile(context.Background(), object, r)
-		ended <- err
+		result <- err
 	}()
 	if _, err := feed.Write(make([]byte, uploadChunk+1)); err != nil {
 		t.Fatal(err)
 	}
-	return feed, ended
+	return feed, result
 }
 
-// TestSlowRemoval: a disk that takes its time to remove a large upload holds up no commits.
+// TestSlowRemoval checks that slowly removing a large upload does not block commits.
 func TestSlowRemoval(t *testing.T) {
-	f := &slowRemoval{memFS: newMemFS(), began: make(chan bool), goOn: make(chan bool)}
-	s := openStore(t, plugin.Config{Station: here, DataDir: "/data"}, func(s *Store) {
+	f := &slowRemoval{memFS: newMemFS(), began: make(chan bool), resume: make(chan bool)}
+	s := openStore(t, plugin.Config{Station: testStation, DataDir: "/data"}, func(s *Store) {
 		s.openFS, s.manual = func(string) (vfs.FS, error) { return f, nil }, true
 	})
 	u, err := s.WriteFile(t.Context(), "a", strings.NewReader("large"))
@@ -338,28 +339,28 @@ func TestSlowRemoval(t *testing.T) {
 	go func() { dropped <- s.DropUpload(t.Context(), "a", u.ID) }()
 	<-f.began
 	committed := make(chan error, 1)
-	go func() { committed <- s.Commit(t.Context(), []storage.Commit{numbered("b", 1)})[0] }()
+	go func() { committed <- s.Commit(t.Context(), []storage.Commit{numberedCommit("b", 1)})[0] }()
 	select {
 	case err = <-committed:
 	case <-time.After(testenv.Patience):
-		err = errors.New("the commit waits for the removal")
+		err = errors.New("the removal blocked the commit")
 	}
-	close(f.goOn)
+	close(f.resume)
 	if err := errors.Join(err, <-dropped); err != nil {
 		t.Error(err)
 	}
 }
 
-// slowRemoval waits while it removes an upload.
+// slowRemoval blocks the removal of an upload until resume is closed.
 type slowRemoval struct {
 	*memFS
-	began, goOn chan bool
+	began, resume chan bool
 }
 
 func (f *slowRemoval) Remove(name string) error {
 	if strings.Contains(name, uploadPrefix) {
 		f.began <- true
-		<-f.goOn
+		<-f.resume
 	}
 	return f.memFS.Remove(name)
 }

@@ -10,16 +10,19 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestWorkingFormat checks how a row stores the version that the script file holds. Later releases must keep reading it.
+// TestWorkingFormat checks how a row records which version is in the script file. Later releases must still be able to
+// read this format.
 func TestWorkingFormat(t *testing.T) {
 	hash := strings.Repeat("ab", 32)
 	for row, want := range map[string]tip{
-		"a\t1\t9\t0\t7\t" + hash + "\t5\t":        {storage.ObjectInfo{Object: "a", Incarnation: 1, Sequence: 9, Head: 7, Hash: hash}, 5},
-		"a\t1\t9\t0\t7 file@6\t" + hash + "\t5\t": {storage.ObjectInfo{Object: "a", Incarnation: 1, Sequence: 9, Head: 7, Working: 6, Hash: hash}, 5},
+		"a\t1\t9\t0\t7\t" + hash + "\t5\t": {storage.ObjectInfo{Object: "a", Incarnation: 1, Sequence: 9, Head: 7, Hash: hash}, 5},
+		"a\t1\t9\t0\t7 file@6\t" + hash + "\t5\t": {
+			storage.ObjectInfo{Object: "a", Incarnation: 1, Sequence: 9, Head: 7, Working: 6, Hash: hash}, 5,
+		},
 	} {
 		got, ok := parseRow(bytes.Split([]byte(row), []byte{'\t'}))
 		if !ok || got != want {
-			t.Errorf("%q reads as %+v, %v", row, got, ok)
+			t.Errorf("%q parses as %+v, %v", row, got, ok)
 		}
 		if b := appendRow(nil, &want); string(b) != row {
 			t.Errorf("%+v is written as %q, want %q", want, b, row)
@@ -28,7 +31,7 @@ func TestWorkingFormat(t *testing.T) {
 	for _, head := range []string{"", "7 file@", "7 file@0", "7 file@x", "7 file@6 file@6", "7file@6", " file@6", "7 6"} {
 		row := "a\t1\t9\t0\t" + head + "\t" + hash + "\t5\t"
 		if got, ok := parseRow(bytes.Split([]byte(row), []byte{'\t'})); ok {
-			t.Errorf("a head of %q reads as %+v", head, got)
+			t.Errorf("a head of %q parses as %+v", head, got)
 		}
 	}
 

@@ -17,8 +17,8 @@ const (
 )
 
 // logRequest writes an access log entry after the response has completed or been aborted. net/http may not have flushed
-// the response yet. Queries and paths can contain tokens, so the query is omitted and the station chooses the path to
-// log.
+// the response yet. Queries and paths can contain secret tokens, so the query is omitted and the path is logged as
+// redacted by the station.
 func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whole bool) {
 	request := ""
 	if ids := w.Header()["X-Request-Id"]; len(ids) > 0 {
@@ -41,7 +41,7 @@ func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whol
 	h.log.LogAttrs(context.Background(), slog.LevelInfo, "request", attrs...)
 }
 
-// objectOf returns the object in /objects/{id} or /api/objects/{id}/…, or "" for any other path.
+// objectOf returns the object ID in /objects/{id} or /api/objects/{id}/…, or "" for any other path.
 func objectOf(path string) id.Object {
 	var address string
 	if rest, ok := strings.CutPrefix(path, "/objects/"); ok {

@@ -16,17 +16,17 @@ import (
 	"github.com/dbbasic/station/sdk/socket"
 )
 
-// conn is a connection that occupies a listener slot. Each write has a deadline that grows with its size, so that a
-// client cannot hold the slot by not reading.
+// conn is a connection that occupies a listener slot. Each write has a timeout that grows with the amount of data, so
+// that a client cannot hold the slot indefinitely by refusing to read.
 type conn struct {
 	net.Conn
 	bytes io.ReadWriter // faster I/O path for the same connection
 	of    *limited
 	once  sync.Once
-	wake  chan struct{} // wakes a read that is parked in rest
+	wake  chan struct{} // wakes a read that is parked
 
 	client       netip.Addr   // see limited.clientOf
-	readingSince atomic.Int64 // limited.clock when the current wait for request bytes began; 0 if there is none
+	readingSince atomic.Int64 // when the wait for request bytes began, according to limited.clock; 0 if not waiting
 
 	markName, markValue string // header that identified the peer as a proxy; see keepMark
 
@@ -34,7 +34,7 @@ type conn struct {
 	waits  bool // waiting for the first byte of a request
 	active bool // a request is being read or handled
 	closed bool
-	rests  bool // a read is parked in rest
+	parked bool // a read is parked
 	seen   bool // the previous scan saw the parked read
 	reads  deadline
 	writes deadline
@@ -56,7 +56,7 @@ func (c *conn) state(s http.ConnState) {
 // Read implements net.Conn. It also records when a request starts to arrive.
 func (c *conn) Read(b []byte) (n int, err error) {
 	if len(b) == 1 {
-		if err := c.rest(); err != nil {
+		if err := c.park(); err != nil {
 			return 0, err
 		}
 	} else {
@@ -81,15 +81,16 @@ func (c *conn) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// rest parks the one-byte background read that net/http uses to detect a client disconnect. net/http starts that read
+// park suspends the one-byte background read that net/http uses to detect a client disconnect. net/http starts that read
 // for every request and aborts it after the response, almost always without having received anything. Parking skips the
-// read unless the response takes longer than restTime. rest returns os.ErrDeadlineExceeded if the read was aborted.
-func (c *conn) rest() error {
+// read unless the response takes longer than parkTime. park returns os.ErrDeadlineExceeded if the read was aborted.
+func (c *conn) park() error {
 	c.mu.Lock()
-	if c.rests = c.active && !c.closed && c.reads.due.IsZero(); c.rests {
+	c.parked = c.active && !c.closed && c.reads.due.IsZero()
+	if c.parked {
 		c.seen = false
 		c.mu.Unlock()
-		c.of.lookLater()
+		c.of.scheduleScan()
 		<-c.wake
 		c.mu.Lock()
 	}
@@ -100,23 +101,23 @@ func (c *conn) rest() error {
 	return nil
 }
 
-// lookUp wakes the read that is parked in rest, if any. The caller holds c.mu.
-func (c *conn) lookUp() {
-	if c.rests {
-		c.rests = false
+// unpark wakes the read that is parked, if any. The caller holds c.mu.
+func (c *conn) unpark() {
+	if c.parked {
+		c.parked = false
 		c.wake <- struct{}{}
 	}
 }
 
-// wakeIfParked wakes a read that has been parked in rest since the previous scan. It reports whether a read is still parked.
+// wakeIfParked wakes a read that has been parked since the previous scan. It reports whether a read is still parked.
 func (c *conn) wakeIfParked() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.seen {
-		c.lookUp()
+		c.unpark()
 	}
 	c.seen = true
-	return c.rests
+	return c.parked
 }
 
 // hasten shortens the read deadline to silentTime if the connection is waiting for a request.
@@ -139,11 +140,11 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 		}
 	}
 	err := c.reads.until(t)
-	c.lookUp()
+	c.unpark()
 	return err
 }
 
-// SetWriteDeadline implements net.Conn. The deadline applies only until the next Write, which sets its own.
+// SetWriteDeadline implements net.Conn. The deadline applies only until the next Write, which sets a new deadline.
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -155,9 +156,9 @@ func (c *conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// Write implements net.Conn. Its deadline is graceTime plus the time that b takes at minRate. After a timeout it tries
-// once more, because the OS reports a full socket as writable only after a third of its buffer has drained. With a
-// buffer of several megabytes, even a client that meets minRate can take longer than that.
+// Write implements net.Conn. The timeout is graceTime plus the time needed to send b at minRate. After a timeout, Write
+// tries once more, because the OS reports a full socket as writable only after a third of the socket buffer has
+// drained. If the buffer holds several megabytes, even a client that reads at minRate can take longer than the timeout.
 func (c *conn) Write(b []byte) (sent int, err error) {
 	runtime.Gosched() // batches concurrent responses, so that a client with many connections wakes only once
 	c.mu.Lock()
@@ -169,7 +170,8 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 		n, err = c.bytes.Write(b[sent:])
 		sent += n
 		c.mu.Lock()
-		if again = c.writes.ended(0, err); !again && !last && isTimeout(err) {
+		again = c.writes.ended(0, err)
+		if !again && !last && isTimeout(err) {
 			last = true
 			c.writes.due = time.Now().Add(lastTime)
 			again = c.writes.ended(0, err)
@@ -181,8 +183,9 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 }
 
 // deadline is a read or write deadline that is applied lazily. net/http sets about eight deadlines per request, nearly
-// all later than the previous one, and each would update a timer. The real deadline is therefore changed only for
-// actual I/O, and only to make it earlier. If it expires too early, it is extended and the I/O is retried.
+// always moving the deadline later, and each change would update a timer. The real deadline is therefore changed only
+// for actual I/O, and only to move it earlier. If the real deadline expires before the requested deadline, the real
+// deadline is extended and the I/O is retried.
 type deadline struct {
 	move func(time.Time) error // sets the real deadline
 	due  time.Time             // requested deadline; zero means none
@@ -232,13 +235,13 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// connOf returns the connection of a request, or nil in tests that have none.
+// connOf returns a request's connection, or nil in tests that do not use a connection.
 func connOf(r *http.Request) *conn {
 	c, _ := r.Context().Value(connKey{}).(*conn)
 	return c
 }
 
-// CloseWrite lets net/http half-close the connection, so that a client whose request was rejected midway receives the
+// CloseWrite lets net/http half-close the connection, so that a client whose request was rejected partway through receives the
 // response instead of a reset.
 func (c *conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
@@ -252,7 +255,7 @@ func (c *conn) Close() error {
 	defer c.once.Do(c.release)
 	c.mu.Lock()
 	c.closed = true // prevents parking, since scans will no longer visit this connection
-	c.lookUp()
+	c.unpark()
 	c.mu.Unlock()
 	return c.Conn.Close()
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/dbbasic/station/sdk/socket"
 )
 
-const piece = 64 << 10 // bytes that are written at once
+const piece = 64 << 10 // bytes per write
 
-// metered is a connection that counts what would be calls of the system.
+// metered is a connection that counts the operations that would be system calls.
 type metered struct {
 	net.Conn
 	reads, writes, deadlines atomic.Int64
@@ -35,28 +35,27 @@ func (c *metered) SetWriteDeadline(t time.Time) error {
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// TestCallsOfTheSystem: a request costs one read and one write of its connection, with a
-// body too, and no deadline.
-func TestCallsOfTheSystem(t *testing.T) {
+// TestSystemCalls checks that a request, with or without a body, costs one read, one write and no deadline update.
+func TestSystemCalls(t *testing.T) {
 	for _, request := range []string{request, "POST /objects/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n1"} {
 		synctest.Test(t, func(t *testing.T) {
 			ln := &pipes{conns: make(chan net.Conn), done: make(chan struct{})}
 			srv := newServer(slog.New(slog.DiscardHandler), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				_, _ = io.Copy(io.Discard, r.Body)
-				time.Sleep(restTime / 2)
+				time.Sleep(parkTime / 2)
 				hello(w, r)
 			}))
 			go func() { _ = srv.Serve(limitConns(ln, 1)) }()
 			client, server := net.Pipe()
 			c := &metered{Conn: server}
 			ln.conns <- c
-			const n = 100 // for 5 s, within which no deadline passes
+			const n = 100 // takes 5 s, which is shorter than any deadline
 			for range n {
 				go func() { _, _ = io.WriteString(client, request) }()
-				readAnswer(t, client)
+				readResponse(t, client)
 			}
 			synctest.Wait()
-			if got := c.reads.Load(); got != n+1 { // one waits for the next request
+			if got := c.reads.Load(); got != n+1 { // the extra read waits for the next request
 				t.Errorf("%d requests %.4q cost %d reads", n, request, got)
 			}
 			if got := c.writes.Load(); got != n {
@@ -71,14 +70,14 @@ func TestCallsOfTheSystem(t *testing.T) {
 	}
 }
 
-// TestDeadlinesOfOneRequest: what a request or an answer may take does not depend on what
-// its connection did before.
-func TestDeadlinesOfOneRequest(t *testing.T) {
-	inTime(t, nil, hello, func(t *testing.T, dial func() net.Conn, _ func() time.Duration) {
+// TestDeadlinesArePerRequest checks that the time allowed for a request or response does not depend on the connection's earlier
+// requests.
+func TestDeadlinesArePerRequest(t *testing.T) {
+	withTransport(t, nil, hello, func(t *testing.T, dial func() net.Conn, _ func() time.Duration) {
 		const begin, rest = "GET /objects/a HTTP/1.1\r\nHost:", " localhost\r\n\r\n"
 		conn := dial()
 		defer func() { _ = conn.Close() }()
-		for range 5 { // each begins in the time of the one before
+		for range 5 { // each request starts before the previous deadline expires
 			if _, err := io.WriteString(conn, begin); err != nil {
 				t.Fatal(err)
 			}
@@ -86,24 +85,24 @@ func TestDeadlinesOfOneRequest(t *testing.T) {
 			if _, err := io.WriteString(conn, rest); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(graceTime - time.Second) // before it takes the answer
-			if got, _ := readAnswer(t, conn); got.body != "hello" {
+			time.Sleep(graceTime - time.Second) // delay reading the response
+			if got, _ := readResponse(t, conn); got.body != "hello" {
 				t.Errorf("got %d %q", got.StatusCode, got.body)
 			}
 		}
 		if _, err := io.WriteString(conn, begin+rest); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(allowance(4096) + lastTime + time.Millisecond) // more than the answer has bytes
+		time.Sleep(allowance(4096) + lastTime + time.Millisecond) // the response is smaller than 4096 bytes
 		if n, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-			t.Errorf("after %v an answer still came: %d bytes, %v", graceTime, n, err)
+			t.Errorf("the response still arrived after %v: %d bytes, %v", graceTime, n, err)
 		}
 	})
 }
 
-// TestSlowClients: who takes bytes at twice minRate keeps the connection where the system has
-// megabytes for it, and who takes none loses it. The system's buffers are what this is about,
-// so that it takes the time of a piece.
+// TestSlowClients checks that a client reading at twice minRate stays connected even if the OS buffers megabytes of
+// data, and that a client that stops reading is disconnected. The test depends on real socket buffers, so it runs in
+// real time.
 func TestSlowClients(t *testing.T) {
 	t.Parallel()
 	for name, rate := range map[string]int{"slow": 2 * minRate, "silent": 0} {
@@ -112,7 +111,7 @@ func TestSlowClients(t *testing.T) {
 			server, client := connect(t)
 			c := newConn(server, limitConns(nil, 1))
 			system := c.bytes.(*socket.Conn)
-			for taken := 1; taken > 0; time.Sleep(50 * time.Millisecond) { // in which the client's takes what it can
+			for taken := 1; taken > 0; time.Sleep(50 * time.Millisecond) { // lets the client's socket buffer fill up
 				taken = 0
 				for n := 1; n > 0; taken += n {
 					var err error
@@ -124,7 +123,7 @@ func TestSlowClients(t *testing.T) {
 			written := make(chan error, 1)
 			go func() {
 				_, err := c.Write(make([]byte, piece))
-				for rate == 0 && err == nil { // the system found room for it after all
+				for rate == 0 && err == nil { // the OS had buffer space after all
 					_, err = c.Write(make([]byte, piece))
 				}
 				written <- err
@@ -138,18 +137,18 @@ func TestSlowClients(t *testing.T) {
 					}
 				case err := <-written:
 					if isTimeout(err) != (rate == 0) || err != nil && rate > 0 {
-						t.Errorf("a piece for a client that takes %d bytes a second: %v", rate, err)
+						t.Errorf("write to a client that reads %d bytes per second: unexpected result %v", rate, err)
 					}
 					return
 				case <-late:
-					t.Fatalf("after a minute a client that takes %d bytes a second is still waited for", rate)
+					t.Fatalf("write to a client that reads %d bytes per second is still blocked after a minute", rate)
 				}
 			}
 		})
 	}
 }
 
-// connect gives the two ends of a connection of the system.
+// connect returns both ends of a real TCP connection.
 func connect(t *testing.T) (server, client net.Conn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -167,56 +166,56 @@ func connect(t *testing.T) (server, client net.Conn) {
 	return server, client
 }
 
-// TestReaderGone: what looks for a client that has gone away ends soon, also where that
-// came before the look began; and one that asks for more meanwhile gets it.
-func TestReaderGone(t *testing.T) {
+// TestClientDisconnect checks that a disconnect is detected promptly, even if it happens while the background read is parked, and that
+// requests that arrive during a response are still served.
+func TestClientDisconnect(t *testing.T) {
 	var following atomic.Int64
 	station := func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("tail") {
 			defer following.Add(-1)
 			following.Add(1)
-			_ = http.NewResponseController(w).Flush() // the client is gone where it fails
+			_ = http.NewResponseController(w).Flush() // fails only if the client has disconnected
 			<-r.Context().Done()
 			return
 		}
 		time.Sleep(time.Second)
 		hello(w, r)
 	}
-	inTime(t, nil, station, func(t *testing.T, dial func() net.Conn, _ func() time.Duration) {
+	withTransport(t, nil, station, func(t *testing.T, dial func() net.Conn, _ func() time.Duration) {
 		for _, stays := range []time.Duration{0, time.Minute} {
 			conn := dial()
 			_, _ = io.WriteString(conn, strings.Replace(request, "/a", "/a?tail=true", 1))
 			go func() { _, _ = io.Copy(io.Discard, conn) }()
 			synctest.Wait()
 			if following.Load() != 1 {
-				t.Fatal("nothing follows")
+				t.Fatal("the handler did not start")
 			}
 			time.Sleep(stays)
 			_ = conn.Close()
-			time.Sleep(2*restTime + time.Millisecond)
+			time.Sleep(2*parkTime + time.Millisecond)
 			synctest.Wait()
 			if n := following.Load(); n != 0 {
-				t.Errorf("%v after its client had gone, which stayed %v, a tail still follows", 2*restTime, stays)
+				t.Errorf("the handler is still running %v after a disconnect (the client stayed for %v)", 2*parkTime, stays)
 			}
 		}
 		conn := dial()
 		defer func() { _ = conn.Close() }()
 		go func() {
-			for _, pause := range []time.Duration{0, restTime / 2, 4 * restTime} { // one while the read rests, one when it does no more
+			for _, pause := range []time.Duration{0, parkTime / 2, 4 * parkTime} { // during and after the parked read
 				time.Sleep(pause)
 				_, _ = io.WriteString(conn, request)
 			}
 		}()
 		for range 3 {
-			if got, _ := readAnswer(t, conn); got.body != "hello" {
+			if got, _ := readResponse(t, conn); got.body != "hello" {
 				t.Errorf("got %d %q", got.StatusCode, got.body)
 			}
 		}
 	})
 }
 
-// TestReadAfterClose: a read that looks for the client's end and begins behind Close does
-// not rest, since nothing looks at those of a connection that is closed.
+// TestReadAfterClose checks that a background read that starts after Close does not park, because closed connections are no longer
+// scanned.
 func TestReadAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, server := net.Pipe()
@@ -236,10 +235,10 @@ func TestReadAfterClose(t *testing.T) {
 		select {
 		case err := <-failed:
 			if err == nil {
-				t.Error("a connection that is closed gives bytes")
+				t.Error("Read on a closed connection succeeded")
 			}
 		case <-time.After(time.Hour):
-			t.Error("a read of a connection that is closed rests for ever")
+			t.Error("Read on a closed connection blocks forever")
 			_ = c.SetReadDeadline(time.Now())
 		}
 	})

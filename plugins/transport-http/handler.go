@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// handler passes requests to the station and records metrics and the access log.
+// handler passes requests to the station, records metrics and writes the access log.
 type handler struct {
 	log       *slog.Logger
 	station   http.Handler
@@ -34,8 +34,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	whole = true
 }
 
-// keepMark copies the header that identified a proxied request to all later requests on the connection. This defends
-// against request smuggling, in which the station parses as a new request what the proxy treated as a body.
+// keepMark copies the header that marked a request as proxied to all later requests on the same connection. This defends
+// against request smuggling, in which the proxy treats some bytes as a body but the station parses them as a new request.
 func (c *conn) keepMark(r *http.Request) {
 	name, value := transport.ProxyMark(r)
 	switch {

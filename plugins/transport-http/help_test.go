@@ -17,10 +17,10 @@ import (
 
 const request = "GET /objects/a HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
-// hello is a station that answers each request at once.
+// hello is a station handler that responds immediately.
 func hello(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "hello") }
 
-// pipes is a listener in memory, for tests on synctest's clock.
+// pipes is an in-memory listener for tests that use synctest's clock.
 type pipes struct {
 	conns chan net.Conn
 	once  sync.Once
@@ -44,9 +44,11 @@ func (p *pipes) dial() net.Conn {
 	return client
 }
 
-// inTime runs f on synctest's clock, with a transport for a station; end ends the
-// transport and gives how long that took.
-func inTime(t *testing.T, options map[string]string, station http.HandlerFunc, f func(t *testing.T, dial func() net.Conn, end func() time.Duration)) {
+// withTransport runs f in a synctest bubble, with a transport that serves the station handler. f can call end to stop
+// the transport; end returns how long the shutdown took.
+func withTransport(
+	t *testing.T, options map[string]string, station http.HandlerFunc, f func(t *testing.T, dial func() net.Conn, end func() time.Duration),
+) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		tr := New(slog.New(slog.DiscardHandler), "test")
@@ -70,14 +72,14 @@ func inTime(t *testing.T, options map[string]string, station http.HandlerFunc, f
 	})
 }
 
-// answer is a response that has been read whole.
-type answer struct {
+// fullResponse is a response whose body has been read.
+type fullResponse struct {
 	*http.Response
 	body string
 }
 
-// readAnswer reads one response and says how long it took.
-func readAnswer(t *testing.T, conn net.Conn) (answer, time.Duration) {
+// readResponse reads one response and returns it along with the time that the read took.
+func readResponse(t *testing.T, conn net.Conn) (fullResponse, time.Duration) {
 	t.Helper()
 	start := time.Now()
 	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -89,5 +91,5 @@ func readAnswer(t *testing.T, conn net.Conn) (answer, time.Duration) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer{res, string(body)}, time.Since(start)
+	return fullResponse{res, string(body)}, time.Since(start)
 }

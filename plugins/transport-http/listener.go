@@ -16,8 +16,8 @@ import (
 // evictionSample is how many stalled connections are compared to choose one for eviction.
 const evictionSample = 64
 
-// limitConns returns a listener that has at most n connections open. While there are n, a new
-// connection replaces one that is stalled, or else waits.
+// limitConns returns a listener that keeps at most n connections open. At the limit, a new connection replaces a
+// stalled one, or waits if none is stalled.
 func limitConns(ln net.Listener, n int) *limited {
 	return &limited{
 		Listener: ln,
@@ -33,18 +33,18 @@ func limitConns(ln net.Listener, n int) *limited {
 
 type limited struct {
 	net.Listener
-	slots  chan struct{}
-	once   sync.Once
-	closed chan struct{}
-	open   sync.WaitGroup // counts the open connections
-	counts *counts
-	ending atomic.Bool // stopAccepting has been called
-	looks  atomic.Bool // a call to scanParked is scheduled
+	slots         chan struct{}
+	once          sync.Once
+	closed        chan struct{}
+	open          sync.WaitGroup // counts the open connections
+	counts        *counts
+	ending        atomic.Bool // stopAccepting has been called
+	scanScheduled atomic.Bool // a call to scanParked is scheduled
 
 	started   time.Time      // the origin of clock
-	perClient int            // connections of one client address; 0 for no limit
-	proxies   []netip.Prefix // exempt from perClient, as is this machine
-	log       *slog.Logger   // required with perClient
+	perClient int            // maximum connections per client address; 0 means no limit
+	proxies   []netip.Prefix // addresses exempt from perClient; the local machine is always exempt
+	log       *slog.Logger   // required if perClient is set
 	warnings  rate.Sometimes
 
 	mu      sync.Mutex
@@ -53,8 +53,8 @@ type limited struct {
 	conns   map[*conn]struct{}
 }
 
-// Accept waits for a connection, then for a free slot. It closes the connections of clients that are at
-// their limit. After stopAccepting it accepts those that are already queued, and then returns net.ErrClosed.
+// Accept waits for a connection, then for a free slot. It closes a new connection if the client has reached its
+// connection limit. After stopAccepting, Accept returns only the connections already queued, and then net.ErrClosed.
 func (l *limited) Accept() (net.Conn, error) {
 	for {
 		if l.ending.Load() && !l.hurry() {
@@ -71,7 +71,8 @@ func (l *limited) Accept() (net.Conn, error) {
 		if l.atLimit(client) {
 			_ = c.Close() // nothing was written
 			l.warnings.Do(func() {
-				l.log.Warn("refusing connections from an address at max_connections_per_client; if it is a proxy, list it in proxies",
+				l.log.Warn("refusing connections from an address that has reached max_connections_per_client; "+
+					"if the address belongs to a proxy, add it to the proxies setting",
 					"address", client, "limit", l.perClient)
 			})
 			continue
@@ -84,7 +85,7 @@ func (l *limited) Accept() (net.Conn, error) {
 	}
 }
 
-// clientOf returns the address that c counts against, or the zero address if c is exempt.
+// clientOf returns the client address whose connection limit applies to c, or the zero address if c is exempt.
 func (l *limited) clientOf(c net.Conn) netip.Addr {
 	peer, ok := c.RemoteAddr().(*net.TCPAddr)
 	if !ok || l.perClient == 0 || transport.IsTrustedProxy(peer.AddrPort().Addr(), l.proxies) {
@@ -108,7 +109,7 @@ func (l *limited) acquireSlot() bool {
 		default:
 		}
 		if c := l.longestStalled(); c != nil {
-			_ = c.Close() // frees the slot even if it fails
+			_ = c.Close() // frees the slot even if Close fails
 			continue
 		}
 		select {
@@ -122,7 +123,7 @@ func (l *limited) acquireSlot() bool {
 }
 
 // longestStalled returns the connection that has waited longest for bytes from its client,
-// or nil if none has waited for stallTime. It compares a sample, so that a flood of connections stays cheap.
+// or nil if none has waited for stallTime. It checks only a sample of connections, to limit the cost during a connection flood.
 func (l *limited) longestStalled() *conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,8 +163,8 @@ func (l *limited) track(accepted net.Conn, client netip.Addr) *conn {
 	return c
 }
 
-// stopAccepting starts a graceful shutdown. Idle connections are closed unless a request starts within silentTime. The
-// others are closed after their response, which includes "Connection: close".
+// stopAccepting starts a graceful shutdown. Idle connections are closed unless a request starts within silentTime.
+// Active connections are closed after their current response, which includes "Connection: close".
 //
 // http.Server.Shutdown is not suitable. It closes idle connections even if a request has just arrived and its handler
 // has started. It also waits 5 s for connections that never sent a byte, which browsers open in advance.
@@ -191,16 +192,16 @@ func (l *limited) hurry() bool {
 	return ok && time.Now().Before(last) && timed.SetDeadline(time.Now().Add(queueTime)) == nil
 }
 
-// lookLater schedules a scan for parked reads after restTime. Scans repeat until no read is parked. All connections
+// scheduleScan schedules a scan for parked reads after parkTime. Scans repeat until no read is parked. All connections
 // share one timer.
-func (l *limited) lookLater() {
-	if !l.looks.Load() && l.looks.CompareAndSwap(false, true) {
-		time.AfterFunc(restTime, l.scanParked)
+func (l *limited) scheduleScan() {
+	if !l.scanScheduled.Load() && l.scanScheduled.CompareAndSwap(false, true) {
+		time.AfterFunc(parkTime, l.scanParked)
 	}
 }
 
 func (l *limited) scanParked() {
-	l.looks.Store(false) // cleared first, so that a read that parks from now on schedules another scan
+	l.scanScheduled.Store(false) // cleared first, so that a read that parks from now on schedules another scan
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	rest := false
@@ -208,7 +209,7 @@ func (l *limited) scanParked() {
 		rest = c.wakeIfParked() || rest
 	}
 	if rest {
-		l.lookLater()
+		l.scheduleScan()
 	}
 }
 

@@ -66,7 +66,7 @@ func TestConnectionsPerClient(t *testing.T) {
 	})
 }
 
-// TestFullListenerEvicts checks that stalled connections make room for a new one, the longest stalled first.
+// TestFullListenerEvicts checks that a full listener evicts the longest-stalled connection to free a slot for a new connection.
 func TestFullListenerEvicts(t *testing.T) {
 	station := func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -78,7 +78,8 @@ func TestFullListenerEvicts(t *testing.T) {
 		"partial body":    "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nx",
 	} {
 		t.Run(name, func(t *testing.T) {
-			inTime(t, map[string]string{"max_connections": "2"}, station, func(t *testing.T, dial func() net.Conn, _ func() time.Duration) {
+			options := map[string]string{"max_connections": "2"}
+			withTransport(t, options, station, func(t *testing.T, dial func() net.Conn, _ func() time.Duration) {
 				send := func(text string) net.Conn {
 					c := dial()
 					go func() { _, _ = io.WriteString(c, text) }()
@@ -86,7 +87,7 @@ func TestFullListenerEvicts(t *testing.T) {
 					return c
 				}
 				oldest, newer, visitor := send(sent), send(sent), send(request)
-				got, took := readAnswer(t, visitor)
+				got, took := readResponse(t, visitor)
 				if got.body != "hello" || took > time.Second {
 					t.Errorf("the new connection got %q after %v", got.body, took)
 				}

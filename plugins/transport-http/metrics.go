@@ -7,8 +7,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// counts holds the transport's metrics. They cover only connections, bytes and statuses. The kernel counts what the
-// requests do.
+// counts holds the transport's metrics. They cover only connections, bytes and statuses. The kernel keeps the metrics
+// for request handling.
 type counts struct {
 	open, accepted atomic.Int64 // connections
 	received, sent atomic.Int64 // bytes
@@ -23,7 +23,7 @@ func (t *Transport) Metrics(context.Context) []plugin.Metric {
 	}
 	requests := plugin.Metric{
 		Name:  "requests_total",
-		Help:  "Requests that were answered, by the first digit of their status.",
+		Help:  "Completed requests, by status class.",
 		Type:  plugin.Counter,
 		Label: "status",
 	}
@@ -32,9 +32,9 @@ func (t *Transport) Metrics(context.Context) []plugin.Metric {
 	}
 	return []plugin.Metric{
 		{Name: "open_connections", Help: "Open connections.", Type: plugin.Gauge, Samples: plugin.One(float64(c.open.Load()))},
-		total("connections_total", "Connections that were accepted.", &c.accepted),
+		total("connections_total", "Accepted connections.", &c.accepted),
 		requests,
-		total("received_bytes_total", "Bytes that clients sent, headers included.", &c.received),
-		total("sent_bytes_total", "Bytes that were sent to clients, headers included.", &c.sent),
+		total("received_bytes_total", "Bytes received from clients, including headers.", &c.received),
+		total("sent_bytes_total", "Bytes sent to clients, including headers.", &c.sent),
 	}
 }

@@ -24,8 +24,8 @@ const (
 	headerBytes = 64 << 10               // maximum size of the request line and headers
 	idleTime    = 2 * time.Minute        // maximum idle time between requests on a connection
 	silentTime  = 100 * time.Millisecond // time that an idle connection has to start a request during shutdown
-	restTime    = 100 * time.Millisecond // disconnect detection starts after one to two times this delay
-	queueTime   = 20 * time.Millisecond  // during shutdown, accepting ends once the queue has been empty for this long
+	parkTime    = 100 * time.Millisecond // minimum delay before disconnect detection starts; the maximum is twice as long
+	queueTime   = 20 * time.Millisecond  // during shutdown, the listener stops accepting once its queue has been empty for this long
 	graceTime   = 10 * time.Second       // time allowed for a write, in addition to len/minRate
 	minRate     = 32 << 10               // bytes per second
 	lastTime    = 100 * time.Millisecond // time allowed for the final attempt after a write times out
@@ -34,16 +34,19 @@ const (
 	stallTime   = 250 * time.Millisecond // a full listener may evict a connection whose client has been silent for this long
 )
 
-// schema declares the settings of the plugin.
+// schema declares the plugin's settings.
 var schema = plugin.Schema{{
 	Name: "max_connections", Type: plugin.Integer, Default: strconv.Itoa(maxConns), Min: 1, Max: 1 << 20,
-	Doc: "How many connections may be open at once. A further one replaces a stalled connection, or waits.",
+	Doc: "Maximum number of open connections. At the limit, a new connection replaces a stalled one, " +
+		"or waits if none is stalled.",
 }, {
 	Name: "max_connections_per_client", Type: plugin.Integer, Default: strconv.Itoa(clientConns), Min: 1, Max: 1 << 20,
-	Doc: "How many connections one client address may have open at once. This machine and the addresses in proxies are exempt.",
+	Doc: "Maximum number of open connections per client address. Connections from this machine and from addresses " +
+		"listed in the proxies setting are exempt.",
 }, {
 	Name: "access_log", Type: plugin.Bool, Default: "false",
-	Doc: "Whether the station's log gets an entry for each request: method, path without its query, status, bytes, duration, request id and object.",
+	Doc: "Write each request to the station's log, with its method, path (without the query string), status, byte count, " +
+		"duration, request ID and object.",
 }}
 
 // Transport implements transport.Transport for HTTP/1.1.
@@ -117,7 +120,7 @@ func (t *Transport) Serve(ctx context.Context, ln net.Listener, station http.Han
 	}
 	if ln == nil {
 		return errs.New(errs.Invalid, "",
-			`The HTTP transport needs to be told where it answers: write listen = "127.0.0.1:8001" in its block.`)
+			`The HTTP transport has no address to listen on. Add listen = "127.0.0.1:8001" to its block in the settings file.`)
 	}
 	if u, ok := ln.(*net.UnixListener); ok {
 		u.SetUnlinkOnClose(false) // the kernel owns the socket file
@@ -136,20 +139,20 @@ func (t *Transport) Serve(ctx context.Context, ln net.Listener, station http.Han
 	case <-ctx.Done():
 	}
 	conns.stopAccepting()
-	t.log.Debug("the HTTP listener ended", "error", <-failed)
+	t.log.Debug("HTTP listener stopped", "error", <-failed)
 	t.drain(conns)
 	_ = srv.Close()
 	return nil
 }
 
-// drain lets calls in flight finish for at most transport.DrainTime.
+// drain waits up to transport.DrainTime for in-flight calls to finish.
 func (t *Transport) drain(conns *limited) {
 	over := make(chan struct{})
 	go func() { conns.open.Wait(); close(over) }()
 	select {
 	case <-over:
 	case <-time.After(transport.DrainTime):
-		t.log.Warn("calls in flight were cut off", "after", transport.DrainTime)
+		t.log.Warn("shutdown timed out; closing connections with requests in progress", "after", transport.DrainTime)
 	}
 }
 
@@ -175,7 +178,7 @@ func newServer(log *slog.Logger, h http.Handler) *http.Server {
 	}
 }
 
-// isTimeout reports whether a deadline of the connection caused err.
+// isTimeout reports whether err was caused by a connection deadline.
 func isTimeout(err error) bool {
 	ne, ok := errors.AsType[net.Error](err)
 	return ok && ne.Timeout()

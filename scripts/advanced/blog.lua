@@ -1,12 +1,12 @@
--- A blog: everybody reads it, and whoever is logged in writes, changes and deletes posts.
--- Open http://advanced_blog.localhost:8001. The page /login/accounts there adds its authors.
+-- A blog: anyone can read it, and logged-in authors can write, edit and delete posts.
+-- Open http://advanced_blog.localhost:8001, and add authors at /login/accounts.
 
 object = {
   name = "blog",
-  description = "A website: posts for everybody, by authors who log in",
+  description = "A public blog with logins for authors",
   version = "2.0.0",
   author = "dbbasic",
-  access = "public", -- see DEPLOY.md
+  access = "public", -- see `station docs access`
 }
 
 local login = require "login"
@@ -15,23 +15,23 @@ local pages = { list = embed "list.html", post = embed "post.html", edit = embed
 object.error_page = embed "lib/error.html"
 route("GET /site.css", embed "lib/site.css")
 
-local posts_each = 10 -- on a page of the list
-local most_title, most_text = 200, 50000 -- characters; edit.html has them too
+local page_size = 10 -- posts per page
+local max_title, max_text = 200, 50000 -- characters; keep in sync with edit.html
 
--- show gives a page within the layout that all pages have, also those of the login.
+-- show renders a page inside the layout that the login pages also use.
 local function show(call, page, title, values, status)
   local main = html.render(pages[page], values)
   return html.render(login.layout, { title = title, main = main, user = login.user(call) }), status or 200, "text/html"
 end
 
--- The number of a post gives its key, so that the order of the keys is that of the posts.
+-- Post IDs are zero-padded, so that keys sort in the order the posts were created.
 local function key_of(id) return ("post:%08d"):format(tonumber(id) or 0) end
-local function find(request) return state.get(key_of(request.id)) or fail(404, "no_such_post", "There is no such post.") end
+local function find(request) return state.get(key_of(request.id)) or fail(404, "no_such_post", "Post not found.") end
 
 local function day(post) return time.format(time.parse(post.time), "%-d %B %Y") end
 
 function GET(request, call)
-  local rows, more = state.list{ prefix = "post:", after = request.before and key_of(request.before), reverse = true, limit = posts_each }
+  local rows, more = state.list{ prefix = "post:", after = request.before and key_of(request.before), reverse = true, limit = page_size }
   local posts = {}
   for i, row in ipairs(rows) do
     local post = row.value
@@ -51,14 +51,14 @@ end)
 
 local function edit(request, call)
   if not login.user(call) then return login.page(call) end
-  return show(call, "edit", request.id and "Change a post" or "Write a post", { post = request.id and find(request) })
+  return show(call, "edit", request.id and "Edit post" or "Write a post", { post = request.id and find(request) })
 end
 route("GET /write", edit)
 route("GET /posts/{id}/edit", edit)
 
-local function wrong_text(name, value, most)
-  if not value:find("%S") then return "Write a " .. name .. "." end
-  if (utf8.len(value) or most + 1) > most then return "The " .. name .. " is longer than " .. most .. " characters." end
+local function validate(name, value, limit)
+  if not value:find("%S") then return "The " .. name .. " cannot be empty." end
+  if (utf8.len(value) or limit + 1) > limit then return "The " .. name .. " is longer than " .. limit .. " characters." end
 end
 
 local function save(request, call)
@@ -66,7 +66,7 @@ local function save(request, call)
   if not author then return login.page(call) end
   local post = request.id and find(request) or { author = author, time = time.iso() }
   post.title, post.text = tostring(request.title or ""), tostring(request.text or "")
-  local wrong = wrong_text("title", post.title, most_title) or wrong_text("text", post.text, most_text)
+  local wrong = validate("title", post.title, max_title) or validate("text", post.text, max_text)
   if wrong then return show(call, "edit", "Not saved yet", { post = post, wrong = wrong }, 422) end
 
   post.id = post.id or state.incr("last")
@@ -98,11 +98,11 @@ function test_writes_changes_and_deletes(_, call)
   assert(edit({ id = "1" }, call):find('value="Lake"', 1, true) and read({ id = "1" }, call):find("Ada", 1, true))
   delete({ id = "1" }, call)
   assert(GET({}, call):find("no posts yet", 1, true))
-  local ok, refusal = pcall(read, { id = "1" }, call)
-  assert(not ok and refusal.status == 404)
+  local ok, err = pcall(read, { id = "1" }, call)
+  assert(not ok and err.status == 404)
 end
 
-function test_strangers_only_read(_, call)
+function test_anonymous_visitors_can_only_read(_, call)
   enter(call, "Ada")
   save({ title = "Sea", text = "Salt." }, call)
   call.cookies.login = nil
@@ -115,14 +115,14 @@ end
 
 function test_lists_pages(_, call)
   enter(call, "Ada")
-  for i = 1, posts_each + 1 do save({ title = "Post " .. i .. ".", text = "Text" }, call) end
+  for i = 1, page_size + 1 do save({ title = "Post " .. i .. ".", text = "Text" }, call) end
   local first = GET({}, call)
   assert(first:find("Post 11.", 1, true) and first:find("Post 2.", 1, true) and not first:find("Post 1.", 1, true))
   local older = first:match('href="/%?before=(%d+)"')
   assert(GET({ before = older }, call):find("Post 1.", 1, true) and not GET({ before = older }, call):find("Post 2.", 1, true))
 end
 
-function test_keeps_what_was_typed(_, call)
+function test_preserves_input_after_an_error(_, call)
   enter(call, "Ada")
   for _, request in ipairs{ { text = "<b>" }, { title = " ", text = "<b>" }, { title = ("x"):rep(201), text = "<b>" } } do
     local page, status = save(request, call)

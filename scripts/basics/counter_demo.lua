@@ -1,8 +1,8 @@
 -- A page that uses another object: open http://basics_counter_demo.localhost:8001 in a browser.
--- Each view counts a visit in basics_counter; the buttons set that counter or remove it.
+-- Each page view increments basics_counter, and the buttons set or reset that counter.
 --
--- A page reaches its own object alone. So its forms post to this object, which calls the
--- other one on the station's side.
+-- A page can only send requests to its own object, so the forms post to this object, which
+-- calls basics_counter on the server.
 
 object = {
   name = "counter demo",
@@ -11,29 +11,29 @@ object = {
   author = "dbbasic",
 }
 
-local page = embed "page.html" -- html.render escapes every {{value}}, wherever it comes from
+local page = embed "page.html" -- html.render escapes every {{value}}
 route("GET /site.css", embed "lib/site.css")
 
--- ask calls the counter and shows the page: with the count, or with why there is none.
-local function ask(method, request)
-  local answer, status = objects.call("basics_counter", method, request)
-  if type(answer) ~= "table" then answer = { message = "The counter answers with the status " .. status .. "." } end
-  if answer.status == "ok" then
-    -- After a change the browser asks for the page, so that loading it again posts nothing twice.
+-- forward calls the counter and renders the page with either the count or an error message.
+local function forward(method, request)
+  local response, status = objects.call("basics_counter", method, request)
+  if type(response) ~= "table" then response = { message = "The counter responded with status " .. status .. "." } end
+  if response.status == "ok" then
+    -- Redirect after a change, so that reloading the page does not submit the form again.
     if method ~= "GET" then return nil, 303, { Location = "/" } end
-    return html.render(page, { count = tostring(answer.count) }), 200, "text/html"
+    return html.render(page, { count = tostring(response.count) }), 200, "text/html"
   end
-  return html.render(page, { message = answer.message or answer.error }), 200, "text/html"
+  return html.render(page, { message = response.message or response.error }), 200, "text/html"
 end
 
-function GET() return ask("GET") end
+function GET() return forward("GET") end
 
-function POST(request) return ask("POST", { value = request.value }) end
+function POST(request) return forward("POST", { value = request.value }) end
 
-route("POST /reset", function() return ask("DELETE") end)
+route("POST /reset", function() return forward("DELETE") end)
 
--- Tests know no other objects, so the page says what is missing.
-function test_says_that_there_is_no_counter()
+-- Tests cannot call other objects, so the page shows an error.
+function test_reports_a_missing_counter()
   local body, status, kind = GET()
   assert(status == 200 and kind == "text/html" and body:find('role="alert">[^<]*basics_counter'))
   assert(POST({ value = "5" }):find('role="alert"', 1, true))

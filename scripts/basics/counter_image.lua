@@ -1,14 +1,14 @@
--- An image that counts how often it was shown. Pages of any site may have it:
--- http://basics_counter_image.localhost:8001 says how.
+-- A hit counter: an image that shows how many times it has been viewed. Any site can embed it.
+-- Open http://basics_counter_image.localhost:8001 for the HTML snippet.
 --
--- SVG is text, so a script can draw it.
+-- SVG is a text format, so a script can generate the image from a template.
 
 object = {
   name = "hit counter",
-  description = "A website with an image for other pages, which counts how often it was shown",
+  description = "An embeddable image that counts its views",
   version = "1.0.0",
   author = "dbbasic",
-  access = { GET = "public" }, -- a page of another site asks as a stranger
+  access = { GET = "public" }, -- requests from other sites are anonymous
 }
 
 local page, image = embed "page.html", embed "image.svg"
@@ -23,7 +23,7 @@ local show = route("GET /hits.svg", function()
   local count = string.format("%06d", state.incr("count"))
   return html.render(image, { count = count, width = 24 + 9 * #(count .. " hits") }), 200, {
     ["Content-Type"] = "image/svg+xml; charset=utf-8",
-    ["Cache-Control"] = "no-store", -- a copy that a browser keeps would count nothing
+    ["Cache-Control"] = "no-store", -- otherwise, views served from a cache would not be counted
   }
 end)
 
@@ -37,5 +37,5 @@ end
 
 function test_grows()
   state.set("count", 12345678)
-  assert(show():find('width="141"', 1, true), "13 characters of 9 pixels and 24 around them")
+  assert(show():find('width="141"', 1, true), "13 characters at 9 pixels each, plus 24 pixels of padding")
 end

@@ -1,30 +1,30 @@
--- The profile of one user: POST creates it, GET shows it, PUT changes it and DELETE
+-- A single user profile: POST creates it, GET returns it, PUT updates it and DELETE
 -- removes it.
 --
 --   curl -d '{"username": "ada", "email": "ada@example.com"}' …/objects/basics_user_profile
 --   curl -X PUT -d '{"bio": "Writes programs for machines that do not exist yet."}' …/objects/basics_user_profile
 --
--- What comes from a client is checked before it is stored, field by field.
+-- Every field is validated before it is stored.
 
 object = {
   name = "user profile",
-  description = "Creates, shows, changes and removes one profile, and checks each field",
+  description = "Creates, reads, updates and deletes one profile, with field validation",
   version = "1.0.0",
   author = "dbbasic",
 }
 
-local function mistake(message) return { status = "error", message = message } end
+local function error_response(message) return { status = "error", message = message } end
 
--- text makes the rule of a field that may be any text of at most n bytes; lines says
--- whether it may have several.
+-- text returns a validation rule for a string of at most n bytes. If lines is true, the
+-- string may contain line breaks.
 local function text(name, n, lines)
   return function(v)
-    if type(v) ~= "string" or #v > n then return name .. " must be a text of at most " .. n .. " bytes" end
-    if v:find(lines and "[^%C\t\r\n]" or "%c") then return name .. " must not have control characters" end
+    if type(v) ~= "string" or #v > n then return name .. " must be a string of at most " .. n .. " bytes" end
+    if v:find(lines and "[^%C\t\r\n]" or "%c") then return name .. " must not contain control characters" end
   end
 end
 
--- The rules that the fields keep: each gives nil for a good value, else what is wrong.
+-- One validation rule per field. Each returns nil for a valid value, or an error message.
 local rules = {
   username = function(v)
     if type(v) ~= "string" or #v < 3 or #v > 30 or not v:find("^[%w_.-]+$") then
@@ -40,33 +40,33 @@ local rules = {
   bio = text("bio", 500, true),
   location = text("location", 100),
   website = function(v)
-    -- A page will link to it, and a link such as javascript:… would run there.
+    -- Pages will link to this URL, so reject schemes such as javascript:, which would run code.
     if type(v) ~= "string" or #v > 200 or v ~= "" and not v:find("^https?://[^%s%c\"'<>]+$") then
-      return "website must be an address that begins with http:// or https://"
+      return "website must be a URL that starts with http:// or https://"
     end
   end,
 }
 
--- In this order fields are checked, so that the same mistake has the same answer.
+-- Fields are checked in a fixed order, so the same request always produces the same error.
 local fields = { "username", "email", "full_name", "bio", "location", "website" }
 
--- read takes the fields that a request has into a profile. It gives how many there
--- were, or nil and the answer to a wrong one. The fields are named one by one: storing
--- `request` itself would keep whatever else a client sent.
+-- read validates the request's fields and copies them into profile. It returns the number
+-- of fields copied, or nil and an error response. Only known fields are copied: storing
+-- `request` itself would also store anything else that the client sent.
 local function read(request, profile)
   local n = 0
   for _, field in ipairs(fields) do
     local value = request[field]
     if value ~= nil then
-      local wrong = rules[field](value)
-      if wrong then return nil, mistake(wrong) end
+      local problem = rules[field](value)
+      if problem then return nil, error_response(problem) end
       profile[field], n = value, n + 1
     end
   end
   return n
 end
 
-local function absent() return mistake("there is no profile yet; create it with POST") end
+local function absent() return error_response("there is no profile yet; create it with POST") end
 
 function GET(request, call)
   local profile = state.get("profile")
@@ -75,25 +75,25 @@ function GET(request, call)
 end
 
 function POST(request, call)
-  if state.get("profile") then return mistake("a profile already exists; change it with PUT") end
+  if state.get("profile") then return error_response("a profile already exists; change it with PUT") end
   for _, field in ipairs{ "username", "email" } do
-    if request[field] == nil then return mistake(field .. " is required") end
+    if request[field] == nil then return error_response(field .. " is required") end
   end
   local profile = { created_at = time.iso() }
   profile.updated_at = profile.created_at
-  local n, refusal = read(request, profile)
-  if not n then return refusal end
+  local n, err = read(request, profile)
+  if not n then return err end
   state.set("profile", profile)
   log.info("Profile created", { username = profile.username })
   return { status = "ok", message = "Profile created", profile = profile }
 end
 
 function PUT(request, call)
-  local profile = state.get("profile") -- a copy: what is refused below changes nothing
+  local profile = state.get("profile") -- a copy: a rejected update leaves the state unchanged
   if not profile then return absent() end
-  local n, refusal = read(request, profile)
-  if not n then return refusal end
-  if n == 0 then return mistake("send at least one of " .. table.concat(fields, ", ")) end
+  local n, err = read(request, profile)
+  if not n then return err end
+  if n == 0 then return error_response("send at least one of " .. table.concat(fields, ", ")) end
   profile.updated_at = time.iso()
   state.set("profile", profile)
   log.info("Profile changed", { username = profile.username })
@@ -110,7 +110,7 @@ end
 
 local ada = { username = "ada", email = "ada@example.com" }
 
-function test_life(request, call)
+function test_lifecycle(request, call)
   assert(GET({}, call).message:find("no profile"))
   assert(PUT(ada, call).status == "error" and DELETE({}, call).status == "error")
   assert(POST(ada, call).profile.username == "ada")
@@ -119,7 +119,7 @@ function test_life(request, call)
   local profile = GET({}, call).profile
   assert(profile.email == "ada@example.com" and profile.bio == "one\ntwo" and profile.created_at <= profile.updated_at)
   assert(PUT({ full_name = "Ådå Løvelace ✓", bio = "naïve" }, call).profile.full_name == "Ådå Løvelace ✓")
-  assert(PUT({ bio = "" }, call).profile.bio == "", "a text can be emptied")
+  assert(PUT({ bio = "" }, call).profile.bio == "", "an empty string should be accepted")
   assert(DELETE({}, call).status == "ok" and GET({}, call).status == "error")
 end
 
@@ -134,8 +134,8 @@ function test_checks_each_field(request, call)
     website = { "example.com", "javascript:alert(1)", "https://", "https://a b", 'http://"onload=x', ("https://a/"):rep(30), 1 },
   } do
     for _, value in ipairs(values) do
-      local answer = PUT({ [field] = value }, call)
-      assert(answer.status == "error" and answer.message:find("^" .. field), field .. " took " .. tostring(value))
+      local response = PUT({ [field] = value }, call)
+      assert(response.status == "error" and response.message:find("^" .. field), field .. " accepted " .. tostring(value))
     end
   end
   assert(PUT({}, call).status == "error" and PUT({ admin = true }, call).status == "error")
@@ -148,7 +148,7 @@ function test_needs_the_required_fields(request, call)
   assert(state.get("profile") == nil)
 end
 
-function test_keeps_no_other_fields(request, call)
+function test_ignores_unknown_fields(request, call)
   local profile = POST({ username = "ada", email = "a@b", is_admin = true, created_at = "never" }, call).profile
   assert(profile.is_admin == nil and profile.created_at ~= "never")
 end

@@ -1,15 +1,15 @@
--- Counts its calls: GET counts, POST starts again from 0. What a script puts
--- in `state` is on disk before the answer leaves, and survives a restart.
+-- A counter: GET increments it and POST resets it to 0. Changes to `state` are
+-- written to disk before the response is sent, so they survive a restart.
 
 object = {
   name = "counter",
-  description = "Counts GET calls; POST sets it back to 0",
+  description = "Counts GET calls; POST resets the count to 0",
   version = "1.0.0",
   author = "dbbasic",
 }
 
 function GET(request, call)
-  -- No two calls get the same number, however many come at once.
+  -- state.incr is atomic: concurrent calls never get the same number.
   local count = state.incr("count")
   log.info("Counter incremented", { count = count })
   return { status = "ok", count = count, message = "Counter is at " .. count }
@@ -22,7 +22,7 @@ function POST(request, call)
   return { status = "ok", count = 0, message = "Counter reset" }
 end
 
--- Each test begins with an empty state, and never sees that of the object.
+-- Each test starts with an empty state and never sees the object's real state.
 function test_counts(request, call)
   assert(GET(request, call).count == 1)
   assert(GET(request, call).count == 2)
@@ -32,5 +32,5 @@ end
 function test_reset(request, call)
   state.set("count", 41)
   assert(POST(request, call).count == 0)
-  assert(GET(request, call).count == 1, "it counts from 0 again")
+  assert(GET(request, call).count == 1, "counting should restart from 0")
 end

@@ -1,17 +1,17 @@
--- Calculates with what the client sent, and says what is wrong with it. Ask
+-- A calculator that validates its input. Try:
 --
 --   /objects/tutorial_04_calculator?a=10&b=5&operation=add
 --
--- and POST to it to learn how often it has calculated.
+-- A POST request returns the number of calculations so far.
 
 object = {
   name = "calculator",
-  description = "Calculates a and b by operation: add, subtract, multiply or divide; POST tells how often",
+  description = "Adds, subtracts, multiplies or divides a and b; POST returns the usage count",
   version = "1.0.0",
   author = "dbbasic",
 }
 
--- A table of functions takes the place of a chain of ifs.
+-- A table of functions replaces a chain of if statements.
 local operations = {
   add = { sign = "+", apply = function(a, b) return a + b end },
   subtract = { sign = "-", apply = function(a, b) return a - b end },
@@ -19,13 +19,13 @@ local operations = {
   divide = { sign = "/", apply = function(a, b) return a / b end },
 }
 
--- What a client got wrong is an answer like any other here: its status says so.
--- The other way is `fail(422, "bad_number", …)`, which ends the call at once, with
--- an HTTP status of its own.
-local function mistake(message) return { status = "error", message = message } end
+-- This object reports invalid input in a normal response, with status = "error".
+-- The alternative is `fail(422, "bad_number", …)`, which ends the call immediately
+-- with that HTTP status.
+local function error_response(message) return { status = "error", message = message } end
 
--- A query has strings, a JSON body numbers: tonumber takes both. It gives nil for
--- text that is no number, and raises for nothing but a missing argument.
+-- Query parameters are strings, but a JSON body can contain numbers. tonumber accepts
+-- both, and returns nil for a string that is not a number.
 local function number(value)
   if type(value) ~= "number" and type(value) ~= "string" then return nil end
   return tonumber(value)
@@ -33,21 +33,21 @@ end
 
 function GET(request)
   local a, b = number(request.a), number(request.b)
-  if not a then return mistake("a must be a number, such as a=10") end
-  if not b then return mistake("b must be a number, such as b=5") end
+  if not a then return error_response("a must be a number, such as a=10") end
+  if not b then return error_response("b must be a number, such as b=5") end
 
-  -- The client may send anything, a table too: only a string is a name here.
+  -- A client can send any JSON value, even a table, so check the type first.
   local name = request.operation
   local operation = type(name) == "string" and operations[name]
-  if not operation then return mistake("operation must be add, subtract, multiply or divide") end
-  if name == "divide" and b == 0 then return mistake("b must not be 0: nothing can be divided by zero") end
+  if not operation then return error_response("operation must be add, subtract, multiply or divide") end
+  if name == "divide" and b == 0 then return error_response("b must not be 0: cannot divide by zero") end
 
   local result = operation.apply(a, b)
   if result ~= result or math.abs(result) == math.huge then
-    return mistake("the result is too large")
+    return error_response("the result is too large")
   end
 
-  -- Only a calculation that worked is counted.
+  -- Count only successful calculations.
   state.incr("usage_count")
   return {
     status = "ok",
@@ -61,19 +61,19 @@ function POST()
 end
 
 function test_calculates()
-  local answer = GET({ a = 10, b = 5, operation = "add" })
-  assert(answer.status == "ok" and answer.result == 15)
-  assert(answer.operation == "10 + 5 = 15", answer.operation)
+  local response = GET({ a = 10, b = 5, operation = "add" })
+  assert(response.status == "ok" and response.result == 15)
+  assert(response.operation == "10 + 5 = 15", response.operation)
   assert(GET({ a = 10, b = 5, operation = "subtract" }).result == 5)
   assert(GET({ a = 10, b = 5, operation = "multiply" }).result == 50)
   assert(GET({ a = 10, b = 4, operation = "divide" }).operation == "10 / 4 = 2.5")
 end
 
-function test_takes_numbers_of_a_query()
+function test_accepts_numeric_strings()
   assert(GET({ a = "1.5", b = "-2", operation = "add" }).result == -0.5)
 end
 
-function test_says_what_is_wrong()
+function test_rejects_invalid_input()
   local calls = {
     { { b = 5, operation = "add" }, "a must be a number" },
     { { a = 10, operation = "add" }, "b must be a number" },
@@ -83,14 +83,14 @@ function test_says_what_is_wrong()
     { { a = 10, b = 5 }, "operation must be" },
     { { a = 10, b = 5, operation = "power" }, "operation must be" },
     { { a = 10, b = 5, operation = {} }, "operation must be" },
-    { { a = 10, b = 0, operation = "divide" }, "divided by zero" },
+    { { a = 10, b = 0, operation = "divide" }, "divide by zero" },
     { { a = 1e308, b = 10, operation = "multiply" }, "too large" },
   }
   for _, call in ipairs(calls) do
-    local answer = GET(call[1])
-    assert(answer.status == "error" and answer.message:find(call[2], 1, true), answer.message)
+    local response = GET(call[1])
+    assert(response.status == "error" and response.message:find(call[2], 1, true), response.message)
   end
-  assert(POST().usage_count == 0, "a mistake is no use")
+  assert(POST().usage_count == 0, "failed calculations should not be counted")
 end
 
 function test_counts_uses()

@@ -1,5 +1,5 @@
--- A queue of tasks: POST adds one, GET lists them by priority, PUT moves one on and
--- DELETE removes one.
+-- A task queue: POST adds a task, GET lists tasks by priority, PUT changes a task's
+-- status and DELETE removes a task.
 --
 --   curl -d '{"title": "Water the plants", "priority": "HIGH"}' …/objects/tutorial_06_task_queue
 --   curl '…/objects/tutorial_06_task_queue?status=PENDING'
@@ -7,45 +7,43 @@
 
 object = {
   name = "task queue",
-  description = "Keeps tasks with a priority and a status",
+  description = "Stores tasks with a priority and a status",
   version = "1.0.0",
   author = "dbbasic",
 }
 
--- GET answers with all tasks that match, and an answer has at most 1 MiB: that many
--- tasks fit. A queue without this bound would list its tasks in pages, as the user
--- registry does.
+-- GET returns all matching tasks, and a response is limited to 1 MiB, which is enough
+-- for this many tasks. A larger queue would need pagination, as in the user registry.
 local capacity = 500
 local title_bytes, description_bytes = 200, 500
 
 local ranks = { HIGH = 1, NORMAL = 2, LOW = 3 }
 
--- The timestamp that tells when a task got its status.
+-- For each status, the field that records when the task entered that status.
 local stamps = { PENDING = "updated_at", IN_PROGRESS = "started_at", COMPLETED = "completed_at", CANCELLED = "cancelled_at" }
 
-local function mistake(message) return { status = "error", message = message } end
+local function error_response(message) return { status = "error", message = message } end
 
--- Keys are ordered as text, in which 10 stands before 9. With leading zeros the order
--- is that of the numbers.
+-- Keys are sorted as strings, so "10" comes before "9". Leading zeros keep them in
+-- numeric order.
 local function key_of(id) return ("task:%012d"):format(id) end
 
 local function is_text(value, bytes)
   return type(value) == "string" and #value <= bytes and not value:gsub("[\t\n\r]", ""):find("%c")
 end
 
--- one_of gives whether a value is a key of a table. `table[value]` alone would do but
--- for values that are no strings.
+-- one_of reports whether value is a string that is a key in the `names` table.
 local function one_of(value, names) return type(value) == "string" and names[value] ~= nil end
 
--- find gives the task that task_id names, a number or its digits, or the answer to a
--- wrong one.
+-- find returns the task with the given ID (a number or a numeric string), or nil and
+-- an error response.
 local function find(id)
   local n = (type(id) == "number" or type(id) == "string") and tonumber(id)
   if not n or n < 1 or n > 2 ^ 53 or n ~= math.floor(n) then
-    return nil, mistake("task_id must be the number of a task, such as 1")
+    return nil, error_response("task_id must be a positive integer, such as 1")
   end
   local task = state.get(key_of(n))
-  if not task then return nil, mistake(("task %d not found"):format(n)) end
+  if not task then return nil, error_response(("task %d not found"):format(n)) end
   return task
 end
 
@@ -54,18 +52,17 @@ function POST(request)
   if priority == nil then priority = "NORMAL" end
   if description == nil then description = "" end
   if not is_text(title, title_bytes) or not title:find("%S") then
-    return mistake("title must be a text of at most " .. title_bytes .. " bytes")
+    return error_response("title must be a string of at most " .. title_bytes .. " bytes")
   end
-  if not one_of(priority, ranks) then return mistake("priority must be HIGH, NORMAL or LOW") end
+  if not one_of(priority, ranks) then return error_response("priority must be HIGH, NORMAL or LOW") end
   if not is_text(description, description_bytes) then
-    return mistake("description must be a text of at most " .. description_bytes .. " bytes")
+    return error_response("description must be a string of at most " .. description_bytes .. " bytes")
   end
   if state.get("count", 0) >= capacity then
-    return mistake("the queue is full with " .. capacity .. " tasks; delete some first")
+    return error_response("the queue is full (" .. capacity .. " tasks); delete some first")
   end
 
-  -- `last_id` only grows, so that no number is ever given twice, also where the task
-  -- that had it was deleted.
+  -- `last_id` only increases, so an ID is never reused, even after its task is deleted.
   local id = state.incr("last_id")
   state.incr("count")
   local task = {
@@ -77,20 +74,20 @@ function POST(request)
   return { status = "ok", message = "Task added", task = task }
 end
 
--- With task_id it shows one task, else all whose status and priority are those of the
--- request: the most urgent first, of one priority the oldest.
+-- With task_id, GET returns that task. Otherwise it returns all tasks that match the
+-- status and priority filters, highest priority first and then oldest first.
 function GET(request)
   if request.task_id ~= nil then
-    local task, refusal = find(request.task_id)
-    return refusal or { status = "ok", task = task }
+    local task, err = find(request.task_id)
+    return err or { status = "ok", task = task }
   end
   local status, priority = request.status, request.priority
   if status ~= nil and not one_of(status, stamps) then
-    return mistake("status must be PENDING, IN_PROGRESS, COMPLETED or CANCELLED")
+    return error_response("status must be PENDING, IN_PROGRESS, COMPLETED or CANCELLED")
   end
-  if priority ~= nil and not one_of(priority, ranks) then return mistake("priority must be HIGH, NORMAL or LOW") end
+  if priority ~= nil and not one_of(priority, ranks) then return error_response("priority must be HIGH, NORMAL or LOW") end
 
-  -- json.array marks the list: without it an empty one would be {} in JSON.
+  -- json.array marks the table as a list. Otherwise an empty list would be encoded as {}.
   local tasks = json.array()
   for _, row in ipairs(state.list{ prefix = "task:", limit = capacity }) do
     local task = row.value
@@ -106,14 +103,14 @@ function GET(request)
 end
 
 function PUT(request)
-  local task, refusal = find(request.task_id)
-  if refusal then return refusal end
+  local task, err = find(request.task_id)
+  if err then return err end
   local status = request.status
   if not one_of(status, stamps) then
-    return mistake("status must be PENDING, IN_PROGRESS, COMPLETED or CANCELLED")
+    return error_response("status must be PENDING, IN_PROGRESS, COMPLETED or CANCELLED")
   end
 
-  -- A task that goes back, such as from COMPLETED to IN_PROGRESS, is completed no more.
+  -- Clear timestamps that no longer apply, as when a task goes from COMPLETED back to IN_PROGRESS.
   if status ~= "COMPLETED" then task.completed_at = nil end
   if status ~= "CANCELLED" then task.cancelled_at = nil end
   if status == "PENDING" then task.started_at = nil end
@@ -121,24 +118,24 @@ function PUT(request)
   task.updated_at = time.iso()
   task[stamps[status]] = task.updated_at
   state.set(key_of(task.task_id), task)
-  log.info("Task moved", { task_id = task.task_id, status = status })
+  log.info("Task updated", { task_id = task.task_id, status = status })
   return { status = "ok", message = "Task " .. task.task_id .. " is " .. status, task = task }
 end
 
 function DELETE(request)
-  local task, refusal = find(request.task_id)
-  if refusal then return refusal end
+  local task, err = find(request.task_id)
+  if err then return err end
   state.delete(key_of(task.task_id))
   state.incr("count", -1)
   log.info("Task deleted", { task_id = task.task_id })
   return { status = "ok", message = "Task deleted", task_id = task.task_id }
 end
 
-local function refused(answer, message)
-  assert(answer.status == "error" and answer.message:find(message, 1, true), answer.message)
+local function assert_error(response, message)
+  assert(response.status == "error" and response.message:find(message, 1, true), response.message)
 end
 
--- titles gives the titles of a list, for comparing it at a glance.
+-- titles returns the titles of the matching tasks as one string, for easy comparison.
 local function titles(request)
   local all = {}
   for i, task in ipairs(GET(request).tasks) do all[i] = task.title end
@@ -146,11 +143,11 @@ local function titles(request)
 end
 
 function test_adds()
-  local answer = POST({ title = "Water the plants" })
-  assert(answer.task.task_id == 1 and answer.task.priority == "NORMAL" and answer.task.status == "PENDING")
+  local response = POST({ title = "Water the plants" })
+  assert(response.task.task_id == 1 and response.task.priority == "NORMAL" and response.task.status == "PENDING")
   assert(POST({ title = "Sweep", priority = "LOW", description = "The hall" }).task.task_id == 2)
   assert(GET({ task_id = 2 }).task.description == "The hall")
-  assert(GET({ task_id = "2" }).task.title == "Sweep", "a query has text")
+  assert(GET({ task_id = "2" }).task.title == "Sweep", "query parameters are strings")
 end
 
 function test_lists_by_priority()
@@ -165,7 +162,7 @@ function test_lists_by_priority()
   assert(titles({ status = "COMPLETED", priority = "HIGH" }) == "HIGH2")
 end
 
-function test_keeps_the_times()
+function test_records_timestamps()
   POST({ title = "Sweep" })
   local task = PUT({ task_id = 1, status = "IN_PROGRESS" }).task
   assert(task.started_at and not task.completed_at)
@@ -175,42 +172,42 @@ function test_keeps_the_times()
   assert(not task.started_at and not task.completed_at and task.created_at)
 end
 
-function test_gives_no_number_twice()
+function test_never_reuses_ids()
   POST({ title = "one" })
   assert(DELETE({ task_id = 1 }).status == "ok")
-  refused(GET({ task_id = 1 }), "task 1 not found")
+  assert_error(GET({ task_id = 1 }), "task 1 not found")
   assert(POST({ title = "two" }).task.task_id == 2)
 end
 
 function test_is_bounded()
   for _ = 1, capacity do POST({ title = "x" }) end
-  refused(POST({ title = "x" }), "full")
+  assert_error(POST({ title = "x" }), "full")
   assert(GET({}).count == capacity)
   DELETE({ task_id = 7 })
   assert(POST({ title = "x" }).status == "ok")
 end
 
-function test_says_what_is_wrong()
+function test_rejects_invalid_input()
   for _, title in ipairs{ "", " ", 7, true, {}, json.null, "a\0b", ("x"):rep(201) } do
-    refused(POST({ title = title }), "title must be")
+    assert_error(POST({ title = title }), "title must be")
   end
-  refused(POST({}), "title must be")
+  assert_error(POST({}), "title must be")
   for _, wrong in ipairs{ "urgent", "high", 1, {}, json.null, "" } do
-    refused(POST({ title = "x", priority = wrong }), "priority must be")
-    refused(GET({ priority = wrong }), "priority must be")
-    refused(GET({ status = wrong }), "status must be")
+    assert_error(POST({ title = "x", priority = wrong }), "priority must be")
+    assert_error(GET({ priority = wrong }), "priority must be")
+    assert_error(GET({ status = wrong }), "status must be")
   end
-  refused(POST({ title = "x", description = {} }), "description must be")
-  assert(#state.keys() == 0, "nothing is stored")
+  assert_error(POST({ title = "x", description = {} }), "description must be")
+  assert(#state.keys() == 0, "nothing should be stored")
 
   POST({ title = "x" })
   for _, id in ipairs{ 0, -1, 1.5, 1e300, "one", "", {}, true, json.null } do
-    refused(GET({ task_id = id }), "task_id must be")
-    refused(PUT({ task_id = id, status = "COMPLETED" }), "task_id must be")
-    refused(DELETE({ task_id = id }), "task_id must be")
+    assert_error(GET({ task_id = id }), "task_id must be")
+    assert_error(PUT({ task_id = id, status = "COMPLETED" }), "task_id must be")
+    assert_error(DELETE({ task_id = id }), "task_id must be")
   end
-  refused(PUT({ status = "COMPLETED" }), "task_id must be")
-  refused(PUT({ task_id = 2, status = "COMPLETED" }), "not found")
-  refused(PUT({ task_id = 1 }), "status must be")
-  refused(PUT({ task_id = 1, status = "DONE" }), "status must be")
+  assert_error(PUT({ status = "COMPLETED" }), "task_id must be")
+  assert_error(PUT({ task_id = 2, status = "COMPLETED" }), "not found")
+  assert_error(PUT({ task_id = 1 }), "status must be")
+  assert_error(PUT({ task_id = 1, status = "DONE" }), "status must be")
 end

@@ -22,16 +22,16 @@ type Cluster interface {
 // Store is a map from keys to JSON values on which all stations agree. Its methods are linearizable
 // (https://jepsen.io/consistency/models/linearizable), except that Watch may report changes late.
 type Store interface {
-	// Change atomically writes all values in c if all of its conditions hold. A change is applied at most once, so a
+	// Change atomically writes all values in c if all conditions in c hold. A change is applied at most once, so a
 	// caller that did not learn the outcome can retry with the same ID.
 	//
-	// Errors: errs.Unavailable while the cluster cannot reach a decision, with the code NotLeader if another station
-	// may be able to. The change may still be applied after an error.
+	// Errors: errs.Unavailable while the cluster cannot reach consensus. The error code is NotLeader if the call might
+	// succeed on another station. The change might be applied even if Change returns an error.
 	Change(ctx context.Context, c Change) (Changed, error)
 
 	// Watch waits until the store's revision is greater than after, and returns the latest value of every key that has
-	// changed since. It fails only with the error of ctx.
-	Watch(ctx context.Context, after uint64) (News, error)
+	// changed since. The only error that it returns is ctx.Err().
+	Watch(ctx context.Context, after uint64) (Delta, error)
 }
 
 // NotLeader is the error code for a Change that must be sent to the leader.
@@ -50,8 +50,8 @@ type Changed struct {
 	Revision uint64 `json:"revision"` // store revision at which the change was decided
 }
 
-// News is a set of changed keys.
-type News struct {
+// Delta holds the keys that have changed since a revision.
+type Delta struct {
 	Revision uint64          `json:"revision"` // current revision of the store
 	Items    map[string]Item `json:"items"`
 }
@@ -63,7 +63,7 @@ type Item struct {
 }
 
 // Voters is an optional interface for a Cluster whose stations vote among themselves, as in Raft. The kernel provides
-// the connections between them. A plugin that relies on an external service such as etcd does not need it.
+// the connections between them. A plugin that relies on an external service such as etcd does not need to implement Voters.
 type Voters interface {
 	// Open starts Raft. The kernel calls it once, after Configure. Before Open, Change returns errs.Unavailable.
 	Open(ctx context.Context, o Open) error
@@ -77,10 +77,10 @@ type Voters interface {
 
 // Open holds the parameters with which a station joins the consensus group.
 type Open struct {
-	ID      string // voter ID; never reused with another folder, so that a station that lost its folder cannot vote twice
-	Found   bool   // bootstraps a new cluster; otherwise a station with an empty folder waits for the leader to add it
-	Recover bool   // continues alone from the data in the folder, because the other stations are lost
-	Network Network
+	ID        string // voter ID; tied to one data folder, so that a station cannot vote twice after losing its folder
+	Bootstrap bool   // bootstraps a new cluster; otherwise a station with an empty folder waits for the leader to add it
+	Recover   bool   // forms a one-station cluster from the data in the folder, after the other stations have been lost
+	Network   Network
 }
 
 // Network connects the cluster plugins of different stations. Stations are addressed by their Open.ID.
@@ -91,23 +91,23 @@ type Network interface {
 
 // Status is the state of Raft as one station sees it.
 type Status struct {
-	Leader  string          `json:"leader"`  // empty if there is none
+	Leader  string          `json:"leader"`  // empty if there is no leader
 	Leads   bool            `json:"leads"`   // this station is the leader
-	Follows bool            `json:"follows"` // this station is the leader, or has heard from it in the last second and has caught up
-	Members map[string]bool `json:"members"` // by voter ID; true for voters
+	Follows bool            `json:"follows"` // this station is the leader, or has heard from the leader in the last second and is caught up
+	Members map[string]bool `json:"members"` // keyed by Open.ID; true if the member can vote
 	Stored  Stored          `json:"stored"`  // what this station has on disk
 }
 
-// Stored identifies the end of a station's Raft log on disk. It only goes back if the disk loses writes or an operator
-// restores an older folder, which lets the peers detect that.
+// Stored identifies the end of a station's Raft log on disk. This position moves backward only if the disk loses writes
+// or an operator restores an older folder, so peers can detect both cases by tracking the position.
 type Stored struct {
 	Term      uint64 `json:"term"`       // latest election term in which the station may have voted
 	EntryTerm uint64 `json:"entry_term"` // term of the last log entry
 	Entry     uint64 `json:"entry"`      // index of the last log entry
 }
 
-// Lacks reports whether s is behind before, which means that stored data was lost.
-func (s Stored) Lacks(before Stored) bool {
+// IsBehind reports whether s is behind a previously reported position, which means that stored data was lost.
+func (s Stored) IsBehind(before Stored) bool {
 	return s.Term < before.Term || cmp.Or(cmp.Compare(s.EntryTerm, before.EntryTerm), cmp.Compare(s.Entry, before.Entry)) < 0
 }
 

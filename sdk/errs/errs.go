@@ -1,13 +1,14 @@
 // Package errs defines the error type that a station and its plugins share.
 //
 // An error's Kind is preserved across process boundaries and determines the HTTP status and the gRPC code. Its Message
-// is one sentence addressed to the caller. The operation and the cause appear only in the station's log. The package
+// is meant for the caller. The operation and the cause appear only in the station's log. The package
 // never formats a Go stack trace and never sends a cause to a client.
 package errs
 
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -26,7 +27,7 @@ const (
 	Forbidden
 	// NotFound means that an object, version, file or station does not exist.
 	NotFound
-	// MethodNotAllowed means that the object has no function for the method. Error.Allow lists the supported methods.
+	// MethodNotAllowed means that the object has no handler for the HTTP method. Error.Allow lists the supported methods.
 	MethodNotAllowed
 	// BodyTimeout means that the request body arrived too slowly.
 	BodyTimeout
@@ -44,7 +45,7 @@ const (
 	Source
 	// Refused means that a script called fail(status, code, message). Error.Status holds the status.
 	Refused
-	// Busy means that a queue is full or a rate limit was reached. Error.RetryAfter says when to retry.
+	// Busy means that a queue is full or a rate limit was reached. Error.RetryAfter specifies when to retry.
 	Busy
 	// HeadersTooLarge means that the request headers exceed the size limit.
 	HeadersTooLarge
@@ -62,7 +63,8 @@ const (
 	Timeout
 	// Loop means that calls form a cycle or are nested too deeply.
 	Loop
-	// OutOfSequence means that a commit was rejected because its sequence number does not follow the object's last one.
+	// OutOfSequence means that a commit was rejected because its sequence number does not immediately follow that of the
+	// object's last commit.
 	OutOfSequence
 	// StaleEpoch means that a commit was rejected because its position or incarnation is older than the object's.
 	StaleEpoch
@@ -75,8 +77,8 @@ const (
 // Error is the error type of all SDK interfaces. The zero value is an Internal error with the default message.
 type Error struct {
 	Kind    Kind
-	Code    string // machine-readable, in snake_case; empty uses the kind's default
-	Message string // one sentence for the caller; empty uses the kind's default
+	Code    string // machine-readable, in snake_case; if empty, the kind's default code is used
+	Message string // one or two sentences for the caller; if empty, the kind's default message is used
 
 	Status     int           // Refused only: HTTP status from 400 to 599
 	Line       int           // line number in the script, or 0
@@ -106,7 +108,7 @@ func (e *Error) Error() string {
 		s = e.Op + ": " + s
 	}
 	if e.Err != nil {
-		s += ": " + e.Err.Error()
+		s = strings.TrimSuffix(s, ".") + ": " + e.Err.Error()
 	}
 	return s
 }
@@ -122,7 +124,7 @@ func (e *Error) Text() string {
 	return table[e.Kind.known()].text
 }
 
-// CodeOf returns e.Code, or the kind's default code if it is empty.
+// CodeOf returns e.Code, or the kind's default code if e.Code is empty.
 func (e *Error) CodeOf() string {
 	if e.Code != "" {
 		return e.Code
@@ -130,7 +132,8 @@ func (e *Error) CodeOf() string {
 	return table[e.Kind.known()].code
 }
 
-// HTTPStatus returns the HTTP status for e. It depends on the kind, except that the script chooses it for Refused.
+// HTTPStatus returns the HTTP status for e. The kind determines the status, except that a Refused error has the status
+// that the script chose.
 func (e *Error) HTTPStatus() int {
 	if e.Kind == Refused && e.Status >= 400 && e.Status <= 599 {
 		return e.Status
@@ -152,8 +155,8 @@ func KindOf(err error) Kind {
 // Is reports whether err is of kind k. It returns false for a nil error.
 func Is(err error, k Kind) bool { return err != nil && KindOf(err) == k }
 
-// From returns the first *Error in err's chain. Any other error becomes the cause of an Internal error, so that its
-// text is logged but not sent. From(nil) returns nil.
+// From returns the first *Error in err's chain. If the chain has no *Error, From wraps err in an Internal error, so
+// that err's text is logged but not sent to the caller. From(nil) returns nil.
 func From(err error) *Error {
 	if err == nil {
 		return nil

@@ -10,13 +10,13 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-func TestEveryKindHasItsRow(t *testing.T) {
+func TestTableCoversEveryKind(t *testing.T) {
 	snake := regexp.MustCompile(`^[a-z][a-z_]*$`)
 	seen := map[string]Kind{}
 	for k := range kinds {
 		r := table[k]
 		if !snake.MatchString(r.code) || r.text == "" || http.StatusText(r.http) == "" || r.http < 400 || r.grpc == codes.OK {
-			t.Errorf("kind %d: row %+v", k, r)
+			t.Errorf("kind %d has an invalid table row: %+v", k, r)
 		}
 		if other, ok := seen[r.code]; ok {
 			t.Errorf("kinds %d and %d share the code %q", other, k, r.code)
@@ -25,7 +25,7 @@ func TestEveryKindHasItsRow(t *testing.T) {
 	}
 }
 
-// The numbers of kinds travel between versions.
+// TestKindsAreAppendOnly pins the numeric values, which processes of different versions exchange.
 func TestKindsAreAppendOnly(t *testing.T) {
 	for k, want := range map[Kind]uint8{
 		Internal: 0, Invalid: 1, Forbidden: 2, NotFound: 3, MethodNotAllowed: 4, BodyTimeout: 5, Conflict: 6, Precondition: 7, TooLarge: 8,
@@ -33,11 +33,11 @@ func TestKindsAreAppendOnly(t *testing.T) {
 		Unknown: 19, Timeout: 20, Loop: 21, OutOfSequence: 22, StaleEpoch: 23, Corrupt: 24,
 	} {
 		if uint8(k) != want {
-			t.Errorf("%v is %d, was %d", k, k, want)
+			t.Errorf("kind %v = %d, want %d", k, k, want)
 		}
 	}
 	if kinds != 25 {
-		t.Errorf("there are %d kinds: add the new ones above", kinds)
+		t.Errorf("got %d kinds, want 25; add the new kinds to this test", kinds)
 	}
 }
 
@@ -45,24 +45,24 @@ func TestErrors(t *testing.T) {
 	cause := errors.New("disk on fire")
 	err := fmt.Errorf("outer: %w", Wrap(Unavailable, "storage.Load", cause, "try %s", "later"))
 	if !Is(err, Unavailable) || Is(err, Internal) || Is(nil, Internal) || !errors.Is(err, cause) {
-		t.Errorf("kind of %v is %v", err, KindOf(err))
+		t.Errorf("KindOf(%v) = %v, want Unavailable with the cause preserved", err, KindOf(err))
 	}
 	if got := From(err).Text(); got != "try later" {
-		t.Errorf("the caller sees %q", got)
+		t.Errorf("Text() = %q, want only the message", got)
 	}
 	if got := err.Error(); got != "outer: storage.Load: try later: disk on fire" {
-		t.Errorf("the log sees %q", got)
+		t.Errorf("Error() = %q, want the operation, message and cause", got)
 	}
 	plain := From(cause)
 	if plain.Kind != Internal || plain.Text() == cause.Error() || plain.HTTPStatus() != 500 {
-		t.Errorf("a plain error became %+v, which tells its caller %q", plain, plain.Text())
+		t.Errorf("From(plain error) = %+v with text %q, want an Internal error that hides the cause", plain, plain.Text())
 	}
 	if From(nil) != nil || Kind(200).String() != "internal" {
-		t.Error("From(nil), or a kind of a newer version")
+		t.Error("want From(nil) to be nil and an unknown kind to be internal")
 	}
 }
 
-func TestStatusIsTheScriptsChoiceOnlyWhereItRefused(t *testing.T) {
+func TestCustomStatusAppliesOnlyToRefused(t *testing.T) {
 	for _, c := range []struct {
 		e    Error
 		want int
@@ -71,7 +71,7 @@ func TestStatusIsTheScriptsChoiceOnlyWhereItRefused(t *testing.T) {
 		{Error{Kind: Refused, Status: 600}, 422}, {Error{Kind: Script, Status: 200}, 500},
 	} {
 		if got := c.e.HTTPStatus(); got != c.want {
-			t.Errorf("%+v is %d, want %d", c.e, got, c.want)
+			t.Errorf("HTTPStatus of %+v = %d, want %d", c.e, got, c.want)
 		}
 	}
 }

@@ -15,11 +15,11 @@ type row struct {
 }
 
 // table is the only mapping from kinds to HTTP statuses and gRPC codes. Clients and proxies automatically retry 429,
-// 503 and codes.Unavailable, so use those only for kinds that guarantee that nothing was changed.
+// 503 and codes.Unavailable, so use those statuses only for kinds that guarantee that nothing was changed.
 var table = [kinds]row{
 	Internal: {
 		"internal", http.StatusInternalServerError, codes.Internal,
-		"The station failed to handle the call; its log says why.",
+		"An internal error occurred. See the station's log for details.",
 	},
 	Invalid: {
 		"invalid", http.StatusBadRequest, codes.InvalidArgument,
@@ -31,23 +31,23 @@ var table = [kinds]row{
 	},
 	NotFound: {
 		"not_found", http.StatusNotFound, codes.NotFound,
-		"There is no such thing here.",
+		"The requested resource was not found.",
 	},
 	MethodNotAllowed: {
 		"method_not_allowed", http.StatusMethodNotAllowed, codes.Unimplemented,
-		"The object does not answer this method.",
+		"The object does not support this HTTP method.",
 	},
 	BodyTimeout: {
 		"body_timeout", http.StatusRequestTimeout, codes.DeadlineExceeded,
-		"The request body came too slowly.",
+		"Timed out waiting for the request body.",
 	},
 	Conflict: {
 		"conflict", http.StatusConflict, codes.Aborted,
-		"The change conflicts with a newer one.",
+		"The change conflicts with a more recent change.",
 	},
 	Precondition: {
 		"precondition_failed", http.StatusPreconditionFailed, codes.FailedPrecondition,
-		"The precondition does not hold.",
+		"The request's precondition was not met.",
 	},
 	TooLarge: {
 		"too_large", http.StatusRequestEntityTooLarge, codes.ResourceExhausted,
@@ -59,19 +59,19 @@ var table = [kinds]row{
 	},
 	Range: {
 		"bad_range", http.StatusRequestedRangeNotSatisfiable, codes.OutOfRange,
-		"The range lies outside the file.",
+		"The requested range is outside the file.",
 	},
 	Source: {
 		"source_invalid", http.StatusUnprocessableEntity, codes.InvalidArgument,
-		"The source does not compile.",
+		"The source code does not compile.",
 	},
 	Refused: {
 		"refused", http.StatusUnprocessableEntity, codes.Aborted,
-		"The object refused the call.",
+		"The object rejected the call.",
 	},
 	Busy: {
 		"busy", http.StatusTooManyRequests, codes.ResourceExhausted,
-		"Too many calls are waiting; try again later.",
+		"Too many calls are waiting. Try again later.",
 	},
 	HeadersTooLarge: {
 		"headers_too_large", http.StatusRequestHeaderFieldsTooLarge, codes.ResourceExhausted,
@@ -87,11 +87,11 @@ var table = [kinds]row{
 	},
 	Peer: {
 		"peer_failed", http.StatusBadGateway, codes.Unavailable,
-		"Another station failed.",
+		"A request to another station failed.",
 	},
 	Unavailable: {
 		"unavailable", http.StatusServiceUnavailable, codes.Unavailable,
-		"A part of the station is down; nothing was changed. Try again shortly.",
+		"The station is temporarily unavailable, and nothing was changed. Try again shortly.",
 	},
 	Unknown: {
 		"outcome_unknown", http.StatusGatewayTimeout, codes.DeadlineExceeded,
@@ -99,22 +99,22 @@ var table = [kinds]row{
 	},
 	Timeout: {
 		"timeout", http.StatusGatewayTimeout, codes.DeadlineExceeded,
-		"The call passed its deadline.",
+		"The call timed out.",
 	},
 	Loop: {
 		"loop", http.StatusLoopDetected, codes.FailedPrecondition,
-		"The call would form a cycle or a chain that is too deep.",
+		"The calls between objects form a cycle or are nested too deeply.",
 	},
 	OutOfSequence: {
 		"out_of_sequence", http.StatusServiceUnavailable, codes.Aborted,
-		"The change came out of sequence and was not stored; try again.",
+		"The change arrived out of sequence and was not stored. Try again.",
 	},
 	StaleEpoch: {
 		"stale_epoch", http.StatusServiceUnavailable, codes.Aborted,
-		"The change belongs to an older epoch of the object and was not stored; try again.",
+		"The change was based on an outdated epoch of the object and was not stored. Try again.",
 	},
 	Corrupt: {
 		"corrupt", http.StatusInternalServerError, codes.DataLoss,
-		"Stored data is damaged; the station's log names file and line.",
+		"The stored data is corrupt. See the station's log for the file and line.",
 	},
 }

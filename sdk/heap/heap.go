@@ -1,11 +1,12 @@
 // Package heap makes the garbage collector run less often while a process is busy, and returns memory to the operating
 // system when the process becomes idle.
 //
-// Go's collector runs when new allocations equal the live heap, or after two minutes. A process that goes idle after a
-// burst of allocation therefore keeps its garbage for that long, and most of the memory for several minutes more.
+// Go's collector runs when new allocations equal the size of the live heap, or after two minutes. A process that goes
+// idle after a burst of allocation therefore keeps its garbage for two minutes, and takes several more minutes to
+// return most of that memory to the operating system.
 //
-// Plugins do not need to call this package, because sdk.Serve does. It is exported for the kernel, which is outside the
-// SDK.
+// Plugins do not need to use this package, because sdk.Serve calls it for them. The package is exported only because
+// the kernel, which is outside the SDK, also uses it.
 package heap
 
 import (
@@ -17,25 +18,25 @@ import (
 )
 
 const (
-	every = 5 * time.Second // interval between checks in Tend
-	much  = 16 << 20        // in bytes: the heap growth that justifies a collection, and the size of the ballast
+	checkInterval = 5 * time.Second // interval between checks in ReleaseWhenIdle
+	minGrowth     = 16 << 20        // in bytes: the heap growth that justifies a collection, and the size of the ballast
 )
 
-// spared is a heap ballast. The collector counts it as live, but it is never touched and so uses no physical memory.
+// ballast counts toward the live heap, but it is never accessed and so uses no physical memory.
 var (
-	spared []byte
-	once   sync.Once
+	ballast []byte
+	once    sync.Once
 )
 
-// Spare lets an extra 16 MiB of garbage accumulate before the collector runs. By default the collector starts at 4 MiB,
-// which a small, busy process reaches many times per second, waking threads each time. Call Spare before Tend. Further
-// calls do nothing.
-func Spare() { once.Do(func() { spared = make([]byte, much) }) }
+// AllocBallast lets an extra 16 MiB of garbage accumulate before the collector runs. By default the collector starts at
+// 4 MiB, which a small, busy process reaches many times per second, waking threads each time. Call AllocBallast before
+// ReleaseWhenIdle. Further calls do nothing.
+func AllocBallast() { once.Do(func() { ballast = make([]byte, minGrowth) }) }
 
-// Tend calls Watch.Check periodically until ctx is done.
-func Tend(ctx context.Context) {
+// ReleaseWhenIdle calls Watch.Check periodically until ctx is done.
+func ReleaseWhenIdle(ctx context.Context) {
 	var w Watch
-	ticks := time.NewTicker(every)
+	ticks := time.NewTicker(checkInterval)
 	defer ticks.Stop()
 	for {
 		select {
@@ -54,8 +55,8 @@ type Watch struct {
 	total uint64 // cumulative bytes allocated at the last check
 }
 
-// Check returns memory to the system if the heap has grown by 16 MiB and by half since the last release, and the process has
-// allocated less than a quarter of that growth since the previous Check. Call it every few seconds.
+// Check returns memory to the system if the heap has grown by at least 16 MiB and at least 50% since the last release,
+// and the process has allocated less than a quarter of that growth since the previous Check. Call it every few seconds.
 func (w *Watch) Check() {
 	if !w.due(read()) {
 		return
@@ -69,7 +70,7 @@ func (w *Watch) due(held, total uint64) bool {
 	w.total = total
 	w.base = min(w.base, held)
 	grown := held - w.base
-	return grown >= max(much, w.base/2) && allocated < grown/4
+	return grown >= max(minGrowth, w.base/2) && allocated < grown/4
 }
 
 // read returns the bytes that the heap holds from the operating system, excluding the ballast, and the cumulative bytes
@@ -83,5 +84,5 @@ func read() (held, total uint64) {
 	}
 	metrics.Read(s[:])
 	held = s[0].Value.Uint64() + s[1].Value.Uint64() + s[2].Value.Uint64()
-	return held - min(held, uint64(len(spared))), s[3].Value.Uint64()
+	return held - min(held, uint64(len(ballast))), s[3].Value.Uint64()
 }

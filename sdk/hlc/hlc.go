@@ -19,7 +19,7 @@ import (
 // counter.
 type Time uint64
 
-// At returns the earliest Time in the millisecond of t, or 0 if t is before 1970.
+// At returns the earliest Time in the same millisecond as t, or 0 if t is before 1970.
 func At(t time.Time) Time { return Time(max(t.UnixMilli(), 0)) << 16 }
 
 // Milli returns the wall-clock part in milliseconds since the Unix epoch.
@@ -68,7 +68,7 @@ func Parse(s string) (Stamp, error) {
 	c, err2 := strconv.ParseUint(ct, 10, 16)
 	_, err3 := id.ParseStation(st)
 	if err1 != nil || err2 != nil || err3 != nil {
-		return Stamp{}, errs.New(errs.Invalid, "bad_stamp", "%q is not a stamp of the form milliseconds.counter.station.", s)
+		return Stamp{}, errs.New(errs.Invalid, "bad_stamp", "%q is not a valid stamp. Use the form milliseconds.counter.station.", s)
 	}
 	return Stamp{Time: Time(m<<16 | c), Station: id.Station(st)}, nil
 }
@@ -78,21 +78,21 @@ const MaxAhead = time.Minute
 
 // Clock generates increasing times. It is safe for concurrent use.
 //
-// If the wall clock jumps back by more than MaxAhead, the Clock assumes that it was wrong before and jumps back too. A
-// caller that overwrites a value must therefore ensure that the new stamp is later than the old one.
+// If the wall clock jumps back by more than MaxAhead, the Clock assumes that the reading before the jump was wrong, and
+// jumps back too. A caller that overwrites a value must therefore ensure that the new stamp is later than the old stamp.
 type Clock struct {
 	now  func() time.Time
 	mu   sync.Mutex
 	last Time
 }
 
-// NewClock returns a Clock that reads the wall clock from now, usually time.Now. It starts after high, the highest time
-// that the station is known to have used.
+// NewClock returns a Clock that calls the now function, usually time.Now, to read the wall clock. The Clock starts
+// after high, the highest time that the station is known to have used.
 func NewClock(now func() time.Time, high Time) *Clock {
 	return &Clock{now: now, last: high}
 }
 
-// Next returns the next Time and the wall-clock reading that it is based on.
+// Next returns the next Time and the wall-clock reading from which that Time was derived.
 func (c *Clock) Next() (Time, time.Time) {
 	wall := c.now()
 	c.mu.Lock()

@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// TestClock: times rise and are close to the wall clock, unless that was wrong: then
-// they go back with it.
+// TestClock checks that generated times increase and stay close to the wall clock, and that they jump back when the
+// wall clock is set back by a large amount.
 func TestClock(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		wall := time.UnixMilli(1_700_000_000_000)
@@ -23,21 +23,21 @@ func TestClock(t *testing.T) {
 				wall = wall.Add(time.Duration(rapid.Int64Range(-int64(1000*time.Hour), int64(1000*time.Hour)).Draw(t, "jump")))
 			}
 			next, read := c.Next()
-			if most := At(wall.Add(MaxAhead)); next <= last && last <= most || next > most+1 {
-				t.Fatalf("%v after %v, at %v", next.Wall(), last.Wall(), wall)
+			if limit := At(wall.Add(MaxAhead)); next <= last && last <= limit || next > limit+1 {
+				t.Fatalf("Next() = %v after %v, with the wall clock at %v", next.Wall(), last.Wall(), wall)
 			}
 			if !read.Equal(wall) || next < At(wall) {
-				t.Fatalf("the time %d lies before the wall clock %v", next, wall)
+				t.Fatalf("Next() = %d, want a time no earlier than the wall clock %v", next, wall)
 			}
 			last = next
 		}
 	})
 }
 
-// A clock that has not been set yet may stand before 1970.
+// TestBefore1970 covers a system clock that has not been set yet.
 func TestBefore1970(t *testing.T) {
 	if at := At(time.UnixMilli(-1)); at != 0 {
-		t.Errorf("the time is %v", at.Wall())
+		t.Errorf("At(before 1970) = %v, want 0", at.Wall())
 	}
 }
 
@@ -45,10 +45,10 @@ func TestManyTimesInOneMillisecond(t *testing.T) {
 	wall := time.UnixMilli(1_700_000_000_000)
 	c := NewClock(func() time.Time { return wall }, 0)
 	last, _ := c.Next()
-	for range 1 << 17 { // twice what the counter holds
+	for range 1 << 17 { // twice the range of the counter
 		next, _ := c.Next()
 		if next <= last {
-			t.Fatalf("%d after %d", next, last)
+			t.Fatalf("Next() = %d, want more than %d", next, last)
 		}
 		last = next
 	}
@@ -73,7 +73,7 @@ func TestStamp(t *testing.T) {
 	})
 	for _, s := range []string{"", "1", "1.2", "1.2.", "x.2.s", "1.65536.s", "281474976710656.0.s", "1.2.S", "-1.2.s"} {
 		if got, err := Parse(s); err == nil {
-			t.Errorf("Parse(%q) = %v", s, got)
+			t.Errorf("Parse(%q) = %v, want an error", s, got)
 		}
 	}
 }

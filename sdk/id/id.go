@@ -1,4 +1,4 @@
-// Package id defines the identifiers that all SDK packages share: those of objects, stations, log entries and callers.
+// Package id defines identifiers for objects, stations, log entries and callers. All SDK packages share these types.
 // Always convert text with the Parse functions, which guarantee that the value is safe to use as a file name.
 //
 // Storage plugins use Object, Station and Entry. Only the kernel uses Caller and request IDs.
@@ -20,7 +20,7 @@ const MaxLength = 128
 // with a dot.
 type Object string
 
-// Station is a station ID. It matches [a-z0-9][a-z0-9_-]{0,127}. Unlike an Object it cannot contain dots, because they
+// Station is a station ID. It matches [a-z0-9][a-z0-9_-]{0,127}. Unlike an Object it cannot contain dots, because dots
 // separate the parts of an Entry.
 type Station string
 
@@ -28,7 +28,8 @@ type Station string
 func ParseObject(s string) (Object, error) {
 	if !valid(s, true) {
 		return "", errs.New(errs.Invalid, "bad_object_id",
-			"%q is not an object id: use 1 to %d of a-z, 0-9, '_', '.' and '-', beginning with a letter or digit.", clip(s), MaxLength)
+			"%q is not a valid object ID. Use 1 to %d characters from a-z, 0-9, '_', '.' and '-', starting with a letter or digit.",
+			clip(s), MaxLength)
 	}
 	return Object(s), nil
 }
@@ -37,7 +38,8 @@ func ParseObject(s string) (Object, error) {
 func ParseStation(s string) (Station, error) {
 	if !valid(s, false) {
 		return "", errs.New(errs.Invalid, "bad_station_id",
-			"%q is not a station id: use 1 to %d of a-z, 0-9, '_' and '-', beginning with a letter or digit.", clip(s), MaxLength)
+			"%q is not a valid station ID. Use 1 to %d characters from a-z, 0-9, '_' and '-', starting with a letter or digit.",
+			clip(s), MaxLength)
 	}
 	return Station(s), nil
 }
@@ -78,7 +80,7 @@ func clip(s string) string {
 }
 
 // Entry permanently identifies a log entry. It consists of the station that wrote the entry, the boot number of that
-// station's storage, and a sequence number, starting at 1, among the entries written there.
+// station's storage, and a sequence number that counts that station's entries, starting at 1.
 type Entry struct {
 	Station  Station
 	Boot     uint64
@@ -100,7 +102,8 @@ func (e Entry) AppendTo(b []byte) []byte {
 // ParseEntry parses the text form of an Entry. Errors: errs.Invalid.
 func ParseEntry(s string) (Entry, error) {
 	bad := func() (Entry, error) {
-		return Entry{}, errs.New(errs.Invalid, "bad_entry_id", "%q is not a log entry id of the form station.boot.sequence.", clip(s))
+		return Entry{}, errs.New(errs.Invalid, "bad_entry_id",
+			"%q is not a valid log entry ID. Use the form station.boot.sequence.", clip(s))
 	}
 	st, rest, _ := strings.Cut(s, ".")
 	boot, seq, _ := strings.Cut(rest, ".")
@@ -118,7 +121,7 @@ func ParseEntry(s string) (Entry, error) {
 	return Entry{Station: Station(st), Boot: b, Sequence: n}, nil
 }
 
-// Caller is the identity behind a call, as determined by the station. The payload of the call cannot change it.
+// Caller is the identity behind a call, as determined by the station. The call's payload cannot affect this identity.
 type Caller struct {
 	User  string   // empty if the station has no accounts
 	Roles []string // RoleOperator grants access to source, state and logs

@@ -12,10 +12,11 @@ var (
 	requestForm = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
 )
 
-// FuzzParse compares the parsers with the forms that the documentation gives.
+// FuzzParse compares the parsers with the documented patterns.
 func FuzzParse(f *testing.F) {
 	for _, s := range []string{
-		"", "a", "tutorial_03_counter", "a.b-c", ".hidden", "..", "a/b", "A", "é", "a\x00", "-a", strings.Repeat("a", 128), strings.Repeat("a", 129),
+		"", "a", "tutorial_03_counter", "a.b-c", ".hidden", "..", "a/b", "A", "é", "a\x00", "-a",
+		strings.Repeat("a", 128), strings.Repeat("a", 129),
 		"counter@station1", "a@", "@b", "a@b@c", "a@b.c", "station1.1.42", "s.01.1", "s.1", "s.1.2.3", "s.-1.1", "s.18446744073709551616.1",
 	} {
 		f.Add(s)
@@ -32,11 +33,12 @@ func FuzzParse(f *testing.F) {
 		}
 		name, at, found := strings.Cut(s, "@")
 		o, st, err := ParseAddress(s)
-		if want := objectForm.MatchString(name) && (!found || stationForm.MatchString(at)); (err == nil) != want || err == nil && (string(o) != name || string(st) != at) {
+		want := objectForm.MatchString(name) && (!found || stationForm.MatchString(at))
+		if (err == nil) != want || err == nil && (string(o) != name || string(st) != at) {
 			t.Errorf("ParseAddress(%q) = %q, %q, %v", s, o, st, err)
 		}
 		if e, err := ParseEntry(s); err == nil && e.String() != s {
-			t.Errorf("ParseEntry(%q) = %v, which reads differently", s, e)
+			t.Errorf("ParseEntry(%q) = %v, which does not round-trip", s, e)
 		}
 	})
 }
@@ -51,6 +53,6 @@ func TestEntry(t *testing.T) {
 func TestNewRequest(t *testing.T) {
 	a, b := NewRequest(), NewRequest()
 	if !ValidRequest(a) || a >= b {
-		t.Errorf("ids %q, %q: want valid ones that rise", a, b)
+		t.Errorf("got IDs %q and %q, want valid, increasing IDs", a, b)
 	}
 }

@@ -1,5 +1,5 @@
 // Package kernelside provides what the kernel needs to start plugin processes, communicate with them, and forward
-// requests to other stations. Plugins do not use it; they call sdk.Serve.
+// requests to other stations. Plugins do not use this package; they call sdk.Serve.
 package kernelside
 
 import (
@@ -22,7 +22,7 @@ import (
 // handshake fails and reports their versions.
 const ProtocolVersion = 11
 
-// Handshake tells a plugin that a station started it. The cookie is not a secret.
+// Handshake tells a plugin that it was started by a station. The cookie is not a secret.
 var Handshake = goplugin.HandshakeConfig{
 	ProtocolVersion:  ProtocolVersion,
 	MagicCookieKey:   "STATION_PLUGIN",
@@ -33,8 +33,8 @@ var Handshake = goplugin.HandshakeConfig{
 // Pass the kernel's end to Plugins, and the other end to the process (see LinkEnv).
 func NewLink() (kernel *net.UnixConn, plugin *os.File, err error) { return pluginrpc.NewLink() }
 
-// Plugins returns the kernel's side of every plugin kind, by protocol version, for the process at the other end of
-// link. Sockets are created in dir, which must be private.
+// Plugins returns the kernel-side adapters for all plugin kinds, keyed by protocol version. The adapters communicate with
+// the process at the other end of link. Sockets are created in dir, which must be private.
 func Plugins(link *net.UnixConn, dir string) map[int]goplugin.PluginSet {
 	return map[int]goplugin.PluginSet{ProtocolVersion: {
 		storagerpc.PluginName:   &storagerpc.Plugin{Link: link},
@@ -62,7 +62,7 @@ type (
 // DialOptions returns the gRPC options for the kernel's connection to a plugin.
 func DialOptions() []grpc.DialOption { return pluginrpc.DialOptions() }
 
-// Environment variables that hold the file descriptors that a plugin inherits from the kernel.
+// Environment variables that tell a plugin which file descriptors it has inherited from the kernel.
 const (
 	// LifelineEnv identifies a pipe that reaches EOF when the kernel exits.
 	LifelineEnv = "STATION_LIFELINE_FD"
@@ -88,8 +88,8 @@ type Streams = transportrpc.Streams
 // NewStreams returns an empty Streams.
 func NewStreams() *Streams { return transportrpc.NewStreams() }
 
-// ServePeer serves the requests that a Peer forwards until the link fails. It then closes the link and returns the
-// cause.
+// ServePeer serves requests forwarded by a Peer. When the link fails, ServePeer closes the link and returns the error that
+// caused the failure.
 func ServePeer(link net.Conn, streams *Streams, station http.Handler) error {
 	return transportrpc.Serve(link, streams, station)
 }

@@ -19,7 +19,7 @@ func NewBuckets(bounds ...float64) *Buckets {
 }
 
 // NewDurations returns empty buckets for durations in seconds. The bounds run from 0.1 ms to 2.5 s, which covers normal
-// disk operations. Any further bounds are appended and must be greater than 2.5.
+// disk operations. Any additional bounds passed as arguments are appended and must be greater than 2.5.
 func NewDurations(further ...float64) *Buckets {
 	return NewBuckets(append([]float64{
 		0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5,

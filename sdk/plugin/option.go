@@ -21,7 +21,7 @@ type Option struct {
 	Doc     string   // one line that tells the operator what the option controls and what its values mean
 }
 
-// Schema declares all settings of a plugin.
+// Schema declares all of a plugin's settings.
 type Schema []Option
 
 // Reserved lists the keys in a plugin's configuration block that control how the plugin is run. They cannot be used as
@@ -38,7 +38,7 @@ const (
 // Check validates the schema itself. Errors: errs.Invalid.
 func (s Schema) Check() error {
 	if len(s) > maxOptions {
-		return errs.New(errs.Invalid, "", "A plugin has at most %d options; this one declares %d.", maxOptions, len(s))
+		return errs.New(errs.Invalid, "", "A plugin can have at most %d options, but this one declares %d.", maxOptions, len(s))
 	}
 	seen := map[string]bool{}
 	for _, o := range s {
@@ -46,39 +46,39 @@ func (s Schema) Check() error {
 			return errs.New(errs.Invalid, "", "The option %q is declared twice.", o.Name)
 		}
 		seen[o.Name] = true
-		if problem := o.unsound(); problem != "" {
-			return errs.New(errs.Invalid, "", "The declaration of the option %q is not sound: %s.", o.Name, problem)
+		if problem := o.problem(); problem != "" {
+			return errs.New(errs.Invalid, "", "The declaration of the option %q is invalid: %s.", o.Name, problem)
 		}
 		if err := o.Check(o.Default); err != nil {
-			return errs.New(errs.Invalid, "", "The option %q has a default that it does not take: %s", o.Name, errs.From(err).Text())
+			return errs.New(errs.Invalid, "", "The option %q has an invalid default. %s", o.Name, errs.From(err).Text())
 		}
 	}
 	return nil
 }
 
-// unsound describes what is wrong with a declaration, apart from its default. It returns "" for a valid one.
-func (o Option) unsound() string {
+// problem describes what is wrong with a declaration, apart from its default. It returns "" for a valid declaration.
+func (o Option) problem() string {
 	switch {
 	case !isName(o.Name):
-		return "a name is up to 64 characters of a-z, 0-9 and _, of which the first is a letter"
+		return "the name must start with a letter and have at most 64 characters from a-z, 0-9 and _"
 	case slices.Contains(Reserved, o.Name):
-		return "the name says how a plugin is run, as do " + join(Reserved, "and")
+		return "the names " + join(Reserved, "and") + " are reserved"
 	case o.Type.read() == nil:
-		return fmt.Sprintf("there is no type %q", o.Type)
+		return fmt.Sprintf("the type %q is unknown", o.Type)
 	case len(o.OneOf) > 0 && o.Type != String:
-		return "only a string is one of several texts"
+		return "only a string option can set OneOf"
 	case o.Type != Integer && (o.Min != 0 || o.Max != 0):
-		return "only an integer has bounds"
+		return "only an integer option can set Min and Max"
 	case o.Min > o.Max:
-		return "the lower bound is above the upper one"
+		return "Min is greater than Max"
 	case len(o.OneOf) > maxOneOf:
-		return fmt.Sprintf("it takes one of more than %d texts", maxOneOf)
+		return fmt.Sprintf("OneOf has more than %d values", maxOneOf)
 	case strings.TrimSpace(o.Doc) == "" || strings.ContainsAny(o.Doc, "\r\n"):
-		return "it needs one line that says what it sets"
+		return "Doc must be a single line that describes the option"
 	}
 	for _, text := range append([]string{o.Default, o.Doc}, o.OneOf...) {
 		if len(text) > maxText {
-			return fmt.Sprintf("a text of it has more than %d bytes", maxText)
+			return fmt.Sprintf("Default, Doc or a value in OneOf is longer than %d bytes", maxText)
 		}
 	}
 	return ""
@@ -111,11 +111,11 @@ func (s Schema) Names() []string {
 
 // Unknown returns the error for a setting that the schema does not declare.
 func (s Schema) Unknown(name string) error {
-	have := "it has none"
+	valid := "It has no options."
 	if len(s) > 0 {
-		have = "it has " + join(s.Names(), "and")
+		valid = "Available options: " + strings.Join(s.Names(), ", ") + "."
 	}
-	return errs.New(errs.Invalid, "", "The plugin has no option %q; %s.", name, have)
+	return errs.New(errs.Invalid, "", "The plugin has no option %q. %s", name, valid)
 }
 
 // Check validates a value in text form. Errors: errs.Invalid, with a message that names the option, the value and the
@@ -170,7 +170,7 @@ func (s Schema) Parse(settings map[string]string) (Values, error) {
 	return values, nil
 }
 
-// join formats a list as in prose: "a, b and c".
+// join formats a list as an English phrase, such as "a, b and c".
 func join(list []string, last string) string {
 	if len(list) < 2 {
 		return strings.Join(list, "")

@@ -19,7 +19,7 @@ const (
 
 // Info describes a plugin.
 type Info struct {
-	Name    string // name in the configuration, such as "tsv" or "http"; a data folder is tied to one storage name
+	Name    string // name in the configuration, such as "tsv" or "http"; a data folder is tied to one storage plugin name
 	Kind    Kind
 	Version string
 	Options Schema // settings that the operator can change; nil if there are none
@@ -30,7 +30,7 @@ type Config struct {
 	Station id.Station        // the station that the plugin serves
 	DataDir string            // absolute path of the plugin's data folder; empty for a transport
 	Boot    uint64            // boot number of the station's storage; 0 for the storage plugin itself
-	Options map[string]string // the plugin's settings by name, as input for Schema.Parse; missing ones take their defaults
+	Options map[string]string // the plugin's settings by name, as input for Schema.Parse; missing settings use their defaults
 	Proxies []string          // trusted proxies on other machines, in CIDR notation; set only for a transport
 }
 
@@ -42,7 +42,7 @@ type Health struct {
 
 // Plugin is the interface that all kinds of plugins implement. All methods must be safe for concurrent use.
 type Plugin interface {
-	// Info describes the plugin and its options. It may be called before Configure and must always return the same
+	// Info describes the plugin and its options. Info may be called before Configure and must always return the same
 	// value. The options must pass Schema.Check.
 	Info() Info
 
@@ -56,11 +56,11 @@ type Plugin interface {
 	// without creating or changing anything. The message names the option, its value and the allowed values.
 	Configure(ctx context.Context, c Config) error
 
-	// Health reports whether the plugin is healthy. It must return within milliseconds, and must not access the disk or
+	// Health reports whether the plugin is healthy. Health must return within milliseconds, and must not access the disk or
 	// take a lock that is held during disk I/O. The kernel kills a plugin that does not respond.
 	Health(ctx context.Context) Health
 
-	// Metrics returns the plugin's metrics, or nil if it has none. It must be as fast as Health.
+	// Metrics returns the plugin's metrics, or nil if there are none. Metrics must be as fast as Health.
 	// The result must pass CheckMetrics and list the same metrics each time, and counters must never decrease.
 	Metrics(ctx context.Context) []Metric
 

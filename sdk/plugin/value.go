@@ -17,16 +17,16 @@ const (
 	String   Type = "string"   // any UTF-8 string, or one of Option.OneOf
 	Bool     Type = "bool"     // true or false
 	Integer  Type = "integer"  // 64-bit decimal integer
-	Duration Type = "duration" // as for time.ParseDuration, or whole days such as 30d; not negative; the option defines what 0 means
+	Duration Type = "duration" // non-negative, in time.ParseDuration syntax or whole days (30d); each option defines what 0 means
 	List     Type = "list"     // JSON array of strings
 )
 
 var allowed = map[Type]string{
-	String:   "text",
+	String:   "a string",
 	Bool:     "true or false",
 	Integer:  "a whole number",
-	Duration: "a time such as 90s, 720h or 30d, or 0",
-	List:     `a list of texts such as ["a", "b"]`,
+	Duration: "a duration such as 90s, 720h or 30d, or 0",
+	List:     `a list of strings such as ["a", "b"]`,
 }
 
 // maxDays is the largest number of days that fits in a time.Duration.
@@ -89,7 +89,7 @@ func ListText(list []string) string {
 }
 
 // Values holds the parsed option values by name. Its methods panic if the schema does not declare the option with the
-// requested type, which is a bug in the plugin.
+// requested type, because such a call is a bug in the plugin.
 type Values map[string]any
 
 // String returns the value of a String option.

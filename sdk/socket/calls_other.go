@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// Other systems do not support raw system calls. The race detector also needs package syscall, which tells it that a
-// write happens before the corresponding read.
+// Raw system calls are used only on Linux, and only without the race detector. The detector relies on package syscall to
+// report that a write happens before the corresponding read.
 
 func read(fd uintptr, b []byte) (int, error)  { return retry(syscall.Read, fd, b) }
 func write(fd uintptr, b []byte) (int, error) { return retry(syscall.Write, fd, b) }

@@ -1,13 +1,13 @@
-// Package socket reads and writes connections with less CPU overhead than package net. It is meant for connections that
-// carry many small messages, and has no other purpose.
+// Package socket performs network I/O with less CPU overhead than package net. It is meant for connections that carry
+// many small messages.
 //
-// Package net notifies the Go scheduler of every system call in case it blocks. This wakes a runtime thread, which
-// checks every 20 µs whether the call is still running and, if so, hands its processor to another thread. But the
-// sockets are non-blocking, and only the poller ever waits. In a process that sleeps and wakes thousands of times per
-// second, this bookkeeping costs more than the calls themselves.
+// Package net notifies the Go scheduler of every system call in case the call blocks. The notification wakes a runtime
+// thread, which checks every 20 µs whether the call is still running and, if so, hands the caller's scheduler slot (P) to
+// another thread. But the sockets are non-blocking, and only the poller ever waits. In a process that sleeps and wakes
+// thousands of times per second, this bookkeeping costs more than the calls themselves.
 //
-// The connections between the kernel and its plugins use this package, as does the bundled HTTP transport. It is
-// optional for other transports.
+// The connections between the kernel and its plugins use this package, as does the bundled HTTP transport. The package
+// is optional for other transports.
 package socket
 
 import (
@@ -30,12 +30,12 @@ type Conn struct {
 
 var _ net.Conn = (*Conn)(nil)
 
-// maxDirect is the size of the largest write that bypasses the scheduler. Copying more may take a long time, during
+// maxDirect is the size of the largest write that bypasses the scheduler. Copying more data may take a long time, during
 // which garbage collection cannot start.
 const maxDirect = 64 << 10
 
-// New wraps c. Unless c is a *net.TCPConn or a stream *net.UnixConn, the Conn falls back to the Read and Write methods
-// of c.
+// New wraps c. Unless c is a *net.TCPConn or a stream-oriented *net.UnixConn, the returned Conn falls back to c's own Read
+// and Write methods.
 func New(c net.Conn) *Conn {
 	s := &Conn{Conn: c}
 	switch socket := c.(type) {
@@ -91,7 +91,7 @@ func (c *Conn) WriteSome(b []byte) (int, error) {
 	return n, c.wrap("write", err)
 }
 
-// run makes the poller call h.try until it reports completion.
+// run makes the poller call h.try until h.try reports completion.
 func (h *half) run(poll func(func(uintptr) bool) error, b []byte, some bool) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -123,7 +123,8 @@ func (h *half) write(fd uintptr) bool {
 			h.err = os.NewSyscallError("write", err)
 			return true
 		}
-		if h.n += n; h.some {
+		h.n += n
+		if h.some {
 			return true
 		}
 	}

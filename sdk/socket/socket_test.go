@@ -13,8 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/socket"
 )
 
-// TestConn holds a Conn to what every net.Conn does, of either kind of socket and of
-// a connection that is none.
+// TestConn runs the net.Conn conformance tests over TCP, a Unix socket, and a connection that is not a socket.
 func TestConn(t *testing.T) {
 	for network, address := range map[string]string{"tcp": "127.0.0.1:0", "unix": filepath.Join(t.TempDir(), "s")} {
 		t.Run(network, func(t *testing.T) {
@@ -38,25 +37,25 @@ func listen(t *testing.T, network, address string) net.Listener {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = ln.Close() }) // nobody waits for it any more
+	t.Cleanup(func() { _ = ln.Close() })
 	return ln
 }
 
-// pipe gives both ends of a new connection.
+// pipe returns both ends of a new connection.
 func pipe(ln net.Listener) (a, b net.Conn, stop func(), err error) {
-	dialled, err := net.Dial(ln.Addr().Network(), ln.Addr().String())
+	dialed, err := net.Dial(ln.Addr().Network(), ln.Addr().String())
 	if err != nil {
 		return nil, nil, nil, err
 	}
 	accepted, err := ln.Accept()
 	if err != nil {
-		return nil, nil, nil, errors.Join(err, dialled.Close())
+		return nil, nil, nil, errors.Join(err, dialed.Close())
 	}
-	a, b = socket.New(dialled), socket.New(accepted)
+	a, b = socket.New(dialed), socket.New(accepted)
 	return a, b, func() { _, _ = a.Close(), b.Close() }, nil
 }
 
-// TestWriteSome: it takes what the system has room for, then nothing, and never waits.
+// TestWriteSome checks that WriteSome fills the socket buffer and then writes nothing, without ever blocking.
 func TestWriteSome(t *testing.T) {
 	writer, reader, stop, err := pipe(listen(t, "unix", filepath.Join(t.TempDir(), "s")))
 	if err != nil {
@@ -69,25 +68,26 @@ func TestWriteSome(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if sent += n; n == 0 {
+		sent += n
+		if n == 0 {
 			break
 		}
 	}
 	if sent == 0 {
-		t.Fatal("Nothing was taken.")
+		t.Fatal("WriteSome wrote nothing")
 	}
 	if err := reader.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(reader, make([]byte, sent)); err != nil {
-		t.Fatalf("Of %d bytes: %v", sent, err)
+		t.Fatalf("reading %d bytes: %v", sent, err)
 	}
 	if n, err := writer.(*socket.Conn).WriteSome(piece); n == 0 || err != nil {
-		t.Errorf("With room again: %d, %v", n, err)
+		t.Errorf("WriteSome after draining the buffer = %d, %v; want a successful write", n, err)
 	}
 }
 
-// TestErrors: they look as those of package net, by which callers tell them apart.
+// TestErrors checks that errors have the same form as in package net, because callers rely on that form to classify errors.
 func TestErrors(t *testing.T) {
 	a, b, stop, err := pipe(listen(t, "tcp", "127.0.0.1:0"))
 	if err != nil {
@@ -95,7 +95,7 @@ func TestErrors(t *testing.T) {
 	}
 	defer stop()
 	plain := b.(*socket.Conn).Conn.(*net.TCPConn)
-	if err := plain.SetLinger(0); err != nil { // its end is a reset
+	if err := plain.SetLinger(0); err != nil { // makes Close reset the connection
 		t.Fatal(err)
 	}
 	if err := plain.Close(); err != nil {
@@ -106,10 +106,10 @@ func TestErrors(t *testing.T) {
 	_, closed := b.Read(make([]byte, 1))
 	for op, err := range map[string]error{"read": read, "write": write} {
 		if e, ok := errors.AsType[*net.OpError](err); !ok || e.Op != op || e.Net != "tcp" || e.Addr == nil {
-			t.Errorf("%s of a connection that was reset: %#v", op, err)
+			t.Errorf("%s on a reset connection: got %#v, want a *net.OpError", op, err)
 		}
 	}
 	if !errors.Is(closed, net.ErrClosed) {
-		t.Errorf("After Close: %v", closed)
+		t.Errorf("Read after Close: got %v, want net.ErrClosed", closed)
 	}
 }

@@ -17,27 +17,27 @@ const (
 	MaxMediaType = 255
 )
 
-// CheckFileName validates a file name. It must be 1 to MaxFileName bytes of UTF-8 without backslashes or control
+// CheckFileName validates a file name. The name must be 1 to MaxFileName bytes of UTF-8 without backslashes or control
 // characters, and no slash-separated element may be empty, "." or "..". Errors: errs.Invalid.
 func CheckFileName(name string) error {
 	why := ""
 	switch {
 	case name == "":
-		why = "a name has at least one byte"
+		why = "it must not be empty"
 	case len(name) > MaxFileName:
-		return errs.New(errs.Invalid, "bad_file_name", "A file's name of %d bytes is too long; the most is %d.", len(name), MaxFileName)
+		return errs.New(errs.Invalid, "bad_file_name", "The file name is %d bytes long, but the limit is %d.", len(name), MaxFileName)
 	case !utf8.ValidString(name):
-		why = "a name is UTF-8"
+		why = "it must be valid UTF-8"
 	case strings.Contains(name, `\`):
-		why = "a name has no backslash"
+		why = "it must not contain a backslash"
 	case !fs.ValidPath(name) || name == ".":
-		why = "between its slashes there are names, and none is . or .."
+		why = `it must not contain a path segment that is empty, "." or ".."`
 	case strings.ContainsFunc(name, unicode.IsControl):
-		why = "a name has no control characters"
+		why = "it must not contain control characters"
 	default:
 		return nil
 	}
-	return errs.New(errs.Invalid, "bad_file_name", "%q is not a file's name: %s.", name, why)
+	return errs.New(errs.Invalid, "bad_file_name", "%q is not a valid file name: %s.", name, why)
 }
 
 // CheckMediaType checks that t is at most MaxMediaType bytes of printable ASCII. Errors: errs.Invalid.
@@ -45,7 +45,7 @@ func CheckMediaType(t string) error {
 	if len(t) <= MaxMediaType && !strings.ContainsFunc(t, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return nil
 	}
-	return errs.New(errs.Invalid, "bad_media_type", "A media type is at most %d bytes of printable ASCII.", MaxMediaType)
+	return errs.New(errs.Invalid, "bad_media_type", "A media type must be at most %d bytes of printable ASCII.", MaxMediaType)
 }
 
 // CheckFile validates the metadata of a file or tombstone. Errors: errs.Invalid.
@@ -58,11 +58,11 @@ func CheckFile(f *File) error {
 	}
 	switch {
 	case f.Deleted && (f.Type != "" || f.Size != 0 || f.Hash != ""):
-		return errs.New(errs.Invalid, "", "The deletion of file %q has a content.", f.Name)
+		return errs.New(errs.Invalid, "", "The deleted file %q must not have a type, size or hash.", f.Name)
 	case !f.Deleted && !isHash(f.Hash), f.Size < 0:
-		return errs.New(errs.Invalid, "", "The size or the hash of file %q is wrong.", f.Name)
+		return errs.New(errs.Invalid, "", "File %q has an invalid size or hash.", f.Name)
 	case !validStamp(f.Stamp):
-		return errs.New(errs.Invalid, "", "The stamp of file %q names no station.", f.Name)
+		return errs.New(errs.Invalid, "", "The stamp of file %q has no valid station ID.", f.Name)
 	case !validYear(f.Time):
 		return errs.New(errs.Invalid, "", "The time of file %q is out of range.", f.Name)
 	}
@@ -87,7 +87,8 @@ func ReadChunk(r io.Reader, b []byte) (n int, end bool, err error) {
 		if err != nil {
 			return n, false, err
 		}
-		if idle++; m > 0 {
+		idle++
+		if m > 0 {
 			idle = 0
 		} else if idle == 100 {
 			return n, false, io.ErrNoProgress

@@ -12,29 +12,29 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// CheckLogs performs the checks on a log query that do not depend on stored data. Errors: errs.Invalid.
+// CheckLogs validates a log query without consulting stored data. Errors: errs.Invalid.
 func CheckLogs(q *LogsQuery) error {
 	if err := CheckLimit(q.Limit); err != nil {
 		return err
 	}
 	for _, l := range q.Levels {
 		if !l.Known() {
-			return errs.New(errs.Invalid, "bad_level", "%q is not a log level.", l)
+			return errs.New(errs.Invalid, "bad_level", "%q is not a valid log level.", l)
 		}
 	}
 	switch {
 	case !q.Since.IsZero() && !q.Until.IsZero() && q.Until.UnixMicro() < q.Since.UnixMicro():
-		return errs.New(errs.Invalid, "bad_time", "The end of the time range, %s, is before its beginning, %s.",
+		return errs.New(errs.Invalid, "bad_time", "The end of the time range, %s, is before its start, %s.",
 			q.Until.UTC().Format(time.RFC3339Nano), q.Since.UTC().Format(time.RFC3339Nano))
 	case len(q.Text) > MaxText:
-		return errs.New(errs.Invalid, "bad_text", "The text to look for has %d bytes; at most %d are allowed.", len(q.Text), MaxText)
+		return errs.New(errs.Invalid, "bad_text", "The search text is %d bytes long, but the limit is %d.", len(q.Text), MaxText)
 	case len(q.Fields) > MaxFields:
-		return errs.New(errs.Invalid, "bad_field", "There are %d filters of fields; at most %d are allowed.", len(q.Fields), MaxFields)
+		return errs.New(errs.Invalid, "bad_field", "The query has %d field filters, but the limit is %d.", len(q.Fields), MaxFields)
 	}
 	return nil
 }
 
-// LogFilter matches entries against the Levels, Text and Fields of a query. It is not safe for concurrent use.
+// LogFilter matches entries against a query's Levels, Text and Fields. A LogFilter is not safe for concurrent use.
 type LogFilter struct {
 	levels []Level
 	text   []byte // lowercased
@@ -47,14 +47,14 @@ func NewLogFilter(q *LogsQuery) *LogFilter {
 	return &LogFilter{levels: q.Levels, text: appendLower(nil, []byte(q.Text)), fields: q.Fields}
 }
 
-// TakesLevel reports whether the query includes entries of level l.
-func (f *LogFilter) TakesLevel(l Level) bool {
+// MatchLevel reports whether the query includes entries of level l.
+func (f *LogFilter) MatchLevel(l Level) bool {
 	return len(f.levels) == 0 || slices.Contains(f.levels, l)
 }
 
-// Takes reports whether e matches the query.
-func (f *LogFilter) Takes(e *Entry) bool {
-	if !f.TakesLevel(e.Level) {
+// Match reports whether e matches the query.
+func (f *LogFilter) Match(e *Entry) bool {
+	if !f.MatchLevel(e.Level) {
 		return false
 	}
 	if len(f.text) == 0 && len(f.fields) == 0 {

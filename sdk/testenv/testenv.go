@@ -6,9 +6,9 @@
 //	slow      too expensive for the default run
 //	external  needs another program or the network, and fails without it
 //	browser   needs Chromium or npm, and fails without them
-//	soak      takes up to hours; also runs every test at its large size with a fresh seed
+//	soak      can take hours; also runs every test at its large size with a fresh seed
 //
-// CI runs all tags except soak.
+// CI runs the tests for all tags except soak.
 package testenv
 
 import (
@@ -21,15 +21,15 @@ import (
 	"time"
 )
 
-// Patience is how long a test waits for something that must happen. It is long because the machine may be overloaded,
+// Patience is how long a test waits for something that must happen. The duration is long because the machine may be overloaded,
 // and shorter than the timeout of "go test" so that the test can report what it was waiting for.
 const Patience = 5 * time.Minute
 
 const defaultSeed = 1
 
-var seedFlag = flag.Uint64("seed", 0, "seed of the random tests (default: fixed, or fresh with the soak tag)")
+var seedFlag = flag.Uint64("seed", 0, "seed for randomized tests (default: a fixed seed, or a random one with the soak build tag)")
 
-// Size returns large with the soak tag, and small otherwise.
+// Size returns large if the tests were built with the soak tag, and small otherwise.
 func Size[T any](small, large T) T {
 	if Soak {
 		return large
@@ -66,14 +66,16 @@ func (s *lockedSource) Uint64() uint64 {
 	return s.source.Uint64()
 }
 
-// Rapid sets how often rapid checks each property: small times with a fixed seed, or large times with a fresh seed
-// under the soak tag. Call it from an init function, so that -rapid.checks and -rapid.seed can override it.
+// Rapid sets how many times package rapid checks each property. By default, the small count and a fixed seed are used; with
+// the soak tag, the large count and a fresh seed are used. Call Rapid from an init function, so that the -rapid.checks and
+// -rapid.seed flags can override these settings.
 func Rapid(small, large int) {
 	setDefault("rapid.checks", Size(small, large))
 	setDefault("rapid.seed", Size(defaultSeed, 0)) // 0 makes rapid choose a seed, which it prints on failure
 }
 
-// Main runs the tests of a package whose tests mostly wait. It runs up to parallel of them at once, unless -parallel is given.
+// Main runs a package's tests, using the given value as the default for the -parallel flag. Use Main for tests that
+// spend most of their time waiting.
 func Main(m *testing.M, parallel int) int {
 	setDefault("test.parallel", parallel)
 	return m.Run()
@@ -110,8 +112,8 @@ func SkipIfRace(t testing.TB) {
 	}
 }
 
-// Program returns the path of an installed program, and fails the test if it is missing.
-// Only tests with the external or browser tag may call it.
+// Program returns the path of an installed program, and fails the test if the program is missing.
+// Only tests with the external or browser tag may call Program.
 func Program(t testing.TB, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// ClientKey returns the address under which per-client limits count addr. For IPv6 that is the
-// /64 prefix, because one client usually controls all of it. An IPv4-mapped address counts as IPv4.
+// ClientKey returns the key that identifies the client at addr for per-client limits. For IPv6 this is the
+// /64 prefix, because one client usually controls the whole prefix. An IPv4-mapped address counts as IPv4.
 func ClientKey(addr netip.Addr) netip.Addr {
 	addr = addr.Unmap()
 	if !addr.Is6() {
@@ -16,8 +16,8 @@ func ClientKey(addr netip.Addr) netip.Addr {
 	return prefix.Addr()
 }
 
-// IsTrustedProxy reports whether the peer at addr may forward requests for other clients: it is on
-// this machine or within proxies. The zero address stands for the peer of a unix socket.
+// IsTrustedProxy reports whether the peer at addr is allowed to forward requests for other clients. A peer is trusted if it
+// is on this machine or its address matches a prefix in proxies. The zero address represents a Unix socket peer.
 func IsTrustedProxy(addr netip.Addr, proxies []netip.Prefix) bool {
 	addr = addr.Unmap().WithZone("")
 	return !addr.IsValid() || addr.IsLoopback() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(addr) })

@@ -12,9 +12,9 @@ import (
 // Serve is a function with the signature of Transport.Serve.
 type Serve func(ctx context.Context, ln net.Listener, station http.Handler) error
 
-// New builds a Transport from configure, which receives the options declared in info and returns the function that
-// serves clients. New sets info.Kind. The operator sees the full text of errors from both functions, so they should say
-// what is wrong and how to fix it.
+// New builds a Transport from the configure function, which receives the values of the options declared in info and returns
+// the function that serves clients. New sets info.Kind. The operator sees the full text of errors from both functions, so
+// those errors should explain what is wrong and how to fix it.
 //
 // To report metrics, or to report a health problem while still serving, implement Transport directly.
 func New(info plugin.Info, configure func(options plugin.Values) (Serve, error)) Transport {
@@ -39,15 +39,15 @@ func (s *simple) Configure(_ context.Context, c plugin.Config) error {
 		return err
 	}
 	s.serve, err = s.configure(options)
-	return shown(errs.Invalid, err)
+	return exposed(errs.Invalid, err)
 }
 
 func (s *simple) Serve(ctx context.Context, ln net.Listener, station http.Handler) error {
-	return shown(errs.Unavailable, s.serve(ctx, ln, station))
+	return exposed(errs.Unavailable, s.serve(ctx, ln, station))
 }
 
-// shown converts an internal error to kind k, so that the operator sees its text. Other errors are returned unchanged.
-func shown(k errs.Kind, err error) error {
+// exposed converts an internal error to kind k, so that the operator sees the error's text. Other errors are returned unchanged.
+func exposed(k errs.Kind, err error) error {
 	if err == nil || errs.KindOf(err) != errs.Internal {
 		return err
 	}

@@ -20,26 +20,26 @@ const DrainTime = 10 * time.Second
 type Transport interface {
 	plugin.Plugin
 
-	// Serve passes client requests to station and sends back the responses. The kernel calls it once, after Configure.
-	// When ctx is done, Serve stops accepting requests, waits up to DrainTime for those in flight, and returns nil. An
-	// error means that the transport cannot continue, and the kernel restarts it.
+	// Serve passes client requests to the station handler and sends back the responses. The kernel calls Serve once, after
+	// Configure. When ctx is done, Serve stops accepting requests, waits up to DrainTime for those in flight, and returns
+	// nil. An error means that the transport cannot continue, and the kernel then restarts the transport.
 	//
 	// Clients connect to ln, which is nil if the configuration has no listen setting. The kernel keeps the socket open
-	// while it restarts a transport, so clients wait in the listen backlog. Serve may close ln, but must not remove the
-	// file of a Unix socket.
+	// while a transport restarts, so clients wait in the listen backlog. Serve may close ln, but must not remove a Unix
+	// socket file.
 	//
 	// The station handler accepts an http.Request from any source and is safe for concurrent use. If the protocol has
 	// no host names, use localhost, as in http://localhost/objects/counter. The configuration, not the transport,
 	// determines what clients are allowed to do.
 	//
-	// If station cannot complete a response, it panics with http.ErrAbortHandler, as net/http handlers do. The client
-	// must then see a failure rather than a truncated response. Ask handles this for protocols that cannot stream.
+	// If the handler cannot complete a response, it panics with http.ErrAbortHandler, as net/http handlers do. The client
+	// must then see a failure rather than a truncated response. The Do function handles this case for protocols that cannot stream.
 	//
-	// A path may contain secrets, such as the token in a link. Once station responds, the request's Pattern field holds
-	// the redacted path for use in logs. It is empty if the path has no secrets.
+	// A path may contain secrets, such as the token in a link. Once the handler responds, the request's Pattern field holds
+	// the redacted path for use in logs. Pattern is empty if the path contains no secrets.
 	//
-	// The context of a request must be canceled when the client disconnects, and at the latest when DrainTime has
-	// passed. The handler returns soon afterward.
+	// A request's context must be canceled when the client disconnects, and no later than DrainTime after ctx is done.
+	// The handler returns soon after the cancellation.
 	//
 	// The handler times out slow clients by setting deadlines through http.ResponseController. If the transport's
 	// http.ResponseWriter does not support deadlines, the transport must enforce its own timeouts.

@@ -5,7 +5,7 @@
 //   - Every successful response embeds [OK]. Every failed one is an [Error].
 //   - A field tagged omitzero is optional. All other fields are always present.
 //   - A list that is present is never null, so the server must fill it with a non-nil slice.
-//   - Sizes are in bytes. A duration has its unit in its name. Hashes are SHA-256, as 64 hex digits.
+//   - Sizes are in bytes. A duration's name includes its unit. Hashes are SHA-256, as 64 hex digits.
 //   - A paged list has next_cursor if more items follow. The client sends it back as the parameter "cursor".
 //
 // Clients of the Python prototype read the object list, sources, versions, metadata, state, logs, files, status, tests, rollbacks and
@@ -33,19 +33,19 @@ type StatusOK struct{}
 // MarshalText implements encoding.TextMarshaler.
 func (StatusOK) MarshalText() ([]byte, error) { return []byte("ok"), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler. It ignores the text, because the HTTP status reports success.
+// UnmarshalText implements encoding.TextUnmarshaler. It ignores the text, because the HTTP status already indicates success.
 func (*StatusOK) UnmarshalText([]byte) error { return nil }
 
-// Error is the body of a failed request, and the data of the event that ends a stream.
+// Error is the response body for a failed request. It is also the payload of the event that ends a stream.
 type Error struct {
 	Status    string `json:"status"`             // always "error"
 	Message   string `json:"error"`              // human-readable
 	Code      string `json:"code"`               // machine-readable
-	Line      int    `json:"line,omitzero"`      // line of the script that failed
+	Line      int    `json:"line,omitzero"`      // script line at which the error occurred
 	Traceback string `json:"traceback,omitzero"` // stack trace of the failed script
 }
 
-// Confirmation begins the response to a request that changes something.
+// Confirmation is embedded in the response to a request that changes something.
 type Confirmation struct {
 	OK
 	Message string `json:"message"` // human-readable description of the change

@@ -59,7 +59,8 @@ func TestEncoding(t *testing.T) {
 	}
 }
 
-// A state can have 64 MiB, so encoding it must not allocate many times its size.
+// TestLargeStateAllocations checks that encoding an object's state, which can be up to 64 MiB, does not allocate many times
+// that amount of memory.
 func TestLargeStateAllocations(t *testing.T) {
 	const keys, valueSize = 256, 16 << 10
 	var page StatePage

@@ -2,7 +2,7 @@ package apitypes
 
 import "github.com/dbbasic/station/sdk/id"
 
-// CallList holds the recent calls of an object, newest first.
+// CallList holds an object's recent calls, newest first.
 type CallList struct {
 	OK
 	ObjectID id.Object `json:"object_id"`
@@ -15,14 +15,14 @@ type Call struct {
 	RequestID      string    `json:"request_id"`
 	StartedAt      Time      `json:"started_at"`
 	Method         string    `json:"method"`
-	Path           string    `json:"path"` // within the object
+	Path           string    `json:"path"` // relative to the object
 	Query          string    `json:"query,omitzero"`
-	Omitted        bool      `json:"omitted,omitzero"` // the list had no room for the query, headers and body; request this call alone
+	Omitted        bool      `json:"omitted,omitzero"` // the query, headers and body were too large for the list; fetch the call by ID
 	Status         int       `json:"status"`           // HTTP status
 	Code           string    `json:"code,omitzero"`    // the error code
 	Error          string    `json:"error,omitzero"`
 	DurationMS     float64   `json:"duration_ms"`
-	SourceVersion  uint64    `json:"source_version,omitzero"` // missing if no script ran
+	SourceVersion  uint64    `json:"source_version,omitzero"` // omitted if no script ran
 	Caller         string    `json:"caller"`                  // operator, visitor or object
 	CallerObjectID id.Object `json:"caller_object_id,omitzero"`
 	Replayable     bool      `json:"replayable"`
@@ -39,11 +39,11 @@ type FailedCall struct {
 	BodyType      string              `json:"body_type,omitzero"` // media type
 	BodySize      int                 `json:"body_size,omitzero"`
 	Form          map[string][]string `json:"form,omitzero"`
-	Body          string              `json:"body,omitzero"` // only if it is JSON
+	Body          string              `json:"body,omitzero"` // included only if the body is JSON
 	Uploads       []Upload            `json:"uploads"`
 }
 
-// Upload describes a file of a multipart form. Its contents are not recorded.
+// Upload describes a file in a multipart form. The file's contents are not recorded.
 type Upload struct {
 	Field string `json:"field"`
 	Name  string `json:"name"`
@@ -53,25 +53,25 @@ type Upload struct {
 
 // ObjectRequest describes an HTTP request to an object's site.
 type ObjectRequest struct {
-	Method     string            `json:"method,omitzero"` // the default of a dry run is GET
-	Path       string            `json:"path,omitzero"`   // the default is "/"
+	Method     string            `json:"method,omitzero"` // defaults to GET in a dry run
+	Path       string            `json:"path,omitzero"`   // defaults to "/"
 	Query      string            `json:"query,omitzero"`  // such as "a=1&b=2"
 	Headers    map[string]string `json:"headers,omitzero"`
 	Body       Value             `json:"body,omitzero"`        // a string is sent as text, any other value as JSON
-	BodyBase64 []byte            `json:"body_base64,omitzero"` // instead of Body
+	BodyBase64 []byte            `json:"body_base64,omitzero"` // an alternative to Body
 	Visitor    bool              `json:"visitor,omitzero"`     // call as a visitor, not as an operator
 }
 
-// ObjectResponse describes the HTTP response of an object. It has either Body or BodyBase64.
+// ObjectResponse describes an object's HTTP response. Either Body or BodyBase64 is set.
 type ObjectResponse struct {
 	Status        int               `json:"status"`
 	Headers       map[string]string `json:"headers"`                 // newlines separate the values of a repeated header
 	BodyTruncated bool              `json:"body_truncated,omitzero"` // the body is longer than 4 MiB
-	Body          *string           `json:"body,omitzero"`           // if the body is UTF-8
+	Body          *string           `json:"body,omitzero"`           // set if the body is valid UTF-8
 	BodyBase64    []byte            `json:"body_base64,omitzero"`
 }
 
-// CallRequest asks for a live call: the replay of a failed call or, without Replay, the described request.
+// CallRequest requests a live call. If Replay is set, the station replays that failed call. Otherwise, it runs the given request.
 type CallRequest struct {
 	ObjectRequest
 	Replay string `json:"replay,omitzero"` // request ID or call ID
@@ -86,31 +86,32 @@ type CallResult struct {
 	Response  ObjectResponse `json:"response"`
 }
 
-// DryRunRequest asks for a call whose changes are discarded: a replay, a job or else the described request.
+// DryRunRequest requests a call whose changes are discarded. It runs a replay or a job if one is specified, and the
+// given request otherwise.
 type DryRunRequest struct {
 	ObjectID id.Object `json:"object_id"`
 	ObjectRequest
 	Replay  string         `json:"replay,omitzero"`  // request ID or call ID of a failed call
-	Job     string         `json:"job,omitzero"`     // name of a job, or of its function
+	Job     string         `json:"job,omitzero"`     // a job's name, or the name of the job's function
 	Draft   *SourceRequest `json:"draft,omitzero"`   // runs instead of the live script
-	Replies []Reply        `json:"replies,omitzero"` // returned by successive calls of http.fetch
+	Replies []Reply        `json:"replies,omitzero"` // returned by successive calls to http.fetch
 }
 
 // Reply is a simulated response from another server.
 type Reply struct {
-	Status  int               `json:"status,omitzero"` // the default is 200
+	Status  int               `json:"status,omitzero"` // defaults to 200
 	Headers map[string]string `json:"headers,omitzero"`
 	Body    Value             `json:"body,omitzero"`  // as in ObjectRequest
 	Error   string            `json:"error,omitzero"` // simulates a failed request; the other fields are then ignored
 }
 
-// DryRunResult reports what a call would have done. It has either PendingRequest or Response.
+// DryRunResult reports what a call would have done. Either PendingRequest or Response is set.
 type DryRunResult struct {
 	OK
 	ObjectID       id.Object        `json:"object_id"`
-	Version        uint64           `json:"version,omitzero"` // the script's version; a draft has the number that it would get
+	Version        uint64           `json:"version,omitzero"` // the script's version; for a draft, the next version number
 	DurationMS     float64          `json:"duration_ms"`
-	PendingRequest *OutgoingRequest `json:"pending_request,omitzero"` // the run stopped at this http.fetch, which had no reply
+	PendingRequest *OutgoingRequest `json:"pending_request,omitzero"` // the run stopped at this http.fetch, because no reply was supplied
 	Response       *ObjectResponse  `json:"response,omitzero"`
 	Log            []LogEntry       `json:"log"`
 	State          []KeyDiff        `json:"state"`
@@ -119,7 +120,7 @@ type DryRunResult struct {
 	Omitted        int              `json:"omitted,omitzero"` // changes and log entries beyond the limit of 1,000 or 4 MiB
 }
 
-// OutgoingRequest is a request that a script would send to another server. Secrets appear in it by name.
+// OutgoingRequest is a request that a script would send to another server. Secrets are shown by name instead of by value.
 type OutgoingRequest struct {
 	Method  string            `json:"method"`
 	URL     string            `json:"url"`
@@ -131,16 +132,16 @@ type OutgoingRequest struct {
 type KeyDiff struct {
 	ObjectID id.Object `json:"object_id"`
 	Key      string    `json:"key"`
-	Before   Value     `json:"before,omitzero"` // missing for a new key
-	After    Value     `json:"after,omitzero"`  // missing for a deleted key
+	Before   Value     `json:"before,omitzero"` // omitted for a new key
+	After    Value     `json:"after,omitzero"`  // omitted for a deleted key
 }
 
 // FileDiff is a change that a dry run made to a file.
 type FileDiff struct {
 	ObjectID id.Object    `json:"object_id"`
 	Name     string       `json:"name"`
-	Before   *FileContent `json:"before,omitzero"` // missing for a new file
-	After    *FileContent `json:"after,omitzero"`  // missing for a deleted file
+	Before   *FileContent `json:"before,omitzero"` // omitted for a new file
+	After    *FileContent `json:"after,omitzero"`  // omitted for a deleted file
 }
 
 // FileContent describes one side of a FileDiff.
@@ -150,7 +151,7 @@ type FileContent struct {
 	Hash string `json:"hash"`
 }
 
-// JobDiff is a job that a dry run scheduled or cancelled.
+// JobDiff is a job that a dry run scheduled or canceled.
 type JobDiff struct {
 	ObjectID  id.Object        `json:"object_id"`
 	Name      string           `json:"name"`
@@ -158,6 +159,6 @@ type JobDiff struct {
 	Due       Time             `json:"due"`
 	Cancelled bool             `json:"cancelled,omitzero"`
 	Payload   Value            `json:"payload,omitzero"`
-	Mail      Value            `json:"mail,omitzero"`    // the argument of mail.send
-	Request   *OutgoingRequest `json:"request,omitzero"` // the argument of http.send
+	Mail      Value            `json:"mail,omitzero"`    // the argument to mail.send
+	Request   *OutgoingRequest `json:"request,omitzero"` // the argument to http.send
 }

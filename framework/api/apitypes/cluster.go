@@ -19,7 +19,7 @@ type ClusterInfo struct {
 	ClusterEndpoint string `json:"cluster_endpoint"` // URL followed by "/cluster"
 }
 
-// StationList holds the stations of the cluster, sorted by ID.
+// StationList holds the cluster's stations, sorted by ID.
 type StationList struct {
 	OK
 	StationID   id.Station `json:"station_id"` // the responding station
@@ -35,16 +35,16 @@ type Station struct {
 	Endpoint
 	LastHeartbeat  Time           `json:"last_heartbeat"`
 	IsActive       bool           `json:"is_active"` // the station is reachable
-	Version        string         `json:"version"`   // the version of its binary
+	Version        string         `json:"version"`   // the version of the station's binary
 	Metrics        StationMetrics `json:"metrics"`
-	ClusterAddress string         `json:"cluster_address"` // HOST:PORT for the other stations; empty if standalone
+	ClusterAddress string         `json:"cluster_address"` // HOST:PORT that other stations connect to; empty if standalone
 	IsLeader       bool           `json:"is_master"`
 	IsVoter        bool           `json:"is_voter"`
-	Homes          int            `json:"homes"`       // objects whose home it is
-	TakingOver     int            `json:"taking_over"` // how many of those objects are still moving to it
+	Homes          int            `json:"homes"`       // number of objects whose home is this station
+	TakingOver     int            `json:"taking_over"` // number of objects that are still moving to this station
 	IsDrained      bool           `json:"is_drained"`
-	IsSyncing      bool           `json:"is_syncing"`  // it is still catching up after its start
-	LagSeconds     float64        `json:"lag_seconds"` // age of the oldest change that it has not replicated
+	IsSyncing      bool           `json:"is_syncing"`  // the station is still catching up after startup
+	LagSeconds     float64        `json:"lag_seconds"` // age of the oldest change that this station has not yet replicated
 }
 
 // StationMetrics reports the load on a station's machine.
@@ -54,7 +54,7 @@ type StationMetrics struct {
 	ObjectCount   int     `json:"object_count"`
 }
 
-// InitRequest asks a standalone station to become the first member of a cluster.
+// InitRequest makes a standalone station the first member of a cluster.
 type InitRequest struct {
 	ClusterListen string `json:"cluster_listen,omitzero"` // HOST:PORT to listen on
 	Advertise     string `json:"advertise,omitzero"`      // HOST:PORT that the other stations connect to
@@ -66,14 +66,14 @@ type JoinToken struct {
 	Token string `json:"token"`
 }
 
-// RemoveRequest asks to remove a station from the cluster permanently.
+// RemoveRequest removes a station from the cluster permanently.
 type RemoveRequest struct {
 	StationID id.Station `json:"station_id"`
 }
 
-// DrainRequest asks to move all objects away from a station.
+// DrainRequest moves all objects away from a station.
 type DrainRequest struct {
-	StationID id.Station `json:"station_id,omitzero"` // the default is the responding station
+	StationID id.Station `json:"station_id,omitzero"` // defaults to the responding station
 	Undo      bool       `json:"undo,omitzero"`       // let the station receive objects again
 }
 
@@ -83,12 +83,12 @@ type StationConfirmation struct {
 	StationID id.Station `json:"station_id"`
 }
 
-// MoveRequest asks to move an object to another home.
+// MoveRequest moves an object to another home.
 type MoveRequest struct {
 	ObjectID    id.Object  `json:"object_id"`
 	FromStation id.Station `json:"from_station,omitzero"` // fail unless this is the current home
 	ToStation   id.Station `json:"to_station"`
-	CopyOnly    bool       `json:"copy_only,omitzero"` // keep the home, and only wait until the replica on ToStation is current
+	CopyOnly    bool       `json:"copy_only,omitzero"` // do not move; just wait until the replica on ToStation is up to date
 }
 
 // Moved confirms a move.
@@ -97,10 +97,10 @@ type Moved struct {
 	FromStation     id.Station `json:"from_station"`
 	ToStation       id.Station `json:"to_station"`
 	DurationMS      float64    `json:"duration_ms"`
-	DurationSeconds float64    `json:"duration_seconds"` // the same duration, for clients of the Python prototype
+	DurationSeconds float64    `json:"duration_seconds"` // the same duration, for the Python prototype's clients
 }
 
-// ConflictList holds the unresolved conflicts of the cluster.
+// ConflictList holds the cluster's unresolved conflicts.
 type ConflictList struct {
 	OK
 	Conflicts []Conflict `json:"conflicts"`
@@ -111,7 +111,7 @@ type ConflictList struct {
 type Conflict struct {
 	ConflictID  string     `json:"conflict_id"`
 	ObjectID    id.Object  `json:"object_id"`
-	FromStation id.Station `json:"from_station"` // made the changes
+	FromStation id.Station `json:"from_station"` // the station that made the changes
 }
 
 // ConflictDetails is a Conflict with its changes.

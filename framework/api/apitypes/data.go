@@ -13,11 +13,11 @@ type StatePage struct {
 	OK
 	ObjectID   id.Object  `json:"object_id"`
 	State      State      `json:"state"`
-	Groups     []KeyGroup `json:"groups,omitzero"` // with a delimiter
+	Groups     []KeyGroup `json:"groups,omitzero"` // only if the request specifies a delimiter
 	NextCursor string     `json:"next_cursor,omitzero"`
 }
 
-// State is encoded as a JSON object whose members keep their order, because clients can request descending keys.
+// State is encoded as a JSON object whose members keep their order, because clients can request keys in descending order.
 type State []KeyValue
 
 // KeyValue is a member of a State.
@@ -32,7 +32,7 @@ func (s State) MarshalJSON() ([]byte, error) {
 	for _, member := range s {
 		size += len(member.Key) + len(member.Value) + len("\"\"\n:\n,")
 	}
-	b := bytes.NewBuffer(make([]byte, 0, size)) // a state can have 64 MiB, so avoid growing the buffer
+	b := bytes.NewBuffer(make([]byte, 0, size)) // an object's state can be up to 64 MiB, so avoid growing the buffer
 	enc := newEncoder(b)
 	b.WriteByte('{')
 	for i, member := range s {
@@ -90,12 +90,12 @@ type FileList struct {
 	OK
 	ObjectID   id.Object   `json:"object_id"`
 	Files      []File      `json:"files"`
-	Count      int         `json:"count"`           // files on this page, without groups
-	Groups     []FileGroup `json:"groups,omitzero"` // with a delimiter
+	Count      int         `json:"count"`           // files on this page, excluding groups
+	Groups     []FileGroup `json:"groups,omitzero"` // only if the request specifies a delimiter
 	NextCursor string      `json:"next_cursor,omitzero"`
 }
 
-// File describes a file of an object.
+// File describes one of an object's files.
 type File struct {
 	Name string `json:"name"`
 	FileInfo
@@ -113,8 +113,8 @@ type FileInfo struct {
 type FileGroup struct {
 	Prefix string `json:"prefix"` // ends with the delimiter
 	Count  int    `json:"count"`
-	Size   int64  `json:"size"` // total size of its files
-	Time   Time   `json:"time"` // time of its newest file
+	Size   int64  `json:"size"` // total size of the files in the group
+	Time   Time   `json:"time"` // time of the last change to any file in the group
 }
 
 // FileStored confirms the upload of a file.
@@ -133,30 +133,30 @@ type FileDeleted struct {
 type FolderStored struct {
 	ObjectConfirmation
 	Prefix  string `json:"prefix"`
-	Stored  int    `json:"stored"`           // files
-	Deleted int    `json:"deleted"`          // obsolete files of earlier uploads
-	Skipped int    `json:"skipped,omitzero"` // hidden files
+	Stored  int    `json:"stored"`           // number of files stored
+	Deleted int    `json:"deleted"`          // number of previously uploaded files that were deleted as obsolete
+	Skipped int    `json:"skipped,omitzero"` // number of hidden files skipped
 }
 
 // LogPage is a page of one object's log, or of the logs of all objects.
 type LogPage struct {
 	OK
-	ObjectID   id.Object  `json:"object_id,omitzero"` // missing for the logs of all objects
+	ObjectID   id.Object  `json:"object_id,omitzero"` // omitted when listing the logs of all objects
 	Logs       []LogEntry `json:"logs"`
 	Count      int        `json:"count"` // entries on this page
 	NextCursor string     `json:"next_cursor,omitzero"`
 	Scanned    int        `json:"scanned,omitzero"` // entries examined, if the scan stopped before the page was full
 }
 
-// LogEntry is an entry of a log.
+// LogEntry is a single log entry.
 type LogEntry struct {
-	ObjectID  id.Object `json:"object_id,omitzero"` // in lists that can have entries of several objects
-	EntryID   string    `json:"entry_id,omitzero"`  // missing for tests and dry runs, whose entries are not stored
+	ObjectID  id.Object `json:"object_id,omitzero"` // set in lists that can span several objects
+	EntryID   string    `json:"entry_id,omitzero"`  // omitted for tests and dry runs, whose entries are not stored
 	Timestamp Time      `json:"timestamp"`
 	Level     string    `json:"level"` // DEBUG, INFO, WARNING, ERROR or CRITICAL
 	Message   string    `json:"message"`
 
-	Fields Extra `json:"-"` // logged by the script; they cannot override the fields above
+	Fields Extra `json:"-"` // custom fields logged by the script; these cannot override the fields above
 }
 
 // MarshalJSON implements json.Marshaler.

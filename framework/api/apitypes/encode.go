@@ -27,10 +27,10 @@ func FieldName(f reflect.StructField) (name string, optional bool) {
 	return name, option == "omitzero"
 }
 
-// Extra holds members that a script chooses. They are encoded next to the fields of the struct that contains them, sorted by name.
+// Extra holds script-defined JSON members. They are encoded alongside the fields of the enclosing struct, sorted by name.
 type Extra map[string]Value
 
-// ParseExtra returns the members of a JSON object. Anything else, such as a hand-edited line of a log, becomes the string "fields".
+// ParseExtra returns the members of a JSON object. Anything else, such as a hand-edited log line, becomes a string member named "fields".
 func ParseExtra(object []byte) Extra {
 	var extra Extra
 	if len(object) == 0 || json.Unmarshal(object, &extra) == nil {
@@ -40,7 +40,7 @@ func ParseExtra(object []byte) Extra {
 	return Extra{"fields": text}
 }
 
-// without returns a copy of e that lacks the given names.
+// without returns a copy of e with the given names removed.
 func (e Extra) without(names []string) Extra {
 	rest := make(Extra, len(e))
 	maps.Copy(rest, e)
@@ -71,8 +71,8 @@ func marshalMerged(first, second any) ([]byte, error) {
 	return append(bytes.TrimSuffix(head, []byte("}\n")), tail...), nil
 }
 
-// unmarshalSplit decodes a JSON object into the struct that v points to, and returns the members that are left. Unlike
-// json.Unmarshal it matches names exactly and leaves members of the wrong type, because a script may have chosen them.
+// unmarshalSplit decodes a JSON object into the struct that v points to, and returns the remaining members. Unlike json.Unmarshal,
+// it matches names exactly and does not consume members of the wrong type, because such members might have been set by a script.
 func unmarshalSplit(data []byte, v any) (Extra, error) {
 	var extra Extra
 	if err := json.Unmarshal(data, &extra); err != nil {

@@ -11,7 +11,7 @@ type JobSummaryList struct {
 	DisabledReason string       `json:"disabled_reason,omitzero"` // why the station runs no jobs at all
 }
 
-// JobSummary counts the jobs of an object.
+// JobSummary counts an object's jobs.
 type JobSummary struct {
 	ObjectID  id.Object `json:"object_id"`
 	State     string    `json:"state"` // stopped, failing or waiting
@@ -19,15 +19,15 @@ type JobSummary struct {
 	Waiting   int       `json:"waiting"`        // jobs and schedules, at most 1,000
 	Retrying  int       `json:"retrying"`       // waiting jobs whose last attempt failed
 	Failed    int       `json:"failed"`         // jobs that failed permanently
-	Error     string    `json:"error,omitzero"` // why the state is stopped or failing
+	Error     string    `json:"error,omitzero"` // the reason, if State is "stopped" or "failing"
 }
 
-// JobList holds the jobs of an object.
+// JobList holds an object's jobs.
 type JobList struct {
 	OK
 	JobSummary
 	DisabledReason string   `json:"disabled_reason,omitzero"` // as in JobSummaryList
-	Jobs           []Job    `json:"jobs"`                     // failed, then running, then waiting jobs
+	Jobs           []Job    `json:"jobs"`                     // failed jobs first, then running jobs, then waiting jobs
 	JobsTruncated  bool     `json:"jobs_truncated,omitzero"`  // more than 1,000 jobs are waiting, or have failed
 	RecentRuns     []JobRun `json:"recent_runs"`              // newest first
 }
@@ -36,14 +36,14 @@ type JobList struct {
 type Job struct {
 	Name     string `json:"name"`
 	State    string `json:"state"`            // failed, running or waiting
-	Action   string `json:"action"`           // the function that the job calls, or a description of what it sends
+	Action   string `json:"action"`           // the function that the job calls, or a description of what the job sends
 	Due      Time   `json:"due"`              // for a failed job, when it failed permanently
 	Failures int    `json:"failures"`         // failed attempts; for a schedule, consecutive failed runs
-	Error    string `json:"error,omitzero"`   // the error of the last attempt
-	Payload  Value  `json:"payload,omitzero"` // only if it has at most 1 KiB
+	Error    string `json:"error,omitzero"`   // the error from the last attempt
+	Payload  Value  `json:"payload,omitzero"` // omitted if it is larger than 1 KiB
 }
 
-// JobRun is a finished attempt of a job.
+// JobRun is a finished attempt to run a job.
 type JobRun struct {
 	Name       string  `json:"name"`
 	State      string  `json:"state"`  // done or error
@@ -56,14 +56,14 @@ type JobRun struct {
 	RequestID  string  `json:"request_id"` // identifies the run's log entries
 }
 
-// JobRequest asks to manage the jobs of an object.
+// JobRequest runs, retries, cancels or resumes an object's jobs.
 type JobRequest struct {
 	Action string `json:"action"`        // run, retry, cancel or resume
-	Name   string `json:"name,omitzero"` // the job's name; without it, retry and cancel apply to all failed jobs
+	Name   string `json:"name,omitzero"` // the job's name; if omitted, "retry" and "cancel" apply to all failed jobs
 }
 
 // JobResult is the result of a JobRequest.
 type JobResult struct {
 	ObjectConfirmation
-	Run *JobRun `json:"run,omitzero"` // if the job ran and finished within 5 seconds
+	Run *JobRun `json:"run,omitzero"` // set if the job ran and finished within 5 seconds
 }

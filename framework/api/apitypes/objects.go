@@ -13,14 +13,14 @@ type ObjectList struct {
 	Objects    []Object `json:"objects"`
 	Count      int      `json:"count"` // objects on this page
 	NextCursor string   `json:"next_cursor,omitzero"`
-	Disk       *Disk    `json:"disk,omitzero"` // with sizes=true
+	Disk       *Disk    `json:"disk,omitzero"` // only with sizes=true
 }
 
-// Object is an item of an ObjectList.
+// Object is an item in an ObjectList.
 type Object struct {
 	ObjectID id.Object `json:"object_id"`
 	Script
-	*ObjectDetails        // with details=true
+	*ObjectDetails        // only with details=true
 	Size           *int64 `json:"size,omitzero"` // with sizes=true: estimated disk usage on the responding station
 }
 
@@ -33,10 +33,10 @@ type Script struct {
 
 // ObjectDetails holds the fields of an Object that are more expensive to collect.
 type ObjectDetails struct {
-	Description string     `json:"description,omitzero"` // declared by the script; missing until the script is loaded
+	Description string     `json:"description,omitzero"` // declared by the script; omitted until the script is loaded
 	ChangedAt   Time       `json:"changed_at,omitzero"`  // when the live version was saved
 	Home        id.Station `json:"home"`
-	Queued      *int       `json:"queued,omitzero"` // waiting calls; missing if the home is unreachable
+	Queued      *int       `json:"queued,omitzero"` // waiting calls; omitted if the home is unreachable
 }
 
 // Disk describes the file system of the data folder.
@@ -57,11 +57,11 @@ type MetadataResponse struct {
 	Metadata Metadata `json:"metadata"`
 }
 
-// Metadata combines a script's declarations with what the station knows about its object.
+// Metadata combines a script's declarations with the station's own information about the object.
 type Metadata struct {
-	Declared Extra `json:"-"` // the script's table `object`; it cannot override the fields below
+	Declared Extra `json:"-"` // the script's `object` table; its entries cannot override the fields below
 
-	Methods            []string     `json:"methods"`         // accepted at "/"
+	Methods            []string     `json:"methods"`         // HTTP methods accepted at "/"
 	Routes             []string     `json:"routes,omitzero"` // patterns of the other paths
 	ObjectID           id.Object    `json:"object_id"`
 	SourcePath         string       `json:"source_path"`    // relative to the scripts folder
@@ -70,7 +70,7 @@ type Metadata struct {
 	LogCount           uint64       `json:"log_count"` // at most 1,000
 	LogCountTruncated  bool         `json:"log_count_truncated,omitzero"`
 	VersionCount       uint64       `json:"version_count"`
-	StateKeys          []string     `json:"state_keys"` // the first 1,000
+	StateKeys          []string     `json:"state_keys"` // the first 1,000 keys
 	StateKeysTruncated bool         `json:"state_keys_truncated,omitzero"`
 	SourceError        *SourceError `json:"source_error,omitzero"`
 }
@@ -96,12 +96,12 @@ func (m *Metadata) UnmarshalJSON(data []byte) (err error) {
 // SourceError explains why an object does not run the current contents of its script file.
 type SourceError struct {
 	Kind           string `json:"kind"`          // refused, conflict, pending or behind
-	Timestamp      Time   `json:"timestamp"`     // when the error began
+	Timestamp      Time   `json:"timestamp"`     // when the error first occurred
 	Hash           string `json:"hash,omitzero"` // hash of the file's contents
 	File           string `json:"file,omitzero"` // the script or one of its modules, relative to the scripts folder
 	Line           int    `json:"line,omitzero"`
 	Message        string `json:"message"`
-	ServingVersion uint64 `json:"serving_version"` // handles calls in the meantime; 0 if none does
+	ServingVersion uint64 `json:"serving_version"` // the version that handles calls until the error is fixed; 0 if none
 }
 
 // ObjectStatus reports what an object is doing, and where.
@@ -111,28 +111,28 @@ type ObjectStatus struct {
 	Running   bool       `json:"running"` // a call is running or waiting
 	Queued    int        `json:"queued"`  // waiting calls
 	Warm      bool       `json:"warm"`    // the state is in memory
-	Retries   int        `json:"retries"` // calls since the station started that ran again after a concurrent write
+	Retries   int        `json:"retries"` // calls retried because of a concurrent write, since the station started
 	Home      id.Station `json:"home"`
 	HomeSince Time       `json:"home_since,omitzero"`
-	Replicas  []Replica  `json:"replicas"` // one for each other station
+	Replicas  []Replica  `json:"replicas"` // one entry for each of the other stations
 }
 
-// Replica reports how far another station's replica of an object is behind.
+// Replica reports how far an object's replica on another station lags behind.
 type Replica struct {
 	StationID      id.Station `json:"station_id"`
-	MissingCommits *uint64    `json:"missing_commits,omitzero"` // missing if the station has not reported its position
+	MissingCommits *uint64    `json:"missing_commits,omitzero"` // omitted if the station has not reported its position
 }
 
 // SourceRequest is a script to save, test or use as the draft of a dry run.
 type SourceRequest struct {
 	Code    *string           `json:"code"`
-	Files   map[string]string `json:"files,omitzero"`   // contents of embedded files by name; files that are not named stay unchanged
-	Path    string            `json:"path,omitzero"`    // script file of a new object; the default is its ID with ".lua"
+	Files   map[string]string `json:"files,omitzero"`   // contents of embedded files by name; unlisted files stay unchanged
+	Path    string            `json:"path,omitzero"`    // script file for a new object; defaults to its ID plus ".lua"
 	Author  string            `json:"author,omitzero"`  // at most 256 bytes
 	Message string            `json:"message,omitzero"` // at most 4,096 bytes
 }
 
-// Source is the live script of an object.
+// Source is an object's live script.
 type Source struct {
 	OK
 	ObjectID id.Object         `json:"object_id"`
@@ -167,7 +167,7 @@ type Version struct {
 	Hash      string `json:"hash"`
 }
 
-// VersionResponse returns one version with its source.
+// VersionResponse holds one version with its source.
 type VersionResponse struct {
 	OK
 	ObjectID id.Object     `json:"object_id"`
@@ -181,7 +181,7 @@ type VersionSource struct {
 	Files   map[string]string `json:"files,omitzero"` // as in Source
 }
 
-// RollbackRequest asks to save an earlier version as the newest one.
+// RollbackRequest saves an earlier version as the newest one.
 type RollbackRequest struct {
 	VersionID json.Number `json:"version_id"` // a string of digits is also accepted
 	Author    string      `json:"author,omitzero"`
@@ -199,12 +199,12 @@ type RolledBack struct {
 // Imported confirms an import.
 type Imported struct {
 	SourceSaved
-	AddedModules     []string `json:"added_modules,omitzero"`     // paths of the modules that the station lacked
+	AddedModules     []string `json:"added_modules,omitzero"`     // paths of the modules that the station did not already have
 	DifferentModules []string `json:"different_modules,omitzero"` // paths of the station's modules that differ from the archive's
-	*PausedJobs               // if the object has jobs or schedules
+	*PausedJobs               // set if the object has jobs or schedules
 }
 
-// PausedJobs counts the jobs and schedules of an imported object. They do not run until the operator resumes them.
+// PausedJobs counts the jobs and schedules of an imported object. None of them runs until the operator resumes the object's jobs.
 type PausedJobs struct {
 	WaitingJobs      int `json:"waiting_jobs"`
 	WaitingSchedules int `json:"waiting_schedules"`

@@ -2,20 +2,20 @@ package apitypes
 
 import "github.com/dbbasic/station/sdk/id"
 
-// StatsResponse returns Stats.
+// StatsResponse is the response that carries Stats.
 type StatsResponse struct {
 	OK
 	Stats
-	Disk *Disk `json:"disk,omitzero"` // with sizes=true
+	Disk *Disk `json:"disk,omitzero"` // only with sizes=true
 }
 
-// Stats summarizes the calls of up to one hour on all reachable stations. A run of a job counts as a call.
+// Stats summarizes up to an hour of calls across all reachable stations. A job run counts as a call.
 type Stats struct {
 	Since        Time          `json:"since"` // start of the first minute
 	Total        TotalStats    `json:"total"`
 	Objects      []ObjectStats `json:"objects"`
-	Others       CallCount     `json:"others"`                 // calls of the objects that are not listed
-	ObjectsSince Time          `json:"objects_since,omitzero"` // set if the per-object stats lack the calls before this time
+	Others       CallCount     `json:"others"`                 // calls to objects that are not listed
+	ObjectsSince Time          `json:"objects_since,omitzero"` // set if the per-object stats exclude calls before this time
 	Unreachable  []id.Station  `json:"unreachable"`            // stations whose calls are missing
 }
 
@@ -35,16 +35,16 @@ type CallStats struct {
 	ErrorsByMinute []uint64 `json:"errors_by_minute"`
 }
 
-// TotalStats summarizes the calls of all objects.
+// TotalStats summarizes the calls across all objects.
 type TotalStats struct {
 	CallStats
 	P95MSByMinute []float64 `json:"p95_ms_by_minute"` // 0 for a minute without calls
 }
 
-// ObjectStats summarizes the calls of one object.
+// ObjectStats summarizes the calls to one object.
 type ObjectStats struct {
 	ObjectID id.Object  `json:"object_id"`
-	Home     id.Station `json:"home,omitzero"` // missing if the object was deleted
+	Home     id.Station `json:"home,omitzero"` // omitted if the object was deleted
 	Queued   int        `json:"queued"`        // calls waiting now
 	CallStats
 	Size *int64 `json:"size,omitzero"` // as in Object
@@ -65,28 +65,28 @@ type HealthCheck struct {
 	Problem string `json:"problem,omitzero"` // only operators see the details
 }
 
-// HealthSummaryResponse returns a HealthSummary.
+// HealthSummaryResponse is the response that carries a HealthSummary.
 type HealthSummaryResponse struct {
 	OK
 	HealthSummary
 }
 
-// HealthSummary reports the problems of the whole cluster.
+// HealthSummary reports problems across the whole cluster.
 type HealthSummary struct {
-	State    string    `json:"state"`    // ok, warning or critical: that of the worst problem
+	State    string    `json:"state"`    // ok, warning or critical, according to the worst problem
 	Message  string    `json:"message"`  // one sentence
 	Problems []Problem `json:"problems"` // worst first, at most 100
 	Omitted  int       `json:"omitted"`  // problems that are not listed
 }
 
-// Problem is an item of a HealthSummary.
+// Problem is an item in a HealthSummary.
 type Problem struct {
 	Kind      string     `json:"kind"`  // such as disk, errors or replication
 	State     string     `json:"state"` // warning or critical
 	ObjectID  id.Object  `json:"object_id,omitzero"`
-	StationID id.Station `json:"station_id"` // the station that has or noticed the problem
+	StationID id.Station `json:"station_id"` // the station that has the problem or that detected it
 	Message   string     `json:"message"`
-	Advice    string     `json:"advice,omitzero"` // names a command that helps
+	Advice    string     `json:"advice,omitzero"` // suggests a command to run
 	Since     Time       `json:"since,omitzero"`
 }
 
@@ -103,26 +103,26 @@ type Plugin struct {
 	Name          string `json:"name"`
 	Version       string `json:"version"` // empty if the plugin has never started
 	Healthy       bool   `json:"healthy"`
-	PID           int    `json:"pid,omitzero"`      // missing while the plugin is down
-	UpSince       Time   `json:"up_since,omitzero"` // missing while the plugin is down
+	PID           int    `json:"pid,omitzero"`      // omitted while the plugin is down
+	UpSince       Time   `json:"up_since,omitzero"` // omitted while the plugin is down
 	Problem       string `json:"problem,omitzero"`
 	Restarts      int    `json:"restarts"`              // includes failed attempts
 	LastProblem   string `json:"last_problem,omitzero"` // remains after the problem is resolved
 	LastProblemAt Time   `json:"last_problem_at,omitzero"`
 }
 
-// ChangeEvent is the data of a Server-Sent Event in the stream of changes.
+// ChangeEvent is the data of a Server-Sent Event in the change stream.
 type ChangeEvent struct {
 	Reset   bool           `json:"reset,omitzero"` // the client has missed changes and must reload
-	Since   *Time          `json:"since,omitzero"` // with Reset: no log entry before this time was missed
+	Since   *Time          `json:"since,omitzero"` // set with Reset; the client has not missed any log entries before this time
 	Objects []ObjectChange `json:"objects,omitzero"`
 	State   []KeyChange    `json:"state,omitzero"`
 	Files   []FileChange   `json:"files,omitzero"`
 	Logs    []LogEntry     `json:"logs,omitzero"`
 	Jobs    []id.Object    `json:"jobs,omitzero"` // objects whose jobs have changed
 
-	*Heartbeat                   // every 5 seconds
-	Queued     map[id.Object]int `json:"queued,omitzero"` // with Heartbeat: waiting calls of the objects that the client follows
+	*Heartbeat                   // sent every 5 seconds
+	Queued     map[id.Object]int `json:"queued,omitzero"` // with Heartbeat: waiting calls for each object that the client follows
 }
 
 // Heartbeat holds the parts of a ChangeEvent that change continuously.
@@ -135,8 +135,8 @@ type Heartbeat struct {
 // ObjectChange reports that an object was created, changed, moved or deleted.
 type ObjectChange struct {
 	ObjectID id.Object  `json:"object_id"`
-	*Script             // unless Deleted
-	Home     id.Station `json:"home,omitzero"` // unless Deleted
+	*Script             // omitted if Deleted is set
+	Home     id.Station `json:"home,omitzero"` // omitted if Deleted is set
 	Deleted  bool       `json:"deleted,omitzero"`
 }
 
@@ -144,7 +144,7 @@ type ObjectChange struct {
 type KeyChange struct {
 	ObjectID id.Object `json:"object_id"`
 	Key      string    `json:"key"`
-	Value    Value     `json:"value,omitzero"` // only if it has at most 1 KiB
+	Value    Value     `json:"value,omitzero"` // omitted if it is larger than 1 KiB
 	Deleted  bool      `json:"deleted,omitzero"`
 }
 
@@ -152,6 +152,6 @@ type KeyChange struct {
 type FileChange struct {
 	ObjectID  id.Object `json:"object_id"`
 	Name      string    `json:"name"`
-	*FileInfo           // unless Deleted
+	*FileInfo           // omitted if Deleted is set
 	Deleted   bool      `json:"deleted,omitzero"`
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestBuild makes lib/ anew, with the commands that DESIGN.md names: it is what the exact versions give. Our own files are formatted.
+// TestBuild checks that lib/ matches a fresh build from the pinned versions, and that the sources are formatted.
 func TestBuild(t *testing.T) {
 	testenv.Program(t, "npm")
 	folder := t.TempDir()
-	for _, pattern := range []string{"console/app/*", "console/css/*", "console/bundle/*.*"} {
+	for _, pattern := range []string{"console/app/*", "console/css/*", "console/docs/*", "console/bundle/*.*"} {
 		names, err := filepath.Glob("../" + pattern)
 		if err != nil || len(names) == 0 {
 			t.Fatalf("%s: no files, %v", pattern, err)
@@ -44,7 +44,7 @@ func TestBuild(t *testing.T) {
 			continue
 		}
 		if made, err := os.ReadFile(filepath.Join(folder, "console", name)); err != nil || !bytes.Equal(made, f.Text) {
-			t.Errorf("%s is not what \"npm run build\" makes: %v", name, err)
+			t.Errorf("%s differs from the output of \"npm run build\": %v", name, err)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Package console embeds the files of the web console at /console/, a single-page application that gets all its data
+// Package console embeds the web console, a single-page application at /console/ that gets all its data
 // from the HTTP API. The files are served as written, without a build step. See DESIGN.md.
 package console
 
@@ -15,11 +15,11 @@ import (
 	"sync"
 )
 
-// Page is the name of the console's only HTML document. It selects the view from its URL.
+// Page is the name of the console's only HTML document. The URL determines which view is shown.
 const Page = "index.html"
 
 // Headers are sent with every console file. They restrict the page to scripts, styles and connections from its own
-// origin, forbid framing, and detach it from any page that opened it.
+// origin, forbid framing, and isolate the page from the window that opened it.
 var Headers = map[string]string{
 	"Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; connect-src 'self'; " +
 		"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
@@ -28,7 +28,7 @@ var Headers = map[string]string{
 	"Referrer-Policy":              "no-referrer",
 }
 
-//go:embed index.html icon.svg starter.lua app css lib
+//go:embed index.html icon.svg starter.lua app css docs lib
 var embedded embed.FS
 
 // Starter is the template for a new object's script. OBJECT is the placeholder for the object's ID.
@@ -39,7 +39,7 @@ var Starter string
 // File is one of the console's files.
 type File struct {
 	Type   string // for Content-Type
-	ETag   string // a weak tag that covers both Text and Packed
+	ETag   string // a weak ETag that is valid for both Text and Packed
 	Text   []byte
 	Packed []byte // Text, compressed with gzip
 }
@@ -56,7 +56,7 @@ var (
 )
 
 // Open returns the file with the given path, such as "app/main.js", or an error from fs.ReadFile. For development, set
-// STATION_CONSOLE to the console's source folder; Open then reads the file from there on every call.
+// STATION_CONSOLE to the console's source folder; Open then reads the file from that folder on every call.
 func Open(name string) (*File, error) {
 	if folder := os.Getenv("STATION_CONSOLE"); folder != "" {
 		return read(os.DirFS(folder), name)

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// files gives all that the console serves, by their names.
+// files returns all files that the console serves, by name.
 func files(t *testing.T) map[string]*File {
 	t.Helper()
 	all := map[string]*File{}
@@ -26,76 +26,87 @@ func files(t *testing.T) map[string]*File {
 	return all
 }
 
-// parts matches what a file of ours has the browser load with it: modules, and the files that the page names.
-var parts = regexp.MustCompile(`(?m)^(?:import|export|\}) ?(?:.* from )?'(\.[^']+)'|(?:src|href)="/console/-/([^"]+)"`)
+// staticRefs matches static imports and the files that index.html links to.
+var staticRefs = regexp.MustCompile(`(?m)^(?:import|export|\}) ?(?:.* from )?'(\.[^']+)'|(?:src|href)="/console/-/([^"]+)"`)
 
-// later matches what is loaded once somebody needs it.
-var later = regexp.MustCompile(`import\('(\.[^']+)'\)|'/console/-/([^']+)'`)
+// lazyRefs matches files that are loaded on demand.
+var lazyRefs = regexp.MustCompile(`import\('(\.[^']+)'\)|'/console/-/([^']+)'`)
 
-// TestSize: the whole console is small, with its editor. What a page loads of it is for TestConsoleShowsMarkup.
+// isForDocs reports whether a file is loaded only by the documentation pages.
+func isForDocs(name string) bool {
+	return strings.HasPrefix(name, "docs/") || name == "lib/highlight.js"
+}
+
+// TestSize checks the total gzipped size, including the editor. TestConsoleShowsMarkup checks the size of each page.
 func TestSize(t *testing.T) {
-	total := 0
+	total, docs := 0, 0
 	for name, f := range files(t) {
-		if name != licences { // which no page loads
+		if isForDocs(name) {
+			docs += len(f.Packed)
+		} else if name != licenses { // no page loads the license file
 			total += len(f.Packed)
 		}
 	}
+	if docs >= 40_000 {
+		t.Errorf("gzipped size of the documentation's assets: got %d bytes, want less than 40,000", docs)
+	}
 	if total >= 250_000 {
-		t.Errorf("the console has %d bytes, and may have 250,000", total)
+		t.Errorf("gzipped size: got %d bytes, want less than 250,000", total)
 	}
 }
 
-// licences is the file with those of the libraries.
-const licences = "lib/LICENSES.txt"
+const licenses = "lib/LICENSES.txt"
 
-// joined gives the name of a file that another one names from where it lies.
-func joined(name, part string) string {
+// resolve returns the path of part, a relative reference in the named file.
+func resolve(name, part string) string {
 	if part == "" {
 		return ""
 	}
 	return path.Join(path.Dir(name), part)
 }
 
-// TestOwnFiles: our files name only files that there are, all of them are used, and none asks another host.
+// TestOwnFiles checks that every referenced file exists, that every file is used, and that no file refers to another host.
 func TestOwnFiles(t *testing.T) {
-	all, used := files(t), map[string]bool{Page: true, licences: true}
+	all, used := files(t), map[string]bool{Page: true, licenses: true}
 	for name, f := range all {
 		if strings.HasPrefix(name, "lib/") {
 			continue
 		}
-		for _, m := range slices.Concat(parts.FindAllStringSubmatch(string(f.Text), -1), later.FindAllStringSubmatch(string(f.Text), -1)) {
-			part := joined(name, m[1]) + strings.Join(m[2:], "")
-			if used[part] = true; all[part] == nil {
-				t.Errorf("%s names %s, which there is not", name, part)
+		text := string(f.Text)
+		for _, m := range slices.Concat(staticRefs.FindAllStringSubmatch(text, -1), lazyRefs.FindAllStringSubmatch(text, -1)) {
+			part := resolve(name, m[1]) + strings.Join(m[2:], "")
+			used[part] = true
+			if all[part] == nil {
+				t.Errorf("%s refers to missing file %s", name, part)
 			}
 		}
 		for _, address := range regexp.MustCompile(`(?i)\b(https?:)?//[a-z0-9-]+\.[a-z0-9.-]+`).FindAllString(string(f.Text), -1) {
-			if address != "http://www.w3.org" { // the name of SVG's elements, for which nobody asks
-				t.Errorf("%s has the address %s", name, address)
+			if address != "http://www.w3.org" { // the SVG namespace, which is never fetched
+				t.Errorf("%s contains the external URL %s", name, address)
 			}
 		}
 	}
 	for name := range all {
-		if !used[name] {
+		if !used[name] && !isForDocs(name) { // documentation files are referenced by package docsite
 			t.Errorf("nothing uses %s", name)
 		}
 	}
 }
 
-// TestLicences: the libraries are of the versions that package.json names, and each brings its licence.
-func TestLicences(t *testing.T) {
+// TestLicenses checks that LICENSES.txt covers each library at the version in package.json.
+func TestLicenses(t *testing.T) {
 	text, err := os.ReadFile("bundle/package.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var asked struct{ Dependencies map[string]string }
-	if err := json.Unmarshal(text, &asked); err != nil || len(asked.Dependencies) == 0 {
-		t.Fatalf("package.json names no libraries: %v", err)
+	var manifest struct{ Dependencies map[string]string }
+	if err := json.Unmarshal(text, &manifest); err != nil || len(manifest.Dependencies) == 0 {
+		t.Fatalf("package.json lists no dependencies: %v", err)
 	}
-	texts := string(files(t)[licences].Text)
-	for name, version := range asked.Dependencies {
+	texts := string(files(t)[licenses].Text)
+	for name, version := range manifest.Dependencies {
 		if !strings.Contains("\n"+texts, "\n"+name+" "+version+"\n") {
-			t.Errorf("LICENSES.txt lacks %s %s: see DESIGN.md, \"Renew the libraries\"", name, version)
+			t.Errorf("LICENSES.txt is missing %s %s: see DESIGN.md, \"Update the libraries\"", name, version)
 		}
 	}
 }

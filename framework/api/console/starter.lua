@@ -1,20 +1,20 @@
--- The object OBJECT is live as soon as you save this text. Change what you like.
+-- The object OBJECT goes live as soon as you save this script. Edit it as you like.
 
 object = {
   description = "Keeps a list of notes",
-  -- access = "public", -- then visitors may call it, too
+  -- access = "public", -- allows visitors to call this object
 }
 
--- This function answers GET requests. What it returns becomes JSON.
+-- This function handles GET requests. Its return value is sent as JSON.
 function GET(request, call)
   return { notes = state.get("notes", json.array()) }
 end
 
--- `request` has what the client sent. `state` is the object's own memory: it is on
--- disk before the answer leaves. A call that fails changes nothing.
+-- `request` holds the client's input. `state` is the object's persistent storage. Changes
+-- are written to disk before the response is sent. A call that fails changes nothing.
 function POST(request, call)
   if type(request.text) ~= "string" or request.text == "" then
-    fail(422, "text_required", "Send a text.")
+    fail(422, "text_required", "The text field is required.")
   end
   local notes = state.get("notes", {})
   table.insert(notes, request.text)
@@ -23,14 +23,14 @@ function POST(request, call)
   return { count = #notes }, 201
 end
 
--- Functions named test_ are tests, each with a state of its own.
+-- Functions whose names start with test_ are tests. Each test starts with empty state.
 function test_keeps_notes(request, call)
   assert(#GET({}, call).notes == 0)
   assert(POST({ text = "Buy milk" }, call).count == 1)
   assert(GET({}, call).notes[1] == "Buy milk")
 end
 
-function test_wants_a_text(request, call)
-  local ok, why = pcall(POST, {}, call)
-  assert(not ok and why.code == "text_required")
+function test_requires_text(request, call)
+  local ok, err = pcall(POST, {}, call)
+  assert(not ok and err.code == "text_required")
 end

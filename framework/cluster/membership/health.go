@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Replication lags at which a station's health degrades. The missing commits are lost if the disks of their homes fail.
+// Replication lag thresholds at which a station's health degrades. Unreplicated commits are lost if the home's disk fails.
 const (
 	warningLag  = 10 * time.Second
 	criticalLag = 5 * time.Minute
@@ -25,16 +25,17 @@ func (m *Member) Health(plugins []pluginhost.Status) health.Health {
 	copied := health.Check{Name: health.CheckReplicas}
 	if c := m.Replicator.SyncProgress(); !c.Done {
 		copied.Problem = fmt.Sprintf("The station has synced %d of %d objects that changed on its peers.", c.Copied, c.Objects)
-		if len(c.Waits) > 0 {
-			copied.Problem += fmt.Sprintf(" It waits for %q to say what has changed there. "+
-				"If that lasts, compare their versions with \"station members\".", c.Waits)
+		if len(c.WaitingFor) > 0 {
+			copied.Problem += fmt.Sprintf(" It is waiting for a list of changes from %q. "+
+				"If this persists, run \"station members\" to check that all stations run the same version.", c.WaitingFor)
 		}
 	}
 	is.Checks = append(is.Checks, copied)
 	return is
 }
 
-// PeerReasons implements Cluster. A removed station gets no responses, which says nothing about its former peers.
+// PeerReasons implements Cluster. Peers do not respond to a removed station, so their silence does not mean
+// that they are unhealthy.
 func (m *Member) PeerReasons(responded func(id.Station) bool) (all []health.Reason) {
 	if m.Node.Removed() {
 		return nil
@@ -47,8 +48,8 @@ func (m *Member) PeerReasons(responded func(id.Station) bool) (all []health.Reas
 				Grade:   health.Critical,
 				Station: peer.Station,
 				Since:   peer.Heartbeat,
-				Problem: fmt.Sprintf("The station %s does not answer. Restart it, or check its log and its network. "+
-					"If it is permanently lost, see CLUSTER.md for how to replace it.", peer.Station),
+				Problem: fmt.Sprintf("Station %s is not responding. Restart it, or check its log and its network connection. "+
+					"If it is permanently lost, run \"station docs replace-station\".", peer.Station),
 			})
 		case peer.Active && peer.Lag >= warningLag:
 			r := health.Reason{
@@ -57,7 +58,7 @@ func (m *Member) PeerReasons(responded func(id.Station) bool) (all []health.Reas
 				Station: peer.Station,
 				Weight:  uint64(peer.Lag.Seconds()),
 				Since:   time.Now().Add(-peer.Lag),
-				Problem: fmt.Sprintf("The station %s lacks the changes of the last %s. Its network or its disk is too slow.",
+				Problem: fmt.Sprintf("Station %s is %s behind in replication. Its network or its disk is too slow.",
 					peer.Station, health.Duration(peer.Lag)),
 			}
 			if peer.Lag >= criticalLag {

@@ -14,12 +14,12 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Member is the Cluster of a station that has peers.
+// Member implements Cluster for a station that has peers.
 type Member struct {
 	Local
 	Node        *cluster.Node
 	Replicator  *replication.Replicator
-	MaxCallTime time.Duration // limits AwaitHome
+	MaxCallTime time.Duration // limits how long AwaitHome waits
 }
 
 var _ Cluster = (*Member)(nil)
@@ -112,7 +112,8 @@ func (m *Member) Remove(ctx context.Context, station id.Station) error {
 // Recover implements Cluster.
 func (m *Member) Recover() error {
 	if leader := m.Node.Members().Leader; leader != "" {
-		return errs.New(errs.Conflict, "has_leader", "The cluster has a leader, %s, and can save: there is nothing to recover.", leader)
+		return errs.New(errs.Conflict, "has_leader",
+			"There is nothing to recover: %s is the leader, and the cluster accepts changes.", leader)
 	}
 	if err := cluster.Recover(m.Folder); err != nil {
 		return err

@@ -1,4 +1,4 @@
-// Package membership gives the rest of a station one interface to its cluster, whether or not it is in one. Member implements
+// Package membership provides a single cluster interface for both members and standalone stations. Member implements
 // the interface on top of the peer network and the replicator. Standalone implements it for a station without peers.
 package membership
 
@@ -28,29 +28,29 @@ type Cluster interface {
 	ActivePeers() []id.Station
 	// Request sends a JSON request to a handler on another station and decodes the response.
 	Request(ctx context.Context, to id.Station, path string, request, response any) error
-	// ForwardHTTP lets another station respond to a client's request. After an error, nothing was written to w. Errors:
-	// errs.NotFound for an unknown station; errs.Unavailable if the request did not start; errs.Unknown if it may have.
+	// ForwardHTTP forwards a client's request to another station. If it returns an error, nothing has been written to w. Errors:
+	// errs.NotFound for an unknown station; errs.Unavailable if the request did not start; errs.Unknown if the request may have started.
 	ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error
 
 	// Home returns the station that runs an object.
 	Home(object id.Object) id.Station
-	// Elsewhere returns the home of an object, or "" if that is this station.
+	// Elsewhere returns an object's home, or "" if the home is this station.
 	Elsewhere(object id.Object) id.Station
-	// IsHome reports whether this station runs an object right now. It is false while the station is cut off from its peers.
+	// IsHome reports whether this station runs an object right now. It returns false while the station is cut off from its peers.
 	IsHome(object id.Object) bool
-	// AwaitHome waits until this station, the object's home, has all commits of the earlier homes. It waits no longer than a
-	// call would. Errors: errs.Unavailable.
+	// AwaitHome waits until this station, the object's home, has received all commits from previous homes. The wait is bounded by
+	// the time limit for calls. Errors: errs.Unavailable.
 	AwaitHome(ctx context.Context, object id.Object) error
-	// Placement returns the home of an object and the lag of its replicas.
+	// Placement returns an object's home and the lag of each of the object's replicas.
 	Placement(ctx context.Context, object id.Object) Placement
-	// Move changes the home of an object, and returns when the new home runs it.
+	// Move changes an object's home, and returns once the new home is running the object.
 	Move(ctx context.Context, m Move) (Moved, error)
-	// Drain makes a station hand over its objects and accept no new ones, or undoes that. It returns immediately.
+	// Drain makes a station hand over its objects and stop accepting new ones; undo reverses this. It returns immediately.
 	Drain(ctx context.Context, station id.Station, undo bool) error
 
 	// Bootstrap restarts this station as the first member of a new cluster. Empty addresses default to the settings.
 	Bootstrap(ctx context.Context, listen, advertise string) error
-	// Token returns the secret with which other stations join.
+	// Token returns the secret that other stations use to join.
 	Token() (string, error)
 	// Remove permanently removes another station.
 	Remove(ctx context.Context, station id.Station) error
@@ -59,16 +59,17 @@ type Cluster interface {
 
 	// Conflicts returns the unresolved conflicts on all reachable stations, sorted by ID.
 	Conflicts(ctx context.Context) []replication.Conflict
-	// Conflict returns the changes of a conflict, without the station's reserved keys. Errors: errs.NotFound; errs.Corrupt.
+	// Conflict returns a conflict's changes, excluding keys reserved by the station. Errors: errs.NotFound; errs.Corrupt.
 	Conflict(ctx context.Context, name string) (replication.ConflictChanges, error)
-	// ApplyConflict writes the changes of a conflict over the current data and resolves it. Errors: errs.NotFound; errs.Corrupt.
+	// ApplyConflict writes a conflict's changes over the current data and marks the conflict as resolved. Errors: errs.NotFound;
+	// errs.Corrupt.
 	ApplyConflict(ctx context.Context, name string) (replication.Conflict, error)
 	// DiscardConflict resolves a conflict without applying it. Errors: errs.NotFound.
 	DiscardConflict(ctx context.Context, name string) (replication.Conflict, error)
 
 	// Health returns the readiness checks of this station, given the state of its plugins. It does no I/O.
 	Health(plugins []pluginhost.Status) health.Health
-	// PeerReasons returns the health problems of stations that lag, or that did not respond to a health request.
+	// PeerReasons returns a health problem for each station that is lagging or that did not respond to a health request.
 	PeerReasons(responded func(id.Station) bool) []health.Reason
 	// AddMetrics adds the replication metrics to a page.
 	AddMetrics(p *metrics.Page)
@@ -80,11 +81,11 @@ type Local struct {
 	Version  string // version of the binary
 	Folder   string // holds the station's cluster identity; it exists only on members
 	Settings cluster.Settings
-	Load     func(ctx context.Context) cluster.Report // measures the station; Member adds the replication fields
-	Restart  func()                                   // restarts the station's parts shortly, so that they load a new identity
+	Load     func(ctx context.Context) cluster.Report // measures the station's load; Member adds the replication fields
+	Restart  func()                                   // schedules a restart, so that the station loads its new identity
 }
 
-// Bootstrap implements Cluster. It fails on a member, because the folder already has an identity.
+// Bootstrap implements Cluster. It fails on a member, because the folder already contains an identity.
 func (l *Local) Bootstrap(ctx context.Context, listen, advertise string) error {
 	s := l.Settings
 	s.Listen = cmp.Or(listen, s.Listen)
@@ -103,17 +104,17 @@ type Placement struct {
 	Replicas []Replica  // sorted by station; empty on a standalone station
 }
 
-// Replica is the state of an object on a station that is not its home.
+// Replica is the state of an object on a station other than the object's home.
 type Replica struct {
 	Station id.Station
 	Known   bool   // the station responded; otherwise Missing is meaningless
-	Missing uint64 // commits of the home that the replica does not have yet
+	Missing uint64 // number of the home's commits that the replica does not have yet
 }
 
-// Move is a request to change the home of an object.
+// Move is a request to change an object's home.
 type Move struct {
 	Object   id.Object
-	From     id.Station // the expected current home; empty for any
+	From     id.Station // the expected current home; empty matches any home
 	To       id.Station
 	CopyOnly bool // keep the home, and only wait until the replica on To has caught up
 }

@@ -25,7 +25,7 @@ func (m *Member) Placement(ctx context.Context, object id.Object) Placement {
 			continue
 		}
 		c := Replica{Station: s.ID}
-		if own, answers := at[s.ID]; answers && known {
+		if own, responded := at[s.ID]; responded && known {
 			c.Known, c.Missing = true, missing(own, newest)
 		}
 		home.Replicas = append(home.Replicas, c)
@@ -41,7 +41,7 @@ func (m *Member) Move(ctx context.Context, move Move) (Moved, error) {
 		return Moved{}, errs.New(errs.NotFound, "", "There is no object %q.", move.Object)
 	case move.From != "" && move.From != from:
 		return Moved{}, errs.New(errs.Conflict, "home_mismatch",
-			"The object %q runs on the station %q, not on %q.", move.Object, from, move.From)
+			"The object %q runs on station %q, not on %q.", move.Object, from, move.From)
 	}
 	var err error
 	if move.CopyOnly {
@@ -52,7 +52,7 @@ func (m *Member) Move(ctx context.Context, move Move) (Moved, error) {
 	return Moved{From: from, Took: time.Since(began)}, err
 }
 
-// awaitReplica waits until a station has all commits that the object's home has now.
+// awaitReplica waits until a station has replicated all commits that the object's home has made so far.
 func (m *Member) awaitReplica(ctx context.Context, object id.Object, station id.Station) error {
 	if _, known := m.Node.Registry.Station(station); !known {
 		return errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", station)
@@ -69,13 +69,13 @@ func (m *Member) awaitReplica(ctx context.Context, object id.Object, station id.
 		select {
 		case <-ctx.Done():
 			return errs.New(errs.Unavailable, "replica_behind",
-				"Station %q has not fully replicated the object %q yet; \"station status %[2]s\" shows its progress.", station, object)
+				"Station %q has not fully replicated the object %q yet. Run \"station status %[2]s\" to see its progress.", station, object)
 		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// missing returns the minimum number of commits that a replica at own lacks, if the home is at the commit at.
+// missing returns the minimum number of commits that a replica lacks, given the replica's head (own) and the home's head (at).
 func missing(own, at lineage.CommitID) uint64 {
 	n := at.Position.Number() - min(at.Position.Number(), own.Position.Number())
 	if own.Session != at.Session {

@@ -15,14 +15,15 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Standalone is the Cluster of a station without peers: it is the leader and the home of every object. See Cluster for the methods.
+// Standalone implements Cluster for a station without peers. Such a station is its own leader and the home of every object.
+// See Cluster for the method documentation.
 type Standalone struct{ Local }
 
 var _ Cluster = (*Standalone)(nil)
 
 // errNoCluster is returned by the operations that only a member supports.
 func errNoCluster() error {
-	return errs.New(errs.Conflict, "no_cluster", "This station is in no cluster; \"station cluster init\" founds one.")
+	return errs.New(errs.Conflict, "no_cluster", "This station is not in a cluster. Run \"station cluster init\" to create one.")
 }
 
 // Info lists this station as the only member.
@@ -64,7 +65,7 @@ func (s *Standalone) ForwardHTTP(_ http.ResponseWriter, _ *http.Request, to id.S
 // Home returns this station.
 func (s *Standalone) Home(id.Object) id.Station { return s.Station }
 
-// Elsewhere returns "".
+// Elsewhere returns "", because every object runs on this station.
 func (s *Standalone) Elsewhere(id.Object) id.Station { return "" }
 
 // IsHome returns true.
@@ -78,35 +79,35 @@ func (s *Standalone) Placement(context.Context, id.Object) Placement {
 	return Placement{Station: s.Station}
 }
 
-// Move fails.
+// Move always fails, because the station is not in a cluster.
 func (s *Standalone) Move(context.Context, Move) (Moved, error) { return Moved{}, errNoCluster() }
 
-// Drain fails.
+// Drain always fails, because the station is not in a cluster.
 func (s *Standalone) Drain(context.Context, id.Station, bool) error { return errNoCluster() }
 
-// Token fails.
+// Token always fails, because the station is not in a cluster.
 func (s *Standalone) Token() (string, error) { return "", errNoCluster() }
 
-// Remove fails.
+// Remove always fails, because the station is not in a cluster.
 func (s *Standalone) Remove(context.Context, id.Station) error { return errNoCluster() }
 
-// Recover fails.
+// Recover always fails, because the station is not in a cluster.
 func (s *Standalone) Recover() error { return errNoCluster() }
 
 // Conflicts returns nil.
 func (s *Standalone) Conflicts(context.Context) []replication.Conflict { return nil }
 
-// Conflict finds no conflict.
+// Conflict returns errs.NotFound, because a standalone station has no conflicts.
 func (s *Standalone) Conflict(_ context.Context, name string) (replication.ConflictChanges, error) {
 	return replication.ConflictChanges{}, replication.NoSuchConflict(name)
 }
 
-// ApplyConflict finds no conflict.
+// ApplyConflict returns errs.NotFound, because a standalone station has no conflicts.
 func (s *Standalone) ApplyConflict(_ context.Context, name string) (replication.Conflict, error) {
 	return replication.Conflict{}, replication.NoSuchConflict(name)
 }
 
-// DiscardConflict finds no conflict.
+// DiscardConflict returns errs.NotFound, because a standalone station has no conflicts.
 func (s *Standalone) DiscardConflict(_ context.Context, name string) (replication.Conflict, error) {
 	return replication.Conflict{}, replication.NoSuchConflict(name)
 }
@@ -119,9 +120,9 @@ func (s *Standalone) Health(plugins []pluginhost.Status) health.Health {
 // PeerReasons returns nil.
 func (s *Standalone) PeerReasons(func(id.Station) bool) []health.Reason { return nil }
 
-// AddMetrics adds nothing.
+// AddMetrics does nothing, because a standalone station has no replication metrics.
 func (s *Standalone) AddMetrics(*metrics.Page) {}
 
 func errNoSuchPeer(station id.Station) error {
-	return errs.New(errs.NotFound, "no_such_station", "There is no station %q: this station is in no cluster.", station)
+	return errs.New(errs.NotFound, "no_such_station", "There is no station %q, because this station is not in a cluster.", station)
 }

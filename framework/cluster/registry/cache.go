@@ -18,7 +18,7 @@ import (
 )
 
 // readCache reads the cache that an earlier process wrote. A missing file is not an error.
-func readCache(file string) (n cluster.News, err error) {
+func readCache(file string) (n cluster.Delta, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return n, nil
@@ -27,12 +27,12 @@ func readCache(file string) (n cluster.News, err error) {
 		err = json.Unmarshal(b, &n)
 	}
 	if err != nil {
-		return n, fmt.Errorf("cannot read the registry cache; delete it if another station is running: %s: %w", file, err)
+		return n, fmt.Errorf("cannot read the registry cache; delete the file if at least one peer is running: %s: %w", file, err)
 	}
 	return n, nil
 }
 
-// persistLoop writes the cache after changes, and once more when ctx ends.
+// persistLoop writes the cache after changes, and once more when ctx is done.
 func (r *Registry) persistLoop(ctx context.Context) {
 	for {
 		r.mu.RLock()
@@ -56,8 +56,8 @@ func (r *Registry) persistLoop(ctx context.Context) {
 	}
 }
 
-// PersistHome returns once the cache on disk has the object's home. Call it before storing the object: otherwise the station would
-// not know the home after a crash, and would run the object itself.
+// PersistHome returns once the object's home is recorded in the cache file. Call PersistHome before storing the object. Otherwise,
+// after a crash, the station would not know the object's home and would run the object itself.
 func (r *Registry) PersistHome(object id.Object) error {
 	r.mu.RLock()
 	revision := r.items[homeKey+string(object)].Revision
@@ -65,7 +65,7 @@ func (r *Registry) PersistHome(object id.Object) error {
 	return r.write(revision)
 }
 
-// write writes the cache, unless the file already has the revision.
+// write writes the cache, unless the file already contains the given revision.
 func (r *Registry) write(revision uint64) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -80,7 +80,7 @@ func (r *Registry) write(revision uint64) error {
 	return err
 }
 
-func writeFile(file string, n cluster.News) error {
+func writeFile(file string, n cluster.Delta) error {
 	b, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -89,17 +89,17 @@ func writeFile(file string, n cluster.News) error {
 }
 
 // Snapshot returns the contents of the cache, without source texts.
-func (r *Registry) Snapshot() cluster.News {
+func (r *Registry) Snapshot() cluster.Delta {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return cluster.News{Revision: r.revision, Items: maps.Clone(r.items)}
+	return cluster.Delta{Revision: r.revision, Items: maps.Clone(r.items)}
 }
 
 // WriteCache writes the initial cache of a station that has just joined. now is a member's Snapshot, and before is a Snapshot of the
-// registry that this station followed until then. The revisions and stations of before are dropped, but its objects are kept until
-// the new registry overrides them.
-func WriteCache(file string, now, before cluster.News) error {
-	n := cluster.News{Revision: now.Revision, Items: make(map[string]cluster.Item, len(now.Items))}
+// registry that this station followed before joining. The revisions and stations in before are dropped, but the objects in before
+// are kept until the new registry overrides them.
+func WriteCache(file string, now, before cluster.Delta) error {
+	n := cluster.Delta{Revision: now.Revision, Items: make(map[string]cluster.Item, len(now.Items))}
 	for key, item := range before.Items {
 		if kind, _, _ := strings.Cut(key, "/"); slices.Contains([]string{homeKey, sourceKey}, kind+"/") {
 			n.Items[key] = cluster.Item{Value: item.Value}
@@ -109,9 +109,9 @@ func WriteCache(file string, now, before cluster.News) error {
 	return writeFile(file, n)
 }
 
-// ExtractMissing returns the objects whose source is in before, an earlier Snapshot of this station, but was lost from
-// now. It deletes those sources from before, so that the station adds them back from its storage; see Registry.Adopt.
-func ExtractMissing(before, now cluster.News) (objects []id.Object) {
+// ExtractMissing returns the objects whose source is present in before, an earlier Snapshot from this station, but missing from now.
+// It deletes those sources from before, so that the station restores them from its storage; see Registry.Adopt.
+func ExtractMissing(before, now cluster.Delta) (objects []id.Object) {
 	for key, item := range before.Items {
 		object, is := strings.CutPrefix(key, sourceKey)
 		if !is {

@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// founded gives the registry of a cluster that has just been founded.
-func founded(t *testing.T) (*clustertest.Memory, *registry.Registry) {
+// bootstrapped returns the registry of a newly created cluster.
+func bootstrapped(t *testing.T) (*clustertest.Memory, *registry.Registry) {
 	t.Helper()
 	shared := clustertest.NewMemory()
 	r := open(t, shared, "s1")
@@ -24,9 +24,9 @@ func founded(t *testing.T) (*clustertest.Memory, *registry.Registry) {
 	return shared, r
 }
 
-// TestFormat: it rises when the last station knows the new one.
+// TestFormat checks that the format is raised only once all stations support the new format, and is never lowered.
 func TestFormat(t *testing.T) {
-	_, r := founded(t)
+	_, r := bootstrapped(t)
 	if _, err := r.AddStation(t.Context(), registry.Station{ID: "s2", Key: []byte("b"), Format: registry.Format - 1}, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -38,13 +38,13 @@ func TestFormat(t *testing.T) {
 		return r.Format()
 	}
 	if got := raised(); got != registry.Format-1 {
-		t.Errorf("the format is %d beside a station that does not know it", got)
+		t.Errorf("format = %d while a station supports only an older one", got)
 	}
 	if err := r.Update(t.Context(), "s2", "there:1", registry.Format); err != nil {
 		t.Fatal(err)
 	}
 	if got := raised(); got != registry.Format {
-		t.Errorf("the format is %d, though all know a later one", got)
+		t.Errorf("format = %d although all stations support a newer one", got)
 	}
 	if err := r.Update(t.Context(), "s2", "there:1", registry.Format-1); err != nil {
 		t.Fatal(err)
@@ -54,9 +54,9 @@ func TestFormat(t *testing.T) {
 	}
 }
 
-// TestLaterKinds: a station keeps what a later build has written, until it is one itself.
-func TestLaterKinds(t *testing.T) {
-	shared, r := founded(t)
+// TestUnknownItems checks that the cache preserves items that a newer build has written.
+func TestUnknownItems(t *testing.T) {
+	shared, r := bootstrapped(t)
 	put := map[string]json.RawMessage{"account/eve": json.RawMessage(`{"name":"Eve"}`)}
 	if _, err := shared.Station().Change(t.Context(), cluster.Change{ID: "x", Put: put}); err != nil {
 		t.Fatal(err)
@@ -65,25 +65,26 @@ func TestLaterKinds(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "registry.json")
-	if err := registry.WriteCache(file, r.Snapshot(), cluster.News{}); err != nil {
+	if err := registry.WriteCache(file, r.Snapshot(), cluster.Delta{}); err != nil {
 		t.Fatal(err)
 	}
 	again, err := registry.Open(registry.Options{
-		Store: shared.Station(), Station: "s1", File: file, Log: slog.New(slog.DiscardHandler), Active: func(id.Station) bool { return true },
+		Store: shared.Station(), Station: "s1", File: file,
+		Log: slog.New(slog.DiscardHandler), Active: func(id.Station) bool { return true },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := string(again.Snapshot().Items["account/eve"].Value); got != `{"name":"Eve"}` {
-		t.Errorf("what a later build has written is %s", got)
+		t.Errorf("unknown item = %s, want it unchanged", got)
 	}
 }
 
-// TestDrainedStationsGetNothing: no new objects, also after they have joined anew.
+// TestDrainedStationsGetNothing checks that a drained station is assigned no new objects, even after it rejoins.
 func TestDrainedStationsGetNothing(t *testing.T) {
-	_, r := founded(t)
+	_, r := bootstrapped(t)
 	if err := r.SetDrained(t.Context(), "s2", true); !errs.Is(err, errs.NotFound) {
-		t.Errorf("draining a station that is not there gives %v", err)
+		t.Errorf("draining an unknown station: got %v, want NotFound", err)
 	}
 	s2 := registry.Station{ID: "s2", Key: []byte("b")}
 	for range 2 {
@@ -100,13 +101,13 @@ func TestDrainedStationsGetNothing(t *testing.T) {
 		}
 	}
 	if homes := r.HomeCounts(); homes["s1"] != 3 {
-		t.Errorf("the objects are at %v", homes)
+		t.Errorf("HomeCounts() = %v, want all on s1", homes)
 	}
 }
 
-// TestReplace: the new station has the id and the objects, and the old key is rejected.
+// TestReplace checks that a replacement inherits the replaced station's ID, and that the replaced station's key is then rejected.
 func TestReplace(t *testing.T) {
-	_, r := founded(t)
+	_, r := bootstrapped(t)
 	if _, err := r.AddStation(t.Context(), registry.Station{ID: "s2", Key: []byte("b")}, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -114,10 +115,10 @@ func TestReplace(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := r.AddStation(t.Context(), registry.Station{Key: []byte("c")}, "s7"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("replacing a station that is not there gives %v", err)
+		t.Errorf("replacing an unknown station: got %v, want NotFound", err)
 	}
 	voterIDs := map[string]bool{}
-	for range 2 { // the answer to the first one is lost
+	for range 2 { // the response to the first request is lost
 		s, err := r.AddStation(t.Context(), registry.Station{Key: []byte("c")}, "s2")
 		if err != nil || s.ID != "s2" {
 			t.Fatalf("%+v, %v", s, err)
@@ -125,9 +126,9 @@ func TestReplace(t *testing.T) {
 		voterIDs[s.VoterID] = true
 	}
 	if s, known, _ := r.StationByKey([]byte("c")); !known || s.ID != "s2" || len(voterIDs) != 2 || len(r.Stations()) != 2 {
-		t.Errorf("the new station is %+v, and the stations are %+v", s, r.Stations())
+		t.Errorf("replacement = %+v, stations = %+v", s, r.Stations())
 	}
 	if _, err := r.AddStation(t.Context(), registry.Station{Key: []byte("b")}, "s1"); !errs.Is(err, errs.Forbidden) {
-		t.Errorf("a station that was replaced gets %v", err)
+		t.Errorf("join with the replaced key: got %v, want Forbidden", err)
 	}
 }

@@ -18,7 +18,7 @@ func (r *Registry) Home(object id.Object) id.Station {
 	return l.Home
 }
 
-// Ownership returns an object's home and epochs. It reports false for an unknown or deleted object.
+// Ownership returns an object's home and epochs. It returns false for an unknown or deleted object.
 func (r *Registry) Ownership(object id.Object) (lineage.Ownership, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -66,8 +66,8 @@ func (r *Registry) homeCounts() map[id.Station]int {
 	return n
 }
 
-// leastLoaded returns the station with the fewest objects among those that accept objects. It returns this station in a
-// tie, or if none accepts objects. The caller holds r.mu.
+// leastLoaded returns the station with the fewest objects among the stations that accept objects. It returns the local station if
+// there is a tie or if no station accepts objects. The caller holds r.mu.
 func (r *Registry) leastLoaded(busy map[id.Station]int) id.Station {
 	best := r.station
 	for _, s := range slices.Sorted(maps.Keys(r.stations)) {
@@ -78,8 +78,8 @@ func (r *Registry) leastLoaded(busy map[id.Station]int) id.Station {
 	return best
 }
 
-// Move assigns objects to new homes in one change. Each home then has to start a new epoch, even if it already had the
-// object. Objects that are concurrently moved or deleted are skipped. Errors: errs.Unavailable without a leader.
+// Move assigns objects to new homes in a single registry change. Each home must then start a new epoch, even if it was already the
+// object's home. Objects that are concurrently moved or deleted are skipped. Errors: errs.Unavailable without a leader.
 func (r *Registry) Move(ctx context.Context, to map[id.Object]id.Station) error {
 	from := make(map[id.Object]uint64, len(to))
 	for object := range to {
@@ -93,7 +93,7 @@ func (r *Registry) Move(ctx context.Context, to map[id.Object]id.Station) error 
 	})
 }
 
-// StartEpochs records in one change that this station has started the given epochs. Errors: errs.Conflict if one of the
+// StartEpochs records in a single registry change that this station has started the given epochs. Errors: errs.Conflict if one of the
 // objects has moved in the meantime, in which case the other epochs are still started; errs.Unavailable without a
 // leader.
 func (r *Registry) StartEpochs(ctx context.Context, starts map[id.Object]lineage.EpochStart) error {
@@ -106,13 +106,13 @@ func (r *Registry) StartEpochs(ctx context.Context, starts map[id.Object]lineage
 	}
 	for object := range starts {
 		if l, _ := r.Ownership(object); l.Home != r.station || !l.IsOpen() {
-			return errs.New(errs.Conflict, "object_moved", "The object %q has moved to another station meanwhile.", object)
+			return errs.New(errs.Conflict, "object_moved", "The object %q moved to another station during this operation.", object)
 		}
 	}
 	return nil
 }
 
-// updateOwnerships replaces the ownership of each object with the result of next, skipping the objects that next refuses.
+// updateOwnerships replaces the ownership of each object with the result of next, skipping the objects that next rejects.
 func (r *Registry) updateOwnerships(
 	ctx context.Context, objects []id.Object, next func(id.Object, lineage.Ownership) (lineage.Ownership, bool),
 ) error {
@@ -127,7 +127,7 @@ func (r *Registry) updateOwnerships(
 	})
 }
 
-// PendingTakeovers returns the number of objects that each station was assigned but does not run yet.
+// PendingTakeovers returns, for each station, the number of objects that are assigned to it but not yet running.
 func (r *Registry) PendingTakeovers() map[id.Station]int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Objects move all at once, and only their new home can begin, once and in the newest epoch.
+// TestMoveAndStartEpoch checks that objects move in a single registry change, and that only the new home can start the newest epoch.
 func TestMoveAndStartEpoch(t *testing.T) {
 	shared := clustertest.NewMemory()
 	a, b := open(t, shared, "s1"), open(t, shared, "s2")
@@ -22,7 +22,7 @@ func TestMoveAndStartEpoch(t *testing.T) {
 		}
 	}
 	if l, known := a.Ownership("o1"); !known || l.Home != "s1" || !l.IsOpen() {
-		t.Fatalf("a new object: %+v", l)
+		t.Fatalf("ownership of a new object = %+v, want open on s1", l)
 	}
 	if err := b.Sync(t.Context()); err != nil {
 		t.Fatal(err)
@@ -34,32 +34,34 @@ func TestMoveAndStartEpoch(t *testing.T) {
 		t.Fatal(err)
 	}
 	if changed, err := b.OwnershipChanges(t.Context()); err != nil || !slices.Equal(slices.Sorted(slices.Values(changed)), objects[:2]) {
-		t.Errorf("changed are %v, %v", changed, err)
+		t.Errorf("OwnershipChanges = %v, %v; want o1 and o2", changed, err)
 	}
-	if lines := b.Ownerships(); len(lines) != 3 || lines["o1"].Home != "s2" || lines["o1"].IsOpen() || lines["o1"].Since == 0 || lines["o3"].Home != "s1" {
-		t.Errorf("the lines are %+v", lines)
+	all := b.Ownerships()
+	if len(all) != 3 || all["o1"].Home != "s2" || all["o1"].IsOpen() || all["o1"].Since == 0 || all["o3"].Home != "s1" {
+		t.Errorf("Ownerships() = %+v", all)
 	}
 	if n := b.PendingTakeovers(); len(n) != 1 || n["s2"] != 2 {
-		t.Errorf("objects that nobody runs yet: %v", n)
+		t.Errorf("PendingTakeovers() = %v, want 2 on s2", n)
 	}
 	start := lineage.EpochStart{Epoch: 2, After: 1}
 	if err := a.Sync(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.StartEpochs(t.Context(), map[id.Object]lineage.EpochStart{"o1": start}); !errs.Is(err, errs.Conflict) {
-		t.Errorf("the former home begins: %v", err)
+		t.Errorf("StartEpochs on the former home: got %v, want Conflict", err)
 	}
 	if err := b.StartEpochs(t.Context(), map[id.Object]lineage.EpochStart{"o1": {Epoch: 1}, "o2": start}); !errs.Is(err, errs.Conflict) {
-		t.Errorf("an earlier epoch is begun: %v", err)
+		t.Errorf("StartEpochs with an earlier epoch: got %v, want Conflict", err)
 	}
 	one, _ := b.Ownership("o1")
 	two, _ := b.Ownership("o2")
 	if one.IsOpen() || !two.IsOpen() || two.StartedEpoch != 2 {
-		t.Errorf("the lines are %+v and %+v", one, two)
+		t.Errorf("ownerships = %+v and %+v, want only the second one open", one, two)
 	}
 }
 
-// The next incarnation of an object goes on with later epochs, so that no old copy looks like a new one.
+// TestOwnershipOfNextIncarnation checks that a recreated object continues with later epochs, so that an old replica is never mistaken
+// for a new one.
 func TestOwnershipOfNextIncarnation(t *testing.T) {
 	a := open(t, clustertest.NewMemory(), "s1")
 	for incarnation := range uint64(3) {

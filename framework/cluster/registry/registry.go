@@ -1,5 +1,5 @@
 // Package registry holds the metadata that the stations of a cluster agree on: the list of stations, the home of each
-// object, and each object's newest source. It keeps them in a cluster.Store, and does not depend on the network or on
+// object, and each object's newest source. The metadata is kept in a cluster.Store. The package does not depend on the network or on
 // storage.
 //
 // Start with Registry. The rules for sources are in sources.go.
@@ -23,25 +23,25 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Keys of the store, and their values. A key that ends in a slash is a prefix.
+// Keys in the store, each annotated with its value. A key that ends in a slash is a prefix.
 const (
 	stationKey = "station/" // Station
 	homeKey    = "home/"    // lineage.Ownership
 	sourceKey  = "source/"  // Source
-	removedKey = "removed/" // followed by a banned public key in hex; the ID of the station that had it
+	removedKey = "removed/" // followed by a banned public key in hex; the value is the removed station's ID
 	tokenKey   = "token"    // the join token
 	formatKey  = "format"   // a number; see Registry.Format
 	epochsKey  = "epochs"   // the cluster generation in which the store was last restored; see restore.go
 )
 
-// Station is the registry entry of a cluster member.
+// Station is a cluster member's registry entry.
 type Station struct {
 	ID      id.Station `json:"id"`
-	VoterID string     `json:"seat"`              // its ID in Raft; see cluster.Open.ID
-	Key     []byte     `json:"key"`               // its ed25519 public key
+	VoterID string     `json:"seat"`              // the station's ID in Raft; see cluster.Open.ID
+	Key     []byte     `json:"key"`               // the station's ed25519 public key
 	Address string     `json:"address"`           // HOST:PORT, resolved for each connection
-	Drained bool       `json:"drained,omitempty"` // it hands over its objects and accepts no new ones
-	Format  int        `json:"format,omitempty"`  // the highest format that it supports; see Registry.Format
+	Drained bool       `json:"drained,omitempty"` // the station hands over its objects and accepts no new ones
+	Format  int        `json:"format,omitempty"`  // the highest format that the station supports; see Registry.Format
 }
 
 // Registry is this station's cache of the registry, with methods to change the registry. It is safe for concurrent use. Reads are
@@ -54,7 +54,7 @@ type Registry struct {
 	active  func(id.Station) bool // reports whether a station can receive new objects
 
 	generation uint64        // the cluster's generation
-	restored   chan struct{} // closed once the store has everything in the cache; see restore.go
+	restored   chan struct{} // closed once the store contains everything in the cache; see restore.go
 	version    func(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
 
 	writing sync.Mutex // held while the cache file is written
@@ -70,12 +70,12 @@ type Registry struct {
 	ownerships map[id.Object]lineage.Ownership // a deleted object has an entry without a home
 	moved      map[id.Object]bool              // not yet returned by OwnershipChanges
 	wakeMoved  chan struct{}                   // signaled while moved is not empty
-	sources    map[id.Object]Source            // without texts
-	fresh      map[id.Object]Source            // with texts; not yet returned by Changed
+	sources    map[id.Object]Source            // without source text
+	fresh      map[id.Object]Source            // with source text; not yet returned by Changed
 	wake       chan struct{}                   // signaled while fresh is not empty
 }
 
-// Options configures a Registry. All fields but Generation and Version are required.
+// Options configures a Registry. All fields except Generation and Version are required.
 type Options struct {
 	Store   cluster.Store
 	Station id.Station // the local station
@@ -84,12 +84,12 @@ type Options struct {
 	Active  func(id.Station) bool // reports whether a station can receive new objects
 
 	// Generation is the cluster's generation. Each generation after the first begins with a recovery, which calls
-	// Version to read source texts from this station's storage. Version returns errs.NotFound for a missing one.
+	// Version to read source texts from this station's storage. Version returns errs.NotFound if the requested version is missing.
 	Generation uint64
 	Version    func(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
 }
 
-// Open reads the cache, so that the station knows its peers without contacting them. Run brings it up to date.
+// Open reads the cache, so that the station knows its peers without contacting them. Run brings the cache up to date.
 func Open(o Options) (*Registry, error) {
 	r := &Registry{
 		store:    o.Store,
@@ -120,7 +120,7 @@ func Open(o Options) (*Registry, error) {
 // PersistHome for the exception.
 const persistInterval = time.Second
 
-// Run follows the store until ctx ends. It first reads the whole store, because the cache has no source texts.
+// Run watches the store for changes until ctx is done. It first reads the whole store, because the cache has no source texts.
 func (r *Registry) Run(ctx context.Context) {
 	written := make(chan struct{})
 	go func() {
@@ -141,21 +141,21 @@ func (r *Registry) Run(ctx context.Context) {
 }
 
 // apply merges the items of n that are newer than the cached ones.
-func (r *Registry) apply(n cluster.News) {
+func (r *Registry) apply(n cluster.Delta) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.merge(n)
 }
 
-// merge is apply for a caller that holds r.mu.
-func (r *Registry) merge(n cluster.News) {
+// merge is like apply, but the caller holds r.mu.
+func (r *Registry) merge(n cluster.Delta) {
 	for key, item := range n.Items {
 		if known, has := r.items[key]; has && item.Revision <= known.Revision && !r.lacksText(key, item) {
 			continue
 		}
 		r.items[key] = item
 		if err := r.put(key, item.Value); err != nil {
-			r.log.Error("an item of the registry cannot be read; is another station newer than this one?", "key", key, "error", err)
+			r.log.Error("cannot decode a registry item; another station may be running a newer version", "key", key, "error", err)
 		}
 	}
 	if n.Revision > r.revision {
@@ -223,7 +223,7 @@ func (r *Registry) put(key string, value json.RawMessage) error {
 	return nil
 }
 
-// change submits a change to the store, and waits until the cache has either the change or the one that conflicted with it.
+// change submits a change to the store, and waits until the cache reflects either that change or the change that conflicted with it.
 func (r *Registry) change(ctx context.Context, c cluster.Change) (applied bool, err error) {
 	c.ID = uuid.NewString()
 	done, err := r.store.Change(ctx, c)
@@ -251,10 +251,10 @@ func (r *Registry) propose(ctx context.Context, next func(cluster.Change) error)
 	})
 }
 
-// maxAttempts limits how often a change is tried. A change rarely loses a race twice in a row.
+// maxAttempts limits how many times a change is attempted. A change rarely loses a race twice in a row.
 const maxAttempts = 100
 
-// retry calls try until it reports done or fails. It uses randomized backoff, so that stations that change the same key
+// retry calls try until try reports done or fails. It uses randomized backoff, so that stations that change the same key
 // do not keep blocking each other. Errors: errs.Unavailable after maxAttempts.
 func retry(ctx context.Context, try func() (done bool, err error)) error {
 	for n := range maxAttempts {
@@ -266,10 +266,10 @@ func retry(ctx context.Context, try func() (done bool, err error)) error {
 		}
 	}
 	return errs.New(errs.Unavailable, "registry_busy",
-		"The registry of the cluster has not taken a change in %d attempts; nothing was changed. Try again.", maxAttempts)
+		"The cluster registry did not accept the change after %d attempts, so nothing was changed. Try again.", maxAttempts)
 }
 
-// sleep waits for d. It returns false if ctx ends first.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -285,7 +285,7 @@ func (r *Registry) set(c cluster.Change, key string, value any) {
 	c.If[key], c.Put[key] = r.items[key].Revision, mustMarshal(value)
 }
 
-// Sync waits until the cache has every change committed so far. Errors: errs.Unavailable without a leader.
+// Sync waits until the cache reflects every change committed so far. Errors: errs.Unavailable without a leader.
 func (r *Registry) Sync(ctx context.Context) error {
 	if err := r.awaitRestored(ctx); err != nil {
 		return err
@@ -306,12 +306,13 @@ func (r *Registry) awaitRevision(ctx context.Context, revision uint64) error {
 		select {
 		case <-newer:
 		case <-ctx.Done():
-			return errs.Wrap(errs.Unknown, "registry", context.Cause(ctx), "The change was made, but this station has not heard of it yet.")
+			return errs.Wrap(errs.Unknown, "registry", context.Cause(ctx),
+				"The change was committed, but this station has not received it yet.")
 		}
 	}
 }
 
-// Revision returns the revision of the cache.
+// Revision returns the cache's current revision.
 func (r *Registry) Revision() uint64 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

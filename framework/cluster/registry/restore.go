@@ -15,12 +15,12 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// After "station cluster recover", one station's store becomes the store of the whole cluster. It may lack changes that the
-// station's cache has, because the cache is also updated from peers. These changes are restored to the store before any other
-// change. From then on only the store counts.
+// After "station cluster recover", one station's store becomes the store for the whole cluster. That store may lack changes that
+// are in the station's cache, because the cache is also updated from peers. These changes are written back to the store before any
+// other change is made. From then on, the store is authoritative.
 
 const (
-	// lostEpochs is an upper bound on the number of an object's epochs that a store can have lost.
+	// lostEpochs is an upper bound on the number of epochs per object that a store might have lost.
 	lostEpochs = 1 << 10
 	// restoreBatchBytes is the approximate size limit for the source texts in one change.
 	restoreBatchBytes = 1 << 20
@@ -37,7 +37,7 @@ func (r *Registry) isRestored() bool {
 	}
 }
 
-// awaitRestored waits until the store has everything in the cache. Errors: errs.Unavailable.
+// awaitRestored waits until the store contains everything in the cache. Errors: errs.Unavailable.
 func (r *Registry) awaitRestored(ctx context.Context) error {
 	if r.isRestored() {
 		return nil
@@ -48,20 +48,20 @@ func (r *Registry) awaitRestored(ctx context.Context) error {
 	case <-r.restored:
 		return nil
 	case <-ctx.Done():
-		return errs.New(errs.Unavailable, "recovering", "The cluster is being recovered; nothing was changed. Try again.")
+		return errs.New(errs.Unavailable, "recovering", "The cluster is being recovered, so nothing was changed. Try again.")
 	}
 }
 
-// restore restores the store, retrying until it succeeds or ctx ends.
+// restore writes the cached changes back to the store, retrying until it succeeds or ctx is done.
 func (r *Registry) restore(ctx context.Context) {
-	for said := ""; !r.isRestored() && ctx.Err() == nil; sleep(ctx, time.Second) {
+	for logged := ""; !r.isRestored() && ctx.Err() == nil; sleep(ctx, time.Second) {
 		err := r.tryToRestore(ctx)
 		if err == nil {
 			return
 		}
-		if now := err.Error(); now != said && ctx.Err() == nil {
-			said = now
-			r.log.Warn("the registry of the recovered cluster is not restored yet; trying again", "error", err)
+		if now := err.Error(); now != logged && ctx.Err() == nil {
+			logged = now
+			r.log.Warn("cannot restore the registry of the recovered cluster yet; retrying", "error", err)
 		}
 	}
 }
@@ -91,17 +91,17 @@ func restoredIn(items map[string]cluster.Item) uint64 {
 }
 
 // readStore returns the entire contents of the store.
-func (r *Registry) readStore(ctx context.Context) (cluster.News, error) {
+func (r *Registry) readStore(ctx context.Context) (cluster.Delta, error) {
 	// The empty change is a barrier: it is ordered after every committed change.
 	done, err := r.store.Change(ctx, cluster.Change{ID: uuid.NewString()})
 	if err != nil || done.Revision == 0 {
-		return cluster.News{}, err
+		return cluster.Delta{}, err
 	}
 	return r.store.Watch(ctx, 0)
 }
 
 // replace makes the cache equal to the store.
-func (r *Registry) replace(now cluster.News) {
+func (r *Registry) replace(now cluster.Delta) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	r.mu.Lock()
@@ -118,8 +118,8 @@ func (r *Registry) replace(now cluster.News) {
 	close(r.restored)
 }
 
-// missing returns the change that adds to the store what only the cache has. It also gives every object a later epoch than any
-// station can know, so that each home restarts from the most advanced replica.
+// missing returns a change that adds the items that are in the cache but not in the store. The change also assigns every object an
+// epoch later than any that a station could have seen, so that each home restarts from the most up-to-date replica.
 func (r *Registry) missing(ctx context.Context, stored map[string]cluster.Item) (cluster.Change, error) {
 	c := cluster.Change{ID: uuid.NewString(), If: map[string]uint64{}, Put: map[string]json.RawMessage{}}
 	put := func(key string, value json.RawMessage) {
@@ -150,8 +150,8 @@ func (r *Registry) missing(ctx context.Context, stored map[string]cluster.Item) 
 	return c, nil
 }
 
-// missingSources puts the sources that the store lacks, and reports whether there may be more. If this station does not
-// have the text of a source either, the store's entry is left unchanged.
+// missingSources extends the change with the sources that the store lacks, and reports whether there may be more. If this station
+// does not have a source's text either, the store's entry is left unchanged.
 func (r *Registry) missingSources(
 	ctx context.Context, all, stored map[string]cluster.Item, put func(string, json.RawMessage),
 ) (more bool, err error) {
@@ -169,7 +169,7 @@ func (r *Registry) missingSources(
 				return false, err
 			}
 			if err != nil || v.Hash != s.Version.Hash {
-				r.log.Error("the newest version of an object is lost: the recovered station has heard of it, and does not have its text",
+				r.log.Error("an object's newest version is lost: the recovered station has the version's metadata, but not its source",
 					"object", object, "version", s.Version.Number)
 				if stored[key].Revision == 0 {
 					delete(all, homeKey+name)
@@ -180,20 +180,21 @@ func (r *Registry) missingSources(
 		}
 		value := mustMarshal(s)
 		put(key, value)
-		if size += len(value); size > restoreBatchBytes {
+		size += len(value)
+		if size > restoreBatchBytes {
 			return true, nil
 		}
 	}
 	return false, nil
 }
 
-// sameSource compares sources without their texts, which the cache lacks.
+// sameSource compares two sources, ignoring the source text, which is not cached.
 func sameSource(a, b Source) bool {
 	a.Version.Text, b.Version.Text = nil, nil
 	return bytes.Equal(mustMarshal(a), mustMarshal(b))
 }
 
-// valueOf decodes an item. ok is false if the item does not exist, or was written by a later build and cannot be
+// valueOf decodes an item. ok is false if the item does not exist, or was written by a newer build and cannot be
 // decoded.
 func valueOf[T any](item cluster.Item) (v T, ok bool) {
 	ok = len(item.Value) > 0 && json.Unmarshal(item.Value, &v) == nil

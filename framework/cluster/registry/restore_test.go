@@ -15,16 +15,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestRestore: the store of a cluster that was recovered gets what only the station's copy has.
+// TestRestore checks that changes found only in the station's cache are written back to the store during a recovery.
 func TestRestore(t *testing.T) {
 	edit := func(r *registry.Registry, object id.Object, base uint64, text string) {
 		t.Helper()
-		if _, err := r.Publish(t.Context(), registry.Edit{Object: object, Path: string(object) + ".lua", Base: base, Version: version(text)}); err != nil {
+		e := registry.Edit{Object: object, Path: string(object) + ".lua", Base: base, Version: version(text)}
+		if _, err := r.Publish(t.Context(), e); err != nil {
 			t.Fatal(err)
 		}
 	}
-	behind, before := founded(t)
-	_, ahead := founded(t)
+	behind, before := bootstrapped(t)
+	_, ahead := bootstrapped(t)
 	for _, r := range []*registry.Registry{before, ahead} {
 		edit(r, "changed", 0, "one")
 		edit(r, "deleted", 0, "one")
@@ -41,7 +42,7 @@ func TestRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := options(t, behind, "s1")
-	if err := registry.WriteCache(o.File, ahead.Snapshot(), cluster.News{}); err != nil {
+	if err := registry.WriteCache(o.File, ahead.Snapshot(), cluster.Delta{}); err != nil {
 		t.Fatal(err)
 	}
 	o.Generation = 7
@@ -55,7 +56,7 @@ func TestRestore(t *testing.T) {
 	edit(recovered, "changed", 2, "three")
 	edit(recovered, "lost", 1, "three")
 
-	other := open(t, behind, "s2") // which has no copy
+	other := open(t, behind, "s2") // starts without a cache
 	if err := other.Sync(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -66,11 +67,11 @@ func TestRestore(t *testing.T) {
 			}
 		}
 		if s, _ := r.Source("deleted"); !s.Deleted || r.Home("deleted") != "" || r.Home("lost as a whole") != "" || len(r.Stations()) != 2 {
-			t.Errorf("%+v is at %q, and there are %d stations", s, r.Home("deleted"), len(r.Stations()))
+			t.Errorf("deleted source = %+v with home %q; %d stations", s, r.Home("deleted"), len(r.Stations()))
 		}
 		was, _ := ahead.Ownership("new")
 		if l, _ := r.Ownership("new"); l.IsOpen() || l.Home != "s1" || l.Epoch != was.Epoch+1<<10 {
-			t.Errorf("the line is %+v, and was %+v", l, was)
+			t.Errorf("ownership = %+v, was %+v; want a later epoch that has not started", l, was)
 		}
 	}
 	all, err := other.Changed(t.Context())
@@ -79,14 +80,14 @@ func TestRestore(t *testing.T) {
 	}
 	for _, s := range all {
 		if !s.Deleted && storage.Hash(s.Version.Text) != s.Version.Hash {
-			t.Errorf("%q comes with the text %q", s.Object, s.Version.Text)
+			t.Errorf("%q has the wrong source %q", s.Object, s.Version.Text)
 		}
 	}
 
 	was, _ := recovered.Ownership("new")
-	o.File = t.TempDir() + "/registry.json" // lost: it must not raise them again
+	o.File = t.TempDir() + "/registry.json" // losing the cache must not raise the epochs again
 	if l, _ := openSynced(t, o).Ownership("new"); l.Epoch != was.Epoch {
-		t.Errorf("the epoch is %d after another start, and was %d", l.Epoch, was.Epoch)
+		t.Errorf("epoch after another start = %d, want %d", l.Epoch, was.Epoch)
 	}
 }
 
@@ -99,34 +100,35 @@ func openSynced(t *testing.T, o registry.Options) *registry.Registry {
 	return r
 }
 
-// refusing is a store whose conditions never hold.
-type refusing struct {
+// rejectingStore is a store that rejects every conditional change.
+type rejectingStore struct {
 	cluster.Store
-	asked int
+	attempts int
 }
 
-func (s *refusing) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
-	s.asked++
+func (s *rejectingStore) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
+	s.attempts++
 	c.Put, c.If = nil, nil
 	done, err := s.Store.Change(ctx, c)
 	done.Applied = false
 	return done, err
 }
 
-// TestRefusedChanges: a change that the store never takes ends with an error, and soon with ctx.
+// TestRefusedChanges checks that if the store keeps rejecting a change, the change fails after a bounded number of attempts or when
+// ctx is done.
 func TestRefusedChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := options(t, clustertest.NewMemory(), "s1")
-		s := &refusing{Store: o.Store}
+		s := &rejectingStore{Store: o.Store}
 		o.Store = s
 		r := openWith(t, o)
-		if err := r.Bootstrap(t.Context(), registry.Station{ID: "s1"}, "token"); !errs.Is(err, errs.Unavailable) || s.asked > 1000 {
-			t.Errorf("after %d attempts: %v", s.asked, err)
+		if err := r.Bootstrap(t.Context(), registry.Station{ID: "s1"}, "token"); !errs.Is(err, errs.Unavailable) || s.attempts > 1000 {
+			t.Errorf("after %d attempts: got %v, want Unavailable", s.attempts, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		if err := r.Bootstrap(ctx, registry.Station{ID: "s1"}, "token"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("after its time: %v", err)
+			t.Errorf("with a deadline: got %v, want DeadlineExceeded", err)
 		}
 	})
 }

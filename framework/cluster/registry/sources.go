@@ -18,12 +18,12 @@ type Source struct {
 	Object      id.Object `json:"-"`
 	Path        string    `json:"path"`              // path of the script, relative to the scripts folder
 	Incarnation uint64    `json:"life"`              // increases when the object is deleted and created again
-	Deleted     bool      `json:"deleted,omitempty"` // Version then has only its number, from which the next incarnation continues
+	Deleted     bool      `json:"deleted,omitempty"` // if set, only Version.Number is kept; the next incarnation continues from it
 	Removed     bool      `json:"removed,omitempty"` // the script was removed: the object is out of service, but keeps its data
 	Version     Version   `json:"version"`
 	Earlier     uint64    `json:"earlier,omitempty"` // the last version number of the object's earlier incarnations
 
-	cached bool // it was loaded from the cache, without its text
+	cached bool // the source was loaded from the cache, without its text
 }
 
 // Version is the registry's encoding of storage.Version. The two types are convertible.
@@ -48,7 +48,7 @@ type Edit struct {
 // Published is the result of an Edit.
 type Published struct {
 	Source
-	Created bool // a new version was created; false if the newest one already had this text
+	Created bool // a new version was created; false if the newest version already had this text
 }
 
 // Publish makes an edit the newest version. Errors: those of Next; errs.Unavailable without a leader.
@@ -70,9 +70,9 @@ func (r *Registry) Publish(ctx context.Context, e Edit) (done Published, err err
 // CodeStaleBase is the error code for an edit that is based on an outdated version.
 const CodeStaleBase = "stale_base"
 
-// Next returns the result of applying an edit to head, the object's newest source or the zero value. An edit with the
-// same text as head creates no version, whatever its base, unless it uses different modules. A file that is copied to
-// all stations at once therefore becomes a single version. Errors: errs.Conflict if the base is older than the newest
+// Next returns the result of applying an edit to head, which is the object's newest source or the zero value. An edit with the same
+// text as head creates no version, regardless of its base version, unless the edit uses different modules. A file that is copied to
+// all stations at once therefore becomes a single version. Errors: errs.Conflict if the base version is older than the newest
 // version.
 func Next(head Source, e Edit) (Published, error) {
 	v, old := e.Version, head.Version
@@ -86,8 +86,8 @@ func Next(head Source, e Edit) (Published, error) {
 		return Published{Source: head}, nil
 	case e.Base < old.Number:
 		return Published{}, errs.New(errs.Conflict, CodeStaleBase,
-			"The change to %q is based on version %d, but the newest is %d; read that one and apply the change to it.", e.Object,
-			e.Base, old.Number)
+			"The change to %q is based on version %d, but the newest version is %d. Reapply your change to the newest version.",
+			e.Object, e.Base, old.Number)
 	}
 	v.Number = e.Base + 1
 	return Published{
@@ -110,9 +110,9 @@ func (s *Source) earlier() uint64 {
 	return s.Earlier
 }
 
-// Adopt adds sources from this station's storage to the registry, unchanged. It does so if the registry does not know
-// the object, has lost its newest versions, or if the object was deleted and then imported. This station becomes the
-// home of objects that have none.
+// Adopt adds sources from this station's storage to the registry, unchanged. A source is added if the registry does not know the
+// object, if the registry has lost the object's newest versions, or if the object was deleted and then imported. This station
+// becomes the home of any such object that has no home.
 func (r *Registry) Adopt(ctx context.Context, all ...Source) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		for _, s := range all {
@@ -125,7 +125,7 @@ func (r *Registry) Adopt(ctx context.Context, all ...Source) error {
 			l := r.ownerships[s.Object]
 			switch {
 			case l.Home != "":
-			case head.Deleted: // it was imported in place of the deleted object
+			case head.Deleted: // the source was imported in place of the deleted object
 				l = lineage.New(r.station, l)
 				l.FirstEpoch = l.Epoch
 			default:
@@ -137,14 +137,14 @@ func (r *Registry) Adopt(ctx context.Context, all ...Source) error {
 	})
 }
 
-// IsAhead reports whether s is a later version than head, the newest one in the registry. That happens if the registry
+// IsAhead reports whether s is a later version than head, the newest source in the registry. That happens if the registry
 // has lost changes, or if s was imported after its object was deleted.
 func (s Source) IsAhead(head Source) bool {
 	return s.Incarnation == max(head.Incarnation, 1) && s.Version.Number > head.Version.Number
 }
 
-// Delete ends the incarnation of an object whose newest version is number. Errors: errs.Conflict if another version is the newest;
-// errs.Unavailable without a leader.
+// Delete ends an object's current incarnation if the object's newest version matches number. Errors: errs.Conflict if another
+// version is the newest; errs.Unavailable without a leader.
 func (r *Registry) Delete(ctx context.Context, object id.Object, number uint64) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		head, known := r.sources[object]
@@ -166,8 +166,8 @@ func (r *Registry) Delete(ctx context.Context, object id.Object, number uint64) 
 	})
 }
 
-// Remove takes an object or module out of service until a source is published for it again. v is its newest version,
-// including the text. Errors: those of Delete.
+// Remove takes an object or module out of service until its source is published again. v is the newest version, including the
+// source text. Errors: the same as for Delete.
 func (r *Registry) Remove(ctx context.Context, object id.Object, v storage.Version) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		head, known := r.sources[object]
@@ -184,11 +184,11 @@ func (r *Registry) Remove(ctx context.Context, object id.Object, v storage.Versi
 }
 
 func checkHead(object id.Object, head Source, number uint64) error {
-	return errs.New(errs.Conflict, "", "The object %q has changed: its newest version is %d, not %d. Look at it first.",
+	return errs.New(errs.Conflict, "", "The object %q has changed: its newest version is %d, not %d. Review that version first.",
 		object, head.Version.Number, number)
 }
 
-// Source returns the newest source of an object, without its text.
+// Source returns an object's newest source, without the source text.
 func (r *Registry) Source(object id.Object) (Source, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -196,14 +196,14 @@ func (r *Registry) Source(object id.Object) (Source, bool) {
 	return s, known
 }
 
-// Sources returns the newest sources of all objects and modules, without their texts.
+// Sources returns the newest sources of all objects and modules, without the source text.
 func (r *Registry) Sources() []Source {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return slices.Collect(maps.Values(r.sources))
 }
 
-// Changed waits until sources have changed, and returns each of them once, with its text.
+// Changed waits until sources have changed, and returns each changed source once, including its text.
 func (r *Registry) Changed(ctx context.Context) ([]Source, error) {
 	select {
 	case <-ctx.Done():

@@ -16,36 +16,35 @@ func version(text string, uses ...storage.Use) storage.Version {
 	return storage.Version{Hash: storage.Hash([]byte(text)), Text: []byte(text), Uses: uses}
 }
 
-// What follows from an edit, in each case that there is.
 func TestNext(t *testing.T) {
 	one, two := storage.Use{Module: "lib_m", Version: 1}, storage.Use{Module: "lib_m", Version: 2}
 	head := registry.Source{Incarnation: 1, Version: registry.Version{Number: 3, Hash: version("a").Hash, Uses: []storage.Use{one}}}
 	deleted := registry.Source{Incarnation: 2, Deleted: true, Version: registry.Version{Number: 3}}
 	for name, c := range map[string]struct {
-		head   registry.Source
-		base   uint64
-		v      storage.Version
-		number uint64 // 0 for a conflict
-		minted bool
+		head    registry.Source
+		base    uint64
+		v       storage.Version
+		number  uint64 // 0 if a conflict is expected
+		created bool
 	}{
-		"a new object":                      {registry.Source{}, 0, version("a"), 1, true},
-		"a change of the newest":            {head, 3, version("b"), 4, true},
-		"a change of an older one":          {head, 2, version("b"), 0, false},
-		"the newest text again":             {head, 3, version("a", one), 3, false},
-		"the same text from another base":   {head, 2, version("a", two), 3, false},
-		"the same text with another module": {head, 3, version("a", two), 4, true},
-		"a deleted object":                  {deleted, 3, version("a"), 4, true},
-		"a version that the registry lost":  {head, 5, version("b"), 6, true},
+		"new object":                    {registry.Source{}, 0, version("a"), 1, true},
+		"edit of the newest version":    {head, 3, version("b"), 4, true},
+		"edit of an older version":      {head, 2, version("b"), 0, false},
+		"unchanged source":              {head, 3, version("a", one), 3, false},
+		"same source, different base":   {head, 2, version("a", two), 3, false},
+		"same source, different module": {head, 3, version("a", two), 4, true},
+		"deleted object":                {deleted, 3, version("a"), 4, true},
+		"base lost by the registry":     {head, 5, version("b"), 6, true},
 	} {
 		got, err := registry.Next(c.head, registry.Edit{Object: "o", Base: c.base, Version: c.v})
-		if got.Version.Number != c.number || got.Created != c.minted || errs.Is(err, errs.Conflict) != (c.number == 0) {
-			t.Errorf("%s: version %d, minted %t, %v; want %d, %t", name, got.Version.Number, got.Created, err, c.number, c.minted)
+		if got.Version.Number != c.number || got.Created != c.created || errs.Is(err, errs.Conflict) != (c.number == 0) {
+			t.Errorf("%s: got version %d, created %t, %v; want %d, %t", name, got.Version.Number, got.Created, err, c.number, c.created)
 		}
 	}
 }
 
-// Of edits that stations make at once, one follows the other or is refused, and all see the same.
-func TestPublishAtOnce(t *testing.T) {
+// TestConcurrentPublish checks that each concurrent edit either becomes the next version or is rejected.
+func TestConcurrentPublish(t *testing.T) {
 	shared := clustertest.NewMemory()
 	a, b := open(t, shared, "s1"), open(t, shared, "s2")
 	const edits = 50
@@ -55,7 +54,8 @@ func TestPublishAtOnce(t *testing.T) {
 		all.Go(func() {
 			for n := range edits {
 				s, _ := r.Source("o")
-				_, err := r.Publish(t.Context(), registry.Edit{Object: "o", Base: s.Version.Number, Version: version(string(rune('a'+i)) + string(rune(n)))})
+				v := version(string(rune('a'+i)) + string(rune(n)))
+				_, err := r.Publish(t.Context(), registry.Edit{Object: "o", Base: s.Version.Number, Version: v})
 				switch {
 				case err == nil:
 					won[i]++
@@ -66,7 +66,7 @@ func TestPublishAtOnce(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if err := a.Sync(t.Context()); err != nil { // it may not have heard of the other's last ones
+	if err := a.Sync(t.Context()); err != nil { // registry a may not have received b's latest edits yet
 		t.Fatal(err)
 	}
 	s, _ := a.Source("o")
@@ -75,7 +75,7 @@ func TestPublishAtOnce(t *testing.T) {
 	}
 }
 
-// New objects are spread, and what a station had before stays its own.
+// TestHomes checks that new objects are spread across the stations, and that adopted objects stay where they are.
 func TestHomes(t *testing.T) {
 	shared := clustertest.NewMemory()
 	a := open(t, shared, "s1")
@@ -86,7 +86,8 @@ func TestHomes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, object := range []id.Object{"old1", "old2"} {
-		if err := a.Adopt(t.Context(), registry.Source{Object: object, Incarnation: 1, Version: registry.Version{Number: 7, Hash: version("a").Hash}}); err != nil {
+		s := registry.Source{Object: object, Incarnation: 1, Version: registry.Version{Number: 7, Hash: version("a").Hash}}
+		if err := a.Adopt(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -96,21 +97,21 @@ func TestHomes(t *testing.T) {
 		}
 	}
 	if homes := a.HomeCounts(); homes["s1"] != 3 || homes["s2"] != 3 || a.Home("old1") != "s1" {
-		t.Errorf("the homes are %v", homes)
+		t.Errorf("HomeCounts() = %v, want 3 on each station", homes)
 	}
 	if err := a.Delete(t.Context(), "n1", 2); !errs.Is(err, errs.Conflict) {
-		t.Errorf("the deletion of another version: %v", err)
+		t.Errorf("Delete with the wrong version: got %v, want Conflict", err)
 	}
 	if err := a.Delete(t.Context(), "n1", 1); err != nil || a.Home("n1") != "" {
-		t.Errorf("after its deletion the home is %q, %v", a.Home("n1"), err)
+		t.Errorf("after Delete: home = %q, error %v", a.Home("n1"), err)
 	}
 	if err := a.Delete(t.Context(), "n1", 1); err != nil {
-		t.Errorf("a second deletion: %v", err)
+		t.Errorf("second Delete: %v", err)
 	}
 }
 
-// TestForgottenSources: a registry that has forgotten versions and objects gets them from a station that has them.
-func TestForgottenSources(t *testing.T) {
+// TestLostSources checks that a station restores the versions and objects that the registry has lost.
+func TestLostSources(t *testing.T) {
 	source := func(object id.Object, number uint64, text string) registry.Source {
 		return registry.Source{Object: object, Incarnation: 1, Version: registry.Version{Number: number, Hash: version(text).Hash}}
 	}
@@ -120,7 +121,9 @@ func TestForgottenSources(t *testing.T) {
 		r    *registry.Registry
 		have []registry.Source
 	}{
-		{before, []registry.Source{source("gone", 1, "a"), source("older", 2, "b"), source("other", 2, "b"), source("newer", 1, "a"), source("same", 1, "a")}},
+		{before, []registry.Source{
+			source("gone", 1, "a"), source("older", 2, "b"), source("other", 2, "b"), source("newer", 1, "a"), source("same", 1, "a"),
+		}},
 		{now, []registry.Source{source("older", 1, "a"), source("other", 2, "c"), source("newer", 2, "b"), source("same", 1, "a")}},
 	} {
 		for _, s := range c.have {
@@ -131,9 +134,12 @@ func TestForgottenSources(t *testing.T) {
 	}
 	snapshot := before.Snapshot()
 	if got := registry.ExtractMissing(snapshot, now.Snapshot()); fmt.Sprint(got) != "[gone older other]" {
-		t.Errorf("the registry has forgotten %v", got)
+		t.Errorf("ExtractMissing = %v, want [gone older other]", got)
 	}
-	for object, want := range map[id.Object]registry.Source{"gone": source("gone", 1, "a"), "older": source("older", 2, "b"), "other": source("other", 2, "c"), "newer": source("newer", 2, "b")} {
+	for object, want := range map[id.Object]registry.Source{
+		"gone": source("gone", 1, "a"), "older": source("older", 2, "b"),
+		"other": source("other", 2, "c"), "newer": source("newer", 2, "b"),
+	} {
 		s, _ := before.Source(object)
 		if err := now.Adopt(t.Context(), s); err != nil {
 			t.Fatal(err)
@@ -143,6 +149,6 @@ func TestForgottenSources(t *testing.T) {
 		}
 	}
 	if now.Home("older") != "s2" {
-		t.Errorf("an object has moved to %s", now.Home("older"))
+		t.Errorf("home = %s, want s2", now.Home("older"))
 	}
 }

@@ -20,8 +20,8 @@ import (
 // Format is the highest registry format that this build supports. See Registry.Format.
 const Format = 1
 
-// Format returns the highest format that may be written to the registry. It rises only once all stations support a
-// higher one, which allows rolling upgrades. A station keeps and ignores items that it does not understand.
+// Format returns the highest format that may be written to the registry. The format is raised only once all stations support the
+// new format, which allows rolling upgrades. A station preserves but ignores items that it does not understand.
 func (r *Registry) Format() int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -59,7 +59,7 @@ func (r *Registry) Station(name id.Station) (Station, bool) {
 	return s, known
 }
 
-// StationByKey returns the station with the given public key. If the key belongs to a removed station, which may not
+// StationByKey returns the station with the given public key. If the key belongs to a removed station, which is not allowed to
 // rejoin, removed is true and only s.ID is set.
 func (r *Registry) StationByKey(key []byte) (s Station, known, removed bool) {
 	r.mu.RLock()
@@ -96,10 +96,10 @@ func (r *Registry) Bootstrap(ctx context.Context, s Station, token string) error
 	})
 }
 
-// AddStation adds a station to a bootstrapped cluster, under a new voter ID. A station whose key is known keeps its ID. A new
-// station gets a different ID than it requested if another station has that ID, or had it and still has objects. A replacement takes
-// over the ID and the objects of the replaced station, which may not return. Errors: errs.NotFound if the station to replace does
-// not exist; errs.Forbidden for a removed station; errs.Unavailable without a leader.
+// AddStation adds a station to a bootstrapped cluster, under a new voter ID. A station whose key is already known keeps its station
+// ID. A new station is assigned a different ID if the requested ID belongs to another station, or belonged to a former station that
+// still has objects. A replacement inherits the ID and the objects of the replaced station, which is not allowed to rejoin. Errors:
+// errs.NotFound if the station to replace does not exist; errs.Forbidden for a removed station; errs.Unavailable without a leader.
 func (r *Registry) AddStation(ctx context.Context, s Station, replace id.Station) (Station, error) {
 	requested := s.ID
 	err := r.propose(ctx, func(c cluster.Change) error {
@@ -107,17 +107,17 @@ func (r *Registry) AddStation(ctx context.Context, s Station, replace id.Station
 		lost, there := r.stations[replace]
 		switch {
 		case r.token == "":
-			return errs.New(errs.Unavailable, "no_stations", "The first station of the cluster is still founding it; try again.")
+			return errs.New(errs.Unavailable, "no_stations", "The first station is still creating the cluster. Try again.")
 		case removed:
 			return errRemoved()
-		case known && (replace == "" || replace == old.ID): // it missed the response to an earlier join
+		case known && (replace == "" || replace == old.ID): // the station missed the response to an earlier join
 			s.ID = old.ID
 		case replace == "":
 			s.ID = r.unusedID(requested)
 		case !there:
 			return noSuchStation(replace)
 		default:
-			if known { // it was admitted under another ID and missed the response
+			if known { // the station was admitted under another ID and missed the response
 				r.set(c, stationKey+string(old.ID), nil)
 			}
 			r.set(c, removedKey+hex.EncodeToString(lost.Key), replace)
@@ -130,7 +130,8 @@ func (r *Registry) AddStation(ctx context.Context, s Station, replace id.Station
 	return s, err
 }
 
-// unusedID returns requested, or a numbered variant if that is taken: station2 for station1. The caller holds r.mu.
+// unusedID returns the requested ID or, if that ID is taken, a numbered variant (such as station2 instead of station1). The caller
+// holds r.mu.
 func (r *Registry) unusedID(requested id.Station) id.Station {
 	busy := r.homeCounts()
 	base := strings.TrimRight(string(requested), "0123456789")
@@ -147,7 +148,7 @@ func NewVoterID(station id.Station) string {
 	return fmt.Sprintf("%s.%08x", station, rand.Uint32())
 }
 
-// RemoveStation removes a station, and remembers its key so that it cannot rejoin. The station remains the home of its
+// RemoveStation removes a station and records its key, so that the station cannot rejoin. The station remains the home of its
 // objects until they are moved.
 func (r *Registry) RemoveStation(ctx context.Context, name id.Station) error {
 	return r.propose(ctx, func(c cluster.Change) error {
@@ -161,7 +162,7 @@ func (r *Registry) RemoveStation(ctx context.Context, name id.Station) error {
 	})
 }
 
-// Update records a station's current address and the highest format that it supports. It ignores a removed station.
+// Update records a station's current address and the highest format that the station supports. Removed stations are ignored.
 func (r *Registry) Update(ctx context.Context, name id.Station, address string, format int) error {
 	return r.edit(ctx, name, func(s *Station) { s.Address, s.Format = address, format })
 }
@@ -196,7 +197,7 @@ func noSuchStation(name id.Station) error {
 	return errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", name)
 }
 
-// CodeRemoved is the error code for a station that was removed and may not rejoin.
+// CodeRemoved is the error code for a station that was removed and is not allowed to rejoin.
 const CodeRemoved = "station_removed"
 
 func errRemoved() error {

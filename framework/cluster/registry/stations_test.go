@@ -43,15 +43,15 @@ func openWith(t *testing.T, o registry.Options) *registry.Registry {
 	return r
 }
 
-// Nobody joins before the first station is in the registry, and so nobody gets its id.
-func TestStationsGetIDsOfTheirOwn(t *testing.T) {
+// TestUniqueStationIDs checks that joining stations get unique IDs, and that none can join before the first station is registered.
+func TestUniqueStationIDs(t *testing.T) {
 	r := open(t, clustertest.NewMemory(), "station1")
 	join := func(key string, requested id.Station) (id.Station, error) {
 		s, err := r.AddStation(t.Context(), registry.Station{ID: requested, Key: []byte(key)}, "")
 		return s.ID, err
 	}
 	if _, err := join("b", "station1"); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("a station joins before there is a first one: %v", err)
+		t.Errorf("join before Bootstrap: got %v, want Unavailable", err)
 	}
 	if err := r.Bootstrap(t.Context(), registry.Station{ID: "station1", Key: []byte("a")}, "token"); err != nil {
 		t.Fatal(err)
@@ -59,14 +59,20 @@ func TestStationsGetIDsOfTheirOwn(t *testing.T) {
 	for _, c := range []struct {
 		key             string
 		requested, want id.Station
-	}{{"b", "station1", "station2"}, {"c", "station1", "station3"}, {"b", "other", "station2"}, {"d", "west", "west"}, {"e", "west", "west2"}} {
+	}{
+		{"b", "station1", "station2"},
+		{"c", "station1", "station3"},
+		{"b", "other", "station2"},
+		{"d", "west", "west"},
+		{"e", "west", "west2"},
+	} {
 		if got, err := join(c.key, c.requested); got != c.want || err != nil {
-			t.Errorf("who wishes to be %s is %s, %v; want %s", c.requested, got, err, c.want)
+			t.Errorf("requested %s: got %s, %v; want %s", c.requested, got, err, c.want)
 		}
 	}
 }
 
-// A station that is killed right after it got an object still knows who runs it.
+// TestPersistHome checks that a station that crashes right after receiving an object still knows the object's home.
 func TestPersistHome(t *testing.T) {
 	o := options(t, clustertest.NewMemory(), "s1")
 	r := openWith(t, o)
@@ -81,6 +87,6 @@ func TestPersistHome(t *testing.T) {
 	}
 	again, err := registry.Open(o)
 	if err != nil || again.Home("new") != "s1" {
-		t.Errorf("after a crash the home is %q, %v", again.Home("new"), err)
+		t.Errorf("after a crash: home = %q, error %v; want s1", again.Home("new"), err)
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// batch combines the concurrent requests of many objects into one. While one is in flight, the next one accumulates.
+// batch combines concurrent requests for many objects into a single request. While one combined request is in flight, new requests
+// accumulate for the next.
 type batch[Q, A any] struct {
 	do func(ctx context.Context, requests map[id.Object]Q) (A, error)
 
@@ -24,7 +25,7 @@ type round[Q, A any] struct {
 }
 
 // request adds an object's request to the next batch and returns the batch's response. The first caller's ctx must outlive the
-// others.
+// other callers' contexts.
 func (b *batch[Q, A]) request(ctx context.Context, object id.Object, request Q) (response A, err error) {
 	b.mu.Lock()
 	if b.next == nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Branch identifies commits that a replica has and the object's home lacks. Either a station kept writing after another one took
-// over from an earlier commit, or the home lost commits that it had sent.
+// Branch identifies commits that a replica has and the object's home lacks. A branch arises when a station keeps writing after
+// another station has taken over from an earlier commit, or when the home loses commits that it has already sent.
 type Branch struct {
 	Object  id.Object        `json:"object"`
 	Station id.Station       `json:"station"` // the station whose replica had the commits
@@ -42,18 +42,18 @@ type offerRequest struct {
 	Sessions    string `json:"runs"` // the replica's write sessions
 }
 
-// validate checks a branch that another station has named, because its name becomes part of a path.
+// validate checks a branch received from another station, because the branch name becomes part of a path.
 func (b Branch) validate() error {
 	_, objectErr := id.ParseObject(string(b.Object))
 	_, stationErr := id.ParseStation(string(b.Station))
 	return errors.Join(objectErr, stationErr)
 }
 
-// Name returns the permanent name of a branch, which is used in the object's log and as its file name.
+// Name returns a branch's permanent name, which is used in the object's log and as the name of the branch file.
 func (b Branch) Name() string {
 	p := b.Head.Position
 	name := fmt.Sprintf("%s.%s.%d-%d", b.Object, b.Station, p.Epoch(), p.Number())
-	if b.Head == lineage.CommitIDAt(p, "") { // the commit has no write session: it predates the cluster
+	if b.Head == lineage.CommitIDAt(p, "") { // the commit predates the cluster, so it has no write session
 		return name
 	}
 	return fmt.Sprintf("%s-%x", name, b.Head.Session)
@@ -79,13 +79,12 @@ func parseBranch(name string) (b Branch, ok bool) {
 	return b, err1 == nil && err2 == nil && err3 == nil
 }
 
-// acceptBranch handles a branch that a peer offers, and responds once it is merged or recorded as a conflict. The peer keeps its
-// file until then, so a branch may be offered more than once.
+// acceptBranch handles a branch that a peer offers, and responds once the branch is merged or recorded as a conflict. The peer
+// keeps the branch file until then, so a branch may be offered more than once.
 func (c *Replicator) acceptBranch(ctx context.Context, from id.Station, o offerRequest) (struct{}, error) {
 	b := o.Branch
 	if !c.objectState(b.Object).open {
-		return struct{}{}, errs.New(errs.Unavailable, codeNotHome, "The station %q has not begun to run the object %q.",
-			c.Station, b.Object)
+		return struct{}{}, errs.New(errs.Unavailable, codeNotHome, "Station %q is not running the object %q yet.", c.Station, b.Object)
 	}
 	unlock, err := c.branches.lock(ctx, b.Object)
 	if err != nil {
@@ -133,8 +132,8 @@ func (c *Replicator) settlePending(ctx context.Context, b Branch) error {
 	return c.settle(ctx, b)
 }
 
-// checkReplaced reports whether the replica has moved on without a pending branch. If the replica still contains the branch,
-// checkReplaced deletes the file: the branch may yet win, and pull saves it again if it does not.
+// checkReplaced reports whether the replica no longer contains a pending branch. If the replica still contains the branch,
+// checkReplaced deletes the branch file: the branch may yet win, and if it loses, pull saves it again.
 func (c *Replicator) checkReplaced(ctx context.Context, b Branch) (bool, error) {
 	pulling := c.pulling.of(b.Object)
 	if !pulling.TryAcquire(1) {
@@ -151,7 +150,7 @@ func (c *Replicator) checkReplaced(ctx context.Context, b Branch) (bool, error) 
 	return true, nil
 }
 
-// offer sends a pending branch to the object's home, which merges it or records a conflict. The local file is kept.
+// offer sends a pending branch to the object's home, which merges the branch or records a conflict. The local file is kept.
 func (c *Replicator) offer(ctx context.Context, home id.Station, b Branch, sessions string) error {
 	tip, err := c.Dispatch.Tip(ctx, b.Object)
 	if err != nil {
@@ -160,10 +159,10 @@ func (c *Replicator) offer(ctx context.Context, home id.Station, b Branch, sessi
 	return c.Peers.Request(ctx, home, offerPath, offerRequest{Branch: b, Incarnation: tip.Incarnation, Sessions: sessions}, &struct{}{})
 }
 
-// settle takes a pending branch one step further. The home merges it if the object is known to have changed none of the same keys
-// and files since they diverged. Otherwise the branch is a conflict, and the object gets only its log entries. In both cases a
-// record in the object's log names the branch. Other stations offer the branch until that record reaches their replica. The caller
-// holds the branch lock.
+// settle advances a pending branch by one step. The home merges the branch if it can verify that the branch and the object have
+// changed no key or file in common since they diverged. Otherwise the branch becomes a conflict, and only its log entries are added
+// to the object. In both cases, a record in the object's log names the branch. Other stations keep offering the branch until that
+// record reaches their replicas. The caller holds the branch lock.
 func (c *Replicator) settle(ctx context.Context, b Branch) error {
 	content, err := c.readSaved(b, pendingFile, nil)
 	if err != nil {
@@ -192,8 +191,9 @@ func (c *Replicator) settle(ctx context.Context, b Branch) error {
 	return c.storeConflict(b)
 }
 
-// release deletes a pending branch that a record in this station's replica covers, once the station has stored every conflict
-// that may hold its changes. If such a conflict was lost with a disk, the branch becomes a conflict in its place.
+// release deletes a pending branch that is covered by a record in this station's replica. It first requires this station to have
+// stored every conflict that may hold the branch's changes. If such a conflict was lost in a disk failure, the branch is stored as a
+// conflict instead.
 func (c *Replicator) release(ctx context.Context, b Branch, r *record, home id.Station) error {
 	for _, conflict := range r.conflicts {
 		switch {
@@ -202,14 +202,14 @@ func (c *Replicator) release(ctx context.Context, b Branch, r *record, home id.S
 		case c.has(conflict, conflictFile), c.has(conflict, resolvedFile):
 		case c.isLost(ctx, conflict, home):
 			return c.storeConflict(b)
-		default: // syncConflicts will copy it
+		default: // syncConflicts will copy the conflict
 			return nil
 		}
 	}
 	return os.Remove(c.file(b, pendingFile))
 }
 
-// isLost reports whether the home and all active stations confirm that they have no file of a branch.
+// isLost reports whether the home and all active stations confirm that they have no file for the given branch.
 func (c *Replicator) isLost(ctx context.Context, b Branch, home id.Station) bool {
 	inventories := c.survey(ctx)
 	for _, station := range append(c.Peers.Active(), home, c.Station) {
@@ -221,9 +221,9 @@ func (c *Replicator) isLost(ctx context.Context, b Branch, home id.Station) bool
 	return true
 }
 
-// merge applies a saved branch to the object as one commit. before is the record of a prefix of the branch that was already settled,
-// or nil; if that prefix became a conflict, so does the rest. With force, an operator applies the changes regardless of later
-// writes; the log entries are already stored in that case.
+// merge applies a saved branch to the object as one commit. before is the record for an already settled prefix of the branch, or
+// nil. If that prefix became a conflict, so does the rest of the branch. force is set when an operator applies a conflict: the
+// changes then override later writes, and the log entries have already been stored.
 func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *record, force bool) (joined bool, err error) {
 	content, err := c.readSaved(b, kind, func(r io.Reader) (storage.Upload, error) { return c.Store.WriteFile(ctx, b.Object, r) })
 	defer func() {
@@ -250,13 +250,14 @@ func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *r
 	}
 	r.Partial = shared.Position.Number() < content.Base
 	rest := content
-	if !force && shared.Position.Number() > content.Base { // the home has adopted the start of the branch since it was saved
+	if !force && shared.Position.Number() > content.Base { // the home has adopted the start of the branch since the branch was saved
 		rest = rest.after(&record{Stamp: shared.Stamp, Entry: shared.Entry})
 	}
 	if before != nil {
 		rest = rest.after(before)
 	}
-	if rest.Entries, err = c.unlogged(ctx, b.Object, shared, rest.Entries); err != nil {
+	rest.Entries, err = c.unlogged(ctx, b.Object, shared, rest.Entries)
+	if err != nil {
 		return false, err
 	}
 	r.Keys, r.Files, r.Entries = len(rest.State), len(rest.Files), len(rest.Entries)
@@ -271,16 +272,16 @@ func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *r
 	if force {
 		change.Entries = nil
 	}
-	aside := !force && (r.Partial || before != nil && !before.Merged)
-	if aside {
+	isConflict := !force && (r.Partial || before != nil && !before.Merged)
+	if isConflict {
 		change.State, change.Files = nil, nil
 	}
 	change.Record = func(joined bool) storage.Entry {
-		r.Merged = joined && !aside
+		r.Merged = joined && !isConflict
 		return r.entry(force)
 	}
 	joined, err = c.Dispatch.Join(ctx, b.Object, change)
-	return joined && !aside, err
+	return joined && !isConflict, err
 }
 
 // branchEvent is the value of record.Event.
@@ -296,7 +297,7 @@ type record struct {
 	Files   int        `json:"files"`
 	Entries int        `json:"entries"`
 
-	// The history and the extent of the branch, for other replicas that have all or more of it.
+	// These fields describe the branch's history and extent, for other replicas that have the same branch or a longer one.
 	Sessions string   `json:"runs"`
 	Stamp    hlc.Time `json:"stamp"`
 	Entry    string   `json:"entry,omitempty"`
@@ -304,17 +305,17 @@ type record struct {
 	// Partial means that the home has lost commits that the branch was based on, so the record does not cover other branches.
 	Partial bool `json:"partial,omitempty"`
 
-	// conflicts lists the conflicts that this record and later ones name. A later conflict holds this record's changes
-	// if the commit with the record was itself part of a losing branch.
+	// conflicts lists the conflicts named by this record and by later records. A later conflict holds this record's changes
+	// if the commit that contains the record was itself part of a losing branch.
 	conflicts []Branch
 }
 
-// covers reports whether the record's branch, whose head is at, contains the commit other.
+// covers reports whether the record's branch contains the commit other. at is the head of that branch.
 func (r *record) covers(at, other lineage.CommitID) bool {
 	return lineage.Replica{Position: at.Position, Sessions: lineage.ParseSessions(r.Sessions, at.Position)}.Contains(other)
 }
 
-// last returns the highest stamp of a branch and the ID of its last log entry.
+// last returns the branch's highest stamp and the ID of the branch's last log entry.
 func (t Content) last() (stamp hlc.Time, entry string) {
 	for i := range t.State {
 		stamp = max(stamp, t.State[i].Stamp.Time)
@@ -328,7 +329,7 @@ func (t Content) last() (stamp hlc.Time, entry string) {
 	return stamp, entry
 }
 
-// after returns the changes of a branch that follow the already stored prefix that r describes.
+// after returns the branch's changes that come after the prefix described by r, which is already stored.
 func (t Content) after(r *record) Content {
 	last := slices.IndexFunc(t.Entries, func(e storage.Entry) bool { return e.ID.String() == r.Entry })
 	return Content{
@@ -345,18 +346,18 @@ func (r record) entry(applied bool) storage.Entry {
 	case applied:
 		e.Message = "a conflict was applied"
 	case r.Merged:
-		e.Message = "changes that only one station had were merged"
+		e.Message = "a station's divergent changes were merged"
 	default:
 		e.Level = storage.Warning
-		e.Message = "changes that only one station had became a conflict, because the same keys or files may have changed on the home"
+		e.Message = "a station's divergent changes were stored as a conflict, because the home may have changed the same keys or files"
 	}
 	return e
 }
 
 // recorded searches the object's log for a branch. all is a record that covers the whole branch, and some is the record
-// of its longest prefix. Either is nil if there is no such record.
+// for the branch's longest recorded prefix. Each is nil if there is no such record.
 func (c *Replicator) recorded(ctx context.Context, b Branch, sessions string) (all, some *record, err error) {
-	var longest lineage.CommitID // the head of some
+	var longest lineage.CommitID // the head of the longest prefix found so far
 	var conflicts []Branch       // from the records read so far, newest first
 	branch := lineage.Replica{Position: b.Head.Position, Sessions: lineage.ParseSessions(sessions, b.Head.Position)}
 	q := storage.LogsQuery{Object: b.Object, Fields: []storage.FieldFilter{{Name: "event", Value: branchEvent}}, Limit: storage.MaxPage}
@@ -388,7 +389,8 @@ func (c *Replicator) recorded(ctx context.Context, b Branch, sessions string) (a
 				some, longest = r, has.Head
 			}
 		}
-		if q.Cursor = page.Next; q.Cursor == "" {
+		q.Cursor = page.Next
+		if q.Cursor == "" {
 			return all, some, nil
 		}
 	}

@@ -23,8 +23,8 @@ func (b Branch) conflict(at id.Station) Conflict {
 	return Conflict{ID: b.Name(), Object: b.Object, From: b.Station, At: at}
 }
 
-// Conflicts returns the unresolved conflicts of the cluster, sorted by ID. It consults the active stations, because this one may
-// be behind.
+// Conflicts returns the cluster's unresolved conflicts, sorted by ID. It queries the active stations, because the local station
+// may be behind.
 func (c *Replicator) Conflicts(ctx context.Context) (all []Conflict) {
 	for b, at := range c.unresolved(ctx) {
 		all = append(all, b.conflict(at))
@@ -68,7 +68,7 @@ func NoSuchConflict(name string) error {
 	return errs.New(errs.NotFound, "no_such_conflict", "There is no conflict %q. It may have been applied or discarded already.", name)
 }
 
-// Conflict returns the changes of a conflict. Errors: errs.NotFound; errs.Corrupt.
+// Conflict returns a conflict's changes. Errors: errs.NotFound; errs.Corrupt.
 func (c *Replicator) Conflict(ctx context.Context, name string) (ConflictChanges, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
@@ -101,8 +101,8 @@ func (c *Replicator) withConflict(ctx context.Context, b Branch, from id.Station
 	return use()
 }
 
-// ApplyConflict has the object's home write the keys and files of a conflict over the current ones, and resolves the conflict.
-// Errors: errs.NotFound; errs.Corrupt; and those of a change of the object.
+// ApplyConflict tells the object's home to overwrite the current keys and files with the conflict's, and resolves the conflict.
+// Errors: errs.NotFound; errs.Corrupt; and any error from updating the object.
 func (c *Replicator) ApplyConflict(ctx context.Context, name string) (Conflict, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
@@ -126,7 +126,7 @@ type applyRequest struct {
 	At     id.Station `json:"at"` // a station that has stored the conflict
 }
 
-// applyConflict runs on the object's home, so concurrent requests apply a conflict once.
+// applyConflict runs on the object's home, so concurrent requests apply a conflict only once.
 func (c *Replicator) applyConflict(ctx context.Context, _ id.Station, r applyRequest) (struct{}, error) {
 	b := r.Branch
 	err := c.withConflict(ctx, b, r.At, func() error {
@@ -167,7 +167,8 @@ func (c *Replicator) resolve(ctx context.Context, b Branch) error {
 	return c.markResolved(b)
 }
 
-// announceResolved sends a new tombstone to the active stations, so that it does not depend on one disk until their next sync.
+// announceResolved sends a new tombstone to the active stations immediately. Otherwise the tombstone would exist on only one disk
+// until the stations next sync.
 func (c *Replicator) announceResolved(ctx context.Context, b Branch) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
@@ -177,7 +178,7 @@ func (c *Replicator) announceResolved(ctx context.Context, b Branch) {
 	fanout.Gather(c.Peers.Active(), func(station id.Station) (struct{}, bool) {
 		err := c.Peers.Request(ctx, station, resolvedPath, inv, &struct{}{})
 		if err != nil {
-			c.Log.Debug("a station will learn of a resolved conflict at its next sync", "station", station, "error", err)
+			c.Log.Debug("cannot notify a station of a resolved conflict; it will catch up later", "station", station, "error", err)
 		}
 		return struct{}{}, err == nil
 	})

@@ -15,11 +15,12 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// makeConflict has s1 lose a key and a file of the object "notes" to the new home s2. It returns the ID of the conflict.
+// makeConflict creates a conflict in the object "notes": s1 and the new home s2 both change a key and a file. It returns the
+// conflict's ID.
 func makeConflict(n *network) string {
 	n.t.Helper()
 	s1 := n.stations["s1"]
-	part(n, "notes", func() {
+	diverge(n, "notes", func() {
 		err := errors.Join(s1.set("notes", "same", "1"), s1.put("notes", "lost.txt", "hello"))
 		if err != nil {
 			n.t.Error(err)
@@ -36,7 +37,7 @@ func (n *network) awaitConflicts(count int) {
 	}
 }
 
-// A conflict reaches a station that was away and one that joins later, and outlives the stations that produced it.
+// TestConflictIsReplicated checks that a conflict reaches a station that joins later, and outlives the stations that produced it.
 func TestConflictIsReplicated(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	conflict := makeConflict(n)
@@ -50,7 +51,7 @@ func TestConflictIsReplicated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := n.stations["s3"].print("notes")
+	got := n.stations["s3"].dump("notes")
 	if !strings.Contains(got, "\nsame 1 ") || !strings.Contains(got, "lost.txt "+storage.Hash([]byte("hello"))) {
 		t.Errorf("after the conflict was applied, the home has\n%s", got)
 	}
@@ -84,13 +85,14 @@ func TestResolvedConflictStaysResolved(t *testing.T) {
 	}
 }
 
-// A station keeps an applied conflict until its replica has the commit that applied it.
+// TestAppliedConflictStaysUntilReplicated checks that a station keeps an applied conflict until the station's replica has received
+// the commit that applied the conflict.
 func TestAppliedConflictStaysUntilReplicated(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	conflict := makeConflict(n)
 	n.awaitConflicts(1)
 	n.equal("notes")
-	n.lose(func(_ id.Station, path string) bool { return path == replication.PartPath }) // the commit has a file, so it must be pulled
+	n.lose(func(_ id.Station, path string) bool { return path == replication.PartPath }) // the commit includes a file, so it needs a pull
 	_, err := n.stations["s2"].ApplyConflict(t.Context(), conflict)
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +104,7 @@ func TestAppliedConflictStaysUntilReplicated(t *testing.T) {
 	n.awaitConflicts(0)
 }
 
-// A replica that lost stays intact until its replacement has arrived completely, even if that takes several parts.
+// TestReplicaStaysUntilReplaced checks that a diverged replica stays intact until all parts of its replacement have arrived.
 func TestReplicaStaysUntilReplaced(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	s1 := n.stations["s1"]
@@ -110,7 +112,7 @@ func TestReplicaStaysUntilReplaced(t *testing.T) {
 	n.lose(func(from id.Station, path string) bool { // s1 learns that it has diverged, and receives the first part only
 		return from == "s1" && path == replication.PartPath && requests.Add(1) > 2
 	})
-	part(n, "notes", func() {
+	diverge(n, "notes", func() {
 		err := s1.set("notes", "k0", "1")
 		if err != nil {
 			t.Error(err)
@@ -121,7 +123,7 @@ func TestReplicaStaysUntilReplaced(t *testing.T) {
 		}
 	})
 	n.until("s1 tries again", func() bool { return requests.Load() > 3 })
-	got := s1.print("notes")
+	got := s1.dump("notes")
 	if !strings.Contains(got, "\ncommon 1 ") || !strings.Contains(got, "\nk0 1 ") {
 		t.Errorf("s1 has\n%.2000s", got)
 	}
@@ -130,7 +132,7 @@ func TestReplicaStaysUntilReplaced(t *testing.T) {
 	n.awaitConflicts(1)
 }
 
-// A damaged conflict does not spread, and an operator can discard it through any station.
+// TestDamagedConflict checks that a damaged conflict does not spread, and that an operator can discard it through any station.
 func TestDamagedConflict(t *testing.T) {
 	n := newNetwork(t, "s1", "s2")
 	const conflict = "notes.s9.1-3"

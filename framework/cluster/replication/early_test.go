@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// A station that has just been started is asked how far its copies are before it has listed them. It is waited for.
+// TestRequestBeforeScan checks that a new home waits for a peer that has just started and has not scanned its replicas yet.
 func TestRequestBeforeScan(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "counter")
@@ -22,20 +22,21 @@ func TestRequestBeforeScan(t *testing.T) {
 	for i := 2; i <= 50; i++ {
 		n.set("counter", "n", fmt.Sprint(i))
 	}
-	n.until("s2 has all", func() bool { return s2.position("counter") == s1.position("counter") })
-	s1.cutOff(true) // it dies
+	n.until("s2 has caught up", func() bool { return s2.position("counter") == s1.position("counter") })
+	s1.cutOff(true) // s1 dies
 	fresh := replication.New(replication.Options{
-		Station: "s2", Folder: t.TempDir(), Registry: s2.registry, Dispatch: s2.Dispatcher, Store: s2.disk, Peers: s2, Log: slog.New(slog.DiscardHandler),
+		Station: "s2", Folder: t.TempDir(), Registry: s2.registry,
+		Dispatch: s2.Dispatcher, Store: s2.disk, Peers: s2, Log: slog.New(slog.DiscardHandler),
 	})
-	asked := make(chan struct{}, 1)
+	requested := make(chan struct{}, 1)
 	n.mu.Lock()
 	s2.handlers = fresh.Handlers()
-	for path, response := range s2.handlers {
+	for path, handler := range s2.handlers {
 		s2.handlers[path] = func(ctx context.Context, from id.Station, request []byte) (any, error) {
-			a, err := response(ctx, from, request)
+			a, err := handler(ctx, from, request)
 			if path == "/replication/yield" {
 				select {
-				case asked <- struct{}{}:
+				case requested <- struct{}{}:
 				default:
 				}
 			}
@@ -45,13 +46,13 @@ func TestRequestBeforeScan(t *testing.T) {
 	n.mu.Unlock()
 	s3.cutOff(false)
 	n.move("s3", "counter")
-	<-asked
+	<-requested
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- fresh.Run(ctx) }()
-	n.until("s3 runs it", func() bool { return s3.set("counter", "other", "1") == nil })
-	if got := s3.print("counter"); !strings.Contains(got, "\nn 50 ") {
-		t.Errorf("s3 goes on with an old state, though s2 was there and had all:\n%s", got)
+	n.until("s3 runs the object", func() bool { return s3.set("counter", "other", "1") == nil })
+	if got := s3.dump("counter"); !strings.Contains(got, "\nn 50 ") {
+		t.Errorf("s3 continued from an old state although s2 had the latest one:\n%s", got)
 	}
 	stop()
 	if err := <-ended; err != nil {

@@ -10,10 +10,11 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// maxConcurrentStarts limits how many epochs are started at once in the background. They share requests and registry changes.
+// maxConcurrentStarts limits how many epochs are started at once in the background. Concurrent starts share requests and
+// registry changes.
 const maxConcurrentStarts = 1000
 
-// StartEpoch opens an object whose home is this station, and waits until it is open or ctx ends. Errors:
+// StartEpoch opens an object whose home is this station, and waits until the object is open or ctx is done. Errors:
 // errs.Unavailable, after which the caller may retry.
 func (c *Replicator) StartEpoch(ctx context.Context, object id.Object) error {
 	select {
@@ -25,7 +26,7 @@ func (c *Replicator) StartEpoch(ctx context.Context, object id.Object) error {
 		c.mu.Lock()
 		if c.ctx.Err() != nil {
 			defer c.mu.Unlock()
-			return nil, errs.New(errs.Unavailable, "stopping", "The station is stopping; nothing was changed.")
+			return nil, errs.New(errs.Unavailable, "stopping", "The station is shutting down. Nothing was changed.")
 		}
 		c.tasks.Add(1)
 		c.mu.Unlock()
@@ -41,7 +42,7 @@ func (c *Replicator) StartEpoch(ctx context.Context, object id.Object) error {
 	}
 }
 
-// wakeIfSaved settles a branch that startEpoch has saved right away, before new calls can conflict with it.
+// wakeIfSaved immediately settles any branch that startEpoch has saved, before new calls can conflict with the branch.
 func (c *Replicator) wakeIfSaved(object id.Object) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,8 +53,8 @@ func (c *Replicator) wakeIfSaved(object id.Object) {
 	}
 }
 
-// AwaitOpen waits until an object can run calls, if this station is its home. Until then, the local data may be older
-// than what clients have already seen. Errors are those of StartEpoch.
+// AwaitOpen waits until an object can run calls, if this station is the object's home. Until then, the local data may be older
+// than what clients have already seen. Errors: the same as for StartEpoch.
 func (c *Replicator) AwaitOpen(ctx context.Context, object id.Object) error {
 	if l, known := c.Registry.Ownership(object); !known || l.Home != c.Station || c.objectState(object).open {
 		return nil
@@ -61,7 +62,7 @@ func (c *Replicator) AwaitOpen(ctx context.Context, object id.Object) error {
 	return c.StartEpoch(ctx, object)
 }
 
-// startEpoch catches this station's replica up with the most advanced one, and opens the object.
+// startEpoch brings this station's replica up to date with the most advanced replica, and opens the object.
 func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	select {
 	case <-c.current:
@@ -80,8 +81,8 @@ func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	case l.Home != c.Station:
 		return c.moved(object)
 	}
-	// The object may have been opened since this start was requested. Open it again anyway, because the kernel may have
-	// ended the previous incarnation after that.
+	// The object may have been opened since this epoch start was requested. Open the object again anyway, because the kernel may
+	// have ended the previous incarnation since then.
 	if o := c.objectState(object); o.open && o.epoch == l.Epoch && o.yielded <= l.Epoch {
 		return c.open(ctx, object, l.StartedEpoch)
 	}
@@ -96,16 +97,15 @@ func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	for _, at := range replicas {
 		if at.Position.Epoch() > l.Epoch {
 			return errs.New(errs.Unavailable, "object_moving",
-				"The registry of this station has not heard yet who runs the object %q; try again shortly.", object)
+				"This station does not know the current home of the object %q yet. Try again shortly.", object)
 		}
 	}
 	replicas[c.Station] = at
 	maps.DeleteFunc(replicas, func(_ id.Station, at lineage.CommitID) bool { return at.Position.Epoch() < l.FirstEpoch })
 	if from, far := lineage.Furthest(replicas); far != at && far.Position > 0 {
 		if l.IsOpen() {
-			c.Log.Warn(
-				"this station lacks changes that it had made; if its data folder is a backup, stop it, and let it join with an empty one and --replace",
-				"object", object)
+			c.Log.Warn("this station is missing changes that it made earlier; if its data folder was restored from a backup, "+
+				"stop it and rejoin with an empty data folder and --replace", "object", object)
 		}
 		err = c.pull(ctx, object, from, l.Epoch)
 	}
@@ -120,15 +120,15 @@ func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	return c.open(ctx, object, l.StartedEpoch)
 }
 
-// stopOwn makes this station's replica reject commits from earlier homes, and returns its head.
+// stopOwn makes this station's replica reject commits from earlier homes, and returns the replica's head.
 func (c *Replicator) stopOwn(ctx context.Context, object id.Object, l lineage.Ownership) (lineage.CommitID, error) {
 	epoch := l.Epoch
 	if l.IsOpen() {
 		epoch = 0
 	}
 	at, err := c.yieldOne(ctx, object, epoch)
-	// A head from before FirstEpoch belongs to an earlier incarnation. Read it again, because the current one may have
-	// been imported.
+	// A head from before FirstEpoch belongs to an earlier incarnation. Read the head again, because the current incarnation may
+	// have been imported.
 	if err != nil || c.objectState(object).known && at.Position.Epoch() >= l.FirstEpoch {
 		return at, err
 	}
@@ -136,15 +136,16 @@ func (c *Replicator) stopOwn(ctx context.Context, object id.Object, l lineage.Ow
 	return tip.CommitID(), err
 }
 
-// register records in the registry that this station's epoch continues from its replica's head.
+// register records in the registry that this station's epoch continues from the head of the local replica.
 func (c *Replicator) register(ctx context.Context, object id.Object, l lineage.Ownership) (lineage.Ownership, error) {
 	tip, err := c.Dispatch.Tip(ctx, object)
 	if err != nil {
 		return l, err
 	}
-	// An errs.Conflict may concern another object of the batch, so check the registry.
+	// An errs.Conflict may concern another object in the batch, so check the registry.
 	_, err = c.starts.request(ctx, object, lineage.EpochStart{Epoch: l.Epoch, After: tip.Position.Epoch()})
-	if l, _ = c.Registry.Ownership(object); l.Home == c.Station && l.IsOpen() {
+	l, _ = c.Registry.Ownership(object)
+	if l.Home == c.Station && l.IsOpen() {
 		return l, nil
 	}
 	if err == nil || errs.Is(err, errs.Conflict) {
@@ -155,10 +156,10 @@ func (c *Replicator) register(ctx context.Context, object id.Object, l lineage.O
 
 func (c *Replicator) moved(object id.Object) error {
 	return errs.New(errs.Unavailable, "object_moving",
-		"The object %q is moving to another station; try again shortly.", object)
+		"The object %q is moving to another station. Try again shortly.", object)
 }
 
-// open allows calls of an object, unless another station has claimed it in the meantime.
+// open allows calls to an object, unless another station has claimed the object in the meantime.
 func (c *Replicator) open(ctx context.Context, object id.Object, epoch uint64) error {
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {
@@ -179,7 +180,7 @@ func (c *Replicator) open(ctx context.Context, object id.Object, epoch uint64) e
 }
 
 // follow watches the registry. It starts the epochs that are assigned to this station, and stops the objects that are
-// assigned to others.
+// assigned to other stations.
 func (c *Replicator) follow() {
 	slots := make(chan struct{}, maxConcurrentStarts)
 	changed := slices.Collect(maps.Keys(c.Registry.Ownerships()))
@@ -189,12 +190,12 @@ func (c *Replicator) follow() {
 			slots <- struct{}{}
 			c.tasks.Go(func() { c.followOne(object, slots) })
 		}
-		changed, _ = c.Registry.OwnershipChanges(c.ctx) // fails only when ctx ends
+		changed, _ = c.Registry.OwnershipChanges(c.ctx) // fails only when ctx is done
 	}
 }
 
-// followOne reconciles an object with the registry. It holds a slot, but releases it between attempts, because many objects may be
-// waiting for a leader.
+// followOne reconciles an object with the registry. It holds a concurrency slot while it works, but releases the slot between
+// attempts, because many objects may be waiting for a leader.
 func (c *Replicator) followOne(object id.Object, slots chan struct{}) {
 	for {
 		err := c.reconcile(object)
@@ -202,7 +203,7 @@ func (c *Replicator) followOne(object id.Object, slots chan struct{}) {
 		if err == nil || c.ctx.Err() != nil {
 			return
 		}
-		c.Log.Debug("an object is not where the registry has it yet", "object", object, "error", err)
+		c.Log.Debug("cannot apply an object's ownership change yet", "object", object, "error", err)
 		pause(c.ctx, tick)
 		slots <- struct{}{}
 	}
@@ -214,7 +215,7 @@ func (c *Replicator) reconcile(object id.Object) error {
 	c.mu.Lock()
 	o := c.object(object)
 	open, begun := o.open, o.open && o.epoch == l.Epoch
-	if !known { // it was deleted, and its next incarnation starts empty
+	if !known { // the object was deleted, and its next incarnation starts empty
 		o.open, o.known, o.at = false, false, lineage.CommitID{}
 	}
 	c.mu.Unlock()

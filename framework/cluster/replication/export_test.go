@@ -1,6 +1,6 @@
 package replication
 
-// What the tests lose the answers of: offers of branches, and the questions of copies that catch up.
+// Request paths whose responses the tests drop: branch offers and catch-up requests.
 const (
 	BranchPath = offerPath
 	PartPath   = partPath

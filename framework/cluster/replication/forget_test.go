@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// tasks is how many keys an object makes and deletes so that it forgets deletions.
+// tasks is the number of keys that an object must create and delete before it drops tombstones.
 const tasks = 1100
 
 func (s *station) makeTasks(object id.Object) {
@@ -21,7 +21,7 @@ func (s *station) makeTasks(object id.Object) {
 	}
 }
 
-// endTasks deletes them, and has the object forget that.
+// endTasks deletes the keys that makeTasks created, and makes the object drop the tombstones for those keys.
 func (s *station) endTasks(object id.Object) {
 	for i := range tasks {
 		if err := s.editor().DeleteState(s.net.t.Context(), model.StateChange{Object: object, Key: fmt.Sprint("task", i)}); err != nil {
@@ -34,36 +34,37 @@ func (s *station) endTasks(object id.Object) {
 	}
 }
 
-// A station comes back after all have forgotten what was deleted meanwhile: it has none of it.
-func TestReturnAfterForgetting(t *testing.T) {
+// TestReturnAfterTombstonesDropped checks that a returning station does not keep keys whose tombstones were dropped while it was away.
+func TestReturnAfterTombstonesDropped(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "queue")
 	n.set("queue", "kept", "1")
 	n.stations["s1"].makeTasks("queue")
 	n.equal("queue")
 	n.stations["s3"].cutOff(true)
-	n.until("the home notices", func() bool { return len(n.stations["s1"].Active()) == 1 })
+	n.until("the home detects the partition", func() bool { return len(n.stations["s1"].Active()) == 1 })
 	n.stations["s1"].endTasks("queue")
 	n.stations["s3"].cutOff(false)
 	if got := n.equal("queue"); strings.Contains(got, "\ntask") || !strings.Contains(got, "\nkept 1 ") {
-		t.Errorf("the copies are\n%.2000s", got)
+		t.Errorf("unexpected replica content:\n%.2000s", got)
 	}
 	for _, s := range n.stations {
 		if o, err := s.disk.Load(t.Context(), "queue"); err != nil || o.Forgotten == 0 {
-			t.Errorf("%s has forgotten nothing, %v", s.name, err)
+			t.Errorf("%s dropped no tombstones (error %v)", s.name, err)
 		}
 	}
 }
 
-// A branch in which deletions were forgotten becomes a conflict: merging it would bring their keys back.
-func TestBranchThatForgot(t *testing.T) {
+// TestBranchWithDroppedTombstones checks that a branch that has dropped tombstones becomes a conflict, because
+// merging it would restore deleted keys.
+func TestBranchWithDroppedTombstones(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
-	part(n, "notes", func() {
+	diverge(n, "notes", func() {
 		n.stations["s1"].makeTasks("notes")
 		n.stations["s1"].endTasks("notes")
 	}, func() { n.set("notes", "others", "2") })
 	n.until("the branch becomes a conflict", func() bool { return len(n.stations["s2"].LocalConflicts()) == 1 })
 	if got := n.equal("notes"); !strings.Contains(got, "\nothers 2 ") || strings.Contains(got, "\nlast 1 ") {
-		t.Errorf("the copies are\n%.2000s", got)
+		t.Errorf("unexpected replica content:\n%.2000s", got)
 	}
 }

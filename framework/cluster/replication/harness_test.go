@@ -32,19 +32,19 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// network has some stations in one process. They share a registry, which always has a leader.
+// network runs several stations in one process. They share a registry, which always has a leader.
 type network struct {
 	t        *testing.T
 	registry *clustertest.Memory
 	disk     *storagetest.Memory
-	ahead    atomic.Int64 // how far the clocks of all stations are, in nanoseconds
+	ahead    atomic.Int64 // offset of all stations' clocks, in nanoseconds
 
-	fetches chan chan struct{} // gets one for each file that is fetched, which waits until that is closed; nil if none waits
+	fetches chan chan struct{} // if not nil, each Fetch sends a channel here and waits until that channel is closed
 
 	mu       sync.Mutex
 	stations map[id.Station]*station
-	frozen   map[id.Station]chan struct{}            // stations answer once it is closed
-	lost     func(from id.Station, path string) bool // whether an answer is lost; nil for none
+	frozen   map[id.Station]chan struct{}            // a station responds once its channel is closed
+	lost     func(from id.Station, path string) bool // reports whether to drop a response; nil drops none
 }
 
 func (n *network) lose(which func(from id.Station, path string) bool) {
@@ -60,7 +60,7 @@ func (n *network) loses(from id.Station, path string) bool {
 	return lost != nil && lost(from, path)
 }
 
-// freeze has a station answer nothing until thaw is closed.
+// freeze blocks all requests to a station until thaw is closed.
 func (n *network) freeze(name id.Station, thaw chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -76,10 +76,10 @@ func (n *network) thawed(name id.Station) {
 	}
 }
 
-// disk is a storage that never goes down.
+// disk is an in-memory store that never goes down.
 type disk struct {
 	*storagetest.Queued
-	restarts atomic.Uint64 // that Boot tells of
+	restarts atomic.Uint64 // added to the boot number
 }
 
 func (d *disk) Load(ctx context.Context, object id.Object) (storage.Object, error) {
@@ -96,7 +96,7 @@ func (d *disk) Boot(ctx context.Context) (storage.Boot, error) {
 
 func (*disk) Up() bool { return true }
 
-// noScript is what the objects run: only operators change them here.
+// noScript is a placeholder program. In these tests, objects change only through operator edits.
 type noScript struct{}
 
 func (noScript) NewVM(func()) (kernel.VM, error) { return nil, errors.New("there is no script") }
@@ -107,10 +107,10 @@ type station struct {
 	net  *network
 	*kernel.Dispatcher
 	disk     *disk
-	link     *clustertest.Station // to the registry
+	link     *clustertest.Station // connection to the registry
 	registry *registry.Registry
 	handlers map[string]func(context.Context, id.Station, []byte) (any, error)
-	cut      atomic.Bool // nobody reaches it, and it reaches nobody
+	cut      atomic.Bool // the station is partitioned from all others
 }
 
 func newNetwork(t *testing.T, names ...id.Station) *network {
@@ -133,7 +133,8 @@ func (n *network) join(name id.Station) *station {
 	s.disk = &disk{Queued: &storagetest.Queued{Storage: n.disk.Open(n.t, plugin.Config{Station: name, DataDir: string(name)})}}
 	var err error
 	s.registry, err = registry.Open(registry.Options{
-		Store: s.link, Station: name, File: filepath.Join(n.t.TempDir(), "registry"), Log: log, Active: func(id.Station) bool { return true },
+		Store: s.link, Station: name, File: filepath.Join(n.t.TempDir(), "registry"),
+		Log: log, Active: func(id.Station) bool { return true },
 	})
 	if err != nil {
 		n.t.Fatal(err)
@@ -148,7 +149,8 @@ func (n *network) join(name id.Station) *station {
 		Replicate:  func(c []storage.Commit) { s.Replicator.Committed(c) },
 	})
 	s.Replicator = replication.New(replication.Options{
-		Station: name, Folder: filepath.Join(n.t.TempDir(), "conflicts"), Registry: s.registry, Dispatch: s.Dispatcher, Store: s.disk, Peers: s, Log: log,
+		Station: name, Folder: filepath.Join(n.t.TempDir(), "conflicts"), Registry: s.registry,
+		Dispatch: s.Dispatcher, Store: s.disk, Peers: s, Log: log,
 	})
 	s.handlers = s.Handlers()
 	n.mu.Lock()
@@ -196,7 +198,7 @@ func (n *network) reach(from, to id.Station) *station {
 	return nil
 }
 
-// Active implements copies.Peers.
+// Active implements replication.Peers.
 func (s *station) Active() (all []id.Station) {
 	s.net.mu.Lock()
 	names := slices.Sorted(maps.Keys(s.net.stations))
@@ -204,11 +206,11 @@ func (s *station) Active() (all []id.Station) {
 	return slices.DeleteFunc(names, func(name id.Station) bool { return s.net.reach(s.name, name) == nil })
 }
 
-// Request implements copies.Peers.
+// Request implements replication.Peers.
 func (s *station) Request(ctx context.Context, to id.Station, path string, request, response any) error {
 	other := s.net.reach(s.name, to)
 	if other == nil {
-		return errs.New(errs.Unavailable, "home_down", "The station does not answer.")
+		return errs.New(errs.Unavailable, "home_down", "The station is not responding.")
 	}
 	b, raw := request.([]byte)
 	if !raw {
@@ -220,7 +222,7 @@ func (s *station) Request(ctx context.Context, to id.Station, path string, reque
 		return err
 	}
 	if s.net.loses(s.name, path) {
-		return errs.New(errs.Unknown, "", "The answer is lost.")
+		return errs.New(errs.Unknown, "", "The response was lost.")
 	}
 	if to, raw := response.(*[]byte); raw {
 		*to = a.([]byte)
@@ -232,16 +234,16 @@ func (s *station) Request(ctx context.Context, to id.Station, path string, reque
 	return json.Unmarshal(b, response)
 }
 
-// Fetch implements copies.Peers.
+// Fetch implements replication.Peers.
 func (s *station) Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error) {
 	other := s.net.reach(s.name, to)
 	if other == nil {
-		return nil, errs.New(errs.Unavailable, "home_down", "The station does not answer.")
+		return nil, errs.New(errs.Unavailable, "home_down", "The station is not responding.")
 	}
 	if s.net.fetches != nil {
-		goOn := make(chan struct{})
-		s.net.fetches <- goOn
-		<-goOn
+		proceed := make(chan struct{})
+		s.net.fetches <- proceed
+		<-proceed
 	}
 	f, r, err := other.disk.ReadFile(ctx, object, file, 0)
 	if err == nil && f.Hash != hash {
@@ -250,12 +252,13 @@ func (s *station) Fetch(ctx context.Context, to id.Station, object id.Object, fi
 	return r, err
 }
 
-// create makes objects with a home.
+// create creates objects with the given home.
 func (n *network) create(home id.Station, objects ...id.Object) {
 	n.t.Helper()
 	for _, object := range objects {
 		v := storage.Version{Hash: storage.Hash([]byte(object)), Text: []byte(object), Time: time.Now()}
-		if _, err := n.stations[home].registry.Publish(n.t.Context(), registry.Edit{Object: object, Path: string(object) + ".lua", Version: v}); err != nil {
+		e := registry.Edit{Object: object, Path: string(object) + ".lua", Version: v}
+		if _, err := n.stations[home].registry.Publish(n.t.Context(), e); err != nil {
 			n.t.Fatal(err)
 		}
 	}
@@ -264,10 +267,11 @@ func (n *network) create(home id.Station, objects ...id.Object) {
 			s.Serve(object, kernel.Source{Version: 1, Program: noScript{}})
 		}
 	}
-	n.move(home, slices.DeleteFunc(slices.Clone(objects), func(object id.Object) bool { return n.stations[home].registry.Home(object) == home })...)
+	atHome := func(object id.Object) bool { return n.stations[home].registry.Home(object) == home }
+	n.move(home, slices.DeleteFunc(slices.Clone(objects), atHome)...)
 }
 
-// cut parts a station from the others, or ends that.
+// cutOff partitions a station from the others, or reconnects it.
 func (s *station) cutOff(off bool) {
 	s.cut.Store(off)
 	if off {
@@ -277,7 +281,7 @@ func (s *station) cutOff(off bool) {
 	}
 }
 
-// move gives objects to a station.
+// move assigns objects to a station.
 func (n *network) move(to id.Station, objects ...id.Object) {
 	n.t.Helper()
 	all := map[id.Object]id.Station{}
@@ -290,10 +294,10 @@ func (n *network) move(to id.Station, objects ...id.Object) {
 	}
 }
 
-// set writes a key, at whichever station takes it.
+// set writes a key on the object's current home.
 func (n *network) set(object id.Object, key, value string) {
 	n.t.Helper()
-	n.until("a home takes "+string(object), func() bool {
+	n.until("a home accepts a write to "+string(object), func() bool {
 		for _, s := range n.stations {
 			if !s.cut.Load() && s.registry.Home(object) == s.name && s.set(object, key, value) == nil {
 				return true
@@ -308,23 +312,23 @@ func (s *station) set(object id.Object, key, value string) error {
 	return s.editor().SetState(context.Background(), model.StateChange{Object: object, Key: key, Value: []byte(value)})
 }
 
-// occupy has an object run a call until end is called. It closes runs once that has begun.
-func (s *station) occupy(object id.Object, sessions chan struct{}) (end func()) {
+// occupy keeps an object busy with a call until end is called. The started channel is closed once the call has begun.
+func (s *station) occupy(object id.Object, started chan struct{}) (end func()) {
 	until := make(chan struct{})
-	s.Serve(object, kernel.Source{Version: 2, Program: long{sessions, until}})
+	s.Serve(object, kernel.Source{Version: 2, Program: slowScript{started, until}})
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_, _ = s.Invoke(context.Background(), model.Call{Object: object, Method: "GET"}) // there is no script
+		_, _ = s.Invoke(context.Background(), model.Call{Object: object, Method: "GET"}) // always fails, because there is no script
 	}()
 	return func() { close(until); <-ended }
 }
 
-// long is a script that takes long to load.
-type long struct{ sessions, until chan struct{} }
+// slowScript is a program whose loading blocks until a channel is closed.
+type slowScript struct{ started, until chan struct{} }
 
-func (l long) NewVM(func()) (kernel.VM, error) {
-	close(l.sessions)
+func (l slowScript) NewVM(func()) (kernel.VM, error) {
+	close(l.started)
 	<-l.until
 	return noScript{}.NewVM(nil)
 }
@@ -345,13 +349,13 @@ func (n *network) until(what string, ok func() bool) {
 			for _, s := range n.stations {
 				n.t.Logf("%s: %+v %+v", s.name, s.Lag(), s.SyncProgress())
 			}
-			n.t.Fatalf("this did not happen: %s", what)
+			n.t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// print gives what a station has of an object: state, files and log.
-func (s *station) print(object id.Object) string {
+// dump returns the state, files and log of the station's replica as a string.
+func (s *station) dump(object id.Object) string {
 	ctx := context.Background()
 	var b strings.Builder
 	stored, err := s.disk.Load(ctx, object)
@@ -374,27 +378,28 @@ func (s *station) print(object id.Object) string {
 		for _, e := range page.Entries {
 			fmt.Fprintf(&b, "%v %s %s\n", e.ID, e.Message, e.Fields)
 		}
-		if q.Cursor = page.Next; q.Cursor == "" {
+		q.Cursor = page.Next
+		if q.Cursor == "" {
 			return b.String()
 		}
 	}
 }
 
-// equal waits until all stations have the same of an object, and gives it.
+// equal waits until all replicas of an object are equal, and returns their dump.
 func (n *network) equal(object id.Object) string {
 	n.t.Helper()
 	var all []string
-	n.until("all copies of "+string(object)+" are equal", func() bool {
+	n.until("all replicas of "+string(object)+" are equal", func() bool {
 		at := map[lineage.Position]bool{}
 		for _, s := range n.stations {
 			at[s.position(object)] = true
 		}
-		if len(at) > 1 { // to print them may take long
+		if len(at) > 1 { // compare positions first, because dumping is slow
 			return false
 		}
 		all = all[:0]
 		for _, s := range n.stations {
-			all = append(all, s.print(object))
+			all = append(all, s.dump(object))
 		}
 		return len(slices.Compact(slices.Clone(all))) == 1
 	})
@@ -409,9 +414,9 @@ func (s *station) position(object id.Object) lineage.Position {
 	return lineage.PositionOf(infos[0])
 }
 
-func (noScript) HasSchedules() bool { return false }
-func (noScript) Recorded() bool     { return true }
-func (long) HasSchedules() bool     { return false }
-func (long) Recorded() bool         { return true }
+func (noScript) HasSchedules() bool   { return false }
+func (noScript) Recorded() bool       { return true }
+func (slowScript) HasSchedules() bool { return false }
+func (slowScript) Recorded() bool     { return true }
 
 func (s *station) editor() dataedit.Editor { return dataedit.Editor{Kernel: s.Dispatcher} }

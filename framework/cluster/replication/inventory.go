@@ -16,16 +16,16 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// surveyTimeout is how long a station waits for the inventory of another one.
+// surveyTimeout is how long a station waits for a peer's inventory.
 const surveyTimeout = 5 * time.Second
 
-// inventory lists the branch files of a station.
+// inventory lists a station's branch files.
 type inventory struct {
 	Pending   []Branch `json:"pending"`
 	Conflicts []Branch `json:"conflicts"` // not resolved on that station
 	Resolved  []Branch `json:"resolved"`
 
-	// Heads are the positions of the station's replicas of the objects in Resolved. See mayResolve.
+	// Heads holds the station's replica position for each object in Resolved. See mayResolve.
 	Heads map[id.Object]lineage.CommitID `json:"places"`
 }
 
@@ -47,7 +47,7 @@ func setOf(branches []Branch) map[Branch]bool {
 	return set
 }
 
-// digest lets stations with the same files skip sending their inventories.
+// digest returns a hash of the inventory, so that stations with the same files can skip exchanging inventories.
 func (inv inventory) digest() string {
 	sum := sha256.Sum256(fmt.Append(nil, inv.Pending, inv.Conflicts, inv.Resolved))
 	return hex.EncodeToString(sum[:])
@@ -93,7 +93,7 @@ func (c *Replicator) survey(ctx context.Context) map[id.Station]inventory {
 	return all
 }
 
-// maintainBranches settles pending branches and syncs conflicts after each call of wakeBranches, until Run ends.
+// maintainBranches settles pending branches and syncs conflicts after each call to wakeBranches, until Run returns.
 func (c *Replicator) maintainBranches() {
 	damaged := map[Conflict]bool{}
 	for {
@@ -122,8 +122,8 @@ func (c *Replicator) wakeBranches() {
 	}
 }
 
-// syncConflicts copies the conflicts and tombstones that this station lacks from the active stations. It adds the files
-// that turn out to be damaged to the given set, and does not download them again.
+// syncConflicts copies from the active stations any conflicts and tombstones that this station lacks. Files that turn out to be
+// damaged are added to the given set and are not downloaded again.
 func (c *Replicator) syncConflicts(ctx context.Context, damaged map[Conflict]bool) error {
 	inventories := c.survey(ctx)
 	own := inventories[c.Station]
@@ -154,12 +154,12 @@ func (c *Replicator) copyConflict(ctx context.Context, from id.Station, b Branch
 	return c.withConflict(ctx, b, from, func() error { return nil })
 }
 
-// receiveTombstones handles the request of announceResolved.
+// receiveTombstones handles the request that announceResolved sends.
 func (c *Replicator) receiveTombstones(ctx context.Context, _ id.Station, theirs inventory) (struct{}, error) {
 	return struct{}{}, c.copyTombstones(ctx, theirs)
 }
 
-// copyTombstones resolves the conflicts that another station has resolved, as far as mayResolve allows.
+// copyTombstones resolves the conflicts that another station has resolved, where mayResolve allows it.
 func (c *Replicator) copyTombstones(ctx context.Context, theirs inventory) error {
 	resolved := setOf(c.inventory().Resolved)
 	deadline := time.Now().Add(tick)
@@ -177,14 +177,14 @@ func (c *Replicator) copyTombstones(ctx context.Context, theirs inventory) error
 	return errors.Join(failures...)
 }
 
-// mayResolve reports whether this station has stored everything that another station has of an object. A tombstone can arrive
-// before the commit that applied its conflict, and deleting the conflict then would leave the changes on the other disk alone.
-// The replica of a busy object is always a little behind, so mayResolve waits for it until the deadline.
+// mayResolve reports whether this station has stored all of another station's data for an object. A tombstone can arrive before
+// the commit that applied the conflict. Deleting the conflict at that point would leave the other station with the only copy of the
+// changes. A busy object's replica is always slightly behind, so mayResolve waits until the deadline for the replica to catch up.
 func (c *Replicator) mayResolve(ctx context.Context, object id.Object, theirs inventory, deadline time.Time) (bool, error) {
 	if slices.ContainsFunc(theirs.Pending, func(b Branch) bool { return b.Object == object }) {
 		return false, nil
 	}
-	for _, b := range theirs.Conflicts { // the commit that applied one conflict may be part of another
+	for _, b := range theirs.Conflicts { // the commit that applied one conflict may be part of another conflict
 		if b.Object == object && !c.has(b, conflictFile) && !c.has(b, resolvedFile) {
 			return false, nil
 		}

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A station hears of an object's new home before the registry tells it, and catches up all the same.
+// TestLateRegistry checks that a station catches up even if an object's new home contacts it before the local registry has
+// recorded the move.
 func TestLateRegistry(t *testing.T) {
 	n := newNetwork(t, "s1", "s2")
 	n.create("s2", "counter")
@@ -15,7 +16,7 @@ func TestLateRegistry(t *testing.T) {
 	late.cutOff(true)
 	n.move("s1", "counter")
 	n.set("counter", "a", "2")
-	late.cut.Store(false) // its registry hears nothing yet
+	late.cut.Store(false) // the station's registry is still disconnected
 	time.Sleep(3 * time.Second)
 	late.link.Connect()
 	n.equal("counter")

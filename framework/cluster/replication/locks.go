@@ -20,7 +20,7 @@ func (l *locks) of(object id.Object) *semaphore.Weighted {
 	return s.(*semaphore.Weighted)
 }
 
-// lock acquires an object's lock. It fails if ctx ends first.
+// lock acquires an object's lock. It fails if ctx is done first.
 func (l *locks) lock(ctx context.Context, object id.Object) (unlock func(), err error) {
 	s := l.of(object)
 	return func() { s.Release(1) }, s.Acquire(ctx, 1)

@@ -22,7 +22,7 @@ const maxPartBytes = 8 << 20
 type partRequest struct {
 	Object id.Object   `json:"object"`
 	Since  lineage.Tip `json:"since"`
-	Home   bool        `json:"home"` // the requester is the object's home or the station itself; others may only read from the home
+	Home   bool        `json:"home"` // the requester is the object's home or this station; other requesters can read only from the home
 }
 
 // part serves a replica that is catching up with this station, or a new home that needs this station's replica.
@@ -33,8 +33,7 @@ func (c *Replicator) part(ctx context.Context, from id.Station, q partRequest) (
 	}
 	c.mu.Unlock()
 	if !c.objectState(q.Object).open && !q.Home {
-		return kernel.Part{}, errs.New(errs.Unavailable, codeNotHome, "The station %q has not begun to run the object %q.",
-			c.Station, q.Object)
+		return kernel.Part{}, errs.New(errs.Unavailable, codeNotHome, "Station %q is not running the object %q yet.", c.Station, q.Object)
 	}
 	if q.Since.Position > 0 {
 		tip, err := c.Dispatch.Tip(ctx, q.Object)
@@ -45,10 +44,10 @@ func (c *Replicator) part(ctx context.Context, from id.Station, q partRequest) (
 	return c.Dispatch.Part(ctx, q.Object, q.Since, maxPartBytes)
 }
 
-// codeNotHome is the error code of a station that has not opened the requested object.
+// codeNotHome is the error code that a station returns if it has not yet opened the requested object.
 const codeNotHome = "not_home"
 
-// requestPart requests a part from a station, which may be the local one.
+// requestPart requests a part from a station, which may be the local station.
 func (c *Replicator) requestPart(ctx context.Context, from id.Station, object id.Object, since lineage.Tip) (p kernel.Part, err error) {
 	l, _ := c.Registry.Ownership(object)
 	q := partRequest{object, since, l.Home == c.Station || from == c.Station}
@@ -59,8 +58,8 @@ func (c *Replicator) requestPart(ctx context.Context, from id.Station, object id
 	return p, err
 }
 
-// pull catches this station's replica up with a peer's. epoch is that of the home that needs it. If this replica has commits that
-// the peer lacks, pull saves them as a branch first. The caller holds the pulling lock.
+// pull brings this station's replica up to date with a peer's replica. epoch is the requesting home's epoch. If the local replica
+// has commits that the peer lacks, pull saves them as a branch first. The caller holds the pulling lock.
 func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station, epoch uint64) error {
 	tip, err := c.tip(ctx, object)
 	if err != nil {
@@ -72,7 +71,7 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 	}
 	staged := snapshot{replaces: tip.CommitID(), includes: tip.CommitID()}
 	defer staged.clear()
-	replace := false // parts go to staged, not to the replica
+	replace := false // if true, parts are staged instead of being written to the replica
 	for err == nil {
 		var p kernel.Part
 		if p, err = c.requestPart(ctx, from, object, tip); err != nil {
@@ -100,8 +99,9 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 			if p.To.Incarnation != incarnation {
 				return errOtherIncarnation(object)
 			}
-			commit.Position, commit.Forget, commit.Runs, commit.Due = uint64(p.To.Position), p.Forgotten, p.To.Sessions, p.To.Due
-			if commit.Files, err = c.fetchChanged(ctx, object, from, p.Files, commit.Stamp, replace); err != nil {
+			commit.Position, commit.Forget, commit.Sessions, commit.Due = uint64(p.To.Position), p.Forgotten, p.To.Sessions, p.To.Due
+			commit.Files, err = c.fetchChanged(ctx, object, from, p.Files, commit.Stamp, replace)
+			if err != nil {
 				break
 			}
 		}
@@ -126,8 +126,9 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 	return err
 }
 
-// saveDiverged saves the commits of this replica that the one on another station lacks. If that station is the home, saveDiverged offers
-// them to it. A station that is about to become the home settles them itself once the object is open.
+// saveDiverged saves, as a branch, the local replica's commits that another station's replica lacks. If that station is the home,
+// saveDiverged offers the branch to the home. If this station is about to become the home, it settles the branch itself once the
+// object is open.
 func (c *Replicator) saveDiverged(ctx context.Context, object id.Object, from id.Station, own, other lineage.Tip) error {
 	b, err := c.saveBranch(ctx, object, own, other)
 	if err != nil {
@@ -145,7 +146,8 @@ func (c *Replicator) saveDiverged(ctx context.Context, object id.Object, from id
 
 // errOtherIncarnation reports that one of two stations has not learned yet that the object was deleted.
 func errOtherIncarnation(object id.Object) error {
-	return errs.New(errs.Unavailable, "incarnation_mismatch", "The object %q was deleted, and not all stations know that yet.", object)
+	return errs.New(errs.Unavailable, "incarnation_mismatch",
+		"The object %q was deleted, and the deletion has not reached all stations yet.", object)
 }
 
 // storePart stores a part, unless a later home has asked this station to stop.
@@ -164,8 +166,8 @@ func (c *Replicator) storePart(ctx context.Context, epoch uint64, before lineage
 	return c.write(ctx, commit.Object, before, commit)
 }
 
-// fetchChanged fetches the files of a peer's replica that this one lacks, and returns the changes that make them equal. With
-// replace, it fetches all files, because this replica is about to be emptied.
+// fetchChanged fetches the files that a peer's replica has and the local replica lacks, and returns the changes that make the two
+// replicas equal. If replace is set, it fetches all files, because the local replica is about to be emptied.
 func (c *Replicator) fetchChanged(
 	ctx context.Context, object id.Object, from id.Station, table []storage.File, stamp hlc.Stamp, replace bool,
 ) (changes []storage.FileChange, err error) {
@@ -193,7 +195,8 @@ func (c *Replicator) fetchChanged(
 		}
 		change := storage.FileChange{File: f}
 		if !f.Deleted {
-			if change.Upload, err = c.fetch(ctx, object, from, f); err != nil {
+			change.Upload, err = c.fetch(ctx, object, from, f)
+			if err != nil {
 				return changes, err
 			}
 		}
@@ -222,7 +225,7 @@ func (c *Replicator) fetch(ctx context.Context, object id.Object, from id.Statio
 	return u.ID, errors.Join(err, r.Close())
 }
 
-// read opens a file of a station's replica, which may be the local one.
+// read opens a file in a station's replica. The station may be the local station.
 func (c *Replicator) read(ctx context.Context, object id.Object, from id.Station, f *storage.File) (io.ReadCloser, error) {
 	if from != c.Station {
 		return c.Peers.Fetch(ctx, from, object, f.Name, f.Hash)

@@ -10,7 +10,7 @@ import (
 )
 
 // positionsItem returns an item with the positions that have changed since the last announcement to the peer. Each
-// position is encoded as an empty commit that is its own predecessor. The caller holds c.mu, so the item is queued
+// position is encoded as an empty commit that names itself as its predecessor. The caller holds c.mu, so the item is queued
 // after all commits up to these positions.
 func (c *Replicator) positionsItem(q *queue) item {
 	i := item{at: time.Now(), announces: c.changes, losses: q.losses}
@@ -32,8 +32,8 @@ func (c *Replicator) positionsItem(q *queue) item {
 	return i
 }
 
-// compare requests the positions of all of a peer's objects, and schedules the replicas that differ to catch up. It
-// runs when the peer becomes active, because this station may have restarted or just joined.
+// compare requests the positions of all of a peer's objects, and schedules a catch-up for each local replica that differs. It runs
+// when the peer becomes active, because this station may have restarted or just joined.
 func (c *Replicator) compare(home id.Station) {
 	ctx, cancel := context.WithTimeout(c.ctx, tick)
 	defer cancel()
@@ -51,10 +51,10 @@ func (c *Replicator) compare(home id.Station) {
 	c.heard[home] = a.All
 }
 
-// positionsResponse is the response to the request of compare.
+// positionsResponse is the response to the request that compare sends.
 type positionsResponse struct {
 	At  map[id.Object]lineage.CommitID `json:"at"`
-	All bool                           `json:"all"` // the station has started the epochs of all its objects
+	All bool                           `json:"all"` // the station has started an epoch for each of its objects
 }
 
 func (c *Replicator) positions(context.Context, id.Station, struct{}) (positionsResponse, error) {

@@ -17,16 +17,16 @@ const maxConcurrentPulls = 8
 type pulls struct {
 	wanted  map[id.Object]*wanted
 	waiting []id.Object        // keys of wanted, in the order in which they will start
-	more    *sync.Cond         // signaled when waiting grows or Run ends
+	more    *sync.Cond         // signaled when waiting grows or Run returns
 	behind  map[id.Station]int // number of wanted objects per home
 }
 
 type wanted struct {
 	home  id.Station // the home that reported newer commits
-	first bool       // it counts for SyncProgress: it was behind when the station started
+	first bool       // the object was behind when the station started, so it counts toward SyncProgress
 	again bool       // the home has reported more commits since the attempt started
 	epoch uint64     // the latest epoch that a home has reported
-	// last is non-nil only during the final attempt, and is closed when that ends. New commits wait for it; see
+	// last is non-nil only during the final attempt, and is closed when that attempt ends. New commits wait on this channel; see
 	// catchUpOne.
 	last chan struct{}
 }
@@ -53,7 +53,7 @@ func (p *pulls) enqueue(object id.Object) {
 	p.more.Signal()
 }
 
-// catchUp is a worker that catches up the scheduled objects one at a time, until Run ends.
+// catchUp is a worker that catches up the scheduled objects one at a time, until Run returns.
 func (c *Replicator) catchUp() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,8 +73,8 @@ func (c *Replicator) catchUp() {
 	}
 }
 
-// catchUpOne catches up one object. An attempt misses the commits that the home makes meanwhile, so a busy home would
-// always stay ahead. A second, final attempt therefore fetches those, while newer commits wait in storeOne.
+// catchUpOne catches up one object. An attempt misses any commits that the home makes while the attempt is running, so a busy home
+// would always stay ahead. A second, final attempt therefore fetches the missed commits, while newer commits wait in storeOne.
 func (c *Replicator) catchUpOne(object id.Object) {
 	wanted, err := c.catchUpWithHome(c.ctx, object)
 	c.mu.Lock()
@@ -88,9 +88,9 @@ func (c *Replicator) catchUpOne(object id.Object) {
 		close(w.last)
 		w.last = nil
 	}
-	// Retry until the registry has the epoch, because the home will not report it again.
+	// Retry until the epoch appears in the registry, because the home will not report the epoch again.
 	if l, _ := c.Registry.Ownership(object); err == nil && !wanted && w.epoch > l.Epoch {
-		err = errs.New(errs.Unavailable, "", "The registry has not heard yet of epoch %d.", w.epoch)
+		err = errs.New(errs.Unavailable, "", "The local registry does not have epoch %d yet.", w.epoch)
 	}
 	if err != nil {
 		c.Log.Debug("a replica has not caught up yet", "object", object, "error", err)
@@ -117,8 +117,8 @@ func (c *Replicator) catchUpOne(object id.Object) {
 	c.pulls.behind[w.home]--
 }
 
-// catchUpWithHome catches this station's replica up with the object's home. Diverged commits are offered to the home first. wanted
-// is false if there is no home to catch up with.
+// catchUpWithHome brings this station's replica up to date with the object's home. Diverged commits are offered to the home first.
+// wanted is false if there is no home to catch up with.
 func (c *Replicator) catchUpWithHome(ctx context.Context, object id.Object) (wanted bool, err error) {
 	unlock, err := c.pulling.lock(ctx, object)
 	if err != nil {
@@ -128,7 +128,7 @@ func (c *Replicator) catchUpWithHome(ctx context.Context, object id.Object) (wan
 	l, known := c.Registry.Ownership(object)
 	switch {
 	case !known && l.Epoch == 0:
-		return true, errs.New(errs.Unavailable, "", "The registry has not heard yet of the object %q.", object)
+		return true, errs.New(errs.Unavailable, "", "The local registry does not have the object %q yet.", object)
 	case !known, l.Home == c.Station: // the object was deleted, or this station is about to open it
 		return false, nil
 	}
@@ -136,10 +136,10 @@ func (c *Replicator) catchUpWithHome(ctx context.Context, object id.Object) (wan
 	switch {
 	case err != nil:
 		return true, err
-	case c.objectState(object).open: // this station may still write to it
-		return true, errs.New(errs.Unavailable, "", "The object %q has not stopped here yet.", object)
+	case c.objectState(object).open: // this station might still write to the object
+		return true, errs.New(errs.Unavailable, "", "The object %q is still running on this station.", object)
 	case tip.Position.Epoch() > l.StartedEpoch:
-		return true, errs.New(errs.Unavailable, "", "The registry has not heard yet of epoch %d.", tip.Position.Epoch())
+		return true, errs.New(errs.Unavailable, "", "The local registry does not have epoch %d yet.", tip.Position.Epoch())
 	}
 	return true, c.pull(ctx, object, l.Home, l.Epoch)
 }
@@ -172,7 +172,7 @@ func (c *Replicator) reset(ctx context.Context, object id.Object) error {
 	return c.resetLocked(ctx, object)
 }
 
-// resetLocked is reset for a caller that also holds the writing lock.
+// resetLocked is like reset, but the caller also holds the writing lock.
 func (c *Replicator) resetLocked(ctx context.Context, object id.Object) error {
 	if err := c.Dispatch.Reset(ctx, object); err != nil {
 		return err

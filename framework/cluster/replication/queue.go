@@ -15,12 +15,12 @@ const (
 	// maxQueueBytes limits the size of a peer's queue. Further commits are dropped, and the peer catches up on them
 	// later.
 	maxQueueBytes = 16 << 20
-	// itemBytes is the memory overhead of an item, in addition to its body.
+	// itemBytes is the memory overhead of an item, excluding the item's body.
 	itemBytes = 64
 	// maxRequestBytes limits the size of a request, unless a single item is larger.
 	maxRequestBytes = 4 << 20
-	// batchInterval is the minimum time between two requests, unless there is a backlog. It avoids one request per
-	// commit, at the price that a crash of the home can lose the commits of one interval.
+	// batchInterval is the minimum time between two requests, unless there is a backlog. Batching avoids sending one request per
+	// commit, but up to one interval's worth of commits can be lost if the home crashes.
 	batchInterval = 20 * time.Millisecond
 )
 
@@ -28,30 +28,30 @@ const (
 type queue struct {
 	to     id.Station
 	wake   chan struct{} // signaled while there are items; closed when the peer is removed
-	active bool          // the peer responds; otherwise it catches up later
+	active bool          // the peer is responding; an inactive peer catches up later
 
 	items         []item // excludes items in flight
 	bytes         int    // size of all items, including those in flight
 	inFlightSince time.Time
 
-	announced   uint64    // the peer knows all positions up to this value of Replicator.changes
+	announced   uint64    // the peer has received all positions up to this value of Replicator.changes
 	announcing  bool      // an item with positions is queued or in flight
-	behindSince time.Time // since when the peer lacks commits that are not in the queue; zero if it lacks none
+	behindSince time.Time // when the peer first missed a commit that is not in the queue; zero if it has missed none
 	losses      uint64    // number of items that were dropped or not delivered
 
 	catchUps uint64 // number of parts that the peer has requested
 }
 
-// item is a batch of encoded commits. All queues share its body.
+// item is a batch of encoded commits. All queues share the same body.
 type item struct {
 	body      []byte
 	at        time.Time // time of the first commit
-	announces uint64    // nonzero for positions: up to this value of Replicator.changes
+	announces uint64    // if nonzero, the item announces positions up to this value of Replicator.changes
 
 	losses uint64 // queue.losses when the positions were read
 }
 
-// Committed queues commits of this station's objects for its peers, in order. It never waits for a peer.
+// Committed queues commits to this station's objects, in order, for delivery to the peers. It never waits for a peer.
 func (c *Replicator) Committed(commits []storage.Commit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,13 +61,13 @@ func (c *Replicator) Committed(commits []storage.Commit) {
 		o := c.object(commit.Object)
 		before := o.at
 		after := lineage.CommitID{Position: lineage.Position(commit.Position), Session: before.Session}
-		if commit.Runs == o.sessions {
-			commit.Runs = "" // the replicas already have them
+		if commit.Sessions == o.sessions {
+			commit.Sessions = "" // the replicas already have the write sessions
 		} else {
-			o.sessions, after = commit.Runs, lineage.CommitIDAt(after.Position, commit.Runs)
+			o.sessions, after = commit.Sessions, lineage.CommitIDAt(after.Position, commit.Sessions)
 		}
 		if at := after.Position; at.Number() != max(before.Position.Number(), 1)+1 {
-			// Storage has an unreported commit in between. The replicas will catch up on it.
+			// Storage contains an intervening commit that was never reported. The replicas will fetch it when they catch up.
 			before = lineage.CommitID{Position: at - 1, Session: after.Session}
 		}
 		c.changes++
@@ -77,12 +77,12 @@ func (c *Replicator) Committed(commits []storage.Commit) {
 	c.enqueue(item{at: time.Now(), body: c.encode(sent)})
 }
 
-// encode encodes commits for replication. The sequence and the incarnation, which are local to each station, are replaced by the ID
-// of the preceding commit.
+// encode encodes commits for replication. The sequence number and the incarnation, which are local to each station, are replaced
+// by the ID of the preceding commit.
 func (c *Replicator) encode(commits []storage.Commit) []byte {
 	b, err := kernelside.EncodeCommits(commits)
 	if err != nil {
-		c.Log.Error("commits cannot be sent to other stations, which catch up instead", "error", err)
+		c.Log.Error("cannot encode commits for replication; peers will catch up instead", "error", err)
 	}
 	return b
 }
@@ -130,14 +130,16 @@ func (c *Replicator) updateQueues() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.Registry.Stations() {
-		if members[s.ID] = true; s.ID != c.Station && c.queues[s.ID] == nil {
+		members[s.ID] = true
+		if s.ID != c.Station && c.queues[s.ID] == nil {
 			q := &queue{to: s.ID, wake: make(chan struct{}, 1)}
 			c.queues[s.ID] = q
 			c.tasks.Go(func() { c.send(q) })
 		}
 	}
 	for name, q := range c.queues {
-		if q.active = slices.Contains(active, name); !q.active {
+		q.active = slices.Contains(active, name)
+		if !q.active {
 			q.clear()
 			delete(c.heard, name)
 		}
@@ -157,7 +159,7 @@ func (c *Replicator) updateQueues() {
 	c.updateProgress(active)
 }
 
-// Flush waits until the active peers have all commits made so far, or until ctx ends.
+// Flush waits until the active peers have stored all commits made so far, or until ctx is done.
 func (c *Replicator) Flush(ctx context.Context) {
 	waiting := func() bool {
 		c.mu.Lock()
@@ -174,7 +176,7 @@ func (c *Replicator) Flush(ctx context.Context) {
 	}
 }
 
-// send delivers the items of a queue, one request at a time.
+// send delivers a queue's items, one request at a time.
 func (c *Replicator) send(q *queue) {
 	for {
 		select {
@@ -256,7 +258,8 @@ func (c *Replicator) sent(q *queue, items []item, a storeResponse, err error) {
 		if i.announces == 0 {
 			continue
 		}
-		if q.announcing = false; err == nil {
+		q.announcing = false
+		if err == nil {
 			q.announced = i.announces
 			if a.Behind == 0 && i.losses == q.losses {
 				q.behindSince = time.Time{}
@@ -275,25 +278,26 @@ type Lag struct {
 	Time      time.Duration // age of the oldest commit that the peer has not stored
 	Bytes     int           // bytes that are queued or in flight
 	CatchUps  uint64        // number of catch-up requests from the peer
-	Conflicts int           // unresolved conflicts from the peer that are stored here
+	Conflicts int           // unresolved conflicts that originated on the peer and are stored on this station
 }
 
 // Lag returns the replication lag of each peer.
 func (c *Replicator) Lag() map[id.Station]Lag {
-	aside := map[id.Station]int{}
+	conflicts := map[id.Station]int{}
 	for _, a := range c.LocalConflicts() {
-		aside[a.From]++
+		conflicts[a.From]++
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all := make(map[id.Station]Lag, len(c.queues))
 	for name, q := range c.queues {
-		l := Lag{Bytes: q.bytes, CatchUps: q.catchUps, Conflicts: aside[name]}
+		l := Lag{Bytes: q.bytes, CatchUps: q.catchUps, Conflicts: conflicts[name]}
 		oldest := q.behindSince
 		if len(q.items) > 0 {
 			oldest = earlier(oldest, q.items[0].at)
 		}
-		if oldest = earlier(oldest, q.inFlightSince); !oldest.IsZero() {
+		oldest = earlier(oldest, q.inFlightSince)
+		if !oldest.IsZero() {
 			l.Time = time.Since(oldest)
 		}
 		all[name] = l

@@ -1,5 +1,5 @@
 // Package replication implements asynchronous primary-replica replication of object data. An object's home sends its commits to the
-// other stations and waits for none of them. A replica that has missed commits requests them.
+// other stations without waiting for acknowledgments. A replica that has missed commits requests them from the home.
 //
 // Start with Replicator; DESIGN.md explains how the parts work together. The rules that decide which replica wins are in package
 // lineage.
@@ -25,7 +25,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Registry provides the home of each object. *registry.Registry implements it.
+// Registry provides each object's home. *registry.Registry implements it.
 type Registry interface {
 	Ownership(object id.Object) (lineage.Ownership, bool)
 	Ownerships() map[id.Object]lineage.Ownership
@@ -59,18 +59,18 @@ type Store interface {
 
 // Peers provides access to the other stations. *cluster.Node implements it.
 type Peers interface {
-	// Request calls one of a peer's handlers. A []byte is sent as it is, and any other value as JSON.
+	// Request calls one of a peer's handlers. A []byte is sent as is, and any other value as JSON.
 	Request(ctx context.Context, to id.Station, path string, request, response any) error
 	// Active returns the peers that currently respond.
 	Active() []id.Station
-	// Fetch reads a file of a peer's replica. Reading fails if the content does not match the hash.
+	// Fetch reads a file from a peer's replica. Reading fails if the content does not match the hash.
 	Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error)
 }
 
-// Options configure a Replicator. All fields but Changes and Finishing are required.
+// Options configures a Replicator. All fields except Changes and Finishing are required.
 type Options struct {
 	Station  id.Station
-	Folder   string // for pending branches and conflicts
+	Folder   string // stores pending branches and conflicts
 	Registry Registry
 	Dispatch Dispatch
 	Store    Store
@@ -82,27 +82,27 @@ type Options struct {
 	Finishing func(id.Object) bool
 }
 
-// Replicator maintains this station's replicas, and sends the commits of its objects to the peers. Its methods are safe
-// for concurrent use.
+// Replicator maintains this station's replicas, and sends the peers every commit made on this station.
+// Its methods are safe for concurrent use.
 type Replicator struct {
 	Options
 	branches, pulling, writing locks // per-object locks; acquire them in this order
 	starts                     batch[lineage.EpochStart, struct{}]
-	starting                   singleflight.Group // merges concurrent epoch starts of an object
+	starting                   singleflight.Group // deduplicates concurrent epoch starts for an object
 
 	renaming        sync.Mutex    // keeps a listing of Folder from missing a file that is being renamed
 	branchWork      chan struct{} // see wakeBranches
 	copyingConflict atomic.Bool   // a conflict is being copied, so the station is not ready yet
 
-	current   chan struct{}   // closed once the local registry has caught up after the start; see sync
+	current   chan struct{}   // closed once the local registry has caught up after startup; see sync
 	running   chan struct{}   // closed once Run has set ctx and startedAt
-	ctx       context.Context //nolint:containedctx // the context of Run, for work that outlives its caller
+	ctx       context.Context //nolint:containedctx // Run's context, for work that outlives its caller
 	startedAt time.Time
 	tasks     sync.WaitGroup
 
 	mu           sync.Mutex
 	objects      map[id.Object]*object
-	changes      uint64 // counts the commits of open objects, from 1; see item.announces
+	changes      uint64 // counts commits to open objects, starting at 1; see item.announces
 	queues       map[id.Station]*queue
 	pulls        pulls
 	yieldBatches map[id.Station]*batch[uint64, map[id.Object]lineage.CommitID]
@@ -110,7 +110,7 @@ type Replicator struct {
 	heard        map[id.Station]bool      // active stations that have reported the positions of all their objects
 	syncProgress SyncProgress
 
-	compared bool // all active stations have reported their positions since the start
+	compared bool // all active stations have reported their positions since startup
 }
 
 // object is the known state of this station's replica of an object.
@@ -119,13 +119,13 @@ type object struct {
 	sessions string // the write sessions as last sent to the peers
 	known    bool   // at is valid; false until the replica has been read
 	open     bool   // this station is the home and has started the epoch
-	epoch    uint64 // the epoch that it has started
-	yielded  uint64 // the latest epoch that this station has yielded to; it rejects commits of earlier ones
-	change   uint64 // the value of Replicator.changes at its last commit here
+	epoch    uint64 // the epoch that this station has started
+	yielded  uint64 // the latest epoch that this station has yielded to; commits from earlier epochs are rejected
+	change   uint64 // the value of Replicator.changes at the object's last commit on this station
 	saved    bool   // startEpoch has saved a branch; see wakeIfSaved
 }
 
-// New returns a station's Replicator. It does nothing until Run is called.
+// New returns a station's Replicator. The Replicator does nothing until Run is called.
 func New(o Options) *Replicator {
 	c := &Replicator{
 		Options:      o,
@@ -158,7 +158,7 @@ const (
 	syncTimeout = 3 * time.Second
 )
 
-// Run replicates objects and starts their epochs until ctx ends. It returns an error if storage cannot list its
+// Run replicates objects and starts their epochs until ctx is done. It returns an error if storage cannot list its
 // objects.
 func (c *Replicator) Run(ctx context.Context) error {
 	boot := c.boot(ctx)
@@ -181,7 +181,7 @@ func (c *Replicator) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-every.C:
 		}
-		// After a restart, storage may have commits that it never reported.
+		// After a restart, storage may contain commits that were never reported.
 		if now := c.boot(ctx); now != 0 && now != boot && c.scanReplicas(ctx, true) == nil {
 			boot = now
 		}
@@ -193,8 +193,8 @@ func (c *Replicator) Run(ctx context.Context) error {
 	return nil
 }
 
-// sync brings the local registry up to date after a start. The cache may have missed that an object moved, so after a
-// power cut on all stations, two homes would write. Without a leader, the station continues with its cache.
+// sync brings the local registry up to date at startup. The cache may have missed an object's move, so after a cluster-wide power
+// failure, two stations could both write to the object. If there is no leader, the station continues with its cached registry.
 func (c *Replicator) sync() {
 	defer close(c.current)
 	ctx, cancel := context.WithTimeout(c.ctx, syncTimeout)
@@ -204,7 +204,7 @@ func (c *Replicator) sync() {
 	}
 }
 
-// boot returns the boot number of storage, or 0 if storage does not respond.
+// boot returns the storage plugin's boot number, or 0 if the plugin does not respond.
 func (c *Replicator) boot(ctx context.Context) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, tick)
 	defer cancel()
@@ -242,7 +242,7 @@ func (c *Replicator) scanReplicas(ctx context.Context, again bool) error {
 	}
 }
 
-// object returns the state of an object, creating it if necessary. The caller holds c.mu.
+// object returns the state of an object, creating the state if necessary. The caller holds c.mu.
 func (c *Replicator) object(name id.Object) *object {
 	o := c.objects[name]
 	if o == nil {
@@ -272,14 +272,14 @@ func (c *Replicator) Handlers() map[string]fanout.Handler {
 		applyPath:     fanout.Typed(c.applyConflict),
 		resolvedPath:  fanout.Typed(c.receiveTombstones),
 	}
-	for path, response := range all {
+	for path, handler := range all {
 		all[path] = func(ctx context.Context, from id.Station, request []byte) (any, error) {
 			select {
 			case <-c.running: // the local replicas are unknown until then
 			case <-time.After(yieldTimeout):
-				return nil, errs.New(errs.Unavailable, "", "The station %q has just been started; ask again.", c.Station)
+				return nil, errs.New(errs.Unavailable, "", "Station %q is still starting. Try again.", c.Station)
 			}
-			return response(ctx, from, request)
+			return handler(ctx, from, request)
 		}
 	}
 	return all

@@ -32,9 +32,9 @@ func TestReplicate(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := n.equal("counter"); strings.Count(got, "\n") != 1+7+1+102 {
-		t.Errorf("the copies are\n%s", got)
+		t.Errorf("unexpected replica content:\n%s", got)
 	}
-	n.until("nobody lags", func() bool {
+	n.until("there is no lag", func() bool {
 		for _, l := range home.Lag() {
 			if l.Time != 0 || l.Bytes > 1000 {
 				return false
@@ -44,7 +44,7 @@ func TestReplicate(t *testing.T) {
 	})
 }
 
-// A station that was cut off, but is home of nothing, catches up.
+// TestReturn checks that a station that is not the home of any object catches up after a partition.
 func TestReturn(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "counter")
@@ -54,17 +54,17 @@ func TestReturn(t *testing.T) {
 	for i := range 20 {
 		n.set("counter", "b", fmt.Sprint(i))
 	}
-	n.until("the lag of the station rises", func() bool { return n.stations["s1"].Lag()["s3"].Time > 0 })
+	n.until("the lag of s3 rises", func() bool { return n.stations["s1"].Lag()["s3"].Time > 0 })
 	n.stations["s3"].cutOff(false)
 	n.equal("counter")
 	n.until("the lag is gone", func() bool { return n.stations["s1"].Lag()["s3"].Time == 0 })
 }
 
-// A copy catches up while its home is busy, and not only when that rests.
+// TestCatchUpWithBusyHome checks that a replica catches up while its home is busy, without waiting for the home to become idle.
 func TestCatchUpWithBusyHome(t *testing.T) {
 	n := newNetwork(t, "s1", "s2")
 	n.create("s1", "counter")
-	home, copied := n.stations["s1"], n.stations["s2"]
+	home, replica := n.stations["s1"], n.stations["s2"]
 	var done atomic.Bool
 	var client sync.WaitGroup
 	client.Go(func() {
@@ -73,23 +73,25 @@ func TestCatchUpWithBusyHome(t *testing.T) {
 		}
 	})
 	for range 3 {
-		copied.cutOff(true)
-		n.until("the home notices", func() bool { return home.Lag()["s2"].Time > 0 })
-		copied.cutOff(false)
+		replica.cutOff(true)
+		n.until("the home detects the lag", func() bool { return home.Lag()["s2"].Time > 0 })
+		replica.cutOff(false)
 		before := home.position("counter")
-		n.until("the copy follows again", func() bool { return copied.position("counter") > before+100 && home.Lag()["s2"].Time < time.Second })
+		n.until("the replica has caught up", func() bool {
+			return replica.position("counter") > before+100 && home.Lag()["s2"].Time < time.Second
+		})
 	}
 	done.Store(true)
 	client.Wait()
 	n.equal("counter")
 }
 
-// While the bytes of a file are on their way to a copy, those of other objects follow their home.
-func TestFilesHoldNobodyUp(t *testing.T) {
+// TestFileTransferDoesNotBlock checks that other objects keep replicating while a replica downloads a file.
+func TestFileTransferDoesNotBlock(t *testing.T) {
 	n := newNetwork(t, "s1", "s2")
 	n.fetches = make(chan chan struct{}, 10)
 	n.create("s1", "photos", "other")
-	home, copied := n.stations["s1"], n.stations["s2"]
+	home, replica := n.stations["s1"], n.stations["s2"]
 	put := func(name string) {
 		if err := home.put("photos", name, name); err != nil {
 			t.Fatal(err)
@@ -98,22 +100,22 @@ func TestFilesHoldNobodyUp(t *testing.T) {
 	put("a")
 	first := <-n.fetches
 	put("b")
-	n.until("the copy has heard of b", func() bool { return home.Lag()["s2"].Bytes == 0 })
+	n.until("the replica knows of b", func() bool { return home.Lag()["s2"].Bytes == 0 })
 	close(first)
 	second := <-n.fetches
 	n.set("photos", "key", "1")
 	time.Sleep(100 * time.Millisecond) // so that the other change is in a later request
 	n.set("other", "key", "1")
 	start := time.Now()
-	n.until("the other object is copied", func() bool { return copied.position("other") == home.position("other") })
+	n.until("the other object is replicated", func() bool { return replica.position("other") == home.position("other") })
 	if took := time.Since(start); took > 4*time.Second {
-		t.Errorf("the other object was held up for %v", took)
+		t.Errorf("the other object was delayed by %v", took)
 	}
 	close(second)
 	n.equal("photos")
 }
 
-// A station joins beside an object that is too large for one part, while that changes.
+// TestJoinLate checks that a joining station syncs an object that spans several parts and is modified during the sync.
 func TestJoinLate(t *testing.T) {
 	n := newNetwork(t, "s1")
 	n.create("s1", "big")
@@ -132,13 +134,13 @@ func TestJoinLate(t *testing.T) {
 	}
 	n.until("the station is ready", func() bool { return late.SyncProgress().Done })
 	if p := late.SyncProgress(); p.Objects < 2 || p.Copied != p.Objects || p.Bytes < 10<<20 {
-		t.Errorf("the progress is %+v", p)
+		t.Errorf("SyncProgress() = %+v", p)
 	}
 	n.equal("big")
 	n.equal("small")
 }
 
-// No increment is lost while an object moves, and none counts twice.
+// TestMoveUnderLoad checks that no write is lost or applied twice while an object moves.
 func TestMoveUnderLoad(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "counter")
@@ -154,42 +156,44 @@ func TestMoveUnderLoad(t *testing.T) {
 	for i := range 20 {
 		to := id.Station(fmt.Sprint("s", 1+(i+1)%3))
 		n.move(to, "counter")
-		before := n.stations[to].position("counter") // to print it takes ever longer
+		before := n.stations[to].position("counter") // cheaper than dump, which slows down as the log grows
 		n.until("the new home writes", func() bool { return n.stations[to].position("counter") != before })
 	}
 	done.Store(true)
 	clients.Wait()
 	got := n.equal("counter")
-	for c := range 4 { // each value was logged once, in its order
+	for c := range 4 { // each value must be logged exactly once
 		if n := strings.Count(got, fmt.Sprintf(`"key":"c%d"`, c)); !strings.Contains(got, fmt.Sprintf("c%d %d ", c, n-1)) {
-			t.Errorf("client %d has %d entries, and not that value\n%s", c, n, got[:min(len(got), 1000)])
+			t.Errorf("client %d has %d log entries, which does not match its last value:\n%s", c, n, got[:min(len(got), 1000)])
 		}
 	}
 }
 
-// part lets s1 write on as the home of an object, while s2 has taken over.
-func part(n *network, object id.Object, alone, others func()) {
+// diverge partitions s1, the home of a new object, from its peers and runs the alone callback. It then moves the object to s2, runs
+// the others callback, and heals the partition.
+func diverge(n *network, object id.Object, alone, others func()) {
 	n.t.Helper()
 	n.create("s1", object)
 	n.set(object, "common", "1")
 	n.equal(object)
 	n.stations["s1"].cutOff(true)
-	n.until("the others notice", func() bool { return len(n.stations["s2"].Active()) == 1 })
+	n.until("the peers detect the partition", func() bool { return len(n.stations["s2"].Active()) == 1 })
 	alone()
 	n.move("s2", object)
 	others()
 	n.stations["s1"].cutOff(false)
 }
 
-// Who reads from a new home finds what the one before had answered.
+// TestReadAfterMove checks that a new home has every write that the previous home acknowledged.
 func TestReadAfterMove(t *testing.T) {
 	n := newNetwork(t, "s1", "s2")
 	n.create("s1", "counter")
 	for i := range 20 {
 		home := n.stations[id.Station(fmt.Sprint("s", i%2+1))]
-		n.until("the new home opens it", func() bool { return home.AwaitOpen(t.Context(), "counter") == nil })
-		if stored, err := home.disk.Load(t.Context(), "counter"); err != nil || i > 0 && (len(stored.State) != 1 || string(stored.State[0].Value) != fmt.Sprint(i-1)) {
-			t.Fatalf("the new home gives %v, %v, want %d", stored.State, err, i-1)
+		n.until("the new home opens the object", func() bool { return home.AwaitOpen(t.Context(), "counter") == nil })
+		stored, err := home.disk.Load(t.Context(), "counter")
+		if err != nil || i > 0 && (len(stored.State) != 1 || string(stored.State[0].Value) != fmt.Sprint(i-1)) {
+			t.Fatalf("state on the new home = %v, %v; want %d", stored.State, err, i-1)
 		}
 		if err := home.set("counter", "a", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
@@ -200,7 +204,7 @@ func TestReadAfterMove(t *testing.T) {
 
 func TestMergeBranch(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
-	part(n, "notes", func() {
+	diverge(n, "notes", func() {
 		if err := n.stations["s1"].set("notes", "alone", "1"); err != nil {
 			t.Error(err)
 		}
@@ -208,11 +212,11 @@ func TestMergeBranch(t *testing.T) {
 			t.Error(err)
 		}
 	}, func() { n.set("notes", "others", "2") })
-	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were merged") })
+	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s1"].dump("notes"), "were merged") })
 	got := n.equal("notes")
 	for _, want := range []string{"common 1", "alone 1", "others 2", "alone.txt", `"branch":"notes.s1.1-`, `"key":"alone"`} {
 		if !strings.Contains(got, want) {
-			t.Errorf("%q is missing in\n%s", want, got)
+			t.Errorf("%q is missing from\n%s", want, got)
 		}
 	}
 	if conflicts := n.stations["s2"].LocalConflicts(); len(conflicts) != 0 {
@@ -220,7 +224,7 @@ func TestMergeBranch(t *testing.T) {
 	}
 }
 
-// A branch that diverged before the object's first commit is joined like any other.
+// TestMergeBranchFromNothing checks that a branch that diverged before the object's first commit is merged like any other.
 func TestMergeBranchFromNothing(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "notes")
@@ -228,22 +232,22 @@ func TestMergeBranchFromNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.stations["s1"].cutOff(true)
-	n.until("the others notice", func() bool { return len(n.stations["s2"].Active()) == 1 })
+	n.until("the peers detect the partition", func() bool { return len(n.stations["s2"].Active()) == 1 })
 	if err := n.stations["s1"].set("notes", "alone", "1"); err != nil {
 		t.Fatal(err)
 	}
 	n.move("s2", "notes")
 	n.set("notes", "others", "2")
 	n.stations["s1"].cutOff(false)
-	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were merged") })
+	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s1"].dump("notes"), "were merged") })
 	if got := n.equal("notes"); !strings.Contains(got, "alone 1") || !strings.Contains(got, "others 2") {
-		t.Errorf("all have\n%s", got)
+		t.Errorf("unexpected replica content:\n%s", got)
 	}
 }
 
 func TestBranchBecomesConflict(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
-	part(n, "notes", func() {
+	diverge(n, "notes", func() {
 		for i := range 10 {
 			if err := n.stations["s1"].set("notes", "same", fmt.Sprint(i)); err != nil {
 				t.Error(err)
@@ -256,54 +260,56 @@ func TestBranchBecomesConflict(t *testing.T) {
 	home := n.stations["s2"]
 	n.until("the branch becomes a conflict", func() bool { return len(home.LocalConflicts()) == 1 })
 	got := n.equal("notes")
-	if !strings.Contains(got, "same 100 ") || strings.Contains(got, "alone.txt 2") || strings.Count(got, "became a conflict") != 1 || !strings.Contains(got, `"entries":11`) {
-		t.Errorf("the copies are\n%s", got)
+	if !strings.Contains(got, "same 100 ") || strings.Contains(got, "alone.txt 2") ||
+		strings.Count(got, "divergent changes were stored as a conflict") != 1 || !strings.Contains(got, `"entries":11`) {
+		t.Errorf("unexpected replica content:\n%s", got)
 	}
 	if l := home.Lag()["s1"]; l.Conflicts != 1 {
-		t.Errorf("the lag is %+v", l)
+		t.Errorf("lag = %+v, want 1 conflict", l)
 	}
-	all := n.stations["s3"].Conflicts(t.Context()) // any station is asked
+	all := n.stations["s3"].Conflicts(t.Context()) // any station can list conflicts
 	if len(all) != 1 || all[0] != home.LocalConflicts()[0] {
 		t.Fatalf("conflicts: %+v", all)
 	}
-	for _, asked := range []*station{n.stations["s3"], home} {
-		c, err := asked.Conflict(t.Context(), all[0].ID)
+	for _, s := range []*station{n.stations["s3"], home} {
+		c, err := s.Conflict(t.Context(), all[0].ID)
 		if err != nil || c.Conflict != all[0] || len(c.State) != 1 || string(c.State[0].Value) != "9" || len(c.Files) != 1 {
-			t.Errorf("%s has the conflict %+v, %v", asked.name, c, err)
+			t.Errorf("%s has the conflict %+v, %v", s.name, c, err)
 		}
 	}
 	if a, err := n.stations["s3"].ApplyConflict(t.Context(), all[0].ID); err != nil || a != all[0] {
 		t.Fatal(a, err)
 	}
 	if _, err := home.ApplyConflict(t.Context(), all[0].ID); !errs.Is(err, errs.NotFound) {
-		t.Errorf("what was applied is forgotten: %v", err)
+		t.Errorf("applying a conflict twice: got %v, want NotFound", err)
 	}
 	got = n.equal("notes")
 	if !strings.Contains(got, "same 9 ") || !strings.Contains(got, "alone.txt 2") || len(home.LocalConflicts()) != 0 {
-		t.Errorf("after it was applied the copies are\n%s", got)
+		t.Errorf("unexpected replica content after applying the conflict:\n%s", got)
 	}
 }
 
-// A branch is stored once, however often it is offered.
+// TestOfferTwice checks that a branch is merged only once, no matter how many times it is offered.
 func TestOfferTwice(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	var offers atomic.Int32
-	n.lose(func(from id.Station, path string) bool { // the first answers do not arrive
+	n.lose(func(from id.Station, path string) bool { // drop the first two responses
 		return from == "s1" && path == replication.BranchPath && offers.Add(1) < 3
 	})
-	part(n, "notes", func() {
+	diverge(n, "notes", func() {
 		if err := n.stations["s1"].set("notes", "alone", "1"); err != nil {
 			t.Error(err)
 		}
 	}, func() { n.set("notes", "others", "2") })
-	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were merged") })
+	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s1"].dump("notes"), "were merged") })
 	if got := n.equal("notes"); strings.Count(got, "were merged") != 1 || strings.Count(got, `"key":"alone"`) != 1 || offers.Load() < 3 {
-		t.Errorf("after %d offers the copies are\n%s", offers.Load(), got)
+		t.Errorf("unexpected replica content after %d offers:\n%s", offers.Load(), got)
 	}
 }
 
-// A branch that a station gave up to run the object reaches the next home, if the station does not come to run it.
-func TestBranchOfPassingHome(t *testing.T) {
+// TestBranchOfInterimHome checks that if a station saves a branch while taking over an object but never opens the object, the branch
+// still reaches the next home.
+func TestBranchOfInterimHome(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	s1 := n.stations["s1"]
 	saved := func() bool {
@@ -311,14 +317,14 @@ func TestBranchOfPassingHome(t *testing.T) {
 		return err == nil && len(files) > 0
 	}
 	var diverged atomic.Bool
-	n.lose(func(from id.Station, path string) bool { // so it hears that it has diverged, and cannot begin
+	n.lose(func(from id.Station, path string) bool { // s1 learns that it has diverged, but cannot start its epoch
 		if from != "s1" || path != replication.PartPath || !saved() {
 			return false
 		}
 		diverged.Store(true)
 		return true
 	})
-	part(n, "notes", func() {
+	diverge(n, "notes", func() {
 		if err := errors.Join(s1.set("notes", "alone", "1"), s1.put("notes", "f", "alone")); err != nil {
 			t.Error(err)
 		}
@@ -328,20 +334,23 @@ func TestBranchOfPassingHome(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	n.until("s1 has given up its branch", diverged.Load)
+	n.until("s1 has saved its branch", diverged.Load)
 	n.move("s3", "notes")
-	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s3"].print("notes"), "were merged") })
+	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s3"].dump("notes"), "were merged") })
 	n.lose(nil)
-	if got := n.equal("notes"); !strings.Contains(got, "alone 1 ") || !strings.Contains(got, "others 2 ") || !strings.Contains(got, "f "+storage.Hash([]byte("alone"))) {
-		t.Errorf("the copies are\n%s", got)
+	got := n.equal("notes")
+	file := "f " + storage.Hash([]byte("alone"))
+	if !strings.Contains(got, "alone 1 ") || !strings.Contains(got, "others 2 ") || !strings.Contains(got, file) {
+		t.Errorf("unexpected replica content:\n%s", got)
 	}
-	n.until("nothing is left of it in files", func() bool {
+	n.until("the branch file is deleted", func() bool {
 		left, err := filepath.Glob(filepath.Join(s1.Folder, "*"))
 		return err == nil && len(left) == 0
 	})
 }
 
-// A station that does not answer costs its queue, and nobody waits for it.
+// TestFrozenPeer checks that the memory used for an unresponsive peer is bounded by the queue size, and that such a peer delays
+// neither the home nor other peers.
 func TestFrozenPeer(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "big")
@@ -355,14 +364,14 @@ func TestFrozenPeer(t *testing.T) {
 	}
 	home := n.stations["s1"]
 	if l := home.Lag()["s3"]; l.Bytes > 17<<20 || l.Time == 0 {
-		t.Errorf("the lag is %+v", l)
+		t.Errorf("lag = %+v, want a nonzero time and a bounded queue", l)
 	}
-	n.until("the other one has all", func() bool { return n.stations["s2"].position("big") == home.position("big") })
+	n.until("s2 has caught up", func() bool { return n.stations["s2"].position("big") == home.position("big") })
 	close(thaw)
 	n.equal("big")
 }
 
-// Many objects move at once, and one that has a long call holds up no other.
+// TestMoveMany checks that many objects move at once, and that an object with a long call does not delay the others.
 func TestMoveMany(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	var all []id.Object
@@ -373,9 +382,9 @@ func TestMoveMany(t *testing.T) {
 	for _, object := range all {
 		n.set(object, "a", "1")
 	}
-	slow, others, sessions := all[0], all[1:], make(chan struct{})
-	end := n.stations["s1"].occupy(slow, sessions)
-	<-sessions
+	slow, others, started := all[0], all[1:], make(chan struct{})
+	end := n.stations["s1"].occupy(slow, started)
+	<-started
 	n.move("s2", all...)
 	for _, object := range others {
 		n.set(object, "a", "2")
@@ -389,7 +398,7 @@ func TestMoveMany(t *testing.T) {
 	n.set(slow, "a", "2")
 	for _, object := range all {
 		if got := n.equal(object); !strings.Contains(got, "a 2 ") {
-			t.Errorf("%s is\n%s", object, got)
+			t.Errorf("unexpected content of %s:\n%s", object, got)
 		}
 	}
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// A saved branch is a file in the folder: an archive like those of "station export", but with the changes only.
-// The extension says what state the branch is in.
+// A saved branch is a file in Options.Folder. The file is an archive in the "station export" format, but contains only the changes.
+// The file extension indicates the branch's state.
 const (
 	draftFile    = ".draft" // being written
 	pendingFile  = ".open"  // complete, but neither merged into this station's replica nor stored here as a conflict
@@ -29,13 +29,13 @@ const (
 	resolvedFile = ".done"  // the tombstone of a conflict that was applied or discarded; empty
 )
 
-// saved returns the branches in the folder by their extension.
+// saved returns the branches in the folder, grouped by file extension.
 func (c *Replicator) saved() map[string][]Branch {
 	c.renaming.Lock()
 	files, err := os.ReadDir(c.Folder)
 	c.renaming.Unlock()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the first branch creates the folder
-		c.Log.Error("conflicts cannot be listed", "error", err)
+		c.Log.Error("cannot list conflicts", "error", err)
 	}
 	all := map[string][]Branch{}
 	for _, f := range files {
@@ -65,14 +65,14 @@ func (c *Replicator) rename(from, to string) error {
 
 // removeDrafts deletes the files that were being written when the station last stopped.
 func (c *Replicator) removeDrafts() {
-	files, _ := os.ReadDir(c.Folder) // saved reports errors
+	files, _ := os.ReadDir(c.Folder) // read errors are reported by c.saved
 	for _, f := range files {
 		if filepath.Ext(f.Name()) != draftFile {
 			continue
 		}
 		err := os.Remove(filepath.Join(c.Folder, f.Name()))
 		if err != nil {
-			c.Log.Warn("an incomplete file cannot be removed", "error", err)
+			c.Log.Warn("cannot remove an incomplete file", "error", err)
 		}
 	}
 }
@@ -95,7 +95,7 @@ func (c *Replicator) markResolved(b Branch) error {
 	return os.Remove(c.file(b, conflictFile))
 }
 
-// saveBranch saves the commits of this station's replica that another replica lacks as a pending branch.
+// saveBranch creates a pending branch from the commits that this station's replica has and another replica lacks.
 // The caller holds the pulling lock.
 func (c *Replicator) saveBranch(ctx context.Context, object id.Object, own, other lineage.Tip) (Branch, error) {
 	b := Branch{object, c.Station, own.CommitID()}
@@ -113,7 +113,7 @@ func (c *Replicator) saveBranch(ctx context.Context, object id.Object, own, othe
 	})
 }
 
-// writeSaved creates a file of a branch atomically and durably.
+// writeSaved creates a branch file atomically and durably.
 func (c *Replicator) writeSaved(b Branch, kind string, write func(*os.File) error) error {
 	err := errors.Join(b.validate(), folder.Make(c.Folder))
 	if err != nil {
@@ -137,7 +137,7 @@ type savedRequest struct {
 	From   int64  `json:"from"`
 }
 
-// fetchSaved copies a file of a branch from another station. It rejects a damaged file, so that damage does not spread.
+// fetchSaved copies a branch file from another station. It rejects a damaged file, so that damage does not spread.
 func (c *Replicator) fetchSaved(ctx context.Context, from id.Station, b Branch, kind string) error {
 	return c.writeSaved(b, kind, func(f *os.File) error {
 		for q := (savedRequest{Branch: b, Kind: kind}); ; {
@@ -157,10 +157,10 @@ func (c *Replicator) fetchSaved(ctx context.Context, from id.Station, b Branch, 
 	})
 }
 
-// savedPiece handles the requests of fetchSaved. An empty response marks the end of the file.
+// savedPiece handles the requests that fetchSaved sends. An empty response marks the end of the file.
 func (c *Replicator) savedPiece(_ context.Context, _ id.Station, q savedRequest) ([]byte, error) {
 	if !slices.Contains(c.saved()[q.Kind], q.Branch) {
-		return nil, errs.New(errs.NotFound, "", "The station %q has not saved the branch %q.", c.Station, q.Branch.Name())
+		return nil, errs.New(errs.NotFound, "", "Station %q does not have the branch %q.", c.Station, q.Branch.Name())
 	}
 	f, err := os.Open(c.file(q.Branch, q.Kind))
 	if err != nil {
@@ -186,7 +186,7 @@ func (verifier) File(f storage.File, content io.Reader) error {
 	return err
 }
 
-// tipOf returns the tip that a replica sends to request the commits that follow.
+// tipOf returns the tip that a replica sends to request all later commits.
 func tipOf(c lineage.Replica) (tip lineage.Tip, err error) {
 	if c.Position == 0 {
 		return tip, nil
@@ -198,8 +198,8 @@ func tipOf(c lineage.Replica) (tip lineage.Tip, err error) {
 	return tip, err
 }
 
-// unlogged returns the log entries of a branch that the object does not have yet. Stations that were cut off together
-// each have the others' entries too.
+// unlogged returns the branch's log entries that are not yet in the object's log. Stations on the same side of a partition
+// replicate each other's entries, so their branches can overlap.
 func (c *Replicator) unlogged(
 	ctx context.Context, object id.Object, shared lineage.Replica, entries []storage.Entry,
 ) ([]storage.Entry, error) {
@@ -216,7 +216,7 @@ func (c *Replicator) unlogged(
 	return slices.DeleteFunc(slices.Clone(entries), func(e storage.Entry) bool { return logged[e.ID] }), err
 }
 
-// Content holds the changes of a branch.
+// Content holds a branch's changes.
 type Content struct {
 	State   []storage.StateChange
 	Files   []storage.FileChange
@@ -227,7 +227,7 @@ type Content struct {
 	Base      uint64   // the number of the commit that the changes follow
 }
 
-// readBranch reads the changes of this station's replica after since.
+// readBranch reads the changes made to this station's replica after the tip since.
 func (c *Replicator) readBranch(ctx context.Context, b Branch, since lineage.Tip) (Content, error) {
 	var content Content
 	state := map[string]storage.StateChange{}
@@ -240,7 +240,8 @@ func (c *Replicator) readBranch(ctx context.Context, b Branch, since lineage.Tip
 			state[change.Key] = change
 		}
 		content.Entries = append(content.Entries, p.Entries...)
-		if at = p.To; p.More {
+		at = p.To
+		if p.More {
 			continue
 		}
 		content.Forgotten = p.Forgotten
@@ -265,7 +266,7 @@ func (t Content) write(w io.Writer, b Branch, bytes func(*storage.File) (io.Read
 		Incarnation: 1,
 		Sequence:    t.Base + 1,
 		Forgotten:   t.Forgotten,
-		Runs:        t.Sessions,
+		Sessions:    t.Sessions,
 	})
 	if err == nil {
 		err = a.State(t.State)
@@ -291,7 +292,7 @@ func (t Content) write(w io.Writer, b Branch, bytes func(*storage.File) (io.Read
 	return err
 }
 
-// readSaved reads a saved branch. upload stages a file's content for a commit; it is nil if the content is not needed.
+// readSaved reads a saved branch. upload stages a file's content for a commit; upload is nil if the content is not needed.
 func (c *Replicator) readSaved(b Branch, kind string, upload func(io.Reader) (storage.Upload, error)) (Content, error) {
 	f, err := os.Open(c.file(b, kind))
 	if err != nil {
@@ -302,7 +303,7 @@ func (c *Replicator) readSaved(b Branch, kind string, upload func(io.Reader) (st
 	return s.Content, errors.Join(err, f.Close())
 }
 
-// sink is an archive.Sink that collects the changes of a branch.
+// sink is an archive.Sink that collects a branch's changes.
 type sink struct {
 	Content
 	upload func(io.Reader) (storage.Upload, error)
@@ -313,7 +314,7 @@ var _ archive.Sink = (*sink)(nil)
 func (*sink) Version(storage.Version) error { return nil }
 
 func (s *sink) Begin(h archive.Header) error {
-	s.Forgotten, s.Sessions, s.Base = h.Forgotten, h.Runs, h.Sequence-1
+	s.Forgotten, s.Sessions, s.Base = h.Forgotten, h.Sessions, h.Sequence-1
 	return nil
 }
 

@@ -13,13 +13,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// snapshot stages a complete download of an object that will replace this station's replica. The replica stays intact until
-// the last part has arrived: all replicas may be replaced at the same time, and the source may lose its disk meanwhile.
+// snapshot stages a complete download of an object, to replace this station's replica. The replica stays intact until the last part
+// has arrived, because all replicas might be replaced at the same time, and the sending station's disk might fail during the transfer.
 type snapshot struct {
 	replaces lineage.CommitID // the head of the replica
-	includes lineage.CommitID // a commit that the download must contain, or changes of the replica would be lost
+	includes lineage.CommitID // a commit that the download must contain, or else the replica's changes would be lost
 
-	file  *os.File // holds all parts but the last; nil while there are none
+	file  *os.File // holds all parts but the last; nil until a part is staged
 	sizes []int    // size of each part in the file
 }
 
@@ -60,12 +60,12 @@ func createUnnamed(dir string) (*os.File, error) {
 // clear drops the staged parts.
 func (s *snapshot) clear() {
 	if s.file != nil {
-		_ = s.file.Close() // its content is no longer needed
+		_ = s.file.Close() // the file's content is no longer needed
 	}
 	s.file, s.sizes = nil, nil
 }
 
-// install replaces the replica with the staged parts and the last one, unless a later home has asked this station to stop.
+// install replaces the replica with the staged parts and the final part, unless a later home has asked this station to stop.
 // The caller holds the pulling lock.
 func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, last storage.Commit) error {
 	object := last.Object
@@ -79,7 +79,7 @@ func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, las
 		return c.moved(object)
 	}
 	position := lineage.Position(last.Position)
-	download := lineage.Replica{Position: position, Sessions: lineage.ParseSessions(last.Runs, position)}
+	download := lineage.Replica{Position: position, Sessions: lineage.ParseSessions(last.Sessions, position)}
 	if now.at != s.replaces || !download.Contains(s.includes) {
 		return errs.New(errs.Unavailable, "", "The history of the object %q changed during replication.", object)
 	}
@@ -103,7 +103,7 @@ func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, las
 			return err
 		}
 	}
-	if position == 0 { // the source has no data
+	if position == 0 { // the sending station has no data
 		return nil
 	}
 	return c.write(ctx, object, lineage.CommitID{}, last)

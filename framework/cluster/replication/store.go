@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// storeTimeout is how long one object may delay the response to a request that also has commits of other objects.
+	// storeTimeout is how long one object may delay the response to a request that also contains commits for other objects.
 	storeTimeout = 5 * time.Second
-	// holdTimeout is like storeTimeout for an object that has almost caught up. It is short so that other objects do
-	// not wait while this one downloads a large file.
+	// holdTimeout is like storeTimeout, but for an object that has almost caught up. The timeout is short so that other objects
+	// do not wait while that object downloads a large file.
 	holdTimeout = 500 * time.Millisecond
 	// maxConcurrentStores limits how many objects are written at once.
 	maxConcurrentStores = 64
@@ -30,7 +30,7 @@ func (c *Replicator) store(ctx context.Context, from id.Station, request []byte)
 	commits, err := kernelside.DecodeCommits(request)
 	if err != nil {
 		return nil, errs.Wrap(errs.Invalid, "replication.store", err,
-			"The station does not understand the commits of %q; do they run the same version?", from)
+			"Cannot decode the commits from station %q. Check that both stations run the same version.", from)
 	}
 	byObject := map[id.Object][]storage.Commit{}
 	for _, commit := range commits {
@@ -57,7 +57,7 @@ func (c *Replicator) store(ctx context.Context, from id.Station, request []byte)
 	return storeResponse{Behind: c.pulls.behind[from]}, nil
 }
 
-// storeOne stores commits of one object. epoch is the last commit's epoch. It returns false if the replica has to catch
+// storeOne stores commits for one object. epoch is the last commit's epoch. It returns false if the replica has to catch
 // up.
 func (c *Replicator) storeOne(ctx context.Context, object id.Object, commits []storage.Commit, epoch uint64) bool {
 	if wait, catchesUp := c.isCatchingUp(object, epoch); wait != nil {
@@ -99,8 +99,8 @@ func (c *Replicator) isCatchingUp(object id.Object, epoch uint64) (end <-chan st
 	return w.last, true
 }
 
-// isLate reports whether a commit comes from a former home: another home has started an epoch or asked this station to
-// yield, or the object was deleted.
+// isLate reports whether a commit comes from a former home. That is the case if another home has started an epoch or has asked this
+// station to yield, or if the object was deleted.
 func (c *Replicator) isLate(object id.Object, at lineage.Position, yielded uint64) bool {
 	l, known := c.Registry.Ownership(object)
 	return at.Epoch() < max(yielded, l.StartedEpoch) || !known && at.Epoch() <= l.Epoch && l.Epoch > 0
@@ -125,15 +125,15 @@ type coalesced struct {
 	keys map[string]int // index of each key in State
 }
 
-// coalesce combines the commits that follow at into one, which saves storage work: a replica does not need the intermediate states.
-// whole is false if there is a gap or a file's content is missing; the replica then has to catch up.
+// coalesce combines the commits after position at into a single commit. This reduces the load on storage, and a replica does not need
+// the intermediate states. whole is false if there is a gap or a file's content is missing; the replica then has to catch up.
 func coalesce(at lineage.CommitID, commits []storage.Commit) (m coalesced, whole bool) {
 	for i := range commits {
 		commit := &commits[i]
 		before := lineage.CommitID{Position: lineage.Position(commit.Sequence), Session: commit.Incarnation}
 		after := commitIDAfter(before.Session, commit)
 		switch {
-		case after.Session == at.Session && after.Position <= at.Position: // the replica already has it
+		case after.Session == at.Session && after.Position <= at.Position: // the replica already has this commit
 			continue
 		case before != at, hasBytes(commit):
 			return m, false
@@ -146,10 +146,10 @@ func coalesce(at lineage.CommitID, commits []storage.Commit) (m coalesced, whole
 
 // commitIDAfter returns the ID of c, given the write session of the preceding commit.
 func commitIDAfter(run uint64, c *storage.Commit) lineage.CommitID {
-	if c.Runs == "" {
+	if c.Sessions == "" {
 		return lineage.CommitID{Position: lineage.Position(c.Position), Session: run}
 	}
-	return lineage.CommitIDAt(lineage.Position(c.Position), c.Runs)
+	return lineage.CommitIDAt(lineage.Position(c.Position), c.Sessions)
 }
 
 func hasBytes(c *storage.Commit) bool {
@@ -182,7 +182,7 @@ func (m *coalesced) add(c *storage.Commit) {
 		m.State = append(m.State, change)
 	}
 	m.Entries = append(m.Entries, c.Entries...)
-	m.Files = append(m.Files, c.Files...) // only deletions, and of distinct files, because no file is created in between
+	m.Files = append(m.Files, c.Files...) // these are all deletions of distinct files, because none of the commits creates one
 	m.Stamp, m.Position, m.Forget, m.Due = c.Stamp, c.Position, max(m.Forget, c.Forget), c.Due
-	m.Runs = cmp.Or(c.Runs, m.Runs)
+	m.Sessions = cmp.Or(c.Sessions, m.Sessions)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// made gives the commit after before that sets a key to its own number.
-func made(before lineage.Position, key string) storage.Commit {
+// nextCommit returns a commit that comes after position before and sets a key to the commit's number.
+func nextCommit(before lineage.Position, key string) storage.Commit {
 	at := before.Next()
 	return storage.Commit{
 		Sequence: uint64(before), Position: uint64(at), Entries: []storage.Entry{{Message: fmt.Sprint(at.Number())}},
@@ -18,47 +18,47 @@ func made(before lineage.Position, key string) storage.Commit {
 	}
 }
 
-// TestCoalesceForgets: what several commits forget, one does that is made of them.
+// TestCoalesceForgets checks that a coalesced commit has the highest Forget value among the original commits.
 func TestCoalesceForgets(t *testing.T) {
 	var commits []storage.Commit
 	for i, forget := range []hlc.Time{0, 7, 0} {
-		c := made(lineage.At(1, uint64(2+i)), "a")
+		c := nextCommit(lineage.At(1, uint64(2+i)), "a")
 		c.Forget = forget
 		commits = append(commits, c)
 	}
 	if m, whole := coalesce(lineage.CommitID{Position: lineage.At(1, 2)}, commits); !whole || m.Forget != 7 {
-		t.Errorf("it forgets up to %d, want 7", m.Forget)
+		t.Errorf("Forget = %d, want 7", m.Forget)
 	}
 }
 
-// TestCoalesceSessions: commits with the same numbers are others in another run.
+// TestCoalesceSessions checks that commits with the same number but different write sessions are treated as different.
 func TestCoalesceSessions(t *testing.T) {
-	next := made(lineage.At(1, 4), "a")
+	next := nextCommit(lineage.At(1, 4), "a")
 	next.Incarnation = 7
 	begins := next
-	begins.Runs = "7/0/0/,8/4/0/"
+	begins.Sessions = "7/0/0/,8/4/0/"
 	for name, c := range map[string]struct {
 		at    lineage.CommitID
 		sent  storage.Commit
 		whole bool
 	}{
-		"the same run":                  {lineage.CommitID{Position: lineage.At(1, 4), Session: 7}, next, true},
-		"another run":                   {lineage.CommitID{Position: lineage.At(1, 4), Session: 6}, next, false},
-		"it has that number":            {lineage.CommitID{Position: lineage.At(1, 5), Session: 6}, next, false},
-		"it has the commit":             {lineage.CommitID{Position: lineage.At(1, 5), Session: 7}, next, true},
-		"a run begins":                  {lineage.CommitID{Position: lineage.At(1, 4), Session: 7}, begins, true},
-		"a run begins, and it has more": {lineage.CommitID{Position: lineage.At(1, 5), Session: 7}, begins, false},
+		"same session":               {lineage.CommitID{Position: lineage.At(1, 4), Session: 7}, next, true},
+		"other session":              {lineage.CommitID{Position: lineage.At(1, 4), Session: 6}, next, false},
+		"same number, other session": {lineage.CommitID{Position: lineage.At(1, 5), Session: 6}, next, false},
+		"already stored":             {lineage.CommitID{Position: lineage.At(1, 5), Session: 7}, next, true},
+		"new session":                {lineage.CommitID{Position: lineage.At(1, 4), Session: 7}, begins, true},
+		"new session, replica ahead": {lineage.CommitID{Position: lineage.At(1, 5), Session: 7}, begins, false},
 	} {
 		if _, whole := coalesce(c.at, []storage.Commit{c.sent}); whole != c.whole {
-			t.Errorf("%s: the copy need not catch up: %t", name, whole)
+			t.Errorf("%s: whole = %t, want the opposite", name, whole)
 		}
 	}
 }
 
 func TestCoalesce(t *testing.T) {
 	at := func(n uint64) lineage.Position { return lineage.At(1, n) }
-	told := storage.Commit{Sequence: uint64(at(5)), Position: uint64(at(5))}
-	file := made(at(4), "f")
+	announced := storage.Commit{Sequence: uint64(at(5)), Position: uint64(at(5))}
+	file := nextCommit(at(4), "f")
 	file.Files = []storage.FileChange{{Upload: "u"}}
 	for name, c := range map[string]struct {
 		at      lineage.Position
@@ -66,13 +66,16 @@ func TestCoalesce(t *testing.T) {
 		want    string // state, messages and position
 		whole   bool
 	}{
-		"several":         {at(2), []storage.Commit{made(at(2), "a"), made(at(3), "b"), made(at(4), "a"), told}, "a=5 b=4 [3 4 5] 1/5", true},
-		"some are there":  {at(3), []storage.Commit{made(at(2), "a"), made(at(3), "b")}, "b=4 [4] 1/4", true},
-		"all are there":   {at(5), []storage.Commit{made(at(2), "a"), told}, "[] 0/0", true},
-		"a gap":           {at(2), []storage.Commit{made(at(2), "a"), made(at(4), "b")}, "a=3 [3] 1/3", false},
-		"a gap before":    {at(1), []storage.Commit{made(at(2), "a")}, "[] 0/0", false},
-		"nothing arrived": {at(2), []storage.Commit{told}, "[] 0/0", false},
-		"bytes of a file": {at(3), []storage.Commit{made(at(3), "a"), file}, "a=4 [4] 1/4", false},
+		"several": {
+			at(2), []storage.Commit{nextCommit(at(2), "a"), nextCommit(at(3), "b"), nextCommit(at(4), "a"), announced},
+			"a=5 b=4 [3 4 5] 1/5", true,
+		},
+		"some stored":    {at(3), []storage.Commit{nextCommit(at(2), "a"), nextCommit(at(3), "b")}, "b=4 [4] 1/4", true},
+		"all stored":     {at(5), []storage.Commit{nextCommit(at(2), "a"), announced}, "[] 0/0", true},
+		"gap in between": {at(2), []storage.Commit{nextCommit(at(2), "a"), nextCommit(at(4), "b")}, "a=3 [3] 1/3", false},
+		"gap before":     {at(1), []storage.Commit{nextCommit(at(2), "a")}, "[] 0/0", false},
+		"position only":  {at(2), []storage.Commit{announced}, "[] 0/0", false},
+		"file content":   {at(3), []storage.Commit{nextCommit(at(3), "a"), file}, "a=4 [4] 1/4", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, whole := coalesce(lineage.CommitID{Position: c.at}, c.commits)
@@ -85,10 +88,11 @@ func TestCoalesce(t *testing.T) {
 			}
 			got += fmt.Sprint(messages, " ", lineage.Position(m.Position))
 			if got != c.want || whole != c.whole {
-				t.Errorf("it gives %s, %t; want %s, %t", got, whole, c.want, c.whole)
+				t.Errorf("got %s, %t; want %s, %t", got, whole, c.want, c.whole)
 			}
-			if first := c.commits[0]; len(first.State) > 0 && string(first.State[0].Value) != fmt.Sprint(lineage.Position(first.Position).Number()) {
-				t.Errorf("a commit was changed that may be needed again: %s", first.State[0].Value)
+			first := c.commits[0]
+			if len(first.State) > 0 && string(first.State[0].Value) != fmt.Sprint(lineage.Position(first.Position).Number()) {
+				t.Errorf("coalesce modified its input: %s", first.State[0].Value)
 			}
 		})
 	}

@@ -5,7 +5,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Conflict identifies changes to an object that only one station had, and that could not be merged with the changes that the
+// Conflict identifies changes to an object that existed on only one station, and that could not be merged with the changes that the
 // object's home made in the meantime.
 type Conflict struct {
 	ID     string // also appears in the object's log
@@ -14,7 +14,7 @@ type Conflict struct {
 	At     id.Station // one of the stations that store the conflict, preferably the object's home
 }
 
-// ConflictChanges is a Conflict with its changes. Its log entries are already in the object's log.
+// ConflictChanges is a Conflict with its changes. The conflict's log entries are already in the object's log.
 type ConflictChanges struct {
 	Conflict
 	State []storage.StateChange
@@ -25,8 +25,8 @@ type ConflictChanges struct {
 type SyncProgress struct {
 	Done    bool
 	Objects int   // number of objects that changed on the peers
-	Copied  int   // number of Objects copied so far
+	Copied  int   // number of changed objects copied so far
 	Bytes   int64 // bytes copied so far
 
-	Waits []id.Station // peers that have not reported their changes yet
+	WaitingFor []id.Station // peers that have not reported their changes yet
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// A storage that ends may have a commit of which it did not say so. Copies get it though the object rests.
+// TestUnacknowledgedCommit checks that if the storage plugin saves a commit but restarts before acknowledging it, the replicas still
+// receive the commit, even if the object stays idle.
 func TestUnacknowledgedCommit(t *testing.T) {
 	n := newNetwork(t)
 	var lost atomic.Bool
 	n.disk.AfterCommit = func(context.Context, []storage.Commit) error {
 		if lost.Load() {
-			return errors.New("the answer is lost")
+			return errors.New("the response was lost")
 		}
 		return nil
 	}
@@ -26,7 +27,7 @@ func TestUnacknowledgedCommit(t *testing.T) {
 	n.equal("counter")
 	lost.Store(true)
 	if home.set("counter", "a", "2") == nil {
-		t.Fatal("the answer was not lost")
+		t.Fatal("set succeeded, want an error")
 	}
 	lost.Store(false)
 	home.disk.restarts.Add(1)

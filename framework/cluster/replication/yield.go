@@ -18,15 +18,15 @@ import (
 const (
 	// restartTimeout is how long a restarted home waits to learn whether another replica is ahead.
 	restartTimeout = time.Second
-	// yieldTimeout is how long a station waits for a running call before it responds without that object. The new home
-	// then retries.
+	// yieldTimeout is how long a station waits for a running call to finish. After that, the station omits the call's object from
+	// its response, and the new home retries.
 	yieldTimeout = 100 * time.Millisecond
 )
 
-// errFinishing leaves an object out of the response to a new home, which then asks again.
+// errFinishing causes an object to be omitted from the response to a new home. The new home then retries.
 var errFinishing = errors.New("the object is finishing its jobs")
 
-// pollReplicas requests the heads of all peers' replicas. Before an epoch starts, it also tells the peers to reject commits of
+// pollReplicas requests the heads of all peers' replicas. Before an epoch starts, it also tells the peers to reject commits from
 // earlier epochs. If the epoch has already started, this station has merely restarted, and waits at most restartTimeout.
 func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l lineage.Ownership) (map[id.Station]lineage.CommitID, error) {
 	epoch := l.Epoch

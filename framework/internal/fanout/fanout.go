@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Handler serves a request from a peer. Its response is encoded as JSON unless it is a []byte.
+// Handler serves a request from a peer. A []byte response is sent as is; any other response is encoded as JSON.
 type Handler = func(ctx context.Context, from id.Station, request []byte) (response any, err error)
 
 // Typed returns a Handler whose request and response are encoded as JSON.
@@ -19,26 +19,26 @@ func Typed[Q, A any](do func(context.Context, id.Station, Q) (A, error)) Handler
 		var q Q
 		if err := json.Unmarshal(request, &q); err != nil {
 			return nil, errs.Wrap(errs.Invalid, "fanout", err,
-				"The station does not understand what %q asks; do they run the same version?", from)
+				"A request from the station %q could not be decoded. Check that all stations run the same version.", from)
 		}
 		return do(ctx, from, q)
 	}
 }
 
-// Gather calls ask for all stations concurrently, and returns the responses for which it reported true.
-func Gather[Answer any](stations []id.Station, ask func(id.Station) (Answer, bool)) map[id.Station]Answer {
+// Gather calls request for all stations concurrently, and returns the responses for which request returned true.
+func Gather[Response any](stations []id.Station, request func(id.Station) (Response, bool)) map[id.Station]Response {
 	var mu sync.Mutex
-	var asked sync.WaitGroup
-	all := map[id.Station]Answer{}
+	var wg sync.WaitGroup
+	all := map[id.Station]Response{}
 	for _, station := range stations {
-		asked.Go(func() {
-			if response, has := ask(station); has {
+		wg.Go(func() {
+			if response, ok := request(station); ok {
 				mu.Lock()
 				defer mu.Unlock()
 				all[station] = response
 			}
 		})
 	}
-	asked.Wait()
+	wg.Wait()
 	return all
 }

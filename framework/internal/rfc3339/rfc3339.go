@@ -9,9 +9,9 @@ import (
 
 var form = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d:)(\d\d)(\.\d+)?([Zz]|[+-](?:[01]\d|2[0-3]):[0-5]\d)$`)
 
-// Parse parses a date-time as defined in RFC 3339, section 5.6, and reports whether it is valid. Unlike time.Parse, it
+// Parse parses a date-time as defined in RFC 3339, section 5.6, and reports whether s is valid. Unlike time.Parse, it
 // accepts a lowercase T or Z, a space instead of the T, and a leap second. A leap second becomes the first instant of
-// the next day, as in Unix time. Fractions are truncated to nine digits. The year must also have four digits in UTC, so
+// the next day, as in Unix time. Fractional seconds are truncated to nine digits. The year must also have four digits in UTC, so
 // that the time can be formatted again.
 func Parse(s string) (time.Time, bool) {
 	part := form.FindStringSubmatch(s)

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// Clip shortens s to at most n bytes of valid UTF-8. It ends a shortened string with an ellipsis.
+// Clip shortens s to at most n bytes of valid UTF-8. A shortened string ends with an ellipsis.
 func Clip(s string, n int) string {
 	if len(s) > n+utf8.UTFMax {
 		s = s[:n+utf8.UTFMax] // the rest is cut anyway

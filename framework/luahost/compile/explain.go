@@ -21,8 +21,8 @@ type Fault struct {
 	Registers []lua.LValue // registers of the running function
 }
 
-// Explain rewrites a gopher-lua error message in the wording of Lua 5.1, and returns other messages unchanged. Messages
-// from gopher-lua name neither the operand of a failed instruction nor, for a call, its type.
+// Explain rewrites a gopher-lua error message to match the wording of Lua 5.1, and returns other messages unchanged.
+// The gopher-lua messages do not name a failed instruction's operand and, for calls, also omit the operand's type.
 func (f Fault) Explain(message string) string {
 	switch {
 	case message == "attempt to call a non-function object":
@@ -64,7 +64,8 @@ func (f Fault) hint() string {
 	isCall := f.instruction().Op == lua.OP_CALL || f.instruction().Op == lua.OP_TAILCALL
 	switch {
 	case n.kind == "global" && n.of != "":
-		return ". Line " + n.of + " declares a local of this name: move it up, since only what stands below it sees it"
+		return ". Line " + n.of + " declares a local with this name: move that line up, " +
+			"because a local is visible only after its declaration"
 	case isCall && n.of != "":
 		return suggest(n.of + "." + n.text)
 	case isCall && n.kind == "method" && f.value(f.instruction().A+1).Type() == lua.LTString:
@@ -72,7 +73,7 @@ func (f Fault) hint() string {
 	case n.kind != "global":
 		return ""
 	case !isCall:
-		if key, ok := f.value(f.instruction().C).(lua.LString); ok && guesses[n.text+"."+string(key)] != "" {
+		if key, ok := f.value(f.instruction().C).(lua.LString); ok && hintByName[n.text+"."+string(key)] != "" {
 			return suggest(n.text + "." + string(key))
 		}
 	}
@@ -94,7 +95,7 @@ func (f Fault) culprit() (index int, v lua.LValue) {
 			if lua.LVCanConvToString(f.value(n)) {
 				continue
 			}
-			if n == i.C && !lua.LVCanConvToString(f.value(n-1)) { // if both are invalid, Lua names the first
+			if n == i.C && !lua.LVCanConvToString(f.value(n-1)) { // if both operands are invalid, Lua reports the first
 				n--
 			}
 			return i.C - n, f.value(n)
@@ -116,50 +117,50 @@ func (f Fault) value(n int) lua.LValue {
 	return lua.LNil
 }
 
-// instead maps each hint to the names it applies to, which authors know from other environments. The hint is appended
-// to errors about those names. A hint for a table such as `io` covers all fields that have no hint of their own.
-var instead = map[string]string{
-	"Use time.now().":                  "os.time os.clock Date time",
-	"Use time.iso().":                  "os.date",
-	"Use env.get().":                   "os.getenv",
-	"Scripts have no library os.":      "os",
-	"Use files.get() and files.put().": "io",
-	"Use http.fetch() or http.send().": "fetch requests axios http.get http.post http.request",
-	"Scripts cannot open connections; http.fetch() sends a request.": "socket",
-	"Scripts cannot wait.":             "sleep setTimeout",
-	"Use state.get() and state.set().": "db redis",
-	"Use print() or log.info().":       "console",
-	"Use log.info().":                  "log",
-	"Use log.warning().":               "log.warn",
-	"Use print() for the log, and return what the client gets.": "echo",
-	"Use nil, or json.null in JSON.":                            "null",
-	"Use tonumber().":                                           "int parseInt parseFloat",
-	"Use require for modules.":                                  "loadstring dofile",
-	"Use json.decode().":                                        "JSON.parse cjson.decode json.parse json.loads",
-	"Use json.encode().":                                        "JSON.stringify cjson.encode json.stringify json.dumps",
-	"Use json.decode() and json.encode().":                      "cjson",
-	"Use state.set().":                                          "state.put state.save",
-	"Use state.delete().":                                       "state.remove state.del",
-	"Use files.get().":                                          "files.read",
-	"Use files.put().":                                          "files.write",
-	`Use string.gmatch(), such as text:gmatch("[^,]+").`:        "string.split",
-	`Use string.match(), such as text:match("^%s*(.-)%s*$").`:   "string.trim",
-	"Use string.gsub().":                                        "string.replace",
-	"Use #text.":                                                "string.length",
-	`Use string.find(), such as text:find("part", 1, true).`:    "string.contains",
-	"Use #list.":                                                "table.length table.size",
-	"Use table.insert().":                                       "table.push table.append",
-	"Use table.remove().":                                       "table.pop",
-	"Use table.concat().":                                       "table.join string.join",
-	"Use unpack().":                                             "table.unpack",
-	"Use state.incr().":                                         "state.increment",
-	"Use math.floor(x + 0.5).":                                  "math.round",
+// hints maps each hint to the names that trigger it. These are names that script authors know from other environments, and
+// the hint is appended to errors about them. A hint for a table such as `io` covers all fields that have no specific hint.
+var hints = map[string]string{
+	"Use time.now().":                                            "os.time os.clock Date time",
+	"Use time.iso().":                                            "os.date",
+	"Use env.get().":                                             "os.getenv",
+	"The os library is not available.":                           "os",
+	"Use files.get() and files.put().":                           "io",
+	"Use http.fetch() or http.send().":                           "fetch requests axios http.get http.post http.request",
+	"Scripts cannot open sockets. Use http.fetch() instead.":     "socket",
+	"Scripts cannot sleep.":                                      "sleep setTimeout",
+	"Use state.get() and state.set().":                           "db redis",
+	"Use print() or log.info().":                                 "console",
+	"Use log.info().":                                            "log",
+	"Use log.warning().":                                         "log.warn",
+	"Use print() to log, or return a response from the handler.": "echo",
+	"Use nil, or json.null in JSON.":                             "null",
+	"Use tonumber().":                                            "int parseInt parseFloat",
+	"Use require for modules.":                                   "loadstring dofile",
+	"Use json.decode().":                                         "JSON.parse cjson.decode json.parse json.loads",
+	"Use json.encode().":                                         "JSON.stringify cjson.encode json.stringify json.dumps",
+	"Use json.decode() and json.encode().":                       "cjson",
+	"Use state.set().":                                           "state.put state.save",
+	"Use state.delete().":                                        "state.remove state.del",
+	"Use files.get().":                                           "files.read",
+	"Use files.put().":                                           "files.write",
+	`Use string.gmatch(), such as text:gmatch("[^,]+").`:         "string.split",
+	`Use string.match(), such as text:match("^%s*(.-)%s*$").`:    "string.trim",
+	"Use string.gsub().":                                         "string.replace",
+	"Use #text.":                                                 "string.length",
+	`Use string.find(), such as text:find("part", 1, true).`:     "string.contains",
+	"Use #list.":                                                 "table.length table.size",
+	"Use table.insert().":                                        "table.push table.append",
+	"Use table.remove().":                                        "table.pop",
+	"Use table.concat().":                                        "table.join string.join",
+	"Use unpack().":                                              "table.unpack",
+	"Use state.incr().":                                          "state.increment",
+	"Use math.floor(x + 0.5).":                                   "math.round",
 }
 
-// guesses is the inverse of instead: it maps a name to its hint.
-var guesses = func() map[string]string {
+// hintByName is the inverse of hints: it maps a name to its hint.
+var hintByName = func() map[string]string {
 	all := map[string]string{}
-	for sentence, names := range instead {
+	for sentence, names := range hints {
 		for name := range strings.FieldsSeq(names) {
 			all[name] = sentence
 		}
@@ -167,23 +168,23 @@ var guesses = func() map[string]string {
 	return all
 }()
 
-// Library is appended to errors about a file missing from lib. The hint is conditional because only the CLI knows which
-// files ship with the station.
-const Library = `; "station init --lib" writes it if it comes with the station, else put the file there`
+// Library is a hint appended to errors about a file missing from lib/. The hint is worded conditionally because only
+// the CLI knows which files ship with the station.
+const Library = `; create the file, or run "station init --lib" if it ships with the station`
 
 // SuggestModule returns a hint to append to the error for a missing module.
 func SuggestModule(name string) string {
 	if module, ok := strings.CutPrefix(name, "lib/"); ok {
-		return ". Modules are named below lib: require '" + module + "'."
+		return ". Module names are relative to lib: require '" + module + "'."
 	}
 	library, _, _ := strings.Cut(name, "/")
 	if slices.ContainsFunc(described, func(f string) bool { return strings.HasPrefix(f, library+".") }) {
-		return ". " + library + " is there without require."
+		return ". " + library + " is built in, so you do not need to require it."
 	}
 	return cmp.Or(suggest(library), Library)
 }
 
-// described lists the functions in Stub.
+// described lists the functions declared in Stub.
 var described = func() (names []string) {
 	for _, f := range regexp.MustCompile(`(?m)^function ([\w.]+)`).FindAllSubmatch(Stub, -1) {
 		names = append(names, string(f[1]))
@@ -192,16 +193,16 @@ var described = func() (names []string) {
 }()
 
 // suggest returns a hint to append to the error for an undefined name: a known replacement, or else the closest name in
-// the same library. It returns "" if there is neither.
+// the same library. It returns "" if neither exists.
 func suggest(tried string) string {
-	if s := guesses[tried]; s != "" {
+	if s := hintByName[tried]; s != "" {
 		return ". " + s
 	}
 	library, field, ok := strings.Cut(tried, ".")
 	if !ok || len(tried) > 64 {
 		return ""
 	}
-	best, least := "", min(3, 1+len(field)/3) // at this edit distance it is a different word
+	best, least := "", min(3, 1+len(field)/3) // names at this edit distance or more are too different to suggest
 	for _, f := range described {
 		if strings.HasPrefix(f, library+".") {
 			if d := levenshtein.Distance(tried, f, nil); d < least {

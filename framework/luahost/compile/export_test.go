@@ -1,3 +1,3 @@
 package compile
 
-var Guesses = guesses
+var HintByName = hintByName

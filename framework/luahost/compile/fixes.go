@@ -77,16 +77,16 @@ func isFunction(e ast.Expr) bool {
 }
 
 // fixLocal handles `local f = function() … f() … end`, where the inner f must not refer to the new local. The compiler
-// binds it to the new local unless there is a second value, so fixLocal adds one.
+// binds the inner f to the new local unless the statement has a second value, so fixLocal adds a second value.
 func fixLocal(s *ast.LocalAssignStmt) {
 	if len(s.Names) == 1 && len(s.Exprs) == 1 && isFunction(s.Exprs[0]) {
 		s.Exprs = append(s.Exprs, at(&ast.NilExpr{}, s.Exprs[0]))
 	}
 }
 
-// fixFor evaluates the expressions of a generic for loop into three locals. The compiler reads only as many values as
-// there are loop variables and leaves stale registers for the rest. It also overwrites a function that is reached
-// through a call, as in `for row in open().rows()`.
+// fixFor evaluates a generic for loop's expressions into three locals. Without this fix, the compiler reads only as
+// many values as there are loop variables and leaves stale registers for the rest. The compiler also overwrites a
+// function that is reached through a call, as in `for row in open().rows()`.
 func fixFor(s *ast.GenericForStmt) ast.Stmt {
 	values := &ast.LocalAssignStmt{Exprs: s.Exprs}
 	s.Exprs = nil
@@ -100,8 +100,8 @@ func fixFor(s *ast.GenericForStmt) ast.Stmt {
 
 // The gopher-lua compiler has two bugs that affect loops.
 //
-// First, it optimizes a jump to a jump into a direct jump. If the second jump comes earlier in the code, the compiler
-// mistakes its offset for a label, and execution continues at an arbitrary place. Only loop ends and goto jump
+// First, the compiler optimizes a jump to a jump into a direct jump. If the second jump comes earlier in the code, the compiler
+// mistakes that jump's offset for a label, and execution continues at an arbitrary place. Only loop ends and goto jump
 // backward, so their targets are made to start with an instruction that is not a jump (fixBody, afterNoJump,
 // fixLabels).
 //
@@ -134,8 +134,8 @@ func afterNoJump(condition ast.Expr, of ast.Stmt) ast.Expr {
 	return at(&ast.LogicalOpExpr{Operator: "and", Lhs: first, Rhs: condition}, of)
 }
 
-// fixLabels applies the jump fixes to the labels of a block. It skips labels at the end of the block: they are never
-// the target of a backward jump, and a goto may skip local declarations only if no statement follows its label.
+// fixLabels applies the jump fixes to a block's labels. Labels at the end of the block are skipped: they are never the
+// target of a backward jump, and a goto may skip local declarations only if no statement follows the target label.
 func fixLabels(block *[]ast.Stmt) {
 	end, back := true, ast.Stmt(nil)
 	for i := len(*block) - 1; i >= 0; i-- {
@@ -168,7 +168,7 @@ func fixGoto(s *ast.GotoStmt) ast.Stmt {
 	return at(&ast.DoBlockStmt{Stmts: []ast.Stmt{local(captured, s), s, capture(s)}}, s)
 }
 
-// loopEnd is the label after a loop.
+// loopEnd is the name of the label placed after a loop.
 const loopEnd = "(end of the loop)"
 
 func fixBreak(s *ast.BreakStmt) ast.Stmt { return fixGoto(at(&ast.GotoStmt{Label: loopEnd}, s)) }
@@ -182,7 +182,7 @@ func withEnd(loop ast.Stmt) ast.Stmt {
 // gopher-lua compiler has three bugs here:
 //
 //	{ 1, 2, k = f() }      -- the result of f also becomes the third item
-//	{ 1, …, 50, k = v }    -- writes the 50 items again, some of which are gone
+//	{ 1, …, 50, k = v }    -- writes the 50 items again, although some were overwritten
 //	{ 1, …, 50, f() }      -- the results of f replace the first items
 
 // fixLastField fixes the first bug by truncating the last field's value to one result.
@@ -200,9 +200,9 @@ func fixLastField(e *ast.TableExpr) {
 
 const maxBlocks = 511
 
-// fixItems fixes the other two bugs in the bytecode. It drops the repeated write of a block, and assigns the next block
-// number to the results of f. Block numbers above 511 are encoded as 0, so it returns the line of a constructor that
-// needs one, or 0 if there is none.
+// fixItems fixes the other two bugs by patching the bytecode. It drops the duplicate write of a block, and assigns the
+// next block number to the results of f. Block numbers above 511 are encoded as 0, so fixItems returns the line of a
+// constructor that needs such a number, or 0 if there is none.
 func fixItems(p *lua.FunctionProto) (tooLong int) {
 	var blocks [256]int // blocks written so far to the table in each register
 	for pc := 0; pc < len(p.Code); pc++ {
@@ -244,5 +244,5 @@ func Decode(code uint32) Instruction {
 // Code returns the instruction in gopher-lua's encoding.
 func (i Instruction) Code() uint32 { return uint32(i.Op<<26 | i.A<<18 | i.C<<9 | i.B) }
 
-// Bx returns the wide second operand of an instruction that has no third.
+// Bx returns the wide second operand of an instruction that has only two operands.
 func (i Instruction) Bx() int { return i.C<<9 | i.B }

@@ -8,11 +8,11 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// Runtime errors name the offending variable, as in Lua 5.1: "attempt to call global 'fetch' (a nil value)". Errors
-// from gopher-lua do not, and its debug information does not map registers to locals, so the names are collected from
-// the source at compile time.
+// Runtime errors name the offending variable, as in Lua 5.1: "attempt to call global 'fetch' (a nil value)". The
+// gopher-lua errors omit the name, and gopher-lua's debug information does not map registers to locals, so the names
+// are collected from the source at compile time.
 //
-// The compiler copies the line number of each expression, unchanged, to its instructions. The checker replaces that
+// The compiler copies each expression's line number, unchanged, to the generated instructions. The checker replaces that
 // line number with the index of a site, which holds the names in the expression (see mark). After compilation,
 // nameOperands restores the line numbers and stores the operand names of fallible instructions in DbgLocals, which is
 // otherwise unused.
@@ -21,8 +21,8 @@ import (
 type name struct {
 	kind string // global, local, upvalue, field, method, or empty
 	text string
-	// For a field or method, of is the global that it belongs to. For a global, it is the later line that declares a
-	// local with the same name. It may be empty.
+	// For a field or method, the of field is the name of the containing global. For a global, the of field is the
+	// number of a later line that declares a local with the same name. The field is empty otherwise.
 	of string
 }
 
@@ -115,7 +115,7 @@ func (c *checker) noteLate() {
 	}
 }
 
-// nameOperands restores the line numbers of a function's instructions and records the names of their operands.
+// nameOperands restores the line numbers of a function's instructions and records each instruction's operand names.
 func nameOperands(p *lua.FunctionProto, sites []site) {
 	p.DbgLocals = nil
 	for pc, line := range p.DbgSourcePositions {
@@ -141,7 +141,7 @@ func nameOperands(p *lua.FunctionProto, sites []site) {
 	}
 }
 
-// operandName returns the name of an instruction's operand, or the zero name if it has none.
+// operandName returns the name of an instruction's operand, or the zero value if the operand has no name.
 func operandName(p *lua.FunctionProto, pc, index int) name {
 	for _, n := range p.DbgLocals {
 		if n.StartPc == pc && n.EndPc == index {

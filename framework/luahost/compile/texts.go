@@ -22,11 +22,11 @@ import (
 
 // `embed "page.html"` returns the contents of a file. There are two kinds of embedded files.
 //
-// A script's own files are in the folder named after it: shop/page.html for shop.lua. They are part of its source: Join
-// appends them to the script, and a version stores the result. A script and its pages are therefore always saved,
-// rolled back, replicated and exported together.
+// A script's own files are in a folder named after the script: shop/page.html for shop.lua. These files are part of the
+// script's source: Join appends them to the script, and the result is stored as a version. A script and its pages are
+// therefore always saved, rolled back, replicated and exported together.
 //
-// Files in lib/ are shared by all scripts. Each is a module whose name contains a dot.
+// Files in lib/ are shared by all scripts. Each such file is stored as a module whose name contains a dot.
 
 // File is a text file that a script embeds from its own folder.
 type File struct {
@@ -39,7 +39,7 @@ type File struct {
 // MaxTexts is the maximum total size in bytes of the files that a script embeds from its own folder.
 const MaxTexts = 1 << 20
 
-// mark starts the header line of each embedded file, and the trailer line that lists all files.
+// mark is the prefix of each embedded file's header line, and of the trailer line that lists all files.
 const mark = "\n--embedded "
 
 // Join combines a script and its own files into one source.
@@ -58,7 +58,7 @@ func Join(script []byte, texts []File) []byte {
 
 func (f *File) head() string { return mark + f.Name + "\n" }
 
-// Split is the inverse of Join: it returns the script and the embedded files of a source.
+// Split is the inverse of Join: it separates a source into the script and its embedded files.
 func Split(source []byte) (script []byte, texts []File) {
 	rest, list := cutTrailer(source)
 	if list == nil || json.Unmarshal(list, &texts) != nil {
@@ -87,12 +87,12 @@ func cutTrailer(source []byte) (rest, list []byte) {
 	return source[:i], source[i+len(mark):]
 }
 
-// Embeds returns the names of the script's own embedded files, and the paths of shared ones, which start with lib/.
+// Embeds returns the names of the script's own embedded files, and the paths of the shared files, which start with lib/.
 func Embeds(file string, script []byte) (own, shared []string) {
 	if !bytes.Contains(script, []byte("embed")) {
 		return nil, nil
 	}
-	defer func() { _ = recover() }() // Script reports the error
+	defer func() { _ = recover() }() // the Script function reports the error later
 	stmts, err := parseScript(file, script)
 	if err != nil {
 		return nil, nil
@@ -115,25 +115,25 @@ func FolderOf(file string) string { return strings.TrimSuffix(file, ".lua") }
 // NoFile returns the error message for a missing file.
 func NoFile(path string) string { return "there is no file " + path + " in the scripts folder" }
 
-// CheckText returns the reason why text cannot be embedded, or "" if it can.
+// CheckText returns the reason why text cannot be embedded, or "" if the text is acceptable.
 func CheckText(path string, text []byte) string {
 	if len(text) > MaxSource {
-		return fmt.Sprintf("%s is too large to embed: at most %d bytes are allowed", path, MaxSource)
+		return fmt.Sprintf("%s is too large to embed: the limit is %s", path, textutil.Size(MaxSource))
 	}
 	if at := luavalue.InvalidUTF8(string(text)); at >= 0 {
-		return fmt.Sprintf("%s is no text in UTF-8: line %d has the byte %#x", path, 1+bytes.Count(text[:at], []byte("\n")), text[at])
+		return fmt.Sprintf("%s is not valid UTF-8: line %d contains the byte %#x", path, 1+bytes.Count(text[:at], []byte("\n")), text[at])
 	}
 	return ""
 }
 
-// embedCall is the argument and line of a call to `embed`.
+// embedCall holds the argument and line number of an `embed` call.
 type embedCall struct {
 	name *ast.StringExpr
 	line int
 }
 
 // resolve replaces each `embed` argument with the key under which the file is found at run time. The same argument can
-// refer to different files in a module and in the script.
+// refer to one file in a module and to a different file in the script.
 func (c *checker) resolve(file string) (line int, message string) {
 	for _, e := range c.embeds {
 		name, err := textName(file, e.name.Value)
@@ -179,13 +179,13 @@ func textName(file, name string) (string, error) {
 	shown := textutil.Clip(name, 64)
 	switch {
 	case !fs.ValidPath(name) || name == "." || strings.ContainsFunc(name, func(r rune) bool { return r == '\\' || unicode.IsControl(r) }):
-		return "", fmt.Errorf("'%s' is no name of a file: write it as in \"page.html\" or \"lib/site.css\"", shown)
+		return "", fmt.Errorf("'%s' is not a valid file name: use a name such as \"page.html\" or \"lib/site.css\"", shown)
 	case strings.HasPrefix(name, ".") || strings.Contains(name, "/."):
 		return "", fmt.Errorf("'%s' is a hidden file", shown)
 	case strings.Contains("/"+name+"/", "/node_modules/"):
-		return "", fmt.Errorf("'%s' lies in node_modules, which the station passes over: copy the file", shown)
+		return "", fmt.Errorf("'%s' is in node_modules, which the station ignores: copy the file to another folder", shown)
 	case path.Ext(name) == ".lua":
-		return "", fmt.Errorf("'%s' is a script: `require` gives what a module returns", shown)
+		return "", fmt.Errorf("'%s' is a script: load it with `require`", shown)
 	}
 	if strings.HasPrefix(file, "lib/") && !strings.HasPrefix(name, "lib/") {
 		name = FolderOf(file) + "/" + name
@@ -195,10 +195,10 @@ func textName(file, name string) (string, error) {
 		return name, nil
 	}
 	if _, err := id.ParseObject(string(ModuleID(module))); err != nil {
-		return "", fmt.Errorf("the path '%s' must consist of a-z, 0-9, '_', '-' and '.', since it lies in lib: rename the file", shown)
+		return "", fmt.Errorf("the path '%s' is in lib, so it can contain only a-z, 0-9, '_', '-' and '.': rename the file", shown)
 	}
 	if !IsText(module) {
-		return "", errors.New("the name of a file in lib needs an ending, as in \"lib/site.css\"")
+		return "", errors.New("a file in lib must have an extension, as in \"lib/site.css\"")
 	}
 	return name, nil
 }

@@ -19,11 +19,11 @@ type opening struct {
 	returned     bool // a `return` has ended the block
 }
 
-// unclosed finds a block or bracket that is still open where the parser stopped, which may be the end of the script. It
-// returns line 0 if there is none.
+// unclosed finds a block or bracket that is still open at the point where the parser stopped, possibly the end of the
+// script. The returned line is 0 if nothing is open.
 //
-// If an `if` lacks its `end`, the `end` of the enclosing function closes it, and only the function appears to be open.
-// Indentation reveals the real culprit: the first block inside the open one whose end is indented less than its start.
+// If an `if` lacks its `end`, the enclosing function's `end` closes the `if`, and only the function appears to be open.
+// Indentation reveals the real culprit: the first nested block whose last line is indented less than its first line.
 func unclosed(script []byte, stop ast.Position) (line int, message string) {
 	var open, taken []opening // taken holds blocks that were closed by another block's token
 	var lexer parse.Lexer
@@ -42,10 +42,10 @@ func unclosed(script []byte, stop ast.Position) (line int, message string) {
 			if len(open) == 0 || !isFirst {
 				return 0, ""
 			}
-			return open[len(open)-1].unfit(token, indent)
+			return open[len(open)-1].explain(token, indent)
 		}
 		switch token.Type {
-		case parse.TEnd, parse.TUntil, ')', '}', ']': // the parser has verified that these close something
+		case parse.TEnd, parse.TUntil, ')', '}', ']': // the parser has verified that these tokens close an open block or bracket
 			closed := open[len(open)-1]
 			open = open[:len(open)-1]
 			if isFirst && indent < closed.indent {
@@ -73,11 +73,11 @@ func unclosed(script []byte, stop ast.Position) (line int, message string) {
 }
 
 func (o opening) lacksEnd() (line int, message string) {
-	return o.line, fmt.Sprintf("this `%s` has no `%s`", o.token, closers[o.token])
+	return o.line, fmt.Sprintf("this `%s` has no matching `%s`", o.token, closers[o.token])
 }
 
-// unfit explains why token, the first on its line, is invalid inside o. It returns line 0 if it has no explanation.
-func (o opening) unfit(token ast.Token, indent int) (line int, message string) {
+// explain describes why token, the first on its line, is invalid inside o. The returned line is 0 if there is no explanation.
+func (o opening) explain(token ast.Token, indent int) (line int, message string) {
 	closer, isBracket, closes := closers[o.token], len(o.token) == 1, false
 	for _, c := range closers {
 		closes = closes || token.Str == c
@@ -87,7 +87,7 @@ func (o opening) unfit(token ast.Token, indent int) (line int, message string) {
 	case indent <= o.indent && (o.returned || isBracket || closes):
 		return o.lacksEnd()
 	case o.returned:
-		return token.Pos.Line, "this follows a `return`, which must be the last statement of its block"
+		return token.Pos.Line, "this statement follows a `return`, which must be the last statement of its block"
 	case o.token == "{" && (token.Type == parse.TIdent || token.Type == parse.TString || token.Type == '[' || token.Type == '{'):
 		return token.Pos.Line, "a `,` is missing before '" + textutil.Clip(token.Str, 64) + "'"
 	}

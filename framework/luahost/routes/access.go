@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// Access is the parsed form of `object.access`. It maps a method or pattern to whether it is public. Anything that is
-// not listed is restricted to operators.
+// Access is the parsed form of `object.access`. Each key is a method or a route pattern, and the value is true if that method
+// or route is public. Anything that is not listed is restricted to operators.
 type Access map[string]bool
 
 // Public is the Access of a script whose methods are all public.
 var Public = Access{"GET": true, "HEAD": true, "POST": true, "PUT": true, "PATCH": true, "DELETE": true, "OPTIONS": true}
 
-// Some reports whether anything is public.
+// Some reports whether any method or route is public.
 func (a Access) Some() bool { return slices.Contains(slices.Collect(maps.Values(a)), true) }
 
 // Allows reports whether the route with the given pattern is public for method.
@@ -22,7 +22,8 @@ func (a Access) Allows(method, pattern string) bool {
 	return public
 }
 
-// entry returns the entry that applies to a route: the pattern's, or else the method's. HEAD falls back to GET.
+// entry returns the access entry that applies to a route: the entry for the route's pattern if there is one, and otherwise the
+// entry for the method. HEAD falls back to GET.
 func (a Access) entry(method, pattern string) (public, named bool) {
 	if public, named = a[pattern]; named {
 		return public, true
@@ -38,15 +39,15 @@ func (a Access) entry(method, pattern string) (public, named bool) {
 	return public, named
 }
 
-// Allows reports whether a permits method at a path, that is, whether Methods would list it.
+// Allows reports whether the access rules permit method at the given path, that is, whether Methods would list the method.
 func (t *Table) Allows(method, at string, a Access) bool {
 	m := t.Match(method, at)
 	return m.Pattern != "" && a.Allows(method, m.Pattern) || slices.Contains(t.Methods(at, a), method)
 }
 
-// Methods returns the methods that are handled at a path and permitted by a, in the order of the Allow header. The
-// station handles OPTIONS if the script does not, so OPTIONS is listed whenever another method is, unless a restricts
-// it.
+// Methods returns the methods that are handled at a path and permitted by the access rules, in the order used in the Allow
+// header. The station handles OPTIONS if the script does not, so OPTIONS is listed whenever another method is listed, unless
+// the access rules restrict OPTIONS.
 func (t *Table) Methods(at string, a Access) (list []string) {
 	for _, method := range Methods {
 		m := t.Match(method, at)

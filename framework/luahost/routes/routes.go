@@ -1,5 +1,5 @@
-// Package routes matches requests to a script's handlers, using http.ServeMux patterns, and decides who may call them.
-// It does not depend on Lua: the kernel consults a Table before reading a request body, and the VM uses the same Table
+// Package routes matches requests to a script's handlers, using http.ServeMux patterns, and decides who may call each handler.
+// The package does not depend on Lua: the kernel consults a Table before reading a request body, and the VM uses the same Table
 // to choose the handler.
 package routes
 
@@ -13,19 +13,20 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
 )
 
-// Methods lists the HTTP methods that a script may handle, in the order of the Allow header.
+// Methods lists the HTTP methods that a script may handle, in the order used in the Allow header.
 var Methods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
 
 // MaxPatterns is the maximum total size of a script's patterns in bytes. ServeMux needs about 100 bytes of memory per
-// pattern byte, which is not charged to any VM.
+// pattern byte, and that memory is not charged to any VM.
 const MaxPatterns = 16 << 10
 
-// Table holds the routes of one script. It is immutable once the script has loaded, and then safe for concurrent use.
+// Table holds the routes of one script. Once the script has loaded, the Table is immutable and safe for concurrent use.
 type Table struct {
-	Patterns []string // in source order, excluding those of global method functions
+	Patterns []string // in source order, excluding the patterns for global method functions
 
 	size      int            // total bytes in Patterns
 	functions []string       // methods handled by global functions
@@ -35,8 +36,8 @@ type Table struct {
 // Function returns the pattern of the global function named after method.
 func Function(method string) string { return method + " /{$}" }
 
-// AddFunction adds the pattern of the global function named after method. It must be called after all calls to Add, and
-// returns the same errors.
+// AddFunction adds the pattern for the global function named after method. It must be called after all calls to Add, and
+// returns the same errors as Add.
 func (t *Table) AddFunction(method string) error {
 	t.functions = append(t.functions, method)
 	if t.mux == nil {
@@ -45,25 +46,27 @@ func (t *Table) AddFunction(method string) error {
 	return t.register(Function(method))
 }
 
-// Add adds a route. It returns an error if the pattern is invalid or conflicts with another one.
+// Add adds a route. It returns an error if the pattern is invalid or conflicts with an existing pattern.
 func (t *Table) Add(pattern string) error {
 	method, at, _ := strings.Cut(pattern, " ")
 	switch {
 	case t.size+len(pattern) > MaxPatterns:
-		return fmt.Errorf("the patterns of a script have at most %d bytes together; one with {name} stands for many", MaxPatterns)
+		return fmt.Errorf("a script's patterns are limited to %s in total; use a {name} wildcard to cover many paths with one pattern",
+			textutil.Size(MaxPatterns))
 	case !slices.Contains(Methods, method):
-		return fmt.Errorf("a pattern is a method and a path, as in \"GET /items/{id}\"; the methods are %s", strings.Join(Methods, ", "))
+		return fmt.Errorf("a pattern must be a method and a path, as in \"GET /items/{id}\"; valid methods are %s",
+			strings.Join(Methods, ", "))
 	case !strings.HasPrefix(at, "/"):
 		return errors.New("the path must begin with \"/\", as in \"GET /items/{id}\"")
 	case strings.Contains(at, "?"):
-		return errors.New("a pattern has no query; `request` has its values")
+		return errors.New("a pattern cannot contain a query; read query parameters from `request`")
 	case otherWildcard.MatchString(at):
-		return errors.New("write {name} for one part of a path, and {name...} for all that follows")
+		return errors.New("use {name} for one path segment, and {name...} for the rest of the path")
 	case isAmbiguous(at):
-		return errors.New("no request can match: a path segment must not be an escaped dot segment, " +
+		return errors.New("this pattern can never match: a path segment must not be an escaped dot segment, " +
 			"or contain an escaped slash, a backslash or a control character")
 	case clean(at) != at:
-		return fmt.Errorf("no request has such a path; write %q", method+" "+clean(at))
+		return fmt.Errorf("this path can never match a request; use %q", method+" "+clean(at))
 	}
 	if t.mux == nil {
 		t.mux = http.NewServeMux()
@@ -94,7 +97,7 @@ func (t *Table) register(pattern string) (err error) {
 	names := wildcard.FindAllStringSubmatch(pattern, -1)
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		found := w.(*finder)
-		found.answers = true
+		found.handled = true
 		for _, name := range names {
 			found.values = append(found.values, model.Field{Name: name[1], Value: strings.ToValidUTF8(r.PathValue(name[1]), "\ufffd")})
 		}
@@ -115,7 +118,8 @@ type Match struct {
 	Moved   string        // escaped path to redirect to, with ".." resolved or a trailing slash added
 }
 
-// Match finds the route for at, an escaped path within the object. No route matches an ambiguous path; see isAmbiguous.
+// Match finds the route for the given method and path. The at parameter is an escaped path within the object. An ambiguous
+// path never matches a route; see isAmbiguous.
 func (t *Table) Match(method, at string) Match {
 	if !strings.HasPrefix(at, "/") || isAmbiguous(at) {
 		return Match{}
@@ -126,19 +130,20 @@ func (t *Table) Match(method, at string) Match {
 	} else if u, err := url.ParseRequestURI(m.Moved); err == nil {
 		r, found := &http.Request{Method: method, URL: u}, &finder{}
 		t.mux.ServeHTTP(found, r)
-		if m.Pattern, m.Values = r.Pattern, found.values; m.Pattern != "" && !found.answers { // the route has a trailing slash
+		m.Pattern, m.Values = r.Pattern, found.values
+		if m.Pattern != "" && !found.handled { // the route has a trailing slash
 			m.Moved += "/"
 		}
 	}
 	if m.Pattern == "" || m.Moved == at {
 		m.Moved = ""
-	} else { // ServeMux redirects, too, but escapes the path twice
+	} else { // ServeMux's own redirect is not used, because it escapes the path twice
 		m.Values = nil
 	}
 	return m
 }
 
-// function returns the pattern of the global function that handles a path in a script without routes, or "".
+// function returns the pattern of the global function that handles a path, or "". It is used only for scripts without routes.
 func (t *Table) function(method, at string) string {
 	switch {
 	case at != "/":
@@ -151,9 +156,9 @@ func (t *Table) function(method, at string) string {
 	return ""
 }
 
-// isAmbiguous reports whether an escaped path could have different segments for another parser. The route, and with it the access
-// rule, is chosen by the escaped path, while the script and most proxies work with the unescaped one. Some parsers also treat a
-// backslash as a slash, or stop at a control character.
+// isAmbiguous reports whether another parser could split an escaped path into different segments. The route and its access
+// rule are chosen based on the escaped path, while the script and most proxies work with the unescaped path. Some parsers also
+// treat a backslash as a slash, or stop at a control character.
 func isAmbiguous(escaped string) bool {
 	for segment := range strings.SplitSeq(escaped, "/") {
 		text, err := url.PathUnescape(segment)
@@ -183,7 +188,7 @@ func clean(at string) string {
 
 // finder is an http.ResponseWriter that records the result of a ServeMux lookup.
 type finder struct {
-	answers bool
+	handled bool
 	values  []model.Field
 	header  http.Header
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// table has these patterns, and functions for these methods.
+// table returns a Table with the given patterns, and global functions for the given methods.
 func table(t testing.TB, functions string, patterns ...string) *Table {
 	t.Helper()
 	made := &Table{}
@@ -30,12 +30,13 @@ func table(t testing.TB, functions string, patterns ...string) *Table {
 }
 
 func TestMatch(t *testing.T) {
-	shop := table(t, "GET POST", "GET /items/{id}", "GET /admin/", "GET /a b/{größe}", "POST /{rest...}", "GET /files/{path...}", "HEAD /beat")
+	shop := table(t, "GET POST", "GET /items/{id}", "GET /admin/", "GET /a b/{größe}", "POST /{rest...}", "GET /files/{path...}",
+		"HEAD /beat")
 	plain := table(t, "GET")
 	for _, c := range []struct {
-		table *Table
-		asks  string
-		want  Match
+		table   *Table
+		request string
+		want    Match
 	}{
 		{shop, "GET /", Match{Pattern: "GET /{$}"}},
 		{shop, "HEAD /", Match{Pattern: "GET /{$}"}},
@@ -79,42 +80,44 @@ func TestMatch(t *testing.T) {
 		{plain, "GET /x", Match{}},
 		{plain, "POST /", Match{}},
 	} {
-		method, path, _ := strings.Cut(c.asks, " ")
+		method, path, _ := strings.Cut(c.request, " ")
 		if d := cmp.Diff(c.want, c.table.Match(method, path)); d != "" {
-			t.Errorf("%s:\n%s", c.asks, d)
+			t.Errorf("%s:\n%s", c.request, d)
 		}
 	}
 }
 
-// TestMistakes: the message says what is wrong with a pattern, in the words of the author.
-func TestMistakes(t *testing.T) {
+// TestInvalidPatterns checks that errors describe the problem in the script author's terms.
+func TestInvalidPatterns(t *testing.T) {
 	made := table(t, "", "GET /items/{id}", "GET /x")
 	for pattern, want := range map[string]string{
-		"":                  `a pattern is a method and a path, as in "GET /items/{id}"; the methods are GET, HEAD, `,
-		"/x":                "a pattern is a method and a path",
-		"get /x":            "a pattern is a method and a path",
-		"CONNECT /x":        "a pattern is a method and a path",
+		"":                  `a pattern must be a method and a path, as in "GET /items/{id}"; valid methods are GET, HEAD, `,
+		"/x":                "a pattern must be a method and a path",
+		"get /x":            "a pattern must be a method and a path",
+		"CONNECT /x":        "a pattern must be a method and a path",
 		"GET example.com/x": `the path must begin with "/"`,
 		"GET  /x":           `the path must begin with "/"`,
 		"GET":               `the path must begin with "/"`,
-		"GET /x?y=1":        "a pattern has no query",
-		"GET /items/:id":    "write {name} for one part of a path",
-		"GET /static/*":     "write {name} for one part of a path",
-		"GET //x/../y":      `no request has such a path; write "GET /y"`,
-		"GET /a%2Fb":        "no request can match",
+		"GET /x?y=1":        "a pattern cannot contain a query",
+		"GET /items/:id":    "use {name} for one path segment",
+		"GET /static/*":     "use {name} for one path segment",
+		"GET //x/../y":      `this path can never match a request; use "GET /y"`,
+		"GET /a%2Fb":        "this pattern can never match",
 		"GET /{id":          "bad wildcard segment (must end with '}')",
 		"GET /{a}/{a}":      `duplicate wildcard name "a"`,
 		"GET /x-{a}":        "bad wildcard segment (must start with '{')",
 		"GET /x":            `it conflicts with "GET /x": GET /x matches the same requests as GET /x`,
 		"GET /{a}/7":        `it conflicts with "GET /items/{id}": GET /{a}/7 and GET /items/{id} both match some paths, like "/items/7".`,
-		"GET /" + strings.Repeat("x", MaxPatterns): "the patterns of a script have at most 16384 bytes together",
+		"GET /" + strings.Repeat("x", MaxPatterns): "a script's patterns are limited to 16 KiB in total",
 	} {
-		if err := made.Add(pattern); err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "\n") || strings.Contains(err.Error(), ".go") {
+		err := made.Add(pattern)
+		if err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "\n") ||
+			strings.Contains(err.Error(), ".go") {
 			t.Errorf("%q: got %v\nwant %s", pattern, err, want)
 		}
 	}
 	if len(made.Patterns) != 2 {
-		t.Errorf("some were added: %q", made.Patterns)
+		t.Errorf("invalid patterns were added: %q", made.Patterns)
 	}
 	for i, left := 0, MaxPatterns-len("GET /items/{id}GET /x"); left > 0; i++ {
 		pattern := "GET /" + strconv.Itoa(i) + strings.Repeat("n", 1000)
@@ -124,12 +127,13 @@ func TestMistakes(t *testing.T) {
 		}
 		left -= len(pattern)
 	}
-	if err := made.Add("GET /last"); err == nil || !strings.Contains(err.Error(), "16384 bytes together") {
-		t.Errorf("a route too many: %v", err)
+	if err := made.Add("GET /last"); err == nil || !strings.Contains(err.Error(), "16 KiB in total") {
+		t.Errorf("route over the limit: got %v, want a size error", err)
 	}
 }
 
-// TestAccess: the entry of a route counts before that of its method, and no entry opens another route.
+// TestAccess checks that the access entry for a route takes precedence over the entry for the route's method, and that an
+// entry for one route never makes another route public.
 func TestAccess(t *testing.T) {
 	made := table(t, "GET POST", "GET /admin", "POST /admin", "GET /{page}", "HEAD /admin", "GET /", "POST /order")
 	for _, c := range []struct {
@@ -143,7 +147,7 @@ func TestAccess(t *testing.T) {
 		{Public, "/order", "GET HEAD POST OPTIONS"},
 		{Public, "/a/b", "GET HEAD OPTIONS"},
 		{Access{"GET": true}, "/admin", "GET HEAD OPTIONS"},
-		{Access{"GET": true, "GET /admin": false}, "/admin", ""}, // not even by HEAD, which has a route of its own
+		{Access{"GET": true, "GET /admin": false}, "/admin", ""}, // also restricts HEAD, although HEAD has its own route
 		{Access{"GET": true, "GET /admin": false}, "/other", "GET HEAD OPTIONS"},
 		{Access{"GET": true, "GET /admin": false, "HEAD /admin": true}, "/admin", "HEAD OPTIONS"},
 		{Access{"GET /": true}, "/a/b", "GET HEAD OPTIONS"},
@@ -163,7 +167,7 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// FuzzWildcards checks that a wildcard never holds a path that belongs to another route, or that leaves its directory.
+// FuzzWildcards checks that a wildcard never captures a path that belongs to another route or escapes the route's directory.
 func FuzzWildcards(f *testing.F) {
 	made := table(f, "", "GET /admin/{private...}", "GET /one/{segment}", "GET /{rest...}")
 	for _, path := range []string{"/admin%2Fx", "/one/a%2fb", "/%2e%2e/x", "/x/.%2e", "/a%5Cb", "/%2Fadmin/x", "/admin%2F\"", "/a%00"} {
@@ -185,10 +189,12 @@ func FuzzWildcards(f *testing.F) {
 	})
 }
 
-// FuzzMatch: a redirect stays at the site, and leads to the route that was found, at once.
+// FuzzMatch checks that a redirect stays on the same site and leads directly to the matched route.
 func FuzzMatch(f *testing.F) {
 	made := table(f, "GET", "GET /admin/", "GET /{a}", "GET /x/{b}", "GET /files/{path...}", "GET /x/{a}/y/{$}")
-	for _, path := range []string{"//evil.example", "/\\evil.example", "/admin", "/a/../b", "/%2F/admin", "/x/y", "/files/..//", "/.", "/%2e%2e/admin", "/é/ /"} {
+	for _, path := range []string{
+		"//evil.example", "/\\evil.example", "/admin", "/a/../b", "/%2F/admin", "/x/y", "/files/..//", "/.", "/%2e%2e/admin", "/é/ /",
+	} {
 		f.Add(path)
 	}
 	f.Fuzz(func(t *testing.T, path string) {
@@ -201,10 +207,10 @@ func FuzzMatch(f *testing.F) {
 			return
 		}
 		if !strings.HasPrefix(m.Moved, "/") || strings.HasPrefix(m.Moved, "//") || strings.Contains(m.Moved, `\`) {
-			t.Errorf("%q is sent to %q, which may be another site", path, m.Moved)
+			t.Errorf("%q redirects to %q, which may be another site", path, m.Moved)
 		}
 		if again := made.Match("GET", m.Moved); again.Moved != "" || again.Pattern != m.Pattern {
-			t.Errorf("%q is sent to %q, for %q; there is %+v", path, m.Moved, m.Pattern, again)
+			t.Errorf("%q redirects to %q for %q, but that matches %+v", path, m.Moved, m.Pattern, again)
 		}
 		if !slices.Contains(made.Methods(u.EscapedPath(), Public), "GET") {
 			t.Errorf("%q has no GET", path)

@@ -1,5 +1,5 @@
--- Scripts that try to hurt a station, and, called near_…, some that stay just below a limit.
--- The line in front of each has its name and the codes of the errors that may end it.
+-- Scripts that attack a station, and scripts named near_… that stay just below a limit.
+-- The line before each script lists its name and the error codes that it may end with.
 
 --- loop_while step_limit time_limit
 function GET(request, call)
@@ -408,7 +408,8 @@ end
 
 --- string_format_many memory_limit
 function GET(request, call)
-local s = ("x"):rep(1e6) return string.format(("%s"):rep(100), unpack((function() local t = {} for i = 1, 100 do t[i] = s end return t end)()))
+local s = ("x"):rep(1e6)
+return string.format(("%s"):rep(100), unpack((function() local t = {} for i = 1, 100 do t[i] = s end return t end)()))
 end
 
 --- string_format_quote memory_limit
@@ -714,62 +715,62 @@ function GET(request, call)
 local t = {} ("x"):rep(1e6):gsub("x", function(c) t[#t + 1] = function() return c end end)
 end
 
---- answer_string response_limit
+--- response_string response_limit
 function GET(request, call)
 return ("x"):rep(2^20 + 1)
 end
 
---- answer_table response_limit
+--- response_table response_limit
 function GET(request, call)
 local t = {} for i = 1, 200000 do t[i] = "item" end return t
 end
 
---- answer_shared_parts response_limit
+--- response_shared_parts response_limit
 function GET(request, call)
 local t = { 1, 2, 3, 4 } for i = 1, 30 do t = { t, t } end return t
 end
 
---- answer_deep script_failed
+--- response_deep script_failed
 function GET(request, call)
 local t = {} for i = 1, 1000 do t = { t } end return t
 end
 
---- answer_cycle script_failed
+--- response_cycle script_failed
 function GET(request, call)
 local t = {} t.self = t return t
 end
 
---- answer_keys response_limit
+--- response_keys response_limit
 function GET(request, call)
 return { [("k"):rep(2^20)] = 1 }
 end
 
---- answer_escapes response_limit
+--- response_escapes response_limit
 function GET(request, call)
 return { ("\1"):rep(200000) }
 end
 
---- answer_header response_limit
+--- response_header response_limit
 function GET(request, call)
 return "x", 200, { ["X-Big"] = ("x"):rep(2^20) }
 end
 
---- answer_headers response_limit
+--- response_headers response_limit
 function GET(request, call)
 local h = {} for i = 1, 10000 do h["X-" .. i] = "y" end return "x", 200, h
 end
 
---- answer_function script_failed
+--- response_function script_failed
 function GET(request, call)
 return GET
 end
 
---- answer_status script_failed
+--- response_status script_failed
 function GET(request, call)
 return "x", 1e9
 end
 
---- answer_nan script_failed
+--- response_nan script_failed
 function GET(request, call)
 return { 0/0 }
 end

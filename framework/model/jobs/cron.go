@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// expression is a cron expression. Each field has a bit for every value that it allows.
+// expression is a parsed cron expression. Each field is a bit set of the allowed values.
 type expression struct {
 	minute, hour, day, month, weekday uint64
 	bothDays                          bool // both day and weekday must match, rather than either
@@ -18,9 +18,9 @@ type expression struct {
 type field struct {
 	name        string
 	first, last int
-	size        int      // the number of values; 0 and 7 are both Sunday
+	size        int      // number of distinct values; for weekdays, 0 and 7 are both Sunday
 	names       []string // names of the values, starting at first
-	example     string   // example of several values, for error messages
+	example     string   // a sample list of values, shown in error messages
 }
 
 var fields = []field{
@@ -31,12 +31,12 @@ var fields = []field{
 	{"weekday", 0, 7, 7, strings.Fields("SUN MON TUE WED THU FRI SAT"), `"SAT,SUN" or "MON-FRI"`},
 }
 
-// parseCron parses a cron expression. Its error message is a predicate whose subject is the schedule.
+// parseCron parses a cron expression. The error text completes a sentence that starts with "the schedule".
 func parseCron(text string) (*expression, error) {
 	parts := strings.Fields(text)
 	if len(parts) != len(fields) {
-		return nil, fmt.Errorf(
-			`has cron = %q; write minute, hour, day of the month, month and weekday, as in "15 3 * * *" for each day at 3:15`, text)
+		return nil, fmt.Errorf(`has cron = %q, but needs five fields: minute, hour, day of the month, month and weekday, `+
+			`as in "15 3 * * *" for daily at 3:15`, text)
 	}
 	var sets [5]uint64
 	for i, f := range fields {
@@ -44,7 +44,7 @@ func parseCron(text string) (*expression, error) {
 			set, ok := f.parse(item)
 			if !ok {
 				return nil, fmt.Errorf(
-					"has cron = %q, where %q is no %s; write a number from %d to %d, or several as in %s",
+					"has cron = %q, where %q is not a valid %s; use a number from %d to %d, or several values as in %s",
 					text, item, f.name, f.first, f.last, f.example)
 			}
 			sets[i] |= set
@@ -60,7 +60,7 @@ func parseCron(text string) (*expression, error) {
 	}, nil
 }
 
-// parse parses a value, a range such as 9-17, or *. The last two may have a step, as in */15. A range may wrap around,
+// parse parses a value, a range such as 9-17, or *. A range or * may have a step, as in */15. A range may wrap around,
 // as in the hours 22-6.
 func (f *field) parse(item string) (set uint64, ok bool) {
 	values, every, hasStep := strings.Cut(item, "/")
@@ -112,7 +112,7 @@ func (e *expression) hasDay(t time.Time) bool {
 	return day || weekday
 }
 
-// horizon is how many years next searches. February 29 falls on every weekday within 40 years.
+// horizon is how many years ahead expression.next searches. February 29 falls on every weekday within 40 years.
 const horizon = 41
 
 // next returns the first minute after the given time that matches the expression in zone, or the zero time.
@@ -122,11 +122,11 @@ const horizon = 41
 func (e *expression) next(after time.Time, zone *time.Location) time.Time {
 	t := after.In(zone).Truncate(time.Minute).Add(time.Minute)
 	for last := t.AddDate(horizon, 0, 0); t.Before(last); {
-		changed, end := t.ZoneBounds() // the offset is constant between these
+		changed, end := t.ZoneBounds() // the offset is constant between these two times
 		switch {
 		case end.IsZero():
 			end = last
-		case !end.After(t): // ZoneBounds ends leap years a day early
+		case !end.After(t): // ZoneBounds reports the end of a leap year one day too early
 			end = t.Add(24 * time.Hour)
 		}
 		_, offset := t.Zone()

@@ -13,42 +13,42 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// Reserved is the prefix of the keys that belong to the station. They sort before all others, and scripts and operators
+// Reserved is the prefix of the keys that belong to the station. These keys sort before all others. Scripts and operators
 // can neither read nor set them.
 const Reserved = "\x00"
 
-// End sorts after all reserved keys and before all others.
+// End sorts after all reserved keys and before all other keys.
 const End = "\x01"
 
-// Last sorts after all job keys, so a storage.StateQuery that starts after it skips them.
+// Last sorts after all job keys, so a storage.StateQuery that starts after Last skips all jobs.
 const Last = Reserved + "\U0010FFFF"
 
-// FailedOnly is the due time of an object that has only permanently failed jobs: the end of the year 9999. The object
-// never runs a job, but a list of objects still shows that it needs attention.
+// FailedOnly is the due time of an object whose jobs have all failed permanently. It is the end of the year 9999, so no job
+// ever becomes due, but object listings can still show that the object needs attention.
 const FailedOnly = 253_402_300_799_000_000
 
 // FailedPrefix is the key prefix of jobs that failed permanently.
 const FailedPrefix = Reserved + gaveUp
 
-// Job is work that an object does later. Its key in the object's state starts with its due time, so the first reserved
-// key is the next job. Permanently failed jobs sort last.
+// Job is a background task that an object runs later. A job's key in the object's state starts with the due time, so the first
+// reserved key belongs to the next job to run. Permanently failed jobs sort last.
 type Job struct {
 	Due    time.Time `json:"-"`
-	Name   string    `json:"-"` // the name from the script, or else the ID; for a schedule, Schedule.Name
-	GaveUp bool      `json:"-"` // it failed permanently at Due
+	Name   string    `json:"-"` // the name given by the script, or the ID if there is none; for a schedule, Schedule.Name
+	GaveUp bool      `json:"-"` // the job failed permanently; Due is the time of the failure
 
 	Schedule *Schedule          `json:"schedule,omitempty"` // nil for a job that runs once
 	Send     *outgoing.Request  `json:"send,omitempty"`     // a request to send first; Run receives the response
-	Lost     string             `json:"lost,omitempty"`     // why Send failed permanently, if there is an Answer
+	Lost     string             `json:"lost,omitempty"`     // why Send failed permanently; set only with Response
 	Mail     *outgoing.Mail     `json:"mail,omitempty"`     // an email to send
-	Answer   *outgoing.Response `json:"answer,omitempty"`   // the response to Send
+	Response *outgoing.Response `json:"answer,omitempty"`   // the response to Send
 	Run      string             `json:"run,omitempty"`      // name of the global function to call
-	Payload  json.RawMessage    `json:"payload,omitempty"`  // the argument of Run
+	Payload  json.RawMessage    `json:"payload,omitempty"`  // the argument passed to Run
 	Retries  int                `json:"retries,omitempty"`  // retries allowed after the first attempt
 	Failed   int                `json:"failed,omitempty"`   // failed attempts; for a schedule, consecutive failures
-	Killed   int                `json:"killed,omitempty"`   // consecutive times that the station was killed during the job
-	Error    string             `json:"error,omitempty"`    // error of the last attempt or scheduled run
-	Back     *time.Time         `json:"back,omitempty"`     // a schedule's regular due time, if it runs earlier
+	Killed   int                `json:"killed,omitempty"`   // consecutive runs during which the station was killed
+	Error    string             `json:"error,omitempty"`    // error from the last attempt or scheduled run
+	Back     *time.Time         `json:"back,omitempty"`     // a schedule's regular due time, if this run is early
 	First    *time.Time         `json:"first,omitempty"`    // the original due time, if Due has changed
 	ID       string             `json:"id,omitempty"`       // unique, and the same for all attempts; empty for a schedule
 }
@@ -58,7 +58,7 @@ const (
 	once   = " job "
 	sends  = " send "
 	again  = " schedule "
-	gaveUp = "failed " // before the time
+	gaveUp = "failed " // this marker precedes the time
 )
 
 // Key returns the job's key in the object's state.
@@ -77,12 +77,12 @@ func (j *Job) Key() string {
 }
 
 // Sends reports whether the job's next step is to send a request or an email, rather than to call a function.
-func (j *Job) Sends() bool { return j.Mail != nil || j.Send != nil && j.Answer == nil }
+func (j *Job) Sends() bool { return j.Mail != nil || j.Send != nil && j.Response == nil }
 
 // Value returns the JSON that is stored under the job's key.
 func (j *Job) Value() ([]byte, error) { return json.Marshal(j) }
 
-// Parse decodes a stored job. ok is false if the key is not a job's, or if the row is damaged, for example because the
+// Parse decodes a stored job. ok is false if the key is not a job key, or if the row is damaged, for example because the
 // key does not match the value.
 func Parse(key string, value []byte) (j Job, ok bool) {
 	rest, reserved := strings.CutPrefix(key, Reserved)
@@ -94,7 +94,7 @@ func Parse(key string, value []byte) (j Job, ok bool) {
 	return j, reserved && ok && isTime && json.Unmarshal(value, &j) == nil && j.Key() == key
 }
 
-// NameOf returns the name of a waiting or failed job that runs once; ok is false for any other key.
+// NameOf returns the name of a waiting or failed one-time job from its key; ok is false for any other key.
 func NameOf(key string) (name string, ok bool) {
 	rest := behindTime(key)
 	if strings.HasPrefix(key, FailedPrefix) && len(rest) > len(gaveUp) {
@@ -106,13 +106,13 @@ func NameOf(key string) (name string, ok bool) {
 	return strings.CutPrefix(rest, once)
 }
 
-// IsSend reports whether a key is that of a waiting job that sends something next.
+// IsSend reports whether a key belongs to a waiting job whose next step is to send a request or an email.
 func IsSend(key string) bool { return strings.HasPrefix(behindTime(key), sends) }
 
-// IsSchedule reports whether a key is that of a schedule.
+// IsSchedule reports whether a key belongs to a schedule.
 func IsSchedule(key string) bool { return strings.HasPrefix(behindTime(key), again) }
 
-// behindTime returns the part of a waiting job's key after the time: its kind and name.
+// behindTime returns the part of a waiting job's key that follows the time: the job's kind and name.
 func behindTime(key string) string {
 	if key >= End || len(key) < len(Reserved)+timeLength {
 		return ""
@@ -123,7 +123,7 @@ func behindTime(key string) string {
 const timeLength = len("2006-01-02T15:04:05.000000Z")
 
 // DueOf returns the due time in a job's key, in Unix microseconds. It returns FailedOnly for a permanently failed job,
-// and 0 for a key that is not a job's. Very early times are raised above storage.Held, which has a special meaning.
+// and 0 for any key that is not a job key. Very early times are clamped to storage.Held+1, because Held has a special meaning.
 func DueOf(key string) uint64 {
 	if strings.HasPrefix(key, FailedPrefix) {
 		return FailedOnly
@@ -139,15 +139,15 @@ func DueOf(key string) uint64 {
 }
 
 const (
-	// DefaultRetries lasts about three days, so that a job survives a weekend outage of the other server.
+	// DefaultRetries spans about three days, so that a job survives a weekend outage at the remote server.
 	DefaultRetries = 80
 	longestWait    = time.Hour
-	// firstRetry is the minimum delay before a failed schedule is retried. One that runs every minute just waits for
+	// firstRetry is the minimum delay before a failed schedule is retried. A schedule that runs every minute just waits for
 	// its next run.
 	firstRetry = time.Minute
 )
 
-// Wait returns the backoff after a number of failures. It starts at one second and doubles up to one hour.
+// Wait returns the backoff delay after the given number of failures. The delay starts at one second and doubles up to one hour.
 func Wait(failed int) time.Duration { return min(time.Second<<min(failed-1, 12), longestWait) }
 
 // Next returns a schedule's next job, after j has run or was due to run.
@@ -161,13 +161,13 @@ func (j Job) Next(now time.Time) Job {
 	default:
 		next.Due = j.Schedule.After(*j.Back, now)
 	}
-	if next.Due.IsZero() { // it was planned by a station that knows more time zones
+	if next.Due.IsZero() { // another station planned this job in a time zone that this station does not recognize
 		next.Due, next.GaveUp, next.Error = now, true, fmt.Sprintf("its schedule %v", j.Schedule.Check())
 	}
 	return next
 }
 
-// PlannedAhead reports whether a schedule is due too late because the clock was ahead at its last run. Cron times that
+// PlannedAhead reports whether a schedule is due later than it should be because the clock was ahead at its last run. Cron times that
 // ran early are not repeated, unless the clock was more than a day ahead.
 func (j Job) PlannedAhead(now time.Time) bool {
 	latest := j.Schedule.Next(now)
@@ -177,12 +177,14 @@ func (j Job) PlannedAhead(now time.Time) bool {
 	return j.Killed == 0 && j.Due.After(latest)
 }
 
-// Again returns the job after a failed attempt: it is due again after at least wait, or has failed permanently. A
-// schedule is retried after as long as it has been failing, up to an hour, if that is before its next regular time.
+// Again returns the updated job after a failed attempt. A one-time job is either retried after at least wait, or marked as
+// permanently failed. A schedule is retried after a delay equal to how long it has been failing (at most an hour), unless its
+// next regular run comes first.
 func (j Job) Again(now time.Time, why string, wait time.Duration) Job {
 	if j.Schedule != nil {
 		next := j.Next(now)
-		if next.Failed = j.Failed + 1; next.GaveUp {
+		next.Failed = j.Failed + 1
+		if next.GaveUp {
 			return next
 		}
 		next.Error = why
@@ -207,14 +209,14 @@ func (j Job) Now(now time.Time) Job {
 	if !j.Due.After(now) && !j.GaveUp {
 		return j
 	}
-	if j.Schedule != nil && j.Back == nil { // a pending retry already has Back
+	if j.Schedule != nil && j.Back == nil { // a pending retry has already set Back
 		back := j.Due
 		j.Back = &back
 	}
 	if j.GaveUp {
 		j.GaveUp, j.Failed, j.Killed = false, 0, 0
 	}
-	j.Reschedule(now.UTC().Truncate(time.Microsecond)) // the precision of the key
+	j.Reschedule(now.UTC().Truncate(time.Microsecond)) // job keys have microsecond precision
 	return j
 }
 
@@ -226,23 +228,24 @@ func (j Job) GiveUp(now time.Time, why string) Job {
 	return j
 }
 
-// maxAnswer is the largest response body, in bytes, that a job stores for its function.
-const maxAnswer = 256 << 10
+// maxResponse is the size, in bytes, of the largest response body that a job stores for its function.
+const maxResponse = 256 << 10
 
-// Answered returns the job after its request was sent, or nil if it is complete. A failed request is retried or fails
-// permanently. If the job has a function, it becomes a regular job that calls the function with the final response.
-func (j Job) Answered(now time.Time, r outgoing.Response) *Job {
+// WithResponse returns the updated job after its request was sent, or nil if the job is complete. A failed request is retried or
+// fails permanently. A job that has a function becomes a regular job, which calls that function with the final response.
+func (j Job) WithResponse(now time.Time, r outgoing.Response) *Job {
 	why := r.Failure()
 	again, wait := r.Again()
 	switch {
 	case again && j.Failed < j.Retries:
 		j = j.Again(now, why, wait)
 	case j.Run != "":
-		if len(r.Body.String()) > maxAnswer {
-			r.Body, r.BodyError = nil, fmt.Sprintf("the response body is longer than %d KiB; http.fetch accepts more", maxAnswer>>10)
+		if len(r.Body.String()) > maxResponse {
+			r.Body = nil
+			r.BodyError = fmt.Sprintf("the response body is larger than %d KiB; use http.fetch for larger responses", maxResponse>>10)
 		}
 		r.Seal()
-		j.Answer, j.Lost, j.Failed, j.Error = &r, why, 0, ""
+		j.Response, j.Lost, j.Failed, j.Error = &r, why, 0, ""
 		j.Reschedule(now)
 	case why == "":
 		return nil
@@ -252,8 +255,8 @@ func (j Job) Answered(now time.Time, r outgoing.Response) *Job {
 	return &j
 }
 
-// Ran returns what remains of a job after its function has run, or nil. A schedule continues. A request that failed
-// permanently stays listed, however the function handled the response.
+// Ran returns the job to store after its function has run, or nil if the job is complete. A schedule advances to its next run.
+// A request that failed permanently stays listed, regardless of how the function handled the response.
 func (j Job) Ran(now time.Time) *Job {
 	if j.Schedule != nil {
 		j = j.Next(now)
@@ -263,30 +266,31 @@ func (j Job) Ran(now time.Time) *Job {
 		return nil
 	}
 	why := j.Lost
-	j.Answer, j.Lost, j.Failed = nil, "", 0
+	j.Response, j.Lost, j.Failed = nil, "", 0
 	j = j.GiveUp(now, why)
 	return &j
 }
 
 // Argument returns the JSON argument of the job's function: the payload, or the response.
 func (j Job) Argument() []byte {
-	if j.Answer == nil {
+	if j.Response == nil {
 		return j.Payload
 	}
-	text, err := json.Marshal(j.Answer)
+	text, err := json.Marshal(j.Response)
 	if err != nil {
 		panic(err) // strings and numbers always marshal
 	}
 	return text
 }
 
-// maxKills is the number of consecutive kills during a job after which the job is assumed to be the cause.
+// maxKills is how many times in a row the station must be killed during a job before the job is assumed to be the cause.
 const maxKills = 5
 
-// Interrupted returns the job after the station was killed while running it. The job may not be the cause, so it runs
-// again. After maxKills kills in a row it fails permanently, or if it is a schedule, skips to a later time.
+// Interrupted returns the updated job after the station was killed while running it. The job might not be the cause, so it is
+// run again. After maxKills kills in a row, a one-time job fails permanently and a schedule skips to a later time.
 func (j Job) Interrupted(now time.Time) Job {
-	switch j.Killed++; {
+	j.Killed++
+	switch {
 	case j.Killed < maxKills:
 	case j.Schedule != nil:
 		killed := j.Killed
@@ -299,10 +303,10 @@ func (j Job) Interrupted(now time.Time) Job {
 }
 
 func killedError(times int) string {
-	return fmt.Sprintf("The station was killed %d times in a row while the job ran.", times)
+	return fmt.Sprintf("The station was killed %d times in a row while the job was running.", times)
 }
 
-// RunKey identifies a job, or one run of a schedule. It is unique, and the same for all attempts.
+// RunKey identifies a job, or one run of a schedule. The key is unique, and the same for all attempts.
 func (j Job) RunKey() string {
 	if j.Schedule != nil {
 		return j.Name + " " + j.Planned().UTC().Format(time.RFC3339Nano)
@@ -310,7 +314,7 @@ func (j Job) RunKey() string {
 	return j.ID
 }
 
-// Planned returns when the job was due originally. It is the same for all attempts.
+// Planned returns when the job was originally due. This time is the same for all attempts.
 func (j Job) Planned() time.Time {
 	if j.First != nil {
 		return *j.First

@@ -22,30 +22,32 @@ func TestRow(t *testing.T) {
 	}
 }
 
-// What people run now comes at its time all the same, under another key. A schedule that fails says so until it succeeds, and is
-// tried again before its next time.
+// TestNow checks that a manual run has its own run key and does not shift the schedule's regular time. A failing schedule
+// reports its error until a run succeeds, and is retried before its next regular time.
 func TestNow(t *testing.T) {
 	now := time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC)
 	for _, s := range []Schedule{{Cron: "0 3 * * *", Run: "f"}, {Every: 3600, Run: "f"}} {
 		j := Job{Due: now.Add(15 * time.Hour), Name: s.Name(), Schedule: &s, Run: "f"}
 		if key := j.RunKey(); j.Now(now).RunKey() == key {
-			t.Errorf("%s: the run now has the key %s of the other one", j.Name, key)
+			t.Errorf("%s: the manual run has the same key as the regular one: %s", j.Name, key)
 		}
 		early := j.Now(now).Now(now)
 		if next := early.Next(now.Add(time.Second)); !next.Due.Equal(j.Due) || next.Back != nil {
 			t.Errorf("%s is due next at %v", j.Name, next.Due)
 		}
 		if next := early.Next(j.Due.Add(time.Second)); !next.Due.After(j.Due) { // the station was down until then
-			t.Errorf("%s runs again at once, at %v", j.Name, next.Due)
+			t.Errorf("%s runs again immediately, at %v", j.Name, next.Due)
 		}
 		failed := early.Again(now, "no", 0)
-		if !failed.Due.Equal(now.Add(time.Minute)) || failed.Error != "no" || failed.Failed != 1 || failed.Attempt() != 2 || failed.RunKey() != early.RunKey() {
+		if !failed.Due.Equal(now.Add(time.Minute)) || failed.Error != "no" || failed.Failed != 1 ||
+			failed.Attempt() != 2 || failed.RunKey() != early.RunKey() {
 			t.Errorf("after a failure: %+v", failed)
 		}
 		if next := failed.Now(now.Add(time.Second)).Next(now.Add(2 * time.Second)); !next.Due.Equal(j.Due) {
-			t.Errorf("%s failed, and people ran it again: it is due next at %v", j.Name, next.Due)
+			t.Errorf("%s: after a failure and a manual run, the next run is due at %v", j.Name, next.Due)
 		}
-		if last := failed.Again(j.Due.Add(-time.Minute), "no", 0); !last.Due.Equal(j.Due) || last.Attempt() != 1 || last.RunKey() != j.RunKey() {
+		last := failed.Again(j.Due.Add(-time.Minute), "no", 0)
+		if !last.Due.Equal(j.Due) || last.Attempt() != 1 || last.RunKey() != j.RunKey() {
 			t.Errorf("after the last failure before its next time: %+v", last)
 		}
 		if next := failed.Next(failed.Due); next.Error != "" || next.Failed != 0 {
@@ -65,25 +67,27 @@ func TestNow(t *testing.T) {
 	}
 }
 
-// A request that fails for good stays listed, though a function gets the answer. People can send it again.
+// TestLostRequest checks that a permanently failed request stays listed even though a function handled the response, so that
+// an operator can retry the request.
 func TestLostRequest(t *testing.T) {
 	now := time.Now()
-	j := Job{Name: "x", ID: "1", Send: &outgoing.Request{URL: outgoing.Plain("https://a.example")}, Run: "told", Retries: 5}
-	told := j.Answered(now, outgoing.Response{Status: 404})
-	if told == nil || told.GaveUp || told.Sends() || told.Answer.Status != 404 {
-		t.Fatalf("told %+v", told)
+	j := Job{Name: "x", ID: "1", Send: &outgoing.Request{URL: outgoing.Plain("https://a.example")}, Run: "callback", Retries: 5}
+	callback := j.WithResponse(now, outgoing.Response{Status: 404})
+	if callback == nil || callback.GaveUp || callback.Sends() || callback.Response.Status != 404 {
+		t.Fatalf("job after the response = %+v, want a pending callback", callback)
 	}
-	left := told.Ran(now)
-	if left == nil || !left.GaveUp || left.Error != "the answer has the status 404" {
-		t.Fatalf("left %+v", left)
+	left := callback.Ran(now)
+	if left == nil || !left.GaveUp || left.Error != "the server responded with status 404" {
+		t.Fatalf("job after the callback = %+v, want a permanent failure", left)
 	}
 	if again := left.Now(now); !again.Sends() || again.GaveUp {
-		t.Errorf("it does not send again: %+v", again)
+		t.Errorf("a retry does not resend the request: %+v", again)
 	}
-	if told = j.Answered(now, outgoing.Response{Status: 200}); told.Ran(now) != nil {
-		t.Errorf("of a request that got through there is left %+v", told.Ran(now))
+	if callback = j.WithResponse(now, outgoing.Response{Status: 200}); callback.Ran(now) != nil {
+		t.Errorf("a successful request left the job %+v", callback.Ran(now))
 	}
-	if told.Does() != "told" || !strings.HasSuffix(left.Does(), "https://a.example") { // nobody is to think that it is sent twice
-		t.Errorf("once it has got through it does %q, and %q if it has not", told.Does(), left.Does())
+	// A delivered request must not look as if it would be sent again.
+	if callback.Does() != "callback" || !strings.HasSuffix(left.Does(), "https://a.example") {
+		t.Errorf("Does = %q after delivery and %q after a failure", callback.Does(), left.Does())
 	}
 }

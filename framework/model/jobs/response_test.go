@@ -12,9 +12,9 @@ import (
 func TestLargeResponse(t *testing.T) {
 	now := time.Now()
 	j := Job{Send: &outgoing.Request{URL: outgoing.Plain("https://a.example")}, Run: "done", Retries: 5}
-	next := j.Answered(now, outgoing.Response{Status: 201, Body: outgoing.Plain(strings.Repeat("a", maxAnswer+1))})
-	r := next.Answer
-	if r.Status != 201 || r.Error != "" || r.Body != nil || !strings.Contains(r.BodyError, "longer than 256 KiB") {
+	next := j.WithResponse(now, outgoing.Response{Status: 201, Body: outgoing.Plain(strings.Repeat("a", maxResponse+1))})
+	r := next.Response
+	if r.Status != 201 || r.Error != "" || r.Body != nil || !strings.Contains(r.BodyError, "larger than 256 KiB") {
 		t.Errorf("the function receives %+v", r)
 	}
 	if next.Ran(now) != nil {

@@ -14,12 +14,12 @@ import (
 type Schedule struct {
 	Cron  string  `json:"cron,omitempty"`
 	Zone  string  `json:"tz,omitempty"`
-	Every float64 `json:"every,omitempty"` // seconds, instead of Cron
+	Every float64 `json:"every,omitempty"` // interval in seconds; an alternative to Cron
 	Run   string  `json:"run"`
 }
 
 const (
-	maxText  = 350                // total bytes of Cron, Zone and Run, which are part of the job's key
+	maxText  = 350                // maximum total bytes in Cron, Zone and Run, which are part of the job's key
 	maxEvery = 366 * 24 * 60 * 60 // seconds
 )
 
@@ -31,26 +31,26 @@ func (s Schedule) Name() string {
 	return strings.Join(append(strings.Fields(s.Cron+" "+s.Zone), s.Run), " ")
 }
 
-// Check validates a schedule. The error message is a predicate whose subject is the schedule. Check cannot tell whether
-// the function exists.
+// Check validates a schedule, but cannot tell whether the scheduled function exists. The error text completes a sentence that starts
+// with "the schedule".
 func (s Schedule) Check() error {
 	switch size := len(s.Cron) + len(s.Zone) + len(s.Run); {
 	case s.Every == 0 && s.Cron == "":
-		return errors.New(`does not say when; write cron = "15 3 * * *" for each day at 3:15, or every = 60 for each minute`)
+		return errors.New(`needs cron or every, such as cron = "15 3 * * *" for daily at 3:15, or every = 60 for once a minute`)
 	case s.Every != 0 && s.Cron != "":
-		return errors.New("has both cron and every; leave one of them out")
+		return errors.New("has both cron and every; remove one of them")
 	case size > maxText || !utf8.ValidString(s.Run):
-		return fmt.Errorf("has cron, tz and run of %d bytes; together they may have %d, of UTF-8", size, maxText)
+		return fmt.Errorf("must have cron, tz and run in valid UTF-8 and at most %d bytes in total (got %d)", maxText, size)
 	case s.Every != 0 && s.Zone != "":
-		return errors.New("has a tz, which only cron heeds; leave it out")
+		return errors.New("has tz, which applies only to cron; remove it")
 	case s.Every != 0 && !(s.Every >= 1 && s.Every <= maxEvery): // also rejects NaN
-		return fmt.Errorf("has every = %v; write seconds from 1 to %d, which is a year", s.Every, maxEvery)
+		return fmt.Errorf("has every = %v; use a number of seconds from 1 to %d (one year)", s.Every, maxEvery)
 	case s.Every != 0:
 		return nil
 	}
 	times, zone, err := s.parse()
 	if err == nil && times.next(time.Now(), zone).IsZero() {
-		err = fmt.Errorf("has cron = %q, but that day never comes", s.Cron)
+		err = fmt.Errorf("has cron = %q, which never matches a date", s.Cron)
 	}
 	return err
 }
@@ -60,14 +60,14 @@ func (s Schedule) Check() error {
 func (s Schedule) parse() (*expression, *time.Location, error) {
 	zone, err := time.LoadLocation(s.Zone) // an empty name is UTC
 	if err != nil || s.Zone == "Local" || s.Zone >= "a" {
-		return nil, nil, fmt.Errorf("has tz = %q, which is no time zone; use a name such as Europe/Berlin", s.Zone)
+		return nil, nil, fmt.Errorf("has tz = %q, which is not a known time zone; use a name such as Europe/Berlin", s.Zone)
 	}
 	times, err := parseCron(s.Cron)
 	return times, zone, err
 }
 
 // Next returns the schedule's first due time after the given time. It returns the zero time if there is none, or if
-// this station does not know the zone.
+// this station does not recognize the time zone.
 func (s Schedule) Next(after time.Time) time.Time {
 	if s.Every != 0 {
 		return after.Add(s.interval())
@@ -79,8 +79,8 @@ func (s Schedule) Next(after time.Time) time.Time {
 	return times.next(after, zone)
 }
 
-// After returns the next due time of a schedule that was due at due and runs now. This run replaces all missed ones. An
-// interval schedule keeps its phase, however late the run is.
+// After returns the next due time for a run that was planned for due and actually happens at now. That run replaces all missed
+// runs. An interval schedule stays aligned with its original times, no matter how late the run is.
 func (s Schedule) After(due, now time.Time) time.Time {
 	late := max(now.Sub(due), 0)
 	if s.Every != 0 {

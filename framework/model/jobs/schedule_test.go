@@ -11,32 +11,38 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestNext has clock changes of the past, which no law changes any more.
+// TestNext uses past daylight saving transitions, which future legislation cannot change.
 func TestNext(t *testing.T) {
 	for _, c := range []struct{ zone, cron, from, want string }{
-		// 2:00 became 3:00 on 31 March, and 3:00 became 2:00 on 27 October.
+		// Clocks went from 2:00 to 3:00 on March 31, and from 3:00 back to 2:00 on October 27.
 		{"Europe/Berlin", "30 2 * * *", "2024-03-30T12:00:00+01:00", "2024-03-31T03:30:00+02:00 2024-04-01T02:30:00+02:00"},
 		{"Europe/Berlin", "30 2,3 * * *", "2024-03-31T00:00:00+01:00", "2024-03-31T03:30:00+02:00 2024-04-01T02:30:00+02:00"},
 		{"Europe/Berlin", "0 */2 * * *", "2024-03-31T00:00:00+01:00", "2024-03-31T03:00:00+02:00 2024-03-31T04:00:00+02:00"},
 		{"Europe/Berlin", "*/30 * * * *", "2024-03-31T01:15:00+01:00", "2024-03-31T01:30:00+01:00 2024-03-31T03:00:00+02:00"},
 		{"Europe/Berlin", "30 2 * * *", "2024-10-26T12:00:00+02:00", "2024-10-27T02:30:00+02:00 2024-10-28T02:30:00+01:00"},
-		{"Europe/Berlin", "*/30 0-23 * * *", "2024-10-27T02:15:00+02:00", "2024-10-27T02:30:00+02:00 2024-10-27T02:00:00+01:00 2024-10-27T02:30:00+01:00"},
+		{"Europe/Berlin", "*/30 0-23 * * *", "2024-10-27T02:15:00+02:00",
+			"2024-10-27T02:30:00+02:00 2024-10-27T02:00:00+01:00 2024-10-27T02:30:00+01:00"},
 		{"America/New_York", "30 2 * * *", "2024-03-10T00:00:00-05:00", "2024-03-10T03:30:00-04:00 2024-03-11T02:30:00-04:00"},
 		{"America/New_York", "30 1 * * *", "2024-11-03T00:00:00-04:00", "2024-11-03T01:30:00-04:00 2024-11-04T01:30:00-05:00"},
-		// 2:00 became 2:30 on 6 October, and 2:00 became 1:30 on 7 April.
-		{"Australia/Lord_Howe", "10,35 2 * * *", "2024-10-06T00:00:00+10:30", "2024-10-06T02:35:00+11:00 2024-10-06T02:40:00+11:00 2024-10-07T02:10:00+11:00"},
-		{"Australia/Lord_Howe", "0 * * * *", "2024-10-06T00:30:00+10:30", "2024-10-06T01:00:00+10:30 2024-10-06T02:30:00+11:00 2024-10-06T03:00:00+11:00"},
+		// Clocks went from 2:00 to 2:30 on October 6, and from 2:00 back to 1:30 on April 7.
+		{"Australia/Lord_Howe", "10,35 2 * * *", "2024-10-06T00:00:00+10:30",
+			"2024-10-06T02:35:00+11:00 2024-10-06T02:40:00+11:00 2024-10-07T02:10:00+11:00"},
+		{"Australia/Lord_Howe", "0 * * * *", "2024-10-06T00:30:00+10:30",
+			"2024-10-06T01:00:00+10:30 2024-10-06T02:30:00+11:00 2024-10-06T03:00:00+11:00"},
 		{"Australia/Lord_Howe", "45 1 * * *", "2024-04-07T00:00:00+11:00", "2024-04-07T01:45:00+11:00 2024-04-08T01:45:00+10:30"},
-		// 26 April began at 1:00, and 31 October had 23:00 twice.
+		// April 26 began at 1:00, and 23:00 occurred twice on October 31.
 		{"Africa/Cairo", "0 0 26 4 *", "2024-04-25T12:00:00+02:00", "2024-04-26T01:00:00+03:00 2025-04-26T00:00:00+03:00"},
 		{"Africa/Cairo", "0 0,23 * * *", "2024-10-31T12:00:00+03:00", "2024-10-31T23:00:00+03:00 2024-11-01T00:00:00+02:00"},
-		// The package time errs in its zones at the end of a leap year.
+		// time.Time.ZoneBounds is wrong at the end of a leap year.
 		{"Europe/Berlin", "15 3 1 1 *", "2080-12-31T12:00:00+01:00", "2081-01-01T03:15:00+01:00"},
 
 		{"", "15 3 * * MON-FRI", "2027-01-01T12:00:00Z", "2027-01-04T03:15:00Z"},
-		{"", "0 0 13 * 5", "2026-01-01T12:00:00Z", "2026-01-02T00:00:00Z 2026-01-09T00:00:00Z 2026-01-13T00:00:00Z"}, // the 13th and Fridays
-		{"", "0 0 */2 * 5", "2026-01-01T12:00:00Z", "2026-01-09T00:00:00Z 2026-01-23T00:00:00Z"},                     // odd Fridays
-		{"", "0 22-6/4 * * *", "2026-01-01T12:00:00Z", "2026-01-01T22:00:00Z 2026-01-02T02:00:00Z 2026-01-02T06:00:00Z 2026-01-02T22:00:00Z"},
+		// The 13th and every Friday.
+		{"", "0 0 13 * 5", "2026-01-01T12:00:00Z", "2026-01-02T00:00:00Z 2026-01-09T00:00:00Z 2026-01-13T00:00:00Z"},
+		// Fridays on odd days.
+		{"", "0 0 */2 * 5", "2026-01-01T12:00:00Z", "2026-01-09T00:00:00Z 2026-01-23T00:00:00Z"},
+		{"", "0 22-6/4 * * *", "2026-01-01T12:00:00Z",
+			"2026-01-01T22:00:00Z 2026-01-02T02:00:00Z 2026-01-02T06:00:00Z 2026-01-02T22:00:00Z"},
 		{"", "0 0 * feb sat-7", "2026-01-01T12:00:00Z", "2026-02-01T00:00:00Z 2026-02-07T00:00:00Z 2026-02-08T00:00:00Z"},
 		{"", "0 0 29 2 *", "2096-03-01T00:00:00Z", "2104-02-29T00:00:00Z"},
 		{"", "0 0 29 2 */7", "2088-03-01T00:00:00Z", "2128-02-29T00:00:00Z"},
@@ -66,7 +72,7 @@ func zoneOf(t *testing.T, name string) *time.Location {
 	return zone
 }
 
-// minute is one of a calendar, whether clocks show it or not.
+// minute is a calendar minute, which a clock change may skip or repeat.
 type minute struct{ min, hour, day, month, weekday int }
 
 var expressions = []struct {
@@ -91,8 +97,8 @@ var expressions = []struct {
 	}},
 }
 
-// TestClockChanges compares the times of schedules with those that a person finds who has a calendar with all minutes and
-// a clock on the wall. It does so around each clock change of ten years, and with the soak tag for all ten years.
+// TestClockChanges compares schedules with a brute-force search over all calendar minutes. It checks the days around each
+// clock change over ten years. With the soak build tag, it checks every day of those years.
 func TestClockChanges(t *testing.T) {
 	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	last := first.AddDate(10, 0, 0)
@@ -114,12 +120,12 @@ func TestClockChanges(t *testing.T) {
 	}
 }
 
-// compare finds all times of the expressions after one time and before another. It counts in minutes since 1970.
+// compare checks all due times of the expressions between two times. It measures time in minutes since the Unix epoch.
 func compare(t *testing.T, zone *time.Location, after, before time.Time) {
 	t.Helper()
-	const edge = 24 * 60 // minutes more on both sides, for a change that matters there
+	const edge = 24 * 60 // extra minutes on both sides, because a nearby clock change can matter
 	first, last := int(after.Unix()/60), int(before.Unix()/60)
-	calendar := make([]minute, last-first+4*edge) // from two days before the first
+	calendar := make([]minute, last-first+4*edge) // starts two days before first
 	shown, again := make([]int, len(calendar)), make([]int, len(calendar))
 	start := first - 2*edge
 	for at := first - edge; at < last+edge; at++ {
@@ -133,7 +139,7 @@ func compare(t *testing.T, zone *time.Location, after, before time.Time) {
 	for i := range calendar {
 		m := time.Unix(int64(start+i)*60, 0).UTC()
 		calendar[i] = minute{m.Minute(), m.Hour(), m.Day(), int(m.Month()), int(m.Weekday())}
-		if i > 0 && shown[i] == 0 && shown[i-1] > 0 { // a minute that is skipped follows the one before it all the same
+		if i > 0 && shown[i] == 0 && shown[i-1] > 0 { // a skipped minute is due right after the preceding minute
 			shown[i] = shown[i-1] + 1
 		}
 	}
@@ -173,7 +179,7 @@ func TestAfter(t *testing.T) {
 		{Schedule{Every: 60}, "12:00:07.5", "12:00:07.6", "12:01:07.5"},
 		{Schedule{Every: 60}, "12:00:07.5", "12:01:07.5", "12:02:07.5"},
 		{Schedule{Every: 60}, "12:00:07.5", "15:30:00", "15:30:07.5"},   // the station was down
-		{Schedule{Every: 60}, "12:00:07.5", "12:00:07.4", "12:01:07.5"}, // its clock was set back
+		{Schedule{Every: 60}, "12:00:07.5", "12:00:07.4", "12:01:07.5"}, // the station's clock was set back
 		{Schedule{Every: 1.5}, "12:00:00", "12:00:02", "12:00:03"},
 		{Schedule{Cron: "*/5 * * * *"}, "12:00:00", "12:00:01", "12:05:00"},
 		{Schedule{Cron: "*/5 * * * *"}, "12:00:00", "11:59:59", "12:05:00"},
@@ -187,37 +193,48 @@ func TestAfter(t *testing.T) {
 			return at.AddDate(2026, 0, 0)
 		}
 		if got := c.s.After(clock(c.due), clock(c.now)); !got.Equal(clock(c.want)) {
-			t.Errorf("%s%v, due at %s and run at %s: then at %s, want %s", c.s.Cron, c.s.Every, c.due, c.now, got, c.want)
+			t.Errorf("%s%v, due at %s and run at %s: next run at %s, want %s", c.s.Cron, c.s.Every, c.due, c.now, got, c.want)
 		}
 	}
 }
 
 func TestCheck(t *testing.T) {
+	const (
+		badInterval = `; use a number of seconds from 1 to 31622400 (one year)`
+		badZone     = `, which is not a known time zone; use a name such as Europe/Berlin`
+		badFields   = `, but needs five fields: minute, hour, day of the month, month and weekday, as in "15 3 * * *" for daily at 3:15`
+	)
 	for _, c := range []struct {
 		s    Schedule
 		want string
 	}{
-		{Schedule{}, `does not say when; write cron = "15 3 * * *" for each day at 3:15, or every = 60 for each minute`},
-		{Schedule{Cron: "* * * * *", Every: -5}, `has both cron and every; leave one of them out`},
-		{Schedule{Every: 60, Zone: "Europe/Berlin"}, `has a tz, which only cron heeds; leave it out`},
-		{Schedule{Every: -5}, `has every = -5; write seconds from 1 to 31622400, which is a year`},
-		{Schedule{Every: 0.5}, `has every = 0.5; write seconds from 1 to 31622400, which is a year`},
-		{Schedule{Every: math.NaN()}, `has every = NaN; write seconds from 1 to 31622400, which is a year`},
-		{Schedule{Every: math.Inf(1)}, `has every = +Inf; write seconds from 1 to 31622400, which is a year`},
-		{Schedule{Cron: "* * * * *", Zone: "Berlin"}, `has tz = "Berlin", which is no time zone; use a name such as Europe/Berlin`},
-		{Schedule{Cron: "* * * * *", Zone: "Local"}, `has tz = "Local", which is no time zone; use a name such as Europe/Berlin`},
-		{Schedule{Cron: "* * * * *", Zone: "localtime"}, `has tz = "localtime", which is no time zone; use a name such as Europe/Berlin`},
-		{Schedule{Cron: "0 0 31 2 *"}, `has cron = "0 0 31 2 *", but that day never comes`},
-		{Schedule{Cron: "@daily"}, `has cron = "@daily"; write minute, hour, day of the month, month and weekday, as in "15 3 * * *" for each day at 3:15`},
-		{Schedule{Cron: "TZ=0"}, `has cron = "TZ=0"; write minute, hour, day of the month, month and weekday, as in "15 3 * * *" for each day at 3:15`},
-		{Schedule{Cron: "0 15 3 * * *"}, `has cron = "0 15 3 * * *"; write minute, hour, day of the month, month and weekday, as in "15 3 * * *" for each day at 3:15`},
-		{Schedule{Cron: " "}, `has cron = " "; write minute, hour, day of the month, month and weekday, as in "15 3 * * *" for each day at 3:15`},
-		{Schedule{Cron: "15 24 * * *"}, `has cron = "15 24 * * *", where "24" is no hour; write a number from 0 to 23, or several as in "8,20", "9-17" or "*/2"`},
-		{Schedule{Cron: "*/90 * * * *"}, `has cron = "*/90 * * * *", where "*/90" is no minute; write a number from 0 to 59, or several as in "0,30", "10-20" or "*/15"`},
-		{Schedule{Cron: "0 0 0 * *"}, `has cron = "0 0 0 * *", where "0" is no day of the month; write a number from 1 to 31, or several as in "1,15" or "1-7"`},
-		{Schedule{Cron: "0 0 * JANUARY *"}, `has cron = "0 0 * JANUARY *", where "JANUARY" is no month; write a number from 1 to 12, or several as in "JAN,JUL" or "6-8"`},
-		{Schedule{Cron: "0 0 * * MON-"}, `has cron = "0 0 * * MON-", where "MON-" is no weekday; write a number from 0 to 7, or several as in "SAT,SUN" or "MON-FRI"`},
-		{Schedule{Cron: "* * * * *", Run: strings.Repeat("f", 400)}, `has cron, tz and run of 409 bytes; together they may have 350, of UTF-8`},
+		{Schedule{}, `needs cron or every, such as cron = "15 3 * * *" for daily at 3:15, or every = 60 for once a minute`},
+		{Schedule{Cron: "* * * * *", Every: -5}, `has both cron and every; remove one of them`},
+		{Schedule{Every: 60, Zone: "Europe/Berlin"}, `has tz, which applies only to cron; remove it`},
+		{Schedule{Every: -5}, `has every = -5` + badInterval},
+		{Schedule{Every: 0.5}, `has every = 0.5` + badInterval},
+		{Schedule{Every: math.NaN()}, `has every = NaN` + badInterval},
+		{Schedule{Every: math.Inf(1)}, `has every = +Inf` + badInterval},
+		{Schedule{Cron: "* * * * *", Zone: "Berlin"}, `has tz = "Berlin"` + badZone},
+		{Schedule{Cron: "* * * * *", Zone: "Local"}, `has tz = "Local"` + badZone},
+		{Schedule{Cron: "* * * * *", Zone: "localtime"}, `has tz = "localtime"` + badZone},
+		{Schedule{Cron: "0 0 31 2 *"}, `has cron = "0 0 31 2 *", which never matches a date`},
+		{Schedule{Cron: "@daily"}, `has cron = "@daily"` + badFields},
+		{Schedule{Cron: "TZ=0"}, `has cron = "TZ=0"` + badFields},
+		{Schedule{Cron: "0 15 3 * * *"}, `has cron = "0 15 3 * * *"` + badFields},
+		{Schedule{Cron: " "}, `has cron = " "` + badFields},
+		{Schedule{Cron: "15 24 * * *"}, `has cron = "15 24 * * *", where "24" is not a valid hour; ` +
+			`use a number from 0 to 23, or several values as in "8,20", "9-17" or "*/2"`},
+		{Schedule{Cron: "*/90 * * * *"}, `has cron = "*/90 * * * *", where "*/90" is not a valid minute; ` +
+			`use a number from 0 to 59, or several values as in "0,30", "10-20" or "*/15"`},
+		{Schedule{Cron: "0 0 0 * *"}, `has cron = "0 0 0 * *", where "0" is not a valid day of the month; ` +
+			`use a number from 1 to 31, or several values as in "1,15" or "1-7"`},
+		{Schedule{Cron: "0 0 * JANUARY *"}, `has cron = "0 0 * JANUARY *", where "JANUARY" is not a valid month; ` +
+			`use a number from 1 to 12, or several values as in "JAN,JUL" or "6-8"`},
+		{Schedule{Cron: "0 0 * * MON-"}, `has cron = "0 0 * * MON-", where "MON-" is not a valid weekday; ` +
+			`use a number from 0 to 7, or several values as in "SAT,SUN" or "MON-FRI"`},
+		{Schedule{Cron: "* * * * *", Run: strings.Repeat("f", 400)},
+			`must have cron, tz and run in valid UTF-8 and at most 350 bytes in total (got 409)`},
 	} {
 		if err := c.s.Check(); err == nil || err.Error() != c.want {
 			t.Errorf("%+v\n%v\nwant %s", c.s, err, c.want)
@@ -225,12 +242,12 @@ func TestCheck(t *testing.T) {
 	}
 	for _, bad := range strings.Fields("-1 +1 1- -1-2 1-2-3 1/2 */0 */ / , 1, ,1 */-1 */61 */99999999999999999999 1.5 ** *-5 ?") {
 		if (Schedule{Cron: bad + " * * * *"}).Check() == nil {
-			t.Errorf("%q is taken for a minute", bad)
+			t.Errorf("%q was accepted as a minute", bad)
 		}
 	}
 }
 
-// TestLongSchedule shows that the key of a job has room for each schedule that Check accepts.
+// TestLongSchedule checks that the longest schedule that Check accepts fits into a job's key.
 func TestLongSchedule(t *testing.T) {
 	s := Schedule{Every: 31622399.123456789, Run: strings.Repeat("f", maxText)}
 	j := Job{Name: s.Name(), Schedule: &s, Due: time.Now(), GaveUp: true}
@@ -239,8 +256,9 @@ func TestLongSchedule(t *testing.T) {
 	}
 }
 
-// TestZoneGone: a station that does not know the zone of a schedule says so, and does not run it without end.
-func TestZoneGone(t *testing.T) {
+// TestUnknownZone checks that a schedule fails permanently, rather than running endlessly, if the station does not recognize
+// the schedule's time zone.
+func TestUnknownZone(t *testing.T) {
 	now := time.Now()
 	j := Job{Due: now, Name: "n", Run: "f", Schedule: &Schedule{Cron: "* * * * *", Zone: "Mars/Base", Run: "f"}}
 	if next := j.Next(now); !next.GaveUp || !next.Due.Equal(now) || !strings.Contains(next.Error, "Mars/Base") {
@@ -248,7 +266,7 @@ func TestZoneGone(t *testing.T) {
 	}
 }
 
-// FuzzSchedule takes whatever a script may write.
+// FuzzSchedule checks that the due times of any valid schedule are strictly increasing.
 func FuzzSchedule(f *testing.F) {
 	for _, e := range expressions {
 		f.Add(e.cron, "Europe/Berlin", 0.0)

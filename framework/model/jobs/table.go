@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Table yields the reserved keys of an object and their values, in key order. That puts waiting jobs first, in the order
+// Table yields an object's reserved keys and their values, in key order. That puts waiting jobs first, in the order
 // in which they are due, and failed jobs after them.
 type Table iter.Seq2[string, []byte]
 
-// All yields the jobs in the table. It skips keys that are damaged or are not jobs.
+// All yields the jobs in the table. It skips keys that are damaged or do not belong to a job.
 func (t Table) All() iter.Seq[Job] {
 	return func(yield func(Job) bool) {
 		for key, value := range t {
@@ -22,7 +22,7 @@ func (t Table) All() iter.Seq[Job] {
 	}
 }
 
-// FirstDue returns the DueOf the first key, or 0 if the table is empty.
+// FirstDue returns the due time of the first key (see DueOf), or 0 if the table is empty.
 func (t Table) FirstDue() uint64 {
 	for key := range t {
 		return DueOf(key)
@@ -30,7 +30,7 @@ func (t Table) FirstDue() uint64 {
 	return 0
 }
 
-// KeysOf returns the keys of the waiting and failed jobs that have a name and run once.
+// KeysOf returns the keys of the waiting and failed one-time jobs with the given name.
 func (t Table) KeysOf(name string) (keys []string) {
 	for key := range t {
 		if other, ok := NameOf(key); ok && other == name {
@@ -40,7 +40,7 @@ func (t Table) KeysOf(name string) (keys []string) {
 	return keys
 }
 
-// KeysByName returns KeysOf for all names.
+// KeysByName returns the result of KeysOf for every job name.
 func (t Table) KeysByName() map[string][]string {
 	named := map[string][]string{}
 	for key := range t {
@@ -52,12 +52,12 @@ func (t Table) KeysByName() map[string][]string {
 }
 
 // Replaced returns the keys of jobs for which the table has a newer job with the same name. Scheduling a job removes its
-// predecessor, but merging the changes of two stations can bring two together. get returns the value of a key.
+// predecessor, but merging the changes of two stations can leave two jobs with the same name. get returns the value of a key.
 func (t Table) Replaced(get func(key string) ([]byte, bool)) (replaced []string) {
 	idOf := func(key string) string {
 		value, _ := get(key)
 		j, _ := Parse(key, value)
-		return j.ID // a UUIDv7, which sorts by the time when the job was scheduled
+		return j.ID // a UUIDv7, which sorts by when the job was scheduled
 	}
 	for _, keys := range t.KeysByName() {
 		slices.SortStableFunc(keys, func(a, b string) int { return strings.Compare(idOf(b), idOf(a)) })
@@ -66,15 +66,15 @@ func (t Table) Replaced(get func(key string) ([]byte, bool)) (replaced []string)
 	return replaced
 }
 
-// Plan returns the changes that make the table's schedules match the declared ones. A schedule that is already there
-// keeps its due time, unless the clock has been set back since it was planned.
+// Plan returns the changes that make the table's schedules match the declared ones. An existing schedule keeps its due time,
+// unless the clock has been set back since that time was computed.
 func (t Table) Plan(declared []Schedule, now time.Time) (remove []string, add []Job) {
 	missing := map[string]*Schedule{}
 	for i := range declared {
 		missing[declared[i].Name()] = &declared[i]
 	}
 	for key, value := range t {
-		if !IsSchedule(key) && key < FailedPrefix { // other jobs may be many and large, so do not parse them
+		if !IsSchedule(key) && key < FailedPrefix { // skip parsing other jobs, which can be numerous and large
 			continue
 		}
 		switch j, _ := Parse(key, value); {
@@ -91,8 +91,8 @@ func (t Table) Plan(declared []Schedule, now time.Time) (remove []string, add []
 	return remove, add
 }
 
-// Lookup returns the job that get finds under a key, if it has the given RunKey. The key alone does not identify a job:
-// a newer one with the same name and time has the same key.
+// Lookup returns the job stored under key, provided that the job has the given RunKey. The key alone does not identify a job,
+// because a newer job with the same name and due time has the same key.
 func Lookup(get func(key string) ([]byte, bool), key, runKey string) (j Job, found bool) {
 	value, stored := get(key)
 	if !stored {

@@ -12,19 +12,19 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// WriteSession is a period in which a home wrote without a break. It starts with the first commit after the home opened the
-// object or its storage restarted, because either may have lost commits that others have.
+// WriteSession is a period in which a home wrote without interruption. A new session starts with the first commit after the home
+// opens the object or the storage plugin restarts, because in either case the home may have lost commits that other stations have.
 type WriteSession struct {
 	ID    uint64   // see NewSessionID
-	After uint64   // number of the commit that it continued from
-	Stamp hlc.Time // the object's highest stamp at its start
-	Entry string   // the object's last log entry at its start
+	After uint64   // number of the commit that precedes the session
+	Stamp hlc.Time // the object's highest stamp when the session started
+	Entry string   // the object's last log entry when the session started
 }
 
 // randomBits is the number of random low bits in a session ID. The high bits are the start time in seconds, so later IDs are higher.
 const randomBits = 24
 
-// NewSessionID returns the ID of a new write session. It is higher than before, regardless of the clock.
+// NewSessionID returns the ID of a new write session. The new ID is higher than the previous ID (before), regardless of the clock.
 func NewSessionID(now time.Time, before, random uint64) uint64 {
 	return max(uint64(max(now.Unix(), 0)), before>>randomBits+1)<<randomBits | random>>(64-randomBits)
 }
@@ -44,7 +44,7 @@ func CommitIDAt(p Position, sessions string) CommitID {
 }
 
 // Compare orders the heads of two replicas by epoch, then by write session, then by the number of commits. The object continues from
-// the higher one. Commits that only the lower one has form a branch.
+// the higher head. Commits that exist only in the replica with the lower head form a branch.
 func (a CommitID) Compare(b CommitID) int {
 	return cmp.Or(
 		cmp.Compare(a.Position.Epoch(), b.Position.Epoch()),
@@ -66,8 +66,8 @@ func Furthest(replicas map[id.Station]CommitID) (best id.Station, at CommitID) {
 // Replica describes a replica's position and the write sessions that led to it.
 type Replica struct {
 	Position Position
-	Stamp    hlc.Time       // its highest stamp
-	Entry    string         // its last log entry
+	Stamp    hlc.Time       // the replica's highest stamp
+	Entry    string         // the replica's last log entry
 	Sessions []WriteSession // oldest first; see ParseSessions
 }
 
@@ -79,7 +79,7 @@ func (c Replica) Head() CommitID {
 	return CommitID{c.Position, c.Sessions[len(c.Sessions)-1].ID}
 }
 
-// MaxSessions is how many write sessions a replica keeps. A replica that has missed more has no known common ancestor with it.
+// MaxSessions is how many write sessions a replica keeps. Two replicas that are more sessions apart have no known common ancestor.
 const MaxSessions = 32
 
 // StartSession returns the replica's write sessions with a new one appended.
@@ -99,13 +99,13 @@ func (c Replica) lastNumber(i int) uint64 {
 	return c.Position.Number()
 }
 
-// Contains reports whether the replica has a commit, and therefore all commits before it.
+// Contains reports whether the replica contains the given commit, and therefore all earlier commits.
 func (c Replica) Contains(p CommitID) bool {
 	i := slices.IndexFunc(c.Sessions, func(r WriteSession) bool { return r.ID == p.Session })
 	return p.Position == 0 || i >= 0 && p.Position.Number() <= c.lastNumber(i)
 }
 
-// CommonAncestor returns the replica that ends with the last commit that both have. It has no epoch, and is empty if no shared
+// CommonAncestor returns the replica as of the last commit that both replicas share. The result has no epoch, and is empty if no shared
 // commit is known.
 func (c Replica) CommonAncestor(other Replica) Replica {
 	for j := len(other.Sessions) - 1; j >= 0; j-- {
@@ -121,7 +121,7 @@ func (c Replica) CommonAncestor(other Replica) Replica {
 	return Replica{}
 }
 
-// SessionsSince returns the replica's write sessions, starting with the last one of shared.
+// SessionsSince returns the replica's write sessions, starting with the last session in shared.
 func (c Replica) SessionsSince(shared Replica) []WriteSession {
 	if len(shared.Sessions) == 0 {
 		return c.Sessions
@@ -155,8 +155,9 @@ func FormatSessions(sessions []WriteSession) string {
 	return string(b)
 }
 
-// ParseSessions decodes the write sessions of a replica at a position, dropping those before a damaged one. If none is left, the
-// replica's last epoch counts as its only session. If two replicas then have no common ancestor, all of one becomes a conflict.
+// ParseSessions decodes the write sessions of a replica at the given position. It drops all sessions that precede a damaged one.
+// If no session is left, the replica's last epoch counts as its only session. If two replicas then have no common ancestor, one
+// entire replica is treated as a conflict.
 func ParseSessions(text string, at Position) []WriteSession {
 	var sessions []WriteSession
 	for _, one := range slices.Backward(strings.Split(text, ",")) {

@@ -1,9 +1,10 @@
 // Package lineage holds the replication rules for one object as pure functions: which replica a new home continues from, where two
 // replicas diverged, and whether they can be merged. It uses no network, clock or goroutine, so a simulation can run it.
 //
-// An object has one linear history of commits, and each replica is a prefix of it. An epoch is the period during which one station
-// is the object's home. A write session is a period in which the home writes without a break. Replicas diverge if a station keeps
-// writing after another one has taken over, or loses commits that others have. The commits that only one of them has form a branch.
+// An object has one linear history of commits, and each replica is a prefix of that history. An epoch is the period during which one
+// station is the object's home. A write session is a period in which the home writes without interruption. Replicas diverge if a
+// station keeps writing after another station has taken over, or if it loses commits that other stations have. The commits that
+// exist in only one of the replicas form a branch.
 package lineage
 
 import (
@@ -13,8 +14,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Position locates a replica's last commit: its epoch is in the upper 24 bits, and the number of commits, counted across epochs, in
-// the lower 40. It is 0 if there is no replica. Two commits can share a Position if a station lost the first; see CommitID.
+// Position locates a replica's last commit. The upper 24 bits hold the epoch, and the lower 40 bits hold the number of commits,
+// counted across epochs. Position is 0 if there is no replica. Two commits can have the same Position if a station lost the earlier
+// commit; see CommitID.
 type Position uint64
 
 const numberBits = 40
@@ -35,7 +37,7 @@ func (p Position) String() string { return fmt.Sprintf("%d/%d", p.Epoch(), p.Num
 
 // EpochStart is the message that a home sends to the registry when it starts an epoch.
 type EpochStart struct {
-	Epoch uint64 // the epoch that starts
+	Epoch uint64 // the epoch being started
 	After uint64 // the epoch of the last commit in the home's replica
 }
 
@@ -44,7 +46,7 @@ type EpochStart struct {
 type Ownership struct {
 	Home         id.Station `json:"home"`
 	Epoch        uint64     `json:"epoch"`
-	StartedEpoch uint64     `json:"begun"`           // the last epoch that a home started; later ones have no writes
+	StartedEpoch uint64     `json:"begun"`           // the last epoch that a home started; later epochs have no writes
 	FirstEpoch   uint64     `json:"born,omitempty"`  // replicas from before this epoch belong to an earlier incarnation
 	Since        int64      `json:"since,omitempty"` // when Home took over, in Unix milliseconds; for display only
 }
@@ -62,26 +64,26 @@ func New(home id.Station, before Ownership) Ownership {
 // IsOpen reports whether the home has begun its epoch.
 func (l Ownership) IsOpen() bool { return l.Epoch == l.StartedEpoch }
 
-// MoveTo assigns the object to a station, which must then start the next epoch. That may be the current home, if it has
-// lost commits.
+// MoveTo assigns the object to a station, which must then start the next epoch. The station can be the current home if that
+// home has lost commits.
 func (l Ownership) MoveTo(s id.Station) Ownership {
 	l.Home = s
 	l.Epoch++
 	return l
 }
 
-// StartEpoch opens the home's epoch. It skips ahead if the home's replica is ahead of a registry that has lost changes.
+// StartEpoch opens the home's epoch. It skips to a later epoch if the registry has lost changes and is behind the home's replica.
 func (l Ownership) StartEpoch(s EpochStart) Ownership {
 	l.Epoch = max(l.Epoch, s.After+1)
 	l.StartedEpoch = l.Epoch
 	return l
 }
 
-// ChangeSet lists the keys and files that some commits changed or deleted.
+// ChangeSet lists the keys and files that a series of commits changed or deleted.
 type ChangeSet struct{ Keys, Files []string }
 
 // CanMerge reports whether a branch can be merged, that is, whether the home has changed none of the branch's keys and files since
-// they diverged.
+// the two histories diverged.
 func CanMerge(own, branch ChangeSet) bool {
 	return !overlap(own.Keys, branch.Keys) && !overlap(own.Files, branch.Files)
 }

@@ -1,6 +1,6 @@
-// Package redact masks credentials in what the station shows to operators. It decides by the name of a header, field or route
-// parameter and never searches for a value, so a client cannot influence what else is masked. Masking prevents accidental
-// viewing. It does not stop someone who may run code.
+// Package redact masks credentials in the data that the station shows to operators. It masks by header, field or route parameter
+// name and never searches for a value, so a client cannot cause other data to be masked. Masking prevents accidental
+// viewing, but does not stop someone who can run code.
 package redact
 
 import (
@@ -17,7 +17,7 @@ import (
 // Mask replaces a value that is not shown.
 const Mask = "…"
 
-// Builtin lists the names that are masked for every object. LUA.md has the same list.
+// Builtin lists the names that are masked for every object. The Lua reference has the same list.
 var Builtin = []string{
 	"authorization", "cookie", "proxy-authorization", "set-cookie", "x-api-key",
 	"password", "password_confirmation", "current_password", "new_password", "old_password", "passphrase",
@@ -34,7 +34,7 @@ func (n Names) Has(name string) bool {
 	return slices.ContainsFunc(Builtin, equal) || slices.ContainsFunc(n, equal)
 }
 
-// hasField is Has for a form or query field, which may be nested as in user[password].
+// hasField is like Has, but for a form or query field, which may be nested as in user[password].
 func (n Names) hasField(name string) bool {
 	if !strings.Contains(name, "[") {
 		return n.Has(name)
@@ -63,7 +63,7 @@ func (n Names) Fields(fields []model.Field) []model.Field {
 	return masked
 }
 
-// Query masks a URL-encoded query or form. It returns Mask for a document that was sent as one.
+// Query masks a URL-encoded query or form. It returns Mask for a document that was sent as a form.
 func (n Names) Query(query string) string {
 	pairs := strings.Split(query, "&")
 	for i, pair := range pairs {
@@ -108,10 +108,10 @@ func (n Names) Path(pattern, path string) string {
 	return strings.Join(segments, "/")
 }
 
-// segmentEnd matches a slash or backslash, also if it is escaped once or twice.
+// segmentEnd matches a slash or backslash, even if it is escaped once or twice.
 var segmentEnd = regexp.MustCompile(`(?i)[/\\]|%(25)?(2f|5c)`)
 
-// Unmatched cuts an escaped path that no route matches after its first segment, because the rest has no names to go by.
+// Unmatched truncates an escaped path after its first segment. It is for paths that match no route, whose parameter names are unknown.
 func Unmatched(path string) string {
 	parts := segmentEnd.Split(strings.TrimPrefix(path, "/"), 2)
 	if len(parts) < 2 || parts[1] == "" {
@@ -120,7 +120,7 @@ func Unmatched(path string) string {
 	return "/" + parts[0] + "/" + Mask
 }
 
-// JSON masks the members of objects at any depth and keeps all other bytes. It returns nil if text is not valid JSON.
+// JSON masks sensitive members of JSON objects at any depth and keeps all other bytes. It returns nil if text is not valid JSON.
 // It takes linear time, and returns text itself if there is nothing to mask.
 func (n Names) JSON(text []byte) []byte {
 	if !json.Valid(text) {
@@ -149,7 +149,7 @@ func (n Names) JSON(text []byte) []byte {
 	return append(masked, text[copied:]...)
 }
 
-// hasKey is hasField for a valid JSON string, quotes included.
+// hasKey is like hasField, but for a valid JSON string, quotes included.
 func (n Names) hasKey(quoted []byte) bool {
 	if !bytes.Contains(quoted, []byte(`\`)) {
 		return n.hasField(string(quoted[1 : len(quoted)-1]))

@@ -34,7 +34,7 @@ func TestJSON(t *testing.T) {
 	}
 }
 
-// FuzzJSON compares the scanner with masking a decoded value.
+// FuzzJSON checks that the scanner produces the same result as decoding the JSON and masking the decoded value.
 func FuzzJSON(f *testing.F) {
 	for text := range jsonCases {
 		f.Add([]byte(text))
@@ -125,17 +125,17 @@ func TestUnmatched(t *testing.T) {
 }
 
 func TestBuiltinIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../LUA.md")
+	page, err := os.ReadFile("../../../docs/reference/lua/log.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(page), "| kind | masked names |")
+	_, table, _ := strings.Cut(string(page), "| Category | Masked names |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	var documented []string
 	for _, quoted := range regexp.MustCompile("`[^`]+`").FindAllString(table, -1) {
 		documented = append(documented, strings.Trim(quoted, "`"))
 	}
 	if !slices.Equal(documented, Builtin) {
-		t.Errorf("LUA.md lists %q, want %q", documented, Builtin)
+		t.Errorf("log.md lists %q, want %q", documented, Builtin)
 	}
 }

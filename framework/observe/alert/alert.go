@@ -1,5 +1,5 @@
 // Package alert notifies operators by email or webhook when a critical problem appears on a station or its cluster, and
-// again when all are resolved. Each problem is reported once. The rules are in memory.go.
+// again when all problems are resolved. Each problem is reported once. The rules are in memory.go.
 package alert
 
 import (
@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	// Every is the interval between health checks. A Delay below a minute shortens it, and takeover too.
+	// Every is the interval between health checks. A Delay of less than a minute shortens both this interval and the takeover period.
 	Every = 10 * time.Second
 	// takeover is how long a station waits before it sends alerts, after starting or after taking over from another
-	// station. In that time it learns which alerts the others have sent.
+	// station. During that time, the station learns which alerts its peers have sent.
 	takeover = 3 * Every
 	// rejectedPause is the time until the next attempt after every recipient has rejected an alert.
 	rejectedPause = 15 * time.Minute
@@ -34,7 +34,7 @@ type Options struct {
 	Station  id.Station
 	To       []string          // email addresses and webhook URLs
 	Outgoing outgoing.Settings // settings for sending email
-	Delay    time.Duration     // how long a problem must be critical before an alert; 0 means a minute
+	Delay    time.Duration     // how long a problem must be critical before an alert is sent; 0 means one minute
 	File     string            // records the sent alerts across restarts
 	// Summarize returns the health summary, and the Memory of each other station that has alerts configured and
 	// responds.
@@ -43,14 +43,14 @@ type Options struct {
 }
 
 // Alerts sends notifications about critical problems. In a cluster, the responding station with the lowest ID sends
-// them for all.
+// them on behalf of all stations.
 type Alerts struct {
 	Options
-	notifyingSince time.Time // when this station became the sender; zero if another station is
+	notifyingSince time.Time // when this station became the sender; zero if another station is the sender
 	retry          time.Time // no alert is sent before this time; see rejectedPause
 
 	sending  sync.WaitGroup // deliveries in progress
-	outdated func()         // cancels delivery of the last message; nil before the first
+	outdated func()         // cancels delivery of the last message; nil until a message has been sent
 
 	mu     sync.Mutex
 	memory Memory
@@ -66,7 +66,7 @@ func New(o Options) *Alerts {
 		a.memory.renameOldKinds()
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		o.Log.Warn("it is not known which alerts were sent before the station was stopped: they may come again", "error", err)
+		o.Log.Warn("cannot read the alert state; alerts may be sent again", "error", err)
 	}
 	return a
 }
@@ -78,7 +78,7 @@ func (a *Alerts) Memory() Memory {
 	return a.memory
 }
 
-// Run checks the health periodically until ctx is done.
+// Run runs periodic health checks until ctx is done.
 func (a *Alerts) Run(ctx context.Context) {
 	defer a.sending.Wait()
 	for ctx.Err() == nil {
@@ -129,6 +129,6 @@ func (a *Alerts) store(next Memory) {
 		err = folder.ReplaceFile(a.File, text)
 	}
 	if err != nil {
-		a.Log.Warn("the station cannot note which alerts were sent: after a restart they may come again", "error", err)
+		a.Log.Warn("cannot save the alert state; alerts may be sent again after a restart", "error", err)
 	}
 }

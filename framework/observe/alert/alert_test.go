@@ -27,15 +27,15 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// inbox is a chat and a mail server. They run outside of the tests' clocks.
+// inbox is a chat webhook and a mail server. Both run outside the tests' fake clocks.
 type inbox struct {
 	hook, smtp string // their URLs
 
 	mu           sync.Mutex
-	refuse       int  // so many more messages to the chat
-	reject       bool // the chat responds with 400
+	refuse       int  // number of upcoming webhook requests that will fail
+	reject       bool // the webhook responds with 400
 	rejected     int
-	chat, letter []string
+	chat, emails []string
 }
 
 const secret = "hunter2hunter2hunter2"
@@ -46,8 +46,9 @@ func newInbox(t *testing.T) *inbox {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		var sent map[string]string
-		if err := json.NewDecoder(r.Body).Decode(&sent); err != nil || len(sent) != 1 || r.URL.Path != "/"+secret || r.Header.Get("Content-Type") != "application/json" {
-			t.Errorf("the chat got %v at %s: %v", sent, r.URL.Path, err)
+		err := json.NewDecoder(r.Body).Decode(&sent)
+		if err != nil || len(sent) != 1 || r.URL.Path != "/"+secret || r.Header.Get("Content-Type") != "application/json" {
+			t.Errorf("the webhook received %v at %s: %v", sent, r.URL.Path, err)
 		}
 		if in.reject {
 			in.rejected++
@@ -55,7 +56,8 @@ func newInbox(t *testing.T) *inbox {
 			return
 		}
 		if in.refuse > 0 {
-			if in.refuse--; in.refuse%2 == 0 {
+			in.refuse--
+			if in.refuse%2 == 0 {
 				w.WriteHeader(http.StatusBadGateway)
 				return
 			}
@@ -76,9 +78,9 @@ func newInbox(t *testing.T) *inbox {
 	if err != nil {
 		t.Fatal(err)
 	}
-	post := smtp.NewServer(smtp.BackendFunc(func(*smtp.Conn) (smtp.Session, error) { return in, nil }))
-	go func() { _ = post.Serve(l) }() // until it is closed
-	t.Cleanup(func() { _ = post.Close() })
+	mailServer := smtp.NewServer(smtp.BackendFunc(func(*smtp.Conn) (smtp.Session, error) { return in, nil }))
+	go func() { _ = mailServer.Serve(l) }() // runs until the server is closed
+	t.Cleanup(func() { _ = mailServer.Close() })
 	in.hook, in.smtp = web.URL+"/"+secret, "smtp://"+l.Addr().String()
 	return in
 }
@@ -92,11 +94,11 @@ func (in *inbox) Data(r io.Reader) error {
 	text, err := io.ReadAll(r)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.letter = append(in.letter, string(text))
+	in.emails = append(in.emails, string(text))
 	return err
 }
 
-// messages gives the first lines of what the chat has got.
+// messages returns the first line of each chat message.
 func (in *inbox) messages() (all []string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -107,8 +109,8 @@ func (in *inbox) messages() (all []string) {
 	return all
 }
 
-// world has what is bad, and the stations that tell.
-type world struct {
+// fixture holds the current problems and the stations that send alerts.
+type fixture struct {
 	t     *testing.T
 	in    *inbox
 	to    []string
@@ -116,27 +118,34 @@ type world struct {
 	log   strings.Builder
 	stops map[id.Station]func()
 
-	mu      sync.Mutex
-	bad     []health.Reason
-	running map[id.Station]*Alerts
-	cut     bool // the stations do not reach each other
+	mu          sync.Mutex
+	problems    []health.Reason
+	running     map[id.Station]*Alerts
+	partitioned bool // the stations cannot reach each other
 }
 
-func inWorld(t *testing.T, f func(w *world)) {
+func withFixture(t *testing.T, f func(w *fixture)) {
 	in, dir := newInbox(t), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, in: in, to: []string{in.hook, "ann@example.com"}, dir: dir, running: map[id.Station]*Alerts{}, stops: map[id.Station]func(){}}
+		w := &fixture{
+			t:       t,
+			in:      in,
+			to:      []string{in.hook, "ann@example.com"},
+			dir:     dir,
+			running: map[id.Station]*Alerts{},
+			stops:   map[id.Station]func(){},
+		}
 		f(w)
 		for _, stop := range w.stops {
 			stop()
 		}
 		if strings.Contains(w.log.String(), secret) {
-			t.Errorf("the log shows the URL:\n%s", w.log.String())
+			t.Errorf("the log reveals the webhook URL:\n%s", w.log.String())
 		}
 	})
 }
 
-func (w *world) start(station id.Station) {
+func (w *fixture) start(station id.Station) {
 	a := New(Options{
 		Station: station, To: w.to, Outgoing: outgoing.Settings{SMTP: w.in.smtp, MailFrom: "station@example.com"},
 		File: filepath.Join(w.dir, string(station)), Log: slog.New(slog.NewTextHandler(&w.log, nil)),
@@ -145,11 +154,11 @@ func (w *world) start(station id.Station) {
 			defer w.mu.Unlock()
 			others := map[id.Station]Memory{}
 			for name, other := range w.running {
-				if name != station && !w.cut {
+				if name != station && !w.partitioned {
 					others[name] = other.Memory()
 				}
 			}
-			return health.Summarize(slices.Clone(w.bad)), others
+			return health.Summarize(slices.Clone(w.problems)), others
 		},
 	})
 	ctx, cancel := context.WithCancel(w.t.Context())
@@ -168,33 +177,35 @@ func (w *world) start(station id.Station) {
 	}
 }
 
-// pass lets time pass in which these objects fail.
-func (w *world) pass(d time.Duration, failing ...id.Object) {
+// pass advances the clock while the given objects are failing.
+func (w *fixture) pass(d time.Duration, failing ...id.Object) {
 	w.mu.Lock()
-	w.bad = nil
+	w.problems = nil
 	for _, object := range failing {
-		w.bad = append(w.bad, health.Reason{Kind: health.ReasonErrors, Grade: health.Critical, Object: object, Station: "s1", Problem: "Look at " + string(object) + "."})
+		w.problems = append(w.problems, health.Reason{
+			Kind: health.ReasonErrors, Grade: health.Critical, Object: object, Station: "s1", Problem: "Look at " + string(object) + ".",
+		})
 	}
 	w.mu.Unlock()
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-func (w *world) want(messages ...string) {
+func (w *fixture) want(messages ...string) {
 	w.t.Helper()
 	if got := w.in.messages(); !slices.Equal(got, messages) {
-		w.t.Fatalf("people have heard\n%q, want\n%q", got, messages)
+		w.t.Fatalf("got alerts\n%q, want\n%q", got, messages)
 	}
 }
 
 const (
 	shopFails = "s1: The object shop has errors."
-	isWell    = "s1: Resolved: no critical problems remain."
+	resolved  = "s1: Resolved: no critical problems remain."
 )
 
-// TestAlerts: people hear once that something is bad, and once that it is well again, by mail and at a URL.
+// TestAlerts checks that a critical problem and its resolution are each reported once, by email and by webhook.
 func TestAlerts(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withFixture(t, func(w *fixture) {
 		w.start("s1")
 		w.pass(time.Hour)
 		w.pass(defaultDelay-Every, "shop")
@@ -204,21 +215,23 @@ func TestAlerts(t *testing.T) {
 		w.pass(calm - Every)
 		w.want(shopFails)
 		w.pass(time.Hour)
-		w.want(shopFails, isWell)
+		w.want(shopFails, resolved)
 		w.in.mu.Lock()
 		defer w.in.mu.Unlock()
-		if m := w.in.letter; len(m) != 2 || !strings.Contains(m[0], "Subject: "+shopFails) || !strings.Contains(m[0], "To: <ann@example.com>") || !strings.Contains(m[0], "- Look at shop.") || !strings.Contains(m[1], "Subject: "+isWell) {
-			t.Errorf("the mails are %q", m)
+		m := w.in.emails
+		if len(m) != 2 || !strings.Contains(m[0], "Subject: "+shopFails) || !strings.Contains(m[0], "To: <ann@example.com>") ||
+			!strings.Contains(m[0], "- Look at shop.") || !strings.Contains(m[1], "Subject: "+resolved) {
+			t.Errorf("unexpected emails %q", m)
 		}
 		if !strings.Contains(w.in.chat[0], "\n- Look at shop.\n") {
-			t.Errorf("the chat has %q", w.in.chat[0])
+			t.Errorf("unexpected chat message %q", w.in.chat[0])
 		}
 	})
 }
 
-// TestAlertsOfFlapping: what comes and goes is told once, or never if it is short.
-func TestAlertsOfFlapping(t *testing.T) {
-	inWorld(t, func(w *world) {
+// TestFlapping checks that an intermittent problem is reported once, or never if each episode is short.
+func TestFlapping(t *testing.T) {
+	withFixture(t, func(w *fixture) {
 		w.start("s1")
 		for range 50 {
 			w.pass(defaultDelay/2, "shop")
@@ -233,9 +246,9 @@ func TestAlertsOfFlapping(t *testing.T) {
 	})
 }
 
-// TestAlertsOfMore: what turns bad beside something else is told too, all of a quarter of an hour in one message.
-func TestAlertsOfMore(t *testing.T) {
-	inWorld(t, func(w *world) {
+// TestFurtherProblems checks that later problems are reported too, batched into one message every 15 minutes.
+func TestFurtherProblems(t *testing.T) {
+	withFixture(t, func(w *fixture) {
 		w.start("s1")
 		w.pass(2*defaultDelay, "shop")
 		w.pass(defaultDelay, "shop", "news")
@@ -245,13 +258,13 @@ func TestAlertsOfMore(t *testing.T) {
 		w.want(shopFails, "s1: 2 objects have errors.")
 		w.pass(time.Hour, "mail")
 		w.pass(time.Hour)
-		w.want(shopFails, "s1: 2 objects have errors.", isWell)
+		w.want(shopFails, "s1: 2 objects have errors.", resolved)
 	})
 }
 
-// TestAlertsAfterRestart: a restart repeats nothing and forgets nothing.
+// TestAlertsAfterRestart checks that a restart neither repeats nor forgets an alert.
 func TestAlertsAfterRestart(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withFixture(t, func(w *fixture) {
 		w.start("s1")
 		w.pass(time.Hour, "shop")
 		w.stops["s1"]()
@@ -262,17 +275,18 @@ func TestAlertsAfterRestart(t *testing.T) {
 		w.stops["s1"]()
 		w.pass(time.Hour)
 		w.start("s1")
-		w.pass(calm / 2) // nobody knows how it was before
+		w.pass(calm / 2) // the station cannot know what happened while it was down
 		w.want(shopFails)
 		w.pass(time.Hour)
-		w.want(shopFails, isWell)
+		w.want(shopFails, resolved)
 	})
 }
 
-// TestAlertsToADeadAddress: other stations know what somebody has heard before this one gives up on the rest.
-func TestAlertsToADeadAddress(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.in.smtp = "smtp://127.0.0.1:1" // where nothing listens
+// TestDeadRecipientDoesNotRepeatAlert checks that other stations learn of a delivered alert while the sender is still retrying
+// another recipient.
+func TestDeadRecipientDoesNotRepeatAlert(t *testing.T) {
+	withFixture(t, func(w *fixture) {
+		w.in.smtp = "smtp://127.0.0.1:1" // nothing listens on this port
 		w.start("s1")
 		w.start("s2")
 		w.pass(2*defaultDelay, "shop")
@@ -283,22 +297,22 @@ func TestAlertsToADeadAddress(t *testing.T) {
 	})
 }
 
-// TestADeadAddressDelaysNothing: attempts to reach it go on for minutes, and others hear in time what turns bad meanwhile.
-func TestADeadAddressDelaysNothing(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.in.smtp = "smtp://127.0.0.1:1" // where nothing listens
+// TestDeadRecipientDelaysNothing checks that the other recipients get new alerts on time while one recipient is being retried.
+func TestDeadRecipientDelaysNothing(t *testing.T) {
+	withFixture(t, func(w *fixture) {
+		w.in.smtp = "smtp://127.0.0.1:1" // nothing listens on this port
 		w.start("s1")
 		w.pass(2*defaultDelay, "shop")
 		w.pass(calm + 2*Every)
-		w.want(shopFails, isWell)
+		w.want(shopFails, resolved)
 		w.pass(defaultDelay+2*Every, "news")
-		w.want(shopFails, isWell, "s1: The object news has errors.")
+		w.want(shopFails, resolved, "s1: The object news has errors.")
 	})
 }
 
-// TestAlertsOfVeryMany: if everything fails, people hear so once, though each look lists others.
-func TestAlertsOfVeryMany(t *testing.T) {
-	inWorld(t, func(w *world) {
+// TestManyProblems checks that a mass failure is reported once, although each check lists different objects.
+func TestManyProblems(t *testing.T) {
+	withFixture(t, func(w *fixture) {
 		w.start("s1")
 		all := make([]id.Object, 300)
 		for i := range all {
@@ -315,20 +329,21 @@ func TestAlertsOfVeryMany(t *testing.T) {
 	})
 }
 
-// TestAlertsOfCluster: one station tells for all. If it is gone, the next one goes on, and knows what was told.
-func TestAlertsOfCluster(t *testing.T) {
-	inWorld(t, func(w *world) {
+// TestClusterAlerts checks that one station sends all of a cluster's alerts. If that station stops, the next station takes over and
+// knows which alerts were already sent.
+func TestClusterAlerts(t *testing.T) {
+	withFixture(t, func(w *fixture) {
 		w.start("s1")
 		w.start("s2")
 		w.start("s3")
 		w.pass(time.Hour)
 		w.pass(defaultDelay+Every/2, "shop")
 		w.mu.Lock()
-		w.cut = true // for one look, when it is time to tell
+		w.partitioned = true // during the one check at which the alert is due
 		w.mu.Unlock()
 		w.pass(Every, "shop")
 		w.mu.Lock()
-		w.cut = false
+		w.partitioned = false
 		w.mu.Unlock()
 		w.pass(time.Hour, "shop")
 		w.want(shopFails)
@@ -337,30 +352,32 @@ func TestAlertsOfCluster(t *testing.T) {
 		w.want(shopFails)
 		w.pass(time.Hour, "shop", "news")
 		w.want(shopFails, "s2: The object news has errors.")
-		w.start("s1") // which knows less
+		w.start("s1") // this station's saved state is outdated
 		w.pass(time.Hour, "shop", "news")
 		w.stops["s2"]()
 		w.pass(time.Hour)
-		w.want(shopFails, "s2: The object news has errors.", isWell)
+		w.want(shopFails, "s2: The object news has errors.", resolved)
 	})
 }
 
-// TestAlertsThatGetLost: what is not taken is sent again, and nobody hears twice.
-func TestAlertsThatGetLost(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.to, w.in.refuse = []string{w.in.hook}, 10 // more than the attempts for one message
+// TestFailedDeliveryIsRetried checks that a failed delivery is retried, and that the alert arrives only once.
+func TestFailedDeliveryIsRetried(t *testing.T) {
+	withFixture(t, func(w *fixture) {
+		w.to, w.in.refuse = []string{w.in.hook}, 10 // more failures than one message has attempts
 		w.start("s1")
 		w.pass(2*time.Hour, "shop")
 		w.want(shopFails)
-		if text := w.log.String(); !strings.Contains(text, "the answer has the status 502") || !strings.Contains(text, "malformed HTTP response") || !strings.Contains(text, "to=http://127.0.0.1:") {
-			t.Errorf("the log says\n%s", text)
+		text := w.log.String()
+		if !strings.Contains(text, "the server responded with status 502") || !strings.Contains(text, "malformed HTTP response") ||
+			!strings.Contains(text, "to=http://127.0.0.1:") {
+			t.Errorf("unexpected log:\n%s", text)
 		}
 	})
 }
 
 // TestRejectedAlert checks that a rejected alert is logged with the reason, and is retried only after a long pause.
 func TestRejectedAlert(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withFixture(t, func(w *fixture) {
 		w.to, w.in.reject = []string{w.in.hook}, true
 		w.start("s1")
 		w.pass(rejectedPause, "shop")
@@ -369,20 +386,20 @@ func TestRejectedAlert(t *testing.T) {
 		w.in.reject = false
 		w.in.mu.Unlock()
 		if rejected != 1 || !strings.Contains(w.log.String(), "status 400: channel_is_archived") {
-			t.Errorf("the alert was sent %d times, and the log says\n%s", rejected, w.log.String())
+			t.Errorf("the alert was sent %d times, want 1; log:\n%s", rejected, w.log.String())
 		}
 		w.pass(rejectedPause, "shop")
 		w.want(shopFails)
 	})
 }
 
-// TestAlertsOfClocksThatDiffer: what a station remembers whose clock is ahead does not count for ever.
-func TestAlertsOfClocksThatDiffer(t *testing.T) {
-	inWorld(t, func(w *world) {
+// TestClockSkew checks that the state of a station whose clock is ahead does not override newer state indefinitely.
+func TestClockSkew(t *testing.T) {
+	withFixture(t, func(w *fixture) {
 		w.start("s2")
 		w.pass(time.Hour)
 		w.pass(defaultDelay-Every/2, "shop")
-		w.running["s2"].memory.Judged = time.Now().Add(5 * time.Minute) // nobody looks at this moment
+		w.running["s2"].memory.Judged = time.Now().Add(5 * time.Minute) // no check is running now, so this is not a data race
 		w.start("s1")
 		w.pass(time.Hour, "shop")
 		w.want(shopFails)

@@ -28,10 +28,10 @@ const (
 	rejected          // the recipient refuses the message permanently
 )
 
-// deliver sends a message to all recipients and returns true as soon as one has received it. It does not wait for the
-// others, which may take minutes, during which new problems can appear; their retries continue until there is a newer
-// message. If no recipient receives the message, the next check creates a new one. If all reject it, the next one waits
-// for rejectedPause.
+// deliver sends a message to all recipients and returns true as soon as one of them has received it. Waiting for the other
+// recipients could take minutes and delay new alerts, so their retries continue in the background until there is a newer
+// message. If no recipient receives the message, the next health check creates a new message. If all recipients reject it, the
+// next message is delayed by rejectedPause.
 func (a *Alerts) deliver(ctx context.Context, m *message) (got bool) {
 	if a.outdated != nil {
 		a.outdated()
@@ -62,19 +62,19 @@ func (a *Alerts) sendWithRetries(ctx context.Context, to string, m *message, uni
 		again, after, err := a.send(ctx, to, m, unique)
 		switch {
 		case err == nil:
-			a.Log.Info("an alert was sent", "to", Redact(to), "alert", m.title)
+			a.Log.Info("alert sent", "to", Redact(to), "alert", m.title)
 			return delivered
 		case ctx.Err() != nil:
 			return failed
 		case !again || i == len(pauses):
-			a.Log.Error("an alert was not delivered", "to", Redact(to), "alert", m.title, "error", err)
+			a.Log.Error("cannot deliver alert", "to", Redact(to), "alert", m.title, "error", err)
 			if again {
 				return failed
 			}
 			return rejected
 		}
 		wait := min(max(pauses[i], after), pauses[len(pauses)-1]) // capped, because health checks pause until deliver returns
-		a.Log.Warn("an alert was not delivered yet; trying again", "to", Redact(to), "wait", wait, "error", err)
+		a.Log.Warn("alert delivery failed; retrying", "to", Redact(to), "wait", wait, "error", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait):
@@ -92,7 +92,7 @@ func (a *Alerts) send(ctx context.Context, to string, m *message, unique string)
 	}
 	at, err := url.Parse(to)
 	if err != nil {
-		return false, 0, errors.New("the URL cannot be read") // err would reveal the URL
+		return false, 0, errors.New("invalid webhook URL") // err would reveal the URL
 	}
 	port := cmp.Or(at.Port(), map[string]string{"http": "80", "https": "443"}[at.Scheme])
 	client, err := outgoing.New(outgoing.Settings{
@@ -108,18 +108,18 @@ func (a *Alerts) send(ctx context.Context, to string, m *message, unique string)
 	if err != nil {
 		return false, 0, err
 	}
-	answer := client.Do(ctx, &outgoing.Request{
+	response := client.Do(ctx, &outgoing.Request{
 		Method: http.MethodPost, URL: outgoing.Text{{Secret: "alerts"}}, Body: outgoing.Plain(string(body)),
 		Header: []outgoing.Field{{Name: "Content-Type", Value: outgoing.Plain("application/json")}},
 	})
-	why := answer.Failure()
+	why := response.Failure()
 	if why == "" {
 		return false, 0, nil
 	}
-	if len(at.Path) > 1 { // the client hides only long paths, but the name of an ntfy topic can be short
+	if len(at.Path) > 1 { // the client hides only long paths, but an ntfy topic name can be short
 		why = strings.ReplaceAll(why, at.Path, "/(hidden)")
 	}
-	again, after = answer.Again()
+	again, after = response.Again()
 	return again, after, errors.New(why)
 }
 

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// defaultDelay is the default of Options.Delay.
+	// defaultDelay is the default value of Options.Delay.
 	defaultDelay = time.Minute
 	// calm is how long a problem must be absent before it counts as resolved.
 	calm = 10 * time.Minute
-	// between is the minimum interval between alerts about new problems, until all are resolved.
+	// between is the minimum interval between alerts about new problems, until all problems are resolved.
 	between = 15 * time.Minute
 )
 
-// Memory records the critical problems and which of them have been reported. It is immutable.
+// Memory records the critical problems and which of them have been reported. A Memory is immutable.
 type Memory struct {
 	Judged   time.Time          `json:"judged"`           // time of the last check; the most recent Memory wins
 	Alarmed  time.Time          `json:"alarmed,omitzero"` // time of the last alert; zero once all problems were reported as resolved
@@ -34,7 +34,7 @@ type problem struct {
 // message is an alert as the recipients see it.
 type message struct {
 	title, text string
-	about       []string // keys of Memory.Problems; empty if the message says that all are resolved
+	about       []string // keys of Memory.Problems; empty if the message says that all problems are resolved
 }
 
 func keyOf(r *health.Reason) string { return string(r.Kind) + " " + health.Subject(r) }
@@ -57,7 +57,7 @@ func (m Memory) evaluate(now time.Time, s *health.Summary, delay time.Duration) 
 	if !now.After(m.Judged) { // the last check was made by a station whose clock is ahead
 		next.Judged = m.Judged.Add(time.Nanosecond)
 	}
-	blind := now.Sub(m.Judged) > takeover // after a gap in the checks, it is unknown how long anything has lasted
+	blind := now.Sub(m.Judged) > takeover // after a gap in the checks, the duration of each problem is unknown
 	var fresh, rest []health.Reason
 	for _, r := range s.Reasons {
 		if r.Grade != health.Critical {
@@ -69,7 +69,7 @@ func (m Memory) evaluate(now time.Time, s *health.Summary, delay time.Duration) 
 			t.Since = now
 		}
 		t.Seen = now
-		t.Notified = t.Notified || s.Others > 0 && m.notifiedOf(r.Kind) // a truncated list changes all the time
+		t.Notified = t.Notified || s.Others > 0 && m.notifiedOf(r.Kind) // the entries in a truncated list can change with every check
 		next.Problems[keyOf(&r)] = t
 		if !t.Notified && now.Sub(t.Since) >= delay {
 			fresh = append(fresh, r)
@@ -107,7 +107,7 @@ func (m Memory) evaluate(now time.Time, s *health.Summary, delay time.Duration) 
 	return next, news
 }
 
-// after returns the Memory after a message has been delivered.
+// after returns the updated Memory after a message has been delivered.
 func (m Memory) after(news *message, now time.Time) Memory {
 	m.Problems = maps.Clone(m.Problems)
 	for _, key := range news.about {
@@ -115,15 +115,16 @@ func (m Memory) after(news *message, now time.Time) Memory {
 		t.Notified = true
 		m.Problems[key] = t
 	}
-	if m.Alarmed = now; len(news.about) == 0 {
+	m.Alarmed = now
+	if len(news.about) == 0 {
 		m.Alarmed = time.Time{}
 	}
 	return m
 }
 
-// sameNotifications reports whether both record the same sent alerts.
+// sameNotifications reports whether m and other record the same sent alerts.
 func (m Memory) sameNotifications(other Memory) bool {
-	return m.Alarmed.Equal(other.Alarmed) && maps.Equal(m.told(), other.told())
+	return m.Alarmed.Equal(other.Alarmed) && maps.Equal(m.notified(), other.notified())
 }
 
 // notifiedOf reports whether an unresolved problem of the given kind has been reported.
@@ -136,7 +137,7 @@ func (m Memory) notifiedOf(kind health.ReasonKind) bool {
 	return false
 }
 
-func (m Memory) told() map[string]bool {
+func (m Memory) notified() map[string]bool {
 	all := map[string]bool{}
 	for key, t := range m.Problems {
 		if t.Notified {

@@ -1,5 +1,5 @@
 // Package changefeed buffers recent changes to a station's objects while clients follow them. All clients share one
-// list, and there is no per-client state. A client that falls behind learns that it has missed changes.
+// list, and there is no per-client state. A client that falls behind is notified that it has missed changes.
 package changefeed
 
 import (
@@ -46,15 +46,15 @@ const (
 type Feed struct {
 	followed atomic.Bool
 
-	mu     sync.Mutex
-	asked  time.Time // time of the last Follow
-	unused *time.Timer
-	list   []Change // a change without an Object has been superseded
-	first  uint64   // the number of list[0]
-	given  uint64   // the highest number that Follow or Since has returned
-	newest map[changeKey]uint64
-	bytes  int
-	more   chan struct{} // closed at the next change; nil if no client is waiting
+	mu         sync.Mutex
+	lastFollow time.Time // time of the last Follow
+	unused     *time.Timer
+	list       []Change // an entry with an empty Object is a superseded change
+	first      uint64   // the number of list[0]
+	returned   uint64   // the highest number that Follow or Since has returned
+	newest     map[changeKey]uint64
+	bytes      int
+	more       chan struct{} // closed at the next change; nil if no client is waiting
 }
 
 // changeKey identifies an item whose changes supersede each other.
@@ -64,7 +64,7 @@ type changeKey struct {
 	name   string
 }
 
-// Followed reports whether changes need to be published. It costs one atomic load.
+// Followed reports whether changes need to be published. The check costs one atomic load.
 func (f *Feed) Followed() bool { return f != nil && f.followed.Load() }
 
 // Follow enables buffering for the next minute and returns the number of the last change. Every later change gets a
@@ -72,21 +72,21 @@ func (f *Feed) Followed() bool { return f != nil && f.followed.Load() }
 func (f *Feed) Follow() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = time.Now()
+	f.lastFollow = time.Now()
 	if !f.followed.Load() {
 		f.unused = time.AfterFunc(keep, f.expire)
 		f.forget()
 		f.followed.Store(true)
 	}
-	f.given = f.last()
-	return f.given
+	f.returned = f.last()
+	return f.returned
 }
 
 // expire stops buffering, unless Follow has been called recently.
 func (f *Feed) expire() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if left := keep - time.Since(f.asked); left > 0 {
+	if left := keep - time.Since(f.lastFollow); left > 0 {
 		f.unused.Reset(left)
 		return
 	}
@@ -94,7 +94,7 @@ func (f *Feed) expire() {
 	f.forget()
 }
 
-// Forget discards all changes, so that followers learn that they have missed some. Call it after a change that cannot
+// Forget discards all changes, so that followers learn that they have missed changes. Call Forget after a change that cannot
 // be published.
 func (f *Feed) Forget() {
 	if !f.Followed() {
@@ -136,7 +136,7 @@ func (f *Feed) Publish(c Change) {
 	f.wake()
 }
 
-// Touch publishes that an object was created or removed, or has a new version or home.
+// Touch publishes a change indicating that an object was created or removed, or has a new version or home.
 func (f *Feed) Touch(object id.Object) { f.Publish(Change{Object: object, Kind: Object}) }
 
 func (f *Feed) add(c *Change) {
@@ -145,7 +145,7 @@ func (f *Feed) add(c *Change) {
 	}
 	if c.Kind != Entry {
 		t := changeKey{c.Object, c.Kind, c.Name}
-		if before := f.newest[t]; before > f.given { // no client has seen it yet, so overwrite it
+		if before := f.newest[t]; before > f.returned { // no client has seen the previous change yet, so overwrite it
 			old := &f.list[before-f.first]
 			f.bytes += size(c) - size(old)
 			*old = *c
@@ -159,7 +159,7 @@ func (f *Feed) add(c *Change) {
 	f.bytes += size(c)
 }
 
-// drop clears the slot of a change.
+// drop clears a change's slot.
 func (f *Feed) drop(number uint64) {
 	c := &f.list[number-f.first]
 	if c.Object == "" {
@@ -188,7 +188,7 @@ type Page struct {
 	More    <-chan struct{} // closed at the next change; nil if more changes are already available
 }
 
-// Since returns the changes after number, in order. It returns at most limit changes, with a total size of about bytes.
+// Since returns the changes after number, in order. It returns at most limit changes, and stops once their total size reaches bytes.
 func (f *Feed) Since(number uint64, limit, bytes int) (p Page) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -201,7 +201,7 @@ func (f *Feed) Since(number uint64, limit, bytes int) (p Page) {
 			bytes -= size(c)
 		}
 	}
-	f.given = max(f.given, p.Last)
+	f.returned = max(f.returned, p.Last)
 	if p.Last == f.last() {
 		if f.more == nil {
 			f.more = make(chan struct{})

@@ -24,10 +24,10 @@ func since(f *changefeed.Feed, number uint64) (string, changefeed.Page) {
 	return strings.Join(all, " "), p
 }
 
-// TestFeed: of several changes of a key each follower gets the last one, once.
+// TestFeed checks that each follower receives only the last of several changes to a key, and only once.
 func TestFeed(t *testing.T) {
 	f := new(changefeed.Feed)
-	f.Publish(key("x", "nobody follows"))
+	f.Publish(key("x", "no followers yet"))
 	begin := f.Follow()
 	for i := range 100_000 {
 		f.Publish(key("n", fmt.Sprint(i)))
@@ -41,34 +41,34 @@ func TestFeed(t *testing.T) {
 	select {
 	case <-first.More:
 	default:
-		t.Error("a change wakes nobody")
+		t.Error("a change did not wake the follower")
 	}
 	if got, _ := since(f, first.Last); got != "n=0" {
-		t.Errorf("then he got %q", got)
+		t.Errorf("the first follower then got %q", got)
 	}
 	if got, _ := since(f, begin); got != "m=1 n=0" {
-		t.Errorf("a slower one got %q", got)
+		t.Errorf("a slower follower got %q", got)
 	}
 	f.Publish(key("long", strings.Repeat("x", 2000)))
 	if got, _ := since(f, first.Last); got != "n=0 long=" {
-		t.Errorf("a long value came as %.50q", got)
+		t.Errorf("got %.50q, want the long value omitted", got)
 	}
 }
 
-// TestFeedBegins: who begins to follow hears of the next change of a key, also if nobody has read the one before.
-func TestFeedBegins(t *testing.T) {
+// TestNewFollower checks that a new follower receives the next change to a key, even if the previous change was never read.
+func TestNewFollower(t *testing.T) {
 	f := new(changefeed.Feed)
 	f.Follow()
 	f.Publish(key("n", "1"))
 	begin := f.Follow()
 	f.Publish(key("n", "2"))
 	if got, _ := since(f, begin); got != "n=2" {
-		t.Errorf("he got %q", got)
+		t.Errorf("got %q, want n=2", got)
 	}
 }
 
-// TestFeedForgets: what is remembered is bounded, and whoever has missed something learns that.
-func TestFeedForgets(t *testing.T) {
+// TestFeedIsBounded checks that the buffer is limited, and that a follower learns when it has missed changes.
+func TestFeedIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(changefeed.Feed)
 		begin := f.Follow()
@@ -76,30 +76,30 @@ func TestFeedForgets(t *testing.T) {
 			f.Publish(key(fmt.Sprint(i), "1"))
 		}
 		if _, p := since(f, begin); !p.Missed {
-			t.Error("20,000 changes are remembered")
+			t.Error("20,000 changes were buffered")
 		}
 		at := f.Follow()
 		if _, p := since(f, at-10_000); p.Missed {
-			t.Error("10,000 changes are not remembered")
+			t.Error("10,000 changes were not buffered")
 		}
 		f.Forget()
 		if _, p := since(f, at); !p.Missed {
-			t.Error("who follows does not learn that something is not known")
+			t.Error("Missed is not set after Forget")
 		}
 		at = f.Follow()
 		time.Sleep(50 * time.Second)
 		f.Follow()
 		time.Sleep(50 * time.Second)
 		if _, p := since(f, at); p.Missed || !f.Followed() {
-			t.Error("changes are forgotten though somebody asks for them")
+			t.Error("changes were dropped although the feed has a follower")
 		}
 		time.Sleep(time.Minute)
 		if f.Followed() {
-			t.Error("changes are remembered though nobody asks for them")
+			t.Error("changes are buffered although the feed has no followers")
 		}
 		f.Follow()
 		if _, p := since(f, at); !p.Missed {
-			t.Error("who comes back later does not learn that he has missed something")
+			t.Error("Missed is not set for a follower that returns after the feed expired")
 		}
 	})
 }

@@ -11,7 +11,7 @@ type Health struct {
 	Checks []Check // CheckPlugins, CheckStorage and CheckRegistry in this order, plus CheckReplicas in a cluster
 }
 
-// Disk is the free and total space of a disk, in bytes.
+// Disk is the free and total space on a disk, in bytes.
 type Disk struct{ Free, Total uint64 }
 
 // Check is the result of one readiness check.
@@ -24,7 +24,7 @@ type Check struct {
 // The names of the checks.
 const (
 	CheckPlugins  = "plugins"     // all plugins are running and healthy
-	CheckStorage  = "storage"     // storage accepts writes
+	CheckStorage  = "storage"     // the storage plugin accepts writes
 	CheckRegistry = "registry"    // the registry accepts new versions and, in a cluster, membership changes
 	CheckReplicas = "replication" // the station has caught up with its peers since it started
 )

@@ -8,7 +8,7 @@ import (
 
 // Summary is the overall health of all stations in the cluster.
 type Summary struct {
-	Grade    Grade  // the worst grade of the reasons; OK if there are none
+	Grade    Grade  // the worst grade among the reasons; OK if there are none
 	Sentence string // a human-readable summary
 	Reasons  []Reason
 	Others   int // number of reasons omitted from Reasons
@@ -31,7 +31,7 @@ type Reason struct {
 	Object  id.Object  `json:"object,omitempty"` // the affected object, if any
 	Station id.Station `json:"station"`          // the station that is affected or that noticed the problem
 	Problem string     `json:"problem"`          // what is wrong
-	Advice  string     `json:"advice,omitempty"` // a command that helps, if any
+	Advice  string     `json:"advice,omitempty"` // a suggested command, if any
 	Since   time.Time  `json:"since,omitzero"`   // zero if unknown
 	Weight  uint64     `json:"weight,omitempty"` // orders reasons of the same kind and grade; higher is worse
 }
@@ -53,12 +53,12 @@ const (
 	ReasonDisk     ReasonKind = "disk"        // the disk is almost full
 	ReasonStation  ReasonKind = "station"     // a station does not respond
 	ReasonCluster  ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate
-	ReasonErrors   ReasonKind = "errors"      // calls of an object are failing
-	ReasonJobs     ReasonKind = "jobs"        // jobs of an object have failed permanently
+	ReasonErrors   ReasonKind = "errors"      // calls to an object are failing
+	ReasonJobs     ReasonKind = "jobs"        // an object's jobs have failed permanently
 	ReasonEmails   ReasonKind = "email"       // the station refused to send an object's emails
-	ReasonWaiting  ReasonKind = "waiting"     // calls of an object have been waiting for a long time
-	ReasonEarlier  ReasonKind = "past_errors" // calls of an object failed within the last day, but not recently
-	ReasonScript   ReasonKind = "script"      // an object does not run the content of its script file
+	ReasonWaiting  ReasonKind = "waiting"     // calls to an object have been waiting for a long time
+	ReasonEarlier  ReasonKind = "past_errors" // calls to an object failed within the last day, but not recently
+	ReasonScript   ReasonKind = "script"      // an object's running version differs from its script file
 	ReasonReplicas ReasonKind = "replication" // a station's replicas are behind
 	ReasonCPU      ReasonKind = "cpu"         // a station's CPUs are saturated
 )

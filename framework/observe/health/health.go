@@ -1,5 +1,4 @@
-// Package health evaluates the health of a station: its readiness, its problems, its process metrics and the load of
-// its machine.
+// Package health evaluates a station's health: readiness, current problems, process metrics and machine load.
 package health
 
 import (
@@ -11,7 +10,7 @@ import (
 )
 
 // Of derives the readiness checks from the status of the plugins. The storage check relies on the plugin's own report,
-// because storage notices a full disk when it writes. registry is the health of the cluster.
+// because the storage plugin detects a full disk when it writes. The registry argument is the cluster's health.
 func Of(list []pluginhost.Status, registry plugin.Health) Health {
 	var plugins, store []string
 	for i := range list {
@@ -25,13 +24,13 @@ func Of(list []pluginhost.Status, registry plugin.Health) Health {
 		}
 		plugins = append(plugins, describeUnhealthy(p))
 		if p.Spec.Kind == plugin.Storage {
-			store = append(store, "It takes no changes while its plugin is "+state(p)+".")
+			store = append(store, "Changes cannot be saved while the storage plugin is "+state(p)+".")
 		}
 	}
 	health := Health{Checks: []Check{
 		{Name: CheckPlugins, Problem: strings.Join(plugins, " ")},
 		{Name: CheckStorage, Problem: strings.Join(store, " ")},
-		{Name: CheckRegistry, Minor: true}, // minor, or a load balancer would drop all stations when the leader dies
+		{Name: CheckRegistry, Minor: true}, // minor, because a load balancer would otherwise drop all stations when the leader dies
 	}}
 	if !registry.OK {
 		health.Check(CheckRegistry).Problem = Ended(registry.Problem)
@@ -45,9 +44,9 @@ func describeUnhealthy(p *pluginhost.Status) string {
 	switch p.Restarts {
 	case 0:
 	case 1:
-		times = " (it was started again once)"
+		times = " (restarted once)"
 	default:
-		times = fmt.Sprintf(" (it was started again %d times)", p.Restarts)
+		times = fmt.Sprintf(" (restarted %d times)", p.Restarts)
 	}
 	return fmt.Sprintf("The %s plugin %q is %s%s: %s", p.Spec.Kind, p.Spec.Name, state(p), times, Ended(p.Problem))
 }

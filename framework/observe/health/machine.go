@@ -16,20 +16,20 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Load is the resource usage of a machine, in percent.
+// Load is a machine's resource usage, in percent.
 type Load struct {
-	Processors float64 // total CPU usage
-	Own        float64 // CPU usage of this station's processes
-	Memory     float64 // memory usage
+	CPU    float64 // total CPU usage
+	Own    float64 // CPU usage of this station's processes
+	Memory float64 // memory usage
 }
 
-// Machine measures the load of the machine.
+// Machine measures the machine's load.
 type Machine struct {
 	plugins func() []pluginhost.Status
 
 	mu    sync.Mutex
 	taken time.Time
-	used  map[int]float64 // CPU seconds of each station process at the last measurement, by PID
+	used  map[int]float64 // CPU seconds used by each station process as of the last measurement, by PID
 	now   Load            // the last measurement
 	busy  time.Time       // when the CPUs became saturated; zero if they are not
 }
@@ -63,7 +63,7 @@ func (m *Machine) Busy(ctx context.Context) time.Time {
 	return m.busy
 }
 
-// Watch samples the load periodically until ctx is done, so that Busy knows when saturation began.
+// Watch samples the load periodically until ctx is done, so that Busy can report when saturation began.
 func (m *Machine) Watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		m.Load(ctx)
@@ -76,7 +76,8 @@ func (m *Machine) Watch(ctx context.Context) {
 
 // note records the CPU usage for the period that started at since.
 func (m *Machine) note(percent float64, since time.Time) {
-	switch m.now.Processors = percent; {
+	m.now.CPU = percent
+	switch {
 	case percent < full:
 		m.busy = time.Time{}
 	case m.busy.IsZero():
@@ -84,7 +85,7 @@ func (m *Machine) note(percent float64, since time.Time) {
 	}
 }
 
-// measure takes a measurement. It keeps the previous value of anything that the system does not report.
+// measure takes a measurement. Any value that the operating system does not report stays unchanged.
 func (m *Machine) measure(ctx context.Context, now time.Time) {
 	if v, err := mem.VirtualMemoryWithContext(ctx); err == nil {
 		m.now.Memory = percent(v.UsedPercent)
@@ -99,8 +100,8 @@ func (m *Machine) measure(ctx context.Context, now time.Time) {
 	m.taken = now
 }
 
-// own returns the CPU seconds that the station's processes have used since the last measurement. It ignores the time
-// that a process used before it was first seen.
+// own returns the CPU seconds that the station's processes have used since the last measurement. CPU time that a process used
+// before its first measurement is ignored.
 func (m *Machine) own(ctx context.Context) (seconds float64) {
 	pids := []int{os.Getpid()}
 	for _, s := range m.plugins() {
@@ -126,7 +127,7 @@ func (m *Machine) own(ctx context.Context) (seconds float64) {
 func MeasureDisk(ctx context.Context, folder string) (Disk, error) {
 	u, err := disk.UsageWithContext(ctx, folder)
 	if err != nil {
-		return Disk{}, errs.Wrap(errs.Unavailable, "health.Disk", err, "The system does not say how much room there is in %s.", folder)
+		return Disk{}, errs.Wrap(errs.Unavailable, "health.Disk", err, "Cannot determine the free disk space in %s.", folder)
 	}
 	return Disk{Free: u.Free, Total: u.Total}, nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// TestMeasure: the page shows each plugin and its process, also one that is down or silent.
+// TestMeasure checks that the page shows each plugin and its process, including plugins that are down or do not respond.
 func TestMeasure(t *testing.T) {
 	status := func(kind plugin.Kind, name string, pid int) pluginhost.Status {
 		return pluginhost.Status{Spec: pluginhost.Spec{Kind: kind, Name: name}, PID: pid, Restarts: 2}
@@ -29,17 +29,22 @@ func TestMeasure(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		`station_plugin_up{kind="transport",plugin="http"} 1`, `station_plugin_up{kind="transport",plugin="http#2"} 0`, `station_plugin_up{kind="storage",plugin="tsv"} 0`,
-		`station_plugin_restarts_total{kind="storage",plugin="tsv"} 2`, `station_transport_requests_total{plugin="http"} 7`,
-		`station_process_goroutines{process="transport/http"} 8`, `station_process_cpu_seconds_total{process="transport/http#2"} `, `station_process_resident_memory_bytes{process="kernel"} `,
+		`station_plugin_up{kind="transport",plugin="http"} 1`,
+		`station_plugin_up{kind="transport",plugin="http#2"} 0`,
+		`station_plugin_up{kind="storage",plugin="tsv"} 0`,
+		`station_plugin_restarts_total{kind="storage",plugin="tsv"} 2`,
+		`station_transport_requests_total{plugin="http"} 7`,
+		`station_process_goroutines{process="transport/http"} 8`,
+		`station_process_cpu_seconds_total{process="transport/http#2"} `,
+		`station_process_resident_memory_bytes{process="kernel"} `,
 	} {
 		if !strings.Contains(string(text), want) {
-			t.Errorf("the page lacks %s", want)
+			t.Errorf("the page does not contain %s", want)
 		}
 	}
 	for _, not := range []string{`process="storage/tsv"`, `station_process_goroutines{process="transport/http#2"}`} {
 		if strings.Contains(string(text), not) {
-			t.Errorf("the page has %s", not)
+			t.Errorf("the page should not contain %s", not)
 		}
 	}
 	if t.Failed() {

@@ -26,13 +26,13 @@ func Reasons(h Health) (all []Reason) {
 }
 
 // A disk is almost full if its free space is below both a fraction of its size and an absolute amount. The fraction
-// alone would be too much on a large disk.
+// alone would warn too early on a large disk.
 const (
 	lowPart, lowBytes         = 10, 20 << 30
 	veryLowPart, veryLowBytes = 20, 5 << 30
 )
 
-// DiskReasons reports a problem if the disk of the data folder is almost full. err is the error from measuring it.
+// DiskReasons reports a problem if the data folder's disk is almost full. err is any error from measuring the disk.
 func DiskReasons(d Disk, err error) []Reason {
 	r := Reason{Kind: ReasonDisk, Grade: Warning}
 	switch {
@@ -45,8 +45,9 @@ func DiskReasons(d Disk, err error) []Reason {
 		r.Grade = Critical
 	}
 	r.Problem = fmt.Sprintf(
-		"The disk of the data folder has %d MiB left, of %d. If it is full, the station saves nothing and calls fail. Make room: "+
-			"\"station ls -l\" says what objects take, and log_retention removes old log entries.", d.Free>>20, d.Total>>20)
+		"The disk that holds the data folder has %d MiB free out of %d MiB. "+
+			"When the disk is full, changes cannot be saved and calls fail. "+
+			"Run \"station ls -l\" to find large objects, or set log_retention to remove old log entries.", d.Free>>20, d.Total>>20)
 	return []Reason{r}
 }
 
@@ -61,7 +62,7 @@ func BusyReasons(since time.Time) []Reason {
 	return []Reason{{
 		Kind: ReasonCPU, Grade: Warning, Since: since,
 		Problem: fmt.Sprintf("CPU usage has been high for %s, so calls are slower.", Duration(time.Since(since))),
-		Advice:  `"station top --sort busy" says which objects are called most.`,
+		Advice:  `Run "station top --sort busy" to find the busiest objects.`,
 	}}
 }
 
@@ -82,9 +83,9 @@ func Duration(d time.Duration) string {
 
 // EarlierReason reports the past failures of an object that is no longer failing.
 func EarlierReason(object id.Object, count uint64, first, last, now time.Time) Reason {
-	failed := fmt.Sprintf("A call or job of %s failed", object)
+	failed := fmt.Sprintf("A call or job for %s failed", object)
 	if count > 1 {
-		failed = fmt.Sprintf("%d calls and jobs of %s failed", count, object)
+		failed = fmt.Sprintf("%d calls and jobs for %s failed", count, object)
 	}
 	return Reason{
 		Kind: ReasonEarlier, Grade: Warning, Object: object, Since: first, Weight: count,
@@ -94,10 +95,10 @@ func EarlierReason(object id.Object, count uint64, first, last, now time.Time) R
 
 // ErrorsAdvice returns the advice for an object whose calls have failed.
 func ErrorsAdvice(object id.Object) string {
-	return fmt.Sprintf("\"station logs %s --level error\" says why.", object)
+	return fmt.Sprintf("Run \"station logs %s --level error\" for details.", object)
 }
 
-// EmailReason reports that the station refused to send emails of an object. why is the reason for the last refusal.
+// EmailReason reports that the station refused to send an object's emails. why is the reason for the last refusal.
 func EmailReason(object id.Object, count uint64, first, last, now time.Time, why string) Reason {
 	failed := fmt.Sprintf("An email from %s was not sent", object)
 	if count > 1 {
@@ -115,7 +116,7 @@ func span(count uint64, first, last, now time.Time) string {
 	if count == 1 {
 		return at
 	}
-	return fmt.Sprintf("since %s%s, the last one %s", day(first, now), first.Format(" at 15:04"), at)
+	return fmt.Sprintf("since %s%s, most recently %s", day(first, now), first.Format(" at 15:04"), at)
 }
 
 // day returns "today", "yesterday" or the date of t.
@@ -130,7 +131,7 @@ func day(t, now time.Time) string {
 	}
 }
 
-// JobsReason reports that count jobs of an object have failed permanently. title and failure describe the last of them.
+// JobsReason reports an object's permanently failed jobs. count is their number; title and failure describe the last failed job.
 func JobsReason(object id.Object, count int, since time.Time, title, failure string) Reason {
 	many, them := "A job", "it"
 	if count > 1 {
@@ -142,7 +143,7 @@ func JobsReason(object id.Object, count int, since time.Time, title, failure str
 		Object:  object,
 		Since:   since,
 		Weight:  uint64(count),
-		Problem: fmt.Sprintf("%s of %s failed permanently, the last one: %s: %s", many, object, title, Ended(failure)),
-		Advice:  fmt.Sprintf("Run \"station jobs retry %s\", or \"station jobs cancel %[1]s\" to forget %s.", object, them),
+		Problem: fmt.Sprintf("%s for %s failed permanently. Last failure: %s: %s", many, object, title, Ended(failure)),
+		Advice:  fmt.Sprintf("Run \"station jobs retry %s\", or \"station jobs cancel %[1]s\" to discard %s.", object, them),
 	}
 }

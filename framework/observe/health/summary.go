@@ -10,42 +10,42 @@ import (
 // maxReasons is the maximum number of reasons in a Summary.
 const maxReasons = 100
 
-// phrases describe each kind of problem, most severe first. one takes the name of the affected object or station, and
-// many takes their number.
+// phrases describe each kind of problem, most severe first. The format "one" takes the name of the affected object or station,
+// and "many" takes a count.
 var phrases = []struct {
 	kind      ReasonKind
 	one, many string
 }{
 	{ReasonPlugin, "a plugin on %s is unhealthy", "plugins on %d stations are unhealthy"},
-	{ReasonDisk, "the disk of %s is almost full", "the disks of %d stations are almost full"},
-	{ReasonStation, "the station %s does not answer", "%d stations do not answer"},
+	{ReasonDisk, "the disk on %s is almost full", "the disks on %d stations are almost full"},
+	{ReasonStation, "the station %s is not responding", "%d stations are not responding"},
 	{ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
-	{ReasonJobs, "a job of %s has failed permanently", "jobs of %d objects have failed permanently"},
+	{ReasonJobs, "a job for %s has failed permanently", "jobs for %d objects have failed permanently"},
 	{ReasonEmails, "emails from %s were not sent", "emails from %d objects were not sent"},
-	{ReasonWaiting, "calls of %s wait for long", "calls of %d objects wait for long"},
+	{ReasonWaiting, "calls to %s are backing up", "calls to %d objects are backing up"},
 	{ReasonEarlier, "the object %s had errors", "%d objects had errors"},
-	{ReasonScript, "the object %s does not run what its file holds", "%d objects do not run what their files hold"},
+	{ReasonScript, "the object %s is out of sync with its script file", "%d objects are out of sync with their script files"},
 	{ReasonReplicas, "the replicas on %s are behind", "the replicas on %d stations are behind"},
 	{ReasonCPU, "CPU usage on %s is high", "CPU usage on %d stations is high"},
 }
 
-// maxPhrases is the maximum number of kinds that a sentence names.
+// maxPhrases is the maximum number of problem kinds that the summary sentence mentions.
 const maxPhrases = 3
 
-// Summarize sorts and deduplicates the reasons of all stations, and summarizes them in one sentence.
+// Summarize sorts and deduplicates the reasons from all stations, and summarizes them in one sentence.
 func Summarize(reasons []Reason) Summary {
 	slices.SortFunc(reasons, worse)
 	type subject struct {
 		kind ReasonKind
 		name string
 	}
-	told := map[subject]bool{}
-	reasons = slices.DeleteFunc(reasons, func(r Reason) bool { // two stations may report an object that has moved
+	seen := map[subject]bool{}
+	reasons = slices.DeleteFunc(reasons, func(r Reason) bool { // two stations can both report the same object if it has moved
 		s := subject{r.Kind, Subject(&r)}
-		again := told[s] || r.Kind == ReasonEarlier && told[subject{ReasonErrors, s.name}]
-		told[s] = true
-		return again
+		duplicate := seen[s] || r.Kind == ReasonEarlier && seen[subject{ReasonErrors, s.name}]
+		seen[s] = true
+		return duplicate
 	})
 	if len(reasons) == 0 {
 		return Summary{Grade: OK, Sentence: "No problems found."}
@@ -54,7 +54,7 @@ func Summarize(reasons []Reason) Summary {
 	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed}
 }
 
-// Subject returns the object that a reason concerns, or else its station.
+// Subject returns the object that a reason concerns, or the reason's station if there is no object.
 func Subject(r *Reason) string {
 	return cmp.Or(string(r.Object), string(r.Station))
 }
@@ -87,7 +87,8 @@ func Sentence(reasons []Reason) string {
 	name := map[ReasonKind]string{}
 	for i := range reasons {
 		kind := reasons[i].Kind
-		if count[kind]++; count[kind] == 1 {
+		count[kind]++
+		if count[kind] == 1 {
 			kinds, name[kind] = append(kinds, kind), Subject(&reasons[i])
 		}
 	}
@@ -104,7 +105,7 @@ func Sentence(reasons []Reason) string {
 		}
 	}
 	if len(kinds) > maxPhrases {
-		parts = append(parts, "more is wrong")
+		parts = append(parts, "there are other problems")
 	}
 	text := parts[0]
 	if last := len(parts) - 1; last > 0 {

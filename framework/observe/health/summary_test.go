@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// TestSentence: the sentence begins with what is worst, and counts what is the same.
+// TestSentence checks that the summary starts with the worst problem and counts problems of the same kind.
 func TestSentence(t *testing.T) {
 	about := func(kind ReasonKind, grade Grade, object id.Object, station id.Station) Reason {
 		return Reason{Kind: kind, Grade: grade, Object: object, Station: station}
@@ -22,13 +22,15 @@ func TestSentence(t *testing.T) {
 		want    string
 	}{
 		{nil, OK, "No problems found."},
-		{[]Reason{disk}, Warning, "The disk of s1 is almost full."},
-		{[]Reason{disk, news, gone, shop}, Critical, "The station s2 does not answer, 2 objects have errors and the disk of s1 is almost full."},
-		{[]Reason{shop, about(ReasonErrors, Warning, "shop", "s2")}, Critical, "The object shop has errors."}, // it has moved
+		{[]Reason{disk}, Warning, "The disk on s1 is almost full."},
+		{[]Reason{disk, news, gone, shop}, Critical,
+			"The station s2 is not responding, 2 objects have errors and the disk on s1 is almost full."},
+		{[]Reason{shop, about(ReasonErrors, Warning, "shop", "s2")}, Critical, "The object shop has errors."}, // the object has moved
 		{[]Reason{about(ReasonEarlier, Warning, "news", "s2"), news}, Warning, "The object news has errors."},
 		{
 			[]Reason{disk, shop, gone, about(ReasonJobs, Critical, "shop", "s1")}, Critical,
-			"The station s2 does not answer, the object shop has errors, a job of shop has failed permanently and more is wrong.",
+			"The station s2 is not responding, the object shop has errors, " +
+				"a job for shop has failed permanently and there are other problems.",
 		},
 		{[]Reason{about("new", Warning, "", "s3")}, Warning, "There is a problem with s3."},
 	} {
@@ -41,12 +43,13 @@ func TestSentence(t *testing.T) {
 		many[i] = about(ReasonErrors, Critical, id.Object(strings.Repeat("o", i+1)), "s1")
 		many[i].Weight = uint64(i)
 	}
-	if s := Summarize(many); len(s.Reasons) != maxReasons || s.Others != 7 || s.Reasons[0].Weight != maxReasons+6 || s.Sentence != "107 objects have errors." {
+	s := Summarize(many)
+	if len(s.Reasons) != maxReasons || s.Others != 7 || s.Reasons[0].Weight != maxReasons+6 || s.Sentence != "107 objects have errors." {
 		t.Errorf("%d reasons, %d others, the first %+v: %s", len(s.Reasons), s.Others, s.Reasons[0], s.Sentence)
 	}
 }
 
-// TestDiskReasons: a disk is almost full by its part and by its bytes.
+// TestDiskReasons checks that a disk counts as almost full only if both its free fraction and its free bytes are low.
 func TestDiskReasons(t *testing.T) {
 	for _, c := range []struct {
 		free, total uint64 // MiB
@@ -64,39 +67,41 @@ func TestDiskReasons(t *testing.T) {
 		}
 	}
 	if r := DiskReasons(Disk{}, errors.New("no such disk")); len(r) != 1 || r[0].Problem != "no such disk" {
-		t.Errorf("a disk that nobody knows: %+v", r)
+		t.Errorf("got %+v, want the measurement error as the problem", r)
 	}
 }
 
-// TestEarlier: a reason says in words of people when calls failed.
-func TestEarlier(t *testing.T) {
+// TestEarlierReason checks that the reason uses everyday language to say when the calls failed.
+func TestEarlierReason(t *testing.T) {
 	now := time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		count       uint64
-		first, last time.Duration // ago
+		first, last time.Duration // time before now
 		want        string
 	}{
-		{1, time.Hour, time.Hour, "A call or job of shop failed today at 07:00 UTC."},
-		{3, 10 * time.Hour, 5 * time.Hour, "3 calls and jobs of shop failed since yesterday at 22:00, the last one today at 03:00 UTC."},
-		{9, 96 * time.Hour, 23 * time.Hour, "9 calls and jobs of shop failed since 20 December at 08:00, the last one yesterday at 09:00 UTC."},
+		{1, time.Hour, time.Hour, "A call or job for shop failed today at 07:00 UTC."},
+		{3, 10 * time.Hour, 5 * time.Hour, "3 calls and jobs for shop failed since yesterday at 22:00, most recently today at 03:00 UTC."},
+		{9, 96 * time.Hour, 23 * time.Hour,
+			"9 calls and jobs for shop failed since 20 December at 08:00, most recently yesterday at 09:00 UTC."},
 	} {
 		r := EarlierReason("shop", c.count, now.Add(-c.first), now.Add(-c.last), now)
-		if r.Text() != c.want+` "station logs shop --level error" says why.` || r.Grade != Warning {
+		if r.Text() != c.want+` Run "station logs shop --level error" for details.` || r.Grade != Warning {
 			t.Errorf("%s: %s\nwant %s", r.Grade, r.Problem, c.want)
 		}
 	}
 }
 
-// TestMailReason: it says how many mails are lost, and what to do.
-func TestMailReason(t *testing.T) {
+// TestEmailReason checks that the reason says how many emails were not sent, and why.
+func TestEmailReason(t *testing.T) {
 	now := time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)
 	r := EmailReason("shop", 870, now.Add(-10*time.Hour), now.Add(-5*time.Hour), now, "too many: send it later")
-	if want := "870 emails from shop were not sent since yesterday at 22:00, the last one today at 03:00 UTC: too many: send it later."; r.Problem != want {
+	want := "870 emails from shop were not sent since yesterday at 22:00, most recently today at 03:00 UTC: too many: send it later."
+	if r.Problem != want {
 		t.Errorf("%s\nwant %s", r.Problem, want)
 	}
 }
 
-// TestBusy: people hear of busy processors once they are busy for a minute, and no longer once they are not.
+// TestBusy checks that high CPU usage is reported after a minute, and that the report clears once usage drops.
 func TestBusy(t *testing.T) {
 	m := &Machine{}
 	began := time.Now().Add(-2 * busyTime)
@@ -112,13 +117,16 @@ func TestBusy(t *testing.T) {
 	}
 }
 
-// TestDuration: nobody reads "2m0s".
 func TestDuration(t *testing.T) {
 	for d, want := range map[time.Duration]string{
-		time.Second: "1 second", 12300 * time.Millisecond: "12 seconds", 90 * time.Second: "1 minute", 119 * time.Minute: "119 minutes", 50 * time.Hour: "50 hours",
+		time.Second:              "1 second",
+		12300 * time.Millisecond: "12 seconds",
+		90 * time.Second:         "1 minute",
+		119 * time.Minute:        "119 minutes",
+		50 * time.Hour:           "50 hours",
 	} {
 		if got := Duration(d); got != want {
-			t.Errorf("%v is %q, want %q", d, got, want)
+			t.Errorf("Duration(%v) = %q, want %q", d, got, want)
 		}
 	}
 }

@@ -12,26 +12,26 @@ import (
 
 // cursor is a position in the merged log.
 type cursor struct {
-	micro uint64 // Unix time in microseconds
-	given uint64 // number of entries with that time that were already returned
+	micro    uint64 // Unix time in microseconds
+	returned uint64 // number of entries with that time that were already returned
 }
 
-func (p cursor) String() string { return fmt.Sprintf("%d.%d", p.micro, p.given) }
+func (p cursor) String() string { return fmt.Sprintf("%d.%d", p.micro, p.returned) }
 
 func parseCursor(s string) (p cursor, err error) {
-	if _, err := fmt.Sscanf(s, "%d.%d", &p.micro, &p.given); err != nil || p.String() != s || p.micro > 1<<61 {
-		return p, errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of the logs of all objects.", s)
+	if _, err := fmt.Sscanf(s, "%d.%d", &p.micro, &p.returned); err != nil || p.String() != s || p.micro > 1<<61 {
+		return p, errs.New(errs.Invalid, "bad_cursor", "%q is not a valid cursor for the combined log.", s)
 	}
 	return p, nil
 }
 
 func micro(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 0)) }
 
-// all reads a page of the logs of all objects and modules, in time order. Entries written between two reads may be
+// all reads one page of the merged log for all objects and modules, in time order. Entries written between two reads may be
 // missing from later pages.
 //
-// If the clock was set back, newest-first pages may omit entries from the repeated period. Oldest-first pages omit
-// none.
+// If the clock was set back, newest-first pages may omit entries from the repeated period. Oldest-first pages are
+// not affected.
 func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (Page, error) {
 	if err := storage.CheckLogs(&q); err != nil {
 		return Page{}, err

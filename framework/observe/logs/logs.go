@@ -21,7 +21,7 @@ type Objects interface {
 	HasLog(object id.Object) error // returns errs.NotFound for an unknown object, errs.Invalid for a malformed ID
 }
 
-// Reader reads the logs of a station. It is safe for concurrent use.
+// Reader reads a station's logs. It is safe for concurrent use.
 type Reader struct {
 	store   Store
 	objects Objects
@@ -63,6 +63,6 @@ func (r *Reader) acquire(ctx context.Context) (leave func(), err error) {
 	case r.reads <- struct{}{}:
 		return func() { <-r.reads }, nil
 	case <-ctx.Done():
-		return nil, errs.Wrap(errs.Timeout, "logs", context.Cause(ctx), "Too many logs are being read; try again.")
+		return nil, errs.Wrap(errs.Timeout, "logs", context.Cause(ctx), "Too many log queries are in progress. Try again.")
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// merge performs a k-way merge of logs by time. The entries of each log keep their order: an entry whose time is out of
-// order is ranked with the entry before it.
+// merge performs a k-way merge of logs by time. The entries of each log keep their order: an entry whose timestamp is not in
+// chronological order is ranked with the entry before it.
 type merge struct {
 	store     Store
 	orderMask uint64                 // XORed with a time to get its rank: 0 for oldest first, all ones for newest first
@@ -25,17 +25,17 @@ type merge struct {
 // oneLog is the read position in one log.
 type oneLog struct {
 	q       storage.LogsQuery // the query that returned entries
-	entries []storage.Entry   // read but not yet returned; if empty, q is run again
-	after   string            // storage cursor after entries
+	entries []storage.Entry   // read but not yet returned; if empty, the query is run again
+	after   string            // storage cursor that points past the buffered entries
 	next    uint64            // rank of the next entry: its time in microseconds XOR merge.orderMask
 }
 
 const (
 	readers  = 32      // number of logs that are read concurrently
-	smallest = 4 << 10 // a first entry of up to this many bytes stays in memory, however many logs there are
+	smallest = 4 << 10 // size in bytes up to which a log's first entry stays in memory, regardless of the number of logs
 )
 
-// open reads the first entries that match q from the log of each object.
+// open reads the first entries that match q from each object's log.
 func (m *merge) open(ctx context.Context, objects []id.Object, q storage.LogsQuery) error {
 	m.logs = btree.NewBTreeG(func(a, b *oneLog) bool {
 		return cmp.Or(cmp.Compare(a.next, b.next), cmp.Compare(a.q.Object, b.q.Object)) < 0
@@ -48,14 +48,14 @@ func (m *merge) open(ctx context.Context, objects []id.Object, q storage.LogsQue
 			l.q.Object = object
 			err := m.read(reading, l)
 			if len(l.entries) > 0 && sizeOf(&l.entries[0]) > smallest {
-				l.entries = nil // read it again when it is needed
+				l.entries = nil // read the entries again when they are needed
 			}
 			return err
 		})
 	}
 	err := all.Wait()
 	if ctx.Err() != nil {
-		return errs.Wrap(errs.Timeout, "logs", err, "The logs of all objects were not read in time; try again.")
+		return errs.Wrap(errs.Timeout, "logs", err, "Reading the logs of all objects took too long. Try again.")
 	}
 	return err
 }
@@ -88,12 +88,14 @@ func (m *merge) put(l *oneLog) {
 	m.logs.Set(l)
 }
 
-// next returns the next entry. ok is false if it only refilled a buffer; the caller then tries again.
+// next returns the next entry. ok is false if the call only refilled a buffer; the caller then tries again.
 func (m *merge) next(ctx context.Context) (e Entry, ok bool, err error) {
 	l, _ := m.logs.PopMin()
-	if ok = len(l.entries) > 0; ok {
+	ok = len(l.entries) > 0
+	if ok {
 		e = Entry{Object: l.q.Object, Entry: l.entries[0]}
-		if l.entries = l.entries[1:]; len(l.entries) > 0 {
+		l.entries = l.entries[1:]
+		if len(l.entries) > 0 {
 			m.put(l)
 		}
 		if len(l.entries) > 0 || l.after == "" {
@@ -105,14 +107,14 @@ func (m *merge) next(ctx context.Context) (e Entry, ok bool, err error) {
 	return e, ok, m.read(ctx, l)
 }
 
-// Limits on the work for one page. A page ends at a limit even if no entry has matched.
+// Limits on the work for one page. When a limit is reached, the page ends even if no entry has matched.
 const (
 	maxScanned = 100_000 // entries scanned
 	maxBytes   = 4 << 20 // total size of the matching entries
 	maxTime    = time.Second
 )
 
-// page returns the entries after from that match the filter of q. Next is empty on the last page.
+// page returns the entries that follow the cursor and match q's filter. Next is empty on the last page.
 func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from cursor) (page Page, err error) {
 	filter, began, size := storage.NewLogFilter(q), time.Now(), 0
 	at := cursor{micro: from.micro}
@@ -137,12 +139,13 @@ func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from cursor) (pa
 		if when != at.micro {
 			at = cursor{micro: when}
 		}
-		if at.given++; at.micro == from.micro && at.given <= from.given {
+		at.returned++
+		if at.micro == from.micro && at.returned <= from.returned {
 			continue
 		}
 		page.Scanned++
 		page.Next = at.String()
-		if filter.Takes(&e.Entry) {
+		if filter.Match(&e.Entry) {
 			page.Entries = append(page.Entries, e)
 			size += sizeOf(&e.Entry)
 		}

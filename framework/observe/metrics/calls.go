@@ -1,4 +1,4 @@
-// Package metrics counts a station's calls and commits, and renders them with the plugins' metrics as a Prometheus
+// Package metrics counts a station's calls and commits, and renders these counts and the plugins' metrics as a Prometheus
 // page. Label cardinality is bounded, regardless of which objects exist and how they respond.
 package metrics
 
@@ -13,17 +13,17 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// MaxClasses is the maximum number of folders with their own class. Objects in further folders share the class Other.
+// MaxClasses is the maximum number of folders with their own class. Objects in any additional folders share the class Other.
 const MaxClasses = 20
 
 // Reserved class names. They cannot collide with a folder, because IDs start with a letter or a digit.
 const (
 	Root    = "."        // scripts at the top level
 	Other   = "_other"   // folders beyond MaxClasses
-	Unknown = "_unknown" // calls of objects that are not in service
+	Unknown = "_unknown" // calls to objects that are not in service
 )
 
-// Calls counts calls by class, which is the first folder in the path of the object's script. A nil *Calls counts
+// Calls counts calls by class, which is the first folder in the object's script path. A nil *Calls counts
 // nothing.
 type Calls struct {
 	root, other, unknown *Class
@@ -86,13 +86,13 @@ func methodIndex(method string) int {
 // outcomes is an upper bound on the number of error kinds, plus one for success.
 const outcomes = 40
 
-// Class counts the calls of one class. A nil *Class counts nothing.
+// Class counts the calls in one class. A nil *Class counts nothing.
 type Class struct {
 	name string
 	by   [len(methods)]atomic.Pointer[tally] // nil until the first call with that method
 }
 
-// tally counts the calls of one method.
+// tally counts the calls that use one HTTP method.
 type tally struct {
 	outcomes [outcomes]atomic.Uint64 // index 0 is success; otherwise 1 + the error kind
 	seconds  *plugin.Buckets
@@ -144,7 +144,7 @@ func NewCommits() *Commits {
 	}
 }
 
-// Batch records a batch of size commits, of which durable were stored.
+// Batch records a batch of commits. size is the number of commits, and durable is how many of them were stored.
 func (c *Commits) Batch(size, durable int, took time.Duration) {
 	if c == nil {
 		return

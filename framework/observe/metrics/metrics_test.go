@@ -39,9 +39,11 @@ func TestPage(t *testing.T) {
 	p.Gauge("station_info", "This.", 1, "station", "here", "version", "1.2.3")
 	p.Metric("station_storage_fsync_duration_seconds", &waits, "plugin", "tsv")
 	p.Metric("station_transport_requests_total", &plugin.Metric{
-		Help: "Requests.", Type: plugin.Counter, Label: "status", Samples: []plugin.Sample{{Label: "2xx", Value: 7}, {Label: "5xx", Value: 1}},
+		Help: "Requests.", Type: plugin.Counter, Label: "status",
+		Samples: []plugin.Sample{{Label: "2xx", Value: 7}, {Label: "5xx", Value: 1}},
 	}, "plugin", "http")
-	p.Metric("station_transport_requests_total", &plugin.Metric{Help: "Something else.", Type: plugin.Counter, Samples: plugin.One(9)}, "plugin", "other")
+	conflicting := &plugin.Metric{Help: "Something else.", Type: plugin.Counter, Samples: plugin.One(9)}
+	p.Metric("station_transport_requests_total", conflicting, "plugin", "other")
 	text := text(t, &p)
 	for _, want := range []string{
 		`station_calls_total{class="shop",method="GET",outcome="ok"} 1`,
@@ -61,12 +63,12 @@ func TestPage(t *testing.T) {
 		`station_transport_requests_total{plugin="http",status="2xx"} 7`,
 	} {
 		if !strings.Contains(text, want+"\n") {
-			t.Errorf("the page lacks %s", want)
+			t.Errorf("the page does not contain %s", want)
 		}
 	}
 	for _, not := range []string{"sold_out", `plugin="other"`} {
 		if strings.Contains(text, not) {
-			t.Errorf("the page has %s", not)
+			t.Errorf("the page should not contain %s", not)
 		}
 	}
 	if t.Failed() {
@@ -74,8 +76,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestLabelsAreBounded: 2,000 objects in as many folders, whose scripts fail with
-// codes of their own, make a page no longer than 30 do.
+// TestLabelsAreBounded checks that 2,000 objects, each with its own folder and error code, produce no more series than 30 objects do.
 func TestLabelsAreBounded(t *testing.T) {
 	series := func(objects int) int {
 		calls := NewCalls()
@@ -92,7 +93,7 @@ func TestLabelsAreBounded(t *testing.T) {
 			})
 		}
 		all.Wait()
-		for i := range 250 { // every kind there is, so that both pages have all
+		for i := range 250 { // count every error kind, so that both pages have all of them
 			for _, class := range calls.all() {
 				for _, method := range methods {
 					class.Count(method, &errs.Error{Kind: errs.Kind(i)}, 0)
@@ -103,13 +104,13 @@ func TestLabelsAreBounded(t *testing.T) {
 		p.Calls(calls)
 		text := text(t, &p)
 		if strings.Contains(text, "code_") {
-			t.Error("a script's code is a label")
+			t.Error("a script's error code appears as a label")
 		}
 		return strings.Count(text, "\n")
 	}
 	few, many := series(30), series(2000)
 	if few != many || many > 12_000 {
-		t.Errorf("30 objects make %d lines and 2,000 make %d", few, many)
+		t.Errorf("30 objects produce %d lines and 2,000 produce %d", few, many)
 	}
 }
 
@@ -120,13 +121,16 @@ func TestNilCountsNothing(t *testing.T) {
 	commits.Batch(1, 1, 0)
 }
 
-// TestCountAllocatesNothing: what each call pays.
 func TestCountAllocatesNothing(t *testing.T) {
 	class := NewCalls().Class("a/b.lua")
 	err := error(&errs.Error{Kind: errs.Refused})
 	class.Count("GET", nil, 0)
-	if n := testing.AllocsPerRun(1000, func() { class.Count("GET", nil, time.Millisecond); class.Count("GET", err, time.Millisecond) }); n != 0 {
-		t.Errorf("a call costs %v allocations", n)
+	allocs := testing.AllocsPerRun(1000, func() {
+		class.Count("GET", nil, time.Millisecond)
+		class.Count("GET", err, time.Millisecond)
+	})
+	if allocs != 0 {
+		t.Errorf("got %v allocations, want 0", allocs)
 	}
 }
 

@@ -81,7 +81,7 @@ func (p *Page) Calls(c *Calls) {
 			if t == nil {
 				continue
 			}
-			by := map[string]uint64{} // unknown error kinds share a name with another kind
+			by := map[string]uint64{} // unknown error kinds are reported under another kind's name
 			for o := range t.outcomes {
 				if n := t.outcomes[o].Load(); n > 0 {
 					by[outcomeName(o)] += n
@@ -89,10 +89,10 @@ func (p *Page) Calls(c *Calls) {
 			}
 			for outcome, n := range by {
 				p.Counter("station_calls_total",
-					"Calls of objects, those that other objects make included, by the kind of their error or ok.",
+					"Total number of object calls, including nested calls, by outcome (ok or the error kind).",
 					float64(n), "class", class.name, "method", methods[i], "outcome", outcome)
 			}
-			took := t.seconds.Metric("", "How long calls took, their waiting included.")
+			took := t.seconds.Metric("", "Call duration in seconds, including time spent waiting.")
 			p.Metric("station_call_duration_seconds", &took, "class", class.name, "method", methods[i])
 		}
 	}
@@ -100,12 +100,12 @@ func (p *Page) Calls(c *Calls) {
 
 // Commits adds the commit metrics.
 func (p *Page) Commits(c *Commits) {
-	const help = "Commits that storage has answered for."
+	const help = "Total number of commits that storage has processed, by outcome."
 	p.Counter("station_commits_total", help, float64(c.durable.Load()), "outcome", "durable")
 	p.Counter("station_commits_total", help, float64(c.failed.Load()), "outcome", "failed")
-	size := c.size.Metric("", "How many commits went to storage at once.")
+	size := c.size.Metric("", "Number of commits in each batch sent to storage.")
 	p.Metric("station_commit_batch_size", &size)
-	took := c.seconds.Metric("", "How long storage took to answer for a batch of commits, with those before it.")
+	took := c.seconds.Metric("", "Time in seconds for storage to process a commit batch, including the wait for earlier batches.")
 	p.Metric("station_commit_duration_seconds", &took)
 }
 

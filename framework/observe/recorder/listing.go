@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// EndedCall describes a recent call of an object. It is not redacted; observe.Views.Calls does that.
+// EndedCall describes a recent call to an object. Its fields are not redacted; observe.Views.Calls redacts them.
 type EndedCall struct {
 	CallID    string // unique, unlike RequestID; empty unless the call failed
 	RequestID string
@@ -22,11 +22,11 @@ type EndedCall struct {
 	Version   uint64    // version of the script that ran; 0 if none did
 	Caller    id.Object // the calling object, if any
 	Visitor   bool      // the caller was neither an operator nor an object
-	Omitted   bool      // query, headers, form and body did not fit in the listing; request this call alone
-	Sent      *Sent     // the request of a failed call; nil for other calls
+	Omitted   bool      // query, headers, form and body did not fit in the listing; request this call by ID to see them
+	Sent      *Sent     // a failed call's request; nil for other calls
 
 	Redact     []string // see model.Call.Redact
-	ReplayedAs string   // the request ID of its last real replay; empty if there was none
+	ReplayedAs string   // the request ID of the call's last real replay; empty if there was none
 }
 
 // Sent is the recorded request of a failed call.
@@ -38,5 +38,5 @@ type Sent struct {
 	Body    string           // set only for a JSON body
 	Uploads []model.Uploaded // metadata only; the content is not kept
 	Lost    string           // why the call cannot be replayed; empty if it can
-	Warning string           // what the call already did, which a replay would do again; empty if it had no effect
+	Warning string           // side effects that a replay would repeat; empty if the call had none
 }

@@ -1,4 +1,4 @@
-// Package recorder keeps the recent calls of objects in memory, so that operators can inspect and replay failed calls.
+// Package recorder keeps each object's recent calls in memory, so that operators can inspect and replay failed calls.
 package recorder
 
 import (
@@ -17,32 +17,32 @@ import (
 )
 
 const (
-	// PerObject is the number of failed calls, and separately of other calls, that are kept for each object. The oldest
+	// PerObject is how many calls are kept for each object, counting failed and other calls separately. The oldest
 	// are evicted first, except those replayed within the last hour.
 	PerObject = 100
-	// DefaultLimit is the default memory limit, in bytes, for the calls of all objects.
+	// DefaultLimit is the default memory limit, in bytes, for recorded calls across all objects.
 	DefaultLimit = 64 << 20
-	// maxMessage is the number of bytes kept of an error message.
+	// maxMessage is the maximum length of a recorded error message, in bytes.
 	maxMessage = 500
 )
 
-// Calls holds the recent calls of all objects. Failed calls are stored separately, so that other calls cannot evict
+// Calls holds the recent calls to all objects. Failed calls are stored separately, so that other calls cannot evict
 // them.
 type Calls struct {
 	failed, others ring
-	replaying      sync.Mutex // makes choosing a call and marking it as replayed one step
+	replaying      sync.Mutex // ensures that a call is chosen and marked as replayed atomically
 }
 
-// New returns a Calls that uses at most limit bytes. Three quarters are reserved for failed calls and their requests.
+// New returns a Calls that uses at most limit bytes. Three quarters of that memory is reserved for failed calls and their requests.
 func New(limit int) *Calls {
 	return &Calls{failed: ring{limit: limit - limit/4}, others: ring{limit: limit / 4}}
 }
 
-// List holds the recent calls of one object. The zero value is an empty list. A List must always be used with the same
-// Calls, whose locks protect it.
+// List holds one object's recent calls. The zero value is an empty list. A List must always be used with the same
+// Calls, whose locks protect the List.
 type List struct{ failed, others list }
 
-// Add records a call in the list of its object.
+// Add records a call in the given object's list.
 func (c *Calls) Add(to *List, e *kernel.CallEvent) {
 	ended, size := describe(e)
 	if !e.Failed {
@@ -53,8 +53,8 @@ func (c *Calls) Add(to *List, e *kernel.CallEvent) {
 	c.failed.add(&to.failed, call{EndedCall: ended, recording: k, size: size + more})
 }
 
-// describe returns the listing entry for a call and its size in bytes. It copies the strings into a single allocation,
-// because the originals may point into the buffer of the whole request.
+// describe returns the listing entry for a call, and the entry's size in bytes. It copies the strings into a single allocation,
+// because the originals may point into a buffer that holds the whole request.
 func describe(e *kernel.CallEvent) (ended EndedCall, size int) {
 	status, code, message := e.Status, "", ""
 	if e.Err != nil {
@@ -94,7 +94,7 @@ func describe(e *kernel.CallEvent) (ended EndedCall, size int) {
 	}, size
 }
 
-// Forget drops all calls of an object.
+// Forget drops all of an object's calls.
 func (c *Calls) Forget(l *List) {
 	c.failed.forget(&l.failed)
 	c.others.forget(&l.others)
@@ -107,10 +107,10 @@ func (c *Calls) all(l *List) []call {
 	return all
 }
 
-// maxShown limits the bytes of calls that a listing shows in full, because visitors can send large amounts of junk.
+// maxShown limits the total size of the calls that a listing shows in full, because visitors can send large amounts of junk.
 const maxShown = 1 << 20
 
-// Of returns the recent calls of an object, newest first. A requestID that is not empty selects the calls with that
+// Of returns the recent calls to an object, newest first. If requestID is not empty, it returns only the calls with that
 // request ID or call ID. The calls are not redacted, and the caller must not modify the slices in them.
 func (c *Calls) Of(l *List, requestID string) []EndedCall {
 	all := c.all(l)
@@ -126,19 +126,19 @@ func (c *Calls) Of(l *List, requestID string) []EndedCall {
 	return list
 }
 
-// Recorded returns a copy of a failed call for a dry run, with the results that its script obtained. The copy has the
-// original request ID and no deadline. See find for the choice among calls with the same request ID. Recorded returns
-// errs.NotFound for an unknown call, and errs.Conflict if its request was not kept.
+// Recorded returns a copy of a failed call for a dry run, along with the script's memoized results. The copy has the original
+// request ID and no deadline. If several calls have the same request ID, find describes which one is chosen. Recorded returns
+// errs.NotFound for an unknown call, and errs.Conflict if the call's request was not kept.
 func (c *Calls) Recorded(l *List, requestID string) (model.Call, model.Memo, error) {
 	k, err := c.find(l, requestID)
 	if err != nil {
 		return model.Call{}, model.Memo{}, err
 	}
 	again, _ := clone(&k.call)
-	return again, k.answers.Clone(), nil
+	return again, k.memo.Clone(), nil
 }
 
-// Replay is like Recorded, but returns the call for a real replay under the request ID as. Unless force is set, it also
+// Replay is like Recorded, but returns the call for a real replay whose new request ID is the "as" argument. Unless force is set, it also
 // returns errs.Conflict if the call was replayed before or has already had an effect.
 func (c *Calls) Replay(l *List, requestID, as string, force bool) (model.Call, error) {
 	c.replaying.Lock()
@@ -147,7 +147,7 @@ func (c *Calls) Replay(l *List, requestID, as string, force bool) (model.Call, e
 	if err != nil {
 		return model.Call{}, err
 	}
-	was := k.repeated.Load()
+	was := k.lastReplay.Load()
 	switch {
 	case force:
 	case was != nil:
@@ -156,22 +156,23 @@ func (c *Calls) Replay(l *List, requestID, as string, force bool) (model.Call, e
 			ended = fmt.Sprintf(" (status %d)", all[i].Status)
 		}
 		return model.Call{}, errs.New(errs.Conflict, "already_replayed",
-			"The call %s was already replayed at %s, as %s%s. Replaying it again must be forced.",
+			"Call %s was already replayed at %s as %s%s. Replaying it again requires the force option.",
 			requestID, was.at.UTC().Format(time.RFC3339), was.as, ended)
 	case k.warning != "":
 		return model.Call{}, errs.New(errs.Conflict, "side_effects",
-			"The call %s was not replayed. %s Check what it did, and force the replay if that is safe.", requestID, k.warning)
+			"Call %s was not replayed. %s Check what it did, and force the replay if that is safe.", requestID, k.warning)
 	}
-	k.repeated.Store(&replay{at: time.Now(), as: strings.Clone(as)})
+	k.lastReplay.Store(&replay{at: time.Now(), as: strings.Clone(as)})
 	again, _ := clone(&k.call)
 	return again, nil
 }
 
-// find returns the replayable call with a request ID or call ID. If several calls share the request ID, it returns the
-// oldest one that has not been replayed for real, or the newest if all have been. Errors are those of Recorded.
+// find returns the replayable call with the given request ID or call ID. If several calls share the request ID, it returns the
+// oldest one that has not been replayed for real, or the newest if all have been. It returns the same errors as Recorded.
 func (c *Calls) find(l *List, requestID string) (*recording, error) {
 	err := errs.New(errs.NotFound, "no_such_call",
-		"The object has no call %q among its last ones: the station keeps the last %d that failed and as many others, and fewer if many objects are called.",
+		"The object has no recent call %q. The station keeps each object's last %d failed calls and last %[2]d other calls, "+
+			"or fewer if many objects are active.",
 		textutil.Clip(requestID, 64), PerObject)
 	var found *recording
 	all := c.all(l)
@@ -182,15 +183,15 @@ func (c *Calls) find(l *List, requestID string) (*recording, error) {
 		}
 		why := old.lost()
 		switch {
-		case why == "" && (found == nil || old.recording.repeated.Load() == nil):
+		case why == "" && (found == nil || old.recording.lastReplay.Load() == nil):
 			found = old.recording
 		case why != "" && errs.Is(err, errs.NotFound):
-			err = errs.New(errs.Conflict, "not_replayable", "The call %s cannot be replayed: %s", requestID, why)
+			err = errs.New(errs.Conflict, "not_replayable", "Call %s cannot be replayed: %s", requestID, why)
 		}
 	}
 	if found == nil {
 		return nil, err
 	}
-	found.looked.Store(time.Now().Unix())
+	found.lastUsed.Store(time.Now().Unix())
 	return found, nil
 }

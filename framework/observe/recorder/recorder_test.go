@@ -15,12 +15,12 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// add has a call end with a status.
+// add records a call that ended with status.
 func add(c *recorder.Calls, to *recorder.List, status int, call model.Call) {
 	c.Add(to, &kernel.CallEvent{Call: &call, Memo: &model.Memo{}, Version: 3, Status: status, Failed: status >= 500, Started: time.Now()})
 }
 
-// ids gives the request ids of an object's calls.
+// ids returns the request IDs of an object's calls.
 func ids(c *recorder.Calls, l *recorder.List) string {
 	var all []string
 	for _, e := range c.Of(l, "") {
@@ -29,7 +29,7 @@ func ids(c *recorder.Calls, l *recorder.List) string {
 	return strings.Join(all, " ")
 }
 
-func TestTheLastHundredOfEachObjectAreKept(t *testing.T) {
+func TestPerObjectLimit(t *testing.T) {
 	c := recorder.New(recorder.DefaultLimit)
 	var busy, calm recorder.List
 	add(c, &calm, 200, model.Call{RequestID: "calm"})
@@ -40,32 +40,34 @@ func TestTheLastHundredOfEachObjectAreKept(t *testing.T) {
 		t.Errorf("%d calls are kept: %s", n, ids(c, &busy))
 	}
 	if got := ids(c, &calm); got != "calm" {
-		t.Errorf("the busy object took the place of another one, which has %q", got)
+		t.Errorf("the busy object evicted another object's calls, leaving %q", got)
 	}
 }
 
-// TestARepeatedCallStays: somebody mends the script while the same call fails on and on.
-func TestARepeatedCallStays(t *testing.T) {
+// TestReplayedCallIsKept checks that a call under investigation is not evicted while the object keeps failing.
+func TestReplayedCallIsKept(t *testing.T) {
 	c := recorder.New(recorder.DefaultLimit)
 	var l recorder.List
 	for i := range 10 * recorder.PerObject {
 		add(c, &l, 500, model.Call{RequestID: fmt.Sprint(i)})
-		if i < 2 || i%90 == 0 { // all of these are kept from then on
+		if i < 2 || i%90 == 0 { // these calls are protected from now on
 			if _, _, err := c.Recorded(&l, fmt.Sprint(i)); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if got := ids(c, &l); len(c.Of(&l, "")) != recorder.PerObject || !strings.HasPrefix(got, "999 998 ") || !strings.HasSuffix(got, " 180 90 1 0") {
+	got := ids(c, &l)
+	if len(c.Of(&l, "")) != recorder.PerObject || !strings.HasPrefix(got, "999 998 ") || !strings.HasSuffix(got, " 180 90 1 0") {
 		t.Errorf("these calls are left: %s", got)
 	}
 }
 
-func TestAListShowsTheNewestCallsInFull(t *testing.T) {
+func TestListingShowsNewestCallsInFull(t *testing.T) {
 	c := recorder.New(recorder.DefaultLimit)
 	var l recorder.List
 	for i := range recorder.PerObject {
-		add(c, &l, 500, model.Call{RequestID: fmt.Sprint(i), RawQuery: "a=1", Form: []model.Field{{Name: "text", Value: strings.Repeat("x", 60_000)}}})
+		form := []model.Field{{Name: "text", Value: strings.Repeat("x", 60_000)}}
+		add(c, &l, 500, model.Call{RequestID: fmt.Sprint(i), RawQuery: "a=1", Form: form})
 	}
 	all, bytes := c.Of(&l, ""), 0
 	for _, e := range all {
@@ -73,19 +75,22 @@ func TestAListShowsTheNewestCallsInFull(t *testing.T) {
 			bytes += len(f.Value)
 		}
 	}
-	if last := all[recorder.PerObject-1]; len(all) != recorder.PerObject || all[0].Omitted || !last.Omitted || last.Query != "" || last.Sent.Size == 0 || bytes < 900_000 || bytes > 1<<20 {
+	last := all[recorder.PerObject-1]
+	if len(all) != recorder.PerObject || all[0].Omitted || !last.Omitted || last.Query != "" || last.Sent.Size == 0 ||
+		bytes < 900_000 || bytes > 1<<20 {
 		t.Errorf("%d calls are listed with %d bytes, the last one as %+v", len(all), bytes, last)
 	}
 	if one := c.Of(&l, "0"); len(one) != 1 || one[0].Omitted || len(one[0].Sent.Form) != 1 {
-		t.Errorf("a call is shown as %+v", one)
+		t.Errorf("a call requested by ID is listed as %+v, want it in full", one)
 	}
 }
 
-// TestFailedCallsMakeNoRoomForOthers: neither those of their object, nor those of all.
-func TestFailedCallsMakeNoRoomForOthers(t *testing.T) {
+// TestSuccessfulCallsDoNotEvictFailedOnes checks that failed calls survive both the per-object limit and the memory limit for
+// other calls.
+func TestSuccessfulCallsDoNotEvictFailedOnes(t *testing.T) {
 	c := recorder.New(300_000)
 	var shop, other recorder.List
-	add(c, &shop, 200, model.Call{RequestID: "well"})
+	add(c, &shop, 200, model.Call{RequestID: "ok"})
 	add(c, &shop, 500, model.Call{RequestID: "night"})
 	for i := range 2 * recorder.PerObject {
 		add(c, &shop, 200, model.Call{RequestID: fmt.Sprint(i)})
@@ -98,7 +103,7 @@ func TestFailedCallsMakeNoRoomForOthers(t *testing.T) {
 	}
 }
 
-func TestTheOldestCallOfAllObjectsIsDroppedFirst(t *testing.T) {
+func TestOldestCallIsEvictedFirst(t *testing.T) {
 	c := recorder.New(400_000)
 	var lists [3]recorder.List
 	large := strings.Repeat("x", 30_000)
@@ -106,46 +111,47 @@ func TestTheOldestCallOfAllObjectsIsDroppedFirst(t *testing.T) {
 		add(c, &lists[i%3], 200, model.Call{RequestID: fmt.Sprint(i), RawQuery: large})
 	}
 	if got := fmt.Sprintf("%s|%s|%s", ids(c, &lists[0]), ids(c, &lists[1]), ids(c, &lists[2])); got != "3|4|5" {
-		t.Errorf("of six calls these are left: %s", got)
+		t.Errorf("remaining calls = %s, want 3|4|5", got)
 	}
 	c.Forget(&lists[1])
 	add(c, &lists[0], 200, model.Call{RequestID: "6", RawQuery: large})
 	if got := fmt.Sprintf("%s|%s|%s", ids(c, &lists[0]), ids(c, &lists[1]), ids(c, &lists[2])); got != "6 3||5" {
-		t.Errorf("after one was forgotten there is room for another, but these are left: %s", got)
+		t.Errorf("remaining calls after Forget = %s, want 6 3||5", got)
 	}
 }
 
-func TestACallIsRepeatedOnlyIfAllOfItWasKept(t *testing.T) {
+func TestReplayNeedsWholeRequest(t *testing.T) {
 	c := recorder.New(recorder.DefaultLimit)
 	var l recorder.List
 	body := []byte(`{"n":1}`)
 	add(c, &l, 500, model.Call{RequestID: "failed", Method: "POST", Type: "application/json", Body: body})
-	add(c, &l, 200, model.Call{RequestID: "well"})
+	add(c, &l, 200, model.Call{RequestID: "ok"})
 	add(c, &l, 500, model.Call{RequestID: "large", Body: make([]byte, recorder.MaxRequest+1)})
 	add(c, &l, 500, model.Call{RequestID: "upload", Uploads: []model.Uploaded{{Name: "cat.png"}}})
 	body[0] = '!'
 	for range 2 {
 		call, _, err := c.Recorded(&l, "failed")
 		if err != nil || string(call.Body) != `{"n":1}` || call.Method != "POST" {
-			t.Fatalf("the call that failed is %+v, %v", call, err)
+			t.Fatalf("Recorded = %+v, %v; want the original call", call, err)
 		}
-		call.Body[0] = '?' // it is the caller's
+		call.Body[0] = '?' // the caller owns its copy
 	}
-	c.Add(&l, &kernel.CallEvent{Call: &model.Call{}, Memo: &model.Memo{}, Err: errs.New(errs.Script, "", "shop.lua:7: %s", strings.Repeat("x", 1000)), Failed: true, Started: time.Now()})
+	longError := errs.New(errs.Script, "", "shop.lua:7: %s", strings.Repeat("x", 1000))
+	c.Add(&l, &kernel.CallEvent{Call: &model.Call{}, Memo: &model.Memo{}, Err: longError, Failed: true, Started: time.Now()})
 	if got := c.Of(&l, "")[0].Error; !strings.HasPrefix(got, "shop.lua:7: x") || len(got) > 500 {
 		t.Errorf("the message is %q", got)
 	}
 	for requestID, want := range map[string]string{
-		"well": "status 200", "large": "65537 bytes", "upload": `"cat.png"`, "other": `no call "other"`,
+		"ok": "status 200", "large": "65537 bytes", "upload": `"cat.png"`, "other": `no recent call "other"`,
 	} {
 		if _, _, err := c.Recorded(&l, requestID); err == nil || !strings.Contains(errs.From(err).Text(), want) {
-			t.Errorf("%s: %v does not say %s", requestID, err, want)
+			t.Errorf("%s: got %v, want an error containing %s", requestID, err, want)
 		}
 	}
 }
 
-// TestACallIsMadeAgainOnce: of many who repeat it at the same moment one does, and whoever insists.
-func TestACallIsMadeAgainOnce(t *testing.T) {
+// TestReplayHappensOnce checks that only one of several concurrent replays succeeds, and that replaying again requires force.
+func TestReplayHappensOnce(t *testing.T) {
 	c := recorder.New(recorder.DefaultLimit)
 	var l recorder.List
 	add(c, &l, 500, model.Call{RequestID: "night", Method: "POST"})
@@ -155,27 +161,27 @@ func TestACallIsMadeAgainOnce(t *testing.T) {
 		wg.Go(func() {
 			if call, err := c.Replay(&l, "night", "day", false); err == nil && call.Method == "POST" {
 				made.Add(1)
-			} else if !errs.Is(err, errs.Conflict) || !strings.Contains(errs.From(err).Text(), ", as day.") {
+			} else if !errs.Is(err, errs.Conflict) || !strings.Contains(errs.From(err).Text(), " as day.") {
 				t.Error(err)
 			}
 		})
 	}
 	wg.Wait()
 	if n := made.Load(); n != 1 {
-		t.Errorf("the call was made %d times", n)
+		t.Errorf("the call was replayed %d times, want 1", n)
 	}
 	if _, err := c.Replay(&l, "night", "noon", true); err != nil {
 		t.Error(err)
 	}
 	if _, _, err := c.Recorded(&l, "night"); err != nil {
-		t.Errorf("a try changes nothing, but: %v", err)
+		t.Errorf("a dry run should always be allowed, got %v", err)
 	}
 	if got := c.Of(&l, "")[0].ReplayedAs; got != "noon" {
-		t.Errorf("it was repeated as %q", got)
+		t.Errorf("ReplayedAs = %q, want noon", got)
 	}
 }
 
-// TestMemoryIsBounded measures what the calls of 100,000 objects take, a part of which failed with bodies.
+// TestMemoryIsBounded measures the memory used by calls to 100,000 objects, including failed calls with large bodies.
 func TestMemoryIsBounded(t *testing.T) {
 	heap := func() int {
 		runtime.GC()
@@ -189,7 +195,8 @@ func TestMemoryIsBounded(t *testing.T) {
 	for i := range 3 * len(lists) {
 		call := model.Call{
 			RequestID: fmt.Sprintf("0190b3c6-2f6a-7c3e-8a52-%012x", i), Method: "POST", Route: "/orders", RawQuery: "page=2",
-			Header: []model.Field{{Name: "Host", Value: "shop.example.com"}, {Name: "User-Agent", Value: "curl/8.5"}}, Body: []byte(`{"a":1}`),
+			Header: []model.Field{{Name: "Host", Value: "shop.example.com"}, {Name: "User-Agent", Value: "curl/8.5"}},
+			Body:   []byte(`{"a":1}`),
 		}
 		status := 200
 		if i%10 == 0 {
@@ -202,14 +209,14 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	took := heap() - before
 	if took > recorder.DefaultLimit || took < recorder.DefaultLimit*3/4 {
-		t.Errorf("the calls take %d MiB, want up to %d", took>>20, recorder.DefaultLimit>>20)
+		t.Errorf("the calls use %d MiB, want up to %d", took>>20, recorder.DefaultLimit>>20)
 	}
 	runtime.KeepAlive(c)
 	runtime.KeepAlive(lists)
 }
 
-// TestManyAtOnce has calls end while others are listed, repeated and forgotten; the race detector looks on.
-func TestManyAtOnce(t *testing.T) {
+// TestConcurrentUse records, lists, replays and forgets calls concurrently, for the race detector.
+func TestConcurrentUse(t *testing.T) {
 	c := recorder.New(200_000)
 	lists := make([]recorder.List, 3)
 	var wg sync.WaitGroup
@@ -220,7 +227,7 @@ func TestManyAtOnce(t *testing.T) {
 				add(c, l, 200+300*(n%2), model.Call{RequestID: "r", RawQuery: "a=b", Body: []byte("text")})
 				for _, e := range c.Of(l, "") {
 					if e.RequestID != "r" || e.Query != "a=b" {
-						t.Errorf("a call is %+v", e)
+						t.Errorf("unexpected call %+v", e)
 					}
 				}
 				if _, _, err := c.Recorded(l, "r"); err != nil && !errs.Is(err, errs.Conflict) && !errs.Is(err, errs.NotFound) {
@@ -237,7 +244,7 @@ func TestManyAtOnce(t *testing.T) {
 		c.Forget(&lists[i])
 		add(c, &lists[i], 200, model.Call{RequestID: "last"})
 		if got := ids(c, &lists[i]); got != "last" {
-			t.Errorf("afterwards there are %q", got)
+			t.Errorf("got calls %q, want only the last", got)
 		}
 	}
 }
@@ -247,7 +254,8 @@ func BenchmarkAdd(b *testing.B) {
 	for _, objects := range []int{1, 100_000} {
 		b.Run(fmt.Sprint(objects), func(b *testing.B) {
 			lists := make([]recorder.List, objects)
-			e := kernel.CallEvent{Call: &model.Call{RequestID: "0190b3c6-2f6a-7c3e-8a52-000000000000", Method: "GET", Route: "/"}, Memo: &model.Memo{}, Status: 200}
+			call := model.Call{RequestID: "0190b3c6-2f6a-7c3e-8a52-000000000000", Method: "GET", Route: "/"}
+			e := kernel.CallEvent{Call: &call, Memo: &model.Memo{}, Status: 200}
 			b.ReportAllocs()
 			for i := range b.N {
 				c.Add(&lists[i%objects], &e)

@@ -16,8 +16,8 @@ import (
 const (
 	// MaxRequest is the size of the largest request body that is kept, in bytes.
 	MaxRequest = 64 << 10
-	// maxAnswers is the size limit, in bytes, for the recorded results that a script obtained.
-	maxAnswers = 256 << 10
+	// maxMemo is the size limit, in bytes, for a recorded call's memoized results.
+	maxMemo = 256 << 10
 	// overhead is the approximate overhead of an allocation, in bytes.
 	overhead = 16
 )
@@ -27,18 +27,18 @@ type recording struct {
 	id      string     // see EndedCall.CallID
 	warning string     // see Sent.Warning
 	call    model.Call // the body is omitted if it exceeds MaxRequest
-	answers model.Memo
+	memo    model.Memo
 	size    int // size in bytes of the body, or of the fields of a multipart form
 
-	repeated atomic.Pointer[replay] // the last real replay; nil if there was none
-	looked   atomic.Int64           // Unix time of the last dry run or replay attempt
+	lastReplay atomic.Pointer[replay] // the last real replay; nil if there was none
+	lastUsed   atomic.Int64           // Unix time of the last dry run or replay attempt
 }
 
-// lookTime is how long a call is protected from eviction after a replay, while the operator may be fixing the script.
-const lookTime = time.Hour
+// protectTime is how long a call is protected from eviction after a replay, while the operator may be fixing the script.
+const protectTime = time.Hour
 
-func (k *recording) isLookedAt() bool {
-	return k != nil && time.Since(time.Unix(k.looked.Load(), 0)) < lookTime
+func (k *recording) isProtected() bool {
+	return k != nil && time.Since(time.Unix(k.lastUsed.Load(), 0)) < protectTime
 }
 
 // replay records the time and request ID of a real replay.
@@ -47,7 +47,7 @@ type replay struct {
 	as string
 }
 
-// record returns the recording of a call and its size in bytes.
+// record returns a call's recording and the recording's size in bytes.
 func record(e *kernel.CallEvent) (k *recording, size int) {
 	sent := *e.Call
 	k = &recording{id: id.NewRequest(), warning: warning(e), size: len(sent.Body)}
@@ -62,14 +62,14 @@ func record(e *kernel.CallEvent) (k *recording, size int) {
 	k.call, size = clone(&sent)
 	size += int(unsafe.Sizeof(*k)+unsafe.Sizeof(replay{})) + id.MaxLength // reserve space for a future replay
 	size += len(k.id) + len(k.warning) + 2*overhead
-	if n := e.Memo.Size(); n <= maxAnswers {
-		k.answers = e.Memo.Clone()
+	if n := e.Memo.Size(); n <= maxMemo {
+		k.memo = e.Memo.Clone()
 		size += n
 	}
 	return k, size
 }
 
-// warning describes what the call already did, which a replay would do again. It is empty if the call had no effect.
+// warning describes the side effects that a replay would repeat. The result is empty if the call had none.
 func warning(e *kernel.CallEvent) string {
 	var done []string
 	switch {
@@ -87,12 +87,12 @@ func warning(e *kernel.CallEvent) string {
 	return "Before it failed, this call " + strings.Join(done, " and ") + ". A replay could do that a second time."
 }
 
-// hasID reports whether name is the call's request id or call id.
+// hasID reports whether name is the call's request ID or call ID.
 func (c *call) hasID(name string) bool {
 	return c.RequestID == name || c.recording != nil && c.recording.id == name
 }
 
-// list returns the call for a listing, not redacted. Unless whole is set, it omits the query, headers and body.
+// list returns the call's unredacted listing entry. Unless whole is set, it omits the query, headers and body.
 func (c *call) list(whole bool) EndedCall {
 	listed := c.EndedCall
 	if !whole {
@@ -103,7 +103,7 @@ func (c *call) list(whole bool) EndedCall {
 		return listed
 	}
 	listed.CallID = k.id
-	if r := k.repeated.Load(); r != nil {
+	if r := k.lastReplay.Load(); r != nil {
 		listed.ReplayedAs = r.as
 	}
 	listed.Sent = &Sent{Type: k.call.Type, Size: k.size, Lost: c.lost(), Warning: k.warning}
@@ -121,17 +121,17 @@ func (c *call) list(whole bool) EndedCall {
 func (c *call) lost() string {
 	switch k := c.recording; {
 	case k == nil:
-		return fmt.Sprintf("it ended with the status %d, and headers and body are kept only of calls that fail.", c.Status)
+		return fmt.Sprintf("it ended with status %d, and the headers and body are kept only for failed calls.", c.Status)
 	case len(k.call.Uploads) > 0:
-		return fmt.Sprintf("uploaded files are not kept, and it had %q.", textutil.Clip(k.call.Uploads[0].Name, 64))
+		return fmt.Sprintf("it included the file %q, and uploaded files are not kept.", textutil.Clip(k.call.Uploads[0].Name, 64))
 	case k.size > MaxRequest:
-		return fmt.Sprintf("its body has %d bytes, and bodies of more than %d are not kept.", k.size, MaxRequest)
+		return fmt.Sprintf("its body was %d bytes long, and bodies larger than %d KiB are not kept.", k.size, MaxRequest>>10)
 	}
 	return ""
 }
 
-// clone returns a deep copy of a call, without the fields that apply only to one run, and the number of bytes that it
-// allocated. The copy shares no memory with c, whose strings may point into larger buffers.
+// clone returns a deep copy of a call and the number of bytes allocated for the copy. Fields that apply to only one run are
+// omitted. The copy shares no memory with c, whose strings may point into larger buffers.
 func clone(c *model.Call) (copied model.Call, size int) {
 	text := func(s string) string {
 		if s == "" {
@@ -168,7 +168,7 @@ func clone(c *model.Call) (copied model.Call, size int) {
 	}, size
 }
 
-// each copies a slice, using one to copy each element, and adds the size of the new slice to size.
+// each copies a slice, using the given function to copy each element. It adds the new slice's size in bytes to *size.
 func each[T any](list []T, size *int, one func(T) T) []T {
 	if len(list) == 0 {
 		return nil

@@ -8,10 +8,10 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// notCopied are fields that a repetition must not have.
+// notCopied lists the fields that a replay must not inherit.
 var notCopied = map[string]bool{"Station": true, "Deadline": true, "Job": true, "Upload": true}
 
-// fill sets all fields of a value, and what they refer to.
+// fill sets all fields of a value, recursively.
 func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
@@ -34,7 +34,7 @@ func fill(v reflect.Value) {
 	}
 }
 
-// compareCopy fails the test if a part of the copy is missing, or is the original's own memory.
+// compareCopy fails the test if part of the copy is missing or shares memory with the original.
 func compareCopy(t *testing.T, name string, was, is reflect.Value) {
 	t.Helper()
 	if notCopied[name] {
@@ -47,7 +47,7 @@ func compareCopy(t *testing.T, name string, was, is reflect.Value) {
 		}
 	case reflect.Slice:
 		if is.Len() != 1 || is.Cap() > 64 || was.Pointer() == is.Pointer() {
-			t.Fatalf("%s has %d items of %d, or shares memory", name, is.Len(), is.Cap())
+			t.Fatalf("%s has length %d and capacity %d, or shares memory", name, is.Len(), is.Cap())
 		}
 		compareCopy(t, name, was.Index(0), is.Index(0))
 	case reflect.Struct:
@@ -61,14 +61,14 @@ func compareCopy(t *testing.T, name string, was, is reflect.Value) {
 	}
 }
 
-// TestCopyIsWholeAndSharesNothing: what is kept must not keep the buffers of its request in memory. It also finds fields that
-// host.Call gets later.
-func TestCopyIsWholeAndSharesNothing(t *testing.T) {
+// TestCloneIsDeep checks that a recorded call does not keep the request's buffers in memory. It also catches new fields of
+// model.Call that clone does not copy.
+func TestCloneIsDeep(t *testing.T) {
 	var c model.Call
 	fill(reflect.ValueOf(&c).Elem())
 	copied, size := clone(&c)
 	compareCopy(t, "Call", reflect.ValueOf(c), reflect.ValueOf(copied))
 	if size < 300 {
-		t.Errorf("the copy counts %d bytes", size)
+		t.Errorf("size = %d, want at least 300", size)
 	}
 }

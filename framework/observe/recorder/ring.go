@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// ring holds the calls of all objects. When it exceeds its limit, it evicts the oldest call of any object.
+// ring holds the calls to all objects. When the ring exceeds its size limit, it evicts the oldest call across all objects.
 type ring struct {
 	limit int
 
@@ -14,7 +14,7 @@ type ring struct {
 	oldest, newest *call // ends of the list across all objects
 }
 
-// list holds the calls of one object within a ring. The ring's mutex protects it.
+// list holds one object's calls within a ring. The ring's mutex protects the list.
 type list struct {
 	oldest, newest *call
 	n              int
@@ -27,17 +27,18 @@ type call struct {
 	size      int        // memory use in bytes
 	of        *list
 
-	next          *call // the next newer call of the same object
+	next          *call // the next newer call to the same object
 	before, after *call // the older and newer neighbors across all objects
 }
 
-// add appends a call, evicting the oldest calls to make room.
+// add appends a call, evicting the oldest calls to free up space.
 func (r *ring) add(to *list, c call) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var added *call // reuses the memory of an evicted call, if there is one
 	for to.n == PerObject || r.size > 0 && r.size+c.size > r.limit {
-		if added = r.oldest; to.n == PerObject {
+		added = r.oldest
+		if to.n == PerObject {
 			added = r.stale(to)
 		}
 		r.drop(added)
@@ -54,7 +55,7 @@ func (r *ring) add(to *list, c call) {
 func (r *ring) stale(l *list) *call {
 	for range l.n {
 		old := l.oldest
-		if !old.recording.isLookedAt() {
+		if !old.recording.isProtected() {
 			break
 		}
 		r.drop(old)
@@ -81,7 +82,7 @@ func (r *ring) append(to *list, added *call) {
 	to.n++
 }
 
-// drop removes a call, which must be the oldest of its object. The caller holds r.mu.
+// drop removes a call, which must be the oldest in its object's list. The caller holds r.mu.
 func (r *ring) drop(old *call) {
 	if old.before == nil {
 		r.oldest = old.after
@@ -93,14 +94,15 @@ func (r *ring) drop(old *call) {
 	} else {
 		old.after.before = old.before
 	}
-	if old.of.oldest = old.next; old.next == nil {
+	old.of.oldest = old.next
+	if old.next == nil {
 		old.of.newest = nil
 	}
 	r.size -= old.size
 	old.of.n--
 }
 
-// forget drops all calls of an object.
+// forget drops all of an object's calls.
 func (r *ring) forget(l *list) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

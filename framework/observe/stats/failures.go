@@ -9,15 +9,15 @@ import (
 const (
 	// FailingTime is how long an object counts as failing after an error.
 	FailingTime = 15 * time.Minute
-	// streakTime is the gap between errors that ends a streak. It lets the operator see last night's errors in the morning.
+	// streakTime is the gap between errors that ends a streak. A full day lets the operator see last night's errors in the morning.
 	streakTime = 24 * time.Hour
 )
 
-// Failures summarizes an object's errors for longer than the counts by minute are kept.
+// Failures summarizes an object's errors over a longer period than the per-minute counts cover.
 type Failures struct {
 	Version     uint64 // the newest version that has failed
 	Calls       Streak // failed calls and jobs of that version
-	Emails      Streak // refused emails of all versions
+	Emails      Streak // refused emails, counted across all script versions
 	EmailReason string // why the last email was refused
 }
 
@@ -26,7 +26,7 @@ type Streak struct {
 	Count   uint64
 	First   time.Time
 	Last    time.Time
-	Failing time.Time // the first error after the last gap of FailingTime
+	Failing time.Time // time of the first error after the most recent gap longer than FailingTime
 }
 
 func (s *Streak) add(at time.Time) {
@@ -64,7 +64,7 @@ func (f *Collector) CountRefusedEmail(object id.Object, reason string, at time.T
 	p.failures[object] = failures
 }
 
-// Failures returns the objects with a streak that has not ended at now. Streaks that have ended are zero.
+// Failures returns the objects with an ongoing streak at the given time. If an object's other streak has ended, that streak is zeroed.
 func (f *Collector) Failures(now time.Time) map[id.Object]Failures {
 	all := map[id.Object]Failures{}
 	for i := range f.parts {

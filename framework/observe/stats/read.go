@@ -22,7 +22,7 @@ func NewWindow(since, now time.Time) Window {
 	return Window{First: min(max(since.Unix()/60, last-Minutes+1), last), Last: last}
 }
 
-// Sum aggregates the calls of one object, or of all objects, in a Window.
+// Sum aggregates the calls to one object, or to all objects, in a Window.
 type Sum struct {
 	CallCount
 	Minutes   []CallCount `json:"minutes"`
@@ -100,7 +100,7 @@ func (f *Collector) First(w Window, by Order, limit int) []id.Object {
 	return objects
 }
 
-// addFirst merges the objects of a part into the sorted list of top objects.
+// addFirst merges a shard's objects into the sorted list of top objects.
 func (p *part) addFirst(first []named, w Window, by Order, limit int) []named {
 	order := func(a, b named) int { return compare(by, a, b) }
 	p.mu.Lock()
@@ -133,7 +133,7 @@ func (r *row) in(w Window) iter.Seq[*row] {
 	}
 }
 
-// Sums holds the totals of all objects and the sums of selected objects.
+// Sums holds the totals across all objects and the sums for selected objects.
 type Sums struct {
 	Total   Sum                `json:"total"`
 	Times   []Times            `json:"times"`   // durations of all calls, per minute
@@ -148,7 +148,7 @@ func NewSums(w Window) *Sums {
 	return &Sums{Total: Sum{Minutes: make([]CallCount, n)}, Times: make([]Times, n), Objects: map[id.Object]*Sum{}, Full: w.First}
 }
 
-// Sums returns the totals of all objects and the sum of each given object.
+// Sums returns the totals across all objects and the sum for each given object.
 func (f *Collector) Sums(w Window, objects []id.Object) *Sums {
 	s := NewSums(w)
 	of := map[*part][]id.Object{}
@@ -163,7 +163,7 @@ func (f *Collector) Sums(w Window, objects []id.Object) *Sums {
 	return s
 }
 
-// OfVersion returns the call counts of one version of an object. It omits counts that were dropped to save memory.
+// OfVersion returns the call counts for one version of an object. It omits counts that were dropped to save memory.
 func (f *Collector) OfVersion(w Window, object id.Object, version uint64) CallCount {
 	p, s := f.part(object), Sum{}
 	p.mu.Lock()
@@ -176,7 +176,7 @@ func (f *Collector) OfVersion(w Window, object id.Object, version uint64) CallCo
 	return s.CallCount
 }
 
-// addTo adds a part's totals and the sums of the given objects to s.
+// addTo adds a shard's totals and the sums for the given objects to s.
 func (p *part) addTo(s *Sums, w Window, objects []id.Object) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -194,7 +194,7 @@ func (p *part) addTo(s *Sums, w Window, objects []id.Object) {
 	}
 }
 
-// object returns the Sum of an object, creating it if necessary.
+// object returns an object's Sum, creating the Sum if necessary.
 func (s *Sums) object(object id.Object) *Sum {
 	o := s.Objects[object]
 	if o == nil {

@@ -24,13 +24,13 @@ const (
 	ByBusy   Order = "busy"   // most calls first
 )
 
-// Report holds the call statistics of all stations that respond. Job runs count as calls.
+// Report holds the call statistics from all stations that respond. Job runs count as calls.
 type Report struct {
 	Since        time.Time // start of the first minute
 	Total        CallStats
 	P95          []time.Duration // p95 latency of all calls per minute; 0 for a minute without calls
 	Objects      []ObjectStats
-	Others       CallCount    // calls of the objects that are not listed
+	Others       CallCount    // calls to the objects that are not listed
 	ObjectsSince time.Time    // per-object stats are incomplete before this time (see Limit); zero if complete
 	Unreachable  []id.Station // stations that did not respond; their calls are missing
 }
@@ -47,12 +47,12 @@ type CallStats struct {
 type ObjectStats struct {
 	CallStats
 	Object id.Object
-	Home   id.Station // empty if the object is deleted
+	Home   id.Station // empty if the object has been deleted
 	Queued int        // number of calls waiting now
 }
 
 // CallCount counts calls that have ended.
 type CallCount struct {
 	Calls  uint64 `json:"calls"`
-	Errors uint64 `json:"errors"` // calls that failed through a fault of the object or the station
+	Errors uint64 `json:"errors"` // calls that failed because of the object or the station, not the client
 }

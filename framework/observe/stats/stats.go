@@ -1,5 +1,5 @@
-// Package stats counts the calls of each object per minute, for the last hour. The totals across all objects are always
-// exact. If the per-object counts would exceed Limit, those of the oldest minutes are dropped.
+// Package stats counts the calls to each object per minute, for the last hour. The totals across all objects are always
+// exact. If the per-object counts would exceed Limit, the counts for the oldest minutes are dropped.
 package stats
 
 import (
@@ -19,11 +19,11 @@ const (
 
 	// parts is the number of shards. Each has its own lock, so that reading 100,000 objects does not block most calls.
 	parts = 32
-	// rowSize is the size of one object's counts for a minute. placeSize is the size of its map entry, excluding the
-	// ID; it is doubled because a map may be half empty.
+	// rowSize is the size of one object's counts for one minute. placeSize is the size of the object's map entry, excluding the
+	// ID. placeSize is doubled because a map may be half empty.
 	rowSize   = int(unsafe.Sizeof(row{}))
 	placeSize = 2 * int(unsafe.Sizeof(id.Object(""))+unsafe.Sizeof(&row{})+1)
-	// partSize is the memory limit for the objects of one shard.
+	// partSize is the memory limit for the objects in one shard.
 	partSize = Limit/parts - int(unsafe.Sizeof(part{}))
 )
 
@@ -39,11 +39,11 @@ type part struct {
 	now     int64
 	total   [Minutes]row       // indexed by minute modulo Minutes
 	objects map[id.Object]*row // the newest row of each object
-	first   int64              // the oldest minute of any object
+	first   int64              // the oldest minute for which any object has a row
 	full    int64              // per-object counts are complete from this minute on
 	bytes   int                // memory used by objects
 
-	failures map[id.Object]Failures // at most one entry for each object; not counted in bytes
+	failures map[id.Object]Failures // at most one entry for each object; not included in the bytes field
 }
 
 // row counts the calls in one minute.
@@ -65,7 +65,7 @@ func New() *Collector {
 	return f
 }
 
-// Count records a finished call of the given version of an object.
+// Count records a finished call to the given version of an object.
 func (f *Collector) Count(object id.Object, version uint64, failed bool, took time.Duration, ended time.Time) {
 	bucket, second := bucketOf(took), ended.Unix()
 	p := f.part(object)
@@ -81,7 +81,7 @@ func (f *Collector) Count(object id.Object, version uint64, failed bool, took ti
 	}
 }
 
-// Forget drops the counts of an object that is gone. The totals still include its calls.
+// Forget drops the counts for an object that has been removed. The totals still include its calls.
 func (f *Collector) Forget(object id.Object) {
 	p := f.part(object)
 	p.mu.Lock()
@@ -97,7 +97,7 @@ func (f *Collector) Forget(object id.Object) {
 	}
 }
 
-// part returns the shard of an object.
+// part returns an object's shard.
 func (f *Collector) part(object id.Object) *part {
 	return &f.parts[maphash.String(f.seed, string(object))%parts]
 }
@@ -110,8 +110,8 @@ func (r *row) count(bucket int, failed bool, second int64) {
 	}
 }
 
-// startMinute advances to minute. It ignores the minute that has just ended. If the clock was set back further, it
-// resets all counts.
+// startMinute advances to the given minute, unless it is the current or previous minute. If the clock was set back further,
+// all counts are reset.
 func (p *part) startMinute(minute int64) {
 	if minute == p.now || minute == p.now-1 {
 		return
@@ -124,7 +124,7 @@ func (p *part) startMinute(minute int64) {
 	p.dropBefore(minute - Minutes + 1)
 }
 
-// dropBefore drops the per-object rows before the minute first. It builds a new map, because maps do not shrink.
+// dropBefore drops the per-object rows older than the given minute. It builds a new map, because maps do not shrink.
 func (p *part) dropBefore(first int64) {
 	all := p.objects
 	p.objects, p.first, p.bytes = map[id.Object]*row{}, p.now, 0
@@ -144,7 +144,7 @@ func (p *part) dropBefore(first int64) {
 	}
 }
 
-// row returns the row of a version for the current minute, or nil if there is no room for it.
+// row returns a version's row for the current minute, or nil if a new row would exceed the memory limit.
 func (p *part) row(object id.Object, version uint64) *row {
 	for r := p.objects[object]; r != nil && r.minute == p.now; r = r.before {
 		if r.version == version {

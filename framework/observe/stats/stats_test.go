@@ -18,14 +18,14 @@ import (
 // start is the beginning of a minute.
 var start = time.Date(2026, 1, 5, 10, 0, 0, 0, time.UTC)
 
-// at gives a time in a minute from start on.
+// at returns a time in the given minute after start.
 func at(minute int) time.Time {
 	return start.Add(time.Duration(minute)*time.Minute + 30*time.Second)
 }
 
 func hour(now time.Time) stats.Window { return stats.NewWindow(time.Time{}, now) }
 
-// TestCounts: known calls of three hours. Each look finds those of its window, no more and no fewer.
+// TestCounts counts three hours of known calls and checks that each query returns exactly the calls in its window.
 func TestCounts(t *testing.T) {
 	f := stats.New()
 	type call struct {
@@ -34,10 +34,10 @@ func TestCounts(t *testing.T) {
 		failed bool
 	}
 	var calls []call
-	chance := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(1, 2))
 	for minute := range 180 {
-		for range chance.IntN(50) {
-			c := call{minute, id.Object(fmt.Sprint("o", chance.IntN(5))), chance.IntN(4) == 0}
+		for range random.IntN(50) {
+			c := call{minute, id.Object(fmt.Sprint("o", random.IntN(5))), random.IntN(4) == 0}
 			f.Count(c.object, 1, c.failed, time.Millisecond, at(c.minute))
 			calls = append(calls, c)
 		}
@@ -77,7 +77,7 @@ func TestCounts(t *testing.T) {
 	}
 }
 
-// TestFirst: each order has its own objects in front.
+// TestFirst checks that the ranking is correct for each sort order.
 func TestFirst(t *testing.T) {
 	f := stats.New()
 	for minute := range 60 {
@@ -98,19 +98,19 @@ func TestFirst(t *testing.T) {
 	} {
 		for limit := range 6 {
 			if got := f.First(hour(at(59)), by, limit); !slices.Equal(got, want[:min(limit, 4)]) {
-				t.Errorf("by %s the first %d are %v, want those of %v", by, limit, got, want)
+				t.Errorf("by %s with limit %d: got %v, want a prefix of %v", by, limit, got, want)
 			}
 		}
 		if got := f.Sums(hour(at(59)), want).Sorted(by); !slices.Equal(got, want) {
-			t.Errorf("sorted by %s they are %v, want %v", by, got, want)
+			t.Errorf("sorted by %s: got %v, want %v", by, got, want)
 		}
 	}
 }
 
-// TestForget: whoever has deleted an object does not see it among the worst, and all calls together stay as they were. There is room again.
+// TestForget checks that a deleted object is removed from the ranking and its memory is freed, while the totals stay the same.
 func TestForget(t *testing.T) {
 	f := stats.New()
-	for i := range 500_000 { // more than fit, if any stayed
+	for i := range 500_000 { // more than would fit if they were kept
 		f.Count("shop", 1, false, time.Millisecond, at(0))
 		object := id.Object(fmt.Sprint("deleted", i))
 		f.Count(object, 1, true, time.Millisecond, at(0))
@@ -118,20 +118,21 @@ func TestForget(t *testing.T) {
 		f.Forget(object)
 	}
 	s := f.Sums(hour(at(0)), []id.Object{"deleted7", "shop"})
-	if first := f.First(hour(at(0)), stats.ByErrors, 10); !slices.Equal(first, []id.Object{"shop"}) || len(s.Objects) != 1 || s.Total.Errors != 500_000 || s.Objects["shop"].Calls != 500_000 {
-		t.Errorf("the first are %v, and there are %+v", first, s.Total.CallCount)
+	first := f.First(hour(at(0)), stats.ByErrors, 10)
+	if !slices.Equal(first, []id.Object{"shop"}) || len(s.Objects) != 1 || s.Total.Errors != 500_000 || s.Objects["shop"].Calls != 500_000 {
+		t.Errorf("got top objects %v and totals %+v", first, s.Total.CallCount)
 	}
 }
 
-// TestQuantile: an estimate is wrong by less than half of the true duration, or by half a millisecond.
+// TestQuantile checks that an estimate is off by less than 50% or half a millisecond.
 func TestQuantile(t *testing.T) {
-	chance := rand.New(rand.NewPCG(3, 4))
+	random := rand.New(rand.NewPCG(3, 4))
 	for range 300 {
 		f := stats.New()
 		var all []time.Duration
-		longest := time.Duration(1) << (10 + chance.IntN(25)) // 1 µs to 17 s
-		for range 1 + chance.IntN(200) {
-			took := time.Duration(chance.Int64N(int64(longest)))
+		longest := time.Duration(1) << (10 + random.IntN(25)) // 1 µs to 17 s
+		for range 1 + random.IntN(200) {
+			took := time.Duration(random.Int64N(int64(longest)))
 			all = append(all, took)
 			f.Count("o", 1, false, took, start)
 		}
@@ -141,19 +142,20 @@ func TestQuantile(t *testing.T) {
 			want := all[(percent*len(all)+99)/100-1]
 			got := times.Quantile(float64(percent) / 100)
 			if diff := (got - want).Abs(); diff > max(want/2, 512*time.Microsecond) {
-				t.Errorf("of %d durations %d %% took up to %v, not %v", len(all), percent, want, got)
+				t.Errorf("%d durations: p%d should be %v, got %v", len(all), percent, want, got)
 			}
 		}
 	}
 	var none stats.Times
 	if none.Quantile(0.5) != 0 {
-		t.Error("no call has a duration")
+		t.Error("the quantile of an empty histogram is not 0")
 	}
 	f := stats.New()
 	f.Count("o", 1, false, time.Hour, start)
-	f.Count("o", 1, false, -time.Second, start) // a clock was set back
-	if times := f.Sums(hour(start), nil).Total.Times; times.Quantile(0.95).Round(time.Second) != 34*time.Second || times.Quantile(0.5) > time.Millisecond {
-		t.Errorf("an hour is %v, and less than nothing %v", times.Quantile(0.95), times.Quantile(0.5))
+	f.Count("o", 1, false, -time.Second, start) // the clock was set back
+	times := f.Sums(hour(start), nil).Total.Times
+	if times.Quantile(0.95).Round(time.Second) != 34*time.Second || times.Quantile(0.5) > time.Millisecond {
+		t.Errorf("an hour counts as %v and a negative duration as %v, want 34s and about 0", times.Quantile(0.95), times.Quantile(0.5))
 	}
 }
 
@@ -165,24 +167,25 @@ func heap() int {
 	return int(m.HeapAlloc)
 }
 
-// TestClock: a call that ends with a minute may be counted a moment later. If the clock is set back, all begins anew.
+// TestClock checks that a call from the previous minute is counted in the current one, and that setting the clock back further
+// resets all counts.
 func TestClock(t *testing.T) {
 	f := stats.New()
 	for _, c := range []struct {
 		minute      int
-		calls, last uint64 // of the hour, and of its last minute
+		calls, last uint64 // calls in the hour, and in its last minute
 	}{{100, 1, 1}, {101, 2, 1}, {100, 1, 1}, {101, 4, 3}, {200, 1, 1}, {130, 1, 1}, {131, 2, 1}, {190, 2, 1}, {191, 2, 1}} {
 		f.Count("o", 1, false, 0, at(c.minute))
 		s := f.Sums(hour(at(c.minute)), []id.Object{"o"})
 		for _, sum := range []*stats.Sum{&s.Total, s.Objects["o"]} {
 			if sum.Calls != c.calls || sum.Minutes[59].Calls != c.last {
-				t.Errorf("after a call in minute %d: %+v, want %d calls, the last minute %d", c.minute, sum, c.calls, c.last)
+				t.Errorf("after a call in minute %d: got %+v, want %d calls with %d in the last minute", c.minute, sum, c.calls, c.last)
 			}
 		}
 	}
 }
 
-// TestRace: calls are counted while others look.
+// TestRace counts calls while other goroutines read the stats.
 func TestRace(t *testing.T) {
 	f := stats.New()
 	var all sync.WaitGroup
@@ -196,7 +199,7 @@ func TestRace(t *testing.T) {
 						s.Total.Calls -= o.Calls
 					}
 					if int64(s.Total.Calls) < 0 {
-						t.Error("the objects have more calls than all together")
+						t.Error("the per-object counts exceed the total")
 					}
 				}
 			}
@@ -208,10 +211,10 @@ func TestRace(t *testing.T) {
 	}
 }
 
-// TestVersions: a new version of an object does not answer for the calls of the one before, not even in the same minute.
+// TestVersions checks that calls are counted separately for each version, even within one minute.
 func TestVersions(t *testing.T) {
 	f := stats.New()
-	for _, version := range []uint64{1, 1, 2, 1, 2, 2} { // a call of the old version ends late
+	for _, version := range []uint64{1, 1, 2, 1, 2, 2} { // a call on the old version finishes late
 		f.Count("o", version, version == 1, 0, at(0))
 	}
 	f.Count("o", 2, true, 0, at(1))
@@ -222,11 +225,11 @@ func TestVersions(t *testing.T) {
 		}
 	}
 	if all := f.Sums(w, []id.Object{"o"}).Objects["o"]; all.Calls != 7 || all.Errors != 4 {
-		t.Errorf("together %+v", all.CallCount)
+		t.Errorf("all versions together: got %+v, want 7 calls and 4 errors", all.CallCount)
 	}
 }
 
-// BenchmarkCount is what a call costs, with one caller and with as many as there are processors.
+// BenchmarkCount measures the cost of counting a call, with one goroutine and with one goroutine per CPU.
 func BenchmarkCount(b *testing.B) {
 	for _, objects := range []int{1, 100_000} {
 		names := make([]id.Object, objects)
@@ -251,7 +254,7 @@ func BenchmarkCount(b *testing.B) {
 	}
 }
 
-// BenchmarkRead is what a look costs if 100,000 objects were called.
+// BenchmarkRead measures the cost of a query over 100,000 objects.
 func BenchmarkRead(b *testing.B) {
 	f := stats.New()
 	for i := range 160_000 {

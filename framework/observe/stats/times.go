@@ -13,7 +13,7 @@ const (
 	unit    = 256 * time.Microsecond // half the width of the first bucket
 )
 
-// bucketOf returns the bucket of a duration, which depends on the two most significant bits of its number of units.
+// bucketOf returns the bucket for a duration. The bucket is determined by the two most significant bits of took/unit.
 func bucketOf(took time.Duration) int {
 	units := uint64(max(took, 0) / unit)
 	if units < 2 {
@@ -43,7 +43,7 @@ func (t *Times) merge(other *Times) {
 	}
 }
 
-// Quantile estimates a latency quantile, such as 0.95. It returns 0 if there were no calls. The estimate lies in the
+// Quantile estimates a latency quantile, such as 0.95. It returns 0 if there were no calls. The estimate falls into the
 // same bucket as the true value, so the error is less than 50% or 0.5 ms, whichever is greater. Durations above 34 s
 // count as 34 s.
 func (t *Times) Quantile(part float64) time.Duration {

@@ -21,7 +21,7 @@ import (
 // maxPath is the longest Unix socket path that all systems accept.
 const maxPath = 103
 
-// Address is the address that a transport listens on: a TCP port or the path of a Unix socket.
+// Address is the address that a transport listens on: a TCP port or a Unix socket path.
 type Address struct {
 	Network string // "tcp" or "unix"
 	Text    string // HOST:PORT, or the path
@@ -77,21 +77,20 @@ func Parse(text, dir string) (Address, error) {
 	}
 	host, port, err := net.SplitHostPort(text)
 	if err != nil || port == "" {
-		return Address{}, fmt.Errorf("%q is no address: it must be HOST:PORT such as 127.0.0.1:8001, or unix:PATH", text)
+		return Address{}, fmt.Errorf("invalid address %q: use HOST:PORT (such as 127.0.0.1:8001) or unix:PATH", text)
 	}
 	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
-		return Address{}, fmt.Errorf("%q is no address: the port must be a number up to 65535, where 0 picks a free one", text)
+		return Address{}, fmt.Errorf("invalid address %q: the port must be a number from 0 to 65535 (0 picks a free port)", text)
 	}
 	if _, err := netip.ParseAddr(host); err != nil && host != "" && host != "localhost" {
-		return Address{}, fmt.Errorf("%q is no address of this machine: before the port there must be an IP address such as 127.0.0.1",
-			text)
+		return Address{}, fmt.Errorf("invalid address %q: the host must be an IP address of this machine, such as 127.0.0.1", text)
 	}
 	return Address{Network: "tcp", Text: text}, nil
 }
 
 func parsePath(path, dir string) (Address, error) {
 	if path == "" || strings.ContainsRune(path, 0) {
-		return Address{}, errors.New(`"unix:" needs the path of a socket, such as unix:./station.sock`)
+		return Address{}, errors.New(`"unix:" must be followed by a socket path, as in unix:./station.sock`)
 	}
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
@@ -100,7 +99,7 @@ func parsePath(path, dir string) (Address, error) {
 		path = "./" + path
 	}
 	if len(path) > maxPath {
-		return Address{}, fmt.Errorf("the path of the socket %s has %d bytes: a system takes %d, so name a shorter one",
+		return Address{}, fmt.Errorf("the socket path %s is too long (%d bytes, limit %d); choose a shorter one",
 			path, len(path), maxPath)
 	}
 	return Address{Network: "unix", Text: path}, nil
@@ -111,7 +110,7 @@ type Socket struct {
 	File *os.File // the descriptor to pass to transport processes
 	Addr net.Addr // includes the actual port
 
-	made  fs.FileInfo // the file of a Unix socket; nil for TCP
+	made  fs.FileInfo // the Unix socket file; nil for TCP
 	close func() error
 }
 
@@ -125,9 +124,8 @@ func Open(ctx context.Context, a Address) (*Socket, error) {
 	c.SetMultipathTCP(false) // MPTCP does not support socket filters; see quiet
 	l, err := c.Listen(ctx, a.protocol(), a.Text)
 	if err != nil {
-		return nil, fmt.Errorf(
-			"cannot listen on %s (is another station running?): %w; --listen, or listen in station.hcl, names another address", a.Text,
-			err)
+		return nil, fmt.Errorf("cannot listen on %s (is another station running?): %w; "+
+			"choose another address with --listen or the listen setting in station.hcl", a.Text, err)
 	}
 	defer l.Close() //nolint:errcheck // the duplicated descriptor stays open
 	tcp, ok := l.(*net.TCPListener)
@@ -135,7 +133,7 @@ func Open(ctx context.Context, a Address) (*Socket, error) {
 		return nil, errors.New("the listener is not TCP")
 	}
 	if at, ok := l.Addr().(*net.TCPAddr); a.Local() && (!ok || !at.IP.IsLoopback()) {
-		return nil, fmt.Errorf("cannot listen on %s: this machine takes it for %s, which is not on loopback; use 127.0.0.1",
+		return nil, fmt.Errorf("cannot listen on %s: it resolves to %s, which is not a loopback address; use 127.0.0.1",
 			a.Text, l.Addr())
 	}
 	return newSocket(tcp, nil)
@@ -158,7 +156,7 @@ func openUnix(ctx context.Context, a Address) (*Socket, error) {
 		return nil, err
 	}
 	masked.Lock()
-	old := syscall.Umask(0o177) // leaves no window in which another user can connect
+	old := syscall.Umask(0o177) // ensures that no other user can connect, even briefly
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: a.Text, Net: "unix"})
 	syscall.Umask(old)
 	masked.Unlock()
@@ -183,17 +181,16 @@ func clear(ctx context.Context, a Address) error {
 	case err != nil:
 		return fmt.Errorf("cannot listen on %s: %w", a, err)
 	case info.Mode().Type() != fs.ModeSocket:
-		return fmt.Errorf(
-			"cannot listen on %s: there is a file that is no socket, and it is left as it is; move it away, or name another path", a)
+		return fmt.Errorf("cannot listen on %s: the path exists and is not a socket; move that file or choose another path", a)
 	}
 	d := net.Dialer{Timeout: time.Second}
 	conn, err := d.DialContext(ctx, "unix", a.Text)
 	if err == nil {
 		_ = conn.Close() // the connection was only a probe
-		return fmt.Errorf("cannot listen on %s: somebody answers there already (is another station running?)", a)
+		return fmt.Errorf("cannot listen on %s: the socket is already in use (is another station running?)", a)
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) {
-		return fmt.Errorf("cannot listen on %s: whether anybody answers there cannot be seen: %w", a, err)
+		return fmt.Errorf("cannot listen on %s: cannot check whether the socket is in use: %w", a, err)
 	}
 	if err := os.Remove(a.Text); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cannot listen on %s: %w", a, err)
@@ -216,12 +213,12 @@ func newSocket(l interface {
 }
 
 // Close releases the kernel's reference to the socket. A transport that holds the socket keeps serving its connected
-// clients, but no new client can connect. Calls after the first have no effect.
+// clients, but no new client can connect. Subsequent calls to Close have no effect.
 func (s *Socket) Close() error { return s.close() }
 
 func (s *Socket) shutdown() error {
 	if s.made == nil {
-		_ = quiet(s.File) // if the system does not support this, a client may lose a request
+		_ = quiet(s.File) // if the system does not support socket filters, a client might lose a request
 		return s.File.Close()
 	}
 	err := s.File.Close()

@@ -14,7 +14,8 @@ import (
 func TestParse(t *testing.T) {
 	for text, ok := range map[string]bool{
 		"127.0.0.1:8001": true, "localhost:0": true, "[::1]:80": true, "127.1.2.3:1": true, "unix:./s": true, "unix:/tmp/s": true,
-		"0.0.0.0:8001": true, ":8001": true, "[::]:1": true, "192.168.1.1:1": true, "[fe80::1%eth0]:1": true, "example.com:80": false, "127.0.0.1": false, "": false,
+		"0.0.0.0:8001": true, ":8001": true, "[::]:1": true, "192.168.1.1:1": true, "[fe80::1%eth0]:1": true,
+		"example.com:80": false, "127.0.0.1": false, "": false,
 		"127.0.0.1:": false, "127.0.0.1:65536": false, "127.0.0.1:x": false, "unix:": false, "unix:a\x00b": false,
 		"unix:" + strings.Repeat("a", 104): false, "/tmp/s": false,
 	} {
@@ -23,7 +24,7 @@ func TestParse(t *testing.T) {
 		}
 	}
 	if a, err := listen.Parse("unix:a/s", "/etc/station"); err != nil || a.Text != "/etc/station/a/s" {
-		t.Errorf("a path below a folder is %v, %v", a, err)
+		t.Errorf("Parse of a relative path = %v, %v; want /etc/station/a/s", a, err)
 	}
 }
 
@@ -33,7 +34,7 @@ func TestLocal(t *testing.T) {
 		"0.0.0.0:1": false, ":1": false, "[::]:1": false, "192.168.1.1:1": false, "[fe80::1%lo]:1": false, "[::ffff:10.0.0.1]:1": false,
 	} {
 		if a := parse(t, text); a.Local() != want {
-			t.Errorf("%s: Local is %v", a, !want)
+			t.Errorf("%s: Local() = %v", a, !want)
 		}
 	}
 }
@@ -44,7 +45,8 @@ func TestOverlaps(t *testing.T) {
 		want bool
 	}{
 		{"127.0.0.1:1", "127.0.0.1:1", true}, {"127.0.0.1:1", "127.0.0.1:2", false}, {"127.0.0.1:1", "127.0.0.2:1", false},
-		{"0.0.0.0:1", "127.0.0.1:1", true}, {"0.0.0.0:1", "localhost:1", true}, {"0.0.0.0:1", "[::1]:1", false}, {"0.0.0.0:1", "0.0.0.0:2", false},
+		{"0.0.0.0:1", "127.0.0.1:1", true}, {"0.0.0.0:1", "localhost:1", true},
+		{"0.0.0.0:1", "[::1]:1", false}, {"0.0.0.0:1", "0.0.0.0:2", false},
 		{"[::]:1", "127.0.0.1:1", true}, {"[::]:1", "[::1]:1", true}, {":1", "0.0.0.0:1", true}, {":1", "[::1]:01", true},
 		{"127.0.0.1:0", "127.0.0.1:0", false}, {"0.0.0.0:0", "127.0.0.1:0", false},
 		{"unix:s", "unix:s", true}, {"unix:s", "unix:t", false}, {"unix:s", ":1", false},
@@ -55,7 +57,7 @@ func TestOverlaps(t *testing.T) {
 		}
 	}
 	if (listen.Address{}).Overlaps(listen.Address{}) {
-		t.Error("two transports that do not listen overlap")
+		t.Error("two empty addresses overlap")
 	}
 }
 
@@ -68,7 +70,7 @@ func parse(t *testing.T, text string) listen.Address {
 	return a
 }
 
-// TestAtSign: a name with an @ is a file as any other, for this user alone.
+// TestAtSign checks that a name that starts with @ creates an ordinary private socket file, not an abstract socket.
 func TestAtSign(t *testing.T) {
 	dir, err := os.MkdirTemp("", "ls")
 	if err != nil {
@@ -86,7 +88,7 @@ func TestAtSign(t *testing.T) {
 			t.Fatalf("%s: %v", text, err)
 		}
 		if info, err := os.Lstat("@s"); err != nil || info.Mode().Perm() != 0o600 {
-			t.Errorf("%s: the socket's file is %v, %v", text, info, err)
+			t.Errorf("%s: Lstat = %v, %v; want mode 0600", text, info, err)
 		}
 		if err := s.Close(); err != nil {
 			t.Error(err)
@@ -94,7 +96,7 @@ func TestAtSign(t *testing.T) {
 	}
 }
 
-// socketIn gives an address in a folder with a short path.
+// socketIn returns a Unix socket address in a temporary folder with a short path.
 func socketIn(t *testing.T) listen.Address {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "ls")
@@ -113,24 +115,24 @@ func TestUnixSocket(t *testing.T) {
 	}
 	info, err := os.Lstat(a.Text)
 	if err != nil || info.Mode().Perm() != 0o600 || info.Mode().Type() != fs.ModeSocket {
-		t.Errorf("the socket's file is %v, %v; want one of mode 0600", info.Mode(), err)
+		t.Errorf("socket file mode = %v, %v; want a socket with mode 0600", info.Mode(), err)
 	}
 	conn, err := net.Dial("unix", a.Text)
 	if err != nil {
-		t.Fatalf("nobody listens: %v", err)
+		t.Fatalf("cannot connect: %v", err)
 	}
 	_ = conn.Close()
-	if _, err := listen.Open(t.Context(), a); err == nil || !strings.Contains(err.Error(), "somebody answers there already") {
-		t.Errorf("opening it twice gives %v", err)
+	if _, err := listen.Open(t.Context(), a); err == nil || !strings.Contains(err.Error(), "the socket is already in use") {
+		t.Errorf("second Open: unexpected error %v", err)
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Lstat(a.Text); err == nil {
-		t.Error("the socket's file is still there after Close")
+		t.Error("the socket file still exists after Close")
 	}
 	if err := s.Close(); err != nil {
-		t.Errorf("the second Close: %v", err)
+		t.Errorf("second Close: %v", err)
 	}
 }
 
@@ -141,15 +143,15 @@ func TestStaleSocketIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.SetUnlinkOnClose(false)
-	_ = l.Close() // as a process does that is killed
+	_ = l.Close() // leaves the file behind, like a killed process
 	s, err := listen.Open(t.Context(), a)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.Close() //nolint:errcheck // the folder goes
+	defer s.Close() //nolint:errcheck // the folder is removed anyway
 	conn, err := net.Dial("unix", a.Text)
 	if err != nil {
-		t.Fatalf("nobody listens: %v", err)
+		t.Fatalf("cannot connect: %v", err)
 	}
 	_ = conn.Close()
 }
@@ -164,11 +166,11 @@ func TestOtherFilesStay(t *testing.T) {
 		if err := make(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := listen.Open(t.Context(), a); err == nil || !strings.Contains(err.Error(), "no socket") {
-			t.Errorf("over %s: %v", what, err)
+		if _, err := listen.Open(t.Context(), a); err == nil || !strings.Contains(err.Error(), "is not a socket") {
+			t.Errorf("Open over %s: got %v, want an error that it is not a socket", what, err)
 		}
 		if _, err := os.Lstat(a.Text); err != nil {
-			t.Errorf("%s is gone", what)
+			t.Errorf("%s was removed", what)
 		}
 		if err := os.Remove(a.Text); err != nil {
 			t.Fatal(err)
@@ -176,8 +178,8 @@ func TestOtherFilesStay(t *testing.T) {
 	}
 }
 
-// TestCloseLeavesAnothersSocket: a file that was put in the socket's place stays.
-func TestCloseLeavesAnothersSocket(t *testing.T) {
+// TestCloseKeepsReplacedFile checks that Close does not remove a file that has replaced the socket.
+func TestCloseKeepsReplacedFile(t *testing.T) {
 	a := socketIn(t)
 	s, err := listen.Open(t.Context(), a)
 	if err != nil {
@@ -193,7 +195,7 @@ func TestCloseLeavesAnothersSocket(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := os.Lstat(a.Text); err != nil {
-		t.Errorf("another's file went with the socket: %v", err)
+		t.Errorf("Close removed a file that is not its socket: %v", err)
 	}
 }
 
@@ -204,11 +206,12 @@ func TestTCP(t *testing.T) {
 	}
 	conn, err := net.Dial("tcp", s.Addr.String())
 	if err != nil {
-		t.Fatalf("nobody listens: %v", err)
+		t.Fatalf("cannot connect: %v", err)
 	}
 	_ = conn.Close()
-	if _, err := listen.Open(t.Context(), listen.Address{Network: "tcp", Text: s.Addr.String()}); err == nil || !strings.Contains(err.Error(), "is another station running?") {
-		t.Errorf("opening it twice gives %v", err)
+	_, err = listen.Open(t.Context(), listen.Address{Network: "tcp", Text: s.Addr.String()})
+	if err == nil || !strings.Contains(err.Error(), "is another station running?") {
+		t.Errorf("second Open: unexpected error %v", err)
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)

@@ -23,9 +23,9 @@ var onlyKnown = []unix.SockFilter{
 	{Code: unix.BPF_RET | unix.BPF_K, K: 0},
 }
 
-// quiet stops new clients from connecting. A client retransmits its SYN after a second, and then finds either the next
-// station or a closed port. Without this, a client that connects just before the transport closes the socket loses a
-// request that it may already have sent.
+// quiet stops new clients from connecting. A blocked client retransmits its SYN after a second, and then finds either a restarted
+// station or a closed port. Without the filter, a client that connects just before the transport closes the socket would lose
+// any request that it had already sent.
 func quiet(socket *os.File) error {
 	raw, err := socket.SyscallConn() // Fd would switch to blocking mode, and transports would hang in accept
 	if err != nil {

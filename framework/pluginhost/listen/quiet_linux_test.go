@@ -13,9 +13,8 @@ import (
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 )
 
-// TestNobodyIsReset has clients connect without a pause while a socket is closed: whoever has
-// connected is answered.
-func TestNobodyIsReset(t *testing.T) {
+// TestCloseResetsNoClient checks that every client that manages to connect while the socket is being closed gets a response.
+func TestCloseResetsNoClient(t *testing.T) {
 	for range 10 {
 		s, err := listen.Open(t.Context(), parse(t, "127.0.0.1:0"))
 		if err != nil {
@@ -25,7 +24,7 @@ func TestNobodyIsReset(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var answered, reset atomic.Int64
+		var connected, reset atomic.Int64
 		var clients sync.WaitGroup
 		for range 8 {
 			clients.Go(func() {
@@ -38,14 +37,14 @@ func TestNobodyIsReset(t *testing.T) {
 					if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
 						reset.Add(1)
 					}
-					answered.Add(1)
-					_ = c.Close() // it was read to its end
+					connected.Add(1)
+					_ = c.Close() // everything was read
 				}
 			})
 		}
 		var closed time.Time
-		for closed.IsZero() || time.Since(closed) < 100*time.Millisecond { // as long as a transport takes clients then
-			_ = l.(*net.TCPListener).SetDeadline(time.Now().Add(20 * time.Millisecond)) // Accept says so too
+		for closed.IsZero() || time.Since(closed) < 100*time.Millisecond { // a stopping transport keeps accepting for this long
+			_ = l.(*net.TCPListener).SetDeadline(time.Now().Add(20 * time.Millisecond)) // Accept reports any error
 			c, err := l.Accept()
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				continue
@@ -56,8 +55,8 @@ func TestNobodyIsReset(t *testing.T) {
 			if _, err := c.Write([]byte{1}); err != nil {
 				t.Fatal(err)
 			}
-			_ = c.Close() // the client sees its end
-			if closed.IsZero() && answered.Load() > 100 {
+			_ = c.Close()
+			if closed.IsZero() && connected.Load() > 100 {
 				closed = time.Now()
 				if err := s.Close(); err != nil {
 					t.Fatal(err)
@@ -69,7 +68,7 @@ func TestNobodyIsReset(t *testing.T) {
 		}
 		clients.Wait()
 		if n := reset.Load(); n > 0 {
-			t.Fatalf("%d of %d clients had connected and got no answer", n, answered.Load())
+			t.Fatalf("%d of %d clients connected but got no response", n, connected.Load())
 		}
 	}
 }

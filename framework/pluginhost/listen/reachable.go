@@ -7,7 +7,7 @@ import (
 )
 
 // Reachable returns an address that clients can connect to. It replaces the wildcard addresses 0.0.0.0 and [::] with
-// own, or with localhost if own is empty or the listener does not accept its address family.
+// the own argument. It uses localhost instead if own is empty or is in an address family that the listener does not accept.
 func Reachable(at net.Addr, own string) string {
 	tcp, ok := at.(*net.TCPAddr)
 	if !ok || !tcp.IP.IsUnspecified() {
@@ -19,12 +19,12 @@ func Reachable(at net.Addr, own string) string {
 	return net.JoinHostPort(own, strconv.Itoa(tcp.Port))
 }
 
-// OwnAddress returns this machine's address in its network. It returns "" if there is none, or if there are several and
+// OwnAddress returns this machine's network address. It returns "" if there is none, or if there are several and
 // the operator has to choose.
 func OwnAddress(ctx context.Context) string {
-	for _, nobody := range []string{"192.0.2.1:9", "[2001:db8::1]:9"} {
-		// Dialing UDP sends nothing. It only makes the system choose a route to an unassigned address.
-		c, err := (&net.Dialer{}).DialContext(ctx, "udp", nobody)
+	for _, unassigned := range []string{"192.0.2.1:9", "[2001:db8::1]:9"} {
+		// Dialing a UDP address sends no packets. It only makes the system choose a route to an unassigned address.
+		c, err := (&net.Dialer{}).DialContext(ctx, "udp", unassigned)
 		if err != nil {
 			continue
 		}
@@ -35,13 +35,13 @@ func OwnAddress(ctx context.Context) string {
 		}
 	}
 	all, err := net.InterfaceAddrs()
-	if err != nil { // the systemd unit in DEPLOY.md forbids listing interfaces
+	if err != nil { // the systemd unit in docs/how-to/ forbids listing interfaces
 		return ""
 	}
 	return only(all)
 }
 
-// only returns the single address in all at which other machines can reach this one, preferring IPv4. It returns ""
+// only returns the single address in the list at which other machines can reach this one, preferring IPv4. It returns ""
 // unless there is exactly one.
 func only(all []net.Addr) string {
 	var four, six []string

@@ -7,7 +7,8 @@ import (
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 )
 
-// TestReachable: where a machine has no address of that kind, the one that is named works on the machine itself.
+// TestReachable checks that a wildcard address is replaced by the machine's own address, or by localhost if the machine has no
+// address in that family.
 func TestReachable(t *testing.T) {
 	all, every := &net.TCPAddr{IP: net.IPv4zero, Port: 8080}, &net.TCPAddr{IP: net.IPv6unspecified, Port: 8080}
 	for _, c := range []struct {
@@ -19,7 +20,7 @@ func TestReachable(t *testing.T) {
 		{all, "", "localhost:8080"}, {&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1}, "192.168.1.20", "10.0.0.1:1"},
 	} {
 		if got := listen.Reachable(c.at, c.own); got != c.want {
-			t.Errorf("%v with %q is %s, want %s", c.at, c.own, got, c.want)
+			t.Errorf("Reachable(%v, %q) = %s, want %s", c.at, c.own, got, c.want)
 		}
 	}
 }

@@ -6,12 +6,12 @@ import "net/netip"
 type Serving struct {
 	Stations    bool           // the clients are cluster peers, which have already checked the requests that they forward
 	ObjectsOnly bool           // the clients are visitors, who can only call public objects
-	Hosts       []string       // lowercase host names that visitors may use, besides IP addresses and localhost
-	Proxies     []netip.Prefix // proxies that are trusted to report the client's address, besides this machine
+	Hosts       []string       // lowercase host names that visitors may use, in addition to IP addresses and localhost
+	Proxies     []netip.Prefix // proxies that are trusted to report the client's address, in addition to this machine
 	Rate        int            // requests per second per client address; 0 for no limit
-	MaxBody     int64          // request body limit in bytes; the files of a multipart form do not count
+	MaxBody     int64          // request body limit in bytes; files in a multipart form do not count
 
 	MaxVisitorBody     int64 // overrides MaxBody for visitors, unless it is 0
-	UploadsPerClient   int   // concurrent uploads of one visitor address; 0 for no limit
-	DownloadsPerClient int   // concurrent downloads of one visitor address; 0 for no limit
+	UploadsPerClient   int   // concurrent uploads per visitor address; 0 for no limit
+	DownloadsPerClient int   // concurrent downloads per visitor address; 0 for no limit
 }

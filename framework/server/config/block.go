@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// block is a part of the file whose settings are declared by a schema: the top level or a plugin's block.
+// block is a section of the settings file whose settings are declared by a schema: the top level or a plugin's block.
 type block struct {
 	*loader
 	title string // the name in messages and in Config.Settings; empty for the top level
@@ -20,8 +20,8 @@ type block struct {
 	given map[string]Setting
 }
 
-// take resolves each setting in schema from its default, the file and the overrides, and records any problems.
-func (b *block) take(schema plugin.Schema, t target) {
+// resolve resolves each setting in schema from its default, the file and the overrides, and records any problems.
+func (b *block) resolve(schema plugin.Schema, t target) {
 	for _, o := range schema {
 		s := Setting{Block: b.title, Name: o.Name, Type: o.Type, Value: o.Default, From: Default}
 		if a := b.body.Attributes[o.Name]; a != nil {
@@ -33,7 +33,7 @@ func (b *block) take(schema plugin.Schema, t target) {
 		if over, ok := b.over(t, o.Name); ok {
 			s.Value, s.From, s.At = over.Value, over.From, over.At
 			if err := o.Check(over.Value); err != nil {
-				b.fault(s, "%s", errs.From(err).Text())
+				b.invalid(s, "%s", errs.From(err).Text())
 				s.Value = o.Default
 			}
 		}
@@ -41,13 +41,13 @@ func (b *block) take(schema plugin.Schema, t target) {
 	}
 }
 
-// unknown records a problem for each attribute that is not a setting. what is a format that describes the attribute,
-// and more is appended to the list of known names.
+// unknown records a problem for each attribute that is not a setting. The "what" parameter is a format string that describes
+// the attribute, and "more" is appended to the list of known names.
 func (b *block) unknown(known []string, what, more string) {
 	for _, a := range b.body.Attributes {
 		if _, ok := b.given[a.Name]; !ok {
-			b.wrong(a.NameRange,
-				"There is no %s.%s There are %s%s.", fmt.Sprintf(what, cut(a.Name)), meant(a.Name, known), listed(known), more)
+			b.errorAt(a.NameRange, "Unknown %s.%s Valid names are %s%s.",
+				fmt.Sprintf(what, cut(a.Name)), suggestion(a.Name, known), listed(known), more)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func (b *block) text(name string) string { return b.given[name].Value }
 func (b *block) list(name string) []string {
 	var list []string
 	if err := json.Unmarshal([]byte(b.text(name)), &list); err != nil {
-		panic(err) // plugin.Option.Check has validated it
+		panic(err) // plugin.Option.Check has validated the value
 	}
 	return list
 }
@@ -68,17 +68,17 @@ func (b *block) list(name string) []string {
 func (b *block) names(setting string) []string {
 	list := b.list(setting)
 	for _, name := range list {
-		if name == "" || strings.ContainsAny(name, "=\x00") { // do not quote it: a secret may follow the "="
-			b.fault(b.given[setting],
-				"This lists names of environment variables alone, such as MAIL_KEY: their values are read from the environment.")
+		if name == "" || strings.ContainsAny(name, "=\x00") { // keep the name out of the message: a secret might follow the "="
+			b.invalid(b.given[setting],
+				"List only the names of environment variables, such as MAIL_KEY. Their values are read from the environment.")
 			break
 		}
 	}
 	return list
 }
 
-// path returns the value of a path setting. Paths in the file are relative to the file's folder. So are defaults, so
-// that writing a default into the file does not change its meaning.
+// path returns the value of a path setting. Paths in the settings file are relative to that file's folder. Default paths are
+// too, so that a default means the same when it is written into the file.
 func (b *block) path(name string) string {
 	s := b.given[name]
 	if s.From == Default || s.From == File {
@@ -90,7 +90,7 @@ func (b *block) path(name string) string {
 	return s.Value
 }
 
-// folder returns the file's folder, or "" if that is the working directory.
+// folder returns the settings file's folder, or "" if the file is in the working directory.
 func (l *loader) folder() string {
 	if dir := filepath.Dir(l.src.File); dir != "." {
 		return dir

@@ -20,7 +20,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// FileName is the name of the default configuration file.
+// FileName is the name of the default settings file.
 const FileName = "station.hcl"
 
 // Sources holds the inputs of Load.
@@ -28,8 +28,8 @@ type Sources struct {
 	File    string              // path of the file; empty for none
 	Over    map[string]Override // by setting name; see Overrides
 	Bundled map[plugin.Kind]map[string]Bundled
-	// Ask starts an external plugin to get its description. If it is nil, Load reads only the top-level settings.
-	Ask func(context.Context, pluginhost.Spec) (plugin.Info, error)
+	// Describe starts an external plugin to get its description. If Describe is nil, Load reads only the top-level settings.
+	Describe func(context.Context, pluginhost.Spec) (plugin.Info, error)
 }
 
 // Bundled is a plugin that is built into the station binary.
@@ -42,7 +42,7 @@ type Bundled struct {
 type Override struct {
 	Value string // in the text form that plugin.Option.Check accepts
 	From  Source // Variable or Flag
-	At    string // its name: "STATION_DATA", "--data"
+	At    string // name of the variable or flag: "STATION_DATA", "--data"
 }
 
 // Source identifies where a value came from.
@@ -64,9 +64,9 @@ type Config struct {
 	ScriptsNamed bool   // Scripts was set explicitly, so a missing folder is an error
 	Env          []string
 	Secrets      []string
-	Outgoing     outgoing.Settings // without its Secrets
+	Outgoing     outgoing.Settings // Outgoing.Secrets is not set
 	Alerts       []string          // email addresses and URLs to notify of critical problems
-	AlertDelay   time.Duration     // how long a problem must be critical before an alert
+	AlertDelay   time.Duration     // how long a problem must be critical before an alert is sent
 	NoJobs       bool              // disables jobs, outgoing requests and emails
 	Cluster      cluster.Settings  // zero if no cluster setting is given
 	Storage      Plugin
@@ -83,7 +83,7 @@ type Plugin struct {
 	Serving listen.Serving    // transports only
 }
 
-// Setting is one effective value.
+// Setting is the effective value of one setting.
 type Setting struct {
 	Block string      // such as `storage "tsv"`; empty for the top level
 	Name  string      // within its block
@@ -110,7 +110,7 @@ func Load(ctx context.Context, src Sources) (*Config, error) {
 	body := l.read()
 	if len(l.problems) == 0 {
 		l.station(body)
-		if src.Ask != nil {
+		if src.Describe != nil {
 			l.plugins(ctx, body)
 		}
 	}

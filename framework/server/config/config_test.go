@@ -21,9 +21,9 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-var update = flag.Bool("update", false, "write the golden file anew")
+var update = flag.Bool("update", false, "rewrite the golden file")
 
-// schemas are what the plugins of the tests declare, by kind and name.
+// schemas holds the options of the fake plugins, by kind and name.
 var schemas = map[string]plugin.Schema{
 	"storage tsv": {
 		{Name: "fsync", Type: plugin.String, Default: "always", OneOf: []string{"always", "never"}, Doc: "When."},
@@ -32,18 +32,18 @@ var schemas = map[string]plugin.Schema{
 		{Name: "loud", Type: plugin.Bool, Default: "false", Doc: "Whether."},
 		{Name: "names", Type: plugin.List, Default: "[]", Doc: "Which."},
 	},
-	"storage bolt":   {{Name: "file", Type: plugin.String, Default: "objects.db", Doc: "Which."}},
-	"transport http": {{Name: "max_connections", Type: plugin.Integer, Default: "4096", Min: 1, Max: 9999, Doc: "How many."}},
-	"transport told": nil,
+	"storage bolt":     {{Name: "file", Type: plugin.String, Default: "objects.db", Doc: "Which."}},
+	"transport http":   {{Name: "max_connections", Type: plugin.Integer, Default: "4096", Min: 1, Max: 9999, Doc: "How many."}},
+	"transport custom": nil,
 }
 
-// override is one with the setting that it is for.
+// override is a config.Override with the name of the setting that it overrides.
 type override struct {
 	setting string
 	config.Override
 }
 
-// sources gives those of a test, whose plugins are asked without being started.
+// sources returns the inputs of Load for a test. Plugin descriptions come from the schemas variable, so no plugin is started.
 func sources(file string, over ...override) config.Sources {
 	all := map[string]config.Override{}
 	for _, o := range over {
@@ -55,18 +55,21 @@ func sources(file string, over ...override) config.Sources {
 	}
 	return config.Sources{
 		File: file, Over: all,
-		Bundled: map[plugin.Kind]map[string]config.Bundled{plugin.Storage: own(plugin.Storage, "tsv"), plugin.Transport: own(plugin.Transport, "http")},
-		Ask: func(_ context.Context, s pluginhost.Spec) (plugin.Info, error) {
+		Bundled: map[plugin.Kind]map[string]config.Bundled{
+			plugin.Storage:   own(plugin.Storage, "tsv"),
+			plugin.Transport: own(plugin.Transport, "http"),
+		},
+		Describe: func(_ context.Context, s pluginhost.Spec) (plugin.Info, error) {
 			schema, ok := schemas[string(s.Kind)+" "+s.Name]
 			if !ok {
-				return plugin.Info{}, errors.New("the " + string(s.Kind) + ` plugin "` + s.Name + `" did not start: it is dead`)
+				return plugin.Info{}, errors.New("the " + string(s.Kind) + ` plugin "` + s.Name + `" did not start: it crashed`)
 			}
 			return plugin.Info{Name: s.Name, Kind: s.Kind, Options: schema}, nil
 		},
 	}
 }
 
-// inFolder puts a test into a folder with a file of settings.
+// inFolder changes to a temporary folder whose station.hcl contains text.
 func inFolder(t *testing.T, text string) {
 	t.Helper()
 	t.Chdir(t.TempDir())
@@ -87,10 +90,11 @@ func load(t *testing.T, src config.Sources) *config.Config {
 func TestDefaults(t *testing.T) {
 	c := load(t, sources(""))
 	if c.Station != "station1" || c.Data != "./data" || c.Scripts != "./scripts" || c.ScriptsNamed || len(c.Env) != 0 {
-		t.Errorf("the station's own: %+v", c)
+		t.Errorf("unexpected top-level settings: %+v", c)
 	}
-	if c.Storage.Name != "tsv" || len(c.Storage.Options) != 0 || len(c.Transports) != 1 || c.Transports[0].Name != "http" || c.Transports[0].Listen.String() != "127.0.0.1:8001" {
-		t.Errorf("the plugins: %+v %+v", c.Storage, c.Transports)
+	if c.Storage.Name != "tsv" || len(c.Storage.Options) != 0 ||
+		len(c.Transports) != 1 || c.Transports[0].Name != "http" || c.Transports[0].Listen.String() != "127.0.0.1:8001" {
+		t.Errorf("unexpected plugins: %+v %+v", c.Storage, c.Transports)
 	}
 	for _, s := range c.Settings {
 		if s.From != config.Default || s.Origin() != "default" {
@@ -116,9 +120,9 @@ transport "http" {
   listen          = "127.0.0.1:9000"
   max_connections = 10
 }
-transport "told" {
-  program = "/usr/bin/told"
-  listen  = "unix:told.sock"
+transport "custom" {
+  program = "/usr/bin/custom"
+  listen  = "unix:custom.sock"
 }
 `
 
@@ -130,7 +134,7 @@ func TestFile(t *testing.T) {
 	}
 	c := load(t, sources("station.hcl"))
 	if c.Station != "here" || c.Data != "/var/lib/station" || c.Scripts != "my scripts" || !c.ScriptsNamed {
-		t.Errorf("the station's own: %+v", c)
+		t.Errorf("unexpected top-level settings: %+v", c)
 	}
 	bolt := config.Plugin{Name: "bolt", Options: map[string]string{"file": "x.db"}, Command: pluginhost.Command{
 		Path: filepath.Join(here, "storage-bolt"), Args: []string{"-v"}, Env: []string{"SOME"},
@@ -142,16 +146,16 @@ func TestFile(t *testing.T) {
 	if d := cmp.Diff(map[string]string{"max_connections": "10"}, c.Transports[0].Options); d != "" {
 		t.Errorf("transport http (-want +got):\n%s", d)
 	}
-	if told := c.Transports[1]; told.Command.Path != "/usr/bin/told" || told.Listen.String() != "unix:told.sock" {
-		t.Errorf("transport told: %+v", told)
+	if custom := c.Transports[1]; custom.Command.Path != "/usr/bin/custom" || custom.Listen.String() != "unix:custom.sock" {
+		t.Errorf("transport custom: %+v", custom)
 	}
 	if d := cmp.Diff([]string{"MAIL_KEY", "OTHER"}, c.Env); d != "" {
 		t.Errorf("env (-want +got):\n%s", d)
 	}
 }
 
-// TestPathsAreBelowTheFile: those of the file and the defaults, not those of flags.
-func TestPathsAreBelowTheFile(t *testing.T) {
+// TestRelativePaths checks that default paths and paths in the settings file are relative to that file, but paths in flags are not.
+func TestRelativePaths(t *testing.T) {
 	inFolder(t, "")
 	if err := os.Mkdir("etc", 0o700); err != nil {
 		t.Fatal(err)
@@ -161,7 +165,8 @@ func TestPathsAreBelowTheFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := load(t, sources("etc/x.hcl"))
-	if c.Data != "etc/d" || c.Scripts != "etc/scripts" || c.Transports[0].Listen.Text != "etc/s" || !strings.HasSuffix(c.Storage.Command.Path, "/etc/bolt") {
+	if c.Data != "etc/d" || c.Scripts != "etc/scripts" || c.Transports[0].Listen.Text != "etc/s" ||
+		!strings.HasSuffix(c.Storage.Command.Path, "/etc/bolt") {
 		t.Errorf("data %s, scripts %s, listen %s, program %s", c.Data, c.Scripts, c.Transports[0].Listen, c.Storage.Command.Path)
 	}
 	c = load(t, sources("etc/x.hcl", flagged("data", "d"), flagged("scripts", "s"), flagged("listen", "unix:l")))
@@ -170,11 +175,15 @@ func TestPathsAreBelowTheFile(t *testing.T) {
 	}
 }
 
-// TestCluster: the settings of a cluster come from everywhere, and the token is shown to nobody.
+// TestCluster checks that cluster settings can come from the file and from flags, and that the token is hidden.
 func TestCluster(t *testing.T) {
 	inFolder(t, "cluster_listen = \"127.0.0.1:0\"\njoin = \"[::1]:8002\"\njoin_token = \"file\"")
-	c := load(t, sources("station.hcl", flagged("join_token", "flag"), flagged("advertise", "one.example.com:8002"), flagged("replace", "station2")))
-	want := cluster.Settings{Listen: "127.0.0.1:0", Advertise: "one.example.com:8002", Join: "[::1]:8002", Token: "flag", Replace: "station2", TakeoverDelay: 10 * time.Second}
+	c := load(t, sources("station.hcl",
+		flagged("join_token", "flag"), flagged("advertise", "one.example.com:8002"), flagged("replace", "station2")))
+	want := cluster.Settings{
+		Listen: "127.0.0.1:0", Advertise: "one.example.com:8002", Join: "[::1]:8002",
+		Token: "flag", Replace: "station2", TakeoverDelay: 10 * time.Second,
+	}
 	if c.Cluster != want {
 		t.Errorf("got %+v, want %+v", c.Cluster, want)
 	}
@@ -185,12 +194,19 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// TestMail: the mail server comes from a variable, and its password is shown to nobody.
+// TestMail checks that the SMTP server can come from an environment variable, and that its password is hidden.
 func TestMail(t *testing.T) {
-	inFolder(t, "mail_from = \"Shop <shop@example.com>\"\noutgoing = [\"10.0.0.5:8123\", \"fd00::/8\", \"db.example:8123\"]\nsecrets = [\"MAIL_KEY\"]\nenv = [\"HOME\"]")
+	inFolder(t, `
+mail_from = "Shop <shop@example.com>"
+outgoing  = ["10.0.0.5:8123", "fd00::/8", "db.example:8123"]
+secrets   = ["MAIL_KEY"]
+env       = ["HOME"]`)
 	const server = "smtp://me:hunter2@smtp.example.com"
 	c := load(t, sources("station.hcl", override{"smtp", config.Override{Value: server, From: config.Variable, At: "STATION_SMTP"}}))
-	want := outgoing.Settings{Allow: []string{"10.0.0.5:8123", "fd00::/8", "db.example:8123"}, SMTP: server, MailFrom: "Shop <shop@example.com>", MailRate: 100}
+	want := outgoing.Settings{
+		Allow: []string{"10.0.0.5:8123", "fd00::/8", "db.example:8123"},
+		SMTP:  server, MailFrom: "Shop <shop@example.com>", MailRate: 100,
+	}
 	if d := cmp.Diff(want, c.Outgoing); d != "" || !slices.Equal(c.Secrets, []string{"MAIL_KEY"}) {
 		t.Errorf("secrets %q (-want +got):\n%s", c.Secrets, d)
 	}
@@ -211,14 +227,16 @@ func TestPrecedence(t *testing.T) {
 		return override{setting, config.Override{Value: value, From: config.Variable, At: "STATION_" + strings.ToUpper(setting)}}
 	}
 	c := load(t, sources("station.hcl",
-		variable("data", "variable"), variable("fsync", "never"), variable("log_retention", "30d"), flagged("data", "flag"), flagged("listen", "127.0.0.1:0")))
+		variable("data", "variable"), variable("fsync", "never"), variable("log_retention", "30d"),
+		flagged("data", "flag"), flagged("listen", "127.0.0.1:0")))
 	got := map[string]string{}
 	for _, s := range c.Settings {
 		got[s.Name] = s.Value + " from " + s.Origin()
 	}
 	for name, want := range map[string]string{
-		"data": "flag from --data", "scripts": "file from station.hcl:2", "fsync": "never from STATION_FSYNC", "log_retention": "30d from STATION_LOG_RETENTION",
-		"workers": "9 from station.hcl:5", "listen": "127.0.0.1:0 from --listen", "station_id": "station1 from default",
+		"data": "flag from --data", "scripts": "file from station.hcl:2", "fsync": "never from STATION_FSYNC",
+		"log_retention": "30d from STATION_LOG_RETENTION",
+		"workers":       "9 from station.hcl:5", "listen": "127.0.0.1:0 from --listen", "station_id": "station1 from default",
 	} {
 		if got[name] != want {
 			t.Errorf("%s is %q, want %q", name, got[name], want)
@@ -229,41 +247,48 @@ func TestPrecedence(t *testing.T) {
 	}
 }
 
-// TestListenOfSeveral: a flag means the first of the HTTP transports.
-func TestListenOfSeveral(t *testing.T) {
+// TestListenFlagWithSeveralTransports checks that --listen applies to the first HTTP transport.
+func TestListenFlagWithSeveralTransports(t *testing.T) {
 	inFolder(t, "transport \"http\" {\n listen = \"127.0.0.1:1\"\n}\ntransport \"http\" {\n listen = \"127.0.0.1:2\"\n}")
 	c := load(t, sources("station.hcl", flagged("listen", "127.0.0.1:0")))
 	if first, second := c.Transports[0].Listen.Text, c.Transports[1].Listen.Text; first != "127.0.0.1:0" || second != "127.0.0.1:2" {
-		t.Errorf("they answer on %s and %s", first, second)
+		t.Errorf("the transports listen on %s and %s", first, second)
 	}
 }
 
-// TestOverridesThatNothingTakes are errors of the call.
-func TestOverridesThatNothingTakes(t *testing.T) {
+// TestInvalidOverrides checks that an invalid or inapplicable override is a usage error.
+func TestInvalidOverrides(t *testing.T) {
 	for _, c := range []struct {
 		file string
 		over override
-		says string
+		want string
 	}{
-		{`storage "bolt" { program = "b" }`, flagged("fsync", "never"), `--fsync: storage "bolt" has no option "fsync"; it has file.`},
-		{"transport \"told\" {\n program = \"t\"\n listen = \"127.0.0.1:1\"\n}", flagged("listen", "127.0.0.1:0"), `--listen: This is for the transport "http", and the station has none.`},
+		{
+			`storage "bolt" { program = "b" }`, flagged("fsync", "never"),
+			`--fsync: storage "bolt" does not support the option "fsync". Available options: file.`,
+		},
+		{
+			"transport \"custom\" {\n program = \"t\"\n listen = \"127.0.0.1:1\"\n}", flagged("listen", "127.0.0.1:0"),
+			`--listen: This setting applies to the "http" transport, which is not configured.`,
+		},
 		{"", flagged("fsync", "sometimes"), `--fsync: The option fsync is "sometimes"; it must be always or never.`},
 		{"", flagged("data", ""), `--data: The option data is empty; it must be the path of a folder.`},
-		{"", flagged("station_id", "A B"), `--station-id: "A B" is not a station id`},
-		{"", flagged("env", `["A=secret"]`), `--env: This lists names of environment variables alone`},
+		{"", flagged("station_id", "A B"), `--station-id: "A B" is not a valid station ID`},
+		{"", flagged("env", `["A=secret"]`), `--env: List only the names of environment variables`},
 	} {
-		t.Run(c.says, func(t *testing.T) {
+		t.Run(c.want, func(t *testing.T) {
 			inFolder(t, c.file)
 			_, err := config.Load(t.Context(), sources("station.hcl", c.over))
 			wrong, ok := errors.AsType[config.Error](err)
-			if !ok || !strings.Contains(err.Error(), c.says) || len(wrong) != 1 || !wrong.Usage() || strings.Contains(err.Error(), "secret") {
-				t.Errorf("got %v; want one error of the call that says %q", err, c.says)
+			if !ok || !strings.Contains(err.Error(), c.want) || len(wrong) != 1 || !wrong.Usage() ||
+				strings.Contains(err.Error(), "secret") {
+				t.Errorf("got %v; want one usage error that contains %q", err, c.want)
 			}
 		})
 	}
 }
 
-// TestMessages holds every message to the golden file: the examples in testdata/wrong.
+// TestMessages compares the errors for the files in testdata/wrong with the golden file.
 func TestMessages(t *testing.T) {
 	files, err := filepath.Glob("testdata/wrong/*.hcl")
 	if err != nil || len(files) < 5 {
@@ -279,13 +304,13 @@ func TestMessages(t *testing.T) {
 		_, err := config.Load(t.Context(), sources(filepath.Base(f)))
 		wrong, ok := errors.AsType[config.Error](err)
 		if !ok || wrong.Usage() {
-			t.Errorf("%s gives %v; want an Error that is not of the call", f, err)
+			t.Errorf("%s: got %v, want an Error that is not a usage error", f, err)
 			continue
 		}
 		got.WriteString(wrong.Error() + "\n\n")
 	}
 	if strings.Contains(got.String(), "hunter2") {
-		t.Error("a message shows what may be a secret")
+		t.Error("a message reveals a secret")
 	}
 	text := strings.ReplaceAll(got.String(), t.TempDir(), "")
 	text = strings.ReplaceAll(text, topLevelSettings(), "<settings>") // so that a new setting does not change the golden file
@@ -299,56 +324,57 @@ func TestMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(string(want), text); d != "" {
-		t.Errorf("(-want +got; -update writes the file anew):\n%s", d)
+		t.Errorf("(-want +got; -update rewrites the file):\n%s", d)
 	}
 }
 
-func TestFilesThatAreNotRead(t *testing.T) {
+func TestUnreadableFiles(t *testing.T) {
 	inFolder(t, strings.Repeat("# a comment that goes on and on\n", 2100))
-	for file, says := range map[string]string{
-		"station.hcl": "station.hcl: the file has more than 64 KiB", "nowhere.hcl": "nowhere.hcl: there is no such file", ".": "is a directory",
+	for file, want := range map[string]string{
+		"station.hcl": "station.hcl: the file exceeds the size limit of 64 KiB",
+		"nowhere.hcl": "nowhere.hcl: no such file",
+		".":           "is a directory",
 	} {
-		if _, err := config.Load(t.Context(), sources(file)); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s gives %v; want %q", file, err, says)
+		if _, err := config.Load(t.Context(), sources(file)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", file, err, want)
 		}
 	}
 }
 
-// TestOnlyOthersAreAsked: what a bundled plugin takes is known, and a start waits for no process of it.
-func TestOnlyOthersAreAsked(t *testing.T) {
+// TestOnlyExternalPluginsAreStarted checks that Load does not start bundled plugins to get their options.
+func TestOnlyExternalPluginsAreStarted(t *testing.T) {
 	inFolder(t, "storage \"bolt\" {\n program = \"bolt\"\n}\ntransport \"http\" {\n max_connections = 10\n}")
 	src := sources("station.hcl")
-	var asked []string
-	ask := src.Ask
-	src.Ask = func(ctx context.Context, s pluginhost.Spec) (plugin.Info, error) {
-		asked = append(asked, s.Name)
-		return ask(ctx, s)
+	var started []string
+	describe := src.Describe
+	src.Describe = func(ctx context.Context, s pluginhost.Spec) (plugin.Info, error) {
+		started = append(started, s.Name)
+		return describe(ctx, s)
 	}
-	if c := load(t, src); len(asked) != 1 || asked[0] != "bolt" || c.Transports[0].Options["max_connections"] != "10" {
-		t.Errorf("%v were asked, and the transport has %v", asked, c.Transports[0].Options)
+	if c := load(t, src); len(started) != 1 || started[0] != "bolt" || c.Transports[0].Options["max_connections"] != "10" {
+		t.Errorf("started %v, want only bolt; the transport's options are %v", started, c.Transports[0].Options)
 	}
 }
 
-// TestAskingIsLeftAtOnce: a station that is told to stop while it learns what its
-// plugins take says nothing of faults.
-func TestAskingIsLeftAtOnce(t *testing.T) {
+// TestLoadIsCanceled checks that canceling Load while it queries a plugin returns the cancellation error, not a configuration problem.
+func TestLoadIsCanceled(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	inFolder(t, "storage \"bolt\" {\n program = \"bolt\"\n}")
 	src := sources("station.hcl")
-	src.Ask = func(ctx context.Context, _ pluginhost.Spec) (plugin.Info, error) {
+	src.Describe = func(ctx context.Context, _ pluginhost.Spec) (plugin.Info, error) {
 		stop()
 		<-ctx.Done()
 		return plugin.Info{}, ctx.Err()
 	}
 	if _, err := config.Load(ctx, src); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want context.Canceled", err)
 	}
 }
 
 var commentedOut = regexp.MustCompile(`(?m)^( *)#([^ ])`)
 
-// TestExample: the file that init writes sets what it is told to, and nothing else. With all that it has
-// taken out of the comments it sets every setting, each to its default.
+// TestExample checks that the settings file written by "station init" sets only the given options, and that uncommenting all
+// of the file's commented-out settings sets each of them to its default.
 func TestExample(t *testing.T) {
 	write := func(set map[string]string) string {
 		return string(config.Example(
@@ -357,8 +383,8 @@ func TestExample(t *testing.T) {
 	}
 	inFolder(t, write(map[string]string{"log_retention": "90d"}))
 	for _, s := range load(t, sources("station.hcl")).Settings {
-		if told := s.Name == "log_retention"; told != (s.From == config.File) || told && s.Value != "90d" {
-			t.Errorf("%s is %q from %s in the example as it is", s.Name, s.Value, s.Origin())
+		if set := s.Name == "log_retention"; set != (s.From == config.File) || set && s.Value != "90d" {
+			t.Errorf("%s is %q from %s in the unedited example", s.Name, s.Value, s.Origin())
 		}
 	}
 	text := write(nil)
@@ -380,7 +406,7 @@ func TestExample(t *testing.T) {
 	}
 }
 
-// topLevelSettings returns the names of the settings outside of blocks, as messages list them.
+// topLevelSettings returns the names of the settings outside of blocks, formatted as in error messages.
 func topLevelSettings() string {
 	names := slices.DeleteFunc(config.Declared(nil).Names(), func(name string) bool { return name == "listen" })
 	last := len(names) - 1

@@ -12,25 +12,26 @@ import (
 // width is the line width of the comments in an example file.
 const width = 96
 
-// Example returns a configuration file that documents every setting of a station with the given bundled plugins. The
+// Example returns a settings file that documents every setting of a station with the given bundled plugins. The
 // storage options in set are active; all other settings are commented out and show their defaults. A commented-out
 // setting starts with "#", and a comment with "# ".
 func Example(storage, transport plugin.Info, set map[string]string) []byte {
 	var b strings.Builder
-	comment(&b, "", "The settings of a station. Those behind a # have their defaults: take away the # of those that you set. "+
-		"Flags and variables such as STATION_DATA count before this file; \"station config show\" says what holds, and \"station config validate\" what is wrong. "+
-		"Relative paths are relative to this file's folder.")
+	comment(&b, "", "Station settings. Commented-out settings show their defaults. Uncomment a line to change it, "+
+		"along with the first and last lines of any enclosing block. "+
+		"Flags and environment variables such as STATION_DATA override this file. "+
+		`Run "station config show" to see the effective settings, and "station config validate" to check for errors. `+
+		"Relative paths are resolved against the folder that contains this file.")
 	b.WriteByte('\n')
 	for _, o := range stationSettings {
 		example(&b, "", o, nil)
 		b.WriteByte('\n')
 	}
-	comment(&b, "", "Where objects are stored. A station has one storage.")
+	comment(&b, "", "The storage plugin stores the objects' data. A station has exactly one.")
 	exampleBlock(&b, storage, slices.Concat(storage.Options, pluginSettings), set)
 	b.WriteByte('\n')
-	comment(&b, "",
-		"Where and how the station answers. There may be several transports, each with a block of its own. A plugin of another "+
-			"author is a block with its name and its program.")
+	comment(&b, "", "A transport plugin accepts requests from clients. To run several transports, add a block for each. "+
+		"To use a third-party plugin, add a block with its name and set program.")
 	listening := listenSetting
 	listening.Default = DefaultListen
 	exampleBlock(&b, transport, slices.Concat(plugin.Schema{listening}, servingSettings, optionsOf(transport), pluginSettings), nil)

@@ -17,10 +17,10 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// maxFile is the size limit of a configuration file, in bytes.
+// maxFile is the maximum size of a settings file, in bytes.
 const maxFile = 64 << 10
 
-// read parses the file. It returns an empty body if there is no file or it cannot be read.
+// read parses the settings file. It returns an empty body if the file is missing or unreadable.
 func (l *loader) read() *hclsyntax.Body {
 	if l.src.File == "" {
 		return &hclsyntax.Body{}
@@ -36,7 +36,7 @@ func (l *loader) read() *hclsyntax.Body {
 		if d.Subject != nil {
 			at = *d.Subject
 		}
-		l.wrong(at, "%s.", strings.TrimRight(d.Summary+": "+d.Detail, ". "))
+		l.errorAt(at, "%s.", strings.TrimRight(d.Summary+": "+d.Detail, ". "))
 	}
 	return file.Body.(*hclsyntax.Body)
 }
@@ -44,7 +44,7 @@ func (l *loader) read() *hclsyntax.Body {
 func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.New(`there is no such file; "station init" writes one`)
+		return nil, errors.New(`no such file; run "station init" to create one`)
 	}
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func readFile(path string) ([]byte, error) {
 	defer f.Close() //nolint:errcheck // read-only
 	text, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err == nil && len(text) > maxFile {
-		err = fmt.Errorf("the file has more than %d KiB, which no station needs", maxFile>>10)
+		err = fmt.Errorf("the file exceeds the size limit of %d KiB", maxFile>>10)
 	}
 	return text, err
 }
@@ -66,29 +66,30 @@ func (l *loader) value(a *hclsyntax.Attribute, o plugin.Option) (text string, ok
 	}
 	text, t, kind := textOf(v)
 	if t != o.Type && (o.Type != plugin.Duration || t != plugin.String && text != "0") {
-		l.wrong(a.Expr.Range(), "The option %s is %s; it must be %s.", o.Name, kind, o.Allowed())
+		l.errorAt(a.Expr.Range(), "The option %s is %s; it must be %s.", o.Name, kind, o.Allowed())
 		return "", false
 	}
 	if t == plugin.List {
 		list := make([]string, v.LengthInt())
 		for i, e := range v.AsValueSlice() {
-			if list[i], t, kind = textOf(e); t != plugin.String {
-				l.wrong(a.Expr.(*hclsyntax.TupleConsExpr).Exprs[i].Range(),
-					"The option %s lists %s; it must be %s.", o.Name, kind, o.Allowed())
+			list[i], t, kind = textOf(e)
+			if t != plugin.String {
+				l.errorAt(a.Expr.(*hclsyntax.TupleConsExpr).Exprs[i].Range(),
+					"The option %s contains %s; it must be %s.", o.Name, kind, o.Allowed())
 				ok = false
 			}
 		}
 		return plugin.ListText(list), ok
 	}
 	if err := o.Check(text); err != nil {
-		l.wrong(a.Expr.Range(), "%s", errs.From(err).Text())
+		l.errorAt(a.Expr.Range(), "%s", errs.From(err).Text())
 		return "", false
 	}
 	return text, true
 }
 
-// literal evaluates a literal and records a problem for any other expression. Variables and calculations would make the
-// file a program, which is harder to understand and which hostile input can make slow.
+// literal evaluates a literal and records a problem for any other expression. Variables and calculations would turn the
+// settings file into a program, which would be harder to understand and could be slow to evaluate with hostile input.
 func (l *loader) literal(e hclsyntax.Expression) (cty.Value, bool) {
 	wrong := hclsyntax.VisitAll(e, func(n hclsyntax.Node) hcl.Diagnostics {
 		switch n.(type) {
@@ -102,8 +103,8 @@ func (l *loader) literal(e hclsyntax.Expression) (cty.Value, bool) {
 		v, wrong = e.Value(nil)
 	}
 	if wrong.HasErrors() {
-		l.wrong(*wrong[0].Subject,
-			"A value is written out: text stands in quotes, and there are no variables, functions and calculations. In text, $${ stands for a plain ${.")
+		l.errorAt(*wrong[0].Subject, "Only literal values are allowed, not variables, functions or expressions. "+
+			"Put strings in double quotes, and write $${ for a literal ${.")
 		return v, false
 	}
 	return v, true
@@ -115,14 +116,14 @@ func textOf(v cty.Value) (text string, t plugin.Type, kind string) {
 	case v.IsNull():
 		return "", "", "null"
 	case v.Type() == cty.String:
-		return v.AsString(), plugin.String, "text"
+		return v.AsString(), plugin.String, "a string"
 	case v.Type() == cty.Bool:
 		text = strconv.FormatBool(v.True())
 		return text, plugin.Bool, text
 	case v.Type() == cty.Number:
 		if n, exact := v.AsBigFloat().Int64(); exact == 0 {
 			text = strconv.FormatInt(n, 10)
-		} else { // no option accepts this, and formatting it exactly could take hours
+		} else { // no option accepts such a number, and formatting it exactly could take hours
 			f, _ := v.AsBigFloat().Float64()
 			text = strconv.FormatFloat(f, 'g', -1, 64)
 		}

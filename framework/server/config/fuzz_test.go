@@ -12,11 +12,10 @@ import (
 	"github.com/dbbasic/station/framework/server/config"
 )
 
-// parseTime is how long a file may take on a busy machine; one of the largest size takes half a second on one that is not.
+// parseTime is generous to allow for a busy machine. On an idle machine, parsing the largest file takes half a second.
 const parseTime = time.Minute
 
-// FuzzFile: whatever a file holds, reading it neither panics nor takes long, and
-// gives settings or problems of which each is one line.
+// FuzzFile checks that no file makes Load panic or hang, and that each problem is a single line.
 func FuzzFile(f *testing.F) {
 	f.Add(full)
 	files, err := filepath.Glob("testdata/wrong/*.hcl")
@@ -34,8 +33,7 @@ func FuzzFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) { loadHostile(t, dir, text) })
 }
 
-// TestHugeNumbers: what a number would be written out as does not matter. The
-// storage is asked, so that its options are read.
+// TestHugeNumbers checks that a number with a huge exponent is not expanded, in a setting or in a plugin's option.
 func TestHugeNumbers(t *testing.T) {
 	for _, n := range []string{"1e999999999", "-1e999999999", "1e-999999999", "-1e-99999999"} {
 		t.Run(n, func(t *testing.T) {
@@ -53,7 +51,7 @@ func loadHostile(t *testing.T, dir, text string) {
 	began := time.Now()
 	_, err := config.Load(context.Background(), sources(file))
 	if took := time.Since(began); took > parseTime {
-		t.Errorf("it took %v", took)
+		t.Errorf("Load took %v", took)
 	}
 	if err == nil {
 		return

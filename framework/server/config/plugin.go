@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// pluginBlock is a plugin's block, or the implicit one if the file has none.
+// pluginBlock is a plugin's block, or an implicit block if the settings file does not define one.
 type pluginBlock struct {
 	block
 	Plugin
@@ -43,20 +43,20 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 		_, setting := stationSettings.Option(hb.Type)
 		switch {
 		case setting:
-			l.wrong(hb.TypeRange, "%s is a setting and no block: %[1]s = …", hb.Type)
+			l.errorAt(hb.TypeRange, "%s is a setting, not a block. Write %[1]s = … instead.", hb.Type)
 		case kind != plugin.Storage && kind != plugin.Transport:
-			l.wrong(hb.TypeRange,
-				"There is no block %q.%s There are %s.", cut(hb.Type), meant(hb.Type, []string{"storage", "transport"}), blockExamples)
+			l.errorAt(hb.TypeRange, "Unknown block type %q.%s Blocks look like %s.",
+				cut(hb.Type), suggestion(hb.Type, []string{"storage", "transport"}), blockExamples)
 		case len(hb.Labels) != 1:
-			l.wrong(hb.TypeRange, "A block has one name, as have %s.", blockExamples)
+			l.errorAt(hb.TypeRange, "A block needs exactly one name, as in %s.", blockExamples)
 		case !pluginName.MatchString(hb.Labels[0]):
-			l.wrong(hb.LabelRanges[0],
-				"%q is no name of a plugin: it is up to 64 characters of a-z, 0-9, _ and -, of which the first is a letter.",
+			l.errorAt(hb.LabelRanges[0],
+				"%q is not a valid plugin name. Use up to 64 characters from a-z, 0-9, _ and -, starting with a letter.",
 				cut(hb.Labels[0]))
 		case kind == plugin.Transport:
 			transports = append(transports, l.plugin(ctx, kind, hb.Labels[0], hb.Body, hb.TypeRange))
 		case storage != nil:
-			l.wrong(hb.TypeRange, "A station has one storage, and line %d names it already.", storage.at.Start.Line)
+			l.errorAt(hb.TypeRange, "Only one storage block is allowed, and there is already one on line %d.", storage.at.Start.Line)
 		default:
 			storage = l.plugin(ctx, kind, hb.Labels[0], hb.Body, hb.TypeRange)
 		}
@@ -65,11 +65,11 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 		storage = l.plugin(ctx, plugin.Storage, "tsv", &hclsyntax.Body{}, hcl.Range{})
 	}
 	// Public transports do not serve the operator, whose commands need a separate "http" transport.
-	if visitors := func(b *pluginBlock) bool { return b.Serving.ObjectsOnly }; !l.http &&
-		(len(transports) == 0 || slices.ContainsFunc(transports, visitors)) {
+	isPublic := func(b *pluginBlock) bool { return b.Serving.ObjectsOnly }
+	if !l.http && (len(transports) == 0 || slices.ContainsFunc(transports, isPublic)) {
 		transports = slices.Insert(transports, 0, l.plugin(ctx, plugin.Transport, "http", &hclsyntax.Body{}, hcl.Range{}))
 	}
-	l.apart(transports)
+	l.checkOverlaps(transports)
 	l.out.Storage = storage.Plugin
 	l.show(storage)
 	for _, b := range transports {
@@ -89,24 +89,25 @@ func (l *loader) plugin(ctx context.Context, kind plugin.Kind, name string, body
 		at:     at,
 	}
 	for _, inner := range body.Blocks {
-		l.wrong(inner.TypeRange, "There are no blocks within %s.", title)
+		l.errorAt(inner.TypeRange, "Nested blocks are not allowed in %s.", title)
 	}
 	before := len(l.problems)
-	b.take(pluginSettings, "")
+	b.resolve(pluginSettings, "")
 	b.command()
 	b.broken = len(l.problems) > before
 	if kind == plugin.Transport {
 		b.serving()
 		b.address()
 	}
-	if b.ask(ctx); b.broken {
+	b.describe(ctx)
+	if b.broken {
 		return b
 	}
 	t := target("")
 	if kind == plugin.Storage {
 		t = forStorage
 	}
-	b.take(b.info.Options, t)
+	b.resolve(b.info.Options, t)
 	b.unknown(append(b.info.Options.Names(), settingsOf(kind).Names()...), "option %q in "+title, "")
 	for _, o := range b.info.Options {
 		if s := b.given[o.Name]; s.From != Default {
@@ -123,33 +124,34 @@ func (b *pluginBlock) command() {
 		own, ok := b.src.Bundled[b.kind][b.Name]
 		if !ok {
 			names := slices.Sorted(maps.Keys(b.src.Bundled[b.kind]))
-			b.wrong(b.at, "There is no bundled %s plugin %q.%s There is %s; any other needs program = \"PATH\".", b.kind, b.Name,
-				meant(b.Name, names), listed(names))
+			b.errorAt(b.at, "There is no bundled %s plugin %q.%s Use %s, or set program = \"PATH\" to run an external plugin.",
+				b.kind, b.Name, suggestion(b.Name, names), listed(names))
 		}
 		if len(args) > 0 {
-			b.fault(b.given["args"], "A bundled plugin takes no arguments.")
+			b.invalid(b.given["args"], "A bundled plugin takes no arguments.")
 		}
 		b.bundled, b.info, b.Command = true, own.Info, own.Command
 	} else {
 		path, err := filepath.Abs(b.path("program")) // a bare name would be looked up in PATH
 		if err != nil {
-			b.fault(b.given["program"], "The program cannot be found: %v.", err)
+			b.invalid(b.given["program"], "The program cannot be found: %v.", err)
 		}
 		b.Command = pluginhost.Command{Path: path, Args: args}
 	}
 	b.Command.Env, b.Command.SHA256 = env, b.text("sha256")
 	if raw, err := hex.DecodeString(b.Command.SHA256); err != nil || len(raw) != 32 && len(raw) != 0 {
-		b.fault(b.given["sha256"], "The option sha256 is %q; it must be 64 hexadecimal digits.", cut(b.Command.SHA256))
+		b.invalid(b.given["sha256"], "The option sha256 is %q; it must be 64 hexadecimal digits.", cut(b.Command.SHA256))
 	}
 }
 
-// ask determines the plugin's options. It starts an external plugin to query them.
-func (b *pluginBlock) ask(ctx context.Context) {
+// describe determines the plugin's options. An external plugin is started and queried for its options.
+func (b *pluginBlock) describe(ctx context.Context) {
 	if !b.bundled && !b.broken {
 		var err error
-		if b.info, err = b.src.Ask(ctx, pluginhost.Spec{Kind: b.kind, Name: b.Name, Command: b.Command}); err != nil {
+		b.info, err = b.src.Describe(ctx, pluginhost.Spec{Kind: b.kind, Name: b.Name, Command: b.Command})
+		if err != nil {
 			b.broken = true
-			b.fault(b.given["program"], "%s.", strings.TrimRight(err.Error(), "."))
+			b.invalid(b.given["program"], "%s.", strings.TrimRight(err.Error(), "."))
 		}
 	}
 	b.info.Options = optionsOf(b.info)
@@ -173,13 +175,13 @@ func (l *loader) unused(storage *pluginBlock) {
 		switch {
 		case !given:
 		case known.target == forHTTP && !l.http:
-			l.fault(s, "This is for the transport \"http\", and the station has none.")
+			l.invalid(s, "This setting applies to the \"http\" transport, which is not configured.")
 		case known.target == forStorage && !storage.broken && !taken:
-			has := "none"
+			hint := "It has no options."
 			if len(storage.info.Options) > 0 {
-				has = listed(storage.info.Options.Names())
+				hint = "Available options: " + listed(storage.info.Options.Names()) + "."
 			}
-			l.fault(s, "%s has no option %q; it has %s.", storage.title, known.Setting, has)
+			l.invalid(s, "%s does not support the option %q. %s", storage.title, known.Setting, hint)
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 
 // Problem is one error in the configuration.
 type Problem struct {
-	At           string // the file, or the variable or flag
+	At           string // name of the file, environment variable or flag
 	Line, Column int    // position in the file; 0 if the problem concerns the whole file
-	Text         string // a sentence
+	Text         string // the message, as a full sentence
 	Usage        bool   // the problem is in a flag or an environment variable
 }
 
@@ -50,8 +50,8 @@ func (l *loader) sorted() Error {
 	return l.problems
 }
 
-// wrong records a problem at a position in the file.
-func (l *loader) wrong(at hcl.Range, format string, args ...any) {
+// errorAt records a problem at a position in the file.
+func (l *loader) errorAt(at hcl.Range, format string, args ...any) {
 	l.problems = append(l.problems, Problem{
 		At:     cmp.Or(l.src.File, "configuration"),
 		Line:   at.Start.Line,
@@ -60,10 +60,10 @@ func (l *loader) wrong(at hcl.Range, format string, args ...any) {
 	})
 }
 
-// fault records that a setting has an invalid value.
-func (l *loader) fault(s Setting, format string, args ...any) {
+// invalid records that a setting has an invalid value.
+func (l *loader) invalid(s Setting, format string, args ...any) {
 	if s.From == File {
-		l.wrong(s.value, format, args...)
+		l.errorAt(s.value, format, args...)
 		return
 	}
 	l.problems = append(l.problems, Problem{At: s.At, Text: oneLine(format, args...), Usage: true})
@@ -73,10 +73,10 @@ func oneLine(format string, args ...any) string {
 	return strings.Join(strings.Fields(fmt.Sprintf(format, args...)), " ")
 }
 
-// meant returns " Did you mean …?" if one of names is similar to written, and "" otherwise.
-func meant(written string, names []string) string {
+// suggestion returns " Did you mean …?" if one of the names is similar to what the user wrote, and "" otherwise.
+func suggestion(written string, names []string) string {
 	best, least := "", min(3, len(written))
-	if len(written) <= 64 { // no name is longer
+	if len(written) <= 64 { // no valid name is longer than this
 		for _, name := range names {
 			if d := levenshtein.Distance(written, name, nil); d < least {
 				best, least = name, d

@@ -18,10 +18,18 @@ transport "http" {
 }
 `
 
-// TestServing: what the file says of a transport's clients reaches the kernel, with the
-// defaults of what it does not say.
+// TestServing checks the access settings of transports, and their defaults.
 func TestServing(t *testing.T) {
-	inFolder(t, visitors+"transport \"http\" {\n max_body = 65536\n}\ntransport \"http\" {\n listen = \"[::1]:0\"\n serves = \"objects\"\n rate = 0\n proxies = [\"10.0.0.2\", \"172.16.0.0/12\", \"fd00::1\"]\n}")
+	inFolder(t, visitors+`
+transport "http" {
+  max_body = 65536
+}
+transport "http" {
+  listen  = "[::1]:0"
+  serves  = "objects"
+  rate    = 0
+  proxies = ["10.0.0.2", "172.16.0.0/12", "fd00::1"]
+}`)
 	c := load(t, sources("station.hcl"))
 	want := []listen.Serving{
 		{ObjectsOnly: true, Hosts: []string{"app.example.com", "192.168.1.7"}, Rate: 50, MaxBody: 1 << 20, MaxVisitorBody: 1 << 20},
@@ -42,23 +50,25 @@ func TestServing(t *testing.T) {
 	}
 }
 
-// TestOperatorIsNeverLockedOut: a transport for visitors comes beside the operator's, to
-// which --listen holds.
+// TestOperatorIsNeverLockedOut checks that a public listener does not replace the operator listener, and that --listen
+// applies to the operator listener.
 func TestOperatorIsNeverLockedOut(t *testing.T) {
-	told := "transport \"told\" {\n program = \"./told\"\n}\n"
+	custom := "transport \"custom\" {\n program = \"./custom\"\n}\n"
 	for _, c := range []struct {
 		name, file string
 		over       []override
-		listen     string // of all transports, in their order
+		listen     string // the addresses of all transports, in order
 	}{
-		{"visitors alone", visitors, nil, "127.0.0.1:8001 0.0.0.0:8080"},
+		{"only visitors", visitors, nil, "127.0.0.1:8001 0.0.0.0:8080"},
 		{"--listen", visitors, []override{flagged("listen", "unix:s")}, "unix:s 0.0.0.0:8080"},
 		{"both", visitors + "transport \"http\" {\n listen = \"127.0.0.1:9\"\n}", nil, "0.0.0.0:8080 127.0.0.1:9"},
-		{"both and --listen", visitors + "transport \"http\" {\n}", []override{flagged("listen", "127.0.0.1:7")}, "0.0.0.0:8080 127.0.0.1:7"},
-		{"visitors and another plugin", told + visitors, nil, "127.0.0.1:8001  0.0.0.0:8080"},
-		{"another plugin alone", told, nil, ""},
-		{"another plugin for visitors", "transport \"told\" {\n program = \"./told\"\n serves = \"objects\"\n}", nil, "127.0.0.1:8001 "},
-		{"an http of somebody else that does not listen", "transport \"http\" {\n program = \"./http\"\n}", nil, ""},
+		{"both and --listen", visitors + "transport \"http\" {\n}",
+			[]override{flagged("listen", "127.0.0.1:7")}, "0.0.0.0:8080 127.0.0.1:7"},
+		{"visitors and another plugin", custom + visitors, nil, "127.0.0.1:8001  0.0.0.0:8080"},
+		{"only another plugin", custom, nil, ""},
+		{"another plugin for visitors", "transport \"custom\" {\n program = \"./custom\"\n serves = \"objects\"\n}",
+			nil, "127.0.0.1:8001 "},
+		{"a third-party http plugin that does not listen", "transport \"http\" {\n program = \"./http\"\n}", nil, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inFolder(t, c.file)
@@ -68,15 +78,14 @@ func TestOperatorIsNeverLockedOut(t *testing.T) {
 				at = append(at, transport.Listen.String())
 			}
 			if got := strings.Join(at, " "); got != c.listen {
-				t.Errorf("they listen on %q, want %q", got, c.listen)
+				t.Errorf("the transports listen on %q, want %q", got, c.listen)
 			}
 		})
 	}
 }
 
-// TestStationsOwnSettingsCount: a plugin's option cannot hide a setting of the station, nor
-// be listed beside it.
-func TestStationsOwnSettingsCount(t *testing.T) {
+// TestSettingsShadowPluginOptions checks that a station setting hides a plugin option of the same name.
+func TestSettingsShadowPluginOptions(t *testing.T) {
 	own := schemas["transport http"]
 	defer func() { schemas["transport http"] = own }()
 	rival, _ := schemas["storage tsv"].Option("workers")

@@ -12,103 +12,119 @@ const DefaultListen = "127.0.0.1:8001"
 
 // stationSettings declares the top-level settings.
 var stationSettings = plugin.Schema{
-	{Name: "station_id", Type: plugin.String, Default: "station1", Doc: "The name of this station. It stays with the data folder."},
-	{Name: "data", Type: plugin.String, Default: "./data", Doc: "The folder for what objects store. It is made if it is missing."},
 	{
-		Name:    "scripts",
-		Type:    plugin.String,
-		Default: "./scripts",
-		Doc:     "The folder of the objects' scripts. Where it is not named and there is none, the bundled objects are served from the data folder.",
+		Name: "station_id", Type: plugin.String, Default: "station1",
+		Doc: "The ID of this station. The ID is tied to the data folder, so keep it the same across restarts.",
 	},
-	{Name: "env", Type: plugin.List, Default: "[]", Doc: "Names of environment variables that scripts may read with env.get."},
+	{
+		Name: "data", Type: plugin.String, Default: "./data",
+		Doc: "The folder in which objects store their data. It is created if it does not exist.",
+	},
+	{
+		Name: "scripts", Type: plugin.String, Default: "./scripts",
+		Doc: "The folder that contains the objects' scripts. If this is not set and the default folder does not exist, " +
+			"the station serves the bundled objects from the data folder.",
+	},
+	{
+		Name: "env", Type: plugin.List, Default: "[]",
+		Doc: "The environment variables that scripts can read with env.get.",
+	},
 	{
 		Name: "secrets", Type: plugin.List, Default: "[]",
-		Doc: "Names of environment variables that scripts may send with env.secret, such as [\"MAIL_KEY\"], but not read.",
+		Doc: `The environment variables that scripts can use through env.secret, such as ["MAIL_KEY"]. ` +
+			"A script can send a secret in a request, but cannot read it.",
 	},
 	{
 		Name: "outgoing", Type: plugin.List, Default: "[]",
-		Doc: "Private addresses to which scripts may send requests, such as [\"10.0.0.5:8123\"], or [\"10.1.0.0/16\"] for all ports. Public addresses need no mention.",
+		Doc: `The private addresses that scripts can send requests to, such as ["10.0.0.5:8123"], ` +
+			`or ["10.1.0.0/16"] for every port in a network. Public addresses are always allowed.`,
 	},
 	{
 		Name: "smtp", Type: plugin.String,
 		Doc: "The SMTP server for outgoing email, such as smtp://user:password@smtp.example.com:587. " +
-			"Prefer the variable STATION_SMTP, because the URL contains a password.",
+			"The URL contains a password, so prefer the environment variable STATION_SMTP.",
 	},
-	{Name: "mail_from", Type: plugin.String, Doc: "The sender of outgoing email, such as Shop <shop@example.com>."},
 	{
-		Name:    "emails_per_hour",
-		Type:    plugin.Integer,
-		Default: "100",
-		Min:     1,
-		Max:     1_000_000,
-		Doc:     "How many emails an object may send per hour. An email to five recipients counts as five.",
+		Name: "mail_from", Type: plugin.String,
+		Doc: `The sender address of outgoing email, such as "Shop <shop@example.com>". Required if smtp is set.`,
+	},
+	{
+		Name: "emails_per_hour", Type: plugin.Integer, Default: "100", Min: 1, Max: 1_000_000,
+		Doc: "The maximum number of emails that one object can send per hour. An email to five recipients counts as five.",
 	},
 	{
 		Name: "alerts", Type: plugin.List, Default: "[]",
-		Doc: "Email addresses and webhook URLs to notify when a problem becomes critical and when it is resolved, such as " +
-			"[\"ann@example.com\", \"https://hooks.slack.com/services/…\"]. As such a URL is a secret, rather set the variable STATION_ALERTS.",
+		Doc: "The email addresses and webhook URLs to notify when a problem becomes critical and when it is resolved, such as " +
+			`["ann@example.com", "https://hooks.slack.com/services/…"]. ` +
+			"A webhook URL is a secret, so prefer the environment variable STATION_ALERTS.",
 	},
 	{
-		Name:    "alert_delay_seconds",
-		Type:    plugin.Integer,
-		Default: "60",
-		Min:     10,
-		Max:     3600,
-		Doc:     "How long a problem must stay critical before an alert is sent.",
+		Name: "alert_delay_seconds", Type: plugin.Integer, Default: "60", Min: 10, Max: 3600,
+		Doc: "How long a problem must stay critical before an alert is sent.",
 	},
 	{
 		Name: "no_jobs", Type: plugin.Bool, Default: "false",
-		Doc: "Run no jobs, and send no requests or emails. Use this to inspect a copy of a station's data.",
+		Doc: "Disables jobs, outgoing requests and emails. Use this to inspect a copy of a station's data.",
 	},
 	{
 		Name: "cluster_listen", Type: plugin.String,
-		Doc: "HOST:PORT at which the other stations of a cluster reach this one, 0.0.0.0:8002 where nothing is said. A station that is in no cluster does not open it.",
+		Doc: "The HOST:PORT on which this station accepts connections from the other stations in its cluster. " +
+			"If empty, the station uses 0.0.0.0:8002. A standalone station does not open this port.",
 	},
 	{
 		Name: "advertise", Type: plugin.String,
-		Doc: "HOST:PORT at which the other stations find this one, where that is not the machine's own address: behind a NAT, or in a container.",
+		Doc: "The HOST:PORT that other stations use to connect to this one. " +
+			"Set this if the address differs from the machine's own address, for example behind NAT or in a container.",
 	},
 	{
 		Name: "join", Type: plugin.String,
-		Doc: "HOST:PORT of any station of the cluster that this one joins. A station that has joined uses it only to find the others.",
+		Doc: "The HOST:PORT of any station in the cluster to join. " +
+			"After joining, the station uses this address only to find the other members.",
 	},
 	{
 		Name: "join_token", Type: plugin.String,
-		Doc: "The secret with which stations join, as \"station cluster token\" prints it. A station that has a token and nothing in join founds a cluster at its first start.",
+		Doc: `The secret that a station needs to join the cluster. Run "station cluster token" on a member to get it. ` +
+			"If this is set and join is not, the station creates a new cluster when it first starts.",
 	},
 	{
-		Name:    "takeover_seconds",
-		Type:    plugin.Integer,
-		Default: "10",
-		Min:     5,
-		Max:     3600,
-		Doc:     "How long a station must be unreachable before the others take over its objects. Use the same value on all stations.",
+		Name: "takeover_seconds", Type: plugin.Integer, Default: "10", Min: 5, Max: 3600,
+		Doc: "How long a station must be unreachable before the others take over its objects. Use the same value on all stations.",
 	},
 	{
 		Name: "replace", Type: plugin.String,
-		Doc: "The id of a station whose machine or disk is lost. When this station joins it gets that id and the objects; the lost one may not come back.",
+		Doc: "The ID of a station whose machine or disk was lost. When this station joins, it takes over that station's ID and objects. " +
+			"The lost station cannot rejoin afterward.",
 	},
 }
 
-// pluginSettings declares the settings that every plugin block has in addition to the plugin's own options. Their names
-// are in plugin.Reserved.
+// pluginSettings declares the settings that every plugin block accepts in addition to the plugin's own options. The setting
+// names are listed in plugin.Reserved.
 var pluginSettings = plugin.Schema{
-	{Name: "program", Type: plugin.String, Doc: "The program of the plugin. Where there is none it is the bundled plugin of that name."},
-	{Name: "args", Type: plugin.List, Default: "[]", Doc: "Arguments for the program."},
 	{
-		Name: "sha256",
-		Type: plugin.String,
-		Doc:  "The SHA-256 that the program must have, in 64 hexadecimal digits. Where there is none it is not checked.",
+		Name: "program", Type: plugin.String,
+		Doc: "The path of the plugin's executable. If empty, the station runs the bundled plugin with the block's name.",
 	},
-	{Name: "env", Type: plugin.List, Default: "[]", Doc: "Names of further environment variables that the plugin's process gets."},
+	{
+		Name: "args", Type: plugin.List, Default: "[]",
+		Doc: "The command-line arguments to pass to the program.",
+	},
+	{
+		Name: "sha256", Type: plugin.String,
+		Doc: "The expected SHA-256 checksum of the program, as 64 hexadecimal digits. If empty, the program is not verified.",
+	},
+	{
+		Name: "env", Type: plugin.List, Default: "[]",
+		Doc: "The names of additional environment variables to pass to the plugin's process.",
+	},
 }
 
 // listenSetting is the address setting of a transport.
 var listenSetting = plugin.Option{
 	Name: "listen",
 	Type: plugin.String,
-	Doc: "Where it answers: HOST:PORT on loopback, where port 0 picks a free one, or unix:PATH for a socket of this user alone. " +
-		"With serves = \"objects\" HOST may be any IP address of this machine, or 0.0.0.0 for all. A plugin that connects to a broker instead needs none.",
+	Doc: "The address to listen on: HOST:PORT with a loopback host, or unix:PATH for a socket that only the current user can access. " +
+		`Port 0 picks a free port. With serves = "objects", HOST can be any IP address of this machine, or 0.0.0.0 for all of them. ` +
+		"A plugin that connects to a broker instead of listening needs no address.",
 }
 
 // Declared returns a schema that covers the settings in Overrides, including the given storage options.
@@ -122,44 +138,48 @@ func Declared(storage plugin.Schema) plugin.Schema {
 var servingSettings = plugin.Schema{
 	{
 		Name: "serves", Type: plugin.String, Default: "all", OneOf: []string{"all", "objects"},
-		Doc: "What clients may do. \"all\": everything, so this is for you alone. \"objects\": call public objects and nothing else, so this is for visitors. " +
-			"If visitors have a transport, and you have no transport \"http\", the station also answers you at " + DefaultListen + ".",
+		Doc: `What clients can do. "all" makes this an operator listener: clients have full access without authentication. ` +
+			`"objects" makes it a public listener: visitors can call public objects and nothing else. ` +
+			`If you configure a public listener but no "http" operator listener, the station adds one on ` + DefaultListen + ".",
 	},
 	{
 		Name: "hosts", Type: plugin.List, Default: "[]",
-		Doc: "The host names that visitors may use, such as [\"app.example.com\"]. Addresses and localhost work without it. Only with serves = \"objects\".",
+		Doc: `The host names that visitors can use, such as ["app.example.com"]. IP addresses and localhost are always accepted. ` +
+			`Requires serves = "objects".`,
 	},
 	{
 		Name: "proxies", Type: plugin.List, Default: "[]",
-		Doc: "The addresses of proxies on other machines, such as [\"10.0.0.2\", \"172.16.0.0/12\"]. The station believes them, and those on this machine, " +
-			"for whom they ask: X-Forwarded-For and X-Forwarded-Proto. Only with serves = \"objects\".",
+		Doc: `The addresses of trusted reverse proxies on other machines, such as ["10.0.0.2", "172.16.0.0/12"]. ` +
+			"The station accepts X-Forwarded-For and X-Forwarded-Proto only from these addresses and from proxies on this machine. " +
+			`Requires serves = "objects".`,
 	},
 	{
 		Name: "rate", Type: plugin.Integer, Default: "50", Max: 1_000_000,
-		Doc: "How many requests one client address may send per second, and ten times as many at once; 0 for no limit. Only with serves = \"objects\".",
+		Doc: "The maximum number of requests per second from one client address. Bursts of ten times this number are allowed. " +
+			`Set it to 0 to disable the limit. Requires serves = "objects".`,
 	},
 	{
 		Name: "max_body", Type: plugin.Integer, Default: strconv.Itoa(8 << 20), Min: 64 << 10, Max: 32 << 20,
-		Doc: "The size limit for a request body in bytes, after decompression. Uploaded files do not count. " +
-			"Unless you set it, the limit for visitors is " + strconv.Itoa(defaultVisitorBody) + ".",
+		Doc: "The maximum size of a request body in bytes, after decompression. Uploaded files do not count toward this limit. " +
+			"If this is not set, visitors are limited to " + strconv.Itoa(defaultVisitorBody>>20) + " MiB.",
 	},
 	{
 		Name: "max_uploads_per_client", Type: plugin.Integer, Default: "256", Min: 1, Max: 512,
-		Doc: "How many uploads and other large request bodies one visitor address may send at once.",
+		Doc: "The maximum number of concurrent uploads and other large request bodies from one visitor address.",
 	},
 	{
 		Name: "max_downloads_per_client", Type: plugin.Integer, Default: "256", Min: 1, Max: 512,
-		Doc: "How many files and other large responses one visitor address may receive at once.",
+		Doc: "The maximum number of concurrent file downloads and other large responses to one visitor address.",
 	},
 }
 
-// defaultVisitorBody is the default of max_body for visitors.
+// defaultVisitorBody is the default max_body value for visitors.
 const defaultVisitorBody = 1 << 20
 
 // forVisitors lists the settings that apply only with serves = "objects".
 var forVisitors = []string{"hosts", "proxies", "rate"}
 
-// settingsOf returns the settings that a plugin block has in addition to the plugin's own options.
+// settingsOf returns the settings that a plugin block accepts in addition to the plugin's own options.
 func settingsOf(kind plugin.Kind) plugin.Schema {
 	if kind == plugin.Transport {
 		return slices.Concat(pluginSettings, plugin.Schema{listenSetting}, servingSettings)
@@ -202,7 +222,7 @@ var Overrides = []Overridable{
 	{Setting: "smtp", Variable: "STATION_SMTP", target: forStation}, // no flag: other users of the machine can see flags
 	{Setting: "mail_from", Variable: "STATION_MAIL_FROM", target: forStation},
 	{Setting: "emails_per_hour", Variable: "STATION_EMAILS_PER_HOUR", target: forStation},
-	{Setting: "alerts", Variable: "STATION_ALERTS", List: true, target: forStation}, // as for smtp
+	{Setting: "alerts", Variable: "STATION_ALERTS", List: true, target: forStation}, // no flag, for the same reason as smtp
 	{Setting: "alert_delay_seconds", Variable: "STATION_ALERT_DELAY_SECONDS", target: forStation},
 	{Setting: "no_jobs", Variable: "STATION_NO_JOBS", Flag: "no-jobs", target: forStation},
 	{Setting: "cluster_listen", Variable: "STATION_CLUSTER_LISTEN", Flag: "cluster-listen", target: forStation},

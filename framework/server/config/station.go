@@ -24,12 +24,12 @@ var hidden = []string{"join_token", "smtp"}
 // station reads the top-level settings.
 func (l *loader) station(body *hclsyntax.Body) {
 	b := &block{loader: l, body: body, given: map[string]Setting{}}
-	b.take(stationSettings, forStation)
+	b.resolve(stationSettings, forStation)
 	b.unknown(stationSettings.Names(), "setting %q", ", and the blocks "+blockExamples)
 	c := &l.out
 	for _, name := range []string{"data", "scripts"} {
 		if b.path(name) == "" {
-			l.fault(b.given[name], "The option %s is empty; it must be the path of a folder.", name)
+			l.invalid(b.given[name], "The option %s is empty; it must be the path of a folder.", name)
 		}
 	}
 	c.Station = b.stationID("station_id")
@@ -37,8 +37,8 @@ func (l *loader) station(body *hclsyntax.Body) {
 	c.Env, c.Secrets = b.names("env"), b.names("secrets")
 	for _, name := range c.Secrets {
 		if slices.Contains(c.Env, name) {
-			b.fault(b.given["secrets"],
-				"The option env lists %s too, so that scripts could read this secret. Name it in one of them.", name)
+			b.invalid(b.given["secrets"],
+				"%s is listed in both secrets and env, so scripts could read the secret. Remove it from one of them.", name)
 		}
 	}
 	c.NoJobs = b.text("no_jobs") == "true"
@@ -56,7 +56,7 @@ func (l *loader) station(body *hclsyntax.Body) {
 	if b.text("replace") != "" {
 		c.Cluster.Replace = b.stationID("replace")
 		if c.Cluster.Join == "" {
-			l.fault(b.given["replace"], "The option replace is for a station that joins a cluster; set join too.")
+			l.invalid(b.given["replace"], "The option \"replace\" applies only when a station joins a cluster. Set \"join\" as well.")
 		}
 	}
 	for _, o := range stationSettings {
@@ -82,38 +82,40 @@ func (b *block) outgoing() outgoing.Settings {
 	s := outgoing.Settings{Allow: b.list("outgoing"), SMTP: b.text("smtp"), MailFrom: b.text("mail_from")}
 	s.MailRate, _ = strconv.Atoi(b.text("emails_per_hour")) // validated by plugin.Option.Check
 	if _, err := outgoing.New(s); err != nil {
-		b.fault(b.given["outgoing"], "The option %v.", err)
+		b.invalid(b.given["outgoing"], "The option %v.", err)
 	}
 	if s.SMTP != "" {
 		if err := outgoing.CheckServer(s.SMTP); err != nil {
-			b.fault(b.given["smtp"], "The option smtp %v.", err)
+			b.invalid(b.given["smtp"], "The option smtp %v.", err)
 		} else if s.MailFrom == "" {
-			b.fault(b.given["smtp"], "The option smtp also needs the sender in mail_from, such as \"Shop <shop@example.com>\".")
+			b.invalid(b.given["smtp"], "The option smtp requires a sender address in mail_from, such as \"Shop <shop@example.com>\".")
 		}
 	}
 	if s.MailFrom != "" {
 		if err := outgoing.CheckSender(s.MailFrom); err != nil {
-			b.fault(b.given["mail_from"], "The option mail_from is %v.", err)
+			b.invalid(b.given["mail_from"], "The option mail_from is %v.", err)
 		}
 	}
 	return s
 }
 
-// alerts reads the alert recipients. Problems do not quote an invalid entry, because it may be a secret.
+// alerts reads the alert recipients. Error messages do not quote an invalid entry, because the entry might contain a secret.
 func (b *block) alerts() []string {
 	list := b.list("alerts")
 	for i, to := range list {
 		if alert.IsURL(to) {
 			at, err := url.Parse(to)
 			if err != nil || at.Hostname() == "" || at.Scheme != "http" && at.Scheme != "https" {
-				b.fault(b.given["alerts"], "The URL at place %d of the option alerts must be like https://hooks.example.com/path.", i+1)
+				b.invalid(b.given["alerts"],
+					"Item %d of the option alerts is not a valid URL. Use a URL such as https://hooks.example.com/path.", i+1)
 			}
 			continue
 		}
 		if outgoing.CheckSender(to) != nil {
-			b.fault(b.given["alerts"], "Item %d of the option alerts is neither an email address, such as ann@example.com, nor a URL.", i+1)
+			b.invalid(b.given["alerts"],
+				"Item %d of the option alerts is neither an email address, such as ann@example.com, nor a URL.", i+1)
 		} else if b.text("smtp") == "" {
-			b.fault(b.given["alerts"], "The option alerts contains the email address %s, so smtp and mail_from must be set.", cut(to))
+			b.invalid(b.given["alerts"], "The option alerts contains the email address %s, so smtp and mail_from must be set.", cut(to))
 		}
 	}
 	return list
@@ -130,13 +132,13 @@ func redactEach(alerts []string) []string {
 func (b *block) stationID(name string) id.Station {
 	station, err := id.ParseStation(b.text(name))
 	if err != nil {
-		b.fault(b.given[name], "%s", errs.From(err).Text())
+		b.invalid(b.given[name], "%s", errs.From(err).Text())
 	}
 	return station
 }
 
 // hostPort reads an optional cluster address of the form HOST:PORT. If reachable is true, other stations must be able
-// to connect to it.
+// to connect to the address.
 func (b *block) hostPort(name string, reachable bool) string {
 	text, example := b.text(name), "192.168.1.20:8002"
 	if !reachable {
@@ -152,9 +154,9 @@ func (b *block) hostPort(name string, reachable bool) string {
 	ip, _ := netip.ParseAddr(host) // a host name yields the zero Addr, which is not unspecified
 	switch {
 	case err != nil:
-		b.fault(b.given[name], "The option %s is %q; it must be HOST:PORT, such as %s.", name, cut(text), example)
+		b.invalid(b.given[name], "The option %s is %q; it must be HOST:PORT, such as %s.", name, cut(text), example)
 	case reachable && (host == "" || port == "0" || ip.IsUnspecified()):
-		b.fault(b.given[name], "The option %s is %q, to which no station can connect; it must name a machine and its port, such as %s.",
+		b.invalid(b.given[name], "The option %s is %q, which other stations cannot connect to. Use a specific host and port, such as %s.",
 			name, cut(text), example)
 	}
 	return text

@@ -14,7 +14,7 @@ import (
 
 // serving reads the settings that control what a transport's clients may do.
 func (b *pluginBlock) serving() {
-	b.take(servingSettings, "")
+	b.resolve(servingSettings, "")
 	number := func(name string) int64 {
 		n, _ := strconv.ParseInt(b.text(name), 10, 64) // already validated
 		return n
@@ -40,7 +40,7 @@ func (b *pluginBlock) serving() {
 	}
 	for _, name := range forVisitors {
 		if o, _ := servingSettings.Option(name); b.text(name) != o.Default {
-			b.fault(b.given[name], "The option %s is for visitors: it needs serves = \"objects\" beside it.", name)
+			b.invalid(b.given[name], "The option %s applies only to a public listener. Add serves = \"objects\" to this block.", name)
 		}
 	}
 }
@@ -54,8 +54,8 @@ func (b *pluginBlock) hosts() []string {
 	for _, name := range b.list("hosts") {
 		host := strings.ToLower(name)
 		if len(host) > 253 || !hostName.MatchString(host) {
-			b.fault(b.given["hosts"],
-				"The option hosts lists %q; it must list host names alone, such as \"app.example.com\", without a scheme and a port.",
+			b.invalid(b.given["hosts"],
+				"The option hosts contains %q. List only host names, such as \"app.example.com\", without a scheme or port.",
 				cut(name))
 		}
 		if !slices.Contains(all, host) {
@@ -73,8 +73,8 @@ func (b *pluginBlock) proxies() (all []netip.Prefix) {
 			p, err = netip.PrefixFrom(a, a.BitLen()), nil
 		}
 		if err != nil {
-			b.fault(b.given["proxies"],
-				"The option proxies lists %q; it must list addresses, such as \"10.0.0.2\" or \"172.16.0.0/12\".", cut(text))
+			b.invalid(b.given["proxies"],
+				"The option proxies contains %q. List only IP addresses or networks, such as \"10.0.0.2\" or \"172.16.0.0/12\".", cut(text))
 		}
 		all = append(all, p)
 	}
@@ -89,7 +89,7 @@ func (b *pluginBlock) address() {
 		t, b.http = forHTTP, true
 	}
 	before := len(b.problems)
-	b.take(plugin.Schema{listenSetting}, t)
+	b.resolve(plugin.Schema{listenSetting}, t)
 	s := b.given["listen"]
 	if s.Value == "" && s.From == Default && b.bundled && operators {
 		s.Value = DefaultListen
@@ -101,10 +101,10 @@ func (b *pluginBlock) address() {
 	case !b.bundled || b.broken || len(b.problems) > before:
 		return
 	case b.Serving.ObjectsOnly:
-		b.wrong(b.at, "%s needs to be told where visitors reach it, such as listen = \"0.0.0.0:8080\".", b.title)
+		b.errorAt(b.at, "%s needs an address for visitors to connect to, such as listen = \"0.0.0.0:8080\".", b.title)
 		return
 	default:
-		b.wrong(b.at, "%s needs to be told where it answers: listen = %q, or listen = \"unix:PATH\".", b.title, DefaultListen)
+		b.errorAt(b.at, "%s needs an address, such as listen = %q or listen = \"unix:PATH\".", b.title, DefaultListen)
 		return
 	}
 	dir := ""
@@ -114,28 +114,30 @@ func (b *pluginBlock) address() {
 	at, err := listen.Parse(s.Value, dir)
 	switch {
 	case err != nil:
-		b.fault(s, "%v.", err)
+		b.invalid(s, "%v.", err)
 	case !b.Serving.ObjectsOnly && !at.Local():
-		b.fault(s, "%q is not on loopback: there are no accounts, so that anybody who reached it could change everything. Use 127.0.0.1. "+
-			"To open public objects to visitors, give them a transport block with serves = \"objects\".", s.Value)
+		b.invalid(s, "%q is not a loopback address. The operator listener has no authentication, "+
+			"so anyone who could reach it would have full access. Use 127.0.0.1. "+
+			"To serve public objects to visitors, add a transport block with serves = \"objects\".", s.Value)
 	default:
 		s.Value, b.Listen = at.String(), at
 		b.given["listen"] = s
 	}
 }
 
-// apart records a problem for each transport whose address overlaps an earlier one.
-func (l *loader) apart(transports []*pluginBlock) {
+// checkOverlaps records a problem for each transport whose address overlaps that of an earlier transport.
+func (l *loader) checkOverlaps(transports []*pluginBlock) {
 	for i, b := range transports {
 		for _, other := range transports[:i] {
 			if !b.Listen.Overlaps(other.Listen) {
 				continue
 			}
-			whose := fmt.Sprintf("%s of line %d answers", other.title, other.at.Start.Line)
+			owner := fmt.Sprintf("%s on line %d", other.title, other.at.Start.Line)
 			if other.at.Empty() { // the operator's implicit transport
-				whose = "the station answers its operator"
+				owner = "the operator listener"
 			}
-			l.wrong(b.at, "%s cannot answer on %s: %s on %s. Give one of them another address.", b.title, b.Listen, whose, other.Listen)
+			l.errorAt(b.at, "%s cannot listen on %s, because %s uses %s. Change one of the addresses.",
+				b.title, b.Listen, owner, other.Listen)
 			break
 		}
 	}

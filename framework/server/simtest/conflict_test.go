@@ -12,10 +12,11 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// A write reaches three disks. The home is restored from an older backup and writes the same key, so the first write
-// becomes a conflict. Then the home loses its disk, at various moments of the replicas' recovery.
+// TestDiskLostAfterConflict checks that a conflict survives the loss of the home's disk. A write reaches three disks. The
+// home is restored from an older backup and writes the same key, so the first write becomes a conflict. Then the home loses
+// its disk, at various points during the replicas' recovery.
 func TestDiskLostAfterConflict(t *testing.T) {
-	one(t)
+	useOneCPU(t)
 	for _, delay := range []time.Duration{0, 10 * time.Millisecond, 25 * time.Millisecond, 3 * time.Second} {
 		const replicated = 2 // the call whose write must survive
 		o := runHistory(t, 0, "", 3, false, func(w *world) {
@@ -29,31 +30,31 @@ func TestDiskLostAfterConflict(t *testing.T) {
 			for _, s := range w.stations {
 				s.crash()
 			}
-			home.back(older)
-			w.judge.forgot(w, nil)
+			home.restore(older)
+			w.checker.forgot(w, nil)
 			home.start()
 			w.client(step{}, 3, 20, home)
 			w.stations[1].start()
 			time.Sleep(time.Millisecond)
 			w.stations[2].start()
 			if w.awaitConflict() != home {
-				w.judge.fail("%s recorded no conflict", home.name)
+				w.checker.fail("%s recorded no conflict", home.name)
 			}
 			time.Sleep(delay)
 			home.wipe(time.Second, 0)
 			for _, s := range w.stations[1:] {
-				if !w.judge.held[s][writeKey(replicated)] {
-					w.judge.fail("the write never reached %s", s.name)
+				if !w.checker.held[s][writeKey(replicated)] {
+					w.checker.fail("the write never reached %s", s.name)
 				}
 			}
 		})
 		if o.failure != "" {
-			t.Errorf("disk lost after %v: %s\n%s", delay, o.failure, o.story)
+			t.Errorf("disk lost after %v: %s\n%s", delay, o.failure, o.trace)
 		}
 	}
 }
 
-// writeKey returns the state key that only one call sets. The judge uses it to trace the call's write.
+// writeKey returns a state key that only the given call sets. The checker uses this key to trace the call's write.
 func writeKey(call int) string { return fmt.Sprint(writePrefix, call) }
 
 const writePrefix = "write "
@@ -69,16 +70,16 @@ func writesOf(c content) map[string]bool {
 	return writes
 }
 
-// hold notes the writes that a station has stored. The caller holds j.mu.
-func (j *judge) hold(s *station, c content) {
+// hold records the writes that a station has stored. The caller holds j.mu.
+func (j *checker) hold(s *station, c content) {
 	if j.held[s] == nil {
 		j.held[s] = map[string]bool{}
 	}
 	maps.Copy(j.held[s], writesOf(c))
 }
 
-// rewind notes that a fault has left a station with only the given content. Tombstones may be gone too.
-func (j *judge) rewind(s *station, left content) {
+// rewind records that a fault has left a station with only the given content. Tombstones may be gone too.
+func (j *checker) rewind(s *station, left content) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.held[s] = writesOf(left)
@@ -88,65 +89,65 @@ func (j *judge) rewind(s *station, left content) {
 // awaitConflict waits until a home records the next conflict, and returns that station. It returns nil when the faults end.
 func (w *world) awaitConflict() *station {
 	select {
-	case s := <-w.judge.conflicted:
+	case s := <-w.checker.conflicted:
 		return s
 	case <-time.After(time.Until(w.began.Add(faultsEnd))):
 		return nil
 	}
 }
 
-// wipeAfterConflict takes the disk of the next home that records a conflict.
+// wipeAfterConflict erases the disk of the next home that records a conflict.
 func (w *world) wipeAfterConflict(s step, number time.Duration) {
 	home := w.awaitConflict()
 	if home == nil {
 		return
 	}
 	longest := []time.Duration{30 * time.Millisecond, 3 * time.Second}[s.b%2]
-	time.Sleep(time.Duration(1 + w.chance(int(longest), "until the disk is lost")))
+	time.Sleep(time.Duration(1 + w.random(int(longest), "until the disk is lost")))
 	home.wipe(s.long, number)
 }
 
-// resolveConflict has an operator apply or discard the first conflict that a station lists.
+// resolveConflict applies or discards the first conflict that a station lists.
 func (w *world) resolveConflict(s step) {
 	r := w.stations[s.a].now()
 	if r == nil {
 		return
 	}
-	all := r.copies.Conflicts(r.ctx)
+	all := r.replicator.Conflicts(r.ctx)
 	if len(all) == 0 {
 		return
 	}
-	name, resolve, discard := all[0].ID, r.copies.ApplyConflict, s.b%2 == 0
+	name, resolve, discard := all[0].ID, r.replicator.ApplyConflict, s.b%2 == 0
 	if discard {
-		conflict, err := r.copies.Conflict(r.ctx, name)
+		conflict, err := r.replicator.Conflict(r.ctx, name)
 		if err != nil {
 			return
 		}
-		w.judge.mu.Lock()
+		w.checker.mu.Lock()
 		for _, change := range conflict.State {
-			w.judge.discarded[change.Key] = true
+			w.checker.discarded[change.Key] = true
 		}
-		w.judge.mu.Unlock()
-		resolve = r.copies.DiscardConflict
+		w.checker.mu.Unlock()
+		resolve = r.replicator.DiscardConflict
 	}
 	_, err := resolve(r.ctx, name)
-	w.say("%s resolves %s (discard: %t): %v", r.name, name, discard, err)
+	w.tracef("%s resolves %s (discard: %t): %v", r.name, name, discard, err)
 	if err == nil && r.ctx.Err() == nil {
-		w.judge.mu.Lock()
-		w.judge.resolved[name] = true
-		w.judge.mu.Unlock()
+		w.checker.mu.Lock()
+		w.checker.resolved[name] = true
+		w.checker.mu.Unlock()
 	}
 }
 
 // checkConflicts checks that all stations store the same conflicts, and that no write disappeared from a disk that kept
-// working: each is in the object or in a conflict, unless an operator discarded it.
-func (j *judge) checkConflicts(w *world, final content) {
+// working. Each such write must be in the object or in a conflict, unless an operator discarded the write.
+func (j *checker) checkConflicts(w *world, final content) {
 	stored := map[id.Station][]string{}
 	for _, s := range w.stations {
 		r, found := s.now(), writesOf(final)
-		for _, listed := range r.copies.LocalConflicts() {
+		for _, listed := range r.replicator.LocalConflicts() {
 			stored[s.name] = append(stored[s.name], listed.ID)
-			conflict, err := r.copies.Conflict(r.ctx, listed.ID)
+			conflict, err := r.replicator.Conflict(r.ctx, listed.ID)
 			if err != nil || j.resolved[listed.ID] {
 				j.fail("%s stores the conflict %s, which is unreadable or was resolved: %v", s.name, listed.ID, err)
 			}

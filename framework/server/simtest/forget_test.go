@@ -13,15 +13,15 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-var endOnly = flag.Bool("end", false, "look at the end of each history only")
+var endOnly = flag.Bool("end", false, "check only the final state of each history")
 
-// backup is a station's folder as it was.
+// backup is a snapshot of a station's data folder.
 type backup struct {
 	disk  *storagetest.Memory
 	files map[string][]byte
 }
 
-// backup copies a station's folder, whether it runs or not; false if its disk is lost.
+// backup copies a station's data folder, even while the station is running. ok is false if the disk is lost.
 func (s *station) backup() (b backup, ok bool) {
 	if s.lost.Load() && !s.cloned {
 		return b, false
@@ -39,8 +39,8 @@ func (s *station) backup() (b backup, ok bool) {
 	return b, true
 }
 
-// keep makes a backup of a station while it runs.
-func (s *station) keep() {
+// saveBackup backs up a running station for a later restore.
+func (s *station) saveBackup() {
 	if b, ok := s.backup(); ok {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -48,15 +48,15 @@ func (s *station) keep() {
 	}
 }
 
-// back replaces a station's folder by another one.
-func (s *station) back(b backup) {
+// restore replaces a station's data folder with a backup.
+func (s *station) restore(b backup) {
 	s.disk = b.disk.Copy()
-	s.put(b)
-	s.judge.rewind(s, s.peek())
+	s.writeFiles(b)
+	s.checker.rewind(s, s.peek())
 }
 
-// put has the station's folder hold the files of a backup.
-func (s *station) put(b backup) {
+// writeFiles writes the files of a backup into the station's folder.
+func (s *station) writeFiles(b backup) {
 	err := errors.Join(os.RemoveAll(s.conflictDir()), os.MkdirAll(s.conflictDir(), 0o700))
 	for name, content := range b.files {
 		err = errors.Join(err, os.WriteFile(s.folder+name, content, 0o600))
@@ -66,7 +66,7 @@ func (s *station) put(b backup) {
 	}
 }
 
-// peek reads what a station's disk has, whether it runs or not.
+// peek returns the replica on a station's disk, even while the station is down.
 func (s *station) peek() content {
 	ctx, disk := context.Background(), s.disk.Copy()
 	from := disk.New()
@@ -77,8 +77,8 @@ func (s *station) peek() content {
 	return contentOf(from)
 }
 
-// forget has stations go down and come back with a folder that lacks something: the last commits of one ("forget"), all
-// that one did since a backup ("old"), or the last commits of all ("power").
+// forget stops stations and restarts them with data missing: one station's last commits ("forget"), everything that one
+// station did since a backup ("old"), or the last commits of all stations ("power").
 func (w *world) forget(s step, number time.Duration) {
 	down := []*station{w.stations[s.a]}
 	if s.what == "power" {
@@ -87,7 +87,7 @@ func (w *world) forget(s step, number time.Duration) {
 			down = append(down, w.stations[(s.a+i)%len(w.stations)])
 		}
 	}
-	for again := s.b%3 == 0; ; again = false { // twice in a row
+	for again := s.b%3 == 0; ; again = false { // sometimes twice in a row
 		var back []*station
 		for _, at := range down {
 			if at.lost.CompareAndSwap(false, true) {
@@ -96,31 +96,31 @@ func (w *world) forget(s step, number time.Duration) {
 			}
 		}
 		for _, at := range back {
-			updates := w.chance(8, "forgets %s", at.name)
+			updates := w.random(8, "forgets %s", at.name)
 			if s.what == "old" {
 				w.mu.Lock()
 				kept := at.kept
 				w.mu.Unlock()
 				if len(kept) > 0 {
-					n := w.chance(len(kept), "backup of %s", at.name)
-					w.say("%s gets the backup %d of %d", at.name, n, len(kept))
-					at.back(kept[n])
+					n := w.random(len(kept), "backup of %s", at.name)
+					w.tracef("%s is restored from backup %d of %d", at.name, n, len(kept))
+					at.restore(kept[n])
 				}
 				continue
 			}
-			w.say("%s forgets %d updates", at.name, updates)
+			w.tracef("%s forgets %d updates", at.name, updates)
 			at.disk.Forget(updates)
-			w.judge.rewind(at, at.peek())
+			w.checker.rewind(at, at.peek())
 		}
-		w.judge.forgot(w, nil)
+		w.checker.forgot(w, nil)
 		long := s.long
 		if again {
-			long = time.Duration(w.chance(int(6*time.Second), "again %s", down[0].name))
+			long = time.Duration(w.random(int(6*time.Second), "again %s", down[0].name))
 		}
-		w.last(long, number)
+		w.awaitFaultEnd(long, number)
 		for i, at := range back {
 			if i > 0 {
-				w.last(time.Duration(w.chance(int(12*time.Second), "after the first one %s", at.name)), number)
+				w.awaitFaultEnd(time.Duration(w.random(int(12*time.Second), "after the first one %s", at.name)), number)
 			}
 			at.lost.Store(false)
 			at.start()
@@ -128,6 +128,6 @@ func (w *world) forget(s step, number time.Duration) {
 		if !again {
 			return
 		}
-		w.last(time.Duration(w.chance(int(6*time.Second), "until the next one %s", down[0].name)), number)
+		w.awaitFaultEnd(time.Duration(w.random(int(6*time.Second), "until the next one %s", down[0].name)), number)
 	}
 }

@@ -22,13 +22,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// A history has faults until faultsEnd. After settled all copies must be equal, and calls work.
+// Faults occur until faultsEnd. Once the "settled" duration has also elapsed, all replicas must be equal and calls must succeed.
 const (
 	faultsEnd = 70 * time.Second
 	settled   = 30 * time.Second
 )
 
-// step is something that happens in a history.
+// step is one event in a history.
 type step struct {
 	at   time.Duration
 	what string // call, move, crash, cut, link, clock or wipe
@@ -36,21 +36,21 @@ type step struct {
 	long time.Duration
 }
 
-// kind says which faults a history has.
+// kind selects the faults in a history.
 type kind int
 
 const (
 	calm       kind = iota // moves only
-	crashes                // and one crash at a time
-	partitions             // and stations that do not reach each other
-	disks                  // and disks that are lost
+	crashes                // adds one crash at a time
+	partitions             // adds network partitions
+	disks                  // adds lost disks
 	everything
-	forgetful // and stations that forget their last commits
-	restored  // and folders that are older copies
-	powerless // and power cuts everywhere
-	cloned    // and machines that run twice
+	forgetful // adds stations that forget their last commits
+	restored  // adds restores from older backups
+	powerless // adds power failures on all stations
+	cloned    // adds stations that run on two machines
 	chaos
-	conflicts // that operators resolve, or after which the home loses its disk
+	conflicts // conflicts, each followed by an operator's resolution or the loss of the home's disk
 	kinds
 )
 
@@ -61,33 +61,47 @@ func (k kind) String() string {
 }
 
 var faults = [kinds][]string{
-	calm: {"move"}, crashes: {"crash", "crash", "move"}, partitions: {"cut", "cut", "link", "move"},
+	calm:       {"move"},
+	crashes:    {"crash", "crash", "move"},
+	partitions: {"cut", "cut", "link", "move"},
 	disks:      {"wipe", "crash", "move"},
 	everything: {"cut", "link", "move", "crash", "clock", "wipe"},
-	forgetful:  {"forget", "forget", "forget", "crash", "move"}, restored: {"old", "old", "forget", "crash", "move"}, powerless: {"power", "power", "forget", "move"},
-	cloned: {"clone", "clone", "crash", "move"},
-	chaos:  {"cut", "link", "move", "crash", "clock", "wipe", "forget", "old", "power", "clone"},
+	forgetful:  {"forget", "forget", "forget", "crash", "move"},
+	restored:   {"old", "old", "forget", "crash", "move"},
+	powerless:  {"power", "power", "forget", "move"},
+	cloned:     {"clone", "clone", "crash", "move"},
+	chaos:      {"cut", "link", "move", "crash", "clock", "wipe", "forget", "old", "power", "clone"},
 
 	conflicts: {"isolate", "isolate", "old", "power", "crash"},
 }
 
-// plan gives what happens in a history.
+// plan returns the history for a seed.
 func plan(seed int64) (stations int, k kind, steps []step) {
 	r := rand.New(rand.NewSource(seed))
 	stations, k = []int{3, 3, 2, 5, 3}[r.Intn(5)], kind(seed%int64(kinds))
 	within := func(d time.Duration) time.Duration { return time.Duration(r.Int63n(int64(d))) }
+	callAt := func(at time.Duration) step {
+		return step{at: at, what: "call", a: r.Intn(stations), b: r.Intn(len(changes))}
+	}
 	free := 2 * time.Second
-	var first time.Duration // no call comes before that
+	var first time.Duration // the earliest time of a call
 	if r.Intn(3) == 0 {
 		first = 5*time.Second + within(15*time.Second)
 	}
 	for range 1 + r.Intn(6) {
-		s := step{at: 2*time.Second + within(faultsEnd-3*time.Second), what: faults[k][r.Intn(len(faults[k]))], a: r.Intn(stations), b: r.Intn(stations), long: 100*time.Millisecond + within(30*time.Second)}
+		s := step{
+			at:   2*time.Second + within(faultsEnd-3*time.Second),
+			what: faults[k][r.Intn(len(faults[k]))],
+			a:    r.Intn(stations),
+			b:    r.Intn(stations),
+			long: 100*time.Millisecond + within(30*time.Second),
+		}
 		if r.Intn(3) == 0 {
 			s.long /= 10
 		}
-		if k == crashes && s.what == "crash" { // the copies become equal before the next one
-			if s.at = free + within(10*time.Second); s.at+s.long > faultsEnd {
+		if k == crashes && s.what == "crash" { // let the replicas converge between crashes
+			s.at = free + within(10*time.Second)
+			if s.at+s.long > faultsEnd {
 				continue
 			}
 			free = s.at + s.long + 15*time.Second
@@ -97,16 +111,16 @@ func plan(seed int64) (stations int, k kind, steps []step) {
 		}
 		steps = append(steps, s)
 		if k >= forgetful {
-			for range r.Intn(12) { // and after them, since what was forgotten is missing then
-				steps = append(steps, step{at: min(s.at+s.long+within(8*time.Second), faultsEnd-time.Second), what: "call", a: r.Intn(stations), b: r.Intn(len(changes))})
+			for range r.Intn(12) { // calls after the fault, when the data is missing
+				steps = append(steps, callAt(min(s.at+s.long+within(8*time.Second), faultsEnd-time.Second)))
 			}
 		}
-		for range r.Intn(12) { // calls gather around faults
-			steps = append(steps, step{at: max(time.Second, s.at-time.Second+within(2*time.Second)), what: "call", a: r.Intn(stations), b: r.Intn(len(changes))})
+		for range r.Intn(12) { // calls around the start of the fault
+			steps = append(steps, callAt(max(time.Second, s.at-time.Second+within(2*time.Second))))
 		}
 	}
 	for range 10 + r.Intn(50) {
-		steps = append(steps, step{at: time.Second + within(faultsEnd), what: "call", a: r.Intn(stations), b: r.Intn(len(changes))})
+		steps = append(steps, callAt(time.Second+within(faultsEnd)))
 	}
 	if k == conflicts || k == chaos {
 		at := time.Second + within(faultsEnd/2)
@@ -124,14 +138,14 @@ func plan(seed int64) (stations int, k kind, steps []step) {
 	return stations, k, steps
 }
 
-// changes are what calls do. Whoever changes b or c gives both the same value.
+// changes lists what calls can do. The keys b and c are always set together, to the same value.
 var changes = []change{
 	{Set: []string{"a"}}, {Set: []string{"b", "c"}}, {Set: []string{"d"}}, {Set: []string{"e"}},
 	{Delete: []string{"e"}, Set: []string{"b", "c"}}, {Set: []string{"a", "e"}}, {Files: []string{"f"}, Set: []string{"d"}}, {},
 }
 
-// outcome is what became of a history.
-type outcome struct{ failure, story string }
+// outcome is the result of a history.
+type outcome struct{ failure, trace string }
 
 // simulate runs a history.
 func simulate(t *testing.T, seed int64, planted string) outcome {
@@ -139,17 +153,26 @@ func simulate(t *testing.T, seed int64, planted string) outcome {
 	return runHistory(t, seed, planted, stations, k <= crashes, func(w *world) { w.play(steps) })
 }
 
-// runHistory starts a cluster, lets play cause faults, and judges the result. See judge.end for gentle.
+// runHistory starts a cluster, calls play to inject faults, and checks the result. See checker.end for the meaning of gentle.
 func runHistory(t *testing.T, seed int64, planted string, stations int, gentle bool, play func(*world)) (o outcome) {
-	folder, err := os.MkdirTemp(shared(), "simulation")
+	folder, err := os.MkdirTemp(ramDisk(), "simulation")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = os.RemoveAll(folder) }() // a temporary folder
 	synctest.Test(t, func(t *testing.T) {
 		k := kind(seed % int64(kinds))
-		w := &world{t: t, seed: seed, folder: folder, plant: planted, registry: clustertest.NewMemory(), began: time.Now(), cut: map[way]bool{}, chosen: map[string]int{}}
-		w.judge = judge{
+		w := &world{
+			t:        t,
+			seed:     seed,
+			folder:   folder,
+			plant:    planted,
+			registry: clustertest.NewMemory(),
+			began:    time.Now(),
+			cut:      map[link]bool{},
+			chosen:   map[string]int{},
+		}
+		w.checker = checker{
 			commits:    map[lineage.CommitID]*commit{},
 			gone:       map[int]bool{},
 			ids:        map[id.Entry]string{},
@@ -161,18 +184,18 @@ func runHistory(t *testing.T, seed int64, planted string, stations int, gentle b
 		}
 		w.loss = []int{0, 0, 10, 50}[seed/int64(kinds)%4]
 		w.silent = k >= forgetful && seed/int64(kinds)%2 == 0
-		w.say("%d stations, %v", stations, k)
+		w.tracef("%d stations, %v", stations, k)
 		w.begin(stations)
 		play(w)
-		w.mend()
+		w.heal()
 		time.Sleep(settled)
-		w.judge.end(w, gentle)
+		w.checker.end(w, gentle)
 		for i := range stations {
 			if !w.client(step{a: i}, 10_000+i, 3, w.stations...) {
-				w.judge.fail("a call of %s is not answered after %v without a fault", w.stations[i].name, settled)
+				w.checker.fail("a call through %s still fails after %v without a fault", w.stations[i].name, settled)
 			}
 		}
-		o = outcome{w.judge.failure, w.story.String()}
+		o = outcome{w.checker.failure, w.trace.String()}
 		for _, s := range w.stations {
 			s.crash()
 		}
@@ -180,19 +203,26 @@ func runHistory(t *testing.T, seed int64, planted string, stations int, gentle b
 	return o
 }
 
-// shared is a folder in memory, if there is one: stations sync their files.
-func shared() string {
+// ramDisk returns a folder on a RAM disk if a RAM disk is available, because stations fsync their files.
+func ramDisk() string {
 	if _, err := os.Stat("/dev/shm"); err == nil {
 		return "/dev/shm"
 	}
 	return ""
 }
 
-// begin starts the stations and gives them the object.
+// begin starts the stations and creates the object.
 func (w *world) begin(stations int) {
 	for i := range stations {
 		name := id.Station("s" + string(rune('1'+i)))
-		s := &station{world: w, name: name, store: w.registry.Station(), disk: storagetest.NewMemory(), folder: filepath.Join(w.folder, string(name)), life: make(chan struct{}, 1)}
+		s := &station{
+			world:     w,
+			name:      name,
+			store:     w.registry.Station(),
+			disk:      storagetest.NewMemory(),
+			folder:    filepath.Join(w.folder, string(name)),
+			lifecycle: make(chan struct{}, 1),
+		}
 		if err := os.Mkdir(s.folder, 0o700); err != nil {
 			w.t.Fatal(err)
 		}
@@ -200,7 +230,7 @@ func (w *world) begin(stations int) {
 	}
 	for _, s := range w.stations {
 		s.start()
-		time.Sleep(1234567) // so that what they do every second does not happen at one moment
+		time.Sleep(1234567) // stagger the stations' periodic tasks
 	}
 	ctx := w.t.Context()
 	r := w.stations[0].now().registry
@@ -210,23 +240,24 @@ func (w *world) begin(stations int) {
 		}
 	}
 	for _, s := range w.stations {
-		must(again(func() error {
+		must(retry(func() error {
 			return r.Bootstrap(ctx, registry.Station{ID: s.name, VoterID: string(s.name), Key: []byte(s.name)}, "token")
 		}))
-		must(again(func() error {
+		must(retry(func() error {
 			_, err := r.AddStation(ctx, registry.Station{ID: s.name, Key: []byte(s.name)}, "")
 			return err
 		}))
 	}
 	source := []byte("x")
-	must(again(func() error {
-		_, err := r.Publish(ctx, registry.Edit{Object: object, Path: "o.lua", Version: storage.Version{Hash: storage.Hash(source), Text: source}})
+	must(retry(func() error {
+		version := storage.Version{Hash: storage.Hash(source), Text: source}
+		_, err := r.Publish(ctx, registry.Edit{Object: object, Path: "o.lua", Version: version})
 		return err
 	}))
 }
 
-// again tries something until there is a leader.
-func again(do func() error) (err error) {
+// retry calls do repeatedly until the cluster has a leader.
+func retry(do func() error) (err error) {
 	for range 100 {
 		if err = do(); !errs.Is(err, errs.Unavailable) {
 			return err
@@ -236,14 +267,14 @@ func again(do func() error) (err error) {
 	return err
 }
 
-// play has the steps happen, each at its time.
+// play runs each step at its scheduled time.
 func (w *world) play(steps []step) {
 	var all sync.WaitGroup
 	for i, s := range steps {
 		time.Sleep(time.Until(w.began.Add(s.at + time.Duration(i))))
 		if i%4 == 0 {
 			for _, at := range w.stations {
-				at.keep()
+				at.saveBackup()
 			}
 		}
 		all.Go(func() {
@@ -258,7 +289,7 @@ func (w *world) play(steps []step) {
 	all.Wait()
 }
 
-// fault has one happen. Number is its own, so that no two end at the same moment.
+// fault injects a fault. number is unique to the fault, so that no two faults end at the same instant.
 func (w *world) fault(s step, number time.Duration) {
 	at := w.stations[s.a]
 	switch s.what {
@@ -266,23 +297,23 @@ func (w *world) fault(s step, number time.Duration) {
 		to := w.stations[s.b].name
 		if r := at.now(); r != nil && r.registry.Home(object) != to {
 			err := r.registry.Move(r.ctx, map[id.Object]id.Station{object: to})
-			w.say("%s moves the object to %s: %v", at.name, to, err)
+			w.tracef("%s moves the object to %s: %v", at.name, to, err)
 		}
 	case "crash":
 		at.crash()
-		w.last(s.long, number)
+		w.awaitFaultEnd(s.long, number)
 		at.start()
 	case "forget", "old", "power":
 		w.forget(s, number)
 	case "clone":
-		w.double(s, number)
+		w.runClone(s, number)
 	case "wipe":
 		at.wipe(s.long, number)
 	case "wipe after conflict":
 		w.wipeAfterConflict(s, number)
 	case "resolve":
 		w.resolveConflict(s)
-	case "isolate": // the home, for long enough that another station takes over
+	case "isolate": // cut off the home long enough for another station to take over
 		r := at.now()
 		if r != nil && r.registry.Home(object) != "" {
 			s.a = slices.Index(w.stations, w.find(r.registry.Home(object)))
@@ -290,21 +321,21 @@ func (w *world) fault(s step, number time.Duration) {
 		s.what, s.long = "cut", 15*time.Second+s.long/3
 		w.fault(s, number)
 	case "clock":
-		w.say("the clock of %s steps by %v", at.name, s.long*1000)
+		w.tracef("the clock of %s steps by %v", at.name, s.long*1000)
 		at.clock.Add(int64(s.long) * 1000 * int64(1-s.b%2*2))
 	case "cut", "link":
-		ways := w.ways(s)
-		w.say("cut: %v", ways)
+		ways := w.linksToCut(s)
+		w.tracef("cut: %v", ways)
 		w.set(true, ways...)
-		w.last(s.long, number)
-		w.say("mended: %v", ways)
+		w.awaitFaultEnd(s.long, number)
+		w.tracef("healed: %v", ways)
 		w.set(false, ways...)
 	}
 }
 
-// wipe takes a station's disk away, and starts it again as "station serve --join --replace" does.
+// wipe erases a station's disk and restarts the station as "station serve --join --replace" would.
 func (s *station) wipe(long, number time.Duration) {
-	if len(s.stations) == 2 || !s.wiping.CompareAndSwap(false, true) { // most voters must stay
+	if len(s.stations) == 2 || !s.wiping.CompareAndSwap(false, true) { // a majority of the voters must survive
 		return
 	}
 	defer s.wiping.Store(false)
@@ -313,11 +344,12 @@ func (s *station) wipe(long, number time.Duration) {
 	}
 	s.kept = nil
 	s.crash()
-	s.say("%s has lost its disk", s.name)
-	s.judge.lose(s)
+	s.tracef("%s has lost its disk", s.name)
+	s.checker.lose(s)
 	s.disk = storagetest.NewMemory()
-	s.last(long, number)
-	err := errors.Join(os.RemoveAll(s.folder), os.Mkdir(s.folder, 0o700), registry.WriteCache(s.copyFile(), s.join(number), cluster.News{}))
+	s.awaitFaultEnd(long, number)
+	err := errors.Join(os.RemoveAll(s.folder), os.Mkdir(s.folder, 0o700),
+		registry.WriteCache(s.registryFile(), s.join(number), cluster.Delta{}))
 	if err != nil {
 		s.t.Error(err)
 	}
@@ -325,8 +357,8 @@ func (s *station) wipe(long, number time.Duration) {
 	s.start()
 }
 
-// join has another station let this one in, once others have taken over its objects.
-func (s *station) join(number time.Duration) cluster.News {
+// join rejoins the cluster through another station, once the other stations have taken over this station's objects.
+func (s *station) join(number time.Duration) cluster.Delta {
 	key := fmt.Append(nil, s.name, " ", number)
 	for {
 		time.Sleep(100*time.Millisecond + number)
@@ -342,27 +374,27 @@ func (s *station) join(number time.Duration) cluster.News {
 	}
 }
 
-// last waits until a fault is over.
-func (w *world) last(long, number time.Duration) {
+// awaitFaultEnd waits until a fault is over.
+func (w *world) awaitFaultEnd(long, number time.Duration) {
 	time.Sleep(min(long, time.Until(w.began.Add(faultsEnd))-number))
 }
 
-// ways gives those that a fault cuts: all between some stations and the others, maybe in one
-// direction; or the two between a pair.
-func (w *world) ways(s step) (ways []way) {
+// linksToCut returns the links that a fault cuts: either all links between a group of stations and the rest, possibly in
+// one direction only, or both directions between one pair.
+func (w *world) linksToCut(s step) (ways []link) {
 	if s.what == "link" {
 		other := w.stations[(s.a+1+s.b%(len(w.stations)-1))%len(w.stations)].name
-		return []way{{w.stations[s.a].name, other}, {other, w.stations[s.a].name}}
+		return []link{{w.stations[s.a].name, other}, {other, w.stations[s.a].name}}
 	}
 	inside := func(i int) bool { return i == s.a || len(w.stations) > 3 && i == s.b }
 	for i, a := range w.stations {
 		for j, b := range w.stations {
 			if inside(i) && !inside(j) {
 				if s.long%3 != 0 {
-					ways = append(ways, way{a.name, b.name})
+					ways = append(ways, link{a.name, b.name})
 				}
 				if s.long%3 != 1 {
-					ways = append(ways, way{b.name, a.name})
+					ways = append(ways, link{b.name, a.name})
 				}
 			}
 		}
@@ -370,9 +402,9 @@ func (w *world) ways(s step) (ways []way) {
 	return ways
 }
 
-// mend ends all faults.
-func (w *world) mend() {
-	w.say("the last fault is over")
+// heal ends all faults.
+func (w *world) heal() {
+	w.tracef("the last fault is over")
 	w.mu.Lock()
 	w.loss, w.silent = 0, false
 	clear(w.cut)
@@ -383,27 +415,27 @@ func (w *world) mend() {
 	}
 }
 
-// client calls the object through one of some stations after the other, as long as the call has not begun, and
-// reports whether it was answered.
+// client calls the object through each of the given stations in turn, until the call starts on one of them. It reports
+// whether the call succeeded.
 func (w *world) client(s step, number, tries int, through ...*station) bool {
 	c := changes[s.b]
 	c.Call = number
-	w.judge.mu.Lock()
-	w.judge.tried[number] = true
-	w.judge.mu.Unlock()
+	w.checker.mu.Lock()
+	w.checker.tried[number] = true
+	w.checker.mu.Unlock()
 	for i := range tries {
 		at := through[(s.a+i)%len(through)]
-		err := at.take(c)
-		time.Sleep(time.Duration(number)) // who is answered at the same moment as others goes on at another one
+		err := at.serveClient(c)
+		time.Sleep(time.Duration(number)) // stagger clients that receive their responses at the same instant
 		switch {
 		case err == nil:
-			w.say("%s answers call %d: %v", at.name, number, c)
-			w.judge.mu.Lock()
-			w.judge.answered = append(w.judge.answered, number)
-			w.judge.mu.Unlock()
+			w.tracef("%s acknowledges call %d: %v", at.name, number, c)
+			w.checker.mu.Lock()
+			w.checker.acknowledged = append(w.checker.acknowledged, number)
+			w.checker.mu.Unlock()
 			return true
 		case !errs.Is(err, errs.Unavailable):
-			w.say("%s: call %d: %v", at.name, number, err)
+			w.tracef("%s: call %d: %v", at.name, number, err)
 			return false
 		}
 		time.Sleep(300 * time.Millisecond)

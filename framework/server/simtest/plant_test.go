@@ -12,17 +12,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Faults that the judge must find. They change what stations hear from each other.
+// Planted faults, which the checker must detect. They alter the messages between stations.
 const (
-	plantGap   = "a copy stores a commit after a gap"
-	plantAsk   = "a home begins without asking"
-	plantShort = "a home begins with a copy that is not the furthest"
-	plantDrop  = "a branch that was given up is dropped"
-	plantRuns  = "copies are compared by their numbers alone"
-	plantAlone = "conflicts are not replicated"
+	plantGap     = "a replica stores a commit after a gap"
+	plantNoYield = "a home starts without consulting its peers"
+	plantShort   = "a home starts from an outdated replica"
+	plantDrop    = "a diverged branch is dropped"
+	plantRuns    = "replicas are compared by position only"
+	plantAlone   = "conflicts are not replicated"
 )
 
-// oneRun is what copies see of the runs of all objects with plantRuns.
+// oneRun replaces the write sessions of every object under plantRuns.
 const oneRun = "1/0/0/"
 
 func (r *run) hide(runs *string) {
@@ -31,19 +31,19 @@ func (r *run) hide(runs *string) {
 	}
 }
 
-func (d told) Tip(ctx context.Context, object id.Object) (lineage.Tip, error) {
+func (d tracingDispatcher) Tip(ctx context.Context, object id.Object) (lineage.Tip, error) {
 	tip, err := d.Dispatcher.Tip(ctx, object)
 	d.hide(&tip.Sessions)
 	return tip, err
 }
 
-func (d told) Part(ctx context.Context, object id.Object, since lineage.Tip, most int) (kernel.Part, error) {
+func (d tracingDispatcher) Part(ctx context.Context, object id.Object, since lineage.Tip, most int) (kernel.Part, error) {
 	p, err := d.Dispatcher.Part(ctx, object, since, most)
 	d.hide(&p.To.Sessions)
 	return p, err
 }
 
-func (d told) ApplyCommit(ctx context.Context, object id.Object, before lineage.CommitID, c storage.Commit) error {
+func (d tracingDispatcher) ApplyCommit(ctx context.Context, object id.Object, before lineage.CommitID, c storage.Commit) error {
 	if d.plant == plantRuns && before.Position != 0 {
 		tip, err := d.Dispatcher.Tip(ctx, object)
 		if err != nil {
@@ -57,36 +57,36 @@ func (d told) ApplyCommit(ctx context.Context, object id.Object, before lineage.
 func (d disk) Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error) {
 	all, err := d.Storage.Objects(ctx, q)
 	for i := range all {
-		d.hide(&all[i].Runs)
+		d.hide(&all[i].Sessions)
 	}
 	return all, err
 }
 
-// planted answers a question wrongly, if a fault wants that.
-func (r *run) planted(ctx context.Context, to id.Station, path string, question, answer any) (done bool, err error) {
+// planted returns a false response to a request if the planted fault requires one. It reports whether the request was intercepted.
+func (r *run) planted(ctx context.Context, to id.Station, path string, request, response any) (done bool, err error) {
 	switch {
 	case r.plant == plantDrop && strings.HasSuffix(path, "/offer"):
 		return true, nil
 	case r.plant == plantAlone && strings.HasSuffix(path, "/inventory"):
 		return true, nil
-	case r.plant == plantAsk && strings.HasSuffix(path, "/yield"):
-		return true, json.Unmarshal(text(map[id.Object]lineage.CommitID{object: {}}), answer)
+	case r.plant == plantNoYield && strings.HasSuffix(path, "/yield"):
+		return true, json.Unmarshal(text(map[id.Object]lineage.CommitID{object: {}}), response)
 	case r.plant == plantShort && strings.HasSuffix(path, "/yield"):
 		var at map[id.Object]lineage.CommitID
-		_, err := r.request(ctx, r, to, path, question, &at)
+		_, err := r.request(ctx, r, to, path, request, &at)
 		for name := range at {
 			at[name] = lineage.CommitID{}
 		}
 		if err == nil {
-			err = json.Unmarshal(text(at), answer)
+			err = json.Unmarshal(text(at), response)
 		}
 		return true, err
 	}
 	return false, nil
 }
 
-// close lets a commit follow on whatever copy a station has.
-func (r *run) close(commits []byte) []byte {
+// closeGap hides a gap by making the first commit follow the station's current position.
+func (r *run) closeGap(commits []byte) []byte {
 	all, err := kernelside.DecodeCommits(commits)
 	if err != nil || len(all) == 0 {
 		return commits

@@ -9,26 +9,26 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// The judge finds faults that are planted.
+// TestPlantedFaults checks that the checker detects deliberately planted faults.
 func TestPlantedFaults(t *testing.T) {
 	testenv.SkipIfRace(t)
-	one(t)
-	for _, fault := range []string{plantGap, plantAsk, plantShort, plantDrop} {
-		t.Run(fault, func(t *testing.T) { noticed(t, fault, 0, 1) })
+	useOneCPU(t)
+	for _, fault := range []string{plantGap, plantNoYield, plantShort, plantDrop} {
+		t.Run(fault, func(t *testing.T) { wantDetected(t, fault, 0, 1) })
 	}
-	t.Run(plantAlone, func(t *testing.T) { noticed(t, plantAlone, int64(conflicts), int64(kinds)) })
+	t.Run(plantAlone, func(t *testing.T) { wantDetected(t, plantAlone, int64(conflicts), int64(kinds)) })
 	for _, k := range []kind{forgetful, restored, powerless, cloned} {
-		t.Run(fmt.Sprint(plantRuns, ", ", k), func(t *testing.T) { noticed(t, plantRuns, int64(k), int64(kinds)) })
+		t.Run(fmt.Sprint(plantRuns, ", ", k), func(t *testing.T) { wantDetected(t, plantRuns, int64(k), int64(kinds)) })
 	}
 }
 
-// noticed runs histories with a planted fault until one of them fails.
-func noticed(t *testing.T, fault string, first, every int64) {
+// wantDetected runs histories with a planted fault until a history fails.
+func wantDetected(t *testing.T, fault string, first, every int64) {
 	for n := range int64(200) {
 		if o := simulate(t, first+n*every, fault); o.failure != "" {
 			t.Logf("seed %d: %s", first+n*every, o.failure)
 			return
 		}
 	}
-	t.Error("nobody noticed")
+	t.Error("the fault was not detected")
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// A seed replays exactly, except under the race detector, which randomizes the order of goroutines.
+// TestReplay checks that a seed replays exactly. It cannot run under the race detector, which randomizes the order of goroutines.
 func TestReplay(t *testing.T) {
-	one(t)
+	useOneCPU(t)
 	for seed := range testenv.Size[int64](2, 200) {
-		if a, b := simulate(t, seed, ""), simulate(t, seed, ""); a.failure != b.failure || sorted(a.story) != sorted(b.story) {
-			t.Errorf("seed %d has two stories:\n%s%s\n%s%s", seed, a.failure, a.story, b.failure, b.story)
+		if a, b := simulate(t, seed, ""), simulate(t, seed, ""); a.failure != b.failure || sorted(a.trace) != sorted(b.trace) {
+			t.Errorf("seed %d produced two different traces:\n%s%s\n%s%s", seed, a.failure, a.trace, b.failure, b.trace)
 		}
 	}
 }
 
-// sorted gives the lines of a story in any order: what happens at the same moment has none.
-func sorted(story string) string { return strings.Join(slices.Sorted(strings.Lines(story)), "") }
+// sorted sorts the lines of a trace, because simultaneous events have no defined order.
+func sorted(trace string) string { return strings.Join(slices.Sorted(strings.Lines(trace)), "") }

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// change is what a call does: it writes its number to all these keys and files, and into the log.
+// change describes a call, which writes its number to these keys and files and to the log.
 type change struct {
 	Call   int      `json:"call"`
 	Set    []string `json:"set,omitempty"`
@@ -20,7 +20,7 @@ type change struct {
 	Files  []string `json:"files,omitempty"`
 }
 
-// program is a script that does that.
+// program is a fake script that applies a change.
 type program struct{}
 
 func (p program) NewVM(func()) (kernel.VM, error) { return p, nil }
@@ -52,9 +52,10 @@ func (program) Call(ctx context.Context, o model.Object, r model.Request) (model
 	if err == nil {
 		err = o.Log(storage.Info, fmt.Sprint("call ", c.Call), nil)
 	}
-	if err == nil { // within six seconds, at a moment when nothing else happens
+	if err == nil { // due within six seconds, at a unique instant
 		name := fmt.Sprint("call ", c.Call)
-		err = o.Schedule(jobs.Job{Name: name, ID: name, Run: "job", Due: time.Now().Add(time.Duration(c.Call%6)*time.Second + time.Duration(c.Call*137)*time.Microsecond)})
+		due := time.Now().Add(time.Duration(c.Call%6)*time.Second + time.Duration(c.Call*137)*time.Microsecond)
+		err = o.Schedule(jobs.Job{Name: name, ID: name, Run: "job", Due: due})
 	}
 	return model.Result{Status: 200}, err
 }

@@ -1,5 +1,5 @@
-// Package simtest_test runs whole stations in one process, with the decisions of the product and a
-// network, clocks and disks that fail as a seed says. Begin with history_test.go.
+// Package simtest_test is a deterministic simulation test. It runs the real cluster logic of several stations in one
+// process, on a network, clocks and disks whose failures are derived from a seed. Start with history_test.go.
 package simtest_test
 
 import (
@@ -8,17 +8,17 @@ import (
 	"testing"
 )
 
-var onlyHistory = flag.Int64("history", -1, "make TestHistories run only the history with this seed and print its story")
+var onlyHistory = flag.Int64("history", -1, "make TestHistories run only the history with this seed and print its trace")
 
-// one processor makes a history replay exactly: goroutines run in the same order then.
-func one(t *testing.T) {
+// useOneCPU sets GOMAXPROCS to 1, so that goroutines run in the same order and a history replays exactly.
+func useOneCPU(t *testing.T) {
 	before := runtime.GOMAXPROCS(1)
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 }
 
-// No commit is torn, nothing that was answered is missing, and all copies become equal.
+// TestHistories checks that no commit is torn, no acknowledged call is lost, and all replicas converge.
 func TestHistories(t *testing.T) {
-	one(t)
+	useOneCPU(t)
 	if *onlyHistory >= 0 {
 		t.Log(checkHistory(t, *onlyHistory))
 		return
@@ -28,12 +28,12 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// checkHistory runs a history, fails the test if the judge objects, and returns the history's story.
+// checkHistory runs a history, fails the test if the checker finds a violation, and returns the history's trace.
 func checkHistory(t *testing.T, seed int64) string {
 	t.Helper()
 	o := simulate(t, seed, "")
 	if o.failure != "" {
 		t.Errorf("%s (rerun with -run TestHistories -history %d)", o.failure, seed)
 	}
-	return o.story
+	return o.trace
 }

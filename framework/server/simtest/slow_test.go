@@ -8,10 +8,10 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestMoreHistories runs the seeds that follow those of TestHistories.
+// TestMoreHistories runs more seeds, starting where TestHistories stops.
 func TestMoreHistories(t *testing.T) {
 	testenv.SkipIfRace(t)
-	one(t)
+	useOneCPU(t)
 	for seed := int64(kinds); seed < testenv.Size(3*int64(kinds), 10_000); seed++ {
 		checkHistory(t, seed)
 	}

@@ -31,76 +31,76 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// object is the one that all stations have.
+// object is the only object in the simulation.
 const object id.Object = "o"
 
-// station is a machine: what outlives its processes.
+// station is a simulated machine. It holds the state that survives a restart.
 type station struct {
 	*world
-	name   id.Station
-	store  *clustertest.Station
-	disk   *storagetest.Memory
-	lost   atomic.Bool  // the disk is, and the station has not joined anew yet
-	clock  atomic.Int64 // by how much its wall clock is wrong
-	folder string
-	kept   []backup      // guarded by world.mu
-	cloned bool          // it is the second machine with this name
-	asked  atomic.Uint64 // how often it has asked for the object's home
+	name        id.Station
+	store       *clustertest.Station
+	disk        *storagetest.Memory
+	lost        atomic.Bool  // the disk is lost, and the station has not rejoined yet
+	clock       atomic.Int64 // the offset of the station's wall clock, in nanoseconds
+	folder      string
+	kept        []backup      // guarded by world.mu
+	cloned      bool          // this is the second machine with the same station name
+	homeLookups atomic.Uint64 // counts lookups of the object's home
 
-	life    chan struct{}       // held by who starts or ends it
-	running atomic.Pointer[run] // nil while it is down
+	lifecycle chan struct{}       // a lock, held while starting or crashing
+	running   atomic.Pointer[run] // nil while the station is down
 }
 
 func (s *station) now() *run { return s.running.Load() }
 
-// chance is that of the world, with numbers of its own for a clone.
-func (s *station) chance(n int, name string, args ...any) int {
+// random is like world.random, but a clone draws from a separate sequence.
+func (s *station) random(n int, name string, args ...any) int {
 	if s.cloned {
 		name = "clone " + name
 	}
-	return s.world.chance(n, name, args...)
+	return s.world.random(n, name, args...)
 }
 
-func (s *station) say(format string, args ...any) {
+func (s *station) tracef(format string, args ...any) {
 	if s.cloned {
 		format = "clone: " + format
 	}
-	s.world.say(format, args...)
+	s.world.tracef(format, args...)
 }
 
-// run is a station from its start to its end.
+// run is one incarnation of a station, from its start to its crash.
 type run struct {
 	*station
-	ctx      context.Context
-	cancel   context.CancelFunc
-	tasks    sync.WaitGroup
-	storage  storage.Storage
-	queued   *storagetest.Queued
-	restarts atomic.Uint64 // of storage alone
-	opened   atomic.Bool   // the object is open
-	registry *registry.Registry
-	dispatch *kernel.Dispatcher
-	copies   *replication.Replicator
-	handlers map[string]func(context.Context, id.Station, []byte) (any, error)
+	ctx        context.Context
+	cancel     context.CancelFunc
+	tasks      sync.WaitGroup
+	storage    storage.Storage
+	queued     *storagetest.Queued
+	restarts   atomic.Uint64 // restarts of the storage plugin
+	opened     atomic.Bool   // the object is open
+	registry   *registry.Registry
+	dispatch   *kernel.Dispatcher
+	replicator *replication.Replicator
+	handlers   map[string]func(context.Context, id.Station, []byte) (any, error)
 
 	mu    sync.Mutex
 	heard map[id.Station]hello
 }
 
-// hello is what a station said last of whom it hears.
+// hello is a peer's last heartbeat, which lists the stations that the peer can reach.
 type hello struct {
 	at    time.Time
 	hears []id.Station
 }
 
-// start starts a station over what its disk has.
+// start starts a station from the data on its disk.
 func (s *station) start() {
-	s.life <- struct{}{}
-	defer func() { <-s.life }()
+	s.lifecycle <- struct{}{}
+	defer func() { <-s.lifecycle }()
 	if s.now() != nil || s.lost.Load() {
 		return
 	}
-	s.say("%s starts", s.name)
+	s.tracef("%s starts", s.name)
 	r := &run{station: s, heard: map[id.Station]hello{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.storage = s.disk.New()
@@ -111,136 +111,141 @@ func (s *station) start() {
 	}
 	log := slog.New(slog.NewTextHandler(r, &slog.HandlerOptions{Level: slog.LevelDebug})).With("station", s.name)
 	if err == nil {
-		r.registry, err = registry.Open(registry.Options{Store: (*store)(r), Station: s.name, File: s.copyFile(), Log: log, Active: func(id.Station) bool { return true }})
+		r.registry, err = registry.Open(registry.Options{
+			Store: (*store)(r), Station: s.name, File: s.registryFile(), Log: log, Active: func(id.Station) bool { return true },
+		})
 	}
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	r.queued = &storagetest.Queued{Storage: disk{r.storage, r}}
-	acts := scheduler.New()
+	sched := scheduler.New()
 	r.dispatch = kernel.New(kernel.Options{
 		Station: s.name, Store: disk{r.storage, r}, Log: log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
 		Clock:      hlc.NewClock(func() time.Time { return time.Now().Add(time.Duration(s.clock.Load())) }, boot.High),
 		StartEpoch: r.begin,
-		Jobs:       acts,
-		Rand:       func() uint64 { return uint64(s.chance(1<<30, "run %s", s.name)) << 34 },
+		Jobs:       sched,
+		Rand:       func() uint64 { return uint64(s.random(1<<30, "run %s", s.name)) << 34 },
 		Replicate: func(all []storage.Commit) {
 			for i := range all {
-				r.hide(&all[i].Runs)
+				r.hide(&all[i].Sessions)
 			}
-			r.copies.Committed(all)
+			r.replicator.Committed(all)
 		},
 	})
-	r.copies = replication.New(replication.Options{
-		Station: s.name, Folder: s.conflictDir(), Registry: lines{r.registry, r}, Dispatch: told{r.dispatch, r}, Store: disk{r.storage, r}, Peers: r, Log: log,
+	r.replicator = replication.New(replication.Options{
+		Station: s.name, Folder: s.conflictDir(), Registry: delayedRegistry{r.registry, r},
+		Dispatch: tracingDispatcher{r.dispatch, r}, Store: disk{r.storage, r}, Peers: r, Log: log,
 	})
-	r.handlers = r.copies.Handlers()
+	r.handlers = r.replicator.Handlers()
 	r.dispatch.Serve(object, kernel.Source{Version: 1, Program: program{}})
 	s.running.Store(r)
 	s.connect()
 	r.tasks.Go(func() { r.registry.Run(r.ctx) })
 	r.tasks.Go(func() {
-		acts.Run(r.ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: r.dispatch}, Store: disk{r.storage, r}, IsHome: r.isHome, Log: log})
+		queue := scheduler.Queue{Kernel: r.dispatch}
+		sched.Run(r.ctx, scheduler.Options{Queue: queue, Store: disk{r.storage, r}, IsHome: r.isHome, Log: log})
 	})
 	r.tasks.Go(func() {
-		if err := r.copies.Run(r.ctx); err != nil && s.now() == r { // else its storage is gone
+		if err := r.replicator.Run(r.ctx); err != nil && s.now() == r { // an error is expected after a crash
 			s.t.Errorf("%s: %v", s.name, err)
 		}
 	})
-	r.tasks.Go(r.keep)
+	r.tasks.Go(r.sendHeartbeats)
 }
 
-// isHome reports whether this station runs the object's jobs: it asks the registry, as framework/cluster does, but in no time.
-// A job does not wait for the object with calls, since their order would be by chance.
+// isHome reports whether this station runs the object's jobs. Like framework/cluster, it checks the registry, but without a
+// delay. Jobs are held back until the object is open; if jobs and calls waited together, their order would be nondeterministic.
 func (r *run) isHome(object id.Object) bool {
 	if !r.opened.Load() {
 		return false
 	}
-	now, err := r.station.store.Change(r.ctx, cluster.Change{ID: fmt.Sprint(r.name, " asks ", r.asked.Add(1))})
+	now, err := r.station.store.Change(r.ctx, cluster.Change{ID: fmt.Sprint(r.name, " asks ", r.homeLookups.Add(1))})
 	return err == nil && r.registry.Revision() >= now.Revision && r.registry.Home(object) == r.name
 }
 
-// begin has the object opened, and lets the calls that wait for it go on one after the other.
+// begin starts the object's epoch, and staggers the calls that are waiting for the epoch to start.
 func (r *run) begin(ctx context.Context, object id.Object) error {
-	place := time.Duration(r.chance(int(time.Millisecond), "begin %s", r.name))
-	err := r.copies.StartEpoch(ctx, object)
-	pause(r.ctx, place)
+	delay := time.Duration(r.random(int(time.Millisecond), "begin %s", r.name))
+	err := r.replicator.StartEpoch(ctx, object)
+	pause(r.ctx, delay)
 	return err
 }
 
-func (s *station) copyFile() string    { return filepath.Join(s.folder, "registry") }
-func (s *station) conflictDir() string { return filepath.Join(s.folder, "conflicts") }
+func (s *station) registryFile() string { return filepath.Join(s.folder, "registry") }
+func (s *station) conflictDir() string  { return filepath.Join(s.folder, "conflicts") }
 
-// crash ends a station at once, as a kill of all its processes does.
+// crash stops a station immediately, as if all of its processes were killed.
 func (s *station) crash() {
-	s.life <- struct{}{}
-	defer func() { <-s.life }()
+	s.lifecycle <- struct{}{}
+	defer func() { <-s.lifecycle }()
 	r := s.now()
 	if r == nil {
 		return
 	}
-	s.say("%s crashes", s.name)
+	s.tracef("%s crashes", s.name)
 	s.running.Store(nil)
 	s.disk.Crash()
-	kept, _ := os.ReadFile(s.copyFile()) // before the registry writes it once more
+	kept, _ := os.ReadFile(s.registryFile()) // read the file before the registry's final write
 	r.cancel()
 	s.connect()
-	_ = r.dispatch.Close(r.ctx) // its storage is gone
+	_ = r.dispatch.Close(r.ctx) // the station's storage is gone
 	r.tasks.Wait()
 	if kept != nil {
-		if err := os.WriteFile(s.copyFile(), kept, 0o600); err != nil {
+		if err := os.WriteFile(s.registryFile(), kept, 0o600); err != nil {
 			s.t.Fatal(err)
 		}
 	}
 }
 
-// Write adds what the station logs to the story.
+// Write adds the station's log output to the trace.
 func (r *run) Write(text []byte) (int, error) {
-	if _, text, _ = bytes.Cut(bytes.TrimSpace(text), []byte("level=")); r.ctx.Err() == nil {
-		r.say("%s", text)
+	_, text, _ = bytes.Cut(bytes.TrimSpace(text), []byte("level="))
+	if r.ctx.Err() == nil {
+		r.tracef("%s", text)
 	}
 	return 0, nil
 }
 
-// lines is the registry as copies ask it. The first answer takes a moment, so that what a station begins
-// when it is started does not end at the moment of something that it does every second.
-type lines struct {
+// delayedRegistry is the registry that the replicator uses. It delays Ownerships slightly, so that a station's startup
+// work does not finish at the same instant as a periodic task.
+type delayedRegistry struct {
 	*registry.Registry
 	*run
 }
 
-func (l lines) Ownerships() map[id.Object]lineage.Ownership {
-	pause(l.ctx, time.Duration(1+l.chance(int(time.Millisecond), "lines %s", l.name)))
+func (l delayedRegistry) Ownerships() map[id.Object]lineage.Ownership {
+	pause(l.ctx, time.Duration(1+l.random(int(time.Millisecond), "lines %s", l.name)))
 	return l.Registry.Ownerships()
 }
 
-// told says in the story when a station begins and ceases to run the object.
-type told struct {
+// tracingDispatcher records in the trace when a station starts and stops running the object.
+type tracingDispatcher struct {
 	*kernel.Dispatcher
 	*run
 }
 
-func (d told) Open(object id.Object, epoch uint64) {
-	d.say("%s opens epoch %d", d.name, epoch)
+func (d tracingDispatcher) Open(object id.Object, epoch uint64) {
+	d.tracef("%s opens epoch %d", d.name, epoch)
 	d.Dispatcher.Open(object, epoch)
 	d.opened.Store(true)
 }
 
-func (d told) Yield(ctx context.Context, object id.Object) (lineage.Tip, error) {
+func (d tracingDispatcher) Yield(ctx context.Context, object id.Object) (lineage.Tip, error) {
 	d.opened.Store(false)
 	tip, err := d.Dispatcher.Yield(ctx, object)
-	d.say("%s yields at %v: %v", d.name, tip.Position, err)
+	d.tracef("%s yields at %v: %v", d.name, tip.Position, err)
 	d.hide(&tip.Sessions)
 	return tip, err
 }
 
-// disk is the storage of a running station. Who writes to it waits for a moment.
+// disk is the storage of a running station. Commits take a short, random time.
 type disk struct {
 	storage.Storage
 	*run
 }
 
-// Boot is another one where storage did not answer: it was started again.
+// Boot returns a higher boot number after each simulated restart of storage.
 func (d disk) Boot(ctx context.Context) (storage.Boot, error) {
 	b, err := d.Storage.Boot(ctx)
 	b.Number += d.restarts.Load()
@@ -258,7 +263,7 @@ func (d disk) Up() bool { return d.run.ctx.Err() == nil }
 func (d disk) Begin(commits []storage.Commit, done func([]error)) { d.queued.Begin(commits, done) }
 
 func (d disk) Commit(ctx context.Context, commits []storage.Commit) []error {
-	pause(d.run.ctx, time.Duration(1+d.chance(3*int(time.Millisecond), "disk %s", d.name)))
+	pause(d.run.ctx, time.Duration(1+d.random(3*int(time.Millisecond), "disk %s", d.name)))
 	before := make([]storage.ObjectInfo, len(commits))
 	for i := range commits {
 		o, _ := d.Load(ctx, commits[i].Object)
@@ -266,9 +271,9 @@ func (d disk) Commit(ctx context.Context, commits []storage.Commit) []error {
 	}
 	results := d.Storage.Commit(ctx, commits)
 	if results[len(results)-1] == nil {
-		d.world.judge.stored(d.run, lineage.CommitIDOf(before[0]), commits)
-		if d.silent && d.chance(40, "unacknowledged %s", d.name) == 0 {
-			d.say("%s does not hear that a commit was stored", d.name)
+		d.world.checker.stored(d.run, lineage.CommitIDOf(before[0]), commits)
+		if d.silent && d.random(40, "unacknowledged %s", d.name) == 0 {
+			d.tracef("%s loses the acknowledgment of a stored commit", d.name)
 			d.restarts.Add(1)
 			return slices.Repeat([]error{errs.New(errs.Unknown, "", "Storage went away.")}, len(commits))
 		}
@@ -276,14 +281,14 @@ func (d disk) Commit(ctx context.Context, commits []storage.Commit) []error {
 	return results
 }
 
-// store is the registry's store as a running station reaches it.
+// store is a running station's connection to the registry's store.
 type store run
 
 func (s *store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
-	pause(ctx, time.Duration(1+s.chance(50*int(time.Millisecond), "change %s", s.name)))
+	pause(ctx, time.Duration(1+s.random(50*int(time.Millisecond), "change %s", s.name)))
 	done, err := s.station.store.Change(ctx, c)
-	pause(ctx, time.Duration(1+s.chance(50*int(time.Millisecond), "changed %s", s.name)))
-	if err == nil && s.chance(20, "change lost %s", s.name) == 0 {
+	pause(ctx, time.Duration(1+s.random(50*int(time.Millisecond), "changed %s", s.name)))
+	if err == nil && s.random(20, "change lost %s", s.name) == 0 {
 		err = errs.New(errs.Unavailable, "", "The leader went away.")
 	}
 	if err == nil {
@@ -292,17 +297,17 @@ func (s *store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, 
 	return done, err
 }
 
-func (s *store) Watch(ctx context.Context, after uint64) (cluster.News, error) {
+func (s *store) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
 	n, err := s.station.store.Watch(ctx, after)
-	pause(ctx, time.Duration(1+s.chance(100*int(time.Millisecond), "news %s", s.name)))
+	pause(ctx, time.Duration(1+s.random(100*int(time.Millisecond), "news %s", s.name)))
 	return n, err
 }
 
-// keep says every second who is there, and if this station leads gives the object of a dead station
-// to another one, as framework/cluster does.
-func (r *run) keep() {
+// sendHeartbeats contacts the peers every second. On the leader, sendHeartbeats also moves the object away from a dead station, as
+// framework/cluster does.
+func (r *run) sendHeartbeats() {
 	silent := map[id.Station]time.Time{}
-	for pause(r.ctx, time.Duration(r.chance(int(time.Second), "first hello %s", r.name))); r.ctx.Err() == nil; pause(r.ctx, time.Second) {
+	for pause(r.ctx, time.Duration(r.random(int(time.Second), "first hello %s", r.name))); r.ctx.Err() == nil; pause(r.ctx, time.Second) {
 		for _, s := range r.stations {
 			if s.name == r.name {
 				continue
@@ -325,17 +330,18 @@ func (r *run) keep() {
 			silent[name] = h.at
 		}
 		r.mu.Unlock()
-		if home == "" || home == r.name || time.Since(silent[home]) < 10*time.Second || r.leader(r.station) != r.station || r.reached(home) {
+		if home == "" || home == r.name || time.Since(silent[home]) < 10*time.Second ||
+			r.leader(r.station) != r.station || r.reached(home) {
 			continue
 		}
 		active := append(r.Active(), r.name)
-		to := active[r.chance(len(active), "takeover")]
-		r.say("%s gives the object of %s to %s", r.name, home, to)
+		to := active[r.random(len(active), "takeover")]
+		r.tracef("%s moves the object from %s to %s", r.name, home, to)
 		_ = r.registry.Move(r.ctx, map[id.Object]id.Station{object: to})
 	}
 }
 
-// reached reports whether anybody whom this station hears hears another one.
+// reached reports whether any reachable peer can still reach the named station.
 func (r *run) reached(name id.Station) bool {
 	active := r.Active()
 	r.mu.Lock()
@@ -343,7 +349,7 @@ func (r *run) reached(name id.Station) bool {
 	return slices.ContainsFunc(active, func(s id.Station) bool { return slices.Contains(r.heard[s].hears, name) })
 }
 
-// Active implements copies.Peers.
+// Active implements replication.Peers.
 func (r *run) Active() (all []id.Station) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -355,12 +361,12 @@ func (r *run) Active() (all []id.Station) {
 	return all
 }
 
-// Request implements copies.Peers.
-func (r *run) Request(ctx context.Context, to id.Station, path string, question, answer any) error {
-	if done, err := r.planted(ctx, to, path, question, answer); done {
+// Request implements replication.Peers.
+func (r *run) Request(ctx context.Context, to id.Station, path string, request, response any) error {
+	if done, err := r.planted(ctx, to, path, request, response); done {
 		return err
 	}
-	_, err := r.request(ctx, r, to, path, question, answer)
+	_, err := r.request(ctx, r, to, path, request, response)
 	return err
 }
 
@@ -368,7 +374,7 @@ func (w *world) find(name id.Station) *station {
 	return w.stations[slices.IndexFunc(w.stations, func(s *station) bool { return s.name == name })]
 }
 
-// Fetch implements copies.Peers.
+// Fetch implements replication.Peers.
 func (r *run) Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error) {
 	var b []byte
 	if _, err := r.request(ctx, r, to, "file", [2]string{file, hash}, &b); err != nil {
@@ -377,16 +383,16 @@ func (r *run) Fetch(ctx context.Context, to id.Station, object id.Object, file, 
 	return io.NopCloser(bytes.NewReader(b)), nil
 }
 
-// answer answers what other stations ask.
-func (r *run) answer(ctx context.Context, from id.Station, path string, question []byte) (any, error) {
+// handle serves a request from another station.
+func (r *run) handle(ctx context.Context, from id.Station, path string, request []byte) (any, error) {
 	switch path {
 	case "hello":
 		return r.Active(), nil
 	case "call":
-		return nil, r.call(ctx, question)
+		return nil, r.call(ctx, request)
 	case "file":
 		var q [2]string
-		if err := json.Unmarshal(question, &q); err != nil {
+		if err := json.Unmarshal(request, &q); err != nil {
 			return nil, err
 		}
 		f, content, err := r.storage.ReadFile(ctx, object, q[0], 0)
@@ -396,20 +402,20 @@ func (r *run) answer(ctx context.Context, from id.Station, path string, question
 		return io.ReadAll(content)
 	}
 	if r.plant == plantGap && strings.HasSuffix(path, "/commits") {
-		question = r.close(question)
+		request = r.closeGap(request)
 	}
-	return r.handlers[path](ctx, from, question)
+	return r.handlers[path](ctx, from, request)
 }
 
-// call runs a call of the object here.
+// call runs a call on this station.
 func (r *run) call(ctx context.Context, body []byte) error {
 	_, err := r.dispatch.Invoke(ctx, model.Call{Object: object, Method: "POST", RequestID: "r", Body: body})
 	return err
 }
 
-// take answers a client: the station runs the call, or passes it on to the object's home. Errors:
-// errs.Unavailable if the call has not begun.
-func (s *station) take(c change) error {
+// serveClient runs a client's call, or forwards it to the object's home. It returns errs.Unavailable if the call has not
+// started.
+func (s *station) serveClient(c change) error {
 	r := s.now()
 	if r == nil {
 		return errs.New(errs.Unavailable, "", "The station is down.")

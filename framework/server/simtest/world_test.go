@@ -16,42 +16,42 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// world has the stations, and the network between them. All that happens by chance follows from the
-// seed and from what happens, not from the order in which goroutines run at one moment.
+// world holds the stations and the network between them. Every random choice depends only on the seed and on the event,
+// not on the order in which goroutines run within the same simulated instant.
 type world struct {
 	t        *testing.T
 	seed     int64
 	folder   string
-	plant    string // a fault that the judge must find
+	plant    string // a fault that the checker must detect
 	stations []*station
 	registry *clustertest.Memory
-	judge    judge
+	checker  checker
 	began    time.Time
-	wiping   atomic.Bool // a station is
+	wiping   atomic.Bool // a station's disk is being replaced
 	cloning  atomic.Bool
-	calls    atomic.Int64 // of clones
+	calls    atomic.Int64 // counts the calls sent through clones
 
 	mu     sync.Mutex
 	clone  *clone // nil while there is none
-	cut    map[way]bool
-	loss   int  // of 1000 requests
-	silent bool // storage may not say that it has stored something
+	cut    map[link]bool
+	loss   int  // messages lost per 1000
+	silent bool // storage may fail to acknowledge a commit
 	chosen map[string]int
-	story  strings.Builder
+	trace  strings.Builder
 }
 
-// way is one direction between two stations.
-type way struct{ from, to id.Station }
+// link is one direction of the connection between two stations.
+type link struct{ from, to id.Station }
 
-// say adds a line to the story of the history.
-func (w *world) say(format string, args ...any) {
+// tracef adds a line to the history's trace.
+func (w *world) tracef(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	fmt.Fprintf(&w.story, "%8.3fs  %s\n", time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
+	fmt.Fprintf(&w.trace, "%8.3fs  %s\n", time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// chance gives a number below n for the next of the events with a name.
-func (w *world) chance(n int, name string, args ...any) int {
+// random returns a pseudorandom number below n for the next event with the given name. Changing a name changes the histories.
+func (w *world) random(n int, name string, args ...any) int {
 	h := fnv.New64a()
 	w.mu.Lock()
 	fmt.Fprintf(h, name, args...)
@@ -65,22 +65,22 @@ func (w *world) chance(n int, name string, args ...any) int {
 	return int((x >> 20) % uint64(n))
 }
 
-// brokenAfter is how long a station waits for one that it cannot reach.
+// brokenAfter is how long a station waits for an unreachable peer.
 const brokenAfter = 3 * time.Second
 
-// travel takes the time that a message takes, and reports whether it arrives.
+// travel waits for a message's network latency, and reports whether the message arrives.
 func (w *world) travel(ctx context.Context, from, to *station, what string) bool {
 	const most = 1500 * int(time.Millisecond)
-	took := 1 + w.chance(10*int(time.Millisecond), "time %s %s %s", from.name, to.name, what)
-	if w.chance(50, "slow %s %s %s", from.name, to.name, what) == 0 {
-		took = w.chance(most, "how slow %s %s %s", from.name, to.name, what)
+	took := 1 + w.random(10*int(time.Millisecond), "time %s %s %s", from.name, to.name, what)
+	if w.random(50, "slow %s %s %s", from.name, to.name, what) == 0 {
+		took = w.random(most, "how slow %s %s %s", from.name, to.name, what)
 	}
 	pause(ctx, time.Duration(took))
 	w.mu.Lock()
-	lost := w.cut[way{from.name, to.name}]
+	lost := w.cut[link{from.name, to.name}]
 	loss := w.loss
 	w.mu.Unlock()
-	return ctx.Err() == nil && !lost && (loss == 0 || w.chance(1000, "loss %s %s %s", from.name, to.name, what) >= loss)
+	return ctx.Err() == nil && !lost && (loss == 0 || w.random(1000, "loss %s %s %s", from.name, to.name, what) >= loss)
 }
 
 func pause(ctx context.Context, d time.Duration) {
@@ -90,22 +90,22 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// request asks a station something, as framework/cluster does. Begun says that it may have heard it.
-func (w *world) request(ctx context.Context, from *run, name id.Station, path string, question, answer any) (begun bool, err error) {
+// request sends a request to a station, as framework/cluster does. begun reports whether the station might have received the request.
+func (w *world) request(ctx context.Context, from *run, name id.Station, path string, request, response any) (begun bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(from.ctx, cancel)()
-	q, raw := question.([]byte)
+	q, raw := request.([]byte)
 	if !raw {
-		q = text(question)
+		q = text(request)
 	}
 	what := path
 	if path == "call" {
-		what = string(q) // of several at the same moment each has its own fate
+		what = string(q) // simultaneous calls get independent random choices
 	}
 	broken := func() error {
 		pause(ctx, brokenAfter)
-		return errs.New(errs.Unavailable, "home_down", "The station %q does not answer.", name)
+		return errs.New(errs.Unavailable, "home_down", "The station %q is unreachable.", name)
 	}
 	to := w.machine(from.station, name)
 	if to == nil || !w.travel(ctx, from.station, to, what) {
@@ -118,28 +118,28 @@ func (w *world) request(ctx context.Context, from *run, name id.Station, path st
 	served, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(at.ctx, stop)()
-	a, failed := at.answer(served, from.name, path, q)
+	a, failed := at.handle(served, from.name, path, q)
 	if at.ctx.Err() != nil {
 		return true, errs.New(errs.Unavailable, "home_down", "The station %q went down.", to.name)
 	}
 	if !w.travel(ctx, to, from.station, what) {
 		return true, broken()
 	}
-	if failed != nil || answer == nil {
+	if failed != nil || response == nil {
 		return true, failed
 	}
-	return true, json.Unmarshal(text(a), answer)
+	return true, json.Unmarshal(text(a), response)
 }
 
 func text(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // all that travels has a text
+		panic(err) // every message can be encoded
 	}
 	return b
 }
 
-// connect says to each station whether it reaches a leader: a voter that reaches most voters.
+// connect tells each station whether it can reach a leader. A leader is any voter that can reach a majority of the voters.
 func (w *world) connect() {
 	for _, s := range w.stations {
 		if w.leader(s) == nil {
@@ -172,11 +172,11 @@ func (w *world) linked(a, b *station) bool {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return a == b || !w.cut[way{a.name, b.name}] && !w.cut[way{b.name, a.name}]
+	return a == b || !w.cut[link{a.name, b.name}] && !w.cut[link{b.name, a.name}]
 }
 
-// set cuts or mends ways.
-func (w *world) set(cut bool, ways ...way) {
+// set cuts or restores links.
+func (w *world) set(cut bool, ways ...link) {
 	w.mu.Lock()
 	for _, at := range ways {
 		w.cut[at] = cut

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// exchange atomically swaps two files in the same folder. It returns errors.ErrUnsupported if the file system cannot.
+// exchange atomically swaps two files in the same folder. It returns errors.ErrUnsupported if the file system cannot do so.
 func exchange(root *os.Root, one, other string) error {
 	dir, err := root.Open(path.Dir(one))
 	if err != nil {

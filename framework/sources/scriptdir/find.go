@@ -17,7 +17,7 @@ import (
 
 // Listing is the content of a scripts folder, for tools that run without a station.
 type Listing struct {
-	Scripts []Script  // sorted by id
+	Scripts []Script  // sorted by ID
 	Modules []Script  // all modules and shared embedded files, even if only part of the folder is listed
 	Skipped []Skipped // files that cannot be objects
 }
@@ -28,7 +28,8 @@ type Skipped struct {
 	Err  error
 }
 
-// List reads all scripts in a folder and the files in lib/ that they embed. embedded names more files in lib/ to read.
+// List reads all scripts in a folder and the files in lib/ that the scripts embed. The embedded parameter
+// lists additional files to read from lib/.
 func List(folder string, embedded ...string) (l Listing, err error) {
 	root, err := openRoot(folder)
 	if err != nil {
@@ -51,7 +52,7 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 		switch {
 		case err != nil:
 		case len(s.Text) == 0:
-			err = errors.New("the file is empty, as if it were being written")
+			err = errors.New("the file is empty; a save may be in progress")
 		case twice:
 			err = Twice{s.Object, name, other}
 		}
@@ -80,7 +81,7 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 		if other, twice := seen[s.Object]; err == nil && twice {
 			err = Twice{s.Object, path, other}
 		}
-		if errors.Is(err, fs.ErrNotExist) { // the script that embeds it reports the error
+		if errors.Is(err, fs.ErrNotExist) { // the script that embeds the file reports the error
 			continue
 		}
 		if err != nil {
@@ -94,11 +95,12 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 	return l, nil
 }
 
-// Find reads the scripts at path, and returns the folder to which their paths are relative.
+// Find reads the scripts at path. It also returns the folder that the script paths are relative to.
 //
-// A path inside the scripts folder selects part of it, and an empty path selects all of it; scripts then have the same
-// IDs as on the station. Any other directory is treated as a scripts folder of its own, and so is the directory of a
-// single script if it has a lib/. Any other script uses the modules of folder, as if it were saved to the station.
+// A path inside the scripts folder selects part of that folder, and an empty path selects the whole folder. In both cases,
+// scripts have the same IDs as on the station. Any other directory is treated as a separate scripts folder. So is a single
+// script's directory, if that directory contains lib/. Any other script uses the modules in the given folder, as if the
+// script were saved to the station.
 func Find(folder, path string) (Listing, string, error) {
 	if path == "" {
 		l, err := List(folder)
@@ -126,7 +128,7 @@ func Find(folder, path string) (Listing, string, error) {
 	l, err := List(folder)
 	l = l.part(part)
 	if err == nil && !info.IsDir() && len(l.Scripts)+len(l.Skipped) == 0 {
-		err = fmt.Errorf("%s is not the script of an object: that is a file *.lua outside of hidden folders", path)
+		err = fmt.Errorf("%s is not an object's script: scripts are *.lua files outside hidden folders", path)
 	}
 	return l, folder, err
 }
@@ -136,7 +138,7 @@ func isFolder(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// draft implements Find for a script outside any scripts folder, which could become any object.
+// draft implements Find for a script outside any scripts folder. Such a script could be saved under any object ID.
 func draft(folder, file string) (Listing, string, error) {
 	root, err := os.OpenRoot(filepath.Dir(file))
 	if err != nil {
@@ -151,10 +153,12 @@ func draft(folder, file string) (Listing, string, error) {
 	own, shared := compile.Embeds(name, text)
 	texts, _ := readOwn(root, name, own, nil)
 	s := Script{Text: compile.Join(text, texts), Shared: shared}
-	if s.Object, _, err = Name(name); err != nil {
+	s.Object, _, err = Name(name)
+	if err != nil {
 		s.Object = "draft"
 	}
-	if s.Path, err = filepath.Rel(folder, file); err != nil { // one of the paths is absolute
+	s.Path, err = filepath.Rel(folder, file)
+	if err != nil { // one of the paths is absolute
 		folder, err1 := filepath.Abs(folder)
 		file, err2 := filepath.Abs(file)
 		if err := errors.Join(err1, err2); err != nil {
@@ -193,7 +197,7 @@ func resolve(path string) (string, error) {
 	return filepath.EvalSymlinks(abs)
 }
 
-// part returns the entries at or below path. A duplicate ID is included if either of its two files is.
+// part returns the entries at or below path. A duplicate ID error is included if either of the two clashing files is selected.
 func (l Listing) part(path string) Listing {
 	outside := func(p string) bool { return path != "." && p != path && !strings.HasPrefix(p, path+"/") }
 	l.Scripts = slices.DeleteFunc(l.Scripts, func(s Script) bool { return outside(s.Path) })

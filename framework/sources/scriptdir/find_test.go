@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 )
 
-// Modules are what lies below lib, whatever part of the folder is asked for.
+// TestModules checks that Find returns all modules in lib/, whichever part of the folder is selected.
 func TestModules(t *testing.T) {
 	dir := folder(t, "lib/util.lua", "lib/a/b.lua", "lib/no.dots.lua", "a.lua", "x/lib/c.lua")
 	found, _, err := scriptdir.Find(dir, filepath.Join(dir, "a.lua"))
@@ -21,15 +21,15 @@ func TestModules(t *testing.T) {
 		names = append(names, m.Module)
 	}
 	if err != nil || strings.Join(names, " ") != "a/b util" {
-		t.Errorf("the modules are %q, %v", names, err)
+		t.Errorf("modules = %q, %v; want a/b and util", names, err)
 	}
 	if found, err := scriptdir.List(folder(t, "a.lua")); err != nil || len(found.Modules) > 0 {
-		t.Errorf("without lib there are %v, %v", found.Modules, err)
+		t.Errorf("modules without lib/ = %v, %v; want none", found.Modules, err)
 	}
 }
 
-// A path within the scripts folder names a part of it, under the ids that the
-// station gives; any other is a folder of its own, or a draft for the station.
+// TestFind checks that a path inside the scripts folder selects part of that folder, with the same IDs as on the station, and
+// that any other path is treated as a separate folder or a draft.
 func TestFind(t *testing.T) {
 	dir := folder(t, "a.lua", "shop/cart.lua", "shop/b/c.lua", "shop_cart.lua", "shops/d.lua", "lib/util.lua", "Upper.lua", "other.txt")
 	elsewhere := folder(t, "x/y.lua", "z.lua", "z.txt")
@@ -42,10 +42,12 @@ func TestFind(t *testing.T) {
 	if err := os.Symlink(dir, link); err != nil {
 		t.Fatal(err)
 	}
+	const all = "a a.lua, lib_util lib/util.lua, shop_b_c shop/b/c.lua, shop_cart shop/cart.lua, shops_d shops/d.lua, " +
+		"skipped Upper.lua, twice shop_cart.lua"
 	for _, c := range []struct{ path, folder, want string }{
-		{"", dir, "a a.lua, lib_util lib/util.lua, shop_b_c shop/b/c.lua, shop_cart shop/cart.lua, shops_d shops/d.lua, skipped Upper.lua, twice shop_cart.lua"},
-		{dir, dir, "a a.lua, lib_util lib/util.lua, shop_b_c shop/b/c.lua, shop_cart shop/cart.lua, shops_d shops/d.lua, skipped Upper.lua, twice shop_cart.lua"},
-		{link, dir, "a a.lua, lib_util lib/util.lua, shop_b_c shop/b/c.lua, shop_cart shop/cart.lua, shops_d shops/d.lua, skipped Upper.lua, twice shop_cart.lua"},
+		{"", dir, all},
+		{dir, dir, all},
+		{link, dir, all},
 		{dir + "/shop", dir, "shop_b_c shop/b/c.lua, shop_cart shop/cart.lua, twice shop_cart.lua"},
 		{dir + "/shop/../shop/b/", dir, "shop_b_c shop/b/c.lua"},
 		{dir + "/a.lua", dir, "a a.lua"},
@@ -65,7 +67,7 @@ func TestFind(t *testing.T) {
 		for _, s := range l.Scripts {
 			got = append(got, string(s.Object)+" "+s.Path)
 			if string(s.Text) != "-- "+s.Path && filepath.Dir(s.Path) != "." && in == dir && s.Path != relative {
-				t.Errorf("%q: %s has the text %q", c.path, s.Path, s.Text)
+				t.Errorf("%q: %s has the wrong content %q", c.path, s.Path, s.Text)
 			}
 		}
 		for _, s := range l.Skipped {
@@ -81,16 +83,17 @@ func TestFind(t *testing.T) {
 	}
 	for path, want := range map[string]string{
 		filepath.Join(dir, "none.lua"):  "there is no file or folder",
-		filepath.Join(dir, "other.txt"): "is not the script of an object", filepath.Join(elsewhere, "z.txt"): "does not end in .lua",
+		filepath.Join(dir, "other.txt"): "is not an object's script", filepath.Join(elsewhere, "z.txt"): "does not end in .lua",
 	} {
 		if _, _, err := scriptdir.Find(dir, path); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s gave %v, want %q", path, err, want)
+			t.Errorf("%s: got %v, want %q", path, err, want)
 		}
 	}
-	if _, _, err := scriptdir.Find(filepath.Join(dir, "none"), ""); err == nil || !strings.Contains(err.Error(), "there is no scripts folder") {
-		t.Errorf("no folder gave %v", err)
+	_, _, err = scriptdir.Find(filepath.Join(dir, "none"), "")
+	if err == nil || !strings.Contains(err.Error(), "there is no scripts folder") {
+		t.Errorf("missing scripts folder: unexpected error %v", err)
 	}
 	if l, _, err := scriptdir.Find(filepath.Join(dir, "none"), elsewhere); err != nil || len(l.Scripts) != 2 {
-		t.Errorf("without a scripts folder another gave %v, %+v", err, l)
+		t.Errorf("other folder without a scripts folder: got %v, %+v; want 2 scripts", err, l)
 	}
 }

@@ -18,13 +18,13 @@ import (
 )
 
 // ErrChanging means that a file is empty or has changed since it was last reported. The file is being written, and
-// Watch reports it again once it has settled.
+// Watch reports the file again once the writes have stopped.
 var ErrChanging = errors.New("the file is being written")
 
 // ErrNotReplaced means that a file was left unchanged because it does not have the expected content.
-var ErrNotReplaced = errors.New("the file holds another text")
+var ErrNotReplaced = errors.New("the file has unexpected content")
 
-// stamp is the metadata that shows whether a file has changed, without reading it. It is zero for a missing file.
+// stamp holds the metadata used to detect changes to a file without reading the file. A stamp is zero for a missing file.
 type stamp struct{ info fs.FileInfo }
 
 func (s stamp) equal(t stamp) bool {
@@ -52,19 +52,19 @@ type Folder struct {
 
 // file is the watch state of a script or embedded file.
 type file struct {
-	now   stamp     // stamp at the last scan
-	since time.Time // when that stamp was first seen
-	told  stamp     // stamp when last reported; Read accepts only this one
-	again time.Time // when to report the file again if it does not change; zero for never
-	old   bool      // see Untouched
+	now      stamp     // stamp at the last scan
+	since    time.Time // when that stamp was first seen
+	reported stamp     // stamp when last reported; Read accepts only this stamp
+	again    time.Time // when to report the file again if it does not change; zero means no repeat
+	old      bool      // see Untouched
 
 	texts  []string // for a script, the files that it embeds from its own folder
-	owners []string // for an embedded file, the scripts to report when it changes
+	owners []string // for an embedded file, the scripts to report when the file changes
 }
 
 // changed reports whether the file has an unreported change. An empty file is still being written and does not count.
 func (s *file) changed() bool {
-	return !s.now.equal(s.told) && (s.now.info == nil || s.now.info.Size() > 0)
+	return !s.now.equal(s.reported) && (s.now.info == nil || s.now.info.Size() > 0)
 }
 
 // OpenFolder opens a scripts folder. The caller must close it.
@@ -79,7 +79,7 @@ func OpenFolder(folder string, log *slog.Logger) (*Folder, error) {
 	}, nil
 }
 
-// Path returns the path of a script for use in messages, as seen from the station's working directory.
+// Path returns a script's path for use in messages, as seen from the station's working directory.
 func (f *Folder) Path(name string) string { return filepath.Join(f.path, name) }
 
 // Close closes the folder. No method may be called afterward.
@@ -91,7 +91,7 @@ func (f *Folder) opened() *os.Root {
 	return f.root
 }
 
-// reopen opens the folder's path again if the directory was replaced, and reports whether it was. Operations in
+// reopen reopens the folder if the directory at its path was replaced, and reports whether that happened. Operations in
 // progress finish in the old directory, which is closed once it is no longer referenced.
 func (f *Folder) reopen() (another bool, err error) {
 	at, err := os.Stat(f.path)
@@ -130,14 +130,14 @@ func (f *Folder) stat(name string) (stamp, error) {
 	return stamp{info}, err
 }
 
-// Has reports whether a file exists. It also returns true if that cannot be determined.
+// Has reports whether a file exists. It also returns true if the check fails.
 func (f *Folder) Has(name string) bool {
 	s, err := f.stat(name)
 	return err != nil || s.info != nil
 }
 
 // All returns the paths of all scripts, which the caller may read immediately. If a script was just written, All first
-// waits for up to Quiet.
+// waits for at most the Quiet interval.
 func (f *Folder) All() ([]string, error) {
 	f.sweep()
 	err := f.scan()
@@ -152,7 +152,8 @@ func (f *Folder) All() ([]string, error) {
 	defer f.mu.Unlock()
 	var all []string
 	for name, s := range f.files {
-		if s.told, s.old = s.now, true; s.owners == nil {
+		s.reported, s.old = s.now, true
+		if s.owners == nil {
 			all = append(all, name)
 		}
 	}
@@ -167,9 +168,9 @@ func (f *Folder) Leave(name string) {
 	f.file(name).old = true
 }
 
-// Untouched reports whether the current state of a script and its embedded files, present or missing, did not come from
-// an edit or removal. That is the case if they are unchanged since All or Leave, if the whole folder was replaced, or
-// if all scripts are missing, as when a disk is not mounted.
+// Untouched reports whether a script and its embedded files, present or missing, reached their current state without being
+// edited or removed. This is true if the files are unchanged since the last call to All or Leave, if the whole folder was
+// replaced, or if all scripts are missing, as when a disk is not mounted.
 func (f *Folder) Untouched(name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -186,7 +187,7 @@ func (f *Folder) Forget(name string) {
 	}
 }
 
-// settleDelay returns the time until all scripts have been unchanged for Quiet. It ignores modification times in the
+// settleDelay returns the time until all scripts have been unchanged for the Quiet interval. It ignores modification times in the
 // future.
 func (f *Folder) settleDelay() (wait time.Duration) {
 	f.mu.Lock()
@@ -230,7 +231,8 @@ func (f *Folder) Read(name string) (Script, error) {
 		return Script{}, err
 	}
 	own, shared := compile.Embeds(name, s.Text)
-	if s.Shared = shared; len(own)+len(shared) > 0 {
+	s.Shared = shared
+	if len(own)+len(shared) > 0 {
 		f.await(name, own, shared, false)
 	}
 	texts, parts := readOwn(root, name, own, nil)

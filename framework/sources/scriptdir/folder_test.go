@@ -17,7 +17,7 @@ func TestReplace(t *testing.T) {
 	check := func(name, want string) {
 		t.Helper()
 		if text, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(text) != want {
-			t.Errorf("%s holds %q, %v; want %q", name, text, err, want)
+			t.Errorf("%s = %q, %v; want %q", name, text, err, want)
 		}
 	}
 	if err := f.Replace("a/b/new.lua", nil, []byte("one")); err != nil {
@@ -28,7 +28,7 @@ func TestReplace(t *testing.T) {
 	if err := os.Chmod(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// What a station left that was killed while it wrote.
+	// Simulate a staging file that a crash has left behind.
 	if err := os.WriteFile(filepath.Join(dir, "a/b/.new.lua.station"), []byte("torn"), 0o400); err != nil {
 		t.Fatal(err)
 	}
@@ -37,16 +37,16 @@ func TestReplace(t *testing.T) {
 	}
 	check("a/b/new.lua", "two")
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("its mode is %v, %v", info.Mode(), err)
+		t.Errorf("file mode = %v, %v; want 0600", info.Mode(), err)
 	}
 	for _, old := range [][]byte{[]byte("one"), nil} {
 		if err := f.Replace("a/b/new.lua", old, []byte("three")); !errors.Is(err, ErrNotReplaced) {
-			t.Errorf("a file that holds another text than %q: %v", old, err)
+			t.Errorf("Replace with the wrong old content %q: got %v, want ErrNotReplaced", old, err)
 		}
 	}
 	check("a/b/new.lua", "two")
 	if err := f.Replace("gone.lua", []byte("one"), []byte("two")); !errors.Is(err, ErrNotReplaced) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("missing file: got %v, want ErrNotReplaced", err)
 	}
 	for _, bad := range []string{"../x.lua", "/tmp/x.lua", "UPPER.lua"} {
 		if err := f.Replace(bad, nil, []byte("x")); err == nil {
@@ -55,12 +55,12 @@ func TestReplace(t *testing.T) {
 	}
 	left, err := os.ReadDir(filepath.Join(dir, "a/b"))
 	if err != nil || len(left) != 1 {
-		t.Errorf("there is left %v, %v", left, err)
+		t.Errorf("files left = %v, %v; want only the script", left, err)
 	}
 }
 
-// What was replaced comes back, unless somebody has saved the script meanwhile. What a station left that was killed in
-// between goes when it starts.
+// TestUndo checks that Undo restores the old file unless the script was saved in the meantime, and that All removes a staging file left
+// by a crash.
 func TestUndo(t *testing.T) {
 	dir := t.TempDir()
 	f := listed(t, dir)
@@ -68,10 +68,10 @@ func TestUndo(t *testing.T) {
 	holds := func(want string) {
 		t.Helper()
 		if text, _ := os.ReadFile(path); string(text) != want {
-			t.Errorf("the file holds %q, want %q", text, want)
+			t.Errorf("file = %q, want %q", text, want)
 		}
 		if all, err := os.ReadDir(dir); err != nil || want == "" && len(all) > 0 || len(all) > 1 {
-			t.Errorf("in the folder there is %v, %v", all, err)
+			t.Errorf("unexpected folder contents: %v, %v", all, err)
 		}
 	}
 	change := func(old []byte) *Change {
@@ -96,10 +96,10 @@ func TestUndo(t *testing.T) {
 	undo(change([]byte("old")))
 	holds("old")
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o640 {
-		t.Errorf("its mode is %v, %v", info.Mode(), err)
+		t.Errorf("file mode = %v, %v; want 0640", info.Mode(), err)
 	}
 	if s, err := f.Read("a.lua"); err != nil || string(s.Text) != "old" {
-		t.Errorf("read at once it gives %q, %v", s.Text, err)
+		t.Errorf("Read right after Undo = %q, %v; want old", s.Text, err)
 	}
 	c := change([]byte("old"))
 	if err := os.WriteFile(path, []byte("saved"), 0o640); err != nil {
@@ -114,7 +114,7 @@ func TestUndo(t *testing.T) {
 	holds("new")
 }
 
-// A save that comes while the station replaces the file is not lost, whichever comes first.
+// TestReplaceRacingASave checks that a save that races with Replace is never lost.
 func TestReplaceRacingASave(t *testing.T) {
 	dir := t.TempDir()
 	f := listed(t, dir)
@@ -127,7 +127,8 @@ func TestReplaceRacingASave(t *testing.T) {
 	replaced, rounds := 0, testenv.Size(400, 2000)
 	for i := range rounds {
 		old := []byte("old")
-		if write(path, "old"); i%4 == 0 {
+		write(path, "old")
+		if i%4 == 0 {
 			old = nil
 			if err := os.Remove(path); err != nil {
 				t.Fatal(err)
@@ -136,7 +137,7 @@ func TestReplaceRacingASave(t *testing.T) {
 		write(staged, "saved")
 		saved := make(chan error, 1)
 		go func() {
-			for range i % 50 * 200 { // some time, from none to as much as a replacement takes
+			for range i % 50 * 200 { // a delay between zero and the duration of a Replace call
 				runtime.Gosched()
 			}
 			saved <- os.Rename(staged, path)
@@ -151,13 +152,13 @@ func TestReplaceRacingASave(t *testing.T) {
 			t.Fatal(err)
 		}
 		if text, err := os.ReadFile(path); err != nil || string(text) != "saved" {
-			t.Fatalf("round %d: the file holds %q, %v: the save is lost", i, text, err)
+			t.Fatalf("round %d: the save was lost: file = %q, %v", i, text, err)
 		}
 	}
 	t.Logf("%d of %d were replaced before the save", replaced, rounds)
 }
 
-// listed opens a folder with the scripts that there are.
+// listed opens a folder and lists its scripts.
 func listed(t testing.TB, dir string) *Folder {
 	t.Helper()
 	f, err := OpenFolder(dir, slog.New(slog.DiscardHandler))
@@ -167,6 +168,6 @@ func listed(t testing.TB, dir string) *Folder {
 	if _, err := f.All(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = f.Close() }) // it may be closed already
+	t.Cleanup(func() { _ = f.Close() }) // the folder may already be closed
 	return f
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestRemove: a script goes with every trace, unless it holds another text by now.
+// TestRemove checks that Remove leaves no trace of a script, but keeps a script whose content has changed.
 func TestRemove(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a.lua")
@@ -16,26 +16,26 @@ func TestRemove(t *testing.T) {
 	}
 	f := listed(t, dir)
 	if err := f.Remove("a.lua", []byte("other")); !errors.Is(err, ErrNotReplaced) {
-		t.Errorf("another text: %v", err)
+		t.Errorf("changed content: got %v, want ErrNotReplaced", err)
 	}
 	if got, err := os.ReadFile(path); err != nil || string(got) != "one" {
-		t.Errorf("the file holds %q, %v", got, err)
+		t.Errorf("file = %q, %v; want one", got, err)
 	}
 	if err := f.Remove("a.lua", []byte("one")); err != nil {
 		t.Error(err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("left is %v, %v", left, err)
+		t.Errorf("files left = %v, %v; want none", left, err)
 	}
 	if err := f.Remove("a.lua", []byte("one")); !errors.Is(err, ErrNotReplaced) {
-		t.Errorf("no file: %v", err)
+		t.Errorf("missing file: got %v, want ErrNotReplaced", err)
 	}
 	if err := f.Remove("../a.lua", nil); err == nil {
-		t.Error("a path leads out of the folder")
+		t.Error("a path outside the folder was accepted")
 	}
 }
 
-// TestRemoveAfterKill: a station that was killed while it wrote a script has left a second name for the file.
+// TestRemoveAfterKill checks that Remove works when a crash has left a staging file that is a hard link to the script.
 func TestRemoveAfterKill(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a.lua")
@@ -46,6 +46,6 @@ func TestRemoveAfterKill(t *testing.T) {
 		t.Error(err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("left is %v, %v", left, err)
+		t.Errorf("files left = %v, %v; want none", left, err)
 	}
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/dbbasic/station/framework/luahost/compile"
 )
 
-// Replace replaces a script and the files that it embeds from its own folder. Each file is replaced by an atomic
-// rename, so it has either the old or the new content, even after a power failure. File modes are preserved, and
+// Replace replaces a script and the embedded files in the script's own folder. Each file is replaced by an atomic
+// rename, so a file has either its old or its new content, even after a power failure. File modes are preserved, and
 // symbolic links are not replaced. Read accepts the new files immediately.
 //
 // old is the expected current source, or nil if the script must not exist. If a file has different content, Replace
-// leaves it unchanged and returns ErrNotReplaced.
+// leaves that file unchanged and returns ErrNotReplaced.
 func (f *Folder) Replace(name string, old, text []byte) error {
 	if _, _, err := Name(name); err != nil {
 		return err
@@ -26,7 +26,7 @@ func (f *Folder) Replace(name string, old, text []byte) error {
 	return f.replaceAll(name, old, text)
 }
 
-// Change is the replacement of a script file. The old file is kept beside it until Keep or Undo is called.
+// Change is a reversible replacement of a script file. The old file is kept next to the new one until Keep or Undo is called.
 type Change struct {
 	f         *Folder
 	root      *os.Root
@@ -36,7 +36,7 @@ type Change struct {
 }
 
 // errSeveral means that Change would have to replace several files, which is not atomic across a crash.
-var errSeveral = errors.New("a text that the script embeds has changed too")
+var errSeveral = errors.New("an embedded file has changed too")
 
 // Change is like Replace, but can be undone. It fails if an embedded file would change too.
 func (f *Folder) Change(name string, old, text []byte) (*Change, error) {
@@ -56,7 +56,7 @@ func (f *Folder) change(name string, old, text []byte) (*Change, error) {
 	info, err := c.root.Lstat(name)
 	switch {
 	case err == nil && !info.Mode().IsRegular():
-		return nil, fmt.Errorf("%s is a link, and a link is not replaced: write the script where the link leads", name)
+		return nil, fmt.Errorf("%s is a symbolic link and cannot be replaced; edit the link's target instead", name)
 	case err == nil:
 		c.mode = info.Mode().Perm()
 	case !errors.Is(err, fs.ErrNotExist):
@@ -77,10 +77,10 @@ func (f *Folder) change(name string, old, text []byte) (*Change, error) {
 	return c, nil
 }
 
-// Keep removes the old file.
+// Keep makes the change permanent by removing the old file.
 func (c *Change) Keep() error { return remove(c.root, draftOf(c.name)) }
 
-// Undo restores the old file, which needs no free disk space. If the script was edited in the meantime, the edit is
+// Undo restores the old file. It works even if the disk is full. If the script was edited in the meantime, the edit is
 // kept.
 func (c *Change) Undo() error {
 	var err error
@@ -108,8 +108,8 @@ func (c *Change) restore() error {
 	return syncFolder(c.root, path.Dir(c.name))
 }
 
-// replaceWithStaged replaces a file whose content is old with its staged file. The new file is complete, so Read
-// accepts it without waiting for Quiet.
+// replaceWithStaged replaces a file with its staging file, provided that the current content equals old. The new file is
+// complete, so Read accepts it without waiting for the Quiet period.
 func (f *Folder) replaceWithStaged(root *os.Root, name string, old []byte) error {
 	staged := draftOf(name)
 	info, err := root.Lstat(staged)
@@ -122,7 +122,7 @@ func (f *Folder) replaceWithStaged(root *os.Root, name string, old []byte) error
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.file(name)
-	s.now, s.told, s.old = stamp{info}, stamp{info}, false
+	s.now, s.reported, s.old = stamp{info}, stamp{info}, false
 	return nil
 }
 
@@ -141,15 +141,15 @@ func (f *Folder) sweep() {
 			return fs.SkipDir
 		case isDraft(root, name):
 			if err := remove(root, name); err != nil {
-				f.log.Warn("a file that a station left cannot be removed", "path", name, "error", err)
+				f.log.Warn("cannot remove a leftover staging file", "path", name, "error", err)
 			}
 		}
 		return nil //nolint:nilerr // the scan reports the error
 	})
 }
 
-// isDraft reports whether name is a staging file. That of an embedded file, which holds its old or new content, counts
-// only if the embedded file exists beside it.
+// isDraft reports whether name is a staging file. A name derived from an embedded file counts as a staging file only if
+// the embedded file exists in the same folder.
 func isDraft(root *os.Root, name string) bool {
 	base, draft := strings.CutSuffix(path.Base(name), draftMark)
 	of, hidden := strings.CutPrefix(base, ".")
@@ -160,8 +160,8 @@ func isDraft(root *os.Root, name string) bool {
 	return err == nil
 }
 
-// writeStaged creates and syncs a staging file, so that it is durable before it is renamed. It removes a leftover one
-// first.
+// writeStaged creates and syncs a staging file, so that the content is durable before the rename. Any leftover staging
+// file is removed first.
 func writeStaged(root *os.Root, name string, text []byte, mode fs.FileMode) error {
 	if err := remove(root, name); err != nil {
 		return err
@@ -178,9 +178,9 @@ func writeStaged(root *os.Root, name string, text []byte, mode fs.FileMode) erro
 	return nil
 }
 
-// swap replaces a file whose content is old with staged, or creates the file if old is nil. A concurrent save is not
-// lost: swap exchanges the two files, compares the displaced one, and exchanges them back if it differs. If the file
-// system cannot exchange files, a save between the comparison and the rename is lost.
+// swap replaces the named file with staged if its content equals old, or creates the file if old is nil. To avoid losing a
+// concurrent save, swap exchanges the two files and exchanges them back if the displaced file differs from old. If the
+// file system cannot exchange files, a save between the comparison and the rename is lost.
 func swap(root *os.Root, name, staged string, old []byte) error {
 	if err := holds(root, name, old); err != nil {
 		return err
@@ -203,7 +203,7 @@ func swap(root *os.Root, name, staged string, old []byte) error {
 	return err
 }
 
-// moveIntoPlace gives the file old a new name, which must not exist. The old name may remain as a hard link.
+// moveIntoPlace renames old to name, which must not exist. The old name may remain as a hard link.
 func moveIntoPlace(root *os.Root, name, old string) error {
 	err := root.Link(old, name)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -243,8 +243,8 @@ func syncFolder(root *os.Root, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Remove durably removes a script, and then the files in its own folder that no other script embeds. It keeps any file
-// whose content differs from source; if that is the script itself, it returns ErrNotReplaced.
+// Remove durably removes a script, and then those files in the script's own folder that no other script embeds. Files
+// whose content differs from source are kept. If the script itself differs, Remove returns ErrNotReplaced.
 func (f *Folder) Remove(name string, source []byte) error {
 	if _, _, err := Name(name); err != nil {
 		return err

@@ -23,13 +23,13 @@ type Script struct {
 	Object id.Object // for a module, the ID under which its versions are stored
 	Module string    // module name; empty for an object
 	Path   string    // slash-separated, relative to the scripts folder
-	Text   []byte    // includes the files embedded from its own folder; see compile.Join
+	Text   []byte    // includes the files embedded from the script's own folder; see compile.Join
 	Hash   string    // storage.Hash(Text)
-	Shared []string  // paths of the files that it embeds from lib/
+	Shared []string  // paths of the files that the script embeds from lib/
 }
 
 // Name maps a path in the scripts folder to an object ID: the path without .lua, with each "/" replaced by "_". For a
-// file in lib/, it also returns the module name. The module name of an embedded file includes its extension.
+// file in lib/, Name also returns the module name. The module name of an embedded file includes its extension.
 func Name(name string) (object id.Object, module string, err error) {
 	bare := strings.TrimSuffix(name, ".lua")
 	if module, _ = strings.CutPrefix(bare, "lib/"); module == bare {
@@ -37,7 +37,7 @@ func Name(name string) (object id.Object, module string, err error) {
 	}
 	object, err = id.ParseObject(strings.ReplaceAll(bare, "/", "_"))
 	if strings.Contains(module, ".") && bare != name {
-		err = errors.New("the name of a module has no dot: it stands for a folder in require")
+		err = errors.New("a module name cannot contain a dot, because require treats dots as folder separators")
 	}
 	return object, module, err
 }
@@ -59,8 +59,8 @@ func isScript(name string) bool {
 	return path.Ext(name) == ".lua" && !hidden(name)
 }
 
-// hidden reports whether a path and everything below it is ignored. This includes node_modules, where frontend tools
-// keep thousands of files.
+// hidden reports whether a path and everything below it should be ignored. Ignored paths include node_modules, where
+// frontend tools keep thousands of files.
 func hidden(name string) bool {
 	return strings.HasPrefix(name, ".") || strings.Contains(name, "/.") || strings.Contains("/"+name+"/", "/node_modules/")
 }
@@ -73,14 +73,14 @@ type Twice struct {
 
 // Error names both files and suggests a fix.
 func (t Twice) Error() string {
-	return fmt.Sprintf("%s and %s would both be the object %q: rename one of them", t.Other, t.Path, t.Object)
+	return fmt.Sprintf("%s and %s both map to the object %q; rename one of them", t.Other, t.Path, t.Object)
 }
 
 // openRoot opens a scripts folder.
 func openRoot(folder string) (*os.Root, error) {
 	root, err := os.OpenRoot(folder)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("there is no scripts folder %s: create it, or name another with --scripts", folder)
+		return nil, fmt.Errorf("there is no scripts folder %s; create it, or choose another with --scripts", folder)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("scripts folder: %w", err)
@@ -88,7 +88,7 @@ func openRoot(folder string) (*os.Root, error) {
 	return root, nil
 }
 
-// walk calls found for each script and folder at or below a path. It passes an error for an entry that cannot be read.
+// walk calls found for each script and folder at or below a path. If an entry cannot be read, found receives the error.
 func walk(root *os.Root, at string, found func(name string, d fs.DirEntry, err error)) error {
 	return fs.WalkDir(root.FS(), at, func(name string, d fs.DirEntry, err error) error {
 		switch {
@@ -106,14 +106,14 @@ func walk(root *os.Root, at string, found func(name string, d fs.DirEntry, err e
 	})
 }
 
-// read returns a script without its embedded files, and the stamp taken before reading it.
+// read returns a script without its embedded files, along with the file's stamp from just before the read.
 func read(root *os.Root, name string) (Script, stamp, error) {
 	object, module, err := Name(name)
 	if err != nil {
 		return Script{}, stamp{}, err
 	}
 	if isText(name) && (isLink(root, name) || behind(root, name) != "") {
-		return Script{}, stamp{}, errors.New("`embed` does not follow links")
+		return Script{}, stamp{}, errors.New("`embed` does not follow symbolic links")
 	}
 	text, at, err := readText(root, name)
 	return Script{Object: object, Module: module, Path: name, Text: text}, at, err

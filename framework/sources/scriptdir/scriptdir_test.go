@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// folder makes a scripts folder of the files.
+// folder creates a scripts folder with the given files.
 func folder(t *testing.T, names ...string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -31,7 +31,8 @@ func folder(t *testing.T, names ...string) string {
 
 func TestScan(t *testing.T) {
 	dir := folder(t,
-		"b.lua", "a.lua", "tutorial/03_counter.lua", "deep/er/x-1.lua", "lib/util.lua", "lib/more/dates.lua", "lib/a.b.lua", "deep/lib/y.lua",
+		"b.lua", "a.lua", "tutorial/03_counter.lua", "deep/er/x-1.lua",
+		"lib/util.lua", "lib/more/dates.lua", "lib/a.b.lua", "deep/lib/y.lua",
 		"notes.txt", ".hidden.lua", ".git/z.lua", "Upper.lua", "sp ace.lua", "lua", "x.lua.bak")
 	l, err := scriptdir.List(dir)
 	found, skipped := l.Scripts, l.Skipped
@@ -48,7 +49,8 @@ func TestScan(t *testing.T) {
 		}
 	}
 	want := map[string]string{
-		"a ": "a.lua", "b ": "b.lua", "tutorial_03_counter ": "tutorial/03_counter.lua", "deep_er_x-1 ": "deep/er/x-1.lua", "deep_lib_y ": "deep/lib/y.lua",
+		"a ": "a.lua", "b ": "b.lua", "tutorial_03_counter ": "tutorial/03_counter.lua",
+		"deep_er_x-1 ": "deep/er/x-1.lua", "deep_lib_y ": "deep/lib/y.lua",
 		"lib_util util": "lib/util.lua", "lib_more_dates more/dates": "lib/more/dates.lua",
 	}
 	if d := cmp.Diff(want, got); d != "" {
@@ -69,7 +71,7 @@ func TestScan(t *testing.T) {
 func TestTwoScriptsWithOneID(t *testing.T) {
 	l, err := scriptdir.List(folder(t, "a_b.lua", "a/b.lua"))
 	if err != nil || len(l.Scripts) != 1 || len(l.Skipped) != 1 || l.Scripts[0].Path != "a/b.lua" {
-		t.Fatalf("found %+v, %v; want a/b.lua, and a_b.lua left out", l, err)
+		t.Fatalf("found %+v, %v; want a/b.lua, with a_b.lua skipped", l, err)
 	}
 	if text := l.Skipped[0].Err.Error(); !strings.Contains(text, "a_b.lua") || !strings.Contains(text, "a/b.lua") {
 		t.Errorf("%q does not name both scripts", text)
@@ -83,7 +85,7 @@ func TestNoFolder(t *testing.T) {
 	}
 }
 
-// A named pipe does not keep the station waiting.
+// TestNoRegularFile checks that a named pipe is skipped without blocking.
 func TestNoRegularFile(t *testing.T) {
 	dir := folder(t, "a.lua")
 	if err := syscall.Mkfifo(filepath.Join(dir, "pipe.lua"), 0o600); err != nil {
@@ -96,7 +98,7 @@ func TestNoRegularFile(t *testing.T) {
 	}
 }
 
-// A link that leads out of the folder is not followed.
+// TestLinksOut checks that a symbolic link to a target outside the folder is not followed.
 func TestLinksOut(t *testing.T) {
 	secret := folder(t, "secret.lua")
 	dir := folder(t, "a.lua")
@@ -108,7 +110,7 @@ func TestLinksOut(t *testing.T) {
 	l, err := scriptdir.List(dir)
 	found, skipped := l.Scripts, l.Skipped
 	if err != nil || len(found) != 1 || found[0].Object != "a" {
-		t.Errorf("found %v, %v; want a alone", found, err)
+		t.Errorf("found %v, %v; want only a", found, err)
 	}
 	if len(skipped) != 1 || skipped[0].Path != "file.lua" {
 		t.Errorf("skipped %v; want file.lua", skipped)

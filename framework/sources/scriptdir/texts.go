@@ -15,8 +15,8 @@ import (
 	"github.com/dbbasic/station/framework/luahost/compile"
 )
 
-// A script's source includes the files that it embeds from its own folder (see compile.Join), so changing one of them
-// changes the script. Embedded files in lib/ are modules. No other files are read or watched.
+// A script's source includes the files embedded from the script's own folder (see compile.Join), so changing one of those
+// files changes the script. Embedded files in lib/ are treated as modules. No other files are read or watched.
 
 // part is a file that a script embeds.
 type part struct {
@@ -24,7 +24,7 @@ type part struct {
 	at   stamp // stamp when the file was read
 }
 
-// Embedded returns the files that a script embeds from its own folder, by name. It omits missing files.
+// Embedded returns the files that a script embeds from its own folder, keyed by name. Missing files are omitted.
 func Embedded(file string, script []byte) (map[string]string, error) {
 	name := filepath.Base(file)
 	own, _ := compile.Embeds(name, script)
@@ -50,28 +50,29 @@ func Embedded(file string, script []byte) (map[string]string, error) {
 	return found, nil
 }
 
-// readOwn returns the files that a script embeds from its own folder. It takes each from given if present, and from
-// disk otherwise. A file that cannot be used has a Problem instead of a Text.
-func readOwn(root *os.Root, script string, names []string, given map[string][]byte) (texts []compile.File, parts []part) {
+// readOwn returns the files that a script embeds from its own folder. Files that are not in the provided map are read
+// from disk. A file that cannot be used has its Problem field set instead of Text.
+func readOwn(root *os.Root, script string, names []string, provided map[string][]byte) (texts []compile.File, parts []part) {
 	size := 0
 	for _, name := range names {
 		if slices.ContainsFunc(texts, func(t compile.File) bool { return t.Name == name }) {
 			continue
 		}
 		file := path.Join(compile.FolderOf(script), name)
-		text, isGiven := given[name]
+		text, isProvided := provided[name]
 		var at stamp
 		problem := ""
 		switch {
-		case !isGiven:
+		case !isProvided:
 			text, at, problem = readEmbedded(root, file)
 		case len(text) == 0:
 			problem = isEmpty(file)
 		}
-		if size += len(text); size > compile.MaxTexts && problem == "" {
+		size += len(text)
+		if size > compile.MaxTexts && problem == "" {
 			problem = fmt.Sprintf(
-				"with %s the embedded files have more than %d bytes together: send large ones with files.response",
-				file, compile.MaxTexts)
+				"adding %s would put the embedded files over their total limit of %d MiB; serve large files with files.response",
+				file, compile.MaxTexts>>20)
 		}
 		if problem != "" {
 			text = nil
@@ -82,14 +83,15 @@ func readOwn(root *os.Root, script string, names []string, given map[string][]by
 	return texts, parts
 }
 
-// readEmbedded returns the content and stamp of an embedded file, or the reason why it cannot be used.
+// readEmbedded returns the content and stamp of an embedded file, or the reason why the file cannot be used.
 func readEmbedded(root *os.Root, name string) (text []byte, at stamp, problem string) {
 	link := behind(root, name)
 	if link == "" && isLink(root, name) {
 		link = name
 	}
-	if at = stampOf(root, name); link != "" {
-		return nil, at, link + " is a link, which `embed` does not follow"
+	at = stampOf(root, name)
+	if link != "" {
+		return nil, at, link + " is a symbolic link, which `embed` does not follow"
 	}
 	if at.info != nil && at.info.Size() == 0 {
 		return nil, at, isEmpty(name)
@@ -129,8 +131,9 @@ func isLink(root *os.Root, name string) bool {
 	return err == nil && info.Mode()&fs.ModeSymlink != 0
 }
 
-// Source joins a script with its embedded files. It takes each file from sent, or else from the present source, or else
-// from disk. If script equals the file on disk, present is ignored, because the author means the files on disk too.
+// Source joins a script with its embedded files. Each file is looked up in sent, then in present (the current source), and
+// finally on disk. If script matches the file on disk, present is ignored, because the author evidently wants the on-disk
+// versions of the embedded files too.
 func (f *Folder) Source(name string, script, present []byte, sent map[string]string) []byte {
 	own, _ := compile.Embeds(name, script)
 	_, known := compile.Split(present)
@@ -138,14 +141,14 @@ func (f *Folder) Source(name string, script, present []byte, sent map[string]str
 		known = nil
 	}
 	f.await(name, own, nil, known == nil)
-	given := map[string][]byte{}
+	provided := map[string][]byte{}
 	for _, t := range known {
-		given[t.Name] = t.Text
+		provided[t.Name] = t.Text
 	}
 	for name, text := range sent {
-		given[name] = []byte(text)
+		provided[name] = []byte(text)
 	}
-	texts, _ := readOwn(f.opened(), name, own, given)
+	texts, _ := readOwn(f.opened(), name, own, provided)
 	return compile.Join(script, texts)
 }
 
@@ -158,8 +161,8 @@ func (f *Folder) Peek(name string) (Script, error) {
 // Expect starts watching embedded files in lib/, including ones that do not exist yet.
 func (f *Folder) Expect(shared []string) { f.await("", nil, shared, false) }
 
-// await waits for embedded files to settle, then starts watching the shared ones. Unless all is set, it does not wait
-// for files that are already watched.
+// await waits for embedded files to stop changing, then starts watching the shared files. Unless the all argument is true,
+// await does not wait for files that are already being watched.
 func (f *Folder) await(script string, own, shared []string, all bool) {
 	paths := slices.Clone(shared)
 	for _, n := range own {
@@ -205,7 +208,7 @@ func (f *Folder) knows(name string) bool {
 func (f *Folder) track(name string, at stamp, old bool) *file {
 	s := f.files[name]
 	if s == nil {
-		s = &file{now: at, told: at, old: old}
+		s = &file{now: at, reported: at, old: old}
 		f.files[name] = s
 	}
 	return s
@@ -219,7 +222,8 @@ func (f *Folder) embed(name string, parts []part) {
 	}
 	for _, p := range s.texts {
 		if t := f.files[p]; t != nil && !slices.ContainsFunc(parts, func(now part) bool { return now.path == p }) {
-			if t.owners = slices.DeleteFunc(t.owners, func(o string) bool { return o == name }); len(t.owners) == 0 {
+			t.owners = slices.DeleteFunc(t.owners, func(o string) bool { return o == name })
+			if len(t.owners) == 0 {
 				delete(f.files, p)
 			}
 		}
@@ -238,11 +242,11 @@ func (f *Folder) embed(name string, parts []part) {
 func (f *Folder) isSettled(parts []part) bool {
 	return !slices.ContainsFunc(parts, func(p part) bool {
 		s := f.files[p.path]
-		return s != nil && !p.at.equal(s.told) && (p.at.info == nil || p.at.info.Size() > 0)
+		return s != nil && !p.at.equal(s.reported) && (p.at.info == nil || p.at.info.Size() > 0)
 	})
 }
 
-// ownTexts splits a source into its script and the valid files that the script embeds.
+// ownTexts splits a source into the script and its valid embedded files.
 func ownTexts(name string, source []byte) (script []byte, texts []compile.File) {
 	script, texts = compile.Split(source)
 	if len(texts) == 0 {
@@ -252,7 +256,7 @@ func ownTexts(name string, source []byte) (script []byte, texts []compile.File) 
 	return script, slices.DeleteFunc(texts, func(t compile.File) bool { return t.Problem != "" || !slices.Contains(own, t.Name) })
 }
 
-// replaceAll replaces the script and those embedded files that differ between the sources old and text.
+// replaceAll replaces the script and those embedded files that differ between the old source and the new source (text).
 func (f *Folder) replaceAll(name string, old, text []byte) (err error) {
 	was, before := ownTexts(name, old)
 	script, texts := ownTexts(name, text)
@@ -285,7 +289,7 @@ func (f *Folder) replaceAll(name string, old, text []byte) (err error) {
 		case at.info == nil:
 			err = change(p, nil, t.Text)
 		default:
-			err = fmt.Errorf("%s holds a text of which there is no version: move it to another name", p)
+			err = fmt.Errorf("%s has content that is not in any stored version; rename the file", p)
 		}
 		parts = append(parts, part{p, at})
 		if err != nil {
@@ -333,8 +337,8 @@ func (f *Folder) removeTexts(name string, texts []compile.File) error {
 	return nil
 }
 
-// drop forgets a script. A shared embedded file stays watched, because a script may still refer to it. The caller holds
-// f.mu.
+// drop stops tracking a script. A shared embedded file remains watched, because a script may still refer to that file.
+// The caller holds f.mu.
 func (f *Folder) drop(name string) {
 	if !isText(name) {
 		f.embed(name, nil)

@@ -12,12 +12,14 @@ import (
 	"github.com/dbbasic/station/framework/luahost/compile"
 )
 
-// Of the files beside scripts only those are read and watched that a script embeds, and a script is told in their place.
-func TestOnlyWhatIsEmbedded(t *testing.T) {
+// TestOnlyEmbeddedFilesAreWatched checks that non-script files are read and watched only if a script embeds them, and that a change to
+// such a file is reported as a change to the script.
+func TestOnlyEmbeddedFilesAreWatched(t *testing.T) {
 	w := watch(t, nil, "shop/page.html", "shop/photo.jpg", "shop/node_modules/a/b.lua", "lib/site.css", "lib/other.css")
 	w.write("shop.lua", "return embed 'page.html', embed 'lib/site.css'")
 	source := func(page string) string {
-		return string(compile.Join([]byte("return embed 'page.html', embed 'lib/site.css'"), []compile.File{{Name: "page.html", Text: []byte(page)}}))
+		files := []compile.File{{Name: "page.html", Text: []byte(page)}}
+		return string(compile.Join([]byte("return embed 'page.html', embed 'lib/site.css'"), files))
 	}
 	w.expect("shop.lua", source("shop/page.html"))
 	for _, name := range []string{"shop/photo.jpg", "lib/other.css", "shop/new.txt"} {
@@ -33,20 +35,20 @@ func TestOnlyWhatIsEmbedded(t *testing.T) {
 	}
 	slices.Sort(known)
 	if want := []string{"lib/site.css", "ready/ready.lua", "shop.lua", "shop/page.html"}; !slices.Equal(known, want) {
-		t.Errorf("these files are watched: %q, want %q", known, want)
+		t.Errorf("watched files = %q, want %q", known, want)
 	}
-	if got := len(w.told("shop.lua")); got != 2 {
-		t.Errorf("the script was told %d times", got)
+	if got := len(w.reported("shop.lua")); got != 2 {
+		t.Errorf("the script was reported %d times, want 2", got)
 	}
 
 	w.write("shop.lua", "return 1")
 	w.expect("shop.lua", "return 1")
 	if w.folder.knows("shop/page.html") {
-		t.Error("a file is watched that nobody embeds any more")
+		t.Error("a file that is no longer embedded is still watched")
 	}
 }
 
-// While git changes files, none is told.
+// TestCheckout checks that a recent Git index.lock file is recognized as a checkout in progress.
 func TestCheckout(t *testing.T) {
 	for name, prepare := range map[string]func(t *testing.T, dir string) (lock string){
 		"repository": func(t *testing.T, dir string) string { return filepath.Join(dir, ".git/index.lock") },
@@ -74,7 +76,7 @@ func TestCheckout(t *testing.T) {
 				}
 			}
 			if inCheckout(scripts) {
-				t.Error("there is no lock, and files wait")
+				t.Error("inCheckout = true without a lock")
 			}
 			if err := os.WriteFile(lock, nil, 0o600); err != nil {
 				t.Fatal(err)
@@ -85,17 +87,19 @@ func TestCheckout(t *testing.T) {
 					t.Fatal(err)
 				}
 				if got := inCheckout(scripts); got != want {
-					t.Errorf("with a lock that is %v old, files wait: %v", age, got)
+					t.Errorf("with a lock that is %v old: inCheckout = %v", age, got)
 				}
 			}
 		})
 	}
 }
 
-// What a station left beside a text that was killed while it wrote that goes when it starts. Other hidden files stay.
+// TestSweep checks that staging files left by a crash are removed at startup, and that other hidden files are kept.
 func TestSweep(t *testing.T) {
 	dir := t.TempDir()
-	for name, stays := range map[string]bool{"page.html": true, ".page.html.station": false, ".a.lua.station": false, ".station": true, ".my.station": true} {
+	for name, stays := range map[string]bool{
+		"page.html": true, ".page.html.station": false, ".a.lua.station": false, ".station": true, ".my.station": true,
+	} {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte("x"), 0o600); err != nil {
 			t.Fatal(err)
@@ -109,8 +113,8 @@ func TestSweep(t *testing.T) {
 	listed(t, dir)
 }
 
-// TestForeignTexts: whoever makes up a source, as in an archive, writes no file but those that its script embeds.
-func TestForeignTexts(t *testing.T) {
+// TestCraftedSource checks that a maliciously crafted source, such as one from an archive, can write only the files that the script embeds.
+func TestCraftedSource(t *testing.T) {
 	dir := t.TempDir()
 	f := listed(t, dir)
 	for _, name := range []string{"other.lua", "lib/site.lua"} {
@@ -119,7 +123,9 @@ func TestForeignTexts(t *testing.T) {
 		}
 	}
 	texts := []compile.File{{Name: "page.html", Text: []byte("page")}}
-	for _, name := range []string{"../../out", "../other.lua", "/tmp/out", "lib/site.lua", "../lib/site.lua", "new.lua", ".hidden", "a/../../other.lua", "..", ""} {
+	for _, name := range []string{
+		"../../out", "../other.lua", "/tmp/out", "lib/site.lua", "../lib/site.lua", "new.lua", ".hidden", "a/../../other.lua", "..", "",
+	} {
 		texts = append(texts, compile.File{Name: name, Text: []byte("evil")})
 	}
 	if err := f.Replace("shop.lua", nil, compile.Join([]byte("return embed 'page.html'"), texts)); err != nil {
@@ -129,13 +135,14 @@ func TestForeignTexts(t *testing.T) {
 	err := fs.WalkDir(os.DirFS(filepath.Dir(dir)), ".", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			text, err := os.ReadFile(filepath.Join(filepath.Dir(dir), name))
-			if all = append(all, strings.TrimPrefix(name, filepath.Base(dir)+"/")); err != nil || string(text) == "evil" {
-				t.Errorf("%s holds %q, %v", name, text, err)
+			all = append(all, strings.TrimPrefix(name, filepath.Base(dir)+"/"))
+			if err != nil || string(text) == "evil" {
+				t.Errorf("unexpected content of %s: %q, %v", name, text, err)
 			}
 		}
 		return err
 	})
 	if want := []string{"lib/site.lua", "other.lua", "shop/page.html", "shop.lua"}; err != nil || !slices.Equal(all, want) {
-		t.Errorf("there are %q, %v; want %q", all, err, want)
+		t.Errorf("files = %q, %v; want %q", all, err, want)
 	}
 }

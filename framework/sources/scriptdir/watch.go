@@ -23,13 +23,13 @@ const Quiet = 100 * time.Millisecond
 const (
 	// together is how long all files must be unchanged before a group is reported.
 	together = 3 * Quiet
-	// longest limits that wait, because some folders change constantly.
+	// longest caps the wait for a group, because some folders change constantly.
 	longest = 3 * time.Second
 )
 
 const (
-	// rescanPause is the minimum interval between periodic scans. They find changes that produce no events: those
-	// behind symbolic links and on network file systems.
+	// rescanPause is the minimum interval between periodic scans. These scans find changes that produce no events, such
+	// as changes behind symbolic links or on network file systems.
 	rescanPause = 2 * time.Second
 	// rescanShare limits the cost of periodic scans: the interval is at least this many times the duration of a scan.
 	rescanShare = 100
@@ -38,9 +38,9 @@ const (
 )
 
 // Watch calls notify with the paths of scripts that were written, touched or removed, once they have been unchanged for
-// Quiet. Changes that are close in time are reported together. Use Read to get the content. Empty files and the
-// station's own writes are not reported. Every file system event triggers a full scan, so only the state of the files
-// matters. Watch returns when ctx is done.
+// the Quiet period. Changes that occur close together are reported together. Use Read to get the content. Empty files and
+// the station's own writes are not reported. Every file system event triggers a full scan, so the result depends only on
+// the state of the files, not on the events. Watch returns when ctx is done.
 func (f *Folder) Watch(ctx context.Context, notify func(paths []string)) {
 	if notify, err := fsnotify.NewWatcher(); err != nil {
 		f.fallBackToPolling(err)
@@ -74,14 +74,15 @@ func (f *Folder) watch(ctx context.Context, notify func(paths []string)) {
 		checkout := inCheckout(f.path)
 		err := f.scan()
 		if err != nil && failed == nil { // do not treat the scripts as removed: the folder may come back
-			f.log.Error("the scripts folder cannot be read; what is in service stays, and changes count once it is back",
+			f.log.Error("cannot read the scripts folder; objects stay in service, and changes will be applied once it is readable",
 				"folder", f.path, "error", err)
 		}
 		failed = err
 		next := time.Now().Add(Quiet)
 		if !checkout {
 			var paths []string
-			if paths, next = f.changed(time.Now()); len(paths) > 0 {
+			paths, next = f.changed(time.Now())
+			if len(paths) > 0 {
 				notify(paths)
 			}
 		}
@@ -93,14 +94,15 @@ func (f *Folder) watch(ctx context.Context, notify func(paths []string)) {
 	}
 }
 
-// inCheckout reports whether git is updating the working tree that contains folder. Git holds index.lock until all
-// files are written. Some commands also hold it while the user edits a message, so only a recent lock counts.
+// inCheckout reports whether Git is updating the working tree that contains folder. Git holds index.lock until all
+// files are written. Some commands also hold the lock while the user edits a commit message, so only a recent lock counts.
 func inCheckout(folder string) bool {
 	dir, err := filepath.Abs(folder)
 	for parent := ""; err == nil && dir != parent; dir, parent = filepath.Dir(dir), dir {
 		git := filepath.Join(dir, ".git")
 		if text, err := os.ReadFile(git); err == nil { // .git is a file in a worktree or submodule
-			if git = strings.TrimSpace(strings.TrimPrefix(string(text), "gitdir: ")); !filepath.IsAbs(git) {
+			git = strings.TrimSpace(strings.TrimPrefix(string(text), "gitdir: "))
+			if !filepath.IsAbs(git) {
 				git = filepath.Join(dir, git)
 			}
 		} else if errors.Is(err, fs.ErrNotExist) {
@@ -127,7 +129,7 @@ func (f *Folder) listen(notify *fsnotify.Watcher) {
 			if !open {
 				return
 			}
-			f.log.Debug("the system did not tell of all changes in the scripts folder", "error", err)
+			f.log.Debug("file system events for the scripts folder were lost", "error", err)
 		}
 		f.scanSoon()
 	}
@@ -140,18 +142,19 @@ func (f *Folder) scanSoon() {
 	}
 }
 
-// fallBackToPolling logs that fsnotify failed. The periodic scan finds changes from now on.
+// fallBackToPolling logs that fsnotify failed. From then on, changes are detected by periodic scans.
 func (f *Folder) fallBackToPolling(why error) {
 	f.add = func(string) error { return nil }
-	remedy := "mend what the error names and start the station again"
+	remedy := "fix the error and restart the station"
 	if errors.Is(why, syscall.ENOSPC) || errors.Is(why, syscall.EMFILE) {
-		remedy = "raise the sysctls fs.inotify.max_user_watches and fs.inotify.max_user_instances, or the limit of open files, and start the station again"
+		remedy = "raise the sysctls fs.inotify.max_user_watches and fs.inotify.max_user_instances, or the open file limit, " +
+			"and restart the station"
 	}
-	f.log.Error("the system does not tell of all changes in the scripts folder: a save may be live a few seconds later",
+	f.log.Error("cannot watch the scripts folder; polling instead, so a save may take a few seconds to go live",
 		"folder", f.path, "error", why, "what_to_do", remedy)
 }
 
-// Again makes Watch report a script after a delay, even if it has not changed.
+// Again makes Watch report a script after a delay, even if the script has not changed.
 func (f *Folder) Again(name string, after time.Duration) {
 	f.mu.Lock()
 	f.file(name).again = time.Now().Add(after)
@@ -171,7 +174,7 @@ func (f *Folder) scan() error {
 	now := time.Now()
 	there := map[string]bool{} // scripts, and folders that cannot be read
 	err = walk(f.opened(), ".", func(name string, d fs.DirEntry, err error) {
-		if err == nil && d.IsDir() { // add known folders again, because they may have been replaced
+		if err == nil && d.IsDir() { // watch known folders again, because they may have been replaced
 			if err := f.add(filepath.Join(f.path, filepath.FromSlash(name))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				f.fallBackToPolling(err)
 			}
@@ -195,7 +198,7 @@ func (f *Folder) scan() error {
 	return nil
 }
 
-// missing marks the files that the scan did not find as missing.
+// missing marks files as missing if the scan did not find them.
 func (f *Folder) missing(there map[string]bool, now time.Time, another bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -218,7 +221,7 @@ func (f *Folder) missAll() {
 	}
 }
 
-// stampOf returns the stamp of a directory entry. On error it returns zero; reading the file reports the error.
+// stampOf returns a directory entry's stamp, or the zero stamp on error. The error is reported later, when the file is read.
 func (f *Folder) stampOf(name string, d fs.DirEntry) (at stamp) {
 	if !d.Type().IsRegular() { // follow symbolic links
 		at, _ = f.stat(name)
@@ -236,7 +239,7 @@ func (f *Folder) note(name string, at stamp, now time.Time, another bool) {
 	}
 }
 
-// atOrBelow reports whether name or one of its parent folders is in some.
+// atOrBelow reports whether name or one of its parent folders is in the given set.
 func atOrBelow(name string, some map[string]bool) bool {
 	for ; name != "."; name = path.Dir(name) {
 		if some[name] {
@@ -246,7 +249,7 @@ func atOrBelow(name string, some map[string]bool) bool {
 	return false
 }
 
-// changed returns the scripts to report now, and the time at which the next one is due, or zero if there is none.
+// changed returns the scripts to report now and the time when the next report is due. The time is zero if no report is pending.
 func (f *Folder) changed(now time.Time) (paths []string, next time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -267,7 +270,8 @@ func (f *Folder) changed(now time.Time) (paths []string, next time.Time) {
 	for name, s := range f.files {
 		at := s.again
 		if s.changed() {
-			if at = s.since.Add(Quiet); at.Before(rest) {
+			at = s.since.Add(Quiet)
+			if at.Before(rest) {
 				at = rest
 			}
 		}
@@ -278,11 +282,13 @@ func (f *Folder) changed(now time.Time) (paths []string, next time.Time) {
 				next = at
 			}
 		default:
-			if s.told, s.again = s.now, (time.Time{}); s.owners != nil {
+			s.reported, s.again = s.now, (time.Time{})
+			if s.owners != nil {
 				paths = append(paths, s.owners...)
 				continue
 			}
-			if paths = append(paths, name); s.now.info == nil && !s.old {
+			paths = append(paths, name)
+			if s.now.info == nil && !s.old {
 				f.drop(name)
 			}
 		}

@@ -21,15 +21,15 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// watching is a watched folder, and what was told of it.
-type watching struct {
+// watcher is a watched folder that records what Watch reports.
+type watcher struct {
 	t      *testing.T
 	dir    string
 	folder *Folder
 	log    lockedLog
 
 	mu    sync.Mutex
-	texts map[string][]string // each text that a path was read with, "-" where it was gone
+	texts map[string][]string // the contents read for each path; "-" if the file was missing
 }
 
 type lockedLog struct {
@@ -49,10 +49,10 @@ func (l *lockedLog) String() string {
 	return l.b.String()
 }
 
-// watch watches a folder with some files, whose text is their path.
-func watch(t *testing.T, prepare func(*Folder), names ...string) *watching {
+// watch creates a folder with the given files and starts watching it. Each file's content is its own path.
+func watch(t *testing.T, prepare func(*Folder), names ...string) *watcher {
 	t.Helper()
-	w := &watching{t: t, dir: t.TempDir(), texts: map[string][]string{}}
+	w := &watcher{t: t, dir: t.TempDir(), texts: map[string][]string{}}
 	for _, name := range names {
 		w.write(name, name)
 	}
@@ -64,7 +64,7 @@ func watch(t *testing.T, prepare func(*Folder), names ...string) *watching {
 	run := w.folder.Watch
 	if prepare != nil {
 		prepare(w.folder)
-		run = w.folder.watch // without the system, but what prepare says
+		run = w.folder.watch // no file system events, except those that prepare sets up
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var ended sync.WaitGroup
@@ -82,13 +82,13 @@ func watch(t *testing.T, prepare func(*Folder), names ...string) *watching {
 			t.Error(err)
 		}
 	})
-	// A script that is told has gone through the watcher: it is watching by then.
+	// Once a script has been reported, the watcher is known to be running.
 	w.write("ready/ready.lua", "ready")
 	w.expect("ready/ready.lua", "ready")
 	return w
 }
 
-func (w *watching) read(name string) {
+func (w *watcher) read(name string) {
 	s, err := w.folder.Read(name)
 	switch {
 	case err == nil:
@@ -104,58 +104,57 @@ func (w *watching) read(name string) {
 	w.texts[name] = append(w.texts[name], string(s.Text))
 }
 
-func (w *watching) path(name string) string { return filepath.Join(w.dir, name) }
+func (w *watcher) path(name string) string { return filepath.Join(w.dir, name) }
 
-func (w *watching) write(name, text string) {
+func (w *watcher) write(name, text string) {
 	w.t.Helper()
 	w.must(os.MkdirAll(filepath.Dir(w.path(name)), 0o755))
 	w.must(os.WriteFile(w.path(name), []byte(text), 0o644))
 }
 
-// save replaces a file as most editors do.
-func (w *watching) save(name, text string) {
+// save replaces a file by renaming, as most editors do.
+func (w *watcher) save(name, text string) {
 	w.t.Helper()
 	w.write(name+"~", text)
 	w.must(os.Rename(w.path(name+"~"), w.path(name)))
 }
 
-func (w *watching) must(err error) {
+func (w *watcher) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *watching) told(name string) []string {
+func (w *watcher) reported(name string) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return append([]string(nil), w.texts[name]...)
 }
 
-// expect waits until a text was told last, and gives how long that took.
-func (w *watching) expect(name, text string) time.Duration {
+// expect waits until text is the last reported content of a file, and returns how long that took.
+func (w *watcher) expect(name, text string) time.Duration {
 	w.t.Helper()
 	began := time.Now()
 	for time.Since(began) < time.Minute {
-		if all := w.told(name); len(all) > 0 && all[len(all)-1] == text {
+		if all := w.reported(name); len(all) > 0 && all[len(all)-1] == text {
 			return time.Since(began)
 		}
 		time.Sleep(time.Millisecond)
 	}
-	w.t.Fatalf("%s was told as %q; want %q last\n%s", name, w.told(name), text, w.log.String())
+	w.t.Fatalf("%s was reported as %q, want %q last\n%s", name, w.reported(name), text, w.log.String())
 	return 0
 }
 
-// inOneGo has a file saved in several steps, of which nothing but the text at the end
-// is told. A busy machine may leave the file alone for Quiet between two steps: what is
-// told in between five times in a row is told by itself.
-func (w *watching) inOneGo(what, name string, save func(n int) (text string)) {
+// expectOneReport saves a file in several steps and checks that only the final content is reported. A busy machine may stall for longer
+// than Quiet between two steps, so the test fails only after five attempts.
+func (w *watcher) expectOneReport(what, name string, save func(n int) (text string)) {
 	w.t.Helper()
 	for n := 1; ; n++ {
-		before := len(w.told(name))
+		before := len(w.reported(name))
 		text := save(n)
 		w.expect(name, text)
-		d := cmp.Diff([]string{text}, w.told(name)[before:])
+		d := cmp.Diff([]string{text}, w.reported(name)[before:])
 		if d == "" {
 			return
 		}
@@ -166,8 +165,8 @@ func (w *watching) inOneGo(what, name string, save func(n int) (text string)) {
 	}
 }
 
-// Files that change together are told together, once none of them has changed for a
-// while; one alone does not wait, and no folder that never rests holds up the others.
+// TestTogether checks that files that change together are reported together once all have settled, that a single file does not wait for
+// a group, and that a constantly changing file does not block the others.
 func TestTogether(t *testing.T) {
 	dir := t.TempDir()
 	f := listed(t, dir)
@@ -213,20 +212,19 @@ func TestTogether(t *testing.T) {
 	expect(4000, 4100, "other")
 }
 
-// Each way in which programs save is told once it is done, whole, and with
-// nothing that stood there in between.
+// TestSaves checks that however a file is saved, only its final content is reported, never an intermediate state.
 func TestSaves(t *testing.T) {
 	w := watch(t, nil, "a.lua", "b.lua", "c.lua", "d.lua", "e.lua", "f.lua", "quick.lua")
 	long := strings.Repeat("-- a line\n", 10_000)
 
 	w.save("a.lua", "renamed")
-	t.Logf("a save by rename was told after %v", w.expect("a.lua", "renamed"))
+	t.Logf("a save by rename was reported after %v", w.expect("a.lua", "renamed"))
 
 	w.write("b.lua", "in place")
-	t.Logf("a save in place was told after %v", w.expect("b.lua", "in place"))
+	t.Logf("a save in place was reported after %v", w.expect("b.lua", "in place"))
 
-	// An editor that truncates, and writes bit by bit.
-	w.inOneGo("a slow save", "c.lua", func(n int) string {
+	// An editor that truncates the file and writes it in pieces.
+	w.expectOneReport("a slow save", "c.lua", func(n int) string {
 		f, err := os.OpenFile(w.path("c.lua"), os.O_WRONLY|os.O_TRUNC, 0)
 		w.must(err)
 		for i := 0; i < len(long); i += len(long) / 20 {
@@ -259,37 +257,36 @@ func TestSaves(t *testing.T) {
 		}
 	}
 	w.expect("quick.lua", "save 199")
-	for _, text := range w.told("quick.lua") {
+	for _, text := range w.reported("quick.lua") {
 		if !strings.HasPrefix(text, "save ") {
-			t.Errorf("200 quick saves told %q", text)
+			t.Errorf("unexpected report during 200 quick saves: %q", text)
 		}
 	}
-	if all := w.told("f.lua"); len(all) > 0 {
-		t.Errorf("a file that nobody touched was told as %q", all)
+	if all := w.reported("f.lua"); len(all) > 0 {
+		t.Errorf("an unchanged file was reported as %q", all)
 	}
 }
 
-// What lies between two steps of an editor is no script: neither an empty file,
-// nor none.
-func TestBetweenTwoSteps(t *testing.T) {
+// TestMultiStepSave checks that a file that is briefly empty or missing during a save is not reported in that state.
+func TestMultiStepSave(t *testing.T) {
 	w := watch(t, nil, "empty.lua", "gone.lua", "x.lua")
 	w.write("empty.lua", "")
-	w.inOneGo("a save by two renames", "gone.lua", func(n int) string {
+	w.expectOneReport("a save by two renames", "gone.lua", func(n int) string {
 		w.must(os.Rename(w.path("gone.lua"), w.path("gone.lua~")))
 		w.write("gone.lua", fmt.Sprint("there again ", n))
 		return fmt.Sprint("there again ", n)
 	})
 	w.write("x.lua", "later")
 	w.expect("x.lua", "later")
-	if all := w.told("empty.lua"); len(all) > 0 {
-		t.Errorf("an empty file was told as %q", all)
+	if all := w.reported("empty.lua"); len(all) > 0 {
+		t.Errorf("an empty file was reported as %q", all)
 	}
 	w.write("empty.lua", "filled")
 	w.expect("empty.lua", "filled")
 }
 
-// Folders come, go and are renamed with all that is in them; a script in a folder
-// that is watched under another name by now is told by its present path.
+// TestFolders checks that folders can be created, removed and renamed with their contents, and that a script in a renamed folder is
+// reported by its new path.
 func TestFolders(t *testing.T) {
 	w := watch(t, nil, "old/deep/a.lua", "old/b.lua")
 	for i := range 20 {
@@ -304,7 +301,7 @@ func TestFolders(t *testing.T) {
 	w.expect("young/b.lua", "old/b.lua")
 	w.expect("young/deep/a.lua", "old/deep/a.lua")
 	w.save("young/deep/a.lua", "after the rename")
-	t.Logf("a save in a renamed folder was told after %v", w.expect("young/deep/a.lua", "after the rename"))
+	t.Logf("a save in a renamed folder was reported after %v", w.expect("young/deep/a.lua", "after the rename"))
 	w.write("old/deep/a.lua", "again")
 	w.expect("old/deep/a.lua", "again")
 	w.must(os.RemoveAll(w.path("young")))
@@ -316,32 +313,31 @@ func TestFolders(t *testing.T) {
 	w.must(os.Rename(w.path("made"), w.path(".made")))
 	w.expect("made/at/once/7/s.lua", "-")
 	for _, name := range []string{".hidden/x.lua", ".x.lua", "x.txt", ".made/at/once/7/s.lua"} {
-		if all := w.told(name); len(all) > 0 {
-			t.Errorf("%s is no script, and was told as %q", name, all)
+		if all := w.reported(name); len(all) > 0 {
+			t.Errorf("%s is not a script, but was reported as %q", name, all)
 		}
 	}
 }
 
-// A folder that another one takes the place of is followed; while none is there,
-// nothing counts as removed.
-func TestAnotherFolder(t *testing.T) {
+// TestReplacedFolder checks that watching continues after the scripts folder is replaced, and that no removals are reported while the
+// folder is missing.
+func TestReplacedFolder(t *testing.T) {
 	w := watch(t, func(f *Folder) { f.pause = 10 * time.Millisecond }, "a.lua", "b.lua")
-	staged := w.dir + ".aside"
+	staged := w.dir + ".old"
 	w.must(os.Rename(w.dir, staged))
-	until(t, "the missing folder is said", func() bool { return strings.Contains(w.log.String(), "cannot be read") })
+	until(t, "the missing folder is logged", func() bool { return strings.Contains(w.log.String(), "cannot read the scripts folder") })
 	time.Sleep(2 * Quiet)
-	if all := w.told("a.lua"); len(all) > 0 {
-		t.Errorf("without the folder a.lua was told as %q", all)
+	if all := w.reported("a.lua"); len(all) > 0 {
+		t.Errorf("without the folder a.lua was reported as %q", all)
 	}
 	w.must(os.Mkdir(w.dir, 0o755))
-	w.write("b.lua", "of the other")
+	w.write("b.lua", "replacement")
 	w.expect("a.lua", "-")
-	w.expect("b.lua", "of the other")
+	w.expect("b.lua", "replacement")
 	w.must(os.RemoveAll(staged))
 }
 
-// A link that stays in the folder is followed, one that leads out is not; either
-// is noticed without a word of the system.
+// TestLinks checks that a symbolic link is followed only within the folder, and that changes are noticed without file system events.
 func TestLinks(t *testing.T) {
 	w := watch(t, func(f *Folder) { f.pause = 10 * time.Millisecond }, ".kept/a.lua")
 	outside := filepath.Join(t.TempDir(), "out.lua")
@@ -354,14 +350,14 @@ func TestLinks(t *testing.T) {
 	if err := w.folder.Replace("link.lua", []byte("changed"), []byte("x")); err == nil || !strings.Contains(err.Error(), "link") {
 		t.Errorf("a link was replaced: %v", err)
 	}
-	for _, text := range w.told("out.lua") {
+	for _, text := range w.reported("out.lua") {
 		if text == "secret" {
 			t.Error("a link out of the folder was followed")
 		}
 	}
 }
 
-// When the system could not tell of all changes, all files are looked at.
+// TestOverflow checks that all files are scanned when file system events were lost.
 func TestOverflow(t *testing.T) {
 	notify := &fsnotify.Watcher{Events: make(chan fsnotify.Event), Errors: make(chan error)}
 	watching := make(chan struct{})
@@ -381,7 +377,7 @@ func TestOverflow(t *testing.T) {
 	}, "a.lua", "b.lua")
 	defer close(notify.Errors)
 	watching <- struct{}{}
-	time.Sleep(2 * Quiet) // the last look is over
+	time.Sleep(2 * Quiet) // wait for the last scan to finish
 	w.write("a.lua", "unheard")
 	w.must(os.Remove(w.path("b.lua")))
 	notify.Errors <- fsnotify.ErrEventOverflow
@@ -389,7 +385,7 @@ func TestOverflow(t *testing.T) {
 	w.expect("b.lua", "-")
 }
 
-// Without enough watches the station says which setting limits them, and looks by itself.
+// TestNoMoreWatches checks that a station that runs out of inotify watches logs the setting to raise, and falls back to polling.
 func TestNoMoreWatches(t *testing.T) {
 	w := watch(t, func(f *Folder) {
 		f.pause = 10 * time.Millisecond
@@ -397,22 +393,22 @@ func TestNoMoreWatches(t *testing.T) {
 	}, "a.lua")
 	w.write("a.lua", "found")
 	w.expect("a.lua", "found")
-	if said := w.log.String(); !strings.Contains(said, "fs.inotify.max_user_watches") || strings.Count(said, "level=ERROR") != 1 {
-		t.Errorf("the log says:\n%s", said)
+	if log := w.log.String(); !strings.Contains(log, "fs.inotify.max_user_watches") || strings.Count(log, "level=ERROR") != 1 {
+		t.Errorf("want one error that names the sysctl, got:\n%s", log)
 	}
 }
 
-// A script is told again for as long as somebody asks, and a script that is not told
-// may not be read while it changes.
+// TestAgain checks that every call to Again causes the script to be reported, and that a changed script cannot be read until the change
+// has been reported.
 func TestAgain(t *testing.T) {
 	w := watch(t, nil, "a.lua")
 	for n := 1; n <= 3; n++ {
 		w.folder.Again("a.lua", time.Millisecond)
-		until(t, "a.lua is told again", func() bool { return len(w.told("a.lua")) == n })
+		until(t, "a.lua is reported again", func() bool { return len(w.reported("a.lua")) == n })
 	}
 	w.write("a.lua", "changed")
 	if _, err := w.folder.Read("a.lua"); !errors.Is(err, ErrChanging) {
-		t.Errorf("a file that was written just now was read: %v", err)
+		t.Errorf("Read of a file that was just written: got %v, want ErrChanging", err)
 	}
 	w.expect("a.lua", "changed")
 }
@@ -421,13 +417,13 @@ func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("this did not happen: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// BenchmarkLook measures the look at all files that is repeated for safety.
-func BenchmarkLook(b *testing.B) {
+// BenchmarkScan measures the periodic scan of all files.
+func BenchmarkScan(b *testing.B) {
 	dir := b.TempDir()
 	for i := range 1000 {
 		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("s%d.lua", i)), []byte("return 1"), 0o644); err != nil {

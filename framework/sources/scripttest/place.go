@@ -14,7 +14,7 @@ import (
 )
 
 // Place returns the ID and the file path, relative to the folder, for a new object. name is a slash-separated path,
-// with or without .lua. Place returns an error if the ID is malformed or another script already has it.
+// with or without .lua. Place returns an error if the ID is malformed or another script already uses that ID.
 func (s Scripts) Place(name string) (object id.Object, file string, err error) {
 	name = strings.TrimSuffix(name, ".lua")
 	object, module, err := scriptdir.Name(name)
@@ -22,9 +22,9 @@ func (s Scripts) Place(name string) (object id.Object, file string, err error) {
 	case err != nil:
 		return "", "", err
 	case module != "" || name == "lib":
-		return "", "", errors.New("what lies below lib/ are modules: another folder makes an object")
+		return "", "", errors.New("lib/ is reserved for modules; create the object in another folder")
 	case path.Clean("/"+name) != "/"+name || strings.Contains(name, "/."):
-		return "", "", fmt.Errorf("%q is not the path of a script: its folders have names, and none begins with a dot", name)
+		return "", "", fmt.Errorf("%q is not a valid script path: folder names must not be empty or start with a dot", name)
 	}
 	file = filepath.FromSlash(name) + ".lua"
 	if _, err := os.Stat(s.Folder); errors.Is(err, fs.ErrNotExist) {
@@ -36,11 +36,11 @@ func (s Scripts) Place(name string) (object id.Object, file string, err error) {
 	}
 	for _, c := range found.Scripts {
 		if c.Object == object {
-			return "", "", fmt.Errorf("%s is the object %s already: choose another name", filepath.Join(s.Folder, c.Path), object)
+			return "", "", fmt.Errorf("%s already defines the object %s; choose another name", filepath.Join(s.Folder, c.Path), object)
 		}
 	}
 	if _, err := os.Lstat(filepath.Join(s.Folder, file)); err == nil { // also finds dangling links and pipes
-		return "", "", fmt.Errorf("%s exists already: choose another name", filepath.Join(s.Folder, file))
+		return "", "", fmt.Errorf("%s already exists; choose another name", filepath.Join(s.Folder, file))
 	}
 	return object, file, nil
 }

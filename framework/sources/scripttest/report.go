@@ -27,7 +27,7 @@ func (r Report) Count(o Outcome) int {
 // Outcome is how a test ended.
 type Outcome string
 
-// The outcomes.
+// Possible test outcomes.
 const (
 	Passed  Outcome = "passed"
 	Failed  Outcome = "failed"
@@ -40,9 +40,9 @@ type Result struct {
 	Outcome   Outcome
 	Reason    string // why the test failed or was skipped
 	Code      string // error code of a failed test
-	Line      int    // line of the failure; 0 if it is not in the script
+	Line      int    // line of the failure; 0 if the failure occurred outside the script
 	Traceback string
 	Duration  time.Duration   // excludes loading the script
-	Log       []storage.Entry // log entries, oldest first; a long log loses its beginning
+	Log       []storage.Entry // log entries, oldest first; a long log is truncated at the start
 	Omitted   int             // number of entries dropped from the beginning of Log
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Scripts selects scripts on disk, to check or test them without a station.
+// Scripts selects scripts on disk to be checked or tested without a running station.
 type Scripts struct {
 	Folder   string // the station's scripts folder
 	Path     string // a file or folder, inside or outside Folder; empty means all of Folder
 	Settings luahost.Settings
-	Timeout  time.Duration // for each test; 0 means the time limit of a call
+	Timeout  time.Duration // time limit per test; 0 means the same limit as for a call
 }
 
 // Problem describes why a script on disk would be refused, or why one of its tests failed.
@@ -41,10 +41,10 @@ func (p Problem) String() string {
 	return p.Path + ":" + strconv.Itoa(p.Line) + ": " + p.Message
 }
 
-var errStopped = errors.New("stopped before the end")
+var errStopped = errors.New("interrupted")
 
-// Check compiles and loads the scripts as a station does before serving them. It returns the distinct problems and the
-// number of scripts. It returns an error if the scripts cannot be read or ctx is done.
+// Check compiles and loads the scripts, just as a station would before serving them. It returns the distinct problems and
+// the number of scripts, or an error if the scripts cannot be read or ctx is done.
 func (s Scripts) Check(ctx context.Context) (problems []Problem, count int, err error) {
 	found, f, err := s.find()
 	if err != nil {
@@ -89,7 +89,7 @@ type folder struct {
 	limits   luahost.Limits
 }
 
-// find returns the selected scripts and their folder, with its modules compiled.
+// find returns the selected scripts and their folder. The folder's modules are already compiled.
 func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 	found, path, err := scriptdir.Find(s.Folder, s.Path)
 	if err != nil {
@@ -105,7 +105,7 @@ func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 	return found, f, nil
 }
 
-// load loads a script as a station does. A module is loaded as if it were a script.
+// load loads a script the same way a station does. A module is loaded as if it were a script.
 func (f *folder) load(c scriptdir.Script) (*luahost.VM, error) {
 	m, isModule := f.modules[c.Module]
 	if !isModule {
@@ -130,7 +130,7 @@ func (f *folder) load(c scriptdir.Script) (*luahost.VM, error) {
 	return vm, nil
 }
 
-// misplaced returns a problem for each file that cannot be an object.
+// misplaced returns a problem for each file that cannot define an object.
 func misplaced(folder string, skipped []scriptdir.Skipped) (problems []Problem) {
 	for _, s := range skipped {
 		problems = append(problems, Problem{Path: filepath.Join(folder, s.Path), Message: s.Err.Error()})
@@ -169,8 +169,8 @@ func (t Tested) Failure(r Result) Problem {
 	return t.folder.located(t.Path, r.Line, r.Reason, r.Traceback)
 }
 
-// Test runs the tests of the scripts sequentially, and calls each for every script that has tests or a problem. If only
-// is not nil, it selects tests by name.
+// Test runs the scripts' tests sequentially. It invokes the callback for every script that has tests or a problem.
+// If the regular expression is not nil, Test runs only the tests whose names match it.
 func (s Scripts) Test(ctx context.Context, only *regexp.Regexp, each func(Tested)) error {
 	found, f, err := s.find()
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package scripttest runs the tests of a script, which are its global functions named test_*. Each test runs in its own
-// VM, on its own in-memory object, with the limits of a call. No station is involved: nothing is read from storage,
-// committed or logged.
+// Package scripttest runs a script's tests, which are the global functions named test_*. Each test runs in its own VM,
+// against its own in-memory object, under the same limits as a call. No station is involved: nothing is read from
+// storage, committed or logged.
 package scripttest
 
 import (
@@ -35,11 +35,11 @@ type Options struct {
 	Pass    func()         // if not nil, called periodically to yield to other scripts
 }
 
-// Run runs the tests of a script in source order. load must return a new VM each time. When the deadline of ctx passes,
-// the current test is stopped and the remaining ones fail without running.
+// Run runs a script's tests in source order. load must return a new VM each time. When the context's deadline passes,
+// the current test is stopped and the remaining tests fail without running.
 //
-// Run returns the error of the first load, errs.Source if there are too many tests, errs.Internal for a VM fault, and
-// an error that wraps the cause of ctx if ctx is canceled.
+// If the first load fails, Run returns that error. It returns errs.Source if there are too many tests, errs.Internal for
+// a VM fault, and an error wrapping the context's cause if ctx is canceled.
 func Run(ctx context.Context, load func() (*luahost.VM, error), o Options) (Report, error) {
 	report := Report{Object: o.Object}
 	names, err := list(load)
@@ -110,18 +110,18 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 	return result, nil
 }
 
-// over reports whether ctx is done or its deadline has passed. The deadline passes slightly before the timer of ctx
-// fires.
+// over reports whether ctx is done or its deadline has passed. Both are checked because the context's timer fires slightly
+// after the deadline.
 func over(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
 }
 
 func notRun() *errs.Error {
-	return errs.New(errs.Timeout, "not_run", "Not run: the tests before it took all the time that there is.")
+	return errs.New(errs.Timeout, "not_run", "Not run: earlier tests used up the time limit.")
 }
 
-// failed records err as the test's failure. If the test is not at fault, it returns an error instead.
+// failed records err as the test's failure. If the test is not at fault, the function returns an error instead.
 func failed(ctx context.Context, result *Result, err error) error {
 	e := errs.From(err)
 	if errors.Is(ctx.Err(), context.Canceled) {

@@ -42,7 +42,7 @@ func run(t *testing.T, source string, o scripttest.Options) scripttest.Report {
 	return r
 }
 
-// wantOutcomes checks "name outcome reason" of each test.
+// wantOutcomes compares each test result, formatted as "name outcome reason", with want.
 func wantOutcomes(t *testing.T, r scripttest.Report, want ...string) {
 	t.Helper()
 	var got []string
@@ -54,8 +54,7 @@ func wantOutcomes(t *testing.T, r scripttest.Report, want ...string) {
 	}
 }
 
-// No test sees what another did: not to the state, the log, or the script's
-// locals and tables.
+// TestTestsAreIsolated checks that no test sees another test's changes to the state, the log, or the script's locals and tables.
 func TestTestsAreIsolated(t *testing.T) {
 	const body = `
   seen = seen + 1
@@ -66,7 +65,8 @@ func TestTestsAreIsolated(t *testing.T) {
   shared.touched = true
   log.info("entry", { seen = seen })
 `
-	r := run(t, "local seen = 0\nshared = {}\nfunction test_b()"+body+"end\nfunction test_a()"+body+"error(\"x\", 0) end\nfunction test_c()"+body+"end", options())
+	r := run(t, "local seen = 0\nshared = {}\nfunction test_b()"+body+"end\nfunction test_a()"+body+
+		"error(\"x\", 0) end\nfunction test_c()"+body+"end", options())
 	wantOutcomes(t, r, "test_b passed", "test_a failed x", "test_c passed")
 	for _, x := range r.Tests {
 		if len(x.Log) != 1 || x.Log[0].Message != "entry" || string(x.Log[0].Fields) != `{"seen":1}` || x.Log[0].Time.IsZero() {
@@ -74,7 +74,7 @@ func TestTestsAreIsolated(t *testing.T) {
 		}
 	}
 	if r.Object != "a" || r.Count(scripttest.Passed) != 2 || r.Count(scripttest.Failed) != 1 || r.Count(scripttest.Skipped) != 0 {
-		t.Errorf("the report counts wrongly: %+v", r)
+		t.Errorf("wrong object or counts in the report: %+v", r)
 	}
 }
 
@@ -88,7 +88,7 @@ function test_refused() POST() end
 function test_skipped() return "skip", "later" end`, options())
 	wantOutcomes(t, r, "test_call passed", `test_refused failed fail(418, "teapot"): No coffee.`, "test_skipped skipped later")
 	if x := r.Tests[1]; x.Code != "teapot" || x.Line != 1 || !strings.Contains(x.Traceback, "script.lua:6:") || x.Duration <= 0 {
-		t.Errorf("a test that was refused: %+v", x)
+		t.Errorf("unexpected result of a test that calls fail: %+v", x)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestOnly(t *testing.T) {
 	wantOutcomes(t, run(t, `function test_a() error("x") end function test_b() end`, o), "test_b passed")
 }
 
-// Each test is under the limits of a call, those of the object included.
+// TestObjectLimits checks that each test runs under the same limits as a call, including the per-object limits.
 func TestObjectLimits(t *testing.T) {
 	o := options()
 	o.Limits.Staged = 1000
@@ -107,33 +107,34 @@ function test_log() for i = 1, 100 do log.info("x") end end
 function test_few() state.set("k", 1) log.info("x") end`, o)
 	for i, code := range []string{"staged_limit", "staged_limit", ""} {
 		if r.Tests[i].Code != code {
-			t.Errorf("%s gave %q, want %q", r.Tests[i].Name, r.Tests[i].Code, code)
+			t.Errorf("code of %s = %q, want %q", r.Tests[i].Name, r.Tests[i].Code, code)
 		}
 	}
 }
 
-// The deadline of a run ends the test that is running; nothing runs after it,
-// not even a load, and nobody takes that for a success.
+// TestDeadlineOfARun checks that the deadline stops the running test, and that the remaining tests fail without being loaded.
 func TestDeadlineOfARun(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // in which the first test begins, on a busy machine too
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // long enough for the first test to start on a busy machine
 	defer cancel()
 	loads, load := 0, loader(t, `function test_a() log.info("began") while true do end end function test_b() end`)
 	r, err := scripttest.Run(ctx, func() (*luahost.VM, error) { loads++; return load() }, options())
-	if err != nil || len(r.Tests) != 2 || r.Tests[0].Code != "time_limit" || r.Tests[1].Code != "not_run" || r.Count(scripttest.Failed) != 2 {
+	if err != nil || len(r.Tests) != 2 || r.Tests[0].Code != "time_limit" || r.Tests[1].Code != "not_run" ||
+		r.Count(scripttest.Failed) != 2 {
 		t.Errorf("%v, %+v", err, r)
 	}
-	if loads != 2 { // for the names, and for the first test
-		t.Errorf("the script was loaded %d times", loads)
+	if loads != 2 { // once to list the tests, and once for the first test
+		t.Errorf("the script was loaded %d times, want 2", loads)
 	}
 }
 
-// A load may end after the deadline; its test is not run then.
+// TestLoadBeyondTheDeadline checks that a test does not run if its script finishes loading after the deadline.
 func TestLoadBeyondTheDeadline(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	loads, load := 0, loader(t, `function test_a() end`)
 	r, err := scripttest.Run(ctx, func() (*luahost.VM, error) {
-		if loads++; loads == 2 {
+		loads++
+		if loads == 2 {
 			<-ctx.Done()
 		}
 		return load()
@@ -143,7 +144,7 @@ func TestLoadBeyondTheDeadline(t *testing.T) {
 	}
 }
 
-func TestCancelledRun(t *testing.T) {
+func TestCanceledRun(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(20*time.Millisecond, cancel)
 	if r, err := scripttest.Run(ctx, loader(t, `function test_a() while true do end end`), options()); !errs.Is(err, errs.Unavailable) {
@@ -151,7 +152,7 @@ func TestCancelledRun(t *testing.T) {
 	}
 }
 
-// A report is bounded, whatever tests log and raise; the outcome of each stays.
+// TestReportIsBounded checks that a report's size is bounded regardless of what the tests log or raise, and that every outcome is kept.
 func TestReportIsBounded(t *testing.T) {
 	r := run(t, `for i = 1, 200 do
   _G[string.format("test_%04d", i)] = function()
@@ -166,10 +167,11 @@ end`, options())
 			size += len(e.Message) + len(e.Fields)
 		}
 		if x.Outcome != scripttest.Failed || !strings.HasPrefix(x.Reason, "yyyy") || len(x.Log)+x.Omitted != 20 {
-			t.Fatalf("test %d is %s with a reason of %d bytes, %d entries and %d omitted", i, x.Outcome, len(x.Reason), len(x.Log), x.Omitted)
+			t.Fatalf("test %d is %s with a reason of %d bytes, %d entries and %d omitted",
+				i, x.Outcome, len(x.Reason), len(x.Log), x.Omitted)
 		}
 		if last := len(x.Log) - 1; i < 5 && (last < 0 || string(x.Log[last].Fields) != `{"n":20}`) {
-			t.Errorf("test %d has not the end of its log: %d entries", i, len(x.Log))
+			t.Errorf("test %d lost the end of its log: %d entries", i, len(x.Log))
 		}
 	}
 	if len(r.Tests) != 200 || size > 5<<18 || size < 1<<20 {
@@ -177,15 +179,18 @@ end`, options())
 	}
 }
 
-// What a load gives is no outcome of a test, unless another load succeeded.
+// TestLoadThatFails checks that Run returns the error if the first load fails, whereas a later load error fails only the affected
+// test.
 func TestLoadThatFails(t *testing.T) {
 	broken := errs.New(errs.Source, "", "broken")
-	if _, err := scripttest.Run(t.Context(), func() (*luahost.VM, error) { return nil, broken }, options()); err == nil || err.Error() != "broken" {
+	_, err := scripttest.Run(t.Context(), func() (*luahost.VM, error) { return nil, broken }, options())
+	if err == nil || err.Error() != "broken" {
 		t.Errorf("got %v", err)
 	}
 	n, load := 0, loader(t, `function test_a() end function test_b() end`)
 	r, err := scripttest.Run(t.Context(), func() (*luahost.VM, error) {
-		if n++; n == 2 {
+		n++
+		if n == 2 {
 			return nil, broken
 		}
 		return load()
@@ -196,22 +201,22 @@ func TestLoadThatFails(t *testing.T) {
 	wantOutcomes(t, r, "test_a failed broken", "test_b passed")
 }
 
-// Others run first between two tests and within a long one.
+// TestPass checks that a run yields to other scripts between tests and during a long test.
 func TestPass(t *testing.T) {
 	passed := 0
 	o := options()
 	o.Pass = func() { passed++ }
 	run(t, `function test_a() end function test_b() end`, o)
 	if passed != 2 {
-		t.Errorf("passed %d times at two short tests", passed)
+		t.Errorf("yielded %d times during two short tests, want 2", passed)
 	}
 	run(t, fmt.Sprintf(`function test_a() local t = time.now() while time.now() < t + %g do end end`, 0.1), o)
 	if passed < 5 {
-		t.Errorf("passed %d times in all with one test of 100 ms", passed)
+		t.Errorf("yielded %d times in total after a test of 100 ms, want at least 5", passed)
 	}
 }
 
-// TestCheckAccess: an object.access without a meaning is found, with its line.
+// TestCheckAccess checks that Check reports an invalid object.access with its line number.
 func TestCheckAccess(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a.lua")
@@ -220,6 +225,6 @@ func TestCheckAccess(t *testing.T) {
 	}
 	problems, _, err := scripttest.Scripts{Folder: dir}.Check(t.Context())
 	if err != nil || len(problems) != 1 || !strings.HasPrefix(problems[0].String(), path+":2: ") {
-		t.Errorf("a check finds %v, %v", problems, err)
+		t.Errorf("Check = %v, %v; want one problem at line 2", problems, err)
 	}
 }

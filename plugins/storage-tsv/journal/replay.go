@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// segments returns the journal's segment numbers in ascending order. It removes the temporary files of interrupted rewrites.
+// segments returns the journal's segment numbers in ascending order. It removes temporary files left by interrupted rewrites.
 func (j *Journal) segments() ([]uint64, error) {
 	names, err := j.FS.ReadDir("journal")
 	if err != nil {
@@ -45,17 +45,17 @@ func (j *Journal) readSegment(name string) ([]byte, error) {
 
 // Reader receives the contents of a journal during Replay.
 type Reader interface {
-	// Apply receives an intact commit. If it returns an error, the commit is treated as damage.
+	// Apply receives an intact commit. If Apply returns an error, the commit is treated as damaged.
 	Apply(*storage.Commit) error
-	// Damage receives an unreadable part of a segment and its offset, and must save a copy. If it returns an error,
-	// Replay fails and the segment is kept.
+	// Damage receives an unreadable part of a segment and that part's offset, and must save a copy. If Damage returns an
+	// error, Replay fails and the segment is kept.
 	Damage(name string, segment []byte, at int64, part []byte, why string) error
 }
 
 // Found summarizes the result of Replay.
 type Found struct {
 	Segments int
-	Torn     int64 // bytes truncated from the tail, which were never acknowledged
+	Torn     int64 // number of unacknowledged bytes truncated from the tail
 	Damaged  bool  // some parts were unreadable
 	Lost     bool  // the objects' files may contain commits that the journal has lost
 }
@@ -67,8 +67,8 @@ func (j *Journal) Replay(to Reader) (Found, error) {
 		return Found{}, err
 	}
 	if len(segments) == 0 {
-		// The previous process may have removed segments without syncing the directory. If a power cut brought one
-		// back, it would sort after the first segment of this run.
+		// The previous process may have removed segments without syncing the directory. If a removed segment reappeared
+		// after a power failure, it would sort after this run's first segment.
 		return Found{}, j.FS.SyncDir("journal")
 	}
 	r := replay{j: j, to: to, found: Found{Segments: len(segments)}}
@@ -107,8 +107,8 @@ type batchAt struct {
 	before     uint32 // chain before this batch
 }
 
-// segment replays one segment. In the last segment, a bad batch at or after the highest durable offset that any batch
-// records is a torn tail and is truncated. Any other bad data is damage.
+// segment replays one segment. In the last segment, a bad batch is treated as a torn tail and truncated if it starts at or
+// after the highest durable offset recorded by any batch. All other bad data is treated as damage.
 func (r *replay) segment(n uint64, last bool) error {
 	name := Name(n)
 	data, err := r.j.readSegment(name)
@@ -123,7 +123,7 @@ func (r *replay) segment(n uint64, last bool) error {
 	cut := int64(len(data))
 	switch {
 	case header == nil:
-	case last && durable == 0: // the header was never synced, so nothing after it was either
+	case last && durable == 0: // the header was never synced, so nothing after the header was synced either
 		cut, batches, wasCut = 0, nil, true
 		r.found.Lost, r.chain = true, before
 	default:
@@ -134,7 +134,7 @@ func (r *replay) segment(n uint64, last bool) error {
 			cut = b.start
 			batches = batches[:i]
 			// The truncated data was either never acknowledged or has since been lost by the disk. In the latter case
-			// it may already have been flushed.
+			// the data may already have been flushed.
 			r.found.Lost, wasCut, r.chain = true, true, b.before
 			break
 		}
@@ -153,9 +153,9 @@ func (r *replay) segment(n uint64, last bool) error {
 	return r.broken
 }
 
-// rewrite replaces the last segment with a new file that contains exactly its valid prefix. This removes a torn tail
-// before anything is written after it. It also makes the replayed data durable: if the previous process skipped or
-// failed an fsync, the page cache may hold bytes that the disk does not. A segment with no remaining batches is
+// rewrite replaces the last segment with a new file that contains only the segment's valid prefix. Rewriting removes a torn
+// tail before anything is written after it, and also makes the replayed data durable: if the previous process skipped an
+// fsync or the fsync failed, the page cache may hold bytes that are not on disk. A segment with no remaining batches is
 // removed.
 //
 // A truncation is recorded with cutLine. The objects' files may contain commits that were truncated, and the next
@@ -164,12 +164,12 @@ func (r *replay) rewrite(n uint64, data []byte, cut int64, wasCut bool) error {
 	// Do not count newlines, which may be preallocated space.
 	if torn := int64(len(data)) - cut - int64(bytes.Count(data[cut:], []byte{'\n'})); torn > 0 {
 		r.found.Torn += torn
-		r.j.Log.Warn("the journal's torn tail is cut off: it was never acknowledged", "file", Name(n), "bytes", torn)
+		r.j.Log.Warn("truncated the journal's torn tail, which was never acknowledged", "file", Name(n), "bytes", torn)
 	}
 	good := data[:cut:cut]
 	if _, after, _ := bytes.Cut(good, []byte{'\n'}); len(after) == 0 && (!wasCut || cut == 0) {
-		// The removal must be durable before the next segment is created. If a power cut brought this one back, it
-		// would no longer be the last, and its torn tail would count as damage.
+		// The removal must be durable before the next segment is created. If the removed segment reappeared after a power
+		// failure, it would no longer be the last segment, and its torn tail would count as damage.
 		if err := r.j.FS.Remove(Name(n)); err != nil {
 			return err
 		}
@@ -184,8 +184,8 @@ func (r *replay) rewrite(n uint64, data []byte, cut int64, wasCut bool) error {
 // cutLine ends a segment whose torn tail was truncated.
 var cutLine = text.Seal([]byte("cut"), 0)
 
-// header parses a segment's header line and returns the offset of the first batch. If the header is invalid, bad holds
-// the bytes in its place, unless they are all that the last segment contains.
+// header parses a segment's header line and returns the offset of the first batch. If the header is invalid, its bytes are
+// returned in bad, unless this is the last segment and nothing follows the header.
 func (r *replay) header(name string, data []byte, last bool) (first int64, bad []byte) {
 	line, rest, _ := bytes.Cut(data, []byte{'\n'})
 	var cols [5][]byte
@@ -194,7 +194,7 @@ func (r *replay) header(name string, data []byte, last bool) (first int64, bad [
 		batch, ok2 := text.ParseNumber(cols[3])
 		if ok1 && ok2 {
 			if r.known && chain != r.chain {
-				r.j.Log.Warn("a journal segment does not continue the one before", "file", name)
+				r.j.Log.Warn("journal segment does not continue from the previous one", "file", name)
 				r.found.Lost = true
 			}
 			r.chain, r.sum, r.batch, r.known = chain, chain, batch, true
@@ -211,8 +211,8 @@ func (r *replay) header(name string, data []byte, last bool) (first int64, bad [
 	return first, data[:first]
 }
 
-// batches splits a segment into batches and verifies their chain. durable is the highest durable offset that any batch
-// records.
+// batches splits a segment into batches and verifies their checksum chain. The durable result is the highest durable
+// offset recorded by any batch.
 func (r *replay) batches(data []byte, from int64) (list []batchAt, durable int64) {
 	b := batchAt{start: from, end: from}
 	for line := range bytes.Lines(data[from:]) {
@@ -254,8 +254,8 @@ func parseBatchLine(line []byte) (n uint64, at int64, chain uint32, ok bool) {
 // newline.
 const linkSize = 10
 
-// links reports whether the checksum of body, seeded with the previous chain, equals named. It tries both the recorded
-// and the computed previous chain, in case the recorded one is damaged.
+// links reports whether the checksum of body, seeded with the previous chain value, equals the expected value (named). It
+// tries both the recorded and the computed previous value as the seed, in case the recorded value is damaged.
 func (r *replay) links(body []byte, named uint32) bool {
 	sum := crc32.Update(r.chain, text.Castagnoli, body)
 	if other := crc32.Update(r.sum, text.Castagnoli, body); other == named || !r.known {
@@ -265,8 +265,8 @@ func (r *replay) links(body []byte, named uint32) bool {
 	return sum == named
 }
 
-// apply replays the commits of a batch. If the batch is damaged, it still replays every commit whose own lines are
-// intact, and reports the rest as damage.
+// apply replays a batch's commits. Even if the batch is damaged, every commit whose own lines are intact is replayed, and
+// the rest of the batch is reported as damage.
 func (r *replay) apply(name string, data []byte, b batchAt) {
 	before := r.bads
 	for at := b.start; at < b.line; {
@@ -278,39 +278,39 @@ func (r *replay) apply(name string, data []byte, b batchAt) {
 		at = end
 	}
 	if !b.whole && r.bads == before {
-		r.bad(name, data, b.start, data[b.start:b.end], "the batch's checksum does not match; its commits are whole and were taken")
+		r.bad(name, data, b.start, data[b.start:b.end], "the batch checksum does not match, but the commits are intact and were replayed")
 	}
 }
 
-// commit replays the commit at offset at if it is intact. Any extra lines before end belong to another commit whose
-// first line is damaged.
+// commit replays the commit at the given offset if the commit is intact. Any extra lines before the end offset belong to
+// another commit whose first line is damaged.
 func (r *replay) commit(name string, data []byte, at, end int64) {
 	first, _, _ := bytes.Cut(data[at:end], []byte{'\n'})
 	c, left, ok := parseCommit(first)
 	if !ok {
-		r.bad(name, data, at, data[at:end], "it does not begin with a whole commit line")
+		r.bad(name, data, at, data[at:end], "the commit's first line is missing or damaged")
 		return
 	}
-	behind := at + int64(len(first)) + 1
-	for line := range bytes.Lines(data[min(behind, end):end]) {
-		here := behind
-		behind += int64(len(line))
+	next := at + int64(len(first)) + 1
+	for line := range bytes.Lines(data[min(next, end):end]) {
+		here := next
+		next += int64(len(line))
 		line = bytes.TrimSuffix(line, []byte{'\n'})
 		switch {
 		case len(line) == 0: // a sector that was never written
 		case left == 0:
-			r.bad(name, data, here, line, "it belongs to no whole commit")
+			r.bad(name, data, here, line, "the line does not belong to an intact commit")
 		default:
 			left--
 			if ok && !parsePart(c, line) {
 				ok = false
 				r.bad(name, data, here, line,
-					fmt.Sprintf("the line is damaged, so commit %d of object %q is left out", c.Sequence, c.Object))
+					fmt.Sprintf("the line is damaged, so commit %d of object %q was skipped", c.Sequence, c.Object))
 			}
 		}
 	}
 	if left > 0 {
-		r.bad(name, data, at, first, "lines of this commit are missing")
+		r.bad(name, data, at, first, "the commit is incomplete")
 	} else if ok {
 		if err := r.to.Apply(c); err != nil {
 			r.bad(name, data, at, first, err.Error())

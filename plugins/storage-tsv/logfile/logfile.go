@@ -1,4 +1,4 @@
-// Package logfile names the files of a log. Each name encodes the time at which the file starts.
+// Package logfile generates and parses log file names. Each name encodes the time at which the file starts.
 package logfile
 
 import (
@@ -16,7 +16,7 @@ type Name struct {
 	N    int   // counter, starting at 1
 
 	// Trimmed is the number of bytes of entries that were removed from the start of the file.
-	// It is not part of the file's identity: Compare and String ignore it.
+	// Trimmed is not part of the file's identity: Compare and String ignore it.
 	Trimmed int64
 }
 
@@ -24,7 +24,10 @@ type Name struct {
 const NoTime = math.MinInt64
 
 // The earliest and latest times that a name can represent.
-var firstTime, lastTime = time.Date(0, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro(), time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro() - 1
+var (
+	firstTime = time.Date(0, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro()
+	lastTime  = time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro() - 1
+)
 
 // Micro returns t in microseconds since 1970. It clamps times outside the years 0 to 9999, which hand-edited entries
 // may contain.
@@ -38,7 +41,7 @@ func Micro(t time.Time) int64 {
 	return t.UnixMicro()
 }
 
-// After returns the name of the file that follows closed and whose first entry has the effective time t.
+// After returns the name of the next file after the given closed files. t is the effective time of that file's first entry.
 func After(closed []Name, t int64) Name {
 	if len(closed) > 0 {
 		if last := closed[len(closed)-1]; t <= last.Time {
@@ -56,8 +59,8 @@ func (n Name) Compare(m Name) int {
 // layout is a time format whose lexical order is chronological.
 const layout = "log-20060102T150405.000000Z"
 
-// Base returns the name of the closed file, without its extension. Names with the same time sort lexically only up to N
-// = 9, so the store compares them numerically.
+// Base returns the name of the closed file, without its extension. Names with the same time sort lexically only while
+// N is at most 9, so the store compares them numerically.
 func (n Name) Base() string {
 	b := time.UnixMicro(n.Time).UTC().Format(layout)
 	if n.N > 1 {

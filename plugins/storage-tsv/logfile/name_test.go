@@ -27,9 +27,11 @@ func TestLogNames(t *testing.T) {
 	if got, ok := Parse("log-20261123T201530.123456Z_2+4096"); !ok || got != trimmed {
 		t.Errorf("a trimmed file is %#v, %v; want %#v", got, ok, trimmed)
 	}
-	for _, bad := range []string{"log", "log-", "log-20261123T201530.123456Z_1", "log-20261123T201530.123456Z_02", "log-20261123T201530.123456Z_x", "log-2026"} {
+	for _, bad := range []string{
+		"log", "log-", "log-20261123T201530.123456Z_1", "log-20261123T201530.123456Z_02", "log-20261123T201530.123456Z_x", "log-2026",
+	} {
 		if _, ok := Parse(bad); ok {
-			t.Errorf("%s is taken for a closed log", bad)
+			t.Errorf("Parse accepted the invalid name %s", bad)
 		}
 	}
 }

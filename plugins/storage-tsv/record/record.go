@@ -70,7 +70,7 @@ func (f *Forward) fill() (more bool, err error) {
 		block = f.Block
 		f.Block *= 2
 	}
-	n := int(min(int64(max(block, left)), f.end-from)) // doubles within a long line
+	n := int(min(int64(max(block, left)), f.end-from)) // the buffer doubles until it holds a long line
 	if n <= 0 {
 		return false, nil
 	}

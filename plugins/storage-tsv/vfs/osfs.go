@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// osFS implements FS on a real directory. os.Root confines all names to it.
+// osFS implements FS on a real directory. os.Root confines all file access to that directory.
 type osFS struct {
 	dir  string
 	root *os.Root

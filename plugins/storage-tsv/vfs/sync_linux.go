@@ -19,7 +19,7 @@ func datasync(f *os.File) error {
 	}
 }
 
-// reportsAll reports whether syncfs returns all writeback errors, which it does since Linux 5.8.
+// reportsAll reports whether syncfs returns all writeback errors, as it does in Linux 5.8 and later.
 var reportsAll = sync.OnceValue(func() bool {
 	var u unix.Utsname
 	var major, minor int
@@ -31,7 +31,7 @@ var reportsAll = sync.OnceValue(func() bool {
 })
 
 // SyncAll syncs the file system that contains the data folder. It reports any writeback error on that file system since
-// the folder was opened, regardless of the file.
+// the folder was opened, no matter which file was affected.
 func (f *osFS) SyncAll() error {
 	if !reportsAll() || !f.oneDevice() {
 		return errors.ErrUnsupported
@@ -43,8 +43,8 @@ func (f *osFS) SyncAll() error {
 	}
 }
 
-// oneDevice reports whether the object folders are on the same device as the data folder. Any of them could be a mount
-// point.
+// oneDevice reports whether the object folders are on the same device as the data folder. They might not be, because
+// any folder can be a mount point.
 func (f *osFS) oneDevice() bool {
 	var first unix.Stat_t
 	if unix.Fstat(int(f.top.Fd()), &first) != nil {

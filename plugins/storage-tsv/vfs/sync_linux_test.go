@@ -9,25 +9,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The syncs of the real file system are seen where the kernel refuses them: it
-// syncs nothing of /proc (EINVAL), and nothing by a descriptor that only names a
-// file (EBADF).
+// These tests verify that osFS really makes the sync system calls. They sync targets that the Linux kernel rejects:
+// files in /proc (EINVAL) and O_PATH descriptors (EBADF).
 
 func TestFilesAndFoldersAreSynced(t *testing.T) {
 	root, err := os.OpenRoot("/proc/self")
 	if err != nil {
-		t.Skipf("there is no /proc here: %v", err)
+		t.Skipf("/proc is not available: %v", err)
 	}
 	f := &osFS{root: root}
 	defer func() { _ = f.Close() }()
 	if err := f.SyncDir("task"); !errors.Is(err, unix.EINVAL) {
-		t.Errorf("SyncDir: %v, want EINVAL: nobody asked the kernel", err)
+		t.Errorf("SyncDir: %v, want EINVAL from the kernel", err)
 	} else if _, failed := errors.AsType[SyncError](err); !failed {
-		t.Error("a failed fsync is no SyncError")
+		t.Error("a failed fsync did not return a SyncError")
 	}
 	err = f.SyncDir("nowhere")
 	if _, failed := errors.AsType[SyncError](err); failed || !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("SyncDir of a folder that is missing: %v, want fs.ErrNotExist: no fsync has failed", err)
+		t.Errorf("SyncDir of a missing folder: got %v, want fs.ErrNotExist and no SyncError", err)
 	}
 	h, err := f.Open("status", Read)
 	if err != nil {
@@ -35,7 +34,7 @@ func TestFilesAndFoldersAreSynced(t *testing.T) {
 	}
 	defer func() { _ = h.Close() }()
 	if err := h.Sync(); !errors.Is(err, unix.EINVAL) {
-		t.Errorf("Sync: %v, want EINVAL: nobody asked the kernel", err)
+		t.Errorf("Sync: %v, want EINVAL from the kernel", err)
 	}
 }
 
@@ -52,7 +51,7 @@ func TestFileSystemIsSynced(t *testing.T) {
 		}
 	}
 	if !reportsAll() {
-		t.Skip("before Linux 5.8 files are synced one by one")
+		t.Skip("SyncAll requires Linux 5.8 or later")
 	}
 	if err := f.SyncAll(); err != nil {
 		t.Errorf("SyncAll: %v", err)
@@ -64,6 +63,6 @@ func TestFileSystemIsSynced(t *testing.T) {
 	named := &osFS{top: os.NewFile(uintptr(fd), dir)}
 	defer func() { _ = named.top.Close() }()
 	if err := named.SyncAll(); !errors.Is(err, unix.EBADF) {
-		t.Errorf("SyncAll: %v, want EBADF: nobody asked the kernel", err)
+		t.Errorf("SyncAll: %v, want EBADF from the kernel", err)
 	}
 }

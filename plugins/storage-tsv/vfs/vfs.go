@@ -1,5 +1,5 @@
 // Package vfs abstracts the file system for the store. Durability is explicit in every operation, so that tests can
-// simulate a power cut between any two operations.
+// simulate a power failure between any two operations.
 package vfs
 
 import (
@@ -142,7 +142,7 @@ func (w *Writer) Finish() error {
 	return w.f.Sync()
 }
 
-// Close closes the file without flushing it. It is for files that are finished or about to be removed.
+// Close closes the file without flushing it. Use it after Finish, or if the file is about to be removed.
 func (w *Writer) Close() { _ = w.f.Close() }
 
 // SyncFile makes the content of the named file durable.
@@ -182,18 +182,18 @@ func ReadFull(r io.ReaderAt, b []byte, at int64) error {
 	return err
 }
 
-// Says describes the cause of a failed file operation in terms that an operator can act on.
-func Says(err error) string {
+// Describe explains the cause of a failed file operation in terms that an operator can act on.
+func Describe(err error) string {
 	switch {
 	case errors.Is(err, syscall.ENOSPC):
 		return "The disk is full"
 	case errors.Is(err, syscall.EDQUOT):
-		return "The disk quota is used up"
+		return "The disk quota has been exceeded"
 	case errors.Is(err, syscall.EROFS):
 		return "The file system is read-only"
 	case errors.Is(err, syscall.EIO):
 		return "The disk failed"
 	default:
-		return "The storage cannot write its files"
+		return "The data folder cannot be written to"
 	}
 }

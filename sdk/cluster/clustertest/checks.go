@@ -31,16 +31,16 @@ func checkPlugin(s *subject) {
 var steps = []struct {
 	what    string
 	as      string // keys that must be at their current revision
-	never   string // keys that must never have been put
+	never   string // keys that must never have been written
 	put     map[string]string
 	applied bool
 }{
-	{"two keys are put at once", "", "a b", map[string]string{"a": `{"a":1}`, "b": "2"}, true},
-	{"one of two conditions does not hold", "a", "b", map[string]string{"c": "1"}, false},
+	{"write two keys at once", "", "a b", map[string]string{"a": `{"a":1}`, "b": "2"}, true},
+	{"one of two conditions fails", "a", "b", map[string]string{"c": "1"}, false},
 	{"all conditions hold", "a b", "c", map[string]string{"a": "3"}, true},
-	{"a key is deleted", "", "", map[string]string{"b": "null"}, true},
-	{"a key that was deleted is not one that was never put", "", "b", map[string]string{"b": "4"}, false},
-	{"a key that was deleted is put", "b", "", map[string]string{"b": "5"}, true},
+	{"delete a key", "", "", map[string]string{"b": "null"}, true},
+	{"a deleted key does not match revision 0", "", "b", map[string]string{"b": "4"}, false},
+	{"rewrite a deleted key", "b", "", map[string]string{"b": "5"}, true},
 }
 
 // checkChanges checks that a change is atomic, and that a retry returns the original outcome and has no further effect.
@@ -51,7 +51,7 @@ func checkChanges(s *subject) {
 		all := s.items(revision)
 		for key, item := range want {
 			if got := all[key]; got.Revision != item.Revision || string(got.Value) != string(item.Value) {
-				s.Errorf("%s: the key %s is %s of revision %d, want %s of revision %d",
+				s.Errorf("%s: key %s = %s at revision %d, want %s at revision %d",
 					what, key, got.Value, got.Revision, item.Value, item.Revision)
 			}
 		}
@@ -71,7 +71,7 @@ func checkChanges(s *subject) {
 		}
 		out := s.change(c)
 		if out.Applied != step.applied {
-			s.Errorf("%s: the change %+v gives %+v, want Applied to be %v", step.what, c, out, step.applied)
+			s.Errorf("%s: Change(%+v) = %+v, want Applied = %v", step.what, c, out, step.applied)
 		}
 		for key, value := range c.Put {
 			if step.applied {
@@ -83,46 +83,46 @@ func checkChanges(s *subject) {
 	}
 	for i, c := range changes {
 		if again := s.change(c); again != outcomes[i] {
-			s.Errorf("%s: the outcome was %+v, and is %+v when it is asked for again", steps[i].what, outcomes[i], again)
+			s.Errorf("%s: retrying the change returned %+v, want the original outcome %+v", steps[i].what, again, outcomes[i])
 		}
 	}
-	compare("all changes were asked for again", 0)
+	compare("after retrying every change", 0)
 }
 
 func checkInvalid(s *subject) {
 	for what, c := range map[string]cluster.Change{
-		"no id":                    put("", "i", "1"),
-		"an id of 65 bytes":        put(strings.Repeat("x", 65), "i", "1"),
+		"an empty ID":              put("", "i", "1"),
+		"a 65-byte ID":             put(strings.Repeat("x", 65), "i", "1"),
 		"a value that is not JSON": put("invalid", "i", "{"),
 	} {
 		if _, err := s.try(c); !errs.Is(err, errs.Invalid) {
-			s.Errorf("a change with %s gives %v, want errs.Invalid", what, err)
+			s.Errorf("Change with %s: got error %v, want errs.Invalid", what, err)
 		}
 	}
 	s.change(put(strings.Repeat("x", 64), "i", "1"))
 }
 
-// checkWatch checks that Watch returns the changes after a revision, blocks while there are none, and returns when its
-// context is done.
+// checkWatch checks that Watch returns the changes made since a given revision, blocks while there are no such changes,
+// and returns when its context is done.
 func checkWatch(s *subject) {
 	s.change(put("watch-1", "w1", "1"))
 	after := s.change(put("watch-2", "w2", "2")).Revision
 	ctx, cancel := context.WithTimeout(s.Context(), 100*time.Millisecond)
 	defer cancel()
-	if news, err := s.Watch(ctx, after); !errors.Is(err, context.DeadlineExceeded) && !errs.Is(err, errs.Timeout) {
-		s.Errorf("Watch without news = %+v, %v; want the error of its context", news, err)
+	if delta, err := s.Watch(ctx, after); !errors.Is(err, context.DeadlineExceeded) && !errs.Is(err, errs.Timeout) {
+		s.Errorf("Watch with no new changes = %+v, %v; want the context's error", delta, err)
 	}
-	var heard sync.WaitGroup
-	heard.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
-		news, err := s.Watch(ctx, after)
-		if w := news.Items["w1"]; err != nil || len(news.Items) != 1 || string(w.Value) != "3" || w.Revision != news.Revision {
-			s.Errorf("Watch(%d) = %+v, %v; want the one key that has changed since", after, news, err)
+		delta, err := s.Watch(ctx, after)
+		if w := delta.Items["w1"]; err != nil || len(delta.Items) != 1 || string(w.Value) != "3" || w.Revision != delta.Revision {
+			s.Errorf("Watch(%d) = %+v, %v; want only the key that changed after that revision", after, delta, err)
 		}
 	})
 	s.change(put("watch-3", "w1", "3"))
-	heard.Wait()
+	watcher.Wait()
 }
 
 // checkIncrements checks that no update is lost when several clients increment one key, each sending every change twice
@@ -139,7 +139,7 @@ func checkIncrements(s *subject) {
 	}
 	all.Wait()
 	if n := s.items(0)["n"]; string(n.Value) != strconv.Itoa(clients*each) {
-		s.Errorf("after %d increments the counter is %s", clients*each, n.Value)
+		s.Errorf("counter = %s after %d increments; updates were lost or applied twice", n.Value, clients*each)
 	}
 }
 
@@ -149,14 +149,14 @@ func (s *subject) increment(id string) {
 		n, _ := strconv.Atoi(string(item.Value)) // 0 while the key is missing
 		c := put(fmt.Sprintf("%s-%d", id, try), "n", strconv.Itoa(n+1))
 		c.If = map[string]uint64{"n": item.Revision}
-		twin := make(chan cluster.Changed, 1)
+		duplicate := make(chan cluster.Changed, 1)
 		go func() {
 			out, _ := s.try(c) // an error shows up as a mismatch below
-			twin <- out
+			duplicate <- out
 		}()
 		out, err := s.try(c)
-		if other := <-twin; err != nil || other != out {
-			s.Errorf("a change that was sent twice at once gives %+v and %+v, %v", out, other, err)
+		if other := <-duplicate; err != nil || other != out {
+			s.Errorf("sending one change twice concurrently returned %+v and %+v (error: %v), want equal outcomes", out, other, err)
 			return
 		}
 		if out.Applied {
@@ -176,9 +176,9 @@ func checkReopen(s *subject) {
 	}
 	s.open(false)
 	if again := s.change(c); again != before {
-		s.Fatalf("the outcome of a change was %+v, and is %+v after closing and opening", before, again)
+		s.Fatalf("after reopening, retrying a change returned %+v, want the original outcome %+v", again, before)
 	}
 	if item := s.items(before.Revision)["o"]; item.Revision != before.Revision {
-		s.Errorf("after closing and opening a key of revision %d is %+v", before.Revision, item)
+		s.Errorf("after reopening, got item %+v, want revision %d", item, before.Revision)
 	}
 }

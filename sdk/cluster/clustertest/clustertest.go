@@ -22,10 +22,10 @@ import (
 // cover clusters of several stations.
 func Test(t *testing.T, fresh func(t *testing.T) cluster.Cluster) {
 	s := newSubject(t, func() cluster.Cluster { return fresh(t) })
-	for _, l := range laws {
-		t.Run(l.name, func(t *testing.T) {
+	for _, c := range checks {
+		t.Run(c.name, func(t *testing.T) {
 			s.TB = t
-			l.check(s)
+			c.run(s)
 		})
 	}
 	if err := s.Close(context.Background()); err != nil {
@@ -33,10 +33,10 @@ func Test(t *testing.T, fresh func(t *testing.T) cluster.Cluster) {
 	}
 }
 
-// laws lists the requirements of the cluster contract. Each check uses its own keys.
-var laws = []struct {
-	name  string
-	check func(*subject)
+// checks lists the requirements of the cluster contract. Each check uses its own keys.
+var checks = []struct {
+	name string
+	run  func(*subject)
 }{
 	{"Plugin", checkPlugin},
 	{"Changes", checkChanges},
@@ -46,8 +46,8 @@ var laws = []struct {
 	{"Reopen", checkReopen},
 }
 
-// patience is the timeout for expected events. It is generous, for busy machines.
-const patience = time.Minute
+// waitTimeout is the timeout for expected events. It is generous to allow for busy machines.
+const waitTimeout = time.Minute
 
 // subject is the plugin under test.
 type subject struct {
@@ -63,8 +63,8 @@ func newSubject(t testing.TB, fresh func() cluster.Cluster) *subject {
 	return s
 }
 
-// open configures a new plugin in the same folder. If the plugin implements cluster.Voters, it becomes the only voter.
-func (s *subject) open(found bool) {
+// open configures a new plugin in the same folder. If the plugin implements cluster.Voters, the plugin becomes the only voter.
+func (s *subject) open(bootstrap bool) {
 	s.Helper()
 	s.Cluster = s.fresh()
 	if err := s.Configure(s.Context(), s.config); err != nil {
@@ -79,14 +79,14 @@ func (s *subject) open(found bool) {
 	}
 	network := NewNetwork().Join("1")
 	s.Cleanup(func() { _ = network.Close() })
-	if err := voters.Open(s.Context(), cluster.Open{ID: "1", Found: found, Network: network}); err != nil {
+	if err := voters.Open(s.Context(), cluster.Open{ID: "1", Bootstrap: bootstrap, Network: network}); err != nil {
 		s.Fatalf("Open: %v", err)
 	}
 }
 
-// try submits a change and retries while the store is unavailable, for up to patience.
+// try submits a change and retries while the store is unavailable, for up to waitTimeout.
 func (s *subject) try(c cluster.Change) (cluster.Changed, error) {
-	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(10 * time.Millisecond) {
 		out, err := s.Change(s.Context(), c)
 		if !errs.Is(err, errs.Unavailable) || time.Now().After(end) {
 			return out, err
@@ -99,7 +99,7 @@ func (s *subject) change(c cluster.Change) cluster.Changed {
 	s.Helper()
 	out, err := s.try(c)
 	if err != nil {
-		s.Fatalf("the change %+v gives %v", c, err)
+		s.Fatalf("Change(%+v): %v", c, err)
 	}
 	return out
 }
@@ -107,15 +107,15 @@ func (s *subject) change(c cluster.Change) cluster.Changed {
 // items returns all items once the store has reached at least the given revision.
 func (s *subject) items(revision uint64) map[string]cluster.Item {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(s.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.Context(), waitTimeout)
 	defer cancel()
 	for {
-		news, err := s.Watch(ctx, 0)
+		delta, err := s.Watch(ctx, 0)
 		if err != nil {
 			s.Fatalf("Watch: %v", err)
 		}
-		if news.Revision >= revision {
-			return news.Items
+		if delta.Revision >= revision {
+			return delta.Items
 		}
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// inMemory is a Memory as a plugin, with a fault or none.
+// inMemory adapts Memory to the plugin interface. The fault function wraps the underlying store.
 type inMemory struct {
 	cluster.Store
-	folders *sync.Map // of *Memory
+	folders *sync.Map // maps data folders to *Memory
 	fault   func(cluster.Store) cluster.Store
 }
 
@@ -25,7 +25,7 @@ func (*inMemory) Info() plugin.Info { return plugin.Info{Name: "memory", Kind: p
 
 func (m *inMemory) Configure(_ context.Context, c plugin.Config) error {
 	if len(c.Options) > 0 {
-		return errs.New(errs.Invalid, "", "There are no options: %v.", c.Options)
+		return errs.New(errs.Invalid, "", "This plugin has no options, but got %v.", c.Options)
 	}
 	memory, _ := m.folders.LoadOrStore(c.DataDir, NewMemory())
 	m.Store = m.fault(memory.(*Memory).Station())
@@ -41,57 +41,57 @@ func maker(fault func(cluster.Store) cluster.Store) func(*testing.T) cluster.Clu
 	return func(*testing.T) cluster.Cluster { return &inMemory{folders: &folders, fault: fault} }
 }
 
-func TestMemoryKeepsTheContract(t *testing.T) {
+func TestMemoryConformance(t *testing.T) {
 	Test(t, maker(func(s cluster.Store) cluster.Store { return s }))
 }
 
-// changes is a store with a fault in what it is asked to change.
-type changes struct {
+// faultyChange is a store that alters each change before applying it.
+type faultyChange struct {
 	cluster.Store
 	fault func(*cluster.Change)
 }
 
-func (s changes) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
+func (s faultyChange) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
 	s.fault(&c)
 	return s.Store.Change(ctx, c)
 }
 
-// watches is a store with a fault in what it asks for.
-type watches struct {
+// faultyWatch is a store that alters the revision passed to Watch.
+type faultyWatch struct {
 	cluster.Store
 	fault func(after uint64) uint64
 }
 
-func (s watches) Watch(ctx context.Context, after uint64) (cluster.News, error) {
+func (s faultyWatch) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
 	return s.Store.Watch(ctx, s.fault(after))
 }
 
-// verdict is a test that may fail.
-type verdict struct {
+// recorder records a failure instead of failing the test.
+type recorder struct {
 	testing.TB
 	failed atomic.Bool
 }
 
-func (v *verdict) Errorf(string, ...any) { v.failed.Store(true) }
+func (v *recorder) Errorf(string, ...any) { v.failed.Store(true) }
 
-func (v *verdict) Fatalf(string, ...any) {
+func (v *recorder) Fatalf(string, ...any) {
 	v.failed.Store(true)
 	runtime.Goexit()
 }
 
-// TestFaults: each law finds a store that breaks it.
+// TestFaults checks that the suite detects stores that violate the contract.
 func TestFaults(t *testing.T) {
-	asked := 0
+	calls := 0
 	for _, c := range []struct {
-		law   string
+		check string
 		fault func(cluster.Store) cluster.Store
 	}{
-		{"Changes", func(s cluster.Store) cluster.Store { return changes{s, func(c *cluster.Change) { c.If = nil }} }},
-		{"Changes", func(s cluster.Store) cluster.Store { // of who asks again
-			return changes{s, func(c *cluster.Change) { asked++; c.ID += strings.Repeat("x", asked) }}
+		{"Changes", func(s cluster.Store) cluster.Store { return faultyChange{s, func(c *cluster.Change) { c.If = nil }} }},
+		{"Changes", func(s cluster.Store) cluster.Store { // applies a retry as a new change
+			return faultyChange{s, func(c *cluster.Change) { calls++; c.ID += strings.Repeat("x", calls) }}
 		}},
-		{"Changes", func(s cluster.Store) cluster.Store { // of deletions
-			return changes{s, func(c *cluster.Change) {
+		{"Changes", func(s cluster.Store) cluster.Store { // loses deletions
+			return faultyChange{s, func(c *cluster.Change) {
 				for key, value := range c.Put {
 					if string(value) == "null" {
 						c.Put = map[string]json.RawMessage{key + "-": value}
@@ -100,25 +100,25 @@ func TestFaults(t *testing.T) {
 			}}
 		}},
 		{"Invalid", func(s cluster.Store) cluster.Store {
-			return changes{s, func(c *cluster.Change) { c.ID = "x" + c.ID[:min(len(c.ID), 60)] }}
+			return faultyChange{s, func(c *cluster.Change) { c.ID = "x" + c.ID[:min(len(c.ID), 60)] }}
 		}},
-		{"Watch", func(s cluster.Store) cluster.Store { return watches{s, func(uint64) uint64 { return 0 }} }},
+		{"Watch", func(s cluster.Store) cluster.Store { return faultyWatch{s, func(uint64) uint64 { return 0 }} }},
 		{"Reopen", func(cluster.Store) cluster.Store { return NewMemory().Station() }},
 	} {
 		fresh := maker(c.fault)
 		s := newSubject(t, func() cluster.Cluster { return fresh(t) })
 		s.change(put("first", "first", "1"))
-		for _, l := range laws {
-			if l.name != c.law {
+		for _, check := range checks {
+			if check.name != c.check {
 				continue
 			}
-			v := &verdict{TB: t}
+			v := &recorder{TB: t}
 			s.TB = v
 			var done sync.WaitGroup
-			done.Go(func() { l.check(s) })
+			done.Go(func() { check.run(s) })
 			done.Wait()
 			if !v.failed.Load() {
-				t.Errorf("the law %s holds for a store that breaks it", c.law)
+				t.Errorf("check %s passed on a faulty store", c.check)
 			}
 		}
 	}

@@ -19,11 +19,11 @@ type Memory struct {
 // NewMemory returns an empty store that has a leader.
 func NewMemory() *Memory { return &Memory{state: cluster.NewState()} }
 
-// SetLeader sets whether the store has a leader. Without one, Change returns errs.Unavailable.
-func (m *Memory) SetLeader(there bool) {
+// SetLeader sets whether the store has a leader. Without a leader, Change returns errs.Unavailable.
+func (m *Memory) SetLeader(hasLeader bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.noLeader = !there
+	m.noLeader = !hasLeader
 }
 
 // Station returns a view of the store for a new station.
@@ -31,8 +31,8 @@ func (m *Memory) Station() *Station { return &Station{memory: m} }
 
 // Station is one station's view of a Memory.
 type Station struct {
-	memory *Memory
-	away   chan struct{} // nil while connected; closed by Connect
+	memory       *Memory
+	disconnected chan struct{} // nil while connected; closed by Connect
 }
 
 var _ cluster.Store = (*Station)(nil)
@@ -41,8 +41,8 @@ var _ cluster.Store = (*Station)(nil)
 func (s *Station) Disconnect() {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
-	if s.away == nil {
-		s.away = make(chan struct{})
+	if s.disconnected == nil {
+		s.disconnected = make(chan struct{})
 	}
 }
 
@@ -50,9 +50,9 @@ func (s *Station) Disconnect() {
 func (s *Station) Connect() {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
-	if s.away != nil {
-		close(s.away)
-		s.away = nil
+	if s.disconnected != nil {
+		close(s.disconnected)
+		s.disconnected = nil
 	}
 }
 
@@ -65,30 +65,30 @@ func (s *Station) Change(_ context.Context, c cluster.Change) (cluster.Changed, 
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
 	switch {
-	case s.away != nil:
-		return cluster.Changed{}, errs.New(errs.Unavailable, "", "This station does not reach the others.")
+	case s.disconnected != nil:
+		return cluster.Changed{}, errs.New(errs.Unavailable, "", "This station cannot reach the other stations.")
 	case s.memory.noLeader:
-		return cluster.Changed{}, errs.New(errs.Unavailable, "", "There is no leader.")
+		return cluster.Changed{}, errs.New(errs.Unavailable, "", "The cluster has no leader.")
 	}
 	return s.memory.state.Apply(data)
 }
 
 // Watch implements cluster.Store.
-func (s *Station) Watch(ctx context.Context, after uint64) (cluster.News, error) {
+func (s *Station) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
 	for {
 		s.memory.mu.Lock()
-		var again <-chan struct{} = s.away
+		var again <-chan struct{} = s.disconnected
 		s.memory.mu.Unlock()
 		if again == nil {
-			var news cluster.News
-			if news, again = s.memory.state.Since(after); news.Revision > after {
-				return news, nil
+			var delta cluster.Delta
+			if delta, again = s.memory.state.Since(after); delta.Revision > after {
+				return delta, nil
 			}
 		}
 		select {
 		case <-again:
 		case <-ctx.Done():
-			return cluster.News{}, ctx.Err()
+			return cluster.Delta{}, ctx.Err()
 		}
 	}
 }

@@ -14,10 +14,10 @@ import (
 
 // Network is an in-memory network that connects the voting cluster plugins in one process.
 type Network struct {
-	mu    sync.Mutex
-	ports map[string]*port
-	away  map[string]bool // the disconnected stations
-	conns []conn
+	mu           sync.Mutex
+	ports        map[string]*port
+	disconnected map[string]bool // the disconnected stations
+	conns        []conn
 }
 
 // conn is one end of a connection between two stations.
@@ -28,7 +28,7 @@ type conn struct {
 
 // NewNetwork returns an empty network.
 func NewNetwork() *Network {
-	return &Network{ports: map[string]*port{}, away: map[string]bool{}}
+	return &Network{ports: map[string]*port{}, disconnected: map[string]bool{}}
 }
 
 // Join adds a station and returns its endpoint. A station may join again after closing its endpoint.
@@ -43,7 +43,7 @@ func (n *Network) Join(id string) cluster.Network {
 func (n *Network) Disconnect(id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.away[id] = true
+	n.disconnected[id] = true
 	n.conns = slices.DeleteFunc(n.conns, func(c conn) bool {
 		if c.from != id && c.to != id {
 			return false
@@ -57,15 +57,15 @@ func (n *Network) Disconnect(id string) {
 func (n *Network) Connect(id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.away, id)
+	delete(n.disconnected, id)
 }
 
-// way returns the port of station to, or an error if it is unreachable. The caller must hold mu.
-func (n *Network) way(from, to string) (*port, error) {
-	if theirs := n.ports[to]; theirs != nil && !n.away[from] && !n.away[to] {
-		return theirs, nil
+// route returns the destination station's port, or an error if that station is unreachable. The caller must hold mu.
+func (n *Network) route(from, to string) (*port, error) {
+	if remote := n.ports[to]; remote != nil && !n.disconnected[from] && !n.disconnected[to] {
+		return remote, nil
 	}
-	return nil, fmt.Errorf("%s does not reach %s", from, to)
+	return nil, fmt.Errorf("%s cannot reach %s", from, to)
 }
 
 // port is a station's cluster.Network.
@@ -79,18 +79,18 @@ type port struct {
 func (p *port) Dial(ctx context.Context, to string) (net.Conn, error) {
 	n := p.network
 	n.mu.Lock()
-	theirs, err := n.way(p.id, to)
+	remote, err := n.route(p.id, to)
 	n.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	c, err := theirs.DialContext(ctx)
+	c, err := remote.DialContext(ctx)
 	if err != nil {
 		return nil, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if _, err := n.way(p.id, to); err != nil { // either station was disconnected during the dial
+	if _, err := n.route(p.id, to); err != nil { // either station was disconnected during the dial
 		_ = c.Close() // always returns nil
 		return nil, err
 	}

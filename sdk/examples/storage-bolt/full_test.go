@@ -8,8 +8,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/kv"
 )
 
-// TestFullDisk: what kv.DiskFull says of bbolt is so. A commit that finds no room changes
-// nothing, and the next that does is stored.
+// TestFullDisk checks that bbolt meets the requirement of kv.DiskFull: a commit that runs out of space changes nothing,
+// and commits succeed again once there is space.
 func TestFullDisk(t *testing.T) {
 	db, err := open(t.TempDir(), nil)
 	if err != nil {
@@ -20,7 +20,7 @@ func TestFullDisk(t *testing.T) {
 		return db.Update(func(w kv.Writer) error { return w.Put([]byte("key"), value) })
 	}
 	large := make([]byte, 1<<20)
-	for _, value := range [][]byte{large, []byte("old")} { // the file has grown, as far as its size goes
+	for _, value := range [][]byte{large, []byte("old")} { // grows the file past the limit set below
 		if err := put(value); err != nil {
 			t.Fatal(err)
 		}
@@ -29,23 +29,23 @@ func TestFullDisk(t *testing.T) {
 	err = put(large)
 	restore()
 	if !errs.Is(err, errs.Unavailable) {
-		t.Fatalf("a change without room gives %v, want errs.Unavailable", err)
+		t.Fatalf("write to a full disk: got %v, want errs.Unavailable", err)
 	}
 	if err := db.View(func(r kv.Reader) error {
 		v, err := r.Get([]byte("key"))
 		if string(v) != "old" {
-			t.Errorf("the key has %d bytes afterwards", len(v))
+			t.Errorf("after the failed write, got a value of %d bytes, want the old value", len(v))
 		}
 		return err
 	}); err != nil {
 		t.Fatal(err)
 	}
 	if err := put([]byte("new")); err != nil {
-		t.Errorf("a change with room again: %v", err)
+		t.Errorf("write after freeing space: %v", err)
 	}
 }
 
-// limitFiles keeps files of this process from growing beyond a size, in bytes.
+// limitFiles limits the size of the files that this process writes, in bytes.
 func limitFiles(t *testing.T, size uint64) (restore func()) {
 	t.Helper()
 	var before syscall.Rlimit

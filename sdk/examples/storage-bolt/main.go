@@ -1,4 +1,4 @@
-// Storage-bolt keeps all that a station stores in one file of the database bbolt.
+// Storage-bolt is a storage plugin that keeps all of a station's data in a single bbolt database file.
 package main
 
 import (
@@ -18,14 +18,15 @@ var options = kv.Options{Info: plugin.Info{Name: "bolt", Version: "0.1.0"}, Open
 
 func main() { sdk.Serve(kv.New(options)) }
 
-// database is a kv.DB, whose comments say what each method must keep to.
+// database implements kv.DB, which documents the requirements for each method.
 type database struct{ *bolt.DB }
 
-// bucket holds all keys. It is bbolt's word for a table.
+// bucket is the name of the bucket (bbolt's term for a table) that holds all keys.
 var bucket = []byte("station")
 
 func open(dir string, _ plugin.Values) (kv.DB, error) {
-	db, err := bolt.Open(filepath.Join(dir, "objects.db"), 0o600, &bolt.Options{Timeout: time.Second, FreelistType: bolt.FreelistMapType})
+	config := &bolt.Options{Timeout: time.Second, FreelistType: bolt.FreelistMapType}
+	db, err := bolt.Open(filepath.Join(dir, "objects.db"), 0o600, config)
 	if err != nil {
 		return nil, err
 	}
@@ -42,12 +43,12 @@ func (d database) View(f func(kv.Reader) error) error {
 	return d.DB.View(func(t *bolt.Tx) error { return f(transaction{t.Bucket(bucket)}) })
 }
 
-// Update gives nil once bbolt has synced the file.
+// Update returns nil only after bbolt has synced the file.
 func (d database) Update(f func(kv.Writer) error) error {
 	return kv.DiskFull(d.DB.Update(func(t *bolt.Tx) error { return f(transaction{t.Bucket(bucket)}) }))
 }
 
-// transaction is a kv.Reader and a kv.Writer: Put and Delete are the bucket's own.
+// transaction implements kv.Reader and kv.Writer. The embedded bucket provides Put and Delete.
 type transaction struct{ *bolt.Bucket }
 
 func (t transaction) Get(key []byte) ([]byte, error) { return t.Bucket.Get(key), nil }
@@ -58,7 +59,7 @@ func (t transaction) Range(from, to []byte, down bool, use func(key, value []byt
 	next := c.Next
 	if down {
 		next = c.Prev
-		if k, _ = c.Seek(to); k == nil { // all keys are before it
+		if k, _ = c.Seek(to); k == nil { // every key sorts before the end of the range
 			k, v = c.Last()
 		} else {
 			k, v = c.Prev()

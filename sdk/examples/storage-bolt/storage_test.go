@@ -9,11 +9,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// TestStorage tests what package kv asks of the database, and then all that a station
-// asks of a storage.
+// TestStorage runs the conformance suites: first for the database, then for the storage plugin built on top of it.
 func TestStorage(t *testing.T) { kvtest.Run(t, options) }
 
-// BenchmarkCommit measures commits of 1, 16 and 64 writers.
+// BenchmarkCommit measures commits with 1, 16 and 64 concurrent writers.
 func BenchmarkCommit(b *testing.B) {
 	storagetest.BenchCommits(b, func() storage.Storage { return kv.New(options) })
 }

@@ -1,4 +1,4 @@
-// Transport-https is a transport plugin of a station: HTTPS with the operator's certificate.
+// Transport-https is a transport plugin that serves HTTPS with the operator's certificate.
 package main
 
 import (
@@ -15,8 +15,8 @@ import (
 )
 
 var info = plugin.Info{Name: "https", Version: "0.1.0", Options: plugin.Schema{
-	{Name: "certificate", Type: plugin.String, Default: "cert.pem", Doc: "The file with the certificate, in PEM."},
-	{Name: "key", Type: plugin.String, Default: "key.pem", Doc: "The file with its private key, in PEM."},
+	{Name: "certificate", Type: plugin.String, Default: "cert.pem", Doc: "Path to the certificate file, in PEM format."},
+	{Name: "key", Type: plugin.String, Default: "key.pem", Doc: "Path to the private key file, in PEM format."},
 }}
 
 func main() { sdk.Serve(transport.New(info, configure)) }
@@ -28,7 +28,7 @@ func configure(options plugin.Values) (transport.Serve, error) {
 	}
 	return func(ctx context.Context, ln net.Listener, station http.Handler) error {
 		if ln == nil {
-			return errors.New("the block needs an address, such as listen = \"127.0.0.1:8443\"")
+			return errors.New("no listen address is set; add one, such as listen = \"127.0.0.1:8443\"")
 		}
 		server := &http.Server{Handler: station, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 		failed := make(chan error, 1)
@@ -38,7 +38,7 @@ func configure(options plugin.Values) (transport.Serve, error) {
 		select {
 		case err := <-failed:
 			return err
-		case <-ctx.Done(): // the station stops
+		case <-ctx.Done(): // the station is shutting down
 		}
 		drain, cancel := context.WithTimeout(context.Background(), transport.DrainTime)
 		defer cancel()

@@ -14,9 +14,9 @@ import (
 	"github.com/dbbasic/station/sdk/transport/transporttest"
 )
 
-// TestContract says whether the transport keeps the contract.
+// TestContract runs the transport conformance suite.
 func TestContract(t *testing.T) {
-	example := httptest.NewTLSServer(nil) // whose certificate is used here
+	example := httptest.NewTLSServer(nil) // started only to borrow its certificate
 	defer example.Close()
 	certificate := example.TLS.Certificates[0]
 	key, err := x509.MarshalPKCS8PrivateKey(certificate.PrivateKey)
@@ -38,11 +38,11 @@ func TestContract(t *testing.T) {
 	})
 }
 
-// write writes a PEM file and gives its name.
-func write(t *testing.T, what string, der []byte) string {
+// write writes a PEM file and returns its path.
+func write(t *testing.T, blockType string, der []byte) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "file.pem")
-	if err := os.WriteFile(name, pem.EncodeToMemory(&pem.Block{Type: what, Bytes: der}), 0o600); err != nil {
+	if err := os.WriteFile(name, pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der}), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return name

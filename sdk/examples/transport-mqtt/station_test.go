@@ -23,9 +23,9 @@ function GET() return { count = state.get("count", 0) } end
 function POST() return { count = state.incr("count") } end
 `
 
-// TestBesideHTTP runs a station that answers over HTTP and MQTT, with a broker between.
-func TestBesideHTTP(t *testing.T) {
-	t.Parallel() // it waits for the compiler
+// TestAlongsideHTTP runs a station that serves both HTTP and, through a broker, MQTT.
+func TestAlongsideHTTP(t *testing.T) {
+	t.Parallel() // most of the time is spent compiling
 	work := t.TempDir()
 	build(t, "../../..", "./cmd/station", filepath.Join(work, "station"))
 	build(t, ".", ".", filepath.Join(work, "transport-mqtt"))
@@ -40,7 +40,7 @@ transport "mqtt" {
 }`, address))
 	web := serve(t, work)
 
-	over := func(c http.RoundTripper, method, url string, patience time.Duration) string {
+	send := func(c http.RoundTripper, method, url string, patience time.Duration) string {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
@@ -52,35 +52,38 @@ transport "mqtt" {
 		if err != nil {
 			return err.Error()
 		}
-		defer res.Body.Close() //nolint:errcheck // it is read
+		defer res.Body.Close() //nolint:errcheck // ReadAll reports any error
 		body, err := io.ReadAll(res.Body)
 		return fmt.Sprint(res.StatusCode, " ", strings.TrimSpace(string(body)), err)
 	}
-	mqtt, mail := client(address), "mqtt://broker"
-	for wait := 100 * time.Millisecond; strings.Contains(over(mqtt, "GET", mail+"/health", wait), "deadline") && wait < time.Minute; {
+	mqtt, brokerURL := client(address), "mqtt://broker"
+	connecting := func(wait time.Duration) bool {
+		return strings.Contains(send(mqtt, "GET", brokerURL+"/health", wait), "deadline")
+	}
+	for wait := 100 * time.Millisecond; connecting(wait) && wait < time.Minute; {
 		wait *= 2 // the transport may still be connecting
 	}
 	for _, c := range []struct {
-		over              http.RoundTripper
+		transport         http.RoundTripper
 		method, url, want string
 	}{
 		{http.DefaultTransport, "POST", web + "/objects/counter", `200 {"count":1}<nil>`},
-		{mqtt, "POST", mail + "/objects/counter", `200 {"count":2}<nil>`},
-		{mqtt, "GET", mail + "/objects/counter?source=true", `200 {"count":2}<nil>`}, // visitors see no source
+		{mqtt, "POST", brokerURL + "/objects/counter", `200 {"count":2}<nil>`},
+		{mqtt, "GET", brokerURL + "/objects/counter?source=true", `200 {"count":2}<nil>`}, // visitors cannot read the source
 		{http.DefaultTransport, "GET", web + "/objects/counter", `200 {"count":2}<nil>`},
 	} {
-		if got := over(c.over, c.method, c.url, time.Minute); got != c.want {
-			t.Errorf("%s %s: %s, want %s", c.method, c.url, got, c.want)
+		if got := send(c.transport, c.method, c.url, time.Minute); got != c.want {
+			t.Errorf("%s %s: got %s, want %s", c.method, c.url, got, c.want)
 		}
 	}
-	if got := over(mqtt, "GET", mail+"/api/objects", time.Minute); !strings.HasPrefix(got, "404 ") {
-		t.Errorf("a visitor who asks for all objects gets %s", got)
+	if got := send(mqtt, "GET", brokerURL+"/api/objects", time.Minute); !strings.HasPrefix(got, "404 ") {
+		t.Errorf("listing objects as a visitor: got %s, want 404", got)
 	}
 }
 
-func build(t *testing.T, module, what, program string) {
+func build(t *testing.T, module, pkg, program string) {
 	t.Helper()
-	cmd := exec.Command("go", "build", "-o", program, what)
+	cmd := exec.Command("go", "build", "-o", program, pkg)
 	cmd.Dir = module
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
@@ -97,7 +100,7 @@ func write(t *testing.T, name, text string) {
 	}
 }
 
-// serve runs a station until the test ends, and gives its address.
+// serve runs a station until the test ends, and returns its URL.
 func serve(t *testing.T, work string) string {
 	t.Helper()
 	cmd := exec.Command("./station", "serve")
@@ -112,7 +115,7 @@ func serve(t *testing.T, work string) string {
 	t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("the station ended with %v", err)
+			t.Errorf("the station exited with %v", err)
 		}
 	})
 	for lines := bufio.NewScanner(out); lines.Scan(); {

@@ -22,9 +22,9 @@ import (
 	"github.com/dbbasic/station/sdk/transport/transporttest"
 )
 
-// TestContract says whether the transport keeps the contract.
+// TestContract runs the transport conformance suite.
 func TestContract(t *testing.T) {
-	t.Parallel() // a part of it takes 10 s
+	t.Parallel() // one check takes 10 s
 	address := broker(t)
 	transporttest.Run(t, transporttest.Harness{
 		New:        func() transport.Transport { return transport.New(info, configure) },
@@ -35,19 +35,19 @@ func TestContract(t *testing.T) {
 	})
 }
 
-// broker runs the MQTT broker Mosquitto and gives its address.
+// broker starts a Mosquitto MQTT broker and returns its address.
 func broker(t *testing.T) string {
 	t.Helper()
 	program, err := exec.LookPath("mosquitto")
 	if err != nil {
-		program = "/usr/sbin/mosquitto" // where Debian has it, which is not on everybody's path
+		program = "/usr/sbin/mosquitto" // Debian's location, which may not be on PATH
 	}
 	if _, err := os.Stat(program); err != nil {
 		t.Fatalf("this test needs the Mosquitto broker; install it: %v", err)
 	}
-	for range 10 { // another program may take the port meanwhile
+	for range 10 { // another program may take the port first
 		address := freeAddress(t)
-		_, port, _ := net.SplitHostPort(address) // it has one
+		_, port, _ := net.SplitHostPort(address) // the address always has a port
 		settings := filepath.Join(t.TempDir(), "mosquitto.conf")
 		text := "listener " + port + " 127.0.0.1\nallow_anonymous true\nmax_queued_messages 0\n"
 		if err := os.WriteFile(settings, []byte(text), 0o600); err != nil {
@@ -59,10 +59,10 @@ func broker(t *testing.T) string {
 		}
 		ended := make(chan struct{})
 		go func() {
-			_ = cmd.Wait() // it is killed
+			_ = cmd.Wait() // always fails, because the test kills the broker
 			close(ended)
 		}()
-		if answers(address, ended) {
+		if waitForBroker(address, ended) {
 			t.Cleanup(func() {
 				_ = cmd.Process.Kill()
 				<-ended
@@ -70,7 +70,7 @@ func broker(t *testing.T) string {
 			return address
 		}
 	}
-	t.Fatal("Mosquitto does not start")
+	t.Fatal("Mosquitto did not start")
 	return ""
 }
 
@@ -80,22 +80,22 @@ func freeAddress(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer ln.Close() //nolint:errcheck // nobody was connected
+	defer ln.Close() //nolint:errcheck // the listener was never used
 	return ln.Addr().String()
 }
 
-// answers waits until a broker answers at an address; false says that the program there has ended.
-func answers(address string, ended <-chan struct{}) bool {
+// waitForBroker waits until a broker responds at address. It returns false if the process exits first.
+func waitForBroker(address string, ended <-chan struct{}) bool {
 	for {
 		if conn, err := net.Dial("tcp", address); err == nil {
-			_ = conn.SetDeadline(time.Now().Add(time.Second)) // another program may have the port
-			answer := make([]byte, 4)
+			_ = conn.SetDeadline(time.Now().Add(time.Second)) // another program may be listening on the port
+			response := make([]byte, 4)
 			_, err = conn.Write([]byte("\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00")) // CONNECT
 			if err == nil {
-				_, err = io.ReadFull(conn, answer)
+				_, err = io.ReadFull(conn, response)
 			}
-			_ = conn.Close()                     // it was only a try
-			if err == nil && answer[0] == 0x20 { // CONNACK
+			_ = conn.Close()                       // the connection was only a probe
+			if err == nil && response[0] == 0x20 { // CONNACK
 				return true
 			}
 		}
@@ -107,7 +107,7 @@ func answers(address string, ended <-chan struct{}) bool {
 	}
 }
 
-// client sends requests to the broker at an address, each over a connection of its own.
+// client is the address of a broker. It sends each request over a new connection.
 type client string
 
 var clients atomic.Int64
@@ -117,14 +117,14 @@ func (c client) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close() //nolint:errcheck // the answer is there, or an error
-	answers := make(chan *paho.Publish, 1)
+	defer conn.Close() //nolint:errcheck // the outcome is already known
+	responses := make(chan *paho.Publish, 1)
 	m := paho.NewClient(paho.ClientConfig{Conn: conn, OnPublishReceived: []func(paho.PublishReceived) (bool, error){
-		func(p paho.PublishReceived) (bool, error) { answers <- p.Packet; return true, nil }}})
+		func(p paho.PublishReceived) (bool, error) { responses <- p.Packet; return true, nil }}})
 	if _, err := m.Connect(r.Context(), &paho.Connect{CleanStart: true}); err != nil {
 		return nil, err
 	}
-	name := fmt.Sprint("answers/", clients.Add(1))
+	name := fmt.Sprint("responses/", clients.Add(1))
 	if _, err := m.Subscribe(r.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: name}}}); err != nil {
 		return nil, err
 	}
@@ -139,22 +139,23 @@ func (c client) RoundTrip(r *http.Request) (*http.Response, error) {
 			request.User.Add(key, v)
 		}
 	}
-	if _, err := m.Publish(r.Context(), &paho.Publish{Topic: "station" + r.URL.RequestURI(), Payload: body, Properties: request}); err != nil {
+	message := &paho.Publish{Topic: "station" + r.URL.RequestURI(), Payload: body, Properties: request}
+	if _, err := m.Publish(r.Context(), message); err != nil {
 		return nil, err
 	}
 	select {
-	case a := <-answers:
+	case a := <-responses:
 		return response(a, name)
 	case <-r.Context().Done():
 		return nil, r.Context().Err()
 	}
 }
 
-// response gives an answer as HTTP has it.
+// response converts an MQTT response to an http.Response.
 func response(a *paho.Publish, correlation string) (*http.Response, error) {
 	status, err := strconv.Atoi(a.Properties.User.Get("status"))
 	if err != nil || string(a.Properties.CorrelationData) != correlation {
-		return nil, fmt.Errorf("%s got the answer %+v", correlation, a.Properties)
+		return nil, fmt.Errorf("request %s: unexpected response properties %+v", correlation, a.Properties)
 	}
 	res := &http.Response{StatusCode: status, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(string(a.Payload)))}
 	for _, u := range a.Properties.User {

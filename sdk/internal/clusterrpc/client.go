@@ -41,12 +41,12 @@ func (c *Calls) conn() grpc.ClientConnInterface {
 
 // Change implements cluster.Store.
 func (c *Calls) Change(ctx context.Context, change cluster.Change) (cluster.Changed, error) {
-	return pluginrpc.Ask[cluster.Changed](ctx, c.conn(), service, "Change", change)
+	return pluginrpc.Invoke[cluster.Changed](ctx, c.conn(), service, "Change", change)
 }
 
 // Watch implements cluster.Store. It also returns an error if the connection breaks.
-func (c *Calls) Watch(ctx context.Context, after uint64) (cluster.News, error) {
-	return pluginrpc.Ask[cluster.News](ctx, c.conn(), service, "Watch", after)
+func (c *Calls) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
+	return pluginrpc.Invoke[cluster.Delta](ctx, c.conn(), service, "Watch", after)
 }
 
 // Open implements cluster.Voters. It forwards incoming connections to the plugin until o.Network is closed. After the
@@ -60,17 +60,20 @@ func (c *Calls) Open(ctx context.Context, o cluster.Open) error {
 	if err != nil {
 		return err
 	}
-	opens := opening{ID: o.ID, Found: o.Found, Recover: o.Recover, Dial: filepath.Join(dir, "dial"), Accept: filepath.Join(dir, "accept")}
+	opens := opening{
+		ID: o.ID, Found: o.Bootstrap, Recover: o.Recover,
+		Dial: filepath.Join(dir, "dial"), Accept: filepath.Join(dir, "accept"),
+	}
 	dials, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: opens.Dial})
 	if err == nil {
 		go serveDials(dials, o.Network)
-		_, err = pluginrpc.Ask[pluginrpc.Nothing](ctx, p.conn, service, "Open", opens)
+		_, err = pluginrpc.Invoke[pluginrpc.Nothing](ctx, p.conn, service, "Open", opens)
 	}
 	end := func() {
 		if dials != nil {
 			_ = dials.Close() // always returns nil
 		}
-		_ = os.RemoveAll(dir) // on failure, it is removed later with its parent
+		_ = os.RemoveAll(dir) // on failure, the folder is removed later along with its parent
 	}
 	if err != nil {
 		end()
@@ -85,11 +88,11 @@ func (c *Calls) Open(ctx context.Context, o cluster.Open) error {
 
 // Status implements cluster.Voters.
 func (c *Calls) Status(ctx context.Context) (cluster.Status, error) {
-	return pluginrpc.Ask[cluster.Status](ctx, c.conn(), service, "Status", pluginrpc.Nothing(false))
+	return pluginrpc.Invoke[cluster.Status](ctx, c.conn(), service, "Status", pluginrpc.Nothing(false))
 }
 
 // SetMember implements cluster.Voters.
 func (c *Calls) SetMember(ctx context.Context, s cluster.Member) error {
-	_, err := pluginrpc.Ask[pluginrpc.Nothing](ctx, c.conn(), service, "SetMember", s)
+	_, err := pluginrpc.Invoke[pluginrpc.Nothing](ctx, c.conn(), service, "SetMember", s)
 	return err
 }

@@ -16,28 +16,28 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// opened is a cluster plugin that does nothing but vote.
-type opened struct {
+// fakeVoter is a cluster plugin that implements only cluster.Voters.
+type fakeVoter struct {
 	cluster.Store
 	network cluster.Network
 }
 
-func (*opened) Info() plugin.Info                              { return plugin.Info{Name: "opened", Kind: plugin.Cluster} }
-func (*opened) Configure(context.Context, plugin.Config) error { return nil }
-func (*opened) Health(context.Context) plugin.Health           { return plugin.Health{OK: true} }
-func (*opened) Metrics(context.Context) []plugin.Metric        { return nil }
-func (*opened) Close(context.Context) error                    { return nil }
+func (*fakeVoter) Info() plugin.Info                              { return plugin.Info{Name: "fake", Kind: plugin.Cluster} }
+func (*fakeVoter) Configure(context.Context, plugin.Config) error { return nil }
+func (*fakeVoter) Health(context.Context) plugin.Health           { return plugin.Health{OK: true} }
+func (*fakeVoter) Metrics(context.Context) []plugin.Metric        { return nil }
+func (*fakeVoter) Close(context.Context) error                    { return nil }
 
-func (o *opened) Open(_ context.Context, open cluster.Open) error {
+func (o *fakeVoter) Open(_ context.Context, open cluster.Open) error {
 	o.network = open.Network
 	return nil
 }
 
-func (*opened) Status(context.Context) (cluster.Status, error) {
+func (*fakeVoter) Status(context.Context) (cluster.Status, error) {
 	return cluster.Status{Leader: "a", Members: map[string]bool{"a": true, "b": false}}, nil
 }
 
-func (*opened) SetMember(_ context.Context, s cluster.Member) error {
+func (*fakeVoter) SetMember(_ context.Context, s cluster.Member) error {
 	return errs.New(errs.Unavailable, cluster.NotLeader, "%+v", s)
 }
 
@@ -49,10 +49,10 @@ func connect(t *testing.T, impl cluster.Cluster) *Client {
 	return raw.(*Client)
 }
 
-// The kernel connects the plugins of two stations, and what one of them sends arrives.
+// TestNetwork checks that the kernel relays a connection between the plugins of two stations.
 func TestNetwork(t *testing.T) {
 	stations := clustertest.NewNetwork()
-	plugins := map[string]*opened{"a": {}, "b": {}}
+	plugins := map[string]*fakeVoter{"a": {}, "b": {}}
 	for id, p := range plugins {
 		at := stations.Join(id)
 		t.Cleanup(func() { _ = at.Close() })
@@ -60,8 +60,8 @@ func TestNetwork(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if c, err := plugins["a"].network.Dial(t.Context(), "nobody"); err == nil {
-		t.Errorf("a station that there is not is reached: %v", c)
+	if c, err := plugins["a"].network.Dial(t.Context(), "unknown"); err == nil {
+		t.Errorf("Dial to an unknown station returned %v, want an error", c)
 	}
 	a, err := plugins["a"].network.Dial(t.Context(), "b")
 	if err != nil {
@@ -76,21 +76,21 @@ func TestNetwork(t *testing.T) {
 		if _, err := a.Write([]byte(text)); err != nil {
 			t.Error(err)
 		}
-		_ = a.Close() // the other side sees it
+		_ = a.Close() // the reader sees EOF
 	}()
 	if got, err := io.ReadAll(b); err != nil || string(got) != text {
-		t.Errorf("%q arrived, and %v", got, err)
+		t.Errorf("got %q, %v; want %q", got, err, text)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := plugins["b"].network.Dial(ctx, "a"); !errors.Is(err, context.Canceled) {
-		t.Errorf("a dial whose context has ended gives %v", err)
+		t.Errorf("Dial with a canceled context: got %v, want context.Canceled", err)
 	}
 }
 
 func TestErrorsKeepTheirCode(t *testing.T) {
-	err := connect(t, &opened{}).SetMember(t.Context(), cluster.Member{ID: "a"})
+	err := connect(t, &fakeVoter{}).SetMember(t.Context(), cluster.Member{ID: "a"})
 	if e := errs.From(err); !errs.Is(err, errs.Unavailable) || e.Code != cluster.NotLeader {
-		t.Errorf("SetMember gives %v", err)
+		t.Errorf("SetMember: got %v, want errs.Unavailable with the code not_leader", err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 func TestMessagesKeepEveryField(t *testing.T) {
-	plugintest.Travels[cluster.Change](t)
-	plugintest.Travels[cluster.News](t)
-	plugintest.Travels[cluster.Status](t)
+	plugintest.MarshalRoundTrip[cluster.Change](t)
+	plugintest.MarshalRoundTrip[cluster.Delta](t)
+	plugintest.MarshalRoundTrip[cluster.Status](t)
 }

@@ -44,13 +44,13 @@ func (n *network) Dial(ctx context.Context, to string) (net.Conn, error) {
 		err = ctx.Err()
 	}
 	if err != nil {
-		_ = c.Close() // it may be closed already
-		return nil, fmt.Errorf("the kernel does not reach the station %s: %w", to, err)
+		_ = c.Close() // the connection may already be closed
+		return nil, fmt.Errorf("dialing station %s through the kernel: %w", to, err)
 	}
 	return c, nil
 }
 
-// serveDials connects the plugin to the stations that it dials, until ln is closed.
+// serveDials connects the plugin to the stations that the plugin dials, until ln is closed.
 func serveDials(ln net.Listener, stations cluster.Network) {
 	for {
 		c, err := ln.Accept()
@@ -62,7 +62,7 @@ func serveDials(ln net.Listener, stations cluster.Network) {
 }
 
 func serveDial(c net.Conn, stations cluster.Network) {
-	defer c.Close()                                  //nolint:errcheck // join may have closed it
+	defer c.Close()                                  //nolint:errcheck // join may have closed the connection
 	line, err := bufio.NewReader(c).ReadString('\n') // the plugin sends nothing more until it gets the reply
 	if err != nil {
 		return
@@ -73,7 +73,7 @@ func serveDial(c net.Conn, stations cluster.Network) {
 	if err != nil {
 		return
 	}
-	defer station.Close() //nolint:errcheck // as above
+	defer station.Close() //nolint:errcheck // join may have closed the connection
 	if _, err := c.Write([]byte{0}); err == nil {
 		join(c, station)
 	}
@@ -96,7 +96,7 @@ func handOver(from net.Listener, socket string) {
 	}
 }
 
-// join copies data between a and b in both directions, and closes both when either ends.
+// join copies data between a and b in both directions, and closes both connections when either one is closed.
 func join(a, b net.Conn) {
 	done := make(chan struct{})
 	go func() {

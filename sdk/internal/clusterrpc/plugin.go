@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// PluginName is the name of a cluster plugin in go-plugin.
+// PluginName is the name under which a cluster plugin is registered with go-plugin.
 const PluginName = "cluster"
 
 // Plugin adapts cluster.Cluster to go-plugin. The plugin's side sets Impl, and the kernel's side sets Dir.
@@ -75,7 +75,7 @@ func open(s votingStore, ctx context.Context, o opening) (pluginrpc.Nothing, err
 	if err != nil {
 		return false, err
 	}
-	if err := s.Open(ctx, cluster.Open{ID: o.ID, Found: o.Found, Recover: o.Recover, Network: network}); err != nil {
+	if err := s.Open(ctx, cluster.Open{ID: o.ID, Bootstrap: o.Found, Recover: o.Recover, Network: network}); err != nil {
 		_ = network.Close() // it was never used
 		return false, err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// report holds a plugin's metrics and the Go runtime statistics of its process.
+// report holds a plugin's metrics and the plugin process's Go runtime statistics.
 type report struct {
 	Metrics []plugin.Metric
 	Runtime plugin.Runtime
@@ -38,7 +38,7 @@ var base = Service(
 // RegisterBase registers p as the plugin.Plugin service of s.
 func RegisterBase(s grpc.ServiceRegistrar, p plugin.Plugin) { s.RegisterService(base, p) }
 
-// Base is the client side of plugin.Plugin. The client of each plugin kind embeds it.
+// Base is the client side of plugin.Plugin. It is embedded in the client for each kind of plugin.
 type Base struct {
 	conn *grpc.ClientConn
 }
@@ -46,10 +46,10 @@ type Base struct {
 // NewBase returns a Base that uses conn.
 func NewBase(conn *grpc.ClientConn) Base { return Base{conn} }
 
-// AskInfo is like plugin.Plugin's Info but also returns an error: a connection error, or errs.Invalid if the plugin's
+// FetchInfo is like plugin.Plugin's Info but also returns an error: a connection error, or errs.Invalid if the plugin's
 // option schema is invalid.
-func (b Base) AskInfo(ctx context.Context) (plugin.Info, error) {
-	i, err := Ask[plugin.Info](ctx, b.conn, base, "Info", Nothing(false))
+func (b Base) FetchInfo(ctx context.Context) (plugin.Info, error) {
+	i, err := Invoke[plugin.Info](ctx, b.conn, base, "Info", Nothing(false))
 	if err != nil {
 		return plugin.Info{}, err
 	}
@@ -58,7 +58,7 @@ func (b Base) AskInfo(ctx context.Context) (plugin.Info, error) {
 
 // Configure implements plugin.Plugin.
 func (b Base) Configure(ctx context.Context, c plugin.Config) error {
-	_, err := Ask[Nothing](ctx, b.conn, base, "Configure", c)
+	_, err := Invoke[Nothing](ctx, b.conn, base, "Configure", c)
 	return err
 }
 
@@ -66,29 +66,29 @@ func (b Base) Configure(ctx context.Context, c plugin.Config) error {
 func (b Base) Health(ctx context.Context) plugin.Health {
 	h, err := b.Ping(ctx)
 	if err != nil {
-		return plugin.Health{Problem: "The plugin does not answer: " + err.Error()}
+		return plugin.Health{Problem: "The plugin is not responding: " + err.Error()}
 	}
 	return h
 }
 
 // Ping requests the plugin's health. Unlike Health, it returns an error if the plugin does not respond.
 func (b Base) Ping(ctx context.Context) (plugin.Health, error) {
-	return Ask[plugin.Health](ctx, b.conn, base, "Health", Nothing(false))
+	return Invoke[plugin.Health](ctx, b.conn, base, "Health", Nothing(false))
 }
 
-// Metrics implements plugin.Plugin. It returns nil if AskMetrics fails.
+// Metrics implements plugin.Plugin. It returns nil if FetchMetrics fails.
 func (b Base) Metrics(ctx context.Context) []plugin.Metric {
-	list, _, err := b.AskMetrics(ctx)
+	list, _, err := b.FetchMetrics(ctx)
 	if err != nil {
 		return nil
 	}
 	return list
 }
 
-// AskMetrics returns the plugin's metrics and Go runtime statistics. The error is a connection error, or errs.Invalid
+// FetchMetrics returns the plugin's metrics and Go runtime statistics. The error is a connection error, or errs.Invalid
 // if the metrics are invalid.
-func (b Base) AskMetrics(ctx context.Context) ([]plugin.Metric, plugin.Runtime, error) {
-	r, err := Ask[report](ctx, b.conn, base, "Metrics", Nothing(false))
+func (b Base) FetchMetrics(ctx context.Context) ([]plugin.Metric, plugin.Runtime, error) {
+	r, err := Invoke[report](ctx, b.conn, base, "Metrics", Nothing(false))
 	if err != nil {
 		return nil, plugin.Runtime{}, err
 	}
@@ -97,6 +97,6 @@ func (b Base) AskMetrics(ctx context.Context) ([]plugin.Metric, plugin.Runtime, 
 
 // Close implements plugin.Plugin.
 func (b Base) Close(ctx context.Context) error {
-	_, err := Ask[Nothing](ctx, b.conn, base, "Close", Nothing(false))
+	_, err := Invoke[Nothing](ctx, b.conn, base, "Close", Nothing(false))
 	return err
 }

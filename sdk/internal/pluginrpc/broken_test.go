@@ -14,11 +14,11 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// A side that is silent holds no caller beyond its context: neither one whose call is
-// on its way, nor one that found no room. What waits is bounded.
-func TestSilentSide(t *testing.T) {
+// TestUnresponsivePeer checks that the send queue is bounded, and that callers return when their context is canceled,
+// whether their call was sent or is still waiting for space in the queue.
+func TestUnresponsivePeer(t *testing.T) {
 	_, ours := pair(t)
-	w := NewCaller(ours, &echoes)
+	w := NewCaller(ours, &echoMethod)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var sent, unsent atomic.Int64
@@ -36,7 +36,7 @@ func TestSilentSide(t *testing.T) {
 			case errs.Unavailable:
 				unsent.Add(1)
 			default:
-				t.Errorf("a call gives %v", err)
+				t.Errorf("got %v, want errs.Unknown or errs.Unavailable", err)
 			}
 		})
 	}
@@ -50,7 +50,7 @@ func TestSilentSide(t *testing.T) {
 				n += len(*q.b)
 			}
 			if n > waitingSize+frameSize {
-				t.Errorf("%d bytes wait", n)
+				t.Errorf("%d bytes are queued, want at most %d", n, waitingSize+frameSize)
 			}
 			if n < waitingSize/3 {
 				return false
@@ -61,12 +61,12 @@ func TestSilentSide(t *testing.T) {
 	cancel()
 	all.Wait()
 	if sent.Load() == 0 || unsent.Load() == 0 {
-		t.Errorf("%d calls may have been sent and %d were not", sent.Load(), unsent.Load())
+		t.Errorf("got %d possibly sent and %d unsent calls, want some of each", sent.Load(), unsent.Load())
 	}
 }
 
-// The end of a link ends the calls that run, on both sides, and leaves their outcome open.
-// Both sides say why, and no call can be made any more.
+// TestLinkBreaks checks that when a link breaks, running calls end on both sides and their outcome is unknown. Both
+// sides must report the reason, and later calls must fail.
 func TestLinkBreaks(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan struct{})
 	w := serve(t, &wire{}, func(ctx context.Context, _ string) (string, error) {
@@ -77,50 +77,50 @@ func TestLinkBreaks(t *testing.T) {
 	})
 	short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if err := w.Last(short); err != nil {
-		t.Errorf("a link that is whole has ended: %v", err)
+	if err := w.Wait(short); err != nil {
+		t.Errorf("Wait on a healthy link = %v, want nil", err)
 	}
 	go func() {
 		<-began
-		w.answers.link.close()
+		w.server.link.close()
 	}()
 	if _, err := w.Call(t.Context(), new("x")); !errs.Is(Lost(err, "op"), errs.Unknown) {
-		t.Errorf("the caller got %v, want errs.Unknown", err)
+		t.Errorf("got %v, want errs.Unknown", err)
 	}
 	within(t, ended)
-	if err := within(t, w.ended); !errors.Is(err, ErrClosed) || !strings.Contains(err.Error(), "it was closed") {
-		t.Errorf("the answering side ends with %v", err)
+	if err := within(t, w.ended); !errors.Is(err, ErrClosed) || !strings.Contains(err.Error(), "closed locally") {
+		t.Errorf("server: got %v, want a local close", err)
 	}
-	if err := w.Last(t.Context()); !errors.Is(err, ErrClosed) || !strings.Contains(err.Error(), "the other side closed it") {
-		t.Errorf("the calling side ends with %v", err)
+	if err := w.Wait(t.Context()); !errors.Is(err, ErrClosed) || !strings.Contains(err.Error(), "closed by peer") {
+		t.Errorf("caller: got %v, want a close by the peer", err)
 	}
 	if _, err := w.Call(t.Context(), new("x")); !errs.Is(Lost(err, "op"), errs.Unavailable) {
-		t.Errorf("a call without a link gives %v, want errs.Unavailable", err)
+		t.Errorf("call on a broken link: got %v, want errs.Unavailable", err)
 	}
 }
 
-// Of the calls of a link that breaks, those of which the connection may have a byte may
-// have run, and those that waited have not.
+// TestUnsentCallsAreKnown checks that, when a link breaks, a partly written call has an unknown outcome, while queued
+// calls are reported as unsent.
 func TestUnsentCallsAreKnown(t *testing.T) {
 	theirs, ours := pair(t)
-	c := NewCaller(ours, &echoes)
+	c := NewCaller(ours, &echoMethod)
 	var all sync.WaitGroup
 	call := func(s string, want errs.Kind) {
 		all.Go(func() {
 			if _, err := c.Call(t.Context(), &s); !errs.Is(Lost(err, "op"), want) {
-				t.Errorf("a call of %d bytes gives %v, want kind %v", len(s), err, want)
+				t.Errorf("call of %d bytes: got %v, want kind %v", len(s), err, want)
 			}
 		})
 	}
 	waiting := func(calls int, handed uint64) {
 		t.Helper()
-		until(t, "the calls wait", func() bool {
+		until(t, "the calls are pending", func() bool {
 			c.out.mu.Lock()
 			defer c.out.mu.Unlock()
 			return len(c.waiting) == calls && c.out.lanes[0].handed+c.out.lanes[1].handed == handed
 		})
 	}
-	call(strings.Repeat("l", 10<<20), errs.Unknown) // much more than the connection takes
+	call(strings.Repeat("l", 10<<20), errs.Unknown) // much larger than the socket buffer
 	waiting(1, 1)
 	call("unsent", errs.Unavailable)
 	call("unsent as well", errs.Unavailable)
@@ -131,68 +131,69 @@ func TestUnsentCallsAreKnown(t *testing.T) {
 	all.Wait()
 }
 
-// Bytes that are no frame end the link, on whichever side they arrive, and both sides say why.
+// TestMalformedFrames checks that either side closes the link and reports the reason when it receives invalid data.
 func TestMalformedFrames(t *testing.T) {
 	number := func(n uint32) string { return string(binary.BigEndian.AppendUint32(nil, n)) }
 	for what, bytes := range map[string]string{
-		"a frame of nothing":     number(0),
-		"a frame too large":      number(maxFrame + 1),
-		"text":                   "HTTP/1.1 400 Bad Request",
-		"a part that is none":    number(4) + "none",
-		"a part longer than all": number(2) + "\n\x7f",
+		"empty frame":                number(0),
+		"oversized frame":            number(maxFrame + 1),
+		"text":                       "HTTP/1.1 400 Bad Request",
+		"invalid part":               number(4) + "none",
+		"part longer than its frame": number(2) + "\n\x7f",
 	} {
-		for _, side := range []string{"caller", "answering side"} {
+		for _, side := range []string{"caller", "server"} {
 			theirs, ours := pair(t)
 			ended := make(chan error, 1)
 			if side == "caller" {
-				c := NewCaller(ours, &echoes)
-				go func() { ended <- c.Last(context.Background()) }()
+				c := NewCaller(ours, &echoMethod)
+				go func() { ended <- c.Wait(context.Background()) }()
 			} else {
-				go func() { ended <- Answer(ours, &echoes, replying(echo)) }()
+				go func() { ended <- Serve(ours, &echoMethod, replying(echo)) }()
 			}
 			if _, err := theirs.Write([]byte(bytes)); err != nil {
 				t.Fatal(err)
 			}
-			if err := within(t, ended); err == nil || !strings.Contains(err.Error(), "what is no ") {
-				t.Errorf("%s to the %s ends the link with %v", what, side, err)
+			if err := within(t, ended); err == nil || !strings.Contains(err.Error(), "malformed ") {
+				t.Errorf("%s sent to the %s: got %v, want a malformed data error", what, side, err)
 			}
 			if n, err := theirs.Read(make([]byte, 1)); n != 0 || err == nil {
-				t.Errorf("%s to the %s: its link is open", what, side)
+				t.Errorf("%s sent to the %s: the link is still open", what, side)
 			}
 		}
 	}
 }
 
-// A frame that breaks off is no end in order, and one that is announced takes no memory
-// before it comes.
-func TestFrameBreaksOff(t *testing.T) {
+// TestTruncatedFrame checks that a truncated frame ends the link, and that a frame's declared size is not allocated
+// before its data arrives.
+func TestTruncatedFrame(t *testing.T) {
 	theirs, ours := pair(t)
 	ended := make(chan error, 1)
-	go func() { ended <- Answer(ours, &echoes, replying(echo)) }()
+	go func() { ended <- Serve(ours, &echoMethod, replying(echo)) }()
 	if _, err := theirs.Write(binary.BigEndian.AppendUint32(nil, maxFrame)); err != nil {
 		t.Fatal(err)
 	}
 	if err := theirs.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := within(t, ended); !errors.Is(err, ErrClosed) || !strings.Contains(err.Error(), "the other side closed it") {
-		t.Errorf("the link ends with %v", err)
+	if err := within(t, ended); !errors.Is(err, ErrClosed) || !strings.Contains(err.Error(), "closed by peer") {
+		t.Errorf("got %v, want a close by the peer", err)
 	}
-	r := &announces{}
-	if err := receive(r, nil, func() {}); !errors.Is(err, io.ErrNoProgress) || r.largest > trusted {
-		t.Errorf("there is room for %d bytes when 64 KiB have come; %v", r.largest, err)
+	r := &hugeFrameReader{}
+	if err := receive(r, nil, func() {}); !errors.Is(err, io.ErrNoProgress) || r.largest > maxPrealloc {
+		t.Errorf("allocated %d bytes after receiving only 64 KiB (error: %v)", r.largest, err)
 	}
 }
 
-// announces is a connection from which comes the beginning of the largest frame.
-type announces struct {
+// hugeFrameReader yields only the start of a maximum-size frame.
+type hugeFrameReader struct {
 	reads, largest int
 }
 
 // Read implements io.Reader.
-func (r *announces) Read(b []byte) (int, error) {
+func (r *hugeFrameReader) Read(b []byte) (int, error) {
 	r.largest = max(r.largest, len(b))
-	if r.reads++; r.reads > 2 {
+	r.reads++
+	if r.reads > 2 {
 		return 0, io.ErrNoProgress
 	}
 	if r.reads == 1 {
@@ -202,16 +203,16 @@ func (r *announces) Read(b []byte) (int, error) {
 	return 1, nil
 }
 
-// Calls that are done together are done one after the other, with all that came at once, and
-// an error of one is no other's.
-func TestTogether(t *testing.T) {
+// TestServeBatches checks that batches run one at a time, that each includes all calls that have arrived, and that one
+// call's error does not affect the others.
+func TestServeBatches(t *testing.T) {
 	theirs, ours := pair(t)
 	release, first := make(chan struct{}), make(chan struct{})
 	var sizes []int
 	var calls atomic.Int64
 	ended := make(chan error, 1)
 	go func() {
-		ended <- AnswerTogether(theirs, &echoes, func(list []string) []string {
+		ended <- ServeBatches(theirs, &echoMethod, func(list []string) []string {
 			if calls.Add(1) == 1 {
 				close(first)
 				<-release
@@ -223,7 +224,7 @@ func TestTogether(t *testing.T) {
 			return append([]string(nil), list...)
 		})
 	}()
-	c := NewCaller(ours, &echoes)
+	c := NewCaller(ours, &echoMethod)
 	w := &wire{Caller: c}
 	var all sync.WaitGroup
 	all.Go(func() { w.must(t, "first") })
@@ -233,14 +234,14 @@ func TestTogether(t *testing.T) {
 	}
 	all.Go(func() {
 		if _, err := c.Call(t.Context(), new("malformed")); !errs.Is(err, errs.Invalid) {
-			t.Errorf("what is malformed gives %v", err)
+			t.Errorf("malformed call: got %v, want errs.Invalid", err)
 		}
 	})
 	gone, cancel := context.WithCancel(t.Context())
-	var leaver sync.WaitGroup
-	leaver.Go(func() {
+	var canceled sync.WaitGroup
+	canceled.Go(func() {
 		if _, err := c.Call(gone, new("another")); !errs.Is(Lost(err, "op"), errs.Unknown) {
-			t.Errorf("who goes away gets %v", err)
+			t.Errorf("canceled call: got %v, want errs.Unknown", err)
 		}
 	})
 	until(t, "all calls are sent", func() bool {
@@ -249,20 +250,20 @@ func TestTogether(t *testing.T) {
 		return len(c.waiting) == 53 && !c.out.writing
 	})
 	cancel()
-	leaver.Wait()
+	canceled.Wait()
 	close(release)
 	all.Wait()
 	if _, err := c.Call(t.Context(), new("panic")); !errs.Is(err, errs.Internal) {
-		t.Errorf("a panic gives %v", err)
+		t.Errorf("panicking call: got %v, want errs.Internal", err)
 	}
 	w.must(t, "after")
 	if err := ours.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := within(t, ended); err == nil {
-		t.Error("the answering side has ended and does not say why")
+		t.Error("the server stopped without an error")
 	}
 	if len(sizes) < 3 || sizes[1] < 50 {
-		t.Errorf("calls were done together by %v", sizes)
+		t.Errorf("got batch sizes %v, want at least 3 batches with 50 or more calls in the second", sizes)
 	}
 }

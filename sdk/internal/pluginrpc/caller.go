@@ -23,7 +23,7 @@ type Method[Req, Res any] struct {
 
 // Format defines the wire encoding of a method's requests or results.
 type Format[T any] struct {
-	Size   func(*T) int // estimates what Append appends, within a few dozen bytes per field
+	Size   func(*T) int // estimates the encoded size, to within a few dozen bytes per field
 	Append func([]byte, *T) ([]byte, error)
 	Parse  func([]byte) (T, error) // must not retain its argument
 }
@@ -31,8 +31,8 @@ type Format[T any] struct {
 // Caller is the calling side of a method. It is usable until its link breaks.
 type Caller[Req, Res any] struct {
 	calls[Res]
-	method *Method[Req, Res]
-	spare  sync.Pool // reusable response channels
+	method   *Method[Req, Res]
+	channels sync.Pool // reusable response channels
 }
 
 // NewCaller returns a Caller for m that uses conn as its link. The Caller closes conn when the link breaks. Close conn
@@ -45,12 +45,12 @@ func NewCaller[Req, Res any](conn net.Conn, m *Method[Req, Res]) *Caller[Req, Re
 	c.link = newLink(conn)
 	c.out = newOutbox(c.link)
 	c.out.ordered = m.Ordered
-	go func() { c.failAll(receive(c.link, c.answer, func() {})) }()
+	go func() { c.failAll(receive(c.link, c.deliver, func() {})) }()
 	return c
 }
 
-// Last blocks until the link breaks and returns the reason. It returns nil if ctx is done first.
-func (s *calls[Res]) Last(ctx context.Context) error {
+// Wait blocks until the link breaks and returns the reason. It returns nil if ctx is done first.
+func (s *calls[Res]) Wait(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
@@ -62,8 +62,8 @@ func (s *calls[Res]) Last(ctx context.Context) error {
 // Call makes a call and waits for the response. If ctx is done first, Call returns and cancels the call on the other
 // side.
 //
-// It returns the other side's error, or errs.Unavailable if the call was definitely not sent. Use Settled to
-// distinguish these from errors that leave the outcome unknown.
+// Call returns any error that the other side reports, or errs.Unavailable if the call was definitely not sent. Use
+// Settled to distinguish these two cases from errors that leave the outcome unknown.
 func (c *Caller[Req, Res]) Call(ctx context.Context, req *Req) (res Res, err error) {
 	if err := ctx.Err(); err != nil {
 		return res, unsent(err)
@@ -76,12 +76,12 @@ func (c *Caller[Req, Res]) Call(ctx context.Context, req *Req) (res Res, err err
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = max(time.Until(deadline), time.Microsecond)
 	}
-	got, ok := c.spare.Get().(chan answered[Res])
+	got, ok := c.channels.Get().(chan outcome[Res])
 	if !ok {
-		got = make(chan answered[Res], 1)
+		got = make(chan outcome[Res], 1)
 	}
-	defer c.spare.Put(got) // no send on got is pending by then
-	number, err := c.send(&out, timeout, waiting[Res]{answered: got})
+	defer c.channels.Put(got) // no send on got is pending by then
+	number, err := c.send(&out, timeout, waiting[Res]{reply: got})
 	if err != nil {
 		return res, unsent(err)
 	}
@@ -97,9 +97,9 @@ func (c *Caller[Req, Res]) Call(ctx context.Context, req *Req) (res Res, err err
 	}
 }
 
-// Begin starts a call without a deadline and does not wait for the response. It passes the results that Call would
-// return to done. done runs on the goroutine that reads all responses, or on the calling goroutine if the call cannot
-// be sent. It may start other calls but must not wait for one.
+// Begin starts a call without a deadline and does not wait for the response. It later calls done with the results that
+// Call would have returned. done runs on the goroutine that reads all responses, or on the calling goroutine if the
+// call cannot be sent. done may start other calls but must not wait for their responses.
 func (c *Caller[Req, Res]) Begin(req *Req, done func(Res, error)) {
 	var none Res
 	out, err := pack(context.Background(), c.out, &c.method.Req, req)
@@ -123,34 +123,34 @@ type calls[Res any] struct {
 	out     *outbox // out.mu also guards last, waiting and err
 	last    uint64  // the number of the most recent call
 	waiting map[uint64]waiting[Res]
-	err     error // the reason why the link broke
+	err     error // why the link broke
 
 	broken chan struct{} // closed once err is set
 	parse  func([]byte) (Res, error)
 }
 
-// waiting is a pending call. Exactly one of answered and done is set.
+// waiting is a pending call. Exactly one of reply and done is set.
 type waiting[Res any] struct {
-	answered chan<- answered[Res] // has capacity 1
-	done     func(Res, error)
-	lane     *lane
-	frame    uint64 // the number of the call's frame in lane
+	reply chan<- outcome[Res] // has capacity 1
+	done  func(Res, error)
+	lane  *lane
+	frame uint64 // the number of the call's frame in lane
 }
 
-func (w *waiting[Res]) notify(a answered[Res]) {
+func (w *waiting[Res]) notify(a outcome[Res]) {
 	if w.done != nil {
 		w.done(a.result, a.err)
 		return
 	}
-	w.answered <- a
+	w.reply <- a
 }
 
-type answered[Res any] struct {
+type outcome[Res any] struct {
 	result Res
 	err    error
 }
 
-// send sends a call and registers w for its response. If the link is broken, it returns the reason.
+// send sends a call and registers w to receive the response. If the link is broken, send returns the reason.
 func (s *calls[Res]) send(out *sealed, timeout time.Duration, w waiting[Res]) (number uint64, err error) {
 	s.out.mu.Lock()
 	if s.err != nil {
@@ -181,7 +181,7 @@ func (s *calls[Res]) forget(number uint64) bool {
 		return false
 	}
 	delete(s.waiting, number)
-	w.lane.putGone(number)
+	w.lane.putCancel(number)
 	lead := s.out.lead()
 	s.out.mu.Unlock()
 	if lead {
@@ -190,8 +190,8 @@ func (s *calls[Res]) forget(number uint64) bool {
 	return true
 }
 
-// answer delivers a response to the pending call.
-func (s *calls[Res]) answer(p part) error {
+// deliver passes a response to the matching pending call.
+func (s *calls[Res]) deliver(p part) error {
 	s.out.mu.Lock()
 	w, ok := s.waiting[p.call]
 	delete(s.waiting, p.call)
@@ -199,7 +199,7 @@ func (s *calls[Res]) answer(p part) error {
 	if !ok {
 		return nil // the call was canceled
 	}
-	var a answered[Res]
+	var a outcome[Res]
 	var err error
 	if p.status == nil {
 		a.result, err = s.parse(p.message)
@@ -207,29 +207,29 @@ func (s *calls[Res]) answer(p part) error {
 		a.err, err = statusFormat.Parse(p.status)
 	}
 	if err != nil {
-		a.err = lostAnswer(err)
+		a.err = lostResponse(err)
 	}
 	w.notify(a)
 	return nil
 }
 
-// lostAnswer returns the error for a call that was sent but whose response is lost.
-func lostAnswer(err error) error {
+// lostResponse returns the error for a call that was sent but whose response is lost.
+func lostResponse(err error) error {
 	return &errs.Error{Kind: errs.Unavailable, Op: "link", Err: connectionError{err}}
 }
 
-// failAll fails all waiting calls, both those that may have been sent and those that were not.
+// failAll fails all waiting calls, whether or not they were sent.
 func (s *calls[Res]) failAll(err error) {
 	s.link.close()
 	s.out.mu.Lock()
-	s.err = broke(err)
+	s.err = linkError(err)
 	s.out.close()
 	waiting := s.waiting
 	s.waiting = nil
 	s.out.mu.Unlock()
-	close(s.broken) // close first: a caller told of an unknown outcome must not query this process for it
+	close(s.broken) // close first, so that callers do not query this process to resolve an unknown outcome
 	for _, w := range waiting {
-		a := answered[Res]{err: lostAnswer(s.err)}
+		a := outcome[Res]{err: lostResponse(s.err)}
 		if w.frame > w.lane.handed {
 			a.err = unsent(s.err)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Calls of every size, many at once, go over one link, and each gets its own answer.
+// TestCallsShareALink checks that concurrent calls of many sizes each get their own response.
 func TestCallsShareALink(t *testing.T) {
 	w := serve(t, &wire{}, echo)
 	var all sync.WaitGroup
@@ -26,17 +26,17 @@ func TestCallsShareALink(t *testing.T) {
 			for j := range 50 {
 				w.must(t, fmt.Sprint(i, j))
 			}
-			w.must(t, strings.Repeat(fmt.Sprint(i, " "), 1000*i)) // up to 190 KB, and nothing at all
+			w.must(t, strings.Repeat(fmt.Sprint(i, " "), 1000*i)) // from 0 bytes to 190 KB
 		})
 	}
 	all.Wait()
 	w.free(t)
 }
 
-// The answering side knows how long the caller waits; the caller returns at that time,
-// whatever the other side does, and the answering side is told.
+// TestDeadline checks that the deadline reaches the handler, and that the caller returns on time even if the handler
+// does not.
 func TestDeadline(t *testing.T) {
-	left, ended, told := make(chan time.Duration, 1), make(chan error, 1), make(chan struct{})
+	left, ended, returned := make(chan time.Duration, 1), make(chan error, 1), make(chan struct{})
 	w := serve(t, &wire{}, func(ctx context.Context, s string) (string, error) {
 		if s == "echo" {
 			return s, nil
@@ -45,40 +45,40 @@ func TestDeadline(t *testing.T) {
 		left <- time.Until(deadline)
 		<-ctx.Done()
 		ended <- ctx.Err()
-		<-told // else its answer may be as early as the caller's deadline
+		<-returned // otherwise the response could race with the caller's deadline
 		return "", ctx.Err()
 	})
 	w.must(t, "echo")
-	const limit = 2 * time.Second // on a busy machine, time to be sent
+	const limit = 2 * time.Second // leaves time to send the call on a busy machine
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	s := "slow"
 	_, err := w.Call(ctx, &s)
-	close(told)
+	close(returned)
 	if !errors.Is(err, context.DeadlineExceeded) && !errs.Is(err, errs.Timeout) || !errs.Is(Lost(err, "op"), errs.Unknown) {
-		t.Errorf("the caller got %v", err)
+		t.Errorf("got %v, want a timeout with an unknown outcome", err)
 	}
 	if d := within(t, left); d <= 0 || d > limit {
-		t.Errorf("the call had %v left", d)
+		t.Errorf("the handler's deadline was in %v, want at most %v", d, limit)
 	}
 	if err := within(t, ended); err == nil {
-		t.Error("the handler's context has not ended")
+		t.Error("the handler's context was not canceled")
 	}
 	w.free(t)
 }
 
-// A call without a deadline has none on the other side.
+// TestNoDeadline checks that the handler has no deadline if the caller has none.
 func TestNoDeadline(t *testing.T) {
 	w := serve(t, &wire{}, func(ctx context.Context, _ string) (string, error) {
 		_, has := ctx.Deadline()
 		return fmt.Sprint(has), nil
 	})
 	if got, err := w.Call(context.Background(), new("x")); err != nil || got != "false" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("handler has a deadline = %q, %v; want false", got, err)
 	}
 }
 
-// A caller that goes away ends the handler's context and leaves nothing behind.
+// TestCancel checks that canceling a call cancels the handler's context and leaks nothing.
 func TestCancel(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan error, 1)
 	w := serve(t, &wire{}, func(ctx context.Context, _ string) (string, error) {
@@ -93,27 +93,27 @@ func TestCancel(t *testing.T) {
 		cancel()
 	}()
 	if _, err := w.Call(ctx, new("x")); !errs.Is(Lost(err, "op"), errs.Unknown) {
-		t.Errorf("the caller got %v", err)
+		t.Errorf("got %v, want errs.Unknown", err)
 	}
 	if err := within(t, ended); !errors.Is(err, context.Canceled) {
-		t.Errorf("the handler's context ended with %v", err)
+		t.Errorf("handler's context: got %v, want context.Canceled", err)
 	}
 	w.free(t)
 }
 
-// A context that has ended already sends nothing.
-func TestCancelledBefore(t *testing.T) {
+// TestAlreadyCanceled checks that a call with a canceled context is never sent.
+func TestAlreadyCanceled(t *testing.T) {
 	w := serve(t, &wire{}, echo)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := w.Call(ctx, new("x")); !errs.Is(Lost(err, "op"), errs.Unavailable) {
-		t.Errorf("the caller got %v", err)
+		t.Errorf("got %v, want errs.Unavailable", err)
 	}
 	w.free(t)
 }
 
-// A panic, an error of any kind and a message that is none are that call's alone.
-func TestErrorsAreOfTheCall(t *testing.T) {
+// TestErrorsAffectOnlyTheirCall checks that panics, errors and malformed messages do not affect other calls.
+func TestErrorsAffectOnlyTheirCall(t *testing.T) {
 	full := &errs.Error{
 		Kind: errs.Refused, Code: "no_way", Message: "not today", Status: 409, Line: 7, Traceback: "at 7", Allow: []string{"GET"},
 		RetryAfter: time.Second, Op: "test", Err: errors.New("cause"),
@@ -129,7 +129,7 @@ func TestErrorsAreOfTheCall(t *testing.T) {
 			return "", full
 		case "plain":
 			return "", errors.New("plain")
-		case "answer":
+		case "result":
 			return "malformed", nil
 		case "encode":
 			return "no message", nil
@@ -139,42 +139,47 @@ func TestErrorsAreOfTheCall(t *testing.T) {
 		case "error":
 			return "", panics{}
 		case "bytes":
-			return "", fmt.Errorf("\xff: %w", status.Error(codes.NotFound, "of another call"))
+			return "", fmt.Errorf("\xff: %w", status.Error(codes.NotFound, "from another call"))
 		}
 		return s, nil
 	})
-	var beside sync.WaitGroup
-	beside.Go(func() { w.must(t, "wait") })
+	var concurrent sync.WaitGroup
+	concurrent.Go(func() { w.must(t, "wait") })
 	for what, want := range map[string]errs.Kind{
-		"panic": errs.Internal, "full": errs.Refused, "plain": errs.Internal, "malformed": errs.Invalid, "answer": errs.Unknown,
+		"panic": errs.Internal, "full": errs.Refused, "plain": errs.Internal, "malformed": errs.Invalid, "result": errs.Unknown,
 		"encode": errs.Internal, "nothing": errs.Internal, "error": errs.Internal, "bytes": errs.Unknown, "no message": errs.Internal,
 	} {
 		_, err := w.Call(t.Context(), &what)
 		if err = Lost(err, "op"); !errs.Is(err, want) {
-			t.Errorf("%s gives %v, want kind %v", what, err, want)
+			t.Errorf("%s: got %v, want kind %v", what, err, want)
 		}
 		e := errs.From(err)
-		if what == "full" && (e.Code != full.Code || e.Message != full.Message || e.Status != full.Status || e.Line != full.Line || e.Traceback != full.Traceback ||
-			len(e.Allow) != 1 || e.RetryAfter != full.RetryAfter || e.Op != full.Op || e.Err == nil || e.Err.Error() != "cause") {
-			t.Errorf("%+v arrived as %+v", full, e)
+		if what != "full" {
+			continue
+		}
+		if e.Code != full.Code || e.Message != full.Message || e.Status != full.Status || e.Line != full.Line ||
+			e.Traceback != full.Traceback || len(e.Allow) != 1 || e.RetryAfter != full.RetryAfter || e.Op != full.Op ||
+			e.Err == nil || e.Err.Error() != "cause" {
+			t.Errorf("got %+v, want %+v", e, full)
 		}
 	}
 	close(release)
-	beside.Wait()
+	concurrent.Wait()
 	w.must(t, "after")
 	w.free(t)
 }
 
-// panics is an error that cannot be asked.
+// panics is an error whose Error method panics.
 type panics struct{}
 
 func (panics) Error() string { panic("on purpose") }
 
-// A call that waits until its answer has room is one that runs, until its caller is gone.
+// TestCallsThatWaitForRoomCount checks that a call whose response is waiting for space in the outbox counts as running
+// until the call is canceled.
 func TestCallsThatWaitForRoomCount(t *testing.T) {
 	const limit = 8
 	theirs, ours := pair(t)
-	s := newAnswers(theirs, &echoes)
+	s := newLinkServer(theirs, &echoMethod)
 	s.maxCalls = limit
 	large := strings.Repeat("x", waitingSize)
 	s.do = replying(func(context.Context, string) (string, error) { return large, nil })
@@ -188,20 +193,23 @@ func TestCallsThatWaitForRoomCount(t *testing.T) {
 		defer s.out.mu.Unlock()
 		return s.calls, len(s.running)
 	}
-	until(t, "one answer has all the room of the lane", func() bool { calls, waited := running(); return calls == limit-1 && waited == limit-1 })
+	until(t, "one response fills the lane", func() bool {
+		calls, waited := running()
+		return calls == limit-1 && waited == limit-1
+	})
 	for i := range uint64(limit) {
-		sendPart(t, ours, appendGone(nil, i+1))
+		sendPart(t, ours, appendCancel(nil, i+1))
 	}
-	until(t, "calls that nobody waits for end", func() bool { calls, waited := running(); return calls == 0 && waited == 0 })
+	until(t, "the canceled calls have ended", func() bool { calls, waited := running(); return calls == 0 && waited == 0 })
 	if err := ours.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := within(t, ended); err == nil {
-		t.Error("the answering side does not say why it ended")
+		t.Error("the server stopped without an error")
 	}
 }
 
-// sendPart sends a frame of one part.
+// sendPart sends a frame with one part.
 func sendPart(t *testing.T, to io.Writer, part []byte) {
 	t.Helper()
 	frame := append(make([]byte, prefix), part...)
@@ -211,7 +219,7 @@ func sendPart(t *testing.T, to io.Writer, part []byte) {
 	}
 }
 
-// Calls that take long hold up no others, up to a bound beyond which calls are refused.
+// TestSlowHandlers checks that slow calls do not delay others, and that calls beyond the concurrency limit are rejected.
 func TestSlowHandlers(t *testing.T) {
 	const limit = 200
 	release := make(chan struct{})
@@ -227,12 +235,12 @@ func TestSlowHandlers(t *testing.T) {
 	for range limit - 1 {
 		all.Go(func() { w.must(t, "slow") })
 	}
-	until(t, "all slow calls run", func() bool { return running.Load() == limit-1 })
+	until(t, "all slow calls are running", func() bool { return running.Load() == limit-1 })
 	w.must(t, "quick")
 	all.Go(func() { w.must(t, "slow") })
-	until(t, "as many calls run as may", func() bool { return running.Load() == limit })
+	until(t, "the limit is reached", func() bool { return running.Load() == limit })
 	if _, err := w.Call(t.Context(), new("one too many")); !errs.Is(err, errs.Busy) {
-		t.Errorf("a call beyond the bound gives %v, want errs.Busy", err)
+		t.Errorf("call beyond the limit: got %v, want errs.Busy", err)
 	}
 	close(release)
 	all.Wait()
@@ -240,8 +248,8 @@ func TestSlowHandlers(t *testing.T) {
 	w.free(t)
 }
 
-// The limit of a message holds on both ways, to the byte, and what is above it costs the
-// link nothing. (What a frame may have is that limit and the headroom: TestParts.)
+// TestMessageLimit checks that the size limit is exact in both directions, and that an oversized message does not break
+// the link. TestParts checks that a frame can hold the largest message.
 func TestMessageLimit(t *testing.T) {
 	const limit = 1 << 20
 	large := strings.Repeat("x", limit+1)
@@ -254,7 +262,7 @@ func TestMessageLimit(t *testing.T) {
 	w.out.limit = limit
 	for _, s := range []string{large, "large"} {
 		if _, err := w.Call(t.Context(), &s); !errs.Is(Lost(err, "op"), errs.TooLarge) {
-			t.Errorf("%.10q gives %v, want errs.TooLarge", s, err)
+			t.Errorf("Call(%.10q): got %v, want errs.TooLarge", s, err)
 		}
 	}
 	w.must(t, large[:limit])

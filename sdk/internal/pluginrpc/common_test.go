@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// text is the format of a message that is a text.
+// text is the Format for plain strings.
 var text = Format[string]{
 	Size: func(s *string) int { return len(*s) },
 	Append: func(b []byte, s *string) ([]byte, error) {
@@ -30,9 +30,9 @@ var text = Format[string]{
 	},
 }
 
-var echoes = Method[string, string]{Name: "test.Echo", Req: text, Result: text}
+var echoMethod = Method[string, string]{Name: "test.Echo", Req: text, Result: text}
 
-// pair gives the two ends of a link.
+// pair returns the two ends of a link.
 func pair(t testing.TB) (a, b *net.UnixConn) {
 	t.Helper()
 	a, f, err := NewLink()
@@ -43,39 +43,39 @@ func pair(t testing.TB) (a, b *net.UnixConn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = a.Close() // either may be closed already
+		_ = a.Close() // either end may already be closed
 		_ = b.Close()
 	})
 	return a, b
 }
 
-// wire is the two sides of a link.
+// wire holds both sides of a link.
 type wire struct {
 	*Caller[string, string]
-	answers  *answers[string, string]
-	ended    chan error // what the answering side gives
-	maxCalls int        // calls at once, if not maxCalls
-	limit    int        // of an answer, if not MaxMessage
+	server   *linkServer[string, string]
+	ended    chan error // receives the server's result
+	maxCalls int        // overrides the concurrency limit if set
+	limit    int        // overrides the response size limit if set
 }
 
-// serve answers a method with do.
+// serve connects w to a server that handles calls with do.
 func serve(t *testing.T, w *wire, do func(context.Context, string) (string, error)) *wire {
 	t.Helper()
 	theirs, ours := pair(t)
-	w.answers = newAnswers(theirs, &echoes)
-	w.answers.do = replying(do)
-	w.answers.maxCalls = cmp.Or(w.maxCalls, w.answers.maxCalls)
-	w.answers.out.limit = cmp.Or(w.limit, w.answers.out.limit)
+	w.server = newLinkServer(theirs, &echoMethod)
+	w.server.do = replying(do)
+	w.server.maxCalls = cmp.Or(w.maxCalls, w.server.maxCalls)
+	w.server.out.limit = cmp.Or(w.limit, w.server.out.limit)
 	w.ended = make(chan error, 1)
 	var ended atomic.Bool
 	go func() {
-		w.ended <- w.answers.serve()
+		w.ended <- w.server.serve()
 		ended.Store(true)
 	}()
-	w.Caller = NewCaller(ours, &echoes)
+	w.Caller = NewCaller(ours, &echoMethod)
 	t.Cleanup(func() {
 		_ = ours.Close()
-		until(t, "the answering side has ended", ended.Load)
+		until(t, "the server has stopped", ended.Load)
 		within(t, w.broken)
 	})
 	return w
@@ -83,7 +83,7 @@ func serve(t *testing.T, w *wire, do func(context.Context, string) (string, erro
 
 func echo(_ context.Context, s string) (string, error) { return s, nil }
 
-// replying answers calls with what do gives.
+// replying returns a handler that replies with the result of do.
 func replying(do func(context.Context, string) (string, error)) func(*Call[string, string]) {
 	return func(c *Call[string, string]) {
 		var res string
@@ -96,21 +96,21 @@ func replying(do func(context.Context, string) (string, error)) func(*Call[strin
 	}
 }
 
-// must makes a call that is echoed.
+// must makes a call and checks that the response echoes s.
 func (w *wire) must(t *testing.T, s string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if got, err := w.Call(ctx, &s); err != nil || got != s {
-		t.Errorf("%.20q gives %.20q, %v", s, got, err)
+		t.Errorf("Call(%.20q) = %.20q, %v; want an echo", s, got, err)
 	}
 }
 
-// free checks that neither side holds anything of a call.
+// free waits until both sides have released all resources held by their calls.
 func (w *wire) free(t *testing.T) {
 	t.Helper()
-	until(t, "both sides hold nothing", func() bool {
-		s, a := w.Caller, w.answers
+	until(t, "both sides are idle", func() bool {
+		s, a := w.Caller, w.server
 		s.out.mu.Lock()
 		defer s.out.mu.Unlock()
 		a.out.mu.Lock()
@@ -129,23 +129,23 @@ func empty(o *outbox) bool {
 	return true
 }
 
-// until waits for what happens elsewhere.
+// until polls ok until ok returns true. The test fails if that takes more than a minute.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within a minute: %s", what)
+			t.Fatalf("timed out waiting until: %s", what)
 		}
 	}
 }
 
-// within takes what comes from elsewhere.
+// within receives a value from c. The test fails if no value arrives within a minute.
 func within[T any](t *testing.T, c <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-c:
 	case <-time.After(time.Minute):
-		t.Fatal("nothing came within a minute")
+		t.Fatal("timed out waiting on a channel")
 	}
 	return v
 }

@@ -15,13 +15,13 @@ import (
 // serving side sends responses in any order.
 const fieldParts = 1
 
-// Field numbers of a part.
+// Protobuf field numbers within a part.
 const (
 	fieldCall    = 1 // the call number, unique within a link
-	fieldMessage = 2 // the request or the result; absent if all its fields are zero
-	fieldTimeout = 3 // the call's timeout in microseconds; absent if it has none
-	fieldGone    = 4 // set if the caller has canceled the call
-	fieldStatus  = 5 // the error of a failed call, as a google.rpc.Status
+	fieldMessage = 2 // the request or the result; omitted if all its fields are zero
+	fieldTimeout = 3 // the call's timeout in microseconds; omitted if there is no timeout
+	fieldCancel  = 4 // set if the caller has canceled the call
+	fieldStatus  = 5 // a failed call's error, as a google.rpc.Status
 )
 
 // prefix is the size in bytes of the big-endian length that precedes a frame.
@@ -30,7 +30,7 @@ const prefix = 4
 // headroom is the maximum number of bytes before a part's message or status, including the frame prefix.
 const headroom = 48 + prefix
 
-// buffers pools the encoding buffers of frames and messages.
+// buffers pools the encoding buffers for frames and messages.
 var buffers = &bufferPool{}
 
 type bufferPool struct{ pool sync.Pool }
@@ -61,7 +61,7 @@ func (p *bufferPool) Put(b *[]byte) {
 type part struct {
 	call            uint64
 	timeout         time.Duration
-	gone            bool
+	canceled        bool
 	message, status []byte
 }
 
@@ -85,10 +85,10 @@ func seal(b []byte, field protowire.Number, call uint64, timeout time.Duration) 
 	return b[start:]
 }
 
-// appendGone appends a part that cancels a call.
-func appendGone(b []byte, call uint64) []byte {
+// appendCancel appends a part that cancels a call.
+func appendCancel(b []byte, call uint64) []byte {
 	var space [headroom]byte
-	inner := AppendNumber(AppendNumber(space[:0], fieldCall, call), fieldGone, 1)
+	inner := AppendNumber(AppendNumber(space[:0], fieldCall, call), fieldCancel, 1)
 	return protowire.AppendBytes(protowire.AppendTag(b, fieldParts, protowire.BytesType), inner)
 }
 
@@ -107,8 +107,8 @@ func nextPart(b []byte) (p part, rest []byte, err error) {
 			p.message = inner.Bytes()
 		case fieldTimeout:
 			p.timeout = time.Duration(inner.Number()) * time.Microsecond
-		case fieldGone:
-			p.gone = inner.Number() != 0
+		case fieldCancel:
+			p.canceled = inner.Number() != 0
 		case fieldStatus:
 			p.status = inner.Bytes()
 		default:
@@ -119,21 +119,21 @@ func nextPart(b []byte) (p part, rest []byte, err error) {
 }
 
 const (
-	// readSize is the size of the reusable read buffer. It holds a frame of small messages and the start of the next.
+	// readSize is the size of the reusable read buffer. It fits one frame of small messages plus the start of the next frame.
 	readSize = 64 << 10
-	// trusted is the maximum number of bytes allocated for a frame before its data has arrived.
-	trusted = 1<<20 + 64<<10 // the largest response plus its headers
+	// maxPrealloc is the maximum number of bytes allocated for a frame before its data has arrived.
+	maxPrealloc = 1<<20 + 64<<10 // the largest response plus its headers
 )
 
-// receive reads frames and passes each part to take until either the read or take fails. It calls taken after the parts
-// of each read.
-func receive(r io.Reader, take func(part) error, taken func()) error {
+// receive reads frames and passes each part to handle, until a read fails or handle returns an error. It calls flush
+// after handling all the parts returned by each read.
+func receive(r io.Reader, handle func(part) error, flush func()) error {
 	space := make([]byte, readSize)
 	for b, n := space, 0; ; {
 		got, readErr := r.Read(b[n:])
 		n += got
-		used, err := takeFrames(b[:n], take)
-		taken()
+		used, err := parseFrames(b[:n], handle)
+		flush()
 		if err == nil {
 			err = readErr
 		}
@@ -144,16 +144,17 @@ func receive(r io.Reader, take func(part) error, taken func()) error {
 			continue
 		}
 		rest := b[used:n]
-		size, _ := sizeOfFrame(rest) // takeFrames has already checked the size
-		if b = space; size > len(b) {
-			b = make([]byte, min(size, max(trusted, 2*n)))
+		size, _ := sizeOfFrame(rest) // parseFrames has already checked the size
+		b = space
+		if size > len(b) {
+			b = make([]byte, min(size, max(maxPrealloc, 2*n)))
 		}
 		n = copy(b, rest)
 	}
 }
 
-// takeFrames passes the parts of all complete frames in b to take and returns the number of bytes consumed.
-func takeFrames(b []byte, take func(part) error) (used int, err error) {
+// parseFrames passes the parts of all complete frames in b to handle and returns the number of bytes consumed.
+func parseFrames(b []byte, handle func(part) error) (used int, err error) {
 	for {
 		size, err := sizeOfFrame(b[used:])
 		if err != nil || size == 0 || used+size > len(b) {
@@ -162,7 +163,7 @@ func takeFrames(b []byte, take func(part) error) (used int, err error) {
 		for f := b[used+prefix : used+size]; len(f) > 0; {
 			p, rest, err := nextPart(f)
 			if err == nil {
-				err = take(p)
+				err = handle(p)
 			}
 			if err != nil {
 				return used, err
@@ -180,7 +181,7 @@ func sizeOfFrame(b []byte) (int, error) {
 	}
 	n := binary.BigEndian.Uint32(b)
 	if n == 0 || n > maxFrame {
-		return 0, fmt.Errorf("the other side sent what is no frame: one of %d bytes", n)
+		return 0, fmt.Errorf("malformed frame: invalid length %d", n)
 	}
 	return prefix + int(n), nil
 }

@@ -1,4 +1,4 @@
-// Package pluginrpc implements what the RPC packages of all plugin kinds share: gRPC options, links for frequent calls,
+// Package pluginrpc contains the RPC code shared by all kinds of plugins: gRPC options, links for frequent calls,
 // error translation, and the plugin.Plugin service. Plugin authors do not use it directly.
 package pluginrpc
 
@@ -23,8 +23,8 @@ import (
 // of maximum-size log entries. gRPC's default limit is 4 MiB.
 const MaxMessage = 128 << 20
 
-// The calling side uses fixed flow control windows, in bytes. By default gRPC grows them up to
-// 16 MiB, and would then buffer that much for every download whose client has stopped reading.
+// The calling side uses these fixed flow control window sizes, in bytes. By default, gRPC grows the windows to as much
+// as 16 MiB, and would then buffer that much data for every download whose client has stopped reading.
 const (
 	streamWindow = 256 << 10
 	connWindow   = 16 << 20
@@ -54,7 +54,7 @@ func DialOptions() []grpc.DialOption {
 	}
 }
 
-// serveUnary converts a handler's error to a status that preserves its kind. It converts a panic to an errs.Internal
+// serveUnary converts a handler's error to a status that preserves the error's kind. It converts a panic to an errs.Internal
 // error, so that one bad call does not crash the process.
 func serveUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (reply any, err error) {
 	defer func() {
@@ -76,8 +76,8 @@ func serveStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, nex
 	return next(srv, ss)
 }
 
-// Panicked logs a recovered panic with its stack trace and returns it as an error. Call it from the deferred function
-// that recovered, because the stack is unwound once that function returns.
+// Panicked logs a recovered panic with its stack trace and returns the panic as an error. Call Panicked from the
+// deferred function that called recover, because the stack is unwound once that function returns.
 func Panicked(method string, r any) error {
 	slog.Error("a handler panicked", "method", method, "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 	return &errs.Error{Kind: errs.Internal, Op: method, Err: fmt.Errorf("panic: %v", r)}
@@ -147,7 +147,7 @@ func FromStatus(err error) error {
 		}
 		var f Failure
 		if Unmarshal(d.GetValue(), &f) == nil {
-			return f.Arrived()
+			return f.ToError()
 		}
 	}
 	kind := errs.Internal
@@ -163,7 +163,7 @@ func FromStatus(err error) error {
 }
 
 // connectionError marks an error that came from the connection rather than from the other process. The mark is not
-// preserved when the error is sent on.
+// preserved when the error is forwarded.
 type connectionError struct{ error }
 
 // Unwrap returns the underlying error.

@@ -15,54 +15,54 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-func TestErrorCrosses(t *testing.T) {
+func TestErrorRoundTrip(t *testing.T) {
 	sent := &errs.Error{
 		Kind: errs.Refused, Code: "no_way", Message: "not today", Status: 409, Line: 7, Traceback: "at 7", Allow: []string{"GET", "PUT"},
 		RetryAfter: 3 * time.Second, Op: "test", Err: errors.New("the cause"),
 	}
 	got := errs.From(pluginrpc.FromStatus(pluginrpc.ToStatus(fmt.Errorf("wrapped: %w", sent))))
 	if got.Err == nil || got.Err.Error() != "the cause" {
-		t.Errorf("the cause is %v", got.Err)
+		t.Errorf("got cause %v, want it preserved", got.Err)
 	}
 	got.Err, sent.Err = nil, nil
 	if d := cmp.Diff(sent, got); d != "" {
-		t.Errorf("(-sent +arrived):\n%s", d)
+		t.Errorf("(-want +got):\n%s", d)
 	}
 }
 
-func TestEveryKindCrosses(t *testing.T) {
+func TestEveryKindRoundTrips(t *testing.T) {
 	for k := errs.Internal; k <= errs.Corrupt; k++ {
 		err := pluginrpc.FromStatus(pluginrpc.ToStatus(errs.New(k, "", "text")))
 		if errs.KindOf(err) != k || errs.From(err).Text() != "text" {
-			t.Errorf("%v arrived as %v", k, err)
+			t.Errorf("kind %v: got %v", k, err)
 		}
 	}
 }
 
-// An error that came from one process and goes on to another keeps what was
-// made of it in between.
-func TestErrorCrossesTwice(t *testing.T) {
+// TestForwardedErrorKeepsWrapper checks that an error that is received, wrapped and forwarded keeps the wrapper's kind and
+// message.
+func TestForwardedErrorKeepsWrapper(t *testing.T) {
 	lost := pluginrpc.FromStatus(status.Error(codes.Unavailable, "the connection is gone"))
 	for _, k := range []errs.Kind{errs.Unknown, errs.Timeout, errs.Conflict} {
-		sent := errs.Wrap(k, "test", lost, "our own words")
+		sent := errs.Wrap(k, "test", lost, "wrapper message")
 		got := errs.From(pluginrpc.FromStatus(pluginrpc.ToStatus(sent)))
-		if got.Kind != k || got.Text() != "our own words" || !pluginrpc.Settled(got) {
-			t.Errorf("%v arrived as %v %q, from the peer: %v", k, got.Kind, got.Text(), pluginrpc.Settled(got))
+		if got.Kind != k || got.Text() != "wrapper message" || !pluginrpc.Settled(got) {
+			t.Errorf("kind %v: got %v %q, Settled = %v", k, got.Kind, got.Text(), pluginrpc.Settled(got))
 		}
 	}
 }
 
-// What a script raises may be any bytes; its kind must arrive all the same.
+// TestErrorTextNeedNotBeUTF8 checks that the kind survives when a script raises an error with arbitrary bytes.
 func TestErrorTextNeedNotBeUTF8(t *testing.T) {
 	err := pluginrpc.FromStatus(pluginrpc.ToStatus(&errs.Error{
 		Kind: errs.Script, Code: "\xff", Message: "a\xffb", Traceback: "\xff", Op: "\xff", Allow: []string{"\xff"}, Err: errors.New("\xff"),
 	}))
 	if e := errs.From(err); e.Kind != errs.Script || e.Message != "a\xffb" {
-		t.Errorf("arrived as %+v", e)
+		t.Errorf("got %+v, want the kind and message unchanged", e)
 	}
 }
 
-func TestErrorsThatHaveNoKind(t *testing.T) {
+func TestErrorsWithoutKind(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want errs.Kind
@@ -72,19 +72,19 @@ func TestErrorsThatHaveNoKind(t *testing.T) {
 		{fmt.Errorf("wrapped: %w", context.Canceled), errs.Unavailable},
 	} {
 		if got := errs.KindOf(pluginrpc.FromStatus(pluginrpc.ToStatus(c.err))); got != c.want {
-			t.Errorf("%v arrives as %v, want %v", c.err, got, c.want)
+			t.Errorf("%v: got kind %v, want %v", c.err, got, c.want)
 		}
 	}
 	for code, want := range map[codes.Code]errs.Kind{
 		codes.Unavailable: errs.Unavailable, codes.Canceled: errs.Unavailable, codes.DeadlineExceeded: errs.Timeout,
 		codes.ResourceExhausted: errs.TooLarge, codes.Unknown: errs.Internal,
 	} {
-		err := pluginrpc.FromStatus(status.Error(code, "by gRPC"))
+		err := pluginrpc.FromStatus(status.Error(code, "from gRPC"))
 		if errs.KindOf(err) != want || pluginrpc.Settled(err) {
-			t.Errorf("gRPC's own %v is %v (from the peer: %v), want %v", code, errs.KindOf(err), pluginrpc.Settled(err), want)
+			t.Errorf("gRPC code %v: got kind %v, Settled = %v; want %v, false", code, errs.KindOf(err), pluginrpc.Settled(err), want)
 		}
 	}
 	if pluginrpc.ToStatus(nil) != nil || pluginrpc.FromStatus(nil) != nil {
-		t.Error("no error became one")
+		t.Error("a nil error was converted to a non-nil one")
 	}
 }

@@ -33,7 +33,7 @@ func NewLink() (kernel *net.UnixConn, plugin *os.File, err error) {
 	return kernel, plugin, nil
 }
 
-// OpenLink returns the Unix connection that f represents. It closes f.
+// OpenLink returns the Unix connection that f represents. OpenLink closes f.
 func OpenLink(f *os.File) (*net.UnixConn, error) {
 	defer f.Close() //nolint:errcheck // FileConn works on a copy of the descriptor
 	conn, err := net.FileConn(f)
@@ -43,15 +43,15 @@ func OpenLink(f *os.File) (*net.UnixConn, error) {
 	if u, ok := conn.(*net.UnixConn); ok {
 		return u, nil
 	}
-	return nil, errors.Join(fmt.Errorf("it is a socket of %s, not of a link", conn.LocalAddr().Network()), conn.Close())
+	return nil, errors.Join(fmt.Errorf("got a %s socket, want a Unix socket", conn.LocalAddr().Network()), conn.Close())
 }
 
 // writeTime is the timeout for writing a frame to another machine. Local links have no timeout, because the kernel
 // kills a plugin process that hangs.
 const writeTime = 10 * time.Second
 
-// link is one end of a connection. A failed write closes it, so that the reading goroutine reports the error and fails
-// all calls.
+// link is one end of a connection. A failed write closes the link, so that the reading goroutine reports the error and
+// fails all pending calls.
 type link struct {
 	conn  net.Conn
 	some  func([]byte) (int, error) // non-blocking write; nil if conn does not support it, as with TLS
@@ -68,7 +68,7 @@ func newLink(conn net.Conn) *link {
 }
 
 // try implements writer. If conn has no non-blocking write, try writes nothing. The outbox then writes from a
-// goroutine, so that no caller blocks on the other side.
+// goroutine, so that no caller blocks waiting for the peer.
 func (l *link) try(b []byte) (int, error) {
 	if l.some == nil {
 		return 0, nil
@@ -97,13 +97,13 @@ func (l *link) Read(b []byte) (int, error) { return l.conn.Read(b) }
 // ErrClosed reports that one side closed the link. A link that ends with any other error has failed.
 var ErrClosed = errors.New("closed")
 
-// broke wraps the error that ended a link, to distinguish it from the error of a single call.
-func broke(err error) error {
+// linkError wraps the error that ended a link, so that a link failure can be distinguished from a single call's error.
+func linkError(err error) error {
 	switch {
 	case errors.Is(err, io.EOF):
-		err = fmt.Errorf("the other side %w it", ErrClosed)
+		err = fmt.Errorf("%w by peer", ErrClosed)
 	case errors.Is(err, net.ErrClosed):
-		err = fmt.Errorf("it was %w", ErrClosed)
+		err = fmt.Errorf("%w locally", ErrClosed)
 	}
-	return fmt.Errorf("the link broke: %w", err)
+	return fmt.Errorf("link broken: %w", err)
 }

@@ -52,8 +52,8 @@ func Fail(e *errs.Error) *Failure {
 	return f
 }
 
-// Arrived converts a received Failure back to an *errs.Error.
-func (f *Failure) Arrived() *errs.Error {
+// ToError converts a received Failure back to an *errs.Error.
+func (f *Failure) ToError() *errs.Error {
 	if f.Cause != "" {
 		f.Err = errors.New(f.Cause)
 	}

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// frameSize is the maximum number of bytes batched into a frame. A larger message gets a frame of its own.
+	// frameSize is the maximum number of bytes batched into a frame. A larger message gets its own frame.
 	frameSize = 32 << 10
 	// waitingSize is the maximum number of bytes queued in each lane. A larger message takes up the whole lane.
 	waitingSize = 1 << 20
-	// maxTurns is the maximum number of frames that a sender writes before it hands over to a background goroutine.
+	// maxTurns is the maximum number of frames that a sender writes before handing the rest to a background goroutine.
 	maxTurns = 8
 )
 
 // outbox is the send queue for one side of a link. Queued small messages are batched into a frame. Large messages use a
-// second lane, and the lanes alternate, so a small message waits for at most one large one.
+// second lane, and the lanes alternate, so a small message waits for at most one large message.
 //
 // If no write is in progress, the goroutine that queues a message writes as much of the queue as the connection accepts
 // without blocking. This avoids waking another goroutine. A background goroutine writes the remainder.
@@ -38,7 +38,7 @@ type outbox struct {
 	rest    sync.WaitGroup // tracks the background writer, if any
 }
 
-// writer is the connection of an outbox.
+// writer is the connection that an outbox writes to.
 type writer interface {
 	try(b []byte) (int, error) // writes as much as possible without blocking
 	Write(b []byte) (int, error)
@@ -64,7 +64,7 @@ func newOutbox(link writer) *outbox {
 	return o
 }
 
-// sealed is an encoded part with room reserved in a lane.
+// sealed is an encoded part with space reserved in a lane.
 type sealed struct {
 	lane   *lane
 	buffer *[]byte // part is a suffix of this buffer
@@ -72,14 +72,14 @@ type sealed struct {
 	weight int64
 }
 
-// reserve waits until there is room for a message of about size bytes. It returns ctx.Err() if ctx is done first.
+// reserve waits until there is queue space for a message of about size bytes. It returns ctx.Err() if ctx is done first.
 func (o *outbox) reserve(ctx context.Context, size int) (sealed, error) {
 	l := &o.lanes[0]
 	if size > frameSize || o.ordered {
 		l = &o.lanes[1]
 	}
 	s := sealed{lane: l, weight: min(int64(headroom+size), waitingSize)}
-	if !l.room.TryAcquire(s.weight) { // if there is room, send a response even though ctx is done
+	if !l.room.TryAcquire(s.weight) { // if space is available, send a response even if ctx is done
 		if err := l.room.Acquire(ctx, s.weight); err != nil {
 			return sealed{}, err
 		}
@@ -89,7 +89,7 @@ func (o *outbox) reserve(ctx context.Context, size int) (sealed, error) {
 	return s, nil
 }
 
-// pack reserves room for v and encodes it. It returns errs.Unavailable if ctx is done before there is room,
+// pack reserves queue space for v and encodes v. It returns errs.Unavailable if ctx is done before space is available,
 // errs.TooLarge if the message exceeds the limit, and errs.Internal if v cannot be encoded, for example because a
 // plugin's value panics during encoding.
 func pack[T any](ctx context.Context, o *outbox, f *Format[T], v *T) (sealed, error) {
@@ -103,7 +103,8 @@ func pack[T any](ctx context.Context, o *outbox, f *Format[T], v *T) (sealed, er
 	}
 	b, err := encode(f, *s.buffer, v)
 	if n := len(b) - headroom; err == nil && n > o.limit {
-		err = errs.New(errs.TooLarge, "", "A message of %d bytes is above the %d that a kernel and its plugins exchange.", n, o.limit)
+		err = errs.New(errs.TooLarge, "", "The message is %d bytes, but messages between the kernel and a plugin are limited to %d MiB.",
+			n, o.limit>>20)
 	}
 	if err != nil {
 		s.drop()
@@ -123,7 +124,7 @@ func encode[T any](f *Format[T], b []byte, v *T) (out []byte, err error) {
 	return f.Append(b, v)
 }
 
-// drop releases the room and the buffer that reserve acquired.
+// drop releases the queue space and the buffer that reserve acquired.
 func (s *sealed) drop() {
 	s.lane.room.Release(s.weight)
 	buffers.Put(s.buffer)
@@ -159,16 +160,16 @@ func (l *lane) open(n int) *[]byte {
 	return b
 }
 
-// putGone queues a cancellation. It must use the call's lane so that it arrives after the call. It reserves no room,
-// because it adds only a few bytes, at most once per call. The caller must hold the outbox's mu and call lead
-// afterward.
-func (l *lane) putGone(call uint64) {
+// putCancel queues a cancellation. The cancellation must use the same lane as the call, so that it cannot overtake the
+// call. No queue space is reserved, because a cancellation takes only a few bytes and is sent at most once per call.
+// The caller must hold the outbox's mu and call lead afterward.
+func (l *lane) putCancel(call uint64) {
 	b := l.open(headroom)
-	*b = appendGone(*b, call)
+	*b = appendCancel(*b, call)
 }
 
-// lead makes the caller the writer if there is none, and reports whether it did. The caller must hold mu. If lead
-// returns true, the caller must release mu and then call send.
+// lead makes the calling goroutine the writer if no other goroutine is writing, and reports whether it did so. The
+// caller must hold mu. If lead returns true, the caller must release mu and then call send.
 func (o *outbox) lead() bool {
 	if o.writing || o.closed {
 		return false
@@ -178,7 +179,7 @@ func (o *outbox) lead() bool {
 }
 
 // send writes the queued frames without blocking. alone means that no other goroutine is likely to add to the frame
-// soon. If it is false, send yields first so that more messages share the frame.
+// soon. If alone is false, send yields first so that more messages share the frame.
 func (o *outbox) send(alone bool) {
 	if !alone {
 		runtime.Gosched()
@@ -195,7 +196,7 @@ func (o *outbox) send(alone bool) {
 		}
 		l.sent(q)
 		if err != nil {
-			return // leave writing set, so that the broken connection gets no more writes
+			return // keep o.writing set, so that the broken connection gets no more writes
 		}
 	}
 	if l, q := o.dequeue(); l != nil {
@@ -223,7 +224,7 @@ func (o *outbox) leave(l *lane, q queued, n int) {
 	})
 }
 
-// sent releases a frame's room and buffer.
+// sent releases a frame's queue space and buffer.
 func (l *lane) sent(q queued) {
 	l.room.Release(q.weight)
 	buffers.Put(q.b)
@@ -250,7 +251,7 @@ func (o *outbox) dequeue() (*lane, queued) {
 	return nil, queued{}
 }
 
-// close discards the queued frames. The caller must hold mu, call it only once, and also close the link.
+// close discards the queued frames. The caller must hold mu, must call close only once, and must also close the link.
 func (o *outbox) close() {
 	o.closed = true
 	for i := range o.lanes {

@@ -10,38 +10,38 @@ import (
 	"testing"
 )
 
-// stuck is a connection that takes at once as much as it is told, and the rest when it is told.
+// stuck is a connection that accepts atOnce bytes without blocking. Blocking writes wait until resume is closed.
 type stuck struct {
 	mu      sync.Mutex
 	atOnce  int
 	got     bytes.Buffer
-	waiting chan struct{} // gets one when somebody waits for the connection
-	goOn    chan struct{}
+	waiting chan struct{} // signals that a write is blocked
+	resume  chan struct{}
 }
 
 func newStuck(atOnce int) *stuck {
-	return &stuck{atOnce: atOnce, waiting: make(chan struct{}, 1), goOn: make(chan struct{})}
+	return &stuck{atOnce: atOnce, waiting: make(chan struct{}, 1), resume: make(chan struct{})}
 }
 
-func (s *stuck) take(b []byte) int {
+func (s *stuck) record(b []byte) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, _ := s.got.Write(b)
 	return n
 }
 
-func (s *stuck) try(b []byte) (int, error) { return s.take(b[:min(len(b), s.atOnce)]), nil }
+func (s *stuck) try(b []byte) (int, error) { return s.record(b[:min(len(b), s.atOnce)]), nil }
 
 func (s *stuck) Write(b []byte) (int, error) {
 	select {
 	case s.waiting <- struct{}{}:
 	default:
 	}
-	<-s.goOn
-	return s.take(b), nil
+	<-s.resume
+	return s.record(b), nil
 }
 
-// frames gives the texts of the messages of each frame that was taken.
+// frames returns the messages in each frame that was written.
 func (s *stuck) frames(t *testing.T) (all [][]string) {
 	t.Helper()
 	s.mu.Lock()
@@ -49,12 +49,12 @@ func (s *stuck) frames(t *testing.T) (all [][]string) {
 	for b := s.got.Bytes(); len(b) > 0; {
 		size := prefix + int(binary.BigEndian.Uint32(b))
 		var texts []string
-		used, err := takeFrames(b[:size], func(p part) error {
+		used, err := parseFrames(b[:size], func(p part) error {
 			texts = append(texts, string(p.message))
 			return nil
 		})
 		if err != nil || used != size {
-			t.Fatalf("%d of %d bytes are read, %v", used, size, err)
+			t.Fatalf("parsed %d of %d bytes (error: %v)", used, size, err)
 		}
 		all, b = append(all, texts), b[size:]
 	}
@@ -84,21 +84,21 @@ func shut(o *outbox) {
 	o.rest.Wait()
 }
 
-// What the connection takes at once is written by who puts it.
-func TestAloneWritesItself(t *testing.T) {
+// TestSenderWritesDirectly checks that the sender writes its own message if the connection does not block.
+func TestSenderWritesDirectly(t *testing.T) {
 	s := newStuck(1 << 30)
 	o := newOutbox(s)
 	put(t, o, "first")
 	put(t, o, strings.Repeat("l", frameSize+1))
 	if got := s.frames(t); len(got) != 2 || got[0][0] != "first" || len(got[1][0]) != frameSize+1 || !empty(o) {
-		t.Errorf("%d frames were written", len(got))
+		t.Errorf("got %d frames, want both messages written and an empty outbox", len(got))
 	}
 	shut(o)
 }
 
-// Who puts something does not wait for the connection, also not in the middle of a frame;
-// what comes meanwhile goes in one frame.
-func TestWhatWaitsIsOneFrame(t *testing.T) {
+// TestQueuedMessagesShareAFrame checks that a sender never blocks, even in the middle of a frame, and that messages
+// queued in the meantime are batched into one frame.
+func TestQueuedMessagesShareAFrame(t *testing.T) {
 	for _, atOnce := range []int{0, 1, 10} {
 		s := newStuck(atOnce)
 		o := newOutbox(s)
@@ -107,35 +107,37 @@ func TestWhatWaitsIsOneFrame(t *testing.T) {
 		for range 64 {
 			put(t, o, "another!")
 		}
-		close(s.goOn)
-		until(t, "all is written", func() bool { return empty(o) })
+		close(s.resume)
+		until(t, "the outbox is empty", func() bool { return empty(o) })
 		if got := s.frames(t); len(got) != 2 || len(got[0]) != 1 || len(got[1]) != 64 || got[1][63] != "another!" {
-			t.Errorf("%d bytes at once: the frames are %q", atOnce, got)
+			t.Errorf("atOnce = %d: got frames %q, want one with 1 message and one with 64", atOnce, got)
 		}
 		shut(o)
 	}
 }
 
-// Who puts something sends what others put meanwhile, but not for ever.
+// TestTurnsAreBounded checks that a sender writes at most maxTurns frames before handing the rest to a
+// background goroutine.
 func TestTurnsAreBounded(t *testing.T) {
 	s := newStuck(1 << 30)
 	o := newOutbox(s)
-	o.writing = true // as if somebody was about to send
+	o.writing = true // as if another goroutine were about to send
 	for range 3 * maxTurns {
 		put(t, o, strings.Repeat("s", frameSize*2/3))
 	}
 	o.send(true)
 	within(t, s.waiting)
 	if got := s.frames(t); len(got) != maxTurns {
-		t.Errorf("who put something has sent %d frames, want %d", len(got), maxTurns)
+		t.Errorf("the sender wrote %d frames, want %d", len(got), maxTurns)
 	}
-	close(s.goOn)
-	until(t, "all is written", func() bool { return empty(o) })
+	close(s.resume)
+	until(t, "the outbox is empty", func() bool { return empty(o) })
 	shut(o)
 }
 
-// A small message waits for one large one at most, and large ones are not kept out by small ones.
-func TestLanesTakeTurns(t *testing.T) {
+// TestLanesAlternate checks that a small message waits for at most one large message, and that large messages are
+// not starved.
+func TestLanesAlternate(t *testing.T) {
 	s := newStuck(0)
 	o := newOutbox(s)
 	o.writing = true
@@ -145,20 +147,20 @@ func TestLanesTakeTurns(t *testing.T) {
 			put(t, o, strings.Repeat("s", frameSize*2/3))
 		}
 	}
-	close(s.goOn)
+	close(s.resume)
 	o.send(true)
-	until(t, "all is written", func() bool { return empty(o) })
+	until(t, "the outbox is empty", func() bool { return empty(o) })
 	var order strings.Builder
 	for _, f := range s.frames(t) {
 		order.WriteByte(f[0][0])
 	}
 	if got := order.String(); got != "lslslssss" && got != "slslslsss" {
-		t.Errorf("frames of large and small messages went as %q", got)
+		t.Errorf("got frame order %q, want large and small frames to alternate", got)
 	}
 	shut(o)
 }
 
-// Messages that must stay in order do, whatever their size.
+// TestOrdered checks that an ordered outbox keeps messages in order regardless of their size.
 func TestOrdered(t *testing.T) {
 	s := newStuck(0)
 	o := newOutbox(s)
@@ -167,8 +169,8 @@ func TestOrdered(t *testing.T) {
 	for _, n := range sizes {
 		put(t, o, strings.Repeat("m", n))
 	}
-	close(s.goOn)
-	until(t, "all is written", func() bool { return empty(o) })
+	close(s.resume)
+	until(t, "the outbox is empty", func() bool { return empty(o) })
 	var got []int
 	for _, f := range s.frames(t) {
 		for _, m := range f {
@@ -176,14 +178,13 @@ func TestOrdered(t *testing.T) {
 		}
 	}
 	if !slices.Equal(got, sizes) {
-		t.Errorf("messages of %d bytes went as %d", sizes, got)
+		t.Errorf("got message sizes %d, want %d", got, sizes)
 	}
 	shut(o)
 }
 
-// TestGoneComesBehindItsCall: who is told that a call is given up has the call, however
-// large it is and whatever waits.
-func TestGoneComesBehindItsCall(t *testing.T) {
+// TestCancellationFollowsItsCall checks that a cancellation never overtakes its call, whatever the call's size.
+func TestCancellationFollowsItsCall(t *testing.T) {
 	link := newStuck(0)
 	o := newOutbox(link)
 	c := &calls[string]{out: o, waiting: map[uint64]waiting[string]{}}
@@ -193,7 +194,7 @@ func TestGoneComesBehindItsCall(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		number, err := c.send(&out, 0, waiting[string]{answered: make(chan answered[string], 1)})
+		number, err := c.send(&out, 0, waiting[string]{reply: make(chan outcome[string], 1)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -201,31 +202,32 @@ func TestGoneComesBehindItsCall(t *testing.T) {
 	}
 	call(frameSize + 1)
 	<-link.waiting
-	given := []uint64{call(frameSize + 1), call(1), call(frameSize + 1)}
-	for _, number := range given {
+	canceled := []uint64{call(frameSize + 1), call(1), call(frameSize + 1)}
+	for _, number := range canceled {
 		if !c.forget(number) {
-			t.Fatalf("call %d is not there", number)
+			t.Fatalf("call %d is not pending", number)
 		}
 	}
-	close(link.goOn)
+	close(link.resume)
 	o.rest.Wait()
 	var seen []string
-	if _, err := takeFrames(link.got.Bytes(), func(p part) error {
-		seen = append(seen, fmt.Sprint(p.call, p.gone))
+	if _, err := parseFrames(link.got.Bytes(), func(p part) error {
+		seen = append(seen, fmt.Sprint(p.call, p.canceled))
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	for _, number := range given {
-		if sent, gone := slices.Index(seen, fmt.Sprint(number, false)), slices.Index(seen, fmt.Sprint(number, true)); sent < 0 || gone < sent {
-			t.Errorf("call %d: %v", number, seen)
+	for _, number := range canceled {
+		sent, gone := slices.Index(seen, fmt.Sprint(number, false)), slices.Index(seen, fmt.Sprint(number, true))
+		if sent < 0 || gone < sent {
+			t.Errorf("call %d: got parts %v, want the call before its cancellation", number, seen)
 		}
 	}
 	shut(o)
 }
 
-// What waits for a connection that is closed is dropped, and gives back its room.
-func TestCloseDropsWhatWaits(t *testing.T) {
+// TestCloseDropsQueuedFrames checks that closing the outbox discards its queue and releases the reserved space.
+func TestCloseDropsQueuedFrames(t *testing.T) {
 	s := newStuck(0)
 	o := newOutbox(s)
 	for range 10 {
@@ -235,9 +237,9 @@ func TestCloseDropsWhatWaits(t *testing.T) {
 	o.mu.Lock()
 	o.close()
 	o.mu.Unlock()
-	close(s.goOn)
+	close(s.resume)
 	o.rest.Wait()
 	if got := s.frames(t); len(got) != 1 || !empty(o) {
-		t.Errorf("%q were written", got)
+		t.Errorf("got frames %q, want one frame and an empty outbox", got)
 	}
 }

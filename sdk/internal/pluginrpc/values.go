@@ -40,8 +40,8 @@ func Service(name string, methods ...grpc.MethodDesc) *grpc.ServiceDesc {
 	return &grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil), Methods: methods}
 }
 
-// Handle returns a unary method for a Service implemented by a P, with request type Q and response type A. do may be a
-// method expression of P.
+// Handle returns a unary method for a Service. P is the type that implements the service, Q is the request type and A
+// is the response type. The function do may be a method expression on P.
 func Handle[P, Q, A any](name string, do func(P, context.Context, Q) (A, error)) grpc.MethodDesc {
 	handler := func(p any, ctx context.Context, read func(any) error, around grpc.UnaryServerInterceptor) (any, error) {
 		var q Q
@@ -57,12 +57,12 @@ func Handle[P, Q, A any](name string, do func(P, context.Context, Q) (A, error))
 	return grpc.MethodDesc{MethodName: name, Handler: handler}
 }
 
-// Ask calls a unary method of a Service and returns its response.
-func Ask[A, Q any](
-	ctx context.Context, conn grpc.ClientConnInterface, service *grpc.ServiceDesc, method string, question Q,
-) (answer A, err error) {
-	err = conn.Invoke(ctx, pathOf(service, method), &question, &answer, asValues)
-	return answer, err
+// Invoke calls a unary method of a Service and returns its response.
+func Invoke[A, Q any](
+	ctx context.Context, conn grpc.ClientConnInterface, service *grpc.ServiceDesc, method string, req Q,
+) (res A, err error) {
+	err = conn.Invoke(ctx, pathOf(service, method), &req, &res, asValues)
+	return res, err
 }
 
 func pathOf(service *grpc.ServiceDesc, method string) string {
@@ -71,14 +71,14 @@ func pathOf(service *grpc.ServiceDesc, method string) string {
 
 var asValues = grpc.CallContentSubtype(values{}.Name())
 
-// Open starts a bidirectional stream and sends question as its first message. Both sides must pass pointers to SendMsg
+// Open starts a bidirectional stream and sends req as its first message. Both sides must pass pointers to SendMsg
 // and RecvMsg. The stream ends when ctx is done. Errors are raw gRPC errors; convert them with FromStatus.
 func Open[Q any](
-	ctx context.Context, conn grpc.ClientConnInterface, service *grpc.ServiceDesc, method string, question Q,
+	ctx context.Context, conn grpc.ClientConnInterface, service *grpc.ServiceDesc, method string, req Q,
 ) (grpc.ClientStream, error) {
 	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, pathOf(service, method), asValues)
 	if err == nil {
-		_ = s.SendMsg(&question) // RecvMsg reports any failure
+		_ = s.SendMsg(&req) // RecvMsg reports any failure
 	}
 	return s, err
 }
@@ -100,7 +100,7 @@ type Down string
 
 // Error returns the errs.Unavailable error for a call to method that was not sent.
 func (d Down) Error(method string) error {
-	e := errs.New(errs.Unavailable, string(d)+"_down", "The %s plugin is down and is being started again; nothing was changed.", d)
+	e := errs.New(errs.Unavailable, string(d)+"_down", "The %s plugin is down and is being restarted. Nothing was changed.", d)
 	e.Op = string(d) + "." + method
 	return e
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // errMalformed reports bytes that are not a valid message.
-var errMalformed = errors.New("the other side sent what is no message")
+var errMalformed = errors.New("malformed message")
 
 // Reader iterates over the fields of a protobuf-encoded message:
 //

@@ -8,8 +8,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// checkMetrics checks a plugin's metrics before and after work.
-func checkMetrics(ctx context.Context, v Verdict, p plugin.Plugin, work func()) {
+// checkMetrics checks a plugin's metrics before and after calling work.
+func checkMetrics(ctx context.Context, v Reporter, p plugin.Plugin, work func()) {
 	v.Helper()
 	before := metrics(ctx, v, p)
 	work()
@@ -18,32 +18,32 @@ func checkMetrics(ctx context.Context, v Verdict, p plugin.Plugin, work func()) 
 		i := slices.IndexFunc(after, func(g plugin.Metric) bool { return g.Name == f.Name })
 		if i < 0 || after[i].Type != f.Type || after[i].Help != f.Help ||
 			after[i].Label != f.Label || !slices.Equal(after[i].Bounds, f.Bounds) {
-			v.Errorf("Metrics() has %q no more, or it has become another", f.Name)
+			v.Errorf("metric %q disappeared, or changed its type, help, label or bounds", f.Name)
 			continue
 		}
 		for _, s := range f.Samples {
-			if f.Type != plugin.Gauge && fell(s, after[i].Samples) {
-				v.Errorf("%q has fallen, or has lost the sample %q: %v became %v", f.Name, s.Label, f.Samples, after[i].Samples)
+			if f.Type != plugin.Gauge && decreased(s, after[i].Samples) {
+				v.Errorf("metric %q: sample %q decreased or disappeared: was %v, now %v", f.Name, s.Label, f.Samples, after[i].Samples)
 			}
 		}
 	}
 }
 
-func metrics(ctx context.Context, v Verdict, p plugin.Plugin) []plugin.Metric {
+func metrics(ctx context.Context, v Reporter, p plugin.Plugin) []plugin.Metric {
 	v.Helper()
 	began := time.Now()
 	list := p.Metrics(ctx)
-	if took := time.Since(began); took > 20*time.Second { // a thousand times the expected time, for busy machines
-		v.Errorf("Metrics() took %v: it answers within milliseconds", took)
+	if took := time.Since(began); took > 20*time.Second { // 1,000 times the expected duration, to allow for busy machines
+		v.Errorf("Metrics() took %v, want it to return within milliseconds", took)
 	}
 	if err := plugin.CheckMetrics(list); err != nil {
-		v.Errorf("Metrics() is not sound: %v", err)
+		v.Errorf("Metrics() returned invalid metrics: %v", err)
 	}
 	return list
 }
 
-// fell reports whether a monotonic sample has decreased or disappeared.
-func fell(was plugin.Sample, now []plugin.Sample) bool {
+// decreased reports whether a monotonic sample has decreased or disappeared.
+func decreased(was plugin.Sample, now []plugin.Sample) bool {
 	for _, s := range now {
 		if s.Label != was.Label {
 			continue

@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// Connect serves a plugin and returns the kernel's client for it, along with a function that closes both ends. It calls
-// side once for each side, passing that side's end of the link.
+// Connect serves a plugin and returns the kernel's client for that plugin, along with a function that closes both ends
+// of the connection. Connect calls the side function twice, once with each end of the link.
 func Connect(t testing.TB, side func(link *net.UnixConn) goplugin.GRPCPlugin) (raw any, disconnect func()) {
 	t.Helper()
 	kernel, plugin := Link(t)
@@ -23,7 +23,7 @@ func Connect(t testing.TB, side func(link *net.UnixConn) goplugin.GRPCPlugin) (r
 	if err := side(plugin).GRPCServer(nil, server); err != nil {
 		t.Fatal(err)
 	}
-	go server.Serve(ln) //nolint:errcheck // disconnect stops it
+	go server.Serve(ln) //nolint:errcheck // disconnect stops the server
 	conn, err := grpc.NewClient("passthrough:plugin", append(pluginrpc.DialOptions(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }))...)
@@ -36,7 +36,7 @@ func Connect(t testing.TB, side func(link *net.UnixConn) goplugin.GRPCPlugin) (r
 	return raw, func() {
 		server.Stop()
 		_ = conn.Close()
-		_ = kernel.Close() // either may be closed already
+		_ = kernel.Close() // either end may already be closed
 		_ = plugin.Close()
 	}
 }

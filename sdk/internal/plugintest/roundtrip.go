@@ -23,7 +23,7 @@ var anything = rapid.MakeConfig{Types: map[reflect.Type]*rapid.Generator[any]{
 	}).AsAny(),
 }}
 
-// RoundTrip checks that through, which encodes and decodes a value, returns random values unchanged. It catches
+// RoundTrip checks that random values are unchanged after being encoded and decoded by the given function. It catches
 // conversions that drop or swap fields.
 func RoundTrip[T any](t *testing.T, through func(T) T) {
 	t.Helper()
@@ -31,13 +31,13 @@ func RoundTrip[T any](t *testing.T, through func(T) T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		v := values.Draw(rt, "value")
 		if d := cmp.Diff(v, through(v), cmpopts.EquateEmpty()); d != "" {
-			rt.Errorf("%T (-sent +arrived):\n%s", v, d)
+			rt.Errorf("%T (-want +got):\n%s", v, d)
 		}
 	})
 }
 
-// Travels checks that random values of type T survive pluginrpc.Marshal and pluginrpc.Unmarshal.
-func Travels[T any](t *testing.T) {
+// MarshalRoundTrip checks that random values of type T survive pluginrpc.Marshal and pluginrpc.Unmarshal.
+func MarshalRoundTrip[T any](t *testing.T) {
 	t.Helper()
 	RoundTrip(t, func(v T) (out T) {
 		b, err := pluginrpc.Marshal(&v)

@@ -26,16 +26,16 @@ var _ storage.Storage = (*Client)(nil)
 
 // Info implements plugin.Plugin.
 func (c *Client) Info() plugin.Info {
-	i, err := c.AskInfo(context.Background())
+	i, err := c.FetchInfo(context.Background())
 	if err != nil {
 		return plugin.Info{Kind: plugin.Storage}
 	}
 	return i
 }
 
-// Last blocks until the commit link breaks and returns the reason. It returns nil if ctx is done first. A broken link
+// Wait blocks until the commit link breaks and returns the reason. It returns nil if ctx is done first. A broken link
 // is never reopened for the same process.
-func (c *Client) Last(ctx context.Context) error { return c.commit.Last(ctx) }
+func (c *Client) Wait(ctx context.Context) error { return c.commit.Wait(ctx) }
 
 // Calls implements the data methods of storage.Storage by forwarding them to the process set with SetProcess. While
 // there is no process, every method returns errs.Unavailable immediately and has no effect.
@@ -47,8 +47,8 @@ func (c *Calls) SetProcess(process *Client) { c.process.Store(process) }
 // Up reports whether a process is available for calls.
 func (c *Calls) Up() bool { return c.alive() != nil }
 
-// alive returns the current process, or nil if there is none or its commit link is broken. Until such a process exits,
-// it may still store commits whose outcome is unknown, so reading from it is not safe.
+// alive returns the current process, or nil if there is no process or its commit link is broken. A process with a
+// broken link is not safe to read from, because it may keep storing commits with an unknown outcome until it exits.
 func (c *Calls) alive() *Client {
 	if p := c.process.Load(); p != nil && !p.commit.Broken() {
 		return p
@@ -67,17 +67,17 @@ func (c *Calls) conn() grpc.ClientConnInterface {
 
 // Boot implements storage.Storage.
 func (c *Calls) Boot(ctx context.Context) (storage.Boot, error) {
-	return pluginrpc.Ask[storage.Boot](ctx, c.conn(), service, "Boot", pluginrpc.Nothing(false))
+	return pluginrpc.Invoke[storage.Boot](ctx, c.conn(), service, "Boot", pluginrpc.Nothing(false))
 }
 
 // Objects implements storage.Storage.
 func (c *Calls) Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error) {
-	return pluginrpc.Ask[[]storage.ObjectInfo](ctx, c.conn(), service, "Objects", q)
+	return pluginrpc.Invoke[[]storage.ObjectInfo](ctx, c.conn(), service, "Objects", q)
 }
 
 // Sizes implements storage.Storage.
 func (c *Calls) Sizes(ctx context.Context, objects []id.Object) ([]int64, error) {
-	return pluginrpc.Ask[[]int64](ctx, c.conn(), service, "Sizes", objects)
+	return pluginrpc.Invoke[[]int64](ctx, c.conn(), service, "Sizes", objects)
 }
 
 // Load implements storage.Storage.
@@ -101,27 +101,27 @@ func (c *Calls) Load(ctx context.Context, object id.Object) (o storage.Object, e
 
 // State implements storage.Storage.
 func (c *Calls) State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error) {
-	return pluginrpc.Ask[storage.StatePage](ctx, c.conn(), service, "State", q)
+	return pluginrpc.Invoke[storage.StatePage](ctx, c.conn(), service, "State", q)
 }
 
 // Logs implements storage.Storage.
 func (c *Calls) Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error) {
-	return pluginrpc.Ask[storage.LogsPage](ctx, c.conn(), service, "Logs", q)
+	return pluginrpc.Invoke[storage.LogsPage](ctx, c.conn(), service, "Logs", q)
 }
 
 // Versions implements storage.Storage.
 func (c *Calls) Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error) {
-	return pluginrpc.Ask[[]storage.Version](ctx, c.conn(), service, "Versions", q)
+	return pluginrpc.Invoke[[]storage.Version](ctx, c.conn(), service, "Versions", q)
 }
 
 // Version implements storage.Storage.
 func (c *Calls) Version(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
-	return pluginrpc.Ask[storage.Version](ctx, c.conn(), service, "Version", versionQuery{object, number})
+	return pluginrpc.Invoke[storage.Version](ctx, c.conn(), service, "Version", versionQuery{object, number})
 }
 
 // Files implements storage.Storage.
 func (c *Calls) Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error) {
-	return pluginrpc.Ask[[]storage.File](ctx, c.conn(), service, "Files", q)
+	return pluginrpc.Invoke[[]storage.File](ctx, c.conn(), service, "Files", q)
 }
 
 // WriteFile implements storage.Storage.
@@ -131,7 +131,7 @@ func (c *Calls) WriteFile(ctx context.Context, object id.Object, r io.Reader) (s
 
 // DropUpload implements storage.Storage.
 func (c *Calls) DropUpload(ctx context.Context, object id.Object, upload string) error {
-	_, err := pluginrpc.Ask[pluginrpc.Nothing](ctx, c.conn(), service, "DropUpload", bytesQuery{Object: object, Name: upload})
+	_, err := pluginrpc.Invoke[pluginrpc.Nothing](ctx, c.conn(), service, "DropUpload", bytesQuery{Object: object, Name: upload})
 	return err
 }
 

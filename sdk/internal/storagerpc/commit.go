@@ -38,7 +38,7 @@ func EncodeCommits(commits []storage.Commit) ([]byte, error) {
 	return appendCommits(make([]byte, 0, sizeOf(&commits)), &commits)
 }
 
-// Commit implements storage.Storage. If the connection fails after the batch may have been sent, every commit in it
+// Commit implements storage.Storage. If the connection fails after the batch may have been sent, every commit in the batch
 // fails with errs.Unknown.
 func (c *Calls) Commit(ctx context.Context, commits []storage.Commit) []error {
 	done := make(chan []error, 1)
@@ -48,7 +48,7 @@ func (c *Calls) Commit(ctx context.Context, commits []storage.Commit) []error {
 		return results
 	case <-ctx.Done():
 		err := errs.Wrap(errs.Unknown, "storage.Commit", ctx.Err(),
-			"The storage plugin did not answer in time; the change may or may not be stored.")
+			"The storage plugin did not respond in time. The change may or may not have been stored.")
 		return slices.Repeat([]error{err}, len(commits))
 	}
 }
@@ -65,7 +65,7 @@ func (c *Calls) Begin(commits []storage.Commit, done func([]error)) {
 	p.commit.Begin(&commits, func(results []result, err error) {
 		if err == nil && len(results) != len(commits) {
 			err = errs.Wrap(errs.Unknown, "storage.Commit", nil,
-				"The storage plugin answered %d results for %d commits.", len(results), len(commits))
+				"The storage plugin returned %d results for %d commits.", len(results), len(commits))
 		}
 		if err != nil {
 			done(slices.Repeat([]error{pluginrpc.Lost(err, "storage.Commit")}, len(commits)))
@@ -74,23 +74,23 @@ func (c *Calls) Begin(commits []storage.Commit, done func([]error)) {
 		out := make([]error, len(results))
 		for i, r := range results {
 			if r != nil {
-				out[i] = r.Arrived()
+				out[i] = r.ToError()
 			}
 		}
 		done(out)
 	})
 }
 
-// answer serves Commit until the link breaks. As the storage contract promises, it calls Commit from one goroutine at a
-// time: commits that arrive while a batch is being stored go into the next batch.
-func answer(link *net.UnixConn, impl storage.Storage) {
-	err := pluginrpc.AnswerTogether(link, &commit, func(batches [][]storage.Commit) [][]result {
+// serveCommits serves Commit calls until the link breaks. As the storage contract guarantees, Commit is never called
+// concurrently: commits that arrive while a batch is being stored are added to the next batch.
+func serveCommits(link *net.UnixConn, impl storage.Storage) {
+	err := pluginrpc.ServeBatches(link, &commit, func(batches [][]storage.Commit) [][]result {
 		all := batches[0]
 		if len(batches) > 1 {
 			all = slices.Concat(batches...)
 		}
 		results := make([]result, len(all))
-		for i, err := range store(context.Background(), impl, all) { // never canceled: a caller that left treats it as unknown
+		for i, err := range store(context.Background(), impl, all) { // not canceled even if a caller stops waiting
 			if err != nil {
 				results[i] = pluginrpc.Fail(errs.From(err))
 			}
@@ -102,24 +102,24 @@ func answer(link *net.UnixConn, impl storage.Storage) {
 		return out
 	})
 	if !errors.Is(err, pluginrpc.ErrClosed) {
-		slog.Warn("no commits can come any more", "error", err) // the kernel will kill the process
+		slog.Warn("commit link failed", "error", err) // the kernel will kill the process
 	}
 }
 
-// store calls impl.Commit. If that panics or returns the wrong number of results, every commit fails with errs.Unknown.
+// store calls impl.Commit. If Commit panics or returns the wrong number of results, every commit fails with errs.Unknown.
 func store(ctx context.Context, impl storage.Storage, all []storage.Commit) (results []error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err := pluginrpc.Panicked(commit.Name, r)
 			results = slices.Repeat([]error{
-				errs.Wrap(errs.Unknown, commit.Name, err, "The storage plugin panicked while storing."),
+				errs.Wrap(errs.Unknown, commit.Name, err, "The storage plugin panicked during a commit."),
 			}, len(all))
 		}
 	}()
 	results = impl.Commit(ctx, all)
 	if len(results) != len(all) {
 		results = slices.Repeat([]error{
-			errs.New(errs.Unknown, "", "The storage plugin gave %d results for %d commits.", len(results), len(all)),
+			errs.New(errs.Unknown, "", "The storage plugin returned %d results for %d commits.", len(results), len(all)),
 		}, len(all))
 	}
 	return results

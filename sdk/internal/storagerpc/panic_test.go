@@ -15,14 +15,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// TestPanicsLeaveTheirStack calls each method of a storage that panics in all of them: the
-// log has the stack, and the storage goes on.
-func TestPanicsLeaveTheirStack(t *testing.T) {
+// TestPanicsAreLogged checks that a panic in any storage method is logged with its stack trace and does not stop the
+// plugin.
+func TestPanicsAreLogged(t *testing.T) {
 	log := &safeBuffer{}
 	before := slog.Default()
 	slog.SetDefault(slog.New(slog.NewTextHandler(log, nil)))
 	defer slog.SetDefault(before)
-	client := reflect.ValueOf(storagetest.Connect(t, struct{ storage.Storage }{})) // a nil pointer in each
+	client := reflect.ValueOf(storagetest.Connect(t, struct{ storage.Storage }{})) // every method dereferences nil
 	contract := reflect.TypeFor[storage.Storage]()
 	for i := range contract.NumMethod() {
 		m := contract.Method(i)
@@ -44,14 +44,15 @@ func TestPanicsLeaveTheirStack(t *testing.T) {
 				}
 			}
 			client.MethodByName(m.Name).Call(args)
-			if text := log.String(); !strings.Contains(text, "nil pointer") || !strings.Contains(text, m.Name+"(") || !strings.Contains(text, ".go:") {
-				t.Errorf("the log has no stack of it: %s", text)
+			text := log.String()
+			if !strings.Contains(text, "nil pointer") || !strings.Contains(text, m.Name+"(") || !strings.Contains(text, ".go:") {
+				t.Errorf("got log %q, want the panic's stack trace", text)
 			}
 		})
 	}
 }
 
-// safeBuffer is a bytes.Buffer for several goroutines.
+// safeBuffer is a bytes.Buffer that is safe for concurrent use.
 type safeBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer

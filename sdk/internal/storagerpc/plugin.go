@@ -1,5 +1,5 @@
-// Package storagerpc lets the kernel use a storage plugin that runs in a separate process. Plugin connects both sides
-// to go-plugin: Client is the kernel's side, and service is the plugin's.
+// Package storagerpc lets the kernel use a storage plugin that runs in a separate process. The Plugin type connects
+// both sides to go-plugin: Client is the kernel's side, and service is the plugin's side.
 //
 // Commits use the link between the two processes (see commit.go). All other calls use gRPC.
 package storagerpc
@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// PluginName is the name of a storage plugin in go-plugin.
+// PluginName is the name under which a storage plugin is registered with go-plugin.
 const PluginName = "storage"
 
 // Plugin adapts storage.Storage to go-plugin. Only the plugin's side sets Impl. Each side sets Link to its own end.
@@ -31,11 +31,11 @@ var _ goplugin.GRPCPlugin = (*Plugin)(nil)
 // GRPCServer serves Impl.
 func (p *Plugin) GRPCServer(_ *goplugin.GRPCBroker, s *grpc.Server) error {
 	if p.Link == nil {
-		return errors.New("the kernel passed no link to this storage")
+		return errors.New("storage plugin has no link to the kernel")
 	}
 	pluginrpc.RegisterBase(s, p.Impl)
 	s.RegisterService(service, p.Impl)
-	go answer(p.Link, p.Impl)
+	go serveCommits(p.Link, p.Impl)
 	return nil
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// loadChunk is the approximate number of state bytes in each message of Load.
+// loadChunk is the approximate number of state bytes in each message that Load sends.
 const loadChunk = 1 << 20
 
 // versionQuery holds the arguments of Version.
@@ -52,18 +52,18 @@ var service = &grpc.ServiceDesc{
 		pluginrpc.HandleOpen("WriteFile", writeFile),
 		pluginrpc.HandleOpen("ReadUpload", func(s storage.Storage, q bytesQuery, stream grpc.ServerStream) error {
 			u, r, err := s.ReadUpload(stream.Context(), q.Object, q.Name)
-			return give(stream, u, r, err)
+			return serveDownload(stream, u, r, err)
 		}),
 		pluginrpc.HandleOpen("ReadFile", func(s storage.Storage, q bytesQuery, stream grpc.ServerStream) error {
 			f, r, err := s.ReadFile(stream.Context(), q.Object, q.Name, q.From)
-			return give(stream, f, r, err)
+			return serveDownload(stream, f, r, err)
 		}),
 		pluginrpc.HandleOpen("Export", func(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
 			r, err := s.Export(stream.Context(), object)
-			return give(stream, pluginrpc.Nothing(false), r, err) // the response signals that the export has started
+			return serveDownload(stream, pluginrpc.Nothing(false), r, err) // the response signals that the export has started
 		}),
 		pluginrpc.HandleOpen("Import", func(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
-			i, err := s.Import(stream.Context(), object, taken(stream))
+			i, err := s.Import(stream.Context(), object, uploadReader(stream))
 			if err != nil {
 				return err
 			}
@@ -72,7 +72,7 @@ var service = &grpc.ServiceDesc{
 	},
 }
 
-// load sends an object in several messages, because its state may exceed the message size limit.
+// load sends an object in several messages, because the object's state may exceed the message size limit.
 func load(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
 	part, err := s.Load(stream.Context(), object)
 	if err != nil {
@@ -91,7 +91,7 @@ func load(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
 }
 
 func writeFile(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
-	u, err := s.WriteFile(stream.Context(), object, taken(stream))
+	u, err := s.WriteFile(stream.Context(), object, uploadReader(stream))
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 const chunkSize = 64 << 10
 
 // errSend reports that a message was not sent because the stream has ended. RecvMsg returns the reason.
-var errSend = errors.New("the stream has ended")
+var errSend = errors.New("stream ended")
 
 // send sends the contents of r in chunks. It returns r's error or errSend.
 func send(message func(any) error, r io.Reader) error {
@@ -36,50 +36,50 @@ func send(message func(any) error, r io.Reader) error {
 }
 
 // upload makes a call that sends the request followed by the contents of r. If r fails, upload cancels the stream
-// instead of closing it, so that the plugin never mistakes partial data for the whole.
-func upload[A, Q any](ctx context.Context, c *Calls, method string, question Q, r io.Reader) (answer A, err error) {
+// instead of closing it, so that the plugin never mistakes partial data for a complete upload.
+func upload[A, Q any](ctx context.Context, c *Calls, method string, req Q, r io.Reader) (res A, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := pluginrpc.Open(ctx, c.conn(), service, method, question)
+	s, err := pluginrpc.Open(ctx, c.conn(), service, method, req)
 	if err != nil {
-		return answer, pluginrpc.FromStatus(err)
+		return res, pluginrpc.FromStatus(err)
 	}
 	if err := send(s.SendMsg, r); err != nil && !errors.Is(err, errSend) {
-		return answer, err
+		return res, err
 	}
 	_ = s.CloseSend() // always returns nil
-	err = pluginrpc.FromStatus(s.RecvMsg(&answer))
-	return answer, err
+	err = pluginrpc.FromStatus(s.RecvMsg(&res))
+	return res, err
 }
 
 // download makes a call whose response is followed by a byte stream. Closing r ends the call.
-func download[A, Q any](ctx context.Context, c *Calls, method string, question Q) (answer A, r *body, err error) {
+func download[A, Q any](ctx context.Context, c *Calls, method string, req Q) (res A, r *body, err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	s, err := pluginrpc.Open(ctx, c.conn(), service, method, question)
+	s, err := pluginrpc.Open(ctx, c.conn(), service, method, req)
 	if err == nil {
-		err = s.RecvMsg(&answer)
+		err = s.RecvMsg(&res)
 	}
 	if err != nil {
 		cancel()
-		return answer, nil, pluginrpc.FromStatus(err)
+		return res, nil, pluginrpc.FromStatus(err)
 	}
-	return answer, &body{next: s.RecvMsg, cancel: cancel, size: -1}, nil
+	return res, &body{next: s.RecvMsg, cancel: cancel, size: -1}, nil
 }
 
-// give is the server side of download. It sends the response followed by the contents of r, and closes r.
-func give[A any](s grpc.ServerStream, answer A, r io.ReadCloser, err error) error {
+// serveDownload is the server side of download. It sends the response followed by the contents of r, and closes r.
+func serveDownload[A any](s grpc.ServerStream, res A, r io.ReadCloser, err error) error {
 	if err != nil {
 		return err
 	}
 	defer func() { _ = r.Close() }() // a close error does not affect the data already read
-	if err := s.SendMsg(&answer); err != nil {
+	if err := s.SendMsg(&res); err != nil {
 		return err
 	}
 	return send(s.SendMsg, r)
 }
 
-// taken is the server side of upload. It returns a reader for the uploaded bytes.
-func taken(s grpc.ServerStream) io.Reader { return &body{next: s.RecvMsg, size: -1} }
+// uploadReader is the server side of upload. It returns a reader for the uploaded bytes.
+func uploadReader(s grpc.ServerStream) io.Reader { return &body{next: s.RecvMsg, size: -1} }
 
 // body reads the bytes of a stream on either side. It returns io.EOF only if the other side ended the stream cleanly,
 // and another error if the other side disappeared.
@@ -103,7 +103,7 @@ func (r *body) Read(b []byte) (int, error) {
 		case !errors.Is(err, io.EOF):
 			r.err = pluginrpc.FromStatus(err)
 		case r.size >= 0 && r.got != r.size:
-			r.err = errs.New(errs.Corrupt, "", "The storage plugin gave another number of bytes than the file has.")
+			r.err = errs.New(errs.Corrupt, "", "The data from the storage plugin does not match the file's size.")
 		default:
 			r.err = io.EOF
 		}

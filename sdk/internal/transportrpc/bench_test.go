@@ -6,16 +6,16 @@ import (
 	"testing"
 )
 
-// BenchmarkHello is a small request and its answer on their way through the RPC layer.
+// BenchmarkHello measures a small request and response through the RPC layer.
 func BenchmarkHello(b *testing.B) {
-	answer := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	station := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		h := w.Header()
 		for _, name := range []string{"X-Request-Id", "X-Station-Id", "X-Content-Type-Options", "Content-Type", "Content-Length"} {
 			h[name] = []string{"68"}
 		}
 		_, _ = w.Write(make([]byte, 68))
 	})
-	handler := connect(b, answer)
+	handler := connect(b, station)
 	r := httptest.NewRequest(http.MethodGet, "/objects/hello", http.NoBody)
 	r.Header.Set("Accept", "*/*")
 	r.Header.Set("User-Agent", "curl/8.0")
@@ -26,8 +26,8 @@ func BenchmarkHello(b *testing.B) {
 	}
 }
 
-// BenchmarkPass is the way of such a request to another station, while others are under way.
-func BenchmarkPass(b *testing.B) {
+// BenchmarkForward measures small requests that are forwarded concurrently to another station.
+func BenchmarkForward(b *testing.B) {
 	p := newPeers(b, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 68)) }))
 	r := httptest.NewRequest(http.MethodGet, "/objects/hello", http.NoBody)
 	b.ReportAllocs()

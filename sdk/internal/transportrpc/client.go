@@ -24,35 +24,35 @@ type Client struct {
 // stopTimeout bounds the call that tells a plugin to stop serving.
 const stopTimeout = 5 * time.Second
 
-// Serve runs the transport until ctx is done and the transport has drained. station handles the requests, and streams
-// is a dedicated Unix socket for large bodies. Serve closes the link and streams, so it can be called only once.
+// Serve runs the transport until ctx is done and the transport has drained. The station handler serves the requests, and
+// streams is a dedicated Unix socket for large bodies. Serve closes both the link and streams, so it can be called only once.
 //
-// It returns the plugin's error, errs.Unavailable if the plugin died or the link broke, or errs.Timeout if the plugin
+// Serve returns the plugin's error, errs.Unavailable if the plugin died or the link broke, or errs.Timeout if the plugin
 // did not drain within transport.DrainTime.
 func (c *Client) Serve(ctx context.Context, streams *net.UnixListener, station http.Handler) error {
-	taken, broken := NewStreams(), make(chan error, 1)
-	go taken.accept(streams)
-	defer streams.Close() //nolint:errcheck // stops accept, its only user
-	go func() { broken <- Serve(c.link, taken, station) }()
+	pending, broken := NewStreams(), make(chan error, 1)
+	go pending.accept(streams)
+	defer streams.Close() //nolint:errcheck // stops the accept loop, the listener's only user
+	go func() { broken <- Serve(c.link, pending, station) }()
 	defer c.link.Close() //nolint:errcheck // cancels the handlers of abandoned calls
 
 	rpc, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() {
-		_, err := pluginrpc.Ask[pluginrpc.Nothing](rpc, c.conn, service, "Serve", streams.Addr().String())
+		_, err := pluginrpc.Invoke[pluginrpc.Nothing](rpc, c.conn, service, "Serve", streams.Addr().String())
 		ended <- err
 	}()
 	select {
 	case err := <-ended:
 		return err
 	case err := <-broken:
-		return errs.Wrap(errs.Unavailable, "transport.Serve", err, "The transport cannot reach its kernel any more.")
+		return errs.Wrap(errs.Unavailable, "transport.Serve", err, "The transport lost its connection to the kernel.")
 	case <-ctx.Done():
 	}
 	stop, cancelStop := context.WithTimeout(rpc, stopTimeout)
 	defer cancelStop()
-	if _, err := pluginrpc.Ask[pluginrpc.Nothing](stop, c.conn, service, "Stop", pluginrpc.Nothing(false)); err != nil {
+	if _, err := pluginrpc.Invoke[pluginrpc.Nothing](stop, c.conn, service, "Stop", pluginrpc.Nothing(false)); err != nil {
 		return err
 	}
 	select {

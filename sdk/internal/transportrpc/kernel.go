@@ -18,11 +18,11 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// Serve passes the requests of a Handler or Peer to station until the link breaks. It closes the link and returns the
-// reason.
+// Serve passes requests from a Handler or Peer to the station handler until the link breaks. Serve then closes the link and
+// returns the error that broke it.
 func Serve(link net.Conn, streams *Streams, station http.Handler) error {
 	k := &kernel{station: station, Streams: streams}
-	return pluginrpc.Answer(link, &exchange, k.answer)
+	return pluginrpc.Serve(link, &exchange, k.handle)
 }
 
 type kernel struct {
@@ -30,8 +30,8 @@ type kernel struct {
 	station http.Handler
 }
 
-// answer serves one request.
-func (k *kernel) answer(call *pluginrpc.Call[request, response]) {
+// handle serves one request.
+func (k *kernel) handle(call *pluginrpc.Call[request, response]) {
 	w := &responseWriter{kernel: k, call: call, request: &call.Req, header: make(http.Header, 8)}
 	defer w.close()
 	defer func() {
@@ -50,7 +50,7 @@ var noRequest http.Request
 func (w *responseWriter) open() *http.Request {
 	q := w.request
 	target, err := url.ParseRequestURI(q.target)
-	if err != nil || q.method == http.MethodConnect && q.target[0] != '/' { // net/http has validated other targets
+	if err != nil || q.method == http.MethodConnect && q.target[0] != '/' { // net/http has already validated other targets
 		target = &url.URL{Host: q.target}
 	}
 	r := noRequest.WithContext(w.call.Context)
@@ -67,7 +67,7 @@ func (w *responseWriter) open() *http.Request {
 	return r
 }
 
-// responseWriter is both the http.ResponseWriter and the body of a request.
+// responseWriter serves as both the http.ResponseWriter and the request body.
 type responseWriter struct {
 	kernel  *kernel
 	call    *pluginrpc.Call[request, response]
@@ -79,15 +79,15 @@ type responseWriter struct {
 	due     time.Time     // the read deadline for the body; zero means none
 	ended   bool          // the body was read to its end
 
-	header http.Header
-	status int
-	body   []byte // buffers the response body while it is small
-	whole  bool   // the handler returned
-	stream net.Conn
-	sought bool        // connect has been called
-	rest   *chunks     // writes a large or streaming response body
-	keep   func() bool // lets the stream outlive the call
-	failed error       // the error from starting to stream the response
+	header        http.Header
+	status        int
+	body          []byte // buffers the response body while it is small
+	whole         bool   // the handler returned
+	stream        net.Conn
+	connectCalled bool        // connect has been called
+	rest          *chunks     // writes a large or streaming response body
+	keep          func() bool // lets the stream outlive the call
+	failed        error       // any error that occurred while starting the response stream
 }
 
 var _ interface {
@@ -103,7 +103,8 @@ func (w *responseWriter) Read(b []byte) (int, error) {
 		return w.readStream(b)
 	}
 	n := copy(b, w.request.body[w.read:])
-	if w.read += n; n > 0 || len(b) == 0 {
+	w.read += n
+	if n > 0 || len(b) == 0 {
 		return n, nil
 	}
 	switch w.request.broken {
@@ -115,7 +116,7 @@ func (w *responseWriter) Read(b []byte) (int, error) {
 	return 0, io.ErrUnexpectedEOF
 }
 
-// readStream reads a streamed request body. The first read tells the transport to send it.
+// readStream reads a streamed request body. The first read tells the transport to send the body.
 func (w *responseWriter) readStream(b []byte) (int, error) {
 	if w.rest != nil {
 		return 0, http.ErrBodyReadAfterClose // the stream now carries the response
@@ -129,7 +130,7 @@ func (w *responseWriter) readStream(b []byte) (int, error) {
 		}
 		w.mu.Lock()
 		w.upload = httputil.NewChunkedReader(w.stream)
-		_ = w.stream.SetReadDeadline(w.due) // if this fails, so does the read
+		_ = w.stream.SetReadDeadline(w.due) // if this fails, the read will fail too
 		w.mu.Unlock()
 	}
 	n, err := w.upload.Read(b)
@@ -141,23 +142,23 @@ func (w *responseWriter) readStream(b []byte) (int, error) {
 	return n, err
 }
 
-// connect waits for the stream's connection until ctx is done or meetTime has passed.
+// connect waits for the stream's connection until ctx is done or streamTimeout has passed.
 func (w *responseWriter) connect(ctx context.Context) error {
 	if w.stream != nil {
 		return nil
 	}
-	w.sought = true
+	w.connectCalled = true
 	n := w.request.stream
-	timer := time.NewTimer(meetTime)
+	timer := time.NewTimer(streamTimeout)
 	defer timer.Stop()
 	defer w.kernel.forget(n)
 	select {
-	case w.stream = <-w.kernel.meet(n):
+	case w.stream = <-w.kernel.rendezvous(n):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-timer.C:
-		return errors.New("the transport does not take the answer")
+		return errors.New("timed out waiting for the transport to open a stream")
 	}
 }
 
@@ -217,19 +218,21 @@ func (w *responseWriter) more() error {
 		return w.failed
 	}
 	w.call.Reply(&response{status: w.status, header: w.header, more: true, unread: w.unread(), path: w.opened.Pattern}, nil)
-	if w.failed = w.connect(w.call.Context); w.failed != nil {
+	w.failed = w.connect(w.call.Context)
+	if w.failed != nil {
 		return w.failed
 	}
 	if w.request.upload && w.upload == nil {
-		if _, w.failed = w.stream.Write(unwanted); w.failed != nil {
+		_, w.failed = w.stream.Write(unwanted)
+		if w.failed != nil {
 			return w.failed
 		}
 	}
 	w.rest = writeStream(w.stream)
 	stream := w.stream
-	closeStream := func() { _ = stream.Close() } // the other side needs no more data by then
+	closeStream := func() { _ = stream.Close() } // called only when the other side needs no more data
 	w.keep = context.AfterFunc(w.call.Context, closeStream)
-	_ = stream.SetReadDeadline(time.Time{}) // clear the body's deadline; if this fails, so does the read
+	_ = stream.SetReadDeadline(time.Time{}) // clear the body's deadline; on error, the read will fail too
 	go func() {                             // the other side closes the stream when its client disconnects
 		_, _ = io.Copy(io.Discard, stream)
 		w.call.Cancel()
@@ -260,22 +263,22 @@ func (w *responseWriter) Close() error { return nil }
 // close completes the response. It aborts the response if the handler panicked, or if the response is streaming and the
 // call's context is done.
 func (w *responseWriter) close() {
-	answered := w.whole && w.failed == nil && (w.rest == nil || w.call.Context.Err() == nil)
+	complete := w.whole && w.failed == nil && (w.rest == nil || w.call.Context.Err() == nil)
 	switch {
-	case w.rest != nil && answered:
+	case w.rest != nil && complete:
 		_ = w.rest.Close() // fails only if the client is gone
-	case w.rest == nil && answered:
+	case w.rest == nil && complete:
 		w.WriteHeader(http.StatusOK)
 		w.call.Reply(&response{status: w.status, header: w.header, body: w.body, unread: w.unread(), path: w.opened.Pattern}, nil)
 	case w.rest == nil:
 		w.call.Reply(&response{unread: w.unread(), path: w.opened.Pattern}, nil)
 	}
-	if w.request.upload && !w.sought {
-		_ = w.connect(context.Background()) // claim the stream to close it; it has arrived or is about to
+	if w.request.upload && !w.connectCalled {
+		_ = w.connect(context.Background()) // claim the stream, which is or will soon be connected, to close it
 	}
-	if w.rest != nil && answered && w.unread() && w.keep() {
+	if w.rest != nil && complete && w.unread() && w.keep() {
 		// More of the request body may arrive. Closing a TCP connection now would drop the end of the response.
-		_ = w.stream.SetReadDeadline(time.Now().Add(meetTime)) // stops the goroutine that w.more started
+		_ = w.stream.SetReadDeadline(time.Now().Add(streamTimeout)) // stops the goroutine that w.more started
 		return
 	}
 	if w.stream != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// PluginName is the name of a transport plugin in go-plugin.
+// PluginName is the name under which a transport plugin is registered with go-plugin.
 const PluginName = "transport"
 
 // Plugin adapts transport.Transport to go-plugin. Only the plugin's side sets Impl and Listener. Each side sets Link to
@@ -29,7 +29,7 @@ var _ goplugin.GRPCPlugin = (*Plugin)(nil)
 // GRPCServer serves Impl.
 func (p *Plugin) GRPCServer(_ *goplugin.GRPCBroker, s *grpc.Server) error {
 	if p.Link == nil {
-		return errors.New("the kernel passed no link to this transport")
+		return errors.New("transport plugin has no link to the kernel")
 	}
 	pluginrpc.RegisterBase(s, p.Impl)
 	stopped, stop := context.WithCancel(context.Background())
@@ -58,8 +58,8 @@ var service = pluginrpc.Service(
 	}),
 )
 
-// serve runs the transport until it stops. streams is the path of the Unix socket on which the kernel accepts bodies
-// that are too large for the link.
+// serve runs the transport until the transport stops. The streams argument is the path to the Unix socket on which the
+// kernel accepts bodies that are too large for the link.
 func (s *server) serve(ctx context.Context, streams string) (pluginrpc.Nothing, error) {
 	ctx, cancel := context.WithCancel(ctx) // also canceled if the kernel disconnects
 	defer cancel()

@@ -29,14 +29,14 @@ type Handler struct {
 	last  atomic.Uint64 // the most recent stream ID
 }
 
-// NewHandler returns a Handler that uses link, whose other end must be served by Serve. dial opens a connection to the
-// Streams on that side.
+// NewHandler returns a Handler that uses link. The other side must run Serve on its end of link. The dial function opens
+// a connection to that side's Streams.
 func NewHandler(link net.Conn, dial func(context.Context) (net.Conn, error)) *Handler {
 	h := &Handler{link: pluginrpc.NewCaller(link, &exchange), dial: dial}
 	ctx, cancel := context.WithCancel(context.Background())
 	h.ended = ctx
 	go func() {
-		_ = h.link.Last(ctx) // the failed calls report the error
+		_ = h.link.Wait(ctx) // the failed calls report the error
 		cancel()
 	}()
 	return h
@@ -44,18 +44,18 @@ func NewHandler(link net.Conn, dial func(context.Context) (net.Conn, error)) *Ha
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	x := &passing{handler: h, w: w, r: r, stream: h.last.Add(1)}
+	x := &forwarding{handler: h, w: w, r: r, stream: h.last.Add(1)}
 	defer x.close()
 	if x.forward() != nil {
-		x.abort() // the client is gone, or must not mistake this for a response
+		x.abort() // the client is gone, or must not mistake the failure for a response
 	}
 }
 
-// errBrokenOff reports that the handler aborted without a response.
-var errBrokenOff = errors.New("the answer was broken off")
+// errAborted reports that the handler aborted without a response.
+var errAborted = errors.New("response aborted")
 
-// forward sends the request to the kernel and writes the response. If it returns an error, it has written nothing.
-func (x *passing) forward() error {
+// forward sends the request to the kernel and writes the response. If forward returns an error, nothing was written.
+func (x *forwarding) forward() error {
 	r := x.r
 	q := request{
 		method: r.Method, target: cmp.Or(r.RequestURI, r.URL.RequestURI()), host: r.Host, remote: r.RemoteAddr,
@@ -71,7 +71,7 @@ func (x *passing) forward() error {
 			return errs.Wrap(errs.Unavailable, "transportrpc", err, "")
 		}
 	}
-	ctx, cancel := x.interest(q.broken)
+	ctx, cancel := x.callContext(q.broken)
 	defer cancel()
 	a, err := x.handler.link.Call(ctx, &q)
 	if err != nil {
@@ -79,7 +79,7 @@ func (x *passing) forward() error {
 	}
 	r.Pattern = a.path
 	if a.status == 0 {
-		return errBrokenOff
+		return errAborted
 	}
 	if q.upload {
 		x.stopUpload(a.unread, a.more)
@@ -94,14 +94,14 @@ func (x *passing) forward() error {
 		x.whole(a.status, a.body)
 	}
 	if x.early {
-		x.dismiss()
+		x.drain()
 	}
 	return nil
 }
 
 // whole writes a response whose body arrived in the frame.
-func (x *passing) whole(status int, body []byte) {
-	_ = http.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(allowance(int64(len(body))))) // optional for transports
+func (x *forwarding) whole(status int, body []byte) {
+	_ = http.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(allowance(int64(len(body))))) // deadline support is optional
 	x.w.WriteHeader(status)
 	if len(body) > 0 {
 		_, _ = x.w.Write(body) // fails only if the client is gone
@@ -110,8 +110,8 @@ func (x *passing) whole(status int, body []byte) {
 
 // abort aborts the client's connection. It sets an expired read deadline, because net/http would otherwise wait for the
 // rest of the request body.
-func (x *passing) abort() {
-	_ = http.NewResponseController(x.w).SetReadDeadline(time.Unix(1, 0)) // optional for transports
+func (x *forwarding) abort() {
+	_ = http.NewResponseController(x.w).SetReadDeadline(time.Unix(1, 0)) // deadline support is optional
 	x.close()
 	if x.uploaded != nil {
 		<-x.uploaded // net/http resets the deadline if a read is in progress
@@ -119,9 +119,9 @@ func (x *passing) abort() {
 	panic(http.ErrAbortHandler)
 }
 
-// interest returns a context that is canceled when the client disconnects. It is not canceled if the request body was
-// truncated, because the client may still be waiting for the error response.
-func (x *passing) interest(broken uint64) (context.Context, context.CancelFunc) {
+// callContext returns a context that is canceled when the client disconnects. The context is not canceled if the request
+// body was truncated, because the client may still be waiting for the error response.
+func (x *forwarding) callContext(broken uint64) (context.Context, context.CancelFunc) {
 	client := x.r.Context()
 	if x.uploaded == nil && broken == whole {
 		return client, func() {}
@@ -131,7 +131,8 @@ func (x *passing) interest(broken uint64) (context.Context, context.CancelFunc) 
 		return ctx, cancel
 	}
 	forget := context.AfterFunc(client, func() {
-		if <-x.uploaded; !x.cut {
+		<-x.uploaded
+		if !x.cut {
 			cancel()
 		}
 	})
@@ -141,22 +142,22 @@ func (x *passing) interest(broken uint64) (context.Context, context.CancelFunc) 
 	}
 }
 
-// passing is a request being forwarded.
-type passing struct {
-	handler  *Handler
-	w        http.ResponseWriter
-	r        *http.Request
-	stream   uint64
-	conn     net.Conn      // the stream's connection; nil until connect
-	told     chan struct{} // closed once the kernel has accepted or declined the body, or the stream has failed
-	uploaded chan struct{} // closed once the upload has ended; nil if the body is not streamed
-	cut      bool          // the body was truncated; valid once uploaded is closed
-	asked    atomic.Bool   // the kernel wants the body
-	stopped  atomic.Bool   // the kernel wants no more of the body
-	early    bool          // the response is sent before the rest of the body is read
+// forwarding is a request being forwarded.
+type forwarding struct {
+	handler   *Handler
+	w         http.ResponseWriter
+	r         *http.Request
+	stream    uint64
+	conn      net.Conn      // the stream's connection; nil until connect
+	decided   chan struct{} // closed once the kernel has accepted or declined the body, or the stream has failed
+	uploaded  chan struct{} // closed once the upload has ended; nil if the body is not streamed
+	cut       bool          // the body was truncated; valid once uploaded is closed
+	requested atomic.Bool   // the kernel has requested the body
+	stopped   atomic.Bool   // the kernel does not need the rest of the body
+	early     bool          // the response is sent before the rest of the body is read
 }
 
-// A client has graceTime, plus the transfer time at minRate, to send a body or to receive a response.
+// A client is allowed graceTime, plus the transfer time at minRate, to send a body or to receive a response.
 const (
 	graceTime = 10 * time.Second
 	minRate   = 32 << 10 // bytes per second
@@ -164,8 +165,8 @@ const (
 
 // Limits on draining an unwanted request body after the response has been sent.
 const (
-	dismissTime  = 30 * time.Second
-	dismissBytes = 1 << 30
+	drainTime  = 30 * time.Second
+	drainBytes = 1 << 30
 )
 
 // allowance returns the time allowed for transferring n bytes.
@@ -173,9 +174,9 @@ func allowance(n int64) time.Duration {
 	return graceTime + time.Duration(n/minRate)*time.Second + time.Duration(n%minRate)*time.Second/minRate // n may be several GiB
 }
 
-// smallBody reads a body that fits in a frame and reports how it ended.
-func (x *passing) smallBody() (body []byte, broken uint64) {
-	_ = http.NewResponseController(x.w).SetReadDeadline(time.Now().Add(allowance(x.r.ContentLength))) // optional for transports
+// smallBody reads a body that fits in a frame and reports how the body ended.
+func (x *forwarding) smallBody() (body []byte, broken uint64) {
+	_ = http.NewResponseController(x.w).SetReadDeadline(time.Now().Add(allowance(x.r.ContentLength))) // deadline support is optional
 	body = make([]byte, x.r.ContentLength)
 	n, err := io.ReadFull(x.r.Body, body)
 	if err == nil {
@@ -188,7 +189,7 @@ func (x *passing) smallBody() (body []byte, broken uint64) {
 }
 
 // connect opens the stream.
-func (x *passing) connect() error {
+func (x *forwarding) connect() error {
 	if x.conn != nil {
 		return nil
 	}
@@ -203,18 +204,18 @@ func (x *passing) connect() error {
 
 // upload starts a goroutine that sends the body over the stream once the kernel requests it. If the body is truncated,
 // the stream ends without the final chunk.
-func (x *passing) upload() error {
+func (x *forwarding) upload() error {
 	if err := x.connect(); err != nil {
 		return err
 	}
-	x.told, x.uploaded = make(chan struct{}), make(chan struct{})
+	x.decided, x.uploaded = make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(x.uploaded)
 		first := make([]byte, len(wanted))
-		_, _ = io.ReadFull(x.conn, first) // a failure counts as unwanted
-		x.asked.Store(bytes.Equal(first, wanted))
-		close(x.told)
-		if !x.asked.Load() {
+		_, _ = io.ReadFull(x.conn, first) // a read error is treated as declining the body
+		x.requested.Store(bytes.Equal(first, wanted))
+		close(x.decided)
+		if !x.requested.Load() {
 			return
 		}
 		out := writeStream(x.conn)
@@ -226,7 +227,7 @@ func (x *passing) upload() error {
 			n, err = x.r.Body.Read(*b)
 			if _, failed := out.Write((*b)[:n]); failed != nil {
 				err = failed
-			} else if failed := out.Flush(); failed != nil { // the kernel may need only this much
+			} else if failed := out.Flush(); failed != nil { // the partial body might be all that the kernel needs
 				err = failed
 			}
 		}
@@ -241,25 +242,26 @@ func (x *passing) upload() error {
 	return nil
 }
 
-// stopUpload ends the upload after the response has arrived. unread means that the client may still be sending: its
-// connection is then not reused, and the response precedes the rest of the body if the transport supports full duplex
-// (see dismiss). more means that the response body follows on the stream.
-func (x *passing) stopUpload(unread, more bool) {
+// stopUpload ends the upload after the response has arrived. If unread is set, the client may still be sending, so its
+// connection is not reused, and a full-duplex transport sends the response before reading the rest of the request body
+// (see drain). If more is set, the response body follows on the stream.
+func (x *forwarding) stopUpload(unread, more bool) {
 	if more {
 		defer x.closeEarly()()
-		<-x.told // otherwise the response would lose its first byte
+		<-x.decided // otherwise the response would lose its first byte
 	}
 	if unread {
 		x.stopped.Store(true)
 		_ = x.conn.SetDeadline(time.Unix(1, 0)) // an expired deadline interrupts pending I/O
-		<-x.told
+		<-x.decided
 		client := http.NewResponseController(x.w)
-		if x.early = client.EnableFullDuplex() == nil; x.early {
+		x.early = client.EnableFullDuplex() == nil
+		if x.early {
 			x.w.Header()["Connection"] = []string{"close"}
 			_ = x.conn.SetReadDeadline(time.Time{})
 			return
 		}
-		if x.asked.Load() {
+		if x.requested.Load() {
 			_ = client.SetReadDeadline(time.Unix(1, 0))
 			x.w.Header()["Connection"] = []string{"close"}
 		}
@@ -268,25 +270,25 @@ func (x *passing) stopUpload(unread, more bool) {
 	_ = x.conn.SetDeadline(time.Time{})
 }
 
-// dismiss drains the rest of the request body after the response. Closing the connection earlier would reset it, and a
-// client that is still writing would never see the response.
-func (x *passing) dismiss() {
+// drain discards the rest of the request body after the response has been sent. Closing the connection before then would
+// cause a connection reset, and a client that is still writing would never see the response.
+func (x *forwarding) drain() {
 	client := http.NewResponseController(x.w)
-	_ = client.SetReadDeadline(time.Now().Add(dismissTime))
-	if !x.asked.Load() && x.r.Header["Expect"] != nil {
+	_ = client.SetReadDeadline(time.Now().Add(drainTime))
+	if !x.requested.Load() && x.r.Header["Expect"] != nil {
 		return // the client will not send the body
 	}
 	_ = client.Flush() // fails only if the client is gone, which also ends the body
 	x.close()
 	<-x.uploaded
-	_, _ = io.CopyN(io.Discard, x.r.Body, dismissBytes)
+	_, _ = io.CopyN(io.Discard, x.r.Body, drainBytes)
 }
 
 // pieces pools the buffers for copying bodies.
 var pieces = sync.Pool{New: func() any { b := make([]byte, inFrame); return &b }}
 
 // rest writes a response whose body arrives over the stream.
-func (x *passing) rest(status int) {
+func (x *forwarding) rest(status int) {
 	if x.connect() != nil {
 		x.abort()
 	}
@@ -311,19 +313,19 @@ func (x *passing) rest(status int) {
 type paced struct {
 	w      http.ResponseWriter
 	client *http.ResponseController
-	flush  bool // flush after each write, because the next may be long in coming
+	flush  bool // flush after each write, because the next write may be delayed
 	sent   int64
 	took   time.Duration // the time spent writing, excluding waits for the kernel
 }
 
-// write writes b and reports whether the client has received it, and all earlier data, in time.
+// write writes b and reports whether the client has received b and all earlier data in time.
 func (p *paced) write(b []byte) bool {
 	if p.took > allowance(p.sent) { // the connection may override the deadline on each write
 		return false
 	}
 	began := time.Now()
 	p.sent += int64(len(b))
-	_ = p.client.SetWriteDeadline(began.Add(allowance(p.sent) - p.took)) // optional for transports
+	_ = p.client.SetWriteDeadline(began.Add(allowance(p.sent) - p.took)) // deadline support is optional
 	_, err := p.w.Write(b)
 	if err == nil && p.flush {
 		err = p.client.Flush()
@@ -332,9 +334,9 @@ func (p *paced) write(b []byte) bool {
 	return err == nil
 }
 
-// closeEarly arranges to close the stream when the link breaks or the client disconnects, which notifies the kernel.
-// Calling stop cancels the arrangement.
-func (x *passing) closeEarly() (stop func()) {
+// closeEarly registers a callback that closes the stream when the link breaks or the client disconnects. Closing the stream
+// notifies the kernel. Calling stop unregisters the callback.
+func (x *forwarding) closeEarly() (stop func()) {
 	client := context.AfterFunc(x.r.Context(), x.close)
 	link := context.AfterFunc(x.handler.ended, x.close)
 	return func() {
@@ -344,7 +346,7 @@ func (x *passing) closeEarly() (stop func()) {
 }
 
 // close closes the stream.
-func (x *passing) close() {
+func (x *forwarding) close() {
 	if x.conn != nil {
 		_ = x.conn.Close()
 	}

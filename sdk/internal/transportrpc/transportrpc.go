@@ -4,7 +4,7 @@
 // small. A large body or a streaming response uses a stream: a separate connection to the kernel's Unix socket, with
 // HTTP/1.1 chunked encoding. A slow client therefore delays only its own stream.
 //
-// Handler is the transport's side, and Serve is the kernel's. Plugin connects both to go-plugin, and Client starts and
+// Handler is the transport's side, and Serve is the kernel's. Plugin connects both sides to go-plugin, and Client starts and
 // stops the transport.
 //
 // In a cluster, a kernel forwards requests to another station in the same way, over TLS connections. Peer is the
@@ -25,21 +25,21 @@ import (
 const (
 	// inFrame is the maximum size in bytes of a body sent over the link.
 	inFrame = 64 << 10
-	// meetTime is how long one side of a stream waits for the other.
-	meetTime = 10 * time.Second
-	// keepTime is how long an unclaimed stream is kept. Its handler may already have returned.
+	// streamTimeout is how long one side of a stream waits for the other.
+	streamTimeout = 10 * time.Second
+	// keepTime is how long an unclaimed stream is kept. The stream's handler may already have returned.
 	keepTime = time.Minute
 	// acceptPause is the delay before the kernel accepts streams again after an accept error.
 	acceptPause = 10 * time.Millisecond
 )
 
-// The kernel writes one of these bytes first on the stream of a request with a body: wanted if the handler reads the
-// body, unwanted if the response follows without it. Until then the transport does not read the body, because the
-// client may be waiting for 100 Continue.
+// If a request has a body, the kernel sends one of these bytes at the start of the request's stream: wanted if the handler
+// reads the body, or unwanted if the handler responds without reading it. The transport does not read the body until that
+// byte arrives, because the client might be waiting for 100 Continue.
 var wanted, unwanted = []byte{'+'}, []byte{'-'}
 
-// writeStream returns a chunked writer for a stream. Its Close method writes the final chunk, without which the stream
-// counts as aborted, and leaves conn open.
+// writeStream returns a chunked writer for a stream. The writer's Close method writes the final chunk and leaves conn open.
+// A stream that ends without the final chunk is treated as aborted.
 func writeStream(conn net.Conn) *chunks {
 	b := bufio.NewWriterSize(conn, 4<<10)
 	return &chunks{buffer: b, chunked: httputil.NewChunkedWriter(b)}
@@ -66,12 +66,12 @@ func (c *chunks) Close() error {
 
 // Streams holds stream connections until their handlers claim them.
 type Streams struct {
-	mu    sync.Mutex
-	meets map[uint64]chan net.Conn // keyed by stream ID; each channel has capacity 1
+	mu      sync.Mutex
+	pending map[uint64]chan net.Conn // keyed by stream ID; each channel has capacity 1
 }
 
 // NewStreams returns an empty Streams, for use with one link or with the links of all peers.
-func NewStreams() *Streams { return &Streams{meets: map[uint64]chan net.Conn{}} }
+func NewStreams() *Streams { return &Streams{pending: map[uint64]chan net.Conn{}} }
 
 // accept accepts connections until ln is closed.
 func (s *Streams) accept(ln net.Listener) {
@@ -88,10 +88,10 @@ func (s *Streams) accept(ln net.Listener) {
 	}
 }
 
-// Accept takes over a connection that a Handler or Peer has dialed. It blocks until it has read the stream ID.
+// Accept takes over a connection that a Handler or Peer has dialed. Accept blocks until the stream ID has been read.
 func (s *Streams) Accept(conn net.Conn) {
 	var number [8]byte
-	_ = conn.SetReadDeadline(time.Now().Add(meetTime)) // if this fails, so does the read
+	_ = conn.SetReadDeadline(time.Now().Add(streamTimeout)) // if this fails, so does the read
 	if _, err := io.ReadFull(conn, number[:]); err != nil {
 		_ = conn.Close()
 		return
@@ -99,21 +99,21 @@ func (s *Streams) Accept(conn net.Conn) {
 	_ = conn.SetReadDeadline(time.Time{})
 	n := binary.BigEndian.Uint64(number[:])
 	select {
-	case s.meet(n) <- conn:
+	case s.rendezvous(n) <- conn:
 		time.AfterFunc(keepTime, func() { s.forget(n) })
 	default: // duplicate stream ID
 		_ = conn.Close()
 	}
 }
 
-// meet returns the channel that hands the connection of stream n to its handler.
-func (s *Streams) meet(n uint64) chan net.Conn {
+// rendezvous returns the channel that delivers stream n's connection to the handler.
+func (s *Streams) rendezvous(n uint64) chan net.Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := s.meets[n]
+	c := s.pending[n]
 	if c == nil {
 		c = make(chan net.Conn, 1)
-		s.meets[n] = c
+		s.pending[n] = c
 	}
 	return c
 }
@@ -121,8 +121,8 @@ func (s *Streams) meet(n uint64) chan net.Conn {
 // forget removes stream n and closes its connection if no handler has claimed it.
 func (s *Streams) forget(n uint64) {
 	s.mu.Lock()
-	c := s.meets[n]
-	delete(s.meets, n)
+	c := s.pending[n]
+	delete(s.pending, n)
 	s.mu.Unlock()
 	select {
 	case conn := <-c:

@@ -22,15 +22,15 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// connectedServer serves a handler through a link and streams, as the clients of a transport see it.
+// connectedServer starts an HTTP server that reaches station through the RPC layer, as a transport does.
 func connectedServer(t *testing.T, station http.HandlerFunc) *httptest.Server {
 	t.Helper()
 	srv := httptest.NewServer(connect(t, station))
-	t.Cleanup(srv.Close) // before the RPC layer
+	t.Cleanup(srv.Close) // runs before the RPC layer is closed
 	return srv
 }
 
-// connect puts a link and streams before a handler.
+// connect returns a Handler that reaches station through a link and streams.
 func connect(t testing.TB, station http.Handler) *Handler {
 	t.Helper()
 	return connectThrough(t, station, func(ln net.Listener) net.Listener { return ln })
@@ -39,7 +39,7 @@ func connect(t testing.TB, station http.Handler) *Handler {
 func connectThrough(t testing.TB, station http.Handler, wrap func(net.Listener) net.Listener) *Handler {
 	t.Helper()
 	if strings.HasPrefix(t.Name(), "TestBetweenStations") {
-		station = passedOn(t, station)
+		station = forwardTo(t, station)
 	}
 	kernel, file, err := pluginrpc.NewLink()
 	if err != nil {
@@ -64,10 +64,10 @@ func connectThrough(t testing.TB, station http.Handler, wrap func(net.Listener) 
 		select {
 		case err := <-ended:
 			if err == nil {
-				t.Error("the kernel's side does not say why it ended")
+				t.Error("the kernel's side stopped without an error")
 			}
 		case <-time.After(time.Minute):
-			t.Error("the kernel's side goes on without a link")
+			t.Error("the kernel's side kept serving after the link was closed")
 		}
 	})
 	return NewHandler(plugin, dialTo("unix", socket))
@@ -83,10 +83,10 @@ func random(n int) []byte {
 	return b
 }
 
-// The sizes on both sides of what a frame takes.
+// sizes lists body sizes above and below the frame limit.
 var sizes = []int{0, 1, inFrame - 1, inFrame, inFrame + 1, 5 << 20}
 
-// What arrives is what was sent, whichever way it took.
+// TestBodiesArrive checks that bodies arrive intact, whether they use a frame or a stream.
 func TestBodiesArrive(t *testing.T) {
 	srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -98,7 +98,7 @@ func TestBodiesArrive(t *testing.T) {
 			w.Header().Set("Content-Length", fmt.Sprint(len(body)))
 		}
 		w.WriteHeader(http.StatusAccepted)
-		_, _ = w.Write(body) // the client says what is missing
+		_, _ = w.Write(body) // the client detects any failure
 	})
 	for _, size := range sizes {
 		for _, query := range []string{"", "?length"} {
@@ -118,27 +118,29 @@ func TestBodiesArrive(t *testing.T) {
 				}
 				got, err := io.ReadAll(res.Body)
 				_ = res.Body.Close()
-				if err != nil || !bytes.Equal(got, sent) || res.StatusCode != http.StatusAccepted || size > 0 && res.Header.Get("X-Length") != length {
-					t.Errorf("%d bytes%s, chunked %t: %d bytes come back with %d and length %s, %v", size, query, chunked, len(got), res.StatusCode, res.Header.Get("X-Length"), err)
+				gotLength := res.Header.Get("X-Length")
+				if err != nil || !bytes.Equal(got, sent) || res.StatusCode != http.StatusAccepted || size > 0 && gotLength != length {
+					t.Errorf("%d bytes%s, chunked %t: got %d bytes, status %d, length %s, %v; want an echo with status 202",
+						size, query, chunked, len(got), res.StatusCode, gotLength, err)
 				}
 			}
 		}
 	}
 }
 
-// A handler sees the request as net/http would give it.
+// TestRequestArrives checks that the kernel's handler sees the same request as the transport's handler.
 func TestRequestArrives(t *testing.T) {
 	type seen struct{ method, uri, url, host, proto, remote, header string }
 	see := func(r *http.Request) seen {
 		return seen{r.Method, r.RequestURI, fmt.Sprintf("%#v", *r.URL), r.Host, r.Proto, r.RemoteAddr, fmt.Sprint(r.Header)}
 	}
-	var there seen
-	srv := connectedServer(t, func(_ http.ResponseWriter, r *http.Request) { there = see(r) })
-	passOn := srv.Config.Handler
-	var here seen
+	var got seen
+	srv := connectedServer(t, func(_ http.ResponseWriter, r *http.Request) { got = see(r) })
+	forward := srv.Config.Handler
+	var want seen
 	srv.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		here = see(r)
-		passOn.ServeHTTP(w, r)
+		want = see(r)
+		forward.ServeHTTP(w, r)
 	})
 	for _, text := range []string{
 		"GET /objects/a%2Fb?x=1&x=%zz HTTP/1.1\r\nHost: a.example:80\r\nX-Two: 1\r\nX-Two: 2\r\nX-Empty:\r\n\r\n",
@@ -155,18 +157,18 @@ func TestRequestArrives(t *testing.T) {
 			t.Fatal(err)
 		}
 		if b := make([]byte, 64); !strings.HasPrefix(string(read(t, conn, b)), "HTTP/1.") {
-			t.Errorf("%q gets %q", text, b)
+			t.Errorf("request %q: got %q, want an HTTP response", text, b)
 		}
 		_ = conn.Close()
-		if here != there {
-			t.Errorf("%q\nis %+v\nand arrives as %+v", text, here, there)
+		if got != want {
+			t.Errorf("request %q:\ngot  %+v\nwant %+v", text, got, want)
 		}
 	}
 }
 
 func read(t *testing.T, conn net.Conn, b []byte) []byte {
 	t.Helper()
-	_ = conn.SetReadDeadline(time.Now().Add(time.Minute)) // fails where reading does
+	_ = conn.SetReadDeadline(time.Now().Add(time.Minute)) // if this fails, the read will fail too
 	n, err := conn.Read(b)
 	if err != nil {
 		t.Fatal(err)
@@ -174,11 +176,11 @@ func read(t *testing.T, conn net.Conn, b []byte) []byte {
 	return b[:n]
 }
 
-// An answer that its handler breaks off never looks whole.
-func TestBrokenAnswers(t *testing.T) {
+// TestAbortedResponses checks that an aborted response never looks complete.
+func TestAbortedResponses(t *testing.T) {
 	for _, size := range sizes {
 		srv := connectedServer(t, func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write(make([]byte, size)) // the client says what is missing
+			_, _ = w.Write(make([]byte, size)) // the client detects any failure
 			panic(http.ErrAbortHandler)
 		})
 		res, err := srv.Client().Get(srv.URL)
@@ -187,56 +189,56 @@ func TestBrokenAnswers(t *testing.T) {
 			_ = res.Body.Close()
 		}
 		if err == nil {
-			t.Errorf("an answer that breaks off behind %d bytes looks whole", size)
+			t.Errorf("a response aborted after %d bytes looks complete", size)
 		}
 	}
 }
 
-// TestPathForLogs: whoever asked learns what to show of the path, however the answer comes.
+// TestPathForLogs checks that the redacted path reaches the transport for small, streamed and aborted responses.
 func TestPathForLogs(t *testing.T) {
 	for _, size := range sizes {
-		for _, breaks := range []bool{false, true} {
+		for _, aborts := range []bool{false, true} {
 			h := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				r.Pattern = "/reset/…"
-				_, _ = w.Write(make([]byte, size)) // the client says what is missing
-				if breaks {
+				_, _ = w.Write(make([]byte, size)) // the client detects any failure
+				if aborts {
 					panic(http.ErrAbortHandler)
 				}
 			}))
 			r := httptest.NewRequest(http.MethodGet, "/reset/token", http.NoBody)
 			func() {
-				defer func() { _ = recover() }() // of an answer that breaks off
+				defer func() { _ = recover() }() // an aborted response panics
 				h.ServeHTTP(httptest.NewRecorder(), r)
 			}()
 			if r.Pattern != "/reset/…" {
-				t.Errorf("behind an answer of %d bytes that breaks off (%t) the path is %q", size, breaks, r.Pattern)
+				t.Errorf("response of %d bytes, aborted = %t: got Pattern %q, want the redacted path", size, aborts, r.Pattern)
 			}
 		}
 	}
 }
 
-// An answer that breaks off does so at once, also where nobody has read the body.
-func TestBrokenAnswerToUnreadBody(t *testing.T) {
+// TestAbortWithUnreadBody checks that a response is aborted immediately even if the request body was never read.
+func TestAbortWithUnreadBody(t *testing.T) {
 	srv := connectedServer(t, func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = w.Write(make([]byte, inFrame+1)) // the client says what is missing
+		_, _ = w.Write(make([]byte, inFrame+1)) // the client detects any failure
 		panic(http.ErrAbortHandler)
 	})
-	srv.Client().Timeout = meetTime - time.Second
+	srv.Client().Timeout = streamTimeout - time.Second
 	res, err := srv.Client().Post(srv.URL, "", bytes.NewReader(make([]byte, inFrame+1)))
 	if err == nil {
 		_, err = io.Copy(io.Discard, res.Body)
 		_ = res.Body.Close()
 	}
 	if ne, ok := errors.AsType[net.Error](err); err == nil || ok && ne.Timeout() {
-		t.Errorf("the client gets %v", err)
+		t.Errorf("got %v, want an error other than a timeout", err)
 	}
 }
 
-// That is so for a client that has not sent its body, too.
-func TestBrokenAnswerToHalfBody(t *testing.T) {
+// TestAbortWithPartialBody checks that a response is aborted immediately even if the client is still sending its body.
+func TestAbortWithPartialBody(t *testing.T) {
 	for _, c := range []struct{ wanted, sent int }{{0, 0}, {4, 0}, {4, inFrame + 1}} {
 		srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
-			_, _ = io.ReadFull(r.Body, make([]byte, c.wanted)) // the client says what is missing
+			_, _ = io.ReadFull(r.Body, make([]byte, c.wanted)) // the client detects any failure
 			_, _ = w.Write(make([]byte, c.sent))
 			panic(http.ErrAbortHandler)
 		})
@@ -247,16 +249,17 @@ func TestBrokenAnswerToHalfBody(t *testing.T) {
 		if _, err := fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\nhalf", 100_000); err != nil {
 			t.Fatal(err)
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(meetTime - time.Second)) // fails where reading does
+		_ = conn.SetReadDeadline(time.Now().Add(streamTimeout - time.Second)) // if this fails, the read will fail too
 		if n, err := io.Copy(io.Discard, conn); n > 0 && c.sent == 0 || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%+v: %d bytes come, %v", c, n, err)
+			t.Errorf("%+v: got %d bytes, %v; want the connection to be aborted", c, n, err)
 		}
 		_ = conn.Close()
 	}
 }
 
-// What a handler flushes is there before it goes on, and a client that leaves ends it.
-func TestAnswersThatGoOn(t *testing.T) {
+// TestStreamingResponse checks that flushed data reaches the client while the handler runs, and that a disconnect
+// cancels the handler.
+func TestStreamingResponse(t *testing.T) {
 	next, gone := make(chan struct{}), make(chan struct{})
 	srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		for i := range 3 {
@@ -278,16 +281,16 @@ func TestAnswersThatGoOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer res.Body.Close() //nolint:errcheck // it is broken off
+	defer res.Body.Close() //nolint:errcheck // the response is abandoned
 	b := make([]byte, len("event 0\n"))
 	for i := range 3 {
 		if _, err := io.ReadFull(res.Body, b); err != nil || string(b) != fmt.Sprintf("event %d\n", i) {
-			t.Fatalf("event %d is %q, %v", i, b, err)
+			t.Fatalf("event %d: got %q, %v", i, b, err)
 		}
 		next <- struct{}{}
 	}
 	leave()
-	within(t, gone, "the handler goes on though its client has left")
+	within(t, gone, "the handler was not canceled when the client disconnected")
 }
 
 func within(t *testing.T, c <-chan struct{}, problem string) {
@@ -299,8 +302,8 @@ func within(t *testing.T, c <-chan struct{}, problem string) {
 	}
 }
 
-// A client that leaves before its answer ends the request's context.
-func TestClientLeaves(t *testing.T) {
+// TestClientDisconnects checks that the request's context is canceled if the client disconnects before the response.
+func TestClientDisconnects(t *testing.T) {
 	begun, gone := make(chan struct{}), make(chan struct{})
 	srv := connectedServer(t, func(_ http.ResponseWriter, r *http.Request) {
 		close(begun)
@@ -318,12 +321,12 @@ func TestClientLeaves(t *testing.T) {
 	}
 	if res, err := srv.Client().Do(req); err == nil {
 		_ = res.Body.Close()
-		t.Error("a client that left got an answer")
+		t.Error("a canceled request got a response")
 	}
-	within(t, gone, "the handler goes on though its client has left")
+	within(t, gone, "the handler was not canceled when the client disconnected")
 }
 
-// watched is a listener that fails once, and tells which of its connections are closed.
+// watched is a listener whose first Accept fails. The listener signals each time an accepted connection is closed.
 type watched struct {
 	net.Listener
 	fails  sync.Once
@@ -349,38 +352,38 @@ func (c *watchedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// The kernel keeps no stream of a body that nobody has read, and takes streams again after it
-// had no files left for them.
+// TestStreamsAreClosed checks that the kernel closes the streams of unread bodies, and resumes accepting streams after
+// running out of file descriptors.
 func TestStreamsAreClosed(t *testing.T) {
 	const requests = 10
 	closed := make(chan struct{}, requests)
 	arrived := make(chan struct{})
 	h := connectThrough(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/read" {
-			_, _ = io.Copy(io.Discard, r.Body) // it arrives where the stream does
+			_, _ = io.Copy(io.Discard, r.Body) // completes only if the stream was accepted
 			close(arrived)
 		}
 	}), func(ln net.Listener) net.Listener { return &watched{Listener: ln, closed: closed} })
-	ask := func(path string) {
+	post := func(path string) {
 		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, path, bytes.NewReader(make([]byte, inFrame+1))))
 	}
-	ask("/read")
-	within(t, arrived, "no stream is taken")
+	post("/read")
+	within(t, arrived, "no stream was accepted")
 	for range requests - 1 {
-		ask("/")
+		post("/")
 	}
 	soon := time.After(keepTime / 4)
 	for i := range requests {
 		select {
 		case <-closed:
 		case <-soon:
-			t.Fatalf("%d of %d streams are closed", i, requests)
+			t.Fatalf("only %d of %d streams were closed", i, requests)
 		}
 	}
 }
 
-// A body that breaks off is an error for whoever reads it.
-func TestBrokenBody(t *testing.T) {
+// TestTruncatedBody checks that the handler gets an error when it reads a truncated request body.
+func TestTruncatedBody(t *testing.T) {
 	for _, length := range []int{100, 10 << 20} {
 		got := make(chan error, 1)
 		srv := connectedServer(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -394,27 +397,27 @@ func TestBrokenBody(t *testing.T) {
 		if _, err := fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\nhalf", length); err != nil {
 			t.Fatal(err)
 		}
-		_ = conn.(*net.TCPConn).CloseWrite() // whoever is gone altogether needs no answer
+		_ = conn.(*net.TCPConn).CloseWrite() // half-close, because a full close would cancel the request
 		select {
 		case err := <-got:
 			if !errors.Is(err, io.ErrUnexpectedEOF) {
-				t.Errorf("a body of %d bytes that breaks off gives %v", length, err)
+				t.Errorf("truncated body of %d bytes: got %v, want io.ErrUnexpectedEOF", length, err)
 			}
 		case <-time.After(time.Minute):
-			t.Errorf("a body of %d bytes that breaks off is waited for", length)
+			t.Errorf("truncated body of %d bytes: the read never returned", length)
 		}
 		_ = conn.Close()
 	}
 }
 
-// Each of many clients gets its own answer, large and small ones at once.
-func TestAnswersAreNotMixedUp(t *testing.T) {
+// TestResponsesAreNotMixed checks that concurrent clients each get their own response, for small and large bodies.
+func TestResponsesAreNotMixed(t *testing.T) {
 	srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			t.Error(err)
 		}
-		_, _ = w.Write(body) // the client says what is missing
+		_, _ = w.Write(body) // the client detects any failure
 	})
 	var all sync.WaitGroup
 	for i := range 32 {
@@ -429,7 +432,7 @@ func TestAnswersAreNotMixedUp(t *testing.T) {
 				got, err := io.ReadAll(res.Body)
 				_ = res.Body.Close()
 				if err != nil || !bytes.Equal(got, sent) {
-					t.Errorf("client %d got %d bytes for %d, %v", i, len(got), len(sent), err)
+					t.Errorf("client %d: got %d bytes, want an echo of %d bytes (error: %v)", i, len(got), len(sent), err)
 				}
 			}
 		})
@@ -437,7 +440,7 @@ func TestAnswersAreNotMixedUp(t *testing.T) {
 	all.Wait()
 }
 
-// FuzzFrames: no bytes that are sent as a frame end the process.
+// FuzzFrames checks that parsing never panics, and that parsed requests round-trip.
 func FuzzFrames(f *testing.F) {
 	q, err := appendRequest(nil, &request{method: "GET", target: "/", header: http.Header{"A": {"1", "2"}}, length: -1})
 	if err != nil {
@@ -453,8 +456,9 @@ func FuzzFrames(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if p, err := parseRequest(again); err != nil || p.method != q.method || p.length != q.length || !slices.Equal(p.header["A"], q.header["A"]) {
-			t.Errorf("%+v is read again as %+v, %v", q, p, err)
+		p, err := parseRequest(again)
+		if err != nil || p.method != q.method || p.length != q.length || !slices.Equal(p.header["A"], q.header["A"]) {
+			t.Errorf("got %+v, %v; want %+v", p, err, q)
 		}
 		_, _ = parseResponse(b) // any error is fine
 	})

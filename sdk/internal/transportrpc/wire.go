@@ -77,7 +77,7 @@ func appendHeader(b []byte, h http.Header) []byte {
 	return b
 }
 
-// reader reads the fields of a message. All strings after the body share one allocation.
+// reader reads the fields of a message. All string fields that follow the body share one allocation.
 type reader struct {
 	pluginrpc.Reader
 	text string // a copy of the message from the first string to the end

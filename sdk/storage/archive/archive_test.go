@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// sink takes an archive, and keeps nothing.
+// sink counts the items in an archive and discards them.
 type sink struct{ items int }
 
 func (s *sink) Begin(Header) error              { return nil }
@@ -33,7 +33,10 @@ func (s *sink) File(_ storage.File, r io.Reader) error {
 var at = time.Unix(1000, 0).UTC()
 
 func fileOf(name, content string) storage.File {
-	return storage.File{Name: name, Type: "text/plain", Size: int64(len(content)), Hash: storage.Hash([]byte(content)), Time: at, Stamp: hlc.Stamp{Time: 5, Station: "st"}}
+	return storage.File{
+		Name: name, Type: "text/plain", Size: int64(len(content)), Hash: storage.Hash([]byte(content)),
+		Time: at, Stamp: hlc.Stamp{Time: 5, Station: "st"},
+	}
 }
 
 func write(w io.Writer, content func(*storage.File) (io.ReadCloser, error)) error {
@@ -46,7 +49,8 @@ func write(w io.Writer, content func(*storage.File) (io.ReadCloser, error)) erro
 		return storage.Version{Number: n, Time: at, Hash: storage.Hash([]byte(text)), Text: []byte(text)}
 	}
 	versions := []storage.Version{version(1, "one"), version(2, "two")}
-	err = errors.Join(a.State([]storage.StateChange{{Key: "k1", Value: []byte("1"), Stamp: stamp}, {Key: "k2", Value: []byte("2"), Stamp: stamp}}),
+	state := []storage.StateChange{{Key: "k1", Value: []byte("1"), Stamp: stamp}, {Key: "k2", Value: []byte("2"), Stamp: stamp}}
+	err = errors.Join(a.State(state),
 		a.Versions(versions, func(n uint64) ([]byte, error) { return versions[n-1].Text, nil }))
 	if err == nil {
 		err = a.Files([]storage.File{fileOf("f1", "f1"), fileOf("f2", "f2")}, content)
@@ -108,10 +112,9 @@ func read(t *testing.T, parts []part) (items int, err error) {
 	return s.items, err
 }
 
-// TestReadChecks: an archive whose checksums are right says nothing that is not so,
-// and one whose checksum is wrong is not read.
+// TestReadChecks checks that Read rejects wrong checksums, and also inconsistent contents with correct checksums.
 func TestReadChecks(t *testing.T) {
-	// column puts another value into a line, with a right checksum.
+	// column replaces one value in a line and recomputes the checksum.
 	column := func(p *part, line, column int, value string) {
 		lines := bytes.SplitAfter(p.body, []byte("\n"))
 		cols := bytes.Split(lines[line], []byte("\t"))
@@ -129,30 +132,39 @@ func TestReadChecks(t *testing.T) {
 		edit func(p *part, next []part)
 		kind errs.Kind
 	}{
-		"a newer format":                 {objectPart, func(p *part, _ []part) { column(p, 1, 1, "2") }, errs.Invalid},
-		"incarnation 0":                  {objectPart, func(p *part, _ []part) { column(p, 3, 1, "0") }, errs.Corrupt},
-		"another header line":            {statePart, func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
-		"a wrong checksum":               {statePart, func(p *part, _ []part) { p.body[len(p.body)-2] ^= 1 }, errs.Corrupt},
-		"a last line without a newline":  {statePart, func(p *part, _ []part) { p.body = p.body[:len(p.body)-1] }, errs.Corrupt},
-		"keys out of order":              {statePart, func(p *part, _ []part) { swap(p) }, errs.Corrupt},
-		"no file":                        {statePart, func(p *part, _ []part) { p.kind = tar.TypeCont }, errs.Corrupt},
-		"another part":                   {statePart, func(p *part, _ []part) { p.name = "other.tsv" }, errs.Corrupt},
-		"an empty part":                  {"logs/000001.tsv", func(p *part, next []part) { p.body = nil; column(&next[0], 4, 1, "0") }, errs.Corrupt},
-		"versions out of order":          {metaPart, func(p *part, next []part) { swap(p); next[0], next[1] = next[1], next[0] }, errs.Corrupt},
-		"another source":                 {"versions/v1.lua", func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
-		"files out of order":             {indexPart, func(p *part, next []part) { swap(p); next[0].body, next[1].body = next[1].body, next[0].body }, errs.Corrupt},
-		"another size":                   {indexPart, func(p *part, _ []part) { column(p, 1, 2, "3") }, errs.Corrupt},
-		"another content":                {"files/000001", func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
-		"another number of keys":         {endPart, func(p *part, _ []part) { column(p, 1, 1, "3") }, errs.Corrupt},
-		"another number of versions":     {endPart, func(p *part, _ []part) { column(p, 2, 1, "3") }, errs.Corrupt},
-		"another number of files":        {endPart, func(p *part, _ []part) { column(p, 3, 1, "3") }, errs.Corrupt},
-		"another number of entries":      {endPart, func(p *part, _ []part) { column(p, 4, 1, "3") }, errs.Corrupt},
-		"a number of entries that is no": {endPart, func(p *part, _ []part) { column(p, 4, 1, "one") }, errs.Corrupt},
+		"newer format":       {objectPart, func(p *part, _ []part) { column(p, 1, 1, "2") }, errs.Invalid},
+		"incarnation 0":      {objectPart, func(p *part, _ []part) { column(p, 3, 1, "0") }, errs.Corrupt},
+		"wrong header line":  {statePart, func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
+		"wrong checksum":     {statePart, func(p *part, _ []part) { p.body[len(p.body)-2] ^= 1 }, errs.Corrupt},
+		"no final newline":   {statePart, func(p *part, _ []part) { p.body = p.body[:len(p.body)-1] }, errs.Corrupt},
+		"keys out of order":  {statePart, func(p *part, _ []part) { swap(p) }, errs.Corrupt},
+		"not a regular file": {statePart, func(p *part, _ []part) { p.kind = tar.TypeCont }, errs.Corrupt},
+		"unexpected part":    {statePart, func(p *part, _ []part) { p.name = "other.tsv" }, errs.Corrupt},
+		"empty part": {"logs/000001.tsv", func(p *part, next []part) {
+			p.body = nil
+			column(&next[0], 4, 1, "0")
+		}, errs.Corrupt},
+		"versions out of order": {metaPart, func(p *part, next []part) {
+			swap(p)
+			next[0], next[1] = next[1], next[0]
+		}, errs.Corrupt},
+		"files out of order": {indexPart, func(p *part, next []part) {
+			swap(p)
+			next[0].body, next[1].body = next[1].body, next[0].body
+		}, errs.Corrupt},
+		"modified source":         {"versions/v1.lua", func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
+		"wrong file size":         {indexPart, func(p *part, _ []part) { column(p, 1, 2, "3") }, errs.Corrupt},
+		"modified file content":   {"files/000001", func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
+		"wrong key count":         {endPart, func(p *part, _ []part) { column(p, 1, 1, "3") }, errs.Corrupt},
+		"wrong version count":     {endPart, func(p *part, _ []part) { column(p, 2, 1, "3") }, errs.Corrupt},
+		"wrong file count":        {endPart, func(p *part, _ []part) { column(p, 3, 1, "3") }, errs.Corrupt},
+		"wrong entry count":       {endPart, func(p *part, _ []part) { column(p, 4, 1, "3") }, errs.Corrupt},
+		"non-numeric entry count": {endPart, func(p *part, _ []part) { column(p, 4, 1, "one") }, errs.Corrupt},
 	} {
 		t.Run(what, func(t *testing.T) {
 			parts := partsOf(t)
 			if items, err := read(t, parts); err != nil || items != 7 {
-				t.Fatalf("%d items, %v", items, err)
+				t.Fatalf("unmodified archive: got %d items, %v; want 7", items, err)
 			}
 			i := slices.IndexFunc(parts, func(p part) bool { return p.name == c.part })
 			c.edit(&parts[i], parts[i+1:])
@@ -163,7 +175,7 @@ func TestReadChecks(t *testing.T) {
 	}
 }
 
-// TestEveryLineHasAChecksum: of an archive no line looks as if a person had typed it.
+// TestEveryLineHasAChecksum checks that no line in a new archive looks hand-edited.
 func TestEveryLineHasAChecksum(t *testing.T) {
 	for _, p := range partsOf(t) {
 		if !strings.HasSuffix(p.name, ".tsv") {
@@ -171,14 +183,14 @@ func TestEveryLineHasAChecksum(t *testing.T) {
 		}
 		for i, line := range bytes.Split(bytes.TrimSuffix(p.body, []byte("\n")), []byte("\n")) {
 			if how := text.Split(line, make([][]byte, bytes.Count(line, []byte("\t")))); i > 0 && how != text.Whole {
-				t.Errorf("%s: %q is %d", p.name, line, how)
+				t.Errorf("%s: Split(%q) = %d, want Whole", p.name, line, how)
 			}
 		}
 	}
 }
 
-// TestContentOfAnotherSize: bytes that do not fit their line make no archive.
-func TestContentOfAnotherSize(t *testing.T) {
+// TestContentSizeMismatch checks that the writer rejects file content whose length differs from the index.
+func TestContentSizeMismatch(t *testing.T) {
 	err := write(io.Discard, func(*storage.File) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("f")), nil })
 	if !errs.Is(err, errs.Corrupt) {
 		t.Errorf("got %v, want errs.Corrupt", err)

@@ -1,4 +1,4 @@
-// Package folder creates and locks the data folder of a storage plugin, and replaces files in a way that survives a
+// Package folder creates and locks a storage plugin's data folder, and replaces files in a way that survives a
 // power failure.
 package folder
 
@@ -21,8 +21,8 @@ import (
 func Make(dir string) error {
 	parent := filepath.Dir(dir)
 	if _, err := os.Stat(dir); err == nil {
-		// An earlier process may have been killed between creating dir and syncing its parent. If the parent is not
-		// even readable, assume that no such process created dir.
+		// An earlier process might have been killed between creating dir and syncing its parent. If the parent is
+		// unreadable, assume that no such process created dir.
 		if err := Sync(parent); !errors.Is(err, fs.ErrPermission) {
 			return err
 		}
@@ -39,7 +39,7 @@ func Make(dir string) error {
 	return Sync(parent)
 }
 
-// Sync makes the entries of a directory durable.
+// Sync makes a directory's entries durable.
 func Sync(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -56,7 +56,7 @@ func Rename(from, to string) error {
 	return Sync(filepath.Dir(to))
 }
 
-// ReplaceFile atomically replaces the content of a file, and makes it accessible only to the current user. After a
+// ReplaceFile atomically replaces a file's content, and makes the file accessible only to the current user. After a
 // power failure the file has either the old or the new content. The new content is durable once ReplaceFile returns
 // nil.
 func ReplaceFile(name string, b []byte) error {
@@ -76,8 +76,8 @@ const (
 	lockPoll = 25 * time.Millisecond // interval between attempts
 )
 
-// Lock locks a data folder until the returned file is closed or the process exits. It writes the process ID to the lock
-// file, so that other processes can report who holds the lock.
+// Lock locks a data folder until the returned file is closed or the process exits. Lock writes the process ID to the lock
+// file, so that other processes can report which process holds the lock.
 func Lock(ctx context.Context, dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// TestMake makes folders, and takes those that are there, also below one
-// that may not be listed.
+// TestMake checks that Make creates folders and accepts existing ones, even if their parent is unreadable.
 func TestMake(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	for range 2 {

@@ -11,35 +11,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestMadeFoldersAreSynced: a data folder is made durable in the one above it, be
-// it new or not.
-func TestMadeFoldersAreSynced(t *testing.T) {
+// TestMakeSyncsParent checks that Make syncs the parent directory, whether or not the folder already exists.
+func TestMakeSyncsParent(t *testing.T) {
 	if err := Make("/proc/self/task"); !errors.Is(err, unix.EINVAL) {
-		t.Errorf("a folder that is there: %v, want EINVAL: nobody asked the kernel", err)
+		t.Errorf("existing folder: got %v, want EINVAL from syncing its parent", err)
 	}
-	above := unsyncable(t)
-	dir := filepath.Join(above, "data")
-	if err := asNobody(t, above, func() error { return Make(dir) }); !errors.Is(err, fs.ErrPermission) {
-		t.Errorf("a new folder: %v, want fs.ErrPermission: nobody has opened the one above it", err)
+	parent := unsyncable(t)
+	dir := filepath.Join(parent, "data")
+	if err := asNobody(t, parent, func() error { return Make(dir) }); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("new folder: got %v, want fs.ErrPermission from opening its parent", err)
 	}
 	if _, err := os.Stat(dir); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestReplacedFilesAreSynced: a power cut does not bring the old file back.
+// TestReplacedFilesAreSynced checks that ReplaceFile syncs the directory, so that a power failure cannot restore the old file.
 func TestReplacedFilesAreSynced(t *testing.T) {
-	above := unsyncable(t)
-	name := filepath.Join(above, "file")
-	if err := asNobody(t, above, func() error { return ReplaceFile(name, []byte("new")) }); !errors.Is(err, fs.ErrPermission) {
-		t.Errorf("a file that was replaced: %v, want fs.ErrPermission: nobody has opened its folder", err)
+	parent := unsyncable(t)
+	name := filepath.Join(parent, "file")
+	if err := asNobody(t, parent, func() error { return ReplaceFile(name, []byte("new")) }); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("ReplaceFile: got %v, want fs.ErrPermission from opening the directory", err)
 	}
 	if b, err := os.ReadFile(name); err != nil || string(b) != "new" {
-		t.Errorf("the file has %q, %v", b, err)
+		t.Errorf("got content %q, %v; want \"new\"", b, err)
 	}
 }
 
-// unsyncable gives a folder into which one may write, but not open it, which a sync needs.
+// unsyncable returns a folder that is writable but cannot be opened, so syncing it fails.
 func unsyncable(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -50,7 +49,7 @@ func unsyncable(t *testing.T) string {
 	return dir
 }
 
-// asNobody calls do as a user whom rights bind, who owns the folder.
+// asNobody calls the do function as an unprivileged user who owns the folder. Root would bypass the permission checks.
 func asNobody(t *testing.T, folder string, do func() error) error {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -58,11 +57,11 @@ func asNobody(t *testing.T, folder string, do func() error) error {
 	}
 	const nobody = 65534
 	if err := errors.Join(os.Chown(folder, nobody, nobody), os.Chmod(filepath.Dir(folder), 0o711)); err != nil {
-		t.Skipf("there is no other user here: %v", err)
+		t.Skipf("cannot switch to an unprivileged user: %v", err)
 	}
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with its user
+		runtime.LockOSThread() // never unlocked, so the thread exits instead of being reused with this user ID
 		if err := unix.Setfsuid(nobody); err != nil {
 			done <- err
 			return

@@ -13,7 +13,7 @@ func contextOf(t *testing.T) (context.Context, context.CancelFunc) {
 	return context.WithCancel(t.Context())
 }
 
-// tally has the rows of each View and each Update that has ended, in that order.
+// tally records how many rows each finished View and Update accessed, in order of completion.
 type tally struct {
 	mu             sync.Mutex
 	views, updates []int
@@ -25,8 +25,8 @@ func (t *tally) end(list *[]int, rows *int) {
 	*list = append(*list, *rows)
 }
 
-// take gives what has ended since the take before.
-func (t *tally) take() (views, updates []int) {
+// reset clears the recorded counts and returns them.
+func (t *tally) reset() (views, updates []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	views, updates = t.views, t.updates
@@ -84,8 +84,8 @@ func (c countedWriter) Delete(key []byte) error {
 	return c.w.Delete(key)
 }
 
-// TestCostDoesNotGrow counts the rows of each call, of an object with a hundred keys
-// and entries and of one with ten thousand.
+// TestCostDoesNotGrow checks that a call accesses about the same number of rows whether the object has 100 or 10,000 keys
+// and log entries.
 func TestCostDoesNotGrow(t *testing.T) {
 	rows := &tally{}
 	f := newFixture(t)
@@ -112,18 +112,18 @@ func TestCostDoesNotGrow(t *testing.T) {
 		"Logs": func() {
 			q := storage.LogsQuery{Object: "a", Since: moment(next / 2), Until: moment(next/2 + 5), Limit: 3}
 			if p, err := f.Logs(t.Context(), q); err != nil || len(p.Entries) != 3 {
-				t.Errorf("%+v, %v", p, err)
+				t.Errorf("Logs = %+v, %v; want 3 entries", p, err)
 			}
 		},
 	}
 	order := []string{"Commit", "State", "Logs"}
 	cost := func(name string) (sum int) {
-		f.Sweep() // so that the sweeper has nothing to do meanwhile
-		rows.take()
+		f.Sweep() // keeps the sweeper's work out of the count
+		rows.reset()
 		calls[name]()
-		views, updates := rows.take()
+		views, updates := rows.reset()
 		if name == "Commit" && len(updates) != 1 {
-			t.Errorf("a commit is %d transactions", len(updates))
+			t.Errorf("a commit took %d transactions, want 1", len(updates))
 		}
 		for _, n := range append(views, updates...) {
 			sum += n
@@ -137,15 +137,15 @@ func TestCostDoesNotGrow(t *testing.T) {
 	}
 	grow(10_000)
 	for _, name := range order {
-		if got := cost(name); got > few[name]+16 { // Logs halves the range 7 times more, twice
-			t.Errorf("%s costs %d rows with 10,000 keys and entries, %d with 100", name, got, few[name])
+		if got := cost(name); got > few[name]+16 { // the two binary searches in Logs take 7 more steps each
+			t.Errorf("%s accessed %d rows with 10,000 keys and entries, but %d with 100", name, got, few[name])
 		}
 	}
 	f.Sweep()
-	rows.take()
+	rows.reset()
 	f.must(commit("a", 2, next))
-	if _, updates := rows.take(); updates[0] < 5 || updates[0] > 60 { // the commit's: the sweep behind it has transactions of its own
-		t.Errorf("a new incarnation costs %d rows", updates[0])
+	if _, updates := rows.reset(); updates[0] < 5 || updates[0] > 60 { // later transactions belong to the sweeper
+		t.Errorf("starting a new incarnation accessed %d rows, want 5 to 60", updates[0])
 	}
 	f.swept()
 }

@@ -14,19 +14,19 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-var errPower = errors.New("the power went")
+var errPower = errors.New("power failure")
 
-// story is what TestCrash does to a store: a change of every kind. It ends at the
-// first error, and says what was acknowledged before.
-type story struct {
+// workload makes every kind of change to a store. The workload stops at the first error, and records which changes were
+// acknowledged up to that point.
+type workload struct {
 	f        *fixture
 	archive  []byte
 	acked    []string
-	sequence map[id.Object]uint64 // acknowledged
+	sequence map[id.Object]uint64 // last acknowledged sequence number per object
 }
 
-// stored says whether results are those of commits that are durable.
-func (s *story) stored(commits ...storage.Commit) bool {
+// stored submits the commits and reports whether all of them were acknowledged.
+func (s *workload) stored(commits ...storage.Commit) bool {
 	for i, err := range s.f.Commit(s.f.t.Context(), commits) {
 		if err != nil {
 			return false
@@ -36,7 +36,7 @@ func (s *story) stored(commits ...storage.Commit) bool {
 	return true
 }
 
-func (s *story) run() bool {
+func (s *workload) run() bool {
 	f, ctx := s.f, s.f.t.Context()
 	if !s.stored(commit("a", 1, 1), commit("b", 1, 1)) {
 		return false
@@ -53,7 +53,8 @@ func (s *story) run() bool {
 	if _, err := f.WriteFile(ctx, "a", bytes.NewReader(bytes.Repeat([]byte("y"), 2000))); err != nil {
 		return false
 	}
-	if u, err = f.WriteFile(ctx, "a", bytes.NewReader(bytes.Repeat([]byte("two "), 1000))); err != nil || !s.stored(withFile(commit("a", 1, 3), "f", u)) {
+	u, err = f.WriteFile(ctx, "a", bytes.NewReader(bytes.Repeat([]byte("two "), 1000)))
+	if err != nil || !s.stored(withFile(commit("a", 1, 3), "f", u)) {
 		return false
 	}
 	s.acked = append(s.acked, "two ")
@@ -64,9 +65,8 @@ func (s *story) run() bool {
 	return s.stored(commit("b", 2, 2), commit("b", 2, 3)) && s.stored(commit("i", 1, 13))
 }
 
-// TestCrash ends the process at every transaction of a story, with what the
-// transaction did and without: what was acknowledged is there, whole, what was not is
-// there whole or not at all, and nothing that belongs to nothing is left.
+// TestCrash simulates a crash at every transaction of a workload, once keeping the transaction and once losing it.
+// Acknowledged changes must survive, other changes must be atomic, and no rows may leak.
 func TestCrash(t *testing.T) {
 	from := newFixture(t)
 	from.fill("o", 1, 1, 10)
@@ -82,42 +82,43 @@ func TestCrash(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		for n := 1; ; n++ {
 			f := newFixture(t)
-			s := &story{f: f, archive: archive, sequence: map[id.Object]uint64{}}
+			s := &workload{f: f, archive: archive, sequence: map[id.Object]uint64{}}
 			updates := 0
 			var reached atomic.Bool
-			f.disk.OnUpdate(func() (bool, error) { // called with one goroutine's Update at a time
-				if updates++; updates < n {
+			f.disk.OnUpdate(func() (bool, error) { // Updates never run concurrently
+				updates++
+				if updates < n {
 					return true, nil
 				}
 				f.disk.OnUpdate(nil)
 				reached.Store(true)
 				return keep, errPower
 			})
-			whole := s.run()
+			completed := s.run()
 			f.disk.Crash()
 			if !reached.Load() {
-				if !whole {
-					t.Fatalf("point %d: the story broke off, and nothing was planted", n)
+				if !completed {
+					t.Fatalf("point %d: the workload failed without an injected fault", n)
 				}
 				break
 			}
 			points++
-			// It serves nothing a moment before, and the sweeper may be who ends it.
-			f.until(fmt.Sprintf("point %d: the store ends", n), func() bool { return f.ended.Load() > 0 })
+			// The store starts rejecting calls just before calling End, and End may run on the sweeper's goroutine.
+			f.until(fmt.Sprintf("point %d: End is called", n), func() bool { return f.ended.Load() > 0 })
 			if f.ended.Load() != 1 {
-				t.Fatalf("point %d: the store ended %d times", n, f.ended.Load())
+				t.Fatalf("point %d: End was called %d times, want 1", n, f.ended.Load())
 			}
 			f.open()
 			s.check(fmt.Sprintf("point %d, kept %v", n, keep))
 		}
 	}
 	if points < 40 {
-		t.Errorf("there were %d points only", points)
+		t.Errorf("got %d crash points, want at least 40", points)
 	}
 }
 
-// check looks at what a crash has left.
-func (s *story) check(when string) {
+// check verifies the store's contents after a crash.
+func (s *workload) check(when string) {
 	f := s.f
 	f.t.Helper()
 	imported := false
@@ -132,7 +133,8 @@ func (s *story) check(when string) {
 			want--
 		}
 		if o.Sequence < s.sequence[name] || len(o.State) != want || len(log) != want {
-			f.t.Errorf("%s: object %s is at %d with %d keys and %d entries; %d was acknowledged", when, name, o.Sequence, len(o.State), len(log), s.sequence[name])
+			f.t.Errorf("%s: object %s is at sequence %d with %d keys and %d entries; sequence %d was acknowledged",
+				when, name, o.Sequence, len(o.State), len(log), s.sequence[name])
 		}
 		imported = name == "i" && o.Sequence > 0
 	}
@@ -141,19 +143,19 @@ func (s *story) check(when string) {
 	if imported {
 		f.export("i")
 	} else if _, err := f.Import(f.t.Context(), "i", bytes.NewReader(s.archive)); err != nil {
-		f.t.Errorf("%s: the import again: %v", when, err)
+		f.t.Errorf("%s: retrying the import: %v", when, err)
 	}
 	f.swept()
 }
 
-func (s *story) checkFile(when string) {
+func (s *workload) checkFile(when string) {
 	f := s.f
 	_, r, err := f.ReadFile(f.t.Context(), "a", "f", 0)
 	if errs.Is(err, errs.NotFound) && len(s.acked) == 0 {
 		return
 	}
 	if err != nil {
-		f.t.Errorf("%s: the file: %v", when, err)
+		f.t.Errorf("%s: ReadFile: %v", when, err)
 		return
 	}
 	defer func() { _ = r.Close() }()
@@ -169,8 +171,8 @@ func (s *story) checkFile(when string) {
 	}
 }
 
-// TestNobodyKnows: an error that does not say what was kept ends the store.
-func TestNobodyKnows(t *testing.T) {
+// TestUnknownOutcomeStopsStore checks that a database error with an unknown outcome stops the store.
+func TestUnknownOutcomeStopsStore(t *testing.T) {
 	f := newFixture(t)
 	f.must(commit("a", 1, 1))
 	f.disk.OnUpdate(func() (bool, error) { return true, errPower })
@@ -178,45 +180,46 @@ func TestNobodyKnows(t *testing.T) {
 	got := f.Commit(t.Context(), []storage.Commit{commit("a", 1, 2), commit("b", 1, 1), bad, bad})
 	for i, want := range []errs.Kind{errs.Unknown, errs.Unknown, errs.Unknown, errs.OutOfSequence} {
 		if !errs.Is(got[i], want) {
-			t.Errorf("result %d is %v, want %v", i, got[i], want)
+			t.Errorf("result %d = %v, want %v", i, got[i], want)
 		}
 	}
 	f.disk.OnUpdate(nil)
 	if f.ended.Load() != 1 {
-		t.Errorf("the store ended %d times", f.ended.Load())
+		t.Errorf("End was called %d times, want 1", f.ended.Load())
 	}
 	if h := f.Health(t.Context()); h.OK || h.Problem == "" {
-		t.Errorf("Health is %+v", h)
+		t.Errorf("Health = %+v, want a problem", h)
 	}
 	_, err := f.Load(t.Context(), "a")
-	if got := f.Commit(t.Context(), []storage.Commit{commit("a", 1, 2)}); !errs.Is(err, errs.Unavailable) || !errs.Is(got[0], errs.Unavailable) {
-		t.Errorf("afterwards Load gives %v and Commit %v", err, got[0])
+	got = f.Commit(t.Context(), []storage.Commit{commit("a", 1, 2)})
+	if !errs.Is(err, errs.Unavailable) || !errs.Is(got[0], errs.Unavailable) {
+		t.Errorf("after the store stopped: Load returned %v and Commit returned %v, want errs.Unavailable", err, got[0])
 	}
 }
 
-// TestNothingKept: a database that says so goes on, and leaves uploads as they were.
-func TestNothingKept(t *testing.T) {
+// TestRecoversFromFullDisk checks that the store keeps running, and keeps its uploads, after errs.Unavailable.
+func TestRecoversFromFullDisk(t *testing.T) {
 	f := newFixture(t)
 	u := f.upload([]byte("content"))
 	f.disk.OnUpdate(func() (bool, error) { return false, errs.New(errs.Unavailable, "", "The disk is full.") })
 	c := withFile(commit("a", 1, 1), "f", u)
 	if got := f.Commit(t.Context(), []storage.Commit{c})[0]; !errs.Is(got, errs.Unavailable) {
-		t.Errorf("Commit gave %v", got)
+		t.Errorf("Commit: got %v, want errs.Unavailable", got)
 	}
 	if _, err := f.WriteFile(t.Context(), "a", bytes.NewReader([]byte("x"))); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("WriteFile gave %v", err)
+		t.Errorf("WriteFile: got %v, want errs.Unavailable", err)
 	}
 	if h := f.Health(t.Context()); h.OK || h.Problem != "The disk is full." {
-		t.Errorf("with a full disk Health is %+v", h)
+		t.Errorf("Health with a full disk = %+v, want the database's message", h)
 	}
 	f.Sweep()
 	if f.Health(t.Context()).OK {
-		t.Error("the disk is full as before, and Health says that all is well")
+		t.Error("Health is OK although the disk is still full")
 	}
 	f.disk.OnUpdate(nil)
-	f.Sweep() // without a commit, which nobody sends to a station that is not ready
+	f.Sweep() // the store must recover without a commit, because a station that is not ready receives no commits
 	if f.ended.Load() != 0 || !f.Health(t.Context()).OK {
-		t.Errorf("the store ended %d times, and Health is %+v", f.ended.Load(), f.Health(t.Context()))
+		t.Errorf("End was called %d times and Health = %+v, want 0 and OK", f.ended.Load(), f.Health(t.Context()))
 	}
 	f.must(c)
 	f.swept()

@@ -9,21 +9,21 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Small makes pages, transactions and chunks small, so that little data has many.
+// Small shrinks pages, transactions and chunks, so that even a small amount of data spans many of each.
 func (s *Store) Small() {
 	s.limits = limits{rows: 20, bytes: 4 << 10, time: time.Minute, piece: 1000, pieceRows: 5, chunk: 300}
 }
 
-// Sweep takes away what is garbage and not in use, as the sweeper does.
+// Sweep runs the sweeper once.
 func (s *Store) Sweep() { s.sweep() }
 
-// Pause has only Sweep take something away, until goOn is called.
-func (s *Store) Pause() (goOn func()) {
+// Pause stops the background sweeper until resume is called. Sweep still works.
+func (s *Store) Pause() (resume func()) {
 	s.sweeper.running.Lock()
 	return s.sweeper.running.Unlock
 }
 
-// StateKey, EntryKey and ChunkKey give keys of rows of an object's present incarnation.
+// StateKey, EntryKey, SourceKey and ChunkKey return row keys in an object's current incarnation.
 func StateKey(r Reader, o id.Object, name string) []byte {
 	return rowKey(must(r, o).space, stateRow, name)
 }
@@ -52,8 +52,8 @@ func must(r Reader, o id.Object) *record {
 	return rec
 }
 
-// Lost names the spaces that have rows and belong to nothing: neither an object's,
-// nor a file's, nor garbage. Garbage counts the garbage spaces.
+// Lost returns the leaked spaces, which have rows but belong to no object or file and are not marked as garbage. It
+// also returns the number of garbage spaces.
 func Lost(db DB) (lost []uint64, garbage int, err error) {
 	err = db.View(func(r Reader) error {
 		known, found := map[uint64]bool{}, map[uint64]bool{}
@@ -72,7 +72,7 @@ func Lost(db DB) (lost []uint64, garbage int, err error) {
 		}); err != nil {
 			return err
 		}
-		incarnations = append(incarnations, keysOf(known)...) // what is garbage names its files, too
+		incarnations = append(incarnations, keysOf(known)...) // garbage spaces reference file content too
 		for _, space := range incarnations {
 			known[space] = true
 			from := rowKey(space, fileRow, "")
@@ -100,7 +100,7 @@ func Lost(db DB) (lost []uint64, garbage int, err error) {
 	return lost, garbage, err
 }
 
-// Tombstones is how many rows say that a key or a file of an object was deleted.
+// Tombstones returns the number of key and file tombstones stored for an object.
 func Tombstones(db DB, o id.Object) (n int, err error) {
 	err = db.View(func(r Reader) error {
 		for _, row := range []byte{stateRow, fileRow} {
@@ -126,6 +126,6 @@ func keysOf(m map[uint64]bool) (list []uint64) {
 	return list
 }
 
-// Garbage gives the garbage spaces as the sweeper sees them, and Free whether it takes one away.
+// Garbage lists the garbage spaces, and Free reports whether the sweeper may remove a given space.
 func (s *Store) Garbage() ([]uint64, error)      { return s.listGarbage(0) }
 func (s *Store) Free(space uint64) (bool, error) { return s.free(space) }

@@ -23,7 +23,7 @@ func (s *Store) Files(_ context.Context, q storage.FilesQuery) (list []storage.F
 		if rec == nil || err != nil || len(q.Prefix) > storage.MaxFileName {
 			return err
 		}
-		from, to := named(rec.space, fileRow, q.Prefix, q.After, storage.MaxFileName)
+		from, to := nameRange(rec.space, fileRow, q.Prefix, q.After, storage.MaxFileName)
 		return scan(r, q.Object, from, to, false, parseFile, func(_ []byte, f file) bool {
 			if !f.Deleted || q.Tombstones && !rec.forgot(f.Deleted, f.Stamp) {
 				list = append(list, f.File)
@@ -34,9 +34,9 @@ func (s *Store) Files(_ context.Context, q storage.FilesQuery) (list []storage.F
 	return list, err
 }
 
-// named returns the key range of the rows whose names start with prefix and are greater than last. No stored name is
+// nameRange returns the key range of the rows whose names start with prefix and are greater than last. No stored name is
 // longer than maxLength.
-func named(space uint64, row byte, prefix, last string, maxLength int) (from, to []byte) {
+func nameRange(space uint64, row byte, prefix, last string, maxLength int) (from, to []byte) {
 	from = rowKey(space, row, prefix)
 	to = after(from)
 	if last == "" || last < prefix {
@@ -65,7 +65,7 @@ func (s *Store) ReadFile(ctx context.Context, object id.Object, name string, fro
 		case f == nil || f.Deleted:
 			return nil, errs.New(errs.NotFound, "", "Object %q has no file %q.", object, name)
 		case from < 0 || from > f.Size:
-			return nil, errs.New(errs.Invalid, "bad_offset", "File %q has no offset %d.", name, from)
+			return nil, errs.New(errs.Invalid, "bad_offset", "Offset %d is outside the file %q.", from, name)
 		}
 		return []uint64{f.bytes}, nil
 	})
@@ -92,7 +92,7 @@ type content struct {
 	object  id.Object
 	space   uint64
 	size    int64
-	at      int64 // offset of the first byte after rest
+	at      int64 // offset of the first byte that follows c.rest
 	rest    []byte
 	want    string
 	hash    hash.Hash // hash of the bytes read so far; nil unless reading started at offset 0
@@ -112,7 +112,7 @@ func (c *content) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// next loads the chunk that contains offset c.at. If the hash does not match, it returns an error instead of the last
+// next loads the chunk that contains offset c.at. If the hash does not match, next returns an error instead of the last
 // chunk.
 func (c *content) next() error {
 	if c.at == c.size {
@@ -128,8 +128,8 @@ func (c *content) next() error {
 		}
 		return err
 	})
-	if gone := c.ctx.Err(); gone != nil { // cancellation unpins the space, so the row may have been removed
-		return errs.Wrap(errs.Unavailable, "storage.ReadFile", gone, "The data of object %q was given up before its end.", c.object)
+	if canceled := c.ctx.Err(); canceled != nil { // cancellation unpins the space, so the row may have been removed
+		return errs.Wrap(errs.Unavailable, "storage.ReadFile", canceled, "A file read for object %q was canceled.", c.object)
 	}
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (c *content) next() error {
 		_, _ = c.hash.Write(row) // never fails
 	}
 	if row == nil || end == c.size && c.hash != nil && hex.EncodeToString(c.hash.Sum(nil)) != c.want {
-		return errs.New(errs.Corrupt, "", "The bytes of a file of object %q are not those that were stored.", c.object)
+		return errs.New(errs.Corrupt, "", "A file in object %q is corrupt: its content differs from what was stored.", c.object)
 	}
 	c.at, c.rest = end, row
 	return nil

@@ -20,17 +20,17 @@ import (
 
 const station = "st-1"
 
-// fixture is a store with small limits over a disk in memory.
+// fixture is a store with small limits on an in-memory disk.
 type fixture struct {
 	*kv.Store
 	t     *testing.T
 	disk  *memdb.Disk
-	db    kv.DB // what the store has open
+	db    kv.DB // the store's open database
 	ended atomic.Int64
 	wrap  func(kv.DB) kv.DB
 }
 
-// open opens the folder "data" of the disk again.
+// open opens a new store on the disk's "data" folder.
 func (f *fixture) open() {
 	f.t.Helper()
 	s := kv.New(kv.Options{
@@ -60,12 +60,15 @@ func newFixture(t *testing.T) *fixture {
 	return f
 }
 
-// commit gives a commit of one key and one entry.
+// commit returns a commit with one key and one log entry.
 func commit(object id.Object, incarnation, sequence uint64) storage.Commit {
 	return storage.Commit{
 		Object: object, Incarnation: incarnation, Sequence: sequence, Stamp: stamp(sequence),
-		State:   []storage.StateChange{{Key: fmt.Sprint("k", sequence), Value: fmt.Append(nil, sequence), Stamp: stamp(sequence)}},
-		Entries: []storage.Entry{{ID: id.Entry{Station: "other", Boot: 1, Sequence: sequence}, Time: moment(sequence), Level: storage.Info, Message: fmt.Sprint("entry ", sequence)}},
+		State: []storage.StateChange{{Key: fmt.Sprint("k", sequence), Value: fmt.Append(nil, sequence), Stamp: stamp(sequence)}},
+		Entries: []storage.Entry{{
+			ID:   id.Entry{Station: "other", Boot: 1, Sequence: sequence},
+			Time: moment(sequence), Level: storage.Info, Message: fmt.Sprint("entry ", sequence),
+		}},
 	}
 }
 
@@ -75,7 +78,8 @@ func stamp(n uint64) hlc.Stamp { return hlc.Stamp{Time: hlc.At(moment(n)), Stati
 
 // withFile adds an upload to a commit as a file.
 func withFile(c storage.Commit, name string, u storage.Upload) storage.Commit {
-	c.Files = append(c.Files, storage.FileChange{Upload: u.ID, File: storage.File{Name: name, Size: u.Size, Hash: u.Hash, Time: moment(1), Stamp: c.Stamp}})
+	file := storage.File{Name: name, Size: u.Size, Hash: u.Hash, Time: moment(1), Stamp: c.Stamp}
+	c.Files = append(c.Files, storage.FileChange{Upload: u.ID, File: file})
 	return c
 }
 
@@ -88,7 +92,7 @@ func (f *fixture) must(commits ...storage.Commit) {
 	}
 }
 
-// fill commits with these sequences, one batch each.
+// fill makes one commit for each sequence number in [from, to], each in a separate batch.
 func (f *fixture) fill(object id.Object, incarnation, from, to uint64) {
 	f.t.Helper()
 	for n := from; n <= to; n++ {
@@ -118,29 +122,29 @@ func (f *fixture) export(object id.Object) []byte {
 	return b
 }
 
-// until waits for what happens elsewhere.
+// until polls ok until it returns true, and fails the test after a minute.
 func (f *fixture) until(what string, ok func() bool) {
 	f.t.Helper()
 	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			f.t.Fatalf("not within a minute: %s", what)
+			f.t.Fatalf("timed out waiting until: %s", what)
 		}
 	}
 }
 
-// swept waits until nothing is garbage, and checks that no row belongs to nothing.
+// swept waits until all garbage has been removed, and checks that no rows have leaked.
 func (f *fixture) swept() {
 	f.t.Helper()
-	f.until("nothing is garbage", func() bool {
+	f.until("all garbage is removed", func() bool {
 		lost, garbage, err := kv.Lost(f.db)
 		if err != nil || len(lost) > 0 {
-			f.t.Fatalf("the spaces %v have rows that belong to nothing, %v", lost, err)
+			f.t.Fatalf("leaked spaces: %v (error: %v)", lost, err)
 		}
 		return garbage == 0
 	})
 }
 
-// logs gives all pages of a query.
+// logs returns the entries from all pages of a query.
 func (f *fixture) logs(q storage.LogsQuery) (list []storage.Entry) {
 	f.t.Helper()
 	for {
@@ -149,7 +153,8 @@ func (f *fixture) logs(q storage.LogsQuery) (list []storage.Entry) {
 			f.t.Fatalf("Logs: %v", err)
 		}
 		list = append(list, p.Entries...)
-		if q.Cursor = p.Next; q.Cursor == "" {
+		q.Cursor = p.Next
+		if q.Cursor == "" {
 			return list
 		}
 	}

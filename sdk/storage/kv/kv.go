@@ -8,8 +8,8 @@
 //
 //	func open(dir string, v plugin.Values) (kv.DB, error) { … }
 //
-// PLUGINS.md has a complete example. The package caches nothing, so every read comes from the database. DESIGN.md in
-// this directory explains the row layout.
+// See docs/how-to/storage-plugin.md for a complete example. The package caches nothing, so every read comes from the
+// database. DESIGN.md in this directory explains the row layout.
 package kv
 
 import (
@@ -29,12 +29,12 @@ const (
 )
 
 // DB is an open database: a map from byte-string keys to byte-string values, sorted bytewise by key. A Store never
-// writes an empty key or value, or one larger than MaxKeySize or MaxValueSize. A database with lower limits returns an
-// error from Put when they are exceeded.
+// writes an empty key or value, and never exceeds MaxKeySize or MaxValueSize. A database with lower limits returns an
+// error from Put when those limits are exceeded.
 //
 // View is called concurrently, including during an Update. Update is called by one goroutine at a time, and may wait
-// for running Views to finish. Transactions are never nested. The Store does no slow work in a transaction and keeps
-// none open between calls; it streams a file in many short ones.
+// for running Views to finish. Transactions are never nested. The Store does no slow work in a transaction and keeps no
+// transaction open between calls; for example, the Store streams a file using many short transactions.
 type DB interface {
 	// View calls f once with a snapshot of the database as of the last successful Update. Concurrent writes are not
 	// visible to f. View returns the error from f unchanged.
@@ -62,11 +62,11 @@ type Reader interface {
 	// transaction ends.
 	Get(key []byte) ([]byte, error)
 
-	// Range calls use for each key in [from, to) until use returns false. Keys are visited in ascending bytewise order,
-	// or descending if down is set. The range is empty if from is not less than to. The cost must depend on the number
-	// of rows visited, not on the size of the database.
+	// Range calls the use function for each key in [from, to) until that function returns false. Keys are visited in
+	// ascending bytewise order, or descending if down is set. The range is empty if from >= to. The cost must depend on
+	// the number of rows visited, not on the size of the database.
 	//
-	// The key and value are valid only until use returns. The use function never calls Put or Delete.
+	// The key and value are valid only until the use function returns. That function never calls Put or Delete.
 	Range(from, to []byte, down bool, use func(key, value []byte) bool) error
 }
 
@@ -84,18 +84,19 @@ type Writer interface {
 
 // Options configures a Store.
 type Options struct {
-	// Info holds the plugin's name, version and options. New sets its Kind.
+	// Info holds the plugin's name, version and options. New sets Info.Kind.
 	Info plugin.Info
 
 	// Open opens the database in dir, creating the database if necessary. The directory already exists, and v holds the
 	// values of Info.Options.
 	//
-	// The Store locks the directory first, so no other station has it open, and syncs the directory after Open returns.
+	// The Store locks the directory before calling Open, so no other station is using the directory. After Open returns,
+	// the Store syncs the directory.
 	Open func(dir string, v plugin.Values) (DB, error)
 
-	// Elsewhere indicates that the database is outside the data folder, on a server for example. The Store then does
+	// External indicates that the database is outside the data folder, for example on a server. The Store then does
 	// not touch the folder, and Open must lock out other stations.
-	Elsewhere bool
+	External bool
 
 	// Log receives reports about damaged data and cleanup. The default is slog.Default, which writes to the station's
 	// log in a program that calls sdk.Serve.
@@ -106,13 +107,13 @@ type Options struct {
 	End func(error)
 }
 
-// DiskFull converts a write error caused by a full disk to errs.Unavailable, and returns other errors unchanged. Use it
-// in DB.Update if such a failed write leaves the committed data intact. It does not convert a failed sync, whose
+// DiskFull converts a write error caused by a full disk to errs.Unavailable, and returns other errors unchanged. Call DiskFull
+// in DB.Update if such a failed write leaves the committed data intact. DiskFull does not convert a failed sync, whose
 // outcome is unknown.
 func DiskFull(err error) error {
 	write, ok := errors.AsType[*fs.PathError](err)
 	if ok && write.Op == "write" && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)) {
-		return errs.Wrap(errs.Unavailable, "kv.Update", err, "The disk is full; nothing was stored.")
+		return errs.Wrap(errs.Unavailable, "kv.Update", err, "The disk is full, so nothing was stored.")
 	}
 	return err
 }

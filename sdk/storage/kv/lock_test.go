@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/kv"
 )
 
-// TestFolderIsLocked: one store at a time has a folder open, whatever its database does
-// about it, and the next is told which process has it.
+// TestFolderIsLocked checks that only one store can open a folder, even if the database has no lock of its own, and
+// that the error names the process that holds the lock.
 func TestFolderIsLocked(t *testing.T) {
 	c := plugin.Config{Station: station, DataDir: t.TempDir()}
 	first, other := kv.New(options(t, memdb.New())), memdb.New()
@@ -28,22 +28,23 @@ func TestFolderIsLocked(t *testing.T) {
 	soon, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	err := kv.New(options(t, other)).Configure(soon, c)
-	if want := fmt.Sprintf("%s is in use by process %d.", c.DataDir, os.Getpid()); errs.From(err).CodeOf() != "folder_in_use" || !strings.HasSuffix(err.Error(), want) {
-		t.Errorf("a second store gives %v, want one that ends in %q", err, want)
+	want := fmt.Sprintf("%s is in use by process %d.", c.DataDir, os.Getpid())
+	if errs.From(err).CodeOf() != "folder_in_use" || !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("second store: got %v, want an error ending in %q", err, want)
 	}
 	if err := first.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	second := kv.New(options(t, other))
 	if err := second.Configure(t.Context(), c); err != nil {
-		t.Errorf("a store after the first was closed: %v", err)
+		t.Errorf("Configure after the first store was closed: %v", err)
 	}
 	if err := second.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestDiskFull: only a write that found no room leaves nothing.
+// TestDiskFull checks that only a write that ran out of space becomes errs.Unavailable.
 func TestDiskFull(t *testing.T) {
 	for _, c := range []struct {
 		err  error
@@ -55,7 +56,7 @@ func TestDiskFull(t *testing.T) {
 		{nil, false},
 	} {
 		if got := kv.DiskFull(c.err); errs.Is(got, errs.Unavailable) != c.full || !c.full && !errors.Is(got, c.err) {
-			t.Errorf("%v gives %v", c.err, got)
+			t.Errorf("DiskFull(%v) = %v", c.err, got)
 		}
 	}
 }

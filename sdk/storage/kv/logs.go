@@ -72,7 +72,7 @@ func (p *pager) bounds() (from, to uint64, err error) {
 		_, digits, _ := strings.Cut(p.q.Cursor, ".")
 		n, err := strconv.ParseUint(digits, 10, 64)
 		if err != nil || n > to || n == to && !p.q.Oldest || p.cursor(p.q.Oldest, n) != p.q.Cursor {
-			return 0, 0, errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of this log.", p.q.Cursor)
+			return 0, 0, errs.New(errs.Invalid, "bad_cursor", "%q is not a valid cursor for this log.", p.q.Cursor)
 		}
 		at = n
 	}
@@ -107,7 +107,7 @@ func (p *pager) seek(t time.Time) (uint64, error) {
 		}
 		newest, ok := newestAt(row)
 		if !ok {
-			return 0, corrupt(p.q.Object, "an entry of its log is not there")
+			return 0, corrupt(p.q.Object, "a log entry is missing")
 		}
 		if newest < at {
 			low = middle + 1
@@ -118,7 +118,7 @@ func (p *pager) seek(t time.Time) (uint64, error) {
 	return low, nil
 }
 
-// cursor returns the cursor that resumes at position at in the given direction.
+// cursor returns the cursor that resumes at the given position and in the given direction.
 func (p *pager) cursor(oldest bool, at uint64) string {
 	direction := "n"
 	if oldest {
@@ -139,13 +139,13 @@ func (p *pager) add(at uint64, row []byte) {
 	p.page.Scanned++
 	e, ok := parseEntry(row)
 	if !ok {
-		p.s.o.Log.Error("damage: an entry of a log cannot be read; it is left out", "object", p.q.Object, "position", at)
+		p.s.o.Log.Error("skipping corrupt log entry", "object", p.q.Object, "position", at)
 		return
 	}
-	if p.filter.Takes(&e) {
+	if p.filter.Match(&e) {
 		p.page.Entries = append(p.page.Entries, e)
 		p.bytes += len(row)
-		if p.q.Places {
+		if p.q.WithCursors {
 			p.page.Cursors = append(p.page.Cursors, p.cursor(true, at+1))
 		}
 	}

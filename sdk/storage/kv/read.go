@@ -55,7 +55,7 @@ func (s *Store) Sizes(ctx context.Context, objects []id.Object) ([]int64, error)
 	return sizes, nil
 }
 
-// size adds up the row sizes of an object. For a log longer than a page, it extrapolates from the newest entries.
+// size adds up the sizes of an object's rows. For a log longer than a page, it extrapolates from the newest entries.
 func (s *Store) size(r Reader, rec *record) (size int64, err error) {
 	for _, row := range []byte{stateRow, versionRow, sourceRow, fileRow} {
 		from := rowKey(rec.space, row, "")
@@ -70,14 +70,14 @@ func (s *Store) size(r Reader, rec *record) (size int64, err error) {
 			return 0, err
 		}
 	}
-	looked, log := 0, 0
+	scanned, log := 0, 0
 	from := rowKey(rec.space, entryRow, "")
 	err = r.Range(from, after(from), true, func(k, v []byte) bool {
-		looked, log = looked+1, log+len(k)+len(v)
-		return looked < storage.MaxPage
+		scanned, log = scanned+1, log+len(k)+len(v)
+		return scanned < storage.MaxPage
 	})
-	if looked > 0 {
-		size += int64(float64(log) / float64(looked) * float64(rec.entries))
+	if scanned > 0 {
+		size += int64(float64(log) / float64(scanned) * float64(rec.entries))
 	}
 	return size, err
 }
@@ -122,10 +122,10 @@ func (s *Store) State(_ context.Context, q storage.StateQuery) (page storage.Sta
 		if rec == nil || err != nil || len(q.Prefix) > storage.MaxKey {
 			return err
 		}
-		from, to := named(rec.space, stateRow, q.Prefix, q.After, storage.MaxKey)
-		looked, size, last := 0, 0, ""
+		from, to := nameRange(rec.space, stateRow, q.Prefix, q.After, storage.MaxKey)
+		scanned, size, last := 0, 0, ""
 		return scan(r, q.Object, from, to, false, parseState, func(_ []byte, c storage.StateChange) bool {
-			if looked == s.limits.rows || !c.Deleted && (len(page.Items) == q.Limit || size >= s.limits.bytes) {
+			if scanned == s.limits.rows || !c.Deleted && (len(page.Items) == q.Limit || size >= s.limits.bytes) {
 				page.Next = last // set only if another row follows
 				return false
 			}
@@ -133,7 +133,7 @@ func (s *Store) State(_ context.Context, q storage.StateQuery) (page storage.Sta
 				page.Items = append(page.Items, c)
 				size += len(c.Key) + len(c.Value)
 			}
-			looked, last = looked+1, c.Key
+			scanned, last = scanned+1, c.Key
 			return true
 		})
 	})
@@ -156,8 +156,8 @@ func (s *Store) Versions(_ context.Context, q storage.VersionsQuery) (list []sto
 	return list, err
 }
 
-// readVersions returns up to limit versions with numbers less than before, newest first. If before is 0, it starts at
-// the newest.
+// readVersions returns up to limit versions, newest first. If the before argument is nonzero, only versions with lower
+// numbers are returned.
 func readVersions(r Reader, object id.Object, space, before uint64, limit int) (list []storage.Version, err error) {
 	from := rowKey(space, versionRow, "")
 	to := after(from)
@@ -192,14 +192,14 @@ func (s *Store) Version(_ context.Context, object id.Object, number uint64) (v s
 	return v, err
 }
 
-// readSource returns the text of a version, after verifying its hash.
+// readSource returns a version's source code, after verifying its hash.
 func readSource(r Reader, object id.Object, space uint64, v *storage.Version) ([]byte, error) {
 	row, err := r.Get(numberKey(space, sourceRow, v.Number))
 	if err != nil {
 		return nil, err
 	}
 	if storage.Hash(row) != v.Hash {
-		return nil, errs.New(errs.Corrupt, "", "The text of version %d of object %q does not match its hash.", v.Number, object)
+		return nil, errs.New(errs.Corrupt, "", "The source of version %d of object %q does not match its hash.", v.Number, object)
 	}
 	return bytes.Clone(row), nil
 }

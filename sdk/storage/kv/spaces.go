@@ -13,19 +13,19 @@ import (
 )
 
 // A space is a numeric key prefix for a large group of rows: one incarnation of an object, or the content of one file.
-// Writing a garbage marker deletes a space logically, and the sweeper later removes its rows in batches. A space that
-// is being filled is marked as garbage from its first row until the transaction that puts it to use, so a crash never
-// leaks rows.
+// Writing a garbage marker deletes a space logically, and the sweeper later removes the space's rows in batches. A space
+// that is being filled is marked as garbage from the time its first row is written until a transaction makes the space
+// live, so a crash never leaks rows.
 
-// spaces tracks the spaces that are in use. The rows of a pinned space are kept even if it is garbage.
+// spaces tracks the spaces that are in use. The rows of a pinned space are kept even if the space is marked as garbage.
 type spaces struct {
-	// found is read-locked from the lookup of a space until it is pinned, and write-locked while the sweeper decides
-	// whether to remove one. This keeps the sweeper from removing a space between the lookup and the pin.
+	// found keeps the sweeper from removing a space after the space is looked up but before it is pinned. Readers hold the
+	// read lock during that interval, and the sweeper holds the write lock while deciding whether to remove a space.
 	found  sync.RWMutex
 	mu     sync.Mutex
 	pins   map[uint64]int
 	waited map[uint64]bool     // garbage spaces that the sweeper skipped because they were pinned, mostly uploads
-	forget map[uint64]hlc.Time // spaces with expired tombstones, and the time up to which they have expired
+	forget map[uint64]hlc.Time // maps each space that has expired tombstones to the expiry cutoff time
 }
 
 func newSpaces() spaces {
@@ -43,7 +43,8 @@ func (s *Store) pin(list ...uint64) (release func()) {
 		s.spaces.mu.Lock()
 		defer s.spaces.mu.Unlock()
 		for _, space := range list {
-			if s.spaces.pins[space]--; s.spaces.pins[space] > 0 {
+			s.spaces.pins[space]--
+			if s.spaces.pins[space] > 0 {
 				continue
 			}
 			delete(s.spaces.pins, space)
@@ -55,9 +56,9 @@ func (s *Store) pin(list ...uint64) (release func()) {
 	})
 }
 
-// free reports whether a space is unpinned and garbage, in which case nothing can find or reuse it and its rows can be
-// removed. The pin must be checked first: an upload stays pinned until the commit that turns it into a file is stored.
-// That file may be replaced, and so become garbage again, while it is being read.
+// free reports whether a space is unpinned and marked as garbage. Nothing can find or reuse such a space, so its rows can
+// be removed. The pin must be checked first, because an upload stays pinned until the commit that turns the upload into a
+// file is stored. That file may then be replaced while it is being read, which marks its space as garbage again.
 func (s *Store) free(space uint64) (free bool, err error) {
 	s.spaces.found.Lock()
 	defer s.spaces.found.Unlock()
@@ -78,13 +79,13 @@ func (s *Store) free(space uint64) (free bool, err error) {
 	return free, err
 }
 
-// find runs look in a read transaction and pins the spaces that it returns until release is called.
-func (s *Store) find(look func(r Reader) ([]uint64, error)) (release func(), err error) {
+// find runs lookup in a read transaction and pins the spaces that lookup returns. Calling release unpins them.
+func (s *Store) find(lookup func(r Reader) ([]uint64, error)) (release func(), err error) {
 	s.spaces.found.RLock()
 	defer s.spaces.found.RUnlock()
 	var list []uint64
 	if err = s.view(func(r Reader) (err error) {
-		list, err = look(r)
+		list, err = lookup(r)
 		return err
 	}); err != nil {
 		return nil, err
@@ -135,12 +136,12 @@ func (w *sweeper) stop() {
 	}
 }
 
-// sweep removes data that is no longer needed. It runs again after sweepEvery at the latest.
+// sweep removes data that is no longer needed. Runs are at most sweepEvery apart.
 func (s *Store) sweep() {
 	s.probe()
 	s.expire()
 	if err := errors.Join(s.sweepForgotten(), s.sweepGarbage()); err != nil && !s.dead.Load() {
-		s.o.Log.Warn("what is not needed any more could not be taken out of the database", "error", err)
+		s.o.Log.Warn("failed to remove garbage from the database", "error", err)
 	}
 }
 
@@ -164,7 +165,7 @@ func (s *Store) sweepGarbage() error {
 	return nil
 }
 
-// listGarbage returns the garbage spaces that follow last.
+// listGarbage returns the garbage spaces whose numbers are greater than last.
 func (s *Store) listGarbage(last uint64) (list []uint64, err error) {
 	err = s.view(func(r Reader) error {
 		return r.Range(garbageKey(last+1), after([]byte{garbageTable}), false, func(k, _ []byte) bool {
@@ -175,13 +176,13 @@ func (s *Store) listGarbage(last uint64) (list []uint64, err error) {
 	return list, err
 }
 
-// sweepPiece deletes one batch of rows from a space, and deletes the garbage marker with the last batch. When it
-// deletes a file row, it marks the file's content as garbage.
+// sweepPiece deletes one batch of rows from a space; the last batch also deletes the garbage marker. For each file row that
+// is deleted, sweepPiece marks the file's content as garbage.
 func (s *Store) sweepPiece(space uint64) (done bool, err error) {
 	var files []uint64
 	err = s.update(func(w Writer) error {
 		prefix := spaceKey(space)
-		next, err := s.takeAway(w, prefix, after(prefix), func(k, v []byte) bool {
+		next, err := s.deleteBatch(w, prefix, after(prefix), func(k, v []byte) bool {
 			if len(k) > rowPrefix && k[rowPrefix-1] == fileRow {
 				if f, ok := parseFile(v); ok && f.bytes != 0 {
 					files = append(files, f.bytes)
@@ -192,7 +193,8 @@ func (s *Store) sweepPiece(space uint64) (done bool, err error) {
 		for _, f := range files {
 			err = cmp.Or(err, w.Put(garbageKey(f), []byte("1")))
 		}
-		if done = next == nil; done {
+		done = next == nil
+		if done {
 			err = cmp.Or(err, w.Delete(garbageKey(space)))
 		}
 		return err
@@ -203,9 +205,9 @@ func (s *Store) sweepPiece(space uint64) (done bool, err error) {
 	return done, err
 }
 
-// takeAway examines one batch of rows in a range and deletes those for which gone returns true. It returns the key at
-// which to continue, or nil at the end of the range.
-func (s *Store) takeAway(w Writer, from, to []byte, gone func(k, v []byte) bool) (next []byte, err error) {
+// deleteBatch examines one batch of rows in a range and deletes those for which the gone function returns true.
+// deleteBatch returns the key at which to continue, or nil at the end of the range.
+func (s *Store) deleteBatch(w Writer, from, to []byte, gone func(k, v []byte) bool) (next []byte, err error) {
 	var keys [][]byte
 	rows, size := 0, 0
 	err = w.Range(from, to, false, func(k, v []byte) bool {
@@ -224,8 +226,8 @@ func (s *Store) takeAway(w Writer, from, to []byte, gone func(k, v []byte) bool)
 	return next, err
 }
 
-// forget asks the sweeper to remove an incarnation's tombstones up to until. Reads already skip them. If the process
-// exits first, they remain until the object next expires tombstones.
+// forget asks the sweeper to remove an incarnation's tombstones up to the given time. Reads already skip these tombstones.
+// If the process exits before the sweep, they remain on disk until a later commit expires more of the object's tombstones.
 func (s *Store) forget(space uint64, until hlc.Time) {
 	s.spaces.mu.Lock()
 	defer s.spaces.mu.Unlock()
@@ -253,7 +255,7 @@ func (s *Store) sweepForgotten() (err error) {
 func (s *Store) forgetPiece(from, to []byte, until hlc.Time) (next []byte, err error) {
 	err = s.update(func(w Writer) (err error) {
 		found := false
-		next, err = s.takeAway(w, from, to, func(k, v []byte) bool {
+		next, err = s.deleteBatch(w, from, to, func(k, v []byte) bool {
 			gone := isForgotten(k, v, until)
 			found = found || gone
 			return gone
@@ -269,7 +271,7 @@ func (s *Store) forgetPiece(from, to []byte, until hlc.Time) (next []byte, err e
 	return next, err
 }
 
-// isForgotten reports whether a state or file row is a tombstone stamped at or before until.
+// isForgotten reports whether a state or file row is a tombstone stamped at or before the given time.
 func isForgotten(k, v []byte, until hlc.Time) bool {
 	if k[rowPrefix-1] == fileRow {
 		f, ok := parseFile(v)

@@ -18,9 +18,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage/kv"
 )
 
-// TestReadersKeepWhatTheyRead: a file, an upload and an export are read to their
-// end whatever happens to them meanwhile, and their rows go afterwards.
-func TestReadersKeepWhatTheyRead(t *testing.T) {
+// TestOpenReadersPinTheirData checks that a file, an upload and an export stay readable after they are deleted, and
+// that their rows are removed once the readers are closed.
+func TestOpenReadersPinTheirData(t *testing.T) {
 	f := newFixture(t)
 	text := strings.Repeat("0123456789", 500)
 	f.fill("a", 1, 1, 40)
@@ -51,14 +51,14 @@ func TestReadersKeepWhatTheyRead(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if what == "export" && !bytes.Equal(b, want) || what != "export" && string(b) != text {
-			t.Errorf("%s: %d bytes, or others", what, len(b))
+			t.Errorf("%s: got %d bytes that differ from the original", what, len(b))
 		}
 	}
 	f.swept()
 }
 
-// TestEndedContext: the rows of a reader whose context has ended are not kept for it.
-func TestEndedContext(t *testing.T) {
+// TestCanceledReaderUnpins checks that a reader's rows are removed once its context is canceled.
+func TestCanceledReaderUnpins(t *testing.T) {
 	f := newFixture(t)
 	f.must(withFile(commit("a", 1, 1), "f", f.upload(bytes.Repeat([]byte("x"), 2000))))
 	ctx, cancel := contextOf(t)
@@ -73,14 +73,14 @@ func TestEndedContext(t *testing.T) {
 	f.must(commit("a", 2, 2))
 	f.swept()
 	if _, err := io.ReadAll(r); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("reading on gives %v", err)
+		t.Errorf("read after cancellation: got %v, want errs.Unavailable", err)
 	}
 }
 
-// interrupted is a database in which something happens right before a View, or behind it.
+// interrupted is a database that runs a hook right before or after a View.
 type interrupted struct {
 	kv.DB
-	before, after atomic.Pointer[func()] // of the next one
+	before, after atomic.Pointer[func()] // hooks for the next View only
 }
 
 func (d *interrupted) View(f func(kv.Reader) error) error {
@@ -94,9 +94,9 @@ func (d *interrupted) View(f func(kv.Reader) error) error {
 	return err
 }
 
-// TestFileOfASweptUpload: the sweeper sees an upload that a commit then makes a file. Its bytes stay, whenever
-// that happens, and though the file may be replaced, while it is read, before the sweeper goes on.
-func TestFileOfASweptUpload(t *testing.T) {
+// TestUploadCommittedDuringSweep checks that the sweeper does not remove an upload that a commit turns into a file after the
+// sweeper has listed the upload as garbage, regardless of the commit's exact timing.
+func TestUploadCommittedDuringSweep(t *testing.T) {
 	var db interrupted
 	f := &fixture{t: t, disk: memdb.New(), wrap: func(to kv.DB) kv.DB { db.DB = to; return &db }}
 	f.open()
@@ -105,29 +105,28 @@ func TestFileOfASweptUpload(t *testing.T) {
 	u := f.upload([]byte("text"))
 	list, err := f.Garbage()
 	if err != nil || len(list) != 1 {
-		t.Fatalf("the garbage spaces are %v, %v", list, err)
+		t.Fatalf("Garbage() = %v, %v; want one space", list, err)
 	}
 	use := func() { f.must(withFile(commit("a", 1, 2), "f", u)) }
 	db.after.Store(&use)
 	for range 2 {
 		if free, err := f.Free(list[0]); free || err != nil {
-			t.Errorf("the file's bytes may go: %v, %v", free, err)
+			t.Errorf("Free = %v, %v; want false", free, err)
 		}
-		if use := db.after.Swap(nil); use != nil { // nobody looked at the database
+		if use := db.after.Swap(nil); use != nil { // Free did not read the database
 			(*use)()
 		}
 	}
 }
 
-// TestContextEndsWithinARead: rows that are gone since the context ended right then
-// are no damage.
-func TestContextEndsWithinARead(t *testing.T) {
+// TestCancelDuringRead checks that rows removed because of a concurrent cancellation are not reported as corruption.
+func TestCancelDuringRead(t *testing.T) {
 	var db interrupted
 	f := &fixture{t: t, disk: memdb.New(), wrap: func(to kv.DB) kv.DB { db.DB = to; return &db }}
 	f.open()
 	f.must(withFile(commit("a", 1, 1), "f", f.upload(bytes.Repeat([]byte("x"), 2000))))
 	f.swept()
-	defer f.Pause()() // else the next View may be the sweeper's own
+	defer f.Pause()() // otherwise the next View could be the sweeper's
 	ctx, cancel := contextOf(t)
 	_, r, err := f.ReadFile(ctx, "a", "f", 0)
 	if err != nil {
@@ -143,7 +142,7 @@ func TestContextEndsWithinARead(t *testing.T) {
 	}
 	db.before.Store(&end)
 	if _, err := io.ReadAll(r); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("reading gives %v", err)
+		t.Errorf("read: got %v, want errs.Unavailable", err)
 	}
 }
 
@@ -155,60 +154,59 @@ func testUploadsExpire(t *testing.T) {
 	time.Sleep(storage.UploadTTL - time.Nanosecond)
 	f.Sweep()
 	if _, r, err := f.ReadUpload(t.Context(), "a", u.ID); err != nil || r.Close() != nil {
-		t.Errorf("an upload before its end: %v", err)
+		t.Errorf("ReadUpload before expiry: %v", err)
 	}
 	time.Sleep(time.Nanosecond)
 	if _, _, err := f.ReadUpload(t.Context(), "a", u.ID); !errs.Is(err, errs.NotFound) {
-		t.Errorf("ReadUpload after its end gives %v", err)
+		t.Errorf("ReadUpload after expiry: got %v, want errs.NotFound", err)
 	}
 	got := f.Commit(t.Context(), []storage.Commit{withFile(commit("a", 1, 1), "f", u)})[0]
 	if !errs.Is(got, errs.Invalid) || errs.From(got).CodeOf() != "no_upload" {
-		t.Errorf("a commit of an upload after its end gives %v", got)
+		t.Errorf("committing an expired upload: got %v, want no_upload", got)
 	}
 	f.Sweep()
 	f.swept()
 }
 
-// TestUploadsOfARunBefore are taken away by the next start.
-func TestUploadsOfARunBefore(t *testing.T) {
+func TestRestartRemovesUploads(t *testing.T) {
 	f := newFixture(t)
 	f.upload(bytes.Repeat([]byte("x"), 2000))
 	if lost, garbage, err := kv.Lost(f.db); len(lost) != 0 || garbage != 1 || err != nil {
-		t.Fatalf("%v, %d garbage, %v", lost, garbage, err)
+		t.Fatalf("got leaked spaces %v and %d garbage spaces (error: %v), want none and 1", lost, garbage, err)
 	}
 	f.disk.Crash()
 	f.open()
 	f.swept()
 }
 
-// TestGivenUpImport leaves nothing that shows, and nothing at all after a sweep.
-func TestGivenUpImport(t *testing.T) {
+// TestAbortedImport checks that a failed import creates no object, and leaves no rows after a sweep.
+func TestAbortedImport(t *testing.T) {
 	f := newFixture(t)
 	f.fill("a", 1, 1, 30)
 	f.must(withFile(commit("a", 1, 31), "f", f.upload(bytes.Repeat([]byte("x"), 5000))))
 	archive := f.export("a")
 	for n := 0; n < len(archive)-2000; n += 3000 {
 		if _, err := f.Import(t.Context(), "b", bytes.NewReader(archive[:n])); err == nil {
-			t.Fatalf("an import of %d of %d bytes was taken", n, len(archive))
+			t.Fatalf("Import accepted the first %d of %d bytes", n, len(archive))
 		}
 		f.swept()
 	}
 	list, err := f.Objects(t.Context(), storage.ObjectsQuery{Limit: 10})
 	if err != nil || len(list) != 1 {
-		t.Errorf("the objects are %v, %v", list, err)
+		t.Errorf("Objects = %v, %v; want only the original", list, err)
 	}
 }
 
-// TestPagesAreBounded: a search that finds nothing ends its page after a while.
+// TestPagesAreBounded checks that a page ends after a bounded number of rows, even if none of them match.
 func TestPagesAreBounded(t *testing.T) {
 	f := newFixture(t)
 	f.fill("a", 1, 1, 100)
 	p, err := f.Logs(t.Context(), storage.LogsQuery{Object: "a", Text: "entry 1 is not there", Limit: 1000})
 	if err != nil || p.Scanned != 20 || p.Next == "" || len(p.Entries) != 0 {
-		t.Errorf("a page of logs looked at %d entries, gave %d and next %q, %v; want 20, 0 and a next", p.Scanned, len(p.Entries), p.Next, err)
+		t.Errorf("got Scanned = %d, %d entries, Next = %q, %v; want 20, 0 and a cursor", p.Scanned, len(p.Entries), p.Next, err)
 	}
 	if all := f.logs(storage.LogsQuery{Object: "a", Text: "entry 77", Limit: 5}); len(all) != 1 {
-		t.Errorf("all pages gave %d entries", len(all))
+		t.Errorf("got %d entries from all pages, want 1", len(all))
 	}
 	gone := commit("a", 1, 101)
 	gone.State = nil
@@ -226,17 +224,18 @@ func TestPagesAreBounded(t *testing.T) {
 		}
 		pages++
 		items = append(items, page.Items...)
-		if q.After = page.Next; q.After == "" {
+		q.After = page.Next
+		if q.After == "" {
 			break
 		}
 	}
 	if pages < 5 || len(items) != 1 || items[0].Key != "k102" {
-		t.Errorf("%d pages gave %v; want at least 5, and k102", pages, items)
+		t.Errorf("got %d pages with %v, want at least 5 pages with only k102", pages, items)
 	}
 }
 
-// TestForgottenRowsGo: the rows of deletions that are forgotten are taken away, and no others.
-func TestForgottenRowsGo(t *testing.T) {
+// TestExpiredTombstonesAreRemoved checks that the sweeper removes expired tombstones and no other rows.
+func TestExpiredTombstonesAreRemoved(t *testing.T) {
 	f := newFixture(t)
 	f.fill("a", 1, 1, 30)
 	f.must(withFile(commit("a", 1, 31), "f", f.upload([]byte("f"))))
@@ -258,11 +257,11 @@ func TestForgottenRowsGo(t *testing.T) {
 		return n == 1
 	})
 	if o, err := f.Load(t.Context(), "a"); err != nil || len(o.State) != 13 { // k21 to k33
-		t.Errorf("%d keys are left, %v", len(o.State), err)
+		t.Errorf("got %d keys, %v; want 13", len(o.State), err)
 	}
 }
 
-// TestDamage: what cannot be read is an error of what needs it, and of nothing else.
+// TestDamage checks that a corrupt row fails only the operations that need it.
 func TestDamage(t *testing.T) {
 	f := newFixture(t)
 	f.must(commit("b", 1, 1))
@@ -270,13 +269,13 @@ func TestDamage(t *testing.T) {
 	c.Version = &storage.Version{Number: 1, Time: moment(1), Text: []byte("return 1"), Hash: storage.Hash([]byte("return 1"))}
 	f.must(c)
 	f.fill("a", 1, 2, 5)
-	spoil := func(key func(r kv.Reader) []byte) {
+	flipBit := func(key func(r kv.Reader) []byte) {
 		t.Helper()
 		if err := f.db.Update(func(w kv.Writer) error {
 			k := key(w)
 			v, err := w.Get(k)
 			if err != nil || len(v) == 0 {
-				t.Fatalf("there is no row %q, %v", k, err)
+				t.Fatalf("row %q is missing (error: %v)", k, err)
 			}
 			v = bytes.Clone(v)
 			v[len(v)/2] ^= 1
@@ -288,53 +287,54 @@ func TestDamage(t *testing.T) {
 	corrupt := func(what string, err error) {
 		t.Helper()
 		if !errs.Is(err, errs.Corrupt) {
-			t.Errorf("%s gives %v, want errs.Corrupt", what, err)
+			t.Errorf("%s: got %v, want errs.Corrupt", what, err)
 		}
 	}
-	spoil(func(r kv.Reader) []byte { return kv.EntryKey(r, "a", 2) })
+	flipBit(func(r kv.Reader) []byte { return kv.EntryKey(r, "a", 2) })
 	if log := f.logs(storage.LogsQuery{Object: "a", Limit: 2}); len(log) != 4 {
-		t.Errorf("a log with a damaged entry gives %d, want the 4 others", len(log))
+		t.Errorf("got %d entries from a log with one corrupt entry, want the other 4", len(log))
 	}
 	if r, err := f.Export(t.Context(), "a"); err != nil {
 		t.Fatal(err)
 	} else {
 		_, err = io.ReadAll(r)
-		corrupt("the export", err)
+		corrupt("Export", err)
 	}
-	spoil(func(r kv.Reader) []byte { return kv.ChunkKey(r, "a", "f", 3) })
+	flipBit(func(r kv.Reader) []byte { return kv.ChunkKey(r, "a", "f", 3) })
 	_, r, err := f.ReadFile(t.Context(), "a", "f", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	b, err := io.ReadAll(r)
-	corrupt("the file", err)
+	corrupt("ReadFile", err)
 	if len(b) >= 1000 {
-		t.Error("all bytes of a damaged file are given")
+		t.Error("ReadFile returned all bytes of a corrupt file")
 	}
-	spoil(func(r kv.Reader) []byte { return kv.SourceKey(r, "a", 1) })
+	flipBit(func(r kv.Reader) []byte { return kv.SourceKey(r, "a", 1) })
 	_, err = f.Version(t.Context(), "a", 1)
-	corrupt("the version", err)
-	spoil(func(r kv.Reader) []byte { return kv.StateKey(r, "a", "k3") })
+	corrupt("Version", err)
+	flipBit(func(r kv.Reader) []byte { return kv.StateKey(r, "a", "k3") })
 	_, err = f.Load(t.Context(), "a")
 	corrupt("Load", err)
 	again := commit("a", 1, 6)
 	again.State[0].Key = "k3"
 	f.must(again, commit("b", 1, 2))
 	if o, err := f.Load(t.Context(), "a"); err != nil || len(o.State) != 5 {
-		t.Errorf("with the damaged key set again: %+v, %v", o, err)
+		t.Errorf("Load after overwriting the corrupt key = %+v, %v; want 5 keys", o, err)
 	}
-	spoil(func(kv.Reader) []byte { return []byte("oa") })
+	flipBit(func(kv.Reader) []byte { return []byte("oa") })
 	_, err = f.Load(t.Context(), "a")
-	corrupt("Load of a damaged record", err)
-	if got := f.Commit(t.Context(), []storage.Commit{commit("a", 1, 7), commit("b", 1, 3)}); !errs.Is(got[0], errs.Unavailable) || got[1] != nil {
-		t.Errorf("commits of a damaged object and of another give %v", got)
+	corrupt("Load of a corrupt record", err)
+	got := f.Commit(t.Context(), []storage.Commit{commit("a", 1, 7), commit("b", 1, 3)})
+	if !errs.Is(got[0], errs.Unavailable) || got[1] != nil {
+		t.Errorf("commits to a corrupt and an intact object = %v, want errs.Unavailable and nil", got)
 	}
 	if o, err := f.Load(t.Context(), "b"); err != nil || o.Sequence != 3 {
-		t.Errorf("the other object: %+v, %v", o, err)
+		t.Errorf("Load of the intact object = %+v, %v; want sequence 3", o, err)
 	}
 }
 
-// TestForeignDatabase checks that the store refuses a database of another station or format, and leaves it unchanged.
+// TestForeignDatabase checks that the store rejects a database with another owner or format, and leaves it unchanged.
 func TestForeignDatabase(t *testing.T) {
 	f := newFixture(t)
 	f.must(commit("a", 1, 1))
@@ -345,13 +345,14 @@ func TestForeignDatabase(t *testing.T) {
 		station.DataDir = t.TempDir()
 		return s.Configure(t.Context(), station)
 	}
-	if err := configure(plugin.Config{Station: "other"}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), `belongs to station "st-1", not to station "other"`) {
-		t.Errorf("another station: %v", err)
+	err := configure(plugin.Config{Station: "other"})
+	if want := `belongs to station "st-1", not to station "other"`; !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), want) {
+		t.Errorf("wrong station: got %v, want errs.Invalid containing %q", err, want)
 	}
 	format := func(put string) (had []byte) {
 		db, err := f.disk.Open("data")
 		if err != nil {
-			t.Fatalf("the database stays locked: %v", err)
+			t.Fatalf("the database is still locked: %v", err)
 		}
 		err = db.Update(func(w kv.Writer) (err error) {
 			had, err = w.Get([]byte("mformat"))
@@ -364,34 +365,33 @@ func TestForeignDatabase(t *testing.T) {
 		return had
 	}
 	format("2")
-	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "has format 2") {
-		t.Errorf("an older format: %v", err)
+	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "uses format 2") {
+		t.Errorf("older format: got %v, want errs.Invalid", err)
 	}
 	if had := format("4"); string(had) != "2" {
-		t.Errorf("a refused database of format 2 now has format %s", had)
+		t.Errorf("the rejected database has format %s, want it to still be 2", had)
 	}
-	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "has format 4") {
-		t.Errorf("a newer format: %v", err)
+	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "uses format 4") {
+		t.Errorf("newer format: got %v, want errs.Invalid", err)
 	}
 }
 
-// TestImportMeetsACommit: an object that comes while it is being imported is the one
-// that stays.
-func TestImportMeetsACommit(t *testing.T) {
+// TestCommitDuringImport checks that an import fails if a commit creates the object first.
+func TestCommitDuringImport(t *testing.T) {
 	f := newFixture(t)
 	f.fill("a", 1, 1, 30)
 	archive := f.export("a")
 	half := len(archive) / 2
-	meets := readFunc(func([]byte) (int, error) {
+	interrupt := readFunc(func([]byte) (int, error) {
 		f.must(commit("b", 1, 1))
 		return 0, io.EOF
 	})
-	_, err := f.Import(t.Context(), "b", io.MultiReader(bytes.NewReader(archive[:half]), meets, bytes.NewReader(archive[half:])))
+	_, err := f.Import(t.Context(), "b", io.MultiReader(bytes.NewReader(archive[:half]), interrupt, bytes.NewReader(archive[half:])))
 	if !errs.Is(err, errs.Conflict) {
-		t.Errorf("the import gives %v, want errs.Conflict", err)
+		t.Errorf("Import: got %v, want errs.Conflict", err)
 	}
 	if o, err := f.Load(t.Context(), "b"); err != nil || o.Sequence != 1 || len(o.State) != 1 {
-		t.Errorf("the object is %+v, %v", o, err)
+		t.Errorf("Load = %+v, %v; want the committed object", o, err)
 	}
 	f.swept()
 }

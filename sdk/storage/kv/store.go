@@ -27,19 +27,19 @@ type Store struct {
 	lifecycle  sync.RWMutex // read-locked during each call; write-locked by Configure and Close
 	configured bool
 	dead       atomic.Bool // the database is in an unknown state, so all calls are rejected
-	sick       atomic.Pointer[string]
+	problem    atomic.Pointer[string]
 
 	changes *plugin.Buckets // durations of write transactions, in seconds
 
 	db      DB       // nil unless the database is open
-	lock    *os.File // lock file of the data folder
+	lock    *os.File // the data folder's lock file
 	station id.Station
 	boot    uint64
 
 	write   sync.Mutex // held during each Update and the related bookkeeping
 	meta    meta       // guarded by write
-	kept    meta       // meta as last stored in the database; guarded by write
-	uploads sync.Map   // maps upload IDs to upload values
+	stored  meta       // meta as last stored in the database; guarded by write
+	uploads sync.Map   // maps upload IDs to upload structs
 	spaces  spaces
 	sweeper sweeper
 }
@@ -64,7 +64,7 @@ func New(o Options) *Store {
 	s := &Store{o: o, limits: defaultLimits, changes: plugin.NewDurations(), spaces: newSpaces()}
 	if s.o.End == nil {
 		s.o.End = func(err error) {
-			s.o.Log.Error("the storage ends: what was written may not be durable", "error", err)
+			s.o.Log.Error("exiting after a database error; the last write may not be durable", "error", err)
 			os.Exit(1)
 		}
 	}
@@ -75,18 +75,18 @@ func New(o Options) *Store {
 func (s *Store) Info() plugin.Info { return s.o.Info }
 
 // Configure opens the database, durably increments the boot number, and starts removing the garbage that the previous
-// process left.
+// process left behind.
 func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
 	if s.configured {
-		return errs.New(errs.Invalid, "", "A store is configured once.")
+		return errs.New(errs.Invalid, "", "The store has already been configured.")
 	}
 	if _, err := id.ParseStation(string(c.Station)); err != nil {
 		return err
 	}
 	if !filepath.IsAbs(c.DataDir) {
-		return errs.New(errs.Invalid, "", "%q is not the absolute path of a data folder.", c.DataDir)
+		return errs.New(errs.Invalid, "", "The data folder must be an absolute path, but is %q.", c.DataDir)
 	}
 	v, err := s.o.Info.Options.Parse(c.Options)
 	if err != nil {
@@ -111,7 +111,7 @@ func (s *Store) openFolder(ctx context.Context, dir string, v plugin.Values) (er
 			_ = s.closeFolder() // report the original error
 		}
 	}()
-	if !s.o.Elsewhere {
+	if !s.o.External {
 		if err = folder.Make(dir); err == nil {
 			s.lock, err = folder.Lock(ctx, dir)
 		}
@@ -121,10 +121,10 @@ func (s *Store) openFolder(ctx context.Context, dir string, v plugin.Values) (er
 	}
 	db, err := s.o.Open(dir, v)
 	if err != nil {
-		return asKind(err, "storage.Configure", "The database in %s cannot be opened.", dir)
+		return asKind(err, "storage.Configure", "The database in %s could not be opened.", dir)
 	}
 	s.db = db
-	if !s.o.Elsewhere {
+	if !s.o.External {
 		if err := folder.Sync(dir); err != nil { // Open may have created files
 			return asKind(err, "storage.Configure", "The data folder %s cannot be used.", dir)
 		}
@@ -134,7 +134,7 @@ func (s *Store) openFolder(ctx context.Context, dir string, v plugin.Values) (er
 	return s.change(func(w Writer) error { return s.start(w, dir) })
 }
 
-// closeFolder undoes openFolder, even if that failed partway.
+// closeFolder undoes openFolder, even if openFolder failed partway.
 func (s *Store) closeFolder() (err error) {
 	if s.db != nil {
 		err = s.db.Close()
@@ -146,7 +146,7 @@ func (s *Store) closeFolder() (err error) {
 	return err
 }
 
-// asKind wraps err as errs.Unavailable, unless it is nil or already has a kind.
+// asKind wraps err as errs.Unavailable, unless err is nil or already has a kind.
 func asKind(err error, op, format string, args ...any) error {
 	if _, ok := errors.AsType[*errs.Error](err); ok || err == nil {
 		return err
@@ -154,7 +154,7 @@ func asKind(err error, op, format string, args ...any) error {
 	return errs.Wrap(errs.Unavailable, op, err, format, args...)
 }
 
-// start checks the format and the owner of the database, and increments the boot number.
+// start checks the database's format and owner, and increments the boot number.
 func (s *Store) start(w Writer, dir string) error {
 	m, err := readMeta(w)
 	if err != nil {
@@ -165,31 +165,31 @@ func (s *Store) start(w Writer, dir string) error {
 	case err != nil:
 		return err
 	case m[metaFormat] != 0 && m[metaFormat] != formatVersion: // a new database has no format yet
-		return errs.New(errs.Invalid, "", "The database in %s has format %d; this program knows format %d.",
+		return errs.New(errs.Invalid, "", "The database in %s uses format %d, but this version supports only format %d.",
 			dir, m[metaFormat], formatVersion)
 	case station != nil && string(station) != string(s.station):
 		return errs.New(errs.Invalid, "", "The data folder %s belongs to station %q, not to station %q.", dir, station, s.station)
 	}
 	s.boot = max(m[metaBoot], m[metaFloor]) + 1
-	s.meta, s.kept = m, m
+	s.meta, s.stored = m, m
 	s.meta[metaFormat], s.meta[metaBoot] = formatVersion, s.boot
 	return w.Put(key(metaTable, "station"), []byte(s.station))
 }
 
-// enter starts a call, or fails if the store is not open. After it succeeds, the caller must call leave.
+// enter starts a call, or fails if the store is not open. If enter succeeds, the caller must call leave.
 func (s *Store) enter() error {
 	s.lifecycle.RLock()
 	if s.db != nil && !s.dead.Load() {
 		return nil
 	}
 	s.lifecycle.RUnlock()
-	return errs.New(errs.Unavailable, "", "The storage is not open.")
+	return errs.New(errs.Unavailable, "", "Storage is not open.")
 }
 
 func (s *Store) leave() { s.lifecycle.RUnlock() }
 
-// serves returns an error if the store is not accepting calls.
-func (s *Store) serves() error {
+// checkOpen returns an error if the store is not accepting calls.
+func (s *Store) checkOpen() error {
 	err := s.enter()
 	if err == nil {
 		s.leave()
@@ -203,7 +203,7 @@ func (s *Store) view(f func(Reader) error) error {
 		return err
 	}
 	defer s.leave()
-	return asKind(s.db.View(f), "kv.View", "The database cannot be read.")
+	return asKind(s.db.View(f), "kv.View", "The database could not be read.")
 }
 
 // update runs f in a write transaction, between enter and leave.
@@ -217,44 +217,44 @@ func (s *Store) update(f func(Writer) error) error {
 	return s.change(f)
 }
 
-// change runs f in DB.Update and records the outcome for Health. The caller holds s.write. An error from f, or one of
+// change runs f in DB.Update and records the outcome for Health. The caller holds s.write. An error from f, or any error of
 // kind errs.Unavailable, means that nothing was written. Any other error stops the store.
 func (s *Store) change(f func(Writer) error) error {
 	if s.dead.Load() { // the process may not have exited yet
-		return errs.New(errs.Unavailable, "", "The storage is not open.")
+		return errs.New(errs.Unavailable, "", "Storage is not open.")
 	}
 	var inner error
 	began := time.Now()
 	err := s.db.Update(func(w Writer) error {
 		if inner = f(w); inner == nil {
-			inner = s.meta.put(w, &s.kept)
+			inner = s.meta.put(w, &s.stored)
 		}
 		return inner
 	})
 	switch {
 	case err == nil:
-		s.kept = s.meta
+		s.stored = s.meta
 		s.changes.Observe(time.Since(began).Seconds())
-		s.sick.Store(nil)
+		s.problem.Store(nil)
 		return nil
 	case errors.Is(inner, errNothing):
 		return inner
 	case inner != nil:
-		err = asKind(inner, "kv.Update", "The database cannot be changed; nothing was stored.")
+		err = asKind(inner, "kv.Update", "Writing to the database failed, and nothing was stored.")
 	case !errs.Is(err, errs.Unavailable):
 		s.failStop(err)
-		return errs.Wrap(errs.Unknown, "kv.Update", err, "The database failed; the change may not be durable.")
+		return errs.Wrap(errs.Unknown, "kv.Update", err, "The database failed, so the change may not be durable.")
 	}
 	if errs.Is(err, errs.Unavailable) {
-		s.unwell(errs.From(err).Text())
+		s.setProblem(errs.From(err).Text())
 	}
 	return err
 }
 
-// probe rewrites the metadata if the last change failed, to detect recovery. An unhealthy station receives no writes,
-// so it would not notice otherwise.
+// probe rewrites the metadata after a failed write, to detect recovery. An unhealthy station receives no writes,
+// so the store would not otherwise notice that the database has recovered.
 func (s *Store) probe() {
-	if s.sick.Load() != nil {
+	if s.problem.Load() != nil {
 		_ = s.update(func(w Writer) error { return s.meta.put(w, &meta{}) }) // Health reports the outcome
 	}
 }
@@ -262,15 +262,15 @@ func (s *Store) probe() {
 // failStop stops the store after a change with an unknown outcome.
 func (s *Store) failStop(err error) {
 	s.dead.Store(true)
-	s.unwell("The storage has ended: " + err.Error())
+	s.setProblem("Storage stopped after an error: " + err.Error())
 	s.o.End(err)
 }
 
-func (s *Store) unwell(problem string) { s.sick.Store(&problem) }
+func (s *Store) setProblem(problem string) { s.problem.Store(&problem) }
 
 // Health implements plugin.Plugin. It does not access the database.
 func (s *Store) Health(context.Context) plugin.Health {
-	if p := s.sick.Load(); p != nil {
+	if p := s.problem.Load(); p != nil {
 		return plugin.Health{Problem: *p}
 	}
 	return plugin.Health{OK: true}
@@ -278,7 +278,7 @@ func (s *Store) Health(context.Context) plugin.Health {
 
 // Metrics implements plugin.Plugin. It does not access the database.
 func (s *Store) Metrics(context.Context) []plugin.Metric {
-	return []plugin.Metric{s.changes.Metric("transaction_duration_seconds", "Duration of write transactions, until they are durable.")}
+	return []plugin.Metric{s.changes.Metric("transaction_duration_seconds", "Duration of write transactions, including the sync to disk.")}
 }
 
 // Close waits for running calls to finish and closes the database.
@@ -286,20 +286,20 @@ func (s *Store) Close(context.Context) error {
 	s.sweeper.stop()
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
-	s.configured = true // a closed store cannot be configured, even if it never was
+	s.configured = true // a closed store cannot be configured, even for the first time
 	if s.db == nil {
 		return nil
 	}
-	s.unwell("The storage is closed.")
+	s.setProblem("Storage is closed.")
 	if err := s.closeFolder(); err != nil {
-		return errs.Wrap(errs.Unavailable, "storage.Close", err, "The database was not closed in order.")
+		return errs.Wrap(errs.Unavailable, "storage.Close", err, "The database could not be closed cleanly.")
 	}
 	return nil
 }
 
 // Boot implements storage.Storage.
 func (s *Store) Boot(context.Context) (storage.Boot, error) {
-	if err := s.serves(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return storage.Boot{}, err
 	}
 	s.write.Lock()

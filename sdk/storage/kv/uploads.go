@@ -33,7 +33,7 @@ func (s *Store) upload(name string) (upload, bool) {
 	return one, ok
 }
 
-// checkUploads returns an error if c refers to an upload that it cannot use. Errors: errs.Invalid.
+// checkUploads returns an error if c refers to an upload that the commit is not allowed to use. Errors: errs.Invalid.
 func (s *Store) checkUploads(c *storage.Commit, used map[string]bool, now time.Time) error {
 	for i := range c.Files {
 		f := &c.Files[i]
@@ -46,7 +46,7 @@ func (s *Store) checkUploads(c *storage.Commit, used map[string]bool, now time.T
 		}
 		if !ok || used[f.Upload] || one.object != c.Object || one.expired(now) || one.Size != f.Size || one.Hash != f.Hash {
 			return errs.New(errs.Invalid, "no_upload",
-				"There is no upload %q of object %q with the size and the hash of file %q.", f.Upload, c.Object, f.Name)
+				"Upload %q of object %q does not exist, or does not match the size and hash of file %q.", f.Upload, c.Object, f.Name)
 		}
 	}
 	return nil
@@ -77,7 +77,7 @@ func (s *Store) WriteFile(ctx context.Context, object id.Object, r io.Reader) (s
 	if _, err := id.ParseObject(string(object)); err != nil {
 		return storage.Upload{}, err
 	}
-	if err := s.serves(); err != nil { // fail before reading from r
+	if err := s.checkOpen(); err != nil { // fail before reading from r
 		return storage.Upload{}, err
 	}
 	t := &pieces{s: s, ctx: ctx, op: "storage.WriteFile"}
@@ -87,7 +87,7 @@ func (s *Store) WriteFile(ctx context.Context, object id.Object, r io.Reader) (s
 		err = t.flush()
 	}
 	if err != nil {
-		t.giveUp()
+		t.abort()
 		return storage.Upload{}, err
 	}
 	u := storage.Upload{ID: strconv.FormatUint(s.boot, 10) + "-" + strconv.FormatUint(t.space, 10), Size: size, Hash: hash}
@@ -113,10 +113,10 @@ func (s *Store) DropUpload(_ context.Context, object id.Object, name string) err
 // ReadUpload implements storage.Storage.
 func (s *Store) ReadUpload(ctx context.Context, object id.Object, name string) (storage.Upload, io.ReadCloser, error) {
 	var one upload
-	release, err := s.find(func(Reader) ([]uint64, error) { // the space exists as long as the upload does
+	release, err := s.find(func(Reader) ([]uint64, error) { // the space exists for the lifetime of the upload
 		var ok bool
 		if one, ok = s.upload(name); !ok || one.object != object || one.expired(time.Now()) {
-			return nil, errs.New(errs.NotFound, "no_upload", "There is no upload %q of object %q.", name, object)
+			return nil, errs.New(errs.NotFound, "no_upload", "Upload %q of object %q does not exist.", name, object)
 		}
 		return []uint64{one.space}, nil
 	})
@@ -133,7 +133,7 @@ type pieces struct {
 	ctx context.Context
 	op  string
 
-	space   uint64 // top-level space; pinned, and marked as garbage until a transaction puts it to use
+	space   uint64 // top-level space; pinned, and marked as garbage until a transaction makes it live
 	release func()
 	rows    []row
 	size    int
@@ -169,7 +169,7 @@ func (p *pieces) put(key, value []byte) error {
 // flush durably writes the queued rows.
 func (p *pieces) flush() error {
 	if err := p.ctx.Err(); err != nil {
-		return errs.Wrap(errs.Unavailable, p.op, err, "The data was given up before its end.")
+		return errs.Wrap(errs.Unavailable, p.op, err, "The write was canceled before it finished.")
 	}
 	err := p.s.update(func(w Writer) error {
 		for _, r := range p.rows {
@@ -187,8 +187,8 @@ func (p *pieces) flush() error {
 	return nil
 }
 
-// giveUp abandons the written rows to the sweeper.
-func (p *pieces) giveUp() {
+// abort leaves the rows written so far for the sweeper to remove.
+func (p *pieces) abort() {
 	p.release()
 	p.s.sweeper.wake()
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // BenchCommits benchmarks commits with one key and one log entry each, spread over 64 objects. It uses batches of 1, 16
-// and 64 commits to simulate that many concurrent writers. Like a Maker, fresh returns an unconfigured store.
+// and 64 commits to simulate that many concurrent writers. Like a Maker, the fresh function returns an unconfigured store.
 func BenchCommits(b *testing.B, fresh func() storage.Storage) {
 	for _, writers := range []int{1, 16, 64} {
 		b.Run(fmt.Sprint(writers), func(b *testing.B) {

@@ -37,8 +37,8 @@ func (s *subject) stamp() hlc.Stamp {
 	return hlc.Stamp{Time: hlc.At(epochStart) + hlc.Time(s.tick), Station: testStation}
 }
 
-// make returns a valid commit in incarnation 1 that writes the sequence number to the key "n" and to one log entry. It
-// then applies the options in with.
+// make returns a valid commit in incarnation 1 that writes the sequence number to the key "n" and to one log entry. The
+// given options are applied to the commit before it is returned.
 func (s *subject) make(object id.Object, sequence uint64, with ...func(*storage.Commit)) storage.Commit {
 	st := s.stamp()
 	c := storage.Commit{
@@ -96,8 +96,8 @@ func withDue(at uint64) func(*storage.Commit) {
 	return func(c *storage.Commit) { c.Due = at }
 }
 
-func withRuns(text string) func(*storage.Commit) {
-	return func(c *storage.Commit) { c.Runs = text }
+func withSessions(sessions string) func(*storage.Commit) {
+	return func(c *storage.Commit) { c.Sessions = sessions }
 }
 
 func withWorking(n uint64) func(*storage.Commit) {
@@ -149,11 +149,11 @@ func (s *subject) upload(content string) storage.Upload {
 		s.Fatalf("WriteFile: %v", err)
 	}
 	if u.ID == "" || u.Size != int64(len(content)) || u.Hash != storage.Hash([]byte(content)) {
-		s.Fatalf("WriteFile of %d bytes gave %+v", len(content), u)
+		s.Fatalf("WriteFile of %d bytes returned %+v, want an ID and the correct size and hash", len(content), u)
 	}
 	got, r, err := s.ReadUpload(s.ctx, "a", u.ID)
 	if s.read("ReadUpload", r, err) != content || got != u {
-		s.Errorf("an upload of %d bytes reads as others, or is said to be %+v", len(content), got)
+		s.Errorf("ReadUpload of %d bytes returned the wrong content or metadata: got %+v, want %+v", len(content), got, u)
 	}
 	return u
 }
@@ -163,7 +163,7 @@ func (s *subject) commit(batch ...storage.Commit) []error {
 	s.Helper()
 	results := s.Commit(s.ctx, batch)
 	if len(results) != len(batch) {
-		s.Fatalf("Commit of %d commits gave %d results", len(batch), len(results))
+		s.Fatalf("Commit with a batch of %d commits returned %d results, want one per commit", len(batch), len(results))
 	}
 	return results
 }
@@ -179,8 +179,8 @@ func (s *subject) must(batch ...storage.Commit) {
 	}
 }
 
-// refused checks that c is rejected with an error of kind want.
-func (s *subject) refused(what string, c storage.Commit, want errs.Kind) {
+// rejected checks that c is rejected with an error of kind want.
+func (s *subject) rejected(what string, c storage.Commit, want errs.Kind) {
 	s.Helper()
 	s.kind(what, s.commit(c)[0], want)
 }
@@ -192,7 +192,7 @@ func (s *subject) kind(what string, err error, want errs.Kind) {
 	}
 }
 
-// texts compares byte slices with bytes.Equal. The default comparison takes a minute for a few megabytes.
+// texts compares byte slices using bytes.Equal. The default comparison takes a minute for a few megabytes.
 var texts = cmp.FilterValues(func(a, b []byte) bool { return len(a)+len(b) > 0 }, cmp.Comparer(bytes.Equal))
 
 // equal reports any difference between got and want. It treats nil and empty slices as equal, and compares times by
@@ -232,7 +232,7 @@ func (s *subject) state(q storage.StateQuery) storage.StatePage {
 		s.Fatalf("State %+v: %v", q, err)
 	}
 	if len(p.Items) > q.Limit || p.Next != "" && p.Next <= q.After {
-		s.Fatalf("State %+v: a page of %d items, whose next is %q", q, len(p.Items), p.Next)
+		s.Fatalf("State %+v: got %d items and Next = %q, want at most Limit items and a Next that advances", q, len(p.Items), p.Next)
 	}
 	return p
 }
@@ -245,16 +245,17 @@ func (s *subject) logs(q storage.LogsQuery) storage.LogsPage {
 	}
 	for _, c := range append([]string{p.Next}, p.Cursors...) {
 		if len(c) > storage.MaxCursor || strings.ContainsFunc(c, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			s.Errorf("Logs %+v gives the cursor %q", q, c)
+			s.Errorf("Logs %+v: got cursor %q, want at most MaxCursor printable ASCII characters without whitespace", q, c)
 		}
 	}
-	if len(p.Entries) > q.Limit || q.Places && len(p.Cursors) != len(p.Entries) {
-		s.Fatalf("Logs %+v: a page of %d entries with %d cursors", q, len(p.Entries), len(p.Cursors))
+	if len(p.Entries) > q.Limit || q.WithCursors && len(p.Cursors) != len(p.Entries) {
+		s.Fatalf("Logs %+v: got %d entries and %d cursors, want at most Limit entries and one cursor each if requested",
+			q, len(p.Entries), len(p.Cursors))
 	}
 	return p
 }
 
-// endless exceeds the number of items or pages in any list of the suite.
+// endless is an upper bound on the number of items or pages in any list that the suite reads.
 const endless = 10_000
 
 // allState returns all matching keys, reading them in pages of q.Limit.
@@ -263,7 +264,8 @@ func (s *subject) allState(q storage.StateQuery) (all []storage.StateChange) {
 	for { // terminates, because s.state checks that Next advances
 		p := s.state(q)
 		all = append(all, p.Items...)
-		if q.After = p.Next; p.Next == "" {
+		q.After = p.Next
+		if q.After == "" {
 			return all
 		}
 	}
@@ -275,28 +277,30 @@ func (s *subject) allLogs(q storage.LogsQuery) (all []storage.Entry) {
 	for range endless {
 		p := s.logs(q)
 		all = append(all, p.Entries...)
-		if q.Cursor = p.Next; q.Cursor == "" {
+		q.Cursor = p.Next
+		if q.Cursor == "" {
 			return all
 		}
 	}
-	s.Fatalf("the log of %s does not end", q.Object)
+	s.Fatalf("paging through the log of %s never ends", q.Object)
 	return nil
 }
 
-// pages reads a paginated list until a page is not full. page returns the items after last, which is nil for the first
-// page.
+// pages reads a paginated list until a page is not full. The page function returns the items that follow last, which is nil
+// for the first page.
 func pages[T any](s *subject, limit int, page func(last *T) ([]T, error)) (all []T) {
 	s.Helper()
 	for last := (*T)(nil); ; last = &all[len(all)-1] {
 		list, err := page(last)
 		if err != nil || len(list) > limit {
-			s.Fatalf("a page of %d %T: %d, %v", limit, last, len(list), err)
+			s.Fatalf("listing %T with limit %d: got %d items (error: %v)", last, limit, len(list), err)
 		}
-		if all = append(all, list...); len(list) < limit {
+		all = append(all, list...)
+		if len(list) < limit {
 			return all
 		}
 		if len(all) > endless {
-			s.Fatalf("the pages of %T do not end", last)
+			s.Fatalf("paging through %T never ends", last)
 		}
 	}
 }
@@ -332,7 +336,7 @@ func (s *subject) allFiles(q storage.FilesQuery) []storage.File {
 	})
 }
 
-// read returns the contents of a reader from ReadFile, ReadUpload or Export, and closes it.
+// read returns the contents of a reader from ReadFile, ReadUpload or Export, and closes the reader.
 func (s *subject) read(what string, r io.ReadCloser, err error) string {
 	s.Helper()
 	if err != nil {
@@ -340,12 +344,12 @@ func (s *subject) read(what string, r io.ReadCloser, err error) string {
 	}
 	b, err := io.ReadAll(r)
 	if err = errors.Join(err, r.Close()); err != nil {
-		s.Fatalf("%s, reading: %v", what, err)
+		s.Fatalf("reading from %s: %v", what, err)
 	}
 	return string(b)
 }
 
-// content returns a file of object "a", starting at the given offset.
+// content returns the content of a file in object "a", starting at the given offset.
 func (s *subject) content(name string, from int64) string {
 	s.Helper()
 	_, r, err := s.ReadFile(s.ctx, "a", name, from)

@@ -58,7 +58,7 @@ func checkRoundTrip(s *subject) {
 		Level: storage.Error, Message: "", Fields: []byte("{\"a\\tb\":\n\"\\n\"}")})
 	c.RequestID, c.Source = "a\tb\nc", 7
 	s.must(c, s.make("a", 2, withVersion(2, "")))
-	s.kept()
+	s.verifyDurable()
 }
 
 // checkLarge stores more data of each kind than fits in a page, a message or an archive part.
@@ -80,22 +80,22 @@ func checkLarge(s *subject) {
 		size += len(c.Value)
 	}
 	if size > 6<<20 || p.Next == "" {
-		s.Errorf("a page of %d bytes with next %q, want about 4 MiB and a next", size, p.Next)
+		s.Errorf("State returned a page of %d bytes with Next = %q, want about 4 MiB and a non-empty Next", size, p.Next)
 	}
-	s.kept()
+	s.verifyDurable()
 }
 
 // checkSequences checks that a store accepts only the next sequence number. A rejected commit must have no effect, and
-// must fail the later commits of the same object but not those of other objects.
+// must cause later commits for the same object to fail, without affecting commits for other objects.
 func checkSequences(s *subject) {
-	s.refused("first sequence 2", s.make("a", 2), outOfSequence)
+	s.rejected("first commit with sequence 2", s.make("a", 2), outOfSequence)
 	s.must(s.make("a", 1), s.make("b", 1), s.make("a", 2), s.make("a", 3))
-	s.refused("sequence 3 again", s.make("a", 3), outOfSequence)
-	s.refused("sequence 5 after 3", s.make("a", 5), outOfSequence)
-	s.kept()
-	s.refused("sequence 3 again, opened again", s.make("a", 3), outOfSequence)
+	s.rejected("repeated sequence 3", s.make("a", 3), outOfSequence)
+	s.rejected("sequence 5 after 3", s.make("a", 5), outOfSequence)
+	s.verifyDurable()
+	s.rejected("repeated sequence 3 after reopening", s.make("a", 3), outOfSequence)
 	if r := s.Commit(s.ctx, nil); len(r) != 0 {
-		s.Errorf("an empty batch gave %d results", len(r))
+		s.Errorf("Commit of an empty batch returned %d results, want 0", len(r))
 	}
 
 	u := s.upload("x")
@@ -104,50 +104,51 @@ func checkSequences(s *subject) {
 	for i, err := range s.commit(s.make("a", 4, withFiles(files...)), good, s.make("a", 4), s.make("a", 5), s.make("a", 1)) {
 		switch i {
 		case 0:
-			s.kind("a bad commit", err, invalid)
+			s.kind("invalid commit", err, invalid)
 		case 1:
 			if err != nil {
-				s.Errorf("another object's commit behind a bad one: %v", err)
+				s.Errorf("commit to another object after an invalid commit: got %v, want nil", err)
 			}
 		default:
-			s.kind("a commit behind a bad one", err, outOfSequence)
+			s.kind("commit to the same object after an invalid commit", err, outOfSequence)
 		}
 	}
 	s.model["b"] = append(s.model["b"], good)
 	s.must(s.make("a", 4, withFiles(files[0])),
 		storage.Commit{Object: "c", Incarnation: 1, Sequence: 1, Stamp: s.stamp()}) // an empty commit
-	s.kept()
+	s.verifyDurable()
 }
 
 // checkIncarnations checks that a new incarnation starts empty and that older incarnations are rejected.
 func checkIncarnations(s *subject) {
 	s.must(s.make("a", 1, withVersion(1, "one"), withPosition(5)),
 		s.make("a", 2, withVersion(2, "two"), withPosition(5), withState(s.set("old", "1")), withFiles(s.put("f", s.upload("old")))))
-	s.refused("an older position", s.make("a", 3, withPosition(4)), staleEpoch)
-	s.refused("no position after one", s.make("a", 3), staleEpoch)
-	s.refused("a new incarnation whose sequence begins again", s.make("a", 1, withIncarnation(2)), outOfSequence)
-	late, place := s.upload("made before the new incarnation"), s.logs(storage.LogsQuery{Object: "a", Limit: 1, Places: true}).Cursors[0]
+	s.rejected("commit with an older position", s.make("a", 3, withPosition(4)), staleEpoch)
+	s.rejected("commit that resets the position to 0", s.make("a", 3), staleEpoch)
+	s.rejected("new incarnation that restarts the sequence", s.make("a", 1, withIncarnation(2)), outOfSequence)
+	late := s.upload("made before the new incarnation")
+	cursor := s.logs(storage.LogsQuery{Object: "a", Limit: 1, WithCursors: true}).Cursors[0]
 	s.must(s.make("a", 3, withIncarnation(2), withPosition(1))) // positions restart in each incarnation
-	s.same("in a new incarnation")
-	s.refused("an older incarnation", s.make("a", 4, withPosition(9)), staleEpoch)
-	s.refused("a version number of the older incarnation",
+	s.verify("in a new incarnation")
+	s.rejected("commit to an older incarnation", s.make("a", 4, withPosition(9)), staleEpoch)
+	s.rejected("commit that reuses a version number from the older incarnation",
 		s.make("a", 4, withIncarnation(2), withPosition(1), withVersion(1, "x")), invalid)
-	_, err := s.Logs(s.ctx, storage.LogsQuery{Object: "a", Oldest: true, Limit: 1, Cursor: place})
-	s.kind("a cursor of the older incarnation's log", err, invalid)
+	_, err := s.Logs(s.ctx, storage.LogsQuery{Object: "a", Oldest: true, Limit: 1, Cursor: cursor})
+	s.kind("Logs with a cursor from the older incarnation", err, invalid)
 	_, err = s.Version(s.ctx, "a", 2)
-	s.kind("a version of the older incarnation", err, notFound)
+	s.kind("Version from the older incarnation", err, notFound)
 	_, _, err = s.ReadFile(s.ctx, "a", "f", 0)
-	s.kind("a file of the older incarnation", err, notFound)
+	s.kind("ReadFile from the older incarnation", err, notFound)
 	s.must(s.make("a", 4, withIncarnation(2), withPosition(2), withVersion(3, "three"), withFiles(s.put("g", late))))
-	s.kept()
-	s.refused("an older position, opened again", s.make("a", 5, withIncarnation(2), withPosition(1)), staleEpoch)
+	s.verifyDurable()
+	s.rejected("commit with an older position after reopening", s.make("a", 5, withIncarnation(2), withPosition(1)), staleEpoch)
 
-	// Start two more incarnations in one batch. The second one has versions again.
+	// Start two more incarnations in one batch. The second incarnation has source versions again.
 	s.must(s.make("a", 5, withIncarnation(3), withFiles(s.put("f", s.upload("3")))),
 		s.make("a", 6, withIncarnation(5), withVersion(2, "two"), withFiles(s.put("g", s.upload("5")))),
 		s.make("a", 7, withIncarnation(5), withVersion(3, "three")))
-	s.refused("a version that is there", s.make("a", 8, withIncarnation(5), withVersion(3, "three")), invalid)
-	s.kept()
+	s.rejected("commit of an existing version", s.make("a", 8, withIncarnation(5), withVersion(3, "three")), invalid)
+	s.verifyDurable()
 }
 
 // checkTombstones checks that a deletion is kept with its stamp until the key or file is recreated.
@@ -159,14 +160,14 @@ func checkTombstones(s *subject) {
 		withFiles(s.remove("f"), s.remove("never"), s.put("g", s.upload("two, longer")))))
 	_, _, err := s.ReadFile(s.ctx, "a", "f", 0)
 	s.kind("ReadFile of a deleted file", err, notFound)
-	s.kept()
+	s.verifyDurable()
 	s.must(s.make("a", 3, withFiles(s.put("f", s.upload("back")), s.put("g", s.upload("")))))
-	s.kept()
+	s.verifyDurable()
 }
 
-// checkForgotten checks that tombstones up to the Forget stamp disappear, that later ones remain, and that compaction
+// checkTombstoneExpiry checks that tombstones up to the Forget stamp disappear, that later tombstones remain, and that compaction
 // never restores deleted data.
-func checkForgotten(s *subject) {
+func checkTombstoneExpiry(s *subject) {
 	sequence := uint64(0)
 	// change sets or deletes 500-byte keys. Many such keys trigger compaction in stores that merge files.
 	change := func(from, to int, deleted bool) hlc.Time {
@@ -196,50 +197,50 @@ func checkForgotten(s *subject) {
 	forget(until, withFiles(s.remove("g")))
 	// Check immediately, before the store has had time to remove the rows.
 	if list := s.allFiles(storage.FilesQuery{Object: "a", Limit: 9, Tombstones: true}); len(list) != 1 {
-		s.Errorf("the tombstones of files are %+v, want that of g: the other is forgotten", list)
+		s.Errorf("got file tombstones %+v, want only g because f has expired", list)
 	}
-	s.kept()
+	s.verifyDurable()
 	s.reopen()
 	forget(until - 1)
-	s.same("after a commit that forgets less")
+	s.verify("after a commit with an earlier Forget time")
 	change(10, 20, false)
 	until = change(10, 15, true)
 	change(20, keys, false)
 	forget(until)
-	s.kept()
+	s.verifyDurable()
 	forget(0, withIncarnation(2), withState(s.unset("never")))
-	s.kept()
+	s.verifyDurable()
 }
 
-// checkWorking checks that a commit records which version the script file holds, with or without a new version, and
-// that the value persists until another commit sets it.
+// checkWorking checks that a commit can record which version the script file holds, whether or not the commit adds a version,
+// and that the recorded value persists until another commit changes it.
 func checkWorking(s *subject) {
 	s.must(s.make("a", 1, withVersion(1, "one")))
-	s.same("with a version from elsewhere")
+	s.verify("after a new version that does not set Working")
 	s.must(s.make("a", 2, withVersion(2, "two"), withWorking(2)))
-	s.kept()
+	s.verifyDurable()
 	s.must(s.make("a", 3, withWorking(1), withState(), withEntries()), s.make("a", 4, withVersion(3, "three")))
-	s.refused("a version that is not there", s.make("a", 5, withWorking(4)), invalid)
-	s.refused("a version behind the commit's own", s.make("a", 5, withVersion(4, "four"), withWorking(5)), invalid)
-	s.kept()
+	s.rejected("Working set to a version that does not exist", s.make("a", 5, withWorking(4)), invalid)
+	s.rejected("Working set beyond the commit's own version", s.make("a", 5, withVersion(4, "four"), withWorking(5)), invalid)
+	s.verifyDurable()
 	s.must(s.make("a", 5, withIncarnation(2)))
-	s.same("in a new incarnation")
+	s.verify("in a new incarnation")
 	s.must(s.make("a", 6, withIncarnation(3), withVersion(4, "four"), withWorking(4)))
-	s.kept()
+	s.verifyDurable()
 }
 
-// checkRuns checks that Runs persists until another commit sets it or a new incarnation starts.
-func checkRuns(s *subject) {
-	s.must(s.make("a", 1, withRuns("1/0/0/")))
+// checkSessions checks that Sessions persists until another commit sets it or a new incarnation starts.
+func checkSessions(s *subject) {
+	s.must(s.make("a", 1, withSessions("1/0/0/")))
 	s.must(s.make("a", 2))
-	s.kept()
-	s.must(s.make("a", 3, withPosition(7), withRuns("1/0/0/,2a/3/4/s1.2.3"), withState(), withEntries()))
-	s.kept()
+	s.verifyDurable()
+	s.must(s.make("a", 3, withPosition(7), withSessions("1/0/0/,2a/3/4/s1.2.3"), withState(), withEntries()))
+	s.verifyDurable()
 	s.must(s.make("a", 4, withIncarnation(2)))
-	s.kept()
+	s.verifyDurable()
 }
 
-// checkInvalid checks that the store rejects commits that it could not return unchanged.
+// checkInvalid checks that the store rejects commits whose data could not be read back unchanged.
 func checkInvalid(s *subject) {
 	s.must(s.make("a", 1, withVersion(1, "one")))
 	u := s.upload("x")
@@ -257,65 +258,65 @@ func checkInvalid(s *subject) {
 	}
 	name := func(n string) func(*storage.Commit) { return file(func(c *storage.FileChange) { c.Name = n }) }
 	for what, with := range map[string]func(*storage.Commit){
-		"an empty key":                     key(func(c *storage.StateChange) { c.Key = "" }),
-		"a key of 513 bytes":               key(func(c *storage.StateChange) { c.Key = strings.Repeat("k", 513) }),
-		"a key that is not UTF-8":          key(func(c *storage.StateChange) { c.Key = "a\xff" }),
-		"a value that is not JSON":         key(func(c *storage.StateChange) { c.Value = []byte("{a}") }),
-		"two values":                       key(func(c *storage.StateChange) { c.Value = []byte("1 2") }),
-		"no value":                         key(func(c *storage.StateChange) { c.Value = nil }),
-		"a deletion with a value":          key(func(c *storage.StateChange) { c.Deleted = true }),
-		"a change without stamp":           key(func(c *storage.StateChange) { c.Stamp = hlc.Stamp{} }),
-		"a key twice":                      func(c *storage.Commit) { c.State = append(c.State, c.State[0]) },
-		"sequence 0":                       func(c *storage.Commit) { c.Sequence = 0 },
-		"incarnation 0":                    func(c *storage.Commit) { c.Incarnation = 0 },
-		"no stamp":                         func(c *storage.Commit) { c.Stamp = hlc.Stamp{} },
-		"an empty object id":               func(c *storage.Commit) { c.Object = "" },
-		"a path as object id":              func(c *storage.Commit) { c.Object = "../x" },
-		"an upper-case object id":          func(c *storage.Commit) { c.Object = "A" },
-		"an unknown level":                 entry(func(e *storage.Entry) { e.Level = "LOUD" }),
-		"an entry without id":              entry(func(e *storage.Entry) { e.ID.Sequence = 0 }),
-		"fields that are a list":           entry(func(e *storage.Entry) { e.Fields = []byte("[]") }),
-		"fields that are no JSON":          entry(func(e *storage.Entry) { e.Fields = []byte("{") }),
-		"runs with a line break":           withRuns("1/0/0/\n"),
-		"a version number again":           withVersion(1, "two"),
-		"version 0":                        withVersion(0, "two"),
-		"a wrong hash":                     func(c *storage.Commit) { c.Version = source(2, "two"); c.Version.Text = []byte("other") },
-		"a module without version":         uses(storage.Use{Module: "lib_a"}),
-		"a module's id is a path":          uses(storage.Use{Module: "../lib_a", Version: 1}),
-		"modules out of order":             uses(storage.Use{Module: "lib_b", Version: 1}, storage.Use{Module: "lib_a", Version: 1}),
-		"too many modules":                 uses(manyUses()...),
-		"an empty name":                    name(""),
-		"a name of 201 bytes":              name(strings.Repeat("n", 201)),
-		"a name that is not UTF-8":         name("a\xff"),
-		"a name that begins with a slash":  name("/a"),
-		"a name that ends in a slash":      name("a/"),
-		"two slashes in a row":             name("a//b"),
-		"a way out of the folder":          name("../a"),
-		"a way back":                       name("a/../b"),
-		"a dot between slashes":            name("a/./b"),
-		"a name with a backslash":          name(`a\b`),
-		"a dot":                            name("."),
-		"two dots":                         name(".."),
-		"a name with a tab":                name("a\tb"),
-		"a name with a NUL":                name("a\x00"),
-		"a name with DEL":                  name("\x7f"),
-		"a name with a C1 control":         name("\u0085"),
-		"a name twice":                     withFiles(s.put("f", u), s.remove("f")),
-		"a media type with a newline":      file(func(c *storage.FileChange) { c.Type = "text/plain\n" }),
-		"a media type that is not ASCII":   file(func(c *storage.FileChange) { c.Type = "text/ü" }),
-		"a media type of 256 bytes":        file(func(c *storage.FileChange) { c.Type = strings.Repeat("t", 256) }),
-		"a file without stamp":             file(func(c *storage.FileChange) { c.Stamp = hlc.Stamp{} }),
-		"a year of five digits":            file(func(c *storage.FileChange) { c.Time = time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC) }),
-		"a negative size":                  file(func(c *storage.FileChange) { c.Size = -1 }),
-		"no hash":                          file(func(c *storage.FileChange) { c.Hash = "" }),
-		"an upper-case hash":               file(func(c *storage.FileChange) { c.Hash = strings.ToUpper(c.Hash) }),
-		"a deletion with type, size, hash": file(func(c *storage.FileChange) { c.Deleted, c.Upload = true, "" }),
-		"a deletion with an upload":        file(func(c *storage.FileChange) { c.Deleted, c.Type, c.Size, c.Hash = true, "", 0, "" }),
+		"empty key":                   key(func(c *storage.StateChange) { c.Key = "" }),
+		"513-byte key":                key(func(c *storage.StateChange) { c.Key = strings.Repeat("k", 513) }),
+		"invalid UTF-8 in key":        key(func(c *storage.StateChange) { c.Key = "a\xff" }),
+		"invalid JSON value":          key(func(c *storage.StateChange) { c.Value = []byte("{a}") }),
+		"two JSON values":             key(func(c *storage.StateChange) { c.Value = []byte("1 2") }),
+		"missing value":               key(func(c *storage.StateChange) { c.Value = nil }),
+		"deletion with a value":       key(func(c *storage.StateChange) { c.Deleted = true }),
+		"change without a stamp":      key(func(c *storage.StateChange) { c.Stamp = hlc.Stamp{} }),
+		"duplicate key":               func(c *storage.Commit) { c.State = append(c.State, c.State[0]) },
+		"sequence 0":                  func(c *storage.Commit) { c.Sequence = 0 },
+		"incarnation 0":               func(c *storage.Commit) { c.Incarnation = 0 },
+		"commit without a stamp":      func(c *storage.Commit) { c.Stamp = hlc.Stamp{} },
+		"empty object ID":             func(c *storage.Commit) { c.Object = "" },
+		"path as object ID":           func(c *storage.Commit) { c.Object = "../x" },
+		"uppercase object ID":         func(c *storage.Commit) { c.Object = "A" },
+		"unknown log level":           entry(func(e *storage.Entry) { e.Level = "LOUD" }),
+		"log entry without an ID":     entry(func(e *storage.Entry) { e.ID.Sequence = 0 }),
+		"log fields as a JSON array":  entry(func(e *storage.Entry) { e.Fields = []byte("[]") }),
+		"invalid JSON in log fields":  entry(func(e *storage.Entry) { e.Fields = []byte("{") }),
+		"newline in Sessions":         withSessions("1/0/0/\n"),
+		"duplicate version number":    withVersion(1, "two"),
+		"version 0":                   withVersion(0, "two"),
+		"wrong version hash":          func(c *storage.Commit) { c.Version = source(2, "two"); c.Version.Text = []byte("other") },
+		"module without a version":    uses(storage.Use{Module: "lib_a"}),
+		"path as module ID":           uses(storage.Use{Module: "../lib_a", Version: 1}),
+		"modules not sorted by ID":    uses(storage.Use{Module: "lib_b", Version: 1}, storage.Use{Module: "lib_a", Version: 1}),
+		"too many modules":            uses(manyUses()...),
+		"empty file name":             name(""),
+		"201-byte file name":          name(strings.Repeat("n", 201)),
+		"invalid UTF-8 in file name":  name("a\xff"),
+		"leading slash in file name":  name("/a"),
+		"trailing slash in file name": name("a/"),
+		"double slash in file name":   name("a//b"),
+		"file name starting with ../": name("../a"),
+		"file name containing /../":   name("a/../b"),
+		"file name containing /./":    name("a/./b"),
+		"backslash in file name":      name(`a\b`),
+		"file named .":                name("."),
+		"file named ..":               name(".."),
+		"tab in file name":            name("a\tb"),
+		"NUL in file name":            name("a\x00"),
+		"DEL in file name":            name("\x7f"),
+		"C1 control in file name":     name("\u0085"),
+		"duplicate file name":         withFiles(s.put("f", u), s.remove("f")),
+		"newline in media type":       file(func(c *storage.FileChange) { c.Type = "text/plain\n" }),
+		"non-ASCII media type":        file(func(c *storage.FileChange) { c.Type = "text/ü" }),
+		"256-byte media type":         file(func(c *storage.FileChange) { c.Type = strings.Repeat("t", 256) }),
+		"file without a stamp":        file(func(c *storage.FileChange) { c.Stamp = hlc.Stamp{} }),
+		"five-digit year":             file(func(c *storage.FileChange) { c.Time = time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC) }),
+		"negative file size":          file(func(c *storage.FileChange) { c.Size = -1 }),
+		"missing file hash":           file(func(c *storage.FileChange) { c.Hash = "" }),
+		"uppercase file hash":         file(func(c *storage.FileChange) { c.Hash = strings.ToUpper(c.Hash) }),
+		"deleted file with metadata":  file(func(c *storage.FileChange) { c.Deleted, c.Upload = true, "" }),
+		"deleted file with an upload": file(func(c *storage.FileChange) { c.Deleted, c.Type, c.Size, c.Hash = true, "", 0, "" }),
 	} {
-		s.refused(what, s.make("a", 2, with), invalid)
+		s.rejected("invalid commit ("+what+")", s.make("a", 2, with), invalid)
 	}
 	s.must(s.make("a", 2, withFiles(s.put("f", u))))
-	s.kept()
+	s.verifyDurable()
 }
 
 func manyUses() (list []storage.Use) {
@@ -326,34 +327,34 @@ func manyUses() (list []storage.Use) {
 }
 
 // checkConcurrent reads while another goroutine commits. Each commit writes its sequence number to two keys, a file and
-// a log entry. A read must see every commit acknowledged before it started, and never a partial commit.
+// a log entry. A read must see every commit acknowledged before the read started, and must never see a partial commit.
 func checkConcurrent(s *subject) {
 	var acked atomic.Uint64
-	look := func() error { return s.readOnce(acked.Load()) }
+	read := func() error { return s.readOnce(acked.Load()) }
 	commit := func(n uint64) {
 		s.must(s.make("a", n, withState(s.set("m", fmt.Sprint(n)), s.set("n", fmt.Sprint(n))),
 			withFiles(s.put("f", s.upload(fileOf(n))))), s.make("b", n))
 		acked.Store(n)
 	}
 	commit(1)
-	if err := plugintest.Beside(func() {
+	if err := plugintest.Concurrently(func() {
 		for n := uint64(2); n <= 100; n++ {
 			commit(n)
 			if n%20 == 0 { // guarantee some reads regardless of scheduling
-				if err := look(); err != nil {
+				if err := read(); err != nil {
 					s.Fatalf("%v", err)
 				}
 			}
 		}
-	}, look); err != nil {
+	}, read); err != nil {
 		s.Errorf("%v", err)
 	}
 }
 
-// fileOf returns file content that repeats n, so that any part of it identifies the file.
+// fileOf returns file content that repeats n, so that any part of the content identifies the file.
 func fileOf(n uint64) string { return strings.Repeat(fmt.Sprintf("%08d", n), 10<<10) }
 
-// readOnce reads object "a" and checks that it is consistent and at least as new as commit acked.
+// readOnce reads object "a" and checks that it is consistent and at least as new as the last acknowledged commit (acked).
 func (s *subject) readOnce(acked uint64) error {
 	o, err1 := s.Load(s.ctx, "a")
 	p, err2 := s.Logs(s.ctx, storage.LogsQuery{Object: "a", Limit: 3})
@@ -369,15 +370,15 @@ func (s *subject) readOnce(acked uint64) error {
 	slices.Reverse(log)
 	switch {
 	case o.Sequence < acked:
-		return fmt.Errorf("Load gave sequence %d when %d was acknowledged", o.Sequence, acked)
+		return fmt.Errorf("Load returned sequence %d after %d was acknowledged", o.Sequence, acked)
 	case len(o.State) != 2 || string(o.State[0].Value) != want || string(o.State[1].Value) != want:
-		return fmt.Errorf("Load gave sequence %d with state %v: half a commit", o.Sequence, o.State)
+		return fmt.Errorf("Load returned sequence %d with state %v, which is a partial commit", o.Sequence, o.State)
 	case len(log) == 0 || log[len(log)-1] < acked:
-		return fmt.Errorf("Logs gave %v when entry %d was acknowledged", log, acked)
+		return fmt.Errorf("Logs returned entries %v after entry %d was acknowledged", log, acked)
 	case !slices.Equal(log, span(log[0], log[len(log)-1])):
-		return fmt.Errorf("Logs gave %v: a gap or a duplicate", log)
+		return fmt.Errorf("Logs returned entries %v, which have a gap or a duplicate", log)
 	case storage.Hash(b) != f.Hash || string(b[:8]) < fmt.Sprintf("%08d", acked):
-		return fmt.Errorf("the file begins with %.8s when %d was acknowledged, or has not the hash that ReadFile gave", b, acked)
+		return fmt.Errorf("ReadFile returned stale content or the wrong hash: got %.8s after %d was acknowledged", b, acked)
 	}
 	return nil
 }
@@ -388,23 +389,23 @@ func checkOwnership(s *subject) {
 	s.must(c)
 	s.model = model{"a": {s.make("a", 1, withVersion(1, "return 1"))}}
 	s.model["a"][0].State[0].Stamp = c.State[0].Stamp
-	spoil := func(o whole) {
+	mutate := func(o whole) {
 		for _, b := range [][]byte{o.State[0].Value, o.Log[0].Fields, o.Versions[0].Text} {
 			for i := range b {
 				b[i] = '!'
 			}
 		}
-		o.State[0].Key, o.Log[0].Message = "spoilt", "spoilt"
+		o.State[0].Key, o.Log[0].Message = "modified", "modified"
 	}
-	spoil(whole{
+	mutate(whole{
 		Object:   storage.Object{State: slices.Clone(c.State)},
 		Log:      slices.Clone(c.Entries),
 		Versions: []storage.Version{*c.Version},
 	})
 	for range 3 {
-		s.same("after the caller changed what it gave and got")
-		spoil(s.whole("a", 9))
+		s.verify("after the caller modified its arguments and results")
+		mutate(s.whole("a", 9))
 		clear(s.state(storage.StateQuery{Object: "a", Limit: 1}).Items[0].Value)
-		s.allObjects(storage.ObjectsQuery{Limit: 9})[0].Object = "spoilt"
+		s.allObjects(storage.ObjectsQuery{Limit: 9})[0].Object = "modified"
 	}
 }

@@ -11,40 +11,41 @@ import (
 var soon = uint64(epochStart.UnixMicro())
 
 // checkDue checks that an object's due time is that of its last commit, across incarnations and restarts. An imported
-// object is storage.Held until its first commit.
+// object's due time is storage.Held until its first commit.
 func checkDue(s *subject) {
 	s.must(s.make("a", 1, withDue(soon)), s.make("b", 1), s.make("idle", 1, withDue(soon+1)))
-	s.kept()
+	s.verifyDurable()
 	s.must(s.make("a", 2, withDue(soon+2), withState(), withEntries()),
 		s.make("b", 2, withDue(soon)), s.make("b", 3)) // only Due changes in "a"
-	s.kept()
+	s.verifyDurable()
 	s.must(s.make("a", 3), s.make("b", 4, withIncarnation(2), withDue(soon)))
-	s.kept()
+	s.verifyDurable()
 	s.must(s.make("a", 4, withDue(soon)), s.make("b", 5, withIncarnation(3)))
-	s.kept()
+	s.verifyDurable()
 
-	there, archive := s.elsewhere(), s.export("a")
+	other, archive := s.newStore(), s.export("a")
 	for _, due := range []uint64{0, soon} {
 		name := id.Object(fmt.Sprint("copy-", due))
-		there.imported(name, archive, model{name: s.model["a"]})
-		there.reopen()
-		there.acts(name, s.make(name, 5, withDue(due)))
+		other.imported(name, archive, model{name: s.model["a"]})
+		other.reopen()
+		other.verifyHeld(name, s.make(name, 5, withDue(due)))
 	}
 }
 
-// acts checks that an imported object is storage.Held, and then has the due time of its first commit.
-func (s *subject) acts(name id.Object, first storage.Commit) {
+// verifyHeld checks that an imported object's due time is storage.Held until the object's first commit sets a new due time.
+func (s *subject) verifyHeld(name id.Object, first storage.Commit) {
 	s.Helper()
 	due := func(when string, want uint64) {
 		s.Helper()
-		s.equal("when an imported object is due "+when, s.load(name).Due, want)
-		s.equal("when the list says so "+when, s.allObjects(storage.ObjectsQuery{Prefix: string(name), Limit: 9})[0].Due, want)
+		s.equal("Load: Due field of an imported object "+when, s.load(name).Due, want)
+		listed := s.allObjects(storage.ObjectsQuery{Prefix: string(name), Limit: 9})
+		s.equal("Objects: Due field of an imported object "+when, listed[0].Due, want)
 	}
 	due("before its first commit", storage.Held)
 	if err := s.commit(first)[0]; err != nil {
-		s.Fatalf("the first commit after an import: %v", err)
+		s.Fatalf("first commit after an import: %v", err)
 	}
 	due("after its first commit", first.Due)
 	s.reopen()
-	due("after opening again", first.Due)
+	due("after reopening", first.Due)
 }

@@ -13,14 +13,14 @@ import (
 )
 
 func checkUnknown(s *subject) {
-	s.equal("an unknown object", s.whole("nobody", 10), s.model.whole("nobody", s.boot().Number))
-	_, err := s.Version(s.ctx, "nobody", 1)
-	s.kind("Version of an unknown object", err, notFound)
-	_, err = s.Export(s.ctx, "nobody")
+	s.equal("reading an unknown object", s.whole("missing", 10), s.model.whole("missing", s.boot().Number))
+	_, err := s.Version(s.ctx, "missing", 1)
+	s.kind("Version called on an unknown object", err, notFound)
+	_, err = s.Export(s.ctx, "missing")
 	s.kind("Export of an unknown object", err, notFound)
-	_, _, err = s.ReadFile(s.ctx, "nobody", "f", 0)
-	s.kind("ReadFile of an unknown object", err, notFound)
-	s.equal("Objects of an empty store", s.allObjects(storage.ObjectsQuery{Limit: 10}), []storage.ObjectInfo(nil))
+	_, _, err = s.ReadFile(s.ctx, "missing", "f", 0)
+	s.kind("ReadFile called on an unknown object", err, notFound)
+	s.equal("Objects called on an empty store", s.allObjects(storage.ObjectsQuery{Limit: 10}), []storage.ObjectInfo(nil))
 }
 
 // checkLists checks that objects, keys and files are listed in byte order, for any prefix and from any starting point,
@@ -76,7 +76,7 @@ func checkLists(s *subject) {
 					want := slices.DeleteFunc(slices.Clone(names),
 						func(n string) bool { return n <= after || !strings.HasPrefix(n, prefix) })
 					for _, limit := range []int{1, 5} {
-						s.equal(fmt.Sprintf("%s with %.9q after %.9q", l.what, prefix, after), l.list(prefix, after, limit), want)
+						s.equal(fmt.Sprintf("%s with prefix %.9q after %.9q", l.what, prefix, after), l.list(prefix, after, limit), want)
 					}
 				}
 			}
@@ -102,13 +102,13 @@ func checkStateWhileCommitting(s *subject) {
 		state = append(state, s.set(stay[i], "1"))
 	}
 	s.must(s.make("a", 1, withState(state...)))
-	var met []string
+	var seen []string
 	q := storage.StateQuery{Object: "a", Limit: 4}
 	for i := 0; i == 0 || q.After != ""; i++ {
 		p := s.state(q)
 		for _, k := range keysOf(p.Items) {
 			if len(k) == 3 {
-				met = append(met, k)
+				seen = append(seen, k)
 			}
 		}
 		q.After = p.Next
@@ -120,7 +120,7 @@ func checkStateWhileCommitting(s *subject) {
 			s.reopen()
 		}
 	}
-	s.equal("the keys that stayed", met, stay)
+	s.equal("keys that existed throughout paging", seen, stay)
 }
 
 // sequences returns the sequence numbers of the entries.
@@ -176,7 +176,7 @@ func checkLogQueries(s *subject) {
 			{query{}, span(1, 7)},
 			{query{Since: second(10)}, span(1, 7)},
 			{query{Since: second(10).Add(time.Microsecond)}, span(2, 7)},
-			{query{Since: second(20).Add(999)}, span(2, 7)}, // less than a microsecond
+			{query{Since: second(20).Add(999)}, span(2, 7)}, // fractions of a microsecond are truncated
 			{query{Since: second(20).Add(time.Microsecond)}, span(5, 7)},
 			{query{Since: second(41)}, nil},
 			{query{Until: second(10)}, nil},
@@ -203,31 +203,31 @@ func checkLogQueries(s *subject) {
 			slices.Reverse(back)
 			for _, limit := range []int{1, 2, 1000} {
 				q := c.query
-				q.Object, q.Limit, q.Places = "a", limit, true
+				q.Object, q.Limit, q.WithCursors = "a", limit, true
 				s.equal(fmt.Sprintf("newest first: %+v", q), sequences(s.allLogs(q)), back)
-				s.places(q, 7)
+				s.verifyCursors(q, 7)
 				q.Oldest = true
 				s.equal(fmt.Sprintf("oldest first: %+v", q), sequences(s.allLogs(q)), c.want)
-				s.places(q, 7)
+				s.verifyCursors(q, 7)
 			}
 		}
-		s.equal("times in a log without entries",
+		s.equal("time range in an empty log",
 			s.allLogs(query{Object: "quiet", Since: second(1), Until: second(2), Limit: 1}), []storage.Entry(nil))
 		s.reopen()
 	}
 }
 
-// places checks that each cursor of a page leads to the entries after it. The log must hold entries 1 to last.
-func (s *subject) places(q storage.LogsQuery, last uint64) {
+// verifyCursors checks that each cursor in a page resumes at the following entry. The log must hold entries 1 through last.
+func (s *subject) verifyCursors(q storage.LogsQuery, last uint64) {
 	s.Helper()
 	p := s.logs(q)
 	for i, c := range p.Cursors {
-		s.equal(fmt.Sprintf("what is behind an entry of %+v", q), s.behind(q.Object, c), span(p.Entries[i].ID.Sequence+1, last))
+		s.equal(fmt.Sprintf("entries after a cursor from %+v", q), s.entriesAfter(q.Object, c), span(p.Entries[i].ID.Sequence+1, last))
 	}
 }
 
-// checkLogWhileAppending pages through a time range in both directions, and follows the log like a client whose
-// connection sometimes drops, while entries are appended and the store is reopened.
+// checkLogWhileAppending reads the log while entries are being appended and the store is being reopened. The check pages
+// through a time range in both directions, and tails the log like a client whose connection sometimes drops.
 func checkLogWhileAppending(s *subject) {
 	n := uint64(0)
 	add := func(at int) { // adds two entries; the second arrives late
@@ -256,7 +256,7 @@ func checkLogWhileAppending(s *subject) {
 				walks[i].Cursor = p.Next
 			}
 		}
-		p := s.logs(storage.LogsQuery{Object: "a", Oldest: true, Limit: 3, Cursor: follower, Places: true})
+		p := s.logs(storage.LogsQuery{Object: "a", Oldest: true, Limit: 3, Cursor: follower, WithCursors: true})
 		keep := min(1+round%3, len(p.Entries)) // the connection drops after these entries
 		followed = append(followed, sequences(p.Entries[:keep])...)
 		if keep > 0 {
@@ -272,17 +272,17 @@ func checkLogWhileAppending(s *subject) {
 	for _, list := range got[1:] {
 		slices.Reverse(list)
 	}
-	s.equal("a range, upwards", got[0], span(9, 48))
-	s.equal("a range, downwards", got[1], span(9, 40))
-	s.equal("the whole log, downwards", got[2], span(1, 40))
-	s.equal("what a follower got", append(followed, s.behind("a", follower)...), span(1, n))
+	s.equal("time range, oldest first", got[0], span(9, 48))
+	s.equal("time range, newest first", got[1], span(9, 40))
+	s.equal("whole log, newest first", got[2], span(1, 40))
+	s.equal("entries seen while tailing the log", append(followed, s.entriesAfter("a", follower)...), span(1, n))
 }
 
-// behind returns the sequence numbers that an oldest-first query finds after cursor.
-func (s *subject) behind(name id.Object, cursor string) []uint64 {
+// entriesAfter returns the sequence numbers that an oldest-first query finds after cursor.
+func (s *subject) entriesAfter(name id.Object, cursor string) []uint64 {
 	s.Helper()
 	if cursor == "" {
-		s.Fatalf("the log of %s gives no cursor", name)
+		s.Fatalf("Logs returned an empty cursor for object %s", name)
 	}
 	return sequences(s.allLogs(storage.LogsQuery{Object: name, Oldest: true, Limit: 100, Cursor: cursor}))
 }
@@ -304,27 +304,27 @@ func checkSizes(s *subject) {
 		s.make("state", 1, withState(s.set("k", `"`+text+`"`))), s.make("text", 1, withVersion(1, text)),
 	)
 	for range 2 {
-		objects := []id.Object{"text", "nobody", "small", "a", "state", "log"}
+		objects := []id.Object{"text", "missing", "small", "a", "state", "log"}
 		sizes, err := s.Sizes(s.ctx, objects)
 		if err != nil || len(sizes) != len(objects) {
-			s.Fatalf("Sizes of %d objects: %d, %v", len(objects), sizes, err)
+			s.Fatalf("Sizes for %d objects = %d, %v; want one size per object", len(objects), sizes, err)
 		}
 		for i, o := range objects {
 			minSize, maxSize := int64(large/2), int64(8*large)
 			switch o {
-			case "nobody":
+			case "missing":
 				minSize, maxSize = 0, 0
 			case "small":
 				minSize, maxSize = 1, large/4
 			}
 			if sizes[i] < minSize || sizes[i] > maxSize {
-				s.Errorf("Sizes: object %q takes %d bytes, want %d to %d", o, sizes[i], minSize, maxSize)
+				s.Errorf("Sizes: object %q uses %d bytes, want %d to %d", o, sizes[i], minSize, maxSize)
 			}
 		}
 		s.reopen()
 	}
 	_, err := s.Sizes(s.ctx, make([]id.Object, storage.MaxPage+1))
-	s.kind("Sizes of more than a page", err, invalid)
+	s.kind("Sizes with more than MaxPage objects", err, invalid)
 }
 
 // checkBadQueries checks the errors for invalid queries, on both an existing and a missing object.
@@ -333,7 +333,7 @@ func checkBadQueries(s *subject) {
 		s.must(s.make("a", n+1, withFiles(s.put("f", s.upload("0123456789")))))
 	}
 	next := s.logs(storage.LogsQuery{Object: "a", Limit: 2}).Next
-	for _, name := range []id.Object{"a", "nobody"} {
+	for _, name := range []id.Object{"a", "missing"} {
 		for _, limit := range []int{0, -1, storage.MaxPage + 1} {
 			_, err := s.State(s.ctx, storage.StateQuery{Object: name, Limit: limit})
 			s.kind(fmt.Sprintf("State with limit %d", limit), err, invalid)
@@ -361,11 +361,11 @@ func checkBadQueries(s *subject) {
 		}
 	}
 	for from, rest := range map[int64]string{0: "0123456789", 1: "123456789", 9: "9", 10: ""} {
-		s.equal(fmt.Sprintf("the file from %d", from), s.content("f", from), rest)
+		s.equal(fmt.Sprintf("ReadFile from offset %d", from), s.content("f", from), rest)
 	}
 	for _, from := range []int64{-1, 11} {
 		_, _, err := s.ReadFile(s.ctx, "a", "f", from)
-		s.kind(fmt.Sprintf("ReadFile from %d", from), err, invalid)
+		s.kind(fmt.Sprintf("ReadFile from offset %d", from), err, invalid)
 	}
 	for _, n := range []uint64{0, 1, 1 << 60} {
 		_, err := s.Version(s.ctx, "a", n)

@@ -25,27 +25,27 @@ func (s *subject) noUpload(what string, c storage.Commit) {
 	}
 }
 
-// checkUploads checks that an upload can be used by one commit of its object, until it is dropped or the store is
-// closed.
+// checkUploads checks that an upload can be used only once, only for the object that owns it, and only until the upload is
+// dropped or the store is closed.
 func checkUploads(s *subject) {
 	first := s.upload("one")
 	s.must(s.make("a", 1, withFiles(s.put("f", first))), s.make("b", 1))
 	u := s.upload("two")
-	twist := func(f func(*storage.FileChange)) storage.Commit {
+	altered := func(f func(*storage.FileChange)) storage.Commit {
 		c := s.put("f", u)
 		f(&c)
 		return s.make("a", 2, withFiles(c))
 	}
-	s.noUpload("an unknown upload", twist(func(c *storage.FileChange) { c.Upload = "999999-7" }))
-	s.noUpload("a path as upload", twist(func(c *storage.FileChange) { c.Upload = "../f" }))
-	s.noUpload("no upload", twist(func(c *storage.FileChange) { c.Upload = "" }))
-	s.noUpload("a used upload", s.make("a", 2, withFiles(s.put("g", first))))
-	s.noUpload("another hash", twist(func(c *storage.FileChange) { c.Hash = first.Hash }))
-	s.noUpload("another size", twist(func(c *storage.FileChange) { c.Size++ }))
-	s.noUpload("an upload twice", s.make("a", 2, withFiles(s.put("f", u), s.put("g", u))))
-	s.noUpload("another object's upload", s.make("b", 2, withFiles(s.put("f", u))))
-	// None of these commits consumed the upload. Neither does a commit that is out of sequence.
-	s.refused("sequence 3 after 1", s.make("a", 3, withFiles(s.put("f", u))), outOfSequence)
+	s.noUpload("commit of an unknown upload", altered(func(c *storage.FileChange) { c.Upload = "999999-7" }))
+	s.noUpload("commit with a path as the upload ID", altered(func(c *storage.FileChange) { c.Upload = "../f" }))
+	s.noUpload("commit with an empty upload ID", altered(func(c *storage.FileChange) { c.Upload = "" }))
+	s.noUpload("commit of an upload that was already used", s.make("a", 2, withFiles(s.put("g", first))))
+	s.noUpload("commit with the wrong hash", altered(func(c *storage.FileChange) { c.Hash = first.Hash }))
+	s.noUpload("commit with the wrong size", altered(func(c *storage.FileChange) { c.Size++ }))
+	s.noUpload("commit that uses an upload twice", s.make("a", 2, withFiles(s.put("f", u), s.put("g", u))))
+	s.noUpload("commit of another object's upload", s.make("b", 2, withFiles(s.put("f", u))))
+	// None of these commits consumed the upload. An out-of-sequence commit must not consume it either.
+	s.rejected("sequence 3 after 1", s.make("a", 3, withFiles(s.put("f", u))), outOfSequence)
 	s.drop("b", u.ID)
 	s.must(s.make("a", 2, withFiles(s.put("f", u))))
 	for _, upload := range []string{u.ID, "77-77", "", "../x"} {
@@ -53,16 +53,16 @@ func checkUploads(s *subject) {
 	}
 	dropped, left := s.upload("three"), s.upload("four")
 	s.drop("a", dropped.ID)
-	s.noUpload("a dropped upload", s.make("a", 3, withFiles(s.put("f", dropped))))
-	s.unread("another object's", "b", left.ID)
+	s.noUpload("commit of a dropped upload", s.make("a", 3, withFiles(s.put("f", dropped))))
+	s.uploadNotFound("another object's upload", "b", left.ID)
 	for _, upload := range []string{u.ID, dropped.ID, "", "none", "../a", "9-9"} {
-		s.unread("one that was used, dropped or never there", "a", upload)
+		s.uploadNotFound("a used, dropped or unknown upload", "a", upload)
 	}
-	s.kept()
-	s.noUpload("an upload of the run before", s.make("a", 3, withFiles(s.put("f", left))))
-	s.unread("one of the run before", "a", left.ID)
+	s.verifyDurable()
+	s.noUpload("commit of an upload from before reopening", s.make("a", 3, withFiles(s.put("f", left))))
+	s.uploadNotFound("an upload from before reopening", "a", left.ID)
 	_, err := s.WriteFile(s.ctx, "../a", strings.NewReader(""))
-	s.kind("WriteFile of a path", err, invalid)
+	s.kind("WriteFile with a path as the object ID", err, invalid)
 }
 
 func (s *subject) drop(object id.Object, upload string) {
@@ -72,7 +72,7 @@ func (s *subject) drop(object id.Object, upload string) {
 	}
 }
 
-func (s *subject) unread(what string, object id.Object, upload string) {
+func (s *subject) uploadNotFound(what string, object id.Object, upload string) {
 	s.Helper()
 	_, _, err := s.ReadUpload(s.ctx, object, upload)
 	s.kind("ReadUpload of "+what, err, notFound)
@@ -89,7 +89,7 @@ func checkOpenReaders(s *subject) {
 	_, u, err3 := s.ReadUpload(s.ctx, "a", used.ID)
 	_, d, err4 := s.ReadUpload(s.ctx, "a", other.ID)
 	if err := errors.Join(err1, err2, err3, err4); err != nil {
-		s.Fatalf("opening: %v", err)
+		s.Fatalf("opening the readers: %v", err)
 	}
 	readers := map[string]io.ReadCloser{"a replaced file": f, "a deleted file": g, "a used upload": u, "a dropped upload": d}
 	head := make([]byte, 3)
@@ -107,7 +107,7 @@ func checkOpenReaders(s *subject) {
 			want = dropped
 		}
 		if s.read(what, r, nil) != want[3:] {
-			s.Errorf("%s does not give the bytes that it had when it was opened", what)
+			s.Errorf("the reader for %s did not return the content as it was when the reader was opened", what)
 		}
 	}
 
@@ -122,15 +122,15 @@ func checkOpenReaders(s *subject) {
 			err = r.Close()
 		}
 		if err != nil {
-			s.Fatalf("a reader that is closed early: %v", err)
+			s.Fatalf("closing a reader early: %v", err)
 		}
 	}
-	for deadline := time.Now().Add(s.patience); runtime.NumGoroutine() > before+50; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(s.timeout); runtime.NumGoroutine() > before+50; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			s.Fatalf("%d goroutines, %d before", runtime.NumGoroutine(), before)
+			s.Fatalf("closed readers leaked goroutines: %d are running, up from %d", runtime.NumGoroutine(), before)
 		}
 	}
-	s.kept()
+	s.verifyDurable()
 }
 
 // failing returns a reader that yields n bytes and then err.
@@ -145,20 +145,20 @@ func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 
 // checkReaderError checks that the store returns a reader's error unchanged and keeps no partial data.
 func checkReaderError(s *subject) {
-	slow := errs.New(errs.BodyTimeout, "slow", "It came too slowly.")
+	slow := errs.New(errs.BodyTimeout, "slow", "The upload was too slow.")
 	for _, size := range []int{0, 10, 3 << 20} {
 		_, err := s.WriteFile(s.ctx, "a", failing(size, slow))
 		if !errs.Is(err, errs.BodyTimeout) || errs.From(err).CodeOf() != "slow" {
-			s.Errorf("the reader's error became %v", err)
+			s.Errorf("WriteFile returned %v, want the reader's error unchanged", err)
 		}
 		if _, err = s.WriteFile(s.ctx, "a", failing(size, io.ErrUnexpectedEOF)); !errors.Is(err, io.ErrUnexpectedEOF) {
-			s.Errorf("a reader that was cut off after %d bytes: %v", size, err)
+			s.Errorf("WriteFile from a reader truncated after %d bytes: got %v, want io.ErrUnexpectedEOF", size, err)
 		}
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	cancel()
 	if _, err := s.WriteFile(ctx, "a", strings.NewReader("x")); err == nil {
-		s.Errorf("WriteFile succeeded after its context had ended")
+		s.Errorf("WriteFile succeeded with a canceled context")
 	}
 }
 
@@ -175,7 +175,7 @@ func checkImport(s *subject) {
 		}
 	}
 	for n := 0; n < len(archive)-1024; n += len(archive) / 9 {
-		try("of the beginning of an archive", strings.NewReader(archive[:n]), invalid, errs.Corrupt)
+		try("of a truncated archive", strings.NewReader(archive[:n]), invalid, errs.Corrupt)
 	}
 	for at := 600; at < len(archive)-1024; at += 331 {
 		if bad := []byte(archive); bad[at] != 0 { // skip padding
@@ -184,11 +184,11 @@ func checkImport(s *subject) {
 		}
 	}
 	for _, what := range []string{"return 1", "some bytes", "entry 2"} {
-		try("with another "+what, strings.NewReader(strings.Replace(archive, what, strings.ToUpper(what), 1)), errs.Corrupt)
+		try("with the modified text "+what, strings.NewReader(strings.Replace(archive, what, strings.ToUpper(what), 1)), errs.Corrupt)
 	}
-	try("of an archive and more", strings.NewReader(archive+"more"), errs.Corrupt)
+	try("with trailing data", strings.NewReader(archive+"more"), errs.Corrupt)
 	tooLarge := iotest.ErrReader(errs.New(errs.TooLarge, "", "too much"))
-	try("from a reader that fails where the archive has ended", io.MultiReader(strings.NewReader(archive), tooLarge), errs.TooLarge)
+	try("from a reader that fails at the end of the archive", io.MultiReader(strings.NewReader(archive), tooLarge), errs.TooLarge)
 	half := archive[:len(archive)/2]
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -197,23 +197,23 @@ func checkImport(s *subject) {
 		return 0, ctx.Err()
 	})
 	if _, err := s.Import(ctx, "b", io.MultiReader(strings.NewReader(half), ends)); err == nil {
-		s.Errorf("Import of half an archive gives no error")
+		s.Errorf("Import succeeded although it was canceled halfway")
 	}
-	s.same("after imports that failed")
-	try("from a reader that fails", io.MultiReader(strings.NewReader(half), tooLarge), errs.TooLarge)
+	s.verify("after failed imports")
+	try("from a reader that fails halfway", io.MultiReader(strings.NewReader(half), tooLarge), errs.TooLarge)
 	s.imported("b", archive, model{"b": s.model["a"]})
-	try("over an object", strings.NewReader(archive), errs.Conflict)
+	try("over an existing object", strings.NewReader(archive), errs.Conflict)
 	_, err := s.Import(s.ctx, "not an id", strings.NewReader(archive))
-	s.kind("Import under a bad id", err, invalid)
+	s.kind("Import with an invalid object ID", err, invalid)
 	if r, err := s.Export(s.ctx, "a"); err != nil || r.Close() != nil {
-		s.Errorf("an export that nobody reads: %v", err)
+		s.Errorf("closing an export without reading it: %v", err)
 	}
 	s.reopen()
 	s.must(s.make("b", 3))
-	s.equal("the file of an object that was imported", s.whole("b", 9).Files, s.whole("a", 9).Files)
+	s.equal("files of an imported object", s.whole("b", 9).Files, s.whole("a", 9).Files)
 }
 
-// checkImportOverDeleted checks that an import can replace only a deleted object, and that it restores none of that
+// checkImportOverDeleted checks that an import can replace only a deleted object, and that the import restores none of that
 // object's data.
 func checkImportOverDeleted(s *subject) {
 	s.must(s.make("a", 1, withVersion(1, "return 1"), withFiles(s.put("f", s.upload("a")))),
@@ -226,35 +226,35 @@ func checkImportOverDeleted(s *subject) {
 		}
 		return b.String() + whole
 	}
-	refused := func(what string, a archive.After) {
+	conflicts := func(what string, a archive.After) {
 		s.Helper()
 		_, err := s.Import(s.ctx, "b", strings.NewReader(after(a)))
 		s.kind("Import "+what, err, errs.Conflict)
 	}
 	s.must(s.make("b", 1, withVersion(1, "return 'b'")), s.make("b", 2, withVersion(2, "return 'c'")))
-	refused("over an object", archive.After{Incarnation: 3, Sequence: 2, Head: 2})
+	conflicts("over an existing object", archive.After{Incarnation: 3, Sequence: 2, Head: 2})
 	s.must(s.make("b", 3, withIncarnation(2), withState(), withEntries(), withDue(soon)))
-	refused("of the incarnation that the deleted object has", archive.After{Incarnation: 2, Sequence: 3, Head: 2})
-	refused("of a sequence that the deleted object has", archive.After{Incarnation: 3, Sequence: 2, Head: 2})
+	conflicts("that reuses the deleted object's incarnation", archive.After{Incarnation: 2, Sequence: 3, Head: 2})
+	conflicts("that reuses the deleted object's sequence number", archive.After{Incarnation: 3, Sequence: 2, Head: 2})
 	_, err := s.Import(s.ctx, "b", strings.NewReader(whole))
-	s.kind("Import that says nothing of the deleted object", err, errs.Conflict)
-	s.same("after imports that were refused")
+	s.kind("Import over a deleted object without after.tsv", err, errs.Conflict)
+	s.verify("after rejected imports")
 
 	last := archive.After{Incarnation: 3, Sequence: 3, Head: 2, Position: 7}
 	i, err := s.Import(s.ctx, "b", strings.NewReader(after(last)))
 	if err != nil {
-		s.Fatalf("Import in the place of a deleted object: %v", err)
+		s.Fatalf("Import over a deleted object: %v", err)
 	}
 	want := s.whole("a", 100)
 	want.Object.Object, want.Incarnation, want.Sequence, want.Position, want.Head, want.Due = "b", 3, 4, 7, 6, storage.Held
 	want.Versions[0].Number, want.Versions[1].Number = 6, 3
-	for _, when := range []string{"at once", "after opening again"} {
+	for _, when := range []string{"before reopening", "after reopening"} {
 		got := s.whole("b", 100)
 		want.Boot, want.Entries, got.Entries = got.Boot, 0, 0
-		s.equal("what was imported, "+when, got, want)
-		s.equal("what Import gives", i, got.ObjectInfo)
+		s.equal("imported object "+when, got, want)
+		s.equal("result of Import", i, got.ObjectInfo)
 		s.reopen()
 	}
-	s.acts("b", s.make("b", 5, withIncarnation(3), withPosition(8), withVersion(7, "return 7"), withDue(soon)))
+	s.verifyHeld("b", s.make("b", 5, withIncarnation(3), withPosition(8), withVersion(7, "return 7"), withDue(soon)))
 	delete(s.model, "b") // the model does not support imports
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// thinExport leaves the tombstones out.
-type thinExport struct{ storage.Storage }
+// exportWithoutTombstones omits tombstones from exports.
+type exportWithoutTombstones struct{ storage.Storage }
 
-func (f thinExport) Export(ctx context.Context, o id.Object) (io.ReadCloser, error) {
+func (f exportWithoutTombstones) Export(ctx context.Context, o id.Object) (io.ReadCloser, error) {
 	r, err := f.Storage.Export(ctx, o)
 	if err != nil {
 		return nil, err
@@ -26,7 +26,7 @@ func (f thinExport) Export(ctx context.Context, o id.Object) (io.ReadCloser, err
 	return refiltered(r, func(t *filtered) { t.tombstones = false })
 }
 
-// shortImport forgets the last log entry.
+// shortImport drops the last log entry.
 type shortImport struct{ storage.Storage }
 
 func (f shortImport) Import(ctx context.Context, o id.Object, r io.Reader) (storage.ObjectInfo, error) {
@@ -37,7 +37,7 @@ func (f shortImport) Import(ctx context.Context, o id.Object, r io.Reader) (stor
 	return f.Storage.Import(ctx, o, short)
 }
 
-// anyImport says that an object was imported that is there already.
+// anyImport reports success for an import over an existing object.
 type anyImport struct{ storage.Storage }
 
 func (f anyImport) Import(ctx context.Context, o id.Object, r io.Reader) (storage.ObjectInfo, error) {
@@ -49,30 +49,30 @@ func (f anyImport) Import(ctx context.Context, o id.Object, r io.Reader) (storag
 	return i, err
 }
 
-// jammed takes an import that failed for one that runs.
-type jammed struct {
+// stuckImport treats a failed import as still running.
+type stuckImport struct {
 	storage.Storage
-	runs map[id.Object]bool
+	running map[id.Object]bool
 }
 
-func (f *jammed) Import(ctx context.Context, o id.Object, r io.Reader) (storage.ObjectInfo, error) {
-	if f.runs[o] {
+func (f *stuckImport) Import(ctx context.Context, o id.Object, r io.Reader) (storage.ObjectInfo, error) {
+	if f.running[o] {
 		return storage.ObjectInfo{}, errs.New(errs.Conflict, "import_in_progress", "Object %q is being imported.", o)
 	}
 	i, err := f.Storage.Import(ctx, o, r)
 	if err != nil {
-		if f.runs == nil {
-			f.runs = map[id.Object]bool{}
+		if f.running == nil {
+			f.running = map[id.Object]bool{}
 		}
-		f.runs[o] = true
+		f.running[o] = true
 	}
 	return i, err
 }
 
-// hasty takes what has an end for the end.
-type hasty struct{ storage.Storage }
+// hastyImport ignores a reader error that follows a complete archive.
+type hastyImport struct{ storage.Storage }
 
-func (f hasty) Import(ctx context.Context, o id.Object, r io.Reader) (storage.ObjectInfo, error) {
+func (f hastyImport) Import(ctx context.Context, o id.Object, r io.Reader) (storage.ObjectInfo, error) {
 	data, err := io.ReadAll(r)
 	if err != nil && !bytes.HasSuffix(data, make([]byte, 1024)) {
 		return storage.ObjectInfo{}, err
@@ -80,7 +80,7 @@ func (f hasty) Import(ctx context.Context, o id.Object, r io.Reader) (storage.Ob
 	return f.Storage.Import(ctx, o, bytes.NewReader(data))
 }
 
-// filtered writes an archive again, without some of it.
+// filtered rewrites an archive, omitting some of its items.
 type filtered struct {
 	tombstones, skipLast bool
 

@@ -14,41 +14,41 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// fileFaults are stores that do one thing wrong with files.
+// fileFaults lists stores that each have one bug in their file handling.
 var fileFaults = []fault{
-	{"files that lose their last byte", "RoundTrip", func(s storage.Storage) storage.Storage { return cutFiles{s, 1 << 10} }},
-	{"large files that are cut", "Large", func(s storage.Storage) storage.Storage { return cutFiles{s, 4 << 20} }},
-	{"replaced files that stay", "Tombstones", func(s storage.Storage) storage.Storage { return &firstFile{Storage: s} }},
-	{"deletions that are forgotten", "Tombstones", func(s storage.Storage) storage.Storage { return noDeletes{s} }},
+	{"files lose their last byte", "RoundTrip", func(s storage.Storage) storage.Storage { return cutFiles{s, 1 << 10} }},
+	{"large files are truncated", "Large", func(s storage.Storage) storage.Storage { return cutFiles{s, 4 << 20} }},
+	{"replaced files are stale", "Tombstones", func(s storage.Storage) storage.Storage { return &firstFile{Storage: s} }},
+	{"file deletions are lost", "Tombstones", func(s storage.Storage) storage.Storage { return noDeletes{s} }},
 	{"pages in the wrong order", "Lists", func(s storage.Storage) storage.Storage { return wrongFiles{s} }},
-	{"tombstones unasked", "Lists", func(s storage.Storage) storage.Storage { return allTombstones{s} }},
-	{"offsets that are ignored", "BadQueries", func(s storage.Storage) storage.Storage { return noOffset{s} }},
-	{"uploads that are kept", "Uploads", func(s storage.Storage) storage.Storage { return noDrop{s} }},
-	{"commits that lose their files", "Uploads", func(s storage.Storage) storage.Storage { return noFiles{s} }},
-	{"uploads that lose their last byte", "Large", func(s storage.Storage) storage.Storage { return cutUploads{s} }},
-	{"uploads of any object", "Uploads", func(s storage.Storage) storage.Storage { return anyUpload{s} }},
-	{"uploads that are read once used", "Uploads", func(s storage.Storage) storage.Storage {
+	{"unrequested tombstones", "Lists", func(s storage.Storage) storage.Storage { return allTombstones{s} }},
+	{"offsets are ignored", "BadQueries", func(s storage.Storage) storage.Storage { return noOffset{s} }},
+	{"DropUpload does nothing", "Uploads", func(s storage.Storage) storage.Storage { return noDrop{s} }},
+	{"commits lose their files", "Uploads", func(s storage.Storage) storage.Storage { return noFiles{s} }},
+	{"uploads lose their last byte", "Large", func(s storage.Storage) storage.Storage { return cutUploads{s} }},
+	{"upload owner is ignored", "Uploads", func(s storage.Storage) storage.Storage { return anyUpload{s} }},
+	{"used uploads stay readable", "Uploads", func(s storage.Storage) storage.Storage {
 		return &oldUploads{Storage: s, data: map[string][]byte{}}
 	}},
-	{"a reader's error as an end", "ReaderErrors", func(s storage.Storage) storage.Storage { return errorIsEnd{s} }},
-	{"a reader's error without its kind", "ReaderErrors", func(s storage.Storage) storage.Storage { return plainError{s} }},
-	{"readers of the newest bytes", "OpenReaders", func(s storage.Storage) storage.Storage { return &lateReads{s} }},
-	{"readers that leave a goroutine", "OpenReaders", func(s storage.Storage) storage.Storage { return leaks{s} }},
-	{"names without their folders", "RoundTrip", func(s storage.Storage) storage.Storage { return noFolders{s} }},
-	{"names that are cleaned", "InvalidCommits", func(s storage.Storage) storage.Storage { return cleansNames{s} }},
-	{"files that outlive their object", "Incarnations", func(s storage.Storage) storage.Storage {
+	{"reader error treated as EOF", "ReaderErrors", func(s storage.Storage) storage.Storage { return errorIsEnd{s} }},
+	{"reader error loses its kind", "ReaderErrors", func(s storage.Storage) storage.Storage { return plainError{s} }},
+	{"readers see later writes", "OpenReaders", func(s storage.Storage) storage.Storage { return &lateReads{s} }},
+	{"readers leak a goroutine", "OpenReaders", func(s storage.Storage) storage.Storage { return leaks{s} }},
+	{"names lose their folders", "RoundTrip", func(s storage.Storage) storage.Storage { return noFolders{s} }},
+	{"invalid names accepted", "InvalidCommits", func(s storage.Storage) storage.Storage { return cleansNames{s} }},
+	{"files outlive their incarnation", "Incarnations", func(s storage.Storage) storage.Storage {
 		return &oldIncarnation{Storage: s, files: map[string]storage.File{}}
 	}},
-	{"half of a commit's files", "Sequences", func(s storage.Storage) storage.Storage { return dropsBadFiles{s} }},
+	{"files are partly committed", "Sequences", func(s storage.Storage) storage.Storage { return dropsBadFiles{s} }},
 }
 
-// fault is a store that is wrong in one way, and the check that must see it.
+// fault describes a store with one bug, and names the check that must detect it.
 type fault struct {
 	fault, caughtBy string
 	wrap            func(storage.Storage) storage.Storage
 }
 
-// firstFile gives the bytes of the first read of a name again.
+// firstFile always returns the content of the first file that was read.
 type firstFile struct {
 	storage.Storage
 	first []byte
@@ -134,7 +134,7 @@ func (f plainError) WriteFile(ctx context.Context, o id.Object, r io.Reader) (st
 	return u, err
 }
 
-// lateReads opens the file at the first Read beyond the first bytes.
+// lateReads reopens the file on every Read after the first.
 type lateReads struct{ storage.Storage }
 
 func (f *lateReads) ReadFile(ctx context.Context, o id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
@@ -174,14 +174,14 @@ func (f leaks) ReadFile(ctx context.Context, o id.Object, name string, from int6
 	return f.Storage.ReadFile(ctx, o, name, from)
 }
 
-// noFolders keeps the last part of a name.
+// noFolders reduces a file name to its last path element.
 type noFolders struct{ storage.Storage }
 
 func (f noFolders) ReadFile(ctx context.Context, o id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
 	return f.Storage.ReadFile(ctx, o, path.Base(name), from)
 }
 
-// cleansNames makes a valid name of one that is not.
+// cleansNames replaces invalid file names instead of rejecting them.
 type cleansNames struct{ storage.Storage }
 
 func (f cleansNames) Commit(ctx context.Context, list []storage.Commit) []error {
@@ -219,7 +219,7 @@ func (f *oldIncarnation) Files(ctx context.Context, q storage.FilesQuery) ([]sto
 	return list, err
 }
 
-// dropsBadFiles stores a commit without the file changes that are refused.
+// dropsBadFiles retries a rejected commit with only the commit's first file.
 type dropsBadFiles struct{ storage.Storage }
 
 func (f dropsBadFiles) Commit(ctx context.Context, list []storage.Commit) []error {

@@ -13,14 +13,14 @@ import (
 )
 
 var forgetFaults = []fault{
-	{"deletions that are never forgotten", "Forgotten", func(s storage.Storage) storage.Storage { return &neverForgets{Storage: s} }},
-	{"a forgotten deletion whose key comes back", "Forgotten", func(s storage.Storage) storage.Storage {
+	{"tombstones never expire", "TombstoneExpiry", func(s storage.Storage) storage.Storage { return &neverForgets{Storage: s} }},
+	{"key reappears when its tombstone expires", "TombstoneExpiry", func(s storage.Storage) storage.Storage {
 		return &revives{Storage: s, had: map[string]storage.StateChange{}}
 	}},
-	{"deletions that are remembered again", "Forgotten", func(s storage.Storage) storage.Storage { return &lastForget{Storage: s} }},
+	{"Forgotten decreases", "TombstoneExpiry", func(s storage.Storage) storage.Storage { return &lastForget{Storage: s} }},
 }
 
-// neverForgets says that it has forgotten, and gives all tombstones.
+// neverForgets reports that tombstones have expired, but still returns them.
 type neverForgets struct {
 	storage.Storage
 	until hlc.Time
@@ -40,7 +40,7 @@ func (f *neverForgets) Load(ctx context.Context, o id.Object) (storage.Object, e
 	return l, err
 }
 
-// revives has the value of a key from before its deletion, once nothing says that it was deleted.
+// revives restores a deleted key's old value once the key's tombstone has expired.
 type revives struct {
 	storage.Storage
 	had map[string]storage.StateChange
@@ -66,7 +66,7 @@ func (f *revives) Load(ctx context.Context, o id.Object) (storage.Object, error)
 	return l, err
 }
 
-// lastForget takes the last Forget for the highest one.
+// lastForget reports the latest Forget value instead of the highest.
 type lastForget struct {
 	storage.Storage
 	last hlc.Time

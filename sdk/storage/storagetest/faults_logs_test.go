@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ownTimes takes entries by their own times, not by those before them.
+// ownTimes filters entries by their own times instead of the running maximum.
 type ownTimes struct{ storage.Storage }
 
 func (f ownTimes) Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error) {

@@ -14,7 +14,7 @@ type wrongPage struct{ storage.Storage }
 
 func (f wrongPage) State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error) {
 	p, err := f.Storage.State(ctx, q)
-	slices.SortFunc(p.Items, func(a, b storage.StateChange) int { // as the escaped keys would be
+	slices.SortFunc(p.Items, func(a, b storage.StateChange) int { // sorts by the escaped keys
 		return strings.Compare(strings.ReplaceAll(a.Key, "\t", `\t`), strings.ReplaceAll(b.Key, "\t", `\t`))
 	})
 	return p, err
@@ -30,7 +30,7 @@ func (f anywhere) State(ctx context.Context, q storage.StateQuery) (storage.Stat
 	return p, err
 }
 
-// ghosts lists deleted keys as if they were there.
+// ghosts lists deleted keys as if they still existed.
 type ghosts struct{ storage.Storage }
 
 func (f ghosts) State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error) {
@@ -68,7 +68,7 @@ func (f inclusive) State(ctx context.Context, q storage.StateQuery) (storage.Sta
 	return f.Storage.State(ctx, q)
 }
 
-// counted takes Next for the number of keys that have been given.
+// counted paginates by offset instead of by key.
 type counted struct {
 	storage.Storage
 	at map[string]int
@@ -89,7 +89,7 @@ func (f *counted) State(ctx context.Context, q storage.StateQuery) (storage.Stat
 	return p, err
 }
 
-// staleState gives each page as it was asked for before.
+// staleState returns the result of the previous query.
 type staleState struct {
 	storage.Storage
 	last storage.StatePage
@@ -109,7 +109,8 @@ func (f hugePage) State(ctx context.Context, q storage.StateQuery) (storage.Stat
 	for {
 		p, err := f.Storage.State(ctx, q)
 		all.Items = append(all.Items, p.Items...)
-		if q.After = p.Next; q.After == "" || err != nil || len(all.Items) >= q.Limit {
+		q.After = p.Next
+		if q.After == "" || err != nil || len(all.Items) >= q.Limit {
 			return all, err
 		}
 	}

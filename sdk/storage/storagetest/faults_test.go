@@ -21,7 +21,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// recorder keeps a check's verdict from the test that runs it.
+// recorder records a check's failures instead of failing the test.
 type recorder struct {
 	mu   sync.Mutex
 	text []string
@@ -40,11 +40,11 @@ func (r *recorder) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// verdict runs one check on stores that fresh gives.
-func verdict(t *testing.T, c check, fresh Maker) []string {
+// failures runs one check on the stores that fresh returns, and returns the failures that the check reported.
+func failures(t *testing.T, c check, fresh Maker) []string {
 	r := &recorder{}
 	s := newSubject(t, r, fresh)
-	s.patience = 3 * time.Second // what a fault keeps from happening is waited for in vain
+	s.timeout = 3 * time.Second // with a fault, the expected event may never happen
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -54,64 +54,69 @@ func verdict(t *testing.T, c check, fresh Maker) []string {
 	return r.text
 }
 
-// badVerb is what package fmt writes where it cannot say something, such as %!d(string=x).
+// badVerb matches the output of package fmt for a wrong verb, such as %!d(string=x).
 var badVerb = regexp.MustCompile(`%!.?\(`)
 
-// TestPlantedFaults breaks a correct store in one way at a time. The check
-// that is named must see it.
-func TestPlantedFaults(t *testing.T) {
+// TestInjectedFaults breaks a correct store in one way at a time, and expects the named check to fail.
+func TestInjectedFaults(t *testing.T) {
 	testenv.SkipIfRace(t)
-	for _, f := range append(slices.Concat(fileFaults, workingFaults, dueFaults, forgetFaults, placeFaults), []fault{
-		{"a declaration that is not sound", "Plugin", func(s storage.Storage) storage.Storage {
-			return optioned{Storage: s, option: plugin.Option{Name: "Colour"}}
+	for _, f := range append(slices.Concat(fileFaults, workingFaults, dueFaults, forgetFaults, cursorFaults), []fault{
+		{"invalid option schema", "Plugin", func(s storage.Storage) storage.Storage {
+			return optioned{Storage: s, option: plugin.Option{Name: "Color"}}
 		}},
-		{"any option is taken", "Plugin", func(s storage.Storage) storage.Storage { return optioned{Storage: s, deaf: true} }},
-		{"any value is taken", "Plugin", func(s storage.Storage) storage.Storage { return optioned{Storage: s, option: colour, drops: true} }},
-		{"an option that is declared and not known", "Plugin", func(s storage.Storage) storage.Storage { return optioned{Storage: s, option: colour} }},
-		{"a metric whose name is none", "Plugin", func(s storage.Storage) storage.Storage {
+		{"any option accepted", "Plugin", func(s storage.Storage) storage.Storage { return optioned{Storage: s, dropsAll: true} }},
+		{"any value accepted", "Plugin", func(s storage.Storage) storage.Storage {
+			return optioned{Storage: s, option: color, drops: true}
+		}},
+		{"declared option rejected", "Plugin", func(s storage.Storage) storage.Storage { return optioned{Storage: s, option: color} }},
+		{"invalid metric name", "Plugin", func(s storage.Storage) storage.Storage {
 			return withMetrics{s, func(list []plugin.Metric) { list[0].Name = "Commits" }}
 		}},
-		{"a counter that falls", "Plugin", func(s storage.Storage) storage.Storage {
+		{"decreasing counter", "Plugin", func(s storage.Storage) storage.Storage {
 			return withMetrics{s, func(list []plugin.Metric) { list[0].Samples[0].Counts[0] = 10 - list[0].Samples[0].Counts[0] }}
 		}},
-		{"a metric that changes its help", "Plugin", func(s storage.Storage) storage.Storage {
+		{"changing metric help", "Plugin", func(s storage.Storage) storage.Storage {
 			return withMetrics{s, func(list []plugin.Metric) { list[0].Help += fmt.Sprint(list[0].Samples[0].Value) }}
 		}},
 		{"lost commit", "Sequences", func(s storage.Storage) storage.Storage { return &lostCommit{Storage: s} }},
-		{"half a commit", "RoundTrip", func(s storage.Storage) storage.Storage { return halfCommit{s} }},
-		{"a version without its modules", "RoundTrip", func(s storage.Storage) storage.Storage { return noUses{s} }},
+		{"partial commit", "RoundTrip", func(s storage.Storage) storage.Storage { return halfCommit{s} }},
+		{"version without its modules", "RoundTrip", func(s storage.Storage) storage.Storage { return noUses{s} }},
 		{"log in the wrong order", "RoundTrip", func(s storage.Storage) storage.Storage { return wrongOrder{s} }},
 		{"keys in the wrong order", "RoundTrip", func(s storage.Storage) storage.Storage { return wrongKeys{s} }},
 		{"listed keys in the wrong order", "Lists", func(s storage.Storage) storage.Storage { return wrongPage{s} }},
-		{"a prefix that matches anywhere", "Lists", func(s storage.Storage) storage.Storage { return anywhere{s} }},
+		{"prefix matches anywhere", "Lists", func(s storage.Storage) storage.Storage { return anywhere{s} }},
 		{"tombstones in a page", "Tombstones", func(s storage.Storage) storage.Storage { return ghosts{s} }},
-		{"a page that lacks its last key", "Lists", func(s storage.Storage) storage.Storage { return shortPage{s} }},
-		{"a page that begins with After", "Lists", func(s storage.Storage) storage.Storage { return inclusive{s} }},
-		{"a walk by number and not by key", "StateWhileCommitting", func(s storage.Storage) storage.Storage { return &counted{Storage: s, at: map[string]int{}} }},
-		{"state from the page before", "Tombstones", func(s storage.Storage) storage.Storage { return &staleState{Storage: s} }},
-		{"a page without end", "Large", func(s storage.Storage) storage.Storage { return hugePage{s} }},
-		{"any limit taken", "BadQueries", func(s storage.Storage) storage.Storage { return anyLimit{s} }},
+		{"page lacks its last key", "Lists", func(s storage.Storage) storage.Storage { return shortPage{s} }},
+		{"page includes After", "Lists", func(s storage.Storage) storage.Storage { return inclusive{s} }},
+		{"paging by offset", "StateWhileCommitting", func(s storage.Storage) storage.Storage {
+			return &counted{Storage: s, at: map[string]int{}}
+		}},
+		{"stale state page", "Tombstones", func(s storage.Storage) storage.Storage { return &staleState{Storage: s} }},
+		{"unbounded page", "Large", func(s storage.Storage) storage.Storage { return hugePage{s} }},
+		{"any limit accepted", "BadQueries", func(s storage.Storage) storage.Storage { return anyLimit{s} }},
 		{"duplicate entry", "LogWhileAppending", func(s storage.Storage) storage.Storage { return duplicate{s} }},
 		{"lost error kind", "Incarnations", func(s storage.Storage) storage.Storage { return lostKind{s} }},
 		{"stale read", "ConcurrentReads", func(s storage.Storage) storage.Storage { return &staleRead{Storage: s} }},
 		{"lost tombstones", "Tombstones", func(s storage.Storage) storage.Storage { return noTombstones{s} }},
-		{"export without tombstones", "Tombstones", func(s storage.Storage) storage.Storage { return thinExport{s} }},
-		{"import that loses the end of the log", "Tombstones", func(s storage.Storage) storage.Storage { return shortImport{s} }},
+		{"export without tombstones", "Tombstones", func(s storage.Storage) storage.Storage { return exportWithoutTombstones{s} }},
+		{"import loses the end of the log", "Tombstones", func(s storage.Storage) storage.Storage { return shortImport{s} }},
 		{"import over an object", "Import", func(s storage.Storage) storage.Storage { return anyImport{s} }},
-		{"import that does not wait for the end", "Import", func(s storage.Storage) storage.Storage { return hasty{s} }},
-		{"import that keeps the name of one that failed", "Import", func(s storage.Storage) storage.Storage { return &jammed{Storage: s} }},
-		{"boot that stays", "Boots", func(s storage.Storage) storage.Storage { return sameBoot{s} }},
-		{"gaps accepted", "Sequences", func(s storage.Storage) storage.Storage { return &anySequence{Storage: s, last: map[id.Object]uint64{}} }},
+		{"import ignores a final reader error", "Import", func(s storage.Storage) storage.Storage { return hastyImport{s} }},
+		{"failed import blocks the next", "Import", func(s storage.Storage) storage.Storage { return &stuckImport{Storage: s} }},
+		{"constant boot number", "Boots", func(s storage.Storage) storage.Storage { return sameBoot{s} }},
+		{"gaps accepted", "Sequences", func(s storage.Storage) storage.Storage {
+			return &anySequence{Storage: s, last: map[id.Object]uint64{}}
+		}},
 		{"short results", "Sequences", func(s storage.Storage) storage.Storage { return shortResults{s} }},
 		{"shared memory", "CallerOwnsSlices", func(s storage.Storage) storage.Storage { return &shared{Storage: s} }},
-		{"times by the entry alone", "LogQueries", func(s storage.Storage) storage.Storage { return ownTimes{s} }},
-		{"until that includes its time", "LogQueries", func(s storage.Storage) storage.Storage { return lateEnd{s} }},
-		{"text with its case", "LogQueries", func(s storage.Storage) storage.Storage { return exactText{s} }},
-		{"one field filter for all", "LogQueries", func(s storage.Storage) storage.Storage { return oneField{s} }},
+		{"filter uses each entry's own time", "LogQueries", func(s storage.Storage) storage.Storage { return ownTimes{s} }},
+		{"inclusive Until", "LogQueries", func(s storage.Storage) storage.Storage { return lateEnd{s} }},
+		{"case-sensitive search", "LogQueries", func(s storage.Storage) storage.Storage { return exactText{s} }},
+		{"only the first field filter applies", "LogQueries", func(s storage.Storage) storage.Storage { return oneField{s} }},
 		{"unbounded queries", "BadQueries", func(s storage.Storage) storage.Storage { return unbounded{s} }},
-		{"times on the first page alone", "LogWhileAppending", func(s storage.Storage) storage.Storage { return firstPageTimes{s} }},
-		{"sizes in the order of the ids", "Sizes", func(s storage.Storage) storage.Storage { return sortedSizes{s} }},
-		{"answers when closed", "Closed", func(s storage.Storage) storage.Storage { return neverClosed{s} }},
+		{"time range only on page one", "LogWhileAppending", func(s storage.Storage) storage.Storage { return firstPageTimes{s} }},
+		{"sizes sorted by ID", "Sizes", func(s storage.Storage) storage.Storage { return sortedSizes{s} }},
+		{"serves after Close", "Closed", func(s storage.Storage) storage.Storage { return neverClosed{s} }},
 	}...) {
 		t.Run(f.fault, func(t *testing.T) {
 			for _, c := range checks {
@@ -119,32 +124,32 @@ func TestPlantedFaults(t *testing.T) {
 					continue
 				}
 				m := NewMemory()
-				if text := verdict(t, c, maker(m)); len(text) > 0 {
+				if text := failures(t, c, maker(m)); len(text) > 0 {
 					t.Fatalf("%s fails on the correct store: %s", c.name, text)
 				}
-				text := verdict(t, c, func(*testing.T) storage.Storage {
-					m.Crash() // a store that was not closed holds its folder
+				text := failures(t, c, func(*testing.T) storage.Storage {
+					m.Crash() // a store that was not closed still holds its folder lock
 					return f.wrap(m.New())
 				})
 				if len(text) == 0 || badVerb.MatchString(strings.Join(text, "")) {
-					t.Errorf("%s does not see it, or cannot say it: %q", c.name, text)
+					t.Errorf("%s missed the fault or reported it with a bad format verb: %q", c.name, text)
 				}
 				return
 			}
-			t.Errorf("there is no check %q", f.caughtBy)
+			t.Errorf("unknown check %q", f.caughtBy)
 		})
 	}
 }
 
-// optioned declares an option, if it has one, that the store within does not
-// know. Deaf it hands on no options, else all, or all but that one.
+// optioned declares an extra option that the wrapped store does not support. By default, all options are forwarded to the
+// wrapped store. Setting drops omits the extra option, and setting dropsAll omits every option.
 type optioned struct {
 	storage.Storage
-	option      plugin.Option
-	deaf, drops bool
+	option          plugin.Option
+	dropsAll, drops bool
 }
 
-var colour = plugin.Option{Name: "colour", Type: plugin.String, Default: "red", OneOf: []string{"red", "blue"}, Doc: "The colour."}
+var color = plugin.Option{Name: "color", Type: plugin.String, Default: "red", OneOf: []string{"red", "blue"}, Doc: "The color."}
 
 func (f optioned) Info() plugin.Info {
 	i := f.Storage.Info()
@@ -159,13 +164,13 @@ func (f optioned) Configure(ctx context.Context, c plugin.Config) error {
 		c.Options = maps.Clone(c.Options)
 		delete(c.Options, f.option.Name)
 	}
-	if f.deaf {
+	if f.dropsAll {
 		c.Options = nil
 	}
 	return f.Storage.Configure(ctx, c)
 }
 
-// withMetrics changes what the store reports.
+// withMetrics alters the store's metrics.
 type withMetrics struct {
 	storage.Storage
 	change func([]plugin.Metric)
@@ -184,7 +189,8 @@ type lostCommit struct {
 }
 
 func (f *lostCommit) Commit(ctx context.Context, c []storage.Commit) []error {
-	if f.n++; f.n == 3 {
+	f.n++
+	if f.n == 3 {
 		return make([]error, len(c))
 	}
 	return f.Storage.Commit(ctx, c)
@@ -199,7 +205,7 @@ func (f halfCommit) Commit(ctx context.Context, list []storage.Commit) []error {
 	return f.Storage.Commit(ctx, list)
 }
 
-// sortedSizes gives sizes in another order than it was asked.
+// sortedSizes returns sizes sorted by object ID instead of in the requested order.
 type sortedSizes struct{ storage.Storage }
 
 func (f sortedSizes) Sizes(ctx context.Context, objects []id.Object) ([]int64, error) {
@@ -226,7 +232,7 @@ func (f wrongKeys) Load(ctx context.Context, o id.Object) (storage.Object, error
 	return l, err
 }
 
-// duplicate gives the newest entry again with each page after the first.
+// duplicate repeats the first entry on every page after the first.
 type duplicate struct{ storage.Storage }
 
 func (f duplicate) Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error) {
@@ -249,7 +255,7 @@ func (f lostKind) Commit(ctx context.Context, c []storage.Commit) []error {
 	return results
 }
 
-// staleRead gives each object as it was at the Load before.
+// staleRead returns the result of the previous Load.
 type staleRead struct {
 	storage.Storage
 	mu   sync.Mutex
@@ -282,7 +288,7 @@ func (f noTombstones) Load(ctx context.Context, o id.Object) (storage.Object, er
 	return l, err
 }
 
-// noUses forgets which modules a version runs with.
+// noUses drops the module dependencies of each version.
 type noUses struct{ storage.Storage }
 
 func (f noUses) Commit(ctx context.Context, commits []storage.Commit) []error {
@@ -307,7 +313,7 @@ func (f sameBoot) Boot(ctx context.Context) (storage.Boot, error) {
 	return b, err
 }
 
-// anySequence numbers the commits by itself, so that none is out of sequence.
+// anySequence renumbers commits, so that none is ever out of sequence.
 type anySequence struct {
 	storage.Storage
 	last map[id.Object]uint64
@@ -331,7 +337,7 @@ func (f shortResults) Commit(ctx context.Context, c []storage.Commit) []error {
 	return r
 }
 
-// shared hands the same memory to every caller.
+// shared returns the same memory to every caller.
 type shared struct {
 	storage.Storage
 	object *storage.Object
@@ -350,7 +356,7 @@ type neverClosed struct{ storage.Storage }
 
 func (neverClosed) Close(context.Context) error { return nil }
 
-// TestMemory is the control for TestPlantedFaults: the suite passes on a correct store.
+// TestMemory is the control for TestInjectedFaults: the suite passes on a correct store.
 func TestMemory(t *testing.T) {
 	testenv.SkipIfRace(t)
 	Run(t, maker(NewMemory()))

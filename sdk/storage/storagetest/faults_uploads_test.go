@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// cutUploads gives large uploads without their last byte.
+// cutUploads drops the last byte of large uploads.
 type cutUploads struct{ storage.Storage }
 
 func (f cutUploads) ReadUpload(ctx context.Context, o id.Object, upload string) (storage.Upload, io.ReadCloser, error) {
@@ -23,14 +23,14 @@ func (f cutUploads) ReadUpload(ctx context.Context, o id.Object, upload string) 
 	return u, r, err
 }
 
-// anyUpload does not look whose an upload is.
+// anyUpload ignores which object owns an upload.
 type anyUpload struct{ storage.Storage }
 
 func (f anyUpload) ReadUpload(ctx context.Context, _ id.Object, upload string) (storage.Upload, io.ReadCloser, error) {
 	return f.Storage.ReadUpload(ctx, "a", upload)
 }
 
-// oldUploads gives uploads that have been read once again, whatever became of them.
+// oldUploads keeps serving an upload that was read once, even after it is used or dropped.
 type oldUploads struct {
 	storage.Storage
 	data map[string][]byte

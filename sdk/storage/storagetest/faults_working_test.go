@@ -12,13 +12,13 @@ import (
 )
 
 var workingFaults = []fault{
-	{"what the file holds is forgotten", "Working", func(s storage.Storage) storage.Storage { return noWorking{s} }},
-	{"what the file holds is forgotten where nothing else changed", "Working", func(s storage.Storage) storage.Storage { return noBareWorking{s} }},
-	{"the runs are forgotten", "Runs", func(s storage.Storage) storage.Storage { return noRuns{s} }},
-	{"the runs stay in a new incarnation", "Runs", func(s storage.Storage) storage.Storage { return &oldRuns{Storage: s} }},
-	{"what the file holds is any number", "Working", func(s storage.Storage) storage.Storage { return anyWorking{s} }},
-	{"what the file holds stays through an import", "Working", func(s storage.Storage) storage.Storage { return importedWorking{s} }},
-	{"what the file holds is always the newest version", "Working", func(s storage.Storage) storage.Storage { return newestWorking{s} }},
+	{"Working is lost", "Working", func(s storage.Storage) storage.Storage { return noWorking{s} }},
+	{"Working is lost if nothing else changed", "Working", func(s storage.Storage) storage.Storage { return noBareWorking{s} }},
+	{"Sessions is lost", "Sessions", func(s storage.Storage) storage.Storage { return noSessions{s} }},
+	{"Sessions survives a new incarnation", "Sessions", func(s storage.Storage) storage.Storage { return &oldSessions{Storage: s} }},
+	{"Working is not validated", "Working", func(s storage.Storage) storage.Storage { return anyWorking{s} }},
+	{"Working survives an import", "Working", func(s storage.Storage) storage.Storage { return importedWorking{s} }},
+	{"Working is always the newest version", "Working", func(s storage.Storage) storage.Storage { return newestWorking{s} }},
 }
 
 type noWorking struct{ storage.Storage }
@@ -30,24 +30,24 @@ func (f noWorking) Commit(ctx context.Context, list []storage.Commit) []error {
 	return f.Storage.Commit(ctx, list)
 }
 
-type noRuns struct{ storage.Storage }
+type noSessions struct{ storage.Storage }
 
-func (f noRuns) Commit(ctx context.Context, list []storage.Commit) []error {
+func (f noSessions) Commit(ctx context.Context, list []storage.Commit) []error {
 	for i := range list {
-		list[i].Runs = ""
+		list[i].Sessions = ""
 	}
 	return f.Storage.Commit(ctx, list)
 }
 
-type oldRuns struct {
+type oldSessions struct {
 	storage.Storage
-	runs string
+	last string
 }
 
-func (f *oldRuns) Load(ctx context.Context, o id.Object) (storage.Object, error) {
+func (f *oldSessions) Load(ctx context.Context, o id.Object) (storage.Object, error) {
 	l, err := f.Storage.Load(ctx, o)
-	l.Runs = cmp.Or(l.Runs, f.runs)
-	f.runs = l.Runs
+	l.Sessions = cmp.Or(l.Sessions, f.last)
+	f.last = l.Sessions
 	return l, err
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ThroughGRPC wraps fresh so that its stores are accessed through the RPC layer, as the kernel accesses a plugin.
+// ThroughGRPC wraps a Maker so that its stores are accessed through the RPC layer, the same way the kernel accesses a plugin.
 func ThroughGRPC(fresh Maker) Maker {
 	return func(t *testing.T) storage.Storage {
 		t.Helper()
@@ -35,7 +35,7 @@ func connect(t testing.TB, s storage.Storage) (client *storagerpc.Client, discon
 	})
 	client, ok := raw.(*storagerpc.Client)
 	if !ok {
-		t.Fatal("the plugin gives no *storagerpc.Client")
+		t.Fatal("the plugin's client is not a *storagerpc.Client")
 	}
 	return client, disconnect
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestMemoryThroughGRPC tests the RPC layer by a store that is known to be right.
+// TestMemoryThroughGRPC tests the RPC layer with a store that is known to be correct.
 func TestMemoryThroughGRPC(t *testing.T) {
 	Run(t, ThroughGRPC(maker(NewMemory())))
 }

@@ -6,8 +6,8 @@
 //
 //	storagetest.Run(t, func(t *testing.T) storage.Storage { return New(…) })
 //
-// The suite treats a store as a black box that it closes and reopens. It cannot simulate a power failure, so each
-// plugin must test that itself.
+// The suite treats a store as a black box that can be closed and reopened. The suite cannot simulate a power failure, so
+// each plugin needs its own tests for that case.
 package storagetest
 
 import (
@@ -23,8 +23,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Maker returns an unconfigured store. The suite configures it, closes it, and then configures another one with the
-// same DataDir, which must contain everything that the first one acknowledged.
+// Maker returns an unconfigured store. The suite configures and closes one store, and then configures a second store with the
+// same DataDir. The second store must contain everything that the first store acknowledged.
 type Maker func(t *testing.T) storage.Storage
 
 // Run runs the suite with one subtest per check, each in a new data folder. The -rapid.checks flag sets the number of
@@ -43,7 +43,7 @@ func Run(t *testing.T, fresh Maker) {
 		})
 	}
 	if t.Failed() { // the property test would report the same failures less clearly
-		t.Log("The random test Property runs once these laws are kept.")
+		t.Log("Skipping the randomized Property test until the other tests pass.")
 		return
 	}
 	t.Run("Property", func(t *testing.T) { property(newSubject(t, t, fresh)) })
@@ -64,9 +64,9 @@ var checks = []check{
 	{"Sequences", checkSequences},
 	{"Incarnations", checkIncarnations},
 	{"Tombstones", checkTombstones},
-	{"Forgotten", checkForgotten},
+	{"TombstoneExpiry", checkTombstoneExpiry},
 	{"Working", checkWorking},
-	{"Runs", checkRuns},
+	{"Sessions", checkSessions},
 	{"Due", checkDue},
 	{"InvalidCommits", checkInvalid},
 	{"ConcurrentReads", checkConcurrent},
@@ -90,22 +90,22 @@ const testStation id.Station = "st-1"
 
 // subject is a store under test, with the state that the checks need.
 type subject struct {
-	plugintest.Verdict
+	plugintest.Reporter
 	storage.Storage // the open store
 
-	t        *testing.T
-	ctx      context.Context
-	fresh    Maker
-	config   plugin.Config
-	tick     uint64        // the number of stamps issued
-	model    model         // the expected contents
-	prefix   string        // the name prefix of all objects in the model
-	patience time.Duration // the timeout for expected events; generous, for busy machines
+	t       *testing.T
+	ctx     context.Context
+	fresh   Maker
+	config  plugin.Config
+	tick    uint64        // the number of stamps issued
+	model   model         // the expected contents
+	prefix  string        // the name prefix of all objects in the model
+	timeout time.Duration // the timeout for expected events; generous to allow for busy machines
 }
 
-func newSubject(t *testing.T, v plugintest.Verdict, fresh Maker) *subject {
+func newSubject(t *testing.T, v plugintest.Reporter, fresh Maker) *subject {
 	s := &subject{
-		Verdict: v, t: t, ctx: t.Context(), fresh: fresh, model: model{}, patience: time.Minute,
+		Reporter: v, t: t, ctx: t.Context(), fresh: fresh, model: model{}, timeout: time.Minute,
 		config: plugin.Config{Station: testStation, DataDir: t.TempDir()},
 	}
 	s.open()
@@ -150,38 +150,38 @@ func checkPlugin(s *subject) {
 	})
 }
 
-// checkBoots checks that the boot number increases and exceeds that of every committed or imported entry, and that the
+// checkBoots checks that the boot number increases and exceeds the boot number in every committed or imported log entry, and that the
 // highest stamp increases too.
 func checkBoots(s *subject) {
 	first := s.boot().Number
 	if first == 0 {
-		s.Errorf("first boot is 0, want at least 1")
+		s.Errorf("the first boot number is 0, want at least 1")
 	}
 	c := s.make("a", 1, withEntries(entry(first, 3), entry(first, 2), entry(40, 91)), withFiles(s.put("f", s.upload(""))))
 	c.Entries = append(c.Entries, storage.Entry{
 		ID: id.Entry{Station: "elsewhere", Boot: first, Sequence: 90}, Time: epochStart, Level: storage.Info,
 	})
-	c.State[0].Stamp.Time += 7 << 16 // a change made elsewhere, later than the commit
+	c.State[0].Stamp.Time += 7 << 16 // a change from another station, stamped later than the commit
 	high := c.State[0].Stamp.Time
 	s.must(c, s.make("a", 2, withIncarnation(2), withEntries())) // the new incarnation must not reuse entry IDs
-	s.same("of which entries count")
+	s.verify("after committing entries from several boots")
 	late := s.make("a", 3, withIncarnation(2), withEntries(entry(first, 9), entry(50, 1)), withFiles(s.put("f", s.upload(""))))
 	late.Files[0].Stamp.Time = high + 1
 	s.must(late)
-	there := s.elsewhere()
-	there.imported("b", s.export("a"), model{"b": s.model["a"]})
-	if o := there.load("b"); o.Boot == first && o.Entries < 9 {
-		s.Errorf("entry ids above %d are free in boot %d, of which 9 was imported", o.Entries, o.Boot)
+	other := s.newStore()
+	other.imported("b", s.export("a"), model{"b": s.model["a"]})
+	if o := other.load("b"); o.Boot == first && o.Entries < 9 {
+		s.Errorf("Load reports Entries = %d in boot %d, want at least 9 so that imported entry IDs are not reused", o.Entries, o.Boot)
 	}
-	for _, s := range []*subject{s, there} {
+	for _, s := range []*subject{s, other} {
 		for last := uint64(50); last < 53; last++ {
 			s.reopen()
 			if b := s.boot(); b.Number <= last || b.High <= high {
-				s.Errorf("%+v after boot %d and the stamp %d, want both to rise", b, last, high)
+				s.Errorf("Boot = %+v, want Number > %d and High > %d", b, last, high)
 			}
 		}
 	}
-	s.kept()
+	s.verifyDurable()
 }
 
 func checkClosed(s *subject) {
@@ -205,7 +205,7 @@ func checkClosed(s *subject) {
 	_, files := s.Files(s.ctx, storage.FilesQuery{Object: "a", Limit: 1})
 	_, _, file := s.ReadFile(s.ctx, "a", "f", 0)
 	for what, err := range map[string]error{
-		"Commit": results[0], "the second commit": results[1], "Boot": boot, "Load": load,
+		"Commit": results[0], "second commit in a batch": results[1], "Boot": boot, "Load": load,
 		"State": state, "Logs": logs, "Objects": objects, "Sizes": sizes,
 		"Export": export, "Import": imported, "Versions": versions, "Version": version, "WriteFile": write, "ReadUpload": upload,
 		"DropUpload": s.DropUpload(s.ctx, "a", "1-1"), "Files": files, "ReadFile": file,
@@ -213,5 +213,5 @@ func checkClosed(s *subject) {
 		s.kind(what+" after Close", err, unavailable)
 	}
 	s.open()
-	s.same("after closing and opening")
+	s.verify("after closing and reopening")
 }

@@ -21,36 +21,36 @@ func TestMemoryHooks(t *testing.T) {
 	m.AfterCommit = func(context.Context, []storage.Commit) error { return after }
 	s := newSubject(t, t, maker(m))
 	before = errs.New(errs.Unavailable, "", "down")
-	s.refused("a failed batch", s.make("a", 1), unavailable)
+	s.rejected("failed batch", s.make("a", 1), unavailable)
 	before, after = nil, errors.New("lost")
-	s.refused("a lost acknowledgement", s.make("a", 1), errs.Unknown)
+	s.rejected("lost acknowledgment", s.make("a", 1), errs.Unknown)
 	after = nil
 	if n := s.load("a").Sequence; n != 1 {
-		t.Errorf("sequence %d, want 1: stored, not acknowledged", n)
+		t.Errorf("got sequence %d, want 1 because the unacknowledged commit was stored", n)
 	}
 	m.Crash()
-	s.refused("a crashed store", s.make("a", 2), unavailable)
+	s.rejected("commit to a crashed store", s.make("a", 2), unavailable)
 	s.Storage = m.Open(t, s.config)
 	s.must(s.make("a", 2))
 	if err := m.New().Configure(t.Context(), s.config); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("a second store on one folder: %v", err)
+		t.Errorf("second store in the same folder: got %v, want errs.Unavailable", err)
 	}
 	m.Crash()
 	other := plugin.Config{Station: "other", DataDir: s.config.DataDir}
 	if err := m.New().Configure(t.Context(), other); !errs.Is(err, errs.Invalid) {
-		t.Errorf("a store on another station's folder: %v", err)
+		t.Errorf("store in another station's folder: got %v, want errs.Invalid", err)
 	}
 }
 
-// TestUploadsExpire needs a clock that moves: a plugin tests it in its own way.
+// TestUploadsExpire is not part of the suite because this test needs a fake clock. Each plugin needs its own expiry test.
 func TestUploadsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSubject(t, t, maker(NewMemory()))
 		u, late := s.upload("x"), s.upload("y")
-		time.Sleep(storage.UploadTTL - time.Second) // of the bubble's clock
+		time.Sleep(storage.UploadTTL - time.Second) // on the synctest clock
 		s.must(s.make("a", 1, withFiles(s.put("f", u))))
 		time.Sleep(time.Second)
-		s.noUpload("an upload after its incarnation", s.make("a", 2, withFiles(s.put("g", late))))
+		s.noUpload("commit of an expired upload", s.make("a", 2, withFiles(s.put("g", late))))
 		s.content("f", 0)
 	})
 }

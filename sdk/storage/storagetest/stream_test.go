@@ -14,9 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestPluginGoneWithinAFile ends the plugin while a file is on its way: neither
-// side takes what came before for the whole.
-func TestPluginGoneWithinAFile(t *testing.T) {
+// TestPluginExitsMidStream checks that neither side mistakes a partial file for a complete one if the plugin exits.
+func TestPluginExitsMidStream(t *testing.T) {
 	s := newSubject(t, t, maker(NewMemory()))
 	s.must(s.make("a", 1, withFiles(s.put("f", s.upload(strings.Repeat("x", 20<<20))))))
 	impl := &watched{Storage: s.Storage, wrote: make(chan error, 1)}
@@ -30,25 +29,26 @@ func TestPluginGoneWithinAFile(t *testing.T) {
 	}
 	sent := 0
 	_, err = client.WriteFile(t.Context(), "a", readerFunc(func(b []byte) (int, error) {
-		if sent += len(b); sent > 1<<20 {
+		sent += len(b)
+		if sent > 1<<20 {
 			disconnect()
 		}
 		return len(b), nil
 	}))
 	if !errs.Is(err, errs.Unavailable) {
-		t.Errorf("WriteFile: %v, want errs.Unavailable", err)
+		t.Errorf("WriteFile: got %v, want errs.Unavailable", err)
 	}
 	if err := <-impl.wrote; err == nil {
-		t.Error("the plugin took half a file for a whole one")
+		t.Error("the plugin accepted a truncated file")
 	}
 	if _, err := io.ReadAll(r); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("reading: %v, want errs.Unavailable", err)
+		t.Errorf("reading: got %v, want errs.Unavailable", err)
 	}
 }
 
-// TestCallerGoneWithinAFile ends the caller's context: the plugin stores nothing,
-// and closes the file it was reading.
-func TestCallerGoneWithinAFile(t *testing.T) {
+// TestCallerCancelsMidStream checks that, after a cancellation, the plugin stores nothing and closes the file that it
+// was reading.
+func TestCallerCancelsMidStream(t *testing.T) {
 	s := newSubject(t, t, maker(NewMemory()))
 	s.must(s.make("a", 1, withFiles(s.put("f", s.upload(strings.Repeat("x", 20<<20))))))
 	impl := &watched{Storage: s.Storage, wrote: make(chan error, 1), closed: make(chan struct{})}
@@ -60,17 +60,18 @@ func TestCallerGoneWithinAFile(t *testing.T) {
 	}
 	n := 0
 	_, err = client.WriteFile(ctx, "a", readerFunc(func(b []byte) (int, error) {
-		if n++; n == 3 {
+		n++
+		if n == 3 {
 			cancel()
 			return 0, ctx.Err()
 		}
 		return len(b), nil
 	}))
 	if err == nil {
-		t.Error("WriteFile succeeded")
+		t.Error("WriteFile succeeded although it was canceled")
 	}
 	if err := <-impl.wrote; err == nil {
-		t.Error("the plugin took half a file for a whole one")
+		t.Error("the plugin accepted a truncated file")
 	}
 	select {
 	case <-impl.closed:
@@ -78,11 +79,11 @@ func TestCallerGoneWithinAFile(t *testing.T) {
 		t.Error("the plugin's reader was not closed")
 	}
 	if _, err := io.ReadAll(r); err == nil {
-		t.Error("a cancelled reader gave the whole file")
+		t.Error("a canceled reader returned the whole file")
 	}
 }
 
-// watched tells how the plugin's side of a stream ended.
+// watched reports how the plugin's side of a stream ended.
 type watched struct {
 	storage.Storage
 	wrote  chan error
@@ -112,7 +113,7 @@ func (r *watchedReader) Close() error {
 	return r.ReadCloser.Close()
 }
 
-// TestShortFileOverGRPC: a plugin whose reader ends early is caught by the RPC layer.
+// TestShortFileOverGRPC checks that the RPC layer detects a plugin whose reader ends early.
 func TestShortFileOverGRPC(t *testing.T) {
 	s := newSubject(t, t, maker(NewMemory()))
 	s.must(s.make("a", 1, withFiles(s.put("f", s.upload("content")))))
@@ -121,7 +122,7 @@ func TestShortFileOverGRPC(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b, err := io.ReadAll(r); !errs.Is(err, errs.Corrupt) {
-		t.Errorf("%q, %v; want errs.Corrupt", b, err)
+		t.Errorf("got %q, %v; want errs.Corrupt", b, err)
 	}
 }
 
@@ -133,22 +134,22 @@ func TestReadChunk(t *testing.T) {
 		end  bool
 		want error
 	}{
-		"an end":              {strings.NewReader("abc"), 3, true, nil},
-		"a full chunk":        {strings.NewReader("abcdef"), 4, false, nil},
-		"an error":            {failing(2, broken), 2, false, broken},
-		"a cut":               {failing(2, io.ErrUnexpectedEOF), 2, false, io.ErrUnexpectedEOF},
-		"an end that is not":  {failing(2, errs.Wrap(errs.Peer, "", io.EOF, "gone")), 2, false, io.EOF},
-		"a reader that hangs": {readerFunc(func([]byte) (int, error) { return 0, nil }), 0, false, io.ErrNoProgress},
+		"EOF":         {strings.NewReader("abc"), 3, true, nil},
+		"full chunk":  {strings.NewReader("abcdef"), 4, false, nil},
+		"error":       {failing(2, broken), 2, false, broken},
+		"truncated":   {failing(2, io.ErrUnexpectedEOF), 2, false, io.ErrUnexpectedEOF},
+		"wrapped EOF": {failing(2, errs.Wrap(errs.Peer, "", io.EOF, "gone")), 2, false, io.EOF},
+		"no progress": {readerFunc(func([]byte) (int, error) { return 0, nil }), 0, false, io.ErrNoProgress},
 	} {
 		n, end, err := storage.ReadChunk(c.r, make([]byte, 4))
 		if n != c.n || end != c.end || !errors.Is(err, c.want) || (err == nil) != (c.want == nil) {
-			t.Errorf("%s: %d, %v, %v; want %d, %v, %v", what, n, end, err, c.n, c.end, c.want)
+			t.Errorf("%s: got %d, %v, %v; want %d, %v, %v", what, n, end, err, c.n, c.end, c.want)
 		}
 	}
 }
 
-// cutFiles drops the last byte of an upload of at least one size; its hash and
-// size are those of what was to be stored.
+// cutFiles drops the last byte of a file's content, but reports the original size and hash. If the threshold is at least
+// 1 MiB, only files larger than the threshold are affected.
 type cutFiles struct {
 	storage.Storage
 	above int64

@@ -64,7 +64,8 @@ func Parse(col []byte) (s []byte, ok bool) {
 			s = append(s, col[i])
 			continue
 		}
-		if i++; i == len(col) {
+		i++
+		if i == len(col) {
 			return nil, false
 		}
 		switch col[i] {
@@ -126,11 +127,11 @@ const (
 	Damaged                // wrong checksum or wrong number of columns
 )
 
-// Split splits a line, without its newline, into cols and verifies its checksum. The columns alias line. A Whole line
+// Split splits a line, without its newline, into cols and verifies its checksum. The columns share memory with line. A Whole line
 // has len(cols) columns followed by a checksum.
 //
-// An editor may end lines with \r\n. Because an escaped line never contains \r, Split strips it and reports ByHand at
-// best.
+// An editor may end lines with \r\n. Because an escaped line never contains \r, Split strips a trailing \r and reports
+// ByHand or Damaged, never Whole.
 func Split(line []byte, cols [][]byte) Verdict {
 	if cut, ok := bytes.CutSuffix(line, []byte{'\r'}); ok {
 		return max(ByHand, splitColumns(cut, cols))

@@ -11,7 +11,7 @@ import (
 )
 
 // Header lines for the tables of keys, log entries, versions and files, and the number of columns before the checksum
-// in each.
+// in each table.
 const (
 	StateHeader    = "key\tvalue\tstamp\tcrc\n"
 	LogHeader      = "entry_id\ttimestamp\tlevel\tmessage\tfields\tcrc\n"
@@ -33,7 +33,7 @@ func ParseNumber(b []byte) (uint64, bool) {
 	return n, err == nil
 }
 
-// AppendChange appends the columns of a state change.
+// AppendChange appends the columns for a state change.
 func AppendChange(b []byte, c *storage.StateChange) []byte {
 	b = append(Append(b, c.Key), '\t')
 	if !c.Deleted {
@@ -42,8 +42,8 @@ func AppendChange(b []byte, c *storage.StateChange) []byte {
 	return c.Stamp.AppendTo(append(b, '\t'))
 }
 
-// ParseChange parses the columns of a state change. An empty value is a tombstone. Unless how is Whole, the line may
-// have been edited by hand, so the value is checked to be JSON.
+// ParseChange parses the columns of a state change. An empty value marks a tombstone. If the verdict is not Whole, the line
+// may have been edited by hand, so ParseChange checks that the value is valid JSON.
 func ParseChange(cols [][]byte, how Verdict) (c storage.StateChange, ok bool) {
 	key, ok1 := Parse(cols[0])
 	value, ok2 := Parse(cols[1])
@@ -67,8 +67,8 @@ func AppendEntry(b []byte, e *storage.Entry) []byte {
 	return Append(b, e.Fields)
 }
 
-// ParseEntry parses the columns of a log entry. Unless how is Whole, the line may have been edited by hand, so the
-// fields are checked to be a JSON object.
+// ParseEntry parses the columns of a log entry. If the verdict is not Whole, the line may have been edited by hand, so
+// ParseEntry checks that the fields form a JSON object.
 func ParseEntry(cols [][]byte, how Verdict) (e storage.Entry, ok bool) {
 	n, err := id.ParseEntry(string(cols[0]))
 	t, ok1 := ParseTime(cols[1])
@@ -88,7 +88,7 @@ func ParseEntry(cols [][]byte, how Verdict) (e storage.Entry, ok bool) {
 	return e, true
 }
 
-// AppendVersion appends the columns of a version, without its text. Module dependencies follow the hash: "<hash>
+// AppendVersion appends the columns of a version, without its source code. Module dependencies follow the hash: "<hash>
 // lib_text@3 lib_time@1".
 func AppendVersion(b []byte, v *storage.Version) []byte {
 	b = append(AppendNumber(b, v.Number), '\t')

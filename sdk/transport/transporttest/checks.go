@@ -35,8 +35,8 @@ type message struct {
 	body   []byte
 }
 
-// ask sends a request and reads the whole response. It returns an error if the response is missing or incomplete.
-func (s *station) ask(ctx context.Context, c http.RoundTripper, m message) (message, error) {
+// send sends a request and reads the whole response. It returns an error if the response is missing or incomplete.
+func (s *station) send(ctx context.Context, c http.RoundTripper, m message) (message, error) {
 	url := cmp.Or(s.h.Scheme, "http") + "://localhost" + m.url
 	r, err := http.NewRequestWithContext(ctx, m.method, url, bytes.NewReader(m.body))
 	if err != nil {
@@ -54,31 +54,32 @@ func (s *station) ask(ctx context.Context, c http.RoundTripper, m message) (mess
 	return message{status: res.StatusCode, header: res.Header, body: body}, err
 }
 
-// try is like ask with a timeout.
+// try is like send, but with a timeout.
 func (s *station) try(c http.RoundTripper, m message, limit time.Duration) (message, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	return s.ask(ctx, c, m)
+	return s.send(ctx, c, m)
 }
 
-// get sends a GET request for path, with patience as the timeout.
+// get sends a GET request for path, with waitTimeout as the timeout.
 func (s *station) get(c http.RoundTripper, path string) (message, error) {
-	return s.try(c, message{method: "GET", url: path}, patience)
+	return s.try(c, message{method: "GET", url: path}, waitTimeout)
 }
 
 // compare reports differences between got and want. It allows additional headers in got.
 func (s *station) compare(what string, got, want message) {
 	s.Helper()
 	if got.method != want.method || got.url != want.url || got.status != want.status {
-		s.Errorf("%s arrived as %q %q %d, want %q %q %d", what, got.method, got.url, got.status, want.method, want.url, want.status)
+		s.Errorf("%s: got method, URL and status %q %q %d, want %q %q %d",
+			what, got.method, got.url, got.status, want.method, want.url, want.status)
 	}
 	for name, values := range want.header {
 		if !slices.Equal(got.header[name], values) {
-			s.Errorf("%s arrived with the header %s %q, want %q", what, name, got.header[name], values)
+			s.Errorf("%s: got header %s %q, want %q", what, name, got.header[name], values)
 		}
 	}
 	if !bytes.Equal(got.body, want.body) {
-		s.Errorf("%s arrived with a body of %d bytes that begins with %.40q, want %d bytes that begin with %.40q",
+		s.Errorf("%s: got a body of %d bytes starting with %.40q, want %d bytes starting with %.40q",
 			what, len(got.body), got.body, len(want.body), want.body)
 	}
 }
@@ -111,46 +112,46 @@ func checkRequests(s *station) {
 		if method == "POST" || method == "PUT" || method == "PATCH" {
 			sent.body = allBytes
 		}
-		if _, err := s.try(c, sent, patience); err != nil {
-			s.Errorf("%s got no answer: %v", method, err)
+		if _, err := s.try(c, sent, waitTimeout); err != nil {
+			s.Errorf("%s request failed: %v", method, err)
 		}
 		select {
 		case got := <-arrived:
-			s.compare(method, got, sent)
+			s.compare(method+" request", got, sent)
 			if name := <-host; name != "localhost" {
-				s.Errorf("%s reached the station with the Host %q, want \"localhost\": a station refuses other names", method, name)
+				s.Errorf("%s request: got Host %q, want \"localhost\" (a station rejects other host names)", method, name)
 			}
 		default:
-			s.Errorf("%s did not reach the station", method)
+			s.Errorf("%s request did not reach the station", method)
 		}
 	}
 }
 
-// checkAnswers checks that the status, headers and body reach the client unchanged.
-func checkAnswers(s *station) {
+// checkResponses checks that the status, headers and body reach the client unchanged.
+func checkResponses(s *station) {
 	var next atomic.Pointer[message]
 	s.serve(func(w http.ResponseWriter, _ *http.Request) {
-		answer := next.Load()
-		for name, values := range answer.header {
+		response := next.Load()
+		for name, values := range response.header {
 			w.Header()[name] = slices.Clone(values)
 		}
-		w.WriteHeader(answer.status)
-		_, _ = w.Write(answer.body)
+		w.WriteHeader(response.status)
+		_, _ = w.Write(response.body)
 	})
 	c := s.client()
 	for _, status := range []int{200, 201, 204, 304, 400, 404, 429, 500, 503} {
-		answer := message{status: status, header: http.Header{"Set-Cookie": {"a=1", "b=2"}, "X-Text": {"ä \"=;"}}}
+		response := message{status: status, header: http.Header{"Set-Cookie": {"a=1", "b=2"}, "X-Text": {"ä \"=;"}}}
 		if status != 204 && status != 304 { // these responses have no body
-			answer.body = allBytes
-			answer.header["Content-Type"] = []string{"text/x-mine"}
+			response.body = allBytes
+			response.header["Content-Type"] = []string{"text/x-mine"}
 		}
-		next.Store(&answer)
+		next.Store(&response)
 		got, err := s.get(c, "/objects/a")
 		if err != nil {
-			s.Errorf("an answer with status %d did not arrive: %v", status, err)
+			s.Errorf("response with status %d did not arrive: %v", status, err)
 			continue
 		}
-		s.compare(fmt.Sprint("an answer with status ", status), got, answer)
+		s.compare(fmt.Sprint("response with status ", status), got, response)
 	}
 }
 
@@ -178,13 +179,14 @@ func checkBodies(s *station) {
 			continue
 		}
 		sent := message{method: "POST", url: "/objects/a", body: bytes.Repeat([]byte("0123456789\n"), size/11+1)[:size]}
-		got, err := s.try(c, sent, patience)
+		got, err := s.try(c, sent, waitTimeout)
 		switch {
-		case size > limit && (err != nil || got.status >= 400): // refused
+		case size > limit && (err != nil || got.status >= 400): // rejected
 		case err != nil:
-			s.Errorf("a body of %d bytes got no answer: %v", size, err)
+			s.Errorf("request with a body of %d bytes failed: %v", size, err)
 		case got.status != 200 || !bytes.Equal(got.body, sent.body):
-			s.Errorf("a body of %d bytes came back with status %d and %d bytes, or with others", size, got.status, len(got.body))
+			s.Errorf("echoing a body of %d bytes: got status %d and %d bytes, want 200 and the same content",
+				size, got.status, len(got.body))
 		}
 	}
 }
@@ -192,30 +194,30 @@ func checkBodies(s *station) {
 // checkManyClients checks that 64 concurrent clients each receive their own response.
 func checkManyClients(s *station) {
 	const clients = 64
-	var asked sync.WaitGroup
-	asked.Add(clients)
+	var arrived sync.WaitGroup
+	arrived.Add(clients)
 	s.serve(func(w http.ResponseWriter, r *http.Request) {
-		asked.Done()
-		asked.Wait() // respond only after all requests have arrived
+		arrived.Done()
+		arrived.Wait() // respond only after all requests have arrived
 		w.Header().Set("X-Path", r.URL.Path)
 		_, _ = io.WriteString(w, strings.Repeat(r.URL.Path+"\n", 1000))
 	})
-	var answered sync.WaitGroup
+	var done sync.WaitGroup
 	for i := range clients {
 		c, path := s.client(), fmt.Sprintf("/objects/a%d", i)
-		answered.Go(func() {
+		done.Go(func() {
 			got, err := s.get(c, path)
 			if want := strings.Repeat(path+"\n", 1000); err != nil || string(got.body) != want {
-				s.Errorf("%s got %d bytes that begin with %.20q, want %d bytes that begin with %.20q (error: %v)",
+				s.Errorf("%s: got %d bytes starting with %.20q, want %d bytes starting with %.20q (error: %v)",
 					path, len(got.body), got.body, len(want), want, err)
 			}
 		})
 	}
-	answered.Wait()
+	done.Wait()
 }
 
-// checkBrokenAnswers checks that an aborted response never looks complete and does not affect the next client.
-func checkBrokenAnswers(s *station) {
+// checkAbortedResponses checks that an aborted response never looks complete and does not affect the next client.
+func checkAbortedResponses(s *station) {
 	s.serve(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/objects/whole":
@@ -228,10 +230,10 @@ func checkBrokenAnswers(s *station) {
 	})
 	for _, path := range []string{"/objects/part", "/objects/nothing"} {
 		if got, err := s.get(s.client(), path); err == nil && got.status < 500 {
-			s.Errorf("%s was broken off, but looks whole: status %d with the body %q", path, got.status, got.body)
+			s.Errorf("%s: an aborted response looks complete: got status %d and body %q", path, got.status, got.body)
 		}
 	}
 	if got, err := s.get(s.client(), "/objects/whole"); err != nil || got.status != 200 {
-		s.Errorf("after broken answers, the next client got status %d, %v", got.status, err)
+		s.Errorf("request after an aborted response: got status %d, %v; want 200", got.status, err)
 	}
 }

@@ -30,8 +30,9 @@ type Harness struct {
 	Options map[string]string
 
 	// Client returns a new client for the transport's protocol. The client connects with dial, which is nil if there is
-	// no listener. It must close its connection when a request's context is done: context.AfterFunc(r.Context(), func()
-	// { conn.Close() }).
+	// no listener. The client must close its connection when a request's context is done:
+	//
+	//	context.AfterFunc(r.Context(), func() { conn.Close() })
 	Client func(dial Dial) http.RoundTripper
 
 	// NoListener indicates that the transport needs no `listen` setting because clients reach it another way, such as
@@ -41,71 +42,71 @@ type Harness struct {
 	// Scheme is the URL scheme of the requests. Empty means "http".
 	Scheme string
 
-	// MaxBody is the protocol's size limit for a request or response body, in bytes. Zero means 8 MiB, the default
-	// limit of a station.
+	// MaxBody is the protocol's size limit for a request or response body, in bytes. Zero means 8 MiB, which is a
+	// station's default limit.
 	MaxBody int
 }
 
-// Dial connects to the transport under test. It ignores the network and the address, so that
-// it can be the DialContext of an http.Transport.
+// Dial connects to the transport under test. The network and address arguments are ignored; they exist so that a Dial can
+// be used as an http.Transport's DialContext.
 type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Run runs the suite against the transport that h describes.
 //
-// A transport with a listener runs in a testing/synctest bubble, with a fake clock and in-memory connections. If it
-// leaks goroutines, synctest fails the test and prints their stacks. If it holds a lock while waiting for a client, the
-// fake clock stops advancing; run the test with -timeout to see where it is blocked.
+// A transport with a listener runs in a testing/synctest bubble, with a fake clock and in-memory connections. If the
+// transport leaks goroutines, synctest fails the test and prints their stacks. If the transport holds a lock while waiting
+// for a client, the fake clock stops advancing; run the test with -timeout to see where the transport is blocked.
 func Run(t *testing.T, h Harness) {
-	for _, l := range laws {
-		if h.NoListener && l.where != everywhere {
+	for _, r := range requirements {
+		if h.NoListener && r.where != everywhere {
 			continue
 		}
-		t.Run(l.name, func(t *testing.T) { l.at(t, h, l.check) })
+		t.Run(r.name, func(t *testing.T) { r.run(t, h, r.check) })
 	}
 }
 
-// place is the environment in which a check runs.
-type place int
+// environment determines where a check runs.
+type environment int
 
 const (
-	everywhere place = iota
-	onListener       // needs a listener; runs in a synctest bubble
-	onSocket         // needs a listener; uses a real socket and the real clock
+	everywhere environment = iota
+	onListener             // needs a listener; runs in a synctest bubble
+	onSocket               // needs a listener; uses a real socket and the real clock
 )
 
-// law is one requirement of the transport contract.
-type law struct {
+// requirement is one rule of the transport contract, with the check that tests it.
+type requirement struct {
 	name  string
 	check func(s *station)
-	where place
+	where environment
 }
 
-// at runs check in the environment that l requires.
-func (l law) at(t *testing.T, h Harness, check func(*station)) {
-	if h.NoListener || l.where == onSocket {
+// run runs check in the environment that r needs.
+func (r requirement) run(t *testing.T, h Harness, check func(*station)) {
+	if h.NoListener || r.where == onSocket {
 		(&station{TB: t, h: h}).run(check)
 		return
 	}
 	synctest.Test(t, func(t *testing.T) { (&station{TB: t, h: h, ln: newPipes()}).run(check) })
 }
 
-var laws = []law{
+var requirements = []requirement{
 	{"Plugin", checkPlugin, everywhere},
 	{"Requests", checkRequests, everywhere},
-	{"Answers", checkAnswers, everywhere},
+	{"Responses", checkResponses, everywhere},
 	{"Bodies", checkBodies, everywhere},
 	{"ManyClients", checkManyClients, everywhere},
-	{"BrokenAnswers", checkBrokenAnswers, everywhere},
-	{"End", checkEnd, everywhere},
-	{"EndInTime", checkEndInTime, everywhere},
-	{"ClientGone", checkClientGone, onListener},
+	{"AbortedResponses", checkAbortedResponses, everywhere},
+	{"Shutdown", checkShutdown, everywhere},
+	{"ShutdownDeadline", checkShutdownDeadline, everywhere},
+	{"ClientDisconnect", checkClientDisconnect, onListener},
 	{"StalledClients", checkStalledClients, onListener},
 	{"FailedListener", checkFailedListener, onListener},
 	{"SocketFile", checkSocketFile, onSocket},
 }
 
-// patience is the timeout for events that should happen immediately.
-const patience = 30 * time.Second
+// waitTimeout is the timeout for events that should happen immediately.
+const waitTimeout = 30 * time.Second
 
 // station runs transports and clients for one check.
 type station struct {
@@ -156,8 +157,8 @@ func (s *station) serve(h http.HandlerFunc) {
 		if err == nil {
 			return
 		}
-		if wait > patience {
-			s.Fatalf("the transport does not serve: %v", err)
+		if wait > waitTimeout {
+			s.Fatalf("the transport did not start serving: %v", err)
 		}
 	}
 }
@@ -197,7 +198,7 @@ func (s *station) close() {
 		s.stop()
 		select {
 		case <-s.served:
-		case <-time.After(transport.DrainTime + patience): // checkEndInTime reports this
+		case <-time.After(transport.DrainTime + waitTimeout): // checkShutdownDeadline reports this
 		}
 	}
 	if s.ln != nil {

@@ -15,10 +15,10 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// plain is a transport that keeps the contract: HTTP by net/http.
-func plain() transport.Transport { return speaking(servePlain) }
+// plain returns a correct transport that serves HTTP with net/http.
+func plain() transport.Transport { return newTransport(servePlain) }
 
-func speaking(serve transport.Serve) transport.Transport {
+func newTransport(serve transport.Serve) transport.Transport {
 	return transport.New(plugin.Info{Name: "plain", Version: "1"}, func(plugin.Values) (transport.Serve, error) { return serve, nil })
 }
 
@@ -48,10 +48,10 @@ func harness(fresh func() transport.Transport) Harness {
 
 func TestPlain(t *testing.T) { Run(t, harness(plain)) }
 
-// deaf is a client that waits for an answer whatever the context of its request says.
-type deaf struct{ dial Dial }
+// stubbornClient ignores the request's context and keeps waiting for a response.
+type stubbornClient struct{ dial Dial }
 
-func (d deaf) RoundTrip(*http.Request) (*http.Response, error) {
+func (d stubbornClient) RoundTrip(*http.Request) (*http.Response, error) {
 	conn, err := d.dial(context.Background(), "", "")
 	if err != nil {
 		return nil, err
@@ -61,50 +61,51 @@ func (d deaf) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, err
 }
 
-// TestDeafClient: the suite says what a client lacks that never gives up, and goes on.
-func TestDeafClient(t *testing.T) {
+// TestClientIgnoringContext checks that the suite reports a timeout instead of hanging when a client ignores the request's context.
+func TestClientIgnoringContext(t *testing.T) {
 	silent := func(_ context.Context, ln net.Listener, _ http.Handler) error {
 		for {
 			c, err := ln.Accept()
 			if err != nil {
 				return err
 			}
-			defer c.Close() //nolint:errcheck // at the end of the test
+			defer c.Close() //nolint:errcheck // stays open until the test ends
 		}
 	}
-	h := harness(func() transport.Transport { return speaking(silent) })
-	h.Client = func(dial Dial) http.RoundTripper { return deaf{dial} }
-	if says := broken(t, law{"Answers", checkAnswers, everywhere}, h); !strings.Contains(says, "i/o timeout") {
-		t.Errorf("the suite says %q, want a timeout", says)
+	h := harness(func() transport.Transport { return newTransport(silent) })
+	h.Client = func(dial Dial) http.RoundTripper { return stubbornClient{dial} }
+	got := failures(t, requirement{"Responses", checkResponses, everywhere}, h)
+	if !strings.Contains(got, "i/o timeout") {
+		t.Errorf("the suite reported %q, want a timeout", got)
 	}
 }
 
-// broken gives what the suite says of a transport that breaks a law.
-func broken(t *testing.T, l law, h Harness) string {
-	told := &teller{}
-	l.at(t, h, func(s *station) {
-		told.TB, s.TB = s.TB, told
+// failures runs one check against a faulty transport and returns the failures that the check reports.
+func failures(t *testing.T, r requirement, h Harness) string {
+	rec := &recorder{}
+	r.run(t, h, func(s *station) {
+		rec.TB, s.TB = s.TB, rec
 		var checked sync.WaitGroup
-		checked.Go(func() { l.check(s) })
+		checked.Go(func() { r.check(s) })
 		checked.Wait()
 	})
-	return told.text
+	return rec.text
 }
 
-// teller is a test that keeps what failed.
-type teller struct {
+// recorder records failures instead of failing the test.
+type recorder struct {
 	testing.TB
 	mu   sync.Mutex
 	text string
 }
 
-func (t *teller) Errorf(format string, args ...any) {
+func (t *recorder) Errorf(format string, args ...any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.text += fmt.Sprintf(format+"\n", args...)
 }
 
-func (t *teller) Fatalf(format string, args ...any) {
+func (t *recorder) Fatalf(format string, args ...any) {
 	t.Errorf(format, args...)
 	runtime.Goexit()
 }

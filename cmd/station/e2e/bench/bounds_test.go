@@ -13,20 +13,20 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// The object with which the large one is compared.
+// The size of the small object, which serves as the baseline.
 const (
 	smallEntries = 10_000
 	smallKeys    = 100
 )
 
 const (
-	startLimit = 2 * time.Second // of the storage, until it serves
-	costLimit  = 1.5             // of a question in the large object, times its cost in the small one
+	startLimit = 2 * time.Second // startup time of the storage plugin
+	costLimit  = 1.5             // maximum ratio of a query's cost on the large object to its cost on the small one
 )
 
-// TestBounds makes a large and a small object through the plugin, and asks both
-// the same after a restart and after a kill. No answer costs much more where the
-// object is large, and the start does not wait for what it holds.
+// TestBounds creates a large and a small object through the storage plugin. It runs the same queries on both objects after restarting
+// the plugin, and again after killing it. No query may cost much more on the large object, and startup time must not depend on the
+// amount of data.
 func TestBounds(t *testing.T) {
 	s := newStore(t)
 	small, large := newObject(s, "small", smallKeys), newObject(s, "large", boundKeys)
@@ -34,56 +34,58 @@ func TestBounds(t *testing.T) {
 	large.fill(boundEntries)
 
 	ended := s.restart()
-	stationtest.Within(t, "the start after an end in order", ended, startLimit)
-	question, worst := compare(t, small, large)
+	stationtest.Within(t, "startup after a clean shutdown", ended, startLimit)
+	worstQuery, worst := compare(t, small, large)
 
 	large.boot = s.boot()
 	large.fill(boundEntries / 10)
 	killed := s.kill()
-	stationtest.Within(t, "the start after a kill", killed, startLimit)
+	stationtest.Within(t, "startup after a kill", killed, startLimit)
 	afterKill, worstAfterKill := compare(t, small, large)
 
 	large.boot = s.boot()
 	walked := walks(t, large)
-	t.Logf("bounds, %d entries and %d keys: starts %v, after a kill %v; costs at most %.2f times those of %d and %d (%s), after a kill %.2f (%s); %d walks of %d entries, no gap, none twice",
+	t.Logf("bounds, %d entries and %d keys: startup %v, after a kill %v; "+
+		"worst cost %.2f times that with %d entries and %d keys (%s), after a kill %.2f (%s); "+
+		"%d walks of %d entries without gaps or duplicates",
 		boundEntries, boundKeys, ended.Round(time.Millisecond), killed.Round(time.Millisecond),
-		worst, smallEntries, smallKeys, question, worstAfterKill, afterKill, walked, walkOf)
+		worst, smallEntries, smallKeys, worstQuery, worstAfterKill, afterKill, walked, walkLength)
 }
 
-// question is something to ask of an object. The k-th time it is asked
-// elsewhere, so that it meets all parts of a block.
-type question struct {
+// query is a storage query. Each repetition k reads at a different offset, so that the query covers every position in a block.
+type query struct {
 	name string
-	ask  func(o *object, k int) error
+	run  func(o *object, k int) error
 }
 
-var questions = []question{
+var queries = []query{
 	{"newest 100", func(o *object, _ int) error {
-		return o.askLog(storage.LogsQuery{}, o.entries-1, -1)
+		return o.checkLogPage(storage.LogsQuery{}, o.entries-1, -1)
 	}},
 	{"oldest 100", func(o *object, _ int) error {
-		return o.askLog(storage.LogsQuery{Oldest: true}, 0, 1)
+		return o.checkLogPage(storage.LogsQuery{Oldest: true}, 0, 1)
 	}},
 	{"100 around the middle", func(o *object, k int) error {
 		n := o.entries/2 + 7*(k%100) - 350
-		return o.askLog(storage.LogsQuery{Oldest: true, Since: entryTime(n - 50), Until: entryTime(n + 50)}, n-50, 1)
+		return o.checkLogPage(storage.LogsQuery{Oldest: true, Since: entryTime(n - 50), Until: entryTime(n + 50)}, n-50, 1)
 	}},
-	{"100 from a time on", func(o *object, k int) error {
+	{"100 since a given time", func(o *object, k int) error {
 		n := o.entries/2 + 7*(k%100)
-		return o.askLog(storage.LogsQuery{Oldest: true, Since: entryTime(n)}, n, 1)
+		return o.checkLogPage(storage.LogsQuery{Oldest: true, Since: entryTime(n)}, n, 1)
 	}},
 	{"first 20 keys of a prefix", func(o *object, k int) error {
-		group := k * 997 % (o.keys / prefixOf)
+		group := k * 997 % (o.keys / keysPerPrefix)
 		p, err := o.to.State(o.to.t.Context(), storage.StateQuery{Object: o.id, Prefix: keyPrefix(group), Limit: 20})
-		if err == nil && (len(p.Items) != 20 || p.Items[0].Key != boundKey(group*prefixOf) || p.Next != boundKey(group*prefixOf+19)) {
+		first := group * keysPerPrefix
+		if err == nil && (len(p.Items) != 20 || p.Items[0].Key != boundKey(first) || p.Next != boundKey(first+19)) {
 			err = fmt.Errorf("group %d: %d keys, next %q", group, len(p.Items), p.Next)
 		}
 		return err
 	}},
 }
 
-// askLog asks for 100 entries, which must be the n-th and those that follow by step.
-func (o *object) askLog(q storage.LogsQuery, n, step int) error {
+// checkLogPage requests 100 entries, and checks that they start at entry n and advance by step.
+func (o *object) checkLogPage(q storage.LogsQuery, n, step int) error {
 	q.Limit = 100
 	p, err := o.logs(q)
 	if err == nil && len(p.Entries) != q.Limit {
@@ -95,21 +97,19 @@ func (o *object) askLog(q storage.LogsQuery, n, step int) error {
 	return err
 }
 
-// inOrder checks that entries are the n-th and those that follow by step, and
-// gives the number of the next one.
+// inOrder checks that entries start at entry n and advance by step. It returns the number of the next entry.
 func inOrder(entries []storage.Entry, n, step int) (int, error) {
 	for _, e := range entries {
 		if e.ID.Sequence != uint64(n)+1 || !e.Time.Equal(entryTime(n)) {
-			return n, fmt.Errorf("entry %d of %v; want %d of %v", e.ID.Sequence-1, e.Time, n, entryTime(n))
+			return n, fmt.Errorf("got entry %d at %v, want %d at %v", e.ID.Sequence-1, e.Time, n, entryTime(n))
 		}
 		n += step
 	}
 	return n, nil
 }
 
-// compare asks all questions of both objects, in turns, and gives the question
-// whose cost grew most and how many times it did. The first answer of each comes
-// from a process that has not read these files yet.
+// compare runs every query on both objects, alternating between them, and returns the highest cost ratio and the name of that query.
+// Each query first runs with a cold cache, because the plugin process has not read the files yet.
 func compare(t *testing.T, small, large *object) (name string, worst float64) {
 	t.Helper()
 	times := 21
@@ -118,15 +118,15 @@ func compare(t *testing.T, small, large *object) (name string, worst float64) {
 	}
 	objects := [2]*object{small, large}
 	var table strings.Builder
-	fmt.Fprintf(&table, "%-28s%10s%10s%8s%12s%12s\n", "", "small", "large", "times", "first small", "first large")
-	for _, q := range questions {
+	fmt.Fprintf(&table, "%-28s%10s%10s%8s%12s%12s\n", "", "small", "large", "ratio", "first small", "first large")
+	for _, q := range queries {
 		var took [2][]time.Duration
 		for k := range times {
 			for i := range objects {
-				i = (i + k) % 2 // so that neither always comes first
+				i = (i + k) % 2 // alternate which object goes first
 				began := time.Now()
-				if err := q.ask(objects[i], k); err != nil {
-					t.Fatalf("%s of %s: %v", q.name, objects[i].id, err)
+				if err := q.run(objects[i], k); err != nil {
+					t.Fatalf("%s on %s: %v", q.name, objects[i].id, err)
 				}
 				took[i] = append(took[i], time.Since(began))
 			}
@@ -134,24 +134,24 @@ func compare(t *testing.T, small, large *object) (name string, worst float64) {
 		first := [2]time.Duration{took[0][0], took[1][0]}
 		a, b := stationtest.Median(took[0]), stationtest.Median(took[1])
 		ratio := float64(b) / float64(a)
-		fmt.Fprintf(&table, "%-28s%7d µs%7d µs%8.2f%9d µs%9d µs\n", q.name, a.Microseconds(), b.Microseconds(), ratio, first[0].Microseconds(), first[1].Microseconds())
+		fmt.Fprintf(&table, "%-28s%7d µs%7d µs%8.2f%9d µs%9d µs\n",
+			q.name, a.Microseconds(), b.Microseconds(), ratio, first[0].Microseconds(), first[1].Microseconds())
 		if ratio > worst {
 			name, worst = q.name, ratio
 		}
 		if stationtest.Strict && ratio > costLimit {
-			t.Errorf("%s cost %.2f times as much in the large object, more than %v", q.name, ratio, costLimit)
+			t.Errorf("%s cost %.2f times as much on the large object, want at most %v", q.name, ratio, costLimit)
 		}
 	}
-	t.Logf("medians of %d, in turns:\n%s", times, table.String())
+	t.Logf("medians of %d alternating runs:\n%s", times, table.String())
 	return name, worst
 }
 
-// walkOf is how many entries a walk goes.
-const walkOf = 10_000
+// walkLength is the number of log entries that one walk reads.
+const walkLength = 10_000
 
-// walks goes through the log of an object from page to page, while entries are
-// appended: from both ends and around the middle, both ways, and over its
-// newest entry. Each walk meets each entry once, in order.
+// walks pages through an object's log while entries are being appended: from both ends, in both directions around the middle, and past the
+// newest entry. Each walk must see every entry exactly once, in order.
 func walks(t *testing.T, o *object) (walked int) {
 	t.Helper()
 	var stored atomic.Int64
@@ -160,17 +160,18 @@ func walks(t *testing.T, o *object) (walked int) {
 	stop, stopped := make(chan struct{}), make(chan error, 1)
 	go func() { stopped <- o.append(stop, &stored) }()
 	middle := int(stored.Load()) / 2
+	below, recent := middle-walkLength/2, int(stored.Load())-walkLength
 	for _, w := range []struct {
 		name  string
-		from  int // the first entry; -1: the newest that there is
+		from  int // the first entry, or -1 for the newest
 		q     storage.LogsQuery
-		toEnd bool // goes on to what is the newest entry then
+		toEnd bool // continues until it reaches the end of the log
 	}{
 		{"from the oldest", 0, storage.LogsQuery{Oldest: true}, false},
 		{"from the newest", -1, storage.LogsQuery{}, false},
-		{"up from below the middle", middle - walkOf/2, storage.LogsQuery{Oldest: true, Since: entryTime(middle - walkOf/2)}, false},
-		{"down from above the middle", middle + walkOf/2 - 1, storage.LogsQuery{Until: entryTime(middle + walkOf/2)}, false},
-		{"over the newest", int(stored.Load()) - walkOf, storage.LogsQuery{Oldest: true, Since: entryTime(int(stored.Load()) - walkOf)}, true},
+		{"up from below the middle", below, storage.LogsQuery{Oldest: true, Since: entryTime(below)}, false},
+		{"down from above the middle", middle + walkLength/2 - 1, storage.LogsQuery{Until: entryTime(middle + walkLength/2)}, false},
+		{"past the newest", recent, storage.LogsQuery{Oldest: true, Since: entryTime(recent)}, true},
 	} {
 		for _, limit := range []int{100, storage.MaxPage} {
 			began := time.Now()
@@ -181,10 +182,11 @@ func walks(t *testing.T, o *object) (walked int) {
 			n, met, least := w.from, 0, 0
 			for q := w.q; ; {
 				q.Limit = limit
-				least = int(stored.Load()) // before the page, which so must show it
+				least = int(stored.Load()) // read before the query, so the page must include these entries
 				p, err := o.logs(q)
 				if err == nil && n < 0 && len(p.Entries) > 0 {
-					if n = int(p.Entries[0].ID.Sequence) - 1; n < least-1 {
+					n = int(p.Entries[0].ID.Sequence) - 1
+					if n < least-1 {
 						err = fmt.Errorf("the newest entry is %d, although %d had been stored", n, least)
 					}
 				}
@@ -195,11 +197,12 @@ func walks(t *testing.T, o *object) (walked int) {
 					t.Fatalf("walk %s in pages of %d, after %d entries: %v", w.name, limit, met, err)
 				}
 				met += len(p.Entries)
-				if q.Cursor = p.Next; q.Cursor == "" || !w.toEnd && met >= walkOf {
+				q.Cursor = p.Next
+				if q.Cursor == "" || !w.toEnd && met >= walkLength {
 					break
 				}
 			}
-			if met < walkOf || w.toEnd && n < least {
+			if met < walkLength || w.toEnd && n < least {
 				t.Errorf("walk %s in pages of %d ended after %d entries, before entry %d of %d", w.name, limit, met, n, least)
 			}
 			t.Logf("walk %s: %d entries in pages of %d in %v", w.name, met, limit, time.Since(began).Round(time.Millisecond))
@@ -214,7 +217,7 @@ func walks(t *testing.T, o *object) (walked int) {
 	return walked
 }
 
-// append logs single entries until stop is closed; stored says how many the log holds.
+// append commits single log entries until stop is closed, and records the total number of entries in stored.
 func (o *object) append(stop <-chan struct{}, stored *atomic.Int64) error {
 	for {
 		select {

@@ -18,23 +18,22 @@ import (
 var users = testenv.Size(1000, 10_000) // users in the large registry
 
 const (
-	amongMany = 1.5 // what a call costs among many keys, times its cost among fewUsers
-	fewUsers  = 200
+	maxCostRatio = 1.5 // maximum cost of a call with many users, relative to the same call with fewUsers users
+	fewUsers     = 200
 )
 
-// userSeed is put behind the bundled script to fill its state.
+// userSeed is appended to the bundled script to populate the object's state.
 const userSeed = `
 function PATCH(request)
   for i = request.from, request.to do
     local id = ("user%06d"):format(i)
-    state.set("user:" .. id, { user_id = id, email = id .. "@example.com", name = "Somebody", created_at = time.iso() })
+    state.set("user:" .. id, { user_id = id, email = id .. "@example.com", name = "Ada", created_at = time.iso() })
   end
   return { status = "ok" }
 end
 `
 
-// fill makes an object with the text of a bundled script, and fills it by a
-// seed before that text is the newest version.
+// fill creates an object from a bundled script with seed appended, fills it with n items, and then saves the script without the seed.
 func fill(s *stationtest.Station, object, script, seed string, n int) {
 	s.T.Helper()
 	text, err := scripts.Files.ReadFile(script)
@@ -59,9 +58,8 @@ func fill(s *stationtest.Station, object, script, seed string, n int) {
 	publish(string(text))
 }
 
-// compareCost asks two objects in turns, and gives how many times the median of
-// the large one is that of the small one.
-func compareCost(s *stationtest.Station, what string, limit float64, ask func(large bool, k int)) {
+// compareCost calls a small and a large object alternately, and checks the ratio of their median latencies against limit.
+func compareCost(s *stationtest.Station, what string, limit float64, call func(large bool, k int)) {
 	s.T.Helper()
 	times := 31
 	if stationtest.Strict {
@@ -70,9 +68,9 @@ func compareCost(s *stationtest.Station, what string, limit float64, ask func(la
 	var took [2][]time.Duration
 	for k := range times {
 		for i := range took {
-			i = (i + k) % 2 // so that neither always comes first
+			i = (i + k) % 2 // alternate which object goes first
 			began := time.Now()
-			ask(i == 1, k)
+			call(i == 1, k)
 			took[i] = append(took[i], time.Since(began))
 		}
 	}
@@ -80,21 +78,23 @@ func compareCost(s *stationtest.Station, what string, limit float64, ask func(la
 	ratio := float64(large) / float64(small)
 	s.T.Logf("%s: %v small, %v large, %.2f times", what, small, large, ratio)
 	if stationtest.Strict && ratio > limit {
-		s.T.Errorf("%s costs %.2f times as much in the large object, more than %v", what, ratio, limit)
+		s.T.Errorf("%s costs %.2f times as much on the large object, want at most %v", what, ratio, limit)
 	}
 }
 
-// TestCostAmongMany: a value, and a page of a list, cost as much among many keys as among few.
-func TestCostAmongMany(t *testing.T) {
+// TestCostWithManyKeys checks that reading a value or a page of a list costs about the same with many keys as with few.
+func TestCostWithManyKeys(t *testing.T) {
 	_, folder := stationtest.WorkDir(t)
 	s := stationtest.Start(t, t.TempDir(), "--scripts", folder)
 	objects := map[bool]string{false: "users_small", true: "users_large"}
 	fill(s, objects[false], "tutorial/05_user_registry.lua", userSeed, fewUsers)
 	fill(s, objects[true], "tutorial/05_user_registry.lua", userSeed, users)
 	c := stationtest.NewClient(t)
-	for what, query := range map[string]string{"a user": "?user_id=user000100", "the first page": "", "the second page": "?after=user000100"} {
-		compareCost(s, what, amongMany, func(large bool, _ int) {
-			if a := s.CallBundled(c, "GET", objects[large], query, nil); a.Status != "ok" || !strings.Contains(a.Body, `"name":"Somebody"`) {
+	queries := map[string]string{"a user": "?user_id=user000100", "the first page": "", "the second page": "?after=user000100"}
+	for what, query := range queries {
+		compareCost(s, what, maxCostRatio, func(large bool, _ int) {
+			a := s.CallBundled(c, "GET", objects[large], query, nil)
+			if a.Status != "ok" || !strings.Contains(a.Body, `"name":"Ada"`) {
 				t.Fatalf("%s%s: %d %s", objects[large], query, a.Code, a.Body)
 			}
 		})

@@ -16,20 +16,20 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var busyTurns = testenv.Size(1, 9) // measurements of each case
+var busyTurns = testenv.Size(1, 9) // number of measurements per case
 
-const restless = `function PUT() state.set("on", true) again() end
+const reschedulingScript = `function PUT() state.set("on", true) again() end
 function DELETE() state.delete("on") end
 function again() if state.get("on") then schedule.after(0, "again", nil, { name = "again" }) end end`
 
-// patient has jobs that wait for a slow partner, one after another.
-const patient = `function PUT() state.set("on", true) again() end
+// fetchingScript runs a chain of jobs that each wait for a slow server.
+const fetchingScript = `function PUT() state.set("on", true) again() end
 function DELETE() state.delete("on") end
-function again() if state.get("on") then schedule.after(0, "ask", nil, { name = "ask" }) end end
-function ask() http.fetch{ url = "%s" } again() end`
+function again() if state.get("on") then schedule.after(0, "fetch", nil, { name = "fetch" }) end end
+function fetch() http.fetch{ url = "%s" } again() end`
 
-// TestHelloBesideJobs: objects that schedule themselves again at once, and others that wait for a slow partner, keep no visitor waiting.
-func TestHelloBesideJobs(t *testing.T) {
+// TestLatencyWithBusyJobs checks that visitors are not delayed by jobs that constantly reschedule themselves or wait for a slow server.
+func TestLatencyWithBusyJobs(t *testing.T) {
 	const busyObjects = 100
 	scripts := t.TempDir()
 	write := func(name, text string) {
@@ -46,8 +46,8 @@ func TestHelloBesideJobs(t *testing.T) {
 	}))
 	t.Cleanup(partner.Close)
 	for i := range busyObjects {
-		write(fmt.Sprintf("restless%d.lua", i), restless)
-		write(fmt.Sprintf("patient%d.lua", i), fmt.Sprintf(patient, partner.URL))
+		write(fmt.Sprintf("restless%d.lua", i), reschedulingScript)
+		write(fmt.Sprintf("patient%d.lua", i), fmt.Sprintf(fetchingScript, partner.URL))
 	}
 	cmd := stationtest.ServeCommand(t, scripts, t.TempDir())
 	cmd.Args = append(cmd.Args, "--outgoing", "127.0.0.0/8")
@@ -80,9 +80,9 @@ func TestHelloBesideJobs(t *testing.T) {
 		slices.Sort(quiet)
 		slices.Sort(busy)
 		ratio := float64(busy[len(busy)/2]) / float64(quiet[len(quiet)/2])
-		t.Logf("with %d connections the p99 of hello is %v, and %.2f times that beside jobs", connections, quiet[len(quiet)/2], ratio)
+		t.Logf("%d connections: hello's p99 is %v, and %.2f times that while jobs run", connections, quiet[len(quiet)/2], ratio)
 		if stationtest.Strict && ratio > 1.5 {
-			t.Error("visitors wait for jobs")
+			t.Error("jobs delay visitors' calls")
 		}
 	}
 }

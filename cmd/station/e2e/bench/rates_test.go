@@ -13,18 +13,17 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// How long TestRates measures. CI runs the defaults; make bench runs more.
+// These variables control how long TestRates runs. CI uses the small values, and "make bench" uses the large ones.
 var (
 	pairs = testenv.Size(1, 30)                                      // measurement pairs (empty and large object) per kind of commit
 	side  = testenv.Size(20*time.Millisecond, 1500*time.Millisecond) // duration of one measurement
 )
 
-// rateLimit is the least rate of commits to the large object, of that to an empty one.
+// rateLimit is the minimum commit rate of the large object, relative to an empty one.
 const rateLimit = 0.9
 
-// TestRates commits to the large object and to an empty one, in turns, single
-// entries and single keys, one commit and batchOf of them at a time: the size of
-// an object does not slow it down.
+// TestRates checks that an object's size does not affect its commit rate. It alternates between a large and an empty object, writing
+// one log entry or one key per commit, with batches of 1 and of batchSize commits.
 func TestRates(t *testing.T) {
 	s := newStore(t)
 	large := newObject(s, "large", boundKeys)
@@ -38,9 +37,9 @@ func TestRates(t *testing.T) {
 		write func(*object, *storage.Commit)
 	}{
 		{"appends", 1, (*object).log},
-		{"appends", batchOf, (*object).log},
+		{"appends", batchSize, (*object).log},
 		{"sets", 1, (*object).setAny},
-		{"sets", batchOf, (*object).setAny},
+		{"sets", batchSize, (*object).setAny},
 	} {
 		name := fmt.Sprintf("%s, %d at a time", kind.name, kind.batch)
 		var ratios []float64
@@ -49,7 +48,7 @@ func TestRates(t *testing.T) {
 			objects := [2]*object{empty, large}
 			var rates [2]float64
 			for i := range objects {
-				i = (i + pair) % 2 // so that neither always comes first
+				i = (i + pair) % 2 // alternate which object goes first
 				rates[i] = objects[i].rate(kind.batch, kind.write)
 			}
 			ratio := rates[1] / rates[0]
@@ -57,17 +56,18 @@ func TestRates(t *testing.T) {
 			t.Logf("%s: pair %2d: empty %6.0f/s, large %6.0f/s: %.3f", name, pair+1, rates[0], rates[1], ratio)
 		}
 		m := stationtest.Median(ratios)
-		t.Logf("rates, %d entries and %d keys: %s: median ratio %.3f of %d pairs, %.3f to %.3f", boundEntries, boundKeys, name, m, len(ratios), ratios[0], ratios[len(ratios)-1])
+		t.Logf("rates, %d entries and %d keys: %s: median ratio %.3f of %d pairs, %.3f to %.3f",
+			boundEntries, boundKeys, name, m, len(ratios), ratios[0], ratios[len(ratios)-1])
 		if stationtest.Strict && m < rateLimit {
-			t.Errorf("%s: the large object takes %.3f of the commits of an empty one, less than %v", name, m, rateLimit)
+			t.Errorf("%s: the large object's commit rate is %.3f of an empty one's, want at least %v", name, m, rateLimit)
 		}
 	}
 }
 
-// setAny adds a change of any of the object's keys to a commit.
+// setAny sets a random key in commit c.
 func (o *object) setAny(c *storage.Commit) { o.set(c, o.rnd.IntN(o.keys)) }
 
-// rate commits for a while, and gives commits per second.
+// rate commits for a fixed time and returns the commits per second.
 func (o *object) rate(batch int, write func(*object, *storage.Commit)) float64 {
 	o.to.t.Helper()
 	commits := make([]storage.Commit, batch)

@@ -18,23 +18,23 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// speedSizes is how large what TestSpeed measures is.
+// speedSizes holds the data sizes for TestSpeed.
 type speedSizes struct {
-	keys, entries int // of the large counters
-	mixed         int // objects of mixed traffic
-	objects       int // loaded
+	keys, entries int // number of keys and log entries in the large counters
+	mixed         int // objects in the "mixed" case
+	objects       int // objects in the "objects" case
 	pairs         int
-	rest          time.Duration // before the memory of an idle station is measured
+	idle          time.Duration // idle time before memory is measured
 }
 
 func sizes() speedSizes {
 	if testenv.Soak {
-		return speedSizes{keys: 10_000, entries: 1_000_000, mixed: 1_000, objects: 10_000, pairs: 10, rest: 30 * time.Second}
+		return speedSizes{keys: 10_000, entries: 1_000_000, mixed: 1_000, objects: 10_000, pairs: 10, idle: 30 * time.Second}
 	}
 	return speedSizes{keys: 300, entries: 600, mixed: 20, objects: 50, pairs: 1}
 }
 
-// counterText is the source of the bundled counter.
+// counterText returns the source of the bundled counter.
 func counterText(t *testing.T) string {
 	t.Helper()
 	text, err := scripts.Files.ReadFile("tutorial/03_counter.lua")
@@ -44,7 +44,7 @@ func counterText(t *testing.T) string {
 	return string(text)
 }
 
-// counters gives so many copies of the counter, as speedStation takes them, and their paths.
+// counters returns n instances of the counter script, as pairs of name and source, and their URL paths.
 func counters(t *testing.T, name string, n int) (scripts, paths []string) {
 	t.Helper()
 	text := counterText(t)
@@ -56,7 +56,7 @@ func counters(t *testing.T, name string, n int) (scripts, paths []string) {
 	return scripts, paths
 }
 
-// countsOf gives what counters have counted together.
+// countsOf returns the sum of the counters.
 func countsOf(s *stationtest.Station, paths []string) (sum int) {
 	s.T.Helper()
 	for _, path := range paths {
@@ -67,15 +67,18 @@ func countsOf(s *stationtest.Station, paths []string) (sum int) {
 
 func (r *report) reads(t *testing.T) {
 	s := stationtest.StartWithScripts(t)
-	for _, what := range []struct{ name, path string }{{"state", "/api" + stationtest.CounterPath + "/state"}, {"source", "/api" + stationtest.HelloPath + "/source"}} {
+	for _, what := range []struct{ name, path string }{
+		{"state", "/api" + stationtest.CounterPath + "/state"},
+		{"source", "/api" + stationtest.HelloPath + "/source"},
+	} {
 		t.Run(what.name, func(t *testing.T) {
-			r.measure(t, trial{what: "read of an object's " + what.name, on: subjectOf(s), traffic: only(what.path, 64)})
+			r.measure(t, benchCase{what: "Read an object's " + what.name, on: subjectOf(s), traffic: only(what.path, 64)})
 		})
 	}
 	s.Shutdown()
 }
 
-// mixed reads the state of objects four times for each time that it counts.
+// mixed sends four state reads for every increment.
 func (r *report) mixed(t *testing.T) {
 	n := sizes().mixed
 	scripts, paths := counters(t, "mixed", n)
@@ -90,15 +93,16 @@ func (r *report) mixed(t *testing.T) {
 		w.order = append(w.order, 2*draw(rnd, sums)+read)
 	}
 	rnd.Shuffle(len(w.order), func(i, j int) { w.order[i], w.order[j] = w.order[j], w.order[i] })
-	r.measure(t, trial{what: fmt.Sprintf("4 reads for each count, over %s counters by Zipf", stationtest.FormatCount(n)), on: subjectOf(s), traffic: w})
-	counted := rests(t, func() int { return countsOf(s, paths) })
-	if called := called(s, "."); counted != called || counted == 0 {
-		t.Errorf("void: %d calls of the counters went well, and they counted %d", called, counted)
+	what := fmt.Sprintf("80%% reads, 20%% increments on %s counters (Zipf distribution)", stationtest.FormatCount(n))
+	r.measure(t, benchCase{what: what, on: subjectOf(s), traffic: w})
+	counted := stableCount(t, func() int { return countsOf(s, paths) })
+	if called := successfulCalls(s, "."); counted != called || counted == 0 {
+		t.Errorf("invalid run: %d calls succeeded, but the counters total %d", called, counted)
 	}
 	s.Shutdown()
 }
 
-// zipf gives the sums of 1, 1/2, 1/3 and so on: how often the first objects are meant.
+// zipf returns the cumulative weights of a Zipf distribution over n objects: 1, 1+1/2, 1+1/2+1/3 and so on.
 func zipf(n int) (sums []float64) {
 	sum := 0.0
 	for i := range n {
@@ -108,18 +112,18 @@ func zipf(n int) (sums []float64) {
 	return sums
 }
 
-// draw draws an object.
+// draw picks a random object index according to the cumulative weights.
 func draw(rnd *rand.Rand, sums []float64) int {
 	return min(sort.SearchFloat64s(sums, rnd.Float64()*sums[len(sums)-1]), len(sums)-1)
 }
 
-// called asks a station how many GETs of the objects of a class went well.
-func called(s *stationtest.Station, class string) (n int) {
+// successfulCalls returns the number of successful GET calls in a class of objects, according to /metrics.
+func successfulCalls(s *stationtest.Station, class string) (n int) {
 	s.T.Helper()
 	a := stationtest.Get(s.T.Context(), stationtest.NewClient(s.T), s.URL+"/metrics")
 	_, rest, ok := strings.Cut(a.Body, fmt.Sprintf(`station_calls_total{class=%q,method="GET",outcome="ok"} `, class))
 	if _, err := fmt.Sscan(rest, &n); !ok || err != nil {
-		s.T.Fatalf("/metrics has no calls of the class %q: %v", class, err)
+		s.T.Fatalf("/metrics has no calls in class %q: %v", class, err)
 	}
 	return n
 }
@@ -131,26 +135,26 @@ func (r *report) sixteen(t *testing.T) {
 	for i, path := range paths {
 		w.requests, w.order = append(w.requests, request{http.MethodGet, path, ""}), append(w.order, i)
 	}
-	r.measure(t, trial{what: "GETs of 16 counters", on: subjectOf(s), traffic: w, counts: func() int { return countsOf(s, paths) }})
+	r.measure(t, benchCase{what: "Increment 16 counters", on: subjectOf(s), traffic: w, counts: func() int { return countsOf(s, paths) }})
 	s.Shutdown()
 }
 
-// largeSeeds are put behind the counter to make it large.
+// largeSeeds are appended to the counter script to fill it with data.
 var largeSeeds = map[string]string{
 	"keys": `
 function PATCH(request)
-  for i = request.from, request.to do state.set(("key%06d"):format(i), { visits = i, name = "somebody" }) end
+  for i = request.from, request.to do state.set(("key%06d"):format(i), { visits = i, name = "somename" }) end
   return { status = "ok" }
 end`,
 	"entries": `
 function PATCH(request)
-  for i = request.from, request.to do log.info("An entry of before", { n = i, user = "somebody" }) end
+  for i = request.from, request.to do log.info("An older log entry", { n = i, user = "somename" }) end
   return { status = "ok" }
 end`,
 }
 
-// large counts with a counter that has many keys or entries and with an empty one,
-// in turns, and then reads the log of the former.
+// large compares the call rates of an empty counter and a counter that has many keys or log entries. In the case of log entries, it also
+// measures how fast the log can be read.
 func (r *report) large(t *testing.T, what string, n int) {
 	s := stationtest.StartWithScripts(t)
 	fill(s, "large", "tutorial/03_counter.lua", largeSeeds[what], n)
@@ -161,26 +165,34 @@ func (r *report) large(t *testing.T, what string, n int) {
 		objects := [2]string{empty, "large"}
 		var rates [2]float64
 		for i := range objects {
-			i = (i + pair) % 2 // so that neither always comes first
+			i = (i + pair) % 2 // alternate which counter goes first
 			path := "/objects/" + objects[i]
-			rates[i] = r.run(t, trial{what: objects[i], on: subjectOf(s), traffic: only(path, 64), counts: func() int { return s.CountOf(path) }, brief: true}).rate()
+			counts := func() int { return s.CountOf(path) }
+			rates[i] = r.run(t, benchCase{what: objects[i], on: subjectOf(s), traffic: only(path, 64), counts: counts, brief: true}).rate()
 		}
 		ratios = append(ratios, rates[1]/rates[0])
 	}
-	r.fact(t, fmt.Sprintf("rate of a counter with %s %s, over an empty one", stationtest.FormatCount(n), what), times(stationtest.Median(ratios)))
+	size := stationtest.FormatCount(n)
+	label := fmt.Sprintf("Throughput of a counter with %s %s, relative to an empty one", size, what)
+	r.addValue(t, label, times(stationtest.Median(ratios)))
 	if what == "entries" {
-		r.measure(t, trial{what: fmt.Sprintf("read of the newest 100 of %s log entries", stationtest.FormatCount(n)), on: subjectOf(s), traffic: only("/api/objects/large/logs?limit=100", 16)})
+		r.measure(t, benchCase{
+			what:    "Read the newest 100 of " + size + " log entries",
+			on:      subjectOf(s),
+			traffic: only("/api/objects/large/logs?limit=100", 16),
+		})
 	}
 	s.Shutdown()
 }
 
-// post sends 1 KiB of JSON, of which the object answers what it found in it.
+// post sends 1 KiB of JSON to an object that responds with two values from that JSON.
 func (r *report) post(t *testing.T) {
 	s := stationtest.StartWithScripts(t, "post", `function POST(request) return { items = #request.items, user = request.user.name } end`)
 	body := map[string]any{"user": map[string]any{"name": "ada", "age": 36, "admin": false}}
 	var items []any
 	for i := range 14 {
-		items = append(items, map[string]any{"id": i, "title": fmt.Sprintf("item number %02d", i), "price": 9.75, "tags": []string{"sea", "t1"}})
+		title := fmt.Sprintf("item number %02d", i)
+		items = append(items, map[string]any{"id": i, "title": title, "price": 9.75, "tags": []string{"sea", "t1"}})
 	}
 	body["items"] = items
 	body["pad"] = ""
@@ -193,9 +205,9 @@ func (r *report) post(t *testing.T) {
 		t.Fatalf("%d bytes, %v", len(text), err)
 	}
 	if a := s.CallBundled(stationtest.NewClient(t), http.MethodPost, "post", "", string(text)); a.Body != `{"items":14,"user":"ada"}` {
-		t.Fatalf("POST gave %d %s", a.Code, a.Body)
+		t.Fatalf("POST: %d %s", a.Code, a.Body)
 	}
-	r.measure(t, trial{what: "POST of 1 KiB of JSON", on: subjectOf(s), traffic: traffic{
+	r.measure(t, benchCase{what: "POST 1 KiB of JSON", on: subjectOf(s), traffic: traffic{
 		requests: []request{{http.MethodPost, "/objects/post", string(text)}}, connections: 64,
 	}})
 	s.Shutdown()
@@ -203,11 +215,16 @@ func (r *report) post(t *testing.T) {
 
 func (r *report) nested(t *testing.T) {
 	s := stationtest.StartWithScripts(t, "caller", `function GET() return objects.call("tutorial_03_counter", "GET") end`)
-	r.measure(t, trial{what: "GET of an object that calls the counter", on: subjectOf(s), traffic: only("/objects/caller", 64), counts: s.StoredCount})
+	r.measure(t, benchCase{
+		what:    "Call an object that calls the counter",
+		on:      subjectOf(s),
+		traffic: only("/objects/caller", 64),
+		counts:  s.StoredCount,
+	})
 	s.Shutdown()
 }
 
-// start measures how long the first answer takes after the program was started.
+// start measures the time from the station's launch to its first response.
 func (r *report) start(t *testing.T) {
 	var first, again []time.Duration
 	for range *speedRuns {
@@ -216,7 +233,7 @@ func (r *report) start(t *testing.T) {
 			began := time.Now()
 			s := stationtest.LaunchIn(t, work)
 			if a := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+stationtest.HelloPath); a.Status != http.StatusOK {
-				t.Fatalf("hello gave %d %s", a.Status, a.Body)
+				t.Fatalf("hello: %d %s", a.Status, a.Body)
 			}
 			if took := time.Since(began); i == 0 {
 				first = append(first, took)
@@ -226,8 +243,8 @@ func (r *report) start(t *testing.T) {
 			s.Shutdown()
 		}
 	}
-	r.fact(t, "first start to the first answer", brief(stationtest.Median(first)))
-	r.fact(t, "the next start", brief(stationtest.Median(again)))
+	r.addValue(t, "Time to first response on the first start", brief(stationtest.Median(first)))
+	r.addValue(t, "Time to first response after a restart", brief(stationtest.Median(again)))
 }
 
 // objects starts a station with many objects, and calls each once.
@@ -255,28 +272,28 @@ func (r *report) objects(t *testing.T) {
 			c := stationtest.NewClient(t)
 			for path := range todo {
 				if a := stationtest.Get(t.Context(), c, s.URL+path); a.Status != http.StatusOK || a.Count != 1 {
-					t.Errorf("void: %s gave %d %s, want the count 1", path, a.Status, a.Body)
+					t.Errorf("invalid run: %s: got %d %s, want count 1", path, a.Status, a.Body)
 				}
 			}
 		})
 	}
 	callers.Wait()
 	took := time.Since(began)
-	r.fact(t, "first start with "+stationtest.FormatCount(n)+" objects", brief(first))
-	r.fact(t, "the next start", brief(again))
-	r.fact(t, "memory then", mebibytes(idle))
-	r.fact(t, "a call of each", brief(took))
-	r.fact(t, "memory then", mebibytes(pss(s)))
+	r.addValue(t, "First start with "+stationtest.FormatCount(n)+" objects", brief(first))
+	r.addValue(t, "Restart", brief(again))
+	r.addValue(t, "Memory after the restart", mebibytes(idle))
+	r.addValue(t, "Time to call every object once", brief(took))
+	r.addValue(t, "Memory after those calls", mebibytes(pss(s)))
 	s.Shutdown()
 }
 
-// memory measures what the processes hold, idle and under load.
+// memory measures the memory use of the station's processes, idle and under load.
 func (r *report) memory(t *testing.T) {
 	s := stationtest.StartWithScripts(t)
 	if pss(s) == 0 {
-		t.Skip("the system does not say what processes share")
+		t.Skip("the OS does not report shared memory use")
 	}
-	time.Sleep(sizes().rest) // it is the memory at that moment that is asked for
+	time.Sleep(sizes().idle) // let the station sit idle before measuring its memory use
 	idle := pss(s)
 	on := subjectOf(s)
 	over, peak := make(chan struct{}), make(chan int64)
@@ -296,15 +313,15 @@ func (r *report) memory(t *testing.T) {
 			}
 		}
 	}()
-	r.run(t, trial{what: "counter, while its memory is read", on: on, traffic: only(stationtest.CounterPath, 64), counts: s.StoredCount})
+	r.run(t, benchCase{what: "counter, while memory is sampled", on: on, traffic: only(stationtest.CounterPath, 64), counts: s.StoredCount})
 	close(over)
-	r.fact(t, "memory of an idle station", mebibytes(idle))
-	r.fact(t, "the most while the counter is called", mebibytes(<-peak))
+	r.addValue(t, "Memory of an idle station", mebibytes(idle))
+	r.addValue(t, "Peak memory with the counter under load", mebibytes(<-peak))
 	s.Shutdown()
 }
 
-// pss gives the bytes that the station's processes hold together, those that they
-// share counted once; 0 where the system does not say.
+// pss returns the total proportional set size (PSS) of the station's processes in bytes, so shared pages are counted only once.
+// It returns 0 if the OS does not report PSS.
 func pss(s *stationtest.Station) (sum int64) {
 	s.T.Helper()
 	for _, pid := range s.PIDs() {
@@ -315,7 +332,7 @@ func pss(s *stationtest.Station) (sum int64) {
 
 func pssOf(pid int) int64 {
 	var kib int64
-	_, _ = fmt.Sscanf(firstLine(fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Pss:"), "Pss: %d kB", &kib) // 0 where there is none
+	_, _ = fmt.Sscanf(firstLine(fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Pss:"), "Pss: %d kB", &kib) // stays 0 if missing
 	return kib << 10
 }
 

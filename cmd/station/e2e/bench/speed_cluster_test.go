@@ -10,13 +10,13 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// What a cluster may cost: how many times the processor time of the same call elsewhere.
+// The maximum CPU cost of clustering, as ratios.
 const (
-	maxForwarded  = 2.3 // a call that another station passes on, over one at its home
-	maxReplicated = 1.4 // a change that two stations copy, over one on a station alone
+	maxForwarded  = 2.3 // a forwarded call, relative to a call sent directly to the home
+	maxReplicated = 1.4 // a write with two replicas, relative to a write on a standalone station
 )
 
-// forwarded calls hello at its home and at the other of two stations. The processes of both count.
+// forwarded calls the hello object directly on its home and through a second station. It counts the CPU time of both stations.
 func (r *report) forwarded(t *testing.T) {
 	text, err := scripts.Files.ReadFile("tutorial/01_hello.lua")
 	if err != nil {
@@ -35,14 +35,14 @@ func (r *report) forwarded(t *testing.T) {
 			pids[m.ID+" "+name] = pid
 		}
 	}
-	var trials [2]trial
-	for i, what := range []string{"hello at its home", "hello at another station"} {
-		trials[i] = trial{what: what, on: &subject{on[i].url, pids, on[i].answered}, traffic: only("/objects/"+object, 64)}
+	var cases [2]benchCase
+	for i, what := range []string{"hello at its home", "hello through another station"} {
+		cases[i] = benchCase{what: what, on: &subject{on[i].url, pids, on[i].responses}, traffic: only("/objects/"+object, 64)}
 	}
-	r.dearer(t, "CPU of a hello that another station passes on, over one at its home", trials, maxForwarded)
+	r.compareCPU(t, "CPU time of a forwarded call, relative to a direct one", cases, maxForwarded)
 }
 
-// replicated counts on a station alone, and on one of three. The processes of the home count.
+// replicated increments a counter on a standalone station and in a cluster of three. It counts only the home station's CPU time.
 func (r *report) replicated(t *testing.T) {
 	const name = "counter"
 	text := counterText(t)
@@ -53,26 +53,26 @@ func (r *report) replicated(t *testing.T) {
 	c.AwaitSource(t, name, text, 1)
 	c.Move(t, name, home)
 
-	var trials [2]trial
+	var cases [2]benchCase
 	for i, s := range []*stationtest.Station{alone, {Process: home.Process, T: t}} {
-		what := []string{"counter on a station alone", "counter that two other stations copy"}[i]
-		trials[i] = trial{what: what, on: subjectOf(s), traffic: only("/objects/"+name, 64), counts: func() int { return s.CountOf("/objects/" + name) }}
+		what := []string{"counter on a standalone station", "counter with two replicas"}[i]
+		counts := func() int { return s.CountOf("/objects/" + name) }
+		cases[i] = benchCase{what: what, on: subjectOf(s), traffic: only("/objects/"+name, 64), counts: counts}
 	}
-	r.dearer(t, "CPU of a counter replicated to two other stations, over one on a station alone", trials, maxReplicated)
+	r.compareCPU(t, "CPU time of a counter with two replicas, relative to a standalone station", cases, maxReplicated)
 	c.AwaitEqual(t, name)
 	alone.Shutdown()
 }
 
-// dearer runs two trials in turns, and says how many times the processor time of the first the
-// second one takes.
-func (r *report) dearer(t *testing.T, what string, trials [2]trial, most float64) {
+// compareCPU runs two cases alternately, and reports the CPU time of the second relative to the first.
+func (r *report) compareCPU(t *testing.T, what string, cases [2]benchCase, most float64) {
 	t.Helper()
 	var ratios []float64
 	for pair := range sizes().pairs {
 		var each [2]measured
-		for i := range trials {
-			i = (i + pair) % 2 // so that neither always comes first
-			c := trials[i]
+		for i := range cases {
+			i = (i + pair) % 2 // alternate which case goes first
+			c := cases[i]
 			c.brief = true
 			each[i] = r.run(t, c)
 		}
@@ -81,9 +81,9 @@ func (r *report) dearer(t *testing.T, what string, trials [2]trial, most float64
 		}
 	}
 	if len(ratios) == 0 {
-		t.Skip("the system does not say what processes take")
+		t.Skip("the OS does not report CPU time")
 	}
-	r.fact(t, what, times(stationtest.Median(ratios)))
+	r.addValue(t, what, times(stationtest.Median(ratios)))
 	if got := stationtest.Median(ratios); testenv.Soak && got > most {
 		t.Errorf("%s: %.2f, want at most %v", what, got, most)
 	}

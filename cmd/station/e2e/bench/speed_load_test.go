@@ -24,20 +24,21 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-var generator = flag.String("generator", "", "what makes the load of TestSpeed, wrk or go; else wrk where it is installed and the times are whole seconds")
+var generator = flag.String("generator", "",
+	"load generator for TestSpeed: wrk or go (default: wrk if it is installed and the durations are whole seconds)")
 
-// request is what a client sends, to a path of the station.
+// request is an HTTP request to a station.
 type request struct{ method, path, body string }
 
-// traffic is what clients send: each connection goes through order again and again,
-// from a place of its own, and sends its next request when it has the last answer.
+// traffic describes a closed-loop load. Each connection cycles through the order slice, starting at a different offset, and sends the
+// next request as soon as the previous response arrives.
 type traffic struct {
 	requests    []request
-	order       []int // of requests; nil for one that is always the same
+	order       []int // indexes into requests; nil repeats the first request
 	connections int
 }
 
-// only is traffic of GETs of one path.
+// only returns traffic that consists of GET requests for one path.
 func only(path string, connections int) traffic {
 	return traffic{requests: []request{{http.MethodGet, path, ""}}, connections: connections}
 }
@@ -49,18 +50,17 @@ func (w traffic) at(i int) request {
 	return w.requests[w.order[i%len(w.order)]]
 }
 
-// outcome is how traffic was answered, always with 200.
+// outcome is the result of a run in which every response was a 200.
 type outcome struct {
-	answered int
-	open     int // at most so many more were sent, whose answers nobody waited for
-	took     time.Duration
-	p50, p99 time.Duration
+	completed int
+	inFlight  int // upper bound on the requests still in flight when the run ended
+	took      time.Duration
+	p50, p99  time.Duration
 }
 
-func (o outcome) rate() float64 { return float64(o.answered) / o.took.Seconds() }
+func (o outcome) rate() float64 { return float64(o.completed) / o.took.Seconds() }
 
-// drive makes traffic for a time. An error is one answer that was not 200 or did
-// not come: what was measured then says nothing.
+// drive generates traffic for the duration d. It returns an error if any response is missing or not a 200, which invalidates the run.
 func drive(t *testing.T, url string, w traffic, d time.Duration) (outcome, error) {
 	t.Helper()
 	_, missing := exec.LookPath("wrk")
@@ -68,22 +68,22 @@ func drive(t *testing.T, url string, w traffic, d time.Duration) (outcome, error
 	case *generator == "go", *generator == "" && (missing != nil || d%time.Second != 0):
 		return driveGo(url, w, d)
 	case *generator != "" && *generator != "wrk":
-		t.Fatalf("-generator is %q; it is wrk or go", *generator)
+		t.Fatalf("-generator is %q, want wrk or go", *generator)
 	case d%time.Second != 0:
 		t.Fatalf("wrk measures whole seconds, not %v", d)
 	}
 	return driveWrk(t, url, w, d)
 }
 
-// generatorName says what drive uses for a time.
+// generatorName returns the name of the load generator that drive uses for the duration d.
 func generatorName(d time.Duration) string {
 	if _, missing := exec.LookPath("wrk"); *generator == "go" || *generator == "" && (missing != nil || d%time.Second != 0) {
 		return "the Go generator"
 	}
-	return "wrk, one thread"
+	return "wrk (one thread)"
 }
 
-// wrkScript has the requests in their order, and says how it went in one line.
+// wrkScript sends the requests in order and prints the results on one line.
 const wrkScript = `
 local all, order, at = {}, {}, 0
 local threads = 0
@@ -112,7 +112,8 @@ func driveWrk(t *testing.T, url string, w traffic, d time.Duration) (outcome, er
 	t.Helper()
 	var all, order strings.Builder
 	for _, r := range w.requests {
-		fmt.Fprintf(&all, "all[#all + 1] = wrk.format(%q, %q, { [\"Content-Type\"] = \"application/json\" }, [==[%s]==])\n", r.method, r.path, r.body)
+		fmt.Fprintf(&all, "all[#all + 1] = wrk.format(%q, %q, { [\"Content-Type\"] = \"application/json\" }, [==[%s]==])\n",
+			r.method, r.path, r.body)
 	}
 	for _, n := range w.order {
 		fmt.Fprint(&order, n+1, " ")
@@ -129,16 +130,16 @@ func driveWrk(t *testing.T, url string, w traffic, d time.Duration) (outcome, er
 	_, line, _ := strings.Cut(string(out), "outcome ")
 	var o outcome
 	var took, connect, read, write, status, p50, p99 int64
-	if _, err := fmt.Sscan(line, &o.answered, &took, &connect, &read, &write, &status, &p50, &p99); err != nil {
+	if _, err := fmt.Sscan(line, &o.completed, &took, &connect, &read, &write, &status, &p50, &p99); err != nil {
 		return outcome{}, fmt.Errorf("wrk: %w in\n%s", err, out)
 	}
 	if connect+read+write+status > 0 {
-		return outcome{}, fmt.Errorf("%d connections failed, %d reads, %d writes, and %d answers were errors", connect, read, write, status)
+		return outcome{}, fmt.Errorf("errors: %d connect, %d read, %d write, %d status", connect, read, write, status)
 	}
-	if o.answered == 0 {
-		return o, fmt.Errorf("no answer came in %v", d)
+	if o.completed == 0 {
+		return o, fmt.Errorf("no response within %v", d)
 	}
-	o.open = w.connections // wrk closes them when the time is over
+	o.inFlight = w.connections // wrk closes its connections when the run ends
 	o.took, o.p50, o.p99 = micros(took), micros(p50), micros(p99)
 	return o, nil
 }
@@ -162,20 +163,19 @@ func driveGo(url string, w traffic, d time.Duration) (outcome, error) {
 		})
 	}
 	clients.Wait()
-	o := outcome{answered: len(all), took: time.Since(began)}
+	o := outcome{completed: len(all), took: time.Since(began)}
 	if err := errors.Join(faults...); err != nil {
 		return o, err
 	}
 	if len(all) == 0 {
-		return o, fmt.Errorf("no answer came in %v", d)
+		return o, fmt.Errorf("no response within %v", d)
 	}
 	slices.Sort(all)
 	o.p50, o.p99 = all[len(all)/2], all[(len(all)*99+99)/100-1]
 	return o, nil
 }
 
-// sendOver sends what the n-th connection sends until ctx ends, and gives the
-// latency of each answer.
+// sendOver sends requests over connection n until ctx is done, and returns the latency of each response.
 func sendOver(ctx context.Context, url string, w traffic, n int) (took []time.Duration, err error) {
 	c := caller{addr: strings.TrimPrefix(url, "http://")}
 	defer c.close()
@@ -194,16 +194,16 @@ func sendOver(ctx context.Context, url string, w traffic, n int) (took []time.Du
 	return took, nil
 }
 
-// caller is one connection, made again after an error. It sends nothing twice, as
-// net/http does with a GET when a connection that it kept is closed.
+// caller is a single connection that reconnects after an error. Unlike net/http, it never resends a GET when a kept-alive connection
+// was closed.
 type caller struct {
 	addr string
 	conn net.Conn
 	in   *bufio.Reader
-	sent bool // whether the station may have got the last request
+	sent bool // whether the station might have received the last request
 }
 
-// call sends a request and reads the answer.
+// call sends a request and reads the response.
 func (c *caller) call(r request) (status int, body []byte, err error) {
 	defer func() {
 		if err != nil {
@@ -212,7 +212,8 @@ func (c *caller) call(r request) (status int, body []byte, err error) {
 	}()
 	c.sent = false
 	if c.conn == nil {
-		if c.conn, err = net.Dial("tcp", c.addr); err != nil {
+		c.conn, err = net.Dial("tcp", c.addr)
+		if err != nil {
 			return 0, nil, err
 		}
 		c.in = bufio.NewReader(c.conn)
@@ -232,7 +233,7 @@ func (c *caller) call(r request) (status int, body []byte, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	defer func() { _ = res.Body.Close() }() // it was read to its end, or the connection is lost
+	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
 	if body, err = io.ReadAll(res.Body); err != nil {
 		return 0, nil, err
 	}
@@ -244,7 +245,7 @@ func (c *caller) call(r request) (status int, body []byte, err error) {
 
 func (c *caller) close() {
 	if c.conn != nil {
-		_ = c.conn.Close() // all was read, or it is of no use any more
+		_ = c.conn.Close() // nothing to do if closing fails
 		c.conn = nil
 	}
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// report is the table of a run of TestSpeed.
+// report collects the results of TestSpeed as a Markdown table.
 type report struct {
 	rows strings.Builder
 }
 
-// rate adds a row of a case whose requests were counted, with the medians of its runs.
+// rate adds a row with the median throughput, p99 latency and CPU time of a case's runs.
 func (r *report) rate(t *testing.T, what string, runs []measured) {
 	t.Helper()
 	var rates []float64
@@ -30,13 +30,14 @@ func (r *report) rate(t *testing.T, what string, runs []measured) {
 	for _, m := range runs {
 		rates, p99, cpu = append(rates, m.rate()), append(p99, m.p99), append(cpu, m.cpu)
 	}
-	r.row(t, what, stationtest.FormatCount(int(stationtest.Median(rates)))+"/s", brief(stationtest.Median(p99)), brief(stationtest.Median(cpu)))
+	rate := stationtest.FormatCount(int(stationtest.Median(rates))) + "/s"
+	r.row(t, what, rate, brief(stationtest.Median(p99)), brief(stationtest.Median(cpu)))
 }
 
-// fact adds a row with another figure.
-func (r *report) fact(t *testing.T, what, figure string) {
+// addValue adds a row with a single value.
+func (r *report) addValue(t *testing.T, what, value string) {
 	t.Helper()
-	r.row(t, what, figure, "", "")
+	r.row(t, what, value, "", "")
 }
 
 func (r *report) row(t *testing.T, what, result, p99, cpu string) {
@@ -44,16 +45,17 @@ func (r *report) row(t *testing.T, what, result, p99, cpu string) {
 	fmt.Fprintf(&r.rows, "| `%s` | %s | %s | %s | %s |\n", strings.Split(t.Name(), "/")[1], what, result, p99, cpu)
 }
 
-// end shows the table, and writes it where the flag says if no case failed.
+// end logs the table. If -speed-file is set and no case failed, it also writes the table to that file.
 func (r *report) end(t *testing.T) {
 	t.Helper()
-	text := fmt.Sprintf("%s. Medians of %d runs of %v each, made by %s.\n\n", machineText(), *speedRuns, *speedTime, generatorName(*speedTime)) +
-		"| case | what is measured | result | p99 | CPU per request |\n|---|---|---:|---:|---:|\n" + r.rows.String()
-	t.Logf("figures:\n%s", text)
+	text := fmt.Sprintf("%s. Medians of %d runs of %v each, with load from %s.\n\n",
+		machineText(), *speedRuns, *speedTime, generatorName(*speedTime))
+	text += "| Case | Measurement | Result | Latency (p99) | CPU per request |\n|---|---|---:|---:|---:|\n" + r.rows.String()
+	t.Logf("results:\n%s", text)
 	switch {
 	case *speedFile == "":
 	case t.Failed() || r.rows.Len() == 0:
-		t.Fatalf("%s is left as it is, since a case failed or none ran", *speedFile)
+		t.Fatalf("%s was not updated, because a case failed or none ran", *speedFile)
 	default:
 		if err := writeSection(*speedFile, "## Results\n", text); err != nil {
 			t.Fatal(err)
@@ -61,20 +63,20 @@ func (r *report) end(t *testing.T) {
 	}
 }
 
-// writeSection writes the last section of a file, both of which are made if they are missing.
+// writeSection replaces the last section of a file. It creates the file or the section if necessary.
 func writeSection(file, head, text string) error {
 	was, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	before, _, _ := strings.Cut(string(was), head)
-	return os.WriteFile(file, []byte(strings.TrimSpace(before)+"\n\n"+head+text), 0o644)
+	return os.WriteFile(file, []byte(strings.TrimSpace(before)+"\n\n"+head+"\n"+text), 0o644)
 }
 
-// times gives how many times as much something takes.
-func times(ratio float64) string { return fmt.Sprintf("%.2f times", ratio) }
+// times formats a ratio.
+func times(ratio float64) string { return fmt.Sprintf("%.2f×", ratio) }
 
-// brief gives three digits or so of a time; empty for 0, which is not known.
+// brief formats a duration with about three significant digits. It returns "" for 0, which stands for an unknown duration.
 func brief(d time.Duration) string {
 	switch {
 	case d == 0:
@@ -87,7 +89,7 @@ func brief(d time.Duration) string {
 	return fmt.Sprintf("%.1f s", d.Seconds())
 }
 
-// machineText says what the figures were measured on.
+// machineText describes the date, commit and machine used for the measurements.
 func machineText() string {
 	model := firstLine("/proc/cpuinfo", "model name")
 	_, model, _ = strings.Cut(model, ": ")
@@ -99,14 +101,13 @@ func machineText() string {
 		runtime.NumCPU(), model, runtime.Version())
 }
 
-// firstLine gives the first line of a file that begins with a text, empty where
-// there is none.
+// firstLine returns the file's first line with the prefix begin, or "" if there is none.
 func firstLine(file, begin string) string {
 	f, err := os.Open(filepath.Clean(file))
 	if err != nil {
 		return ""
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	defer func() { _ = f.Close() }() // read-only
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		if strings.HasPrefix(lines.Text(), begin) {
 			return lines.Text()

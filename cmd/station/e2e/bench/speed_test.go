@@ -18,30 +18,34 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// What TestSpeed measures, and for how long. CI runs the defaults, which show that
-// each case works and that its counts are right; make bench runs more.
+// These flags control how long TestSpeed runs. CI uses short runs, which only check that each case works and that its counts are correct.
+// "make bench" uses long ones.
 var (
-	speedTime = flag.Duration("speed-time", testenv.Size(100*time.Millisecond, 10*time.Second), "how long TestSpeed measures each time")
-	speedWarm = flag.Duration("speed-warm", testenv.Size(30*time.Millisecond, 5*time.Second), "how long TestSpeed sends the same before it measures")
-	speedRuns = flag.Int("speed-runs", testenv.Size(1, 5), "how often TestSpeed measures each case")
-	speedFile = flag.String("speed-file", "", "a Markdown file whose last section, Figures, TestSpeed writes")
+	speedTime = flag.Duration("speed-time", testenv.Size(100*time.Millisecond, 10*time.Second), "duration of each TestSpeed run")
+	speedWarm = flag.Duration("speed-warm", testenv.Size(30*time.Millisecond, 5*time.Second), "warm-up time before each TestSpeed run")
+	speedRuns = flag.Int("speed-runs", testenv.Size(1, 5), "number of runs per TestSpeed case")
+	speedFile = flag.String("speed-file", "", "rewrite the Results section of this `file`, such as docs/reference/benchmarks.md")
 )
 
-// TestSpeed measures a station in its default configuration, each case on one of
-// its own. An answer other than 200 or a count that is not what was answered is a
-// failure, and nothing is said of that case.
+// TestSpeed benchmarks a station with default settings, using a new station for each case. A response other than 200, or a count that does
+// not match the responses, fails the case and omits it from the results.
 func TestSpeed(t *testing.T) {
 	r := &report{}
 	plain := startBare(t)
 	t.Run("hello", func(t *testing.T) {
 		s := stationtest.StartWithScripts(t)
-		r.measure(t, trial{what: "GET of an object that says hello", on: subjectOf(s), beside: plain, traffic: only(stationtest.HelloPath, 64)})
+		r.measure(t, benchCase{what: "Call the hello object", on: subjectOf(s), baseline: plain, traffic: only(stationtest.HelloPath, 64)})
 		s.Shutdown()
 	})
 	for _, n := range []int{1, 16, 64} {
 		t.Run(fmt.Sprintf("counter-%d", n), func(t *testing.T) {
 			s := stationtest.StartWithScripts(t)
-			r.measure(t, trial{what: "the same of one that counts, over " + linked(n), on: subjectOf(s), traffic: only(stationtest.CounterPath, n), counts: s.StoredCount})
+			r.measure(t, benchCase{
+				what:    "Increment a counter over " + connectionsLabel(n),
+				on:      subjectOf(s),
+				traffic: only(stationtest.CounterPath, n),
+				counts:  s.StoredCount,
+			})
 			s.Shutdown()
 		})
 	}
@@ -60,27 +64,28 @@ func TestSpeed(t *testing.T) {
 	r.end(t)
 }
 
-func linked(n int) string {
+func connectionsLabel(n int) string {
 	if n == 1 {
 		return "1 connection"
 	}
 	return fmt.Sprintf("%d connections", n)
 }
 
-// subject is what is measured: an address, and the processes behind it.
+// subject is the system under test: a URL and the processes that serve it.
 type subject struct {
-	url      string
-	pids     map[string]int         // by what they are
-	answered func() (good, bad int) // requests with a status of 2xx, and others; nil where nothing counts them
+	url       string
+	pids      map[string]int         // by process name
+	responses func() (good, bad int) // returns the numbers of 2xx and non-2xx responses; nil if unavailable
 }
 
 func subjectOf(s *stationtest.Station) *subject {
 	s.T.Helper()
-	return &subject{url: s.URL, answered: func() (int, int) { return answered(s) }, pids: s.PIDs()}
+	return &subject{url: s.URL, responses: func() (int, int) { return responseCounts(s) }, pids: s.PIDs()}
 }
 
-// answered asks the station what its transport has answered, but for the question.
-func answered(s *stationtest.Station) (good, bad int) {
+// responseCounts returns the numbers of 2xx and non-2xx responses that the station's transport has sent, excluding the
+// response to this query.
+func responseCounts(s *stationtest.Station) (good, bad int) {
 	s.T.Helper()
 	a := stationtest.Get(s.T.Context(), stationtest.NewClient(s.T), s.URL+"/metrics")
 	const name = `station_transport_requests_total{plugin="http",status="`
@@ -106,7 +111,7 @@ func answered(s *stationtest.Station) (good, bad int) {
 	return good, bad
 }
 
-// launchHelper runs this test binary as something else that serves HTTP.
+// launchHelper runs this test binary as a helper HTTP server.
 func launchHelper(t *testing.T, args ...string) *stationtest.Station {
 	t.Helper()
 	self, err := os.Executable()
@@ -116,13 +121,12 @@ func launchHelper(t *testing.T, args ...string) *stationtest.Station {
 	return stationtest.Launch(t, exec.Command(self, args...))
 }
 
-// alone is what is one process.
+// alone returns the subject for a single process.
 func alone(s *stationtest.Station) *subject {
 	return &subject{url: s.URL, pids: map[string]int{"all": s.Cmd.Process.Pid}}
 }
 
-// startBare starts what a station is compared with: net/http and a handler that
-// answers as hello does.
+// startBare starts the baseline: a plain net/http server with the same response as the hello object.
 func startBare(t *testing.T) *subject { return alone(launchHelper(t, "bare-hello")) }
 
 func bareHello() error {
@@ -130,12 +134,12 @@ func bareHello() error {
 	return serveAlone("bare-hello", func(ln net.Listener) error {
 		return http.Serve(ln, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			_, _ = w.Write([]byte(body)) // the client is gone
+			_, _ = w.Write([]byte(body)) // fails only if the client has disconnected
 		}))
 	})
 }
 
-// serveAlone serves on a free port, says where, and ends with the test.
+// serveAlone serves on a free port and prints its URL. The process exits when the test does.
 func serveAlone(name string, serve func(net.Listener) error) error {
 	parent := os.Getppid()
 	go func() {
@@ -152,83 +156,84 @@ func serveAlone(name string, serve func(net.Listener) error) error {
 	return serve(ln)
 }
 
-// trial is one case: traffic, and how its answers are checked.
-type trial struct {
-	what    string
-	on      *subject
-	beside  *subject // measured in turns with it, where it is not nil
-	traffic traffic
-	counts  func() int // what was counted so far, one for each request; nil where nothing counts
-	brief   bool       // half as long, after a fifth of the time: one of many measurements in turns
+// benchCase is one benchmark case: its traffic and how to verify the responses.
+type benchCase struct {
+	what     string
+	on       *subject
+	baseline *subject // optional; baseline runs alternate with the subject's runs
+	traffic  traffic
+	counts   func() int // returns a count that each request increments; may be nil
+	brief    bool       // for paired runs: use half the duration and a fifth of the warm-up time
 }
 
-// measure makes the runs of a case.
-func (r *report) measure(t *testing.T, c trial) {
+// measure runs a case repeatedly and adds its results to the report.
+func (r *report) measure(t *testing.T, c benchCase) {
 	t.Helper()
 	var runs, beside []measured
 	for range *speedRuns {
 		runs = append(runs, r.run(t, c))
-		if c.beside != nil {
-			beside = append(beside, r.run(t, trial{what: "net/http", on: c.beside, traffic: only("/", c.traffic.connections)}))
+		if c.baseline != nil {
+			beside = append(beside, r.run(t, benchCase{what: "net/http", on: c.baseline, traffic: only("/", c.traffic.connections)}))
 		}
 	}
 	r.rate(t, c.what, runs)
-	if c.beside != nil {
-		r.rate(t, "the same of a program with Go's net/http and nothing else", beside)
+	if c.baseline != nil {
+		r.rate(t, "Baseline: a plain Go net/http server", beside)
 	}
 }
 
-// measured is an outcome with what it cost.
+// measured is the outcome of a run, along with its CPU cost.
 type measured struct {
 	outcome
-	cpu time.Duration // of all processes for each request; 0 where the system does not say
+	cpu time.Duration // CPU time per request, summed over all processes; 0 if the OS does not report it
 }
 
-// run measures once, and checks what was answered.
-func (r *report) run(t *testing.T, c trial) measured {
+// run measures a case once and verifies the responses.
+func (r *report) run(t *testing.T, c benchCase) measured {
 	t.Helper()
 	warm, lasts := *speedWarm, *speedTime
 	if c.brief {
 		warm, lasts = warm/5, lasts/2
 	}
 	if _, err := drive(t, c.on.url, c.traffic, warm); err != nil {
-		t.Fatalf("void: %s, before it was measured: %v", c.what, err)
+		t.Fatalf("invalid run: %s, during warm-up: %v", c.what, err)
 	}
 	var counted, good, bad int
 	if c.counts != nil {
-		counted = rests(t, c.counts)
+		counted = stableCount(t, c.counts)
 	}
-	if c.on.answered != nil {
-		good, bad = c.on.answered()
+	if c.on.responses != nil {
+		good, bad = c.on.responses()
 	}
 	before := stationtest.CPUTime(c.on.pids)
 	o, err := drive(t, c.on.url, c.traffic, lasts)
 	after := stationtest.CPUTime(c.on.pids)
 	if err != nil {
-		t.Fatalf("void: %s: %v", c.what, err)
+		t.Fatalf("invalid run: %s: %v", c.what, err)
 	}
 	if c.counts != nil {
-		if n := rests(t, c.counts) - counted; n < o.answered || n > o.answered+o.open {
-			t.Fatalf("void: %s: %d requests were answered with 200, and %d were counted", c.what, o.answered, n)
+		if n := stableCount(t, c.counts) - counted; n < o.completed || n > o.completed+o.inFlight {
+			t.Fatalf("invalid run: %s: %d requests returned 200, but the count rose by %d", c.what, o.completed, n)
 		}
 	}
-	if c.on.answered != nil {
-		goodNow, badNow := c.on.answered()
-		if goodNow-good < o.answered || badNow > bad {
-			t.Fatalf("void: %s: of %d answers %d were of 2xx and %d were not", c.what, o.answered, goodNow-good, badNow-bad)
+	if c.on.responses != nil {
+		goodNow, badNow := c.on.responses()
+		if goodNow-good < o.completed || badNow > bad {
+			t.Fatalf("invalid run: %s: got %d responses, but /metrics counted %d 2xx and %d others",
+				c.what, o.completed, goodNow-good, badNow-bad)
 		}
 	}
-	m := measured{outcome: o, cpu: (after - before) / time.Duration(o.answered)}
-	t.Logf("%s: %.0f/s, p50 %v, p99 %v, %s of CPU a request", c.what, o.rate(), o.p50, o.p99, brief(m.cpu))
+	m := measured{outcome: o, cpu: (after - before) / time.Duration(o.completed)}
+	t.Logf("%s: %.0f/s, p50 %v, p99 %v, %s CPU per request", c.what, o.rate(), o.p50, o.p99, brief(m.cpu))
 	return m
 }
 
-// rests gives a count once requests that nobody waits for have ended.
-func rests(t *testing.T, counts func() int) (n int) {
+// stableCount returns a count after it has stopped changing, which means that all abandoned requests have finished.
+func stableCount(t *testing.T, counts func() int) (n int) {
 	t.Helper()
 	n = counts()
-	stationtest.Until(t, "the count rests", func() bool {
-		time.Sleep(20 * time.Millisecond) // a request in flight takes less
+	stationtest.Until(t, "the count is stable", func() bool {
+		time.Sleep(20 * time.Millisecond) // longer than a request takes
 		before := n
 		n = counts()
 		return n == before

@@ -19,37 +19,37 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// How long TestSteady goes on. CI runs the defaults; make soak runs more.
+// These variables control how long TestSteady runs. CI uses the small values, and "make soak" uses the large ones.
 var (
 	steadyTime    = testenv.Size(4*time.Second, 10*time.Minute) // duration of the mixed traffic
-	steadyKills   = testenv.Size(time.Second, 20*time.Second)   // time between two kills
+	steadyKills   = testenv.Size(time.Second, 20*time.Second)   // time between kills
 	steadyClients = testenv.Size(4, 16)                         // connections
 )
 
 const steadyCounters = 16
 
-// How much more the processes of the last third may have than those of the first.
+// Limits on how much a process's resource usage may grow between the first and the last third of the samples.
 const (
 	moreThreads = 12
 	moreHandles = 16
 	moreMemory  = 48 << 20 // with the soak tag
 )
 
-// steadyCounter is one object of TestSteady, and what its clients know of it.
+// steadyCounter is one of the objects in TestSteady, with the counts that clients have seen.
 type steadyCounter struct {
 	path string
 
 	mu           sync.Mutex
 	acknowledged map[int]bool
 	highest      int
-	open         int // calls that may have counted without an acknowledgement
+	open         int // unacknowledged calls that may have run
 }
 
-// endurance is a station under mixed traffic whose processes are killed.
+// endurance is a station whose processes are repeatedly killed while it serves mixed traffic.
 type endurance struct {
 	*stationtest.Station
 	t       *testing.T
-	url     atomic.Value // string: of the kernel that runs
+	url     atomic.Value // string: the URL of the running station
 	objects []*steadyCounter
 	sums    []float64
 	stopped atomic.Bool
@@ -57,17 +57,18 @@ type endurance struct {
 	counted, read, refused atomic.Int64
 }
 
-// used is what a process has of the system.
+// used is the resource usage of a process.
 type used struct {
 	threads, handles int
 	memory           int64
 }
 
-// TestSteady sends mixed traffic while storage, transport and kernel are killed in
-// turns, and a while without kills. No read shows less than was acknowledged before it
-// was sent, all that was acknowledged is there at the end, once, and no process grows:
-// not from kill to kill, as the data do, nor in one life, with the calls and the time.
-// None ends but those that are killed: another would take its place, and nobody see it.
+// TestSteady sends mixed traffic while killing the storage plugin, the transport plugin and the kernel in turn. It then keeps sending
+// traffic for a while without killing any process. It checks that:
+//   - no read returns less than was acknowledged before the read was sent;
+//   - every acknowledged increment is stored exactly once;
+//   - no process's resource usage grows, either across restarts as data accumulates or during the process's lifetime;
+//   - no process exits on its own, which an automatic restart would otherwise hide.
 func TestSteady(t *testing.T) {
 	t.Parallel()
 	scripts, paths := counters(t, "steady", steadyCounters)
@@ -83,17 +84,17 @@ func TestSteady(t *testing.T) {
 	}
 	kills, killed := 0, []map[string]used(nil)
 	members := s.PIDs()
-	for end := time.Now().Add(steadyTime); kills < 3 || time.Now().Add(steadyKills).Before(end); kills++ { // each at least once
-		s.goesOn()
-		<-time.After(steadyKills) // of load without a kill
+	for end := time.Now().Add(steadyTime); kills < 3 || time.Now().Add(steadyKills).Before(end); kills++ { // at least one kill each
+		s.awaitTraffic()
+		<-time.After(steadyKills) // run under load until the next kill
 		killed = append(killed, s.sample())
-		s.alive(members)
+		s.checkAlive(members)
 		switch victim := []string{"storage-tsv", "transport-http", "kernel"}[kills%3]; victim {
 		case "kernel":
 			pids := s.Station.Plugins()
 			s.Kill()
 			for name, pid := range pids {
-				stationtest.Until(t, name+" ends with its kernel", func() bool { return stationtest.Exited(pid) })
+				stationtest.Until(t, name+" exits with the kernel", func() bool { return stationtest.Exited(pid) })
 			}
 			s.Station = stationtest.LaunchIn(t, work)
 			s.url.Store(s.Process.URL)
@@ -110,11 +111,11 @@ func TestSteady(t *testing.T) {
 			})
 		}
 	}
-	s.goesOn()
+	s.awaitTraffic()
 	<-time.After(steadyKills / 2)
 	killed = append(killed, s.sample())
-	calm := s.calm()
-	s.alive(members)
+	calm := s.sampleWithoutKills()
+	s.checkAlive(members)
 	s.stopped.Store(true)
 	clients.Wait()
 	all := 0
@@ -122,43 +123,42 @@ func TestSteady(t *testing.T) {
 		s.CheckCounterAt(o.path, o.acknowledged, len(o.acknowledged), len(o.acknowledged)+o.open)
 		all += len(o.acknowledged)
 	}
-	t.Logf("%d kills: %d counts were acknowledged, %d reads answered, %d calls refused", kills, all, s.read.Load(), s.refused.Load())
-	s.flat("from kill to kill", killed)
-	s.flat("in one life", calm)
+	t.Logf("%d kills: %d increments acknowledged, %d reads served, %d calls rejected", kills, all, s.read.Load(), s.refused.Load())
+	s.checkNoGrowth("across restarts", killed)
+	s.checkNoGrowth("without restarts", calm)
 	s.Shutdown()
 }
 
-// calm takes samples of processes that nobody kills: what leaks with each call or with
-// the time is not seen where no process gets old.
-func (s *endurance) calm() (samples []map[string]used) {
+// sampleWithoutKills samples the processes without killing them, because leaks per call or over time only show in long-lived processes.
+func (s *endurance) sampleWithoutKills() (samples []map[string]used) {
 	s.t.Helper()
 	const looks = 6
 	each := max(steadyTime/4, 2*steadyKills) / (looks + 2)
-	<-time.After(2 * each) // what they hold under this load they have by then
+	<-time.After(2 * each) // let resource usage reach its steady state
 	for range looks {
-		s.goesOn()
+		s.awaitTraffic()
 		<-time.After(each)
 		samples = append(samples, s.sample())
 	}
 	return samples
 }
 
-// alive wants that the processes are those that were there: none has ended by itself.
-func (s *endurance) alive(members map[string]int) {
+// checkAlive checks that the same processes are still running, which shows that none has exited on its own.
+func (s *endurance) checkAlive(members map[string]int) {
 	s.t.Helper()
 	if now := s.PIDs(); !maps.Equal(now, members) {
-		s.t.Fatalf("the processes are %v and were %v: one ended that nobody killed", now, members)
+		s.t.Fatalf("got processes %v, want %v: one exited by itself", now, members)
 	}
 }
 
-// goesOn waits until calls are answered and counted after what was done last.
-func (s *endurance) goesOn() {
+// awaitTraffic waits until new increments and reads have succeeded.
+func (s *endurance) awaitTraffic() {
 	s.t.Helper()
 	counted, read := s.counted.Load(), s.read.Load()
-	stationtest.Until(s.t, "the traffic goes on", func() bool { return s.counted.Load() > counted+5 && s.read.Load() > read+20 })
+	stationtest.Until(s.t, "traffic is flowing", func() bool { return s.counted.Load() > counted+5 && s.read.Load() > read+20 })
 }
 
-// client reads and counts until the test has seen enough.
+// client sends reads and increments until the test stops it.
 func (s *endurance) client(rnd *rand.Rand) {
 	c := &caller{}
 	defer c.close()
@@ -168,30 +168,30 @@ func (s *endurance) client(rnd *rand.Rand) {
 			c.addr = addr
 		}
 		o := s.objects[draw(rnd, s.sums)]
-		var answered bool
+		var ok bool
 		switch rnd.IntN(10) {
 		case 0, 1:
-			answered = s.count(c, o)
+			ok = s.count(c, o)
 		case 2:
-			answered = s.look(c, request{http.MethodGet, stationtest.HelloPath, ""}, nil)
+			ok = s.get(c, request{http.MethodGet, stationtest.HelloPath, ""}, nil)
 		case 3:
-			answered = s.look(c, request{http.MethodGet, "/api" + o.path + "/logs?limit=10", ""}, nil)
+			ok = s.get(c, request{http.MethodGet, "/api" + o.path + "/logs?limit=10", ""}, nil)
 		default:
-			answered = s.look(c, request{http.MethodGet, "/api" + o.path + "/state", ""}, o)
+			ok = s.get(c, request{http.MethodGet, "/api" + o.path + "/state", ""}, o)
 		}
-		if !answered {
-			time.Sleep(2 * time.Millisecond) // who was refused does not hurry
+		if !ok {
+			time.Sleep(2 * time.Millisecond) // back off after a failure
 		}
 	}
 }
 
-// count calls a counter, and reports whether that was answered with a count.
+// count increments a counter, and reports whether the call succeeded.
 func (s *endurance) count(c *caller, o *steadyCounter) bool {
 	status, body, err := c.call(request{http.MethodGet, o.path, ""})
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case err != nil && !c.sent: // nobody listens
+	case err != nil && !c.sent: // the connection was refused
 	case err != nil, status == http.StatusGatewayTimeout && strings.Contains(string(body), `"code":"outcome_unknown"`):
 		o.open++
 	case status == http.StatusServiceUnavailable:
@@ -199,7 +199,7 @@ func (s *endurance) count(c *caller, o *steadyCounter) bool {
 	default:
 		var v struct{ Count int }
 		if err := json.Unmarshal(body, &v); err != nil || status != http.StatusOK || o.acknowledged[v.Count] {
-			s.t.Errorf("%s: %d %.300s; want a 503, or a 200 with a count of its own", o.path, status, body)
+			s.t.Errorf("%s: %d %.300s; want a 503, or a 200 with a unique count", o.path, status, body)
 			return false
 		}
 		o.acknowledged[v.Count], o.highest = true, max(o.highest, v.Count)
@@ -209,9 +209,8 @@ func (s *endurance) count(c *caller, o *steadyCounter) bool {
 	return false
 }
 
-// look reads, and reports whether that was answered. A counter's state must show
-// what was acknowledged before.
-func (s *endurance) look(c *caller, r request, o *steadyCounter) bool {
+// get sends a read, and reports whether it succeeded. A counter's state must include all increments acknowledged before the read.
+func (s *endurance) get(c *caller, r request, o *steadyCounter) bool {
 	least := 0
 	if o != nil {
 		o.mu.Lock()
@@ -231,13 +230,13 @@ func (s *endurance) look(c *caller, r request, o *steadyCounter) bool {
 	}
 	var v struct{ State struct{ Count int } }
 	if err := json.Unmarshal(body, &v); err != nil || o != nil && v.State.Count < least {
-		s.t.Errorf("%s: %.300s (%v); the count %d was acknowledged before", r.path, body, err, least)
+		s.t.Errorf("%s: %.300s (%v); want a count of at least %d", r.path, body, err, least)
 	}
 	s.read.Add(1)
 	return true
 }
 
-// sample gives what the processes have of the system.
+// sample returns the resource usage of each process.
 func (s *endurance) sample() map[string]used {
 	s.t.Helper()
 	pids := s.PIDs()
@@ -245,27 +244,29 @@ func (s *endurance) sample() map[string]used {
 	now := map[string]used{}
 	for name, pid := range pids {
 		u := used{handles: handles[name], memory: stationtest.ResidentBytes(pid)}
-		_, _ = fmt.Sscanf(firstLine(fmt.Sprintf("/proc/%d/status", pid), "Threads:"), "Threads: %d", &u.threads) // 0 where the system does not say
+		line := firstLine(fmt.Sprintf("/proc/%d/status", pid), "Threads:")
+		_, _ = fmt.Sscanf(line, "Threads: %d", &u.threads) // stays 0 if the OS does not report it
 		now[name] = u
 	}
 	return now
 }
 
-// flat wants that the processes have no more in the last samples than in the first.
-func (s *endurance) flat(when string, samples []map[string]used) {
+// checkNoGrowth checks that resource usage in the last samples is not much higher than in the first.
+func (s *endurance) checkNoGrowth(when string, samples []map[string]used) {
 	s.t.Helper()
 	third := max(1, len(samples)/3)
 	first, last := samples[:third], samples[len(samples)-third:]
 	for name := range samples[0] {
 		a, b := most(first, name), most(last, name)
-		s.t.Logf("%s, %s: %d threads, %d handles and %d MiB at first, %d, %d and %d at last", name, when, a.threads, a.handles, a.memory>>20, b.threads, b.handles, b.memory>>20)
+		s.t.Logf("%s, %s: from %d threads, %d handles and %d MiB to %d, %d and %d",
+			name, when, a.threads, a.handles, a.memory>>20, b.threads, b.handles, b.memory>>20)
 		if b.threads > a.threads+moreThreads || b.handles > a.handles+moreHandles || stationtest.Strict && b.memory > a.memory+moreMemory {
 			s.t.Errorf("%s, %s, grew from %+v to %+v", name, when, a, b)
 		}
 	}
 }
 
-// most gives the most that a process had in some samples.
+// most returns the peak usage of a process over the samples.
 func most(samples []map[string]used, name string) (m used) {
 	for _, sample := range samples {
 		u := sample[name]

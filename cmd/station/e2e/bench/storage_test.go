@@ -20,30 +20,31 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// The size of the large object of the tests of what the storage costs.
+// The size of the large object in the storage benchmarks.
 var (
-	boundEntries = testenv.Size(20_000, 1_000_000) // log entries of the large object
-	boundKeys    = testenv.Size(2_000, 100_000)    // keys of the large object
+	boundEntries = testenv.Size(20_000, 1_000_000) // log entries in the large object
+	boundKeys    = testenv.Size(2_000, 100_000)    // keys in the large object
 )
 
 const (
-	boundStation = "bounds"
-	batchOf      = 64 // commits that one Commit stores, where the test does not say
-	entriesOf    = 10 // log entries of a commit that fills an object
-	prefixOf     = 50 // keys that share a prefix
+	boundStation     = "bounds"
+	batchSize        = 64 // default number of commits per batch
+	entriesPerCommit = 10 // log entries per commit when filling an object
+	keysPerPrefix    = 50 // keys that share a prefix
 )
 
-// boundStart is the time of an object's first entry; each further one is a second later.
+// boundStart is the time of an object's first log entry. Each later entry follows one second after the previous one.
 var boundStart = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
 func entryTime(n int) time.Time { return boundStart.Add(time.Duration(n) * time.Second) }
 
-// keyPrefix is the prefix of the i-th group of keys; boundKey is the n-th key.
+// keyPrefix returns the prefix shared by the keys in group i.
 func keyPrefix(i int) string { return fmt.Sprintf("user%06d/", i) }
-func boundKey(n int) string  { return fmt.Sprintf("%s%02d", keyPrefix(n/prefixOf), n%prefixOf) }
+func boundKey(n int) string {
+	return fmt.Sprintf("%s%02d", keyPrefix(n/keysPerPrefix), n%keysPerPrefix)
+}
 
-// store is the bundled storage plugin as a station runs it: the program's own
-// process, watched, and reached over gRPC.
+// store is the bundled storage plugin, run the way a station would run it: in a separate, supervised process, over gRPC.
 type store struct {
 	*pluginhost.Storage
 	t    *testing.T
@@ -52,7 +53,7 @@ type store struct {
 	sup  *pluginhost.Supervisor
 }
 
-// newStore starts the storage on an empty folder, until the test ends.
+// newStore runs the storage plugin on an empty folder until the test ends.
 func newStore(t *testing.T) *store {
 	t.Helper()
 	host, err := pluginhost.New(slog.New(slog.DiscardHandler))
@@ -68,7 +69,7 @@ func newStore(t *testing.T) *store {
 	return s
 }
 
-// start runs the plugin, and says how long it took until it served.
+// start starts the plugin and returns how long it took to become ready.
 func (s *store) start() time.Duration {
 	s.t.Helper()
 	path, err := stationtest.Binary()
@@ -76,7 +77,8 @@ func (s *store) start() time.Duration {
 		s.t.Fatal(err)
 	}
 	s.Storage = &pluginhost.Storage{}
-	spec := pluginhost.Spec{Kind: plugin.Storage, Name: "tsv", Command: pluginhost.Command{Path: path, Args: []string{"plugin-serve", "storage-tsv"}}}
+	command := pluginhost.Command{Path: path, Args: []string{"plugin-serve", "storage-tsv"}}
+	spec := pluginhost.Spec{Kind: plugin.Storage, Name: "tsv", Command: command}
 	began := time.Now()
 	s.sup, err = s.host.Supervise(s.t.Context(), spec, s.Use(plugin.Config{Station: boundStation, DataDir: s.data}))
 	if err != nil {
@@ -85,17 +87,16 @@ func (s *store) start() time.Duration {
 	return time.Since(began)
 }
 
-// restart ends the plugin in order and starts it again.
+// restart restarts the plugin gracefully and returns its startup time.
 func (s *store) restart() time.Duration {
 	s.t.Helper()
 	began := time.Now()
 	s.sup.Stop()
-	s.t.Logf("the storage closed in %v", time.Since(began).Round(time.Millisecond))
+	s.t.Logf("the storage plugin stopped in %v", time.Since(began).Round(time.Millisecond))
 	return s.start()
 }
 
-// kill ends the plugin with SIGKILL. Its supervisor starts another: kill says how
-// long it took until that one served, the supervisor's pause of 100 ms included.
+// kill sends SIGKILL to the plugin and returns the time until its replacement is ready, including the supervisor's 100 ms delay.
 func (s *store) kill() time.Duration {
 	s.t.Helper()
 	before := s.boot()
@@ -103,7 +104,7 @@ func (s *store) kill() time.Duration {
 	if err := syscall.Kill(s.sup.Status().PID, syscall.SIGKILL); err != nil {
 		s.t.Fatal(err)
 	}
-	stationtest.Until(s.t, "another storage plugin serves", func() bool {
+	stationtest.Until(s.t, "the storage plugin has restarted", func() bool {
 		b, err := s.Boot(s.t.Context())
 		return err == nil && b.Number > before
 	})
@@ -119,24 +120,23 @@ func (s *store) boot() uint64 {
 	return b.Number
 }
 
-// object is an object that a test commits to. Its n-th entry,
-// from 0, has the time entryTime(n) and the sequence n+1.
+// object is an object that a test commits to. Its log entry n, counted from 0, has the time entryTime(n) and the sequence number n+1.
 type object struct {
 	to       *store
 	id       id.Object
 	boot     uint64
-	sequence uint64 // of its last commit
-	entries  int    // in its log
-	keys     int    // that may be set
+	sequence uint64 // sequence number of the last commit
+	entries  int    // number of log entries
+	keys     int    // size of the key space
 	rnd      *rand.Rand
 }
 
-// newObject gives an object without a commit, of which keys may be set.
+// newObject returns an empty object with a key space of the given size.
 func newObject(to *store, name id.Object, keys int) *object {
 	return &object{to: to, id: name, boot: to.boot(), keys: keys, rnd: rand.New(rand.NewPCG(1, 2))}
 }
 
-// next begins a commit.
+// next returns a new, empty commit.
 func (o *object) next() storage.Commit {
 	o.sequence++
 	at := hlc.At(boundStart) + hlc.Time(o.sequence)
@@ -149,18 +149,18 @@ func (o *object) log(c *storage.Commit) {
 		ID:      id.Entry{Station: boundStation, Boot: o.boot, Sequence: uint64(o.entries) + 1},
 		Time:    entryTime(o.entries),
 		Level:   storage.Info,
-		Message: fmt.Sprintf("request %d was answered in %d ms", o.entries, o.entries%97),
+		Message: fmt.Sprintf("request %d was completed in %d ms", o.entries, o.entries%97),
 		Fields:  []byte(`{"user":"ann","status":200}`),
 	})
 	o.entries++
 }
 
-// set adds a change of the n-th key to a commit.
+// set sets key n in commit c.
 func (o *object) set(c *storage.Commit, n int) {
 	c.State = append(c.State, storage.StateChange{Key: boundKey(n), Value: fmt.Appendf(nil, `{"visits":%d}`, o.sequence), Stamp: c.Stamp})
 }
 
-// commit stores a batch, all of it.
+// commit stores a batch, and fails unless every commit succeeds.
 func (o *object) commit(batch []storage.Commit) error {
 	done := make(chan []error, 1)
 	o.to.Begin(batch, func(results []error) { done <- results })
@@ -172,18 +172,17 @@ func (o *object) commit(batch []storage.Commit) error {
 	return nil
 }
 
-// fill logs entries, entriesOf to a commit, and sets all keys, in no order and
-// spread over these commits.
+// fill writes log entries, with entriesPerCommit entries in each commit. The same commits also set all the keys, in random order.
 func (o *object) fill(entries int) {
 	o.to.t.Helper()
 	began := time.Now()
 	order := o.rnd.Perm(o.keys)
-	commits := (entries + entriesOf - 1) / entriesOf
+	commits := (entries + entriesPerCommit - 1) / entriesPerCommit
 	for i := 0; i < commits; {
 		var batch []storage.Commit
-		for ; i < commits && len(batch) < batchOf; i++ {
+		for ; i < commits && len(batch) < batchSize; i++ {
 			c := o.next()
-			for range min(entriesOf, entries-i*entriesOf) {
+			for range min(entriesPerCommit, entries-i*entriesPerCommit) {
 				o.log(&c)
 			}
 			for _, n := range order[i*len(order)/commits : (i+1)*len(order)/commits] {
@@ -195,10 +194,10 @@ func (o *object) fill(entries int) {
 			o.to.t.Fatal(err)
 		}
 	}
-	o.to.t.Logf("%s: %d entries and %d keys more in %v", o.id, entries, len(order), time.Since(began).Round(time.Millisecond))
+	o.to.t.Logf("%s: added %d entries and %d keys in %v", o.id, entries, len(order), time.Since(began).Round(time.Millisecond))
 }
 
-// logs gives a page of the object's log.
+// logs returns a page of the object's log.
 func (o *object) logs(q storage.LogsQuery) (storage.LogsPage, error) {
 	q.Object = o.id
 	return o.to.Logs(context.Background(), q)

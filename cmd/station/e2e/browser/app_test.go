@@ -24,12 +24,14 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// appSource is an app as people write it for Vite. Each of its parts says of which build it is.
+// appSource is a typical Vite app. Each of its source files contains the build name.
 var appSource = map[string]string{
 	"index.html": `<!doctype html><html lang="en"><title>BUILD</title><h1></h1><p></p>
-<script>addEventListener("error", e => document.querySelector("h1").textContent = "failed: " + (e.message ?? e.target.outerHTML), true)</script>
+<script>addEventListener("error", e =>
+  document.querySelector("h1").textContent = "failed: " + (e.message ?? e.target.outerHTML), true)</script>
 <img src="/src/logo.svg" alt="Logo"><script type="module" src="/src/main.js"></script></html>`,
-	"src/logo.svg":   `<svg xmlns="http://www.w3.org/2000/svg" width="24" height="24"><title>BUILD</title><circle cx="12" cy="12" r="9"/></svg>`,
+	"src/logo.svg": `<svg xmlns="http://www.w3.org/2000/svg" width="24" height="24">` +
+		`<title>BUILD</title><circle cx="12" cy="12" r="9"/></svg>`,
 	"src/style.css":  `h1 { --build: BUILD; color: navy }`,
 	"src/words.json": `{ "welcome": "BUILD" }`,
 	"src/empty.wasm": "\x00asm\x01\x00\x00\x00",
@@ -46,14 +48,15 @@ document.querySelector("h1").textContent = [document.title, "BUILD", welcome, bu
 	"vite.config.mjs": `export default { build: { assetsInlineLimit: 0, sourcemap: true, target: "esnext" } }`,
 }
 
-// buildApp builds an app with Vite, once for each name, into a folder of that name in the one that it gives.
+// buildApp builds the app with Vite once per build name. It returns a folder that has one subfolder per build.
 func buildApp(t *testing.T, builds ...string) string {
 	t.Helper()
 	folder := npmInstall(t, "vite@6.4.1", "rollup@4.60.4", "esbuild@0.25.12")
 	for _, build := range builds {
 		for name, text := range appSource {
 			file := filepath.Join(folder, name)
-			if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(strings.ReplaceAll(text, "BUILD", build)), 0o600)); err != nil {
+			source := []byte(strings.ReplaceAll(text, "BUILD", build))
+			if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, source, 0o600)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -66,8 +69,8 @@ func buildApp(t *testing.T, builds ...string) string {
 	return folder
 }
 
-// TestBuiltApp serves an app as RECIPES.md says, while new builds replace it: each page that a visitor opens works, and all of
-// its parts are of one build. No upload of a visitor replaces a part.
+// TestBuiltApp serves an app as the recipe describes while new builds are deployed. Every page that a visitor opens must work and must
+// load all of its assets from the same build. A visitor's upload must not replace any of the app's files.
 func TestBuiltApp(t *testing.T) {
 	ctx := browser(t)
 	builds := buildApp(t, "one", "two")
@@ -78,7 +81,7 @@ route("POST /upload", function(_, call)
 end)`})
 	site := stationtest.SiteURL("shop", s.PublicURL)
 	stationtest.Shell(t, builds, s.URL, "station files put shop one/ app/")
-	opens(t, ctx, site+"/", "one")
+	openAppPage(t, ctx, site+"/", "one")
 	checkAppFiles(t, site)
 
 	var uploads atomic.Int64
@@ -88,7 +91,8 @@ end)`})
 		defer close(stopped)
 		for stopping.Err() == nil {
 			n := uploads.Add(1)
-			if out, err := stationtest.RunCommands(t, s, builds, "station files put shop "+[]string{"one", "two"}[n%2]+" app --force"); err != nil && t.Context().Err() == nil {
+			out, err := stationtest.RunCommands(t, s, builds, "station files put shop "+[]string{"one", "two"}[n%2]+" app --force")
+			if err != nil && t.Context().Err() == nil {
 				t.Errorf("upload %d: %v %s", n, err, out)
 			}
 		}
@@ -96,18 +100,18 @@ end)`})
 	t.Cleanup(func() { <-stopped })
 	seen := map[string]int{}
 	for i := 0; i < 30 || uploads.Load() < 10 || len(seen) < 2; i++ {
-		seen[opens(t, ctx, fmt.Sprintf("%s/orders/%d", site, i), "one", "two")]++
+		seen[openAppPage(t, ctx, fmt.Sprintf("%s/orders/%d", site, i), "one", "two")]++
 	}
 	stop()
 	<-stopped
-	t.Logf("pages opened beside %d uploads, by build: %v", uploads.Load(), seen)
+	t.Logf("pages opened during %d uploads, by build: %v", uploads.Load(), seen)
 
 	uploadToApp(t, s, site)
 	s.Shutdown()
 }
 
-// opens opens a page of the app and gives its build, which is one of those.
-func opens(t *testing.T, ctx context.Context, address string, builds ...string) (build string) {
+// openAppPage opens a page of the app, checks that it comes from one of builds, and returns that build.
+func openAppPage(t *testing.T, ctx context.Context, address string, builds ...string) (build string) {
 	t.Helper()
 	do(t, ctx, navigate(address))
 	var heading string
@@ -118,29 +122,34 @@ func opens(t *testing.T, ctx context.Context, address string, builds ...string) 
 	})
 	i := slices.IndexFunc(builds, func(b string) bool { return heading == strings.TrimSpace(strings.Repeat(b+" ", 5)) })
 	if i < 0 {
-		t.Fatalf("%s shows %q, want five parts of one of the builds %v", address, heading, builds)
+		t.Fatalf("%s shows %q, want five parts from one of the builds %v", address, heading, builds)
 	}
 	path, err := chromedp.Run(ctx, chromedp.Evaluate[string]("location.origin + document.querySelector('p').textContent"))
 	if err != nil || path != address {
-		t.Errorf("%s takes itself for %s, %v", address, path, err)
+		t.Errorf("%s reports its address as %s, %v", address, path, err)
 	}
 	return builds[i]
 }
 
-// checkAppFiles asks for files as browsers do.
+// checkAppFiles checks the status and caching headers of the app's files.
 func checkAppFiles(t *testing.T, site string) {
 	t.Helper()
 	c := stationtest.LoopbackClient()
 	page := stationtest.Send(t, c, "GET", site+"/cart", "", nil)
 	tag := page.Header.Get("ETag")
-	if r := stationtest.Send(t, c, "GET", site+"/", "", map[string]string{"If-None-Match": tag}); tag == "" || r.Status != http.StatusNotModified || r.Header.Get("Cache-Control") != "private, no-cache" {
-		t.Errorf("the page is not asked for each time, or sent again: %s %v", r, r.Header)
+	r := stationtest.Send(t, c, "GET", site+"/", "", map[string]string{"If-None-Match": tag})
+	if tag == "" || r.Status != http.StatusNotModified || r.Header.Get("Cache-Control") != "private, no-cache" {
+		t.Errorf("conditional GET of the page: got %s %v, want 304 with no-cache", r, r.Header)
 	}
 	_, script, _ := strings.Cut(page.Body, `src="/assets/`)
 	script, _, _ = strings.Cut(script, `"`)
-	for path, media := range map[string]string{"/assets/" + script: "text/javascript; charset=utf-8", "/assets/" + script + ".map": "application/json"} {
+	for path, media := range map[string]string{
+		"/assets/" + script:          "text/javascript; charset=utf-8",
+		"/assets/" + script + ".map": "application/json",
+	} {
 		r := stationtest.Send(t, c, "GET", site+path, "", nil)
-		if r.Status != http.StatusOK || r.Header.Get("Content-Type") != media || !strings.Contains(r.Header.Get("Cache-Control"), "immutable") {
+		immutable := strings.Contains(r.Header.Get("Cache-Control"), "immutable")
+		if r.Status != http.StatusOK || r.Header.Get("Content-Type") != media || !immutable {
 			t.Errorf("%s: %d %v", path, r.Status, r.Header)
 		}
 	}
@@ -151,13 +160,14 @@ func checkAppFiles(t *testing.T, site string) {
 	}
 }
 
-// uploadToApp uploads files as a visitor who wants to replace the page of the app.
+// uploadToApp uploads files as a visitor who tries to overwrite the app's page.
 func uploadToApp(t *testing.T, s *stationtest.Station, site string) {
 	t.Helper()
 	before := appFiles(t, s)
 	for _, name := range []string{
-		`filename="app/index.html"`, `filename="../app/index.html"`, `filename="/app/index.html"`, `filename="..\\app\\index.html"`, `filename=..\app\index.html`,
-		`filename="app\index.html"`, `filename="./app//index.html"`, `filename="app%2Findex.html"`, `filename*=utf-8''app%2Findex.html`, `filename*=utf-8''app%5Cindex.html`,
+		`filename="app/index.html"`, `filename="../app/index.html"`, `filename="/app/index.html"`, `filename="..\\app\\index.html"`,
+		`filename=..\app\index.html`, `filename="app\index.html"`, `filename="./app//index.html"`, `filename="app%2Findex.html"`,
+		`filename*=utf-8''app%2Findex.html`, `filename*=utf-8''app%5Cindex.html`,
 	} {
 		var body bytes.Buffer
 		form := multipart.NewWriter(&body)
@@ -168,8 +178,10 @@ func uploadToApp(t *testing.T, s *stationtest.Station, site string) {
 		if err := errors.Join(err, form.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if r := stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/upload", body.String(), map[string]string{"Content-Type": form.FormDataContentType()}); r.Status != http.StatusNoContent {
-			t.Errorf("the upload with %s: %s", name, r)
+		header := map[string]string{"Content-Type": form.FormDataContentType()}
+		r := stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/upload", body.String(), header)
+		if r.Status != http.StatusNoContent {
+			t.Errorf("upload with %s: got %s, want 204", name, r)
 		}
 	}
 	if after := appFiles(t, s); !maps.Equal(before, after) || len(after) < 10 {
@@ -177,7 +189,7 @@ func uploadToApp(t *testing.T, s *stationtest.Station, site string) {
 	}
 }
 
-// appFiles gives the hashes of the app's files.
+// appFiles returns the hashes of the app's files.
 func appFiles(t *testing.T, s *stationtest.Station) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -188,14 +200,14 @@ func appFiles(t *testing.T, s *stationtest.Station) map[string]string {
 	return all
 }
 
-// recipe gives a script of RECIPES.md.
+// recipe returns the source of a script in docs/recipes.
 func recipe(t *testing.T, name string) string {
 	t.Helper()
-	for _, b := range stationtest.CodeBlocks(t, "RECIPES.md") {
+	for _, b := range stationtest.CodeBlocks(t, "docs/recipes") {
 		if strings.HasPrefix(b.Text, "-- scripts/"+name+".lua\n") {
 			return b.Text
 		}
 	}
-	t.Fatalf("RECIPES.md has no scripts/%s.lua", name)
+	t.Fatalf("docs/recipes has no scripts/%s.lua", name)
 	return ""
 }

@@ -18,13 +18,13 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// browsers has as many places as tests may have browsers at the same time. Each browser keeps several processes busy.
+// browsers limits the number of tests that run a browser at once, because each browser keeps several processes busy.
 var (
 	browsers   = make(chan struct{}, 2)
-	hasBrowser sync.Map // names of tests that have a place
+	hasBrowser sync.Map // names of tests that hold a slot
 )
 
-// browser starts one for chromedp.
+// browser starts Chromium and returns its chromedp context.
 func browser(t *testing.T, more ...chromedp.ExecAllocatorOption) context.Context {
 	t.Helper()
 	path := testenv.Program(t, "chromium")
@@ -36,7 +36,7 @@ func browser(t *testing.T, more ...chromedp.ExecAllocatorOption) context.Context
 		})
 	}
 	ctx := t.Context()
-	if end, has := t.Deadline(); has { // many pages take long on a busy machine, but a test that hangs should say where
+	if end, has := t.Deadline(); has { // expire just before the test binary does, so that the failure shows where the test hung
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, end.Add(-30*time.Second))
 		t.Cleanup(cancel)
@@ -52,7 +52,7 @@ func browser(t *testing.T, more ...chromedp.ExecAllocatorOption) context.Context
 	return ctx
 }
 
-// TestHomeInBrowser opens the address that serve prints on a phone, by day and in the dark, and from there an object's own page.
+// TestHomeInBrowser opens the URL printed by serve, on a phone screen in light and dark mode. It then opens an object's own page.
 func TestHomeInBrowser(t *testing.T) {
 	t.Parallel()
 	s := stationtest.Start(t, t.TempDir())
@@ -65,19 +65,19 @@ func TestHomeInBrowser(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.visitor.open(s.URL)
-		o.at("/console/")
+		o.waitForURL("/console/")
 		o.focus("Overview")
 		width, err := chromedp.Run(o.ctx, chromedp.Evaluate[int]("document.documentElement.scrollWidth"))
 		if err != nil || width != 390 {
-			t.Errorf("the page is %d pixels wide on a phone of 390, %v", width, err)
+			t.Errorf("the page is %d pixels wide on a 390-pixel screen, %v", width, err)
 		}
 		color, err := chromedp.Run(o.ctx, chromedp.Evaluate[string]("getComputedStyle(document.body).backgroundColor"))
 		if err != nil || color != want {
-			t.Errorf("the background is %s where the user likes it %s, %v; want %s", color, scheme, err, want)
+			t.Errorf("got background %s in %s mode, %v; want %s", color, scheme, err, want)
 		}
 	}
 	o.open("o/tutorial_03_counter")
-	shows(t, o.presses("Open"), "pre", `{"count":1,"message":"Counter is at 1","status":"ok"}`)
+	waitForElementText(t, o.pressForNewTab("Open"), "pre", `{"count":1,"message":"Counter is at 1","status":"ok"}`)
 	s.Shutdown()
 }
 
@@ -88,7 +88,7 @@ func do(t *testing.T, ctx context.Context, actions ...chromedp.Action[chromedp.V
 	}
 }
 
-// newTab gives the tab that actions open, also where it does not know its opener.
+// newTab runs actions and returns the tab that they open, even if that tab has no opener.
 func newTab(t *testing.T, ctx context.Context, actions ...chromedp.Action[chromedp.Void]) context.Context {
 	t.Helper()
 	tabs := func() (ids []target.ID) {
@@ -112,17 +112,24 @@ func newTab(t *testing.T, ctx context.Context, actions ...chromedp.Action[chrome
 	})
 	ctx, cancel := chromedp.NewContext(ctx, chromedp.WithTargetID(opened[0]))
 	t.Cleanup(cancel)
-	do(t, ctx) // the first use decides how long it can be used
+	do(t, ctx) // the context of the first call determines the tab's lifetime
 	return ctx
 }
 
-// shows waits until the page, or the one that comes after it, has a text in an element.
-func shows(t *testing.T, ctx context.Context, element, want string) {
+// waitForElementText waits until the page has loaded and an element has the given text. The page may navigate in the meantime.
+func waitForElementText(t *testing.T, ctx context.Context, element, want string) {
 	t.Helper()
-	stationtest.Until(t, element+" shows "+want, func() bool {
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a page that goes away may take the answer with it
+	condition := fmt.Sprintf("document.readyState == 'complete' && (document.querySelector(%q)?.textContent ?? '') == %q", element, want)
+	waitForCondition(t, ctx, element+" shows "+want, condition)
+}
+
+// waitForCondition waits until a JavaScript expression is true. The page may navigate in the meantime.
+func waitForCondition(t *testing.T, ctx context.Context, what, condition string) {
+	t.Helper()
+	stationtest.Until(t, what, func() bool {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a document that is being replaced may never respond
 		defer cancel()
-		text, err := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q)?.textContent ?? ''", element)))
-		return err == nil && text == want
+		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool](condition))
+		return err == nil && ok
 	})
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestBundledSites uses each bundled website, and the one that `station new --site` writes, on a phone and by keyboard.
+// TestBundledSites uses each bundled website, and the one that `station new --site` writes, on a phone-sized screen
+// with only the keyboard.
 func TestBundledSites(t *testing.T) {
 	v := newVisitor(t)
 	work, _ := stationtest.WorkDir(t)
@@ -32,71 +33,71 @@ func TestBundledSites(t *testing.T) {
 
 func useBlog(v visitor, site string) {
 	v.open(site)
-	v.reads("There are no posts yet.")
-	v.looksGood()
+	v.waitForText("There are no posts yet.")
+	v.checkAccessibility()
 	v.press("Write")
-	v.reads("Password")
+	v.waitForText("Password")
 	v.press("Accounts")
-	v.reads("Add")
+	v.waitForText("Add")
 	v.fill("Name", "Ada")
 	v.press("Add")
-	v.reads("Send this link to Ada")
+	v.waitForText("Send this link to Ada")
 	link, err := chromedp.Run(v.ctx, chromedp.Evaluate[string](`document.querySelector("[role=status] a").href`))
 	if err != nil {
 		v.t.Fatal(err)
 	}
 	v.open(link)
-	v.fill("New password, of at least 8 characters", "correct horse")
+	v.fill("New password (at least 8 characters)", "correct horse")
 	v.press("Save and log in")
-	v.reads("There are no posts yet.")
+	v.waitForText("There are no posts yet.")
 	v.press("Write")
-	v.reads("Publish")
-	v.looksGood()
+	v.waitForText("Publish")
+	v.checkAccessibility()
 	v.fill("Title", "Sea "+strings.Repeat("long", 40))
 	v.fill("Text", "Salt.\n\nWater <b>")
 	v.press("Publish")
-	v.reads("Salt.\n\nWater <b>") // two paragraphs
-	v.looksGood()
-	v.press("Change")
-	v.reads("Publish")
-	v.fill("Title", "Lake") // in place of the old one, which has the focus as a whole
+	v.waitForText("Salt.\n\nWater <b>") // two paragraphs
+	v.checkAccessibility()
+	v.press("Edit")
+	v.waitForText("Publish")
+	v.fill("Title", "Lake") // replaces the old title, which Tab has selected
 	v.press("Publish")
-	v.reads("Lake\n")
+	v.waitForText("Lake\n")
 	v.press("Blog")
-	v.reads("Newest posts")
-	v.looksGood()
+	v.waitForText("Newest posts")
+	v.checkAccessibility()
 	v.press("Lake")
-	v.reads("Delete")
-	do(v.t, v.ctx, chromedp.Evaluate[chromedp.Void]("window.confirm = () => true")) // its window is the browser's own
+	v.waitForText("Delete")
+	do(v.t, v.ctx, chromedp.Evaluate[chromedp.Void]("window.confirm = () => true")) // the native dialog is not part of the page
 	v.press("Delete")
-	v.reads("There are no posts yet.")
+	v.waitForText("There are no posts yet.")
 	v.open(site + "/posts/1")
-	v.reads("There is no such post.")
-	v.looksGood()
+	v.waitForText("Post not found.")
+	v.checkAccessibility()
 }
 
 func useCounter(v visitor, site string) {
 	v.open(site)
-	v.reads("Visits: 1")
-	v.looksGood()
+	v.waitForText("Visits: 1")
+	v.checkAccessibility()
 	v.press("Visit again")
-	v.reads("Visits: 2")
+	v.waitForText("Visits: 2")
 	v.fill("New number", "41")
 	v.press("Set")
-	v.reads("Visits: 42")
+	v.waitForText("Visits: 42")
 	v.fill("New number", "1e20")
 	v.press("Set")
-	v.reads("value must be a whole number")
-	v.looksGood()
+	v.waitForText("value must be a whole number")
+	v.checkAccessibility()
 	v.press("Start over")
-	v.reads("Visits: 1")
+	v.waitForText("Visits: 1")
 }
 
 func useCounterImage(v visitor, site string) {
 	v.open(site)
-	v.reads(`<img src="` + site)
+	v.waitForText(`<img src="` + site)
 	do(v.t, v.ctx, chromedp.WaitVisible(chromedp.CSS("img")))
-	v.looksGood()
+	v.checkAccessibility()
 }
 
 func useGallery(v visitor, site string) {
@@ -105,26 +106,26 @@ func useGallery(v visitor, site string) {
 		v.t.Fatal(err)
 	}
 	v.open(site)
-	v.reads("There are no images yet.")
-	v.looksGood()
+	v.waitForText("There are no images yet.")
+	v.checkAccessibility()
 	v.find("Image: No file chosen")
-	do(v.t, v.ctx, chromedp.SetUploadFiles(chromedp.CSS("[type=file]"), []string{picture})) // the browser's window for it has no keys here
-	v.fill("What it shows", "A dot"+strings.Repeat("!", 80))
+	do(v.t, v.ctx, chromedp.SetUploadFiles(chromedp.CSS("[type=file]"), []string{picture})) // headless Chromium has no file picker
+	v.fill("Description", "A dot"+strings.Repeat("!", 80))
 	v.press("Upload")
-	v.reads("A dot!")
-	v.looksGood()
+	v.waitForText("A dot!")
+	v.checkAccessibility()
 	v.press("Remove A dot" + strings.Repeat("!", 80))
-	v.reads("There are no images yet.")
+	v.waitForText("There are no images yet.")
 }
 
 func useNotes(v visitor, site string) {
 	v.open(site)
-	v.reads("There are no notes yet.")
-	v.looksGood()
+	v.waitForText("There are no notes yet.")
+	v.checkAccessibility()
 	v.fill("New note", "Buy <milk> "+strings.Repeat("more", 50))
 	v.press("Add")
-	v.reads("Buy <milk> more")
-	v.looksGood()
-	v.press("Remove the note: Buy <milk> " + strings.Repeat("more", 50))
-	v.reads("There are no notes yet.")
+	v.waitForText("Buy <milk> more")
+	v.checkAccessibility()
+	v.press("Remove note: Buy <milk> " + strings.Repeat("more", 50))
+	v.waitForText("There are no notes yet.")
 }

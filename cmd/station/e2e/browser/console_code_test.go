@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// saveSource saves a script as somebody else does who uses the API. Source has the fields of the request.
+// saveSource saves a script through the API, as another user would. source is the request body.
 func saveSource(s *stationtest.Station, object string, source map[string]any) {
 	s.T.Helper()
 	body, err := json.Marshal(source)
@@ -24,102 +24,103 @@ func saveSource(s *stationtest.Station, object string, source map[string]any) {
 	s.Exchange(http.MethodPut, "/api/objects/"+object+"/source", strings.NewReader(string(body)), http.StatusOK)
 }
 
-// answers checks what an object answers.
-func answers(s *stationtest.Station, object, want string) {
+// checkResponse checks that an object's response to GET contains want.
+func checkResponse(s *stationtest.Station, object, want string) {
 	s.T.Helper()
 	if got := string(s.Fetch(http.MethodGet, "/objects/"+object, http.NoBody, http.StatusOK)); !strings.Contains(got, want) {
-		s.T.Errorf("the object %s answers %s, not %s", object, got, want)
+		s.T.Errorf("GET %s: got %s, want %s", object, got, want)
 	}
 }
 
-// TestConsoleFirstObject: a newcomer saves the script that a new object begins with, changes it, and mends a mistake.
+// TestConsoleFirstObject saves the starter script of a new object, edits it, and fixes a syntax error.
 func TestConsoleFirstObject(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, nil)
 	o := newOperator(t, s.URL)
 	o.open("o/shop_wishes?path=shop/wishes.lua")
-	o.reads("Keeps a list of notes")
+	o.waitForText("Keeps a list of notes")
 	o.keys("s", chromedp.ModifierCtrl)
-	o.reads("2 tests passed")
-	o.reads("scripts/shop/wishes.lua\nversion 1")
-	answers(s, "shop_wishes", `{"notes":[]}`)
+	o.waitForText("2 tests passed")
+	o.waitForText("scripts/shop/wishes.lua\nversion 1")
+	checkResponse(s, "shop_wishes", `{"notes":[]}`)
 
 	o.write("Script", `function GET() return "Hello" ..`)
-	o.reads("Mistake in line 1") // nobody has saved it
+	o.waitForText("Error on line 1") // reported before the script is saved
 	o.keys("s", chromedp.ModifierCtrl)
-	answers(s, "shop_wishes", `{"notes":[]}`)
-	o.keys(` " Ada" end` + "\r") // the cursor is where it was
+	checkResponse(s, "shop_wishes", `{"notes":[]}`)
+	o.keys(` " Ada" end` + "\r") // the cursor has not moved
 	o.keys("s", chromedp.ModifierCtrl)
-	o.reads("scripts/shop/wishes.lua\nversion 2")
-	answers(s, "shop_wishes", "Hello Ada")
-	o.looksGood()
+	o.waitForText("scripts/shop/wishes.lua\nversion 2")
+	checkResponse(s, "shop_wishes", "Hello Ada")
+	o.checkAccessibility()
 	s.Shutdown()
 }
 
-// TestConsoleScriptIsShared: two people change the same script. Whoever has changed nothing sees the new version, and nobody overwrites
-// what he has not seen.
-func TestConsoleScriptIsShared(t *testing.T) {
+// TestConsoleConcurrentScriptEdits has two users edit the same script. An editor with no unsaved changes must show the new version, and
+// neither user can overwrite a version without seeing it first.
+func TestConsoleConcurrentScriptEdits(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function GET() return "one" end`})
 	o := newOperator(t, s.URL)
 	o.open("o/shop")
-	o.reads(`return "one"`)
+	o.waitForText(`return "one"`)
 	saveSource(s, "shop", map[string]any{"code": `function GET() return "two" end`})
-	o.reads(`return "two"`)
+	o.waitForText(`return "two"`)
 
 	o.write("Script", `function GET() return "mine" end`)
 	saveSource(s, "shop", map[string]any{"code": `function GET() return "theirs" end`})
-	o.reads("Version 3 was saved while you were editing.")
+	o.waitForText("Version 3 was saved while you were editing.")
 	o.keys("s", chromedp.ModifierCtrl)
-	o.focus("What did you change?")
-	answers(s, "shop", "theirs")
-	o.press("Save mine over it")
+	o.focus("Describe your changes")
+	checkResponse(s, "shop", "theirs")
+	o.press("Overwrite")
 	o.press("Undo")
-	o.reads("changed since version 5")
-	answers(s, "shop", "theirs")
-	if saved := string(s.Fetch(http.MethodGet, "/api/objects/shop/versions/4", http.NoBody, http.StatusOK)); !strings.Contains(saved, "mine") {
+	o.waitForText("edited since version 5")
+	checkResponse(s, "shop", "theirs")
+	saved := string(s.Fetch(http.MethodGet, "/api/objects/shop/versions/4", http.NoBody, http.StatusOK))
+	if !strings.Contains(saved, "mine") {
 		t.Errorf("version 4 is %s", saved)
 	}
 
 	o.keys("s", chromedp.ModifierCtrl)
-	o.reads("Version 6 is live")
-	o.focus("Undo") // which stays then
+	o.waitForText("Version 6 is live")
+	o.focus("Undo") // a notification stays open while it has focus
 	saveSource(s, "shop", map[string]any{"code": `function GET() return "newer" end`})
-	o.press("Undo") // would undo theirs, too
-	o.reads("The change is of another version")
-	answers(s, "shop", "newer")
-	o.reads(`return "newer"`)
+	o.press("Undo") // must fail, because it would also undo the other user's save
+	o.waitForText("is not based on its newest version")
+	checkResponse(s, "shop", "newer")
+	o.waitForText(`return "newer"`)
 	o.write("Script", `function GET() return "mine" end`)
 
-	o.open("o/shop") // the edit outlives the page
-	o.reads("changed since version 7")
-	o.reads(`return "mine"`)
+	o.open("o/shop") // the edit survives a reload
+	o.waitForText("edited since version 7")
+	o.waitForText(`return "mine"`)
 	o.press("Discard")
-	o.reads(`return "newer"`)
+	o.waitForText(`return "newer"`)
 	s.Shutdown()
 }
 
-// TestConsoleWithoutRoom: in a browser that has no room left, the console works, and says that an edit lasts only as long as the page.
-func TestConsoleWithoutRoom(t *testing.T) {
+// TestConsoleStorageFull checks that the console works when localStorage is full, and warns that edits will not survive a reload.
+func TestConsoleStorageFull(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function GET() return "one" end`})
 	o := newOperator(t, s.URL)
 	o.open("o/shop")
-	o.reads(`return "one"`)
+	o.waitForText(`return "one"`)
 	do(t, o.ctx, chromedp.Evaluate[chromedp.Void](`localStorage.clear()
 		for (let text = "x".repeat(1 << 20), n = 0; text; n++) {
 			try { localStorage[n] = text } catch { text = text.slice(text.length / 2 + 1) }
 		}`))
 	o.open("o/shop")
 	o.write("Script", `function GET() return "two" end`)
-	o.reads("This browser has no room for more edits.")
+	o.waitForText("Browser storage is full.")
 	o.keys("s", chromedp.ModifierCtrl)
-	o.reads("Version 2 is live")
-	answers(s, "shop", "two")
+	o.waitForText("Version 2 is live")
+	checkResponse(s, "shop", "two")
 	s.Shutdown()
 }
 
-// TestConsoleVersions: a page that a script embeds is changed, and goes back. What others have written is text, whatever it contains.
+// TestConsoleVersions edits an embedded page and rolls it back. Markup from other users must be displayed as text.
 func TestConsoleVersions(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, nil)
@@ -131,41 +132,42 @@ func TestConsoleVersions(t *testing.T) {
 	o := newOperator(t, s.URL)
 	o.open("o/shop")
 	o.press("page.html")
-	o.write("Text of page.html", "<h1>Closed</h1>")
+	o.write("Contents of page.html", "<h1>Closed</h1>")
 	o.press("Changes")
-	o.write("What did you change?", "We are on holiday")
-	o.keys("\r")
-	o.lacks("changed since")
-	answers(s, "shop", "Closed")
+	message := o.write("Describe your changes", "We are on holiday")
+	o.keysOn(message, "\r")
+	o.waitForNoText("edited since")
+	checkResponse(s, "shop", "Closed")
 
 	o.press("Versions")
-	o.reads("We are on holiday")
-	o.reads("by " + markup)
-	o.reads("shop/page.html")
+	o.waitForText("We are on holiday")
+	o.waitForText("by " + markup)
+	o.waitForText("shop/page.html")
 	o.open("o/shop/versions/1")
-	o.reads("-- " + markup)
-	o.looksGood()
-	o.press("Go back to version 1")
+	o.waitForText("-- " + markup)
+	o.checkAccessibility()
+	o.press("Roll back to version 1")
 	o.press("Undo")
-	o.reads("3\nRolled back to version 1")
-	o.reads("4\nRolled back to version 2")
-	answers(s, "shop", "Closed")
+	o.waitForText("3\nRolled back to version 1")
+	o.waitForText("4\nRolled back to version 2")
+	checkResponse(s, "shop", "Closed")
 
 	o.press("Code")
 	o.press("page.html")
-	o.write("Text of page.html", "<h1>Soon</h1>")
+	o.write("Contents of page.html", "<h1>Soon</h1>")
 	o.press("shop.lua")
-	o.write("Script", `function GET() return "No page" end`) // the edit of the page does not hinder that
+	o.write("Script", `function GET() return "No page" end`) // the pending edit of the page must not block this save
 	o.keys("s", chromedp.ModifierCtrl)
-	o.reads("Version 5 is live")
-	answers(s, "shop", "No page")
+	o.waitForText("Version 5 is live")
+	checkResponse(s, "shop", "No page")
 	if title, err := chromedp.Run(o.ctx, chromedp.Title()); err != nil || strings.Contains(title, "attacked") {
-		t.Errorf("the page has run a script of the object: %s, %v", title, err)
+		t.Errorf("the console ran the object's markup: title %s, %v", title, err)
 	}
 	s.Shutdown()
 }
 
-// TestConsoleErrorsInCode: what the log says of a line stands below it, moves with it, and goes when another version is live.
+// TestConsoleErrorsInCode checks that a logged error appears below the source line that caused it, moves with that line, and
+// disappears once a new version is live.
 func TestConsoleErrorsInCode(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET(request)\n  return 3 * request.cups\nend"})
@@ -174,27 +176,28 @@ func TestConsoleErrorsInCode(t *testing.T) {
 	o := newOperator(t, s.URL)
 	o.open("o/shop")
 	const fault = "attempt to perform arithmetic on field 'cups'"
-	o.reads(fault)
+	o.waitForText(fault)
 	fail()
-	o.reads("2 × " + fault)
+	o.waitForText("2 × " + fault)
 	o.write("Script", "-- Sells cups\nfunction GET(request)\n  return 3 * request.cups\nend")
-	o.reads("2 × " + fault)
-	do(t, o.ctx, chromedp.KeyEvent(kb.ArrowUp+kb.End+" -- each")) // at the end of a line that has something below it
+	o.waitForText("2 × " + fault)
+	do(t, o.ctx, chromedp.KeyEvent(kb.ArrowUp+kb.End+" -- each")) // type at the end of the line above the error
 	o.keys("s", chromedp.ModifierCtrl)
-	o.reads("Version 2 is live")
+	o.waitForText("Version 2 is live")
 	o.write("Script", "function GET(request)\n  return 3 * (request.cups or 1)\nend")
-	o.lacks(fault)
+	o.waitForNoText(fault)
 	o.keys("s", chromedp.ModifierCtrl)
-	o.lacks("changed since")
-	answers(s, "shop", "3")
+	o.waitForNoText("edited since")
+	checkResponse(s, "shop", "3")
 	s.Shutdown()
 }
 
-// lacks waits until the page and its editor do not say something.
-func (o operator) lacks(text string) {
+// waitForNoText waits until neither the page nor its editor contains the given text.
+func (o operator) waitForNoText(text string) {
 	o.t.Helper()
-	stationtest.Until(o.t, "the page does not say "+text, func() bool {
-		said, err := chromedp.Run(o.ctx, chromedp.Evaluate[string](`document.querySelector("main").innerText + document.querySelector(".editor").shadowRoot.textContent`))
-		return err == nil && !strings.Contains(said, text)
+	const pageText = `document.querySelector("main").innerText + document.querySelector(".editor").shadowRoot.textContent`
+	stationtest.Until(o.t, "the page does not contain "+text, func() bool {
+		content, err := chromedp.Run(o.ctx, chromedp.Evaluate[string](pageText))
+		return err == nil && !strings.Contains(content, text)
 	})
 }

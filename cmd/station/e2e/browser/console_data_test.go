@@ -16,64 +16,80 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// setKey changes a key as somebody else does who uses the API.
+// setKey sets a key through the API, as another user would.
 func setKey(s *stationtest.Station, object, key, value string) {
 	s.T.Helper()
 	s.Exchange(http.MethodPut, "/api/objects/"+object+"/state?key="+url.QueryEscape(key), strings.NewReader(value), http.StatusOK)
 }
 
-// hasKey checks what the station has of a key.
-func hasKey(s *stationtest.Station, object, key, value string) {
+// readKey returns the API's response for a key, and reports whether the key has the given JSON value.
+func readKey(s *stationtest.Station, object, key, value string) (response string, ok bool) {
+	got := stationtest.Get(s.T.Context(), http.DefaultClient, s.URL+"/api/objects/"+object+"/state?key="+url.QueryEscape(key))
+	return got.Body, got.Status == http.StatusOK && strings.HasSuffix(strings.TrimSpace(got.Body), ":"+value+"}}")
+}
+
+// checkKey checks that a key has the given JSON value.
+func checkKey(s *stationtest.Station, object, key, value string) {
 	s.T.Helper()
-	path := "/api/objects/" + object + "/state?key=" + url.QueryEscape(key)
-	if got := string(s.Fetch(http.MethodGet, path, http.NoBody, http.StatusOK)); !strings.HasSuffix(strings.TrimSpace(got), ":"+value+"}}") {
-		s.T.Errorf("the key %q is %s, not %s", key, got, value)
+	if got, ok := readKey(s, object, key, value); !ok {
+		s.T.Errorf("key %q: got %s, want %s", key, got, value)
 	}
 }
 
-// TestConsoleStateIsShared: two people change the same value. Neither overwrites what he has not seen, and each can take his change back.
-func TestConsoleStateIsShared(t *testing.T) {
+// waitForKey waits until a key has the given JSON value. Use it while the console's request may still be in flight.
+func waitForKey(s *stationtest.Station, object, key, value string) {
+	s.T.Helper()
+	stationtest.Until(s.T, "the key "+key+" is "+value, func() bool {
+		_, ok := readKey(s, object, key, value)
+		return ok
+	})
+}
+
+// TestConsoleConcurrentStateEdits has two users edit the same value. Neither user can overwrite a value without seeing it first,
+// and a save can be undone.
+func TestConsoleConcurrentStateEdits(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	setKey(s, "shop", "price", "5")
 	o := newOperator(t, s.URL)
 	o.open("o/shop/state")
 	o.press("price")
-	o.write("Value as JSON", "{\n  \"ü\": }")
-	o.keys("\r", chromedp.ModifierCtrl)
-	o.reads("Line 2, column 8")
+	editor := o.write("Value as JSON", "{\n  \"ü\": }")
+	o.keysOn(editor, "\r", chromedp.ModifierCtrl)
+	o.waitForText("Line 2, column 8")
 
 	o.write("Value as JSON", "6")
 	setKey(s, "shop", "price", "7")
-	o.keys("\r", chromedp.ModifierCtrl)
-	o.reads("Somebody has changed it meanwhile:")
-	hasKey(s, "shop", "price", "7")
-	o.press("Replace it by mine")
-	o.reads("price is saved")
-	o.focus("Undo") // which stays then
-	hasKey(s, "shop", "price", "6")
+	o.keysOn(editor, "\r", chromedp.ModifierCtrl)
+	o.waitForText("Changed while you were editing:")
+	checkKey(s, "shop", "price", "7")
+	o.press("Overwrite")
+	o.waitForText("Saved price.")
+	o.focus("Undo") // a notification stays open while it has focus
+	checkKey(s, "shop", "price", "6")
 	if tries, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](`!!document.querySelector("[aria-pressed=true]")`)); err != nil || tries {
-		t.Errorf("Ctrl-Enter has also tried a call, %v", err)
+		t.Errorf("Ctrl-Enter also started a dry run, %v", err)
 	}
+	o.waitForText("price\t6") // the table briefly shows 7, the value from before the save
 	o.press("Undo")
-	o.reads("price\t7")
-	hasKey(s, "shop", "price", "7")
+	o.waitForText("price\t7")
+	checkKey(s, "shop", "price", "7")
 
 	o.press("price")
-	o.write("Value as JSON", "9007199254740993") // which JavaScript cannot count to
-	o.keys("\r", chromedp.ModifierCtrl)
-	o.reads(`price	"9007199254740993"`)
+	o.write("Value as JSON", "9007199254740993") // too large for a JavaScript number
+	o.keysOn(editor, "\r", chromedp.ModifierCtrl)
+	o.waitForText(`price	"9007199254740993"`)
 	o.focus("Undo")
 	setKey(s, "shop", "price", "8")
 	o.press("Undo")
-	o.reads("somebody has changed it")
-	hasKey(s, "shop", "price", "8")
+	o.waitForText("has changed since you read it")
+	checkKey(s, "shop", "price", "8")
 	s.Shutdown()
 }
 
-// TestConsoleStateIsSlow: while a value is being saved, somebody writes another one. Nothing closes it, and Escape does not lose it. No
-// button is pressed in vain.
-func TestConsoleStateIsSlow(t *testing.T) {
+// TestConsoleSlowStateSave edits a second value while the first is still being saved. The late response must not close the editor, Escape
+// must not discard the edit, and no button press may be ignored.
+func TestConsoleSlowStateSave(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	setKey(s, "shop", "name", `"Ada"`)
@@ -87,37 +103,37 @@ func TestConsoleStateIsSlow(t *testing.T) {
 	}`)
 	do(t, o.ctx, hold)
 	o.press("price")
-	o.write("Value as JSON", "6")
-	o.keys("\r", chromedp.ModifierCtrl)
+	editor := o.write("Value as JSON", "6")
+	o.keysOn(editor, "\r", chromedp.ModifierCtrl)
 	o.press("name")
 	o.write("Value as JSON", `"Bob"`)
 	do(t, o.ctx, chromedp.Evaluate[chromedp.Void]("goOn()"))
-	o.reads("price is saved")
-	o.reads("name not saved")
-	do(t, o.ctx, chromedp.KeyEvent(kb.Escape))
-	o.open("o/shop/state") // what was typed outlives the page
+	o.waitForText("Saved price.")
+	o.waitForText("name unsaved")
+	o.keysOn(editor, kb.Escape)
+	o.open("o/shop/state") // the edit survives a reload
 	o.press("name")
-	o.reads("name not saved")
+	o.waitForText("name unsaved")
 	o.focus("Value as JSON")
-	o.keys("\r", chromedp.ModifierCtrl)
-	o.reads("name is saved")
-	hasKey(s, "shop", "price", "6")
-	hasKey(s, "shop", "name", `"Bob"`)
+	o.keysOn(editor, "\r", chromedp.ModifierCtrl)
+	o.waitForText("Saved name.")
+	checkKey(s, "shop", "price", "6")
+	checkKey(s, "shop", "name", `"Bob"`)
 
 	o.press("price")
 	o.write("Value as JSON", "8")
 	setKey(s, "shop", "price", "7")
-	o.reads("Somebody has changed it meanwhile:")
+	o.waitForText("Changed while you were editing:")
 	do(t, o.ctx, hold)
-	o.keys("\r", chromedp.ModifierCtrl)
+	o.keysOn(editor, "\r", chromedp.ModifierCtrl)
 	do(t, o.ctx, chromedp.Evaluate[chromedp.Void]("setTimeout(goOn, 1000)"))
-	o.press("Replace it by mine") // which can be pressed once the station has refused the other one
-	o.reads("price\t8")
+	o.press("Overwrite") // the button is enabled once the station has rejected the first save
+	o.waitForText("price\t8")
 	s.Shutdown()
 }
 
-// TestConsoleStateIsLarge: of many keys the newest stand on top, and others come as they are asked for. What a key says stays text.
-func TestConsoleStateIsLarge(t *testing.T) {
+// TestConsoleLargeState checks that the newest keys are listed first, that the rest load on demand, and that keys are displayed as text.
+func TestConsoleLargeState(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function POST()
 		for i = 1, 250 do state.set(string.format("order:%06d", i), { item = "tea", count = i }) end
@@ -128,26 +144,26 @@ func TestConsoleStateIsLarge(t *testing.T) {
 	setKey(s, "shop", odd, "1")
 	o := newOperator(t, s.URL)
 	o.open("o/shop/state")
-	o.reads("000250\t250\ttea")
+	o.waitForText("000250\t250\ttea")
 	setKey(s, "shop", "order:000251", `{ "item": "soap", "count": 1 }`)
-	o.reads("000251\t1\tsoap")
+	o.waitForText("000251\t1\tsoap")
 	o.press("Show all")
-	o.at("/state?prefix=order%3A")
-	o.reads("000152\t")
+	o.waitForURL("/state?prefix=order%3A")
+	o.waitForText("000152\t")
 	o.press("Next page")
-	o.reads("000052\t")
+	o.waitForText("000052\t")
 	if rows, err := chromedp.Run(o.ctx, chromedp.Evaluate[int](`document.querySelectorAll("tbody tr").length`)); err != nil || rows != 100 {
-		t.Errorf("the page has %d rows, %v", rows, err)
+		t.Errorf("got %d rows, %v; want 100", rows, err)
 	}
 
 	o.open("o/shop/state?key=" + url.QueryEscape(odd))
-	o.write("Value as JSON", `"<b>2</b>"`)
-	o.keys("\r", chromedp.ModifierCtrl)
-	o.reads(odd + " is saved")
-	hasKey(s, "shop", odd, `"<b>2</b>"`)
-	o.press("Close") // the note, which has an Undo, too
+	editor := o.write("Value as JSON", `"<b>2</b>"`)
+	o.keysOn(editor, "\r", chromedp.ModifierCtrl)
+	o.waitForText("Saved " + odd)
+	checkKey(s, "shop", odd, `"<b>2</b>"`)
+	o.press("Close") // close the notification, which also has an Undo button
 	o.press(odd[len("a:"):])
-	later := func(script string) { // the test says when a note has been there for long enough
+	later := func(script string) { // lets the test control when notifications expire
 		t.Helper()
 		if _, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](script+"; true")); err != nil {
 			t.Fatal(err)
@@ -155,20 +171,20 @@ func TestConsoleStateIsLarge(t *testing.T) {
 	}
 	later(`{ const soon = setTimeout; late = []; setTimeout = (act, ms) => (ms == 10e3 ? late.push(act) : soon(act, ms)) }`)
 	o.press("Delete")
-	o.reads(odd + " is deleted")
+	o.waitForText("Deleted " + odd)
 	s.Exchange(http.MethodGet, "/api/objects/shop/state?key="+url.QueryEscape(odd), http.NoBody, http.StatusNotFound)
 	o.focus("Undo")
 	later("late.splice(0).forEach(act => act())")
-	o.press("Undo") // a note stays while somebody is there
+	o.press("Undo") // a notification stays open while it has focus
+	waitForKey(s, "shop", odd, `"<b>2</b>"`)
 	o.press(odd[len("a:"):])
 	o.focus("Value as JSON")
-	hasKey(s, "shop", odd, `"<b>2</b>"`)
-	o.looksGood()
+	o.checkAccessibility()
 	s.Shutdown()
 }
 
-// TestConsoleFiles: a file is uploaded, looked at, replaced and deleted. A page among them is shown as text. An upload that has failed stays
-// in the list.
+// TestConsoleFiles uploads, previews, replaces and deletes a file. An HTML file is displayed as text, and a failed upload stays in
+// the list.
 func TestConsoleFiles(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
@@ -178,26 +194,26 @@ func TestConsoleFiles(t *testing.T) {
 		if err := os.WriteFile(page, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		do(t, o.ctx, chromedp.SetUploadFiles(chromedp.CSS("[type=file]"), []string{page})) // the browser's window for it has no keys here
+		do(t, o.ctx, chromedp.SetUploadFiles(chromedp.CSS("[type=file]"), []string{page})) // headless Chromium has no file picker
 	}
 	o.open("o/shop/files")
-	o.reads("This object has no files yet")
+	o.waitForText("This object has no files yet")
 	upload("<b>one</b>")
 	o.press("page.html")
-	o.reads("<b>one</b>")
+	o.waitForText("<b>one</b>")
 	upload("<b>two</b>")
-	o.press("Replace the file")
-	o.reads("<b>two</b>")
-	o.looksGood()
+	o.press("Replace file")
+	o.waitForText("<b>two</b>")
+	o.checkAccessibility()
 	o.press("Delete")
-	o.press("Delete the file")
-	o.reads("This object has no files yet")
+	o.press("Delete file")
+	o.waitForText("This object has no files yet")
 
-	page = filepath.Join(t.TempDir(), strings.Repeat("long", 55)+".txt") // longer than the station takes
+	page = filepath.Join(t.TempDir(), strings.Repeat("long", 55)+".txt") // exceeds the file name limit
 	upload("not lost")
-	o.press("Try " + filepath.Base(page) + " again")
-	o.press("Forget " + filepath.Base(page))
+	o.press("Retry " + filepath.Base(page))
+	o.press("Dismiss " + filepath.Base(page))
 	s.Exchange(http.MethodDelete, "/api/objects/shop", nil, http.StatusOK)
-	o.reads("Somebody has deleted shop, or its file") // no key that is pressed now saves a new one
+	o.waitForText("shop or its script file was deleted") // this prevents a stray keystroke from recreating the object
 	s.Shutdown()
 }

@@ -18,19 +18,19 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// callAll calls objects with GET, whatever they answer.
+// callAll calls each object with GET and ignores the status.
 func callAll(s *stationtest.Station, objects ...string) {
 	s.T.Helper()
 	for _, object := range objects {
 		if got := stationtest.Get(s.T.Context(), http.DefaultClient, s.URL+"/objects/"+object); got.Status == 0 {
-			s.T.Fatalf("%s does not answer", object)
+			s.T.Fatalf("no response from %s", object)
 		}
 	}
 }
 
-// TestConsoleLeadsToTheLine: somebody who looks at a new station finds something to begin with. Once an object fails, he sees why, and one
-// link leads to the line.
-func TestConsoleLeadsToTheLine(t *testing.T) {
+// TestConsoleLinksErrorToLine checks that the overview of a new station offers a starting point. When an object fails, the overview shows
+// the error with a link to the source line that caused it.
+func TestConsoleLinksErrorToLine(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{
 		"shop":     "object = { description = \"Sells tea\" }\nfunction GET()\n  return { total = 1 + price }\nend",
@@ -40,54 +40,65 @@ func TestConsoleLeadsToTheLine(t *testing.T) {
 	})
 	o := newOperator(t, s.URL)
 	o.open("")
-	o.reads("No calls to show")
-	o.reads("Sells tea")
+	o.waitForText("No calls to show")
+	o.waitForText("Sells tea")
 	callAll(s, "news", "shop", "shop", "invoices")
-	o.reads("objects have errors")
-	o.looksGood()
+	o.waitForText("objects have errors")
+	o.checkAccessibility()
 	do(t, o.ctx, chromedp.EmulateViewport(1400, 900))
 	o.press("attempt to perform arithmetic on global 'price' (a nil value) line 3")
-	o.at("/console/o/shop?line=3")
+	o.waitForURL("/console/o/shop?line=3")
 	o.press("Overview")
-	o.press("attempt to index field 'x' (a nil value) line 2") // which is in the module
-	o.at("/console/o/lib_vat?line=2")
+	o.press("attempt to index field 'x' (a nil value) line 2") // the line number refers to the module
+	o.waitForURL("/console/o/lib_vat?line=2")
 	s.Shutdown()
 }
 
-// TestConsoleFinds: Ctrl-K leads to objects, their parts and the logs, and begins new objects in folders, too.
-func TestConsoleFinds(t *testing.T) {
+// TestConsoleSearch checks that Ctrl-K finds objects, their tabs and log entries, and that a new object can be created in a folder.
+func TestConsoleSearch(t *testing.T) {
 	t.Parallel()
-	s := launchSites(t, map[string]string{"shop_orders": "object = { description = \"Sells tea\" }\nfunction GET() return 1 end", "news": "function GET() return 1 end"})
+	s := launchSites(t, map[string]string{
+		"shop_orders": "object = { description = \"Sells tea\" }\nfunction GET() return 1 end",
+		"news":        "function GET() return 1 end",
+	})
 	o := newOperator(t, s.URL)
 	o.open("")
-	o.reads("shop_orders")
+	o.waitForText("shop_orders")
+	// The dialog's close event arrives late, and would close a dialog that was reopened in the meantime.
+	waitUntilClosed := func() {
+		t.Helper()
+		waitForCondition(t, o.ctx, "the dialog is closed", `!document.querySelector("dialog")`)
+	}
 	find := func(text, first, address string) {
 		t.Helper()
 		o.keys("k", chromedp.ModifierCtrl)
-		o.write("Find", text)
-		o.reads(first)
-		do(t, o.ctx, chromedp.KeyEvent("\r"))
-		o.at(address)
+		field := o.write("Search", text)
+		o.waitForText(first)
+		o.keysOn(field, "\r")
+		o.waitForURL(address)
+		waitUntilClosed()
 	}
 	find("orders st", "shop_orders state", "/console/o/shop_orders/state")
 	find("tea", "Sells tea", "/console/o/shop_orders")
-	find("no such thing", "Search the logs for “no such thing”", "/console/logs?q=no+such+thing")
+	find("no such thing", "Search logs for “no such thing”", "/console/logs?q=no+such+thing")
 	o.keys("k", chromedp.ModifierCtrl)
-	o.looksGood()
+	waitForCondition(t, o.ctx, "the dialog is open", `!!document.querySelector("dialog[open]")`)
+	o.checkAccessibility()
 	do(t, o.ctx, chromedp.EmulateViewport(1400, 900), chromedp.KeyEvent("\x1b"))
+	waitUntilClosed()
 
 	o.press("New object")
 	o.write("Name or path", "news")
-	o.reads("There is an object news already.")
-	o.write("Name or path", "shop/cart")
-	o.reads("scripts/shop/cart.lua")
-	do(t, o.ctx, chromedp.KeyEvent("\r"))
-	o.at("/console/o/shop_cart?path=shop%2Fcart.lua")
-	o.reads("function GET") // which a new script begins with
+	o.waitForText("An object named news already exists.")
+	field := o.write("Name or path", "shop/cart")
+	o.waitForText("scripts/shop/cart.lua")
+	o.keysOn(field, "\r")
+	o.waitForURL("/console/o/shop_cart?path=shop%2Fcart.lua")
+	o.waitForText("function GET") // from the starter script
 	s.Shutdown()
 }
 
-// TestConsoleOnAPhone: the list of objects is a page there.
+// TestConsoleOnAPhone checks that a small screen shows the object list on a separate page.
 func TestConsoleOnAPhone(t *testing.T) {
 	t.Parallel()
 	s := stationtest.Start(t, t.TempDir())
@@ -95,45 +106,46 @@ func TestConsoleOnAPhone(t *testing.T) {
 	do(t, o.ctx, phone)
 	o.open("")
 	o.press("Objects")
-	o.at("/console/objects")
-	o.reads("counter_demo")
-	o.looksGood()
+	o.waitForURL("/console/objects")
+	o.waitForText("counter_demo")
+	o.checkAccessibility()
 	o.write("Filter objects", "gallery")
 	o.press("basics_image_gallery")
-	o.at("/console/o/basics_image_gallery")
+	o.waitForURL("/console/o/basics_image_gallery")
 	s.Shutdown()
 }
 
-// TestConsoleSeesRestart: the page says that the station does not answer, finds back to it by itself, and offers to load the console of the
-// new version.
+// TestConsoleSeesRestart checks that the console reports a lost connection, reconnects automatically, and offers to reload after the
+// station is upgraded.
 func TestConsoleSeesRestart(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
 	s := stationtest.Start(t, data)
-	front, point := newFront(t)
+	front, point := newProxy(t)
 	point(s, "v1")
 	o := newOperator(t, front)
 	o.open("")
-	o.reads("counter_demo")
+	o.waitForText("counter_demo")
 	s.Shutdown()
-	o.reads("The station does not answer.")
-	o.press("Stations") // nobody can load that page now
-	o.reads("Try again")
+	o.waitForText("Cannot reach the station.")
+	o.press("Stations") // this page cannot load now
+	o.waitForText("Try again")
 	s = stationtest.Start(t, data)
 	s.Exchange(http.MethodPut, "/api/objects/brand_new/source", strings.NewReader(`{"code": "function GET() return 1 end"}`), http.StatusOK)
 	point(s, "v2")
-	o.reads("brand_new")
-	o.reads("storage tsv")
+	o.waitForText("brand_new")
+	o.waitForText("storage tsv")
 	o.press("Reload")
-	stationtest.Until(t, "the new page offers it no more", func() bool {
+	stationtest.Until(t, "the reloaded page no longer offers a reload", func() bool {
 		text, err := chromedp.Run(o.ctx, chromedp.Evaluate[string]("document.body.innerText"))
 		return err == nil && strings.Contains(text, "brand_new") && !strings.Contains(text, "Reload")
 	})
 	s.Shutdown()
 }
 
-// newFront gives an address that leads to the station that point was told last: one that starts again needs no port that it had before.
-func newFront(t *testing.T) (address string, point func(s *stationtest.Station, version string)) {
+// newProxy starts a proxy that forwards to the station most recently passed to the returned point function. This lets a station
+// restart on a different port.
+func newProxy(t *testing.T) (address string, point func(s *stationtest.Station, version string)) {
 	t.Helper()
 	var to atomic.Pointer[url.URL]
 	front := httptest.NewServer(&httputil.ReverseProxy{
@@ -154,7 +166,7 @@ func newFront(t *testing.T) (address string, point func(s *stationtest.Station, 
 	}
 }
 
-// withVersion has the station say in its changes that it is of another version.
+// withVersion rewrites the version that the station reports in its change stream.
 func withVersion(r *http.Response, version string) {
 	if r.Header.Get("Content-Type") != "text/event-stream" {
 		return

@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	longestTask  = 100 * time.Millisecond // of the page: people notice longer ones
-	consoleShare = 0.05                   // of a processor that the station needs for an open console
+	longestTask  = 100 * time.Millisecond // users notice when a page blocks for longer
+	consoleShare = 0.05                   // the fraction of one CPU that the station may spend on an open console
 	watchTime    = 20 * time.Second
 )
 
-// TestConsoleUnderLoad: with 1,000 objects and 10,000 log entries a minute the page stays quick, and costs the station little. It counts
-// processor time, which depends little on what else the machine does.
+// TestConsoleUnderLoad checks that the console stays responsive and cheap with 1,000 objects and 10,000 log entries per minute. It measures
+// CPU time, which depends little on the machine's load.
 func TestConsoleUnderLoad(t *testing.T) {
 	scripts := t.TempDir()
 	for i := range 1000 {
@@ -34,13 +34,14 @@ func TestConsoleUnderLoad(t *testing.T) {
 		if err := os.MkdirAll(folder, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		const text = `function GET() for i = 1, 10 do log.info("made one", { number = i }) end if math.random(20) == 1 then error("no price") end end`
+		const text = `function GET() for i = 1, 10 do log.info("made one", { number = i }) end ` +
+			`if math.random(20) == 1 then error("no price") end end`
 		if err := stationtest.WriteNew(filepath.Join(folder, fmt.Sprintf("thing%d.lua", i)), text); err != nil {
 			t.Fatal(err)
 		}
 	}
 	s := stationtest.Launch(t, stationtest.ServeCommand(t, scripts, t.TempDir()))
-	end := logMuch(s)
+	end := generateLogs(s)
 	defer end()
 	used := func() float64 {
 		before, began := stationtest.CPUTime(s.PIDs()), time.Now()
@@ -52,23 +53,23 @@ func TestConsoleUnderLoad(t *testing.T) {
 	o := newOperator(t, s.URL)
 	trace := o.trace()
 	o.open("")
-	o.reads("no price")
+	o.waitForText("no price")
 	overview := used() - alone
 	o.open("logs")
-	o.reads("made one")
+	o.waitForText("made one")
 	logs := used() - alone
 	longest := trace()
-	t.Logf("the longest task of the page took %v; the station needs %.1f %% of a processor for the overview, and %.1f %% for the logs", longest, 100*overview, 100*logs)
+	t.Logf("longest page task: %v; station CPU: %.1f%% for the overview, %.1f%% for the logs", longest, 100*overview, 100*logs)
 	if limit := longestTask; longest == 0 || stationtest.Strict && longest > limit || longest > 5*limit {
-		t.Errorf("the longest task took %v, want %v at most", longest, limit)
+		t.Errorf("the longest task took %v, want at most %v", longest, limit)
 	}
 	if stationtest.Strict && max(overview, logs) > consoleShare {
-		t.Errorf("the station needs more than %.0f %% of a processor for the page", 100*consoleShare)
+		t.Errorf("the console costs the station more than %.0f%% of a CPU", 100*consoleShare)
 	}
 }
 
-// logMuch calls objects, which log 10,000 entries a minute, until end is called.
-func logMuch(s *stationtest.Station) (end func()) {
+// generateLogs calls objects so that they log 10,000 entries per minute, until end is called.
+func generateLogs(s *stationtest.Station) (end func()) {
 	done := make(chan struct{})
 	var calls sync.WaitGroup
 	calls.Go(func() {
@@ -86,11 +87,11 @@ func logMuch(s *stationtest.Station) (end func()) {
 	return sync.OnceFunc(func() { close(done); calls.Wait() })
 }
 
-// trace begins to record what the browser does. end gives the processor time of the longest task of the page.
+// trace starts a browser trace. The returned function stops the trace and returns the CPU time of the page's longest task.
 func (o operator) trace() (end func() time.Duration) {
 	o.t.Helper()
 	var mu sync.Mutex
-	var events []traced
+	var events []traceEvent
 	complete := make(chan struct{})
 	if err := chromedp.Listen(o.ctx, func(event any) {
 		switch event := event.(type) {
@@ -98,8 +99,8 @@ func (o operator) trace() (end func() time.Duration) {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, text := range event.Value {
-				var e traced
-				if json.Unmarshal(text, &e) == nil { // others have fields of other kinds, and no name that counts here
+				var e traceEvent
+				if json.Unmarshal(text, &e) == nil { // the events that fail to decode are irrelevant
 					events = append(events, e)
 				}
 			}
@@ -110,7 +111,8 @@ func (o operator) trace() (end func() time.Duration) {
 		o.t.Fatal(err)
 	}
 	categories := []string{"toplevel", "devtools.timeline", "disabled-by-default-devtools.timeline"}
-	if _, err := chromedp.Call(o.ctx, tracing.Start, tracing.StartParams{TraceConfig: &tracing.TraceConfig{IncludedCategories: categories}}); err != nil {
+	params := tracing.StartParams{TraceConfig: &tracing.TraceConfig{IncludedCategories: categories}}
+	if _, err := chromedp.Call(o.ctx, tracing.Start, params); err != nil {
 		o.t.Fatal(err)
 	}
 	return func() time.Duration {
@@ -121,25 +123,25 @@ func (o operator) trace() (end func() time.Duration) {
 		<-complete
 		mu.Lock()
 		defer mu.Unlock()
-		return longestOf(events)
+		return longestPageTask(events)
 	}
 }
 
-// traced is an event of a trace.
-type traced struct {
+// traceEvent is an event in a browser trace.
+type traceEvent struct {
 	Name string
 	Pid  int
 	Tid  int
-	Tdur float64 // processor time in microseconds
+	Tdur float64 // CPU time in microseconds
 	Args struct {
 		Data struct {
-			ProcessID int `json:"processId"` // of the page, in FrameCommittedInBrowser
+			ProcessID int `json:"processId"` // the page's process, in FrameCommittedInBrowser
 		}
 	}
 }
 
-// longestOf gives the longest task of the main threads of pages.
-func longestOf(events []traced) (longest time.Duration) {
+// longestPageTask returns the CPU time of the longest task on the main thread of any page.
+func longestPageTask(events []traceEvent) (longest time.Duration) {
 	pages := map[int]bool{}
 	for i := range events {
 		if events[i].Name == "FrameCommittedInBrowser" {

@@ -13,11 +13,11 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// markup is what somebody might write wherever the console shows it to the operator.
+// markup is an XSS payload for any string that the console displays.
 const markup = `<img src=x onerror=alert(1)><a href="javascript:alert(2)">here</a>`
 
-// loud has markup in all that a script can name.
-const loud = `
+// markupScript puts markup in every string that a script controls.
+const markupScript = `
 local markup = [[` + markup + `]]
 object.description, object.author, object.version, object.name = markup, markup, markup, markup
 
@@ -36,31 +36,33 @@ function later() error(markup) end
 function GET() error(markup) end
 `
 
-// foreignElements gives what a page must not have made of what it shows: pictures of others, and links that lead out of the station.
+// foreignElements returns the elements that injected markup would create: foreign images, frames and scripts, and external links.
 const foreignElements = `(() => {
 	const all = root => [...root.querySelectorAll("*")].flatMap(e => [e, ...(e.shadowRoot ? all(e.shadowRoot) : [])])
 	const elements = all(document)
 	for (const e of elements) if (e.localName == "summary" || e.ariaExpanded == "false") e.click()
-	return elements.filter(e => e.matches("img:not([src^='blob:'], [src^='/console/-/']), iframe, object, embed, script:not([src^='/console/-/'])") || e.matches("a[href]") && e.origin != location.origin)
+	const foreign = "img:not([src^='blob:'], [src^='/console/-/']), iframe, object, embed, script:not([src^='/console/-/'])"
+	return elements.filter(e => e.matches(foreign) || e.matches("a[href]") && e.origin != location.origin)
 		.map(e => e.outerHTML)
 })()`
 
-// TestConsoleShowsMarkup: whatever scripts and their callers have written stays text on each page of the console. A page without an editor
-// loads below 80 kB.
+// TestConsoleShowsMarkup checks that every console page displays markup from scripts and callers as text, and that a page without an
+// editor loads less than 80 kB.
 func TestConsoleShowsMarkup(t *testing.T) {
 	t.Parallel()
-	s := launchSites(t, map[string]string{"loud": loud, "broken": "error([[" + markup + "]])"})
+	s := launchSites(t, map[string]string{"loud": markupScript, "broken": "error([[" + markup + "]])"})
 	c := stationtest.LoopbackClient()
-	code, err := json.Marshal(map[string]string{"code": loud + "-- " + markup, "author": markup, "message": markup})
+	code, err := json.Marshal(map[string]string{"code": markupScript + "-- " + markup, "author": markup, "message": markup})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if r := stationtest.Send(t, c, http.MethodPut, s.URL+"/api/objects/loud/source", string(code), nil); r.Status != http.StatusOK {
-		t.Fatalf("no new version: %s", r)
+		t.Fatalf("saving the script: %s", r)
 	}
-	stationtest.Send(t, c, http.MethodPost, s.URL+"/objects/loud?a=%3Cimg%20src=x%3E", markup, map[string]string{"Content-Type": "text/html", "X-Name": markup})
-	if r := stationtest.Send(t, c, http.MethodGet, s.URL+"/objects/loud?a=%3Cimg%20src=x%3E", "", nil); r.Status != http.StatusInternalServerError {
-		t.Fatalf("the call does not fail: %s", r)
+	address := s.URL + "/objects/loud?a=%3Cimg%20src=x%3E"
+	stationtest.Send(t, c, http.MethodPost, address, markup, map[string]string{"Content-Type": "text/html", "X-Name": markup})
+	if r := stationtest.Send(t, c, http.MethodGet, address, "", nil); r.Status != http.StatusInternalServerError {
+		t.Fatalf("got %s, want 500", r)
 	}
 
 	o := newOperator(t, s.URL)
@@ -81,13 +83,15 @@ func TestConsoleShowsMarkup(t *testing.T) {
 		{"o/broken", "error([[<img src=x"},
 	} {
 		o.open(page.at)
-		o.reads(page.says)
+		o.waitForText(page.says)
 		made, err := chromedp.Run(o.ctx, chromedp.Evaluate[[]string](foreignElements))
 		if err != nil || len(made) > 0 {
-			t.Errorf("the page %q has made %q of a text, %v", page.at, made, err)
+			t.Errorf("page %q rendered markup as %q, %v", page.at, made, err)
 		}
-		size, err := chromedp.Run(o.ctx, chromedp.Evaluate[int](`performance.getEntries().filter(e => e.name.includes("/console/")).reduce((sum, e) => sum + (e.encodedBodySize || 0), 0)`))
-		if hasEditor := page.at == "o/loud" || page.at == "o/broken" || page.at == "o/loud/versions/2"; err != nil || size == 0 || size >= 80_000 && !hasEditor {
+		size, err := chromedp.Run(o.ctx, chromedp.Evaluate[int](`performance.getEntries()
+			.filter(e => e.name.includes("/console/")).reduce((sum, e) => sum + (e.encodedBodySize || 0), 0)`))
+		hasEditor := page.at == "o/loud" || page.at == "o/broken" || page.at == "o/loud/versions/2"
+		if err != nil || size == 0 || size >= 80_000 && !hasEditor {
 			t.Errorf("the page %q loads %d bytes, %v", page.at, size, err)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestConsoleRunsNoObjectCode checks that an object's bytes do not become a document or a script at the console's origin.
+// TestConsoleRunsNoObjectCode checks that content from an object never loads as a document or script in the console's origin.
 func TestConsoleRunsNoObjectCode(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"avatars": `
@@ -24,14 +24,14 @@ func TestConsoleRunsNoObjectCode(t *testing.T) {
 	o := newOperator(t, s.URL)
 	o.open("o/avatars")
 	o.press("Try it")
-	o.on("Try Ctrl ↵")
+	o.waitForFocus("Try Ctrl ↵")
 	o.press("Try Ctrl ↵")
-	o.reads("200 OK")
+	o.waitForText("200 OK")
+	o.waitForText("<script>alert(1)</script>")
 	hasImage, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](`!!document.querySelector("img[src^='blob:']")`))
 	if err != nil || hasImage {
 		t.Fatalf("the SVG has a blob URL: %v, %v", hasImage, err)
 	}
-	o.reads("<script>alert(1)</script>")
 
 	const load = `import("/objects/avatars?js=1").then(() => true, () => false)`
 	ran, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](load, chromedp.EvalAwaitPromise))
@@ -48,7 +48,7 @@ func TestConsoleRunsNoObjectCode(t *testing.T) {
 	s.Shutdown()
 }
 
-// TestConsoleInheritedNames uses a name that every JavaScript object inherits for an object and for its directory.
+// TestConsoleInheritedNames names an object and its folder after a property that every JavaScript object inherits.
 func TestConsoleInheritedNames(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{
@@ -57,12 +57,12 @@ func TestConsoleInheritedNames(t *testing.T) {
 	})
 	o := newOperator(t, s.URL)
 	o.open("o/constructor")
-	o.reads("Run tests")
-	o.lacks("while you were editing")
-	o.reads("cart") // its directory is not collapsed
+	o.waitForText("Run tests")
+	o.waitForNoText("while you were editing")
+	o.waitForText("cart") // its folder is not collapsed
 	o.press("Try it")
-	o.on("Try Ctrl ↵")
+	o.waitForFocus("Try Ctrl ↵")
 	o.press("Try Ctrl ↵")
-	o.reads("200 OK")
+	o.waitForText("200 OK")
 	s.Shutdown()
 }

@@ -13,19 +13,19 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestConsoleStationAlone: a station that is alone says how it does, and how it gets others.
-func TestConsoleStationAlone(t *testing.T) {
+// TestConsoleStandaloneStation checks that a standalone station shows its status and explains how to start a cluster.
+func TestConsoleStandaloneStation(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	o := newOperator(t, s.URL)
 	o.open("stations")
-	o.reads("station cluster init")
-	o.reads("storage tsv")
-	o.looksGood()
+	o.waitForText("station cluster init")
+	o.waitForText("storage tsv")
+	o.checkAccessibility()
 	s.Shutdown()
 }
 
-// TestConsoleStations: the operator of a cluster moves an object there and back, and drains a station.
+// TestConsoleStations moves an object to another station and back, and then drains a station.
 func TestConsoleStations(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
@@ -40,27 +40,27 @@ func TestConsoleStations(t *testing.T) {
 	}
 	o := newOperator(t, c.Members[0].URL)
 	o.open("stations")
-	o.reads("2 stations")
+	o.waitForText("2 stations")
 	o.press("Move " + shop)
 	o.press("Move to station2")
-	o.reads("shop runs on station2 now.")
-	o.focus("Undo") // which stays then
+	o.waitForText("Moved shop to station2.")
+	o.focus("Undo") // a notification stays open while it has focus
 	runsAt(c.Members[1])
 	o.press("Undo")
-	o.reads("shop runs on station1 now.")
+	o.waitForText("Moved shop to station1.")
 	runsAt(c.Members[0])
 
 	o.press("Drain station1")
-	o.reads("Drain station1?")
+	o.waitForText("Drain station1?")
 	o.press("Drain")
-	o.reads("drained: you can stop it")
+	o.waitForText("drained, safe to stop")
 	runsAt(c.Members[1])
-	o.press("Use again: station1")
+	o.press("Undrain station1")
 	o.focus("Drain station1")
-	o.looksGood()
+	o.checkAccessibility()
 }
 
-// TestConsoleLostStation: a station was cut off from the others. The operator chooses its values, and removes it once it is gone for good.
+// TestConsoleLostStation partitions a station, applies its conflicting changes, and removes it after it has failed permanently.
 func TestConsoleLostStation(t *testing.T) {
 	t.Parallel()
 	stationtest.CanPartition(t)
@@ -72,51 +72,52 @@ func TestConsoleLostStation(t *testing.T) {
 	o := newOperator(t, seen.URL)
 	o.open("stations")
 
-	mend := c.Partition(lost)
-	defer mend()
-	o.reads("The station station3 does not answer.")
-	c.AwaitServing(t, seen, shop) // once one of the others has taken it over
+	heal := c.Partition(lost)
+	defer heal()
+	o.waitForText("Station station3 is not responding.")
+	c.AwaitServing(t, seen, shop) // waits for another station to take over
 	c.AwaitServing(t, lost, shop, shop, shop)
 	least := c.Request(http.MethodPost, lost, "/objects/shop", "").Count
-	mend()
-	o.reads("Two stations changed the same values")
+	heal()
+	o.waitForText("Two stations changed the same values")
 	its := conflictCount(c, t, seen)
-	if its < least { // a call that hung on its way to the station may have run since
-		t.Errorf("the conflict has %d, and the station had counted to %d", its, least)
+	if its < least { // the count can be higher if a call delayed by the partition ran later
+		t.Errorf("got count %d in the conflict, want at least %d", its, least)
 	}
 	o.press("Show")
-	o.reads(fmt.Sprintf("count\n%d", its))
-	o.looksGood()
+	o.waitForText(fmt.Sprintf("count\n%d", its))
+	o.checkAccessibility()
 	o.press("Apply")
-	o.reads("Apply these changes?")
+	o.waitForText("Apply these changes?")
 	o.press("Apply")
-	o.reads("shop has these changes now.")
-	if a := c.Request(http.MethodGet, seen, "/api/objects/shop/state?key=count", ""); !strings.Contains(a.Body, fmt.Sprintf(`"count":%d}`, its)) {
-		t.Errorf("the object has %s; the changes had %d", a.Body, its)
+	o.waitForText("Changes applied to shop.")
+	state := c.Request(http.MethodGet, seen, "/api/objects/shop/state?key=count", "")
+	if !strings.Contains(state.Body, fmt.Sprintf(`"count":%d}`, its)) {
+		t.Errorf("got state %s, want count %d", state.Body, its)
 	}
 
 	c.Move(t, shop, lost)
 	c.AwaitEqual(t, shop)
 	o.open("o/shop/versions")
-	o.reads("Version 1 is the first")
+	o.waitForText("Version 1 (initial version)")
 	lost.Kill()
 	o.press("Jobs")
-	o.reads("This object has no jobs") // by itself, as soon as another station runs it
+	o.waitForText("This object has no jobs") // loads automatically after the takeover
 	o.press("Stations")
 	o.press("Remove station3")
-	o.reads("Remove station3 from the cluster?")
+	o.waitForText("Remove station3 from the cluster?")
 	o.press("Remove")
-	o.reads("2 stations")
+	o.waitForText("2 stations")
 	c.AwaitServing(t, seen, shop)
-	o.looksGood()
+	o.checkAccessibility()
 
 	c.Start(t, lost)
 	lone := newOperator(t, lost.URL)
 	lone.open("")
-	lone.reads("The station station3 has a problem with its cluster.") // and nothing of the others, which do not talk to it
+	lone.waitForText("The station station3 has a problem with its cluster.") // the other stations no longer talk to station3
 }
 
-// conflictCount returns the count in the only conflict.
+// conflictCount expects a single conflict and returns the counter value in it.
 func conflictCount(c *stationtest.Cluster, t *testing.T, at *stationtest.Member) int {
 	t.Helper()
 	var list struct {
@@ -124,11 +125,13 @@ func conflictCount(c *stationtest.Cluster, t *testing.T, at *stationtest.Member)
 			ID string `json:"conflict_id"`
 		}
 	}
-	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts", ""); json.Unmarshal([]byte(a.Body), &list) != nil || len(list.Conflicts) != 1 {
+	a := c.Request(http.MethodGet, at, "/api/cluster/conflicts", "")
+	if json.Unmarshal([]byte(a.Body), &list) != nil || len(list.Conflicts) != 1 {
 		t.Fatalf("conflicts: %s", a.Body)
 	}
 	var change struct{ State struct{ Count int } }
-	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts/"+url.PathEscape(list.Conflicts[0].ID), ""); json.Unmarshal([]byte(a.Body), &change) != nil {
+	a = c.Request(http.MethodGet, at, "/api/cluster/conflicts/"+url.PathEscape(list.Conflicts[0].ID), "")
+	if json.Unmarshal([]byte(a.Body), &change) != nil {
 		t.Fatalf("the change is %s", a.Body)
 	}
 	return change.State.Count

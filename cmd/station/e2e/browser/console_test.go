@@ -19,8 +19,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// operator uses the console on a desk, with the keyboard alone. He knows buttons, links and fields by the names that a screen reader
-// says. Whatever the browser reports as an error fails his test.
+// operator uses the console on a desktop screen with only the keyboard. It finds buttons, links and fields by their accessible names.
+// Any error that the browser reports fails the test.
 type operator struct {
 	visitor
 	url string
@@ -41,7 +41,8 @@ func newOperator(t *testing.T, url string) operator {
 				fault += " " + event.ExceptionDetails.Exception.Description
 			}
 		case *log.EventEntryAdded:
-			if event.Entry.Level == log.EntryLevelError && event.Entry.Source != log.EntrySourceNetwork { // that answers can be refused is for the page to show
+			// Failed requests are expected: the page handles them.
+			if event.Entry.Level == log.EntryLevelError && event.Entry.Source != log.EntrySourceNetwork {
 				fault = event.Entry.Text
 			}
 		}
@@ -57,7 +58,7 @@ func newOperator(t *testing.T, url string) operator {
 		mu.Lock()
 		defer mu.Unlock()
 		for _, fault := range faults {
-			t.Errorf("the browser reports: %s", fault)
+			t.Errorf("browser error: %s", fault)
 		}
 	})
 	return o
@@ -69,22 +70,23 @@ func (o operator) open(page string) {
 	o.visitor.open(o.url + "/console/" + page)
 }
 
-// named gives the focus to the element that has a name, also in the editor's shadow tree, and finds nothing if there is none. Whoever works
-// with the keyboard must be able to get there: nothing outside an open dialog takes the focus.
-const named = `(name => {
+// focusByName focuses and returns the element with the given accessible name, searching shadow trees too. It finds only elements that a
+// keyboard user can reach, which excludes everything outside an open dialog.
+const focusByName = `(name => {
 	const all = root => [...root.querySelectorAll("*")].flatMap(e => [e, ...(e.shadowRoot ? all(e.shadowRoot) : [])])
-	const takesFocus = e => (e.tabIndex >= 0 || e.contentEditable == "true") && !e.disabled && e.ariaDisabled != "true" && e.checkVisibility()
+	const takesFocus = e => (e.tabIndex >= 0 || e.contentEditable == "true") &&
+		!e.disabled && e.ariaDisabled != "true" && e.checkVisibility()
 	return all(document).filter(e => takesFocus(e) && e.computedName == name).find(e => {
 		e.focus()
 		return e.getRootNode().activeElement == e
 	})
 })(%s)`
 
-// focus waits until there is a button, a link or a field of this name, and goes there.
+// focus waits for a button, link or field with the given name, and focuses it.
 func (o operator) focus(name string) {
 	o.t.Helper()
 	stationtest.Until(o.t, fmt.Sprintf("the page has %q", name), func() bool {
-		found, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool]("!!"+fmt.Sprintf(named, strconv.Quote(name))))
+		found, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool]("!!"+fmt.Sprintf(focusByName, strconv.Quote(name))))
 		return err == nil && found
 	})
 }
@@ -92,20 +94,21 @@ func (o operator) focus(name string) {
 // press presses Enter on a button or a link.
 func (o operator) press(name string) {
 	o.t.Helper()
-	o.enter(name, fmt.Sprintf(named, strconv.Quote(name)))
+	o.enter(name, fmt.Sprintf(focusByName, strconv.Quote(name)))
 }
 
-// enter presses Enter on the element that a script finds and gives the focus.
+// enter presses Enter on the element that the given script focuses and returns.
 func (o operator) enter(name, script string) {
 	o.t.Helper()
-	o.reach(name, script, "click", func() { do(o.t, o.ctx, chromedp.KeyEvent("\r")) })
+	o.sendKeysUntil(name, script, "click", func() { do(o.t, o.ctx, chromedp.KeyEvent("\r")) })
 }
 
-// reach uses keys on the element that a script finds and gives the focus, until the element gets the event that comes of them. What the page
-// shows changes by itself: if the element was gone before the keys came, or something else had the focus, reach looks for it again.
-func (o operator) reach(name, script, event string, keys func()) {
+// sendKeysUntil calls the keys function until the target element receives the given event. The script argument must focus and return that
+// element. Because the page updates itself, the element may be replaced or lose focus before the keystrokes arrive. In that case,
+// the element is looked up again.
+func (o operator) sendKeysUntil(name, script, event string, keys func()) {
 	o.t.Helper()
-	stationtest.Until(o.t, fmt.Sprintf("%q gets a %s", name, event), func() bool {
+	stationtest.Until(o.t, fmt.Sprintf("%q receives a %s event", name, event), func() bool {
 		found, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](fmt.Sprintf(`(e => {
 			isLost = true
 			e?.addEventListener(%q, () => (isLost = false), { capture: true, once: true })
@@ -116,12 +119,12 @@ func (o operator) reach(name, script, event string, keys func()) {
 		}
 		keys()
 		isLost, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool]("window.isLost === true"))
-		return err != nil || !isLost // an error: the keys led to another page
+		return err != nil || !isLost // an error means that the keys caused a navigation
 	})
 }
 
-// presses is press on what opens a tab, which it gives.
-func (o operator) presses(name string) context.Context {
+// pressForNewTab is like press for an element that opens a new tab, and returns that tab.
+func (o operator) pressForNewTab(name string) context.Context {
 	o.t.Helper()
 	return newTab(o.t, o.ctx, chromedp.Func(func(context.Context, *chromedp.Target) error {
 		o.press(name)
@@ -129,31 +132,38 @@ func (o operator) presses(name string) context.Context {
 	}))
 }
 
-// write replaces the text of a field or of the editor.
-func (o operator) write(name, text string) {
+// write replaces the text of a field or the editor. It returns name so that the result can be passed to keysOn.
+func (o operator) write(name, text string) string {
 	o.t.Helper()
-	o.reach(name, fmt.Sprintf(named, strconv.Quote(name)), "beforeinput", func() {
+	o.sendKeysUntil(name, fmt.Sprintf(focusByName, strconv.Quote(name)), "beforeinput", func() {
 		o.keys("a", chromedp.ModifierCtrl)
 		if _, err := chromedp.Call(o.ctx, input.InsertText, input.InsertTextParams{Text: text}); err != nil {
 			o.t.Fatal(err)
 		}
 	})
+	return name
 }
 
-// choose takes an entry of a list.
+// choose selects an option of a drop-down list by typing the option's text.
 func (o operator) choose(name, entry string) {
 	o.t.Helper()
-	o.reach(name, fmt.Sprintf(named, strconv.Quote(name)), "keypress", func() { do(o.t, o.ctx, chromedp.KeyEvent(entry)) })
+	o.sendKeysUntil(name, fmt.Sprintf(focusByName, strconv.Quote(name)), "keypress", func() { do(o.t, o.ctx, chromedp.KeyEvent(entry)) })
 }
 
-// keys presses a key with others held down, such as "s" with chromedp.ModifierCtrl.
+// keys types into whichever element has focus, with optional modifiers such as chromedp.ModifierCtrl.
 func (o operator) keys(key string, held ...chromedp.Modifier) {
 	o.t.Helper()
 	do(o.t, o.ctx, chromedp.KeyEvent(key, chromedp.KeyModifiers(held...)))
 }
 
-// at waits until the page has an address that ends so.
-func (o operator) at(address string) {
+// keysOn presses one key on the named element. Unlike keys, it retries if a page update steals focus first.
+func (o operator) keysOn(name, key string, held ...chromedp.Modifier) {
+	o.t.Helper()
+	o.sendKeysUntil(name, fmt.Sprintf(focusByName, strconv.Quote(name)), "keydown", func() { o.keys(key, held...) })
+}
+
+// waitForURL waits until the page's URL ends with address.
+func (o operator) waitForURL(address string) {
 	o.t.Helper()
 	stationtest.Until(o.t, "the address ends in "+address, func() bool {
 		at, err := chromedp.Run(o.ctx, chromedp.Location())
@@ -161,17 +171,17 @@ func (o operator) at(address string) {
 	})
 }
 
-// TestConsoleBegins: the address that serve prints leads to the console, which shows the objects and how they are.
-func TestConsoleBegins(t *testing.T) {
+// TestConsoleOverview checks that the URL printed by "station serve" leads to the console, which shows the objects and their health.
+func TestConsoleOverview(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 + nil end"})
-	o := newOperator(t, s.URL) // it may have to wait for other tests
+	o := newOperator(t, s.URL) // do this before the call, because getting a browser slot can take a long time
 	if got := stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/objects/shop"); got.Status != http.StatusInternalServerError {
-		t.Fatalf("the object answers %d", got.Status)
+		t.Fatalf("got status %d, want 500", got.Status)
 	}
 	o.visitor.open(s.URL)
-	o.reads("object shop has errors") // a busy machine is said, too
+	o.waitForText("object shop has errors") // the headline may also report a busy machine
 	o.press("shop 1")
-	o.at("/console/o/shop")
+	o.waitForURL("/console/o/shop")
 	s.Shutdown()
 }

@@ -16,18 +16,19 @@ func TestBackAfterLogout(t *testing.T) {
 	t.Parallel()
 	s, site, _ := stationtest.LaunchClub(t)
 	ctx := browser(t, chromedp.Flag("host-resolver-rules", "MAP *.example 127.0.0.1"))
-	for _, at := range []string{site, stationtest.SiteURL("club", s.PublicURL)} { // browsers treat only the second as a secure context
+	for _, at := range []string{site, stationtest.SiteURL("club", s.PublicURL)} { // browsers treat only the second URL as a secure context
 		do(t, ctx, navigate(at+"/bills"),
 			chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"),
 			chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
-		shows(t, ctx, "h1", "Notes of ada")
+		waitForElementText(t, ctx, "h1", "Notes of ada")
 		do(t, ctx, chromedp.Click(chromedp.CSS("button")))
-		shows(t, ctx, "h1", "Log in")
+		waitForElementText(t, ctx, "h1", "Log in")
 		do(t, ctx, chromedp.Evaluate[chromedp.Void]("history.back()"))
 		var heading string
 		stationtest.Until(t, "the browser has gone back", func() bool {
 			var err error
-			heading, err = chromedp.Run(ctx, chromedp.Evaluate[string](`location.pathname == "/bills" && document.querySelector("h1").textContent`))
+			const script = `location.pathname == "/bills" && document.querySelector("h1").textContent`
+			heading, err = chromedp.Run(ctx, chromedp.Evaluate[string](script))
 			return err == nil
 		})
 		if heading != "Log in" {
@@ -37,84 +38,88 @@ func TestBackAfterLogout(t *testing.T) {
 	s.Shutdown()
 }
 
-// useMembers is a member's story: the operator adds ada, who chooses a password, adds bob as an admin, writes a note, logs
-// out, mistypes the password, and comes back.
+// useMembers walks through a member's life cycle. The operator adds Ada as an admin. She chooses a password, adds Bob, writes a note,
+// logs out, mistypes her password, and logs in again.
 func useMembers(v visitor, own, public string) {
 	v.open(own)
-	v.reads("Log in")
-	v.looksGood()
+	v.waitForText("Log in")
+	v.checkAccessibility()
 	v.press("Accounts")
-	v.reads("Add")
-	v.looksGood()
+	v.waitForText("Add")
+	v.checkAccessibility()
 	v.fill("Name", " Ada ")
-	v.fill("Role, if any", "Admin")
+	v.fill("Role (optional)", "Admin")
 	v.press("Add")
-	v.reads("Send this link to Ada")
-	v.reads("It must begin with the address at which others find this website.")
-	v.looksGood()
+	v.waitForText("Send this link to Ada")
+	v.waitForText("Check that the link starts with this website's public address.")
+	v.checkAccessibility()
 	link, err := chromedp.Run(v.ctx, chromedp.Text(chromedp.CSS("[role=status] a")))
 	if err != nil || !strings.HasPrefix(link, own+"/login/Ada/") {
 		v.t.Fatalf("the link is %q, %v", link, err)
 	}
 
 	v.open(strings.Replace(link, own, public, 1))
-	v.reads("Choose a password")
-	v.looksGood()
-	v.fill("New password, of at least 8 characters", "correct horse")
+	v.waitForText("Choose a password")
+	v.checkAccessibility()
+	v.fill("New password (at least 8 characters)", "correct horse")
 	const doubleClick = `[1, 2].forEach(detail => setTimeout(() => document.querySelector("button")
 		.dispatchEvent(new MouseEvent("click", { detail, cancelable: true })), 10 * detail))`
 	if _, err := chromedp.Run(v.ctx, chromedp.Evaluate[any](doubleClick)); err != nil {
 		v.t.Fatal(err)
 	}
-	v.reads("Hello Ada!")
+	v.waitForText("Hello, Ada!")
 	v.open(public + "/login/accounts")
 	v.fill("Name", "Bob")
 	v.press("Add")
-	v.reads("Send this link to Bob")
-	v.fill("Role of Bob", "Cook")
+	v.waitForText("Send this link to Bob")
+	v.fill("Role for Bob", "Cook")
 	v.press("Save")
 	do(v.t, v.ctx, chromedp.WaitVisible(chromedp.CSS("[value=cook]")))
-	v.looksGood()
+	v.checkAccessibility()
 	v.open(public)
 	v.fill("Your note", "Tea at five\nBring "+strings.Repeat("cake", 40))
 	v.press("Send")
-	v.reads("Tea at five")
-	v.looksGood()
+	v.waitForText("Tea at five")
+	v.checkAccessibility()
 	v.press("Log out")
 
-	v.reads("Log in")
+	v.waitForText("Log in")
 	v.fill("Name", "ada")
 	v.fill("Password", "wrong horse")
 	v.press("Log in")
-	v.reads("The name or the password is wrong.")
-	v.looksGood()
-	v.fill("Password", "correct horse") // the name is still there
+	v.waitForText("Incorrect name or password.")
+	v.checkAccessibility()
+	v.fill("Password", "correct horse") // the name is still filled in
 	v.press("Log in")
-	v.reads("Hello Ada!")
+	v.waitForText("Hello, Ada!")
 }
 
-// TestMembersStayLoggedIn: a browser that was closed is still logged in, and who logs in comes back to the page that they asked for.
+// TestMembersStayLoggedIn checks that a session survives a browser restart, and that a login returns to the requested page.
 func TestMembersStayLoggedIn(t *testing.T) {
 	s, profile := stationtest.LaunchRecipes(t), chromedp.UserDataDir(t.TempDir())
 	public := stationtest.SiteURL("members", s.PublicURL)
 	stationtest.AddMember(t, stationtest.LoopbackClient(), s, "members", "ada")
 
 	ctx := browser(t, profile)
-	do(t, ctx, navigate(public), chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
-	shows(t, ctx, "h1", "Hello ada!")
+	do(t, ctx, navigate(public),
+		chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"),
+		chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
+	waitForElementText(t, ctx, "h1", "Hello, ada!")
 	if err := chromedp.Cancel(ctx); err != nil {
 		t.Fatal(err)
 	}
 	ctx = browser(t, profile)
 	do(t, ctx, navigate(public))
-	shows(t, ctx, "h1", "Hello ada!")
+	waitForElementText(t, ctx, "h1", "Hello, ada!")
 	do(t, ctx, chromedp.Click(chromedp.CSS("[action='/logout'] button")))
-	shows(t, ctx, "h1", "Log in")
+	waitForElementText(t, ctx, "h1", "Log in")
 
-	do(t, ctx, navigate(public+"/?a=b&c"), chromedp.SendKeys(chromedp.CSS("[name=name]"), "ADA"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
-	shows(t, ctx, "h1", "Hello ada!")
+	do(t, ctx, navigate(public+"/?a=b&c"),
+		chromedp.SendKeys(chromedp.CSS("[name=name]"), "ADA"),
+		chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
+	waitForElementText(t, ctx, "h1", "Hello, ada!")
 	if at, err := chromedp.Run(ctx, chromedp.Location()); err != nil || at != public+"/?a=b&c" {
-		t.Errorf("the login leads to %s, %v", at, err)
+		t.Errorf("the login redirected to %s, %v", at, err)
 	}
 	s.Shutdown()
 }

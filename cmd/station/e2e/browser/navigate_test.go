@@ -17,13 +17,13 @@ import (
 
 // navigate opens a URL and waits until the page has loaded.
 //
-// Use it instead of chromedp.Navigate, which follows the first navigation that it hears of. If the previous page still has a
-// navigation in flight, the new one cancels it, and chromedp.Navigate reports that as its own net::ERR_ABORTED.
+// Use it instead of chromedp.Navigate, which tracks the first navigation that it sees. If the previous page still has a navigation
+// in flight, the new navigation cancels the old one, and chromedp.Navigate wrongly fails with net::ERR_ABORTED.
 func navigate(url string) chromedp.Action[chromedp.Void] {
 	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
 		result, err := cdp.Call(ctx, tab, page.Navigate, page.NavigateParams{URL: url})
 		for retries := 3; retries > 0 && err == nil && result.ErrorText == "net::ERR_ABORTED"; retries-- {
-			// The previous page started a navigation just after ours, and so canceled it.
+			// The previous page started a navigation just after ours began, which canceled ours.
 			result, err = cdp.Call(ctx, tab, page.Navigate, page.NavigateParams{URL: url})
 		}
 		if err != nil {
@@ -46,7 +46,7 @@ func navigate(url string) chromedp.Action[chromedp.Void] {
 	})
 }
 
-// hasLoaded reports whether the tab shows the complete document of a navigation.
+// hasLoaded reports whether the tab has finished loading the document for the given navigation.
 func hasLoaded(ctx context.Context, tab *chromedp.Target, loader cdp.LoaderID) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a document that is being replaced may never respond
 	defer cancel()
@@ -61,10 +61,5 @@ func hasLoaded(ctx context.Context, tab *chromedp.Target, loader cdp.LoaderID) b
 // awaitPage waits until a new tab, which starts at about:blank, has loaded its page.
 func awaitPage(t *testing.T, ctx context.Context) {
 	t.Helper()
-	stationtest.Until(t, "the new tab has loaded its page", func() bool {
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a document that is being replaced may never respond
-		defer cancel()
-		loaded, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("location.protocol == 'http:' && document.readyState == 'complete'"))
-		return err == nil && loaded
-	})
+	waitForCondition(t, ctx, "the new tab has loaded its page", "location.protocol == 'http:' && document.readyState == 'complete'")
 }

@@ -8,64 +8,64 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// becomeMember chooses a password at a link of the operator.
+// becomeMember creates an invitation link as the operator, opens it, and chooses a password.
 func (v visitor) becomeMember(own string) {
 	v.t.Helper()
 	page := stationtest.Send(v.t, stationtest.LoopbackClient(), "POST", own+"/login/accounts", "action=add&name=ada", nil)
 	link := stationtest.MemberLink.FindStringSubmatch(page.Body)
 	if link == nil {
-		v.t.Fatalf("the operator gets no link: %s", page)
+		v.t.Fatalf("the page has no invitation link: %s", page)
 	}
 	v.open(own + link[1])
-	v.fill("New password, of at least 8 characters", "correct horse")
+	v.fill("New password (at least 8 characters)", "correct horse")
 	v.press("Save and log in")
 }
 
 func useBooking(v visitor, own, public string) {
 	v.open(public)
-	v.looksGood()
+	v.checkAccessibility()
 	v.open(public + "/?at=" + stationtest.FreeTime(v.t, public))
-	v.looksGood()
+	v.checkAccessibility()
 	v.fill("Name", "Ada")
 	v.fill("Phone", "030 1234")
-	v.fill("E-mail, if you want a reminder", "ada@example.com")
+	v.fill("Email for a reminder (optional)", "ada@example.com")
 	v.press("Book")
-	v.reads("See you on")
-	v.looksGood()
+	v.waitForText("See you on")
+	v.checkAccessibility()
 
 	v.becomeMember(own)
-	v.reads("Book a haircut")
+	v.waitForText("Book a haircut")
 	v.open(own + "/bookings")
-	v.reads("Ada, 030 1234")
-	v.looksGood()
-	v.press("Cancel")
-	v.reads("Nobody has booked yet.")
-	v.looksGood()
+	v.waitForText("Ada, 030 1234")
+	v.checkAccessibility()
+	v.press("Cancel booking")
+	v.waitForText("There are no upcoming bookings.")
+	v.checkAccessibility()
 }
 
 func useInventory(v visitor, own, _ string) {
 	v.becomeMember(own)
-	v.reads("There are no such articles.")
-	v.looksGood()
-	v.press("New article")
-	v.reads("Price")
-	v.looksGood()
+	v.waitForText("No items found.")
+	v.checkAccessibility()
+	v.press("New item")
+	v.waitForText("Price")
+	v.checkAccessibility()
 	v.press("Save")
-	v.reads("Give the article a number of its own.")
-	v.looksGood()
+	v.waitForText("Please enter a unique item number.")
+	v.checkAccessibility()
 	v.fill("Number", "T1")
 	v.fill("Name", "Green "+strings.Repeat("tea", 40))
 	v.press("Save")
-	v.reads("Green tea")
-	v.looksGood()
+	v.waitForText("Green tea")
+	v.checkAccessibility()
 
-	v.fill("Search", "coffee") // the page follows while somebody types
-	v.reads("There are no such articles.")
+	v.fill("Search", "coffee") // the results update as the user types
+	v.waitForText("No items found.")
 	v.fill("Search", "gre")
-	v.reads("Green tea")
+	v.waitForText("Green tea")
 	v.press("T1")
-	v.reads("Article T1")
-	v.looksGood()
+	v.waitForText("Item T1")
+	v.checkAccessibility()
 	v.press("Remove")
-	v.reads("There are no such articles.")
+	v.waitForText("No items found.")
 }

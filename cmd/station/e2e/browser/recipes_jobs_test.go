@@ -12,52 +12,52 @@ import (
 
 func useMonitor(v visitor, own, _ string) {
 	v.open(own)
-	v.reads("You watch no website yet.")
-	v.looksGood()
-	v.fill("Address", "http://127.0.0.1:1/"+strings.Repeat("long", 100))
-	v.press("Watch")
-	v.reads("at most 200 characters")
-	v.looksGood()
-	v.fill("Address", "http://127.0.0.1:1/"+strings.Repeat("long", 40))
-	v.press("Watch")
-	v.shows(own, "connection refused")
-	v.looksGood()
+	v.waitForText("You aren't monitoring any websites yet.")
+	v.checkAccessibility()
+	v.fill("Website URL", "http://127.0.0.1:1/"+strings.Repeat("long", 100))
+	v.press("Add")
+	v.waitForText("at most 195 characters")
+	v.checkAccessibility()
+	v.fill("Website URL", "http://127.0.0.1:1/"+strings.Repeat("long", 40))
+	v.press("Add")
+	v.waitForJobResult(own, "connection refused")
+	v.checkAccessibility()
 	v.press("Remove")
-	v.reads("You watch no website yet.")
+	v.waitForText("You aren't monitoring any websites yet.")
 
 	website := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer website.Close()
-	v.fill("Address", website.URL)
-	v.press("Watch")
-	v.shows(own, "It has been")
-	v.reads("It has been up since")
-	v.looksGood()
+	v.fill("Website URL", website.URL)
+	v.press("Add")
+	v.waitForJobResult(own, "This site has been")
+	v.waitForText("This site has been up since")
+	v.checkAccessibility()
 }
 
 func useNews(v visitor, own, public string) {
 	feed, _ := stationtest.StartFeed(v.t)
 	v.open(own)
-	v.reads("There is no news yet.")
-	v.looksGood()
-	v.fill("Address of a feed", feed)
+	v.waitForText("There is no news yet.")
+	v.checkAccessibility()
+	v.fill("Feed URL", feed)
 	v.press("Add")
-	v.shows(own, "Grüner Tee")
-	v.looksGood()
+	v.waitForJobResult(own, "Grüner Tee")
+	v.checkAccessibility()
 	v.open(public)
-	v.reads("Grüner Tee – jetzt")
-	v.looksGood()
+	v.waitForText("Grüner Tee – jetzt")
+	v.checkAccessibility()
 	v.open(own)
 	v.press("Remove")
-	v.reads("There is no news yet.")
+	v.waitForText("There is no news yet.")
 }
 
-// shows opens a page until it says what a job does meanwhile.
-func (v visitor) shows(url, text string) {
+// waitForJobResult waits until a background job has put the given text on the page at url, and then opens that page.
+func (v visitor) waitForJobResult(url, text string) {
 	v.t.Helper()
-	v.reads("Remove") // what was sent has arrived
+	v.waitForText("Remove") // the form has been submitted
 	stationtest.Until(v.t, "the page shows "+text, func() bool {
 		return strings.Contains(stationtest.Send(v.t, stationtest.LoopbackClient(), "GET", url, "", nil).Body, text)
 	})
 	v.open(url)
-	v.reads(text)
+	v.waitForText(text)
 }

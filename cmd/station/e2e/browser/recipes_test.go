@@ -16,14 +16,14 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestRecipesInBrowser uses each website of RECIPES.md on a phone, by keyboard, as visitors and their
-// operator do, and looks at its pages.
+// TestRecipesInBrowser uses each website in docs/recipes, both as a visitor and as the operator, on a phone-sized screen with only the
+// keyboard. It also checks the accessibility of each site's pages.
 func TestRecipesInBrowser(t *testing.T) {
 	v := newVisitor(t)
 	s := stationtest.LaunchRecipes(t)
 	for _, recipe := range []struct {
 		object string
-		use    func(v visitor, own, public string) // addresses of the website, for the operator and for visitors
+		use    func(v visitor, own, public string) // the site's URLs on the operator and public listeners
 	}{
 		{"go", useLinks},
 		{"contact", useForm},
@@ -46,75 +46,77 @@ func TestRecipesInBrowser(t *testing.T) {
 
 func useLinks(v visitor, own, public string) {
 	v.open(own)
-	v.reads("You have no links yet.")
-	v.looksGood()
-	v.fill("Address", "https://example.com/"+strings.Repeat("long", 50))
+	v.waitForText("You have no links yet.")
+	v.checkAccessibility()
+	v.fill("Destination URL", "https://example.com/"+strings.Repeat("long", 50))
 	v.fill("Short name", "my docs")
 	v.press("Add")
-	v.reads("letters, digits and hyphens")
-	v.looksGood()
-	v.fill("Short name", "docs") // over the other; the address is still there
+	v.waitForText("letters, digits and hyphens")
+	v.checkAccessibility()
+	v.fill("Short name", "docs") // replaces the rejected name; the address is still filled in
 	v.press("Add")
-	v.reads("Visits: 0")
-	v.looksGood()
+	v.waitForText("Visits: 0")
+	v.checkAccessibility()
 	if r := stationtest.Send(v.t, stationtest.LoopbackClient(), "GET", public+"/docs", "", nil); r.Status != http.StatusFound {
-		v.t.Errorf("the link gives %s", r)
+		v.t.Errorf("short link: got %s, want 302", r)
 	}
 	v.open(own)
-	v.reads("Visits: 1")
+	v.waitForText("Visits: 1")
 	v.press("Remove")
-	v.reads("You have no links yet.")
+	v.waitForText("You have no links yet.")
 }
 
 func useForm(v visitor, own, public string) {
 	v.open(own + "/messages")
-	v.reads("There are no messages.")
-	v.looksGood()
+	v.waitForText("You have no messages.")
+	v.checkAccessibility()
 	v.open(public)
-	v.looksGood()
-	v.fill("Your e-mail", "ada@example.com")
+	v.checkAccessibility()
+	v.fill("Your email", "ada@example.com")
 	v.fill("Your message", " ")
 	v.press("Send")
-	v.reads("Please write a message.")
-	v.looksGood()
+	v.waitForText("Please enter a message.")
+	v.checkAccessibility()
 	v.fill("Your message", "A <b>bold</b> question\nand "+strings.Repeat("more", 50))
 	v.press("Send")
-	v.reads("Thank you!")
-	v.looksGood()
+	v.waitForText("Thank you!")
+	v.checkAccessibility()
 	v.open(own + "/messages")
-	v.reads("A <b>bold</b> question\nand more")
-	v.looksGood()
+	v.waitForText("A <b>bold</b> question\nand more")
+	v.checkAccessibility()
 	v.press("Remove")
-	v.reads("There are no messages.")
+	v.waitForText("You have no messages.")
 }
 
 func useWebhook(v visitor, own, public string) {
 	v.open(own)
-	v.reads("Nothing has arrived yet.")
-	v.looksGood()
+	v.waitForText("No events yet.")
+	v.checkAccessibility()
 	const body = `{"action": "opened", "sender": {"login": "ada"}}`
-	if status, answer := stationtest.DeliverWebhook(v.t, public, "application/json", body, stationtest.SignGitHub(body)); status != http.StatusNoContent {
-		v.t.Errorf("an event gets %d %s", status, answer)
+	status, response := stationtest.DeliverWebhook(v.t, public, "application/json", body, stationtest.SignGitHub(body))
+	if status != http.StatusNoContent {
+		v.t.Errorf("webhook: got %d %s, want 204", status, response)
 	}
 	v.open(own)
-	v.reads("by ada")
-	v.looksGood()
+	v.waitForText("by ada")
+	v.checkAccessibility()
 }
 
-// useLivePage has the page open while the number changes, also in a browser that runs no scripts.
+// useLivePage checks that an open page updates when the number changes, even with JavaScript disabled.
 func useLivePage(v visitor, own, public string) {
 	v.open(own)
 	v.press("Call the next number")
-	v.reads("number\n1")
-	v.looksGood()
+	v.waitForText("number\n1")
+	v.checkAccessibility()
 	v.open(public)
-	v.reads("number\n1")
-	v.looksGood()
+	v.waitForText("number\n1")
+	v.checkAccessibility()
 	stationtest.Send(v.t, stationtest.LoopbackClient(), "POST", own, "", nil)
-	v.reads("number\n2")
+	v.waitForText("number\n2")
 
-	runScripts := func(is bool) {
-		if _, err := chromedp.Call(v.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: !is}); err != nil {
+	runScripts := func(enabled bool) {
+		params := emulation.SetScriptExecutionDisabledParams{Value: !enabled}
+		if _, err := chromedp.Call(v.ctx, emulation.SetScriptExecutionDisabled, params); err != nil {
 			v.t.Fatal(err)
 		}
 	}
@@ -122,7 +124,7 @@ func useLivePage(v visitor, own, public string) {
 	defer runScripts(true)
 	v.open(public)
 	stationtest.Send(v.t, stationtest.LoopbackClient(), "POST", own, "", nil)
-	v.reads("number\n3")
+	v.waitForText("number\n3")
 }
 
 func useAlbum(v visitor, own, public string) {
@@ -131,31 +133,31 @@ func useAlbum(v visitor, own, public string) {
 		v.t.Fatal(err)
 	}
 	v.open(own)
-	v.reads("There are no pictures yet.")
-	v.looksGood()
-	v.find("Pictures: No file chosen")
-	do(v.t, v.ctx, chromedp.SetUploadFiles(chromedp.CSS("[type=file]"), []string{picture})) // the browser's window for it has no keys here
-	v.fill("What do they show?", "A dot")
+	v.waitForText("There are no photos yet.")
+	v.checkAccessibility()
+	v.find("Photos: No file chosen")
+	do(v.t, v.ctx, chromedp.SetUploadFiles(chromedp.CSS("[type=file]"), []string{picture})) // headless Chromium has no file picker
+	v.fill("Caption", "A dot")
 	v.press("Upload")
-	v.reads("A dot")
-	v.looksGood()
+	v.waitForText("A dot")
+	v.checkAccessibility()
 	v.open(public)
-	v.reads("A dot")
-	v.looksGood()
+	v.waitForText("A dot")
+	v.checkAccessibility()
 	do(v.t, v.ctx, chromedp.WaitVisible(chromedp.CSS("img[alt='A dot']")))
 	v.open(own)
 	v.press("Remove")
-	v.reads("There are no pictures yet.")
+	v.waitForText("There are no photos yet.")
 }
 
-// useWidget opens a page of another site that has the widget.
+// useWidget uses the feedback widget embedded in another site's page.
 func useWidget(v visitor, s *stationtest.Station, own, public string) {
 	v.open(own)
-	v.reads("Nobody has answered yet.")
-	v.looksGood()
+	v.waitForText("There are no votes yet.")
+	v.checkAccessibility()
 
 	var script, line string
-	for _, b := range stationtest.CodeBlocks(v.t, "RECIPES.md") {
+	for _, b := range stationtest.CodeBlocks(v.t, "docs/recipes") {
 		switch {
 		case strings.HasPrefix(b.Text, "-- scripts/feedback.lua"):
 			script = b.Text
@@ -165,7 +167,8 @@ func useWidget(v visitor, s *stationtest.Station, own, public string) {
 	}
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
-		_, _ = io.WriteString(w, `<!doctype html><html lang="en"><meta name="viewport" content="width=device-width"><title>Tea</title><main><h1>Tea</h1>`+line+"</main>") // the browser may have gone
+		const head = `<!doctype html><html lang="en"><meta name="viewport" content="width=device-width"><title>Tea</title>`
+		_, _ = io.WriteString(w, head+"<main><h1>Tea</h1>"+line+"</main>") // the browser may have disconnected
 	}))
 	defer other.Close()
 	file := filepath.Join(v.t.TempDir(), "feedback.lua")
@@ -175,11 +178,11 @@ func useWidget(v visitor, s *stationtest.Station, own, public string) {
 	stationtest.Shell(v.t, ".", s.URL, "station save feedback "+file)
 
 	v.open(other.URL + "/tea")
-	v.looksGood()
+	v.checkAccessibility()
 	v.press("Yes")
-	v.reads("Thank you!")
-	v.looksGood()
+	v.waitForText("Thanks for your feedback!")
+	v.checkAccessibility()
 	v.open(own)
-	v.reads("/tea\t1\t0")
-	v.looksGood()
+	v.waitForText("/tea\t1\t0")
+	v.checkAccessibility()
 }

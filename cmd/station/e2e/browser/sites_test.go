@@ -31,8 +31,8 @@ local inner = [[<!doctype html><title>Diary</title>
 <a id="csv" href="/diary.csv">Download</a>
 <script>
 document.querySelector("#save").onclick = async () => {
-  const answer = await fetch("/entries", { method: "POST", body: new URLSearchParams({ text: document.querySelector("#text").value }) })
-  document.title = (await answer.json()).total + " entries"
+  const response = await fetch("/entries", { method: "POST", body: new URLSearchParams({ text: document.querySelector("#text").value }) })
+  document.title = (await response.json()).total + " entries"
 }
 new EventSource("/events").onmessage = event => document.querySelector("ul").textContent = JSON.parse(event.data).join(", ")
 </script>]]
@@ -74,33 +74,35 @@ route("GET /diary.csv", function(_, call)
 end)
 `
 
-// TestVisitorInBrowser logs in at a site and uses it as visitors do.
+// TestVisitorInBrowser logs in to a site and uses it as a visitor would.
 func TestVisitorInBrowser(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"diary": diary})
 	site, profile, downloads := stationtest.SiteURL("diary", s.PublicURL), chromedp.UserDataDir(t.TempDir()), t.TempDir()
 
 	ctx := browser(t, profile)
-	do(t, ctx, navigate(site), chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "secret\r"))
-	shows(t, ctx, "h1", "ada")
+	do(t, ctx, navigate(site),
+		chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"),
+		chromedp.SendKeys(chromedp.CSS("[name=password]"), "secret\r"))
+	waitForElementText(t, ctx, "h1", "ada")
 	do(t, ctx, chromedp.SendKeys(chromedp.CSS("#text"), "Buy milk"), chromedp.Click(chromedp.CSS("#save")))
-	shows(t, ctx, "title", "1 entries")
-	shows(t, ctx, "ul", "Buy milk")
+	waitForElementText(t, ctx, "title", "1 entries")
+	waitForElementText(t, ctx, "ul", "Buy milk")
 	saveDownloads(t, ctx, downloads)
 	do(t, ctx, chromedp.Click(chromedp.CSS("#csv")))
-	holds(t, filepath.Join(downloads, "diary.csv"), "entry\nBuy milk\n")
+	waitForFile(t, filepath.Join(downloads, "diary.csv"), "entry\nBuy milk\n")
 	if err := chromedp.Cancel(ctx); err != nil {
 		t.Fatal(err)
 	}
 
 	ctx = browser(t, profile)
 	do(t, ctx, navigate(site))
-	shows(t, ctx, "h1", "ada")
-	shows(t, ctx, "ul", "Buy milk")
+	waitForElementText(t, ctx, "h1", "ada")
+	waitForElementText(t, ctx, "ul", "Buy milk")
 	s.Shutdown()
 }
 
-// desk is a site for the operator, who shows others one page of it.
+// desk is a private site with one public page.
 const desk = `
 object.access = { ["GET /public"] = "public" }
 
@@ -115,7 +117,8 @@ local function show(_, call)
 <a id="next" href="/next">Next</a>
 <a id="tab" href="/next" target="_blank">Next in a new tab</a>
 <a id="download" href="data:text/csv,a" download="a.csv">Download</a>
-<button id="ask" onclick="document.title = confirm('Sure?') ? 'sure' : 'not sure'">Ask</button>]], { who = who, note = state.get("note") or "" }), 200, "text/html"
+<button id="ask" onclick="document.title = confirm('Sure?') ? 'sure' : 'not sure'">Ask</button>]],
+    { who = who, note = state.get("note") or "" }), 200, "text/html"
 end
 
 route("GET /", show)
@@ -126,28 +129,29 @@ route("POST /{$}", function(request)
 end)
 `
 
-// TestOperatorInBrowser opens private sites as their operator does.
+// TestOperatorInBrowser uses a private site as the operator would.
 func TestOperatorInBrowser(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"desk": desk})
 	site, o := stationtest.SiteURL("desk", s.URL), newOperator(t, s.URL)
 
 	o.open("o/desk")
-	ctx := o.presses("Open")
-	shows(t, ctx, "h1", "operator")
+	ctx := o.pressForNewTab("Open")
+	waitForElementText(t, ctx, "h1", "operator")
 	do(t, ctx, chromedp.Reload())
-	shows(t, ctx, "h1", "operator, known")
+	waitForElementText(t, ctx, "h1", "operator, known")
 	do(t, ctx, navigate("about:blank"), chromedp.Evaluate[chromedp.Void]("setTimeout(() => history.back())"))
-	shows(t, ctx, "h1", "operator, known")
+	waitForElementText(t, ctx, "h1", "operator, known")
 	do(t, ctx, navigate("about:blank"), navigate(site))
-	shows(t, ctx, "h1", "operator, known")
+	waitForElementText(t, ctx, "h1", "operator, known")
 	do(t, ctx, chromedp.SendKeys(chromedp.CSS("input"), "Call Bob\r"))
-	shows(t, ctx, "p", "Call Bob")
-	conveniences(t, ctx)
+	waitForElementText(t, ctx, "p", "Call Bob")
+	checkBrowserFeatures(t, ctx)
 
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
-		_, _ = w.Write([]byte(`<a href="` + site + `/public">A desk</a><script>parent.postMessage("A map", "*")</script>`)) // the browser waits for it
+		// A failed write shows up in the browser.
+		_, _ = w.Write([]byte(`<a href="` + site + `/public">A desk</a><script>parent.postMessage("A map", "*")</script>`))
 	}))
 	defer other.Close()
 	framed, err := chromedp.Run(ctx, chromedp.Evaluate[string](`new Promise(done => {
@@ -155,34 +159,35 @@ func TestOperatorInBrowser(t *testing.T) {
 		document.body.append(Object.assign(document.createElement("iframe"), { src: "`+other.URL+`" }))
 	})`, chromedp.EvalAwaitPromise))
 	if err != nil || framed != "A map" {
-		t.Errorf("a frame of another site says %q, %v", framed, err)
+		t.Errorf("got message %q from a cross-site frame, %v", framed, err)
 	}
 	do(t, ctx, navigate(other.URL), chromedp.Click(chromedp.CSS("a")))
-	shows(t, ctx, "h1", "visitor, known")
+	waitForElementText(t, ctx, "h1", "visitor, known")
 
 	do(t, ctx, navigate(s.URL+"/objects/desk"))
-	shows(t, ctx, "h1", "operator, known") // the browser was led to the website
+	waitForElementText(t, ctx, "h1", "operator, known") // redirected to the object's site
 	do(t, ctx, navigate(s.URL+"/objects/desk@station1"))
-	shows(t, ctx, "h1", "operator")
-	conveniences(t, ctx)
+	waitForElementText(t, ctx, "h1", "operator")
+	checkBrowserFeatures(t, ctx)
 	s.Shutdown()
 }
 
-// conveniences tries what browsers may keep from a page: downloads, questions and new tabs.
-func conveniences(t *testing.T, ctx context.Context) {
+// checkBrowserFeatures checks that downloads, dialogs and new tabs still work, because a browser sandbox could block them.
+func checkBrowserFeatures(t *testing.T, ctx context.Context) {
 	t.Helper()
 	downloads := t.TempDir()
 	saveDownloads(t, ctx, downloads)
 	do(t, ctx, chromedp.Click(chromedp.CSS("#download")))
-	holds(t, filepath.Join(downloads, "a.csv"), "a")
+	waitForFile(t, filepath.Join(downloads, "a.csv"), "a")
 
-	if _, err := chromedp.Run(ctx, chromedp.WaitEvent(page.JavascriptDialogOpening, nil, chromedp.Evaluate[chromedp.Void]("setTimeout(() => document.querySelector('#ask').click())"))); err != nil {
+	click := chromedp.Evaluate[chromedp.Void]("setTimeout(() => document.querySelector('#ask').click())")
+	if _, err := chromedp.Run(ctx, chromedp.WaitEvent(page.JavascriptDialogOpening, nil, click)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := chromedp.Call(ctx, page.HandleJavaScriptDialog, page.HandleJavaScriptDialogParams{Accept: true}); err != nil {
 		t.Fatal(err)
 	}
-	shows(t, ctx, "title", "sure")
+	waitForElementText(t, ctx, "title", "sure")
 
 	opened := chromedp.WaitNewTarget(ctx, func(*target.Info) bool { return true })
 	do(t, ctx, chromedp.Click(chromedp.CSS("#tab")))
@@ -190,7 +195,7 @@ func conveniences(t *testing.T, ctx context.Context) {
 	closeTabs(t, ctx)
 }
 
-// saveDownloads has the browser save them in a folder without asking.
+// saveDownloads makes the browser save downloads in folder without prompting.
 func saveDownloads(t *testing.T, ctx context.Context, folder string) {
 	t.Helper()
 	if _, err := chromedp.CallBrowser(ctx, downloading.SetDownloadBehavior, downloading.SetDownloadBehaviorParams{
@@ -201,16 +206,16 @@ func saveDownloads(t *testing.T, ctx context.Context, folder string) {
 	}
 }
 
-// holds waits until a file has a text.
-func holds(t *testing.T, path, want string) {
+// waitForFile waits until a file has the given content.
+func waitForFile(t *testing.T, path, want string) {
 	t.Helper()
-	stationtest.Until(t, path+" holds "+want, func() bool {
+	stationtest.Until(t, path+" contains "+want, func() bool {
 		text, err := os.ReadFile(path)
 		return err == nil && string(text) == want
 	})
 }
 
-// launchSites runs a station with scripts by their names, and a listener for visitors.
+// launchSites starts a station with a public listener and the given scripts, keyed by name.
 func launchSites(t *testing.T, scripts map[string]string) *stationtest.Station {
 	t.Helper()
 	work := t.TempDir()

@@ -18,8 +18,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// visitor uses pages on a phone, with the keyboard alone, and knows fields and buttons by the names that a
-// screen reader says.
+// visitor browses pages on a phone-sized screen with only the keyboard. It finds fields and buttons by their accessible names.
 type visitor struct {
 	t   *testing.T
 	ctx context.Context
@@ -39,7 +38,7 @@ var (
 	axeSource string
 )
 
-// axeCore gives the source of axe-core, which the first test installs for all.
+// axeCore returns the source of axe-core, installing the package on first use.
 func axeCore(t *testing.T) string {
 	t.Helper()
 	axeMu.Lock()
@@ -56,7 +55,7 @@ func axeCore(t *testing.T) string {
 
 var phone = chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile)
 
-// in is the visitor in a test of its own.
+// in returns a copy of the visitor for a subtest.
 func (v visitor) in(t *testing.T) visitor {
 	v.t = t
 	return v
@@ -67,7 +66,7 @@ func (v visitor) open(url string) {
 	do(v.t, v.ctx, navigate(url))
 }
 
-// find presses Tab until a field, a button or a link of this name has the focus.
+// find presses Tab until the field, button or link with the given name has focus.
 func (v visitor) find(name string) {
 	v.t.Helper()
 	var found []string
@@ -87,7 +86,7 @@ func (v visitor) find(name string) {
 		found = append(found, focused)
 	}
 	slices.Sort(found)
-	v.t.Fatalf("with Tab there is no %q, but %q", name, slices.Compact(found))
+	v.t.Fatalf("Tab does not reach %q; it reaches %q", name, slices.Compact(found))
 }
 
 func (v visitor) fill(name, text string) {
@@ -102,32 +101,36 @@ func (v visitor) press(name string) {
 	do(v.t, v.ctx, chromedp.KeyEvent("\r"))
 }
 
-// reads waits until the page, or the one that comes after it, says something.
-func (v visitor) reads(text string) {
+// waitForText waits until the page has loaded and contains the given text. The page may navigate in the meantime.
+func (v visitor) waitForText(text string) {
 	v.t.Helper()
-	var said string
+	var content string
 	began := time.Now()
-	for !strings.Contains(said, text) {
+	for !strings.Contains(content, text) {
 		if time.Since(began) > stationtest.Patience {
-			v.t.Fatalf("the page does not say %q, but %q", text, said)
+			v.t.Fatalf("the page does not contain %q; got %q", text, content)
 		}
 		stationtest.Backoff(began)
-		ctx, cancel := context.WithTimeout(v.ctx, 5*time.Second) // a page that goes away may take the answer with it
+		ctx, cancel := context.WithTimeout(v.ctx, 5*time.Second) // a document that is being replaced may never respond
 		now, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.readyState != "complete" ? "" : document.body.innerText +
 			[...document.querySelectorAll("*")].map(element => element.shadowRoot?.textContent ?? "").join("")`))
 		cancel()
 		if err == nil {
-			said = now
+			content = now
 		}
 	}
 }
 
-// looksGood has axe-core look at the page, on a phone and on a desk, by day and at night. It must not be wider than the
-// screen.
-func (v visitor) looksGood() {
+// runAxe returns the page's accessibility violations.
+const runAxe = `axe.run({ runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"] })
+	.then(found => found.violations.map(v => v.help + ": " + v.nodes.map(n => n.html + " " + n.failureSummary).join("\n")))`
+
+// checkAccessibility runs axe-core on the page at phone and desktop widths, in light and dark mode. It also checks that the page is
+// no wider than the screen.
+func (v visitor) checkAccessibility() {
 	v.t.Helper()
 	do(v.t, v.ctx, chromedp.Evaluate[chromedp.Void](v.axe))
-	for _, width := range []int64{1100, 390} { // the phone last, since it goes on with that
+	for _, width := range []int64{1100, 390} { // the phone width comes last, because the test continues at that width
 		screen := phone
 		if width > 390 {
 			screen = chromedp.EmulateViewport(width, 800)
@@ -137,13 +140,12 @@ func (v visitor) looksGood() {
 			if _, err := chromedp.Call(v.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 				Features: []*emulation.MediaFeature{
 					{Name: "prefers-color-scheme", Value: scheme},
-					{Name: "prefers-reduced-motion", Value: "reduce"}, // nothing is halfway between two colours
+					{Name: "prefers-reduced-motion", Value: "reduce"}, // avoids measuring colors in mid-transition
 				},
 			}); err != nil {
 				v.t.Fatal(err)
 			}
-			faults, err := chromedp.Run(v.ctx, chromedp.Evaluate[[]string](`axe.run({ runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"] })
-				.then(found => found.violations.map(v => v.help + ": " + v.nodes.map(n => n.html + " " + n.failureSummary).join("\n")))`, chromedp.EvalAwaitPromise))
+			faults, err := chromedp.Run(v.ctx, chromedp.Evaluate[[]string](runAxe, chromedp.EvalAwaitPromise))
 			if err != nil {
 				v.t.Fatal(err)
 			}
@@ -151,8 +153,9 @@ func (v visitor) looksGood() {
 				v.t.Errorf("%d pixels wide, %s: %s", width, scheme, fault)
 			}
 		}
-		if got, err := chromedp.Run(v.ctx, chromedp.Evaluate[int64]("document.documentElement.scrollWidth")); err != nil || got > width {
-			v.t.Errorf("the page is %d pixels wide on a screen of %d, %v", got, width, err)
+		got, err := chromedp.Run(v.ctx, chromedp.Evaluate[int64]("document.documentElement.scrollWidth"))
+		if err != nil || got > width {
+			v.t.Errorf("the page is %d pixels wide on a %d-pixel screen, %v", got, width, err)
 		}
 	}
 }

@@ -13,11 +13,12 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestAlertOfCluster: any station says what is wrong with all. If one is gone, people hear of it once, though it was the one that tells.
-func TestAlertOfCluster(t *testing.T) {
+// TestClusterAlerts checks that every station reports the whole cluster's problems. When the station that sends alerts fails, another
+// station must send exactly one alert about the failure.
+func TestClusterAlerts(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
-	var heard []string
+	var alerts []string
 	chat := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var message struct{ Text string }
 		if err := json.NewDecoder(r.Body).Decode(&message); err != nil {
@@ -25,13 +26,13 @@ func TestAlertOfCluster(t *testing.T) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		heard = append(heard, message.Text)
+		alerts = append(alerts, message.Text)
 	}))
 	defer chat.Close()
 	c := stationtest.NewCluster(t, 3, "STATION_ALERTS="+chat.URL, "STATION_ALERT_DELAY_SECONDS=30")
-	says := func(at *stationtest.Member, what string) {
+	reports := func(at *stationtest.Member, what string) {
 		t.Helper()
-		stationtest.Until(t, at.ID+" says that "+what, func() bool {
+		stationtest.Until(t, at.ID+" reports that "+what, func() bool {
 			a := c.Request(http.MethodGet, at, "/health/summary", "")
 			return a.Status == http.StatusOK && strings.Contains(strings.ToLower(a.Body), what)
 		})
@@ -41,18 +42,19 @@ func TestAlertOfCluster(t *testing.T) {
 		return c.Request(http.MethodGet, c.Members[0], "/objects/shop", "").Status == http.StatusInternalServerError
 	})
 	for _, m := range c.Members {
-		says(m, "the object shop has errors")
+		reports(m, "the object shop has errors")
 	}
 	c.Request(http.MethodDelete, c.Members[0], "/api/objects/shop", "")
 
 	c.Members[0].Kill()
 	for _, m := range c.Members[1:] {
-		says(m, "the station station1 does not answer")
+		reports(m, "the station station1 is not responding")
 	}
-	stationtest.Until(t, "people hear of it", func() bool { mu.Lock(); defer mu.Unlock(); return len(heard) > 0 })
+	stationtest.Until(t, "an alert arrives", func() bool { mu.Lock(); defer mu.Unlock(); return len(alerts) > 0 })
 	mu.Lock()
 	defer mu.Unlock()
-	if len(heard) != 1 || !strings.HasPrefix(heard[0], "station2: The station station1 does not answer.\n- The station station1 does not answer. Restart it") {
-		t.Errorf("people have heard %q", heard)
+	const want = "station2: The station station1 is not responding.\n- Station station1 is not responding. Restart it"
+	if len(alerts) != 1 || !strings.HasPrefix(alerts[0], want) {
+		t.Errorf("got alerts %q, want one that starts with %q", alerts, want)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// clusterPage is CLUSTER.md: its commands that nobody has run yet.
+// clusterPage tracks the commands in the cluster guides that the test has not run yet.
 type clusterPage struct {
 	t     *testing.T
 	lines []string
@@ -20,7 +20,7 @@ type clusterPage struct {
 
 func openClusterPage(t *testing.T) *clusterPage {
 	p := &clusterPage{t: t}
-	for _, b := range stationtest.CodeBlocks(t, "CLUSTER.md") {
+	for _, b := range stationtest.SectionBlocks(t, "Cluster guides") {
 		if b.Language == "sh" {
 			p.lines = append(p.lines, strings.Split(strings.TrimSpace(b.Text), "\n")...)
 		}
@@ -28,26 +28,27 @@ func openClusterPage(t *testing.T) *clusterPage {
 	return p
 }
 
-// run runs a command of the page, and more behind it, at a station until it works.
+// run runs a documented command, with extra arguments, against a station until the command succeeds.
 func (p *clusterPage) run(s *stationtest.Station, line string, more ...string) string {
 	p.t.Helper()
-	p.did(line)
-	return p.again(s, strings.Join(append([]string{line}, more...), " "))
+	p.markRun(line)
+	return p.retry(s, strings.Join(append([]string{line}, more...), " "))
 }
 
-// did notes that a command of the page was run.
-func (p *clusterPage) did(line string) {
+// markRun marks a documented command as run.
+func (p *clusterPage) markRun(line string) {
 	if i := slices.Index(p.lines, line); i >= 0 {
 		p.lines = slices.Delete(p.lines, i, i+1)
 	}
 }
 
-// again runs a command at a station until it works: the stations may need a moment.
-func (p *clusterPage) again(s *stationtest.Station, line string) (out string) {
+// retry retries a command against a station until the command succeeds, because the cluster may need time to settle.
+func (p *clusterPage) retry(s *stationtest.Station, line string) (out string) {
 	p.t.Helper()
 	stationtest.Until(p.t, line, func() (ok bool) {
 		text, err := stationtest.RunCommands(p.t, s, s.Cmd.Dir, line)
-		if out = text; err != nil {
+		out = text
+		if err != nil {
 			p.t.Logf("%s: %v %s", line, err, text)
 		}
 		return err == nil
@@ -55,7 +56,7 @@ func (p *clusterPage) again(s *stationtest.Station, line string) (out string) {
 	return out
 }
 
-// awaitMembers waits until "station members" prints rows that begin so: id, active, leader, voter.
+// awaitMembers waits until "station members" prints the given rows, each in the form "ID ACTIVE LEADER VOTER".
 func (p *clusterPage) awaitMembers(s *stationtest.Station, want ...string) {
 	p.t.Helper()
 	var got []string
@@ -70,7 +71,7 @@ func (p *clusterPage) awaitMembers(s *stationtest.Station, want ...string) {
 	})
 }
 
-// awaitOneVoter waits until one of two stations votes and leads, and gives its id.
+// awaitOneVoter waits until one of two stations is the only voter and the leader, and returns its ID.
 func (p *clusterPage) awaitOneVoter(s *stationtest.Station) (id string) {
 	p.t.Helper()
 	stationtest.Until(p.t, "one of two stations votes", func() bool {
@@ -78,7 +79,8 @@ func (p *clusterPage) awaitOneVoter(s *stationtest.Station) (id string) {
 		for _, row := range rows {
 			if c := strings.Fields(row); len(c) > 4 && c[4] == "yes" {
 				voters++
-				if id = ""; c[3] == "yes" {
+				id = ""
+				if c[3] == "yes" {
 					id = c[0]
 				}
 			}
@@ -88,29 +90,30 @@ func (p *clusterPage) awaitOneVoter(s *stationtest.Station) (id string) {
 	return id
 }
 
-// machine runs "station serve" as on a machine of its own, with free ports and more flags.
+// machine runs "station serve" in its own folder, with free ports and the given flags.
 func machine(t *testing.T, flags ...string) *stationtest.Station {
 	t.Helper()
 	path, err := stationtest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(path, append([]string{"serve", "--listen", "127.0.0.1:0", "--cluster-listen", stationtest.FreeAddress(t)}, flags...)...)
+	args := []string{"serve", "--listen", "127.0.0.1:0", "--cluster-listen", stationtest.FreeAddress(t)}
+	cmd := exec.Command(path, append(args, flags...)...)
 	cmd.Dir = t.TempDir()
 	return stationtest.Launch(t, cmd)
 }
 
-// home gives what "station status" says of an object's home.
+// home returns an object's home, as printed by "station status".
 func (p *clusterPage) home(s *stationtest.Station, object string) string {
 	p.t.Helper()
 	m := regexp.MustCompile(`(?m)^home +(\S+)$`).FindStringSubmatch(p.run(s, "station status "+object))
 	if m == nil {
-		p.t.Fatalf("station status %s names no home", object)
+		p.t.Fatalf("station status %s prints no home", object)
 	}
 	return m[1]
 }
 
-// TestReadyAfterInit: a load balancer finds a station that has founded a cluster, without a restart by hand.
+// TestReadyAfterInit checks that a station becomes ready after "station cluster init" without a manual restart.
 func TestReadyAfterInit(t *testing.T) {
 	t.Parallel()
 	s := machine(t)
@@ -118,19 +121,20 @@ func TestReadyAfterInit(t *testing.T) {
 		t.Fatalf("%v %s", err, out)
 	}
 	awaitReady(t, s)
-	if out, err := stationtest.RunCommands(t, s, s.Cmd.Dir, "station plugin ls -o tsv | tail -n +2 | cut -f 1"); err != nil || out != "storage\ncluster\ntransport\n" {
-		t.Errorf("the station has the plugins %q, %v; want one of each kind", out, err)
+	out, err := stationtest.RunCommands(t, s, s.Cmd.Dir, "station plugin ls -o tsv | tail -n +2 | cut -f 1")
+	if err != nil || out != "storage\ncluster\ntransport\n" {
+		t.Errorf("got plugins %q, %v; want one of each kind", out, err)
 	}
 	s.Shutdown()
 }
 
-// awaitReady waits until a station says that it answers calls.
+// awaitReady waits until /health/ready returns 200.
 func awaitReady(t *testing.T, s *stationtest.Station) {
 	t.Helper()
 	c, last := stationtest.NewClient(t), stationtest.Result{}
 	defer func() {
 		if t.Failed() {
-			t.Logf("at last /health/ready said %d %s", last.Status, last.Body)
+			t.Logf("last response from /health/ready: %d %s", last.Status, last.Body)
 		}
 	}()
 	stationtest.Until(t, "the station is ready", func() bool {
@@ -139,5 +143,5 @@ func awaitReady(t *testing.T, s *stationtest.Station) {
 	})
 }
 
-// composeCommands are in the lines that TestClusterCompose runs, or stands for.
+// composeCommands identifies the documented commands that TestClusterCompose runs or simulates.
 var composeCommands = []string{"station init site1", "JOIN_TOKEN=", "docker compose up"}

@@ -13,14 +13,15 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestConflicts shows and applies conflicts through another station. They are kept as
-// an export has them. A file that only one station has, as in a data folder of an earlier version, is replicated.
+// TestConflicts lists, shows, applies and discards conflicts through another station. Conflicts are stored in the export format. If only
+// one station has a conflict file, as can happen with a data folder from an earlier version, that file must be replicated.
 func TestConflicts(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
 	home, other := c.Members[0], c.Members[1]
 	object := c.CreateCounterAt(t, home, "visits")
-	c.SaveSource(t, home, object, stationtest.CounterScript+"\nobject = { schedules = { { cron = '0 3 1 1 *', run = 'POST' } } }") // whose key is nobody's business
+	// The schedule adds an internal key, which the conflict must not show.
+	c.SaveSource(t, home, object, stationtest.CounterScript+"\nobject = { schedules = { { cron = '0 3 1 1 *', run = 'POST' } } }")
 	stationtest.Until(t, "the object has a job", func() bool {
 		return strings.Contains(c.Request(http.MethodGet, home, "/api/objects/"+object+"/jobs", "").Body, `"waiting":1`)
 	})
@@ -48,7 +49,7 @@ func TestConflicts(t *testing.T) {
 	}
 	create(change)
 	if after := post(c, 0, object).Count; after != before+1 {
-		t.Fatalf("%s counts %d after %d", object, after, before)
+		t.Fatalf("%s: got count %d, want %d", object, after, before+1)
 	}
 
 	if out := run("station conflicts ls -o tsv"); !strings.HasSuffix(out, fmt.Sprintf("\n%s\t%s\tstation9\n", change, object)) {
@@ -59,13 +60,13 @@ func TestConflicts(t *testing.T) {
 	}
 	run("station conflicts apply --yes " + change)
 	if got := post(c, 0, object).Count; got != before+1 {
-		t.Errorf("%s has %d, and the changes that were applied had %d before that call", object, got, before)
+		t.Errorf("%s after applying the conflict: got count %d, want %d", object, got, before+1)
 	}
 	if out := run("station conflicts ls -o tsv"); strings.Count(out, "\n") != 1 {
 		t.Errorf("the applied conflict is still listed: %s", out)
 	}
 	if a := c.Request(http.MethodGet, other, "/api/cluster/conflicts/"+change, ""); a.Status != http.StatusNotFound {
-		t.Errorf("what was applied can still be shown: %d %s", a.Status, a.Body)
+		t.Errorf("the applied conflict can still be shown: %d %s", a.Status, a.Body)
 	}
 	second := object + ".station9.1-4"
 	create(second)
@@ -77,6 +78,6 @@ func TestConflicts(t *testing.T) {
 		})
 	}
 	if out := run("station logs " + object); !strings.Contains(out, change) {
-		t.Errorf("the log of %s does not name what was applied: %s", object, out)
+		t.Errorf("the log of %s does not mention the applied conflict: %s", object, out)
 	}
 }

@@ -16,47 +16,51 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterPage follows CLUSTER.md: three machines, of which one loses its disk, one is removed
-// and one is lost.
+// TestClusterPage follows the cluster guides with three machines. One loses its disk, one is removed, and one fails permanently.
 func TestClusterPage(t *testing.T) {
 	p := openClusterPage(t)
 	one := machine(t)
 	out := p.run(one, "station cluster init")
-	for _, b := range stationtest.CodeBlocks(t, "CLUSTER.md") {
-		if strings.HasPrefix(b.Text, "station1 is the first") {
-			b.Text = strings.ReplaceAll(b.Text, "192.168.1.20:8002", "…")
-			stationtest.CompareOutput(t, "station cluster init", out, b)
-		}
-	}
+	want := documentedOutput(t, "station cluster init")
+	want.Text = strings.ReplaceAll(want.Text, "192.168.1.20:8002", "…")
+	stationtest.CompareOutput(t, "station cluster init", out, want)
 	join := regexp.MustCompile(`station serve (--join \S+ --join-token (\S+))\n`).FindStringSubmatch(out)
 	if join == nil {
-		t.Fatalf("no command to join is printed: %s", out)
+		t.Fatalf("the output has no join command: %s", out)
 	}
-	if token := p.again(one, "station cluster token"); token != join[2]+"\n" {
-		t.Errorf("the token is %q, and init prints %q", token, join[2])
+	if token := p.retry(one, "station cluster token"); token != join[2]+"\n" {
+		t.Errorf("got token %q, but init printed %q", token, join[2])
 	}
 	two, three := machine(t, strings.Fields(join[1])...), machine(t, strings.Fields(join[1])...)
 	p.awaitMembers(two, "station1 yes yes yes", "station2 yes no yes", "station3 yes no yes")
 	if log := two.Logs.String(); strings.Contains(log, "before it joined") || strings.Contains(log, "bundled") {
-		t.Errorf("a station that begins with a join speaks of objects that it had:\n%s", log)
+		t.Errorf("a new station that joined logs messages about earlier objects:\n%s", log)
 	}
 
 	p.run(one, `echo 'function GET() return state.incr("visits") end' > visits.lua`)
 	p.run(one, "station save visits visits.lua")
 	for i, s := range []*stationtest.Station{one, two, three} {
 		if got := strings.TrimSpace(p.run(s, "station run visits")); got != fmt.Sprint(i+1) {
-			t.Errorf("visit %d is counted as %s", i+1, got)
+			t.Errorf("visit %d: got count %s", i+1, got)
 		}
 	}
-	p.again(two, `echo 'function GET() end' | station save visits -`)
+	p.retry(two, `echo 'function GET() end' | station save visits -`)
 	p.run(three, "station rollback visits 1")
+
+	for _, command := range []string{"station members", "station status visits", "station conflicts ls"} {
+		got, _, _ := strings.Cut(p.run(one, command), "\n")
+		want, _, _ := strings.Cut(documentedOutput(t, command).Text, "\n")
+		if !slices.Equal(strings.Fields(got), strings.Fields(want)) {
+			t.Errorf("%s: got the columns %q, want %q as documented", command, got, want)
+		}
+	}
 
 	p.run(two, "station move visits station3")
 	if home := p.home(one, "visits"); home != "station3" {
-		t.Errorf("visits was moved to station3, and is on %s", home)
+		t.Errorf("got home %s after the move, want station3", home)
 	}
 	p.run(one, "station drain station2")
-	for _, object := range strings.Fields(p.again(one, "station ls -o tsv | tail -n +2 | cut -f 1")) {
+	for _, object := range strings.Fields(p.retry(one, "station ls -o tsv | tail -n +2 | cut -f 1")) {
 		if home := p.home(one, object); home == "station2" {
 			t.Errorf("%s is on station2, which was drained", object)
 		}
@@ -67,11 +71,11 @@ func TestClusterPage(t *testing.T) {
 	}
 
 	three.Kill() // its disk is lost
-	p.did(`station serve --join 192.168.1.20:8002 --join-token "$TOKEN" --replace station3`)
+	p.markRun(`station serve --join 192.168.1.20:8002 --join-token "$TOKEN" --replace station3`)
 	three = machine(t, append(strings.Fields(join[1]), "--replace", "station3")...)
 	p.awaitMembers(two, "station1 yes yes yes", "station2 yes no yes", "station3 yes no yes")
-	if got := strings.TrimSpace(p.again(three, "station run visits")); got != "4" {
-		t.Errorf("after the loss of a disk the fourth visit is counted as %s", got)
+	if got := strings.TrimSpace(p.retry(three, "station run visits")); got != "4" {
+		t.Errorf("after losing a disk: got count %s, want 4", got)
 	}
 	three.Shutdown()
 	p.run(one, "station cluster remove station3")
@@ -79,28 +83,39 @@ func TestClusterPage(t *testing.T) {
 	if p.awaitOneVoter(two) == "station2" {
 		voter, left = two, one
 	}
-	if out, err := stationtest.RunCommands(t, left, left.Cmd.Dir, "station cluster recover --yes"); err == nil || !strings.Contains(out, "has a leader") {
-		t.Errorf("a cluster that has a leader is recovered: %v %s", err, out)
+	out, err := stationtest.RunCommands(t, left, left.Cmd.Dir, "station cluster recover --yes")
+	if err == nil || !strings.Contains(out, "nothing to recover") {
+		t.Errorf("recovering a cluster that has a leader: got %v %s, want a refusal", err, out)
 	}
 	voter.Kill()
 	p.run(left, "station cluster recover", "--yes")
 	p.awaitOneVoter(left)
 	awaitReady(t, left)
-	if got := strings.TrimSpace(p.again(left, "station run visits")); got != "5" {
-		t.Errorf("after the loss of two stations the fifth visit is counted as %s", got)
+	if got := strings.TrimSpace(p.retry(left, "station run visits")); got != "5" {
+		t.Errorf("after losing two stations: got count %s, want 5", got)
 	}
-	p.again(left, `echo 'function GET() end' | station save recovered -`)
+	p.retry(left, `echo 'function GET() end' | station save recovered -`)
 	left.Shutdown()
 
 	for _, line := range p.lines {
 		if !slices.ContainsFunc(composeCommands, func(c string) bool { return strings.Contains(line, c) }) {
-			t.Errorf("nothing runs %q of CLUSTER.md", line)
+			t.Errorf("no test runs %q from the cluster guides", line)
 		}
 	}
 }
 
-// TestClusterCompose runs the stations of the compose file as processes, all at once, with the
-// variables that it sets.
+// documentedOutput returns the block that follows a command in the cluster guides.
+func documentedOutput(t *testing.T, command string) stationtest.CodeBlock {
+	t.Helper()
+	blocks := stationtest.SectionBlocks(t, "Cluster guides")
+	i := slices.Index(blocks, stationtest.CodeBlock{Language: "sh", Text: command + "\n"})
+	if i < 0 || i+1 == len(blocks) {
+		t.Fatalf("the cluster guides show no output for %q", command)
+	}
+	return blocks[i+1]
+}
+
+// TestClusterCompose starts the stations of the documented Compose file all at once, as plain processes with the same variables.
 func TestClusterCompose(t *testing.T) {
 	t.Parallel()
 	path, err := stationtest.Binary()
@@ -108,7 +123,7 @@ func TestClusterCompose(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := ""
-	for _, b := range stationtest.CodeBlocks(t, "CLUSTER.md") {
+	for _, b := range stationtest.CodeBlocks(t, "docs/how-to/cluster-compose.md") {
 		if b.Language == "yaml" {
 			file = b.Text
 		}
@@ -116,7 +131,7 @@ func TestClusterCompose(t *testing.T) {
 	_, services, _ := strings.Cut(file, "services:\n")
 	names := regexp.MustCompile(`(?m)^  (station\d):$`).FindAllStringSubmatch(services, -1)
 	if len(names) != 3 {
-		t.Fatalf("the compose file has the stations %q", names)
+		t.Fatalf("got stations %q in the Compose file, want 3", names)
 	}
 	work := t.TempDir()
 	addresses := []string{"${JOIN_TOKEN}", "0123456789abcdef0123456789abcdef"}
@@ -152,7 +167,7 @@ func TestClusterCompose(t *testing.T) {
 		select {
 		case r.URL = <-ready[i]:
 		case <-r.Done:
-			t.Fatalf("station%d has ended", i+1)
+			t.Fatalf("station%d exited", i+1)
 		}
 	}
 	p := &clusterPage{t: t}

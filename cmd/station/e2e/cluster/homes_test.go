@@ -20,9 +20,9 @@ var (
 	clusterCut     = testenv.Size(0, 30*time.Second) // extra duration of a partition or a freeze
 )
 
-// TestClusterOfHomes has the objects of three stations change their homes while 16 clients call
-// them. Each part begins with all stations running.
-func TestClusterOfHomes(t *testing.T) {
+// TestClusterHomeChanges checks that objects survive a change of home while up to 16 clients call them. Each subtest starts with
+// all stations running.
+func TestClusterHomeChanges(t *testing.T) {
 	t.Parallel()
 	c := (&stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Network: &stationtest.Network{}}).Grow(t, 3)
 	for _, part := range []struct {
@@ -31,10 +31,10 @@ func TestClusterOfHomes(t *testing.T) {
 	}{
 		{"moves", moveUnderLoad},
 		{"the home is killed", loseHome},
-		{"a station is cut off", part},
-		{"a station stands still", standStill},
+		{"a station is cut off", partitionLeader},
+		{"a station is frozen", freezeReplica},
 		{"each station is drained and restarted", restartEach},
-		{"a station joins beside much data", joinBesideData},
+		{"a station joins a cluster with a large object", joinWithLargeObject},
 	} {
 		if !t.Run(part.name, func(t *testing.T) {
 			c.AwaitAllVoting(t)
@@ -45,51 +45,51 @@ func TestClusterOfHomes(t *testing.T) {
 	}
 }
 
-// moveUnderLoad moves a ledger that is being called.
+// moveUnderLoad moves a ledger while clients call it.
 func moveUnderLoad(t *testing.T, c *stationtest.Cluster) {
-	object := ledgerOf(c, t, "moving")
+	object := createLedger(c, t, "moving")
 	k := callCounter(c, 16, object, c.Members...)
-	k.more(t, 50)
+	k.waitForCalls(t, 50)
 	var longest time.Duration
 	for i := range clusterMoves {
 		began := time.Now()
 		c.Move(t, object, c.Members[i%3])
-		k.more(t, 5)
+		k.waitForCalls(t, 5)
 		longest = max(longest, time.Since(began))
 	}
 	k.stop(t)
 	t.Logf("the longest move took %v", longest.Round(time.Millisecond))
 	if len(k.unknown) > 0 {
-		t.Errorf("moves made %d calls end so: %s", len(k.unknown), k.unknown[0])
+		t.Errorf("%d calls had an unknown outcome during moves, such as %s", len(k.unknown), k.unknown[0])
 	}
 	if a := post(c, 0, object+"?call=last"); a.Count != len(k.counted)+1 {
-		t.Errorf("%d calls were answered, and %d counted", len(k.counted)+1, a.Count)
+		t.Errorf("%d calls succeeded, but the count is %d", len(k.counted)+1, a.Count)
 	}
 	c.AwaitEqual(t, object)
 }
 
-// loseHome kills the home of a ledger that is being called.
+// loseHome kills a ledger's home while clients call the ledger.
 func loseHome(t *testing.T, c *stationtest.Cluster) {
-	object, home := ledgerOf(c, t, "killed"), c.Members[2]
+	object, home := createLedger(c, t, "killed"), c.Members[2]
 	c.Move(t, object, home)
 	k := callCounter(c, 16, object, c.Members...)
-	k.more(t, 200)
+	k.waitForCalls(t, 200)
 	read := time.Now()
-	lag, _ := copying(c, t, home)
+	lag, _ := replicationMetrics(c, t, home)
 	home.Kill()
 	began := time.Now()
-	k.more(t, 50)
-	stationtest.Within(t, "another station runs the object", time.Since(began), 15*time.Second)
+	k.waitForCalls(t, 50)
+	stationtest.Within(t, "the takeover", time.Since(began), 15*time.Second)
 	k.stop(t)
 	count := post(c, 0, object+"?call=last").Count - 1
 	late := 0
 	for _, a := range k.counted {
 		late += stationtest.BoolToInt(a.at.After(read.Add(-lag)) && strings.Contains(a.body, home.ID))
 	}
-	stationtest.Within(t, "the time that other stations were behind", lag, time.Second)
-	t.Logf("%d calls were answered, of which %d were too late for the others to have them; %d counted", len(k.counted), late, count)
+	stationtest.Within(t, "the replication lag", lag, time.Second)
+	t.Logf("%d calls succeeded, %d of them too late to be replicated; the count is %d", len(k.counted), late, count)
 	if least := len(k.counted) - late; count < least || count > len(k.counted)+len(k.unknown) {
-		t.Errorf("%d counted", count)
+		t.Errorf("got count %d, want %d to %d", count, least, len(k.counted)+len(k.unknown))
 	}
 
 	c.Start(t, home)
@@ -97,36 +97,39 @@ func loseHome(t *testing.T, c *stationtest.Cluster) {
 	k.awaitLogged(t)
 }
 
-// restartEach drains and restarts one station after the other.
+// restartEach drains and restarts each station in turn.
 func restartEach(t *testing.T, c *stationtest.Cluster) {
-	object := ledgerOf(c, t, "restarted")
+	object := createLedger(c, t, "restarted")
 	k := callCounter(c, 4, object, c.Members...)
-	k.more(t, 20)
+	k.waitForCalls(t, 20)
 	for i, m := range c.Members {
 		other := &stationtest.Station{Process: c.Members[(i+1)%len(c.Members)].Process, T: t}
-		stationRow(c, t, other, "drain "+m.ID)
+		runStation(c, t, other, "drain "+m.ID)
 		if err := m.Stop(); err != nil {
 			t.Fatal(err)
 		}
 		c.Start(t, m)
-		stationtest.Until(t, m.ID+" is ready", func() bool { return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK })
-		stationRow(c, t, other, "drain --undo "+m.ID)
-		k.more(t, 20)
+		stationtest.Until(t, m.ID+" is ready", func() bool {
+			return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK
+		})
+		runStation(c, t, other, "drain --undo "+m.ID)
+		k.waitForCalls(t, 20)
 	}
 	k.stop(t)
 	if len(k.unknown) > 0 {
-		t.Errorf("%d calls may have run, such as %s", len(k.unknown), k.unknown[0])
+		t.Errorf("%d calls had an unknown outcome, such as %s", len(k.unknown), k.unknown[0])
 	}
 	c.AwaitEqual(t, object)
 	k.awaitLogged(t)
 }
 
-// stationRow runs a command at a station until it works.
-func stationRow(c *stationtest.Cluster, t *testing.T, s *stationtest.Station, command string) (out string) {
+// runStation retries a station command until it succeeds, and returns its output.
+func runStation(c *stationtest.Cluster, t *testing.T, s *stationtest.Station, command string) (out string) {
 	t.Helper()
 	stationtest.Until(t, "station "+command, func() bool {
 		text, err := stationtest.RunCommands(t, s, s.Cmd.Dir, "station "+command)
-		if out = text; err != nil {
+		out = text
+		if err != nil {
 			t.Logf("station %s: %v %s", command, err, text)
 		}
 		return err == nil
@@ -134,24 +137,26 @@ func stationRow(c *stationtest.Cluster, t *testing.T, s *stationtest.Station, co
 	return out
 }
 
-// joinBesideData has one more station join beside a large object that is being written.
-func joinBesideData(t *testing.T, c *stationtest.Cluster) {
+// joinWithLargeObject adds a station while clients write to a large object.
+func joinWithLargeObject(t *testing.T, c *stationtest.Cluster) {
 	object := "large"
 	c.SaveSource(t, c.Members[0], object, filling)
 	c.AwaitSource(t, object, filling, 1)
 	for from := 0; from < clusterEntries; from += entriesEach {
 		path := fmt.Sprintf("%s?from=%d&entries=%d&keys=%d", object, from, entriesEach, clusterKeys*entriesEach/clusterEntries)
 		if a := post(c, 0, path); a.Status != http.StatusOK {
-			t.Fatalf("filling %s gives %d %s", object, a.Status, a.Body)
+			t.Fatalf("filling %s: %d %s", object, a.Status, a.Body)
 		}
 	}
-	k := callCounter(c, 4, ledgerOf(c, t, "beside"), c.Members...)
+	k := callCounter(c, 4, createLedger(c, t, "beside"), c.Members...)
 	w := callCounter(c, 4, object, c.Members...)
 	began := time.Now()
 	m := c.Add(t)
-	stationtest.Until(t, "the new station is ready", func() bool { return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK })
-	t.Logf("a station has joined beside %d keys and %d log entries in %v", clusterKeys, clusterEntries, time.Since(began).Round(time.Millisecond))
-	stationtest.Until(t, "its log says how much it has copied", func() bool {
+	stationtest.Until(t, "the new station is ready", func() bool {
+		return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK
+	})
+	t.Logf("joining with %d keys and %d log entries took %v", clusterKeys, clusterEntries, time.Since(began).Round(time.Millisecond))
+	stationtest.Until(t, "the new station logs that it has caught up", func() bool {
 		return strings.Contains(m.Logs.String(), "the station has caught up with its peers")
 	})
 	k.stop(t)
@@ -162,10 +167,10 @@ func joinBesideData(t *testing.T, c *stationtest.Cluster) {
 	w.awaitLogged(t)
 }
 
-// entriesEach is how many log entries of a large object one call writes.
+// entriesEach is the number of log entries that one call adds to the large object.
 const entriesEach = 10_000
 
-// filling writes many keys and log entries at once, or counts as a ledger does.
+// filling writes many keys and log entries in one call. With a "call" parameter, it acts as a ledger instead.
 const filling = `function POST(request, call)
   if request.call then
     log.info("called", { call = request.call })

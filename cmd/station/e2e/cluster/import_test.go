@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterImportOfADeletedObject deletes an object and imports it again while a station is away that has it whole. Nothing of what
-// was deleted comes back with that station, and it gets all of the import.
+// TestClusterImportOfADeletedObject deletes an object and imports it again while a station with a full replica is down. When that station
+// returns, it must not resurrect any deleted data, and must receive the whole import.
 func TestClusterImportOfADeletedObject(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
@@ -22,9 +22,9 @@ func TestClusterImportOfADeletedObject(t *testing.T) {
 		home, away int
 		importer   int
 	}{
-		{"beside a copy that was away", 0, 2, 1},
-		{"beside a home that was away", 2, 2, 1},
-		{"by the station that was away", 0, 2, 2},
+		{"while a replica is down", 0, 2, 1},
+		{"while the home is down", 2, 2, 1},
+		{"by the station that was down", 0, 2, 2},
 	} {
 		if !t.Run(part.name, func(t *testing.T) {
 			c.AwaitAllVoting(t)
@@ -35,26 +35,26 @@ func TestClusterImportOfADeletedObject(t *testing.T) {
 	}
 }
 
-// restore does that with one object.
+// restore runs one case of TestClusterImportOfADeletedObject.
 func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, importer *stationtest.Member) {
-	ledgerOf(c, t, object)
+	createLedger(c, t, object)
 	c.Move(t, object, home)
 	call := func(names ...string) {
 		t.Helper()
 		for _, name := range names {
 			var a stationtest.Result
-			stationtest.Until(t, "a call is answered", func() bool {
+			stationtest.Until(t, "a call completes", func() bool {
 				a = c.Request(http.MethodPost, importer, "/objects/"+object+"?call="+name, "")
 				return !a.Retryable()
 			})
 			if a.Status != http.StatusOK {
-				t.Fatalf("the call %s gives %d %s", name, a.Status, a.Body)
+				t.Fatalf("call %s: %d %s", name, a.Status, a.Body)
 			}
 		}
 	}
 	call("kept1", "kept2", "kept3")
 	if a := c.Request(http.MethodPut, home, "/api/objects/"+object+"/files/note.txt", "a note"); a.Status != http.StatusCreated {
-		t.Fatalf("a file gives %d %s", a.Status, a.Body)
+		t.Fatalf("storing a file: %d %s", a.Status, a.Body)
 	}
 	var whole []byte
 	if err := c.Export(home, object, func(r io.Reader) (err error) { whole, err = io.ReadAll(r); return err }); err != nil {
@@ -73,7 +73,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 		a := c.Request(http.MethodDelete, at, "/api/objects/"+object+"", "")
 		return a.Status == http.StatusOK || a.Status == http.StatusNotFound
 	})
-	if importer == away { // it knows of the deletion, and then has it from its disk alone
+	if importer == away { // let the station see the deletion, then restart it so that it reloads from disk
 		c.AwaitAllVoting(t)
 		c.AwaitSource(t, object, "", 0)
 		if err := away.Stop(); err != nil {
@@ -82,11 +82,11 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 		c.AwaitAllVoting(t)
 	}
 	a := c.Request(http.MethodPut, importer, "/api/objects/"+object+"/import", string(whole))
-	if a.Status != http.StatusOK || !strings.Contains(a.Body, "version 3 is live") {
-		t.Fatalf("the import gives %d %s", a.Status, a.Body)
+	if a.Status != http.StatusOK || !strings.Contains(a.Body, "Imported the object as version 3") {
+		t.Fatalf("import: %d %s", a.Status, a.Body)
 	}
 	c.AwaitAllVoting(t)
-	if importer != away { // which may not have copied anything yet
+	if importer != away { // move the object to the station that may not have replicated anything yet
 		c.Move(t, object, away)
 	}
 	c.AwaitSource(t, object, ledger, 3)
@@ -98,18 +98,18 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 		if err != nil {
 			t.Fatal(err)
 		}
-		delete(has.calls, "") // entries of the station
+		delete(has.calls, "") // the station's own log entries
 		want := fmt.Sprint(map[string]bool{"kept1": true, "kept2": true, "kept3": true, "new": true})
 		if got := fmt.Sprint(has.calls); got != want {
-			t.Errorf("the log on %s has the calls %s", m.ID, got)
+			t.Errorf("the log on %s has calls %s, want %s", m.ID, got, want)
 		}
 		if a := c.Request(http.MethodGet, m, "/api/objects/"+object+"/files/note.txt", ""); a.Body != "a note" {
-			t.Errorf("the file on %s gives %d %s", m.ID, a.Status, a.Body)
+			t.Errorf("reading the file on %s: %d %s", m.ID, a.Status, a.Body)
 		}
 	}
 	for i, m := range c.Members {
 		if a := c.Request(http.MethodPost, m, "/objects/"+object+"?call=last"+m.ID, ""); a.Count != 5+i {
-			t.Errorf("a call at %s gives %d %s, want the count %d", m.ID, a.Status, a.Body, 5+i)
+			t.Errorf("call on %s: got %d %s, want count %d", m.ID, a.Status, a.Body, 5+i)
 		}
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterJobsAreManaged: any station lists the jobs of all objects, and has their homes run them. An import waits on all.
+// TestClusterJobsAreManaged checks that any station can list jobs and run them on the object's home, and that an imported object's jobs
+// stay paused on every station until they are resumed.
 func TestClusterJobsAreManaged(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
@@ -27,7 +28,8 @@ function work() state.incr("ran") end`)
 		}
 	}
 	stationtest.Until(t, "the other station lists the job", listed("worker", "waiting"))
-	if a := c.Request(http.MethodPost, other, "/api/objects/worker/jobs", `{"action":"run","name":"work"}`); !strings.Contains(a.Body, "The job has run") {
+	a := c.Request(http.MethodPost, other, "/api/objects/worker/jobs", `{"action":"run","name":"work"}`)
+	if !strings.Contains(a.Body, "The job finished") {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
 	if a := c.Request(http.MethodGet, other, "/api/objects/worker/jobs", ""); !strings.Contains(a.Body, `"state":"done"`) {
@@ -41,16 +43,17 @@ function work() state.incr("ran") end`)
 	if err := c.Export(home, "worker", func(r io.Reader) (err error) { whole, err = io.ReadAll(r); return err }); err != nil {
 		t.Fatal(err)
 	}
-	if a := c.Request(http.MethodPut, other, "/api/objects/copy/import", string(whole)); !strings.Contains(a.Body, `"waiting_schedules":1`) {
+	a = c.Request(http.MethodPut, other, "/api/objects/copy/import", string(whole))
+	if !strings.Contains(a.Body, `"waiting_schedules":1`) {
 		t.Fatalf("%d %s", a.Status, a.Body)
 	}
 	c.Move(t, "copy", home)
 	if a := c.Request(http.MethodPost, other, "/api/objects/copy/jobs", `{"action":"run","name":"work"}`); a.Status != http.StatusConflict {
-		t.Errorf("a copy runs a job: %s", a.Body)
+		t.Errorf("a paused import ran a job: %s", a.Body)
 	}
-	stationtest.Until(t, "the copy is listed", listed("copy", "stopped"))
+	stationtest.Until(t, "the imported job is listed as stopped", listed("copy", "stopped"))
 	if a := c.Request(http.MethodPost, other, "/api/objects/copy/jobs", `{"action":"resume"}`); a.Status != http.StatusOK {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
-	stationtest.Until(t, "the copy acts", listed("copy", "waiting"))
+	stationtest.Until(t, "the imported job is scheduled", listed("copy", "waiting"))
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterLogLimit checks that replicas trim their logs, and that one catches up after the home has trimmed past its position.
+// TestClusterLogLimit checks that replicas trim their logs, and that a replica catches up even after the home has trimmed entries
+// that the replica never received.
 func TestClusterLogLimit(t *testing.T) {
 	t.Parallel()
 	const source = `function POST()

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// writeScript saves a file of the machine's scripts folder.
+// writeScript writes a file to a member's scripts folder.
 func writeScript(m *stationtest.Member, t *testing.T, name, text string) {
 	t.Helper()
 	name = filepath.Join(m.Scripts(), name)
@@ -22,11 +22,12 @@ func writeScript(m *stationtest.Member, t *testing.T, name, text string) {
 	}
 }
 
-// post calls an object, at the stations in turns from number turn on, until one answers.
+// post calls an object on the running stations in round-robin order, starting at index turn, until the result is not retryable.
 func post(c *stationtest.Cluster, turn int, object string) (a stationtest.Result) {
 	up := c.Running()
 	for end := time.Now().Add(stationtest.Patience); time.Now().Before(end); turn++ {
-		if a = c.Request(http.MethodPost, up[turn%len(up)], "/objects/"+object, ""); !a.Retryable() {
+		a = c.Request(http.MethodPost, up[turn%len(up)], "/objects/"+object, "")
+		if !a.Retryable() {
 			break
 		}
 	}

@@ -19,16 +19,15 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// ledger has its calls in three places, of which only the log can be joined after two stations have
-// run it at once.
+// ledger records each call in three places: a key, the log and a counter. If two stations run the object at once, their counter updates
+// conflict, but their log entries are always merged.
 const ledger = `function POST(request, call)
   state.set(request.call, true)
   log.info("called", { call = request.call })
   return { count = state.incr("count"), station = call.station }
 end`
 
-// callers are clients that call a ledger, each at some stations in turns. They repeat what has
-// surely not run.
+// callers is a group of clients that call a ledger on several stations in turn. They retry only calls that definitely did not run.
 type callers struct {
 	members *stationtest.Cluster
 	object  string
@@ -39,24 +38,24 @@ type callers struct {
 	mu      sync.Mutex
 	calls   int
 	counted []counted
-	unknown []string // what may have run
-	failed  []string // what was neither answered nor may be repeated
+	unknown []string // errors from calls that may have run
+	failed  []string // errors that are not retryable
 	longest time.Duration
 }
 
 type counted struct {
 	call string
 	body string
-	at   time.Time // when the answer came
+	at   time.Time // when the response arrived
 }
 
-// callCounter has some clients call a ledger until they are stopped.
+// callCounter starts clients that call a ledger until stop is called.
 func callCounter(c *stationtest.Cluster, clients int, object string, at ...*stationtest.Member) *callers {
 	k := &callers{members: c, object: object, at: at}
 	for client := range clients {
 		k.all.Go(func() {
 			for !k.stopped.Load() {
-				k.one(client)
+				k.callOnce(client)
 				if !stationtest.Strict {
 					time.Sleep(100 * time.Millisecond) // leave CPU time for the stations and for parallel tests
 				}
@@ -66,8 +65,8 @@ func callCounter(c *stationtest.Cluster, clients int, object string, at ...*stat
 	return k
 }
 
-// one makes one call.
-func (k *callers) one(turn int) {
+// callOnce makes a single call, with retries, and records its outcome.
+func (k *callers) callOnce(turn int) {
 	k.mu.Lock()
 	k.calls++
 	call, began := fmt.Sprintf("%s-%d", k.at[0].ID, k.calls), time.Now()
@@ -93,45 +92,45 @@ func (k *callers) one(turn int) {
 	}
 }
 
-// more waits until so many more calls were answered.
-func (k *callers) more(t *testing.T, calls int) time.Duration {
+// waitForCalls waits until the given number of additional calls have succeeded.
+func (k *callers) waitForCalls(t *testing.T, calls int) time.Duration {
 	t.Helper()
-	before := k.answered()
-	return stationtest.Until(t, fmt.Sprintf("%d more calls are answered", calls), func() bool { return k.answered() >= before+calls })
+	before := k.succeeded()
+	return stationtest.Until(t, fmt.Sprintf("%d more calls succeed", calls), func() bool { return k.succeeded() >= before+calls })
 }
 
-func (k *callers) answered() int {
+func (k *callers) succeeded() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return len(k.counted)
 }
 
-// stop ends the calls, and reports those that failed permanently.
+// stop stops the clients, and reports any calls that failed permanently.
 func (k *callers) stop(t *testing.T) {
 	t.Helper()
 	k.stopped.Store(true)
 	k.all.Wait()
-	t.Logf("%d calls were answered, %d may have run; the longest took %v", len(k.counted), len(k.unknown), k.longest.Round(time.Millisecond))
+	t.Logf("%d calls succeeded, %d may have run; the longest took %v", len(k.counted), len(k.unknown), k.longest.Round(time.Millisecond))
 	if len(k.failed) > 0 {
 		t.Errorf("%d calls failed permanently, such as %s", len(k.failed), k.failed[0])
 	}
 }
 
-// ledgerOf makes one.
-func ledgerOf(c *stationtest.Cluster, t *testing.T, object string) string {
+// createLedger creates a ledger and returns its ID.
+func createLedger(c *stationtest.Cluster, t *testing.T, object string) string {
 	t.Helper()
 	c.SaveSource(t, c.Members[0], object, ledger)
 	c.AwaitSource(t, object, ledger, 1)
 	return object
 }
 
-// readContents reads what an object has on a station.
+// readContents exports a station's replica of an object and returns the exported contents.
 func readContents(c *stationtest.Cluster, m *stationtest.Member, object string) (*contents, error) {
 	has := &contents{map[string]bool{}, map[string]bool{}}
 	return has, c.Export(m, object, func(r io.Reader) error { return archive.Read(r, has) })
 }
 
-// contents are the keys of an export, and the calls that its log names.
+// contents holds the keys in an export and the call IDs in its log.
 type contents struct{ keys, calls map[string]bool }
 
 func (*contents) Begin(archive.Header) error         { return nil }
@@ -151,15 +150,15 @@ func (c *contents) Entry(e storage.Entry) error {
 		}
 	}
 	if fields.Call != "" && c.calls[fields.Call] {
-		return fmt.Errorf("the log has the call %s twice", fields.Call)
+		return fmt.Errorf("the log contains call %s twice", fields.Call)
 	}
 	c.calls[fields.Call] = true
 	return nil
 }
 
-// copying gives what a station's metrics say of the stations that copy its objects: how old the oldest
-// change is that one of them lacks, and the most bytes that wait for one.
-func copying(c *stationtest.Cluster, t *testing.T, m *stationtest.Member) (lag time.Duration, waiting int) {
+// replicationMetrics returns the largest replication lag and the largest queue size, in bytes, that a station's metrics report for
+// its replicas.
+func replicationMetrics(c *stationtest.Cluster, t *testing.T, m *stationtest.Member) (lag time.Duration, waiting int) {
 	t.Helper()
 	a := c.Request(http.MethodGet, m, "/metrics", "")
 	for line := range strings.Lines(a.Body) {
@@ -173,12 +172,12 @@ func copying(c *stationtest.Cluster, t *testing.T, m *stationtest.Member) (lag t
 		}
 	}
 	if !strings.Contains(a.Body, "station_replication_lag_seconds{") {
-		t.Fatalf("/metrics does not say how far copies are: %d %.300s", a.Status, a.Body)
+		t.Fatalf("/metrics does not report the replication lag: %d %.300s", a.Status, a.Body)
 	}
 	return lag, waiting
 }
 
-// awaitLogged waits until the log has all calls that were answered.
+// awaitLogged waits until the log contains every successful call.
 func (k *callers) awaitLogged(t *testing.T) {
 	t.Helper()
 	var err error

@@ -13,17 +13,17 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// ticking writes into its log when it acts.
+// ticking logs each run of its schedule.
 const ticking = `object = { schedules = { { every = 1, run = "tick" } } }
 function tick(_, call) log.info("tick", { key = call.job.key, station = call.station }) end`
 
-// tick is a run of ticking.
+// tick is the log entry for one scheduled run.
 type tick struct {
 	Message, Key, Station string
 	At                    time.Time `json:"timestamp"`
 }
 
-// ticks gives the runs that a station knows of, in their order.
+// ticks returns the runs in a station's log, oldest first.
 func ticks(c *stationtest.Cluster, t *testing.T, m *stationtest.Member, object string) (all []tick) {
 	t.Helper()
 	for cursor := ""; ; {
@@ -33,7 +33,7 @@ func ticks(c *stationtest.Cluster, t *testing.T, m *stationtest.Member, object s
 		}
 		a := c.Request(http.MethodGet, m, "/api/objects/"+object+"/logs?order=asc&limit=1000&cursor="+cursor, "")
 		if a.Status != http.StatusOK {
-			return nil // it is being started
+			return nil // the station is still starting
 		}
 		if err := json.Unmarshal([]byte(a.Body), &page); err != nil {
 			t.Fatal(err)
@@ -43,31 +43,35 @@ func ticks(c *stationtest.Cluster, t *testing.T, m *stationtest.Member, object s
 				all = append(all, e)
 			}
 		}
-		if cursor = page.Next; cursor == "" {
+		cursor = page.Next
+		if cursor == "" {
 			return all
 		}
 	}
 }
 
-// TestScheduleGoesOn kills the home of an object that acts each second, and freezes the next one until others have taken over
-// and it wakes up. Only what ran last there may run again, under the same key.
-func TestScheduleGoesOn(t *testing.T) {
+// TestScheduleSurvivesTakeover checks that a schedule continues when the object's home is killed, or is frozen until another
+// station has taken over. Only the last run on the old home may be repeated, and the repeated run must have the same job key.
+func TestScheduleSurvivesTakeover(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	object := "ticking"
 	c.SaveSource(t, c.Members[0], object, ticking)
 	c.AwaitSource(t, object, ticking, 1)
-	for _, trouble := range []struct {
+	signal := func(sig syscall.Signal) func(*stationtest.Member) {
+		return func(m *stationtest.Member) { _ = syscall.Kill(-m.Cmd.Process.Pid, sig) }
+	}
+	for _, fault := range []struct {
 		name     string
 		home     *stationtest.Member
 		run, end func(m *stationtest.Member)
 	}{
 		{"killed", c.Members[2], (*stationtest.Member).Kill, func(m *stationtest.Member) { c.Start(t, m) }},
-		{"frozen", c.Members[1], func(m *stationtest.Member) { _ = syscall.Kill(-m.Cmd.Process.Pid, syscall.SIGSTOP) }, func(m *stationtest.Member) { _ = syscall.Kill(-m.Cmd.Process.Pid, syscall.SIGCONT) }},
+		{"frozen", c.Members[1], signal(syscall.SIGSTOP), signal(syscall.SIGCONT)},
 	} {
-		t.Run(trouble.name, func(t *testing.T) {
+		t.Run(fault.name, func(t *testing.T) {
 			c.AwaitAllVoting(t)
-			home, other := trouble.home, c.Members[0]
+			home, other := fault.home, c.Members[0]
 			c.Move(t, object, home)
 			runs := func(at, by *stationtest.Member, more int) func() bool {
 				before := len(ticks(c, t, at, object))
@@ -78,12 +82,12 @@ func TestScheduleGoesOn(t *testing.T) {
 			}
 			stationtest.Until(t, "its home runs the schedule", runs(other, home, 3))
 			last := ticks(c, t, other, object)
-			trouble.run(home)
+			fault.run(home)
 			began := time.Now()
 			stationtest.Until(t, "another station runs it", runs(other, other, 1))
-			stationtest.Within(t, "the schedule goes on elsewhere", time.Since(began), 15*time.Second)
-			trouble.end(home)
-			stationtest.Until(t, "it goes on for a while", runs(other, other, 5))
+			stationtest.Within(t, "resuming the schedule on another station", time.Since(began), 15*time.Second)
+			fault.end(home)
+			stationtest.Until(t, "the schedule runs five more times", runs(other, other, 5))
 			c.AwaitAllVoting(t)
 			c.AwaitEqual(t, object)
 			all := ticks(c, t, home, object)
@@ -96,13 +100,14 @@ func TestScheduleGoesOn(t *testing.T) {
 				if len(runs) == 1 {
 					continue
 				}
-				if twice++; len(runs) > 2 || runs[0].At.Before(last[len(last)-1].At) {
+				twice++
+				if len(runs) > 2 || runs[0].At.Before(last[len(last)-1].At) {
 					t.Errorf("%s ran %d times: %+v", key, len(runs), runs)
 				}
 			}
-			t.Logf("of %d times %d ran twice", len(ran), twice)
+			t.Logf("%d of %d jobs ran twice", twice, len(ran))
 			if twice > 1 {
-				t.Errorf("%d ran twice: %s", twice, fmt.Sprint(ran))
+				t.Errorf("%d jobs ran twice, want at most 1: %s", twice, fmt.Sprint(ran))
 			}
 		})
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var clusterIncrements = testenv.Size(300, 3000) // direct increments, and as many through objects.call
+var clusterIncrements = testenv.Size(300, 3000) // number of direct increments; the test makes just as many through objects.call
 
 // TestClusterOfThree runs each scenario on a new cluster of three stations.
 func TestClusterOfThree(t *testing.T) {
@@ -28,15 +28,15 @@ func TestClusterOfThree(t *testing.T) {
 		run  func(*testing.T, *stationtest.Cluster)
 	}{
 		{"increments", countTogether},
-		{"tries", tryEverywhere},
+		{"dry runs", dryRunEverywhere},
 		{"files", saveFiles},
 		{"old files", startWithOldFiles},
 		{"the leader is killed", loseLeader},
-		{"no leader", loseVotes},
+		{"no leader", loseQuorum},
 		{"a cloned machine", startCloned},
-		{"forgotten votes", forgetVotes},
-		{"forgotten changes", forgetChanges},
-		{"other addresses", changeAddresses},
+		{"a restored voter", restoreOldVoter},
+		{"a restored home", restoreOldHome},
+		{"new addresses", changeAddresses},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			t.Parallel()
@@ -45,8 +45,8 @@ func TestClusterOfThree(t *testing.T) {
 	}
 }
 
-// countTogether has many clients count through all stations in turns, and through scripts that
-// call an object of another station.
+// countTogether has many clients increment a counter through all stations in turn, first directly and then through scripts on other
+// stations.
 func countTogether(t *testing.T, c *stationtest.Cluster) {
 	counter := c.CreateCounterAt(t, c.Members[0], "counter")
 	first := post(c, 0, counter).Count + 1
@@ -61,42 +61,43 @@ func countTogether(t *testing.T, c *stationtest.Cluster) {
 	countAt(c, t, counter, callers, first+clusterIncrements+1)
 }
 
-// countAt has 16 clients call objects in turns, each of which counts with the counter: the answers
-// are the numbers from first on.
+// countAt has 16 clients call objects in turn. Every call increments the same counter, so the responses must be consecutive
+// numbers that start at the value of first.
 func countAt(c *stationtest.Cluster, t *testing.T, counter string, objects []string, first int) {
 	t.Helper()
 	began := time.Now()
-	answers := make([]int, clusterIncrements)
+	counts := make([]int, clusterIncrements)
 	var next atomic.Int64
 	var all sync.WaitGroup
 	for range 16 {
 		all.Go(func() {
-			for i := int(next.Add(1)) - 1; i < len(answers); i = int(next.Add(1)) - 1 {
+			for i := int(next.Add(1)) - 1; i < len(counts); i = int(next.Add(1)) - 1 {
 				a := post(c, i, objects[i%len(objects)])
-				if answers[i] = a.Count; a.Status != http.StatusOK {
-					t.Errorf("an increment gives %d %s", a.Status, a.Body)
+				counts[i] = a.Count
+				if a.Status != http.StatusOK {
+					t.Errorf("increment: %d %s", a.Status, a.Body)
 				}
 			}
 		})
 	}
 	all.Wait()
-	t.Logf("%d increments took %v", len(answers), time.Since(began).Round(time.Millisecond))
-	slices.Sort(answers)
-	for i, n := range answers {
+	t.Logf("%d increments took %v", len(counts), time.Since(began).Round(time.Millisecond))
+	slices.Sort(counts)
+	for i, n := range counts {
 		if n != first+i {
-			t.Fatalf("answer %d is %d, not %d", i+1, n, first+i)
+			t.Fatalf("response %d: got count %d, want %d", i+1, n, first+i)
 		}
 	}
-	if a := post(c, 0, counter); a.Count != first+len(answers) {
-		t.Errorf("after %d increments the counter says %d", first+len(answers)-1, a.Count)
+	if a := post(c, 0, counter); a.Count != first+len(counts) {
+		t.Errorf("after %d increments, the next call returned %d", first+len(counts)-1, a.Count)
 	}
 }
 
-// saveFiles saves files on one station, and the same ones on all.
+// saveFiles writes a script file on one station, and then identical files on all stations.
 func saveFiles(t *testing.T, c *stationtest.Cluster) {
 	text := "function GET() return 'saved' end"
 	writeScript(c.Members[2], t, "saved.lua", text)
-	stationtest.Within(t, "a file is live on all stations", c.AwaitSource(t, "saved", text, 1), time.Second)
+	stationtest.Within(t, "deploying a file to all stations", c.AwaitSource(t, "saved", text, 1), time.Second)
 
 	user := "local m = require('shared')\nfunction GET() return m.text end"
 	for _, text := range []string{"return { text = 'one' }", "return { text = 'two' }"} {
@@ -105,19 +106,19 @@ func saveFiles(t *testing.T, c *stationtest.Cluster) {
 			writeScript(m, t, "user.lua", user)
 		}
 		want := strings.Fields(text)[4]
-		stationtest.Until(t, "all stations answer "+want, func() bool {
+		stationtest.Until(t, "all stations return "+want, func() bool {
 			return !slices.ContainsFunc(c.Members, func(m *stationtest.Member) bool {
 				return !strings.Contains(want, c.Request(http.MethodGet, m, "/objects/user", "").Body)
 			})
 		})
 	}
-	awaitQuiet(c, t)
+	awaitFilesLoaded(c, t)
 	c.AwaitSource(t, "lib_shared", "return { text = 'two' }", 2)
 	c.AwaitSource(t, "user", user, 2)
 }
 
-// awaitQuiet waits until each station has taken in all files that were written before.
-func awaitQuiet(c *stationtest.Cluster, t *testing.T) {
+// awaitFilesLoaded waits until every station has loaded all files written so far.
+func awaitFilesLoaded(c *stationtest.Cluster, t *testing.T) {
 	t.Helper()
 	for _, m := range c.Running() {
 		text := fmt.Sprintf("function GET() return %d end", time.Now().UnixNano())
@@ -131,7 +132,7 @@ func awaitQuiet(c *stationtest.Cluster, t *testing.T) {
 	}
 }
 
-// startWithOldFiles starts a station with scripts of last month, one of which was deleted since.
+// startWithOldFiles restarts a station with outdated script files, one of which belongs to a deleted object.
 func startWithOldFiles(t *testing.T, c *stationtest.Cluster) {
 	old, now := "function GET() return 'old' end", "function GET() return 'now' end"
 	for _, object := range []string{"aged", "deleted"} {
@@ -143,13 +144,13 @@ func startWithOldFiles(t *testing.T, c *stationtest.Cluster) {
 	}
 	c.SaveSource(t, c.Members[0], "aged", now)
 	if a := c.Request(http.MethodDelete, c.Members[0], "/api/objects/deleted", ""); a.Status != http.StatusOK {
-		t.Fatalf("a deletion gives %d %s", a.Status, a.Body)
+		t.Fatalf("DELETE: %d %s", a.Status, a.Body)
 	}
-	for _, name := range []string{"aged.lua", "deleted.lua"} { // as an older image has them
+	for _, name := range []string{"aged.lua", "deleted.lua"} { // as in an older container image
 		writeScript(c.Members[2], t, name, old)
 	}
 	c.AwaitAllVoting(t)
-	awaitQuiet(c, t)
+	awaitFilesLoaded(c, t)
 	c.AwaitSource(t, "aged", now, 2)
 	c.AwaitSource(t, "deleted", "", 0)
 	stationtest.Until(t, "the files are up to date", func() bool {
@@ -159,8 +160,7 @@ func startWithOldFiles(t *testing.T, c *stationtest.Cluster) {
 	})
 }
 
-// callAll calls the objects of some stations at each of them, until the function that it gives is
-// called.
+// callAll repeatedly calls each station's object through all of the given stations, until stop is called.
 func callAll(c *stationtest.Cluster, t *testing.T, stations []*stationtest.Member, objects map[*stationtest.Member]string) (stop func()) {
 	stopped := make(chan struct{})
 	var all sync.WaitGroup
@@ -170,7 +170,7 @@ func callAll(c *stationtest.Cluster, t *testing.T, stations []*stationtest.Membe
 				for calls := 0; ; calls++ {
 					a := c.Request(http.MethodPost, at, "/objects/"+objects[home], "")
 					if a.Status != http.StatusOK {
-						t.Errorf("call %d at %s of an object of %s gives %d %s", calls, at.ID, home.ID, a.Status, a.Body)
+						t.Errorf("call %d through %s to an object on %s: %d %s", calls, at.ID, home.ID, a.Status, a.Body)
 						return
 					}
 					select {
@@ -188,7 +188,7 @@ func callAll(c *stationtest.Cluster, t *testing.T, stations []*stationtest.Membe
 	})
 }
 
-// loseLeader kills the station that leads.
+// loseLeader kills the leader.
 func loseLeader(t *testing.T, c *stationtest.Cluster) {
 	objects := map[*stationtest.Member]string{}
 	for _, m := range c.Members {
@@ -200,17 +200,18 @@ func loseLeader(t *testing.T, c *stationtest.Cluster) {
 	stop := callAll(c, t, others, objects)
 	defer stop()
 	leader.Kill()
-	stationtest.Within(t, "a save works again", c.SaveSource(t, others[0], "after", "function GET() end"), 15*time.Second)
+	stationtest.Within(t, "the first save after the leader died", c.SaveSource(t, others[0], "after", "function GET() end"), 15*time.Second)
 	c.AwaitSeen(t)
 	stop()
-	if a := c.Request(http.MethodPost, others[0], "/objects/"+objects[leader], ""); a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Body, leader.ID) {
-		t.Errorf("an object of the dead station gives %d %s", a.Status, a.Body)
+	a := c.Request(http.MethodPost, others[0], "/objects/"+objects[leader], "")
+	if a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Body, leader.ID) {
+		t.Errorf("calling an object on the dead station: got %d %s, want 503", a.Status, a.Body)
 	}
 }
 
-// loseVotes kills two stations of three. What is changed at the third one is refused, or waits if
-// it is a file, and its calls go on.
-func loseVotes(t *testing.T, c *stationtest.Cluster) {
+// loseQuorum kills two of three stations. The third must keep serving calls, reject saves through the API, and hold edited files as
+// pending.
+func loseQuorum(t *testing.T, c *stationtest.Cluster) {
 	left := c.Members[1]
 	object, edited := c.CreateCounterAt(t, left, "left"), c.CreateCounterAt(t, left, "edited")
 	c.AwaitServing(t, left, object, edited)
@@ -225,31 +226,32 @@ func loseVotes(t *testing.T, c *stationtest.Cluster) {
 	var saves sync.WaitGroup
 	saves.Go(func() {
 		if a := c.PutSource(left, object, edit); a.Status != http.StatusServiceUnavailable {
-			t.Errorf("without a leader a save gives %d %s", a.Status, a.Body)
+			t.Errorf("save without a leader: got %d %s, want 503", a.Status, a.Body)
 		}
 	})
 	saves.Go(func() {
-		out, err := stationtest.RunCommands(t, &stationtest.Station{Process: left.Process, T: t}, left.Dir, "echo 'function GET() end' | station save refused -")
-		if err == nil || !strings.Contains(out, "No station leads the cluster") {
-			t.Errorf("without a leader station save says %s %v", out, err)
+		s := &stationtest.Station{Process: left.Process, T: t}
+		out, err := stationtest.RunCommands(t, s, left.Dir, "echo 'function GET() end' | station save refused -")
+		if err == nil || !strings.Contains(out, "The cluster has no leader") {
+			t.Errorf("station save without a leader: %s %v", out, err)
 		}
 	})
 	saves.Wait()
 	if got, version := c.Source(left, object); got != stationtest.CounterScript || version != 1 {
-		t.Errorf("a save that was refused has left version %d: %s", version, got)
+		t.Errorf("a rejected save left version %d: %s", version, got)
 	}
 	stationtest.Until(t, "the file is pending", func() bool {
 		return strings.Contains(c.Request(http.MethodGet, left, "/api/objects/"+edited+"", "").Body, `"pending"`)
 	})
 	if a := c.Request(http.MethodPost, left, "/objects/"+edited, ""); a.Count == 0 {
-		t.Errorf("beside a file that is pending a call gives %d %s", a.Status, a.Body)
+		t.Errorf("call while a file is pending: %d %s", a.Status, a.Body)
 	}
 	c.Start(t, c.Members[0])
 	c.AwaitSource(t, edited, edit, 2)
 	c.AwaitSource(t, "refused", "", 0)
 }
 
-// changeAddresses starts all stations at other addresses. The others are told that of the first one.
+// changeAddresses restarts all stations on new addresses, and passes the first station's new address to the other stations.
 func changeAddresses(t *testing.T, c *stationtest.Cluster) {
 	objects := map[*stationtest.Member]string{}
 	for _, m := range c.Members {
@@ -263,7 +265,8 @@ func changeAddresses(t *testing.T, c *stationtest.Cluster) {
 	began := time.Now()
 	for i, m := range c.Members {
 		m.Address = stationtest.FreeAddress(t)
-		if m.Advertised = m.Address; i > 0 {
+		m.Advertised = m.Address
+		if i > 0 {
 			m.Join = c.Members[0].Advertised
 		}
 		c.Start(t, m)
@@ -272,8 +275,8 @@ func changeAddresses(t *testing.T, c *stationtest.Cluster) {
 	c.AwaitSource(t, "moved", "function GET() end", 1)
 	for i, m := range c.Members {
 		if a := post(c, i+1, objects[m]); a.Status != http.StatusOK {
-			t.Errorf("after the move an object of %s gives %d %s", m.ID, a.Status, a.Body)
+			t.Errorf("calling an object on %s after the address change: %d %s", m.ID, a.Status, a.Body)
 		}
 	}
-	stationtest.Within(t, "all works at other addresses", time.Since(began), 15*time.Second)
+	stationtest.Within(t, "recovering on new addresses", time.Since(began), 15*time.Second)
 }

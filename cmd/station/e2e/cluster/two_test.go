@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterOfTwo loses each of two stations, of which one votes.
+// TestClusterOfTwo kills each station of a two-station cluster in turn. Only one of the two stations is a voter.
 func TestClusterOfTwo(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
@@ -20,11 +20,12 @@ func TestClusterOfTwo(t *testing.T) {
 	objects := map[*stationtest.Member]string{voter: c.CreateCounterAt(t, voter, "voters"), other: c.CreateCounterAt(t, other, "others")}
 	c.AwaitServing(t, other, objects[other])
 	before := post(c, 0, objects[voter]).Count
-	for _, m := range c.Members { // whichever station one asks
+	for _, m := range c.Members { // every station must report the same homes
 		list := c.Request(http.MethodGet, m, "/api/objects?details=true", "").Body
 		for home, object := range objects {
-			if want := regexp.MustCompile(fmt.Sprintf(`"object_id":%q,[^}]*"home":%q,"queued":0}`, object, home.ID)); !want.MatchString(list) {
-				t.Errorf("%s does not say where %s is and how many calls wait: %s", m.ID, object, list)
+			want := regexp.MustCompile(fmt.Sprintf(`"object_id":%q,[^}]*"home":%q,"queued":0}`, object, home.ID))
+			if !want.MatchString(list) {
+				t.Errorf("%s does not report the home and queue length of %s: %s", m.ID, object, list)
 			}
 		}
 	}
@@ -39,21 +40,23 @@ func TestClusterOfTwo(t *testing.T) {
 	}
 	c.Start(t, other)
 	if a := c.Request(http.MethodPost, other, "/objects/"+objects[other], ""); a.Status != http.StatusOK {
-		t.Errorf("after a start without a leader a call gives %d %s", a.Status, a.Body)
+		t.Errorf("call after starting without a leader: got %d %s, want 200", a.Status, a.Body)
 	}
 	if a := c.PutSource(other, objects[other], "function GET() end"); a.Status != http.StatusServiceUnavailable {
-		t.Errorf("without the voter a save gives %d %s", a.Status, a.Body)
+		t.Errorf("save without the voter: got %d %s, want 503", a.Status, a.Body)
 	}
 
-	if out, err := stationtest.RunCommands(t, &stationtest.Station{Process: other.Process, T: t}, other.Dir, "station cluster recover --yes"); err != nil {
+	survivor := &stationtest.Station{Process: other.Process, T: t}
+	if out, err := stationtest.RunCommands(t, survivor, other.Dir, "station cluster recover --yes"); err != nil {
 		t.Fatalf("station cluster recover: %v %s", err, out)
 	}
 	c.SaveSource(t, other, objects[other], "function GET() return 'recovered' end")
 	c.SaveSource(t, other, "new", stationtest.CounterScript)
-	stationtest.Until(t, "a new object answers", func() bool { return c.Request(http.MethodPost, other, "/objects/new", "").Count == 1 }) // its home begins anew after a recovery
+	// The home restarts after a recovery, so the first calls may fail.
+	stationtest.Until(t, "a new object responds", func() bool { return c.Request(http.MethodPost, other, "/objects/new", "").Count == 1 })
 
 	c.AwaitAllVoting(t) // the old voter is back
-	stationtest.Until(t, "the objects of the old voter answer", func() bool {
+	stationtest.Until(t, "the old voter's objects respond", func() bool {
 		return c.Request(http.MethodPost, other, "/objects/"+objects[voter], "").Count == before+1
 	})
 	c.AwaitSource(t, objects[other], "function GET() return 'recovered' end", 2)
@@ -61,10 +64,11 @@ func TestClusterOfTwo(t *testing.T) {
 	c.AwaitSource(t, objects[voter], "function GET() return 'back' end", 2)
 
 	c.Move(t, objects[voter], voter)
-	voter.Kill() // it votes no more
+	voter.Kill() // this station is no longer a voter
 	c.SaveSource(t, other, "alone", stationtest.CounterScript)
-	if a := c.Request(http.MethodPost, other, "/objects/"+objects[voter], ""); a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Body, voter.ID) {
-		t.Errorf("an object of the dead station gives %d %s", a.Status, a.Body)
+	a := c.Request(http.MethodPost, other, "/objects/"+objects[voter], "")
+	if a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Body, voter.ID) {
+		t.Errorf("calling an object on the dead station: got %d %s, want 503", a.Status, a.Body)
 	}
 	third := c.Add(t)
 	c.AwaitSource(t, "alone", stationtest.CounterScript, 1)

@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// siteFunctions are those of a website that says what reaches it.
+// siteFunctions are the handlers of a site that sets a cookie and echoes a request's details.
 const siteFunctions = `
 route("GET /seen/{rest...}", function(request, call)
   return { ip = call.ip, host = call.host, secure = call.secure, session = call.cookies.session, path = call.path, id = request.id }
@@ -22,22 +22,24 @@ end)
 function POST(_, call) call.cookies.session = "secret" end
 `
 
-// TestDeployHome visits a website in a home network, where it has the address of the machine.
+// TestDeployHome checks that a site on a local network can use the machine's IP address as its host name.
 func TestDeployHome(t *testing.T) {
 	s := launchDeployed(t, "0.0.0.0:8080")
 	saveSite(s, "192.168.1.20")
-	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(s.PublicURL, "http://"))
-	}}}
+	}
+	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
 	cookie, _, _ := strings.Cut(stationtest.Send(t, c, "POST", "http://192.168.1.20:8080/", "a=1", nil).Header.Get("Set-Cookie"), ";")
 	want := `{"host":"192.168.1.20:8080","ip":"127.0.0.1","path":"/seen/","secure":false,"session":"secret"}`
-	if r := stationtest.Send(t, c, "GET", "http://192.168.1.20:8080/seen/", "", map[string]string{"Cookie": cookie}); strings.TrimSpace(r.Body) != want {
-		t.Errorf("the site sees %s, want %s", r, want)
+	r := stationtest.Send(t, c, "GET", "http://192.168.1.20:8080/seen/", "", map[string]string{"Cookie": cookie})
+	if strings.TrimSpace(r.Body) != want {
+		t.Errorf("got %s, want %s", r, want)
 	}
 	s.Shutdown()
 }
 
-// launchDeployed runs a station with the settings of DEPLOY.md that listen at an address, but on a free port.
+// launchDeployed starts a station from the documented listener block for the given address, substituting a free port.
 func launchDeployed(t *testing.T, listen string) *stationtest.Station {
 	t.Helper()
 	work, _ := stationtest.WorkDir(t)
@@ -48,19 +50,22 @@ func launchDeployed(t *testing.T, listen string) *stationtest.Station {
 	return stationtest.LaunchIn(t, work)
 }
 
-// saveSite saves a website with the lines of DEPLOY.md that give it a name.
+// saveSite saves a site that starts with the documented declarations for the given host name.
 func saveSite(s *stationtest.Station, name string) {
 	s.T.Helper()
 	source, err := json.Marshal(map[string]string{"code": stationtest.DeployBlock(s.T, "lua", name) + siteFunctions})
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	if r := stationtest.Send(s.T, stationtest.NewClient(s.T), "PUT", s.URL+"/api/objects/shop/source", string(source), map[string]string{"Content-Type": "application/json"}); r.Status >= 300 {
-		s.T.Fatalf("the operator cannot save the script: %s", r)
+	header := map[string]string{"Content-Type": "application/json"}
+	r := stationtest.Send(s.T, stationtest.NewClient(s.T), "PUT", s.URL+"/api/objects/shop/source", string(source), header)
+	if r.Status >= 300 {
+		s.T.Fatalf("saving the script: %s", r)
 	}
 }
 
-// TestDeployUnit: systemd never gives a station up, however long the disk is full. It would after five starts within 10 s.
+// TestDeployUnit checks that the documented systemd unit keeps restarting a station, for example while the disk is full. By default,
+// systemd stops trying after five starts within 10 s.
 func TestDeployUnit(t *testing.T) {
 	t.Parallel()
 	unit := stationtest.DeployBlock(t, "ini", "ExecStart=")
@@ -71,18 +76,24 @@ func TestDeployUnit(t *testing.T) {
 	}
 }
 
-// TestDeployBackup copies a station while its object is called, and brings everything back in another folder. The copy has
-// each call whole.
+// TestDeployBackup backs up a station under load and restores the backup in another folder. It checks that the backup contains no
+// partially applied call, and that jobs stay stopped until they are resumed.
 func TestDeployBackup(t *testing.T) {
-	work, again := t.TempDir(), t.TempDir()
+	work, restored := t.TempDir(), t.TempDir()
 	for file, text := range map[string]string{
-		filepath.Join(work, "station.hcl"):           "",
-		filepath.Join(work, "scripts/nightly.lua"):   `object = { schedules = { { cron = "0 3 1 1 *", run = "f" } } } function f() end function GET() end`,
+		filepath.Join(work, "station.hcl"): "",
+		filepath.Join(work, "scripts/nightly.lua"): `
+object = { schedules = { { cron = "0 3 1 1 *", run = "f" } } }
+function f() end
+function GET() end`,
 		filepath.Join(work, "scripts/shop/cart.lua"): `function GET() return state.get("a", 0) end`,
 		filepath.Join(work, "scripts/count.lua"): `
 function GET() state.incr("a") log.info("counted") files.put("b", tostring(state.incr("b"))) end
-function POST() return { a = state.get("a"), b = state.get("b"), file = tonumber(files.get("b")), logged = #log.query{ text = "counted", limit = 1000 } } end`,
-		filepath.Join(again, "scripts/lib/none.lua"): "return {}",
+function POST()
+  local entries = log.query{ text = "counted", limit = 1000 }
+  return { a = state.get("a"), b = state.get("b"), file = tonumber(files.get("b")), logged = #entries }
+end`,
+		filepath.Join(restored, "scripts/lib/none.lua"): "return {}",
 	} {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {
 			t.Fatal(err)
@@ -94,7 +105,7 @@ function POST() return { a = state.get("a"), b = state.get("b"), file = tonumber
 	stationtest.Get(t.Context(), c, url)
 	go func() {
 		defer close(ended)
-		for n := 0; n < 900; n++ { // of which log.query gives all
+		for range 900 { // few enough to fit in one log.query result
 			select {
 			case <-stop:
 				return
@@ -103,27 +114,28 @@ function POST() return { a = state.get("a"), b = state.get("b"), file = tonumber
 			}
 		}
 	}()
-	here := strings.NewReplacer("/var/lib/station", work, "$(date +%a)", "Mon").Replace
-	stationtest.Shell(t, work, s.URL, here(stationtest.DeployBlock(t, "sh", "station export")))
+	localize := strings.NewReplacer("/var/lib/station", work, "$(date +%a)", "Mon").Replace
+	stationtest.Shell(t, work, s.URL, localize(stationtest.DeployBlock(t, "sh", "station export")))
 	close(stop)
 	<-ended
 	s.Shutdown()
 
-	s = stationtest.LaunchIn(t, again)
-	stationtest.Shell(t, again, s.URL, here(stationtest.DeployBlock(t, "sh", "station import")))
+	s = stationtest.LaunchIn(t, restored)
+	stationtest.Shell(t, restored, s.URL, localize(stationtest.DeployBlock(t, "sh", "station import")))
 	var got struct{ A, B, File, Logged int }
 	r := stationtest.Send(t, c, "POST", s.URL+"/objects/count", "", nil)
 	if err := json.Unmarshal([]byte(r.Body), &got); err != nil || got.A == 0 || got.A != got.B || got.A != got.File || got.A != got.Logged {
-		t.Errorf("the copy has %s", r)
+		t.Errorf("restored counters: got %s, want four equal, nonzero counts", r)
 	}
 	if r := stationtest.Send(t, c, "GET", s.URL+"/objects/shop_cart", "", nil); r.Status != http.StatusOK {
-		t.Errorf("the copy lacks an object: %s", r)
+		t.Errorf("restored shop_cart: got %s, want status 200", r)
 	}
 	for _, state := range []string{"stopped", "waiting"} {
-		if r := stationtest.Send(t, c, "GET", s.URL+"/api/jobs", "", nil); !strings.Contains(r.Body, `"object_id":"nightly","state":"`+state+`"`) {
-			t.Errorf("the nightly job must be %s: %s", state, r)
+		r := stationtest.Send(t, c, "GET", s.URL+"/api/jobs", "", nil)
+		if !strings.Contains(r.Body, `"object_id":"nightly","state":"`+state+`"`) {
+			t.Errorf("got jobs %s, want the nightly job to be %s", r, state)
 		}
-		stationtest.Shell(t, again, s.URL, stationtest.DeployBlock(t, "sh", "station jobs resume"))
+		stationtest.Shell(t, restored, s.URL, stationtest.DeployBlock(t, "sh", "station jobs resume"))
 	}
 	s.Shutdown()
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,33 +19,52 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestDocs follows the reference pages and the recipes, each on a station of its own. A Lua
-// block whose first line names a file is an object, which a command must call, or a module.
-// The lines of any other Lua block run in order, and those that say what they give
-// are held to it. A command gives what the json, http, diff or text block behind it shows.
+// selfContained lists the pages and folders whose examples need nothing but a fresh station. The other pages have dedicated tests.
+var selfContained = []string{
+	"docs/concepts",
+	"docs/how-to/configure.md",
+	"docs/how-to/debugging.md",
+	"docs/how-to/export-import.md",
+	"docs/how-to/testing.md",
+	"docs/recipes",
+	"docs/reference/http",
+	"docs/reference/lua",
+	"docs/start/first-site.md",
+}
+
+// TestDocs runs the examples of each self-contained page on its own station.
+//
+//   - A Lua block whose first line names a file is a module, or an object that a command on the page must call.
+//   - Any other Lua block is a snippet. Its lines run in order, and "EXPRESSION --> VALUE" asserts a result.
+//   - A sh block runs line by line. A json, http, diff or text block directly after the sh block holds the last command's output.
+//   - A block without a language is a diagram.
 func TestDocs(t *testing.T) {
 	testenv.Program(t, "curl")
-	for _, page := range append(pages, "RECIPES.md") {
-		t.Run(page, func(t *testing.T) { follow(t, stationtest.CodeBlocks(t, page)) })
+	for _, path := range selfContained {
+		for _, page := range stationtest.Pages(t, path) {
+			if blocks := stationtest.ParseCodeBlocks(page.Markdown); len(blocks) > 0 {
+				t.Run(page.Path, func(t *testing.T) { runExamples(t, blocks) })
+			}
+		}
 	}
 }
 
-func follow(t *testing.T, all []stationtest.CodeBlock) {
+func runExamples(t *testing.T, blocks []stationtest.CodeBlock) {
 	work, scripts := stationtest.WorkDir(t)
 	stationtest.SetSecrets(t)
 	setMailServer(t)
 	if err := os.MkdirAll(filepath.Join(work, "dist", "assets"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"cat.png", "dist/index.html", "dist/assets/app.js"} { // which commands upload
+	for _, name := range []string{"cat.png", "dist/index.html", "dist/assets/app.js"} { // files that commands upload
 		if err := stationtest.WriteNew(filepath.Join(work, name), stationtest.ExampleFiles[name]); err != nil {
 			t.Fatal(err)
 		}
 	}
 	commands, settings := "", ""
-	var objects []string // of the page
-	var lines []int      // numbers of the blocks of lines
-	for i, b := range all {
+	var objects []string
+	var snippets []int // indexes into blocks
+	for i, b := range blocks {
 		name, text := "", b.Text
 		switch {
 		case b.Language == "sh":
@@ -62,8 +82,8 @@ func follow(t *testing.T, all []stationtest.CodeBlock) {
 				objects = append(objects, name)
 			}
 		default:
-			name, text = linesObject(i), linesScript(t, b.Text)
-			lines = append(lines, i)
+			name, text = snippetObject(i), snippetScript(t, b.Text)
+			snippets = append(snippets, i)
 		}
 		file := filepath.Join(scripts, name+".lua")
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {
@@ -74,23 +94,23 @@ func follow(t *testing.T, all []stationtest.CodeBlock) {
 		t.Fatal(err)
 	}
 	for _, name := range objects {
-		if !regexp.MustCompile(`/objects/` + name + `\b|//` + name + `\.localhost`).MatchString(commands) {
+		call := regexp.MustCompile(`(/objects/|station run |station test scripts/)` + name + `\b|//` + name + `\.localhost`)
+		if !call.MatchString(commands) {
 			t.Errorf("no command calls the object %s", name)
 		}
 	}
 	s := stationtest.LaunchIn(t, work)
-	for _, i := range lines {
-		checkLines(t, s, i)
+	for _, i := range snippets {
+		checkSnippet(t, s, i)
 	}
-	checkCommands(t, s, work, all)
+	checkCommands(t, s, work, blocks)
 	s.Shutdown()
 }
 
-func linesObject(i int) string { return fmt.Sprintf("lines_%d", i) }
+func snippetObject(i int) string { return fmt.Sprintf("snippet_%d", i) }
 
-// linesScript makes an object of lines: GET runs them and answers a list of
-// those that gave something else than they say.
-func linesScript(t *testing.T, text string) string {
+// snippetScript turns a snippet into a script whose GET handler runs the lines and returns the assertions that failed.
+func snippetScript(t *testing.T, text string) string {
 	t.Helper()
 	var b strings.Builder
 	b.WriteString(`
@@ -103,82 +123,93 @@ local function show(...)
   return table.concat(parts, ", ")
 end
 
-local wrong
-local function gives(line, got, want)
-  local ok, g = pcall(function() return show(got()) end)
-  local w = show(want())
-  if not ok or g ~= w then table.insert(wrong, line .. "   gives " .. g) end
+local failures
+local function expect_values(line, run, want)
+  local ok, got = pcall(function() return show(run()) end)
+  if not ok or got ~= show(want()) then table.insert(failures, line .. "   got " .. got) end
 end
 
-local function raises(line, run, want)
+local function expect_error(line, run, want)
   local ok, e = pcall(run)
-  if ok or not string.find(tostring(e), want, 1, true) then table.insert(wrong, line .. "   gives " .. tostring(e)) end
+  if ok or not string.find(tostring(e), want, 1, true) then table.insert(failures, line .. "   got " .. tostring(e)) end
 end
 
 function GET()
-  wrong = json.array()
+  failures = json.array()
 `)
-	claims := 0
-	for _, line := range strings.Split(strings.TrimSpace(text), "\n") {
-		got, want, claim := strings.Cut(line, " --> ")
-		if !claim {
+	assertions := 0
+	for line := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
+		expression, want, isAssertion := strings.Cut(line, " --> ")
+		if !isAssertion {
 			b.WriteString(line + "\n")
 			continue
 		}
-		claims++
+		assertions++
 		if message, ok := strings.CutPrefix(want, "error: "); ok {
-			fmt.Fprintf(&b, "raises([==[%s]==], function() return %s end, [==[%s]==])\n", line, got, message)
+			fmt.Fprintf(&b, "expect_error([==[%s]==], function() return %s end, [==[%s]==])\n", line, expression, message)
 		} else {
-			fmt.Fprintf(&b, "gives([==[%s]==], function() return %s end, function() return %s end)\n", line, got, want)
+			fmt.Fprintf(&b, "expect_values([==[%s]==], function() return %s end, function() return %s end)\n", line, expression, want)
 		}
 	}
-	if claims == 0 {
-		t.Errorf("a Lua block names no file and says of no line what it gives:\n%s", text)
+	if assertions == 0 {
+		t.Errorf("a Lua block must name a file or assert a result with -->:\n%s", text)
 	}
-	b.WriteString("return wrong\nend\n")
+	b.WriteString("return failures\nend\n")
 	return b.String()
 }
 
-func checkLines(t *testing.T, s *stationtest.Station, i int) {
+func checkSnippet(t *testing.T, s *stationtest.Station, i int) {
 	t.Helper()
-	a := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/"+linesObject(i))
-	var wrong []string
-	if err := json.Unmarshal([]byte(a.Body), &wrong); a.Status != http.StatusOK || err != nil {
-		t.Errorf("the lines of block %d: %d %s", i, a.Status, a.Body)
+	response := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/"+snippetObject(i))
+	var failures []string
+	if err := json.Unmarshal([]byte(response.Body), &failures); response.Status != http.StatusOK || err != nil {
+		t.Errorf("the snippet in block %d failed: %d %s", i, response.Status, response.Body)
 	}
-	for _, line := range wrong {
+	for _, line := range failures {
 		t.Error(line)
 	}
 }
 
-// checkCommands runs the commands in order.
-func checkCommands(t *testing.T, s *stationtest.Station, work string, all []stationtest.CodeBlock) {
+// checkCommands runs the commands in order and compares their output.
+func checkCommands(t *testing.T, s *stationtest.Station, work string, blocks []stationtest.CodeBlock) {
 	t.Helper()
-	for i, b := range all {
-		switch b.Language {
-		case "lua", "hcl", "html", "css", "js":
-		case "json", "http", "diff", "text":
-			if i == 0 || all[i-1].Language != "sh" {
-				t.Errorf("no command gives this:\n%s", b.Text)
-			}
-		case "sh":
-			list := strings.Split(strings.TrimSpace(b.Text), "\n")
-			for n, line := range list {
-				out := stationtest.Shell(t, work, s.URL, strings.ReplaceAll(line, ":8001", s.URL[strings.LastIndexByte(s.URL, ':'):]))
-				for end := time.Now().Add(stationtest.Patience); strings.Contains(out, `"code":"time_limit"`) && time.Now().Before(end); { // a busy machine
-					out = stationtest.Shell(t, work, s.URL, strings.ReplaceAll(line, ":8001", s.URL[strings.LastIndexByte(s.URL, ':'):]))
-				}
-				for n := 2; out == "" && strings.Contains(line, "timeout 1 "); n *= 2 { // a busy machine
-					out = stationtest.Shell(t, work, s.URL, strings.NewReplacer(":8001", s.URL[strings.LastIndexByte(s.URL, ':'):], "timeout 1 ", fmt.Sprintf("timeout %d ", n)).Replace(line))
-				}
-				if n+1 == len(list) && i+1 < len(all) && all[i+1].Language != "sh" && all[i+1].Language != "lua" {
-					stationtest.CompareOutput(t, line, out, all[i+1])
+	for i, b := range blocks {
+		switch {
+		case b.Language == "sh":
+			lines := strings.Split(strings.TrimSpace(b.Text), "\n")
+			for n, line := range lines {
+				out := runCommand(t, s, work, line)
+				if n+1 == len(lines) && i+1 < len(blocks) && isOutput(blocks[i+1]) {
+					stationtest.CompareOutput(t, line, out, blocks[i+1])
 				} else if strings.Contains(out, `"status":"error"`) {
-					t.Errorf("%s\ngives %q", line, out)
+					t.Errorf("%s\nfailed: %s", line, out)
 				}
 			}
-		default:
-			t.Errorf("a block of the language %q, which nothing checks:\n%s", b.Language, b.Text)
+		case isOutput(b):
+			if i == 0 || blocks[i-1].Language != "sh" {
+				t.Errorf("this output follows no command:\n%s", b.Text)
+			}
+		case !slices.Contains([]string{"", "lua", "hcl", "html", "css", "js"}, b.Language):
+			t.Errorf("nothing checks blocks in the language %q:\n%s", b.Language, b.Text)
 		}
 	}
+}
+
+func isOutput(b stationtest.CodeBlock) bool {
+	return slices.Contains([]string{"json", "http", "diff", "text"}, b.Language)
+}
+
+// runCommand runs a documented command against s. It retries a command that ran out of time, as happens on a busy machine.
+func runCommand(t *testing.T, s *stationtest.Station, work, line string) string {
+	t.Helper()
+	line = strings.ReplaceAll(line, ":8001", s.URL[strings.LastIndexByte(s.URL, ':'):])
+	out := stationtest.Shell(t, work, s.URL, line)
+	deadline := time.Now().Add(stationtest.Patience)
+	for strings.Contains(out, `"code":"time_limit"`) && time.Now().Before(deadline) {
+		out = stationtest.Shell(t, work, s.URL, line)
+	}
+	for seconds := 2; out == "" && strings.Contains(line, "timeout 1 "); seconds *= 2 {
+		out = stationtest.Shell(t, work, s.URL, strings.ReplaceAll(line, "timeout 1 ", fmt.Sprintf("timeout %d ", seconds)))
+	}
+	return out
 }

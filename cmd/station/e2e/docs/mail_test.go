@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestDeployMail: a station takes the settings that DEPLOY.md has for mails and alerts.
+// TestDeployMail checks that a station accepts the documented email and alert settings, and hides the secrets in those settings.
 func TestDeployMail(t *testing.T) {
 	path, err := stationtest.Binary()
 	if err != nil {
@@ -21,18 +21,26 @@ func TestDeployMail(t *testing.T) {
 	if err := stationtest.WriteNew(filepath.Join(cmd.Dir, "station.hcl"), stationtest.DeployBlock(t, "hcl", "mail_from")); err != nil {
 		t.Fatal(err)
 	}
-	cmd.Env = append(os.Environ(), strings.TrimSpace(stationtest.DeployBlock(t, "sh", "STATION_SMTP=")), strings.TrimSpace(stationtest.DeployBlock(t, "sh", "STATION_ALERTS=")))
-	out, err := cmd.CombinedOutput()
-	text := string(out)
-	if !strings.Contains(text, `alerts	["ann@example.com","https://hooks.slack.com/(hidden)"]	STATION_ALERTS`) {
-		t.Errorf("the alerts are not as DEPLOY.md has them:\n%s", text)
+	cmd.Env = os.Environ()
+	for _, variable := range []string{"STATION_SMTP=", "STATION_ALERTS="} {
+		cmd.Env = append(cmd.Env, strings.TrimSpace(stationtest.DeployBlock(t, "sh", variable)))
 	}
-	if err != nil || !strings.Contains(text, "smtp\t\"(hidden)\"\tSTATION_SMTP\n") || !strings.Contains(text, "\"Shop <shop@example.com>\"\tstation.hcl:1\n") {
-		t.Errorf("%v\n%s", err, text)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("station config show: %v\n%s", err, out)
+	}
+	for _, want := range []string{
+		`alerts	["ann@example.com","https://hooks.slack.com/(hidden)"]	STATION_ALERTS`,
+		"smtp\t\"(hidden)\"\tSTATION_SMTP\n",
+		"\"Shop <shop@example.com>\"\tstation.hcl:1\n",
+	} {
+		if !strings.Contains(string(out), want) {
+			t.Errorf("station config show does not print %q:\n%s", want, out)
+		}
 	}
 }
 
-// setMailServer gives the stations of a test a mail server.
+// setMailServer starts an SMTP server and points the test's stations at it.
 func setMailServer(t *testing.T) *stationtest.MailServer {
 	t.Helper()
 	s, err := stationtest.StartMailServer(t.TempDir(), 0)

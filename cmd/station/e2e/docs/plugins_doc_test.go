@@ -15,21 +15,21 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// newcomer is somebody who follows PLUGINS.md.
-type newcomer struct {
-	t     *testing.T
-	home  string               // where the page begins
-	at    string               // where it has gone to
-	env   []string             // of commands
-	s     *stationtest.Station // nil while none runs
-	said  string               // what the last command printed
-	shown []string             // programs that the page prints
-	lines int
+// walkthrough holds the state of a terminal session that follows the plugin guides.
+type walkthrough struct {
+	t        *testing.T
+	home     string               // the initial working directory
+	dir      string               // the current working directory
+	env      []string             // the environment for commands
+	s        *stationtest.Station // nil until the first "station serve"
+	output   string               // the output of the last command
+	listings []string             // the Go programs printed in the guides
+	commands int                  // the number of commands run
 }
 
-// TestPluginsPage follows PLUGINS.md, from nothing to two plugins at work: its
-// commands are run in order, its files are written, and what it shows is what comes.
-func TestPluginsPage(t *testing.T) {
+// TestPluginGuides follows the plugin guides from an empty folder to two working plugins. It writes the files shown in the guides, runs
+// the commands in order and compares the output. It also validates the example in the plugin reference.
+func TestPluginGuides(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "curl")
 	testenv.Program(t, "openssl")
@@ -37,149 +37,154 @@ func TestPluginsPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	home, err := os.MkdirTemp("", "plugins-") // t.TempDir may be too long for a socket
+	home, err := os.MkdirTemp("", "plugins-") // the path from t.TempDir may be too long for a Unix socket
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(home) })
-	n := &newcomer{t: t, home: home, at: home, env: append(os.Environ(), "GOWORK=off", "CHECKOUT="+stationtest.Root,
+	w := &walkthrough{t: t, home: home, dir: home, env: append(os.Environ(), "GOWORK=off", "CHECKOUT="+stationtest.Root,
 		"PATH="+filepath.Dir(path)+string(os.PathListSeparator)+os.Getenv("PATH"))}
-	for _, b := range stationtest.CodeBlocks(t, "PLUGINS.md") {
-		n.follow(b)
+	blocks := stationtest.SectionBlocks(t, "Plugin guides")
+	blocks = append(blocks, stationtest.CodeBlocks(t, "docs/reference/plugin-contracts.md")...)
+	for _, b := range blocks {
+		w.follow(b)
 	}
-	if n.lines < 20 {
-		t.Errorf("only %d commands were found", n.lines)
+	if w.commands < 20 {
+		t.Errorf("got %d commands, want at least 20", w.commands)
 	}
-	if n.s != nil {
-		n.s.Shutdown()
+	if w.s != nil {
+		w.s.Shutdown()
 	}
-	n.programs()
+	w.checkListings()
 	for kind, name := range map[string]string{"transport": "gopher", "storage": "mydb"} {
 		program := kind + "-" + name
 		cmd := exec.Command(filepath.Join(home, program, program))
 		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "plugin") {
-			t.Errorf("%s, run by hand: %v, %s", program, err, out)
+			t.Errorf("running %s directly: got %v and %q, want a failure that mentions plugins", program, err, out)
 		}
 	}
 }
 
 var (
-	fixedPort = regexp.MustCompile(`127\.0\.0\.1:8\d+`) // of the page: it may be taken here
+	fixedPort = regexp.MustCompile(`127\.0\.0\.1:8\d+`) // the documented ports may be in use on this machine
 	gopherAt  = regexp.MustCompile(`gopher at 127\.0\.0\.1(:\d+)`)
 )
 
+// namedFile matches a first line that names the file to which a block is saved.
 var namedFile = regexp.MustCompile(`^(?:#|--) ([a-z./]+)\n`)
 
-func (n *newcomer) follow(b stationtest.CodeBlock) {
-	n.t.Helper()
+// follow runs, saves or checks a block, depending on its language.
+func (w *walkthrough) follow(b stationtest.CodeBlock) {
+	w.t.Helper()
 	switch {
 	case b.Language == "sh":
-		for _, line := range strings.Split(strings.TrimSpace(b.Text), "\n") {
-			n.lines++
-			n.run(line)
+		script := strings.ReplaceAll(strings.TrimSpace(b.Text), "\\\n", "") // join continuation lines
+		for line := range strings.SplitSeq(script, "\n") {
+			w.commands++
+			w.run(line)
 		}
 	case namedFile.MatchString(b.Text):
-		name := filepath.Join(n.home, namedFile.FindStringSubmatch(b.Text)[1])
-		n.write(name, fixedPort.ReplaceAllString(b.Text, "127.0.0.1:0"))
-	case b.Language == "hcl": // how a block can look: a station would take it
-		name := filepath.Join(n.home, "shown.hcl")
-		n.write(name, b.Text)
-		if out, code := stationCommand(n.t, n.home, "config", "validate", name); !strings.Contains(out, "its SHA-256 is ") || !strings.Contains(out, "1 problem\n") || code != 1 {
-			n.t.Errorf("a block of the page, whose only mistake is its checksum: exit code %d\n%s", code, out)
+		name := filepath.Join(w.home, namedFile.FindStringSubmatch(b.Text)[1])
+		w.write(name, fixedPort.ReplaceAllString(b.Text, "127.0.0.1:0"))
+	case b.Language == "hcl": // an example that is valid except for its placeholder checksum
+		name := filepath.Join(w.home, "shown.hcl")
+		w.write(name, b.Text)
+		out, code := stationCommand(w.t, w.home, "config", "validate", name)
+		if !strings.Contains(out, "its SHA-256 is ") || !strings.Contains(out, "1 problem\n") || code != 1 {
+			w.t.Errorf("got exit code %d, want 1 and the checksum as the only problem:\n%s", code, out)
 		}
 	case b.Language == "go":
-		n.shown = append(n.shown, b.Text)
-	case b.Language == "" || b.Language == "json":
-		n.compare(b.Text)
+		w.listings = append(w.listings, b.Text)
+	case b.Language == "text" || b.Language == "json":
+		w.compare(b.Text)
 	default:
-		n.t.Errorf("a block of the language %q, which nothing checks:\n%s", b.Language, b.Text)
+		w.t.Errorf("cannot check a block in the language %q:\n%s", b.Language, b.Text)
 	}
 }
 
-// programs holds each program that the page prints to be one that its commands have
-// written, tested and built, to the letter.
-func (n *newcomer) programs() {
-	n.t.Helper()
-	files, err := filepath.Glob(filepath.Join(n.home, "*", "main.go"))
-	if err != nil || len(n.shown) == 0 {
-		n.t.Fatalf("the page prints %d programs, %v", len(n.shown), err)
+// checkListings checks that each program in the guides matches a program that the guides' commands generated, tested and built.
+func (w *walkthrough) checkListings() {
+	w.t.Helper()
+	files, err := filepath.Glob(filepath.Join(w.home, "*", "main.go"))
+	if err != nil || len(w.listings) == 0 {
+		w.t.Fatalf("got %d programs in the guides and error %v, want at least one program", len(w.listings), err)
 	}
-	for _, text := range n.shown {
+	for _, text := range w.listings {
 		if !slices.ContainsFunc(files, func(name string) bool {
 			written, err := os.ReadFile(name)
 			return err == nil && string(written) == text
 		}) {
-			n.t.Errorf("no main.go among %v is this program of the page:\n%s", files, text)
+			w.t.Errorf("none of %v matches this program from the guides:\n%s", files, text)
 		}
 	}
 }
 
-func (n *newcomer) write(name, text string) {
-	n.t.Helper()
+func (w *walkthrough) write(name, text string) {
+	w.t.Helper()
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
-		n.t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-		n.t.Fatal(err)
+		w.t.Fatal(err)
 	}
 }
 
-// run runs a command where the page is.
-func (n *newcomer) run(line string) {
-	n.t.Helper()
+// run runs a command in the current directory.
+func (w *walkthrough) run(line string) {
+	w.t.Helper()
 	if dir, ok := strings.CutPrefix(line, "cd "); ok {
-		n.at = filepath.Join(n.at, dir)
+		w.dir = filepath.Join(w.dir, dir)
 		return
 	}
 	if line == "station serve" {
-		n.serve()
+		w.serve()
 		return
 	}
-	if n.s != nil {
-		line = strings.ReplaceAll(line, "http://127.0.0.1:8001", n.s.URL)
-		if at := gopherAt.FindStringSubmatch(n.s.OtherAddresses); at != nil {
+	if w.s != nil {
+		line = strings.ReplaceAll(line, "http://127.0.0.1:8001", w.s.URL)
+		if at := gopherAt.FindStringSubmatch(w.s.OtherAddresses); at != nil {
 			line = strings.ReplaceAll(line, ":8443", at[1])
 		}
 	}
 	cmd := exec.Command("sh", "-c", strings.Replace(line, "curl ", "curl -sS ", 1))
-	cmd.Dir, cmd.Env = n.at, n.env
-	if n.s != nil {
-		cmd.Env = append(cmd.Env, "STATION_URL="+n.s.URL)
+	cmd.Dir, cmd.Env = w.dir, w.env
+	if w.s != nil {
+		cmd.Env = append(cmd.Env, "STATION_URL="+w.s.URL)
 	}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		n.t.Fatalf("%s: %v\n%s", line, err, out)
+		w.t.Fatalf("%s: %v\n%s", line, err, out)
 	}
-	n.said = string(out)
+	w.output = string(out)
 }
 
-// serve runs a station, in place of the one before.
-func (n *newcomer) serve() {
-	n.t.Helper()
-	if n.s != nil {
-		n.s.Shutdown()
+// serve starts a station, after stopping the previous one.
+func (w *walkthrough) serve() {
+	w.t.Helper()
+	if w.s != nil {
+		w.s.Shutdown()
 	}
 	path, err := stationtest.Binary()
 	if err != nil {
-		n.t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	cmd := exec.Command(path, "serve")
-	cmd.Dir = n.at
-	n.s = stationtest.Launch(n.t, cmd)
+	cmd.Dir = w.dir
+	w.s = stationtest.Launch(w.t, cmd)
 }
 
-// compare holds the last command to what the page shows of it. White space of
-// tables is as wide as what stands in them.
-func (n *newcomer) compare(want string) {
-	n.t.Helper()
+// compare checks the output of the last command against the documented output. It ignores differences in white space,
+// because column widths depend on the values.
+func (w *walkthrough) compare(want string) {
+	w.t.Helper()
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	pattern := strings.ReplaceAll(regexp.QuoteMeta(words(want)), "…", `\S+`)
-	if got := words(n.said); !regexp.MustCompile("^" + pattern + "$").MatchString(got) {
-		n.t.Errorf("the command says\n%s\nthe page has\n%s", n.said, want)
+	if got := words(w.output); !regexp.MustCompile("^" + pattern + "$").MatchString(got) {
+		w.t.Errorf("got\n%s\nwant (as documented)\n%s", w.output, want)
 	}
 }
 
-// stationCommand runs the station in a folder, and gives what it says and its exit code.
+// stationCommand runs the station binary in a folder, and returns its output and exit code.
 func stationCommand(t *testing.T, work string, args ...string) (string, int) {
 	t.Helper()
 	path, err := stationtest.Binary()

@@ -14,36 +14,56 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestReadme follows the README: each command that it prints works and gives what the
-// block behind it shows. TestServe runs the first command, and CI the second.
+// TestReadme checks the README's two opening commands and runs its example. TestServe runs the first command, and CI runs the second.
 func TestReadme(t *testing.T) {
 	testenv.Program(t, "curl")
-	all := stationtest.CodeBlocks(t, "README.md")
-	first, tour := []string{
-		"go run ./cmd/station serve\ngo test ./...\n",
-		"go install ./cmd/station\n",
-		"station init ~/tour\ncd ~/tour\nstation serve\n",
-	}, all
-	for _, want := range first {
-		if tour[0].Text != want {
-			t.Fatalf("the README has %q where %q was expected", tour[0].Text, want)
-		}
-		tour = tour[1:]
+	readme, err := os.ReadFile(filepath.Join(stationtest.Root, "README.md"))
+	if err != nil {
+		t.Fatal(err)
 	}
-	home := t.TempDir()
+	blocks := stationtest.ParseCodeBlocks(string(readme))
+	if len(blocks) < 2 {
+		t.Fatalf("got %d code blocks, want the opening commands and an example", len(blocks))
+	}
+	if got, want := blocks[0].Text, "go run ./cmd/station serve\ngo test ./...\n"; got != want {
+		t.Fatalf("got opening commands %q, want %q", got, want)
+	}
+	work, _ := stationtest.WorkDir(t)
+	runGuestbook(t, work, blocks[1:])
+}
+
+// TestTour follows the installation guide and then the tour, as a new user would.
+func TestTour(t *testing.T) {
+	testenv.Program(t, "curl")
+	got := stationtest.CodeBlocks(t, "docs/start/install.md")
+	want := []stationtest.CodeBlock{
+		{Language: "sh", Text: "go install ./cmd/station\n"},
+		{Language: "sh", Text: "station init ~/tour\ncd ~/tour\nstation serve\n"},
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("got installation commands %q, want %q", got, want)
+	}
+
+	bin := t.TempDir()
 	install := exec.Command("go", "install", "./cmd/station")
-	install.Dir, install.Env = stationtest.Root, append(os.Environ(), "GOBIN="+home)
+	install.Dir = stationtest.Root
+	install.Env = append(os.Environ(), "GOBIN="+bin)
 	if out, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("go install: %v\n%s", err, out)
 	}
-	path := filepath.Join(home, "station")
 	work := filepath.Join(t.TempDir(), "tour")
-	if out, err := exec.Command(path, "init", work).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if out, err := exec.Command(filepath.Join(bin, "station"), "init", work).CombinedOutput(); err != nil {
+		t.Fatalf("station init: %v\n%s", err, out)
 	}
+	runGuestbook(t, work, stationtest.CodeBlocks(t, "docs/start/tour.md"))
+}
+
+// runGuestbook starts a station in work, saves all Lua blocks as the guestbook script while the station runs, and runs the commands.
+func runGuestbook(t *testing.T, work string, blocks []stationtest.CodeBlock) {
+	t.Helper()
 	s := stationtest.LaunchIn(t, work)
-	script := "" // with the test that the reader adds to it later
-	for _, b := range tour {
+	script := ""
+	for _, b := range blocks {
 		if b.Language == "lua" {
 			script += b.Text + "\n"
 		}
@@ -54,6 +74,6 @@ func TestReadme(t *testing.T) {
 	stationtest.Until(t, "the script is live", func() bool {
 		return stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/objects/guestbook").Status == http.StatusOK
 	})
-	checkCommands(t, s, work, slices.DeleteFunc(tour, func(b stationtest.CodeBlock) bool { return b.Language == "" })) // a drawing
+	checkCommands(t, s, work, blocks)
 	s.Shutdown()
 }

@@ -15,42 +15,45 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// checkBooking has 20 visitors ask for one time at once. One of them gets it, and the owner alone sees that.
+// checkBooking checks that exactly one of 20 concurrent visitors gets a slot, and that only staff can see or cancel the booking.
 func checkBooking(t *testing.T, s *stationtest.Station) {
 	site, c := stationtest.SiteURL("booking", s.PublicURL), stationtest.LoopbackClient()
 	at := stationtest.FreeTime(t, site)
 	got := map[int]int{}
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for i := range 20 {
-		all.Go(func() {
-			status, _ := stationtest.DeliverWebhook(t, site, "application/x-www-form-urlencoded", fmt.Sprintf("at=%s&name=Ada+%d&phone=030", at, i), nil)
+		wg.Go(func() {
+			form := fmt.Sprintf("at=%s&name=Ada+%d&phone=030", at, i)
+			status, _ := stationtest.DeliverWebhook(t, site, "application/x-www-form-urlencoded", form, nil)
 			mu.Lock()
 			defer mu.Unlock()
 			got[status]++
 		})
 	}
-	all.Wait()
-	if want := map[int]int{http.StatusOK: 1, http.StatusUnprocessableEntity: 19}; !maps.Equal(got, want) { // behind the redirect
-		t.Errorf("visitors get %v, want %v", got, want)
+	wg.Wait()
+	want := map[int]int{http.StatusOK: 1, http.StatusUnprocessableEntity: 19} // the client follows the redirect
+	if !maps.Equal(got, want) {
+		t.Errorf("status counts: got %v, want %v", got, want)
 	}
 
 	for _, method := range []string{"GET", "POST"} {
-		if r := stationtest.Send(t, c, method, site+"/bookings", "cancel="+at, nil); r.Status != http.StatusUnauthorized || strings.Contains(r.Body, "Ada") {
-			t.Errorf("a visitor's %s of the bookings gives %s", method, r)
+		r := stationtest.Send(t, c, method, site+"/bookings", "cancel="+at, nil)
+		if r.Status != http.StatusUnauthorized || strings.Contains(r.Body, "Ada") {
+			t.Errorf("%s /bookings as a visitor: got %s, want 401 without customer names", method, r)
 		}
 	}
-	owner := map[string]string{"Cookie": stationtest.AddMember(t, c, s, "booking", "ben")}
-	if r := stationtest.Send(t, c, "GET", site+"/bookings", "", owner); strings.Count(r.Body, "Ada") != 1 {
-		t.Errorf("the owner sees %s", r)
+	staff := map[string]string{"Cookie": stationtest.AddMember(t, c, s, "booking", "ben")}
+	if r := stationtest.Send(t, c, "GET", site+"/bookings", "", staff); strings.Count(r.Body, "Ada") != 1 {
+		t.Errorf("GET /bookings as staff: got %s, want one booking", r)
 	}
-	stationtest.Send(t, c, "POST", site+"/bookings", "cancel="+at, owner)
+	stationtest.Send(t, c, "POST", site+"/bookings", "cancel="+at, staff)
 	if free := stationtest.FreeTime(t, site); free != at {
-		t.Errorf("after it was cancelled, the time %s is not free, but %s", at, free)
+		t.Errorf("last free slot after canceling: got %s, want %s", free, at)
 	}
 }
 
-// checkInventory uploads 5,000 articles as Excel saves them, finds one, and downloads what it has uploaded.
+// checkInventory imports 5,000 items in Excel's CSV format, and then exports, searches and edits them.
 func checkInventory(t *testing.T, s *stationtest.Station) {
 	site, c := stationtest.SiteURL("inventory", s.PublicURL), stationtest.LoopbackClient()
 	member := map[string]string{"Cookie": stationtest.AddMember(t, c, s, "inventory", "ada")}
@@ -78,37 +81,39 @@ func checkInventory(t *testing.T, s *stationtest.Station) {
 	}
 	excel := strings.NewReplacer("\n", "\r\n", "ö", "\xf6", "ß", "\xdf", "€", "\x80").Replace(table.String())
 	if r := upload(excel); r.Status != http.StatusSeeOther {
-		t.Fatalf("an upload gives %s", r)
+		t.Fatalf("import: got %s, want 303", r)
 	}
-	if r := upload("Nummer\n1\n1\n"); r.Status != http.StatusUnprocessableEntity || !strings.Contains(r.Body, "Row 3 has no number of its own.") {
-		t.Errorf("a table with a number twice gives %s", r)
+	r := upload("Nummer\n1\n1\n")
+	if r.Status != http.StatusUnprocessableEntity || !strings.Contains(r.Body, "Row 3 has a missing or duplicate item number.") {
+		t.Errorf("import with a duplicate number: got %s, want 422 for row 3", r)
 	}
 	if r := stationtest.Send(t, c, "GET", site+"/articles.csv", "", member); r.Body != "\ufeff"+table.String() {
-		t.Errorf("the download is not what was uploaded: %d bytes instead of %d: %.200s", len(r.Body), table.Len(), r.Body)
+		t.Errorf("the export differs from the import: got %d bytes, want %d plus a BOM: %.200s", len(r.Body), table.Len(), r.Body)
 	}
 
 	link := regexp.MustCompile(`<a href="/edit\?([^"]*)">`)
 	found := link.FindAllStringSubmatch(stationtest.Send(t, c, "GET", site+"/?q=SCH%C3%96N+4321", "", member).Body, -1)
 	if len(found) != 1 || found[0][1] != "number=A%26B%204321" {
-		t.Errorf("a search finds %q", found)
+		t.Errorf("search: got %q, want only item A&B 4321", found)
 	}
 	seen, next := map[string]bool{}, "q=zoll"
 	for next != "" {
 		page := stationtest.Send(t, c, "GET", site+"/?"+next, "", member).Body
-		for _, article := range link.FindAllStringSubmatch(page, -1) {
-			seen[article[1]] = true
+		for _, item := range link.FindAllStringSubmatch(page, -1) {
+			seen[item[1]] = true
 		}
 		more := regexp.MustCompile(`<a href="\?([^"]*)">`).FindStringSubmatch(page)
-		if next = ""; more != nil {
+		next = ""
+		if more != nil {
 			next = strings.ReplaceAll(more[1], "&amp;", "&")
 		}
 	}
 	if len(seen) != 5000 {
-		t.Errorf("all pages together have %d articles", len(seen))
+		t.Errorf("got %d items across all pages, want 5000", len(seen))
 	}
-	article := url.Values{"number": {"A&B 4321"}, "field1": {"A&B 4321"}, "field2": {"new"}, "field3": {"1"}}
-	stationtest.Send(t, c, "POST", site+"/edit", article.Encode(), member)
+	item := url.Values{"number": {"A&B 4321"}, "field1": {"A&B 4321"}, "field2": {"new"}, "field3": {"1"}}
+	stationtest.Send(t, c, "POST", site+"/edit", item.Encode(), member)
 	if r := stationtest.Send(t, c, "GET", site+"/?q=4321+new", "", member); !strings.Contains(r.Body, "4321") {
-		t.Errorf("an article that was changed is not found: %s", r)
+		t.Errorf("search does not find the edited item: %s", r)
 	}
 }

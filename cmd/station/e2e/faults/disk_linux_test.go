@@ -13,14 +13,13 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestFullDisk counts on a file system of 4 MiB until it is full: the answer is
-// a 503 that says so, what was answered before stays, and with room again the
-// station goes on.
+// TestFullDisk increments a counter until a 4 MiB file system is full. The station must respond with a 503 that names the cause, keep
+// all acknowledged writes, and recover once there is space again.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
-		t.Skipf("cannot mount a small file system here (that needs root): %v", err)
+		t.Skipf("cannot mount a small file system here (requires root): %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 2); err != nil { // MNT_DETACH
@@ -45,50 +44,56 @@ func TestFullDisk(t *testing.T) {
 			}
 			continue
 		}
-		if a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Body, "The disk is full") || !strings.Contains(a.Body, "nothing was stored") {
-			t.Fatalf("after %d calls: %d %s; want a 503 that says that the disk is full", count, a.Status, a.Body)
+		if a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Body, "The disk is full") ||
+			!strings.Contains(a.Body, "Nothing was stored") {
+			t.Fatalf("after %d calls: got %d %s, want a 503 that reports a full disk", count, a.Status, a.Body)
 		}
 		break
 	}
 	if got := s.StoredCount(); got != count {
-		t.Errorf("the count is %d, %d was answered", got, count)
+		t.Errorf("got stored count %d, want %d", got, count)
 	}
 	ready := func() stationtest.Result { return stationtest.Get(t.Context(), c, s.URL+"/health/ready") }
-	stationtest.Until(t, "the station says that it is not ready, and why", func() bool {
+	stationtest.Until(t, "the station reports why it is not ready", func() bool {
 		a := ready()
-		return a.Status == http.StatusServiceUnavailable && strings.Contains(a.Body, "storage: It takes no changes") && strings.Contains(a.Body, "The disk is full")
+		return a.Status == http.StatusServiceUnavailable &&
+			strings.Contains(a.Body, "storage: Changes cannot be saved") && strings.Contains(a.Body, "The disk is full")
 	})
-	for _, want := range []string{"A plugin on station1 is unhealthy", "the disk of station1 is almost full", "The disk of the data folder has 0 MiB left, of 4."} {
-		if a := stationtest.Get(t.Context(), c, s.URL+"/health/summary"); !strings.Contains(a.Body, `"state":"critical"`) || !strings.Contains(a.Body, want) {
-			t.Errorf("the summary is %s; want %q", a.Body, want)
+	for _, want := range []string{
+		"A plugin on station1 is unhealthy", "the disk on station1 is almost full",
+		"The disk that holds the data folder has 0 MiB free out of 4 MiB.",
+	} {
+		a := stationtest.Get(t.Context(), c, s.URL+"/health/summary")
+		if !strings.Contains(a.Body, `"state":"critical"`) || !strings.Contains(a.Body, want) {
+			t.Errorf("got summary %s, want %q", a.Body, want)
 		}
 	}
 	if a := stationtest.Get(t.Context(), c, s.URL+"/health"); a.Status != http.StatusOK {
-		t.Errorf("with a full disk the station is not alive: %d %s", a.Status, a.Body)
+		t.Errorf("/health with a full disk: got %d %s, want 200", a.Status, a.Body)
 	}
 	if count < 10 {
-		t.Errorf("the disk was full after %d calls, which tests nothing", count)
+		t.Errorf("the disk was full after only %d calls, too few for a meaningful test", count)
 	}
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	stationtest.Until(t, "the counter counts again", func() bool {
+	stationtest.Until(t, "increments succeed again", func() bool {
 		return stationtest.Get(t.Context(), c, s.URL+stationtest.CounterPath).Status == http.StatusOK
 	})
 	stationtest.Until(t, "the station is ready again", func() bool { return ready().Status == http.StatusOK })
 	got := s.StoredCount()
 	s.Shutdown()
 	if got < count+1 {
-		t.Errorf("the count is %d after %d", got, count)
+		t.Errorf("got count %d, want more than %d", got, count)
 	}
 	again := stationtest.Start(t, data)
 	if now := again.StoredCount(); now != got {
-		t.Errorf("after a restart the count is %d, was %d", now, got)
+		t.Errorf("got count %d after a restart, want %d", now, got)
 	}
 	again.Shutdown()
 }
 
-// leaveFree fills a file system but for so many bytes, so that calls do the rest.
+// leaveFree fills a file system until only the given number of bytes remain free.
 func leaveFree(t *testing.T, dir string, bytes int64) {
 	t.Helper()
 	var disk syscall.Statfs_t
@@ -102,10 +107,10 @@ func leaveFree(t *testing.T, dir string, bytes int64) {
 	}
 }
 
-// TestFolderInUse starts a second station on the data folder of one that runs:
-// it waits, then names the holder and exits with 1.
+// TestFolderInUse starts a second station on a data folder that is in use. The new station must wait, report which process holds
+// the lock, and exit with code 1.
 func TestFolderInUse(t *testing.T) {
-	t.Parallel() // it waits
+	t.Parallel() // the test spends most of its time waiting
 	data := t.TempDir()
 	s := stationtest.Start(t, data)
 	holder := s.Plugins()["storage-tsv"]
@@ -122,14 +127,15 @@ func TestFolderInUse(t *testing.T) {
 	select {
 	case <-r.Done:
 	case <-time.After(stationtest.Patience):
-		t.Fatal("the second station does not end")
+		t.Fatal("the second station did not exit")
 	}
 	if took := time.Since(began); took < 5*time.Second {
-		t.Errorf("it waited %v, want 5 s", took)
+		t.Errorf("it waited %v, want at least 5s", took)
 	}
 	text := r.Logs.String()
-	if code := r.Cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(text, "in use by process "+strconv.Itoa(holder)) || !strings.Contains(text, data) {
-		t.Errorf("exit code %d, want 1; the holder %d and %s must be in:\n%s", code, holder, data, text)
+	code := r.Cmd.ProcessState.ExitCode()
+	if code != 1 || !strings.Contains(text, "in use by process "+strconv.Itoa(holder)) || !strings.Contains(text, data) {
+		t.Errorf("got exit code %d, want 1 and a message that mentions process %d and %s:\n%s", code, holder, data, text)
 	}
 	s.Shutdown()
 }

@@ -23,41 +23,44 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// bench is a station one of whose plugins is faulty, with clients that count.
-type bench struct {
-	*stationtest.Station // the one that runs
+// faultyStation is a station with one faulty plugin, and clients that increment a counter.
+type faultyStation struct {
+	*stationtest.Station // the running station
 	t                    *testing.T
-	kind                 string // of the faulty plugin: storage or transport
+	kind                 string // the faulty plugin's kind: storage or transport
 	dir                  string // configuration and data
 	tmp                  string // the station's temporary folder
 	faults               faultFile
-	binary               string // of the station
-	program              string // of the faulty plugin
+	binary               string // path of the station executable
+	program              string // path of the faulty plugin's executable
 	round                int
 	seen                 map[int]bool
 
 	mu           sync.Mutex
 	acknowledged map[int]bool
-	open         int // calls that may have counted without an acknowledgement
-	refused      int // answers that say that the storage is down or slow
+	unknown      int // unacknowledged calls that may have run
+	refused      int // responses that report unavailable or slow storage
 	slowest      time.Duration
 }
 
-// newBench prepares a station without starting it. Where pin says so, the
-// faulty plugin is a copy of this program, pinned to its checksum.
-func newBench(t *testing.T, kind string, pin bool) *bench {
+// newFaultyStation prepares a station without starting it. If pin is set, the faulty plugin is a copy of the test binary, pinned to
+// its checksum.
+func newFaultyStation(t *testing.T, kind string, pin bool) *faultyStation {
 	t.Helper()
-	b := &bench{t: t, kind: kind, dir: t.TempDir(), seen: map[int]bool{}, acknowledged: map[int]bool{}}
+	b := &faultyStation{t: t, kind: kind, dir: t.TempDir(), seen: map[int]bool{}, acknowledged: map[int]bool{}}
 	b.faults = faultFile(filepath.Join(b.dir, "fault"))
 	var err error
-	if b.binary, err = stationtest.Binary(); err != nil {
+	b.binary, err = stationtest.Binary()
+	if err != nil {
 		t.Fatal(err)
 	}
-	if b.tmp, err = os.MkdirTemp("/tmp", "sf"); err != nil { // short, as the path of a socket must be
+	b.tmp, err = os.MkdirTemp("/tmp", "sf") // socket paths must be short
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(b.tmp) })
-	if b.program, err = os.Executable(); err != nil {
+	b.program, err = os.Executable()
+	if err != nil {
 		t.Fatal(err)
 	}
 	line := ""
@@ -86,8 +89,8 @@ func newBench(t *testing.T, kind string, pin bool) *bench {
 	return b
 }
 
-// replace puts another program in the place of the faulty plugin.
-func (b *bench) replace(text []byte) {
+// replace overwrites the faulty plugin's executable.
+func (b *faultyStation) replace(text []byte) {
 	b.t.Helper()
 	if err := os.WriteFile(b.program+".new", text, 0o700); err != nil {
 		b.t.Fatal(err)
@@ -97,7 +100,7 @@ func (b *bench) replace(text []byte) {
 	}
 }
 
-func (b *bench) begin() {
+func (b *faultyStation) start() {
 	b.t.Helper()
 	cmd := exec.Command(b.binary, "serve", "--config", filepath.Join(b.dir, "station.hcl"))
 	cmd.Env = append(os.Environ(), "TMPDIR="+b.tmp)
@@ -105,22 +108,21 @@ func (b *bench) begin() {
 	logs := b.Logs
 	b.t.Cleanup(func() {
 		if strings.Contains(logs.String(), "DATA RACE") {
-			b.t.Errorf("the race detector has found something in the faulty plugin:\n%s", logs)
+			b.t.Errorf("data race in the faulty plugin:\n%s", logs)
 		}
 	})
-	b.look()
+	b.pluginPIDs()
 }
 
-// restart ends the station in order and starts it again: its supervisors
-// have seen no failed start then.
-func (b *bench) restart() {
+// restart restarts the station gracefully, which resets its supervisors' backoff.
+func (b *faultyStation) restart() {
 	b.t.Helper()
 	b.Shutdown()
-	b.begin()
+	b.start()
 }
 
-// look gives the process ids of the plugins, by their kinds.
-func (b *bench) look() map[string]int {
+// pluginPIDs returns the process IDs of the plugins by kind.
+func (b *faultyStation) pluginPIDs() map[string]int {
 	b.t.Helper()
 	all, err := stationtest.Children(b.Cmd.Process.Pid)
 	if err != nil {
@@ -139,11 +141,11 @@ func (b *bench) look() map[string]int {
 	return found
 }
 
-// gone reports whether a process has ended and was waited for.
+// gone reports whether a process has exited and been reaped.
 func gone(pid int) bool { return syscall.Kill(pid, 0) != nil }
 
-// noOrphans wants that no plugin but these is left of all that were seen.
-func (b *bench) noOrphans(but map[string]int) {
+// awaitNoOrphans waits until all plugin processes seen so far have exited, except those in the given map.
+func (b *faultyStation) awaitNoOrphans(but map[string]int) {
 	b.t.Helper()
 	for pid := range b.seen {
 		if !slices.Contains([]int{but["storage"], but["transport"]}, pid) {
@@ -153,10 +155,10 @@ func (b *bench) noOrphans(but map[string]int) {
 	}
 }
 
-// settle waits until the faulty plugin has been well for a ping or two.
-func (b *bench) settle() {
+// settle waits until the plugins have been healthy for one or two health pings.
+func (b *faultyStation) settle() {
 	b.t.Helper()
-	stationtest.Until(b.t, "the plugins have been well for a moment", func() bool {
+	stationtest.Until(b.t, "the plugins have been healthy for a moment", func() bool {
 		list := b.plugins()
 		return list["storage"].steady() && list["transport"].steady()
 	})
@@ -173,32 +175,32 @@ type pluginState struct {
 
 func (p pluginState) steady() bool { return p.Healthy && time.Since(p.UpSince) > 1200*time.Millisecond }
 
-// plugins gives what the station says of its plugins, by their kinds.
-func (b *bench) plugins() map[string]pluginState {
+// plugins returns the status of the station's plugins by kind.
+func (b *faultyStation) plugins() map[string]pluginState {
 	b.t.Helper()
-	var answer struct{ Plugins []pluginState }
+	var list struct{ Plugins []pluginState }
 	a := stationtest.Get(b.t.Context(), stationtest.OneShotClient(), b.URL+"/api/plugins")
-	if err := json.Unmarshal([]byte(a.Body), &answer); a.Status != http.StatusOK || err != nil {
+	if err := json.Unmarshal([]byte(a.Body), &list); a.Status != http.StatusOK || err != nil {
 		b.t.Fatalf("GET /api/plugins: %d %s (%v)", a.Status, a.Body, err)
 	}
 	found := map[string]pluginState{}
-	for _, p := range answer.Plugins {
+	for _, p := range list.Plugins {
 		found[p.Kind] = p
 	}
 	return found
 }
 
-// victim is the process of the faulty plugin.
-func (b *bench) victim() int {
+// victim returns the process ID of the faulty plugin.
+func (b *faultyStation) victim() int {
 	b.t.Helper()
-	pid := b.look()[b.kind]
+	pid := b.pluginPIDs()[b.kind]
 	if pid == 0 {
 		b.t.Fatalf("there is no %s plugin", b.kind)
 	}
 	return pid
 }
 
-func (b *bench) signal(pid int, sig syscall.Signal) {
+func (b *faultyStation) signal(pid int, sig syscall.Signal) {
 	b.t.Helper()
 	if err := syscall.Kill(pid, sig); err != nil {
 		b.t.Fatalf("kill %d: %v", pid, err)
@@ -207,9 +209,9 @@ func (b *bench) signal(pid int, sig syscall.Signal) {
 
 const countingClients = 4
 
-// count calls the counter from several connections, until the function that it
-// gives is called, which waits for all answers. Some have come when it returns.
-func (b *bench) count() (stop func()) {
+// count starts clients that increment the counter, and returns once some calls have succeeded. The returned function stops the
+// clients and waits for their outstanding responses.
+func (b *faultyStation) count() (stop func()) {
 	var stopped atomic.Bool
 	var all sync.WaitGroup
 	url := b.URL + stationtest.CounterPath
@@ -219,52 +221,51 @@ func (b *bench) count() (stop func()) {
 			for !stopped.Load() {
 				began := time.Now()
 				a := stationtest.Get(context.Background(), c, url)
-				b.keep(a, time.Since(began))
+				b.record(a, time.Since(began))
 				time.Sleep(20 * time.Millisecond) // so that logs stay short
 			}
 		})
 	}
 	already := b.counted()
-	stationtest.Until(b.t, "the clients count", func() bool { return b.counted() > already+20 })
+	stationtest.Until(b.t, "the clients' calls succeed", func() bool { return b.counted() > already+20 })
 	return func() {
 		stopped.Store(true)
 		all.Wait()
 	}
 }
 
-func (b *bench) counted() int {
+func (b *faultyStation) counted() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.acknowledged)
 }
 
-// keep judges an answer: no count twice, and nothing but what a part that is
-// down or slow may answer.
-func (b *bench) keep(a stationtest.Result, took time.Duration) {
+// record counts and checks a response. Counts must be unique, and errors must be those expected from a slow or unavailable plugin.
+func (b *faultyStation) record(a stationtest.Result, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.slowest = max(b.slowest, took)
 	switch {
 	case a.Status == http.StatusOK && !b.acknowledged[a.Count]:
 		b.acknowledged[a.Count] = true
-	case a.Status == 0: // the connection was closed, or there was none
+	case a.Status == 0: // the connection was closed, or refused
 		if !strings.Contains(a.Body, "connection refused") {
-			b.open++
+			b.unknown++
 		}
 	case a.Status == http.StatusGatewayTimeout && strings.Contains(a.Body, `"code":"outcome_unknown"`):
-		b.open++
+		b.unknown++
 		b.refused++
 	case a.Status == http.StatusServiceUnavailable:
 		b.refused++
-	case a.Status == http.StatusInternalServerError && strings.Contains(a.Body, `"code":"internal"`) && b.faults.now() == "":
-		b.open++ // the call that panicked; it took the fault
+	case a.Status == http.StatusInternalServerError && strings.Contains(a.Body, `"code":"internal"`) && b.faults.current() == "":
+		b.unknown++ // the call that triggered the panic
 	default:
-		b.t.Errorf("answer %d %s; want a 200 with a count of its own, or a 503", a.Status, a.Body)
+		b.t.Errorf("got %d %s, want a 200 with a unique count, or a 503", a.Status, a.Body)
 	}
 }
 
-// slowestCall gives how long the slowest call took since the last time.
-func (b *bench) slowestCall() time.Duration {
+// slowestCall returns the duration of the slowest call since the previous check.
+func (b *faultyStation) slowestCall() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	took := b.slowest
@@ -272,41 +273,41 @@ func (b *bench) slowestCall() time.Duration {
 	return took
 }
 
-func (b *bench) refusals() int {
+func (b *faultyStation) refusals() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.refused
 }
 
-// back waits until the counter counts again, which it must within 2 s of since.
-func (b *bench) back(since time.Time) {
+// awaitRecovery waits until increments succeed again, which must happen no later than 2 seconds after the given time.
+func (b *faultyStation) awaitRecovery(since time.Time) {
 	b.t.Helper()
 	c := stationtest.OneShotClient()
-	stationtest.Until(b.t, "the counter counts", func() bool {
+	stationtest.Until(b.t, "an increment succeeds", func() bool {
 		began := time.Now()
 		a := stationtest.Get(b.t.Context(), c, b.URL+stationtest.CounterPath)
-		b.keep(a, time.Since(began))
+		b.record(a, time.Since(began))
 		return a.Status == http.StatusOK
 	})
-	stationtest.Within(b.t, "back", time.Since(since), 2*time.Second)
+	stationtest.Within(b.t, "recovery", time.Since(since), 2*time.Second)
 }
 
-// check wants that what was acknowledged is there, once, also after a restart,
-// and that nothing of the station is left when it has ended.
-func (b *bench) check() {
+// check verifies that every acknowledged count is stored exactly once, even after a restart, and that the station leaves no processes or
+// sockets behind.
+func (b *faultyStation) check() {
 	b.t.Helper()
-	checkCounter(b.Station, b.acknowledged, len(b.acknowledged), len(b.acknowledged)+b.open)
+	checkCounter(b.Station, b.acknowledged, len(b.acknowledged), len(b.acknowledged)+b.unknown)
 	b.restart()
-	checkCounter(b.Station, b.acknowledged, len(b.acknowledged), len(b.acknowledged)+b.open)
+	checkCounter(b.Station, b.acknowledged, len(b.acknowledged), len(b.acknowledged)+b.unknown)
 	b.Shutdown()
-	b.noOrphans(nil)
+	b.awaitNoOrphans(nil)
 	if left := b.socketFolders(); len(left) > 0 {
-		b.t.Errorf("the station left %v", left)
+		b.t.Errorf("the station left %v behind", left)
 	}
-	b.t.Logf("%d counts were acknowledged, %d calls were left open, %d refused", len(b.acknowledged), b.open, b.refused)
+	b.t.Logf("calls: %d acknowledged, %d unknown, %d rejected", len(b.acknowledged), b.unknown, b.refused)
 }
 
-func (b *bench) socketFolders() []string {
+func (b *faultyStation) socketFolders() []string {
 	b.t.Helper()
 	found, err := filepath.Glob(filepath.Join(b.tmp, "station-*"))
 	if err != nil {

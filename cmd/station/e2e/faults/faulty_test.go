@@ -18,52 +18,51 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// What a faulty plugin can be told to do. Of the faults inside a call one call
-// commits one; those at the start come at each start.
+// The faults that a test can inject into a plugin. A call fault affects a single call. A startup fault affects every start.
 const (
 	faultPanic   = "panic"   // a call panics
-	faultCrash   = "crash"   // a call makes a goroutine that panics
-	faultHang    = "hang"    // a call does not end, whatever its deadline
-	faultBabble  = "babble"  // a call writes garbage to standard output
-	faultExit    = "exit"    // the process ends at its start
-	faultGarbage = "garbage" // the process writes garbage to standard output before all else
+	faultCrash   = "crash"   // a call starts a goroutine that panics
+	faultHang    = "hang"    // a call blocks and ignores its deadline
+	faultStdout  = "babble"  // a call writes garbage to standard output
+	faultExit    = "exit"    // the process exits at startup
+	faultGarbage = "garbage" // the process writes garbage to standard output at startup
 )
 
-var faultsInCalls = []string{faultPanic, faultCrash, faultHang, faultBabble}
+var faultsInCalls = []string{faultPanic, faultCrash, faultHang, faultStdout}
 
-// faultFile is the file by which a test tells a plugin what to do wrong.
+// faultFile is the path of the file through which a test injects a fault into a plugin.
 type faultFile string
 
-func (f faultFile) tell(fault string) error {
+func (f faultFile) writeTemp(fault string) error {
 	return os.WriteFile(string(f)+".new", []byte(fault), 0o600)
 }
 
-// set makes a plugin commit a fault. What was committed before is forgotten.
+// set injects a fault and clears the markers of the previous one.
 func (f faultFile) set(fault string) error {
-	for _, name := range []string{f.taken(), f.released()} {
+	for _, name := range []string{f.triggered(), f.released()} {
 		if err := os.RemoveAll(name); err != nil {
 			return err
 		}
 	}
-	if err := f.tell(fault); err != nil {
+	if err := f.writeTemp(fault); err != nil {
 		return err
 	}
 	return os.Rename(string(f)+".new", string(f))
 }
 
-// clear takes it back.
+// clear removes the fault.
 func (f faultFile) clear() error { return os.RemoveAll(string(f)) }
 
-// taken exists once a call commits the fault; released ends a hang.
-func (f faultFile) taken() string    { return string(f) + ".taken" }
-func (f faultFile) released() string { return string(f) + ".released" }
+// triggered returns the path of the marker file that a call creates when it triggers the fault.
+func (f faultFile) triggered() string { return string(f) + ".taken" }
+func (f faultFile) released() string  { return string(f) + ".released" }
 
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
 
-func (f faultFile) now() string {
+func (f faultFile) current() string {
 	text, err := os.ReadFile(string(f))
 	if err != nil {
 		return ""
@@ -71,10 +70,10 @@ func (f faultFile) now() string {
 	return string(text)
 }
 
-// inCall is part of each call of a faulty plugin.
+// inCall triggers the pending call fault, if any. A faulty plugin invokes inCall on every call.
 func (f faultFile) inCall() {
-	fault := f.now()
-	if !slices.Contains(faultsInCalls, fault) || os.Rename(string(f), f.taken()) != nil {
+	fault := f.current()
+	if !slices.Contains(faultsInCalls, fault) || os.Rename(string(f), f.triggered()) != nil {
 		return
 	}
 	switch fault {
@@ -87,32 +86,31 @@ func (f faultFile) inCall() {
 		for !exists(f.released()) {
 			time.Sleep(5 * time.Millisecond)
 		}
-	case faultBabble:
-		babble()
+	case faultStdout:
+		writeGarbage()
 	}
 }
 
-// rawStdout is descriptor 1, kept for ever: a file that is collected is closed,
-// and the next connection would get its number.
+// rawStdout returns file descriptor 1. The os.File is kept forever, because otherwise the garbage collector would close it and
+// the next connection would reuse the descriptor.
 var rawStdout = sync.OnceValue(func() *os.File { return os.NewFile(1, "stdout") })
 
-// babble writes what is no message of go-plugin to standard output, past
-// go-plugin and through it.
-func babble() {
+// writeGarbage writes garbage to standard output, both directly and through go-plugin's redirection.
+func writeGarbage() {
 	for _, out := range []*os.File{rawStdout(), os.Stdout} {
 		fmt.Fprintln(out, "1|1|unix|/nowhere|grpc")
 		fmt.Fprintln(out, strings.Repeat("\x00\xff", 1<<19))
-		fmt.Fprint(out, "no end of a line")
+		fmt.Fprint(out, "no trailing newline")
 	}
 }
 
-// faultyPlugin is a bundled plugin with faults, as a program of its own.
+// faultyPlugin serves a bundled plugin with fault injection, as a separate program.
 func faultyPlugin(name string, f faultFile) {
-	switch f.now() {
+	switch f.current() {
 	case faultExit:
 		os.Exit(3)
 	case faultGarbage:
-		fmt.Println("I am no plugin.")
+		fmt.Println("This is not a plugin handshake.")
 	}
 	switch name {
 	case "storage":
@@ -120,11 +118,11 @@ func faultyPlugin(name string, f faultFile) {
 	case "transport":
 		sdk.Serve(&faultyTransport{transporthttp.New(sdk.Log(), "faulty"), f})
 	}
-	fmt.Fprintln(os.Stderr, "no plugin is called", name)
+	fmt.Fprintln(os.Stderr, "unknown plugin", name)
 	os.Exit(2)
 }
 
-// faultyStorage has its faults in commits.
+// faultyStorage injects faults into commits.
 type faultyStorage struct {
 	storage.Storage
 	faults faultFile
@@ -135,7 +133,7 @@ func (s *faultyStorage) Commit(ctx context.Context, commits []storage.Commit) []
 	return s.Storage.Commit(ctx, commits)
 }
 
-// faultyTransport has its faults in calls of objects.
+// faultyTransport injects faults into object calls.
 type faultyTransport struct {
 	transport.Transport
 	faults faultFile

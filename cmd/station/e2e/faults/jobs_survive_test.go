@@ -18,7 +18,7 @@ var (
 	jobsWithin = testenv.Size(3*time.Second, time.Minute) // all jobs are due within this time
 )
 
-// countingJobs has jobs that count what they have done, and some of them fail at first.
+// countingJobs schedules jobs that count their own runs. Every tenth job fails on its first attempt.
 const countingJobs = `function POST(request)
   for i = 1, request.jobs do schedule.after(i * request.within / request.jobs, "work", { n = i }, { name = "job " .. i }) end
 end
@@ -35,7 +35,7 @@ function GET()
   return { count = #done, twice = json.array(twice) }
 end`
 
-// TestJobsOutliveKills kills a station again and again while its jobs run. Each job changes its object once.
+// TestJobsOutliveKills repeatedly kills a station while its jobs run. Each job must change its object exactly once.
 func TestJobsOutliveKills(t *testing.T) {
 	t.Parallel()
 	random := testenv.Rand(t)
@@ -50,7 +50,10 @@ func TestJobsOutliveKills(t *testing.T) {
 	each := killedJobs / objects
 	for i := range objects {
 		path := fmt.Sprintf("%s/objects/jobs%d", s.URL, i)
-		if a := stationtest.Send(t, stationtest.NewClient(t), http.MethodPost, path, fmt.Sprintf(`{"jobs":%d,"within":%f}`, each, jobsWithin.Seconds()), map[string]string{"Content-Type": "application/json"}); a.Status != http.StatusNoContent {
+		body := fmt.Sprintf(`{"jobs":%d,"within":%f}`, each, jobsWithin.Seconds())
+		header := map[string]string{"Content-Type": "application/json"}
+		a := stationtest.Send(t, stationtest.NewClient(t), http.MethodPost, path, body, header)
+		if a.Status != http.StatusNoContent {
 			t.Fatal(a)
 		}
 	}

@@ -19,9 +19,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestServe is the first command of the README, but for the port, the folders and a
-// station.hcl that may lie in the checkout: three processes answer, and what they count
-// survives them.
+// TestServe runs the README's first command, with its own port, folders and station.hcl. It checks that the kernel and two plugins serve
+// calls, and that the state survives a restart.
 func TestServe(t *testing.T) {
 	work, _ := stationtest.WorkDir(t)
 	file := filepath.Join(work, "station.hcl")
@@ -34,16 +33,16 @@ func TestServe(t *testing.T) {
 		return cmd
 	}
 	s := stationtest.Launch(t, goRun())
-	// Go run is the parent of the kernel, and passes no signal on.
+	// "go run" is the kernel's parent and does not forward signals.
 	kernel := kernelOf(t, s.Cmd.Process.Pid)
 	plugins := stationtest.PluginsOf(t, kernel)
 	if got := slices.Sorted(maps.Keys(plugins)); !slices.Equal(got, []string{"storage-tsv", "transport-http"}) {
-		t.Errorf("the kernel runs the plugins %v; want storage-tsv and transport-http", got)
+		t.Errorf("got plugins %v, want storage-tsv and transport-http", got)
 	}
 	c := stationtest.NewClient(t)
 	for want := 1; want <= 3; want++ {
 		if a := stationtest.Get(t.Context(), c, s.URL+stationtest.CounterPath); a.Status != http.StatusOK || a.Count != want {
-			t.Fatalf("call %d gave %d %s", want, a.Status, a.Body)
+			t.Fatalf("call %d: %d %s", want, a.Status, a.Body)
 		}
 	}
 	if err := syscall.Kill(kernel, syscall.SIGTERM); err != nil {
@@ -51,12 +50,12 @@ func TestServe(t *testing.T) {
 	}
 	<-s.Done
 	for name, pid := range plugins {
-		stationtest.Until(t, name+" ends", func() bool { return stationtest.Exited(pid) })
+		stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 	}
 
 	again := stationtest.Launch(t, goRun())
 	if a := stationtest.Get(t.Context(), c, again.URL+stationtest.CounterPath); a.Status != http.StatusOK || a.Count != 4 {
-		t.Errorf("after a restart the counter gives %d %s, want 4", a.Status, a.Body)
+		t.Errorf("after a restart: got %d %s, want count 4", a.Status, a.Body)
 	}
 	if err := syscall.Kill(kernelOf(t, again.Cmd.Process.Pid), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
@@ -64,8 +63,7 @@ func TestServe(t *testing.T) {
 	<-again.Done
 }
 
-// TestIncrements counts from many connections at once: no increment is lost
-// and none is answered twice.
+// TestIncrements increments a counter from many connections at once. No increment may be lost, and no count may be returned twice.
 func TestIncrements(t *testing.T) { countIncrements(t, nil) }
 
 func countIncrements(t *testing.T, flags []string) {
@@ -77,18 +75,18 @@ func countIncrements(t *testing.T, flags []string) {
 	seen := map[int]bool{}
 	for _, a := range all {
 		if a.Status != http.StatusOK || seen[a.Count] {
-			t.Fatalf("answer %d %s; every one must be a 200 with a count of its own", a.Status, a.Body)
+			t.Fatalf("got %d %s, want a 200 with a unique count", a.Status, a.Body)
 		}
 		seen[a.Count] = true
 	}
 	if got := s.StoredCount(); got != increments || len(all) != increments {
-		t.Errorf("%d answers, and the count is %d; want %d", len(all), got, increments)
+		t.Errorf("got %d responses and count %d, want %d", len(all), got, increments)
 	}
 	s.Shutdown()
 }
 
-// TestKernelKilled kills the kernel under load: whatever was answered with a
-// 200 is in the state and in the log afterwards, and no plugin outlives it.
+// TestKernelKilled kills the kernel under load. Every acknowledged increment must be in the state and the log afterward, and no plugin may
+// outlive the kernel.
 func TestKernelKilled(t *testing.T) { killKernel(t, nil) }
 
 func killKernel(t *testing.T, flags []string) {
@@ -98,22 +96,23 @@ func killKernel(t *testing.T, flags []string) {
 		s := stationtest.Start(t, data, flags...)
 		plugins := s.Plugins()
 		if len(plugins) != 2 {
-			t.Fatalf("the plugins are %v", plugins)
+			t.Fatalf("got plugins %v, want 2", plugins)
 		}
 		time.AfterFunc(time.Duration(100+50*kill)*time.Millisecond, s.Kill)
 		for _, a := range runLoad(s, func() bool { return true }) {
 			switch {
 			case a.Status == 0:
-			case strings.Contains(a.Body, `"code":"outcome_unknown"`): // by a transport that outlived its kernel for a moment
+			case strings.Contains(a.Body, `"code":"outcome_unknown"`): // from a transport that briefly outlived the kernel
 			case a.Status != http.StatusOK || acknowledged[a.Count]:
-				t.Fatalf("kill %d: answer %d %s; want a 200 with a count of its own", kill, a.Status, a.Body)
+				t.Fatalf("kill %d: got %d %s, want a 200 with a unique count", kill, a.Status, a.Body)
 			default:
 				acknowledged[a.Count] = true
 			}
 		}
 		<-s.Done
 		for name, pid := range plugins {
-			stationtest.Within(t, name+" ends after its kernel", stationtest.Until(t, name+" ends", func() bool { return stationtest.Exited(pid) }), time.Second)
+			took := stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
+			stationtest.Within(t, name+" exiting after the kernel", took, time.Second)
 		}
 		began := time.Now()
 		s = stationtest.Start(t, data, flags...)
@@ -123,8 +122,8 @@ func killKernel(t *testing.T, flags []string) {
 	}
 }
 
-// TestStorageKilled kills the storage plugin under load. Answers are a 200, a 503 where
-// nothing was changed, or a 504 where that is not known, and the count is what the log says.
+// TestStorageKilled kills the storage plugin under load. Each response must be a 200, a 503 if nothing changed, or a 504 if the outcome is
+// unknown. The count must match the log.
 func TestStorageKilled(t *testing.T) {
 	t.Parallel()
 	killStorage(t, "storage-tsv", nil)
@@ -133,43 +132,43 @@ func TestStorageKilled(t *testing.T) {
 func killStorage(t *testing.T, program string, flags []string) {
 	s := stationtest.Start(t, t.TempDir(), flags...)
 	var stop atomic.Bool
-	answers := make(chan []stationtest.Result)
-	var asked atomic.Int64 // increments, answered or not
-	go func() { answers <- runLoad(s, func() bool { asked.Add(1); return !stop.Load() }) }()
+	results := make(chan []stationtest.Result)
+	var sent atomic.Int64 // increments attempted
+	go func() { results <- runLoad(s, func() bool { sent.Add(1); return !stop.Load() }) }()
 	probe := stationtest.NewClient(t)
 	up, before := time.Now(), int64(0)
 	for kill := 1; kill <= storageKills; kill++ {
-		// A plugin that died within a second of its start would meet back-off.
+		// A plugin that dies within a second of starting is restarted with backoff.
 		stationtest.Until(t, "the plugin has served under load for a while", func() bool {
-			return time.Since(up) > 1200*time.Millisecond && asked.Load() > before+1000
+			return time.Since(up) > 1200*time.Millisecond && sent.Load() > before+1000
 		})
-		before = asked.Load()
+		before = sent.Load()
 		pid := s.Plugins()[program]
 		if pid == 0 {
-			t.Fatal("the storage plugin does not run")
+			t.Fatal("the storage plugin is not running")
 		}
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
 		stationtest.Until(t, "another storage plugin runs", func() bool { p := s.Plugins()[program]; return p != 0 && p != pid })
-		// The log is read from storage; state that is warm is answered without it.
-		stationtest.Until(t, "the counter's log answers", func() bool {
+		// Request the log, because it is read from the storage plugin. Warm state is served from memory.
+		stationtest.Until(t, "the counter's log is readable", func() bool {
 			return stationtest.Get(t.Context(), probe, s.URL+"/api"+stationtest.CounterPath+"/logs?limit=1").Status == http.StatusOK
 		})
-		stationtest.Within(t, "answering again after a kill", time.Since(began), 2*time.Second)
+		stationtest.Within(t, "recovery after a kill", time.Since(began), 2*time.Second)
 		up = time.Now()
 	}
 	stop.Store(true)
 	acknowledged, refused, unknown := map[int]bool{}, 0, 0
-	for _, a := range <-answers {
+	for _, a := range <-results {
 		switch {
 		case a.Status == http.StatusGatewayTimeout && strings.Contains(a.Body, `"code":"outcome_unknown"`):
 			unknown++
 		case a.Status == http.StatusServiceUnavailable:
 			refused++
 		case a.Status != http.StatusOK || acknowledged[a.Count]:
-			t.Fatalf("answer %d %s; want a 503, a 504, or a 200 with a count of its own", a.Status, a.Body)
+			t.Fatalf("got %d %s, want a 503, a 504, or a 200 with a unique count", a.Status, a.Body)
 		default:
 			acknowledged[a.Count] = true
 		}
@@ -183,14 +182,13 @@ func killStorage(t *testing.T, program string, flags []string) {
 	s.Shutdown()
 }
 
-// TestStorageKilledInACommit: nobody knows then whether the change is stored. The answer
-// must be no 503, which clients repeat. It is tried again where the machine was so busy that
-// the change had not been sent yet.
+// TestStorageKilledInACommit kills the storage plugin in mid-commit, so the outcome is unknown. The response must not be a 503, because
+// clients retry after a 503. The test tries again if the machine was so busy that the commit had not been sent yet.
 func TestStorageKilledInACommit(t *testing.T) {
 	s := stationtest.Start(t, t.TempDir())
 	c := stationtest.NewClient(t)
 	for range 5 {
-		stationtest.Until(t, "the station takes changes", func() bool {
+		stationtest.Until(t, "the station accepts writes", func() bool {
 			return stationtest.Get(t.Context(), c, s.URL+stationtest.CounterPath).Status == http.StatusOK
 		})
 		pid := s.Plugins()["storage-tsv"]
@@ -209,13 +207,11 @@ func TestStorageKilledInACommit(t *testing.T) {
 		s.Shutdown()
 		return
 	}
-	t.Error("five times no change was on its way when the storage was killed")
+	t.Error("in five attempts, no commit was in flight when the storage plugin was killed")
 }
 
-// TestStopDrains sends the signal to the kernel's whole process group, as a
-// terminal or a service manager may: a call in flight is answered, everything ends
-// in order, and then all three processes are gone. It does so again where the machine was
-// so busy that the call may have ended before the signal.
+// TestStopDrains signals the kernel's whole process group, as a terminal or service manager might. A call in flight must complete, and all
+// three processes must exit cleanly. The test retries if the machine was so busy that the call might have finished before the signal.
 func TestStopDrains(t *testing.T) {
 	t.Parallel()
 	for range 5 {
@@ -223,7 +219,7 @@ func TestStopDrains(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("five times a call of 1 s had ended before the signal")
+	t.Fatal("in five attempts, the 1-second call always finished before the signal")
 }
 
 func stopInACall(t *testing.T) (inTime bool) {
@@ -238,30 +234,30 @@ func stopInACall(t *testing.T) (inTime bool) {
 	}
 	s := stationtest.Launch(t, exec.Command(path, "serve", "--data", data, "--scripts", scripts, "--listen", "127.0.0.1:0"))
 	plugins := s.Plugins()
-	answers := make(chan stationtest.Result, 1)
-	go func() { answers <- stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/slow") }()
-	stationtest.Until(t, "the call runs, or has ended", func() bool { return s.HasRunningCall("slow") || len(answers) > 0 })
+	results := make(chan stationtest.Result, 1)
+	go func() { results <- stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/slow") }()
+	stationtest.Until(t, "the call has started", func() bool { return s.HasRunningCall("slow") || len(results) > 0 })
 	if err := syscall.Kill(-s.Cmd.Process.Pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	inTime = len(answers) == 0
-	if a := <-answers; a.Status != http.StatusOK || a.Count != 1 {
-		t.Errorf("the call in flight gave %d %s", a.Status, a.Body)
+	inTime = len(results) == 0
+	if a := <-results; a.Status != http.StatusOK || a.Count != 1 {
+		t.Errorf("the call in flight returned %d %s", a.Status, a.Body)
 	}
 	<-s.Done
 	if code := s.Cmd.ProcessState.ExitCode(); code != 0 {
 		t.Errorf("the station exited with %d", code)
 	}
 	if log := s.Logs.String(); strings.Contains(log, "level=WARN") || strings.Contains(log, "level=ERROR") {
-		t.Errorf("the station did not end in order:\n%s", log)
+		t.Errorf("the station did not shut down cleanly:\n%s", log)
 	}
 	for name, pid := range plugins {
-		stationtest.Until(t, name+" ends", func() bool { return stationtest.Exited(pid) })
+		stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 	}
 	return inTime
 }
 
-// checkCounter compares the bundled counter with what was answered, see checkCounterAt.
+// checkCounter runs CheckCounterAt on the bundled counter.
 func checkCounter(s *stationtest.Station, acknowledged map[int]bool, least, most int) {
 	s.T.Helper()
 	s.CheckCounterAt(stationtest.CounterPath, acknowledged, least, most)
@@ -273,7 +269,7 @@ var (
 	storageKills = testenv.Size(1, 5)
 )
 
-// kernelOf gives the station that a go run started, 0 while there is none.
+// kernelOf returns the process ID of the station that "go run" started, or 0 if there is none yet.
 func kernelOf(t *testing.T, parent int) int {
 	t.Helper()
 	all, err := stationtest.Children(parent)
@@ -288,8 +284,7 @@ func kernelOf(t *testing.T, parent int) int {
 	return 0
 }
 
-// runLoad sends GETs of the counter from many connections while more says so. A
-// worker whose request gets no answer stops.
+// runLoad calls the counter from many connections as long as more() returns true. A worker stops when its request gets no response.
 func runLoad(s *stationtest.Station, more func() bool) []stationtest.Result {
 	var mu sync.Mutex
 	var all []stationtest.Result

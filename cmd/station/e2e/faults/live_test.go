@@ -21,22 +21,22 @@ import (
 
 var saveKills = testenv.Size(6, 25)
 
-// saving is a station whose one script is saved while it runs.
-type saving struct {
+// savingStation is a station with a single script, which tests save while the station runs.
+type savingStation struct {
 	*stationtest.Station
 	t   *testing.T
 	dir string
 }
 
-func newSaving(t *testing.T) *saving {
-	s := &saving{t: t, dir: t.TempDir()}
+func newSavingStation(t *testing.T) *savingStation {
+	s := &savingStation{t: t, dir: t.TempDir()}
 	if err := os.Mkdir(filepath.Join(s.dir, "scripts"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func (s *saving) start() {
+func (s *savingStation) start() {
 	s.t.Helper()
 	path, err := stationtest.Binary()
 	if err != nil {
@@ -47,13 +47,13 @@ func (s *saving) start() {
 	s.Station = stationtest.Launch(s.t, cmd)
 }
 
-// saved is the script that answers n.
+// saved returns a script that responds with the count n.
 func saved(n int) string { return fmt.Sprintf("function GET() return { count = %d } end\n", n) }
 
-func (s *saving) path() string { return filepath.Join(s.dir, "scripts", "a.lua") }
+func (s *savingStation) path() string { return filepath.Join(s.dir, "scripts", "a.lua") }
 
-// save replaces the script by one that answers n.
-func (s *saving) save(n int) {
+// save replaces the script file with saved(n).
+func (s *savingStation) save(n int) {
 	s.t.Helper()
 	path := s.path()
 	if err := os.WriteFile(path+"~", []byte(saved(n)), 0o644); err != nil {
@@ -64,36 +64,34 @@ func (s *saving) save(n int) {
 	}
 }
 
-func (s *saving) answers(n int) bool {
+func (s *savingStation) respondsWith(n int) bool {
 	a := stationtest.Get(s.t.Context(), http.DefaultClient, s.URL+"/objects/a")
 	return a.Status == http.StatusOK && a.Count == n
 }
 
-// TestSavedIsLive measures the time from the last write to the first answer of the
-// new version, with the request that asks for it.
+// TestSavedIsLive measures the time from writing a script file to the first response from the new version.
 func TestSavedIsLive(t *testing.T) {
 	t.Parallel()
-	s := newSaving(t)
+	s := newSavingStation(t)
 	s.save(0)
 	s.start()
 	var worst, sum time.Duration
 	const saves = 20
 	for n := 1; n <= saves; n++ {
 		s.save(n)
-		took := stationtest.Until(t, fmt.Sprintf("save %d is live", n), func() bool { return s.answers(n) })
+		took := stationtest.Until(t, fmt.Sprintf("save %d is live", n), func() bool { return s.respondsWith(n) })
 		worst, sum = max(worst, took), sum+took
 	}
 	t.Logf("%d saves were live after %v on average", saves, (sum / saves).Round(time.Millisecond))
 	stationtest.Within(t, "the slowest save", worst, 250*time.Millisecond)
 }
 
-// TestKilledWhileSaving kills a station again and again while its script is saved:
-// the last save is served after each start, and the versions are saves in their
-// order, numbered without a gap.
+// TestKilledWhileSaving repeatedly kills a station while its script file is being saved. In the end the last save must be live, and the
+// versions must be in order and numbered without gaps.
 func TestKilledWhileSaving(t *testing.T) {
 	t.Parallel()
 	random := testenv.Rand(t)
-	s := newSaving(t)
+	s := newSavingStation(t)
 	n := 0
 	for range 5 {
 		s.save(n)
@@ -106,18 +104,17 @@ func TestKilledWhileSaving(t *testing.T) {
 		s.Kill()
 	}
 	s.start()
-	stationtest.Until(t, fmt.Sprintf("save %d is live", n), func() bool { return s.answers(n) })
+	stationtest.Until(t, fmt.Sprintf("save %d is live", n), func() bool { return s.respondsWith(n) })
 	s.Shutdown()
 	all := s.versions()
-	t.Logf("%d saves are %d versions", n+1, len(all))
+	t.Logf("%d saves became %d versions", n+1, len(all))
 	if newest := all[len(all)-1]; newest != n {
 		t.Errorf("the newest version is save %d, want %d", newest, n)
 	}
 }
 
-// versions gives the saves that the stored versions are, numbered from 1 without a gap,
-// and each later than the one before.
-func (s *saving) versions() (all []int) {
+// versions returns the save number of each stored version, starting at version 1, and checks that the numbers increase.
+func (s *savingStation) versions() (all []int) {
 	s.t.Helper()
 	for v := 1; ; v++ {
 		text, err := os.ReadFile(filepath.Join(s.dir, "data/versions/a", fmt.Sprintf("v%d.lua", v)))
@@ -125,15 +122,16 @@ func (s *saving) versions() (all []int) {
 			return all
 		}
 		var n int
-		if _, scanErr := fmt.Sscanf(string(text), "function GET() return { count = %d }", &n); err != nil || scanErr != nil || len(all) > 0 && n <= all[len(all)-1] {
-			s.t.Fatalf("version %d after those of the saves %v: %q, %v", v, all, text, err)
+		_, scanErr := fmt.Sscanf(string(text), "function GET() return { count = %d }", &n)
+		if err != nil || scanErr != nil || len(all) > 0 && n <= all[len(all)-1] {
+			s.t.Fatalf("version %d, after saves %v: %q, %v", v, all, text, err)
 		}
 		all = append(all, n)
 	}
 }
 
-// put saves the script that answers n over HTTP, and says whether that was acknowledged.
-func (s *saving) put(n int) bool {
+// put saves the script saved(n) over HTTP, and reports whether the save was acknowledged.
+func (s *savingStation) put(n int) bool {
 	body, err := json.Marshal(map[string]string{"code": saved(n)})
 	if err != nil {
 		s.t.Error(err)
@@ -148,12 +146,12 @@ func (s *saving) put(n int) bool {
 	if err != nil {
 		return false
 	}
-	defer func() { _ = resp.Body.Close() }() // nothing of it is read
+	defer func() { _ = resp.Body.Close() }() // only the status matters
 	return resp.StatusCode == http.StatusOK
 }
 
-// holds gives the save that the file is; ok is false if there is none.
-func (s *saving) holds() (n int, ok bool) {
+// fileVersion returns the save number in the script file. ok is false if the file is missing or incomplete.
+func (s *savingStation) fileVersion() (n int, ok bool) {
 	text, err := os.ReadFile(s.path())
 	if err != nil {
 		return 0, false
@@ -162,29 +160,29 @@ func (s *saving) holds() (n int, ok bool) {
 	return n, err == nil && string(text) == saved(n)
 }
 
-// TestKilledWhilePutting kills the storage and the whole station by turns while a script is saved over HTTP. All the time
-// the object runs the last save that was acknowledged, or the one that is on its way, and its file holds the same soon
-// after. Every save that was acknowledged is a version, once.
+// TestKilledWhilePutting alternately kills the storage plugin and the whole station while a script is being saved over HTTP. The object
+// must always run either the last acknowledged save or the save in flight, and the script file must be updated to match shortly afterward.
+// Every acknowledged save must become exactly one version.
 func TestKilledWhilePutting(t *testing.T) {
 	t.Parallel()
 	random := testenv.Rand(t)
-	s := newSaving(t)
+	s := newSavingStation(t)
 	s.save(0)
-	var last, begun atomic.Int64 // the saves that were acknowledged, and that were sent
+	var last, begun atomic.Int64 // the last save acknowledged, and the last one sent
 	acknowledged := []int{0}
 	for i := range saveKills {
 		kill := func() { s.Kill() }
 		if i%2 == 0 {
 			s.start()
 			storage := s.Plugins()["storage-tsv"]
-			kill = func() { _ = syscall.Kill(storage, syscall.SIGKILL) } // it runs as long as nobody kills it
+			kill = func() { _ = syscall.Kill(storage, syscall.SIGKILL) } // cannot fail because the plugin is still running
 		}
-		stationtest.Until(t, "the file holds what is served", func() bool {
-			n, ok := s.holds()
+		stationtest.Until(t, "the file matches the live version", func() bool {
+			n, ok := s.fileVersion()
 			if !ok || int64(n) < last.Load() {
-				t.Fatalf("the file holds save %d (%v), and save %d was acknowledged", n, ok, last.Load())
+				t.Fatalf("the file holds save %d (%v), but save %d was acknowledged", n, ok, last.Load())
 			}
-			return s.answers(n)
+			return s.respondsWith(n)
 		})
 		killed := make(chan struct{})
 		var both sync.WaitGroup
@@ -198,7 +196,7 @@ func TestKilledWhilePutting(t *testing.T) {
 				least := last.Load()
 				a := stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/objects/a")
 				if n := int64(a.Count); a.Status == http.StatusOK && (n < least || n > begun.Load()) {
-					t.Errorf("the object runs save %d; %d was acknowledged, and %d the last one", n, least, begun.Load())
+					t.Errorf("the object runs save %d, want %d to %d", n, least, begun.Load())
 				}
 			}
 		})
@@ -211,17 +209,17 @@ func TestKilledWhilePutting(t *testing.T) {
 	if saveKills%2 == 0 {
 		s.start()
 	}
-	stationtest.Until(t, "the storage is there again", func() bool { return s.put(int(begun.Add(1))) })
+	stationtest.Until(t, "storage is available again", func() bool { return s.put(int(begun.Add(1))) })
 	acknowledged = append(acknowledged, int(begun.Load()))
 	s.Shutdown()
 	all := s.versions()
 	for _, n := range acknowledged {
 		if !slices.Contains(all, n) {
-			t.Errorf("save %d was acknowledged and is no version", n)
+			t.Errorf("save %d was acknowledged but is not a version", n)
 		}
 	}
-	if n, ok := s.holds(); !ok || n != all[len(all)-1] {
-		t.Errorf("the file holds save %d (%v), and the newest version is save %d", n, ok, all[len(all)-1])
+	if n, ok := s.fileVersion(); !ok || n != all[len(all)-1] {
+		t.Errorf("the file holds save %d (%v), but the newest version is save %d", n, ok, all[len(all)-1])
 	}
 	t.Logf("%d of %d saves were acknowledged, %d are versions", len(acknowledged), begun.Load()+1, len(all))
 }
@@ -235,8 +233,8 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// remove deletes the object over HTTP, and says whether that was acknowledged.
-func (s *saving) remove() bool {
+// remove deletes the object over HTTP, and reports whether the deletion was acknowledged.
+func (s *savingStation) remove() bool {
 	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodDelete, s.URL+"/api/objects/a", nil)
 	if err != nil {
 		s.t.Error(err)
@@ -246,15 +244,14 @@ func (s *saving) remove() bool {
 	if err != nil {
 		return false
 	}
-	defer func() { _ = resp.Body.Close() }() // nothing of it is read
+	defer func() { _ = resp.Body.Close() }() // only the status matters
 	return resp.StatusCode == http.StatusOK
 }
 
-// serves gives the save that the running station serves, 0 where there is no object, and
-// waits until the file is that one or gone.
-func (s *saving) serves() (n int) {
+// liveVersion waits until the script file matches the live version, and returns that version's save number, or 0 if neither exists.
+func (s *savingStation) liveVersion() (n int) {
 	s.t.Helper()
-	stationtest.Until(s.t, "the file is what is served", func() bool {
+	stationtest.Until(s.t, "the file matches the live version", func() bool {
 		a := stationtest.Get(s.t.Context(), http.DefaultClient, s.URL+"/objects/a")
 		text, err := os.ReadFile(s.path())
 		if a.Status == http.StatusNotFound {
@@ -267,21 +264,20 @@ func (s *saving) serves() (n int) {
 	return n
 }
 
-// TestKilledWhileDeleting kills a station again and again while its object is made and
-// deleted over HTTP. After each start the object is as the last change left it that was
-// acknowledged, or the one that was on its way, and nothing lies beside its file.
+// TestKilledWhileDeleting repeatedly kills a station while its object is created and deleted over HTTP. After each restart, the object
+// must reflect the last acknowledged change or the one in flight, and the scripts folder must contain no stray files.
 func TestKilledWhileDeleting(t *testing.T) {
 	t.Parallel()
 	random := testenv.Rand(t)
-	s := newSaving(t)
+	s := newSavingStation(t)
 	s.save(1)
-	n, last, onItsWay := 1, 1, 1 // 0 stands for no object
+	n, last, inFlight := 1, 1, 1 // 0 means that the object does not exist
 	acknowledged, undecided := 0, 0
 	for range 8 {
 		s.start()
-		now := s.serves()
-		if now != last && now != onItsWay {
-			t.Fatalf("save %d is served (0: none); %d was acknowledged, and %d on its way", now, last, onItsWay)
+		now := s.liveVersion()
+		if now != last && now != inFlight {
+			t.Fatalf("save %d is served (0: none); %d was acknowledged, and %d was in flight", now, last, inFlight)
 		}
 		if now != last {
 			undecided++
@@ -292,13 +288,14 @@ func TestKilledWhileDeleting(t *testing.T) {
 			time.Sleep(time.Duration(10+random.IntN(60)) * time.Millisecond)
 			s.Kill()
 		}()
-		for last = now; ; last = onItsWay {
+		for last = now; ; last = inFlight {
 			done := false
-			if onItsWay = 0; last > 0 {
+			inFlight = 0
+			if last > 0 {
 				done = s.remove()
 			} else {
 				n++
-				onItsWay = n
+				inFlight = n
 				done = s.put(n)
 			}
 			if !done {
@@ -309,16 +306,16 @@ func TestKilledWhileDeleting(t *testing.T) {
 		<-killed
 	}
 	s.start()
-	s.serves()
+	s.liveVersion()
 	names, err := os.ReadDir(filepath.Dir(s.path()))
 	for _, f := range names {
 		if f.Name() != "a.lua" {
-			t.Errorf("in the scripts folder there is %s", f.Name())
+			t.Errorf("stray file %s in the scripts folder", f.Name())
 		}
 	}
 	if err != nil {
 		t.Error(err)
 	}
 	s.Shutdown()
-	t.Logf("%d changes were acknowledged; %d of 8 that were on their way are stored", acknowledged, undecided)
+	t.Logf("%d changes were acknowledged; %d of 8 in flight were stored", acknowledged, undecided)
 }

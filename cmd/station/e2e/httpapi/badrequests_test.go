@@ -22,8 +22,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestBadRequests sends what no client should send, as bytes, so that no library
-// mends it. Each gets the answer that is documented, and nothing is written.
+// TestBadRequests sends invalid requests as raw bytes, so that no library corrects them. Each request must receive the documented response,
+// and no request may change any data.
 func TestBadRequests(t *testing.T) {
 	t.Parallel()
 	work := t.TempDir()
@@ -36,11 +36,11 @@ func TestBadRequests(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	furnish(t, work)
+	populate(t, work)
 	s := stationtest.LaunchIn(t, work)
 	before, stored := everything(s), digests(t, work)
 	if len(before) < 3*len(badObjects) || len(stored) < 10 {
-		t.Fatalf("there is nothing to change: %d answers, %d files", len(before), len(stored))
+		t.Fatalf("the fixture is incomplete: %d responses, %d files", len(before), len(stored))
 	}
 	all := badRequests()
 	queue := make(chan badRequest, len(all))
@@ -61,10 +61,10 @@ func TestBadRequests(t *testing.T) {
 	workers.Wait()
 	t.Logf("%d requests", len(all))
 	if d := cmp.Diff(before, everything(s)); d != "" {
-		t.Errorf("what the station answers has changed:\n%s", d)
+		t.Errorf("the API's responses changed:\n%s", d)
 	}
 	if log := s.Logs.String(); strings.Contains(log, "level=WARN") || strings.Contains(log, "level=ERROR") {
-		t.Error("the station has logged faults of its own")
+		t.Error("the station logged warnings or errors")
 	}
 	s.Shutdown()
 	if d := cmp.Diff(stored, digests(t, work)); d != "" {
@@ -72,9 +72,8 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// furnish gives the objects what there is to change, and ends the station, so that
-// all of it has its place in the data folder.
-func furnish(t *testing.T, work string) {
+// populate fills the objects with data, and then stops the station so that all the data is written to the data folder.
+func populate(t *testing.T, work string) {
 	t.Helper()
 	s := stationtest.LaunchIn(t, work)
 	defer s.Shutdown()
@@ -89,7 +88,7 @@ func furnish(t *testing.T, work string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _ = res.Body.Close() }() // it is not read
+		defer func() { _ = res.Body.Close() }() // only the status matters
 		if res.StatusCode != want {
 			t.Fatalf("%s %s: %d", method, path, res.StatusCode)
 		}
@@ -105,7 +104,7 @@ func furnish(t *testing.T, work string) {
 	}
 }
 
-// everything is what the station answers about its objects.
+// everything returns the API's responses for the test objects, by path.
 func everything(s *stationtest.Station) map[string]string {
 	s.T.Helper()
 	all := map[string]string{}
@@ -128,8 +127,7 @@ func everything(s *stationtest.Station) map[string]string {
 	return all
 }
 
-// digests gives the SHA-256 of each file that an object has in the data folder, and of
-// each script. The journal is none of them.
+// digests returns the SHA-256 hash of every script and of every object's files in the data folder. It skips the journal.
 func digests(t *testing.T, work string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -153,21 +151,21 @@ func digests(t *testing.T, work string) map[string]string {
 	return all
 }
 
-// sendBad sends a request, and says what is wrong with what comes back.
+// sendBad sends a request and describes what is wrong with the response. It returns "" if the response is correct.
 func sendBad(s *stationtest.Station, r badRequest) string {
 	conn, err := net.Dial("tcp", strings.TrimPrefix(s.URL, "http://"))
 	if err != nil {
 		return err.Error()
 	}
-	defer func() { _ = conn.Close() }() // all was read, or it is of no use
+	defer func() { _ = conn.Close() }() // nothing to do if closing fails
 	_ = conn.SetDeadline(time.Now().Add(stationtest.Patience))
 	half := conn.(interface{ CloseWrite() error })
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		_, _ = io.WriteString(conn, r.Text) // the station may refuse it half-way
+		_, _ = io.WriteString(conn, r.Text) // the station may reject the request midway
 		if r.Cut {
-			_ = half.CloseWrite() // or it is gone already
+			_ = half.CloseWrite() // the connection may already be closed
 		}
 	}()
 	in := bufio.NewReader(conn)
@@ -175,10 +173,10 @@ func sendBad(s *stationtest.Station, r badRequest) string {
 	if err != nil {
 		return err.Error()
 	}
-	problem := r.Judge(res.Response, res.body)
+	problem := r.Check(res.Response, res.body)
 	var then []int
 	if res.StatusCode == r.Status {
-		_ = half.CloseWrite() // or it is gone already
+		_ = half.CloseWrite() // the connection may already be closed
 		for {
 			more, err := readNext(in)
 			if err != nil {
@@ -189,27 +187,27 @@ func sendBad(s *stationtest.Station, r badRequest) string {
 		<-sent
 	}
 	if problem == "" && !slices.Equal(then, r.Then) {
-		problem = fmt.Sprintf("behind it came answers with %v, want %v", then, r.Then)
+		problem = fmt.Sprintf("got further responses %v, want %v", then, r.Then)
 	}
 	return problem
 }
 
-type wholeAnswer struct {
+type bufferedResponse struct {
 	*http.Response
 	body string
 }
 
-// readNext reads an answer, those aside that say 100.
-func readNext(in *bufio.Reader) (wholeAnswer, error) {
+// readNext reads the next response, skipping 100 Continue.
+func readNext(in *bufio.Reader) (bufferedResponse, error) {
 	for {
 		res, err := http.ReadResponse(in, nil)
 		if err != nil {
-			return wholeAnswer{}, err
+			return bufferedResponse{}, err
 		}
 		body, err := io.ReadAll(res.Body)
-		_ = res.Body.Close() // it was read
+		_ = res.Body.Close() // nothing to do if closing fails
 		if err != nil || res.StatusCode != http.StatusContinue {
-			return wholeAnswer{res, string(body)}, err
+			return bufferedResponse{res, string(body)}, err
 		}
 	}
 }

@@ -10,15 +10,14 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// form is a request that an object takes, and the fields in which it looks.
+// form is a valid request to an object, with the names of the fields that the object reads.
 type form struct {
 	object, method, fields string
 	request                map[string]any
 }
 
-// TestBundledRefusals puts what no field may be into each field of each bundled
-// object: every answer is one of the object's own that says what is wrong, and
-// nothing is stored.
+// TestBundledRefusals sends invalid values in every field of the bundled objects. Each response must be the object's own error message,
+// and nothing may be stored.
 func TestBundledRefusals(t *testing.T) {
 	t.Parallel()
 	s := stationtest.Start(t, t.TempDir())
@@ -36,7 +35,8 @@ func TestBundledRefusals(t *testing.T) {
 	}
 	forms := []form{
 		{"tutorial_04_calculator", "GET", "a b operation", map[string]any{"a": 1, "b": 2, "operation": "add"}},
-		{"tutorial_05_user_registry", "POST", "user_id email name", map[string]any{"user_id": "bob", "email": "bob@example.com", "name": "Bob"}},
+		{"tutorial_05_user_registry", "POST", "user_id email name",
+			map[string]any{"user_id": "bob", "email": "bob@example.com", "name": "Bob"}},
 		{"tutorial_05_user_registry", "GET", "user_id", nil},
 		{"tutorial_05_user_registry", "GET", "after", nil},
 		{"tutorial_05_user_registry", "PUT", "user_id email name", map[string]any{"user_id": "ada", "email": "a@b", "name": "A"}},
@@ -52,19 +52,22 @@ func TestBundledRefusals(t *testing.T) {
 	for _, f := range forms {
 		for field := range strings.FieldsSeq(f.fields) {
 			for _, hostile := range hostileValues {
-				if f.takes(field, hostile) {
+				if f.accepts(field, hostile) {
 					continue
 				}
 				query, body := f.with(t, field, hostile)
 				a := s.CallBundled(c, f.method, f.object, query, body)
-				if sent++; a.Status != "error" || a.Message == "" || len(a.Body) > 1024 {
+				sent++
+				if a.Status != "error" || a.Message == "" || len(a.Body) > 1024 {
 					t.Errorf("%s %s with %s=%.60v: %d %.200s", f.method, f.object, field, hostile, a.Code, a.Body)
 				}
 			}
 		}
-		for _, body := range []any{nil, "[]", "[1,2]", `"x"`, "5", "null", `{"action":"destroy","op":"` + strings.Repeat("x", 4096) + `"}`} {
+		unknownAction := `{"action":"destroy","op":"` + strings.Repeat("x", 4096) + `"}`
+		for _, body := range []any{nil, "[]", "[1,2]", `"x"`, "5", "null", unknownAction} {
 			a := s.CallBundled(c, f.method, f.object, "", body)
-			if sent++; a.Code != http.StatusOK || f.method != "GET" && a.Status != "error" {
+			sent++
+			if a.Code != http.StatusOK || f.method != "GET" && a.Status != "error" {
 				t.Errorf("%s %s with the body %.60v: %d %.200s", f.method, f.object, body, a.Code, a.Body)
 			}
 		}
@@ -78,21 +81,20 @@ func TestBundledRefusals(t *testing.T) {
 	s.Shutdown()
 }
 
-// hostileValues are JSON that no field may be; a string that begins with ? is a
-// query parameter.
+// hostileValues are values that fields must reject. A string that starts with "?" is sent as a query parameter.
 var hostileValues = []any{
 	true, nil, []any{1}, map[string]any{"a": []any{map[string]any{}}}, -1.5, 1e300, "\x00", "?\x00", "a\u2028\x01b",
 	strings.Repeat("ü", 60_000), "?" + strings.Repeat("x", 40_000),
 }
 
-// takes says which of these values are good ones for a field.
-func (f form) takes(field string, value any) bool {
+// accepts reports whether one of hostileValues is actually valid for a field.
+func (f form) accepts(field string, value any) bool {
 	_, number := value.(float64)
 	text, _ := value.(string)
 	return number && (field == "a" || field == "b") || field == "content" && strings.HasPrefix(text, "?x")
 }
 
-// with gives the request of a form with another value of a field.
+// with returns the form's request with one field set to value.
 func (f form) with(t *testing.T, field string, value any) (query string, body map[string]any) {
 	t.Helper()
 	body = map[string]any{}
@@ -107,7 +109,7 @@ func (f form) with(t *testing.T, field string, value any) (query string, body ma
 	return "", body
 }
 
-// states gives the state of each object of the forms, as JSON.
+// states returns the state of each object in forms, as JSON.
 func states(s *stationtest.Station, forms []form) map[string]string {
 	s.T.Helper()
 	all := map[string]string{}

@@ -12,19 +12,20 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestLoginCountsOversizedAttempts sends fields that would make the refusal exceed the response limit, and so roll back the count.
+// TestLoginCountsOversizedAttempts sends fields large enough to push the error page over the response limit, which would roll back
+// the count of failed attempts.
 func TestLoginCountsOversizedAttempts(t *testing.T) {
 	t.Parallel()
 	s, site, _ := stationtest.LaunchClub(t)
 	for i, field := range []string{"back", "name"} {
 		form := url.Values{"name": {"ada"}, "password": {"wrong horse"}}
-		form.Set(field, strings.Repeat(`"`, 220_000)) // five bytes each in HTML
+		form.Set(field, strings.Repeat(`"`, 220_000)) // each quote takes five bytes when escaped
 		header := map[string]string{"X-Forwarded-For": fmt.Sprint("192.0.2.", i)}
 		attempts, status := 0, http.StatusUnauthorized
-		for status == http.StatusUnauthorized && attempts <= 20 { // a new period may begin meanwhile
+		for status == http.StatusUnauthorized && attempts <= 20 { // a new rate limit window might begin during the test
 			stationtest.Until(t, "the password is hashed within the time limit", func() bool {
 				status = stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/login", form.Encode(), header).Status
-				return status != http.StatusGatewayTimeout // such a call is rolled back and does not count
+				return status != http.StatusGatewayTimeout // a call that times out is rolled back and does not count as an attempt
 			})
 			attempts++
 		}

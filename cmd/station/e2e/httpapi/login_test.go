@@ -17,26 +17,26 @@ import (
 )
 
 const (
-	attackRate  = 40              // wrong passwords a second
-	rightAnswer = 2 * time.Second // within which a right one is answered
-	slowerPages = 2               // times what they took without an attack
+	attackRate  = 40              // wrong passwords per second
+	loginLimit  = 2 * time.Second // time limit for a correct login
+	slowerPages = 2               // factor by which an attack may slow pages down
 )
 
-// strangers try passwords for ada, or for any names, from a few addresses or from thousands.
-var strangers = []struct {
+// attackCases lists the attacks: each targets either ada or random user names, from either a few or thousands of addresses.
+var attackCases = []struct {
 	object           string
 	addresses, names int
 }{{"few_on_ada", 4, 1}, {"few", 4, 1e6}, {"thousands_on_ada", 4000, 1}, {"thousands", 4000, 1e6}}
 
-// TestLoginsDuringAnAttack: while strangers try 40 passwords a second, a member logs in from the browser at home. If the strangers
-// have few addresses, members also log in from new browsers, and pages are as fast as before.
+// TestLoginsDuringAnAttack checks that a member can log in from a known browser while attackers try 40 passwords per second. If the
+// attackers use only a few addresses, new browsers can log in too, and pages stay fast.
 func TestLoginsDuringAnAttack(t *testing.T) {
 	work, scripts := stationtest.WorkDir(t)
 	const settings = "transport \"http\" {\n  listen = \"127.0.0.1:0\"\n  serves = \"objects\"\n  rate = 0\n}\n"
 	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
 		t.Fatal(err)
 	}
-	for _, a := range strangers {
+	for _, a := range attackCases {
 		const script = "object.access = 'public'\nlocal login = require 'login'\nfunction GET(_, call) return login.page(call) end\n"
 		host := fmt.Sprintf("object.host = %q\n", stationtest.ExampleHost(a.object))
 		if err := stationtest.WriteNew(filepath.Join(scripts, a.object+".lua"), host+script); err != nil {
@@ -44,19 +44,19 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 		}
 	}
 	s := stationtest.LaunchIn(t, work)
-	for _, a := range strangers {
+	for _, a := range attackCases {
 		t.Run(a.object, func(t *testing.T) {
 			c, site := stationtest.LoopbackClient(), stationtest.ExampleSite(a.object, s.PublicURL)
 			home := stationtest.AddMember(t, c, s, a.object, "ada")
-			attack := strike(t, site, a.addresses, a.names)
+			attack := startAttack(t, site, a.addresses, a.names)
 			defer func() { attack.end() }()
 			few := a.addresses < 100
 			if !few {
-				stationtest.Until(t, "many wait for their hashes", func() bool { return attack.tried.Load() > 5*attackRate })
+				stationtest.Until(t, "many password hashes are queued", func() bool { return attack.tried.Load() > 5*attackRate })
 			}
 			for i := range 10 {
 				began := time.Now()
-				stationtest.Until(t, "ada logs in at home", func() bool {
+				stationtest.Until(t, "ada logs in from a known browser", func() bool {
 					r := stationtest.LogIn(t, site, "ada", "correct horse", "10.9.0.1", home)
 					if r.Status != http.StatusSeeOther {
 						return false
@@ -64,28 +64,28 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 					home, _, _ = strings.Cut(r.Header.Get("Set-Cookie"), ";")
 					return true
 				})
-				stationtest.Within(t, "a login at home", time.Since(began), rightAnswer)
+				stationtest.Within(t, "a login from a known browser", time.Since(began), loginLimit)
 				if !few {
 					continue
 				}
 				began = time.Now()
-				stationtest.Until(t, "ada logs in elsewhere", func() bool {
+				stationtest.Until(t, "ada logs in from a new browser", func() bool {
 					return stationtest.LogIn(t, site, "ada", "correct horse", fmt.Sprintf("10.9.1.%d", i), "").Status == http.StatusSeeOther
 				})
-				stationtest.Within(t, "a login elsewhere", time.Since(began), rightAnswer)
+				stationtest.Within(t, "a login from a new browser", time.Since(began), loginLimit)
 			}
 			if !few {
 				return
 			}
-			stationtest.Until(t, "the strangers have to wait", func() bool { return attack.refused.Load() > attackRate })
+			stationtest.Until(t, "the attackers are throttled", func() bool { return attack.refused.Load() > attackRate })
 			var slower []float64
 			for range 5 {
 				attack.end()
 				before := pageTime(t, site)
-				attack = strike(t, site, a.addresses, a.names)
+				attack = startAttack(t, site, a.addresses, a.names)
 				slower = append(slower, float64(pageTime(t, site))/float64(before))
 			}
-			t.Logf("during the attack a page takes %.1f times what it took", stationtest.Median(slower))
+			t.Logf("pages take %.1f times as long during the attack", stationtest.Median(slower))
 			if stationtest.Strict && stationtest.Median(slower) > slowerPages {
 				t.Errorf("pages are slower: %.1f", slower)
 			}
@@ -94,13 +94,13 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 	s.Shutdown()
 }
 
-// attack is one that goes on until its end.
+// attack is a running password-guessing attack.
 type attack struct {
-	tried, refused atomic.Int64 // passwords, and those that the site did not check
+	tried, refused atomic.Int64 // all attempts, and those that the site throttled
 	end            func()
 }
 
-func strike(t *testing.T, site string, addresses, names int) *attack {
+func startAttack(t *testing.T, site string, addresses, names int) *attack {
 	random := testenv.Rand(t)
 	t.Helper()
 	var a attack
@@ -119,7 +119,8 @@ func strike(t *testing.T, site string, addresses, names int) *attack {
 				if names > 1 {
 					name = fmt.Sprintf("eve%d", random.IntN(names))
 				}
-				if stationtest.LogIn(t, site, name, "wrong horse", fmt.Sprintf("10.1.%d.%d", from/250, from%250), "").Status == http.StatusTooManyRequests {
+				r := stationtest.LogIn(t, site, name, "wrong horse", fmt.Sprintf("10.1.%d.%d", from/250, from%250), "")
+				if r.Status == http.StatusTooManyRequests {
 					a.refused.Add(1)
 				}
 			})
@@ -132,28 +133,30 @@ func strike(t *testing.T, site string, addresses, names int) *attack {
 	return &a
 }
 
-// pageTime gives the median of what pages take.
+// pageTime returns the median latency of the login page.
 func pageTime(t *testing.T, site string) time.Duration {
 	t.Helper()
 	took := make([]time.Duration, 500)
 	for i := range took {
 		began := time.Now()
 		if r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", site, "", nil); r.Status != http.StatusUnauthorized {
-			t.Fatalf("the page is %s", r)
+			t.Fatalf("got %s, want 401", r)
 		}
 		took[i] = time.Since(began)
 	}
 	return stationtest.Median(took)
 }
 
-// TestLoginWithFullState checks that a password is not checked when there is no room to count the attempt.
+// TestLoginWithFullState checks that a password is not checked when the state is too full to record the attempt.
 func TestLoginWithFullState(t *testing.T) {
 	t.Parallel()
 	s, site, cookie := stationtest.LaunchClub(t)
 	keys := 0
-	for _, batch := range []string{"count=25&size=250000", "count=1&size=250000", "count=1&size=10000", "count=1&size=400", "count=1&size=0"} {
+	batches := []string{"count=25&size=250000", "count=1&size=250000", "count=1&size=10000", "count=1&size=400", "count=1&size=0"}
+	for _, batch := range batches {
 		for status := http.StatusNoContent; status == http.StatusNoContent; keys++ {
-			status = stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/fill", fmt.Sprintf("key=%d-&%s", keys, batch), nil).Status
+			body := fmt.Sprintf("key=%d-&%s", keys, batch)
+			status = stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/fill", body, nil).Status
 		}
 	}
 	wrong := stationtest.LogIn(t, site, "ada", "wrong horse", "192.0.2.1", cookie)

@@ -15,14 +15,15 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestOddRequests sends to websites that people copy what no form of theirs sends. None of it may be a mistake of the script, and
-// whatever was stored, all pages can still be shown.
+// TestOddRequests sends values to the example sites that the sites' own forms would never send. No request may cause a script error,
+// and every page must still render afterward.
 func TestOddRequests(t *testing.T) {
 	stationtest.RequireOtherAddress(t)
 	s := stationtest.LaunchRecipes(t)
 	stationtest.Shell(t, s.Cmd.Dir, s.URL, "station new guestbook --site")
-	stationtest.Until(t, "the new website answers", func() bool {
-		return stationtest.Send(t, stationtest.LoopbackClient(), "GET", stationtest.SiteURL("guestbook", s.URL), "", nil).Status == http.StatusOK
+	stationtest.Until(t, "the new site responds", func() bool {
+		r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", stationtest.SiteURL("guestbook", s.URL), "", nil)
+		return r.Status == http.StatusOK
 	})
 	cookies := map[string]string{}
 	for _, object := range []string{"members", "advanced_blog", "booking", "inventory"} {
@@ -67,7 +68,7 @@ func TestOddRequests(t *testing.T) {
 				}
 				r := stationtest.Send(t, client, "POST", at+form.path, string(body), header)
 				if r.Status >= http.StatusInternalServerError {
-					t.Errorf("%.200s gives %.300s", body, r)
+					t.Errorf("POST %.200s: got %.300s", body, r)
 				}
 				return r.Status
 			}
@@ -83,13 +84,16 @@ func TestOddRequests(t *testing.T) {
 				}
 				delete(request, field)
 				send(request, "")
-				for _, odd := range []any{nil, "", "a\x00\u200b", "1e999", strings.Repeat("x", 600), 1e300, true, []int{}, map[string]int{"a": 1}} {
+				oddValues := []any{nil, "", "a\x00\u200b", "1e999", strings.Repeat("x", 600), 1e300, true, []int{}, map[string]int{"a": 1}}
+				for _, odd := range oddValues {
 					request[field] = odd
 					send(request, "")
 				}
-				long := strings.Repeat(`"`, 1<<17) // a page has five bytes for each
-				for request[field] = long; long != "" && send(request, stationtest.OtherAddress) >= http.StatusBadRequest; request[field] = long {
+				long := strings.Repeat(`"`, 1<<17) // each quote takes five bytes when escaped
+				request[field] = long
+				for long != "" && send(request, stationtest.OtherAddress) >= http.StatusBadRequest {
 					long = long[:len(long)/2]
+					request[field] = long
 				}
 				for i := range 50 {
 					if long != "" && field == "text" {
@@ -97,15 +101,16 @@ func TestOddRequests(t *testing.T) {
 					}
 				}
 			}
-			if r := stationtest.Send(t, c, "GET", site+form.page, "", map[string]string{"Cookie": cookies[form.object]}); r.Status != http.StatusOK {
-				t.Errorf("then the page %s gives %.300s", form.page, r)
+			r := stationtest.Send(t, c, "GET", site+form.page, "", map[string]string{"Cookie": cookies[form.object]})
+			if r.Status != http.StatusOK {
+				t.Errorf("GET %s afterward: got %.300s, want 200", form.page, r)
 			}
 		})
 	}
 	s.Shutdown()
 }
 
-// clientAt is like newClient, but connects from another loopback address.
+// clientAt is like stationtest.LoopbackClient, but connects from another loopback address.
 func clientAt(ip string) *http.Client {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -1,7 +1,9 @@
 package httpapi_test
 
 import (
+	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -12,7 +14,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// operationRequest is an operation, written as in HTTP.md, and the body to send with it.
+// operationRequest is an operation, written as "METHOD PATH", and the body to send with it.
 type operationRequest struct{ name, body string }
 
 // operationBodies holds the bodies that a visitor sends. The other operations are requested without a body.
@@ -54,20 +56,20 @@ var aliasRequests = []operationRequest{
 
 const openScript = `
 object.access = "public"
-local function answer(request) return { open = "answers", got = request } end
-GET, POST, PUT, PATCH, DELETE = answer, answer, answer, answer, answer
+local function respond(request) return { open = "responds", got = request } end
+GET, POST, PUT, PATCH, DELETE = respond, respond, respond, respond, respond
 `
 
 const closedScript = `
 function GET() state.set("key", "private") files.put("note", "private") log.info("private") return "private" end
 `
 
-// TestPublicListener requests every operation as a visitor: public objects respond, and nothing else does.
+// TestPublicListener requests every operation as a visitor: only calls to public objects may succeed.
 func TestPublicListener(t *testing.T) {
-	checkVisitors(t, func(s *stationtest.Station) { visit(t, stationtest.NewClient(t), s.PublicURL) })
+	checkVisitors(t, func(s *stationtest.Station) { visit(t, s, stationtest.NewClient(t), s.PublicURL) })
 }
 
-// checkVisitors starts a station with a public and a private object, and checks that the requests of send change nothing.
+// checkVisitors starts a station with a public and a private object, and checks that the requests made by send change nothing.
 func checkVisitors(t *testing.T, send func(*stationtest.Station)) {
 	work := t.TempDir()
 	scripts := filepath.Join(work, "scripts")
@@ -84,88 +86,85 @@ func checkVisitors(t *testing.T, send func(*stationtest.Station)) {
 	}
 	s := stationtest.LaunchIn(t, work)
 	if a := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/closed"); a.Body != "private" {
-		t.Fatalf("the operator gets %d %s", a.Status, a.Body)
+		t.Fatalf("calling as the operator: %d %s", a.Status, a.Body)
 	}
 	before := visited(s)
 	send(s)
 	if after := visited(s); after != before {
-		t.Errorf("visitors have changed something:\n%s\nbefore that\n%s", after, before)
+		t.Errorf("visitors changed data; got\n%s\nwant\n%s", after, before)
 	}
 	s.Shutdown()
 }
 
-// visit asks for every operation, of an object that is public, of one that is not, and of none.
-func visit(t *testing.T, c *http.Client, address string) {
-	for _, op := range slices.Concat(documentedOperations(t), aliasRequests) {
+// visit requests every operation on a public object, a private one and a missing one.
+func visit(t *testing.T, s *stationtest.Station, c *http.Client, address string) {
+	for _, op := range slices.Concat(documentedOperations(t, s), aliasRequests) {
 		method, target, _ := strings.Cut(op.name, " ")
 		target, _, _ = strings.Cut(target, " ")
 		target = strings.NewReplacer("{n}", "1", "{name}", "note").Replace(target)
-		for _, id := range []string{"open", "closed", "nobody"} {
+		for _, id := range []string{"open", "closed", "missing"} {
 			address := address + strings.Replace(target, "{id}", id, 1)
 			r := stationtest.Send(t, c, method, address, strings.Replace(op.body, "{id}", id, 1), nil)
 			switch public := strings.HasPrefix(target, "/objects/{id}") && id == "open"; {
-			case public && (r.Status != http.StatusOK || !strings.Contains(r.Body, `"open":"answers"`)):
-				t.Errorf("%s of a public object does not call it: %s", op.name, r)
+			case public && (r.Status != http.StatusOK || !strings.Contains(r.Body, `"open":"responds"`)):
+				t.Errorf("%s did not call the public object: %s", op.name, r)
 			case !public && (r.Status != http.StatusNotFound || !strings.Contains(r.Body, `"status":"error"`)):
-				t.Errorf("%s of the object %s gives a visitor %s", op.name, id, r)
+				t.Errorf("%s on object %s as a visitor: got %s, want 404", op.name, id, r)
 			}
 			if method != http.MethodGet || id == "open" {
 				continue
 			}
 			for _, method := range []string{"HEAD", "OPTIONS"} {
 				if r := stationtest.Send(t, c, method, address, "", nil); r.Status != http.StatusNotFound {
-					t.Errorf("%s instead of %s of the object %s gives a visitor %s", method, op.name, id, r)
+					t.Errorf("%s instead of %s on object %s as a visitor: got %s, want 404", method, op.name, id, r)
 				}
 			}
 		}
 	}
 	if r := stationtest.Send(t, c, "GET", address+"/health", "", nil); r.Status != http.StatusOK {
-		t.Errorf("/health gives a visitor %s", r)
+		t.Errorf("/health as a visitor: got %s, want 200", r)
 	}
 }
 
-// documentedOperations returns the operations in the table "Paths" of HTTP.md that visitors must not reach.
-// A test in framework/api checks that this table matches the router.
-func documentedOperations(t *testing.T) []operationRequest {
+// documentedOperations returns the operations in the station's OpenAPI document that visitors must not reach.
+func documentedOperations(t *testing.T, s *stationtest.Station) []operationRequest {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(stationtest.Root, "HTTP.md"))
-	if err != nil {
-		t.Fatal(err)
+	var document struct{ Paths map[string]map[string]any }
+	r := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/api/openapi.json")
+	if err := json.Unmarshal([]byte(r.Body), &document); err != nil {
+		t.Fatalf("decoding the OpenAPI document: %v", err)
 	}
-	_, rest, _ := strings.Cut(string(page), "## Paths\n| path | methods | does |\n|---|---|---|\n")
-	rows, _, _ := strings.Cut(rest, "\n\n")
 	var found []operationRequest
-	for row := range strings.SplitSeq(rows, "\n") {
-		cells := strings.Split(strings.Trim(row, "| "), " | ")
-		path := strings.Trim(cells[0], "`")
-		if path == "/objects/{id}" || path == "/health" {
-			continue // calls of objects, and what visitors have
+	for _, path := range slices.Sorted(maps.Keys(document.Paths)) {
+		if strings.HasPrefix(path, "/objects/") || path == "/health" {
+			continue // visitors may use these
 		}
-		for method := range strings.SplitSeq(cells[1], ", ") {
-			if method == "HEAD" || method == "OPTIONS" {
-				continue
+		for _, method := range slices.Sorted(maps.Keys(document.Paths[path])) {
+			if method != "parameters" {
+				name := strings.ToUpper(method) + " " + path
+				found = append(found, operationRequest{name, operationBodies[name]})
 			}
-			name := method + " " + path
-			found = append(found, operationRequest{name, operationBodies[name]})
 		}
 	}
 	if len(found) < 25 {
-		t.Errorf("HTTP.md has only %d operations", len(found))
+		t.Errorf("the OpenAPI document has %d operations, want at least 25", len(found))
 	}
 	for name := range operationBodies {
 		if !slices.ContainsFunc(found, func(op operationRequest) bool { return op.name == name }) {
-			t.Errorf("operationBodies has %q, but HTTP.md does not list it", name)
+			t.Errorf("operationBodies has %q, but the OpenAPI document does not list it", name)
 		}
 	}
 	return found
 }
 
-// visited gives what an operator sees of the objects.
+// visited returns the operator's view of the objects.
 func visited(s *stationtest.Station) string {
 	s.T.Helper()
 	all := ""
-	for _, path := range []string{"/api/objects", "/api/objects/open/versions", "/api/objects/closed/source", "/api/objects/closed/versions",
-		"/api/objects/closed/state", "/api/objects/closed/files", "/api/objects/closed/files/note", "/api/objects/closed/logs"} {
+	for _, path := range []string{
+		"/api/objects", "/api/objects/open/versions", "/api/objects/closed/source", "/api/objects/closed/versions",
+		"/api/objects/closed/state", "/api/objects/closed/files", "/api/objects/closed/files/note", "/api/objects/closed/logs",
+	} {
 		a := stationtest.Get(s.T.Context(), stationtest.NewClient(s.T), s.URL+path)
 		all += fmt.Sprintf("%s: %d %s\n", path, a.Status, a.Body)
 	}

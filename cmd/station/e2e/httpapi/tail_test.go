@@ -15,18 +15,18 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var tailEntries = testenv.Size(200, 50_000) // calls that log while TestTail follows the log
+var tailEntries = testenv.Size(200, 50_000) // number of calls that write log entries while TestTail follows the log
 
 const greeterPath = "/objects/tutorial_02_hello_with_logging"
 
-// tailed is an entry that a tail or a log showed.
+// tailed identifies a log entry.
 type tailed struct {
 	ID        string `json:"entry_id"`
 	RequestID string `json:"request_id"`
 }
 
-// TestTail has station logs -f follow a log that 64 clients write, while the storage and the transport are killed: each acknowledged
-// entry comes exactly once and in the order of the log.
+// TestTail runs "station logs -f" while 64 clients write to the log and the storage and transport plugins are killed. Every acknowledged
+// entry must be printed exactly once, in log order.
 func TestTail(t *testing.T) {
 	t.Parallel()
 	followUnderLoad(t, "storage-tsv", nil)
@@ -36,14 +36,14 @@ func followUnderLoad(t *testing.T, program string, flags []string) {
 	s := stationtest.Start(t, t.TempDir(), flags...)
 	printed := stationtest.FollowLogs(t, s.URL)
 
-	var asked, killed atomic.Int64
+	var sent, killed atomic.Int64
 	var mu sync.Mutex
 	acknowledged := map[string]bool{}
 	var writers sync.WaitGroup
 	for w := range stationtest.Connections {
 		writers.Go(func() {
 			c := stationtest.NewClient(t)
-			for n := asked.Add(1); n <= int64(tailEntries) || killed.Load() < 2; n = asked.Add(1) {
+			for n := sent.Add(1); n <= int64(tailEntries) || killed.Load() < 2; n = sent.Add(1) {
 				name := fmt.Sprintf("w%d.%d", w, n)
 				req, err := http.NewRequest(http.MethodGet, s.URL+greeterPath, nil)
 				if err != nil {
@@ -64,10 +64,10 @@ func followUnderLoad(t *testing.T, program string, flags []string) {
 		})
 	}
 	for i, victim := range []string{program, "transport-http"} {
-		stationtest.Until(t, "the load is under way", func() bool { return asked.Load() > int64((i+1)*tailEntries/4) })
+		stationtest.Until(t, "the load is running", func() bool { return sent.Load() > int64((i+1)*tailEntries/4) })
 		pid := s.Plugins()[victim]
 		if pid == 0 {
-			t.Fatalf("%s does not run", victim)
+			t.Fatalf("%s is not running", victim)
 		}
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
@@ -77,18 +77,18 @@ func followUnderLoad(t *testing.T, program string, flags []string) {
 	}
 	writers.Wait()
 	log := greetings(s)
-	stationtest.Until(t, "all that is in the log is printed", func() bool { return strings.Count(printed.String(), "\n") >= len(log) })
+	stationtest.Until(t, "the whole log is printed", func() bool { return strings.Count(printed.String(), "\n") >= len(log) })
 	compareTail(t, readEntries(t, printed.String()), log)
 	for _, e := range log {
 		delete(acknowledged, e.RequestID)
 	}
 	if len(acknowledged) > 0 {
-		t.Errorf("%d acknowledged entries did not come", len(acknowledged))
+		t.Errorf("%d acknowledged entries are missing", len(acknowledged))
 	}
 	s.Shutdown()
 }
 
-// readEntries reads entries that were printed with -o json.
+// readEntries parses entries printed with -o json.
 func readEntries(t *testing.T, printed string) (all []tailed) {
 	t.Helper()
 	for line := range strings.Lines(printed) {
@@ -101,7 +101,7 @@ func readEntries(t *testing.T, printed string) (all []tailed) {
 	return all
 }
 
-// greetings reads the whole log of the greeter.
+// greetings returns the greeter's whole log.
 func greetings(s *stationtest.Station) (all []tailed) {
 	s.T.Helper()
 	for cursor := ""; ; {
@@ -111,7 +111,8 @@ func greetings(s *stationtest.Station) (all []tailed) {
 		}
 		s.GetJSON("/api"+greeterPath+"/logs?order=asc&limit=1000&cursor="+cursor, &page)
 		all = append(all, page.Logs...)
-		if cursor = page.Next; cursor == "" {
+		cursor = page.Next
+		if cursor == "" {
 			return all
 		}
 	}
@@ -126,6 +127,6 @@ func compareTail(t *testing.T, got, log []tailed) {
 	for at < min(len(got), len(log)) && got[at] == log[at] {
 		at++
 	}
-	t.Fatalf("the tail has %d entries and the log %d; they differ from entry %d on: %v, want %v", len(got), len(log), at,
+	t.Fatalf("the tail has %d entries and the log %d; first difference at entry %d: got %v, want %v", len(got), len(log), at,
 		got[at:min(at+3, len(got))], log[at:min(at+3, len(log))])
 }

@@ -17,9 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// State values read the same over HTTP in the call that set them, in later
-// ones, from another process, and from another station that got the object by
-// export and import.
+// TestStateValuesOverHTTP checks that state values read back unchanged: in the call that set them, in later calls, after a restart, and on
+// another station after an export and import.
 func TestStateValuesOverHTTP(t *testing.T) {
 	t.Parallel()
 	script, err := os.ReadFile("testdata/values.lua")
@@ -41,12 +40,13 @@ func TestStateValuesOverHTTP(t *testing.T) {
 	}
 	data := t.TempDir()
 	move(t, "values", filepath.Join(work, "data"), data)
-	s := stationtest.Launch(t, exec.Command(path, "serve", "--data", data, "--station-id", "station2", "--scripts", scripts, "--listen", "127.0.0.1:0"))
+	cmd := exec.Command(path, "serve", "--data", data, "--station-id", "station2", "--scripts", scripts, "--listen", "127.0.0.1:0")
+	s := stationtest.Launch(t, cmd)
 	selfCheck(t, s, "GET", "GET")
 	s.Shutdown()
 }
 
-// selfCheck calls the object of testdata/values.lua, which says what is wrong.
+// selfCheck calls the object in testdata/values.lua, which responds with a list of the problems that it found.
 func selfCheck(t *testing.T, s *stationtest.Station, methods ...string) {
 	t.Helper()
 	for _, m := range methods {
@@ -60,13 +60,12 @@ func selfCheck(t *testing.T, s *stationtest.Station, methods ...string) {
 		}
 		body, err := io.ReadAll(resp.Body)
 		if closeErr := resp.Body.Close(); err != nil || closeErr != nil || string(body) != "[]" {
-			t.Fatalf("%s gives %d %s, %v", m, resp.StatusCode, body, err)
+			t.Fatalf("%s: got %d %s, %v; want []", m, resp.StatusCode, body, err)
 		}
 	}
 }
 
-// move exports an object from the data folder of station1, which does not run, and
-// imports it into a new one of station2, by the bundled storage.
+// move exports an object from station1's data folder and imports it into a new data folder for station2. Station1 must be stopped.
 func move(t *testing.T, object id.Object, from, to string) {
 	t.Helper()
 	source, stopSource := openStorage(t, "station1", from)
@@ -83,7 +82,7 @@ func move(t *testing.T, object id.Object, from, to string) {
 	}
 }
 
-// openStorage runs the bundled storage over a data folder until it is stopped.
+// openStorage runs the bundled storage plugin on a data folder until stop is called.
 func openStorage(t *testing.T, name id.Station, data string) (store *pluginhost.Storage, stop func()) {
 	t.Helper()
 	path, err := stationtest.Binary()
@@ -95,7 +94,8 @@ func openStorage(t *testing.T, name id.Station, data string) (store *pluginhost.
 		t.Fatal(err)
 	}
 	store = &pluginhost.Storage{}
-	spec := pluginhost.Spec{Kind: plugin.Storage, Name: "tsv", Command: pluginhost.Command{Path: path, Args: []string{"plugin-serve", "storage-tsv"}}}
+	command := pluginhost.Command{Path: path, Args: []string{"plugin-serve", "storage-tsv"}}
+	spec := pluginhost.Spec{Kind: plugin.Storage, Name: "tsv", Command: command}
 	running, err := host.Supervise(t.Context(), spec, store.Use(plugin.Config{Station: name, DataDir: data}))
 	if err != nil {
 		host.Close()

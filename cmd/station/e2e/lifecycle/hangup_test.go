@@ -12,42 +12,44 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-const lingering = `function GET() local began = time.now() while time.now() - began < 0.5 do end return "done" end`
+const slowScript = `function GET() local began = time.now() while time.now() - began < 0.5 do end return "done" end`
 
-// TestHangup: a station whose terminal is closed ends in order. It gets two signals then, from the system and the shell.
+// TestHangup checks that a station shuts down cleanly when its terminal closes. In that case, the station receives two signals:
+// one from the OS and one from the shell.
 func TestHangup(t *testing.T) {
 	t.Parallel()
 	work, scripts := stationtest.WorkDir(t)
-	if err := stationtest.WriteNew(scripts+"/slow.lua", lingering); err != nil {
+	if err := stationtest.WriteNew(scripts+"/slow.lua", slowScript); err != nil {
 		t.Fatal(err)
 	}
 	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP) // else nohup, which may have started the tests, would have started the station
+	signal.Notify(hangups, syscall.SIGHUP) // otherwise, if the tests run under nohup, the station would ignore SIGHUP too
 	defer signal.Stop(hangups)
 	s := stationtest.LaunchIn(t, work)
-	answers := make(chan stationtest.Result, 1)
-	go func() { answers <- stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/slow") }()
-	stationtest.Until(t, "the call runs, or has ended", func() bool { return s.HasRunningCall("slow") || len(answers) > 0 })
+	results := make(chan stationtest.Result, 1)
+	go func() { results <- stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/slow") }()
+	stationtest.Until(t, "the call has started", func() bool { return s.HasRunningCall("slow") || len(results) > 0 })
 	if err := s.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	stationtest.Until(t, "the station says that it ends", func() bool { return strings.Contains(s.Logs.String(), "station is stopping") })
+	stationtest.Until(t, "the station logs its shutdown", func() bool { return strings.Contains(s.Logs.String(), "station is stopping") })
 	if err := s.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	if a := <-answers; a.Status != http.StatusOK {
-		t.Errorf("the open call was answered with %d %s", a.Status, a.Body)
+	if a := <-results; a.Status != http.StatusOK {
+		t.Errorf("the call in flight returned %d %s", a.Status, a.Body)
 	}
-	if <-s.Done; s.Cmd.ProcessState.ExitCode() != 0 {
-		t.Errorf("the station ended with %v", s.Cmd.ProcessState)
+	<-s.Done
+	if s.Cmd.ProcessState.ExitCode() != 0 {
+		t.Errorf("the station exited with %v", s.Cmd.ProcessState)
 	}
 }
 
-// TestNohup: a station that nohup has started outlives its terminal.
+// TestNohup checks that a station started with nohup outlives its terminal.
 func TestNohup(t *testing.T) {
 	t.Parallel()
 	work, scripts := stationtest.WorkDir(t)
-	if err := stationtest.WriteNew(scripts+"/slow.lua", lingering); err != nil {
+	if err := stationtest.WriteNew(scripts+"/slow.lua", slowScript); err != nil {
 		t.Fatal(err)
 	}
 	path, err := stationtest.Binary()
@@ -60,9 +62,9 @@ func TestNohup(t *testing.T) {
 	if err := s.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // one that ended would not take the second call
+	for range 2 { // a station that is shutting down would reject the second call
 		if a := stationtest.Get(t.Context(), stationtest.OneShotClient(), s.URL+"/objects/slow"); a.Status != http.StatusOK {
-			t.Errorf("after a hangup a call is answered with %d %s", a.Status, a.Body)
+			t.Errorf("call after a hangup: %d %s", a.Status, a.Body)
 		}
 	}
 	s.Shutdown()

@@ -6,9 +6,8 @@ import (
 	"testing"
 )
 
-// TestTermUnderLoad ends a station in the midst of calls. Whoever gets an answer
-// gets all of it, and it is no refusal by the station; what was answered is
-// stored, and what was not has not happened.
+// TestTermUnderLoad stops a station under load. Every response must be complete and successful. Acknowledged calls must be stored, and
+// calls without a response must have no effect.
 func TestTermUnderLoad(t *testing.T) {
 	for round := 1; round <= terms; round++ {
 		termUnderLoad(t)

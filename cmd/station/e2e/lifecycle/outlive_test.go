@@ -15,19 +15,18 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// A station goes on whatever becomes of those who read what it prints, and no call waits
-// for them.
-func TestNobodyReadsTheLog(t *testing.T) {
+// TestUnwritableLog checks that a station keeps serving, without blocking calls, when its output cannot be written.
+func TestUnwritableLog(t *testing.T) {
 	for name, log := range map[string]func(*testing.T) *os.File{"gone": readerGone, "stopped": readerStopped, "disk full": diskFull} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := startUnread(t, log(t))
 			s.save("function GET() return 1 end")
-			s.gives("/objects/notes", "1")
-			s.save("function GET(") // which is logged
-			s.gives("/api/objects/notes", `"source_error":{`)
+			s.waitForBody("/objects/notes", "1")
+			s.save("function GET(") // the syntax error is logged
+			s.waitForBody("/api/objects/notes", `"source_error":{`)
 			s.save("function GET() return 2 end")
-			s.gives("/objects/notes", "2")
+			s.waitForBody("/objects/notes", "2")
 			if err := s.Stop(); err != nil {
 				t.Error(err)
 			}
@@ -35,7 +34,7 @@ func TestNobodyReadsTheLog(t *testing.T) {
 	}
 }
 
-// unread is a station with one object, whose log nobody reads.
+// unread is a station that has one object. Nothing reads the station's output.
 type unread struct {
 	*stationtest.Process
 	t      *testing.T
@@ -48,11 +47,11 @@ func startUnread(t *testing.T, log *os.File) *unread {
 	if err != nil {
 		t.Fatal(err)
 	}
-	work, err := os.MkdirTemp("", "unread-") // t.TempDir may be too long for a socket
+	work, err := os.MkdirTemp("", "unread-") // the path from t.TempDir may be too long for a Unix socket
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(work) }) // in the system's temporary folder
+	t.Cleanup(func() { _ = os.RemoveAll(work) }) // a leftover temporary folder is harmless
 	if err := os.Mkdir(filepath.Join(work, "scripts"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +63,7 @@ func startUnread(t *testing.T, log *os.File) *unread {
 	s := &unread{Process: &stationtest.Process{Cmd: cmd, Done: make(chan struct{})}, t: t, script: filepath.Join(work, "scripts/notes.lua")}
 	go func() {
 		defer close(s.Done)
-		_ = cmd.Wait() // how it ended is stop's business
+		_ = cmd.Wait() // Stop checks the exit code
 	}()
 	t.Cleanup(s.Kill)
 	s.http = &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -80,20 +79,20 @@ func (s *unread) save(text string) {
 	}
 }
 
-// gives waits until the object answers so.
-func (s *unread) gives(path, want string) {
+// waitForBody waits until the response to a GET of path contains want.
+func (s *unread) waitForBody(path, want string) {
 	s.t.Helper()
-	stationtest.Until(s.t, "the object answers "+want, func() bool {
+	stationtest.Until(s.t, "the response contains "+want, func() bool {
 		select {
 		case <-s.Done:
-			s.t.Fatalf("the station has ended: %v", s.Cmd.ProcessState)
+			s.t.Fatalf("the station exited: %v", s.Cmd.ProcessState)
 		default:
 		}
 		return strings.Contains(stationtest.Get(s.t.Context(), s.http, "http://localhost"+path).Body, want)
 	})
 }
 
-// readerGone is a pipe that nobody reads any more.
+// readerGone returns a pipe whose read end is closed.
 func readerGone(t *testing.T) *os.File {
 	r, w := pipe(t)
 	if err := r.Close(); err != nil {
@@ -102,7 +101,7 @@ func readerGone(t *testing.T) *os.File {
 	return w
 }
 
-// readerStopped is a pipe that is full.
+// readerStopped returns a pipe that is full.
 func readerStopped(t *testing.T) *os.File {
 	_, w := pipe(t)
 	if err := w.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
@@ -122,15 +121,15 @@ func pipe(t *testing.T) (r, w *os.File) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = r.Close(), w.Close() }) // one may be closed already
+	t.Cleanup(func() { _, _ = r.Close(), w.Close() }) // one end may be closed already
 	return r, w
 }
 
-// diskFull is a file that takes nothing.
+// diskFull returns a file on which every write fails.
 func diskFull(t *testing.T) *os.File {
 	f, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
-		t.Skipf("this system has no file that is always full: %v", err)
+		t.Skipf("this system has no /dev/full: %v", err)
 	}
 	t.Cleanup(func() { _ = f.Close() }) // nothing was written
 	return f

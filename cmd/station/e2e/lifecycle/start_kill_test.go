@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestStorageKilledWhileStarting: a storage that dies while objects are brought
-// into service is waited for.
+// TestStorageKilledWhileStarting checks that if the storage plugin dies while objects are loading, the station waits for the plugin
+// to restart.
 func TestStorageKilledWhileStarting(t *testing.T) {
 	data := t.TempDir()
 	r, ready, err := stationtest.Spawn(stationtest.ServeCommand(t, manyScripts(t), data))
@@ -23,7 +23,7 @@ func TestStorageKilledWhileStarting(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(r.Kill)
-	stationtest.Until(t, "the storage has a script", func() bool {
+	stationtest.Until(t, "a script has been stored", func() bool {
 		journal, err := os.ReadFile(filepath.Join(data, "journal", "000001.tsv"))
 		return err == nil && strings.Contains(string(journal), "function GET")
 	})
@@ -33,14 +33,14 @@ func TestStorageKilledWhileStarting(t *testing.T) {
 	select {
 	case url := <-ready:
 		if a := stationtest.Get(t.Context(), stationtest.NewClient(t), url+"/objects/o1499"); a.Status != http.StatusOK || a.Count != 1499 {
-			t.Errorf("the last object gives %d %s", a.Status, a.Body)
+			t.Errorf("calling the last object: %d %s", a.Status, a.Body)
 		}
 	case <-r.Done:
-		t.Errorf("the station ended:\n%s", r.Logs)
+		t.Errorf("the station exited:\n%s", r.Logs)
 	case <-time.After(2 * stationtest.Patience):
 		t.Errorf("the station was not ready:\n%s", r.Logs)
 	}
 	if !strings.Contains(r.Logs.String(), "plugin is down") {
-		t.Log("the storage was killed too late to be missed")
+		t.Log("the storage plugin was killed too late to affect startup")
 	}
 }

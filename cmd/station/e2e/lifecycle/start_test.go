@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// manyScripts makes a folder of so many objects that their first start takes a while.
+// manyScripts returns a folder with enough scripts to make the first start slow.
 func manyScripts(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -22,7 +22,7 @@ func manyScripts(t *testing.T) string {
 	return dir
 }
 
-// storageOf waits for the storage plugin of a station that is starting.
+// storageOf waits until a starting station has launched its storage plugin, and returns the plugin's process ID.
 func storageOf(t *testing.T, r *stationtest.Process) (pid int) {
 	t.Helper()
 	stationtest.Until(t, "the storage plugin runs", func() bool {
@@ -32,8 +32,7 @@ func storageOf(t *testing.T, r *stationtest.Process) (pid int) {
 	return pid
 }
 
-// TestStopWhileStarting: told to stop before it is ready, a station ends in
-// order and says nothing of faults.
+// TestStopWhileStarting checks that a station exits cleanly if it is stopped before it is ready.
 func TestStopWhileStarting(t *testing.T) {
 	r, _, err := stationtest.Spawn(stationtest.ServeCommand(t, manyScripts(t), t.TempDir()))
 	if err != nil {

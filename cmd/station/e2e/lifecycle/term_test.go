@@ -24,8 +24,7 @@ import (
 
 var terms = testenv.Size(1, 50) // rounds of TestTermUnderLoad
 
-// termScripts are the objects of TestTermUnderLoad: each call leaves its key in
-// the state.
+// termScripts are the scripts for TestTermUnderLoad. Each call stores its key in the state.
 var termScripts = map[string]string{
 	"quick": `function POST(r) state.set(r.key, true) return { key = r.key } end`,
 	"slow": `function POST(r)
@@ -40,11 +39,11 @@ end`,
 end`,
 }
 
-// The clients of TestTermUnderLoad: how many of each, and what they call.
+// termClients lists the clients of TestTermUnderLoad: how many there are of each kind, and which object they call.
 var termClients = []struct {
 	n      int
 	object string
-	kept   bool // one connection for all calls
+	kept   bool // reuse one connection for all calls
 }{
 	{40, "quick", true}, {16, "quick", false}, {1, "slow_1", true}, {1, "slow_2", false}, {1, "slow_3", true}, {5, "upload", true},
 }
@@ -67,14 +66,19 @@ func termUnderLoad(t *testing.T) {
 	var all sync.WaitGroup
 	for _, c := range termClients {
 		for range c.n {
-			client := &termClient{addr: strings.TrimPrefix(s.URL, "http://"), object: c.object, kept: c.kept, name: fmt.Sprintf("c%d", len(clients))}
+			client := &termClient{
+				addr:      strings.TrimPrefix(s.URL, "http://"),
+				object:    c.object,
+				keepAlive: c.kept,
+				name:      fmt.Sprintf("c%d", len(clients)),
+			}
 			clients = append(clients, client)
 			all.Go(client.run)
 		}
 	}
-	stationtest.Until(t, "each client has been answered", func() bool {
+	stationtest.Until(t, "each client has received a response", func() bool {
 		for _, c := range clients {
-			if c.answered.Load() == 0 {
+			if c.succeeded.Load() == 0 {
 				return false
 			}
 		}
@@ -84,22 +88,22 @@ func termUnderLoad(t *testing.T) {
 	if err := s.Stop(); err != nil {
 		t.Error(err)
 	}
-	stationtest.Within(t, "the end under load", time.Since(began), transport.DrainTime)
+	stationtest.Within(t, "shutdown under load", time.Since(began), transport.DrainTime)
 	all.Wait()
 	for name, pid := range pids {
-		stationtest.Until(t, name+" ends", func() bool { return stationtest.Exited(pid) })
+		stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 	}
 	if log := s.Logs.String(); strings.Contains(log, "level=WARN") || strings.Contains(log, "level=ERROR") {
-		t.Errorf("the station did not end in order:\n%s", log)
+		t.Errorf("the station did not shut down cleanly:\n%s", log)
 	}
 	checkTerm(t, stationtest.LaunchIn(t, work), clients)
 }
 
-// checkTerm compares what clients were told with what is stored.
+// checkTerm compares the responses that clients received with the stored state.
 func checkTerm(t *testing.T, s *stationtest.Station, clients []*termClient) {
 	t.Helper()
 	stored := map[string]map[string]any{}
-	answered := 0
+	succeeded := 0
 	ends := map[string]int{}
 	for _, c := range clients {
 		keys, known := stored[c.object]
@@ -108,32 +112,32 @@ func checkTerm(t *testing.T, s *stationtest.Station, clients []*termClient) {
 			s.GetJSON("/api/objects/"+c.object+"/state", &v)
 			keys, stored[c.object] = v.State, v.State
 		}
-		n := int(c.answered.Load())
+		n := int(c.succeeded.Load())
 		for i := range n {
 			if keys[c.key(i)] == nil {
-				t.Errorf("%s: call %d of %d was answered with 200, and is not in the state", c.object, i+1, n)
+				t.Errorf("%s: call %d of %d returned 200, but is not in the state", c.object, i+1, n)
 			}
 		}
 		if c.fault != nil {
-			t.Errorf("%s, kept connection %v: call %d: %v", c.object, c.kept, n+1, c.fault)
+			t.Errorf("%s, keep-alive %v: call %d: %v", c.object, c.keepAlive, n+1, c.fault)
 		} else if keys[c.key(n)] != nil {
-			t.Errorf("%s, kept connection %v: call %d got no answer (%s), and is in the state", c.object, c.kept, n+1, c.end)
+			t.Errorf("%s, keep-alive %v: call %d got no response (%s), but is in the state", c.object, c.keepAlive, n+1, c.end)
 		}
-		answered += n
+		succeeded += n
 		ends[c.end]++
 	}
-	t.Logf("%d calls were answered; the ends of %d clients: %v", answered, len(clients), ends)
+	t.Logf("%d calls succeeded; how the %d clients ended: %v", succeeded, len(clients), ends)
 	s.Shutdown()
 }
 
-// termClient calls one object until it gets no answer.
+// termClient calls one object until a request receives no response.
 type termClient struct {
 	addr, object, name string
-	kept               bool
-	answered           atomic.Int64
+	keepAlive          bool
+	succeeded          atomic.Int64
 
-	end   string // how the last call ended, which the station never took
-	fault error  // an answer that none may get
+	end   string // how the final, unaccepted call ended
+	fault error  // an outcome that no client should see
 }
 
 func (c *termClient) key(n int) string { return fmt.Sprintf("%s-%d", c.name, n) }
@@ -144,7 +148,7 @@ func (c *termClient) run() {
 	var in *bufio.Reader
 	defer func() {
 		if conn != nil {
-			_ = conn.Close() // all was read
+			_ = conn.Close() // nothing is left to read
 		}
 	}()
 	for used := false; ; used = true {
@@ -157,40 +161,40 @@ func (c *termClient) run() {
 				}
 				return
 			}
-			_ = conn.SetDeadline(time.Now().Add(stationtest.Patience)) // a connection takes it
+			_ = conn.SetDeadline(time.Now().Add(stationtest.Patience)) // cannot fail on an open connection
 			in, used = bufio.NewReader(conn), false
 		}
 		again, err := c.call(conn, in)
 		switch {
-		case errors.Is(err, errNotTaken) && used:
+		case errors.Is(err, errNoResponse) && used:
 			c.end = "closed while idle"
 			return
-		case errors.Is(err, errNotTaken):
+		case errors.Is(err, errNoResponse):
 			c.end = "closed in the queue"
 			return
 		case err != nil:
 			c.fault = err
 			return
 		}
-		c.answered.Add(1)
-		if !again || !c.kept {
-			_ = conn.Close() // all was read
+		c.succeeded.Add(1)
+		if !again || !c.keepAlive {
+			_ = conn.Close() // nothing is left to read
 			conn = nil
 		}
 	}
 }
 
-// errNotTaken is a connection that was closed before a byte of an answer.
-var errNotTaken = errors.New("no answer")
+// errNoResponse means that the connection was closed before the first byte of a response.
+var errNoResponse = errors.New("no response")
 
-// call makes one call and wants a whole answer of 200, or not a byte.
+// call makes one call. It expects either a complete 200 response or no bytes at all.
 func (c *termClient) call(conn net.Conn, in *bufio.Reader) (again bool, err error) {
-	target := "/objects/" + c.object + "?key=" + c.key(int(c.answered.Load()))
+	target := "/objects/" + c.object + "?key=" + c.key(int(c.succeeded.Load()))
 	sent := make(chan struct{})
-	go func() { // an answer may come before all is sent
+	go func() { // the response may arrive before the request is complete
 		defer close(sent)
 		if c.object == "upload" {
-			_ = sendSlowly(conn, target) // what became of it is in what is read
+			_ = sendSlowly(conn, target) // a failure shows up when the response is read
 			return
 		}
 		_, _ = io.WriteString(conn, "POST "+target+" HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n")
@@ -198,19 +202,19 @@ func (c *termClient) call(conn net.Conn, in *bufio.Reader) (again bool, err erro
 	defer func() { <-sent }()
 	if _, err := in.Peek(1); err != nil {
 		if ne, ok := errors.AsType[net.Error](err); ok && ne.Timeout() {
-			return false, fmt.Errorf("no answer, and no end: %w", err)
+			return false, fmt.Errorf("no response, and the connection is still open: %w", err)
 		}
-		_ = conn.Close() // ends what is still being sent
-		return false, errNotTaken
+		_ = conn.Close() // aborts the upload
+		return false, errNoResponse
 	}
 	res, err := http.ReadResponse(in, &http.Request{Method: http.MethodPost})
 	if err != nil {
-		return false, fmt.Errorf("the answer was cut: %w", err)
+		return false, fmt.Errorf("truncated response: %w", err)
 	}
-	defer func() { _ = res.Body.Close() }() // it is read to its end
+	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
 	body, err := io.ReadAll(res.Body)
 	if err != nil {
-		return false, fmt.Errorf("the answer was cut: %w", err)
+		return false, fmt.Errorf("truncated response: %w", err)
 	}
 	if res.StatusCode != http.StatusOK {
 		return false, fmt.Errorf("%d %s", res.StatusCode, body)
@@ -223,7 +227,8 @@ func sendSlowly(w io.Writer, target string) error {
 	const head = "--b\r\nContent-Disposition: form-data; name=f; filename=f\r\n\r\n"
 	const tail = "\r\n--b--\r\n"
 	const pieces, piece = 16, 8 << 10
-	_, err := fmt.Fprintf(w, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: multipart/form-data; boundary=b\r\nContent-Length: %d\r\n\r\n%s",
+	_, err := fmt.Fprintf(w, "POST %s HTTP/1.1\r\nHost: localhost\r\n"+
+		"Content-Type: multipart/form-data; boundary=b\r\nContent-Length: %d\r\n\r\n%s",
 		target, len(head)+pieces*piece+len(tail), head)
 	for range pieces {
 		if err != nil {
@@ -238,29 +243,31 @@ func sendSlowly(w io.Writer, target string) error {
 	return err
 }
 
-// TestTermTwice: the second signal ends a station at once, and its plugins with
-// it, when the station says that it stops, and when it has not yet seen the first.
+// TestTermTwice checks that a second signal stops the station and its plugins immediately, whether or not the station has begun to handle
+// the first signal.
 func TestTermTwice(t *testing.T) {
-	t.Run("once it stops", func(t *testing.T) {
+	t.Run("during shutdown", func(t *testing.T) {
 		termTwice(t, syscall.SIGTERM, func(s *stationtest.Station) {
-			stationtest.Until(t, "the station says that it ends", func() bool { return strings.Contains(s.Logs.String(), "station is stopping") })
+			stationtest.Until(t, "the station logs its shutdown", func() bool {
+				return strings.Contains(s.Logs.String(), "station is stopping")
+			})
 		}, syscall.SIGTERM)
 	})
-	// Two of one kind would be one to the system, which hands on either of two first.
+	// The OS would merge two identical signals, and may deliver two different ones in either order.
 	t.Run("at the same time", func(t *testing.T) {
 		termTwice(t, syscall.SIGINT, func(*stationtest.Station) {}, syscall.SIGTERM, syscall.SIGINT)
 	})
 }
 
-// termTwice does so again where the machine was so busy that the call may have ended
-// by itself before the second signal. The station ends by one of the signals in by.
+// termTwice sends two signals and expects the station to be killed by one of the signals in the by argument. termTwice retries if the
+// machine was so busy that the call might have finished before the second signal.
 func termTwice(t *testing.T, second syscall.Signal, wait func(*stationtest.Station), by ...syscall.Signal) {
 	for range 5 {
 		if inTime := termTwiceInACall(t, second, wait, by); inTime {
 			return
 		}
 	}
-	t.Fatal("five times a call of 4 s had ended before the second signal")
+	t.Fatal("in five attempts, the 4-second call always finished before the second signal")
 }
 
 func termTwiceInACall(t *testing.T, second syscall.Signal, wait func(*stationtest.Station), by []syscall.Signal) (inTime bool) {
@@ -271,9 +278,9 @@ func termTwiceInACall(t *testing.T, second syscall.Signal, wait func(*stationtes
 	}
 	s := stationtest.LaunchIn(t, work)
 	pids := s.PIDs()
-	answers, asked := make(chan stationtest.Result, 1), time.Now()
-	go func() { answers <- stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/slow") }()
-	stationtest.Until(t, "the call runs, or has ended", func() bool { return s.HasRunningCall("slow") || len(answers) > 0 })
+	results, sentAt := make(chan stationtest.Result, 1), time.Now()
+	go func() { results <- stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/slow") }()
+	stationtest.Until(t, "the call has started", func() bool { return s.HasRunningCall("slow") || len(results) > 0 })
 	if err := s.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
@@ -282,20 +289,20 @@ func termTwiceInACall(t *testing.T, second syscall.Signal, wait func(*stationtes
 	if err := s.Signal(second); err != nil {
 		t.Fatal(err)
 	}
-	if time.Since(asked) > 3500*time.Millisecond {
+	if time.Since(sentAt) > 3500*time.Millisecond {
 		s.Kill()
 		return false
 	}
 	<-s.Done
 	for name, pid := range pids {
-		stationtest.Until(t, name+" ends", func() bool { return stationtest.Exited(pid) })
+		stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 	}
-	stationtest.Within(t, "the end after a second signal", time.Since(began), time.Second)
-	if a := <-answers; a.Status != 0 {
-		t.Errorf("the call in flight was answered with %d %s; the second signal has not ended it", a.Status, a.Body)
+	stationtest.Within(t, "exit after a second signal", time.Since(began), time.Second)
+	if a := <-results; a.Status != 0 {
+		t.Errorf("the call in flight returned %d %s; the second signal should have aborted it", a.Status, a.Body)
 	}
 	if status, ok := s.Cmd.ProcessState.Sys().(syscall.WaitStatus); !ok || !status.Signaled() || !slices.Contains(by, status.Signal()) {
-		t.Errorf("the station ended with %v, want one of the signals %v", s.Cmd.ProcessState, by)
+		t.Errorf("the station exited with %v, want one of the signals %v", s.Cmd.ProcessState, by)
 	}
 	return true
 }

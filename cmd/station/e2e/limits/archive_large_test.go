@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestArchives takes an object from a station on tsv to one on bolt and back, under
-// other names: it is the same everywhere, and goes on.
+// TestArchives moves an object from tsv storage to bolt storage and back, renaming it each time. Every copy must be identical
+// to the original and must keep working.
 func TestArchives(t *testing.T) {
 	work, scripts := stationtest.WorkDir(t)
 	other, _ := stationtest.WorkDir(t)
@@ -43,16 +43,16 @@ func TestArchives(t *testing.T) {
 	third := onTSV.Fetch(http.MethodGet, "/api/objects/back/export", nil, http.StatusOK)
 	want := parts(t, first)
 	if len(want) < 8 {
-		t.Fatalf("the archive has the parts %v", want)
+		t.Fatalf("got archive entries %v, want at least 8", want)
 	}
 	for name, got := range map[string][]byte{"on bolt": second, "on tsv again": third} {
 		if d := cmp.Diff(want, parts(t, got)); d != "" {
-			t.Errorf("the object %s (-exported +then):\n%s", name, d)
+			t.Errorf("the object %s (-want +got):\n%s", name, d)
 		}
 	}
 	for s, object := range map[*stationtest.Station]string{onTSV: "back", onBolt: "moved"} {
 		if got := s.Fetch(http.MethodGet, "/objects/"+object, nil, http.StatusOK); string(got) != "0.1" {
-			t.Errorf("%s answers %q", object, got)
+			t.Errorf("%s: got %q, want 0.1", object, got)
 		}
 		s.Fetch(http.MethodPost, "/objects/"+object, nil, http.StatusNoContent)
 		s.Fetch(http.MethodPut, "/api/objects/"+object+"/import", bytes.NewReader(first), http.StatusConflict)
@@ -62,8 +62,7 @@ func TestArchives(t *testing.T) {
 	}
 }
 
-// TestLargeArchive exports an object with ten large files into an import of the same
-// station. No process holds what passes through it.
+// TestLargeArchive pipes the export of an object with ten large files into an import on the same station. No process may buffer the data.
 func TestLargeArchive(t *testing.T) {
 	work, scripts := stationtest.WorkDir(t)
 	if err := os.WriteFile(filepath.Join(scripts, "large.lua"), []byte("function GET() end"), 0o600); err != nil {
@@ -75,16 +74,16 @@ func TestLargeArchive(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _ = res.Body.Close() }() // it is read to its end
+		defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
 		s.Exchange(http.MethodPut, "/api/objects/"+to+"/import", res.Body, 0)
 	}
-	putTen(s, "large", 1<<20) // settles what grows once
+	putTen(s, "large", 1<<20) // warm-up, to exclude one-time allocations
 	move("settled")
 	putTen(s, "large", eachFile)
 	before, peaks := memoryOf(s), resetPeaks(s)
 	began := time.Now()
 	move("moved")
-	t.Logf("%d MiB out and in again took %v", 10*eachFile>>20, time.Since(began).Round(time.Millisecond))
+	t.Logf("exporting and importing %d MiB took %v", 10*eachFile>>20, time.Since(began).Round(time.Millisecond))
 	checkGrowth(s, "an archive", before, peaks())
 	readTen(s, "moved", eachFile)
 	s.Shutdown()

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// awkward is an object with something awkward in every field.
+// awkward puts special characters and edge cases in every kind of field.
 const awkward = `function POST()
   state.set("tab\tnew\nline\\", {a = "\0\r\n\t\\", b = json.array()})
   state.set("ü\226\128\168", "") state.set("gone", 1) state.set("number", 0.1)
@@ -29,7 +29,7 @@ end
 function DELETE() state.delete("gone") files.delete("gone") log.error("deleted") end
 function GET() return tostring(state.get("number")) end`
 
-// parts are those of an archive, but for the one that says of which commit it is.
+// parts returns the entries of an archive, except object.tsv, which identifies the commit.
 func parts(t *testing.T, archive []byte) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -52,8 +52,8 @@ func parts(t *testing.T, archive []byte) map[string]string {
 	return all
 }
 
-// TestImportKilled kills the storage, then the kernel, in the middle of an import:
-// nothing is left of it, and the next one is whole.
+// TestImportKilled kills the storage plugin, and then the kernel, in the middle of an import. The import must leave nothing behind, and
+// the next import must succeed.
 func TestImportKilled(t *testing.T) {
 	t.Parallel()
 	work, scripts := stationtest.WorkDir(t)
@@ -65,11 +65,11 @@ func TestImportKilled(t *testing.T) {
 	whole := s.Fetch(http.MethodGet, "/api/objects/awkward/export", nil, http.StatusOK)
 	c := stationtest.NewClient(t)
 	for _, victim := range []string{"storage", "kernel"} {
-		w, answer := beginImport(s, c, "half", whole[:len(whole)-2048]) // all but the end
+		w, result := beginImport(s, c, "half", whole[:len(whole)-2048]) // everything but the last 2 KiB
 		stationtest.Until(t, "the import runs", func() bool {
 			select {
-			case err := <-answer:
-				t.Fatalf("the import was answered before its end: %v", err)
+			case err := <-result:
+				t.Fatalf("the import returned before the upload was complete: %v", err)
 			default:
 			}
 			return importRuns(s, c, "half")
@@ -79,32 +79,37 @@ func TestImportKilled(t *testing.T) {
 		} else if err := syscall.Kill(storage, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		} else {
-			stationtest.Until(t, "the storage is started again", func() bool { p := s.PluginPID("storage-tsv"); return p != 0 && p != storage })
+			stationtest.Until(t, "the storage plugin has restarted", func() bool {
+				p := s.PluginPID("storage-tsv")
+				return p != 0 && p != storage
+			})
 		}
-		_ = w.CloseWithError(errors.New("the client goes away"))
-		if err := <-answer; err == nil {
-			t.Errorf("the import succeeded whose %s was killed", victim)
+		_ = w.CloseWithError(errors.New("client disconnected"))
+		if err := <-result; err == nil {
+			t.Errorf("the import succeeded although the %s was killed", victim)
 		}
 		if victim == "kernel" {
 			s = stationtest.LaunchIn(t, work)
 		}
-		stationtest.Until(t, "the station is ready", func() bool { return stationtest.Get(t.Context(), c, s.URL+"/health/ready").Status == http.StatusOK })
+		stationtest.Until(t, "the station is ready", func() bool {
+			return stationtest.Get(t.Context(), c, s.URL+"/health/ready").Status == http.StatusOK
+		})
 		s.Fetch(http.MethodGet, "/objects/half", nil, http.StatusNotFound)
 	}
 	s.Fetch(http.MethodPut, "/api/objects/half/import", bytes.NewReader(whole), http.StatusOK)
 	if d := cmp.Diff(parts(t, whole), parts(t, s.Fetch(http.MethodGet, "/api/objects/half/export", nil, http.StatusOK))); d != "" {
-		t.Errorf("the import that followed (-exported +then):\n%s", d)
+		t.Errorf("the next import (-want +got):\n%s", d)
 	}
 	s.Shutdown()
 }
 
-// beginImport sends an archive of which begun is the first part, and whose rest is
-// what is written to w. The answer is nil for one that succeeded.
-func beginImport(s *stationtest.Station, c *http.Client, object string, begun []byte) (w *io.PipeWriter, answer <-chan error) {
+// beginImport starts an import and sends begun, the first part of an archive. The caller writes the rest to w. The result channel
+// receives nil if the import succeeds.
+func beginImport(s *stationtest.Station, c *http.Client, object string, begun []byte) (w *io.PipeWriter, result <-chan error) {
 	r, w := io.Pipe()
 	failed := make(chan error, 1)
 	go func() {
-		defer r.Close() //nolint:errcheck // it has no error
+		defer r.Close() //nolint:errcheck // closing a pipe cannot fail
 		req, err := http.NewRequest(http.MethodPut, s.URL+"/api/objects/"+object+"/import", r)
 		if err != nil {
 			failed <- err
@@ -112,18 +117,18 @@ func beginImport(s *stationtest.Station, c *http.Client, object string, begun []
 		}
 		res, err := c.Do(req)
 		if err == nil {
-			_ = res.Body.Close() // its status is enough
+			_ = res.Body.Close() // only the status matters
 			if res.StatusCode >= 400 {
 				err = errors.New(res.Status)
 			}
 		}
 		failed <- err
 	}()
-	_, _ = w.Write(begun) // an error has its answer
+	_, _ = w.Write(begun) // a failure is reported through result
 	return w, failed
 }
 
-// importRuns reports whether an import of the object has begun: it cannot be deleted.
+// importRuns reports whether the object is being imported, which it detects by trying to delete the object.
 func importRuns(s *stationtest.Station, c *http.Client, object string) bool {
 	s.T.Helper()
 	req, err := http.NewRequest(http.MethodDelete, s.URL+"/api/objects/"+object+"", nil)
@@ -134,7 +139,7 @@ func importRuns(s *stationtest.Station, c *http.Client, object string) bool {
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	defer func() { _ = res.Body.Close() }() // it is read to its end
+	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
 	b, err := io.ReadAll(res.Body)
 	return err == nil && strings.Contains(string(b), "import_in_progress")
 }

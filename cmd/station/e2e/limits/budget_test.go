@@ -13,8 +13,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// keeperSource keeps 28 MiB from its first call on, and holds them busily for as
-// many seconds as the request says.
+// keeperSource allocates 28 MiB on its first call and retains that memory. The script then busy-waits for "hold" seconds.
 const keeperSource = `
 local kept = {}
 function GET(request)
@@ -25,9 +24,8 @@ function GET(request)
 end
 `
 
-// TestStationMemory has more objects hold memory at once than the budget of all of
-// them allows: some are refused, which the others do not notice. Once they rest,
-// what they keep is in nobody's way.
+// TestStationMemory runs more objects at once than the station's memory budget allows. Some calls must be rejected without affecting the
+// others. Memory retained by idle objects must not block later calls.
 func TestStationMemory(t *testing.T) {
 	const keepers = 16
 	work, folder := stationtest.WorkDir(t)
@@ -38,18 +36,18 @@ func TestStationMemory(t *testing.T) {
 		}
 	}
 	s := stationtest.LaunchIn(t, work)
-	c, hello := stationtest.NewClient(t), sayHello(s)
+	c, hello := stationtest.NewClient(t), startPulse(s)
 
 	held, refused := 0, 0
 	for tries := 1; ; tries++ {
 		var calls sync.WaitGroup
-		var answers [keepers]asked
+		var results [keepers]callResult
 		for i := range keepers {
-			calls.Go(func() { answers[i] = askObject(s, c, name(i)+"?hold=2") })
+			calls.Go(func() { results[i] = callObject(s, c, name(i)+"?hold=2") })
 		}
 		calls.Wait()
 		held, refused = 0, 0
-		for i, a := range answers {
+		for i, a := range results {
 			switch {
 			case a.status == http.StatusOK && a.body == "28":
 				held++
@@ -64,17 +62,17 @@ func TestStationMemory(t *testing.T) {
 		if held >= 2 && refused >= 2 {
 			break
 		}
-		if tries == 5 || stationtest.Strict { // a busy machine may have run too few of them at once
-			t.Errorf("%d calls got their memory and %d were refused it; want some of both", held, refused)
+		if tries == 5 || stationtest.Strict { // a busy machine may have run too few calls concurrently
+			t.Errorf("%d calls succeeded and %d were rejected; want some of both", held, refused)
 			break
 		}
 	}
-	t.Logf("of %d calls that each need 28 MiB at once, %d got them and %d were refused", keepers, held, refused)
-	hello.lap(t, "while the memory is short")
+	t.Logf("of %d concurrent calls that need 28 MiB each, %d succeeded and %d were rejected", keepers, held, refused)
+	hello.lap(t, "while memory is low")
 
 	for round := range 2 {
 		for i := range keepers {
-			if a := askObject(s, c, name(i)); a.status != http.StatusOK || a.body != "28" {
+			if a := callObject(s, c, name(i)); a.status != http.StatusOK || a.body != "28" {
 				t.Errorf("round %d, %s alone: %d %s; want 28", round, name(i), a.status, a.body)
 			}
 		}

@@ -23,7 +23,7 @@ function POST() fail(422, "no", "No.") end
 function PUT(_, call) return { json = call.json ~= nil, form = call.form ~= nil, length = #call.body } end
 `
 
-// launchPublic starts a station with one warm public object, and settings for its visitor transport.
+// launchPublic starts a station with one warm public object, and applies the given settings to the public listener.
 func launchPublic(t *testing.T, settings string) *stationtest.Station {
 	t.Helper()
 	work, scripts := stationtest.WorkDir(t)
@@ -42,7 +42,7 @@ func launchPublic(t *testing.T, settings string) *stationtest.Station {
 	return s
 }
 
-// peakGrowth returns by how many MiB the peak memory of all station processes rose while f ran.
+// peakGrowth returns the increase in peak memory across all station processes while f runs, in MiB.
 func peakGrowth(s *stationtest.Station, f func()) int64 {
 	peaks := resetPeaks(s)
 	before := peaks().sum()
@@ -50,7 +50,7 @@ func peakGrowth(s *stationtest.Station, f func()) int64 {
 	return (peaks().sum() - before) >> 20
 }
 
-// TestAnonymousRequestMemory sends the most expensive requests that we know, each to a fresh station with default settings.
+// TestAnonymousRequestMemory sends the most expensive requests known, each to a fresh station with default settings.
 func TestAnonymousRequestMemory(t *testing.T) {
 	const (
 		mib       = 1 << 20
@@ -83,7 +83,7 @@ func TestAnonymousRequestMemory(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var body bytes.Buffer
 			w := gzip.NewWriter(&body)
-			_, _ = io.WriteString(w, c.body) // a buffer does not fail
+			_, _ = io.WriteString(w, c.body) // writing to a buffer cannot fail
 			_ = w.Close()
 			s := launchPublic(t, "")
 			header := map[string]string{"Content-Type": c.contentType, "Content-Encoding": "gzip"}
@@ -103,8 +103,8 @@ func TestAnonymousRequestMemory(t *testing.T) {
 	}
 }
 
-// TestGreedyClient has one address hold all the downloads, uploads and connections that it can get.
-// Another address and the operator must still be served.
+// TestGreedyClient holds as many downloads, uploads and connections as possible from one address.
+// A client at another address and the operator must still be served.
 func TestGreedyClient(t *testing.T) {
 	const (
 		maxConnections = 1000 // below the default, to stay within common descriptor limits
@@ -116,8 +116,9 @@ func TestGreedyClient(t *testing.T) {
 	s := launchPublic(t, fmt.Sprintf("rate = 0\nmax_connections = %d", maxConnections))
 	putFile := func(name, content string) {
 		t.Helper()
-		if got := stationtest.Send(t, stationtest.NewClient(t), "PUT", s.URL+"/api/objects/site/files/"+name, content, nil); got.Status != http.StatusCreated {
-			t.Fatalf("the operator stores %s: %s", name, got)
+		got := stationtest.Send(t, stationtest.NewClient(t), "PUT", s.URL+"/api/objects/site/files/"+name, content, nil)
+		if got.Status != http.StatusCreated {
+			t.Fatalf("storing %s as the operator: %s", name, got)
 		}
 	}
 	putFile("film", strings.Repeat("x", 20<<20))
@@ -130,7 +131,7 @@ func TestGreedyClient(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = c.Close() })
-			_ = c.(*net.TCPConn).SetReadBuffer(4096) // only saves memory
+			_ = c.(*net.TCPConn).SetReadBuffer(4096) // best effort: this only saves memory
 			_, _ = io.WriteString(c, request)        // the station may close the connection
 			conns = append(conns, c)
 		}
@@ -144,7 +145,7 @@ func TestGreedyClient(t *testing.T) {
 		stationtest.Until(t, "the address has used up its downloads", func() bool {
 			for _, c := range hold(batch, "GET /objects/site?file=film"+host+"\r\n") {
 				line := make([]byte, len("HTTP/1.1 200"))
-				_ = c.SetReadDeadline(time.Now().Add(stationtest.Patience)) // fails only if the read does
+				_ = c.SetReadDeadline(time.Now().Add(stationtest.Patience)) // if this fails, so does the read
 				if _, err := io.ReadFull(c, line); err != nil {
 					t.Fatal(err)
 				}
@@ -166,20 +167,21 @@ func TestGreedyClient(t *testing.T) {
 	t.Logf("the stalled transfers added %d MiB", grew)
 
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-	other := &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}, Timeout: stationtest.Patience}
+	transport := &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
+	other := &http.Client{Transport: transport, Timeout: stationtest.Patience}
 	checkOthers := func(phase string) {
 		t.Helper()
 		began := time.Now()
 		if a := stationtest.Get(t.Context(), other, s.PublicURL+"/objects/site?file=page"); a.Body != "Page" {
-			t.Errorf("%s: another address downloads: %d %s", phase, a.Status, a.Body)
+			t.Errorf("%s: download from another address: %d %s", phase, a.Status, a.Body)
 		}
-		stationtest.Within(t, phase+": the download of another address", time.Since(began), time.Second)
+		stationtest.Within(t, phase+": a download from another address", time.Since(began), time.Second)
 		if got := upload(other); got.Status != http.StatusOK {
-			t.Errorf("%s: another address uploads: %s", phase, got)
+			t.Errorf("%s: upload from another address: %s", phase, got)
 		}
 		putFile(phase, "new")
 	}
 	checkOthers("transfers")
-	hold(maxConnections, "GET /objects/site"+host+"\r\n") // idle afterwards for 2 minutes, unless evicted
+	hold(maxConnections, "GET /objects/site"+host+"\r\n") // the connections then idle for 2 minutes unless evicted
 	checkOthers("connections")
 }

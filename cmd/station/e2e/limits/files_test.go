@@ -18,14 +18,13 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var fileSize = testenv.Size(int64(8<<20), 100<<20) // bytes in the file of TestLargeFile
+var fileSize = testenv.Size(int64(8<<20), 100<<20) // file size for TestLargeFile, in bytes
 
-// flatMemory is how much the memory of a process may grow while a large file
-// passes through it. The buffers of gRPC and HTTP, and the garbage of chunks,
-// are in it; a file of 100 MiB that somebody holds is not.
+// flatMemory is how much a process's memory use may grow while it streams a large file. The limit allows for gRPC and HTTP buffers and for
+// chunks that await garbage collection, but not for buffering a 100 MiB file.
 const flatMemory = 48 << 20
 
-// TestLargeFile uploads a file and reads it back. No process holds it meanwhile.
+// TestLargeFile uploads a file and reads it back. No process may buffer the whole file.
 func TestLargeFile(t *testing.T) {
 	work, scripts := stationtest.WorkDir(t)
 	const source = `
@@ -43,7 +42,7 @@ function GET() return files.response("large") end`
 	for name, pid := range stationtest.Plugins(all) {
 		watched[name] = pid
 	}
-	sendLarge(s, 1<<20) // settles what grows once
+	sendLarge(s, 1<<20) // warm-up, to exclude one-time allocations
 	readLarge(s)
 	before, stop := map[string]int64{}, make(chan struct{})
 	peaks := map[string]*atomic.Int64{}
@@ -75,20 +74,20 @@ function GET() return files.response("large") end`
 	close(stop)
 	<-done
 	if got != sent {
-		t.Errorf("the file came back with the hash %s, it was sent with %s", got, sent)
+		t.Errorf("got hash %s, want %s", got, sent)
 	}
 	for name := range watched {
 		grew := peaks[name].Load() - before[name]
-		t.Logf("%s: %d KiB before, %d KiB more at most", name, before[name]>>10, grew>>10)
+		t.Logf("%s: %d KiB before, grew by at most %d KiB", name, before[name]>>10, grew>>10)
 		if stationtest.Strict && grew > flatMemory {
-			t.Errorf("%s grew by %d KiB while a file of %d KiB passed through it", name, grew>>10, fileSize>>10)
+			t.Errorf("%s grew by %d KiB while streaming a %d KiB file", name, grew>>10, fileSize>>10)
 		}
 	}
 	t.Logf("%d MiB up in %v, down in %v", fileSize>>20, up.Round(time.Millisecond), down.Round(time.Millisecond))
 	s.Shutdown()
 }
 
-// sendLarge uploads n bytes and gives their hash, which the station must have found too.
+// sendLarge uploads n bytes and returns their hash. It checks that the station computed the same hash.
 func sendLarge(s *stationtest.Station, n int64) string {
 	s.T.Helper()
 	r, w := io.Pipe()
@@ -108,7 +107,7 @@ func sendLarge(s *stationtest.Station, n int64) string {
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	defer func() { _ = res.Body.Close() }() // it is read to its end
+	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
 	body, err := io.ReadAll(res.Body)
 	sum := hex.EncodeToString(h.Sum(nil))
 	if want := fmt.Sprintf(`{"hash":%q}`, sum); err != nil || string(body) != want {
@@ -117,14 +116,14 @@ func sendLarge(s *stationtest.Station, n int64) string {
 	return sum
 }
 
-// readLarge reads the file and gives the hash of what came.
+// readLarge downloads the file and returns its hash.
 func readLarge(s *stationtest.Station) string {
 	s.T.Helper()
 	res, err := stationtest.NewClient(s.T).Get(s.URL + "/objects/large")
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	defer func() { _ = res.Body.Close() }() // it is read to its end
+	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
 	h := sha256.New()
 	if _, err := io.Copy(h, res.Body); err != nil || res.StatusCode != http.StatusOK {
 		s.T.Fatalf("%d, %v", res.StatusCode, err)

@@ -21,11 +21,11 @@ import (
 
 var eachFile = testenv.Size(int64(1600<<10), 100<<20) // bytes in each of the ten files
 
-// streamMemory is how much a process may grow while 1 GiB passes through it.
+// streamMemory is how much a process's memory use may grow while it streams 1 GiB.
 const streamMemory = 32 << 20
 
-// TestTenFiles sends ten files in one form, and again each by itself, and reads all of
-// them, whole and in part. No process holds what passes through it.
+// TestTenFiles uploads ten files in one form and again one by one, and then downloads each in full and in part. No process may buffer
+// the data.
 func TestTenFiles(t *testing.T) {
 	work, scripts := stationtest.WorkDir(t)
 	const source = `function POST(request, call) for _, f in pairs(call.files) do files.put(f.name, f) end end`
@@ -35,7 +35,7 @@ func TestTenFiles(t *testing.T) {
 		}
 	}
 	s := stationtest.LaunchIn(t, work)
-	sendTen(s, "ten_formed", 1<<20) // settles what grows once
+	sendTen(s, "ten_formed", 1<<20) // warm-up, to exclude one-time allocations
 	putTen(s, "ten_put", 1<<20)
 	readTen(s, "ten_formed", 1<<20)
 	readTen(s, "ten_put", 1<<20)
@@ -46,8 +46,8 @@ func TestTenFiles(t *testing.T) {
 		run  func(s *stationtest.Station, object string, each int64)
 		of   string
 	}{
-		{"a form of ten files", sendTen, "ten_formed"}, {"ten files by PUT", putTen, "ten_put"},
-		{"the files of the form", readTen, "ten_formed"}, {"the files of PUT", readTen, "ten_put"},
+		{"uploading ten files in a form", sendTen, "ten_formed"}, {"uploading ten files with PUT", putTen, "ten_put"},
+		{"downloading the form's files", readTen, "ten_formed"}, {"downloading the PUT files", readTen, "ten_put"},
 	} {
 		began := time.Now()
 		pass.run(s, pass.of, eachFile)
@@ -57,19 +57,19 @@ func TestTenFiles(t *testing.T) {
 	s.Shutdown()
 }
 
-// checkGrowth compares what processes had at most while something passed through them.
-func checkGrowth(s *stationtest.Station, what string, before, peaks memories) {
+// checkGrowth checks that no process's memory use grew by more than streamMemory during a transfer.
+func checkGrowth(s *stationtest.Station, what string, before, peaks memoryUsage) {
 	s.T.Helper()
 	for name, peak := range peaks {
-		s.T.Logf("  %s: %d KiB before, %d KiB more at most", name, before[name]>>10, (peak-before[name])>>10)
+		s.T.Logf("  %s: %d KiB before, grew by at most %d KiB", name, before[name]>>10, (peak-before[name])>>10)
 		if stationtest.Strict && peak-before[name] > streamMemory {
 			s.T.Errorf("%s: %s grew by %d KiB", what, name, (peak-before[name])>>10)
 		}
 	}
 }
 
-// tenth gives the bytes of one of ten files.
-func tenth(n int, each int64) io.Reader {
+// fileContent returns the content of file number n.
+func fileContent(n int, each int64) io.Reader {
 	return io.LimitReader(rand.NewChaCha8([32]byte{byte(n)}), each)
 }
 
@@ -83,7 +83,7 @@ func sendTen(s *stationtest.Station, object string, each int64) {
 		for n := 0; n < 10 && err == nil; n++ {
 			var part io.Writer
 			if part, err = form.CreateFormFile(fmt.Sprintf("f%d", n), fmt.Sprintf("f%d", n)); err == nil {
-				_, err = io.Copy(part, tenth(n, each))
+				_, err = io.Copy(part, fileContent(n, each))
 			}
 		}
 		if err == nil {
@@ -94,24 +94,25 @@ func sendTen(s *stationtest.Station, object string, each int64) {
 	s.Exchange(http.MethodPost, "/objects/"+object, r, http.StatusNoContent, "Content-Type", form.FormDataContentType())
 }
 
-// putTen puts ten files, each by a request.
+// putTen uploads ten files, one per request.
 func putTen(s *stationtest.Station, object string, each int64) {
 	s.T.Helper()
 	for n := range 10 {
-		s.Exchange(http.MethodPut, fmt.Sprintf("/api/objects/%s/files/f%d", object, n), tenth(n, each), 0, "Content-Type", "application/octet-stream")
+		path := fmt.Sprintf("/api/objects/%s/files/f%d", object, n)
+		s.Exchange(http.MethodPut, path, fileContent(n, each), 0, "Content-Type", "application/octet-stream")
 	}
 }
 
-// readTen reads ten files, and the second half of each.
+// readTen downloads ten files in full, and then the second half of each.
 func readTen(s *stationtest.Station, object string, each int64) {
 	s.T.Helper()
 	for n := range 10 {
 		path := fmt.Sprintf("/api/objects/%s/files/f%d", object, n)
 		whole, half := sha256.New(), sha256.New()
-		if _, err := io.Copy(whole, tenth(n, each)); err != nil {
+		if _, err := io.Copy(whole, fileContent(n, each)); err != nil {
 			s.T.Fatal(err)
 		}
-		r := tenth(n, each)
+		r := fileContent(n, each)
 		if _, err := io.CopyN(io.Discard, r, each/2); err != nil {
 			s.T.Fatal(err)
 		}
@@ -119,10 +120,11 @@ func readTen(s *stationtest.Station, object string, each int64) {
 			s.T.Fatal(err)
 		}
 		if got := s.Exchange(http.MethodGet, path, nil, http.StatusOK); got != hex.EncodeToString(whole.Sum(nil)) {
-			s.T.Errorf("%s came back as another file", path)
+			s.T.Errorf("%s: wrong content", path)
 		}
-		if got := s.Exchange(http.MethodGet, path, nil, http.StatusPartialContent, "Range", fmt.Sprintf("bytes=%d-", each/2)); got != hex.EncodeToString(half.Sum(nil)) {
-			s.T.Errorf("%s came back with another second half", path)
+		got := s.Exchange(http.MethodGet, path, nil, http.StatusPartialContent, "Range", fmt.Sprintf("bytes=%d-", each/2))
+		if got != hex.EncodeToString(half.Sum(nil)) {
+			s.T.Errorf("%s: wrong content in the second half", path)
 		}
 	}
 }

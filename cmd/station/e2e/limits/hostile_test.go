@@ -23,25 +23,24 @@ import (
 
 var hostiles = testenv.Size(6, 0) // scripts per test; 0 means all
 
-// What a station promises while scripts attack it, and afterwards.
+// Limits that a station must meet during and after an attack.
 const (
-	attackers   = 16                     // at a time
-	attackSlack = time.Second            // beyond the deadline
-	helloLimit  = 250 * time.Millisecond // of hello's p99
-	peakLimit   = 1 << 30                // bytes of all processes
-	afterLimit  = 64 << 20               // bytes of them, more than before the first attack
-	afterTime   = 30 * time.Second       // after the last one
+	attackers   = 16                     // concurrent attacks
+	attackSlack = time.Second            // allowed time past the deadline
+	helloLimit  = 250 * time.Millisecond // p99 latency of the hello object
+	peakLimit   = 1 << 30                // total memory of all processes, in bytes
+	afterLimit  = 64 << 20               // memory growth that may remain, in bytes
+	afterTime   = 30 * time.Second       // when afterLimit is checked, counted from the last attack
 )
 
-// TestHostileStation has scripts attack a station, first one by one, then 16 at a
-// time. Each ends in time, with the error of the limit that it broke, and leaves
-// nothing in its state; hello is answered meanwhile, and no process ends.
+// TestHostileStation runs hostile scripts, first one by one and then 16 at a time. Each script must fail on time with the error for the
+// limit that it exceeded, and must leave its state empty. The hello object must keep responding, and no process may exit.
 func TestHostileStation(t *testing.T) {
 	attacks, _ := hostileScripts(t)
-	scripts := drawn(t, attacks)
-	s, before := startAmong(t, scripts)
+	scripts := sampleScripts(t, attacks)
+	s, before := startWithHostile(t, scripts)
 	pids := s.Plugins()
-	memory, hello := watchMemory(s), sayHello(s)
+	memory, hello := watchMemory(s), startPulse(s)
 
 	alone := attack(s, scripts, 1)
 	alone.report(t, "one by one")
@@ -51,48 +50,49 @@ func TestHostileStation(t *testing.T) {
 	slow = max(slow, hello.lap(t, "while 16 scripts attack at a time"))
 	if stationtest.Strict {
 		if alone.late+alone.refused > 0 {
-			t.Errorf("of the attacks that were alone %d found no time and %d no memory", alone.late, alone.refused)
+			t.Errorf("running one by one, %d attacks timed out before their own limit and %d were denied memory", alone.late, alone.refused)
 		}
-		if n := alone.unheard + together.unheard; n > 0 {
-			t.Errorf("of %d attacks storage did not acknowledge the log entry in time", n)
+		if n := alone.unacknowledged + together.unacknowledged; n > 0 {
+			t.Errorf("storage did not acknowledge the log entries of %d attacks in time", n)
 		}
-		<-time.After(afterTime) // the limit is one of that moment
+		<-time.After(afterTime) // afterLimit applies only after this delay
 		slow = max(slow, hello.lap(t, "afterwards"))
 		if slow > helloLimit {
-			t.Errorf("hello has a p99 of %v, more than %v", slow, helloLimit)
+			t.Errorf("got p99 latency %v for hello, want at most %v", slow, helloLimit)
 		}
 	}
 	hello.end()
 
 	after, peak := memoryOf(s), memory.end()
-	t.Logf("memory of all processes: %d MiB before, %d MiB at most, %d MiB at the end %v", before.sum()>>20, peak>>20, after.sum()>>20, after)
+	t.Logf("total memory: %d MiB before, %d MiB peak, %d MiB at the end %v", before.sum()>>20, peak>>20, after.sum()>>20, after)
 	if more := after.sum() - before.sum(); stationtest.Strict && more > afterLimit {
-		t.Errorf("%v after the last attack the station takes %d MiB more than before the first", afterTime, more>>20)
+		t.Errorf("%v after the last attack, the station uses %d MiB more than before the first", afterTime, more>>20)
 	}
 	if stationtest.Strict && peak > peakLimit {
-		t.Errorf("the station took %d MiB", peak>>20)
+		t.Errorf("the station peaked at %d MiB", peak>>20)
 	}
 	if got := s.Plugins(); !maps.Equal(got, pids) {
-		t.Errorf("the plugins were %v and are %v", pids, got)
+		t.Errorf("the plugin processes changed from %v to %v", pids, got)
 	}
 	for _, script := range scripts {
 		var v struct{ State map[string]any }
-		if s.GetJSON("/api/objects/"+script.Name+"/state", &v); len(v.State) > 0 {
+		s.GetJSON("/api/objects/"+script.Name+"/state", &v)
+		if len(v.State) > 0 {
 			t.Errorf("%s left %d keys in its state", script.Name, len(v.State))
 		}
 	}
 	s.Shutdown()
 }
 
-// TestNearStation: what stays just below each limit succeeds through a station too.
-func TestNearStation(t *testing.T) {
+// TestScriptsNearLimits checks that scripts that stay just below each limit also succeed on a real station.
+func TestScriptsNearLimits(t *testing.T) {
 	_, near := hostileScripts(t)
-	scripts := drawn(t, near)
-	s, _ := startAmong(t, scripts)
+	scripts := sampleScripts(t, near)
+	s, _ := startWithHostile(t, scripts)
 	var took []time.Duration
 	c := stationtest.NewClient(t)
 	for _, script := range scripts {
-		a := askObject(s, c, script.Name)
+		a := callObject(s, c, script.Name)
 		took = append(took, a.took)
 		switch {
 		case a.status == http.StatusOK:
@@ -106,8 +106,8 @@ func TestNearStation(t *testing.T) {
 	s.Shutdown()
 }
 
-// drawn returns a fixed selection of the scripts, or all of them in a soak run. The tests of luahost always run all.
-func drawn(t *testing.T, all []hostileScript) []hostileScript {
+// sampleScripts returns a fixed selection of the scripts, or all of them in a soak run. The luahost tests always run every script.
+func sampleScripts(t *testing.T, all []hostileScript) []hostileScript {
 	t.Helper()
 	if hostiles == 0 {
 		return all
@@ -116,14 +116,14 @@ func drawn(t *testing.T, all []hostileScript) []hostileScript {
 	return all[:min(hostiles, len(all))]
 }
 
-// startAmong starts a station with the bundled scripts and these, and gives what
-// a station with the bundled ones alone takes.
-func startAmong(t *testing.T, scripts []hostileScript) (*stationtest.Station, memories) {
+// startWithHostile starts a station with the bundled scripts and the given ones. It also returns the memory use of a station with only the
+// bundled scripts.
+func startWithHostile(t *testing.T, scripts []hostileScript) (*stationtest.Station, memoryUsage) {
 	t.Helper()
 	work, folder := stationtest.WorkDir(t)
 	s := stationtest.LaunchIn(t, work)
 	if a := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+stationtest.HelloPath); a.Status != http.StatusOK {
-		t.Fatalf("hello gave %d %s", a.Status, a.Body)
+		t.Fatalf("hello: %d %s", a.Status, a.Body)
 	}
 	before := memoryOf(s)
 	s.Shutdown()
@@ -135,32 +135,32 @@ func startAmong(t *testing.T, scripts []hostileScript) (*stationtest.Station, me
 	return stationtest.LaunchIn(t, work), before
 }
 
-// asked is how a call was answered.
-type asked struct {
-	status     int    // 0 where no answer came
-	code       string // of its error; empty where there is none
+// callResult is the outcome of a call.
+type callResult struct {
+	status     int    // 0 if there was no response
+	code       string // the error code, if any
 	retryAfter string
 	body       string
 	took       time.Duration
 }
 
-// askObject calls an object's GET.
-func askObject(s *stationtest.Station, c *http.Client, object string) asked {
+// callObject calls an object's GET.
+func callObject(s *stationtest.Station, c *http.Client, object string) callResult {
 	req, err := http.NewRequestWithContext(s.T.Context(), http.MethodGet, s.URL+"/objects/"+object, nil)
 	if err != nil {
-		return asked{body: err.Error()}
+		return callResult{body: err.Error()}
 	}
 	began := time.Now()
 	resp, err := c.Do(req)
 	if err != nil {
-		return asked{body: err.Error(), took: time.Since(began)}
+		return callResult{body: err.Error(), took: time.Since(began)}
 	}
-	defer func() { _ = resp.Body.Close() }() // it was read to its end, or the connection is lost
+	defer func() { _ = resp.Body.Close() }() // nothing to do if closing fails
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return asked{body: err.Error(), took: time.Since(began)}
+		return callResult{body: err.Error(), took: time.Since(began)}
 	}
-	a := asked{status: resp.StatusCode, retryAfter: resp.Header.Get("Retry-After"), body: string(body), took: time.Since(began)}
+	a := callResult{status: resp.StatusCode, retryAfter: resp.Header.Get("Retry-After"), body: string(body), took: time.Since(began)}
 	var v struct{ Code string }
 	if a.status >= http.StatusBadRequest && json.Unmarshal(body, &v) == nil {
 		a.code = v.Code
@@ -168,33 +168,31 @@ func askObject(s *stationtest.Station, c *http.Client, object string) asked {
 	return a
 }
 
-// The times of a station that is not configured otherwise.
+// A station's default time limits.
 var (
 	callTime = kernel.DefaultLimits().Time
 	loadTime = luahost.LoadTime
-	gateTime = time.Second // for the log entry of a call that failed
+	gateTime = time.Second // time allowed for storing a failed call's log entry
 )
 
-// attacks is how a number of attacks went.
+// attacks summarizes a series of attacks.
 type attacks struct {
-	took    []time.Duration // of each that ended
-	slowest string
-	late    int // had no time left to break another limit
-	refused int // had no memory left for that, and were repeated
-	unheard int // ended in time, but storage did not acknowledge their log entry within a second
-	all     time.Duration
+	took           []time.Duration // duration of each finished attack
+	slowest        string
+	late           int // timed out before exceeding the intended limit
+	refused        int // denied memory by the station, and retried
+	unacknowledged int // ended on time, but the storage plugin took over a second to acknowledge the log entry
+	all            time.Duration
 }
 
-// attack calls all scripts, so many at a time, and checks how each call ends. A
-// script ends with an error of its table; but where it shares the processors with
-// others, its time may end before it has broken another limit (it then took all of
-// it), and where it shares the memory, it may be refused that (station_memory). A
-// refused script is called again until it ends with an error of its own.
+// attack calls all scripts, up to atATime at once, and checks that each fails with one of its expected error codes. Under contention, a
+// script may instead use up its time before it exceeds the intended limit, or be denied memory (station_memory). A denied script is
+// retried until it fails with its own error.
 func attack(s *stationtest.Station, scripts []hostileScript, atATime int) *attacks {
 	s.T.Helper()
 	type outcome struct {
 		hostileScript
-		asked
+		callResult
 	}
 	began, result := time.Now(), &attacks{}
 	queue, outcomes := make(chan hostileScript, len(scripts)), make(chan outcome)
@@ -206,21 +204,22 @@ func attack(s *stationtest.Station, scripts []hostileScript, atATime int) *attac
 	for range atATime {
 		workers.Go(func() {
 			for script := range queue {
-				outcomes <- outcome{script, askObject(s, c, script.Name)}
+				outcomes <- outcome{script, callObject(s, c, script.Name)}
 			}
 		})
 	}
 	for left := len(scripts); left > 0; {
 		o := <-outcomes
 		if o.code == "station_memory" && o.status == http.StatusTooManyRequests && o.retryAfter != "" {
-			if result.refused++; result.refused > 10*len(scripts) {
-				s.T.Fatalf("%s was refused memory again and again", o.Name)
+			result.refused++
+			if result.refused > 10*len(scripts) {
+				s.T.Fatalf("%s was denied memory too many times", o.Name)
 			}
 			queue <- o.hostileScript
 			continue
 		}
 		left--
-		result.add(s.T, o.hostileScript, o.asked)
+		result.add(s.T, o.hostileScript, o.callResult)
 	}
 	close(queue)
 	workers.Wait()
@@ -228,9 +227,10 @@ func attack(s *stationtest.Station, scripts []hostileScript, atATime int) *attac
 	return result
 }
 
-func (r *attacks) add(t *testing.T, script hostileScript, a asked) {
+func (r *attacks) add(t *testing.T, script hostileScript, a callResult) {
 	t.Helper()
-	if r.took = append(r.took, a.took); a.took == slices.Max(r.took) {
+	r.took = append(r.took, a.took)
+	if a.took == slices.Max(r.took) {
 		r.slowest = script.Name
 	}
 	status, time := http.StatusInternalServerError, callTime
@@ -240,21 +240,22 @@ func (r *attacks) add(t *testing.T, script hostileScript, a asked) {
 	case a.code == "time_limit":
 		status = http.StatusGatewayTimeout
 	case a.code == "no":
-		status = http.StatusBadRequest // as its script says
+		status = http.StatusBadRequest // set by the script
 	}
 	switch {
 	case script.wants(a.code):
 	case a.code == "time_limit" && a.took >= time:
 		r.late++
-	case a.code == "unavailable" && a.status == http.StatusServiceUnavailable && a.took >= gateTime && strings.Contains(a.body, "what it logged was not acknowledged in time"):
-		r.unheard++ // how fast a disk is on a busy machine is not asked here
+	case a.code == "unavailable" && a.status == http.StatusServiceUnavailable && a.took >= gateTime &&
+		strings.Contains(a.body, "storage took too long to save its log entries"):
+		r.unacknowledged++ // disk speed on a busy machine is not under test
 		return
 	default:
 		t.Errorf("%s ended with %d %.300s after %v, want %s", script.Name, a.status, a.body, a.took, strings.Join(script.Codes, " or "))
 		return
 	}
 	if a.status != status {
-		t.Errorf("%s: the status of %s is %d, want %d", script.Name, a.code, a.status, status)
+		t.Errorf("%s: error %s: got status %d, want %d", script.Name, a.code, a.status, status)
 	}
 	slack := attackSlack
 	if !stationtest.Strict {
@@ -267,6 +268,7 @@ func (r *attacks) add(t *testing.T, script hostileScript, a asked) {
 
 func (r *attacks) report(t *testing.T, how string) {
 	t.Helper()
-	t.Logf("%d attacks %s in %v, the slowest %v (%s); %d had no time to break another limit, %d times one was refused memory, %d log entries were not acknowledged in time",
-		len(r.took), how, r.all.Round(time.Second), slices.Max(r.took).Round(time.Millisecond), r.slowest, r.late, r.refused, r.unheard)
+	t.Logf("%d attacks %s in %v, slowest %v (%s); %d timed out early, %d memory denials, %d log entries acknowledged late",
+		len(r.took), how, r.all.Round(time.Second), slices.Max(r.took).Round(time.Millisecond), r.slowest,
+		r.late, r.refused, r.unacknowledged)
 }

@@ -11,18 +11,18 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// hostileScript is an object of luahost's testdata/hostile.lua.
+// hostileScript is a script from luahost's testdata/hostile.lua.
 type hostileScript struct {
 	Name, Source string
-	Codes        []string // of the errors that may end it; none where it succeeds
+	Codes        []string // the expected error codes; empty if it must succeed
 }
 
-// wants reports whether an error of this code may end the script; the empty code is a success.
+// wants reports whether code is an expected outcome of the script. An empty code means success.
 func (s hostileScript) wants(code string) bool {
 	return slices.Contains(s.Codes, code) || len(s.Codes) == 0 && code == ""
 }
 
-// hostileScripts gives the attacks, and the scripts that stay just below a limit.
+// hostileScripts returns the attacks, and the scripts that stay just below a limit.
 func hostileScripts(t *testing.T) (attacks, near []hostileScript) {
 	t.Helper()
 	text, err := os.ReadFile(stationtest.Root + "/framework/luahost/testdata/hostile.lua")

@@ -24,35 +24,34 @@ import (
 
 var slowConnections = testenv.Size(40, 500) // connections of each kind
 
-// What holds while connections are slow.
+// Limits that a station must meet while slow clients are connected.
 const (
-	slowTimes  = 2                      // the p99 of other callers, times what it was
-	slowWorst  = 100 * time.Millisecond // that of any round, also while the answers leave that slow clients asked for
-	slowMemory = 64 << 20               // bytes that a process may take more than it took, for 40 connections of each kind
-	slowMore   = 256 << 10              // and for each further one
+	slowTimes  = 2                      // factor by which other callers' p99 latency may grow
+	slowWorst  = 100 * time.Millisecond // p99 latency in any round, even while responses to slow clients are being sent
+	slowMemory = 64 << 20               // allowed memory growth per process, in bytes, with 40 connections of each kind
+	slowMore   = 256 << 10              // additional bytes for each further connection
 )
 
-// slowest is how long a connection may go on: its answer may lie in the buffers of
-// the system, so that the transport takes it for idle.
+// slowest is how long a connection may stay open. If a response fits in the OS buffers, the transport considers the
+// connection idle.
 const slowest = 2 * time.Minute
 
-// slowKinds are the ways in which a client takes its time, a byte a second.
+// slowKinds lists the ways in which a client can be slow. Each kind of client transfers one byte per second.
 var slowKinds = []struct {
-	begin string // what is sent at once
-	read  bool   // the client reads slowly, where others send slowly
-}{ // of the second, see halfBody
+	begin string // sent immediately
+	read  bool   // the client reads slowly instead of sending slowly
+}{ // the second kind also sends halfBody immediately
 	{"GET /objects/tutorial_01_hello HTTP/1.1\r\nHost: localhost\r\nX: ", false},
 	{"POST /objects/tutorial_03_counter HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 8000000\r\n\r\n", false},
 	{"GET /objects/long HTTP/1.1\r\nHost: localhost\r\n\r\n", true},
 }
 
-// halfBody is what the clients of the second kind send of their bodies at once. All of them
-// together stay below what a station has room for.
+// halfBody returns the part of the body that a client of the second kind sends immediately. The total over all clients stays within the
+// station's capacity.
 func halfBody() string { return strings.Repeat("x", min(4_000_000, 800_000_000/slowConnections)) }
 
-// TestSlowConnections: clients that take their time do not take that of others, and
-// all that they held is free afterwards. With the soak tag it waits until the station has
-// closed all their connections, else they give up.
+// TestSlowConnections checks that slow clients do not delay other clients, and that the station frees their resources afterward. With the
+// soak tag, the test waits for the station to close the slow connections. Otherwise, the clients disconnect.
 func TestSlowConnections(t *testing.T) {
 	work, scripts := stationtest.WorkDir(t)
 	const source = `local long = string.rep("x", 1048576 - 64)
@@ -72,11 +71,11 @@ function GET() return long end`
 	clients, stop := context.WithCancel(t.Context())
 	defer stop()
 	var all sync.WaitGroup
-	var answers atomic.Int64
+	var responses atomic.Int64
 	for kind := range slowKinds {
 		for range slowConnections {
 			all.Go(func() {
-				if err := beSlow(clients, strings.TrimPrefix(s.URL, "http://"), kind, &answers); err != nil {
+				if err := runSlowClient(clients, strings.TrimPrefix(s.URL, "http://"), kind, &responses); err != nil {
 					t.Error(err)
 				}
 			})
@@ -87,15 +86,18 @@ function GET() return long end`
 			return stationtest.OpenFiles(pids)["transport-http"] >= handles["transport-http"]+3*slowConnections
 		})
 	}
-	stationtest.Until(t, "the calls among them are over", func() bool { return stationtest.Get(t.Context(), c, s.URL+"/objects/long").Status == http.StatusOK })
-	burst := round(s, c, func() bool { return answers.Load() < int64(slowConnections) && !t.Failed() })
+	stationtest.Until(t, "the slow clients' calls have run", func() bool {
+		return stationtest.Get(t.Context(), c, s.URL+"/objects/long").Status == http.StatusOK
+	})
+	burst := round(s, c, func() bool { return responses.Load() < int64(slowConnections) && !t.Failed() })
 	over := time.Now()
 	meanwhile, worst := latency(s, c)
-	t.Logf("%d slow connections of each kind: other callers' p99 was %v, is %v, and was %v while answers left", slowConnections, before, meanwhile, burst)
+	t.Logf("%d slow connections of each kind: other callers' p99 was %v before, %v during, and %v while responses were sent",
+		slowConnections, before, meanwhile, burst)
 	if stationtest.Strict && meanwhile > slowTimes*before {
 		t.Errorf("the p99 of other callers went from %v to %v", before, meanwhile)
 	}
-	most := 5 * time.Second // whoever waited for a slow client would wait for 10 s
+	most := 5 * time.Second // a call blocked by a slow client would take 10 seconds
 	if stationtest.Strict {
 		most = slowWorst
 	}
@@ -107,35 +109,35 @@ function GET() return long end`
 		for open() && time.Since(over) < 2*slowest {
 			time.Sleep(100 * time.Millisecond)
 		}
-		stationtest.Within(t, "until the station has closed all connections", time.Since(over), slowest+10*time.Second)
+		stationtest.Within(t, "closing all slow connections", time.Since(over), slowest+10*time.Second)
 	}
 	stop()
 	all.Wait()
 	for name, bytes := range memoryOf(s) {
 		peak := max(highWater(s.PIDs()[name]), bytes)
-		t.Logf("%s: %d MiB before, %d MiB at most", name, memory[name]>>20, peak>>20)
+		t.Logf("%s: %d MiB before, %d MiB peak", name, memory[name]>>20, peak>>20)
 		if peak > memory[name]+slowMemory+slowMore*int64(max(0, slowConnections-40)) {
 			t.Errorf("%s grew from %d MiB to %d MiB", name, memory[name]>>20, peak>>20)
 		}
 	}
 	for name, n := range handles {
-		stationtest.Until(t, name+" has its handles back", func() bool { return stationtest.OpenFiles(pids)[name] <= n+2 })
+		stationtest.Until(t, name+" has released its file descriptors", func() bool { return stationtest.OpenFiles(pids)[name] <= n+2 })
 	}
 	if n := s.StoredCount(); n != 0 {
-		t.Errorf("the counter is at %d", n)
+		t.Errorf("got count %d, want 0", n)
 	}
 	s.Shutdown()
 }
 
-// beSlow takes its time until the station closes the connection, or ctx ends. It counts
-// an answer when that has begun to come.
-func beSlow(ctx context.Context, addr string, kind int, answers *atomic.Int64) error {
+// runSlowClient acts as a slow client until the station closes the connection or ctx is done. It increments the responses counter when
+// the first byte of a response arrives.
+func runSlowClient(ctx context.Context, addr string, kind int, responses *atomic.Int64) error {
 	k := slowKinds[kind]
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close() }() // it was of no use any more
+	defer func() { _ = conn.Close() }() // nothing to do if closing fails
 	if err := conn.(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
 		return err
 	}
@@ -154,14 +156,14 @@ func beSlow(ctx context.Context, addr string, kind int, answers *atomic.Int64) e
 		if err != nil {
 			return err
 		}
-		answers.Add(1)
+		responses.Add(1)
 	} else {
 		go func() {
 			defer close(closed)
-			_, _ = io.Copy(io.Discard, bufio.NewReader(conn)) // to its end, however that comes
+			_, _ = io.Copy(io.Discard, bufio.NewReader(conn)) // returns when the connection ends
 		}()
 	}
-	next := time.NewTimer(rand.N(time.Second)) // so that clients do not keep in step
+	next := time.NewTimer(rand.N(time.Second)) // jitter, so that clients are not synchronized
 	defer next.Stop()
 	for {
 		select {
@@ -178,13 +180,12 @@ func beSlow(ctx context.Context, addr string, kind int, answers *atomic.Int64) e
 			_, err = conn.Write([]byte("x"))
 		}
 		if err != nil {
-			return nil // the station has closed it, which is what it shall do
+			return nil // the station closed the connection, as it should
 		}
 	}
 }
 
-// latency gives the p99 of three rounds: the middle one and the most. With the soak tag each slow
-// client sends or reads once in each.
+// latency returns the median and the worst p99 latency of three rounds. With the soak tag, every slow client sends or reads once per round.
 func latency(s *stationtest.Station, c *http.Client) (middle, worst time.Duration) {
 	s.T.Helper()
 	rounds := make([]time.Duration, 3)
@@ -195,15 +196,15 @@ func latency(s *stationtest.Station, c *http.Client) (middle, worst time.Duratio
 	return stationtest.Median(rounds), slices.Max(rounds)
 }
 
-// round calls hello 100 times, with the soak tag for a second, and then as long as more says
-// so. It gives the 99th of 100 latencies.
+// round calls the hello object at least 100 times, and continues for as long as more() returns true. With the soak tag, a round also lasts
+// at least a second. It returns the p99 latency.
 func round(s *stationtest.Station, c *http.Client, more func() bool) time.Duration {
 	s.T.Helper()
 	var took []time.Duration
 	for start := time.Now(); len(took) < 100 || stationtest.Strict && time.Since(start) < time.Second || more(); {
 		began := time.Now()
 		if a := stationtest.Get(s.T.Context(), c, s.URL+stationtest.HelloPath); a.Status != http.StatusOK {
-			s.T.Fatalf("hello gave %d %s", a.Status, a.Body)
+			s.T.Fatalf("hello: %d %s", a.Status, a.Body)
 		}
 		took = append(took, time.Since(began))
 	}

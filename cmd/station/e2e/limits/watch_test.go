@@ -15,21 +15,21 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// pulse calls hello 10 times a second. A call is due at its time, whether those
-// before it were answered or not, and its latency counts from there.
+// pulse is an open-loop load that calls hello 10 times per second. Each call starts on schedule, even if earlier calls are still in flight,
+// and its latency is measured from the scheduled time.
 type pulse struct {
 	stop    chan struct{}
 	running sync.WaitGroup
 
 	mu   sync.Mutex
-	took []time.Duration // since the last lap
-	bad  []string        // answers other than 200, likewise
+	took []time.Duration // latencies since the last lap
+	bad  []string        // responses other than 200 since the last lap
 }
 
 const pulseInterval = 100 * time.Millisecond
 
-// sayHello begins a pulse.
-func sayHello(s *stationtest.Station) *pulse {
+// startPulse starts a pulse.
+func startPulse(s *stationtest.Station) *pulse {
 	p := &pulse{stop: make(chan struct{})}
 	c, began := stationtest.NewClient(s.T), time.Now()
 	p.running.Go(func() {
@@ -55,14 +55,13 @@ func sayHello(s *stationtest.Station) *pulse {
 	return p
 }
 
-// end stops the pulse and waits for the calls on their way.
+// end stops the pulse and waits for the calls in flight.
 func (p *pulse) end() {
 	close(p.stop)
 	p.running.Wait()
 }
 
-// lap says how hello was answered since the last lap, always with 200, and gives
-// the 99th of 100 latencies.
+// lap checks that every call since the last lap returned 200, logs the latencies, and returns their p99.
 func (p *pulse) lap(t *testing.T, when string) (p99 time.Duration) {
 	t.Helper()
 	p.mu.Lock()
@@ -70,30 +69,30 @@ func (p *pulse) lap(t *testing.T, when string) (p99 time.Duration) {
 	p.took, p.bad = nil, nil
 	p.mu.Unlock()
 	if len(bad) > 0 {
-		t.Errorf("%s: hello gave %d answers other than 200, the first %s", when, len(bad), bad[0])
+		t.Errorf("%s: hello returned %d responses other than 200; the first was %s", when, len(bad), bad[0])
 	}
 	if len(took) == 0 {
-		t.Errorf("%s: hello was not answered once", when)
+		t.Errorf("%s: hello never responded", when)
 		return 0
 	}
 	slices.Sort(took)
 	p99 = took[(len(took)*99+99)/100-1]
-	t.Logf("%s: %d calls of hello, median %v, p99 %v, slowest %v", when, len(took),
+	t.Logf("%s: %d calls to hello, median %v, p99 %v, slowest %v", when, len(took),
 		took[len(took)/2].Round(100*time.Microsecond), p99.Round(100*time.Microsecond), took[len(took)-1].Round(100*time.Microsecond))
 	return p99
 }
 
-// memories are the bytes in memory of a station's processes, by their names.
-type memories map[string]int64
+// memoryUsage maps the names of a station's processes to their resident memory in bytes.
+type memoryUsage map[string]int64
 
-func (m memories) sum() (n int64) {
+func (m memoryUsage) sum() (n int64) {
 	for _, bytes := range m {
 		n += bytes
 	}
 	return n
 }
 
-func (m memories) String() string {
+func (m memoryUsage) String() string {
 	var parts []string
 	for name, bytes := range m {
 		parts = append(parts, fmt.Sprintf("%s %d", name, bytes>>20))
@@ -102,24 +101,25 @@ func (m memories) String() string {
 	return "(" + strings.Join(parts, ", ") + ")"
 }
 
-// memoryOf says what the station's processes take now.
-func memoryOf(s *stationtest.Station) memories {
+// memoryOf returns the current memory use of the station's processes.
+func memoryOf(s *stationtest.Station) memoryUsage {
 	s.T.Helper()
-	m := memories{}
+	m := memoryUsage{}
 	for name, pid := range s.PIDs() {
-		if m[name] = stationtest.ResidentBytes(pid); m[name] == 0 {
-			s.T.Fatalf("nothing says what %s takes", name)
+		m[name] = stationtest.ResidentBytes(pid)
+		if m[name] == 0 {
+			s.T.Fatalf("cannot read the memory use of %s", name)
 		}
 	}
 	return m
 }
 
-// memoryWatch looks again and again at what the processes of a station take.
+// memoryWatch samples the memory use of a station's processes.
 type memoryWatch struct {
 	pids    map[string]int
 	stop    chan struct{}
 	stopped chan struct{}
-	most    int64 // of all of them at one time
+	most    int64 // the highest total in any sample
 }
 
 func watchMemory(s *stationtest.Station) *memoryWatch {
@@ -143,9 +143,8 @@ func watchMemory(s *stationtest.Station) *memoryWatch {
 	return w
 }
 
-// end gives the most that the processes took together. Where the system keeps
-// what each took at most, also before the watch began, it is the sum of that,
-// which no moment exceeded.
+// end stops sampling and returns the peak total memory. If the OS tracks the lifetime peak of each process, end returns the sum of those
+// peaks, which is an upper bound.
 func (w *memoryWatch) end() int64 {
 	close(w.stop)
 	<-w.stopped
@@ -160,8 +159,7 @@ func (w *memoryWatch) end() int64 {
 	return most
 }
 
-// highWater gives the most bytes that a process had in memory, 0 where the
-// system does not say.
+// highWater returns the peak resident memory of a process in bytes, or 0 if the OS does not report it.
 func highWater(pid int) int64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -176,19 +174,19 @@ func highWater(pid int) int64 {
 	return 0
 }
 
-// resetPeaks forgets what processes had in memory at most; peaks gives it from then on,
-// nothing where the system does not say.
-func resetPeaks(s *stationtest.Station) (peaks func() memories) {
+// resetPeaks resets the peak memory of the station's processes. The returned function reports the peaks since the reset,
+// or nil if the OS does not support resetting them.
+func resetPeaks(s *stationtest.Station) (peaks func() memoryUsage) {
 	s.T.Helper()
 	pids := s.PIDs()
 	for name, pid := range pids {
 		if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0); err != nil {
 			s.T.Logf("the peak of %s cannot be reset: %v", name, err)
-			return func() memories { return nil }
+			return func() memoryUsage { return nil }
 		}
 	}
-	return func() memories {
-		m := memories{}
+	return func() memoryUsage {
+		m := memoryUsage{}
 		for name, pid := range pids {
 			m[name] = highWater(pid)
 		}

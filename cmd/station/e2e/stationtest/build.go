@@ -15,8 +15,8 @@ var buildDir string
 // Binary returns the path of the station program, which it builds on first use.
 var Binary = sync.OnceValues(func() (string, error) { return build("./cmd/station") })
 
-// build builds a main package of the checkout and returns the path of the program.
-// It uses "go run" because that caches the linked program, whereas "go build" would link it again for every test package.
+// build builds a main package in the checkout and returns the executable's path.
+// It uses "go run" because that command caches the linked program, whereas "go build" would link it again for every test package.
 func build(pkg string) (string, error) {
 	if err := trackSources(); err != nil {
 		return "", err

@@ -21,14 +21,15 @@ import (
 func (c *Cluster) Move(t *testing.T, object string, to *Member) {
 	t.Helper()
 	Until(t, fmt.Sprintf("moving %s to %s", object, to.ID), func() bool {
-		r, err := http.NewRequest(http.MethodPost, c.Running()[0].URL+"/api/cluster/move", strings.NewReader(fmt.Sprintf(`{"object_id":%q,"to_station":%q}`, object, to.ID)))
+		body := fmt.Sprintf(`{"object_id":%q,"to_station":%q}`, object, to.ID)
+		r, err := http.NewRequest(http.MethodPost, c.Running()[0].URL+"/api/cluster/move", strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.Header.Set("Content-Type", "application/json")
 		a := c.send(r)
 		if a.Status != http.StatusOK {
-			t.Logf("a move gives %d %s", a.Status, a.Body)
+			t.Logf("move failed: %d %s", a.Status, a.Body)
 		}
 		return a.Status == http.StatusOK
 	})
@@ -36,22 +37,22 @@ func (c *Cluster) Move(t *testing.T, object string, to *Member) {
 
 // Cluster is a cluster of station processes, each with its own folder.
 type Cluster struct {
-	T       *testing.T // that the stations outlive no longer
+	T       *testing.T // the stations are killed when this test ends
 	Members []*Member
 	Client  *http.Client
 	Env     []string // additional environment variables of the stations, as NAME=VALUE
-	Network *Network // between the stations; nil if none is cut off
+	Network *Network // proxies traffic between stations; nil unless the test needs partitions
 }
 
-// Member is one machine of a Cluster. It outlives restarts of its station.
+// Member is one machine of a Cluster. The same Member is reused when its station restarts.
 type Member struct {
-	*Process                          // the last station
-	ID         string                 // "station2" is the second one
-	Dir        string                 // has its scripts and its data
-	Address    string                 // of the cluster's port
-	Advertised string                 // address at which the others reach that
-	Join       string                 // where it looks for the others; empty for the one that founded the cluster
-	At         atomic.Pointer[string] // where the last station answers, for whoever asks while another one is started
+	*Process                          // the most recently started process
+	ID         string                 // "station1", "station2" and so on
+	Dir        string                 // contains the member's scripts and data folders
+	Address    string                 // cluster listen address
+	Advertised string                 // cluster address that the other members dial
+	Join       string                 // address to join; empty for the founding member
+	At         atomic.Pointer[string] // the current URL; safe to read during a restart
 }
 
 // NewCluster starts a cluster of n stations with empty script folders and additional environment variables.
@@ -60,7 +61,7 @@ func NewCluster(t *testing.T, n int, env ...string) *Cluster {
 	return (&Cluster{T: t, Client: OneShotClient(), Env: env}).Grow(t, n)
 }
 
-// Grow adds n members, waits until enough of them vote, and returns c.
+// Grow adds n members, waits until the cluster has enough voters, and returns c.
 func (c *Cluster) Grow(t *testing.T, n int) *Cluster {
 	t.Helper()
 	for range n {
@@ -70,11 +71,12 @@ func (c *Cluster) Grow(t *testing.T, n int) *Cluster {
 	return c
 }
 
-// Add starts a new member, which joins through the first running one.
+// Add starts a new member, which joins through the first running member.
 func (c *Cluster) Add(t *testing.T) *Member {
 	t.Helper()
 	m := &Member{ID: fmt.Sprintf("station%d", len(c.Members)+1), Dir: c.T.TempDir(), Address: FreeAddress(t)}
-	if m.Advertised = m.Address; c.Network != nil {
+	m.Advertised = m.Address
+	if c.Network != nil {
 		m.Advertised = c.Network.add(t, m.Address)
 	}
 	if up := c.Running(); len(up) > 0 {
@@ -88,20 +90,22 @@ func (c *Cluster) Add(t *testing.T) *Member {
 	return m
 }
 
-// Start starts or restarts the station of a member.
+// Start starts or restarts a member's station.
 func (c *Cluster) Start(t *testing.T, m *Member) {
 	t.Helper()
 	path, err := Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(path, "serve", "--listen", "127.0.0.1:0", "--cluster-listen", m.Address, "--join", m.Join, "--join-token", "the-token-of-these-tests")
+	cmd := exec.Command(path, "serve", "--listen", "127.0.0.1:0",
+		"--cluster-listen", m.Address, "--join", m.Join, "--join-token", "the-token-of-these-tests")
 	if m.Advertised != m.Address {
 		cmd.Args = append(cmd.Args, "--advertise", m.Advertised)
 	}
 	cmd.Dir = m.Dir
 	cmd.Env = append(os.Environ(), c.Env...)
-	if m.Process, err = Run(cmd); err != nil {
+	m.Process, err = Run(cmd)
+	if err != nil {
 		t.Fatal(err)
 	}
 	now := m.Process
@@ -148,24 +152,26 @@ type ClusterStation struct {
 // Stations returns the member list as m sees it, or nil if the request fails.
 func (c *Cluster) Stations(m *Member) []ClusterStation {
 	var page struct{ Stations []ClusterStation }
-	if a := c.Request(http.MethodGet, m, "/api/cluster/stations", ""); a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &page) != nil {
+	a := c.Request(http.MethodGet, m, "/api/cluster/stations", "")
+	if a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &page) != nil {
 		return nil
 	}
 	return page.Stations
 }
 
-// await waits until each station that runs says of all what a function expects.
+// await waits until ok accepts the member list of every running station.
 func (c *Cluster) await(t *testing.T, what string, ok func(rows []ClusterStation) bool) time.Duration {
 	t.Helper()
 	last := map[string][]ClusterStation{}
 	defer func() {
 		if t.Failed() {
-			t.Logf("at last the stations said %+v", last)
+			t.Logf("last member lists: %+v", last)
 		}
 	}()
 	return Until(t, what, func() bool {
 		for _, m := range c.Running() {
-			if last[m.ID] = c.Stations(m); !ok(last[m.ID]) {
+			last[m.ID] = c.Stations(m)
+			if !ok(last[m.ID]) {
 				return false
 			}
 		}
@@ -177,7 +183,7 @@ func (c *Cluster) await(t *testing.T, what string, ok func(rows []ClusterStation
 func (c *Cluster) AwaitSeen(t *testing.T) time.Duration {
 	t.Helper()
 	up := c.Running()
-	return c.await(t, "all know who is active", func(rows []ClusterStation) bool {
+	return c.await(t, "every station knows which members are active", func(rows []ClusterStation) bool {
 		return len(rows) == len(c.Members) && !slices.ContainsFunc(rows, func(r ClusterStation) bool {
 			return r.Active != slices.ContainsFunc(up, func(m *Member) bool { return m.ID == r.Station })
 		})
@@ -192,11 +198,11 @@ func (c *Cluster) AwaitAllVoting(t *testing.T) {
 			c.Start(t, m)
 		}
 	}
-	voters := 1 // two stations would need both
+	voters := 1 // a two-station cluster has one voter, because a quorum of two would need both stations
 	if len(c.Members) > 2 {
 		voters = 3
 	}
-	c.await(t, "all are active, and enough vote", func(rows []ClusterStation) bool {
+	c.await(t, "all members are active, with enough voters", func(rows []ClusterStation) bool {
 		vote, lead, active := 0, 0, 0
 		for _, r := range rows {
 			vote, lead, active = vote+BoolToInt(r.Voter), lead+BoolToInt(r.Leader), active+BoolToInt(r.Active)
@@ -216,7 +222,7 @@ func BoolToInt(b bool) int {
 // Leader waits for a leader and returns it.
 func (c *Cluster) Leader(t *testing.T) (leader *Member) {
 	t.Helper()
-	Until(t, "a station leads", func() bool {
+	Until(t, "the cluster has a leader", func() bool {
 		for _, m := range c.Running() {
 			if slices.ContainsFunc(c.Stations(m), func(r ClusterStation) bool { return r.Leader && r.Station == m.ID }) {
 				leader = m
@@ -236,19 +242,19 @@ func (c *Cluster) Request(method string, m *Member, path, body string) Result {
 	return c.send(r)
 }
 
-// send sends a request that is ready.
+// send sends a prepared request.
 func (c *Cluster) send(r *http.Request) Result {
 	resp, err := c.Client.Do(r)
 	if err != nil {
 		return Result{Body: err.Error()}
 	}
-	defer func() { _ = resp.Body.Close() }() // it was read to its end, or the connection is lost
+	defer func() { _ = resp.Body.Close() }() // nothing to do if closing fails
 	text, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return Result{Body: err.Error()}
 	}
 	var v struct{ Count int }
-	_ = json.Unmarshal(text, &v) // what is no object has no count
+	_ = json.Unmarshal(text, &v) // Count stays 0 unless the body is a JSON object
 	return Result{Status: resp.StatusCode, Body: string(text), Count: v.Count}
 }
 
@@ -258,7 +264,7 @@ func (a Result) Retryable() bool {
 		a.Status == 0 && strings.Contains(a.Body, "connection refused")
 }
 
-// PutSource saves the source of an object at a station.
+// PutSource saves an object's source on a station.
 func (c *Cluster) PutSource(m *Member, object, text string) Result {
 	b, err := json.Marshal(map[string]string{"code": text})
 	if err != nil {
@@ -273,7 +279,7 @@ func (c *Cluster) SaveSource(t *testing.T, m *Member, object, text string) time.
 	return Until(t, "saving "+object, func() bool {
 		a := c.PutSource(m, object, text)
 		if a.Status != http.StatusOK && !a.Retryable() && !strings.Contains(a.Body, "outcome_unknown") {
-			t.Fatalf("saving %s gives %d %s", object, a.Status, a.Body)
+			t.Fatalf("saving %s: %d %s", object, a.Status, a.Body)
 		}
 		return a.Status == http.StatusOK
 	})
@@ -319,7 +325,9 @@ func (c *Cluster) CreateCounterAt(t *testing.T, home *Member, name string) strin
 func (c *Cluster) AwaitServing(t *testing.T, home *Member, objects ...string) {
 	t.Helper()
 	for _, object := range objects {
-		Until(t, home.ID+" runs "+object, func() bool { return c.Request(http.MethodPost, home, "/objects/"+object, "").Status == http.StatusOK })
+		Until(t, home.ID+" runs "+object, func() bool {
+			return c.Request(http.MethodPost, home, "/objects/"+object, "").Status == http.StatusOK
+		})
 	}
 }
 
@@ -327,9 +335,10 @@ func (c *Cluster) AwaitServing(t *testing.T, home *Member, objects ...string) {
 func FreeAddress(t *testing.T) string {
 	t.Helper()
 	for {
-		address := fmt.Sprintf("127.0.0.1:%d", 10_000+rand.IntN(22_000)) // no system gives these to clients, also while the station is down
+		// These ports are below the ephemeral range, so no client socket can take a station's port while that station is down.
+		address := fmt.Sprintf("127.0.0.1:%d", 10_000+rand.IntN(22_000))
 		if l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", address); err == nil {
-			_ = l.Close() // nobody has connected
+			_ = l.Close() // the listener has no connections
 			return address
 		}
 	}

@@ -14,7 +14,7 @@ func (s *Station) CheckCounterAt(path string, acknowledged map[int]bool, least, 
 	s.T.Helper()
 	final := s.CountOf(path)
 	if final < least || most >= 0 && final > most {
-		s.T.Errorf("the count is %d; want %d to %d", final, least, most)
+		s.T.Errorf("got count %d, want %d to %d", final, least, most)
 	}
 	logged := s.logged(path)
 	for n := 1; n <= final; n++ {
@@ -23,11 +23,11 @@ func (s *Station) CheckCounterAt(path string, acknowledged map[int]bool, least, 
 		}
 	}
 	if len(logged) != final {
-		s.T.Errorf("the log has %d counts, the state says %d", len(logged), final)
+		s.T.Errorf("the log has %d counts, but the stored count is %d", len(logged), final)
 	}
 	for n := range acknowledged {
 		if n > final {
-			s.T.Errorf("count %d was answered with 200, but the state says %d", n, final)
+			s.T.Errorf("count %d was acknowledged, but the stored count is %d", n, final)
 		}
 	}
 }

@@ -14,18 +14,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/api/docsite"
 	"github.com/dbbasic/station/scripts"
 )
 
-// DeployBlock returns the code block of DEPLOY.md that has the given language and contains text.
+// DeployBlock returns the first code block in the production guides that has the given language and contains the given text.
 func DeployBlock(t *testing.T, language, text string) string {
 	t.Helper()
-	for _, b := range CodeBlocks(t, "DEPLOY.md") {
+	for _, b := range SectionBlocks(t, "Production guides") {
 		if b.Language == language && strings.Contains(b.Text, text) {
 			return b.Text
 		}
 	}
-	t.Fatalf("DEPLOY.md has no %s with %q", language, text)
+	t.Fatalf("the production guides have no %s block that contains %q", language, text)
 	return ""
 }
 
@@ -44,10 +45,10 @@ func RequireOtherAddress(t *testing.T) {
 	}
 }
 
-// fileName finds the file below the scripts folder that a block is: a script, or a text that one embeds.
+// fileName matches the comment that names a code block's file in the scripts folder: a script or an embedded file.
 var fileName = regexp.MustCompile(`^(?:--|<!--|/\*|//) scripts/([a-z0-9_/.]+)`)
 
-// WriteBlock saves a block as the file that its first line names, if it does.
+// WriteBlock saves a code block to the file named in its first line. It ignores a block that names no file.
 func WriteBlock(t *testing.T, scripts string, b CodeBlock) {
 	t.Helper()
 	name := fileName.FindStringSubmatch(b.Text)
@@ -72,14 +73,14 @@ func CompareOutput(t *testing.T, line, out string, b CodeBlock) {
 		got := strings.Split(gotHead, "\n")
 		for i, h := range strings.Split(head, "\n") {
 			if i == 0 && got[0] != h || !slices.Contains(got, h) {
-				t.Errorf("%s\ngives %s\nwithout %s", line, gotHead, h)
+				t.Errorf("%s\ngot %s\nwant the line %s", line, gotHead, h)
 			}
 		}
 		out, want = gotBody, strings.TrimSpace(body)
 	}
 	pattern := strings.ReplaceAll(regexp.QuoteMeta(want), "…", ".*")
 	if !regexp.MustCompile("(?s)^" + pattern + "$").MatchString(strings.TrimSpace(out)) {
-		t.Errorf("%s\ngives %s\nthe page says %s", line, out, want)
+		t.Errorf("%s\ngot %s\nwant (as documented) %s", line, out, want)
 	}
 }
 
@@ -105,14 +106,14 @@ function cleanup() end`,
 
 var anyURL = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
 
-// RunCommands runs shell commands in dir and returns their output. The station command in them talks to s.
+// RunCommands runs shell commands in dir and returns their output. Any "station" command among them connects to s.
 func RunCommands(t *testing.T, s *Station, dir, lines string) (string, error) {
 	t.Helper()
 	path, err := Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // for one that does not end
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // in case a command hangs
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", anyURL.ReplaceAllString(lines, s.URL))
 	cmd.Dir, cmd.WaitDelay = dir, time.Second
@@ -121,21 +122,63 @@ func RunCommands(t *testing.T, s *Station, dir, lines string) (string, error) {
 	return string(out), err
 }
 
-// CodeBlock is one fenced block of a document.
+// CodeBlock is a fenced code block in a document.
 type CodeBlock struct{ Language, Text string }
 
-// CodeBlocks returns the fenced blocks of a Markdown file, whose path is relative to Root.
-func CodeBlocks(t *testing.T, file string) []CodeBlock {
+// Pages returns the pages of the documentation at or under a path, such as "docs/how-to" or "docs/how-to/nginx.md", in reading
+// order. It reads the docs folder, not the copy in the binary.
+func Pages(t *testing.T, path string) []*docsite.Page {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(Root, file))
+	site, err := docsite.Load(os.DirFS(filepath.Join(Root, "docs")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var list []CodeBlock
-	for _, m := range regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$").FindAllStringSubmatch(string(text), -1) {
-		list = append(list, CodeBlock{m[1], m[2]})
+	var pages []*docsite.Page
+	for _, page := range site.Pages {
+		if strings.HasPrefix("docs/"+page.File+"/", path+"/") {
+			pages = append(pages, page)
+		}
 	}
-	return list
+	if len(pages) == 0 {
+		t.Fatalf("docs/README.md lists no page at or below %s", path)
+	}
+	return pages
+}
+
+// CodeBlocks returns the fenced blocks of Pages(t, path), including the source files that these pages include.
+func CodeBlocks(t *testing.T, path string) []CodeBlock {
+	t.Helper()
+	var blocks []CodeBlock
+	for _, page := range Pages(t, path) {
+		blocks = append(blocks, ParseCodeBlocks(page.Markdown)...)
+	}
+	return blocks
+}
+
+// SectionBlocks returns the fenced blocks of all pages in a section of the table of contents, such as "Cluster guides".
+func SectionBlocks(t *testing.T, section string) []CodeBlock {
+	t.Helper()
+	var blocks []CodeBlock
+	for _, page := range Pages(t, "docs") {
+		if page.Section == section {
+			blocks = append(blocks, ParseCodeBlocks(page.Markdown)...)
+		}
+	}
+	if len(blocks) == 0 {
+		t.Fatalf("the section %q of docs/README.md has no code blocks", section)
+	}
+	return blocks
+}
+
+var fencedBlock = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
+
+// ParseCodeBlocks returns the fenced blocks in a Markdown document.
+func ParseCodeBlocks(markdown string) []CodeBlock {
+	var blocks []CodeBlock
+	for _, m := range fencedBlock.FindAllStringSubmatch(markdown, -1) {
+		blocks = append(blocks, CodeBlock{m[1], m[2]})
+	}
+	return blocks
 }
 
 // WorkDir returns a temporary working directory and its scripts folder, which holds a copy of the bundled scripts.
@@ -149,7 +192,7 @@ func WorkDir(t *testing.T) (work, folder string) {
 	return work, folder
 }
 
-// LaunchIn runs a station in a folder, with its scripts and data.
+// LaunchIn runs a station that keeps its scripts and data in the given folder.
 func LaunchIn(t *testing.T, work string) *Station {
 	t.Helper()
 	path, err := Binary()
@@ -172,7 +215,8 @@ func Shell(t *testing.T, dir, url, line string) (out string) {
 	}
 	Until(t, line, func() bool {
 		cmd := exec.Command("sh", "-c", strings.Replace(line, "curl ", "curl -sS ", 1))
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "STATION_URL="+url, fmt.Sprintf("PATH=%s:%s", filepath.Dir(station), os.Getenv("PATH")))
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "STATION_URL="+url, fmt.Sprintf("PATH=%s:%s", filepath.Dir(station), os.Getenv("PATH")))
 		text, err := cmd.CombinedOutput()
 		if err != nil && !file {
 			t.Fatalf("%s: %v\n%s", line, err, text)

@@ -33,7 +33,7 @@ func (s *Station) Fetch(method, path string, body io.Reader, want int) []byte {
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	defer func() { _ = res.Body.Close() }() // it is read to its end
+	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
 	b, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode != want {
 		s.T.Fatalf("%s %s: %d %.200q, %v; want %d", method, path, res.StatusCode, b, err, want)
@@ -71,14 +71,14 @@ func (s *Station) CallBundled(c *http.Client, method, object, query string, requ
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	answer, err := io.ReadAll(resp.Body)
+	data, err := io.ReadAll(resp.Body)
 	if closeErr := resp.Body.Close(); err != nil || closeErr != nil {
 		s.T.Fatal(err, closeErr)
 	}
-	a := BundledResponse{Code: resp.StatusCode, Body: string(answer)}
+	a := BundledResponse{Code: resp.StatusCode, Body: string(data)}
 	if a.Code == http.StatusOK {
-		if err := json.Unmarshal(answer, &a); err != nil {
-			s.T.Fatalf("%s %s: %v in %s", method, object, err, answer)
+		if err := json.Unmarshal(data, &a); err != nil {
+			s.T.Fatalf("%s %s: %v in %s", method, object, err, data)
 		}
 	}
 	return a
@@ -106,12 +106,16 @@ func Send(t *testing.T, c *http.Client, method, address, body string, header map
 	for name, value := range header {
 		req.Header.Set(name, value)
 	}
-	once := http.Client{Transport: c.Transport, Timeout: Patience, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	once := http.Client{
+		Transport:     c.Transport,
+		Timeout:       Patience,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 	resp, err := once.Do(req)
 	if err != nil {
 		t.Fatalf("%s %s: %v", method, address, err)
 	}
-	defer func() { _ = resp.Body.Close() }() // it is read to its end
+	defer func() { _ = resp.Body.Close() }() // nothing to do if closing fails
 	text, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatalf("%s %s: %v", method, address, err)
@@ -119,7 +123,7 @@ func Send(t *testing.T, c *http.Client, method, address, body string, header map
 	return Response{resp.StatusCode, resp.Header, string(text)}
 }
 
-// RunProxy runs a proxy until the test ends, and logs its output if the test fails.
+// RunProxy runs a proxy until the test ends, and logs the proxy's output if the test fails.
 func RunProxy(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	logs := &LockedBuffer{}
@@ -128,10 +132,10 @@ func RunProxy(t *testing.T, cmd *exec.Cmd) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it has nothing to lose
+		_ = cmd.Process.Kill() // the proxy has no state to save
 		_ = cmd.Wait()
 		if t.Failed() {
-			t.Logf("%s says:\n%s", filepath.Base(cmd.Path), logs)
+			t.Logf("output of %s:\n%s", filepath.Base(cmd.Path), logs)
 		}
 	})
 }
@@ -145,8 +149,9 @@ func ThroughNginx(t *testing.T, servers string) *http.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(work) }) // in the system's temporary folder
-	config := "daemon off;\nmaster_process off;\npid pid;\nevents {}\nhttp {\naccess_log off;\nset_real_ip_from unix:;\nreal_ip_header X-Test-Client;\n"
+	t.Cleanup(func() { _ = os.RemoveAll(work) }) // a leftover temporary folder is harmless
+	config := "daemon off;\nmaster_process off;\npid pid;\nevents {}\nhttp {\naccess_log off;\n" +
+		"set_real_ip_from unix:;\nreal_ip_header X-Test-Client;\n"
 	for _, of := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		config += fmt.Sprintf("%s_temp_path %s;\n", of, of)
 	}
@@ -159,7 +164,7 @@ func ThroughNginx(t *testing.T, servers string) *http.Client {
 		_, port, _ := net.SplitHostPort(address)
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(work, port))
 	}
-	Until(t, "nginx answers", func() bool {
+	Until(t, "nginx accepts connections", func() bool {
 		c, err := dial(t.Context(), "", ":80")
 		return err == nil && c.Close() == nil
 	})
@@ -183,28 +188,29 @@ func (s *Station) Exchange(method, path string, body io.Reader, want int, header
 		req.Header.Set(headers[i], headers[i+1])
 	}
 	c := NewClient(s.T)
-	c.Timeout = 10 * time.Minute // for what a full disk takes
+	c.Timeout = 10 * time.Minute // large transfers can be slow
 	res, err := c.Do(req)
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	defer func() { _ = res.Body.Close() }() // it is read to its end
+	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
 	h := sha256.New()
 	var text strings.Builder
 	_, err = io.Copy(io.MultiWriter(h, &capped{&text}), res.Body)
-	if ok := res.StatusCode == want || want == 0 && (res.StatusCode == http.StatusOK || res.StatusCode == http.StatusCreated); err != nil || !ok {
+	ok := res.StatusCode == want || want == 0 && (res.StatusCode == http.StatusOK || res.StatusCode == http.StatusCreated)
+	if err != nil || !ok {
 		s.T.Fatalf("%s %s: %d %.200q, %v", method, path, res.StatusCode, text.String(), err)
 	}
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// capped keeps the beginning of what is written.
+// capped is a writer that keeps only the first bytes written to it.
 type capped struct{ *strings.Builder }
 
 // Write implements io.Writer.
 func (c *capped) Write(p []byte) (int, error) {
 	if c.Len() < 1000 {
-		_, _ = c.Builder.Write(p[:min(len(p), 1000)]) // to memory
+		_, _ = c.Builder.Write(p[:min(len(p), 1000)]) // cannot fail
 	}
 	return len(p), nil
 }

@@ -49,7 +49,7 @@ func AddMember(t *testing.T, c *http.Client, s *Station, object, name string) (c
 	page := Send(t, c, "POST", SiteURL(object, s.URL)+"/login/accounts", "action=add&name="+name, nil)
 	link := MemberLink.FindStringSubmatch(page.Body)
 	if link == nil {
-		t.Fatalf("the operator gets no link for %s: %s", name, page)
+		t.Fatalf("no invitation link for %s: %s", name, page)
 	}
 	r := Send(t, c, "POST", SiteURL(object, s.PublicURL)+link[1], "password=correct+horse", nil)
 	cookie, _, _ = strings.Cut(r.Header.Get("Set-Cookie"), ";")
@@ -67,7 +67,7 @@ func ExampleSite(object, address string) string {
 	return strings.Replace(address, "127.0.0.1", ExampleHost(object), 1)
 }
 
-// LogIn submits a site's login form from the client address from.
+// LogIn submits a site's login form on behalf of the client whose address is given in from.
 func LogIn(t *testing.T, site, name, password, from, cookie string) Response {
 	t.Helper()
 	form := url.Values{"name": {name}, "password": {password}}.Encode()

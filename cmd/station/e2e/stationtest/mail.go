@@ -23,14 +23,15 @@ type MailServer struct {
 	Folder string
 	URL    string // for STATION_SMTP
 
-	mu     sync.Mutex
-	refuse int // so many more mails
-	taken  int
+	mu       sync.Mutex
+	refuse   int // number of emails still to reject
+	accepted int
 
 	deferred atomic.Bool // see Rcpt
 }
 
-// StartMailServer runs a server for a user with mailPassword. The caller closes it.
+// StartMailServer starts an SMTP server that requires mailPassword. The refuse argument is the number of emails that the server
+// rejects with a temporary error before it accepts any. The caller must close the server.
 func StartMailServer(folder string, refuse int) (*MailServer, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -39,21 +40,22 @@ func StartMailServer(folder string, refuse int) (*MailServer, error) {
 	s := &MailServer{Folder: folder, refuse: refuse, URL: "smtp://shop:" + mailPassword + "@" + l.Addr().String()}
 	s.Server = smtp.NewServer(smtp.BackendFunc(func(*smtp.Conn) (smtp.Session, error) { return &mailSession{s: s}, nil }))
 	s.AllowInsecureAuth = true
-	go func() { _ = s.Serve(l) }() // until it is closed
+	go func() { _ = s.Serve(l) }() // runs until the server is closed
 	return s, os.MkdirAll(folder, 0o700)
 }
 
 type mailSession struct {
-	s     *MailServer
-	known bool
-	to    []string // accepted recipients
+	s             *MailServer
+	authenticated bool
+	to            []string // accepted recipients
 }
 
 func (m *mailSession) AuthMechanisms() []string { return []string{sasl.Plain} }
 
 func (m *mailSession) Auth(string) (sasl.Server, error) {
 	return sasl.NewPlainServer(func(_, _, password string) error {
-		if m.known = password == mailPassword; !m.known {
+		m.authenticated = password == mailPassword
+		if !m.authenticated {
 			return smtp.ErrAuthFailed
 		}
 		return nil
@@ -61,7 +63,7 @@ func (m *mailSession) Auth(string) (sasl.Server, error) {
 }
 
 func (m *mailSession) Mail(string, *smtp.MailOptions) error {
-	if !m.known {
+	if !m.authenticated {
 		return smtp.ErrAuthRequired
 	}
 	return nil
@@ -93,8 +95,8 @@ func (m *mailSession) Data(r io.Reader) error {
 		m.s.refuse--
 		return &smtp.SMTPError{Code: 451, Message: "Come back later"}
 	}
-	m.s.taken++
+	m.s.accepted++
 	text = append([]byte("Envelope-To: "+strings.Join(m.to, " ")+"\r\n"), text...)
-	name := filepath.Join(m.s.Folder, fmt.Sprintf("%d.eml", m.s.taken))
+	name := filepath.Join(m.s.Folder, fmt.Sprintf("%d.eml", m.s.accepted))
 	return errors.Join(os.WriteFile(name+".new", text, 0o600), os.Rename(name+".new", name))
 }

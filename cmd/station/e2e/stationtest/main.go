@@ -1,4 +1,4 @@
-// Package stationtest is the harness of the end-to-end tests. It builds the station binary, starts stations and clusters
+// Package stationtest is the harness for the end-to-end tests. It builds the station binary, starts stations and clusters
 // on free ports, and sends requests to them.
 package stationtest
 
@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// Root is the top directory of the checkout. Main sets it.
+// Root is the root directory of the checkout. Main sets it.
 var Root string
 
 func findRoot() (string, error) {
@@ -36,12 +36,12 @@ func Helper(name string, fn func() error) {
 	}
 	if err := fn(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		os.Exit(125) // differs from all exit codes of station, which a test may expect from a helper
+		os.Exit(125) // distinct from the station's exit codes, which a test might expect from a helper
 	}
 	os.Exit(0)
 }
 
-// Main runs the tests of a package without the developer's STATION_ variables, and exits. Call it from TestMain.
+// Main runs a package's tests without the developer's STATION_ variables, and exits. Call it from TestMain.
 func Main(m *testing.M) {
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(v, "=")
@@ -61,7 +61,7 @@ func Main(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	code := testenv.Main(m, testenv.Size(6, 1)) // tests mostly wait for other processes, but soak tests measure time
+	code := testenv.Main(m, testenv.Size(6, 1)) // tests mostly wait for other processes, but soak tests are timing-sensitive
 	if err := os.RemoveAll(buildDir); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}

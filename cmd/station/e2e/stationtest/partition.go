@@ -14,37 +14,37 @@ import (
 )
 
 // Network proxies the connections between members, so that a test can cut one member off.
-type Network struct{ lone atomic.Pointer[cut] }
+type Network struct{ partition atomic.Pointer[partition] }
 
-// cut is a station that is cut off.
-type cut struct {
-	address string // of its cluster port
+// partition describes the station that is partitioned from the others.
+type partition struct {
+	address string // the station's cluster listen address
 	pid     int
-	mended  chan struct{} // closed when it is cut off no longer
+	healed  chan struct{} // closed when the partition heals
 }
 
-// add gives the address of a wire to a cluster port.
+// add starts a proxy for a cluster port and returns the proxy's address.
 func (w *Network) add(t *testing.T, port string) string {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { // until the tests end: stations connect as long as they run
+	go func() { // runs until the test binary exits, because stations keep reconnecting
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			go w.carry(conn, port)
+			go w.forward(conn, port)
 		}
 	}()
 	return l.Addr().String()
 }
 
-// carry connects a station that has called with the port of another one.
-func (w *Network) carry(conn net.Conn, port string) {
-	defer func() { _ = conn.Close() }() // it may be closed already
+// forward forwards an accepted connection to another station's cluster port.
+func (w *Network) forward(conn net.Conn, port string) {
+	defer func() { _ = conn.Close() }() // the connection may be closed already
 	to, err := net.Dial("tcp", port)
 	if err != nil {
 		return
@@ -52,47 +52,47 @@ func (w *Network) carry(conn net.Conn, port string) {
 	back := make(chan struct{})
 	go func() {
 		defer close(back)
-		_, _ = io.Copy(&wire{Writer: conn, wires: w, from: conn, port: port}, to) // the stations see that it has ended
+		_, _ = io.Copy(&proxyWriter{Writer: conn, network: w, from: conn, port: port}, to) // the stations notice a broken connection
 		_ = conn.Close()
 	}()
-	_, _ = io.Copy(&wire{Writer: to, wires: w, from: conn, port: port}, conn)
+	_, _ = io.Copy(&proxyWriter{Writer: to, network: w, from: conn, port: port}, conn)
 	_ = to.Close()
 	<-back
 }
 
-// wire is one direction of a connection.
-type wire struct {
+// proxyWriter is one direction of a connection.
+type proxyWriter struct {
 	io.Writer
-	wires *Network
-	from  net.Conn
-	port  string
+	network *Network
+	from    net.Conn
+	port    string
 
-	known *cut // has is about it
-	has   bool // it is at one end
+	checked  *partition // the partition for which affected was computed
+	affected bool       // the partitioned station is at one end of this connection
 }
 
-// Write implements io.Writer. While one end is cut off it waits.
-func (w *wire) Write(b []byte) (int, error) {
-	if lone := w.wires.lone.Load(); lone != nil {
-		if w.known != lone {
-			w.known, w.has = lone, w.port == lone.address || opened(lone.pid, w.from)
+// Write implements io.Writer. It blocks while either end is partitioned.
+func (w *proxyWriter) Write(b []byte) (int, error) {
+	if isolated := w.network.partition.Load(); isolated != nil {
+		if w.checked != isolated {
+			w.checked, w.affected = isolated, w.port == isolated.address || dialedBy(isolated.pid, w.from)
 		}
-		if w.has {
-			<-lone.mended
+		if w.affected {
+			<-isolated.healed
 		}
 	}
 	return w.Writer.Write(b)
 }
 
-// opened reports whether a process has opened a connection, as Linux knows.
-func opened(pid int, conn net.Conn) bool {
+// dialedBy reports whether the process pid dialed conn, according to /proc.
+func dialedBy(pid int, conn net.Conn) bool {
 	at := func(a net.Addr) string { return fmt.Sprintf("0100007F:%04X", a.(*net.TCPAddr).Port) }
-	table, _ := os.ReadFile("/proc/net/tcp") // long after many short connections
+	table, _ := os.ReadFile("/proc/net/tcp") // can be large after many short connections
 	_, row, _ := strings.Cut(string(table), at(conn.RemoteAddr())+" "+at(conn.LocalAddr())+" ")
 	row, _, _ = strings.Cut(row, "\n")
 	f := strings.Fields(row)
 	if len(f) < 7 {
-		return false // it is closed
+		return false // the connection is closed
 	}
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 	return slices.ContainsFunc(files, func(name string) bool {
@@ -101,7 +101,7 @@ func opened(pid int, conn net.Conn) bool {
 	})
 }
 
-// CanPartition skips the test if the system cannot tell which process opened a connection, which Partition needs.
+// CanPartition skips the test if the system cannot tell which process opened a connection. Partition needs that information.
 func CanPartition(t *testing.T) {
 	t.Helper()
 	if _, err := os.Stat("/proc/net/tcp"); err != nil {
@@ -110,11 +110,11 @@ func CanPartition(t *testing.T) {
 }
 
 // Partition cuts a member off from the others until the returned function is called.
-func (c *Cluster) Partition(m *Member) (mend func()) {
-	lone := &cut{m.Address, m.Cmd.Process.Pid, make(chan struct{})}
-	c.Network.lone.Store(lone)
+func (c *Cluster) Partition(m *Member) (heal func()) {
+	isolated := &partition{m.Address, m.Cmd.Process.Pid, make(chan struct{})}
+	c.Network.partition.Store(isolated)
 	return sync.OnceFunc(func() {
-		c.Network.lone.Store(nil)
-		close(lone.mended)
+		c.Network.partition.Store(nil)
+		close(isolated.healed)
 	})
 }

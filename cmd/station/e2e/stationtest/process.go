@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// ResidentBytes returns the resident memory of a process, or 0 if it is unknown.
+// ResidentBytes returns a process's resident memory size, or 0 if the size is unknown.
 func ResidentBytes(pid int) int64 {
 	out, err := exec.Command("ps", "-o", "rss=", "-p", strconv.Itoa(pid)).Output()
 	if err != nil {
@@ -21,7 +21,7 @@ func ResidentBytes(pid int) int64 {
 	return kib << 10
 }
 
-// PluginPID returns the process ID of a plugin, or 0 if it is not running.
+// PluginPID returns a plugin's process ID, or 0 if the plugin is not running.
 func (s *Station) PluginPID(name string) int {
 	s.T.Helper()
 	all, err := Children(s.Cmd.Process.Pid)
@@ -69,14 +69,14 @@ func WorkDirWith(t *testing.T, scripts ...string) string {
 
 // CPUTime returns the CPU time that the processes have used, or 0 if the system does not report it.
 func CPUTime(pids map[string]int) (sum time.Duration) {
-	const tick = 10 * time.Millisecond // on every Linux that Go runs on
+	const tick = 10 * time.Millisecond // USER_HZ is 100 on every Linux platform that Go supports
 	for _, pid := range pids {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err != nil {
 			return 0
 		}
 		f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-		for _, ticks := range f[11:13] { // in its own code, and in the operating system's
+		for _, ticks := range f[11:13] { // user and system time
 			n, err := strconv.ParseInt(ticks, 10, 64)
 			if err != nil {
 				return 0

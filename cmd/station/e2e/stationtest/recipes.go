@@ -16,13 +16,13 @@ import (
 	"testing"
 )
 
-// FreeTime returns the last slot on the booking page, which cannot expire during a test.
+// FreeTime returns the last slot on the booking page. That slot is far enough in the future not to expire during a test.
 func FreeTime(t *testing.T, site string) string {
 	t.Helper()
 	page := Send(t, LoopbackClient(), "GET", site, "", nil)
 	times := regexp.MustCompile(`/\?at=(\d+)`).FindAllStringSubmatch(page.Body, -1)
 	if len(times) == 0 {
-		t.Fatalf("there is no free time: %s", page)
+		t.Fatalf("the page has no free slot: %s", page)
 	}
 	return times[len(times)-1][1]
 }
@@ -38,14 +38,16 @@ func StartFeed(t *testing.T) (address string, unchanged *atomic.Bool) {
 			return
 		}
 		w.Header().Set("ETag", `"1"`)
+		// A write error only means that the station has disconnected.
 		_, _ = fmt.Fprint(w, `<?xml version="1.0" encoding="ISO-8859-1"?><rss><channel><title>Tea</title><link>https://example.com</link>
-			<item><title>Gr`+"\xfc"+`ner Tee &#8211; jetzt</title><link>https://example.com/1</link><pubDate>Mon, 05 Jan 2026 10:00:00 +0100</pubDate></item></channel></rss>`) // the station may have gone
+			<item><title>Gr`+"\xfc"+`ner Tee &#8211; jetzt</title><link>https://example.com/1</link>`+
+			`<pubDate>Mon, 05 Jan 2026 10:00:00 +0100</pubDate></item></channel></rss>`)
 	}))
 	t.Cleanup(feed.Close)
 	return feed.URL, unchanged
 }
 
-// WebhookSecrets maps the variables in RECIPES.md to the example secrets in each provider's documentation.
+// WebhookSecrets maps the variables in docs/recipes to the example secrets in each provider's documentation.
 var WebhookSecrets = map[string]string{
 	"DISCORD_PUBLIC_KEY": hex.EncodeToString(DiscordKey.Public().(ed25519.PublicKey)),
 
@@ -59,7 +61,7 @@ var WebhookSecrets = map[string]string{
 // DiscordKey is an arbitrary key, because Discord's documentation shows only public keys.
 var DiscordKey = ed25519.NewKeyFromSeed([]byte("32 bytes that are no real secret"))
 
-// SetSecrets sets the environment variables that the scripts in RECIPES.md read.
+// SetSecrets sets the environment variables that the scripts in docs/recipes read.
 func SetSecrets(t *testing.T) {
 	t.Helper()
 	for name, secret := range WebhookSecrets {
@@ -67,12 +69,12 @@ func SetSecrets(t *testing.T) {
 	}
 }
 
-// LaunchRecipes starts a station with the scripts of RECIPES.md and the visitor port of DEPLOY.md, moved to a free port.
+// LaunchRecipes starts a station with all scripts in docs/recipes and the documented public listener, but on a free port.
 func LaunchRecipes(t *testing.T) *Station {
 	t.Helper()
 	work, scripts := WorkDir(t)
 	settings := strings.Replace(DeployBlock(t, "hcl", "0.0.0.0:8080"), "0.0.0.0:8080", "127.0.0.1:0", 1)
-	for _, b := range CodeBlocks(t, "RECIPES.md") {
+	for _, b := range CodeBlocks(t, "docs/recipes") {
 		WriteBlock(t, scripts, b)
 		if b.Language == "hcl" {
 			settings = b.Text + settings
@@ -82,7 +84,7 @@ func LaunchRecipes(t *testing.T) *Station {
 		t.Fatal(err)
 	}
 	SetSecrets(t)
-	t.Setenv("STATION_OUTGOING", "127.0.0.0/8") // where the servers of the tests are
+	t.Setenv("STATION_OUTGOING", "127.0.0.0/8") // lets scripts reach the test servers
 	return LaunchIn(t, work)
 }
 
@@ -94,17 +96,18 @@ func SiteURL(object, address string) string {
 // Signed returns the HMAC of a message.
 func Signed(key []byte, message string) []byte {
 	mac := hmac.New(sha256.New, key)
-	_, _ = io.WriteString(mac, message) // a hash takes all
+	_, _ = io.WriteString(mac, message) // writing to a hash cannot fail
 	return mac.Sum(nil)
 }
 
 // SignGitHub returns the headers with which GitHub would deliver body.
 func SignGitHub(body string) map[string]string {
-	return map[string]string{"X-GitHub-Event": "issues", "X-Hub-Signature-256": "sha256=" + hex.EncodeToString(Signed([]byte(WebhookSecrets["GITHUB_SECRET"]), body))}
+	signature := hex.EncodeToString(Signed([]byte(WebhookSecrets["GITHUB_SECRET"]), body))
+	return map[string]string{"X-GitHub-Event": "issues", "X-Hub-Signature-256": "sha256=" + signature}
 }
 
 // DeliverWebhook posts a webhook and returns the response.
-func DeliverWebhook(t *testing.T, url, contentType, body string, header map[string]string) (status int, answer string) {
+func DeliverWebhook(t *testing.T, url, contentType, body string, header map[string]string) (status int, response string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
 	if err != nil {
@@ -118,7 +121,7 @@ func DeliverWebhook(t *testing.T, url, contentType, body string, header map[stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = resp.Body.Close() }() // it was read to its end
+	defer func() { _ = resp.Body.Close() }() // nothing to do if closing fails
 	text, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)

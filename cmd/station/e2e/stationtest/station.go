@@ -38,7 +38,7 @@ const Connections = 64
 // Strict reports whether tests enforce limits on time and memory. Only soak runs do, because those limits need an idle machine.
 const Strict = testenv.Soak
 
-// Patience is how long a test waits for something that must happen.
+// Patience is how long a test waits for an expected event.
 const Patience = testenv.Patience
 
 // BundledScripts returns a read-only folder with only the bundled scripts. The checkout's own folder may contain a developer's scripts.
@@ -51,13 +51,13 @@ var BundledScripts = sync.OnceValues(func() (string, error) {
 	return folder, os.CopyFS(folder, scripts.Files)
 })
 
-// Process is a process that serves a station.
+// Process is a running station process.
 type Process struct {
 	Cmd            *exec.Cmd
 	URL            string
-	OtherAddresses string        // where else it answers, as it says
-	PublicURL      string        // where visitors reach public objects; "" where none do
-	Done           chan struct{} // closed once it has ended
+	OtherAddresses string        // the rest of the readiness line, which lists any other listeners
+	PublicURL      string        // URL of the public listener, or "" if there is none
+	Done           chan struct{} // closed when the process has exited
 	Logs           *LockedBuffer
 }
 
@@ -79,7 +79,7 @@ func (b *LockedBuffer) String() string {
 	return b.text.String()
 }
 
-// Run starts a command that serves a station and waits until it is ready.
+// Run starts a station with the given command and waits until the station is ready.
 func Run(cmd *exec.Cmd) (*Process, error) {
 	r, ready, err := Spawn(cmd)
 	if err != nil {
@@ -89,14 +89,14 @@ func Run(cmd *exec.Cmd) (*Process, error) {
 	case r.URL = <-ready:
 		return r, nil
 	case <-r.Done:
-		return nil, fmt.Errorf("the station ended before it was ready:\n%s", r.Logs)
+		return nil, fmt.Errorf("the station exited before it was ready:\n%s", r.Logs)
 	case <-time.After(Patience):
 		r.Kill()
 		return nil, fmt.Errorf("the station was not ready within %v:\n%s", Patience, r.Logs)
 	}
 }
 
-// Spawn starts a command that serves a station, without waiting. The channel receives the station's URL once it is ready.
+// Spawn starts a station with the given command, without waiting. The channel receives the URL once the station is ready.
 func Spawn(cmd *exec.Cmd) (r *Process, ready chan string, err error) {
 	r = &Process{Cmd: cmd, Done: make(chan struct{}), Logs: &LockedBuffer{}}
 	cmd.Stderr = r.Logs
@@ -114,15 +114,15 @@ func Spawn(cmd *exec.Cmd) (r *Process, ready chan string, err error) {
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			if _, url, ok := strings.Cut(lines.Text(), " is ready at "); ok {
 				_, r.PublicURL, _ = strings.Cut(url, "; visitors reach public objects at ")
-				end := strings.IndexAny(url+",", ",;") // what else is said comes after one of these
+				end := strings.IndexAny(url+",", ",;") // a comma or semicolon ends the URL
 				r.OtherAddresses = url[min(end, len(url)):]
 				select {
 				case ready <- url[:end]:
-				default: // it started anew, as a member of a cluster
+				default: // the station restarted itself to join a cluster
 				}
 			}
 		}
-		_ = cmd.Wait() // how it ended is the tests' business
+		_ = cmd.Wait() // tests check ProcessState themselves
 	}()
 	return r, ready, nil
 }
@@ -135,9 +135,9 @@ func (r *Process) Signal(sig syscall.Signal) error {
 	return nil
 }
 
-// Kill ends the process with SIGKILL and waits.
+// Kill sends SIGKILL to the process and waits for it to exit.
 func (r *Process) Kill() {
-	_ = r.Signal(syscall.SIGKILL) // there is no other way to end it
+	_ = r.Signal(syscall.SIGKILL) // there is no fallback if SIGKILL fails
 	<-r.Done
 }
 
@@ -175,7 +175,7 @@ func Start(t *testing.T, data string, more ...string) *Station {
 	return Launch(t, cmd)
 }
 
-// Launch runs a command that serves a station until the test ends.
+// Launch runs a station with the given command until the test ends.
 func Launch(t *testing.T, cmd *exec.Cmd) *Station {
 	t.Helper()
 	r, err := Run(cmd)
@@ -215,14 +215,14 @@ func PluginsOf(t testing.TB, kernel int) map[string]int {
 	return Plugins(all)
 }
 
-// Plugins returns the process IDs of the plugins among all, by name.
+// Plugins returns the IDs of the plugin processes in the given list, keyed by plugin name.
 func Plugins(all []Child) map[string]int {
 	found := map[string]int{}
 	for _, p := range all {
 		if len(p.Args) == 3 && p.Args[1] == "plugin-serve" {
 			found[p.Args[2]] = p.PID
 		}
-		if len(p.Args) == 1 && strings.HasPrefix(filepath.Base(p.Args[0]), "storage-") { // a program of its own
+		if len(p.Args) == 1 && strings.HasPrefix(filepath.Base(p.Args[0]), "storage-") { // an external plugin
 			found[filepath.Base(p.Args[0])] = p.PID
 		}
 	}
@@ -268,7 +268,7 @@ func Until(t *testing.T, what string, ok func() bool) time.Duration {
 	began := time.Now()
 	for !ok() {
 		if time.Since(began) > Patience {
-			t.Fatalf("not within %v: %s", Patience, what)
+			t.Fatalf("timed out after %v waiting until: %s", Patience, what)
 		}
 		Backoff(began)
 	}
@@ -280,7 +280,7 @@ func Backoff(since time.Time) {
 	time.Sleep(min(max(time.Since(since)/8, 2*time.Millisecond), 100*time.Millisecond))
 }
 
-// Within logs a duration, and fails the test if Strict is set and it exceeds limit.
+// Within logs a duration, and fails the test if Strict is set and the duration exceeds limit.
 func Within(t *testing.T, what string, took, limit time.Duration) {
 	t.Helper()
 	t.Logf("%s: %v", what, took.Round(time.Millisecond))
@@ -294,12 +294,12 @@ const CounterPath = "/objects/tutorial_03_counter"
 
 // Result is the outcome of one request.
 type Result struct {
-	Status int // 0 where none came
+	Status int // 0 if there was no response
 	Count  int
 	Body   string
 }
 
-// Get sends a GET and reads the count of a JSON answer.
+// Get sends a GET request. If the response is a JSON object, it also decodes the count field.
 func Get(ctx context.Context, c *http.Client, url string) Result {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -309,7 +309,7 @@ func Get(ctx context.Context, c *http.Client, url string) Result {
 	if err != nil {
 		return Result{Body: err.Error()}
 	}
-	defer func() { _ = resp.Body.Close() }() // it was read to its end, or the connection is lost
+	defer func() { _ = resp.Body.Close() }() // nothing to do if closing fails
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return Result{Body: err.Error()}
@@ -335,7 +335,7 @@ func (s *Station) StoredCount() int {
 	return s.CountOf(CounterPath)
 }
 
-// CountOf reads the state of a counter.
+// CountOf reads a counter's state.
 func (s *Station) CountOf(path string) int {
 	s.T.Helper()
 	var v struct{ State struct{ Count int } }
@@ -343,7 +343,7 @@ func (s *Station) CountOf(path string) int {
 	return v.State.Count
 }
 
-// logged walks a counter's log and gives how often each count was logged.
+// logged reads a counter's log and returns how many times each count appears.
 func (s *Station) logged(path string) map[int]int {
 	s.T.Helper()
 	times := map[int]int{}
@@ -361,7 +361,8 @@ func (s *Station) logged(path string) map[int]int {
 				times[e.Count]++
 			}
 		}
-		if cursor = page.NextCursor; cursor == "" {
+		cursor = page.NextCursor
+		if cursor == "" {
 			return times
 		}
 	}

@@ -1,4 +1,4 @@
-// Package cli provides what all commands share: argument handling, exit codes and output formatting.
+// Package cli provides the code that all commands share: argument handling, exit codes and output formatting.
 package cli
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The exit codes of the program.
+// The program's exit codes.
 const (
 	OK          = 0
 	Failed      = 1
@@ -67,8 +67,8 @@ func Group(name, short string, commands ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// Command returns a command with a subset of the flags in all. flags lists their names, separated by spaces; NAME=VALUE
-// overrides a default.
+// Command returns a command that uses a subset of the flag set all. The flags argument lists the flag names, separated by
+// spaces. An entry of the form NAME=VALUE overrides that flag's default.
 func Command(name string, all *pflag.FlagSet, flags string, run func(cmd *cobra.Command, args []string) error) *cobra.Command {
 	cmd := &cobra.Command{Use: name, RunE: run}
 	for flag := range strings.FieldsSeq(flags) {
@@ -93,7 +93,7 @@ func subcommand(cmd *cobra.Command, args []string) error {
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		meant = "; did you mean " + strings.Join(near, " or ") + "?"
 	}
-	return Usage("there is no command %q%s (see %s --help)", args[0], meant, cmd.CommandPath())
+	return Usage("unknown command %q%s (see %s --help)", args[0], meant, cmd.CommandPath())
 }
 
 // argument matches one argument in a usage line, such as ID, [KEY=VALUE | KEY@FILE] or [PREFIX].
@@ -123,9 +123,12 @@ func CheckArgs(cmd *cobra.Command) {
 		check = cobra.MinimumNArgs(least)
 	}
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		err := check(cmd, args)
+		var err error
+		if check(cmd, args) != nil {
+			err = fmt.Errorf("wrong number of arguments; usage: %s %s", cmd.Parent().CommandPath(), cmd.Use)
+		}
 		if format := Text(cmd, "output"); err == nil && format != "" && !slices.Contains(Formats, format) {
-			err = fmt.Errorf("--output is %q; it must be table, json or tsv", format)
+			err = fmt.Errorf("--output must be table, json or tsv, not %q", format)
 		}
 		if err != nil {
 			return Usage("%w (see %s --help)", err, cmd.CommandPath())
@@ -152,7 +155,7 @@ func Size(n int64) string {
 		return fmt.Sprintf("%d bytes", n)
 	}
 	size, unit := float64(n)/1024, 0
-	for size >= 1023.95 && unit < 3 { // it would be printed as 1024.0
+	for size >= 1023.95 && unit < 3 { // avoid printing 1024.0
 		size, unit = size/1024, unit+1
 	}
 	return fmt.Sprintf("%.1f %ciB", size, "KMGT"[unit])

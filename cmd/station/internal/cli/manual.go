@@ -15,12 +15,13 @@ var manual string
 // Describe sets the help texts of cmd's subcommands from the manual. It panics if an entry is missing.
 func Describe(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
-		if Describe(c); c.HasSubCommands() || c.Hidden {
+		Describe(c)
+		if c.HasSubCommands() || c.Hidden {
 			continue
 		}
 		_, entry, found := strings.Cut("\n"+manual, "\n# "+c.CommandPath())
 		if !found {
-			panic("manual.txt says nothing of " + c.CommandPath())
+			panic("manual.txt has no entry for " + c.CommandPath())
 		}
 		entry, _, _ = strings.Cut(entry, "\n# station ")
 		args, entry, _ := strings.Cut(entry, "\n")

@@ -23,7 +23,7 @@ import (
 const (
 	Table = "table"
 	JSON  = "json" // the station's response
-	TSV   = "tsv"  // with the escapes of package text
+	TSV   = "tsv"  // escaped as in package text
 )
 
 // Formats lists all output formats.
@@ -31,7 +31,7 @@ var Formats = []string{Table, JSON, TSV}
 
 // OutputFlag adds -o to the flags of a command that prints a list.
 func OutputFlag(f *pflag.FlagSet) {
-	f.StringP("output", "o", Table, "`format` of the list: table, json or tsv")
+	f.StringP("output", "o", Table, "output `format`: table, json or tsv")
 }
 
 // Rows prints a list as a table or, with -o tsv, as tab-separated values.
@@ -139,7 +139,7 @@ func PrintJSON(w io.Writer, r io.Reader) error {
 	return PrintText(w, bytes.NewReader(all))
 }
 
-// Paint colors text if its value is true.
+// Paint colors text. If the Paint value is false, the text is left unchanged.
 type Paint bool
 
 // Painting returns the Paint for w. Color is enabled on a terminal, unless NO_COLOR is set or TERM is "dumb".
@@ -153,13 +153,13 @@ const (
 	Green  = "32"
 	Yellow = "33"
 	Cyan   = "36"
-	Grey   = "90"
+	Gray   = "90"
 )
 
 // In returns s in the given color, or unchanged if color is disabled.
-func (p Paint) In(colour, s string) string {
-	if !p || colour == "" {
+func (p Paint) In(color, s string) string {
+	if !p || color == "" {
 		return s
 	}
-	return "\x1b[" + colour + "m" + s + "\x1b[0m"
+	return "\x1b[" + color + "m" + s + "\x1b[0m"
 }

@@ -33,7 +33,7 @@ func (p *Progress) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Set sets the amount that is done, and redraws the line at most every 100 ms.
+// Set sets the amount completed, and redraws the line at most every 100 ms.
 func (p *Progress) Set(done int64) {
 	p.done = done
 	p.mu.Lock()
@@ -42,11 +42,11 @@ func (p *Progress) Set(done int64) {
 		return
 	}
 	p.shown = time.Now()
-	much := fmt.Sprintf("%d MiB", done>>20)
+	amount := fmt.Sprintf("%d MiB", done>>20)
 	if p.total > 0 {
-		much = fmt.Sprintf("%d%%", 100*done/p.total)
+		amount = fmt.Sprintf("%d%%", 100*done/p.total)
 	}
-	fmt.Fprintf(p.to, "\r\x1b[K%s %s", much, p.label)
+	fmt.Fprintf(p.to, "\r\x1b[K%s %s", amount, p.label)
 }
 
 // Clear removes the line.

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Outlive keeps a command running even if the reader of its output blocks or exits. Other commands exit quietly with
-// their reader, as in "station logs ID | head -1".
+// Outlive keeps a command running even if the process that reads its output blocks or exits. Without Outlive, a command
+// exits quietly when that process does, as in "station logs ID | head -1".
 func Outlive(cmd *cobra.Command) {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // otherwise a write to a closed pipe kills the process
 	root := cmd.Root()
@@ -38,7 +38,7 @@ func newServiceLog(to io.Writer) *ServiceLog {
 }
 
 // Write implements io.Writer. It expects one line per call, and never returns an error, because there is nowhere to
-// report it.
+// report one.
 func (l *ServiceLog) Write(line []byte) (int, error) {
 	select {
 	case l.busy <- struct{}{}:
@@ -49,7 +49,7 @@ func (l *ServiceLog) Write(line []byte) (int, error) {
 	var out bytes.Buffer // a copy, because the caller may reuse line after Write returns
 	lost := l.lost.Swap(0)
 	if lost > 0 {
-		slog.New(slog.NewTextHandler(&out, nil)).Warn("lines of this log were left out, since they could not be written", "lines", lost)
+		slog.New(slog.NewTextHandler(&out, nil)).Warn("dropped log lines that could not be written", "lines", lost)
 	}
 	out.Write(line)
 	written := make(chan struct{})

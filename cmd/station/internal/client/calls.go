@@ -25,11 +25,11 @@ func printCalls(c *call) error {
 		return c.show(path)
 	}
 	var list apitypes.CallList
-	if err := c.ask(path, &list); err != nil {
+	if err := c.getJSON(path, &list); err != nil {
 		return err
 	}
 	if c.arg(1) != "" {
-		r := cli.NewRows(c.Command, "what", "value")
+		r := cli.NewRows(c.Command, "field", "value")
 		for i := range list.Calls {
 			showCall(r, &list.Calls[i])
 		}
@@ -45,8 +45,8 @@ func printCalls(c *call) error {
 			fmt.Sprint(call.Status), fmt.Sprint(call.DurationMS), nonZero(call.SourceVersion), problem)
 	}
 	if len(list.Calls) == 0 && !c.is("errors") {
-		fmt.Fprintln(c.ErrOrStderr(), "No calls were recorded since the station started or the object moved, "+
-			"or its script sets object.recorded = false.")
+		fmt.Fprintln(c.ErrOrStderr(), "No calls have been recorded since the station started or the object last moved. "+
+			"Calls are not recorded if the script sets object.recorded = false.")
 	}
 	return r.Flush()
 }
@@ -85,13 +85,13 @@ func showCall(r *cli.Rows, call *apitypes.Call) {
 	add("caller", call.Caller)
 	add("calling object", string(call.CallerObjectID))
 	add("can be replayed", yesNo(call.Replayable))
-	add("because", failed.ReplayError)
+	add("reason", failed.ReplayError)
 	add("replayed as", call.ReplayedAs)
 	add("call id", failed.CallID)
 	add("warning", failed.ReplayWarning)
 	addAll("header ", failed.Headers)
-	add("type of the body", failed.BodyType)
-	add("bytes of the body", nonZero(failed.BodySize))
+	add("body type", failed.BodyType)
+	add("body size", nonZero(failed.BodySize))
 	addAll("field ", failed.Form)
 	for _, u := range failed.Uploads {
 		add("file "+u.Field, fmt.Sprintf("%s, %s, %d", u.Name, u.Type, u.Size))

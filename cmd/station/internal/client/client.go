@@ -29,20 +29,20 @@ import (
 // URLVariable is the environment variable that holds the station's address.
 const URLVariable = "STATION_URL"
 
-// answerTime is the timeout for a station's response headers. For comparison, a call to an object may take 5 s.
-const answerTime = time.Minute
+// responseTimeout is the timeout for a station's response headers. For comparison, a call to an object may take 5 s.
+const responseTimeout = time.Minute
 
-// Locate returns the address of the station that runs on the configured data folder, as http://HOST:PORT or unix:PATH,
-// and the file that it read the address from.
+// Locate returns the address of the station that uses the configured data folder, as http://HOST:PORT or unix:PATH. It
+// also returns the path of the file that held the address.
 type Locate func(cmd *cobra.Command) (at, from string, err error)
 
 // Flags adds the --url flag, which selects the station.
 func Flags(f *pflag.FlagSet) {
 	f.String("url", "",
-		"address of the station, http://HOST:PORT or unix:PATH (default $"+URLVariable+", else the station that runs on your data folder)")
+		"station address, as http://HOST:PORT or unix:PATH (default $"+URLVariable+", or the station running on your data folder)")
 }
 
-// call is one invocation of a command, with its connection to the station.
+// call is one invocation of a command, together with the command's connection to the station.
 type call struct {
 	*cobra.Command
 	args   []string
@@ -54,7 +54,7 @@ type call struct {
 	from string // where the address came from, such as "--url" or "data/address"
 }
 
-// newCall returns a call to the station at --url, else at $STATION_URL, else at the address that own finds.
+// newCall returns a call to a station. It looks for the address in --url, then in $STATION_URL, and finally calls own.
 func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 	at, from := cli.Text(cmd, "url"), "--url"
 	if at == "" {
@@ -67,8 +67,8 @@ func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 		}
 	}
 	wire := http.DefaultTransport.(*http.Transport).Clone()
-	wire.ResponseHeaderTimeout = answerTime
-	wire.ExpectContinueTimeout = answerTime // a station always accepts or rejects a body explicitly
+	wire.ResponseHeaderTimeout = responseTimeout
+	wire.ExpectContinueTimeout = responseTimeout // a station always accepts or rejects a body explicitly
 	wire.DisableCompression = true
 	c := &call{Command: cmd, args: args, from: from, http: &http.Client{
 		Transport:     wire,
@@ -88,13 +88,13 @@ func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 	u, err := url.Parse(at)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
 		// Do not quote the address: it may contain a password.
-		return nil, cli.Usage("%s is no address of a station: write it as http://127.0.0.1:8001 or unix:PATH", from)
+		return nil, cli.Usage("%s is not a valid station address; use the form http://127.0.0.1:8001 or unix:PATH", from)
 	}
 	c.base, c.at = strings.TrimSuffix(u.String(), "/"), u.Redacted()
 	return c, nil
 }
 
-// objectsPath lists the objects, and is the prefix of all operations on one object.
+// objectsPath is the API path that lists the objects. It is also the path prefix for all per-object operations.
 const objectsPath = "/api/objects"
 
 // objectPath returns the API path of the object that an argument names, as ID or ID@STATION.
@@ -125,15 +125,15 @@ type request struct {
 	header http.Header
 	json   any           // the body, to be encoded as JSON; nil for none
 	body   io.Reader     // a streamed body, instead of json
-	size   int64         // length of body, so that the station can reject it early; 0 if unknown
+	size   int64         // length of body, so that the station can reject an oversized body early; 0 if unknown
 	sent   *cli.Progress // upload progress, cleared before the response is printed; may be nil
 }
 
-// ask sends a GET request and decodes the JSON response.
-func (c *call) ask(path string, answer any) error { return c.do(request{path: path}, answer) }
+// getJSON sends a GET request and decodes the JSON response.
+func (c *call) getJSON(path string, result any) error { return c.do(request{path: path}, result) }
 
 // do sends a request and decodes the JSON response.
-func (c *call) do(r request, answer any) error {
+func (c *call) do(r request, result any) error {
 	resp, err := c.open(r)
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func (c *call) do(r request, answer any) error {
 	if err != nil {
 		return c.unreachable(err)
 	}
-	if err := json.Unmarshal(raw, answer); err != nil {
+	if err := json.Unmarshal(raw, result); err != nil {
 		return c.noStation("%w", err)
 	}
 	return nil
@@ -161,7 +161,7 @@ func (c *call) open(r request) (*http.Response, error) {
 	if err != nil {
 		return nil, c.unreachable(err)
 	}
-	return nil, c.refusal(resp, raw)
+	return nil, c.decodeError(resp, raw)
 }
 
 // send sends a request and returns the response regardless of its status.
@@ -201,25 +201,25 @@ func (c *call) send(r request) (*http.Response, error) {
 
 // unreachable returns the error for a missing or incomplete response.
 func (c *call) unreachable(err error) error {
-	if c.Context().Err() != nil { // an interrupt
+	if c.Context().Err() != nil { // the user interrupted the command
 		return c.Context().Err()
 	}
-	if file, ok := errors.AsType[*fs.PathError](err); ok { // reading the request body failed, so the station discards it
+	if file, ok := errors.AsType[*fs.PathError](err); ok { // reading the request body failed, so the station discards the request
 		return file
 	}
-	if wrong, ok := errors.AsType[cli.Error](err); ok { // as above
+	if wrong, ok := errors.AsType[cli.Error](err); ok { // this error also comes from reading the request body
 		return wrong
 	}
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		err = e.Err // the wrapper repeats the address
 	}
 	return cli.Exit(cli.Unreachable,
-		fmt.Errorf("no station answers at %s (from %s; is it running? --url names another): %w", c.at, c.from, err))
+		fmt.Errorf("cannot reach a station at %s (from %s): %w; check that the station is running, or set --url", c.at, c.from, err))
 }
 
 // noStation returns the error for a response that a station would never send.
 func (c *call) noStation(format string, args ...any) error {
-	return cli.Exit(cli.Unreachable, fmt.Errorf("%s does not answer like a station: "+format, append([]any{c.at}, args...)...))
+	return cli.Exit(cli.Unreachable, fmt.Errorf("%s does not appear to be a station: "+format, append([]any{c.at}, args...)...))
 }
 
 // failure is an error response from a station.
@@ -228,7 +228,7 @@ type failure struct {
 	http int // the HTTP status
 }
 
-// Error returns the message, prefixed with the script's line number unless it already contains it.
+// Error returns the message, prefixed with the script's line number unless the message already includes that number.
 func (f *failure) Error() string {
 	if f.body.Line > 0 && !strings.Contains(f.body.Message, fmt.Sprintf(":%d:", f.body.Line)) {
 		return fmt.Sprintf("line %d: %s", f.body.Line, f.body.Message)
@@ -236,8 +236,8 @@ func (f *failure) Error() string {
 	return f.body.Message
 }
 
-// refusal converts an error response into an error with an exit code.
-func (c *call) refusal(resp *http.Response, raw []byte) error {
+// decodeError converts an error response into an error with an exit code.
+func (c *call) decodeError(resp *http.Response, raw []byte) error {
 	f := &failure{http: resp.StatusCode}
 	if err := json.Unmarshal(raw, &f.body); err != nil || f.body.Message == "" {
 		return c.noStation("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
@@ -259,5 +259,5 @@ func exitCode(resp *http.Response) int {
 }
 
 // fromObject reports whether an error came from the object: its script refused the call, failed, hit a limit or does
-// not load. The status and code cannot show this, because a script can choose them.
+// not load. The status and code do not identify the source, because a script can set both.
 func fromObject(resp *http.Response) bool { return resp.Header.Get("X-Error-From") == "object" }

@@ -12,10 +12,10 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 )
 
-// What a station answers becomes one sentence and an exit code.
-func TestAnswers(t *testing.T) {
+// TestErrorResponses checks that each kind of failure produces a one-line message and the right exit code.
+func TestErrorResponses(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answers := map[string]struct {
+		responses := map[string]struct {
 			status int
 			body   string
 		}{
@@ -26,7 +26,7 @@ func TestAnswers(t *testing.T) {
 			"/base/api/objects/gateway/source":  {502, `<html>`},
 			"/base/api/objects/redirect/source": {302, ``},
 		}
-		a := answers[r.URL.Path]
+		a := responses[r.URL.Path]
 		w.Header().Set("Location", "/base/api/objects/ok/source")
 		w.WriteHeader(a.status)
 		if _, err := w.Write([]byte(a.body)); err != nil {
@@ -45,32 +45,33 @@ func TestAnswers(t *testing.T) {
 		{srv.URL + "/base/", "ok", cli.OK, ""},
 		{srv.URL + "/base", "missing", cli.NotFound, `There is no object "x".`},
 		{srv.URL + "/base", "refused", cli.Failed, "The hash is old."},
-		{srv.URL + "/base", "page", cli.Unreachable, "does not answer like a station"},
-		{srv.URL + "/base", "gateway", cli.Unreachable, "does not answer like a station: 502 Bad Gateway"},
-		{srv.URL + "/base", "redirect", cli.Unreachable, "does not answer like a station: 302 Found"},
-		{dead.URL, "ok", cli.Unreachable, "no station answers at " + dead.URL},
-		{"localhost:8001", "ok", cli.Misused, "--url is no address of a station"},
-		{"unix:", "ok", cli.Misused, `--url: "unix:" needs the path of a socket`},
-		{"http://user:hunter2@%", "ok", cli.Misused, "--url is no address of a station"},
-		{strings.Replace(dead.URL, "//", "//user:hunter2@", 1), "ok", cli.Unreachable, "no station answers at http://user:xxxxx@"},
+		{srv.URL + "/base", "page", cli.Unreachable, "does not appear to be a station"},
+		{srv.URL + "/base", "gateway", cli.Unreachable, "does not appear to be a station: 502 Bad Gateway"},
+		{srv.URL + "/base", "redirect", cli.Unreachable, "does not appear to be a station: 302 Found"},
+		{dead.URL, "ok", cli.Unreachable, "cannot reach a station at " + dead.URL},
+		{"localhost:8001", "ok", cli.Misused, "--url is not a valid station address"},
+		{"unix:", "ok", cli.Misused, `--url: "unix:" must be followed by a socket path`},
+		{"http://user:hunter2@%", "ok", cli.Misused, "--url is not a valid station address"},
+		{strings.Replace(dead.URL, "//", "//user:hunter2@", 1), "ok", cli.Unreachable, "cannot reach a station at http://user:xxxxx@"},
 	} {
-		var out, fault bytes.Buffer
-		if got := execute(t, []string{"source", c.object, "--url", c.url}, &out, &fault); got != c.code {
-			t.Errorf("%s of %s: exit code %d, want %d (%s)", c.object, c.url, got, c.code, &fault)
+		var out, stderr bytes.Buffer
+		if got := execute(t, []string{"source", c.object, "--url", c.url}, &out, &stderr); got != c.code {
+			t.Errorf("%s at %s: exit code %d, want %d (%s)", c.object, c.url, got, c.code, &stderr)
 		}
 		if c.code == cli.OK {
 			if out.String() != "return 3" {
-				t.Errorf("%s gives %s", c.url, &out)
+				t.Errorf("%s: got %q, want the source", c.url, &out)
 			}
 			continue
 		}
-		if said := fault.String(); !strings.Contains(said, c.text) || strings.Count(said, "\n") != 1 || strings.Contains(said, "hunter2") {
-			t.Errorf("%s of %s: %q, want one line with %q", c.object, c.url, said, c.text)
+		got := stderr.String()
+		if !strings.Contains(got, c.text) || strings.Count(got, "\n") != 1 || strings.Contains(got, "hunter2") {
+			t.Errorf("%s at %s: got %q, want one line with %q", c.object, c.url, got, c.text)
 		}
 	}
 }
 
-// execute runs a command as the program does.
+// execute runs a command the same way the main program does.
 func execute(t *testing.T, args []string, stdout, stderr io.Writer) int {
 	return executeIn(t.Context(), args, stdout, stderr)
 }

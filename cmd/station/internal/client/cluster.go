@@ -15,7 +15,7 @@ import (
 )
 
 var clusterCommands = []command{
-	{"init", "cluster-listen advertise", foundCluster},
+	{"init", "cluster-listen advertise", initCluster},
 	{"token", "", func(c *call) error {
 		token, err := c.joinToken()
 		if err == nil {
@@ -47,7 +47,7 @@ var conflictCommands = []command{
 	}},
 	{"show", "", func(c *call) error { return c.show(conflictPath(c.arg(0))) }},
 	{"apply", "yes", func(c *call) error {
-		if err := c.confirm("Replace what the object has under the same keys and names now?"); err != nil {
+		if err := c.confirm("Overwrite the object's current keys and files with those in this conflict?"); err != nil {
 			return err
 		}
 		object, _, _ := strings.Cut(c.arg(0), ".")
@@ -71,9 +71,9 @@ var pluginCommands = []command{
 	}},
 }
 
-func foundCluster(c *call) error {
-	places := apitypes.InitRequest{ClusterListen: c.text("cluster-listen"), Advertise: c.text("advertise")}
-	r := request{method: http.MethodPost, path: "/api/cluster/init", json: places}
+func initCluster(c *call) error {
+	addresses := apitypes.InitRequest{ClusterListen: c.text("cluster-listen"), Advertise: c.text("advertise")}
+	r := request{method: http.MethodPost, path: "/api/cluster/init", json: addresses}
 	if err := c.do(r, new(apitypes.StationConfirmation)); err != nil {
 		return err
 	}
@@ -85,27 +85,27 @@ func foundCluster(c *call) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.OutOrStdout(),
-		"%s is the first station of a cluster. Others join at %s: on another machine, run\n\n  station serve --join %[2]s --join-token %s\n",
-		cli.Visible(string(first.StationID), ""), cli.Visible(first.ClusterAddress, ""), token)
+	const format = "Created a cluster with %s as its first station. To add a station, run this on another machine:\n\n" +
+		"  station serve --join %s --join-token %s\n"
+	fmt.Fprintf(c.OutOrStdout(), format, cli.Visible(string(first.StationID), ""), cli.Visible(first.ClusterAddress, ""), token)
 	return nil
 }
 
-// memberTime is how long a station may take to start again as a member of a cluster.
-const memberTime = time.Minute
+// memberTimeout is how long a station may take to restart as a cluster member.
+const memberTimeout = time.Minute
 
-// awaitMember waits until the station is the leader of a cluster, and returns its entry in the member list. It ignores
-// failed requests, because the station is restarting.
+// awaitMember waits until the station is the cluster's leader, and returns the station's entry in the member list. Failed
+// requests are ignored, because the station is restarting.
 func (c *call) awaitMember() (apitypes.Station, error) {
 	before := c.Context()
 	defer c.SetContext(before)
-	ctx, cancel := context.WithTimeoutCause(before, memberTime,
-		fmt.Errorf("the station has not become a member of the cluster within %v; its log says why", memberTime))
+	ctx, cancel := context.WithTimeoutCause(before, memberTimeout,
+		fmt.Errorf("the station did not become a cluster member within %v; see its log for the cause", memberTimeout))
 	defer cancel()
 	c.SetContext(ctx)
 	for {
 		var all apitypes.StationList
-		_ = c.ask("/api/cluster/stations", &all) // on error the list is empty
+		_ = c.getJSON("/api/cluster/stations", &all) // on error the list is empty
 		for _, m := range all.Stations {
 			if m.StationID == all.StationID && m.IsLeader && m.ClusterAddress != "" {
 				return m, nil
@@ -130,13 +130,13 @@ func (c *call) pause(d time.Duration) error {
 // joinToken requests the secret that stations need to join the cluster.
 func (c *call) joinToken() (string, error) {
 	var answer apitypes.JoinToken
-	err := c.ask("/api/cluster/token", &answer)
+	err := c.getJSON("/api/cluster/token", &answer)
 	return cli.Visible(answer.Token, ""), err
 }
 
 func recoverCluster(c *call) error {
 	const question = "Are most voters permanently lost? " +
-		"This station becomes the only voter, and changes that only they had are lost. Continue?"
+		"This station will become the only voter, and any changes that have not reached it will be lost. Continue?"
 	if err := c.confirm(question); err != nil {
 		return err
 	}
@@ -146,21 +146,21 @@ func recoverCluster(c *call) error {
 	if _, err := c.awaitMember(); err != nil {
 		return err
 	}
-	fmt.Fprintln(c.OutOrStdout(), "the station decides alone now; others can join it again")
+	fmt.Fprintln(c.OutOrStdout(), "This station is now the only voter. Other stations can join its cluster.")
 	return nil
 }
 
 func drain(c *call) error {
 	var done apitypes.StationConfirmation
-	order := apitypes.DrainRequest{StationID: id.Station(c.arg(0)), Undo: c.is("undo")}
-	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/drain", json: order}, &done); err != nil {
+	body := apitypes.DrainRequest{StationID: id.Station(c.arg(0)), Undo: c.is("undo")}
+	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/drain", json: body}, &done); err != nil {
 		return err
 	}
 	if !c.is("undo") {
 		if err := c.awaitDrained(done.StationID); err != nil {
 			return err
 		}
-		done.Message = "The station runs no objects any more: you can stop it"
+		done.Message = "The station is drained and can be stopped safely"
 	}
 	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(string(done.StationID), ""), cli.Visible(done.Message, ""))
 	return nil
@@ -171,12 +171,12 @@ func (c *call) awaitDrained(station id.Station) error {
 	var moved *cli.Progress
 	for first := 0; ; {
 		var all apitypes.StationList
-		if err := c.ask("/api/cluster/stations", &all); err != nil {
+		if err := c.getJSON("/api/cluster/stations", &all); err != nil {
 			return err
 		}
 		left, undone := 0, false
 		for _, m := range all.Stations {
-			left += m.TakingOver // these objects need this station's replica until they run
+			left += m.TakingOver // these objects need this station's replica until their move completes
 			if m.StationID == station {
 				left, undone = left+m.Homes, !m.IsDrained
 			}
@@ -185,9 +185,9 @@ func (c *call) awaitDrained(station id.Station) error {
 		case left == 0:
 			return nil
 		case undone:
-			return errors.New("somebody has undone it meanwhile")
+			return errors.New("the drain was canceled with --undo before it finished")
 		case moved == nil:
-			first, moved = left, cli.NewProgress(c.ErrOrStderr(), "of the objects have moved", int64(left))
+			first, moved = left, cli.NewProgress(c.ErrOrStderr(), "of objects moved", int64(left))
 			defer moved.Clear()
 		}
 		moved.Set(int64(first - left))

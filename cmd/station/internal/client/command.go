@@ -20,24 +20,24 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// command is a command that talks to a running station. To add one, add a row to the table for its topic and describe
-// it in cli/manual.txt.
+// command is a command that talks to a running station. To add a command, add a row to the table for the relevant topic
+// and describe the command in cli/manual.txt.
 type command struct {
 	name  string
 	flags string // in the format of cli.Command
 	run   func(*call) error
 }
 
-// Commands returns the commands that talk to a running station. They use own to find the station if no address is
-// given.
+// Commands returns the commands that talk to a running station. If no address is given, the commands call own
+// to find the station.
 func Commands(own Locate) []*cobra.Command {
 	return append(build(own, slices.Concat(objectCommands, memberCommands)),
-		cli.Group("jobs", "See what objects do by themselves, and steer it", build(own, jobCommands)...),
-		cli.Group("state", "Look at the state of an object, or change it", build(own, stateCommands)...),
-		cli.Group("files", "Look at the files of an object, or change them", build(own, filesCommands)...),
-		cli.Group("cluster", "Found or mend a cluster of stations", build(own, clusterCommands)...),
+		cli.Group("jobs", "List and manage background jobs", build(own, jobCommands)...),
+		cli.Group("state", "Read or change an object's state", build(own, stateCommands)...),
+		cli.Group("files", "Manage an object's files", build(own, filesCommands)...),
+		cli.Group("cluster", "Create and manage a cluster", build(own, clusterCommands)...),
 		cli.Group("conflicts", "List and resolve replication conflicts", build(own, conflictCommands)...),
-		cli.Group("plugin", "See the plugins of a station", build(own, pluginCommands)...),
+		cli.Group("plugin", "List or create plugins", build(own, pluginCommands)...),
 	)
 }
 
@@ -53,6 +53,9 @@ func build(own Locate, table []command) (commands []*cobra.Command) {
 			}
 			return row.run(c)
 		})
+		if row.name == "replay" {
+			cmd.Flag("force").Usage = "with --live, replay the call even if it had side effects or was already replayed"
+		}
 		cmd.ValidArgsFunction = completeID(own)
 		commands = append(commands, cmd)
 	}
@@ -64,47 +67,47 @@ func flags() *pflag.FlagSet {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	Flags(f)
 	cli.OutputFlag(f)
-	f.String("config", "", "file with the station's settings, which name its data folder")
-	f.BoolP("yes", "y", false, "do not ask")
-	f.Bool("force", false, "overwrite an existing file; with --live, replay a call again")
-	f.Uint16P("limit", "n", 0, "at most so many, the newest; 0 for all")
-	f.Bool("text", false, "the value is a text, written without the quotes and escapes of JSON")
+	f.String("config", "", "path to the settings file, used to find the station's data folder")
+	f.BoolP("yes", "y", false, "skip the confirmation prompt")
+	f.Bool("force", false, "overwrite existing files")
+	f.Uint16P("limit", "n", 0, "show at most this many of the newest entries (0 for all)")
+	f.Bool("text", false, "treat the value as a plain string instead of JSON")
 	f.String("type", "", "content `type` of the file, such as text/plain")
 
-	f.BoolP("long", "l", false, "what each object takes on disk, and how much room there is")
+	f.BoolP("long", "l", false, "show each object's disk usage and the free disk space")
 
-	f.StringP("data", "d", "", "`body` of JSON, @FILE for that of a file, - for the standard input")
-	f.String("draft", "", "`script` that runs instead of the object's: FILE, or - for the standard input")
-	f.StringArray("reply", nil, "`answer` for a request that the script sends: [STATUS] BODY; the first one for the first request")
-	f.Bool("live", false, "for real: the object changes what it changes")
-	f.Bool("visitor", false, "as a visitor, not as an operator")
-	f.String("job", "", "the name of a job, which runs as if it were due")
-	f.BoolP("include", "i", false, "print the status and the headers too")
+	f.StringP("data", "d", "", "JSON request `body`; use @FILE to read a file, or - for standard input")
+	f.String("draft", "", "run the script in `FILE` instead of the live version (- for standard input)")
+	f.StringArray("reply", nil, "`response` to an outgoing request, as [STATUS] BODY; repeat for each request, in order")
+	f.Bool("live", false, "run the call live instead of as a dry run, and save its changes")
+	f.Bool("visitor", false, "call as a visitor instead of an operator")
+	f.String("job", "", "run the job with this name as if it were due")
+	f.BoolP("include", "i", false, "include the response status and headers in the output")
 
-	f.String("version", "", "`number` of the version, instead of the one in service")
-	f.String("if-match", "", "`hash` that the newest version must have, else nothing is changed")
-	f.String("author", "", "who made the version")
-	f.StringP("message", "m", "", "what the version changes")
+	f.String("version", "", "print the version with this `number` instead of the live one")
+	f.String("if-match", "", "proceed only if the latest version has this `hash`")
+	f.String("author", "", "author of the new version")
+	f.StringP("message", "m", "", "description of the change")
 
-	f.Bool("errors", false, "only calls that failed")
-	f.BoolP("follow", "f", false, "go on with what is written, until interrupted")
-	f.StringP("query", "q", "", "entries with this `text` alone, in the message or a field")
-	f.String("sort", "errors", "which objects come first: those with most `errors`, the slow or the busy ones")
+	f.Bool("errors", false, "show only failed calls")
+	f.BoolP("follow", "f", false, "keep printing new entries until interrupted")
+	f.StringP("query", "q", "", "show only entries whose message or fields contain this `text`")
+	f.String("sort", "errors", "sort `order`: errors, slow or busy")
 	f.Bool("once", false, "print the stats once, even on a terminal")
-	f.String("since", "", "only what happened from this `time` on: 2026-01-31T12:00:00Z, or 90m, 12h or 7d ago")
-	f.String("until", "", "entries before this `time`, written like that of --since")
-	f.String("level", "", "entries of these levels alone: DEBUG, INFO, WARNING, ERROR, CRITICAL, separated by commas")
+	f.String("since", "", "show only data since this `time`: a timestamp such as 2026-01-31T12:00:00Z, or an age such as 90m, 12h or 7d")
+	f.String("until", "", "show only entries before this `time` (same format as --since)")
+	f.String("level", "", "show only these levels, separated by commas: DEBUG, INFO, WARNING, ERROR, CRITICAL")
 
-	f.String("cluster-listen", "", "`HOST:PORT` at which the other stations reach this one (default 0.0.0.0:8002)")
-	f.String("advertise", "", "`HOST:PORT` at which they find it, where that is not this machine's own address")
-	f.Bool("undo", false, "let the station get objects again")
+	f.String("cluster-listen", "", "`HOST:PORT` to listen on for cluster traffic (default 0.0.0.0:8002)")
+	f.String("advertise", "", "`HOST:PORT` that other stations connect to, if different from this machine's address")
+	f.Bool("undo", false, "allow objects to run on the station again")
 	return f
 }
 
 // completeID returns a shell completion function for an object ID in the first argument. It queries the running station
 // with a timeout of half a second.
 func completeID(own Locate) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, begun string) (ids []cobra.Completion, _ cobra.ShellCompDirective) {
+	return func(cmd *cobra.Command, args []string, prefix string) (ids []cobra.Completion, _ cobra.ShellCompDirective) {
 		if len(args) > 0 || !idFirst.MatchString(cmd.Use) {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
@@ -113,10 +116,10 @@ func completeID(own Locate) cobra.CompletionFunc {
 		cmd.SetContext(ctx)
 		var found apitypes.ObjectList
 		if c, err := newCall(cmd, args, own); err == nil {
-			_ = c.ask(query(objectsPath, "limit", "1000", "prefix", begun), &found) // on error there are no completions
+			_ = c.getJSON(query(objectsPath, "limit", "1000", "prefix", prefix), &found) // on error there are no completions
 		}
 		for _, o := range found.Objects {
-			if _, err := id.ParseObject(string(o.ObjectID)); err == nil { // other characters could be special to the shell
+			if _, err := id.ParseObject(string(o.ObjectID)); err == nil { // other characters could be shell metacharacters
 				ids = append(ids, string(o.ObjectID))
 			}
 		}
@@ -159,7 +162,7 @@ func (c *call) show(path string) error {
 
 // change sends a request that changes something, and prints the station's confirmation.
 func (c *call) change(label string, r request) error {
-	var done apitypes.RolledBack // other confirmations fill in only the message
+	var done apitypes.RolledBack // for changes other than a rollback, only the message is set
 	if hash := c.text("if-match"); hash != "" {
 		r.header = http.Header{"If-Match": {`"` + hash + `"`}}
 	}
@@ -181,14 +184,14 @@ func (c *call) post(label, path string, fields any) error {
 	return c.change(label, request{method: http.MethodPost, path: path, json: fields})
 }
 
-// confirm asks the user for confirmation on the terminal, unless --yes is set. It returns an error for any answer but
+// confirm asks the user for confirmation on the terminal, unless --yes is set. It returns an error for any answer other than
 // yes.
 func (c *call) confirm(question string) error {
 	if c.is("yes") {
 		return nil
 	}
 	if !cli.IsTerminal(c.InOrStdin()) {
-		return cli.Usage("there is no terminal to ask on: say --yes (see %s --help)", c.CommandPath())
+		return cli.Usage("cannot ask for confirmation without a terminal; pass --yes (see %s --help)", c.CommandPath())
 	}
 	return agree(c.Context(), c.InOrStdin(), c.ErrOrStderr(), question)
 }
@@ -198,21 +201,21 @@ var errNothingChanged = errors.New("nothing was changed")
 // agree asks a yes-or-no question. An interrupt or EOF counts as no.
 func agree(ctx context.Context, in io.Reader, out io.Writer, question string) error {
 	fmt.Fprint(out, question, " [y/N] ")
-	answers := make(chan string, 1)
+	lines := make(chan string, 1)
 	go func() { // the read cannot be interrupted
-		line, _ := bufio.NewReader(in).ReadString('\n') // a line without a newline is not an answer
-		answers <- strings.ToLower(line)
+		line, _ := bufio.NewReader(in).ReadString('\n') // a line without a newline counts as no
+		lines <- strings.ToLower(line)
 	}()
 	line := ""
 	select {
 	case <-ctx.Done():
-	case line = <-answers:
+	case line = <-lines:
 	}
 	if ctx.Err() != nil || !strings.HasSuffix(line, "\n") {
 		fmt.Fprintln(out) // end the prompt's line
 		return errNothingChanged
 	}
-	if said := strings.TrimSpace(line); said == "y" || said == "yes" {
+	if word := strings.TrimSpace(line); word == "y" || word == "yes" {
 		return nil
 	}
 	return errNothingChanged

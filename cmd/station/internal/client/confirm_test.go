@@ -12,39 +12,43 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 )
 
-// Only a yes is a yes; an interrupt ends the question at once, though nobody answers.
+// TestAgree checks that only "y" and "yes" confirm, and that an interrupt ends the prompt without waiting for input.
 func TestAgree(t *testing.T) {
 	silent, writer := io.Pipe()
 	t.Cleanup(func() { _ = writer.Close() }) // ends the reader
 	for name, c := range map[string]struct {
-		in     io.Reader
-		end    bool // an interrupt
-		yes    bool
-		newEnd bool // the question ends with a line break
+		in        io.Reader
+		interrupt bool
+		yes       bool
+		newline   bool // the prompt is followed by a newline
 	}{
-		"y":                   {in: strings.NewReader("y\n"), yes: true},
-		"yes":                 {in: strings.NewReader(" YES \n"), yes: true},
-		"n":                   {in: strings.NewReader("n\n")},
-		"nothing":             {in: strings.NewReader("\n")},
-		"other":               {in: strings.NewReader("yep\n")},
-		"end of input":        {in: strings.NewReader(""), newEnd: true},
-		"end behind a y":      {in: strings.NewReader("y"), newEnd: true},
-		"interrupt":           {in: silent, end: true, newEnd: true},
-		"interrupt and a yes": {in: strings.NewReader("y\n"), end: true, newEnd: true},
-		"broken":              {in: iotest.ErrReader(errors.New("the terminal is gone")), newEnd: true},
+		"y":                    {in: strings.NewReader("y\n"), yes: true},
+		"yes":                  {in: strings.NewReader(" YES \n"), yes: true},
+		"n":                    {in: strings.NewReader("n\n")},
+		"nothing":              {in: strings.NewReader("\n")},
+		"other":                {in: strings.NewReader("yep\n")},
+		"end of input":         {in: strings.NewReader(""), newline: true},
+		"end of input after y": {in: strings.NewReader("y"), newline: true},
+		"interrupt":            {in: silent, interrupt: true, newline: true},
+		"interrupt and a yes":  {in: strings.NewReader("y\n"), interrupt: true, newline: true},
+		"broken":               {in: iotest.ErrReader(errors.New("the terminal is gone")), newline: true},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var out bytes.Buffer
-		if c.end {
+		if c.interrupt {
 			cancel()
 		}
 		err := agree(ctx, c.in, &out, "Sure?")
 		if (err == nil) != c.yes || err != nil && (!errors.Is(err, errNothingChanged) || cli.ExitCode(err) != cli.Failed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got error %v, want confirmed = %v", name, err, c.yes)
 		}
-		if want := map[bool]string{true: "Sure? [y/N] \n", false: "Sure? [y/N] "}[c.newEnd]; out.String() != want {
-			t.Errorf("%s: it prints %q, want %q", name, out.String(), want)
+		want := "Sure? [y/N] "
+		if c.newline {
+			want += "\n"
+		}
+		if out.String() != want {
+			t.Errorf("%s: got output %q, want %q", name, out.String(), want)
 		}
 	}
 }

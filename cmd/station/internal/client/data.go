@@ -39,7 +39,7 @@ var filesCommands = []command{
 		return c.list(query(c.object+"/files", "prefix", c.arg(1)), "files", "name size type time hash")
 	}},
 	{"get", "force", func(c *call) error {
-		_, err := c.get(c.file(c.arg(1)), "", c.arg(1), c.arg(2))
+		_, err := c.download(c.file(c.arg(1)), "", c.arg(1), c.arg(2))
 		return err
 	}},
 	{"put", "force type", putFile},
@@ -56,7 +56,7 @@ func (c *call) file(name string) string { return c.object + "/files/" + url.Path
 
 func printValue(c *call) error {
 	var page apitypes.StatePage
-	if err := c.ask(c.key(), &page); err != nil {
+	if err := c.getJSON(c.key(), &page); err != nil {
 		return err
 	}
 	if len(page.State) != 1 {
@@ -68,7 +68,7 @@ func printValue(c *call) error {
 	}
 	var s *string
 	if json.Unmarshal(value, &s) != nil || s == nil {
-		return fmt.Errorf("the value of %q is no text: leave --text out", cli.Visible(c.arg(1), ""))
+		return fmt.Errorf("the value of %q is not a string; omit --text", cli.Visible(c.arg(1), ""))
 	}
 	return cli.PrintText(c.OutOrStdout(), strings.NewReader(*s))
 }
@@ -82,11 +82,11 @@ func setValue(c *call) (err error) {
 	}
 	switch {
 	case c.is("text") && !utf8.Valid(value):
-		return cli.Usage("the value is not UTF-8, as texts are")
+		return cli.Usage("the value is not valid UTF-8")
 	case c.is("text"):
 		value = encoded(string(value))
 	case !json.Valid(value):
-		return cli.Usage("the value is no JSON; a text is sent with --text (see %s --help)", c.CommandPath())
+		return cli.Usage("the value is not valid JSON; use --text to set a string (see %s --help)", c.CommandPath())
 	}
 	return c.change(c.arg(0), request{method: http.MethodPut, path: c.key(), json: json.RawMessage(value)})
 }
@@ -97,7 +97,7 @@ func putFile(c *call) error {
 	}
 	name := cmp.Or(c.arg(2), filepath.Base(c.arg(1)))
 	if name == "-" && c.arg(2) == "" {
-		return cli.Usage("the standard input has no name: say NAME (see %s --help)", c.CommandPath())
+		return cli.Usage("NAME is required when reading from standard input (see %s --help)", c.CommandPath())
 	}
 	header := http.Header{"Content-Type": {cmp.Or(c.text("type"), mediaOf(name))}}
 	if !c.is("force") {
@@ -105,14 +105,14 @@ func putFile(c *call) error {
 	}
 	err := c.put(c.file(name), header, name, c.arg(1))
 	if f, ok := errors.AsType[*failure](err); ok && f.http == http.StatusPreconditionFailed && !c.is("force") {
-		return fmt.Errorf("%s has a file %q already: replace it with --force, or name another", c.arg(0), cli.Visible(name, ""))
+		return fmt.Errorf("%s already has a file named %q; use --force to overwrite it", c.arg(0), cli.Visible(name, ""))
 	}
 	return err
 }
 
 func putFolder(c *call) error {
 	if c.text("type") != "" {
-		return cli.Usage("--type is for one file: those of a folder have the types of their endings")
+		return cli.Usage("--type cannot be used with a folder; each file's type is inferred from its extension")
 	}
 	folder := strings.TrimSuffix(cmp.Or(c.arg(2), filepath.Base(c.arg(1))), "/") + "/"
 	header := http.Header{"Content-Type": {tarType}}
@@ -121,7 +121,7 @@ func putFolder(c *call) error {
 	}
 	err := c.putTar(query(c.object+"/files", "prefix", folder), header, folder, c.arg(1))
 	if f, ok := errors.AsType[*failure](err); ok && f.http == http.StatusPreconditionFailed && !c.is("force") {
-		return fmt.Errorf("%s has files in %q already: replace them with --force, or name another folder",
+		return fmt.Errorf("%s already has files in %q; use --force to replace them",
 			c.arg(0), cli.Visible(folder, ""))
 	}
 	return err
@@ -131,15 +131,15 @@ const tarType = "application/x-tar"
 
 func exportObject(c *call) error {
 	object, _, _ := strings.Cut(c.arg(0), "@")
-	file, err := c.get(c.object+"/export", tarType, object+".tar", c.arg(1))
+	file, err := c.download(c.object+"/export", tarType, object+".tar", c.arg(1))
 	if err != nil || file == "-" {
 		return err
 	}
-	says, err := contents(file)
+	summary, err := contents(file)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(file, ""), says)
+	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(file, ""), summary)
 	return nil
 }
 
@@ -168,25 +168,25 @@ func contents(file string) (string, error) {
 			count[folder]++
 		}
 	}
-	says := cli.Size(info.Size()) + " with state, log, " + cli.Counted(count["versions"], "version", "versions")
+	summary := cli.Size(info.Size()) + " with state, log, " + cli.Counted(count["versions"], "version", "versions")
 	if n := count["files"]; n > 0 {
-		says += ", " + cli.Counted(n, "file", "files")
+		summary += ", " + cli.Counted(n, "file", "files")
 	}
 	if n := count["lib"]; n > 0 {
-		says += ", " + cli.Counted(n, "module", "modules")
+		summary += ", " + cli.Counted(n, "module", "modules")
 	}
-	return says, nil
+	return summary, nil
 }
 
-// Import creates an object on a running station from a file that "station export" wrote. If as is empty, the object is
-// named after the file.
+// Import creates an object on a running station from a file that "station export" wrote. If the as argument is empty, the
+// object is named after the file.
 func Import(cmd *cobra.Command, own Locate, file, as string) error {
 	if file == "-" && as == "" {
-		return cli.Usage("the standard input has no name: say with --as what to call the object (see %s --help)", cmd.CommandPath())
+		return cli.Usage("--as is required when reading from standard input (see %s --help)", cmd.CommandPath())
 	}
 	as = cmp.Or(as, strings.TrimSuffix(filepath.Base(file), ".tar"))
 	if _, err := id.ParseObject(as); err != nil {
-		return cli.Usage("%w Name the object with --as", err)
+		return cli.Usage("%w Use --as to choose a different ID", err)
 	}
 	c, err := newCall(cmd, nil, own)
 	if err != nil {

@@ -17,15 +17,15 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// tryObject runs a dry run and prints what it would have changed.
+// tryObject performs a dry run and prints what the call would have changed.
 func tryObject(c *call) error {
 	if job := c.text("job"); job != "" {
 		if len(c.args) > 1 || c.is("visitor") || c.Flags().Changed("data") {
-			return cli.Usage("a job gets what it was scheduled with: leave out the request")
+			return cli.Usage("--job cannot be combined with request arguments; a job runs with the data that it was scheduled with")
 		}
 		return c.try(&apitypes.DryRunRequest{Job: job})
 	}
-	r, err := c.order(request{site: c.args[0], path: "/"})
+	r, err := c.buildRequest(request{site: c.args[0], path: "/"})
 	if err != nil {
 		return err
 	}
@@ -47,18 +47,18 @@ func tryObject(c *call) error {
 func replayCall(c *call) error {
 	if !c.is("live") {
 		if c.is("force") {
-			return cli.Usage("--force is for --live: a dry run changes nothing, so you can always run it again")
+			return cli.Usage("--force requires --live; a dry run can always be repeated")
 		}
 		return c.try(&apitypes.DryRunRequest{Replay: c.args[1]})
 	}
 	if c.text("draft") != "" || c.Flags().Changed("reply") {
-		return cli.Usage("--live calls the object for real, so neither --draft nor --reply can be given with it")
+		return cli.Usage("--live cannot be combined with --draft or --reply")
 	}
 	var result apitypes.CallResult
 	sent := apitypes.CallRequest{Replay: c.args[1], Force: c.is("force")}
-	err := c.answer(request{method: http.MethodPost, path: c.object + "/calls", json: sent}, &result)
+	err := c.doOrPrint(request{method: http.MethodPost, path: c.object + "/calls", json: sent}, &result)
 	if f, ok := errors.AsType[*failure](err); ok && (f.body.Code == "already_replayed" || f.body.Code == "side_effects") {
-		f.body.Message += " Use --force for that."
+		f.body.Message += " On the command line, add --force."
 	}
 	if err != nil || c.text("output") == cli.JSON {
 		return err
@@ -66,7 +66,7 @@ func replayCall(c *call) error {
 	return cmp.Or(c.printResponse(&result.Response), responseError(&result.Response))
 }
 
-// try completes a dry run request from the arguments and flags, sends it and prints the result.
+// try completes a dry run request from the arguments and flags, sends the request and prints the result.
 func (c *call) try(sent *apitypes.DryRunRequest) (err error) {
 	sent.ObjectID = id.Object(c.args[0])
 	if file := c.text("draft"); file != "" {
@@ -80,7 +80,7 @@ func (c *call) try(sent *apitypes.DryRunRequest) (err error) {
 		sent.Replies = append(sent.Replies, replyOf(reply))
 	}
 	var t apitypes.DryRunResult
-	if err := c.answer(request{method: http.MethodPost, path: "/api/try", json: sent}, &t); err != nil || c.text("output") == cli.JSON {
+	if err := c.doOrPrint(request{method: http.MethodPost, path: "/api/try", json: sent}, &t); err != nil || c.text("output") == cli.JSON {
 		return err
 	}
 	if t.Response != nil {
@@ -91,8 +91,8 @@ func (c *call) try(sent *apitypes.DryRunRequest) (err error) {
 	return c.printChanges(&t)
 }
 
-// answer decodes the response to r into result. With -o json it prints the response instead.
-func (c *call) answer(r request, result any) error {
+// doOrPrint decodes the response to r into result. With -o json it prints the response instead.
+func (c *call) doOrPrint(r request, result any) error {
 	if c.text("output") != cli.JSON {
 		return c.do(r, result)
 	}
@@ -104,7 +104,7 @@ func (c *call) answer(r request, result any) error {
 	return cli.PrintJSON(c.OutOrStdout(), resp.Body)
 }
 
-// replyOf parses [STATUS] BODY.
+// replyOf parses a --reply value of the form [STATUS] BODY.
 func replyOf(text string) apitypes.Reply {
 	var reply apitypes.Reply
 	status, body, _ := strings.Cut(text, " ")
@@ -118,7 +118,7 @@ func replyOf(text string) apitypes.Reply {
 	return reply
 }
 
-// printResponse prints the response of an object.
+// printResponse prints an object's response.
 func (c *call) printResponse(r *apitypes.ObjectResponse) error {
 	resp := &http.Response{
 		Proto: "HTTP/1.1", Status: strconv.Itoa(r.Status) + " " + http.StatusText(r.Status), StatusCode: r.Status,
@@ -150,7 +150,7 @@ func (c *call) printChanges(t *apitypes.DryRunResult) error {
 	others := slices.ContainsFunc(t.Log, func(e apitypes.LogEntry) bool { return e.ObjectID != own }) ||
 		slices.ContainsFunc(changes, func(row changeRow) bool { return row.object != own })
 	if len(t.Log) > 0 {
-		fmt.Fprintln(out, "\nIt would log:")
+		fmt.Fprintln(out, "\nThe call would log:")
 		log := newEntries(c, others)
 		for _, e := range t.Log {
 			if !others {
@@ -165,11 +165,11 @@ func (c *call) printChanges(t *apitypes.DryRunResult) error {
 		return dryRunError(t)
 	}
 	if len(changes) == 0 {
-		fmt.Fprintln(out, "\nIt would change nothing.")
+		fmt.Fprintln(out, "\nThe call would change nothing.")
 		return dryRunError(t)
 	}
-	fmt.Fprintln(out, "\nIt would change:")
-	columns := []string{"what", "name", "before", "after"}
+	fmt.Fprintln(out, "\nThe call would change:")
+	columns := []string{"kind", "name", "before", "after"}
 	if others {
 		columns = append(columns, "object")
 	}
@@ -182,7 +182,7 @@ func (c *call) printChanges(t *apitypes.DryRunResult) error {
 		return err
 	}
 	if t.Omitted > 0 {
-		fmt.Fprintf(out, "and %d changes or log entries more\n", t.Omitted)
+		fmt.Fprintf(out, "and %d more changes or log entries\n", t.Omitted)
 	}
 	return dryRunError(t)
 }
@@ -220,7 +220,7 @@ func fileCell(f *apitypes.FileContent) string {
 // dryRunError returns an error if the dry run stopped early or the call would have failed.
 func dryRunError(t *apitypes.DryRunResult) error {
 	if r := t.PendingRequest; r != nil {
-		return cli.Exit(cli.Refused, fmt.Errorf("the dry run stopped where the script sends %s %s: supply the response with --reply '{…}'",
+		return cli.Exit(cli.Refused, fmt.Errorf("the dry run stopped at the request %s %s; supply a response with --reply '{…}'",
 			cli.Visible(r.Method, ""), cli.Visible(r.URL, "")))
 	}
 	return responseError(t.Response)
@@ -229,7 +229,7 @@ func dryRunError(t *apitypes.DryRunResult) error {
 // responseError returns an error if an object responded with an error status.
 func responseError(r *apitypes.ObjectResponse) error {
 	if r != nil && r.Status >= http.StatusBadRequest {
-		return cli.Exit(cli.Refused, fmt.Errorf("the object answered %d", r.Status))
+		return cli.Exit(cli.Refused, fmt.Errorf("the object returned status %d", r.Status))
 	}
 	return nil
 }

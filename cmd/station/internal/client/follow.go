@@ -19,24 +19,24 @@ const (
 	maxEvent    = 16 << 20    // maximum length of a line in the stream, in bytes
 )
 
-// follower prints log entries as they are written. It reads new entries from the change stream, and fetches older ones,
-// and those missed during a disconnect, from the log.
+// follower prints log entries as they are written. It reads new entries from the change stream. Older entries, and entries
+// missed while disconnected, are fetched from the log.
 type follower struct {
 	*call
-	out     *entries
-	log     string  // path of the log, with the filters
-	object  string  // the object whose log is followed; empty for all objects
-	changes request // resumes the stream after the last event
-	began   string  // the station's time when the stream first started; empty until then
+	out       *entries
+	log       string  // path of the log, with the filters
+	object    string  // the object whose log is followed; empty for all objects
+	changes   request // resumes the stream after the last event
+	startedAt string  // the station's time when the stream first started; empty until then
 }
 
 // follow prints a log as it is written. It returns nil when the command is interrupted.
 func (c *call) follow(path string, filters []string, out *entries) error {
 	switch {
 	case c.text("until") != "":
-		return cli.Usage("what is followed has no end: leave --until or -f out")
+		return cli.Usage("--until cannot be combined with --follow")
 	case c.text("since") != "" && c.Flags().Changed("limit"):
-		return cli.Usage("with -f, --since says where to begin: leave --limit out")
+		return cli.Usage("--since and --limit cannot be combined when following a log")
 	}
 	if c.text("since") != "" {
 		if err := c.Flags().Set("limit", "0"); err != nil {
@@ -55,24 +55,24 @@ func (c *call) follow(path string, filters []string, out *entries) error {
 		f.object, _, _ = strings.Cut(c.arg(0), "@")
 		f.changes.path = query(f.changes.path, "object", f.object)
 	}
-	for begun := false; ; {
-		heard, err := f.stream()
-		begun = begun || heard
+	for connected := false; ; {
+		opened, err := f.stream()
+		connected = connected || opened
 		if c.Context().Err() != nil {
 			return nil //nolint:nilerr // an interrupt is the normal way to stop
 		}
-		if !begun || !passing(err) {
+		if !connected || !isTransient(err) {
 			return err
 		}
-		if heard {
-			fmt.Fprintln(c.ErrOrStderr(), "station: the station is away, and is waited for")
+		if opened {
+			fmt.Fprintln(c.ErrOrStderr(), "station: connection lost; waiting to reconnect")
 		}
 		_ = c.pause(followPause) // the next request detects an interrupt
 	}
 }
 
-// passing reports whether err is transient, so that the request can be retried.
-func passing(err error) bool {
+// isTransient reports whether err is temporary, which means that the request can be retried.
+func isTransient(err error) bool {
 	if f, ok := errors.AsType[*failure](err); ok {
 		return f.body.Code == "stopping" || f.http == http.StatusServiceUnavailable ||
 			f.http == http.StatusTooManyRequests || f.http == http.StatusGatewayTimeout
@@ -80,9 +80,9 @@ func passing(err error) bool {
 	return cli.ExitCode(err) == cli.Unreachable
 }
 
-// stream prints entries until the stream ends, and records the position for the next call. heard reports whether the
+// stream prints entries until the stream ends, and records the position for the next call. opened reports whether the
 // stream was opened.
-func (f *follower) stream() (heard bool, err error) {
+func (f *follower) stream() (opened bool, err error) {
 	resp, err := f.open(f.changes)
 	if err != nil {
 		return false, err
@@ -93,14 +93,15 @@ func (f *follower) stream() (heard bool, err error) {
 	event := map[string]string{}
 	for lines.Scan() {
 		name, value, _ := strings.Cut(lines.Text(), ":")
-		if event[name] = strings.TrimPrefix(value, " "); lines.Text() != "" {
+		event[name] = strings.TrimPrefix(value, " ")
+		if lines.Text() != "" {
 			continue
 		}
 		if event["event"] == "end" {
-			return true, ended(event["data"])
+			return true, streamError(event["data"])
 		}
 		if event["data"] != "" {
-			if err := f.hear(event["data"]); err != nil {
+			if err := f.handleEvent(event["data"]); err != nil {
 				return true, err
 			}
 			f.changes.header.Set("Last-Event-Id", event["id"])
@@ -113,8 +114,8 @@ func (f *follower) stream() (heard bool, err error) {
 	return true, f.unreachable(err)
 }
 
-// hear prints the log entries of an event. After a reset it first fetches the missed entries.
-func (f *follower) hear(data string) error {
+// handleEvent prints an event's log entries. After a reset, it first fetches the missed entries.
+func (f *follower) handleEvent(data string) error {
 	var event apitypes.ChangeEvent
 	if err := json.Unmarshal([]byte(data), &event); err != nil {
 		return f.noStation("%w", err)
@@ -134,31 +135,31 @@ func (f *follower) hear(data string) error {
 	}
 	for _, o := range event.Objects {
 		if o.Deleted && string(o.ObjectID) == f.object {
-			return cli.Exit(cli.NotFound, fmt.Errorf("the object %s is gone", cli.Visible(f.object, "")))
+			return cli.Exit(cli.NotFound, fmt.Errorf("the object %s was deleted", cli.Visible(f.object, "")))
 		}
 	}
 	return nil
 }
 
-// catchUp prints entries from the log. The first call prints those that the flags select; later calls print those since
-// the given time.
+// catchUp prints entries from the log. The first call prints the entries that the flags select; later calls print the
+// entries written since the given time.
 func (f *follower) catchUp(since string) error {
-	if f.began != "" {
-		return f.logs(query(f.log, "since", max(since, f.began)), f.out)
+	if f.startedAt != "" {
+		return f.logs(query(f.log, "since", max(since, f.startedAt)), f.out)
 	}
 	path := f.log
-	if first := moment(f.text("since")); first != "" {
+	if first := resolveAge(f.text("since")); first != "" {
 		path = query(path, "since", first)
 	}
 	if err := f.logs(path, f.out); err != nil {
 		return err
 	}
-	f.began = since
+	f.startedAt = since
 	return f.Flags().Set("limit", "0")
 }
 
-// ended returns the error in a stream's final event, for example that the station is stopping.
-func ended(data string) error {
+// streamError returns the error in a stream's final event, for example that the station is stopping.
+func streamError(data string) error {
 	e := &failure{}
 	if err := json.Unmarshal([]byte(data), &e.body); err != nil {
 		return err
@@ -169,15 +170,15 @@ func ended(data string) error {
 // seen remembers the most recently printed entries, to suppress duplicates.
 type seen struct{ before, now map[string]bool }
 
-// remembered is the number of entries in each of seen's two generations.
-const remembered = 100_000
+// seenLimit is the number of entries in each of seen's two generations.
+const seenLimit = 100_000
 
 // add records an entry and reports whether it is new.
 func (s *seen) add(entry string) bool {
 	if s.before[entry] || s.now[entry] {
 		return false
 	}
-	if s.now == nil || len(s.now) == remembered {
+	if s.now == nil || len(s.now) == seenLimit {
 		s.before, s.now = s.now, map[string]bool{}
 	}
 	s.now[entry] = true

@@ -15,14 +15,14 @@ const summaryPath = "/health/summary"
 // errUnhealthy has no message, because the printed summary explains the failure.
 var errUnhealthy = errors.New("")
 
-// printHealth prints the health summary. It fails if there are problems, so that scripts can react.
+// printHealth prints the health summary. It fails if there are problems, so that shell scripts can check the exit code.
 func printHealth(c *call) error {
-	all, err := c.whole(summaryPath, "problems")
+	all, err := c.allPages(summaryPath, "problems")
 	if err != nil {
 		return err
 	}
 	var s apitypes.HealthSummary
-	if err := json.Unmarshal(all.answer, &s); err != nil {
+	if err := json.Unmarshal(all.response, &s); err != nil {
 		return c.noStation("%w", err)
 	}
 	if c.text("output") == cli.Table {

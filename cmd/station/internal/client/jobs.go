@@ -25,8 +25,8 @@ var jobCommands = []command{
 // manageJob runs, retries, cancels or resumes a job, depending on the command name.
 func manageJob(c *call) error {
 	var done apitypes.JobResult
-	order := apitypes.JobRequest{Action: c.Name(), Name: c.arg(1)}
-	if err := c.do(request{method: http.MethodPost, path: c.object + "/jobs", json: order}, &done); err != nil {
+	body := apitypes.JobRequest{Action: c.Name(), Name: c.arg(1)}
+	if err := c.do(request{method: http.MethodPost, path: c.object + "/jobs", json: body}, &done); err != nil {
 		return err
 	}
 	if done.Run != nil && done.Run.Error != "" {
@@ -50,7 +50,7 @@ func listJobs(c *call) error {
 			return err
 		}
 		var list apitypes.JobSummaryList
-		if err := json.Unmarshal(p.answer, &list); err != nil {
+		if err := json.Unmarshal(p.response, &list); err != nil {
 			return c.noStation("%w", err)
 		}
 		if len(all) == 0 {
@@ -70,7 +70,7 @@ func listJobs(c *call) error {
 	return r.Flush()
 }
 
-// warn prints a message to standard error, unless it is empty.
+// warn prints a message to standard error, unless the message is empty.
 func (c *call) warn(message string) {
 	if message != "" {
 		fmt.Fprintln(c.ErrOrStderr(), "station:", cli.Visible(message, ""))
@@ -87,14 +87,14 @@ func listObjectJobs(c *call) error {
 		return c.show(path)
 	}
 	var list apitypes.JobList
-	if err := c.ask(path, &list); err != nil {
+	if err := c.getJSON(path, &list); err != nil {
 		return err
 	}
 	c.warn(list.DisabledReason)
 	if list.State == "stopped" {
 		c.warn(list.Error)
 	}
-	r := cli.NewRows(c.Command, "state", "name", "action", "due", "failures", "took", "request_id", "error")
+	r := cli.NewRows(c.Command, "state", "name", "action", "due", "failures", "duration", "request_id", "error")
 	for _, j := range list.Jobs {
 		r.Add(j.State, j.Name, j.Action, j.Due.String(), fmt.Sprint(j.Failures), "", "", j.Error)
 	}

@@ -20,16 +20,16 @@ type object = map[string]json.RawMessage
 
 // page is one page of a list.
 type page struct {
-	answer json.RawMessage   // the raw response
-	rows   []json.RawMessage // the list's items; a member of a JSON object becomes an item with "key" and "value"
+	response json.RawMessage   // the raw response
+	rows     []json.RawMessage // the list's items; a member of a JSON object becomes an item with "key" and "value"
 }
 
-// pageSize is the page size for commands with a --limit flag. They list versions, or log entries of up to 64 KiB each.
-// The station returns other lists whole.
+// pageSize is the page size for commands with a --limit flag. These commands list either versions or log entries, and a log
+// entry can be up to 64 KiB. The station returns other lists in full.
 const pageSize = 500
 
-// pages iterates over the pages of a list until it has --limit items, or all items if the limit is 0. name is the
-// list's field in the response.
+// pages iterates over a list's pages until --limit items have been read. If the limit is 0, it reads all items. name is the
+// response field that holds the list.
 func (c *call) pages(path, name string) iter.Seq2[page, error] {
 	return func(yield func(page, error) bool) {
 		limit, cursor := c.limit(), ""
@@ -56,15 +56,15 @@ func (c *call) pages(path, name string) iter.Seq2[page, error] {
 }
 
 func (c *call) page(path, name string) (p page, next string, err error) {
-	if err := c.ask(path, &p.answer); err != nil {
+	if err := c.getJSON(path, &p.response); err != nil {
 		return p, "", err
 	}
 	var members object
-	if err = json.Unmarshal(p.answer, &members); err == nil {
+	if err = json.Unmarshal(p.response, &members); err == nil {
 		p.rows, err = rows(members[name])
 	}
 	if err != nil {
-		err = c.noStation("its answer has no list %q: %w", name, err)
+		err = c.noStation("its response does not include a valid %q list: %w", name, err)
 	}
 	return p, cell("", members["next_cursor"]), err
 }
@@ -84,31 +84,31 @@ func rows(list json.RawMessage) (all []json.RawMessage, err error) {
 
 // encoded returns v as JSON without HTML escaping.
 func encoded(v any) json.RawMessage {
-	text, _ := apitypes.Marshal(v) // strings and values that were decoded from JSON always encode
+	text, _ := apitypes.Marshal(v) // strings and values that were decoded from JSON can always be encoded
 	return bytes.TrimSpace(text)
 }
 
-// whole merges all pages of a list into one: the last response, with the items of all pages.
-func (c *call) whole(path, name string) (all page, err error) {
+// allPages merges all pages of a list into one: the last response, with the items of all pages.
+func (c *call) allPages(path, name string) (all page, err error) {
 	pages := 0
 	for p, err := range c.pages(path, name) {
 		if err != nil {
 			return all, err
 		}
-		all, pages = page{p.answer, append(all.rows, p.rows...)}, pages+1
+		all, pages = page{p.response, append(all.rows, p.rows...)}, pages+1
 	}
 	if pages > 1 {
-		var answer object
-		_ = json.Unmarshal(all.answer, &answer) // page has already decoded it
-		answer[name], answer["count"] = encoded(all.rows), encoded(len(all.rows))
-		all.answer = encoded(answer)
+		var merged object
+		_ = json.Unmarshal(all.response, &merged) // cannot fail: the response has already been decoded once
+		merged[name], merged["count"] = encoded(all.rows), encoded(len(all.rows))
+		all.response = encoded(merged)
 	}
 	return all, nil
 }
 
 // list fetches and prints a list.
 func (c *call) list(path, name, columns string) error {
-	all, err := c.whole(path, name)
+	all, err := c.allPages(path, name)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (c *call) list(path, name, columns string) error {
 // each optionally written as HEADING=FIELD.
 func (c *call) printList(all page, columns string) error {
 	if c.text("output") == cli.JSON {
-		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(all.answer, '\n')))
+		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(all.response, '\n')))
 	}
 	head := strings.Fields(columns)
 	from := slices.Clone(head)
@@ -154,7 +154,7 @@ func cell(name string, value json.RawMessage) string {
 	switch {
 	case name == "value":
 	case strings.HasSuffix(name, "_seconds"):
-		return long(value)
+		return formatSeconds(value)
 	case string(value) == "true":
 		return "yes"
 	case string(value) == "false":
@@ -165,8 +165,8 @@ func cell(name string, value json.RawMessage) string {
 	return string(value)
 }
 
-// long formats a number of seconds as a duration, such as 12ms, 3.4s or 2m5s.
-func long(value json.RawMessage) string {
+// formatSeconds formats a number of seconds as a duration, such as 12ms, 3.4s or 2m5s.
+func formatSeconds(value json.RawMessage) string {
 	var seconds float64
 	if json.Unmarshal(value, &seconds) != nil {
 		return string(value)
@@ -174,7 +174,7 @@ func long(value json.RawMessage) string {
 	return formatDuration(time.Duration(seconds * float64(time.Second)))
 }
 
-// formatDuration rounds d to a precision that suits its length.
+// formatDuration rounds d to a precision that suits its magnitude.
 func formatDuration(d time.Duration) string {
 	switch {
 	case d >= time.Minute:

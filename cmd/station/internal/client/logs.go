@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 )
 
-// allLogs is the path of the logs of all objects.
+// allLogs is the API path for the combined log of all objects.
 const allLogs = "/api/logs"
 
 func printLogs(c *call) (err error) {
@@ -34,12 +34,12 @@ func printLogs(c *call) (err error) {
 	add("level", c.text("level"))
 	add("q", c.text("query"))
 	for _, arg := range args {
-		f, err := parseField(arg, "no FIELD=VALUE")
+		f, err := parseField(arg, "not in the form FIELD=VALUE")
 		if err != nil {
 			return err
 		}
 		if f.value != nil {
-			return cli.Usage("a field of the log is looked for as a text: write %s=VALUE", cli.Visible(f.name, ""))
+			return cli.Usage("log fields are matched as strings; use %s=VALUE", cli.Visible(f.name, ""))
 		}
 		filters = append(filters, "field."+f.name, f.text)
 	}
@@ -47,14 +47,14 @@ func printLogs(c *call) (err error) {
 	if c.is("follow") {
 		return c.follow(path, filters, out)
 	}
-	add("since", moment(c.text("since")))
-	add("until", moment(c.text("until")))
+	add("since", resolveAge(c.text("since")))
+	add("until", resolveAge(c.text("until")))
 	return c.logs(query(path, filters...), out)
 }
 
-// moment converts an age such as 90m, 12h or 7d to a timestamp. It returns any other text unchanged, for the station to
+// resolveAge converts an age such as 90m, 12h or 7d to a timestamp. It returns any other string unchanged, for the station to
 // parse.
-func moment(ago string) string {
+func resolveAge(ago string) string {
 	long := ago
 	if days, ok := strings.CutSuffix(ago, "d"); ok {
 		if n, err := strconv.Atoi(days); err == nil && n >= 0 && n < 1e5 {
@@ -112,7 +112,7 @@ func newEntries(c *call, all bool) *entries {
 	return e
 }
 
-var levelColours = map[string]string{"DEBUG": cli.Grey, "WARNING": cli.Yellow, "ERROR": cli.Red, "CRITICAL": cli.Red}
+var levelColors = map[string]string{"DEBUG": cli.Gray, "WARNING": cli.Yellow, "ERROR": cli.Red, "CRITICAL": cli.Red}
 
 // printAll prints a newest-first list of entries in chronological order.
 func (p *entries) printAll(list []json.RawMessage) error {
@@ -147,13 +147,13 @@ func (p *entries) print(raw json.RawMessage) error {
 		return nil
 	}
 	line := cli.Visible(own["timestamp"], "") + " " +
-		p.In(levelColours[own["level"]], fmt.Sprintf("%-8s", cli.Visible(own["level"], ""))) + "  "
+		p.In(levelColors[own["level"]], fmt.Sprintf("%-8s", cli.Visible(own["level"], ""))) + "  "
 	if object, all := own["object_id"]; all {
 		line += cli.Visible(object, "") + "  "
 	}
 	line += cli.Visible(own["message"], "")
 	for _, name := range slices.Sorted(maps.Keys(entry)) {
-		line += "  " + p.In(cli.Grey, cli.Visible(name, "")+"=") + cli.Visible(word(entry[name]), "")
+		line += "  " + p.In(cli.Gray, cli.Visible(name, "")+"=") + cli.Visible(word(entry[name]), "")
 	}
 	_, err := fmt.Fprintln(p.OutOrStdout(), line)
 	return err

@@ -34,7 +34,7 @@ var objectCommands = []command{
 	{"save", "author message if-match", saveSource},
 	{"versions", "output limit=10", func(c *call) error {
 		columns := "version=version_id timestamp author message"
-		if c.text("output") == cli.TSV { // hashes are for programs
+		if c.text("output") == cli.TSV { // only programs need the hash
 			columns += " hash"
 		}
 		return c.list(c.object+"/versions", "versions", columns)
@@ -42,7 +42,7 @@ var objectCommands = []command{
 	{"diff", "", printDiff},
 	{"rollback", "author message", rollBack},
 	{"rm", "yes if-match", func(c *call) error {
-		if err := c.confirm("Delete " + c.arg(0) + " with its script, versions, state, log and files permanently?"); err != nil {
+		if err := c.confirm("Permanently delete " + c.arg(0) + " and its script, versions, state, log and files?"); err != nil {
 			return err
 		}
 		return c.change(c.arg(0), request{method: http.MethodDelete, path: c.object})
@@ -55,7 +55,7 @@ func listObjects(c *call) error {
 	if !c.is("long") {
 		return c.list(path, "objects", "object_id version path")
 	}
-	all, err := c.whole(query(path, "sizes", "true"), "objects")
+	all, err := c.allPages(query(path, "sizes", "true"), "objects")
 	if err == nil {
 		err = c.printList(all, "object_id version size path")
 	}
@@ -63,11 +63,11 @@ func listObjects(c *call) error {
 		return err
 	}
 	var list apitypes.ObjectList
-	if err := json.Unmarshal(all.answer, &list); err != nil {
+	if err := json.Unmarshal(all.response, &list); err != nil {
 		return c.noStation("%w", err)
 	}
 	if list.Disk == nil {
-		return c.noStation("its response has no disk usage")
+		return c.noStation("its response does not include disk usage data")
 	}
 	size := int64(0)
 	for _, o := range list.Objects {
@@ -75,7 +75,7 @@ func listObjects(c *call) error {
 			size += *o.Size
 		}
 	}
-	_, err = fmt.Fprintf(c.OutOrStdout(), "%s: %s; on the disk %s of %s are free\n",
+	_, err = fmt.Fprintf(c.OutOrStdout(), "%s, %s in total; %s of %s free on disk\n",
 		cli.Counted(len(list.Objects), "object", "objects"), cli.Size(size),
 		cli.Size(int64(list.Disk.Free)), cli.Size(int64(list.Disk.Total)))
 	return err
@@ -87,17 +87,17 @@ func printSource(c *call) error {
 		if err := checkVersion(number); err != nil {
 			return err
 		}
-		var answer apitypes.VersionResponse
-		if err := c.ask(c.object+"/versions/"+number, &answer); err != nil {
+		var resp apitypes.VersionResponse
+		if err := c.getJSON(c.object+"/versions/"+number, &resp); err != nil {
 			return err
 		}
-		text = answer.Version.Content
+		text = resp.Version.Content
 	} else {
-		var answer apitypes.Source
-		if err := c.ask(c.object+"/source", &answer); err != nil {
+		var resp apitypes.Source
+		if err := c.getJSON(c.object+"/source", &resp); err != nil {
 			return err
 		}
-		text = answer.Source
+		text = resp.Source
 	}
 	return cli.PrintText(c.OutOrStdout(), strings.NewReader(text))
 }
@@ -105,7 +105,7 @@ func printSource(c *call) error {
 // checkVersion returns a usage error unless s is a valid version number.
 func checkVersion(s string) error {
 	if n, err := strconv.ParseUint(s, 10, 64); err != nil || n == 0 {
-		return cli.Usage("%q is not the number of a version: they begin at 1", s)
+		return cli.Usage("%q is not a valid version number; versions start at 1", s)
 	}
 	return nil
 }
@@ -156,12 +156,12 @@ func paintDiff(w io.Writer, r io.Reader) error {
 	if !p {
 		return cli.PrintText(w, r)
 	}
-	colours := map[byte]string{'+': cli.Green, '-': cli.Red, '@': cli.Cyan}
+	colors := map[byte]string{'+': cli.Green, '-': cli.Red, '@': cli.Cyan}
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxSent) // a line may be a whole script
 	for lines.Scan() {
 		line := lines.Text()
-		fmt.Fprintln(w, p.In(colours[(line + " ")[0]], cli.Visible(line, "\t")))
+		fmt.Fprintln(w, p.In(colors[(line + " ")[0]], cli.Visible(line, "\t")))
 	}
 	return lines.Err()
 }
@@ -184,10 +184,10 @@ func printStatus(c *call) error {
 		return c.show(path)
 	}
 	var s apitypes.ObjectStatus
-	if err := c.ask(path, &s); err != nil {
+	if err := c.getJSON(path, &s); err != nil {
 		return err
 	}
-	r := cli.NewRows(c.Command, "what", "value")
+	r := cli.NewRows(c.Command, "field", "value")
 	if s.Home != "" {
 		r.Add("home", string(s.Home))
 	}
@@ -195,9 +195,9 @@ func printStatus(c *call) error {
 		r.Add("since", s.HomeSince.String())
 	}
 	r.Add("running", yesNo(s.Running))
-	r.Add("calls that wait", fmt.Sprint(s.Queued))
+	r.Add("queued calls", fmt.Sprint(s.Queued))
 	r.Add("in memory", yesNo(s.Warm))
-	r.Add("calls that ran twice", fmt.Sprint(s.Retries))
+	r.Add("retried calls", fmt.Sprint(s.Retries))
 	for _, replica := range s.Replicas {
 		r.Add("replica on "+string(replica.StationID), replicaState(replica.MissingCommits))
 	}
@@ -211,10 +211,10 @@ func replicaState(missing *uint64) string {
 	case *missing == 0:
 		return "complete"
 	}
-	return "lacks " + cli.Counted(int(*missing), "change", "changes")
+	return "missing " + cli.Counted(int(*missing), "change", "changes")
 }
 
-// SourceErrors asks a running station for the source errors of objects. It skips objects that the station does not have.
+// SourceErrors asks a running station for the given objects' source errors. Objects unknown to the station are skipped.
 func SourceErrors(cmd *cobra.Command, own Locate, objects []id.Object, each func(apitypes.SourceError)) error {
 	c, err := newCall(cmd, nil, own)
 	if err != nil {
@@ -233,25 +233,25 @@ func SourceErrors(cmd *cobra.Command, own Locate, objects []id.Object, each func
 }
 
 func (c *call) sourceError(object string) (*apitypes.SourceError, error) {
-	var answer apitypes.MetadataResponse
-	err := c.ask(object, &answer)
-	return answer.Metadata.SourceError, err
+	var resp apitypes.MetadataResponse
+	err := c.getJSON(object, &resp)
+	return resp.Metadata.SourceError, err
 }
 
-// printSourceError explains why the script file differs from the live version. This costs an extra request, so it does
-// so only on a terminal.
+// printSourceError explains why the script file differs from the live version. The explanation costs an extra request, so
+// it is printed only on a terminal.
 func (c *call) printSourceError() {
 	if !cli.IsTerminal(c.ErrOrStderr()) {
 		return
 	}
 	t, err := c.sourceError(c.object)
-	if err != nil || t == nil || t.ServingVersion == 0 { // with no live version, the call's error has already explained it
+	if err != nil || t == nil || t.ServingVersion == 0 { // with no live version, the call's error has already explained the problem
 		return
 	}
 	at := t.File
 	if t.Line > 0 {
 		at += ":" + strconv.Itoa(t.Line)
 	}
-	fmt.Fprintf(c.ErrOrStderr(), "station: version %d is live, and not what the file holds: %s\n",
+	fmt.Fprintf(c.ErrOrStderr(), "station: the script file differs from live version %d: %s\n",
 		t.ServingVersion, cli.Visible(at+": "+t.Message, ""))
 }

@@ -25,7 +25,7 @@ import (
 var callMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
 
 func runObject(c *call) error {
-	r, err := c.order(request{path: "/objects/" + c.arg(0)})
+	r, err := c.buildRequest(request{path: "/objects/" + c.arg(0)})
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func runObject(c *call) error {
 	return err
 }
 
-// field is one KEY=VALUE, KEY:=JSON or KEY@FILE.
+// field is an argument of the form KEY=VALUE, KEY:=JSON or KEY@FILE.
 type field struct {
 	name  string
 	text  string
@@ -47,28 +47,29 @@ type field struct {
 	file  string          // set for KEY@FILE
 }
 
-// parseField parses KEY=VALUE or KEY:=JSON. If arg is neither, the error says that arg is otherwise.
+// parseField parses KEY=VALUE or KEY:=JSON. If arg has neither form, the error reads "<arg> is <otherwise>".
 func parseField(arg, otherwise string) (field, error) {
 	name, text, ok := strings.Cut(arg, "=")
 	if !ok || name == "" || name == ":" {
 		return field{}, cli.Usage("%q is %s", cli.Visible(arg, ""), otherwise)
 	}
 	if !utf8.ValidString(arg) {
-		return field{}, cli.Usage("the field %q is not UTF-8, as texts are", cli.Visible(name, ""))
+		return field{}, cli.Usage("the field %q is not valid UTF-8", cli.Visible(name, ""))
 	}
 	bare, isJSON := strings.CutSuffix(name, ":")
 	if !isJSON {
 		return field{name: name, text: text}, nil
 	}
 	if !json.Valid([]byte(text)) {
-		return field{}, cli.Usage("the value of %q is no JSON; a text is sent with %s=VALUE", cli.Visible(bare, ""), cli.Visible(bare, ""))
+		key := cli.Visible(bare, "")
+		return field{}, cli.Usage("the value of %q is not valid JSON; use %s=VALUE to send a string", key, key)
 	}
 	return field{name: bare, text: text, value: json.RawMessage(text)}, nil
 }
 
-// order completes r from the arguments after the object ID: an optional method, an optional path, and fields. The
-// fields go into the body if it can hold them, and into the query otherwise.
-func (c *call) order(r request) (_ request, err error) {
+// buildRequest completes r from the arguments after the object ID: an optional method, an optional path, and fields. The
+// fields are sent in the request body if possible, and in the query string otherwise.
+func (c *call) buildRequest(r request) (_ request, err error) {
 	r.method = "GET"
 	rest, hasData := c.args[1:], c.Flags().Changed("data")
 	named := len(rest) > 0 && slices.Contains(callMethods, strings.ToUpper(rest[0]))
@@ -77,8 +78,10 @@ func (c *call) order(r request) (_ request, err error) {
 	}
 	if len(rest) > 0 && strings.HasPrefix(rest[0], "/") {
 		r.path, rest = rest[0], rest[1:]
-		if r.site = c.args[0]; !api.IsHostName(r.site) {
-			return r, cli.Usage("%s is a path of a website, which %q does not name: that needs an id of at most 63 characters, without a dot or @STATION", cli.Visible(r.path, ""), r.site)
+		r.site = c.args[0]
+		if !api.IsHostName(r.site) {
+			const format = "cannot request %s from %q; a site needs an ID of at most 63 characters, without a dot or @STATION"
+			return r, cli.Usage(format, cli.Visible(r.path, ""), r.site)
 		}
 	}
 	var fields []field
@@ -92,7 +95,7 @@ func (c *call) order(r request) (_ request, err error) {
 			return r, err
 		}
 		if f.file == "-" && slices.ContainsFunc(fields, func(o field) bool { return o.file == "-" }) {
-			return r, cli.Usage("the standard input can be sent once")
+			return r, cli.Usage("standard input can be attached only once")
 		}
 		fields = append(fields, f)
 	}
@@ -102,14 +105,15 @@ func (c *call) order(r request) (_ request, err error) {
 	bare := r.method == "GET" || r.method == "HEAD" || r.method == "OPTIONS"
 	asJSON := !bare && !hasData && !hasFile
 	if i := slices.IndexFunc(fields, func(f field) bool { return f.value != nil }); i >= 0 && !asJSON {
-		return r, cli.Usage("KEY:=JSON is for a body of fields alone: write %s=VALUE", cli.Visible(fields[i].name, ""))
+		const format = "KEY:=JSON works only when the fields are sent as a JSON body; use %s=VALUE"
+		return r, cli.Usage(format, cli.Visible(fields[i].name, ""))
 	}
 	rollback := slices.ContainsFunc(fields, field.isRollback)
 	switch {
 	case bare && (hasData || hasFile):
-		return r, cli.Usage("%s has no body, so neither -d nor a file can be sent with it: use POST or PUT", r.method)
+		return r, cli.Usage("%s requests cannot have a body; use POST or PUT to send -d or a file", r.method)
 	case hasData && hasFile:
-		return r, cli.Usage("a body is what -d says or a form with files: leave one of them out")
+		return r, cli.Usage("-d cannot be combined with KEY@FILE")
 	case hasFile:
 		r.header, r.body = c.form(fields)
 	case hasData:
@@ -125,7 +129,7 @@ func (c *call) order(r request) (_ request, err error) {
 		err = r.addQuery(fields)
 	}
 	if err == nil && r.site == "" && r.method == "POST" && rollback {
-		err = cli.Usage(`action=rollback of a POST never reaches the object, since the station itself puts an older version of the source into service then: use "station rollback" for that`)
+		err = cli.Usage(`a POST with action=rollback is handled by the station and never reaches the object; use "station rollback"`)
 	}
 	return r, err
 }
@@ -150,11 +154,11 @@ func (r *request) addQuery(fields []field) error {
 	for _, f := range fields {
 		name, text := cli.Visible(f.name, ""), cli.Visible(f.text, "")
 		if r.site == "" && api.IsAliasFlag(r.method, f.name, f.text) {
-			use := "send it in a body of JSON"
+			use := "send it in a JSON body"
 			if command := commandsFor[f.name]; command != "" {
-				use = fmt.Sprintf("use \"station %s\" for that, or %s", command, use)
+				use = fmt.Sprintf("use \"station %s\" instead, or %s", command, use)
 			}
-			return cli.Usage("%s=%s in the query never reaches the object, since the station itself takes it: %s", name, text, use)
+			return cli.Usage("%s=%s in the query string is handled by the station and never reaches the object; %s", name, text, use)
 		}
 		r.path = query(r.path, f.name, f.text)
 	}
@@ -166,9 +170,10 @@ func jsonOf(fields []field) (map[string]any, error) {
 	body := map[string]any{}
 	for _, f := range fields {
 		if _, twice := body[f.name]; twice {
-			return nil, cli.Usage("%q is given twice, and a body has it once", cli.Visible(f.name, ""))
+			return nil, cli.Usage("duplicate field %q; a JSON body can contain each field only once", cli.Visible(f.name, ""))
 		}
-		if body[f.name] = f.text; f.value != nil {
+		body[f.name] = f.text
+		if f.value != nil {
 			body[f.name] = f.value
 		}
 	}
@@ -188,7 +193,7 @@ func (c *call) data() ([]byte, error) {
 func (c *call) form(fields []field) (http.Header, io.Reader) {
 	body, w := io.Pipe()
 	form := multipart.NewWriter(w)
-	// Expect avoids sending a body that the station would reject.
+	// The Expect header avoids sending a body that the station would reject.
 	header := http.Header{"Content-Type": {form.FormDataContentType()}, "Expect": {"100-continue"}}
 	go func() {
 		var err error
@@ -222,8 +227,8 @@ func (c *call) writePart(form *multipart.Writer, f field) error {
 	return err
 }
 
-// printResult prints an object's response. It returns a station error without printing it. If the object sent its own
-// error response, printResult prints the body and also returns an error.
+// printResult prints an object's response. An error from the station is returned without being printed. If the object
+// sent its own error response, printResult prints the body and also returns an error.
 func (c *call) printResult(resp *http.Response) error {
 	if c.is("include") {
 		c.printHead(resp)
@@ -236,12 +241,12 @@ func (c *call) printResult(resp *http.Response) error {
 	case err != nil:
 		return c.unreachable(err)
 	case resp.Request.Method == http.MethodHead: // the response has no body
-		return cli.Exit(exitCode(resp), fmt.Errorf("the answer is %s", cli.Visible(resp.Status, "")))
+		return cli.Exit(exitCode(resp), fmt.Errorf("the response status is %s", cli.Visible(resp.Status, "")))
 	case !fromObject(resp) || isFailure(raw):
-		return c.refusal(resp, raw)
+		return c.decodeError(resp, raw)
 	}
 	return cmp.Or(c.printBody(resp, bytes.NewReader(raw)),
-		error(cli.Exit(cli.Refused, fmt.Errorf("the object answered %s", cli.Visible(resp.Status, "")))))
+		error(cli.Exit(cli.Refused, fmt.Errorf("the object returned status %s", cli.Visible(resp.Status, "")))))
 }
 
 // printHead prints the status line and headers of a response.
@@ -277,7 +282,7 @@ func (c *call) printBody(resp *http.Response, body io.Reader) error {
 	case strings.HasPrefix(media, "text/") || strings.HasSuffix(media, "+xml"):
 		return cli.PrintText(out, body)
 	}
-	fmt.Fprintf(c.ErrOrStderr(), "station: the answer, %s, is no text and is not shown on a terminal: send it to a file with > FILE\n",
-		cli.Visible(cmp.Or(media, "of no type"), ""))
+	fmt.Fprintf(c.ErrOrStderr(), "station: binary response (%s) not shown on a terminal; redirect it with > FILE\n",
+		cli.Visible(cmp.Or(media, "no content type"), ""))
 	return nil // the call itself succeeded
 }

@@ -10,13 +10,12 @@ import (
 	"github.com/dbbasic/station/framework/api"
 )
 
-// Each parameter of the station's own that is refused has a command, or none that
-// anybody could be told of.
+// TestCommandsForParameters checks that commandsFor maps only alias flags, and only to commands that exist.
 func TestCommandsForParameters(t *testing.T) {
 	root := cli.Group("station", "", append(Commands(nil), &cobra.Command{Use: "import", Run: func(*cobra.Command, []string) {}})...)
 	for name, command := range commandsFor {
 		if !api.IsAliasFlag("GET", name, "true") {
-			t.Errorf("%s is no parameter of the station", name)
+			t.Errorf("%s is not an alias flag", name)
 		}
 		found, rest, err := root.Find(strings.Fields(command))
 		if err == nil {

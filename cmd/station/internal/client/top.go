@@ -16,7 +16,7 @@ const topPause = 2 * time.Second
 // statsMinutes is how many minutes of stats a station keeps.
 const statsMinutes = 60
 
-// printTop prints the top objects by the --sort order. On a terminal it refreshes until it is interrupted.
+// printTop prints the top objects in the order set by --sort. On a terminal, it refreshes the list until interrupted.
 func printTop(c *call) error {
 	out := c.OutOrStdout()
 	screen := cli.NewScreen(out)
@@ -28,7 +28,7 @@ func printTop(c *call) error {
 		var b bytes.Buffer
 		c.SetOut(&b)
 		err := c.printStats()
-		if shown && passing(err) {
+		if shown && isTransient(err) {
 			cli.PrintError(&b, err)
 			err = nil
 		}
@@ -48,17 +48,17 @@ func printTop(c *call) error {
 func (c *call) printStats() error {
 	path := query("/api/stats", "sort", c.text("sort"))
 	if since := c.text("since"); since != "" {
-		path = query(path, "since", moment(since))
+		path = query(path, "since", resolveAge(since))
 	}
 	if c.text("output") == cli.JSON {
 		return c.show(path)
 	}
 	var f apitypes.Stats
-	if err := c.ask(path, &f); err != nil {
+	if err := c.getJSON(path, &f); err != nil {
 		return err
 	}
 	var now apitypes.HealthSummary
-	if err := c.ask(summaryPath, &now); err != nil {
+	if err := c.getJSON(summaryPath, &now); err != nil {
 		return err
 	}
 	notes := c.OutOrStdout()
@@ -68,12 +68,12 @@ func (c *call) printStats() error {
 		fmt.Fprintf(notes, "%s\n%s in %s", cli.Visible(now.Message, ""),
 			cli.Counted(int(f.Total.Calls), "call", "calls"), cli.Counted(len(f.Total.CallsByMinute), "minute", "minutes"))
 		if f.Total.Calls > 0 {
-			fmt.Fprintf(notes, ": %d failed, half took up to %v ms, 95 %% up to %v ms", f.Total.Errors, f.Total.MedianMS, f.Total.P95MS)
+			fmt.Fprintf(notes, ": %d failed, median %v ms, p95 %v ms", f.Total.Errors, f.Total.MedianMS, f.Total.P95MS)
 		}
 		fmt.Fprintln(notes)
 	}
 	if since := c.text("since"); since != "" && len(f.Total.CallsByMinute) >= statsMinutes {
-		fmt.Fprintf(notes, "Stats cover the last hour only. \"station logs --level error --since %s\" has older errors.\n",
+		fmt.Fprintf(notes, "Stats cover the last hour only. For older errors, run \"station logs --level error --since %s\".\n",
 			cli.Visible(since, ""))
 	}
 	warnIncomplete(notes, &f)
@@ -85,15 +85,15 @@ func (c *call) printStats() error {
 	return r.Flush()
 }
 
-// warnIncomplete reports the calls that are missing from the stats.
+// warnIncomplete prints a warning if any calls are missing from the stats.
 func warnIncomplete(w io.Writer, f *apitypes.Stats) {
 	for _, station := range f.Unreachable {
-		fmt.Fprintf(w, "The station %s does not answer: its calls are missing.\n", cli.Visible(string(station), ""))
+		fmt.Fprintf(w, "Station %s is unreachable, so its calls are not included.\n", cli.Visible(string(station), ""))
 	}
 	if !f.ObjectsSince.IsZero() {
-		fmt.Fprintf(w, "So many objects were called that only the calls from %s on count below.\n", f.ObjectsSince)
+		fmt.Fprintf(w, "Too many objects were called to keep all stats, so the table covers only calls since %s.\n", f.ObjectsSince)
 	}
 	if f.Others.Calls > 0 {
-		fmt.Fprintf(w, "%s of objects that are not listed: %d failed\n", cli.Counted(int(f.Others.Calls), "call", "calls"), f.Others.Errors)
+		fmt.Fprintf(w, "%s to objects not listed here: %d failed\n", cli.Counted(int(f.Others.Calls), "call", "calls"), f.Others.Errors)
 	}
 }

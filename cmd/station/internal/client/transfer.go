@@ -24,7 +24,7 @@ func (c *call) input(name string) (io.ReadCloser, error) {
 		return io.NopCloser(c.InOrStdin()), nil
 	}
 	if info, err := os.Stat(name); err == nil && info.IsDir() {
-		return nil, cli.Usage("%s is a folder: name a file", name)
+		return nil, cli.Usage("%s is a folder, not a file", name)
 	}
 	return os.Open(name)
 }
@@ -42,7 +42,7 @@ func (c *call) readInput(name string) ([]byte, error) {
 	defer in.Close() //nolint:errcheck // read-only
 	b, err := io.ReadAll(io.LimitReader(in, maxSent+1))
 	if err == nil && len(b) > maxSent {
-		err = fmt.Errorf("%s has more than %d bytes, which no station takes here", name, maxSent)
+		err = fmt.Errorf("%s exceeds the size limit of %d MiB", name, maxSent>>20)
 	}
 	return b, err
 }
@@ -113,7 +113,7 @@ func (v *visibleFS) ReadLink(name string) (string, error) { return fs.ReadLink(v
 // Lstat implements fs.ReadLinkFS.
 func (v *visibleFS) Lstat(name string) (fs.FileInfo, error) { return fs.Lstat(v.FS, name) }
 
-// upload streams in as the body of a PUT, and closes it.
+// upload streams the given reader as the body of a PUT, and then closes the reader.
 func (c *call) upload(path string, header http.Header, label string, in io.ReadCloser) error {
 	defer in.Close()                     //nolint:errcheck // read-only
 	header.Set("Expect", "100-continue") // avoids sending a body that the station would reject
@@ -132,14 +132,14 @@ func (c *call) upload(path string, header http.Header, label string, in io.ReadC
 	return c.change(label, r)
 }
 
-// get downloads path to the file to, or to standard output if to is "-". If to is empty or a folder, the file gets the
-// last element of name. get verifies the hash if the station sends one, and the media type unless media is empty. It
-// returns the path of the file, or "-".
-func (c *call) get(path, media, name, to string) (written string, err error) {
+// download fetches path and saves the response in the file that the to argument names, or writes it to standard output if
+// to is "-". If to is empty or a folder, the file is named after the last element of name. download verifies the hash if the
+// station sends one, and checks the media type unless media is empty. It returns the saved file's path, or "-".
+func (c *call) download(path, media, name, to string) (written string, err error) {
 	if info, err := os.Stat(to); to == "" || err == nil && info.IsDir() {
 		base := filepath.Base(name)
 		if base == "-" || !filepath.IsLocal(name) {
-			return "", cli.Usage("a file cannot be called %q here: say what to call it", cli.Visible(name, ""))
+			return "", cli.Usage("%q cannot be used as a local file name; specify FILE", cli.Visible(name, ""))
 		}
 		to = filepath.Join(to, base)
 	}
@@ -148,7 +148,7 @@ func (c *call) get(path, media, name, to string) (written string, err error) {
 			return "", err
 		}
 	} else if cli.IsTerminal(c.OutOrStdout()) {
-		return "", cli.Usage("the bytes are not shown on a terminal: name a file, or send them to one with > FILE")
+		return "", cli.Usage("refusing to write file contents to a terminal; specify FILE, or redirect the output with > FILE")
 	}
 	resp, err := c.open(request{path: path})
 	if err != nil {
@@ -156,7 +156,7 @@ func (c *call) get(path, media, name, to string) (written string, err error) {
 	}
 	defer resp.Body.Close() //nolint:errcheck // read-only
 	if media != "" && resp.Header.Get("Content-Type") != media {
-		return "", c.noStation("the response has the type %q instead of %s", resp.Header.Get("Content-Type"), media)
+		return "", c.noStation("its response has content type %q instead of %s", resp.Header.Get("Content-Type"), media)
 	}
 	got := cli.NewProgress(c.ErrOrStderr(), name, max(resp.ContentLength, 0))
 	defer got.Clear()
@@ -170,24 +170,24 @@ func (c *call) get(path, media, name, to string) (written string, err error) {
 func (c *call) receive(w io.Writer, resp *http.Response) error {
 	sum := sha256.New()
 	n, err := io.Copy(io.MultiWriter(w, sum), resp.Body)
-	if c.Context().Err() != nil { // an interrupt
+	if c.Context().Err() != nil { // the user interrupted the command
 		return c.Context().Err()
 	}
 	if _, local := errors.AsType[*fs.PathError](err); local {
 		return err
 	}
 	if err != nil {
-		return fmt.Errorf("the station broke the answer off after %d bytes, and nothing is kept of it: try again (%w)", n, err)
+		return fmt.Errorf("the download was interrupted after %s (%w); try again", cli.Size(n), err)
 	}
 	if want := strings.Trim(resp.Header.Get("ETag"), `"`); want != "" && want != hex.EncodeToString(sum.Sum(nil)) {
-		return errors.New("what arrived is not what the station has, by its hash: try again")
+		return errors.New("the download does not match the hash reported by the station; try again")
 	}
 	return nil
 }
 
 // writeFile writes a file atomically. It replaces an existing file only if force is true.
 func writeFile(path string, force bool, write func(io.Writer) error) error {
-	// CreateTemp uses mode 0600, which keeps the station's private data private.
+	// CreateTemp uses mode 0600, which keeps the station's data private.
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.part")
 	if err != nil {
 		return err
@@ -212,9 +212,9 @@ func mayWrite(path string, force bool) error {
 	case err != nil:
 		return err
 	case !info.Mode().IsRegular():
-		return fmt.Errorf("%s is no file that can be replaced: name another", path)
+		return fmt.Errorf("%s is not a regular file and cannot be overwritten; choose a different name", path)
 	case !force:
-		return fmt.Errorf("%s exists already: replace it with --force, or name another", path)
+		return fmt.Errorf("%s already exists; use --force to overwrite it", path)
 	}
 	return nil
 }

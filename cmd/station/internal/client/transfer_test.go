@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 )
 
-// What appears while a file is written is kept, or is replaced with --force; the
-// hidden file is gone.
+// TestWriteFile checks that a file created during the download is overwritten only with --force, and that the temporary
+// file is removed.
 func TestWriteFile(t *testing.T) {
 	late := func(path, text string) func(io.Writer) error {
 		return func(w io.Writer) error {
@@ -34,8 +34,8 @@ func TestWriteFile(t *testing.T) {
 			wantFiles(t, "forced", dir, map[string]string{"file": "written"})
 			continue
 		}
-		if err == nil || !strings.Contains(err.Error(), "exists already") {
-			t.Errorf("a file that appears is no error: %v", err)
+		if err == nil || !strings.Contains(err.Error(), "already exists") {
+			t.Errorf("got error %v, want one about the existing file", err)
 		}
 		wantFiles(t, "not forced", dir, map[string]string{"file": "late"})
 	}
@@ -60,7 +60,7 @@ func wantFiles(t *testing.T, name, dir string, want map[string]string) {
 // TestExportChecksContentType checks that another server's response is not saved as an export.
 func TestExportChecksContentType(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, "<html>") // the command reports a failed response
+		_, _ = io.WriteString(w, "<html>") // a write error would show up in the command's result
 	}))
 	t.Cleanup(srv.Close)
 	file := filepath.Join(t.TempDir(), "x.tar")

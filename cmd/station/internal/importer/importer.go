@@ -1,4 +1,4 @@
-// Package importer imports a data folder of the Python prototype into a station's storage. The folder contains:
+// Package importer imports a data folder written by the Python prototype into a station's storage. The folder contains:
 //
 //	state/{id}/state.tsv        key, value
 //	logs/{id}/log.tsv           entry_id, timestamp, level, message, one column per field
@@ -26,17 +26,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Check returns an error unless dir is a data folder of the prototype.
+// Check returns an error unless dir is a data folder written by the prototype.
 func Check(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, "station.tsv")); err == nil {
-		return fmt.Errorf("%s holds station.tsv: it is a data folder of this station, not of the prototype", dir)
+		return fmt.Errorf("%s contains station.tsv, so it is a station's data folder, not the prototype's", dir)
 	}
 	for _, part := range []string{"state", "logs", "versions", "files"} {
 		if info, err := os.Stat(filepath.Join(dir, part)); err == nil && info.IsDir() {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s has none of the folders state, logs, versions and files: name the data folder of the prototype", dir)
+	return fmt.Errorf("%s is not a prototype data folder: it has no state, logs, versions or files folder", dir)
 }
 
 // Store is the part of storage.Storage that an import needs.
@@ -58,28 +58,29 @@ func Run(ctx context.Context, dir string, store Store, station id.Station, out i
 	im := &importer{dir: dir, store: store, station: station, boot: boot.Number, clock: hlc.NewClock(time.Now, boot.High), out: out}
 	found, err := im.find()
 	if err != nil {
-		return im.left, err
+		return im.skipped, err
 	}
-	taken := 0
+	imported := 0
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		if ctx.Err() != nil {
-			return im.left, errors.New("the import was stopped; run it again to take the objects that are missing")
+			return im.skipped, errors.New("the import was interrupted; run it again to import the remaining objects")
 		}
 		o := &object{importer: im, name: name, files: found[name]}
 		if err := o.convert(context.WithoutCancel(ctx)); err != nil {
-			im.left++
-			fmt.Fprintf(out, "%s: not taken: %v\n", name, err)
+			im.skipped++
+			fmt.Fprintf(out, "%s: not imported: %v\n", name, err)
 			continue
 		}
-		taken++
+		imported++
 		fmt.Fprintf(out, "%s: %d keys, %d log entries, %d versions, %d files\n", name, o.keys, o.entries, o.versions, o.contents)
 	}
-	fmt.Fprintf(out, "%d of %d objects taken\n", taken, len(found))
-	if taken > 0 {
+	fmt.Fprintf(out, "%d of %d objects imported\n", imported, len(found))
+	if imported > 0 {
 		fmt.Fprintln(out,
-			"Next: write a Lua script at scripts/ID.lua for each object. It becomes the next version and finds what was imported.")
+			"Next: write a Lua script at scripts/ID.lua for each object. "+
+				"The script becomes the object's next version and can use the imported data.")
 	}
-	return im.left, nil
+	return im.skipped, nil
 }
 
 type importer struct {
@@ -89,20 +90,20 @@ type importer struct {
 	boot    uint64
 	clock   *hlc.Clock
 	out     io.Writer
-	left    int
+	skipped int
 }
 
-// leave reports and counts a skipped line, or a skipped file if line is 0.
-func (im *importer) leave(file string, line int, why, text string) {
-	im.left++
+// skip reports and counts a skipped line, or a skipped file if line is 0.
+func (im *importer) skip(file string, line int, why, text string) {
+	im.skipped++
 	if line == 0 {
-		fmt.Fprintf(im.out, "left out: %q: %s\n", file, why)
+		fmt.Fprintf(im.out, "skipped: %q: %s\n", file, why)
 		return
 	}
-	fmt.Fprintf(im.out, "left out: %q, line %d: %s: %.1000q\n", file, line, why, text)
+	fmt.Fprintf(im.out, "skipped: %q, line %d: %s: %.1000q\n", file, line, why, text)
 }
 
-// sourceName matches the file name of a version's source.
+// sourceName matches the name of a version's source file.
 var sourceName = regexp.MustCompile(`^v([1-9][0-9]{0,8})\.txt$`)
 
 // find returns the paths of each object's files, relative to dir.
@@ -114,7 +115,7 @@ func (im *importer) find() (map[string][]string, error) {
 		}
 		steps := strings.Split(path, "/")
 		if !d.Type().IsRegular() || len(steps) != 3 || !belongs(steps[0], steps[2]) {
-			im.leave(path, 0, "it is no file that belongs there", "")
+			im.skip(path, 0, "unexpected file", "")
 			return nil
 		}
 		found[steps[1]] = append(found[steps[1]], path)
@@ -139,7 +140,7 @@ func belongs(part, name string) bool {
 type object struct {
 	*importer
 	name  string
-	files []string // paths below dir
+	files []string // paths relative to dir
 	stamp hlc.Stamp
 
 	keys, entries, versions, contents int // numbers of imported items
@@ -155,7 +156,7 @@ func (o *object) convert(ctx context.Context) error {
 		return err
 	}
 	if len(same) > 0 && same[0].Object == object {
-		return errors.New("the station has an object of this id already, which was not touched")
+		return errors.New("an object with this ID already exists and was left unchanged")
 	}
 	at, _ := o.clock.Next()
 	o.stamp = hlc.Stamp{Time: at, Station: o.station}

@@ -27,7 +27,7 @@ func memory(t *testing.T) storage.Storage {
 	return storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: t.TempDir()})
 }
 
-// run imports a folder and gives what it printed.
+// run imports a folder and returns the output and the number of skipped items.
 func run(t *testing.T, dir string, store Store) (out string, left int) {
 	t.Helper()
 	var b strings.Builder
@@ -45,7 +45,7 @@ func equal(t *testing.T, want, got string) {
 	}
 }
 
-// stored gives all that a store has of an object, as text.
+// stored returns a text dump of an object's data.
 func stored(t *testing.T, store storage.Storage, object id.Object) string {
 	t.Helper()
 	var b strings.Builder
@@ -84,11 +84,11 @@ func stored(t *testing.T, store storage.Storage, object id.Object) string {
 	return b.String()
 }
 
-func TestAllArrives(t *testing.T) {
+func TestImport(t *testing.T) {
 	store := memory(t)
 	out, _ := run(t, folder, store)
 	if !strings.Contains(out, "visits: 10 keys, 3 log entries, 2 versions, 2 files\n") {
-		t.Errorf("printed:\n%s", out)
+		t.Errorf("unexpected output:\n%s", out)
 	}
 	equal(t, `
 count = 1042
@@ -111,38 +111,40 @@ picture.PNG image/png "\x89PNG\r\n\x1a\n\x00\xff"
 `, stored(t, store, "visits"))
 }
 
-// TestDamage: what cannot be read is listed, and takes nothing else with it.
+// TestDamage checks that unreadable items are reported and do not affect other data.
 func TestDamage(t *testing.T) {
 	store := memory(t)
 	out, left := run(t, folder, store)
 	equal(t, `
-left out: "config.json": it is no file that belongs there
-left out: "files/damaged/sub/inner.txt": it is no file that belongs there
-left out: "versions/damaged/v3.py": it is no file that belongs there
-My Object: not taken: "My Object" is not an object id: use 1 to 128 of a-z, 0-9, '_', '.' and '-', beginning with a letter or digit.
-left out: "state/damaged/state.tsv", line 3: a quote is missing, or one too many: "\"lost\t1"
-left out: "state/damaged/state.tsv", line 6: a quote is missing, or one too many: "said\tsay \"hi\""
-left out: "state/damaged/state.tsv", line 7: it is not UTF-8: "latin\t\xe9t\xe9"
-left out: "state/damaged/state.tsv", line 8: it has no value, or its key is empty or longer than 512 bytes: "alone"
-left out: "state/damaged/state.tsv", line 9: it has no value, or its key is empty or longer than 512 bytes: "\tno key"
-left out: "state/damaged/state.tsv", line 11: the last line is not complete: "torn\t4"
-left out: "versions/damaged/metadata.tsv", line 3: the version has no text: "4\t2024-01-04T00:00:00Z\tada\tno text"
-left out: "logs/damaged/log.tsv", line 3: a quote is missing, or one too many: "e2\t2024-01-31 10:20:31\tINFO\t\"lost quote"
-left out: "logs/damaged/log.tsv", line 5: the last line is not complete: "e4\t2024-01-31 10:2"
+skipped: "config.json": unexpected file
+skipped: "files/damaged/sub/inner.txt": unexpected file
+skipped: "versions/damaged/v3.py": unexpected file
+My Object: not imported: "My Object" is not a valid object ID. `+
+		`Use 1 to 128 characters from a-z, 0-9, '_', '.' and '-', starting with a letter or digit.
+skipped: "state/damaged/state.tsv", line 3: missing or unexpected quote: "\"lost\t1"
+skipped: "state/damaged/state.tsv", line 6: missing or unexpected quote: "said\tsay \"hi\""
+skipped: "state/damaged/state.tsv", line 7: invalid UTF-8: "latin\t\xe9t\xe9"
+skipped: "state/damaged/state.tsv", line 8: the value is missing, or the key is empty or longer than 512 bytes: "alone"
+skipped: "state/damaged/state.tsv", line 9: the value is missing, or the key is empty or longer than 512 bytes: "\tno key"
+skipped: "state/damaged/state.tsv", line 11: incomplete last line: "torn\t4"
+skipped: "versions/damaged/metadata.tsv", line 3: missing source file: "4\t2024-01-04T00:00:00Z\tada\tno text"
+skipped: "logs/damaged/log.tsv", line 3: missing or unexpected quote: "e2\t2024-01-31 10:20:31\tINFO\t\"lost quote"
+skipped: "logs/damaged/log.tsv", line 5: incomplete last line: "e4\t2024-01-31 10:2"
 damaged: 3 keys, 2 log entries, 1 versions, 0 files
 visits: 10 keys, 3 log entries, 2 versions, 2 files
-2 of 3 objects taken
-Next: write a Lua script at scripts/ID.lua for each object. It becomes the next version and finds what was imported.
+2 of 3 objects imported
+Next: write a Lua script at scripts/ID.lua for each object. The script becomes the object's next version and can use the imported data.
 `, out)
-	if n := strings.Count(out, "left out: ") + strings.Count(out, "not taken: "); left != n {
-		t.Errorf("%d things were left out, the list has %d", left, n)
+	if n := strings.Count(out, "skipped: ") + strings.Count(out, "not imported: "); left != n {
+		t.Errorf("Run reported %d skipped items, but printed %d", left, n)
 	}
 	equal(t, `
 again = 2
 last = 3
 name = "Ada"
 s1.1.1 2024-01-31T10:20:30Z INFO "started" {"original_entry_id":"e1"}
-s1.1.2 2024-01-31T10:20:30Z INFO "odd" {"column_5":"<b>","original_entry_id":"e3","original_level":"NOTICE","original_timestamp":"yesterday"}
+s1.1.2 2024-01-31T10:20:30Z INFO "odd" `+
+		`{"column_5":"<b>","original_entry_id":"e3","original_level":"NOTICE","original_timestamp":"yesterday"}
 version 3 2024-01-03T00:00:00Z ada "third" "return 3\n"
 `, stored(t, store, "damaged"))
 }
@@ -158,9 +160,10 @@ func TestSecondRun(t *testing.T) {
 	write(t, dir, "state/visits/state.tsv", "key\tvalue\nother\t1\n")
 	write(t, dir, "state/visit/state.tsv", "key\tvalue\nlater\t1\n")
 	out, _ := run(t, dir, store)
-	for _, line := range []string{"visits: not taken: the station has an object of this id already", "visit: 1 keys", "1 of 4 objects taken"} {
+	want := []string{"visits: not imported: an object with this ID already exists", "visit: 1 keys", "1 of 4 objects imported"}
+	for _, line := range want {
 		if !strings.Contains(out, line) {
-			t.Errorf("%q is not in:\n%s", line, out)
+			t.Errorf("output does not contain %q:\n%s", line, out)
 		}
 	}
 	equal(t, before, stored(t, store, "visits"))
@@ -174,36 +177,36 @@ func write(t *testing.T, dir, name, text string) {
 	}
 }
 
-// TestWholeOrNothing: an object that cannot be read or stored to its end is not there,
-// the others are, and the next run takes it.
-func TestWholeOrNothing(t *testing.T) {
+// TestAtomicImport checks that an object that fails partway leaves nothing behind, does not affect other objects, and
+// is imported by the next run.
+func TestAtomicImport(t *testing.T) {
 	dir, store := t.TempDir(), memory(t)
 	for _, o := range []string{"a", "b", "c"} {
 		write(t, dir, "state/"+o+"/state.tsv", "key\tvalue\nname\t"+o+"\n")
 		write(t, dir, "logs/"+o+"/log.tsv", "level\tmessage\nINFO\thello\n")
 	}
 	write(t, dir, "logs/b/log.tsv", "no header\n")
-	out, _ := run(t, dir, refusing{store, "c"})
+	out, _ := run(t, dir, failingStore{store, "c"})
 	equal(t, `
 a: 1 keys, 1 log entries, 0 versions, 0 files
-b: not taken: logs/b/log.tsv: the first line does not name the column message
-c: not taken: The disk is full.
-1 of 3 objects taken
-Next: write a Lua script at scripts/ID.lua for each object. It becomes the next version and finds what was imported.
+b: not imported: logs/b/log.tsv: the header has no column named "message"
+c: not imported: The disk is full.
+1 of 3 objects imported
+Next: write a Lua script at scripts/ID.lua for each object. The script becomes the object's next version and can use the imported data.
 `, out)
 	write(t, dir, "logs/b/log.tsv", "message\nhello\n")
-	if out, _ := run(t, dir, store); !strings.Contains(out, "2 of 3 objects taken") {
+	if out, _ := run(t, dir, store); !strings.Contains(out, "2 of 3 objects imported") {
 		t.Errorf("the second run printed:\n%s", out)
 	}
 }
 
-// refusing is a store that begins to read one object, and refuses it.
-type refusing struct {
+// failingStore fails partway through importing one object.
+type failingStore struct {
 	storage.Storage
 	object id.Object
 }
 
-func (r refusing) Import(ctx context.Context, object id.Object, from io.Reader) (storage.ObjectInfo, error) {
+func (r failingStore) Import(ctx context.Context, object id.Object, from io.Reader) (storage.ObjectInfo, error) {
 	if object != r.object {
 		return r.Storage.Import(ctx, object, from)
 	}
@@ -214,10 +217,11 @@ func (r refusing) Import(ctx context.Context, object id.Object, from io.Reader) 
 func TestValue(t *testing.T) {
 	for text, want := range map[string]any{
 		"5": 5.0, "-0.25": -0.25, "3.0": 3.0, "1e-07": 1e-7, "9007199254740992": 9007199254740992.0,
-		"": "", "007": "007", "+5": "+5", "1_000": "1_000", "1.50": "1.50", "1e5": "1e5", "nan": "nan", "NaN": "NaN", "+Inf": "+Inf", "12345678901234567890": "12345678901234567890",
+		"": "", "007": "007", "+5": "+5", "1_000": "1_000", "1.50": "1.50", "1e5": "1e5",
+		"nan": "nan", "NaN": "NaN", "+Inf": "+Inf", "12345678901234567890": "12345678901234567890",
 	} {
 		if got := value(text); got != want {
-			t.Errorf("%q is %#v, want %#v", text, got, want)
+			t.Errorf("value(%q) = %#v, want %#v", text, got, want)
 		}
 	}
 }

@@ -23,8 +23,8 @@ type row struct {
 	cells map[string]string // by column name; a cell beyond the header is named like "column_5"
 }
 
-// rows calls each for every row of a table, which must have the column key. A missing file has no rows. A malformed
-// line is skipped without affecting other lines.
+// rows passes every row of a table to the each callback. The table must have the column named by key. A missing file is
+// treated as an empty table. A malformed line is skipped without affecting other lines.
 func (o *object) rows(part, name, key string, each func(row) error) error {
 	file := filepath.Join(part, o.name, name)
 	if !slices.Contains(o.files, file) {
@@ -44,15 +44,15 @@ func (o *object) rows(part, name, key string, each func(row) error) error {
 		switch {
 		case r.text == "":
 		case header == nil && !slices.Contains(cells, key):
-			return fmt.Errorf("%s: the first line does not name the column %s", file, key)
+			return fmt.Errorf("%s: the header has no column named %q", file, key)
 		case header == nil:
 			header = cells
 		case !ended:
-			o.leave(file, r.line, "the last line is not complete", r.text)
+			o.skip(file, r.line, "incomplete last line", r.text)
 		case cells == nil:
-			o.leave(file, r.line, "a quote is missing, or one too many", r.text)
+			o.skip(file, r.line, "missing or unexpected quote", r.text)
 		case !utf8.ValidString(r.text):
-			o.leave(file, r.line, "it is not UTF-8", r.text)
+			o.skip(file, r.line, "invalid UTF-8", r.text)
 		default:
 			for i, cell := range cells {
 				column := "column_" + strconv.Itoa(i+1)
@@ -114,8 +114,8 @@ func encode(v any) ([]byte, error) {
 	return bytes.TrimSpace(b.Bytes()), err
 }
 
-// moment parses a Python datetime. The default time zone is UTC.
-func moment(text string) (time.Time, bool) {
+// parseTime parses a Python datetime. The default time zone is UTC.
+func parseTime(text string) (time.Time, bool) {
 	text = strings.Replace(text, " ", "T", 1)
 	for _, zone := range []string{"", "Z"} {
 		if t, err := time.Parse(time.RFC3339, text+zone); err == nil {

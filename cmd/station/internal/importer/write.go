@@ -68,10 +68,10 @@ func (o *object) state() ([]storage.StateChange, error) {
 		text, ok := r.cells["value"]
 		if len(r.cells) > 2 && !more {
 			more = true
-			o.leave(r.file, r.line, "of this line and those behind it, only key and value are taken", r.text)
+			o.skip(r.file, r.line, "extra columns in this and later lines (only key and value are imported)", r.text)
 		}
 		if key == "" || len(key) > storage.MaxKey || !ok {
-			o.leave(r.file, r.line, "it has no value, or its key is empty or longer than 512 bytes", r.text)
+			o.skip(r.file, r.line, "the value is missing, or the key is empty or longer than 512 bytes", r.text)
 			return nil
 		}
 		v, err := encode(value(text))
@@ -97,7 +97,7 @@ func (o *object) sources() ([]storage.Version, error) {
 		if match == nil || !strings.HasPrefix(path, "versions/") {
 			continue
 		}
-		number, _ := strconv.ParseUint(match[1], 10, 64) // sourceName has validated it
+		number, _ := strconv.ParseUint(match[1], 10, 64) // sourceName has validated the number
 		path = filepath.Join(o.dir, path)
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -105,7 +105,7 @@ func (o *object) sources() ([]storage.Version, error) {
 		}
 		cells := about[match[1]].cells
 		delete(about, match[1])
-		at, ok := moment(cells["timestamp"])
+		at, ok := parseTime(cells["timestamp"])
 		if !ok {
 			info, err := os.Stat(path)
 			if err != nil {
@@ -123,7 +123,7 @@ func (o *object) sources() ([]storage.Version, error) {
 		})
 	}
 	for _, r := range about {
-		o.leave(r.file, r.line, "the version has no text", r.text)
+		o.skip(r.file, r.line, "missing source file", r.text)
 	}
 	slices.SortFunc(versions, func(a, b storage.Version) int { return cmp.Compare(a.Number, b.Number) })
 	return versions, nil
@@ -163,17 +163,17 @@ func (o *object) describe(path string) (storage.File, error) {
 	}, err
 }
 
-// log writes the log entries in file order. Columns that a station's entry lacks become fields.
+// log writes the log entries in file order. Columns that have no equivalent in a station's log entry become fields.
 func (o *object) log(a *archive.Writer) error {
-	last := time.Unix(0, 0) // an entry without a time inherits the previous one
+	last := time.Unix(0, 0) // an entry without a timestamp inherits the previous entry's timestamp
 	return o.rows("logs", "log.tsv", "message", func(r row) (err error) {
 		o.entries++
 		e := storage.Entry{
-			ID:    id.Entry{Station: o.station, Boot: o.boot, Sequence: uint64(o.entries)}, //nolint:gosec // it counts from 1
+			ID:    id.Entry{Station: o.station, Boot: o.boot, Sequence: uint64(o.entries)}, //nolint:gosec // the count starts at 1
 			Level: storage.Level(r.cells["level"]), Message: r.cells["message"],
 		}
 		delete(r.cells, "message")
-		if at, ok := moment(r.cells["timestamp"]); ok {
+		if at, ok := parseTime(r.cells["timestamp"]); ok {
 			last = at
 			delete(r.cells, "timestamp")
 		}
@@ -193,7 +193,8 @@ func (o *object) log(a *archive.Writer) error {
 			}
 		}
 		if len(fields) > 0 {
-			if e.Fields, err = encode(fields); err != nil {
+			e.Fields, err = encode(fields)
+			if err != nil {
 				return err
 			}
 		}

@@ -1,48 +1,47 @@
-// What the station answers. Every part of the console asks through here.
+// The client for the station's HTTP API.
 
-// Refusal is an error of the API (HTTP.md, "Errors"). Its status is 0 if the station does not answer.
-export class Refusal extends Error {
+// ApiError is an error response (docs/reference/errors.md). Its status is 0 if the station is unreachable.
+export class ApiError extends Error {
   constructor(status, body, fallback) {
     super(body?.error || fallback);
     Object.assign(this, { status, code: body?.code, line: body?.line, traceback: body?.traceback });
   }
 }
 
-// missed says that a station did not answer since live.js has looked.
-export const missed = { is: false };
+// outage.seen is set when a station is unavailable. live.js clears the flag and retries.
+export const outage = { seen: false };
 
-// ask gives the answer's JSON, or its text where it is none. It throws a Refusal for a status from 400 on.
-export const ask = async (path, options) => (await exchange(path, options)).body;
+// apiFetch returns the response body, parsed if it is JSON. It throws an ApiError for status 400 and above.
+export const apiFetch = async (path, options) => (await fetchWithTag(path, options)).body;
 
-// exchange does the same, and gives the ETag, too: { body, tag }.
-export async function exchange(path, options = {}) {
-  let answer, text;
+// fetchWithTag is like apiFetch, but returns { body, tag }, where tag is the ETag.
+export async function fetchWithTag(path, options = {}) {
+  let response, text;
   try {
-    answer = await fetch(path, options);
-    text = await answer.text();
+    response = await fetch(path, options);
+    text = await response.text();
   } catch (error) {
     if (error.name === 'AbortError') throw error;
-    missed.is = true;
-    throw new Refusal(0, null, 'The station does not answer.');
+    outage.seen = true;
+    throw new ApiError(0, null, 'Cannot reach the station.');
   }
-  if (answer.status === 503) missed.is = true;
-  const isJSON = answer.headers.get('Content-Type')?.startsWith('application/json');
+  if (response.status === 503) outage.seen = true;
+  const isJSON = response.headers.get('Content-Type')?.startsWith('application/json');
   const body = isJSON ? JSON.parse(text) : text;
-  if (!answer.ok) throw new Refusal(answer.status, body, `The station answered ${answer.status}.`);
-  return { body, tag: answer.headers.get('ETag') };
+  if (!response.ok) throw new ApiError(response.status, body, `Request failed with status ${response.status}.`);
+  return { body, tag: response.headers.get('ETag') };
 }
 
-// sending gives the options of a request that has a value as JSON.
-export const sending = (method, value, headers) => ({
+// jsonOptions returns fetch options for a request with a JSON body.
+export const jsonOptions = (method, value, headers) => ({
   method,
   headers: { 'Content-Type': 'application/json', ...headers },
   body: value === undefined ? undefined : JSON.stringify(value),
 });
 
-// send asks with a value as JSON.
-export const send = (path, method, value, headers) => ask(path, sending(method, value, headers));
+export const send = (path, method, value, headers) => apiFetch(path, jsonOptions(method, value, headers));
 
-// query writes the fields that have a value.
+// query builds a query string, omitting empty values.
 export const query = fields => new URLSearchParams(Object.entries(fields).filter(([, v]) => v != null && v !== '')).toString();
 
 // object returns the API URL of an object, or of a path below it such as '/state'.

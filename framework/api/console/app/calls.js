@@ -1,40 +1,40 @@
-// The last calls of an object: what failed, why, and a way to make it again.
+// The Calls tab: an object's recent calls, with errors and replay.
 import { html, useEffect, useRef, useState } from '../lib/preact.js';
-import { ask, object, query } from './api.js';
-import { follow, returns } from './live.js';
+import { apiFetch, object, query } from './api.js';
+import { follow, retryCount } from './live.js';
 import { pageOf, params, setParams } from './route.js';
-import { bytes, clock, count, number, placed, took } from './words.js';
-import { Failure, Waiting, useLoad } from './ui.js';
+import { bytes, clock, count, number, parseError, duration } from './format.js';
+import { Failure, Loading, useLoad } from './ui.js';
 import { Chart } from './charts.js';
 import { Entry } from './entry.js';
 import { JsonText } from './text.js';
-import { Fault, toneOf } from './answer.js';
+import { Fault, toneOf } from './response.js';
 import { logOf } from './dryrun.js';
 import { replayCall } from './try.js';
 
-const read = id => Promise.all([ask(object(id, '/calls')), ask('/api/stats?' + query({ object: id }))]);
+const read = id => Promise.all([apiFetch(object(id, '/calls')), apiFetch('/api/stats?' + query({ object: id }))]);
 
-// useCalls gives [{ calls, stats }, error]. Both are read again when the station has answered calls since.
+// useCalls returns [{ calls, stats }, error], and reloads whenever new calls are handled.
 function useCalls(id) {
   const [state, setState] = useState([]);
   useEffect(() => {
-    let seen; // the stats of all objects
-    let over = false;
+    let seen; // the last station-wide totals
+    let canceled = false;
     const load = () =>
       read(id).then(
-        ([{ calls }, stats]) => over || setState([{ calls, stats }]),
-        error => over || setState(([old]) => [old, error]),
+        ([{ calls }, stats]) => canceled || setState([{ calls, stats }]),
+        error => canceled || setState(([old]) => [old, error]),
       );
-    const end = follow(event => {
+    const unfollow = follow(event => {
       const now = event.stats && JSON.stringify(event.stats.total);
       if (event.reset || (now && now !== seen)) load();
       seen = now || seen;
     });
     return () => {
-      over = true;
-      end();
+      canceled = true;
+      unfollow();
     };
-  }, [id, returns.value]);
+  }, [id, retryCount.value]);
   return state;
 }
 
@@ -48,21 +48,22 @@ function Charts({ stats }) {
   </div>`;
 }
 
-// idOf identifies a call. Request ids can repeat, so a failed call has an id of its own.
+// Request IDs are not unique, so failed calls use a call ID.
 const idOf = call => call.call_id || call.request_id;
 
-const who = call => call.caller_object_id || call.caller;
+const callerOf = call => call.caller_object_id || call.caller;
 
-// Call is a row, which opens.
 function Call({ id, call }) {
   const [open, setOpen] = useState(false);
-  const fault = call.error && placed(call.error);
+  const fault = call.error && parseError(call.error);
   return html`<tr class=${open ? 'open' : ''}>
       <td><time datetime=${call.started_at} title=${new Date(call.started_at).toLocaleString()}>${clock(call.started_at)}</time></td>
-      <th scope="row"><button class="link" aria-expanded=${open} onClick=${() => setOpen(!open)}><b>${call.method}</b> ${call.path}</button></th>
+      <th scope="row">
+        <button class="link" aria-expanded=${open} onClick=${() => setOpen(!open)}><b>${call.method}</b> ${call.path}</button>
+      </th>
       <td><span class=${toneOf(call.status)}>${call.status}</span></td>
-      <td class="num wide">${took(call.duration_ms)}</td>
-      <td class="wide">${who(call)}</td>
+      <td class="num wide">${duration(call.duration_ms)}</td>
+      <td class="wide">${callerOf(call)}</td>
       <td class="wide">${call.source_version && 'v' + call.source_version}</td>
       <td class="fill">${fault && html`<${Fault} id=${id} fault=${fault} />`}</td>
       <td class="act">
@@ -78,7 +79,7 @@ const Values = ({ title, values }) =>
   values &&
   html`<h2>${title}</h2><dl>${Object.entries(values).map(([name, all]) => html`<dt>${name}</dt><dd>${all.join('\n')}</dd>`)}</dl>`;
 
-function Sent({ call }) {
+function RecordedRequest({ call }) {
   const { body, body_type, body_size, uploads = [] } = call;
   return html`${call.query && html`<h2>Query</h2><pre>${call.query}</pre>`}
     ${body_size > 0 && !call.form && html`<h2>Body <small>${bytes(body_size)}${body_type && ', ' + body_type}</small></h2>`}
@@ -88,23 +89,25 @@ function Sent({ call }) {
     <${Values} title="Headers" values=${call.headers} />`;
 }
 
-// Details shows what was sent, as far as the station keeps it, and what the call logged.
+// Details shows the recorded request and the call's log entries.
 function Details({ id, call }) {
   const [details, error] = useLoad(async () => {
-    const one = call.omitted && (await ask(object(id, '/calls', { request_id: idOf(call) }))).calls[0];
+    const one = call.omitted && (await apiFetch(object(id, '/calls', { request_id: idOf(call) }))).calls[0];
     return { call: one || call, log: await logOf(call.request_id) };
   }, [call.request_id]);
   if (error) return html`<${Failure} error=${error} />`;
-  if (!details) return html`<${Waiting} />`;
+  if (!details) return html`<${Loading} />`;
   const { log } = details;
   const { replayed_as, replay_error, replay_warning } = call;
+  const entry = e => html`<${Entry} key=${e.entry_id} e=${e} object=${id} small />`;
   return html`<div class="details">
-    ${replayed_as && html`<p>It was replayed for real. <a href=${pageOf.logs({ request_id: replayed_as })}>See what that logged</a></p>`}
+    ${replayed_as && html`<p>This call was replayed. <a href=${pageOf.logs({ request_id: replayed_as })}>View the replay's logs</a></p>`}
     ${replay_warning && html`<p class="warn">${replay_warning}</p>`}
-    ${replay_error && html`<p class="quiet">It cannot be replayed: ${replay_error}</p>`}
-    <${Sent} call=${details.call} />
+    ${replay_error && html`<p class="quiet">Cannot replay this call: ${replay_error}</p>`}
+    <${RecordedRequest} call=${details.call} />
     <h2>Log</h2>
-    ${log.length ? html`<ul class="entries">${log.map(e => html`<${Entry} key=${e.entry_id} e=${e} object=${id} small />`)}</ul>` : html`<p class="quiet">The call logged nothing.</p>`}
+    ${log.length > 0 && html`<ul class="entries">${log.map(entry)}</ul>`}
+    ${!log.length && html`<p class="quiet">This call has no log entries.</p>`}
   </div>`;
 }
 
@@ -113,14 +116,14 @@ const isFailed = call => call.status >= 500 || call.code === 'source_invalid';
 export function Calls({ id }) {
   const [state, error] = useCalls(id);
   const box = useRef();
-  const [shown, setShown] = useState(null); // the calls that are on the page
+  const [shown, setShown] = useState(null);
   const calls = state?.calls;
-  // Nobody wants to click a row that moves: new ones wait while somebody is among the rows.
-  const isRead = () => box.current?.matches(':hover, :focus-within');
+  // Hold back new calls while the table is hovered or focused, so that rows do not move.
+  const isBeingRead = () => box.current?.matches(':hover, :focus-within');
   useEffect(() => {
-    if (calls && !isRead()) setShown(calls);
+    if (calls && !isBeingRead()) setShown(calls);
   }, [calls]);
-  if (!state) return error ? html`<${Failure} error=${error} />` : html`<${Waiting} />`;
+  if (!state) return error ? html`<${Failure} error=${error} />` : html`<${Loading} />`;
   const list = shown || calls;
   const failed = list.filter(isFailed);
   const wanted = params.value.get('show') || (failed.length ? 'failed' : 'all');
@@ -140,11 +143,14 @@ export function Calls({ id }) {
 
 function Table({ id, calls }) {
   if (!calls.length)
-    return html`<p class="pad quiet">The station keeps the last 100 calls that failed, and 100 others, until it restarts. There are none.</p>`;
+    return html`<p class="pad quiet">
+      No calls to show. The station keeps the last 100 failed calls and 100 other calls until it restarts.
+    </p>`;
   return html`<table class="list">
     <thead>
       <tr>
-        <th>Time</th><th>Call</th><th>Status</th><th class="num wide">Took</th><th class="wide">By</th><th class="wide">Version</th><th>Error</th>
+        <th>Time</th><th>Call</th><th>Status</th><th class="num wide">Duration</th>
+        <th class="wide">Caller</th><th class="wide">Version</th><th>Error</th>
         <th><span class="hidden">Actions</span></th>
       </tr>
     </thead>

@@ -1,8 +1,8 @@
-// The script of an object: write, check, save, test. What the log says of a line stands below it.
+// The Code tab: edit, test and save a script. Logged errors appear inline.
 import { html, useEffect, useRef, useState } from '../lib/preact.js';
 import { params, setParams } from './route.js';
-import { Failure, Waiting, own, say, useIsHere } from './ui.js';
-import { withoutPlace } from './words.js';
+import { Failure, Loading, own, toast, useIsMounted } from './ui.js';
+import { withoutLocation } from './format.js';
 import { embeddedIn, undo, useSource } from './source.js';
 import { lineIn, useLineErrors } from './lineerrors.js';
 import { movedLines } from './compare.js';
@@ -14,40 +14,40 @@ import { tryNow } from './try.js';
 
 export function Code(props) {
   const source = useSource(props);
-  if (!source.live) return source.error ? html`<${Failure} error=${source.error} again=${source.load} />` : html`<${Waiting} />`;
+  if (!source.live) return source.error ? html`<${Failure} error=${source.error} reload=${source.load} />` : html`<${Loading} />`;
   if (props.path.startsWith('lib/')) return html`<${Module} ...${props} source=${source.live.source} />`;
-  if (!source.text && !source.isEdited && !source.live.version) return html`<${Waiting} />`; // for the script to begin with
+  if (!source.text && !source.isEdited && !source.live.version) return html`<${Loading} />`; // the template is still loading
   return html`<${Script} ...${props} source=${source} />`;
 }
 
 const modeOf = name => own({ lua: 'lua', html: 'html' }, /\w+$/.exec(name)) || 'text';
-const lineInAddress = () => Number(params.value.get('line')) || undefined;
+const lineInURL = () => Number(params.value.get('line')) || undefined;
 
-// Module shows what belongs to all scripts.
+// Module shows a shared file, read-only.
 function Module({ path, source }) {
-  const line = lineInAddress();
+  const line = lineInURL();
   return html`<div class="code">
-    <p class="banner">Scripts share this file. It can be changed only in the folder: scripts/${path}</p>
+    <p class="banner">This shared file is read-only here. To change it, edit scripts/${path}.</p>
     <${Editor} text=${source} mode=${modeOf(path)} label=${path} line=${line} marks=${here(line)} readOnly />
   </div>`;
 }
 
-function Script({ id, path, fresh, meta, source, onSaved }) {
+function Script({ id, path, isNew, meta, source, onSaved }) {
   const { live, text, files, hasConflict } = source;
-  const [file, setFile] = useState(null); // the embedded file that is seen; null is the script
+  const [file, setFile] = useState(null); // the open embedded file, or null for the script
   const [showsChanges, setShowsChanges] = useState(false);
   const [message, setMessage] = useState('');
-  const check = useCheck(id, fresh ? path : undefined);
+  const check = useCheck(id, isNew ? path : undefined);
   const editor = useRef();
-  const isHere = useIsHere();
-  const line = lineInAddress();
-  const mistake = check.mistake || mistakeOfFile(meta, live);
-  const marks = useMarks({ id, path, source, mistake, line });
+  const isMounted = useIsMounted();
+  const line = lineInURL();
+  const loadError = check.loadError || fileLoadError(meta, live);
+  const marks = useMarks({ id, path, source, loadError, line });
   useEffect(() => line && setFile(null), [line]);
 
   const jump = line => {
     setShowsChanges(false);
-    setParams({ line }); // the script may have to appear first
+    setParams({ line }); // the editor may not be visible yet
     setTimeout(() => editor.current?.jump(line));
   };
   const write = value => {
@@ -55,30 +55,30 @@ function Script({ id, path, fresh, meta, source, onSaved }) {
     source.write(value, file);
     check.checkSoon({ text: file ? text : value, files: file ? { ...files, [file]: value } : files });
   };
-  const savesAgain = useRef(false); // somebody pressed Ctrl-S while a save was under way
-  // What had the focus may be gone, such as a question about a conflict.
-  const comeBack = () => setTimeout(() => document.activeElement === document.body && editor.current?.focus());
-  const save = async ({ over = false } = {}) => {
-    savesAgain.current = source.isSaving;
+  const saveQueued = useRef(false); // Ctrl-S was pressed during a save
+  // The focused element (such as a banner button) may have been removed.
+  const restoreFocus = () => setTimeout(() => document.activeElement === document.body && editor.current?.focus());
+  const save = async ({ overwrite = false } = {}) => {
+    saveQueued.current = source.isSaving;
     if (source.isSaving) return;
-    if (hasConflict && !over) return setShowsChanges(true);
-    if (!(await saveAndTest({ id, source, check, message, isHere, onSaved }))) return;
+    if (hasConflict && !overwrite) return setShowsChanges(true);
+    if (!(await saveAndTest({ id, source, check, message, isMounted, onSaved }))) return;
     setMessage('');
     setShowsChanges(false);
-    comeBack();
+    restoreFocus();
   };
   useEffect(() => {
-    if (savesAgain.current && !source.isSaving && source.isEdited) save();
+    if (saveQueued.current && !source.isSaving && source.isEdited) save();
   }, [source.isSaving]);
-  const saveOver = () => {
+  const overwriteLive = () => {
     source.rebase();
-    save({ over: true });
+    save({ overwrite: true });
   };
   const discard = () => {
     const back = source.discard();
     setShowsChanges(false);
-    comeBack();
-    say('Your changes are gone.', { action: 'Undo', run: back });
+    restoreFocus();
+    toast('Changes discarded.', { action: 'Undo', run: back });
   };
   const closeTests = () => {
     check.close();
@@ -89,12 +89,12 @@ function Script({ id, path, fresh, meta, source, onSaved }) {
   return html`<div class="code">
     <${Bar}
       path=${path}
-      fresh=${fresh}
+      isNew=${isNew}
       source=${source}
       names=${embeddedIn(text)}
       file=${file}
       choose=${setFile}
-      mistake=${marks.find(m => m.kind === 'mistake')}
+      loadError=${marks.find(m => m.kind === 'invalid')}
       jump=${jump}
       showsChanges=${showsChanges}
       toggleChanges=${() => setShowsChanges(!showsChanges)}
@@ -103,8 +103,12 @@ function Script({ id, path, fresh, meta, source, onSaved }) {
       discard=${discard}
       save=${() => save()}
     />
-    ${hasConflict && html`<${Conflict} version=${live.version} compare=${() => setShowsChanges(true)} saveOver=${saveOver} discard=${discard} />`}
-    ${mistake && !placeOf(mistake, path) && html`<div class="failure" role="alert">${mistake.message}</div>`}
+    ${
+      hasConflict &&
+      html`<${Conflict} version=${live.version} compare=${() => setShowsChanges(true)}
+      overwriteLive=${overwriteLive} discard=${discard} />`
+    }
+    ${loadError && !placeOf(loadError, path) && html`<div class="failure" role="alert">${loadError.message}</div>`}
     ${
       showsChanges &&
       html`<div class="scroll">
@@ -119,7 +123,7 @@ function Script({ id, path, fresh, meta, source, onSaved }) {
         text=${file ? own(files, file) || '' : text}
         onInput=${write}
         mode=${modeOf(file || path)}
-        label=${file ? `Text of ${file}` : 'Script'}
+        label=${file ? `Contents of ${file}` : 'Script'}
         line=${file ? undefined : line}
         marks=${file ? [] : marks}
         handle=${editor}
@@ -130,32 +134,31 @@ function Script({ id, path, fresh, meta, source, onSaved }) {
   </div>`;
 }
 
-// saveAndTest gives whether the script is live now. What is wrong with it appears at its line.
-async function saveAndTest({ id, source, check, message, isHere, onSaved }) {
+// saveAndTest reports whether the script went live. Errors are shown inline.
+async function saveAndTest({ id, source, check, message, isMounted, onSaved }) {
   if (!source.isEdited) {
-    say('There is nothing to save.');
+    toast('No changes to save.');
     return false;
   }
   let done;
   try {
     done = await source.save(message);
   } catch (error) {
-    if (!isHere.current) say(`${id} is not saved: ${error.message}`, { bad: true });
-    else if (error.status === 422) check.refuse(error, source.text);
-    else if (error.status !== 412) say(error.message, { bad: true }); // then the page asks what to do
+    if (!isMounted.current) toast(`Could not save ${id}: ${error.message}`, { isError: true });
+    else if (error.status === 422) check.showError(error, source.text);
+    else if (error.status !== 412) toast(error.message, { isError: true }); // a 412 shows the conflict banner
     return false;
   }
   onSaved();
   const back = async () => {
     await undo(id, done);
-    say(`Version ${done.before} is live again. Your edit is still here.`);
+    toast(`Version ${done.before} is live again. Your changes were kept as a draft.`);
   };
-  say(done.message, done.before ? { action: 'Undo', run: back } : {});
+  toast(done.message, done.before ? { action: 'Undo', run: back } : {});
   check.check(done.sent).then(tests => tests?.test_count === 0 && check.close());
   return true;
 }
 
-// useSaveKey runs save at Ctrl-S, wherever the focus is.
 function useSaveKey(save) {
   const latest = useRef();
   latest.current = save;
@@ -170,21 +173,21 @@ function useSaveKey(save) {
   }, []);
 }
 
-// mistakeOfFile is why an object has no version yet: its file does not load.
-function mistakeOfFile(meta, live) {
+// fileLoadError returns the load error for an object with no version yet.
+function fileLoadError(meta, live) {
   const sourceError = !live.version && meta?.source_error;
   return sourceError?.line ? { message: sourceError.message, line: sourceError.line, of: live.source } : null;
 }
 
-const placeOf = (mistake, path) => lineIn(path, mistake.message, mistake.line);
+const placeOf = (loadError, path) => lineIn(path, loadError.message, loadError.line);
 const here = line => (line ? [{ line, kind: 'here' }] : []);
 
-// useMarks gives what the editor says about the lines of the script. Marks move with their lines, and go when somebody changes these.
-function useMarks({ id, path, source: { live, text }, mistake, line }) {
+// useMarks returns the editor's line marks. A mark moves with its line and disappears when the line is edited.
+function useMarks({ id, path, source: { live, text }, loadError, line }) {
   const errors = useLineErrors(id, path, live.version);
-  const at = mistake && placeOf(mistake, path);
-  const mistakes = at ? [{ line: at, kind: 'mistake', text: withoutPlace(mistake.message) }] : [];
-  return [...here(line), ...moved(errors, live.source, text), ...moved(mistakes, mistake?.of, text)];
+  const at = loadError && placeOf(loadError, path);
+  const loadErrors = at ? [{ line: at, kind: 'invalid', text: withoutLocation(loadError.message) }] : [];
+  return [...here(line), ...moved(errors, live.source, text), ...moved(loadErrors, loadError?.of, text)];
 }
 
 function moved(marks, from, to) {

@@ -1,23 +1,23 @@
-// What stands above the script: its files, how it is, and what one can do with it.
+// The toolbar above the script editor.
 import { html } from '../lib/preact.js';
 import { pageOf } from './route.js';
 import { author } from './source.js';
-import { Key, idOf } from './words.js';
+import { Key, idOf } from './format.js';
 
 export function Bar(props) {
-  const { path, fresh, source, mistake, showsChanges, isTesting } = props;
+  const { path, isNew, source, loadError, showsChanges, isTesting } = props;
   const { live, isEdited, isSaving } = source;
-  const state = !live.version ? 'not live yet' : isEdited ? `changed since version ${live.version}` : `version ${live.version}`;
+  const state = !live.version ? 'not live yet' : isEdited ? `edited since version ${live.version}` : `version ${live.version}`;
   return html`<div class="bar">
     <${FileNames} path=${path} names=${props.names} file=${props.file} choose=${props.choose} />
     <small>${state}</small>
     <span class="grow" />
     <span role="status">
-      ${mistake && html`<button class="link err" onClick=${() => props.jump(mistake.line)}>Mistake in line ${mistake.line}</button>`}
+      ${loadError && html`<button class="link err" onClick=${() => props.jump(loadError.line)}>Error on line ${loadError.line}</button>`}
     </span>
     ${
       isEdited &&
-      !fresh &&
+      !isNew &&
       html`<button class="plain" aria-pressed=${showsChanges} onClick=${props.toggleChanges}>Changes</button>
       <button class="plain" onClick=${props.discard}>Discard</button>`
     }
@@ -26,38 +26,38 @@ export function Bar(props) {
   </div>`;
 }
 
-// FileNames shows the script's file, and those that it embeds. Those in lib belong to all scripts, and have a page of their own.
+// FileNames lists the script and its embedded files. Shared files in lib/ link to separate pages.
 function FileNames({ path, names, file, choose }) {
   if (!names.length) return html`<span class="what">scripts/${path}</span>`;
   const own = names.filter(name => !name.startsWith('lib/'));
   const shared = names.filter(name => name.startsWith('lib/'));
   const button = name =>
     html`<button key=${name} class="plain" aria-pressed=${file === name} onClick=${() => choose(name)}>${name || path}</button>`;
-  return html`<nav class="names" aria-label="Files of the script">
+  return html`<nav class="names" aria-label="Script files">
     ${[null, ...own].map(button)}
     ${shared.map(name => html`<a key=${name} class="button" href=${pageOf.object(idOf(name))}>${name}</a>`)}
   </nav>`;
 }
 
-// Conflict asks what to do if somebody else has saved a version.
-export const Conflict = ({ version, compare, saveOver, discard }) =>
+export const Conflict = ({ version, compare, overwriteLive, discard }) =>
   html`<div class="banner row" role="alert">
     <span>Version ${version} was saved while you were editing.</span><span class="grow" />
     <button onClick=${compare}>Compare</button>
-    <button onClick=${saveOver}>Save mine over it</button>
-    <button onClick=${discard}>Take theirs</button>
+    <button onClick=${overwriteLive}>Overwrite</button>
+    <button onClick=${discard}>Discard my changes</button>
   </div>`;
 
-// Message is what the list of versions will say of the next one.
+// Message is the form for the next version's message and author.
 export function Message({ message, write, save }) {
   const submit = event => {
     event.preventDefault();
     save();
   };
   const field = (label, value, onInput, maxlength) =>
-    html`<input aria-label=${label} placeholder=${label} value=${value} onInput=${event => onInput(event.target.value)} maxlength=${maxlength} />`;
+    html`<input aria-label=${label} placeholder=${label} value=${value}
+      onInput=${event => onInput(event.target.value)} maxlength=${maxlength} />`;
   return html`<form class="note row" onSubmit=${submit}>
-    ${field('What did you change?', message, write, 1000)} ${field('Your name', author.value, value => (author.value = value), 60)}
+    ${field('Describe your changes', message, write, 1000)} ${field('Your name', author.value, value => (author.value = value), 60)}
     <button hidden>Save</button>
   </form>`;
 }

@@ -1,9 +1,9 @@
-// How CodeMirror looks and what it can do here. It is loaded when the first editor appears.
+// CodeMirror's theme and extensions. Loaded on demand.
 import * as cm from '../lib/editor.js';
 import functions from './functions.js';
-import { marks, marksLook } from './marks.js';
+import { marks, marksTheme } from './marks.js';
 
-const look = {
+const theme = {
   '&': { height: '100%', color: 'var(--text)', fontSize: 'var(--code-size)' },
   '&.cm-focused': { outline: 'none' },
   '.cm-scroller': { overflow: 'auto', fontFamily: 'var(--mono)', fontVariantLigatures: 'none', lineHeight: '20px' },
@@ -62,7 +62,7 @@ const look = {
 };
 
 const t = cm.tags;
-const colours = [
+const colors = [
   { tag: t.comment, color: 'var(--c-comment)' },
   { tag: t.keyword, color: 'var(--c-word)' },
   { tag: t.string, color: 'var(--c-string)' },
@@ -72,7 +72,7 @@ const colours = [
 
 const completions = functions.map(([label, detail, info]) => ({ label, detail, info, type: 'function' }));
 
-// complete offers what begins with the word before the cursor. The arrow keys choose from it: Enter alone begins a new line.
+// complete suggests names by prefix. Nothing is preselected, so Enter still inserts a newline.
 function complete(context) {
   const word = context.matchBefore(/[\w.]+/);
   if (!word || (word.text.length < 2 && !context.explicit)) return null;
@@ -80,7 +80,7 @@ function complete(context) {
   return { from: word.from, options, filter: false, getMatch: () => [0, word.text.length] };
 }
 
-// plain reads what JSON, JavaScript and CSS have in common. Their own languages would double the size of what belongs to scripts.
+// plain is a minimal tokenizer for JSON, JavaScript and CSS. Their full language modes are too large to bundle.
 const plain = {
   startState: () => ({ inComment: false }),
   token(stream, state) {
@@ -102,7 +102,7 @@ const plain = {
 
 const keys = [...cm.closeBracketsKeymap, ...cm.completionKeymap, ...cm.searchKeymap, ...cm.historyKeymap, ...cm.defaultKeymap];
 
-// In a text of several lines Tab indents. Escape, then Tab leaves the editor.
+// In multiline editors, Tab indents. Escape followed by Tab leaves the editor.
 const code = [
   cm.keymap.of([cm.indentWithTab, ...keys]),
   cm.lineNumbers(),
@@ -119,14 +119,13 @@ const modes = {
     code,
   ],
   html: [cm.StreamLanguage.define(cm.html), code],
-  text: [cm.StreamLanguage.define(plain), code], // such as a style sheet
+  text: [cm.StreamLanguage.define(plain), code],
   json: [cm.StreamLanguage.define(plain), cm.EditorView.lineWrapping, cm.keymap.of(keys)],
 };
 
-// extensions gives what an editor of a mode consists of.
 export const extensions = mode => [
-  cm.EditorView.theme({ ...look, ...marksLook }),
-  cm.syntaxHighlighting(cm.HighlightStyle.define(colours)),
+  cm.EditorView.theme({ ...theme, ...marksTheme }),
+  cm.syntaxHighlighting(cm.HighlightStyle.define(colors)),
   marks,
   cm.history(),
   cm.drawSelection(),

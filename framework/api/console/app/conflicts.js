@@ -1,52 +1,56 @@
-// Lists replication conflicts: changes that could not be merged after a network partition (CLUSTER.md).
+// Lists replication conflicts: changes that could not be merged after a network partition.
 import { html, useState } from '../lib/preact.js';
-import { ask, send } from './api.js';
+import { apiFetch, send } from './api.js';
 import { pageOf } from './route.js';
-import { Failure, say, sure, useLoad } from './ui.js';
-import { bytes, number } from './words.js';
+import { Failure, toast, confirmAction, useLoad } from './ui.js';
+import { bytes, number } from './format.js';
 
-const maxRows = 100; // keys and files that are shown of one change
+const maxRows = 100; // keys and files shown per conflict
 
-const addressOf = change => '/api/cluster/conflicts/' + encodeURIComponent(change.conflict_id);
+const urlOf = change => '/api/cluster/conflicts/' + encodeURIComponent(change.conflict_id);
 
 export function Conflicts({ all }) {
   // New conflicts can appear when a station reconnects and catches up.
-  const met = all.map(s => [s.station_id, s.is_active, s.is_syncing, s.lag_seconds > 1]).join();
-  const [changes, error, again] = useLoad(() => ask('/api/cluster/conflicts').then(answer => answer.conflicts), [met]);
-  if (error) return html`<${Failure} error=${error} again=${again} />`;
+  const syncState = all.map(s => [s.station_id, s.is_active, s.is_syncing, s.lag_seconds > 1]).join();
+  const [changes, error, reload] = useLoad(
+    () => apiFetch('/api/cluster/conflicts').then(response => response.conflicts),
+    [syncState],
+  );
+  if (error) return html`<${Failure} error=${error} reload=${reload} />`;
   if (!changes?.length) return null;
   return html`<section>
     <h2>Conflicts</h2>
-    <p class="quiet">Two stations changed the same values while they were disconnected. Each object kept the values of its home.</p>
+    <p class="quiet">Two stations changed the same values while they were disconnected.
+      Each object kept the values from its home station.</p>
     <table class="list">
       <thead>
-        <tr><th>Object</th><th class="wide">Made on</th><th><span class="hidden">Actions</span></th></tr>
+        <tr><th>Object</th><th class="wide">Station</th><th><span class="hidden">Actions</span></th></tr>
       </thead>
-      <tbody>${changes.map(c => html`<${Change} key=${c.conflict_id} c=${c} done=${again} />`)}</tbody>
+      <tbody>${changes.map(c => html`<${Change} key=${c.conflict_id} c=${c} done=${reload} />`)}</tbody>
     </table>
   </section>`;
 }
 
 function Change({ c, done }) {
   const [open, setOpen] = useState(false);
-  const end = async (wanted, text) => {
+  const run = async (action, text) => {
     try {
-      await wanted();
-      say(text);
+      await action();
+      toast(text);
     } catch (error) {
-      say(error.message, { bad: true });
+      toast(error.message, { isError: true });
     }
     done();
   };
   const apply = async () => {
-    const text = `${c.object_id} gets these values, whatever it has now under the same keys and file names.`;
-    if (await sure('Apply these changes?', text, 'Apply')) {
-      end(() => send(addressOf(c) + '/apply', 'POST'), `${c.object_id} has these changes now.`);
+    const text = `This overwrites the current values of these keys and files in ${c.object_id}.`;
+    if (await confirmAction('Apply these changes?', text, 'Apply')) {
+      run(() => send(urlOf(c) + '/apply', 'POST'), `Changes applied to ${c.object_id}.`);
     }
   };
   const remove = async () => {
-    if (await sure('Delete these changes?', 'Nobody can bring them back.', 'Delete')) {
-      end(() => ask(addressOf(c), { method: 'DELETE' }), 'The changes are deleted.');
+    if (await confirmAction('Discard these changes?', 'This cannot be undone.', 'Discard')) {
+      run(() => apiFetch(urlOf(c), { method: 'DELETE' }), 'Changes discarded.');
     }
   };
   return html`<tr>
@@ -56,7 +60,7 @@ function Change({ c, done }) {
         <div class="row end">
           <button aria-expanded=${open} onClick=${() => setOpen(!open)}>Show</button>
           <button onClick=${apply}>Apply</button>
-          <button class="danger" onClick=${remove}>Delete</button>
+          <button class="danger" onClick=${remove}>Discard</button>
         </div>
       </td>
     </tr>
@@ -64,20 +68,20 @@ function Change({ c, done }) {
 }
 
 function Content({ c }) {
-  const [change, error, again] = useLoad(() => ask(addressOf(c)), [c.conflict_id]);
-  if (error) return html`<${Failure} error=${error} again=${again} />`;
+  const [change, error, reload] = useLoad(() => apiFetch(urlOf(c)), [c.conflict_id]);
+  if (error) return html`<${Failure} error=${error} reload=${reload} />`;
   if (!change) return null;
   const key = name => [name, 'state', { key: name }];
   const file = name => [name, 'files', { file: name }];
   const rows = [
     ...Object.entries(change.state).map(([name, value]) => [key(name), JSON.stringify(value, null, 2)]),
-    ...change.deleted_keys.map(name => [key(name), 'is deleted']),
-    ...change.files.map(({ name, size }) => [file(name), `a file of ${bytes(size)}`]),
-    ...change.deleted_files.map(name => [file(name), 'is deleted']),
+    ...change.deleted_keys.map(name => [key(name), 'deleted']),
+    ...change.files.map(({ name, size }) => [file(name), `file, ${bytes(size)}`]),
+    ...change.deleted_files.map(name => [file(name), 'deleted']),
   ];
-  // The links show what the object has now.
-  return html`<dl>
-      ${rows.slice(0, maxRows).map(([[name, ...at], text]) => html`<dt><a href=${pageOf.object(c.object_id, ...at)}>${name}</a></dt><dd>${text}</dd>`)}
-    </dl>
-    ${rows.length > maxRows && html`<p class="quiet">and ${number(rows.length - maxRows)} more: see station conflicts show ${c.conflict_id}</p>`}`;
+  // Each link opens the object's current value.
+  const row = ([[name, ...at], text]) => html`<dt><a href=${pageOf.object(c.object_id, ...at)}>${name}</a></dt><dd>${text}</dd>`;
+  const hidden = rows.length - maxRows;
+  return html`<dl>${rows.slice(0, maxRows).map(row)}</dl>
+    ${hidden > 0 && html`<p class="quiet">${number(hidden)} more. To see all, run: station conflicts show ${c.conflict_id}</p>`}`;
 }

@@ -1,15 +1,15 @@
-// Shows what changed between two texts, line by line. Within a changed line the changed words are marked.
+// Shows a line diff, with changed words highlighted.
 import { html, useMemo, useState } from '../lib/preact.js';
 import { differences, linesOf } from './compare.js';
-import { count } from './words.js';
+import { count } from './format.js';
 import { own } from './ui.js';
 
-const around = 3; // equal lines that are shown beside a change
-const leastHidden = 6; // equal lines: fewer are shown
-const step = 300; // lines that are drawn at once; a button draws more
+const around = 3; // context lines
+const minHidden = 6; // shorter unchanged runs are not collapsed
+const step = 300; // lines rendered at a time
 
-// rowsOf gives all lines of both texts: { kind, a, b, text, other }. a and b are their numbers, and other is the line that took the place
-// of a removed one, or the other way round.
+// rowsOf returns { kind, a, b, text, other } for each line. a and b are the old and new line numbers, and other is the
+// counterpart of a changed line.
 function rowsOf(from, to) {
   const [a, b] = [linesOf(from), linesOf(to)];
   const rows = [];
@@ -25,7 +25,7 @@ function rowsOf(from, to) {
   return rows;
 }
 
-// folded gives the rows in groups: those that are shown, and long equal parts between them, as { hidden: rows }.
+// folded replaces each long run of unchanged rows with { hidden: count, at }.
 function folded(rows, open) {
   const isNear = new Uint8Array(rows.length);
   rows.forEach(({ kind }, i) => kind !== 'same' && isNear.fill(1, Math.max(0, i - around), i + around + 1));
@@ -33,7 +33,7 @@ function folded(rows, open) {
   for (let i = 0; i < rows.length; i++) {
     let end = i;
     while (end < rows.length && !isNear[end]) end++;
-    if (end - i < leastHidden || open.has(i)) out.push(...rows.slice(i, end + 1));
+    if (end - i < minHidden || open.has(i)) out.push(...rows.slice(i, end + 1));
     else out.push({ hidden: end - i, at: i }, ...rows.slice(end, end + 1));
     i = end;
   }
@@ -42,7 +42,7 @@ function folded(rows, open) {
 
 const wordsOf = text => text.match(/\w+|\s+|[^\w\s]/g) || [];
 
-// changedWords gives the pieces of a line: [text, whether it is not in the other one].
+// changedWords splits a line into [text, isChanged] pieces.
 function changedWords(text, other) {
   if (other === undefined) return [[text, false]];
   const words = wordsOf(text);
@@ -54,7 +54,7 @@ function changedWords(text, other) {
     at = to;
   }
   const same = pieces.filter(([, isNew]) => !isNew).map(([piece]) => piece.trim());
-  const isOther = same.join('').length * 3 < text.trim().length; // then marks help nobody
+  const isOther = same.join('').length * 3 < text.trim().length; // too different to diff by word
   return isOther ? [[text, false]] : pieces.filter(([piece]) => piece);
 }
 
@@ -72,32 +72,36 @@ function Row({ row }) {
   </tr>`;
 }
 
-// Diff shows the change of one text, which has a name if there are several.
 export function Diff({ from, to, name }) {
   const rows = useMemo(() => rowsOf(from, to), [from, to]);
   const [open, setOpen] = useState(new Set());
-  const [most, setMost] = useState(step);
+  const [max, setMax] = useState(step);
   const shown = useMemo(() => folded(rows, open), [rows, open]);
   const [plus, minus] = ['plus', 'minus'].map(kind => rows.filter(r => r.kind === kind).length);
-  if (from === to) return html`<p class="quiet pad">The texts are the same.</p>`;
-  if (!plus && !minus) return html`<p class="quiet pad">Only the end of the last line differs.</p>`;
+  if (from === to) return html`<p class="quiet pad">No differences.</p>`;
+  if (!plus && !minus) return html`<p class="quiet pad">Only the final newline differs.</p>`;
   const unfold = at => setOpen(new Set([...open, at]));
   return html`<div class="diff">
     <p>${name && html`<b class="file">${name}</b>`}<b class="ok">+${plus}</b> <b class="err">−${minus}</b></p>
     <table><tbody>
-      ${shown
-        .slice(0, most)
-        .map(row =>
-          row.hidden
-            ? html`<tr class="gap"><td colspan="4"><button class="link" onClick=${() => unfold(row.at)}>${count(row.hidden, 'equal line')}</button></td></tr>`
-            : html`<${Row} row=${row} />`,
-        )}
+      ${shown.slice(0, max).map(row =>
+        row.hidden
+          ? html`<tr class="gap"><td colspan="4">
+                <button class="link" onClick=${() => unfold(row.at)}>${count(row.hidden, 'unchanged line')}</button>
+              </td></tr>`
+          : html`<${Row} row=${row} />`,
+      )}
     </tbody></table>
-    ${shown.length > most && html`<p><button onClick=${() => setMost(most + step)}>Show ${count(Math.min(step, shown.length - most), 'more line')}</button></p>`}
+    ${
+      shown.length > max &&
+      html`<p>
+      <button onClick=${() => setMax(max + step)}>Show ${count(Math.min(step, shown.length - max), 'more line')}</button>
+    </p>`
+    }
   </div>`;
 }
 
-// Changes shows what changed between two sources: the script, and the files that it embeds. Each has text and files.
+// Changes compares two versions of a script and its embedded files. from and to are { text, files }.
 export function Changes({ path, from, to }) {
   const folder = path.replace(/\.lua$/, '/');
   const names = [...new Set([...Object.keys(from.files), ...Object.keys(to.files)])].filter(

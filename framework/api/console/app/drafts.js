@@ -1,12 +1,12 @@
-// Edits that are not saved yet. They stay in this browser, so that no click and no reload loses them, and all of its tabs show them.
+// Unsaved edits. They are kept in localStorage, so they survive reloads and are shared between tabs.
 import { signal } from '../lib/preact.js';
-import { keep, kept } from './kept.js';
-import { dictionary, say } from './ui.js';
+import { saveLocal, loadLocal } from './storage.js';
+import { dictionary, toast } from './ui.js';
 
-const prefix = 'station.draft.'; // each has a key of its own, so that two tabs can write at once
+const prefix = 'station.draft.'; // one key per draft, so that tabs can write concurrently
 
-// drafts has them by the object: { text, files, hash }. text is the script, files has the embedded files that were changed, by their names,
-// and hash is that of the version that somebody began with. That of a new object has the path of its file instead.
+// drafts maps object IDs to { text, files, hash }: the script, the edited embedded files and the base version's hash. A new
+// object's draft has a path but no hash.
 export const drafts = signal(dictionary());
 
 function show(id, draft) {
@@ -14,16 +14,16 @@ function show(id, draft) {
   drafts.value = dictionary(others, draft && { [id]: draft });
 }
 
-const take = name => name?.startsWith(prefix) && show(name.slice(prefix.length), kept(name));
-Object.keys(localStorage).forEach(take);
-addEventListener('storage', event => take(event.key)); // another tab has written it
+const loadDraft = name => name?.startsWith(prefix) && show(name.slice(prefix.length), loadLocal(name));
+Object.keys(localStorage).forEach(loadDraft);
+addEventListener('storage', event => loadDraft(event.key)); // changes from other tabs
 
 let full = false;
 
-// keepDraft stores a draft, or forgets it if there is none.
-export function keepDraft(id, draft) {
+// saveDraft stores a draft, or removes it if draft is null.
+export function saveDraft(id, draft) {
   show(id, draft);
-  const isKept = keep(prefix + id, draft);
-  if (!isKept && !full) say('This browser has no room for more edits. Save yours before you close this tab.', { bad: true });
-  full = !isKept;
+  const isSaved = saveLocal(prefix + id, draft);
+  if (!isSaved && !full) toast('Browser storage is full. Save your changes before you close this tab.', { isError: true });
+  full = !isSaved;
 }

@@ -1,24 +1,24 @@
-// The editor of scripts and of other texts. It lives in a shadow tree: there its styles need no exception of the content policy.
+// The code editor. It uses a shadow DOM so that its styles comply with the Content Security Policy.
 import { html, useEffect, useLayoutEffect, useRef } from '../lib/preact.js';
 import { Failure, useLoad } from './ui.js';
 
-// Editor shows a text and tells onInput what somebody makes of it. A new text from outside replaces what is there.
+// Editor shows text and reports edits to onInput. Changing the text prop replaces the contents.
 //
 //   mode      'lua', 'html', 'json' or 'text'
-//   label     its name for screen readers
-//   marks     what it says about lines, see marks.js
+//   label     the accessible name
+//   marks     line annotations; see marks.js
 //   keys      [{ key: 'Mod-s', run }]
-//   line      the line that it begins at
-//   readOnly  whether nobody can write
-//   memory    a name, under which cursor and undo history are kept while the editor is away
-//   handle    a ref, which gets focus(), jump(line) and show(line): jump goes to a line, show leaves the cursor where it is
+//   line      the initial line
+//   readOnly  disables editing
+//   memory    a key for keeping the cursor and undo history across mounts
+//   handle    a ref that receives focus(), jump(line) and show(line); show scrolls without moving the cursor
 export function Editor(props) {
   const box = useRef();
   const view = useRef();
   const latest = useRef();
   latest.current = props;
 
-  const [module, error, again] = useLoad(() => import('./view.js'), []); // with CodeMirror
+  const [module, error, reload] = useLoad(() => import('./view.js'), []); // also loads CodeMirror
 
   useEffect(() => {
     if (!module) return undefined;
@@ -31,12 +31,12 @@ export function Editor(props) {
       view.current = null;
     };
   }, [module]);
-  // At once: a later effect would put an old text over what was typed meanwhile.
+  // A deferred effect could overwrite newer typing with stale text.
   useLayoutEffect(() => view.current?.replace(props.text), [props.text]);
   useEffect(() => view.current?.mark(props.marks), [JSON.stringify(props.marks)]);
   useEffect(() => {
     if (props.line) view.current?.jump(props.line);
   }, [props.line]);
   return html`<div class="editor" ref=${box} />
-    ${error && html`<${Failure} error=${new Error('The station does not answer.')} again=${again} />`}`;
+    ${error && html`<${Failure} error=${new Error('Cannot reach the station.')} reload=${reload} />`}`;
 }

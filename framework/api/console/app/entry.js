@@ -1,34 +1,35 @@
-// One entry of a log, or several that say the same.
+// Shows a log entry, or a group of similar entries.
 import { html, useRef, useState } from '../lib/preact.js';
 import { pageOf, setParams } from './route.js';
 import { byID } from './store.js';
-import { Name, brief, clock, withoutPlace } from './words.js';
+import { Name, brief, clock, withoutLocation } from './format.js';
 import { own } from './ui.js';
 
 const tones = { WARNING: 'warn', ERROR: 'err', CRITICAL: 'err' };
 const shownElsewhere = new Set(['object_id', 'entry_id', 'timestamp', 'level', 'message', 'traceback']);
 const shownInside = new Set([...shownElsewhere, 'code', 'line', 'request_id', 'source_version', 'status']);
 
-// What the addresses of a log use for something else than fields.
+// URL parameters that are not field filters.
 const reserved = new Set('level q object logs since until limit order cursor entry_id timestamp message object_id'.split(' '));
 export const parameter = field => (reserved.has(field) || field.startsWith('field.') ? 'field.' + field : field);
 
-// Entry shows e in one line, and all of it once it is opened. object is given where the page is that of its object, and small in the panel
-// beside it. all has the entries that one line stands for, newest first, and within is true for each of them below that line.
+// Entry shows e as an expandable line. object is set on an object's page, and small is set in the try panel. all lists the
+// grouped entries, newest first. within marks an entry in an expanded group.
 export function Entry({ e, object, small, all = [e], within }) {
   const [open, setOpen] = useState(false);
   const toggle = useRef();
   const id = e.object_id || object;
   const press = event => {
-    if (event.target.closest('button') !== toggle.current && getSelection().type === 'Range') return; // somebody copies text
+    if (event.target.closest('button') !== toggle.current && getSelection().type === 'Range') return; // text selection
     toggle.current.focus({ preventScroll: true });
     setOpen(!open);
   };
-  const text = withoutPlace(e.message);
+  const text = withoutLocation(e.message);
   return html`<li class="entry ${tones[e.level] || ''} ${open ? 'open' : ''} ${small ? 'small' : ''}">
     <div class="line" onClick=${press}>
       <button class="link" ref=${toggle} aria-expanded=${open} aria-label=${`${clock(e.timestamp, true)} ${e.level.toLowerCase()} ${text}`}>
-        <time datetime=${e.timestamp}>${clock(e.timestamp)}<i>${clock(e.timestamp, true).slice(8)}</i></time> <span class="level">${e.level.toLowerCase()}</span>
+        <time datetime=${e.timestamp}>${clock(e.timestamp)}<i>${clock(e.timestamp, true).slice(8)}</i></time>${' '}
+        <span class="level">${e.level.toLowerCase()}</span>
       </button>${' '}
       ${!object && html`<${Name} id=${id} path=${byID.value.get(id)?.path} />`}${' '}
       <span class="text">
@@ -41,7 +42,7 @@ export function Entry({ e, object, small, all = [e], within }) {
   </li>`;
 }
 
-// Field shows what a field has, or from where to where it goes.
+// Field shows a field's value, or its range within a group.
 function Field({ name, all }) {
   const values = all.map(e => own(e, name));
   const differ = values.some(v => brief(v) !== brief(values[0]));
@@ -52,16 +53,18 @@ function Field({ name, all }) {
 function More({ e, object, small, all, within }) {
   const id = e.object_id || object;
   const many = all.length > 1;
+  const requestLogs = pageOf.logs({ request_id: e.request_id });
+  const single = one => html`<${Entry} key=${one.entry_id} e=${one} object=${object} small=${small} within />`;
   return html`<div class="opened">
     ${!within && e.traceback && html`<pre>${e.traceback.replace(/^stack traceback:\n/, '').replace(/^\t/gm, '')}</pre>`}
     ${!many && html`<${Fields} e=${e} small=${small} />`}
     <p class="row">
       ${!within && e.line && html`<a class="button" href=${pageOf.object(id, '', { line: e.line })}>Go to line ${e.line}</a>`}
-      ${!many && !small && e.request_id && html`<a class="button" href=${pageOf.logs({ request_id: e.request_id })}>All of this request</a>`}
-      ${!within && id !== object && html`<a class="button" href=${pageOf.object(id, 'log')}>Log of this object</a>`}
+      ${!many && !small && e.request_id && html`<a class="button" href=${requestLogs}>View request logs</a>`}
+      ${!within && id !== object && html`<a class="button" href=${pageOf.object(id, 'log')}>View object log</a>`}
     </p>
     ${many && html`<p class="quiet">${all.length} times from ${clock(all.at(-1).timestamp)} to ${clock(e.timestamp)}</p>`}
-    ${many && html`<ul class="singles">${all.map(one => html`<${Entry} key=${one.entry_id} e=${one} object=${object} small=${small} within />`)}</ul>`}
+    ${many && html`<ul class="singles">${all.map(single)}</ul>`}
   </div>`;
 }
 
@@ -74,7 +77,7 @@ function Fields({ e, small }) {
     <dd>${new Date(e.timestamp).toLocaleString()}</dd>
     ${names.map(name => {
       const text = value(name);
-      const link = html`<button class="link" title="Only entries with this value" onClick=${() => only(name)}>${text}</button>`;
+      const link = html`<button class="link" title="Filter by this value" onClick=${() => only(name)}>${text}</button>`;
       return html`<dt>${name}</dt><dd>${small ? text : link}</dd>`;
     })}
   </dl>`;
@@ -82,8 +85,8 @@ function Fields({ e, small }) {
 
 const kinds = new WeakMap();
 
-// kindOf is the same for entries that say the same. Words with a digit in the fields are ids and numbers, which may differ. Another word may
-// not: somebody looks for the one entry that has it.
+// kindOf returns the key for grouping similar entries. It ignores IDs and numbers in field values. Other words must
+// match, so that grouping does not hide an unusual entry.
 export function kindOf(e) {
   if (!kinds.has(e)) {
     const { object_id, entry_id, timestamp, level, message, request_id, source_version, line, traceback, ...fields } = e;

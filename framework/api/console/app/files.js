@@ -1,23 +1,24 @@
-// The files of an object: look, put, take away.
+// The Files tab: browse, upload and delete an object's files.
 import { html, useRef, useState } from '../lib/preact.js';
-import { ask, object } from './api.js';
+import { apiFetch, object } from './api.js';
 import { Pages, flash, useListing } from './listing.js';
 import { Preview } from './preview.js';
 import { Handle } from './resize.js';
 import { pageOf, params, setParams } from './route.js';
-import { Empty, Failure, Icon, Waiting, say } from './ui.js';
+import { Empty, Failure, Icon, Loading, toast } from './ui.js';
 import { Uploads, upload } from './upload.js';
-import { Time, bytes, count } from './words.js';
+import { Time, bytes, count } from './format.js';
 
-const mostRows = 100;
+const maxRows = 100;
 
-// Path shows the folder, and leads to those above it.
+// Path shows breadcrumbs for the folder.
 function Path({ id, folder }) {
   const parts = folder.split('/').slice(0, -1);
   const to = i => pageOf.object(id, 'files', i < 0 ? {} : { prefix: parts.slice(0, i + 1).join('/') + '/' });
+  const crumb = (part, i) => (i < parts.length - 1 ? html`<a href=${to(i)}>${part}</a>` : html`<b>${part}</b>`);
   return html`<nav class="path" aria-label="Folder">
     ${folder && html`<a href=${to(-1)}>Files</a>`}
-    ${parts.map((part, i) => html`<span aria-hidden="true">/</span>${i < parts.length - 1 ? html`<a href=${to(i)}>${part}</a>` : html`<b>${part}</b>`}`)}
+    ${parts.map((part, i) => html`<span aria-hidden="true">/</span>${crumb(part, i)}`)}
   </nav>`;
 }
 
@@ -29,8 +30,8 @@ const Folder = ({ id, group, name }) =>
     <td><${Time} t=${group.time} /></td>
   </tr>`;
 
-const File = ({ file, name, look, onOpen }) =>
-  html`<tr class=${look} onClick=${() => onOpen(file.name)}>
+const File = ({ file, name, classes, onOpen }) =>
+  html`<tr class=${classes} onClick=${() => onOpen(file.name)}>
     <th scope="row"><button class="link">${name}</button></th>
     <td class="num">${bytes(file.size)}</td>
     <td class="wide quiet">${file.type}</td>
@@ -43,39 +44,43 @@ function List({ id, folder, found, order, onOrder, open, onOpen }) {
   const first = order === 'name' ? (a, b) => (nameOf(a) < nameOf(b) ? -1 : 1) : (a, b) => (a.time > b.time ? -1 : 1);
   const head = (title, by, direction) =>
     html`<th aria-sort=${order === by ? direction : null}>
-      <button class="link" onClick=${() => onOrder(by)}>${title}${order === by && html`<span aria-hidden="true">${by === 'name' ? ' ↑' : ' ↓'}</span>`}</button>
+      <button class="link" onClick=${() => onOrder(by)}>
+        ${title}${order === by && html`<span aria-hidden="true">${by === 'name' ? ' ↑' : ' ↓'}</span>`}
+      </button>
     </th>`;
   return html`<table class="list">
     <thead>
-      <tr>${head('Name', 'name', 'ascending')}<th class="num">Size</th><th class="wide">Type</th>${head('Stored', 'newest', 'descending')}</tr>
+      <tr>
+        ${head('Name', 'name', 'ascending')}<th class="num">Size</th><th class="wide">Type</th>
+        ${head('Modified', 'newest', 'descending')}
+      </tr>
     </thead>
     <tbody>
       ${rows.sort(first).map(row =>
         row.prefix
           ? html`<${Folder} key=${row.prefix} id=${id} group=${row} name=${row.prefix.slice(folder.length, -1)} />`
           : html`<${File} key=${row.name} file=${row} name=${row.name.slice(folder.length)}
-              look="${row.name === open ? 'open' : ''} ${flash(found, row.name)}" onOpen=${onOpen} />`,
+              classes="${row.name === open ? 'open' : ''} ${flash(found, row.name)}" onOpen=${onOpen} />`,
       )}
     </tbody>
   </table>`;
 }
 
-// Rows shows a folder, page by page.
 function Rows({ id, folder, open, onOpen }) {
   const [order, setOrder] = useState('newest');
   const [cursors, setCursors] = useState([]);
   const cursor = cursors.at(-1);
-  const read = () => ask(object(id, '/files', { delimiter: '/', prefix: folder, order, limit: mostRows, cursor }));
-  const concerns = event => (event.files || []).filter(f => f.object_id === id && f.name.startsWith(folder)).map(f => f.name);
-  const found = useListing(id, read, concerns, [order, cursor]);
+  const read = () => apiFetch(object(id, '/files', { delimiter: '/', prefix: folder, order, limit: maxRows, cursor }));
+  const affected = event => (event.files || []).filter(f => f.object_id === id && f.name.startsWith(folder)).map(f => f.name);
+  const found = useListing(id, read, affected, [order, cursor]);
   const onOrder = by => {
     setCursors([]);
     setOrder(by);
   };
-  if (!found.files) return found.error ? html`<${Failure} error=${found.error} again=${found.again} />` : html`<${Waiting} />`;
+  if (!found.files) return found.error ? html`<${Failure} error=${found.error} reload=${found.reload} />` : html`<${Loading} />`;
   if (!found.files.length && !found.groups.length && !cursor) return html`<${NoFiles} folder=${folder} />`;
   return html`
-    ${found.error && html`<${Failure} error=${found.error} again=${found.again} />`}
+    ${found.error && html`<${Failure} error=${found.error} reload=${found.reload} />`}
     <${List} id=${id} folder=${folder} found=${found} order=${order} onOrder=${onOrder} open=${open} onOpen=${onOpen} />
     <${Pages} cursors=${cursors} next=${found.next_cursor} onMove=${setCursors} />
   `;
@@ -83,29 +88,29 @@ function Rows({ id, folder, open, onOpen }) {
 
 const NoFiles = ({ folder }) =>
   folder
-    ? html`<${Empty} title="There is nothing in this folder" />`
+    ? html`<${Empty} title="This folder is empty" />`
     : html`<${Empty} title="This object has no files yet">
-        <p>Drop some here, or keep them from a script with<br /><code>files.put("name.txt", bytes, "text/plain")</code>.</p>
+        <p>Drop files here, or store them from a script with<br /><code>files.put("name.txt", bytes, "text/plain")</code>.</p>
       <//>`;
 
 export function Files({ id }) {
   const folder = params.value.get('prefix') || '';
   const open = params.value.get('file');
-  const [over, setOver] = useState(false);
+  const [dragging, setDragging] = useState(false);
   const input = useRef();
   const button = useRef();
   const opener = useRef();
   const put = list => upload(id, folder, [...list]);
   const drop = event => {
     event.preventDefault();
-    setOver(false);
+    setDragging(false);
     const isFolder = [...event.dataTransfer.items].some(item => item.webkitGetAsEntry?.()?.isDirectory);
-    if (isFolder) say('Only files can be dropped here. "station files put" stores a folder.', { bad: true });
+    if (isFolder) toast('Folders cannot be dropped here. To upload a folder, run "station files put".', { isError: true });
     else put(event.dataTransfer.files);
   };
   const drag = event => {
     event.preventDefault();
-    setOver(true);
+    setDragging(true);
   };
   const onOpen = name => {
     opener.current = document.activeElement;
@@ -115,7 +120,8 @@ export function Files({ id }) {
     setParams({ file: null });
     (opener.current?.isConnected ? opener : button).current.focus();
   };
-  return html`<div class="files" onDragOver=${drag} onDragLeave=${e => e.currentTarget.contains(e.relatedTarget) || setOver(false)} onDrop=${drop}>
+  return html`<div class="files" onDragOver=${drag}
+    onDragLeave=${e => e.currentTarget.contains(e.relatedTarget) || setDragging(false)} onDrop=${drop}>
     <div class="bar">
       <${Path} id=${id} folder=${folder} />
       <span class="grow" />
@@ -130,10 +136,10 @@ export function Files({ id }) {
       <div class="scroll" tabindex="-1"><${Rows} key=${folder} id=${id} folder=${folder} open=${open} onOpen=${onOpen} /></div>
       ${
         open &&
-        html`<${Handle} panel="value" label="Width of the preview" right />
+        html`<${Handle} panel="value" label="Resize preview" right />
           <aside class="panel" aria-label="File"><${Preview} key=${open} id=${id} name=${open} onClose=${close} /></aside>`
       }
     </div>
-    ${over && html`<div class="drop">Drop to upload</div>`}
+    ${dragging && html`<div class="drop">Drop to upload</div>`}
   </div>`;
 }

@@ -1,9 +1,9 @@
-// Ctrl-K: whatever there is, by its name. The same dialog asks for the name of a new object.
+// The Ctrl-K search dialog. It also prompts for the name of a new object.
 import { html, signal, useEffect, useMemo, useRef, useState } from '../lib/preact.js';
 import { go } from './route.js';
 import { find, newObject } from './search.js';
 import { Icon } from './ui.js';
-import { Key } from './words.js';
+import { Key } from './format.js';
 
 const open = signal(null); // null, 'all' or 'new'
 
@@ -14,16 +14,16 @@ export const openFind = how => {
 export const Find = () => open.value && html`<${Dialog} key=${open.value} isNew=${open.value === 'new'} />`;
 
 const hints = {
-  all: 'Object, page, text in the logs …',
-  new: 'Name, such as cart, or path, such as shop/cart',
+  all: 'Search objects, pages and logs…',
+  new: 'Name or path, such as cart or shop/cart',
 };
 
 const Keys = () =>
-  html`<ul class="keys" aria-label="Keys">
-    <li><${Key} k="S" /> saves the script</li>
-    <li><${Key} k="↵" /> tries a call, or saves a value</li>
-    <li><${Key} k="F" /> finds in the script</li>
-    <li><kbd>Esc</kbd> closes what is open</li>
+  html`<ul class="keys" aria-label="Keyboard shortcuts">
+    <li><${Key} k="S" /> Save script</li>
+    <li><${Key} k="↵" /> Try a call or save a value</li>
+    <li><${Key} k="F" /> Find in script</li>
+    <li><kbd>Esc</kbd> Close</li>
   </ul>`;
 
 function Dialog({ isNew }) {
@@ -38,7 +38,7 @@ function Dialog({ isNew }) {
   const close = () => {
     open.value = null;
   };
-  const take = row => {
+  const choose = row => {
     if (!row) return;
     box.current.close();
     go(row.to);
@@ -50,25 +50,27 @@ function Dialog({ isNew }) {
   const press = event => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     if (step) setAt((at + step + rows.length) % (rows.length || 1));
-    else if (event.key === 'Enter') take(rows[at]);
+    else if (event.key === 'Enter') choose(rows[at]);
     else return;
     event.preventDefault();
   };
   const option = (row, i) =>
-    html`<li id=${'found' + i} role="option" aria-selected=${i === at} onPointerMove=${() => setAt(i)} onClick=${() => take(row)}>
-      <span>${row.text}</span><small class=${row.bad ? 'err' : ''}>${row.note}</small>
+    html`<li id=${'found' + i} role="option" aria-selected=${i === at} onPointerMove=${() => setAt(i)} onClick=${() => choose(row)}>
+      <span>${row.text}</span><small class=${row.isError ? 'err' : ''}>${row.note}</small>
     </li>`;
 
-  const name = isNew ? 'New object' : 'Find';
-  return html`<dialog ref=${box} class="palette" aria-label=${name} onClose=${close} onClick=${e => e.target === box.current && box.current.close()}>
-    <div class="ask">
+  const name = isNew ? 'New object' : 'Search';
+  return html`<dialog ref=${box} class="palette" aria-label=${name} onClose=${close}
+    onClick=${e => e.target === box.current && box.current.close()}>
+    <div class="prompt">
       <${Icon} is=${isNew ? 'plus' : 'find'} />
-      <input autofocus value=${text} onInput=${write} onKeyDown=${press} placeholder=${hints[isNew ? 'new' : 'all']} aria-label=${isNew ? 'Name or path' : name}
+      <input autofocus value=${text} onInput=${write} onKeyDown=${press}
+        placeholder=${hints[isNew ? 'new' : 'all']} aria-label=${isNew ? 'Name or path' : name}
         role="combobox" aria-expanded=${rows.length > 0} aria-controls="found" aria-activedescendant=${rows.length ? 'found' + at : null}
         autocapitalize="none" autocomplete="off" spellcheck="false" />
     </div>
-    <ul id="found" role="listbox" aria-label="Found">${rows.map(option)}</ul>
+    <ul id="found" role="listbox" aria-label="Results">${rows.map(option)}</ul>
     ${!isNew && !text && html`<${Keys} />`}
-    ${isNew && !rows.length && html`<p class="none" role="status">${text ? fresh.why : 'The name is also its address: /objects/NAME'}</p>`}
+    ${isNew && !rows.length && html`<p class="none" role="status">${text ? fresh.why : 'The object will be served at /objects/NAME.'}</p>`}
   </dialog>`;
 }

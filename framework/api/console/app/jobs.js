@@ -1,49 +1,48 @@
-// The jobs of an object: what waits, runs and failed, when its schedules run next, and how the last runs went.
+// The Jobs tab: an object's jobs, schedules and recent runs.
 import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/preact.js';
-import { ask, object, send } from './api.js';
-import { follow, returns } from './live.js';
+import { apiFetch, object, send } from './api.js';
+import { follow, retryCount } from './live.js';
 import { pageOf } from './route.js';
-import { Time, ahead, count, isMadeID, took, withoutPlace } from './words.js';
-import { Empty, Failure, Menu, Waiting, say, sure } from './ui.js';
+import { Time, ahead, count, isGeneratedID, duration, withoutLocation } from './format.js';
+import { Empty, Failure, Loading, toast, confirmAction } from './ui.js';
 import { Json } from './text.js';
 import { tryJob } from './try.js';
 
-// useJobs gives [jobs, error], as in /api/objects/{id}/jobs, and reads them again when they change.
+// useJobs returns [jobs, error] from /api/objects/{id}/jobs, and reloads on changes.
 function useJobs(id) {
   const [state, setState] = useState([]);
   useEffect(() => {
-    let over = false;
+    let canceled = false;
     const load = () =>
-      ask(object(id, '/jobs')).then(
-        jobs => over || setState([jobs]),
-        error => over || setState(([old]) => [old, error]),
+      apiFetch(object(id, '/jobs')).then(
+        jobs => canceled || setState([jobs]),
+        error => canceled || setState(([old]) => [old, error]),
       );
-    const end = follow(event => (event.reset || event.jobs?.includes(id)) && load(), { objects: [id] });
+    const unfollow = follow(event => (event.reset || event.jobs?.includes(id)) && load(), { objects: [id] });
     return () => {
-      over = true;
-      end();
+      canceled = true;
+      unfollow();
     };
-  }, [id, returns.value]);
+  }, [id, retryCount.value]);
   return state;
 }
 
-// steer runs, retries or cancels a job, and says what came of it.
-async function steer(id, action, name) {
+async function manageJob(id, action, name) {
   try {
     const { message, run } = await send(object(id, '/jobs'), 'POST', { action, name });
-    say(message, { bad: run?.state === 'error' });
+    toast(message, { isError: run?.state === 'error' });
   } catch (error) {
-    say(error.message, { bad: true });
+    toast(error.message, { isError: true });
   }
 }
 
-// once leaves out the second click of a double click: the row may be gone, and the next one below the pointer.
+// once ignores the second click of a double-click, which could land on the next row.
 const once = act => event => event.detail < 2 && act();
 
 const Due = ({ t }) => html`<time datetime=${t} title=${new Date(t).toLocaleString()}>${ahead(t)}</time>`;
 
-// titleOf says what a job does if nobody has given it a name.
-const titleOf = ({ name, action }) => (isMadeID(name) ? action : name);
+// titleOf returns a job's name, or its action if the name was generated.
+const titleOf = ({ name, action }) => (isGeneratedID(name) ? action : name);
 
 const tones = { failed: 'err', running: 'ok', waiting: '' };
 
@@ -53,19 +52,21 @@ function Job({ id, job, isSchedule }) {
   const [open, setOpen] = useState(false);
   const isFailed = state === 'failed';
   const cancel = async () => {
-    if (await sure(`Cancel ${title}?`, 'The job is removed, and nobody can bring it back.', 'Cancel the job', 'Keep it'))
-      steer(id, 'cancel', name);
+    if (await confirmAction(`Cancel ${title}?`, 'The job will be deleted. This cannot be undone.', 'Cancel job', 'Keep job'))
+      manageJob(id, 'cancel', name);
   };
   return html`<tr>
       <th scope="row"><button class="link" aria-expanded=${open} onClick=${() => setOpen(!open)}>${title}</button></th>
       <td><span class=${tones[state]}>${isFailed ? 'failed permanently' : state}</span></td>
       <td>${state === 'waiting' && html`<${Due} t=${due} />`}</td>
-      <td class="fill">${failures > 0 && html`<span class="err">${count(failures, 'failure')}</span> `}${error && withoutPlace(error)}</td>
+      <td class="fill">
+        ${failures > 0 && html`<span class="err">${count(failures, 'failure')}</span> `}${error && withoutLocation(error)}
+      </td>
       <td class="act">
         <div class="row end">
           <button onClick=${() => tryJob(id, name)}>Try</button>
-          ${isFailed && html`<button onClick=${once(() => steer(id, 'retry', name))}>Retry</button>`}
-          ${state === 'waiting' && html`<button onClick=${once(() => steer(id, 'run', name))}>Run now</button>`}
+          ${isFailed && html`<button onClick=${once(() => manageJob(id, 'retry', name))}>Retry</button>`}
+          ${state === 'waiting' && html`<button onClick=${once(() => manageJob(id, 'run', name))}>Run now</button>`}
           ${state !== 'running' && !isSchedule && html`<button class="danger" onClick=${cancel}>Cancel</button>`}
         </div>
       </td>
@@ -83,31 +84,33 @@ function Job({ id, job, isSchedule }) {
 const Run = ({ run }) =>
   html`<tr>
     <th scope="row">${titleOf(run)}</th>
-    <td><span class=${run.error ? 'err' : 'ok'}>${run.error ? 'failed' : 'done'}</span></td>
+    <td><span class=${run.error ? 'err' : 'ok'}>${run.error ? 'failed' : 'succeeded'}</span></td>
     <td><${Time} t=${run.started_at} /></td>
-    <td class="fill">${run.error && withoutPlace(run.error)}</td>
-    <td class="act">${took(run.duration_ms)} <a href=${pageOf.logs({ request_id: run.request_id })}>Log</a></td>
+    <td class="fill">${run.error && withoutLocation(run.error)}</td>
+    <td class="act">${duration(run.duration_ms)} <a href=${pageOf.logs({ request_id: run.request_id })}>Log</a></td>
   </tr>`;
 
 const example = `schedule.after(3600, "remind", { to = "ann" }) -- in a handler: once, in an hour
-object.schedules = { { cron = "0 3 * * *", run = "clean" } } -- every night at three`;
+object.schedules = { { cron = "0 3 * * *", run = "clean" } } -- daily at 03:00`;
 
 export const Jobs = ({ id, meta }) => html`<${List} id=${id} schedules=${(meta.schedules || []).map(nameOf)} />`;
 
-// nameOf gives the name of the job that a schedule is.
+// nameOf returns the job name for a schedule.
 const nameOf = ({ every, cron, tz = '', run }) =>
   every ? `every ${every} ${run}` : `${cron} ${tz} ${run}`.trim().replace(/\s+/g, ' ');
 
 const NoJobs = () =>
-  html`<${Empty} title="This object has no jobs"><p>It can run its own functions later, or again and again:</p><pre class="example">${example}</pre><//>`;
+  html`<${Empty} title="This object has no jobs">
+    <p>Scripts can run functions later or on a schedule:</p><pre class="example">${example}</pre>
+  <//>`;
 
-// Stopped says why no job runs, and lets an imported object begin.
+// Stopped explains why jobs are not running, and offers to resume imported jobs.
 function Stopped({ id, jobs }) {
   const why = jobs.disabled_reason || (jobs.state === 'stopped' && jobs.error);
   if (!why) return null;
   return html`<div class="banner row">
     <span class="grow">${why}</span>
-    ${jobs.state === 'stopped' && html`<button onClick=${() => steer(id, 'resume')}>Run its jobs</button>`}
+    ${jobs.state === 'stopped' && html`<button onClick=${() => manageJob(id, 'resume')}>Resume jobs</button>`}
   </div>`;
 }
 
@@ -115,12 +118,12 @@ function List({ id, schedules }) {
   const [jobs, error] = useJobs(id);
   const box = useRef();
   const hadFocus = useRef(false);
-  // A job that has run is gone, and with it the button that had the focus.
+  // A finished job's row is removed, even if it has focus.
   useLayoutEffect(() => {
     if (hadFocus.current && document.activeElement === document.body) box.current.focus();
   }, [jobs]);
   hadFocus.current = !!box.current?.contains(document.activeElement);
-  if (!jobs) return error ? html`<${Failure} error=${error} />` : html`<${Waiting} />`;
+  if (!jobs) return error ? html`<${Failure} error=${error} />` : html`<${Loading} />`;
   const order = { failed: 0, running: 1, waiting: 2 };
   const sorted = [...jobs.jobs].sort((a, b) => order[a.state] - order[b.state] || (a.due < b.due ? -1 : 1));
   const part = (title, isSchedule) => {
@@ -135,7 +138,12 @@ function List({ id, schedules }) {
     ${!sorted.length && !jobs.recent_runs.length && html`<${NoJobs} />`}
     ${part('Jobs', false)}${part('Schedules', true)}
     ${jobs.jobs_truncated && html`<p class="pad quiet">Only the first 1,000 waiting and the first 1,000 failed jobs are shown.</p>`}
-    ${jobs.recent_runs.length > 0 && html`<${Table} title="Last runs">${jobs.recent_runs.map(run => html`<${Run} key=${run.request_id + run.started_at} run=${run} />`)}<//>`}
+    ${
+      jobs.recent_runs.length > 0 &&
+      html`<${Table} title="Recent runs">
+      ${jobs.recent_runs.map(run => html`<${Run} key=${run.request_id + run.started_at} run=${run} />`)}
+    <//>`
+    }
   </div>`;
 }
 

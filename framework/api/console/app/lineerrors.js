@@ -1,18 +1,18 @@
-// What the log says of the lines of a script: the errors and warnings of its live version in the last hour.
+// Groups the live version's errors and warnings from the last hour by source line.
 import { useEffect, useState } from '../lib/preact.js';
-import { ask, object } from './api.js';
+import { apiFetch, object } from './api.js';
 import { follow } from './live.js';
 import { pageOf } from './route.js';
 import { now } from './store.js';
-import { say } from './ui.js';
+import { toast } from './ui.js';
 import { join } from './tail.js';
-import { ago, number, placed, withoutPlace } from './words.js';
+import { ago, number, parseError, withoutLocation } from './format.js';
 
 const hour = 3600e3;
-const mostEntries = 1000;
+const maxEntries = 1000;
 const levels = 'warning,error,critical';
 
-// useLineErrors gives marks for the editor, see marks.js. Nothing is read without a version.
+// useLineErrors returns marks for the editor (see marks.js).
 export function useLineErrors(id, path, version) {
   const [entries, setEntries] = useState([]); // newest first
   useEffect(() => {
@@ -22,16 +22,16 @@ export function useLineErrors(id, path, version) {
     const add = more =>
       setEntries(old => {
         const all = join(old, more.filter(wanted));
-        return all.length === old.length ? old : all.slice(0, mostEntries);
+        return all.length === old.length ? old : all.slice(0, maxEntries);
       });
     const read = async () => {
       const since = new Date(Date.now() - hour).toISOString();
-      const page = await ask(object(id, '/logs', { level: levels, source_version: version, since, limit: mostEntries }));
+      const page = await apiFetch(object(id, '/logs', { level: levels, source_version: version, since, limit: maxEntries }));
       add(page.logs);
     };
     return follow(
       event => {
-        if (event.reset) read().catch(error => say(error.message, { bad: true }));
+        if (event.reset) read().catch(error => toast(error.message, { isError: true }));
         if (event.logs) add(event.logs);
       },
       { objects: [id], logs: { level: levels } },
@@ -40,9 +40,9 @@ export function useLineErrors(id, path, version) {
   return marksOf(id, path, version, entries);
 }
 
-// lineIn gives the line of a script that an error names. Its message begins with the place, which may be in a module.
+// lineIn returns an error's line number if the error is in the script at path.
 export function lineIn(path, message, line) {
-  return (placed(message).path ?? path) === path ? line : undefined;
+  return (parseError(message).path ?? path) === path ? line : undefined;
 }
 
 function marksOf(id, path, version, entries) {
@@ -56,14 +56,14 @@ function marksOf(id, path, version, entries) {
   return [...lines].map(([line, found]) => ({
     line,
     kind: found.some(e => e.level !== 'WARNING') ? 'error' : 'warning',
-    text: `${times(found, entries.length === mostEntries)}${withoutPlace(found[0].message)} · ${ago(Date.parse(found[0].timestamp))}`,
+    text: `${times(found, entries.length === maxEntries)}${withoutLocation(found[0].message)} · ${ago(Date.parse(found[0].timestamp))}`,
     to: pageOf.object(id, 'log', { level: levels, line, source_version: version }),
   }));
 }
 
-// times says how often a line had an error; there may be more than were read.
+// times formats an error count. more means that the count is a lower bound.
 function times(found, more) {
   if (found.length === 1 && !more) return '';
   const n = number(found.length) + (more ? '+' : '');
-  return found.every(e => e.message === found[0].message) ? `${n} × ` : `${n} errors, the last one: `;
+  return found.every(e => e.message === found[0].message) ? `${n} × ` : `${n} errors, latest: `;
 }

@@ -1,54 +1,54 @@
-// Lists that are read in pages, and again when something in them changes.
+// Paginated lists that reload when their data changes.
 import { html, useEffect, useState } from '../lib/preact.js';
-import { follow, useReturn } from './live.js';
+import { follow, useRetry } from './live.js';
 
-// useListing reads something of an object, and again when a change concerns it: at once, then at most every second, and the less often the
-// longer it takes, but after 5 s at the latest. concerns gives the names that an event of live.js has changed there. What read gives comes
-// back with them as changed and the number of the round, or with the error of the last try, and again to try once more. deps are as for
-// useEffect.
-export function useListing(id, read, concerns, deps) {
+// useListing calls read initially and whenever affected(event) returns any names. Reloads are at least 1 to 5 s apart,
+// depending on load time. The hook returns read's result plus { changed, round }, or { error, reload } on failure.
+export function useListing(id, read, affected, deps) {
   const [found, setFound] = useState({});
   useEffect(() => {
-    let over, timer, reading, stale;
+    let canceled, timer, reading, stale;
     let changed = new Set();
-    const look = async () => {
+    const load = async () => {
       stale = true;
       if (reading) return;
       [reading, stale] = [true, false];
-      const news = changed;
+      const changedNames = changed;
       changed = new Set();
-      const began = performance.now();
+      const startedAt = performance.now();
       const next = await read().catch(error => ({ error }));
-      if (over) return;
+      if (canceled) return;
       setFound(old =>
-        next.error ? { ...old, error: next.error, again: look } : { ...next, changed: news, round: (old.round || 0) + 1 },
+        next.error
+          ? { ...old, error: next.error, reload: load }
+          : { ...next, changed: changedNames, round: (old.round || 0) + 1 },
       );
-      const rest = () => {
+      const release = () => {
         reading = false;
-        if (stale) look();
+        if (stale) load();
       };
-      timer = setTimeout(rest, Math.min(5e3, Math.max(1e3, 20 * (performance.now() - began))));
+      timer = setTimeout(release, Math.min(5e3, Math.max(1e3, 20 * (performance.now() - startedAt))));
     };
     const on = event => {
-      const names = concerns(event);
+      const names = affected(event);
       for (const name of names) changed.add(name);
-      if (event.reset || names.length) look();
+      if (event.reset || names.length) load();
     };
     const stop = follow(on, { objects: [id] });
     return () => {
-      over = true;
+      canceled = true;
       clearTimeout(timer);
       stop();
     };
   }, [id, ...deps]);
-  useReturn(found.error, found.again);
+  useRetry(found.error, found.reload);
   return found;
 }
 
-// flash marks what a round has changed: by turns in one of two ways, so that the animation begins anew.
+// flash returns the class for a changed row. Two classes alternate to restart the animation.
 export const flash = (found, name) => (found.changed?.has(name) ? `flash${found.round % 2}` : '');
 
-// Pages leads through a list. cursors are those of the pages that lead to this one.
+// Pages shows the pagination buttons. cursors is the stack of cursors up to the current page.
 export const Pages = ({ cursors, next, onMove }) =>
   (next || cursors.length > 0) &&
   html`<nav class="row pages" aria-label="Pages">

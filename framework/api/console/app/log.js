@@ -1,11 +1,11 @@
-// The log as it is written, of all objects or of one. The address holds the filter.
+// The live log of one object or all objects. The filter is kept in the URL.
 import { html, signal, useEffect, useRef, useState } from '../lib/preact.js';
 import { query } from './api.js';
 import { connection } from './live.js';
 import { params, setParams } from './route.js';
 import { objects } from './store.js';
-import { number } from './words.js';
-import { Empty, Failure, Waiting, say } from './ui.js';
+import { number } from './format.js';
+import { Empty, Failure, Loading, toast } from './ui.js';
 import { Entry, kindOf } from './entry.js';
 import { Tail } from './tail.js';
 
@@ -15,18 +15,18 @@ export const Logs = () => html`<div class="whole"><h1 class="hidden">Logs</h1><$
 export const Log = ({ id }) => html`<${Stream} object=${id} />`;
 
 function Stream({ object }) {
-  // Whoever brings the address of a request here gets its filter, and not its page: no connection can follow that.
+  // Ignore pagination parameters in a URL copied from the API: the change stream supports only filters.
   const { object: chosen, since, until, limit, order, cursor, ...filter } = Object.fromEntries(params.value);
   const only = object || chosen;
   const box = useRef();
   const [paused] = useState(() => signal(false));
   const [tail, setTail] = useState(null);
-  const [round, setRound] = useState(0); // of reading all anew
-  const [view, setView] = useState(0); // another one has no open entries
+  const [round, setRound] = useState(0); // incremented to reload
+  const [view, setView] = useState(0); // incremented to collapse all entries
   useEffect(() => {
-    const begun = new Tail({ object: only, filter, reading: () => paused.value || isRead(box.current) });
-    setTail(begun);
-    return () => begun.end();
+    const next = new Tail({ object: only, filter, reading: () => paused.value || isBeingRead(box.current) });
+    setTail(next);
+    return () => next.end();
   }, [only, query(filter), round]);
   const show = () => {
     paused.value = false;
@@ -42,42 +42,46 @@ function Stream({ object }) {
       ${!object && html`<${Objects} chosen=${chosen} />`}
       <${Fields} filter=${filter} box=${box} />
       <span class="grow" />
-      ${tail && html`<${Flow} tail=${tail} paused=${paused} show=${show} />`}
+      ${tail && html`<${LiveControls} tail=${tail} paused=${paused} show=${show} />`}
     </div>
     <div class="scroll" ref=${box} tabindex="0" role="region" aria-label="Entries" onScroll=${() => tail.add()}>
-      ${tail && html`<${Rows} key=${view} tail=${tail} object=${object} again=${() => setRound(round + 1)} />`}
+      ${tail && html`<${Rows} key=${view} tail=${tail} object=${object} reload=${() => setRound(round + 1)} />`}
     </div>
   </div>`;
 }
 
-// isRead says whether somebody reads the entries, which must not move then: they are scrolled, one is open, or text is marked.
-function isRead(box) {
+// isBeingRead reports whether the user has scrolled, expanded an entry or selected text. If so, the list must not move.
+function isBeingRead(box) {
   const marked = getSelection();
   if (marked.type === 'Range' && box.contains(marked.anchorNode)) return true;
   return box.scrollTop > 8 || !!box.querySelector('.entry.open, .entry :focus-visible');
 }
 
-// ---- the filter ----
+// ---- filters ----
 function Search({ text }) {
   const field = useRef();
   const sent = useRef(text);
   const timer = useRef();
   useEffect(() => {
-    if (text !== sent.current) field.current.value = sent.current = text; // it did not come from here
+    if (text !== sent.current) field.current.value = sent.current = text; // changed externally
   }, [text]);
   const type = () => {
     clearTimeout(timer.current);
     timer.current = setTimeout(() => setParams({ q: (sent.current = field.current.value) }), 250);
   };
   useEffect(() => () => clearTimeout(timer.current), []);
-  return html`<input type="search" ref=${field} defaultValue=${text} maxlength="200" aria-label="Search the log" placeholder="Search the log" onInput=${type} />`;
+  return html`<input type="search" ref=${field} defaultValue=${text} maxlength="200"
+    aria-label="Search logs" placeholder="Search logs" onInput=${type} />`;
 }
 
 const levels = { All: undefined, Warnings: 'warning,error,critical', Errors: 'error,critical' };
 
 const Levels = ({ level }) =>
   html`<div class="choice" role="group" aria-label="Level">
-    ${Object.entries(levels).map(([title, value]) => html`<button key=${title} aria-pressed=${value === level} onClick=${() => setParams({ level: value }, {})}>${title}</button>`)}
+    ${Object.entries(levels).map(
+      ([title, value]) => html`<button key=${title} aria-pressed=${value === level}
+      onClick=${() => setParams({ level: value }, {})}>${title}</button>`,
+    )}
   </div>`;
 
 const Objects = ({ chosen }) =>
@@ -86,7 +90,7 @@ const Objects = ({ chosen }) =>
     ${objects.value?.map(o => html`<option key=${o.object_id}>${o.object_id}</option>`)}
   </select>`;
 
-// Fields has a button for each field that is filtered by. It takes the filter away.
+// Fields shows a removable chip for each field filter.
 function Fields({ filter, box }) {
   const shownElsewhere = ([name, value]) => name === 'q' || (name === 'level' && Object.values(levels).includes(value));
   const remove = name => {
@@ -97,12 +101,14 @@ function Fields({ filter, box }) {
     .filter(field => !shownElsewhere(field))
     .map(
       ([name, value]) =>
-        html`<button key=${name} class="field" title="Show the others, too" onClick=${() => remove(name)}><span>${name.replace(/^field\./, '')}=${value}</span> ×</button>`,
+        html`<button key=${name} class="field" title="Remove filter" onClick=${() => remove(name)}>
+          <span>${name.replace(/^field\./, '')}=${value}</span> ×
+        </button>`,
     );
 }
 
-// ---- the entries ----
-function Flow({ tail, paused, show }) {
+// ---- entries ----
+function LiveControls({ tail, paused, show }) {
   const waiting = tail.held.value.length;
   const lost = connection.value === 'lost';
   const press = () => {
@@ -110,54 +116,56 @@ function Flow({ tail, paused, show }) {
     paused.value = true;
   };
   return html`
-    ${waiting > 0 && html`<button class="main" onClick=${show}>${number(waiting)}${tail.cut.value ? ' or more' : ''} new</button>`}
-    <span class="flow ${lost ? 'lost' : waiting || paused.value ? 'waits' : ''}" role="status">${lost ? 'Connecting …' : paused.value ? 'Paused' : 'Live'}</span>
-    <button onClick=${press}>${paused.value ? 'Go on' : 'Pause'}</button>
+    ${waiting > 0 && html`<button class="main" onClick=${show}>${number(waiting)}${tail.overflowed.value ? '+' : ''} new</button>`}
+    <span class="flow ${lost ? 'lost' : waiting || paused.value ? 'waits' : ''}" role="status">
+      ${lost ? 'Connecting…' : paused.value ? 'Paused' : 'Live'}
+    </span>
+    <button onClick=${press}>${paused.value ? 'Resume' : 'Pause'}</button>
   `;
 }
 
-function Rows({ tail, object, again }) {
+function Rows({ tail, object, reload }) {
   const drawn = useRef(new Map());
   const [busy, setBusy] = useState(false);
-  if (tail.error.value) return html`<${Failure} error=${tail.error.value} again=${again} />`;
+  if (tail.error.value) return html`<${Failure} error=${tail.error.value} reload=${reload} />`;
   const list = tail.list.value;
-  if (!list) return html`<${Waiting} />`;
-  if (!list.length) return html`<${Nothing} />`;
+  if (!list) return html`<${Loading} />`;
+  if (!list.length) return html`<${NoEntries} />`;
   const more = () => {
     setBusy(true);
     tail
       .more()
-      .catch(error => say(error.message, { bad: true }))
+      .catch(error => toast(error.message, { isError: true }))
       .then(() => setBusy(false));
   };
   const old = drawn.current;
   drawn.current = new Map();
   let day = dayOf(Date.now());
   const rows = [];
-  for (const all of together(list)) {
+  for (const all of groupEntries(list)) {
     if (dayOf(all[0].timestamp) !== day) rows.push(html`<li key=${(day = dayOf(all[0].timestamp))} class="day">${day}</li>`);
-    const key = all.at(-1).entry_id; // those that come to it are newer
+    const key = all.at(-1).entry_id; // the oldest entry is stable as the group grows
     let row = old.get(key);
     if (row?.props.all.length !== all.length) row = html`<${Entry} key=${key} e=${all[0]} object=${object} all=${all} />`;
-    drawn.current.set(key, row); // what did not change is not drawn again
+    drawn.current.set(key, row); // reuse unchanged rows
     rows.push(row);
   }
   return html`<ul class="entries ${object ? 'one' : ''}">${rows}</ul>
-    ${tail.older.value && html`<p class="pad"><button disabled=${busy} onClick=${more}>Older entries</button></p>`}`;
+    ${tail.older.value && html`<p class="pad"><button disabled=${busy} onClick=${more}>Load older entries</button></p>`}`;
 }
 
-const flood = 60e3; // ms
+const groupWindow = 60e3; // ms
 
-// together joins neighbours that say the same. An error or a warning that has come again within a minute joins the newer one over other
-// entries, too: a script that fails at each call mostly logs something before.
-function together(list) {
+// groupEntries groups adjacent similar entries. Errors and warnings that repeat within a minute are grouped even if they are not
+// adjacent, because a script that fails on every call usually logs something else first.
+function groupEntries(list) {
   const rows = [];
-  const lastOfKind = new Map(); // the last row of each kind
+  const lastOfKind = new Map();
   for (const e of list) {
     const kind = kindOf(e);
     const newer = lastOfKind.get(kind);
     if (rows.length && kindOf(rows.at(-1)[0]) === kind) rows.at(-1).push(e);
-    else if (newer && Date.parse(newer.at(-1).timestamp) - Date.parse(e.timestamp) < flood) newer.push(e);
+    else if (newer && Date.parse(newer.at(-1).timestamp) - Date.parse(e.timestamp) < groupWindow) newer.push(e);
     else {
       rows.push([e]);
       if (e.level !== 'INFO' && e.level !== 'DEBUG') lastOfKind.set(kind, rows.at(-1));
@@ -169,11 +177,11 @@ function together(list) {
 const days = new Intl.DateTimeFormat(undefined, { weekday: 'long', day: 'numeric', month: 'long' });
 const dayOf = t => days.format(new Date(t));
 
-function Nothing() {
+function NoEntries() {
   const filtered = [...params.value.keys()].length > 0;
   const all = () => setParams(Object.fromEntries([...params.value.keys()].map(name => [name, null])), {});
-  if (filtered) return html`<${Empty} title="No entry fits"><p><button onClick=${all}>Show all</button></p><//>`;
-  return html`<${Empty} title="Nothing was logged">
-    <p>Scripts log with <code>log.info("text", { field = 1 })</code>. New entries appear here by themselves.</p>
+  if (filtered) return html`<${Empty} title="No matching entries"><p><button onClick=${all}>Clear filters</button></p><//>`;
+  return html`<${Empty} title="No log entries yet">
+    <p>Scripts log with <code>log.info("text", { field = 1 })</code>. New entries appear here automatically.</p>
   <//>`;
 }

@@ -1,24 +1,24 @@
-// The frame around every page.
+// The layout around every page.
 import { html, render, useEffect, useRef } from '../lib/preact.js';
 import { connection } from './live.js';
 import { path, pageOf } from './route.js';
-import { begin, program, station } from './store.js';
-import { Notes, Question, later, own } from './ui.js';
+import { startStore, stationVersion, station } from './store.js';
+import { Toasts, ConfirmDialog, lazy, own } from './ui.js';
 import { Handle } from './resize.js';
 import { Side, ObjectList } from './side.js';
 import { Find, openFind } from './find.js';
 import { Overview } from './overview.js';
 
-const ObjectPage = later(() => import('./object.js'), 'ObjectPage');
-const Logs = later(() => import('./log.js'), 'Logs');
-const Stations = later(() => import('./stations.js'), 'Stations');
+const ObjectPage = lazy(() => import('./object.js'), 'ObjectPage');
+const Logs = lazy(() => import('./log.js'), 'Logs');
+const Stations = lazy(() => import('./stations.js'), 'Stations');
 
 const titles = { '': 'Overview', objects: 'Objects', logs: 'Logs', stations: 'Stations' };
 
 function Page() {
   const [page, id, tab = '', rest] = path.value;
   if (page === 'o' && id) return html`<${ObjectPage} key=${id} id=${id} tab=${tab} rest=${rest} />`;
-  if (id) return html`<${NoPage} />`;
+  if (id) return html`<${NotFound} />`;
   switch (page) {
     case '':
       return html`<${Overview} />`;
@@ -29,21 +29,21 @@ function Page() {
     case 'stations':
       return html`<${Stations} />`;
   }
-  return html`<${NoPage} />`;
+  return html`<${NotFound} />`;
 }
 
-const NoPage = () =>
-  html`<div class="page"><h1>There is no such page</h1><p><a href=${pageOf.overview}>Go to the overview</a></p></div>`;
+const NotFound = () =>
+  html`<div class="page"><h1>Page not found</h1><p><a href=${pageOf.overview}>Go to the overview</a></p></div>`;
 
-// Banner says above every page what is wrong with the page itself.
+// Banner warns when the connection is lost or the console is outdated.
 function Banner() {
-  const first = useRef(); // the program that this page came from
-  first.current ??= program.value;
+  const first = useRef(); // the station version that served this page
+  first.current ??= stationVersion.value;
   if (connection.value === 'lost')
-    return html`<div class="banner" role="alert">The station does not answer. This page shows what it said last, and tries again.</div>`;
-  if (program.value && program.value !== first.current)
+    return html`<div class="banner" role="alert">Cannot reach the station. Showing the last known data. Reconnecting…</div>`;
+  if (stationVersion.value && stationVersion.value !== first.current)
     return html`<div class="banner row" role="status">
-      <span>The station was updated. Load this page again to use its new console.</span>
+      <span>The station was updated. Reload to get the latest console.</span>
       <button onClick=${() => location.reload()}>Reload</button>
     </div>`;
   return null;
@@ -55,17 +55,17 @@ function App() {
   const where = path.value.slice(0, 2).join('/');
   const name = station.value?.station_id || 'Station';
   useEffect(() => {
-    if (!first.current) main.current.focus({ preventScroll: true }); // a screen reader begins anew on another page
+    if (!first.current) main.current.focus({ preventScroll: true }); // so screen readers start at the new page
     first.current = false;
   }, [where]);
   useEffect(() => {
     const [page, id] = path.value;
     document.title = `${page === 'o' ? id : own(titles, page) || 'Console'} · ${name}`;
   }, [where, name]);
-  return html`<a class="skip" href="#main">Skip to the page</a>
-    <aside><${Side} /><${Handle} panel="side" label="Width of the list of objects" most=${480} /></aside>
+  return html`<a class="skip" href="#main">Skip to content</a>
+    <aside><${Side} /><${Handle} panel="side" label="Resize sidebar" max=${480} /></aside>
     <main id="main" ref=${main} tabindex="-1"><${Banner} /><${Page} /></main>
-    <${Find} /><${Question} /><${Notes} />`;
+    <${Find} /><${ConfirmDialog} /><${Toasts} />`;
 }
 
 addEventListener('keydown', event => {
@@ -75,10 +75,10 @@ addEventListener('keydown', event => {
   }
 });
 
-// A button is pressed once, however long somebody holds the key: it may send an order.
+// Holding Enter must not repeat a button's action, which may have side effects.
 addEventListener('keydown', event => {
   if (event.repeat && event.key === 'Enter' && event.target.closest('button')) event.preventDefault();
 });
 
-begin();
+startStore();
 render(html`<${App} />`, document.body);

@@ -1,10 +1,10 @@
-// What the editor says about lines: a mistake, errors that the log has of a line, and the line that an address names.
+// Line annotations in the editor: load errors, logged errors, and the line that the URL points to.
 //
-// A mark is { line, kind, text, to }. kind is "mistake", "error", "warning" or "here"; to is the page that an error or a warning leads to.
+// A mark is { line, kind, text, to }. kind is "invalid", "error", "warning" or "here". to is an optional link target.
 import { Decoration, EditorView, StateEffect, StateField, WidgetType } from '../lib/editor.js';
 
-export const marksLook = {
-  // Padding, since a margin here would shift the line numbers.
+export const marksTheme = {
+  // A margin here would shift the line numbers, so use padding.
   '.mark': { padding: '0 16px 2px 8px' },
   '.mark > *': {
     display: 'inline-block',
@@ -17,14 +17,13 @@ export const marksLook = {
   '.mark a:hover, .mark a:focus-visible': { textDecoration: 'underline' },
   '.mark.error': { color: 'var(--err)' },
   '.mark.warning': { color: 'var(--warn)' },
-  '.mark.mistake': { padding: '2px 16px 6px 8px', color: 'var(--err)', background: 'var(--err-soft)' },
-  '.mark.mistake > *': { fontWeight: 500 },
-  '.cm-line.mistaken': { background: 'var(--err-soft)' },
+  '.mark.invalid': { padding: '2px 16px 6px 8px', color: 'var(--err)', background: 'var(--err-soft)' },
+  '.mark.invalid > *': { fontWeight: 500 },
+  '.cm-line.invalid': { background: 'var(--err-soft)' },
   '.cm-line.here, &.cm-focused .cm-activeLine.here': { background: 'var(--accent-soft)' },
 };
 
-// Below is the text below a line.
-class Below extends WidgetType {
+class MarkWidget extends WidgetType {
   constructor(mark, indent) {
     super();
     this.mark = mark;
@@ -39,15 +38,15 @@ class Below extends WidgetType {
     this.updateDOM(box);
     return box;
   }
-  // updateDOM keeps the element, and with it the focus, if only its time has changed.
+  // Reuse the element so that it keeps focus when its timestamp changes.
   updateDOM(box) {
     const { kind, text, to } = this.mark;
-    const said = box.firstChild;
-    if ((said.localName === 'a') !== !!to) return false;
+    const label = box.firstChild;
+    if ((label.localName === 'a') !== !!to) return false;
     box.className = `mark ${kind}`;
     box.style.paddingLeft = `calc(8px + ${this.indent}ch)`;
-    said.textContent = text;
-    if (to) said.href = to;
+    label.textContent = text;
+    if (to) label.href = to;
     return true;
   }
   ignoreEvent() {
@@ -59,13 +58,13 @@ function decorate(mark, doc) {
   if (!(mark.line >= 1 && mark.line <= doc.lines)) return [];
   const line = doc.line(mark.line);
   if (mark.kind === 'here') return [Decoration.line({ class: 'here' }).range(line.from)];
-  const isMistake = mark.kind === 'mistake';
-  const widget = new Below(mark, isMistake ? 0 : line.text.search(/\S|$/));
+  const isInvalid = mark.kind === 'invalid';
+  const widget = new MarkWidget(mark, isInvalid ? 0 : line.text.search(/\S|$/));
   const below = Decoration.widget({ widget, block: true, side: 1 }).range(line.to);
-  return isMistake ? [Decoration.line({ class: 'mistaken' }).range(line.from), below] : [below];
+  return isInvalid ? [Decoration.line({ class: 'invalid' }).range(line.from), below] : [below];
 }
 
-// setMarks is the effect that replaces all marks of an editor, and marks what shows them.
+// setMarks replaces all marks in an editor. The marks field renders them.
 export const setMarks = StateEffect.define();
 export const marks = StateField.define({
   create: () => Decoration.none,

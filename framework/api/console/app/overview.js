@@ -1,48 +1,54 @@
-// The overview page: the health summary, and the objects with the worst stats.
+// The overview page: the health summary and the top objects.
 import { html, useRef, useState } from '../lib/preact.js';
-import { ask, object, query } from './api.js';
+import { apiFetch, object, query } from './api.js';
 import { pageOf } from './route.js';
 import { openFind } from './find.js';
 import { objects, stats, summary, byID, problemsByID } from './store.js';
 import { Chart, Spark } from './charts.js';
-import { Name, Time, idOf, moment, number, placed, took } from './words.js';
-import { Empty, Waiting, useLoad } from './ui.js';
+import { Name, Time, idOf, moment, number, parseError, duration } from './format.js';
+import { Empty, Loading, useLoad } from './ui.js';
 
 const tones = { ok: 'ok', warning: 'warn', critical: 'bad' };
 
-// where returns the page that helps with a problem.
+// where returns the page for investigating a problem.
 function where({ kind, object_id }) {
   if (!object_id) return pageOf.stations;
   const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', jobs: 'jobs', email: 'log' };
   return pageOf.object(object_id, parts[kind]);
 }
 
-// ---- the health summary ----
-const maxProblems = 3; // shown at first, so that the charts stay on the screen
+// ---- health summary ----
+const maxProblems = 3; // shown initially, so that the charts stay visible
 
-function Verdict() {
+function HealthSummary() {
   const [all, setAll] = useState(false);
   const { state, message, problems, omitted } = summary.value;
   const shown = all ? problems : problems.slice(0, maxProblems);
   const more = problems.length - maxProblems + omitted;
-  return html`<header class="verdict ${tones[state]} ${all ? 'all' : ''}">
+  return html`<header class="health ${tones[state]} ${all ? 'all' : ''}">
     <h1>${message}</h1>
     <ul>
       ${shown.map(problem => html`<${Problem} key=${problem.kind + (problem.object_id || problem.station_id)} problem=${problem} />`)}
-      ${all && omitted > 0 && html`<li>${number(omitted)} more, which the station does not list</li>`}
+      ${all && omitted > 0 && html`<li>${number(omitted)} more not shown</li>`}
     </ul>
-    ${more > 0 && html`<button class="link more" aria-expanded=${all} onClick=${() => setAll(!all)}>${all ? 'Show less' : `Show ${number(more)} more`}</button>`}
+    ${
+      more > 0 &&
+      html`<button class="link more" aria-expanded=${all} onClick=${() => setAll(!all)}>
+      ${all ? 'Show less' : `Show ${number(more)} more`}
+    </button>`
+    }
   </header>`;
 }
 
-const saysNoTime = ({ kind, since }) => since && kind !== 'past_errors' && kind !== 'email';
+const showsSince = ({ kind, since }) => since && kind !== 'past_errors' && kind !== 'email';
 
 const Problem = ({ problem }) =>
   html`<li class=${tones[problem.state]}>
-    <a href=${where(problem)} title=${problem.message}>${problem.message}</a> ${saysNoTime(problem) && html`<small>since ${moment(problem.since)}</small>`}
+    <a href=${where(problem)} title=${problem.message}>${problem.message}</a>${' '}
+    ${showsSince(problem) && html`<small>since ${moment(problem.since)}</small>`}
   </li>`;
 
-const tookIfCalled = ms => (ms ? took(ms) : '–'); // a minute without calls has no duration
+const latency = ms => (ms ? duration(ms) : '–');
 
 function Charts() {
   const { total, since } = stats.value;
@@ -50,20 +56,20 @@ function Charts() {
   return html`<div class="charts">
     <${Chart} ...${common} title="Errors per minute" tone="err" values=${total.errors_by_minute} format=${number} />
     <${Chart} ...${common} title="Calls per minute" values=${total.calls_by_minute} format=${number} />
-    <${Chart} ...${common} title="95 % of calls took at most" values=${total.p95_ms_by_minute} format=${tookIfCalled} isDuration />
+    <${Chart} ...${common} title="Latency (p95)" values=${total.p95_ms_by_minute} format=${latency} isDuration />
   </div>`;
 }
 
-// ---- objects, the worst first ----
+// ---- top objects ----
 const sorts = {
   errors: ['Errors', o => o.errors],
-  slow: ['Slow', o => o.p95_ms],
-  busy: ['Busy', o => o.calls],
+  slow: ['Latency', o => o.p95_ms],
+  busy: ['Traffic', o => o.calls],
 };
 const rows = 12;
 
-// steady sorts objects as they were before, unless one has become twice as bad as the one above it: nobody wants to click a moving row.
-function steady(list, before, measure) {
+// stableOrder keeps the previous order unless an object scores twice as high as the one above it, so rows rarely move.
+function stableOrder(list, before, measure) {
   const place = new Map(before.map((id, i) => [id, i]));
   const sorted = [];
   for (const o of [...list].sort((a, b) => (place.get(a.object_id) ?? Infinity) - (place.get(b.object_id) ?? Infinity) || 0)) {
@@ -75,31 +81,35 @@ function steady(list, before, measure) {
   return sorted;
 }
 
-function Worst() {
+function TopObjects() {
   const [sort, setSort] = useState('errors');
   const order = useRef({});
   const [other] = useLoad(
-    () => (sort === 'errors' ? Promise.resolve() : ask('/api/stats?' + query({ sort, limit: rows })).then(a => ({ ...a, sort }))),
+    () =>
+      sort === 'errors' ? Promise.resolve() : apiFetch('/api/stats?' + query({ sort, limit: rows })).then(a => ({ ...a, sort })),
     [sort, stats.value],
   );
   const list = (sort === 'errors' ? stats.value : other?.sort === sort && other)?.objects;
   if (list) {
     const before = order.current.sort === sort ? order.current.ids : [];
-    const sorted = steady(list, before, sorts[sort][1]);
+    const sorted = stableOrder(list, before, sorts[sort][1]);
     order.current = { sort, ids: sorted.map(o => o.object_id), shown: sorted.slice(0, rows) };
   }
   return html`<section>
     <header class="row">
       <h2>Objects <small>last hour</small></h2>
       <div class="choice" role="group" aria-label="Sort by">
-        ${Object.entries(sorts).map(([name, [title]]) => html`<button key=${name} aria-pressed=${sort === name} onClick=${() => setSort(name)}>${title}</button>`)}
+        ${Object.entries(sorts).map(
+          ([name, [title]]) => html`<button key=${name} aria-pressed=${sort === name}
+          onClick=${() => setSort(name)}>${title}</button>`,
+        )}
       </div>
     </header>
     <table class="list worst">
       <thead>
         <tr>
           <th>Object</th><th class="wide">Calls and errors</th><th class="num">Errors</th><th class="num">Calls</th>
-          <th class="num">95 % took</th><th>Last error</th>
+          <th class="num">Latency (p95)</th><th>Last error</th>
         </tr>
       </thead>
       <tbody>${order.current.shown?.map(o => html`<${Row} key=${o.object_id} o=${o} />`)}</tbody>
@@ -109,22 +119,24 @@ function Worst() {
 
 function Row({ o }) {
   const id = o.object_id;
-  const bad = problemsByID.value.get(id)?.some(r => r.state === 'critical');
-  return html`<tr class=${bad ? 'failing' : ''}>
+  const isCritical = problemsByID.value.get(id)?.some(r => r.state === 'critical');
+  return html`<tr class=${isCritical ? 'failing' : ''}>
     <td><a href=${pageOf.object(id)}><${Name} id=${id} path=${byID.value.get(id)?.path} /></a></td>
     <td class="wide"><${Spark} calls=${o.calls_by_minute} errors=${o.errors_by_minute} /></td>
     <td class="num ${o.errors ? 'err' : ''}" data-unit=${o.errors === 1 ? 'error' : 'errors'}>${number(o.errors)}</td>
     <td class="num" data-unit=${o.calls === 1 ? 'call' : 'calls'}>${number(o.calls)}</td>
-    <td class="num wide">${took(o.p95_ms)}</td>
+    <td class="num wide">${duration(o.p95_ms)}</td>
     <td class="last">${o.last_error_at && html`<${LastError} id=${id} time=${o.last_error_at} />`}</td>
   </tr>`;
 }
 
-// LastError leads to the line that failed.
 function LastError({ id, time }) {
-  const [entry] = useLoad(() => ask(object(id, '/logs', { level: 'error,critical', limit: 1 })).then(a => a.logs[0]), [time]);
+  const [entry] = useLoad(
+    () => apiFetch(object(id, '/logs', { level: 'error,critical', limit: 1 })).then(a => a.logs[0]),
+    [time],
+  );
   if (!entry) return html`<small><${Time} t=${time} /></small>`;
-  const { path, message, line = entry.line } = placed(entry.message);
+  const { path, message, line = entry.line } = parseError(entry.message);
   const to = line ? pageOf.object(path ? idOf(path) : id, '', { line }) : pageOf.object(id, 'log', { level: 'error,critical' });
   return html`<div>
     <a href=${to} title=${entry.message}><span>${message}</span> <small>${line && `line ${line}`}</small></a>
@@ -132,31 +144,35 @@ function LastError({ id, time }) {
   </div>`;
 }
 
-// ---- a station that nobody has called ----
-const mostRecent = 8;
+// ---- empty state ----
+const maxRecent = 8;
 
-function Begin() {
-  const recent = [...objects.value].sort((a, b) => (a.changed_at < b.changed_at ? 1 : -1)).slice(0, mostRecent);
+function NoCalls() {
+  const recent = [...objects.value].sort((a, b) => (a.changed_at < b.changed_at ? 1 : -1)).slice(0, maxRecent);
   return html`<section class="begin">
     <h2>No calls to show</h2>
-    <p class="quiet">Here you see how the calls of the last hour went. A restart forgets them. Open an object and try it:</p>
+    <p class="quiet">Stats cover the last hour and reset when the station restarts. Open an object to try it:</p>
     <ul>
-      ${recent.map(o => html`<li key=${o.object_id}><a href=${pageOf.object(o.object_id)}><${Name} id=${o.object_id} path=${o.path} /><span>${o.description}</span></a></li>`)}
+      ${recent.map(
+        o => html`<li key=${o.object_id}>
+        <a href=${pageOf.object(o.object_id)}><${Name} id=${o.object_id} path=${o.path} /><span>${o.description}</span></a>
+      </li>`,
+      )}
     </ul>
-    <p><button onClick=${() => openFind('new')}>Write a new object</button></p>
+    <p><button onClick=${() => openFind('new')}>Create an object</button></p>
   </section>`;
 }
 
 export function Overview() {
   const calls = stats.value?.total.calls;
-  if (!summary.value || !stats.value || !(calls || objects.value)) return html`<div class="page"><${Waiting} /></div>`;
+  if (!summary.value || !stats.value || !(calls || objects.value)) return html`<div class="page"><${Loading} /></div>`;
   if (objects.value?.length === 0)
     return html`<div class="page"><${Empty} title="This station has no objects yet">
-      <p>An object is a script with its data. It answers at an address of its own.</p>
-      <p><button class="main" onClick=${() => openFind('new')}>Write the first one</button></p>
+      <p>An object is a script with its own data and its own URL.</p>
+      <p><button class="main" onClick=${() => openFind('new')}>Create your first object</button></p>
     <//></div>`;
   return html`<div class="page overview">
-    <${Verdict} />
-    ${calls ? html`<${Charts} /><${Worst} />` : html`<${Begin} />`}
+    <${HealthSummary} />
+    ${calls ? html`<${Charts} /><${TopObjects} />` : html`<${NoCalls} />`}
   </div>`;
 }

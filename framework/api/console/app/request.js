@@ -1,7 +1,7 @@
-// The form for a request.
+// The request form in the try panel.
 import { html, useRef, useState } from '../lib/preact.js';
 import { Editor } from './editor.js';
-import { fieldsOf, firstOf, methodsOf, pathsOf } from './guess.js';
+import { fieldsOf, firstOf, methodsOf, pathsOf } from './infer.js';
 import { requestsOf } from './requests.js';
 import { dictionary } from './ui.js';
 
@@ -14,14 +14,14 @@ const types = {
 
 export const empty = { method: '', path: '/', type: 'json', body: null, headers: '', visitor: false };
 
-// begun completes a request with what the object reads, where the user has written nothing yet.
-export function begun(request, meta, source) {
+// withDefaults fills in a missing method or body from the object's source.
+export function withDefaults(request, meta, source) {
   const method = request.method || firstOf(meta, source);
   const read = () => JSON.stringify(fieldsOf(source, method, request.path), null, 2);
   return { ...request, method, body: request.body ?? (request.type === 'json' ? read() : '') };
 }
 
-// ofCall gives a recorded call as a request that can be edited. What the station hides of it is "…".
+// ofCall converts a recorded call to an editable request. Redacted values appear as "…".
 export function ofCall({ method, path, query, caller, body = '', body_type, form }) {
   const sent = form
     ? {
@@ -34,8 +34,8 @@ export function ofCall({ method, path, query, caller, body = '', body_type, form
   return { ...empty, ...sent, method, path: query ? `${path}?${query}` : path, visitor: caller === 'visitor' };
 }
 
-// asSent gives a request as the API takes it (HTTP.md, "Trying a call").
-export function asSent({ method, path, type, body, headers, visitor }) {
+// toAPI converts a request to the format of POST /api/try.
+export function toAPI({ method, path, type, body, headers, visitor }) {
   const sent = { method, path, visitor, headers: dictionary() };
   if (withBody.includes(method)) {
     sent.body = type === 'form' ? formOf(body) : body;
@@ -48,7 +48,7 @@ export function asSent({ method, path, type, body, headers, visitor }) {
   return sent;
 }
 
-// formOf encodes a form that has a field in each line.
+// formOf encodes a form written as one name=value per line.
 const formOf = text =>
   new URLSearchParams(
     text
@@ -57,8 +57,7 @@ const formOf = text =>
       .map(line => line.split(/=(.*)/, 2)),
   ).toString();
 
-// isWhole says whether a body that somebody writes is JSON already.
-export function isWhole({ method, type, body }) {
+export function hasValidBody({ method, type, body }) {
   if (type !== 'json' || !withBody.includes(method)) return true;
   try {
     JSON.parse(body);
@@ -71,11 +70,14 @@ export function isWhole({ method, type, body }) {
 function Body({ request, onChange, run }) {
   const write = body => onChange({ body });
   if (request.type === 'json') {
-    return html`<div class="body"><${Editor} mode="json" label="Body" text=${request.body} onInput=${write} keys=${[{ key: 'Mod-Enter', run }]} /></div>`;
+    return html`<div class="body">
+      <${Editor} mode="json" label="Body" text=${request.body} onInput=${write} keys=${[{ key: 'Mod-Enter', run }]} />
+    </div>`;
   }
   const hint = request.type === 'form' ? 'name=Ada\ncity=London' : '';
   return html`<div class="body">
-    <textarea aria-label="Body" rows="4" spellcheck="false" placeholder=${hint} value=${request.body} onInput=${e => write(e.target.value)} />
+    <textarea aria-label="Body" rows="4" spellcheck="false" placeholder=${hint}
+      value=${request.body} onInput=${e => write(e.target.value)} />
   </div>`;
 }
 
@@ -92,38 +94,43 @@ function Options({ request, onChange }) {
     }
     <label>
       Headers
-      <textarea rows="2" spellcheck="false" placeholder="Accept: text/html" value=${request.headers} onInput=${e => onChange({ headers: e.target.value })} />
+      <textarea rows="2" spellcheck="false" placeholder="Accept: text/html"
+        value=${request.headers} onInput=${e => onChange({ headers: e.target.value })} />
     </label>
     <label class="row">
       <input type="checkbox" checked=${request.visitor} onChange=${e => onChange({ visitor: e.target.checked })} />
-      As a visitor, without your rights
+      Send as a visitor (no operator access)
     </label>
   </div>`;
 }
 
-function Earlier({ id, onChoose }) {
+function History({ id, onChoose }) {
   const list = requestsOf(id);
   if (!list.length)
-    return html`<p class="options quiet">Requests that you try or send are kept here, without passwords and the like.</p>`;
+    return html`<p class="options quiet">Requests that you try or send appear here. Credentials are not saved.</p>`;
   const choose = r => () => onChoose(r);
   return html`<ul class="earlier">
     ${list.map(
       (r, i) => html`<li key=${i}>
-        <button class="plain" onClick=${choose(r)}><b>${r.method}</b> ${r.path} <span>${r.body?.slice(0, 200).replace(/\s+/g, ' ')}</span></button>
+        <button class="plain" onClick=${choose(r)}>
+          <b>${r.method}</b> ${r.path} <span>${r.body?.slice(0, 200).replace(/\s+/g, ' ')}</span>
+        </button>
       </li>`,
     )}
   </ul>`;
 }
 
-// RequestForm edits a request. children are the buttons that send it, and end closes the panel.
+// Props: children are the send buttons; end is the close button.
 export function RequestForm({ id, request, meta, source, onChange, run, end, children }) {
   const [open, setOpen] = useState('');
   const { method, path, body, headers, visitor } = request;
   const methods = methodsOf(meta, source);
   const hint = !withBody.includes(method) && Object.keys(fieldsOf(source, method, path))[0];
   const toggle = (name, isSet) =>
-    html`<button type="button" class="plain" aria-expanded=${open === name} onClick=${() => setOpen(open === name ? '' : name)}>${name}${isSet && html`<i class="draft" title="Headers, or as a visitor" />`}</button>`;
-  const bodies = useRef({}); // by method: nobody loses a text by looking at another one
+    html`<button type="button" class="plain" aria-expanded=${open === name} onClick=${() => setOpen(open === name ? '' : name)}>
+      ${name}${isSet && html`<i class="draft" title="Options are set" />`}
+    </button>`;
+  const bodies = useRef({}); // by method, so that switching methods keeps the body
   const setMethod = next => {
     bodies.current[method] = body;
     onChange({ method: next, body: bodies.current[next] ?? null });
@@ -151,7 +158,7 @@ export function RequestForm({ id, request, meta, source, onChange, run, end, chi
       ${end}
     </div>
     ${withBody.includes(method) && html`<${Body} key=${request.type} request=${request} onChange=${onChange} run=${run} />`}
-    <div class="send">${children}<span class="grow" />${toggle('Earlier')}${toggle('Options', headers || visitor)}</div>
+    <div class="send">${children}<span class="grow" />${toggle('History')}${toggle('Options', headers || visitor)}</div>
     ${open === 'Options' && html`<${Options} request=${request} onChange=${onChange} />`}
-    ${open === 'Earlier' && html`<${Earlier} id=${id} onChoose=${choose} />`}`;
+    ${open === 'History' && html`<${History} id=${id} onChoose=${choose} />`}`;
 }

@@ -1,33 +1,33 @@
-// Panels that can be resized, by the pointer and with the arrow keys. The browser keeps their widths.
+// Panels that resize with the pointer or arrow keys. Widths are saved in the browser.
 import { html, useRef } from '../lib/preact.js';
-import { keep, kept } from './kept.js';
+import { saveLocal, loadLocal } from './storage.js';
 
-const widths = kept('station.widths', {});
+const widths = loadLocal('station.widths', {});
 
 const apply = panel => document.documentElement.style.setProperty(`--${panel}-width`, widths[panel] + 'px');
 Object.keys(widths).forEach(apply);
 
-// Handle is the line between two panels. The style sheets give panel its width: var(--PANEL-width, 400px). It is on the left of the handle,
-// or on its right.
-export function Handle({ panel, label, right, least = 160, most = 900 }) {
+// Handle is a divider that resizes the panel to its left (or right, if right is set). Stylesheets read the width from
+// var(--PANEL-width).
+export function Handle({ panel, label, right, min = 160, max = 900 }) {
   const line = useRef();
   const resize = width => {
-    widths[panel] = Math.round(Math.max(least, Math.min(most, width)));
-    keep('station.widths', widths);
+    widths[panel] = Math.round(Math.max(min, Math.min(max, width)));
+    saveLocal('station.widths', widths);
     apply(panel);
     line.current.setAttribute('aria-valuenow', widths[panel]);
   };
-  const neighbour = () => line.current[right ? 'nextElementSibling' : 'previousElementSibling'].getBoundingClientRect();
+  const neighbor = () => line.current[right ? 'nextElementSibling' : 'previousElementSibling'].getBoundingClientRect();
   const drag = event => {
     if (!line.current.hasPointerCapture(event.pointerId)) return;
-    const box = neighbour();
+    const box = neighbor();
     resize(right ? box.right - event.clientX : event.clientX - box.left);
   };
   const key = event => {
     const step = { ArrowLeft: -16, ArrowRight: 16 }[event.key];
     if (!step) return;
     event.preventDefault();
-    resize(neighbour().width + (right ? -step : step));
+    resize(neighbor().width + (right ? -step : step));
   };
   return html`<div
     class="handle"
@@ -36,9 +36,9 @@ export function Handle({ panel, label, right, least = 160, most = 900 }) {
     tabindex="0"
     aria-orientation="vertical"
     aria-label=${label}
-    aria-valuemin=${least}
-    aria-valuemax=${most}
-    aria-valuenow=${widths[panel] || least}
+    aria-valuemin=${min}
+    aria-valuemax=${max}
+    aria-valuenow=${widths[panel] || min}
     onPointerDown=${event => line.current.setPointerCapture(event.pointerId)}
     onPointerMove=${drag}
     onKeyDown=${key}

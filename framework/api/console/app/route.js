@@ -1,5 +1,5 @@
-// The address names what is seen: /console/o/shop_orders/state?key=total. Links and the back button do the rest. No address does more than
-// show something.
+// Client-side routing. The URL determines the view, as in /console/o/shop_orders/state?key=total. Opening a URL never has side
+// effects.
 import { signal, computed } from '../lib/preact.js';
 
 const here = signal(new URL(location.href));
@@ -8,7 +8,7 @@ function decoded(part) {
   try {
     return decodeURIComponent(part);
   } catch {
-    return part; // a stray % in an address that somebody typed
+    return part; // malformed percent-encoding
   }
 }
 
@@ -27,7 +27,7 @@ export function go(to, { replace = false } = {}) {
   here.value = next;
 }
 
-// setParams changes parameters of the address; an empty one goes.
+// setParams updates query parameters and removes empty ones.
 export function setParams(changes, options = { replace: true }) {
   const next = new URL(here.value);
   for (const [name, value] of Object.entries(changes)) {
@@ -42,14 +42,14 @@ const withQuery = (address, fields) => {
   return text ? `${address}?${text}` : address;
 };
 
-// pageOf gives the addresses of the pages.
+// pageOf builds page URLs.
 export const pageOf = {
   overview: '/console/',
   objects: '/console/objects',
   stations: '/console/stations',
   logs: (fields = {}) => withQuery('/console/logs', fields),
   object: (id, tab = '', fields = {}) => withQuery(`/console/o/${encodeURIComponent(id)}${tab && '/' + tab}`, fields),
-  // The object's own page, outside of the console.
+  // The object's own site, outside the console.
   site: id => '/console/open?object=' + encodeURIComponent(id),
 };
 
@@ -57,7 +57,7 @@ addEventListener('popstate', () => {
   here.value = new URL(location.href);
 });
 
-// A click on a link within the console changes the address alone. Links in the editor's shadow tree count, too.
+// Handle console links without a page load, including links in the editor's shadow DOM.
 document.addEventListener('click', event => {
   const link = event.composedPath().find(n => n.localName === 'a' && n.getAttribute('href')?.startsWith('/console/'));
   if (!link || link.target || event.button || event.metaKey || event.ctrlKey || event.shiftKey || event.altKey) return;

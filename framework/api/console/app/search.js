@@ -1,20 +1,20 @@
-// What Ctrl-K finds.
+// Search results for the Ctrl-K dialog.
 import { pageOf } from './route.js';
-import { objects, byID, cut, failing, isFailing, errorsOf } from './store.js';
-import { count, idOf, isMadeID } from './words.js';
+import { objects, byID, truncated, failing, isFailing, errorsOf } from './store.js';
+import { count, idOf, isGeneratedID } from './format.js';
 
-const most = 9; // rows that the dialog shows
+const max = 9; // results shown
 
 const pages = [
   { text: 'Overview', to: pageOf.overview },
   { text: 'Logs', to: pageOf.logs() },
-  { text: 'Errors in the logs', to: pageOf.logs({ level: 'error,critical' }) },
+  { text: 'Error logs', to: pageOf.logs({ level: 'error,critical' }) },
   { text: 'Stations', to: pageOf.stations },
 ].map(page => ({ ...page, note: 'page' }));
 const parts = ['code', 'calls', 'state', 'files', 'log', 'jobs', 'versions'];
 
-// fit says how well a text has what is wanted; 0 is not at all. Letters that only come in their order are worth less than 1.
-function fit(text, wanted) {
+// matchScore returns 0 for no match, less than 1 for a fuzzy match, and more for a substring match.
+function matchScore(text, wanted) {
   const i = text.indexOf(wanted);
   if (i >= 0) return 100 + (i === 0 || /[_ ./-]/.test(text[i - 1]) ? 50 : 0) - Math.min(i, 40) - Math.min(text.length / 10, 40);
   let at = -1;
@@ -22,19 +22,19 @@ function fit(text, wanted) {
   return 1 / (2 + at);
 }
 
-// worth says how well an object or a page fits: by its name, or else by its description.
-function worth(one, wanted) {
-  if (!one.object_id) return fit(one.text.toLowerCase(), wanted);
-  const value = fit(one.object_id, wanted);
+// score rates an object or page by its name, falling back to its description.
+function score(one, wanted) {
+  if (!one.object_id) return matchScore(one.text.toLowerCase(), wanted);
+  const value = matchScore(one.object_id, wanted);
   if (value >= 1) return isFailing(one.object_id) ? value + 5 : value;
   return one.description?.toLowerCase().includes(wanted) ? 1 : value;
 }
 
-// best gives those that fit best. Scattered letters count only where nothing has them side by side.
+// best returns the top matches. Fuzzy matches are used only if there are no better ones.
 function best(list, wanted, count) {
   const found = [];
   for (const one of list) {
-    const value = worth(one, wanted);
+    const value = score(one, wanted);
     if (value > 0) found.push([value, one]);
   }
   found.sort((a, b) => b[0] - a[0]);
@@ -49,39 +49,39 @@ function row(one, part) {
   return {
     text: part ? `${id} ${part}` : id,
     note: errors ? count(errors, 'error') : one.description || one.path,
-    bad: errors > 0,
+    isError: errors > 0,
     to: pageOf.object(id, part === 'code' ? '' : part),
   };
 }
 
-// find gives rows with a text, a note and the address that they lead to.
+// find returns results as { text, note, to }.
 export function find(text) {
   const wanted = text.trim().toLowerCase();
   const list = objects.value || [];
   if (!wanted)
-    return [...failing.value.slice(0, most).map(id => byID.value.get(id) || { object_id: id }), ...pages].map(one => row(one));
+    return [...failing.value.slice(0, max).map(id => byID.value.get(id) || { object_id: id }), ...pages].map(one => row(one));
   const rows = [];
-  if (isMadeID(wanted)) rows.push({ text: 'What this request logged', note: 'logs', to: pageOf.logs({ request_id: wanted }) });
-  const [name, start] = wanted.split(/\s+/); // "orders st" is the state of orders
+  if (isGeneratedID(wanted)) rows.push({ text: 'Logs for this request', note: 'logs', to: pageOf.logs({ request_id: wanted }) });
+  const [name, start] = wanted.split(/\s+/); // "orders st" finds the State tab of orders
   const part = start && parts.find(p => p.startsWith(start));
   if (part) rows.push(...best(list, name, 5).map(o => row(o, part)));
-  rows.push(...best([...list, ...pages], wanted, most).map(one => row(one)));
-  rows.push({ text: `Search the logs for “${text.trim()}”`, note: 'logs', to: pageOf.logs({ q: text.trim() }) });
+  rows.push(...best([...list, ...pages], wanted, max).map(one => row(one)));
+  rows.push({ text: `Search logs for “${text.trim()}”`, note: 'logs', to: pageOf.logs({ q: text.trim() }) });
   const fresh = newObject(text);
   if (fresh.to) rows.push(fresh);
   return rows;
 }
 
-// newObject reads the name of a new object, or the path of its script: shop/cart is the object shop_cart in shop/cart.lua. If there can be
-// none, why says so.
+// newObject parses a new object's name or path: shop/cart becomes shop_cart in shop/cart.lua. It returns { why } if the name
+// cannot be used.
 export function newObject(text) {
   const path = text.trim().replace(/\.lua$/, '');
   const id = idOf(path);
   if (!/^[a-z0-9][a-z0-9_.-]*(\/[a-z0-9_.-]+)*$/.test(path) || id.length > 128)
-    return { why: 'Use a–z, 0–9 and _ . - alone, and begin with a letter or digit. A / puts the script into a folder.' };
-  if (byID.value.has(id)) return { why: `There is an object ${id} already.` };
+    return { why: 'Use only a–z, 0–9, "_", "." and "-", starting with a letter or digit. Use "/" for folders.' };
+  if (byID.value.has(id)) return { why: `An object named ${id} already exists.` };
   return {
-    text: cut.value ? `Go to the object ${id}, which may be new` : `Write a new object ${id}`, // more than the listed ones exist
+    text: truncated.value ? `Open or create object ${id}` : `Create object ${id}`, // a truncated list may omit the ID
     note: `scripts/${path}.lua`,
     to: pageOf.object(id, '', path === id ? {} : { path: path + '.lua' }),
   };

@@ -1,31 +1,31 @@
-// Where one can go: the pages, and all objects by their folders.
+// The sidebar: page links, and objects grouped by folder.
 import { html, signal, computed, effect } from '../lib/preact.js';
 import { path, pageOf } from './route.js';
-import { objects, cut, failing, isFailing, errorsOf, station, failure, byID } from './store.js';
-import { number, Key } from './words.js';
-import { Failure, Icon, Waiting, own } from './ui.js';
+import { objects, truncated, failing, isFailing, errorsOf, station, failure, byID } from './store.js';
+import { number, Key } from './format.js';
+import { Failure, Icon, Loading, own } from './ui.js';
 import { openFind } from './find.js';
 import { drafts } from './drafts.js';
-import { keep, kept } from './kept.js';
+import { saveLocal, loadLocal } from './storage.js';
 
-// ---- light or dark ----
+// ---- theme ----
 const themes = ['system', 'light', 'dark'];
-const theme = signal(kept('station.theme', 'system'));
+const theme = signal(loadLocal('station.theme', 'system'));
 theme.subscribe(value => {
   document.documentElement.dataset.theme = value;
-  keep('station.theme', value);
+  saveLocal('station.theme', value);
 });
 const nextTheme = () => {
   theme.value = themes[(themes.indexOf(theme.value) + 1) % themes.length];
 };
 
-// ---- the list of objects ----
-const mostRows = 200; // of one folder, or that a filter finds
-const mostFailing = 8; // that are listed
-const manyObjects = 100; // then folders begin folded
+// ---- object list ----
+const maxRows = 200; // per folder or filter result
+const maxFailing = 8;
+const manyObjects = 100; // with more, folders start collapsed
 
 const filter = signal('');
-const folded = signal(kept('station.folded', {})); // by folder: what somebody has folded or unfolded
+const folded = signal(loadLocal('station.folded', {})); // which folders the user collapsed
 const current = computed(() => (path.value[0] === 'o' ? path.value[1] : null));
 
 const folderOf = o => o.path.slice(0, Math.max(0, o.path.lastIndexOf('/')));
@@ -42,12 +42,12 @@ const folders = computed(() => {
 
 function fold(folder, closed) {
   folded.value = { ...folded.value, [folder]: closed };
-  keep('station.folded', folded.value);
+  saveLocal('station.folded', folded.value);
 }
 
 const isFolded = folder => folder !== '' && (own(folded.value, folder) ?? objects.value.length > manyObjects);
 
-// The folder of the object that one goes to opens.
+// Expand the current object's folder.
 let shown;
 effect(() => {
   const o = byID.value.get(current.value);
@@ -60,22 +60,27 @@ function Item({ id, name, errors, here }) {
   return html`<li>
     <a href=${pageOf.object(id)} aria-current=${here ? 'page' : null}>
       <span>${name}</span>
-      ${drafts.value[id] && html`<i class="draft" role="img" title="You have changes that are not saved" aria-label="not saved" />`}
+      ${drafts.value[id] && html`<i class="draft" role="img" title="Unsaved changes" aria-label="unsaved" />`}
       ${errors > 0 && html`<b title="${errors} errors in the last hour">${number(errors)}</b>`}
     </a>
   </li>`;
 }
 
-// List shows ids by the names that nameOf gives them. An object that fails is in two lists, and marked as the current one in the first.
-function List({ ids, nameOf = id => id, second, most = mostRows }) {
+// A failing object appears in two lists, and is marked as current only in the first.
+function List({ ids, nameOf = id => id, second, max = maxRows }) {
   const item = id => {
     const fails = isFailing(id);
-    const here = id === current.value && !(second && failing.value.slice(0, mostFailing).includes(id));
+    const here = id === current.value && !(second && failing.value.slice(0, maxFailing).includes(id));
     return html`<${Item} key=${id} id=${id} name=${nameOf(id)} errors=${fails ? errorsOf.value.get(id) : 0} here=${here} />`;
   };
   return html`<ul>
-    ${ids.slice(0, most).map(item)}
-    ${ids.length > most && html`<li class="more"><button class="link" onClick=${() => openFind()}>${number(ids.length - most)} more: find one</button></li>`}
+    ${ids.slice(0, max).map(item)}
+    ${
+      ids.length > max &&
+      html`<li class="more">
+      <button class="link" onClick=${() => openFind()}>Search ${number(ids.length - max)} more</button>
+    </li>`
+    }
   </ul>`;
 }
 
@@ -96,22 +101,29 @@ function Folder({ name, list }) {
 
 function Objects() {
   if (failure.value && !objects.value) return html`<${Failure} error=${failure.value} />`;
-  if (!objects.value) return html`<${Waiting} />`;
+  if (!objects.value) return html`<${Loading} />`;
   const wanted = filter.value.trim().toLowerCase();
   if (wanted) {
     const found = objects.value.filter(o => o.object_id.includes(wanted) || o.path.toLowerCase().includes(wanted));
-    return found.length
-      ? html`<${List} ids=${found.map(o => o.object_id)} />`
-      : html`<p class="quiet">No object has this in its name.</p>`;
+    return found.length ? html`<${List} ids=${found.map(o => o.object_id)} />` : html`<p class="quiet">No matching objects.</p>`;
   }
   return html`
-    ${failing.value.length > 0 && html`<section class="failing"><h3>Failing</h3><${List} ids=${failing.value} most=${mostFailing} /></section>`}
+    ${
+      failing.value.length > 0 &&
+      html`<section class="failing">
+      <h3>Failing</h3><${List} ids=${failing.value} max=${maxFailing} />
+    </section>`
+    }
     ${folders.value.map(([name, list]) => html`<${Folder} key=${name} name=${name} list=${list} />`)}
-    ${cut.value && html`<p class="more">These are the first ${number(objects.value.length)} objects. <button class="link" onClick=${() => openFind()}>Find another one</button></p>`}
+    ${
+      truncated.value &&
+      html`<p class="more">
+      Showing the first ${number(objects.value.length)} objects. <button class="link" onClick=${() => openFind()}>Search</button>
+    </p>`
+    }
   `;
 }
 
-// The arrow keys go from one object, folder or field to the next one.
 function walk(event) {
   const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
   if (!step) return;
@@ -122,7 +134,7 @@ function walk(event) {
   next.focus();
 }
 
-// ObjectList is the list with what belongs to it: in the sidebar, and on a phone as a page of its own.
+// ObjectList appears in the sidebar, or as its own page on a phone.
 export const ObjectList = () =>
   html`<nav class="objects" aria-label="Objects" onKeyDown=${walk}>
     <div class="row">
@@ -131,7 +143,8 @@ export const ObjectList = () =>
     </div>
     ${
       (objects.value?.length > 10 || filter.value) &&
-      html`<input type="search" aria-label="Filter objects" placeholder="Filter" value=${filter.value} onInput=${e => (filter.value = e.target.value)} autocapitalize="none" spellcheck="false" />`
+      html`<input type="search" aria-label="Filter objects" placeholder="Filter" value=${filter.value}
+        onInput=${e => (filter.value = e.target.value)} autocapitalize="none" spellcheck="false" />`
     }
     <${Objects} />
   </nav>`;
@@ -147,11 +160,14 @@ export function Side() {
     <nav aria-label="Pages">
       ${link('overview', 'Overview')} ${link('objects', 'Objects', pageOf.objects, page === 'objects' || page === 'o')}
       ${link('logs', 'Logs', pageOf.logs())} ${link('stations', 'Stations')}
-      <button class="find" onClick=${() => openFind()}><${Icon} is="find" /><span>Find</span><${Key} k="K" /></button>
+      <a class="docs" href="/console/docs/" target="_self"><${Icon} is="docs" /><span>Docs</span></a>
+      <button class="find" onClick=${() => openFind()}><${Icon} is="find" /><span>Search</span><${Key} k="K" /></button>
     </nav>
     ${page !== 'objects' && html`<${ObjectList} />`}
     <footer>
-      <button class="plain" onClick=${nextTheme} title="Light, dark, or as your system is"><${Icon} is=${theme.value} /><span>Theme: ${theme.value}</span></button>
+      <button class="plain" onClick=${nextTheme} title="Switch theme">
+        <${Icon} is=${theme.value} /><span>Theme: ${theme.value}</span>
+      </button>
     </footer>
   </div>`;
 }

@@ -1,26 +1,26 @@
-// The source of an object: the version that is live, and what somebody makes of it here.
+// Manages an object's live source and the user's draft.
 import { batch, signal, useEffect, useRef, useState } from '../lib/preact.js';
-import { ask, exchange, object, sending } from './api.js';
-import { drafts, keepDraft } from './drafts.js';
-import { keep, kept } from './kept.js';
-import { useReturn } from './live.js';
+import { apiFetch, fetchWithTag, object, jsonOptions } from './api.js';
+import { drafts, saveDraft } from './drafts.js';
+import { saveLocal, loadLocal } from './storage.js';
+import { useRetry } from './live.js';
 import { byID } from './store.js';
-import { say } from './ui.js';
+import { toast } from './ui.js';
 
-export const author = signal(kept('station.author', '')); // who saves; the list of versions has it
-author.subscribe(value => keep('station.author', value));
+export const author = signal(loadLocal('station.author', '')); // shown in the version history
+author.subscribe(value => saveLocal('station.author', value));
 const by = () => author.value || 'console';
 
-const read = async id => ({ files: {}, ...(await ask(object(id, '/source'))) });
-const nothing = { source: '', files: {}, version: 0 }; // what a new object has
+const read = async id => ({ files: {}, ...(await apiFetch(object(id, '/source'))) });
+const emptySource = { source: '', files: {}, version: 0 };
 
-// embeddedIn gives the names of the files that a script embeds, as LUA.md says.
+// embeddedIn returns the names of the files that a script embeds.
 export function embeddedIn(script) {
   const found = script.replace(/--.*/g, '').matchAll(/\bembed\s*\(?\s*(?:"([^"\n]+)"|'([^'\n]+)'|\[\[([^\]\n]+)\]\])/g);
   return [...new Set([...found].map(([, a, b, c]) => a || b || c))];
 }
 
-// sourceOf gives a draft as the API takes it. Files whose "embed" somebody has taken out stay in the draft: it may come back.
+// sourceOf converts a draft to the API's format. Files that are no longer embedded are omitted, but stay in the draft.
 export function sourceOf({ text, files }) {
   const names = embeddedIn(text).filter(name => Object.hasOwn(files, name));
   return { code: text, files: Object.fromEntries(names.map(name => [name, files[name]])) };
@@ -29,17 +29,18 @@ export function sourceOf({ text, files }) {
 const isSame = (draft, live) =>
   draft.text === live.source && Object.entries(draft.files).every(([name, text]) => text === live.files[name]);
 
-// useSource gives
-//   live      the newest version: source, files, version, hash
-//   text      the script as it is here, and files its embedded files
-//   isEdited  whether that is not what is live; hasConflict, whether somebody else has saved a version meanwhile
-//   write(text, file)  changes the script, or an embedded file
-//   discard()  forgets the edits, and gives a function that brings them back
-//   rebase()   puts them on top of the newest version
-//   save(message)  gives the answer, with what undo needs
-export function useSource({ id, path, fresh }) {
+// useSource returns:
+//   live               the latest version: { source, files, version, hash }
+//   text, files        the script and its embedded files, including edits
+//   isEdited           whether there is a draft
+//   hasConflict        whether another version was saved since the draft was created
+//   write(text, file)  edits the script or an embedded file
+//   discard()          drops the draft and returns a function that restores it
+//   rebase()           bases the draft on the latest version
+//   save(message)      returns the response, plus the data that undo needs
+export function useSource({ id, path, isNew }) {
   const version = byID.value.get(id)?.version;
-  const [live, setLive] = useState(fresh ? nothing : null);
+  const [live, setLive] = useState(isNew ? emptySource : null);
   const [error, setError] = useState(null);
   const [isSaving, setSaving] = useState(false);
   const isReading = useRef(false);
@@ -51,49 +52,49 @@ export function useSource({ id, path, fresh }) {
       batch(() => {
         setLive(next);
         setError(null);
-        if (drafts.value[id] && isSame(drafts.value[id], next)) keepDraft(id, null);
+        if (drafts.value[id] && isSame(drafts.value[id], next)) saveDraft(id, null);
       });
     } catch (error) {
       setError(error);
     }
   };
   useEffect(() => {
-    if (fresh || isReading.current || (live && !(version > live.version))) return; // the list has no modules
+    if (isNew || isReading.current || (live && !(version > live.version))) return; // modules are not in byID
     isReading.current = true;
     load().finally(() => (isReading.current = false));
-  }, [fresh, version, live]);
-  useReturn(error, load);
+  }, [isNew, version, live]);
+  useRetry(error, load);
 
   const now = { text: draft?.text ?? live?.source, files: { ...live?.files, ...draft?.files } };
-  useEffect(() => (fresh ? begin(id, path) : undefined), []); // until somebody leaves the page: a save must not forget the text
+  useEffect(() => (isNew ? startDraft(id, path) : undefined), []); // clean up on unmount only, not after a save
   useEffect(() => {
-    if (!fresh || !live?.version) return;
-    keepDraft(id, { ...now, path }); // somebody has deleted the object: it can be saved again
-    setLive(nothing);
-  }, [fresh]);
+    if (!isNew || !live?.version) return;
+    saveDraft(id, { ...now, path }); // the object was deleted; keep its source as a draft
+    setLive(emptySource);
+  }, [isNew]);
 
   const write = (text, file) => {
     const old = drafts.value[id] || { text: live.source, files: {}, hash: live.hash };
     const next = file ? { ...old, files: { ...old.files, [file]: text } } : { ...old, text };
-    keepDraft(id, isSame(next, live) && !fresh ? null : next);
+    saveDraft(id, isSame(next, live) && !isNew ? null : next);
   };
   const save = async message => {
     const sent = drafts.value[id];
     const body = {
       ...sourceOf(sent),
-      path: fresh ? path : undefined,
+      path: isNew ? path : undefined,
       author: by(),
       message: message || undefined,
     };
     setSaving(true);
     try {
       const condition = sent.hash && { 'If-Match': `"${sent.hash}"` };
-      const { body: done, tag } = await exchange(object(id, '/source'), sending('PUT', body, condition));
-      const newest = await read(id); // somebody else may have saved one since
+      const { body: done, tag } = await fetchWithTag(object(id, '/source'), jsonOptions('PUT', body, condition));
+      const newest = await read(id); // another client may have saved since
       batch(() => {
-        const later = drafts.value[id]; // and somebody may have typed
+        const edited = drafts.value[id]; // the user may have kept typing
         setLive(newest);
-        keepDraft(id, later && later !== sent && !isSame(later, newest) ? { ...later, hash: JSON.parse(tag) } : null);
+        saveDraft(id, edited && edited !== sent && !isSame(edited, newest) ? { ...edited, hash: JSON.parse(tag) } : null);
       });
       return { ...done, before: live.version, sent, tag };
     } catch (error) {
@@ -114,38 +115,38 @@ export function useSource({ id, path, fresh }) {
     write,
     save,
     discard() {
-      keepDraft(id, null);
-      return () => keepDraft(id, draft);
+      saveDraft(id, null);
+      return () => saveDraft(id, draft);
     },
-    rebase: () => keepDraft(id, { ...drafts.value[id], hash: live.hash }),
+    rebase: () => saveDraft(id, { ...drafts.value[id], hash: live.hash }),
   };
 }
 
-// rollBack makes the text of an earlier version the newest one, if the newest one has still this tag. It gives the new tag with the answer.
+// rollBack restores an earlier version if the current ETag matches tag. It returns the response and the new ETag.
 export async function rollBack(id, version, tag) {
   const body = { version_id: version, author: by() };
-  const done = await exchange(object(id, '/rollback'), sending('POST', body, { 'If-Match': tag }));
+  const done = await fetchWithTag(object(id, '/rollback'), jsonOptions('POST', body, { 'If-Match': tag }));
   return { ...done.body, tag: done.tag };
 }
 
-// undo takes a save back, and the draft that was saved is a draft again.
+// undo reverts a save and restores its draft.
 export async function undo(id, { before, sent, tag }) {
   const done = await rollBack(id, before, tag);
-  keepDraft(id, { ...sent, ...drafts.value[id], hash: JSON.parse(done.tag) });
+  saveDraft(id, { ...sent, ...drafts.value[id], hash: JSON.parse(done.tag) });
 }
 
-// begin gives a new object a script to begin with, until the function that it gives is called. It is forgotten if nobody has changed it.
-function begin(id, path) {
+// startDraft creates a draft from the new-object template. The returned cleanup function discards the draft if unedited.
+function startDraft(id, path) {
   let starter;
-  let over = false;
+  let canceled = false;
   const put = text => {
-    if (over || drafts.value[id]) return;
+    if (canceled || drafts.value[id]) return;
     starter = text.replaceAll('OBJECT', id);
-    keepDraft(id, { text: starter, files: {}, path });
+    saveDraft(id, { text: starter, files: {}, path });
   };
-  if (!drafts.value[id]) ask('/console/-/starter.lua').then(put, error => say(error.message, { bad: true }));
+  if (!drafts.value[id]) apiFetch('/console/-/starter.lua').then(put, error => toast(error.message, { isError: true }));
   return () => {
-    over = true;
-    if (starter && drafts.value[id]?.text === starter) keepDraft(id, null);
+    canceled = true;
+    if (starter && drafts.value[id]?.text === starter) saveDraft(id, null);
   };
 }

@@ -1,16 +1,16 @@
-// The stations: who is there and how they do, and which objects run where.
+// The Stations page: cluster members, their health and their objects.
 import { html } from '../lib/preact.js';
-import { ask, send } from './api.js';
+import { apiFetch, send } from './api.js';
 import { objects, station, stations, summary } from './store.js';
-import { Time, bytes, count, number } from './words.js';
-import { Waiting, say, sure, useLoad } from './ui.js';
+import { Time, bytes, count, number } from './format.js';
+import { Loading, toast, confirmAction, useLoad } from './ui.js';
 import { Homes } from './homes.js';
 import { Conflicts } from './conflicts.js';
 
 export function Stations() {
   const all = stations.value;
-  if (!all) return html`<div class="page"><${Waiting} /></div>`;
-  if (all.length === 1 && !all[0].cluster_address) return html`<${Alone} s=${all[0]} />`;
+  if (!all) return html`<div class="page"><${Loading} /></div>`;
+  if (all.length === 1 && !all[0].cluster_address) return html`<${Standalone} s=${all[0]} />`;
   return html`<div class="page stations">
     <h1>${count(all.length, 'station')}</h1>
     <div class="sideways">
@@ -18,9 +18,9 @@ export function Stations() {
         <thead>
           <tr>
             <th>Station</th>
-            <th>State</th>
+            <th>Status</th>
             <th class="num wide">Objects</th>
-            <th class="num wide">Behind</th>
+            <th class="num wide">Lag</th>
             <th class="num wide">CPU</th>
             <th class="num wide">Memory</th>
             <th class="wide">Version</th>
@@ -34,34 +34,34 @@ export function Stations() {
     </div>
     <${Conflicts} all=${all} />
     <${Homes} all=${all} />
-    <${Processes}><small>of ${station.value?.station_id}, which has <${Disk} /> on its disk</small><//>
+    <${Plugins}><small>on ${station.value?.station_id} · Disk: <${Disk} /></small><//>
   </div>`;
 }
 
-// ---- how a station does ----
-const words = {
-  plugin: 'a plugin is unhealthy',
-  disk: 'the disk is almost full',
-  cluster: 'has a cluster problem',
-  replication: 'behind',
-  cpu: 'busy',
+// ---- status ----
+const problemLabels = {
+  plugin: 'plugin unhealthy',
+  disk: 'disk almost full',
+  cluster: 'cluster problem',
+  replication: 'lagging',
+  cpu: 'high CPU',
 };
 
 const problemsOf = s => (summary.value?.problems || []).filter(r => r.station_id === s.station_id && !r.object_id);
 
-// stateOf gives a tone and a few words.
+// stateOf returns [tone, label].
 function stateOf(s, all) {
-  if (!s.is_active) return s.is_drained && !s.homes ? ['', 'drained, and off'] : ['err', 'does not answer'];
-  const [problem] = problemsOf(s).filter(r => words[r.kind]);
-  if (problem?.state === 'critical') return ['err', words[problem.kind]];
+  if (!s.is_active) return s.is_drained && !s.homes ? ['', 'drained, offline'] : ['err', 'unreachable'];
+  const [problem] = problemsOf(s).filter(r => problemLabels[r.kind]);
+  if (problem?.state === 'critical') return ['err', problemLabels[problem.kind]];
   if (s.is_drained) {
-    const left = s.homes + all.reduce((sum, other) => sum + other.taking_over, 0); // these need its copy until they run
-    return left ? ['warn', `draining, ${number(left)} left`] : ['', 'drained: you can stop it'];
+    const left = s.homes + all.reduce((sum, other) => sum + other.taking_over, 0); // takeovers still need this replica
+    return left ? ['warn', `draining, ${number(left)} left`] : ['', 'drained, safe to stop'];
   }
   if (s.is_syncing) return ['warn', 'syncing'];
-  if (problem) return ['warn', words[problem.kind]];
-  if (s.lag_seconds > 1) return ['warn', 'behind'];
-  if (s.metrics.cpu_percent >= 95) return ['warn', 'busy'];
+  if (problem) return ['warn', problemLabels[problem.kind]];
+  if (s.lag_seconds > 1) return ['warn', 'lagging'];
+  if (s.metrics.cpu_percent >= 95) return ['warn', 'high CPU'];
   return ['ok', 'healthy'];
 }
 
@@ -71,18 +71,20 @@ const State = ({ s, all }) => {
     ${problemsOf(s).map(r => html`<p key=${r.kind} class="why">${r.message}</p>`)}`;
 };
 
-const percent = n => `${Math.round(n)} %`;
+const percent = n => `${Math.round(n)}%`;
 
-// runs counts the objects of a station as they are listed below. Its own number counts modules, too, and is right if the list is cut.
-const runs = s =>
+// objectCount uses the object list or, if the list is truncated, the station's own count, which includes modules.
+const objectCount = s =>
   objects.value?.length === s.metrics.object_count ? objects.value.filter(o => o.home === s.station_id).length : s.homes;
 
 function Row({ s, all }) {
-  const about = [s.is_master && 'leads', s.station_id === station.value?.station_id && 'this one'].filter(Boolean).join(', ');
+  const about = [s.is_master && 'leader', s.station_id === station.value?.station_id && 'this station']
+    .filter(Boolean)
+    .join(', ');
   return html`<tr>
     <th scope="row"><b>${s.station_id}</b> <small>${about}</small><br /><small>${s.cluster_address}</small></th>
     <td class="how"><${State} s=${s} all=${all} /></td>
-    <td class="num wide">${number(runs(s))}</td>
+    <td class="num wide">${number(objectCount(s))}</td>
     <td class="num wide">${s.is_active ? `${s.lag_seconds.toFixed(s.lag_seconds ? 1 : 0)} s` : '–'}</td>
     <td class="num wide">${s.is_active ? percent(s.metrics.cpu_percent) : '–'}</td>
     <td class="num wide">${s.is_active ? percent(s.metrics.memory_percent) : '–'}</td>
@@ -91,47 +93,52 @@ function Row({ s, all }) {
   </tr>`;
 }
 
-// ---- what one can do with it ----
-// order sends something to the cluster, and then reads how the stations are.
-async function order(path, body) {
+// ---- actions ----
+// clusterAction sends a command and then reloads the station list.
+async function clusterAction(path, body) {
   try {
     await send('/api/cluster/' + path, 'POST', body);
-    stations.value = (await ask('/api/cluster/stations')).stations;
+    stations.value = (await apiFetch('/api/cluster/stations')).stations;
   } catch (error) {
-    say(error.message, { bad: true });
+    toast(error.message, { isError: true });
   }
 }
 
 function Actions({ s }) {
   const station_id = s.station_id;
   const drain = async () => {
-    const text = `The other stations take over its ${count(runs(s), 'object')}, and it gets none until you use it again. Callers wait for a moment at most.`;
-    if (await sure(`Drain ${station_id}?`, text, 'Drain')) order('drain', { station_id });
+    const text =
+      `This moves ${count(objectCount(s), 'object')} to other stations. ${station_id} gets no new objects until you undrain it. ` +
+      'Calls may be delayed briefly.';
+    if (await confirmAction(`Drain ${station_id}?`, text, 'Drain')) clusterAction('drain', { station_id });
   };
   const remove = async () => {
-    const text = `Do this only if ${station_id} is permanently gone. The others take over its objects and stop talking to it. Changes that only it has are lost. It can come back only as a new station, with an empty data folder.`;
-    if (await sure(`Remove ${station_id} from the cluster?`, text, 'Remove')) order('remove', { station_id });
+    const text =
+      `Do this only if ${station_id} is permanently gone. The other stations will take over its objects and disconnect from it. ` +
+      'Any changes that it has not replicated will be lost. It can rejoin only as a new station, with an empty data folder.';
+    if (await confirmAction(`Remove ${station_id} from the cluster?`, text, 'Remove')) clusterAction('remove', { station_id });
   };
   return html`
     ${
       s.is_drained
-        ? html`<button aria-label="Use again: ${station_id}" onClick=${() => order('drain', { station_id, undo: true })}>Use again</button>`
+        ? html`<button aria-label="Undrain ${station_id}"
+            onClick=${() => clusterAction('drain', { station_id, undo: true })}>Undrain</button>`
         : s.is_active && html`<button aria-label="Drain ${station_id}" onClick=${drain}>Drain</button>`
     }
     ${!s.is_active && html`<button class="danger" aria-label="Remove ${station_id}" onClick=${remove}>Remove</button>`}
   `;
 }
 
-// Disk says how much room there is on the station that was asked.
+// Disk shows the free space on the station that serves the console.
 function Disk() {
-  const [disk] = useLoad(() => ask('/api/objects?limit=1&sizes=true').then(answer => answer.disk), []);
+  const [disk] = useLoad(() => apiFetch('/api/objects?limit=1&sizes=true').then(response => response.disk), []);
   return disk && `${bytes(disk.free)} of ${bytes(disk.total)} free`;
 }
 
-// ---- one station alone ----
-function Alone({ s }) {
+// ---- standalone station ----
+function Standalone({ s }) {
   const facts = {
-    State: html`<${State} s=${s} all=${[s]} />`,
+    Status: html`<${State} s=${s} all=${[s]} />`,
     Objects: number(s.homes),
     CPU: percent(s.metrics.cpu_percent),
     Memory: percent(s.metrics.memory_percent),
@@ -142,25 +149,25 @@ function Alone({ s }) {
   return html`<div class="page stations">
     <h1>${s.station_id}</h1>
     <dl class="facts">${Object.entries(facts).map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
-    <${Processes} />
+    <${Plugins} />
     <section>
-      <h2>More stations</h2>
-      <p class="quiet">This station works alone: no other machine has a replica of its data. Make it the first of a cluster with this command. It
-        prints what to run on the others, and CLUSTER.md says more.</p>
+      <h2>Add stations</h2>
+      <p class="quiet">This station is not part of a cluster, so its data has no replicas. To start a cluster, run the command below.
+        It prints the command to run on the other machines. For details, run "station docs clusters".</p>
       <pre class="command">station cluster init</pre>
     </section>
   </div>`;
 }
 
-// ---- its processes ----
-function Processes({ children }) {
+// ---- plugins ----
+function Plugins({ children }) {
   const about = stations.value.find(s => s.station_id === station.value?.station_id);
   const pluginProblems = about ? problemsOf(about).filter(r => r.kind === 'plugin').length : 0;
-  const [plugins] = useLoad(() => ask('/api/plugins').then(answer => answer.plugins), [pluginProblems, station.value]);
+  const [plugins] = useLoad(() => apiFetch('/api/plugins').then(response => response.plugins), [pluginProblems, station.value]);
   return html`<section>
-    <h2>Processes ${children}</h2>
+    <h2>Plugins ${children}</h2>
     <table class="list">
-      <thead><tr><th>Plugin</th><th>State</th><th class="num">Restarts</th><th class="wide">Since</th></tr></thead>
+      <thead><tr><th>Plugin</th><th>Status</th><th class="num">Restarts</th><th class="wide">Started</th></tr></thead>
       <tbody>${plugins?.map(p => html`<${Plugin} key=${p.kind + p.name} p=${p} />`)}</tbody>
     </table>
   </section>`;

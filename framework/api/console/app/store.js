@@ -1,18 +1,18 @@
-// What several pages show. All of it comes by the one connection of live.js.
+// Data that several pages share, kept current by live.js.
 import { signal, computed, batch } from '../lib/preact.js';
-import { ask, query } from './api.js';
+import { apiFetch, query } from './api.js';
 import { follow } from './live.js';
 
-export const objects = signal(null); // as in /api/objects?details=true, sorted by id: the first mostObjects of them
-export const cut = signal(false); // whether there are more objects
-export const stations = signal(null); // as in /api/cluster/stations
-export const stats = signal(null); // as in /api/stats: the last hour of all objects, and of the 100 with most errors
-export const summary = signal(null); // as in /health/summary
-export const station = signal(null); // as in /api/cluster/info: the station that was asked
-export const failure = signal(null); // why objects could not be read
-export const now = signal(Date.now()); // for "2 min ago"; moves every 5 s
+export const objects = signal(null); // from /api/objects?details=true, sorted by ID, up to maxObjects
+export const truncated = signal(false); // whether the list is incomplete
+export const stations = signal(null); // from /api/cluster/stations
+export const stats = signal(null); // from /api/stats: last-hour totals and the 100 objects with the most errors
+export const summary = signal(null); // from /health/summary
+export const station = signal(null); // from /api/cluster/info: the station that serves the console
+export const failure = signal(null); // the error from loading objects
+export const now = signal(Date.now()); // for relative times; updated every 5 s
 
-const mostObjects = 10_000; // 2 MB
+const maxObjects = 10_000; // 2 MB
 const pageSize = 1000;
 
 export const byID = computed(() => new Map(objects.value?.map(o => [o.object_id, o])));
@@ -28,39 +28,38 @@ export const problemsByID = computed(() => {
   return found;
 });
 
-// isFailing says whether the newest version of an object has errors now, or its jobs have failed.
+// isFailing reports whether an object's latest version has recent errors or failed jobs.
 export const isFailing = id => !!problemsByID.value.get(id)?.some(r => r.state === 'critical' || r.kind === 'errors');
 
-// failing has the ids of these objects, the worst first.
+// failing lists the IDs of failing objects, worst first.
 export const failing = computed(() => [...problemsByID.value.keys()].filter(isFailing));
 
-// errorsOf gives the errors of an object in the last hour.
+// errorsOf maps object IDs to their error counts for the last hour.
 export const errorsOf = computed(() => new Map(stats.value?.objects.map(o => [o.object_id, o.errors])));
 
-// program is the version of the station that was asked.
-export const program = computed(() => stations.value?.find(s => s.station_id === station.value?.station_id)?.version);
+export const stationVersion = computed(() => stations.value?.find(s => s.station_id === station.value?.station_id)?.version);
 
-// ---- the list of objects ----
-let late; // rows that came while the list was read; null if it is not being read
-let old = true; // the list has to be read again
+// ---- object list ----
+let pendingRows; // updates received during a load; null when not loading
+let stale = true;
 
 async function load() {
-  const mine = (late = []);
-  old = false;
+  const rows = (pendingRows = []);
+  stale = false;
   try {
-    const [list, info] = await Promise.all([readObjects(), ask('/api/cluster/info')]);
-    if (late !== mine) return; // a later reset reads it anew
-    late = null;
+    const [list, info] = await Promise.all([readObjects(), apiFetch('/api/cluster/info')]);
+    if (pendingRows !== rows) return; // superseded by a later load
+    pendingRows = null;
     batch(() => {
       objects.value = list;
       station.value = info;
       failure.value = null;
-      if (mine.length) change(mine);
+      if (rows.length) change(rows);
     });
   } catch (error) {
-    if (late !== mine) return;
-    late = null;
-    old = true; // the next event tries again
+    if (pendingRows !== rows) return;
+    pendingRows = null;
+    stale = true; // retry on the next event
     failure.value = error;
   }
 }
@@ -69,17 +68,17 @@ async function readObjects() {
   const list = [];
   let cursor;
   do {
-    const page = await ask('/api/objects?' + query({ details: 'true', limit: pageSize, cursor }));
+    const page = await apiFetch('/api/objects?' + query({ details: 'true', limit: pageSize, cursor }));
     list.push(...page.objects);
     cursor = page.next_cursor;
-  } while (cursor && list.length < mostObjects);
-  cut.value = !!cursor;
+  } while (cursor && list.length < maxObjects);
+  truncated.value = !!cursor;
   return list;
 }
 
 function change(rows) {
   const next = new Map(byID.value);
-  const last = cut.value ? objects.value.at(-1).object_id : null; // of what is listed
+  const last = truncated.value ? objects.value.at(-1).object_id : null;
   for (const row of rows) {
     const before = next.get(row.object_id);
     if (row.deleted) next.delete(row.object_id);
@@ -93,10 +92,10 @@ function change(rows) {
   objects.value = [...next.values()].sort((a, b) => (a.object_id < b.object_id ? -1 : 1));
 }
 
-export function begin() {
+export function startStore() {
   follow(event => {
-    if (event.reset || (old && !late)) load();
-    if (event.objects && late) late.push(...event.objects);
+    if (event.reset || (stale && !pendingRows)) load();
+    if (event.objects && pendingRows) pendingRows.push(...event.objects);
     else if (event.objects && objects.value) change(event.objects);
     if (event.stations) stations.value = event.stations;
     if (event.stats) stats.value = event.stats;

@@ -1,36 +1,37 @@
-// Keys and values as a table: columns where the values are alike, which can be sorted.
+// Shows state as a sortable table, with one column per field when the values have the same shape.
 import { html, useState } from '../lib/preact.js';
 import { flash } from './listing.js';
-import { brief } from './words.js';
+import { brief } from './format.js';
 import { own } from './ui.js';
 
-export const mostColumns = 8;
-const mostText = 200; // characters of a cell
+export const maxColumns = 8;
+const maxText = 200; // characters per cell
 
 const isTable = v => v !== null && typeof v === 'object' && !Array.isArray(v);
 
-// inOrder sorts names as they were asked for. Where nobody has asked, those with numbers are entries, whose newest come first, and others are
-// words, from a to z. isWhole: there are no others.
-export function inOrder(names, order, isWhole) {
-  const words = isWhole && names.some(name => !/\d/.test(name));
+// inOrder sorts names in descending order (newest first) by default, or ascending if the list is complete and contains a name
+// without digits.
+export function inOrder(names, order, isComplete) {
+  const words = isComplete && names.some(name => !/\d/.test(name));
   order ||= words ? 'asc' : 'desc';
-  const sorted = [...names].sort(); // JSON.parse puts keys such as "10" first
+  const sorted = [...names].sort(); // JSON.parse puts integer keys first
   return { order, names: order === 'desc' ? sorted.reverse() : sorted };
 }
 
-// tableOf makes each key a row, and the fields that most of the values have its columns. A cell is [key, value].
+// tableOf builds one row per key, with a column for each field that most values have. A cell is [key, value].
 export function tableOf(folder, keys, state) {
   const tables = keys.map(key => state[key]).filter(isTable);
   const uses = new Map();
   if (tables.length > 1 && tables.length >= 0.8 * keys.length)
     for (const field of tables.flatMap(Object.keys)) uses.set(field, (uses.get(field) || 0) + 1);
-  const columns = [...uses.keys()].filter(field => uses.get(field) >= tables.length / 2).slice(0, mostColumns);
+  const columns = [...uses.keys()].filter(field => uses.get(field) >= tables.length / 2).slice(0, maxColumns);
   const cells = key =>
     columns.length && isTable(state[key]) ? columns.map(field => [key, own(state[key], field)]) : [[key, state[key]]];
   return { columns, rows: keys.map(key => ({ name: key.slice(folder.length) || key, key, cells: cells(key) })) };
 }
 
-// crossTable makes one row of keys such as customer:ada:orders and customer:ada:spent: "ada" with two columns. It gives null if they do not fit.
+// crossTable pivots keys such as customer:ada:orders and customer:ada:spent into a row "ada" with two columns. It returns null if
+// the keys do not have that shape.
 export function crossTable(folder, state, order) {
   const rows = new Map();
   const columns = new Set();
@@ -41,7 +42,7 @@ export function crossTable(folder, state, order) {
     if (!rows.has(name)) rows.set(name, new Map());
     rows.get(name).set(field, [key, value]);
   }
-  if (rows.size < 2 || columns.size > mostColumns) return null;
+  if (rows.size < 2 || columns.size > maxColumns) return null;
   const { names } = inOrder([...rows.keys()], order);
   const sorted = [...columns].sort();
   return { columns: sorted, rows: names.map(name => ({ name, cells: sorted.map(field => rows.get(name).get(field) || []) })) };
@@ -50,9 +51,9 @@ export function crossTable(folder, state, order) {
 const isTime = v => typeof v === 'string' && /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z$/.test(v);
 const day = { day: 'numeric', month: 'short', hour: '2-digit', minute: '2-digit', second: '2-digit', hour12: false };
 
-// A text stands without quotes, unless it would pass for something else.
+// Quote a string only if it looks like another type.
 const plain = v =>
-  typeof v === 'string' && /^(-?[\d.]+|true|false|null|)$/.test(v) ? JSON.stringify(v) : brief(v).slice(0, mostText);
+  typeof v === 'string' && /^(-?[\d.]+|true|false|null|)$/.test(v) ? JSON.stringify(v) : brief(v).slice(0, maxText);
 
 function Text({ value }) {
   if (value === undefined) return html`<span class="quiet">–</span>`;
@@ -63,11 +64,10 @@ function Text({ value }) {
 
 const compare = (a, b) => {
   if (a === b) return 0;
-  if (a === undefined || b === undefined) return a === undefined ? 1 : -1; // what is missing comes last
+  if (a === undefined || b === undefined) return a === undefined ? 1 : -1; // missing values sort last
   return typeof a === typeof b ? (a < b ? -1 : 1) : typeof a < typeof b ? -1 : 1;
 };
 
-// sortBy sorts rows by a column, { at, down }.
 function sortBy(rows, sort) {
   if (!sort) return rows;
   const sorted = [...rows].sort((a, b) => compare(a.cells[sort.at]?.[1], b.cells[sort.at]?.[1]));
@@ -81,29 +81,31 @@ function Head({ title, isNumber, down, onSort }) {
   </th>`;
 }
 
-// Row has one button if its value is that of one key, and else one in each cell.
+// Row renders one button per key: for the whole row or for each cell.
 function Row({ row, columns, numbers, found, open, onOpen }) {
-  const look = key => `${key !== undefined && open === key ? 'open' : ''} ${flash(found, key)}`;
+  const classes = key => `${key !== undefined && open === key ? 'open' : ''} ${flash(found, key)}`;
   const cell = ([key, value], i) => {
     const span = columns.length && row.cells.length < columns.length ? columns.length : null;
-    return html`<td class="${numbers[i] && !span ? 'num' : ''} ${row.key ? '' : look(key)}" colspan=${span} onClick=${() => key && !row.key && onOpen(key)}>
-      ${row.key || !key ? html`<${Text} value=${value} />` : html`<button class="link" aria-label=${key}><${Text} value=${value} /></button>`}
+    const text = html`<${Text} value=${value} />`;
+    return html`<td class="${numbers[i] && !span ? 'num' : ''} ${row.key ? '' : classes(key)}" colspan=${span}
+      onClick=${() => key && !row.key && onOpen(key)}>
+      ${row.key || !key ? text : html`<button class="link" aria-label=${key}>${text}</button>`}
     </td>`;
   };
-  return html`<tr class=${row.key ? look(row.key) : ''} onClick=${() => row.key && onOpen(row.key)}>
+  return html`<tr class=${row.key ? classes(row.key) : ''} onClick=${() => row.key && onOpen(row.key)}>
     <th scope="row">${row.key ? html`<button class="link">${row.name}</button>` : row.name}</th>
     ${row.cells.map(cell)}
     <td class="fill"></td>
   </tr>`;
 }
 
-// Table shows rows. The column of the keys is sorted by the station, and others by the browser: isPart says that there are more rows.
-// An empty column takes the room that is left.
-export function Table({ columns, rows, found, onTurn, isPart, open, onOpen }) {
+// The station sorts by key, and the browser sorts by other columns. isPart means that there are more rows. An empty last column
+// fills the remaining width.
+export function Table({ columns, rows, found, onReverse, isPart, open, onOpen }) {
   const [sort, setSort] = useState(null);
   const numbers = columns.map((_, i) => rows.every(row => [undefined, 'number'].includes(typeof row.cells[i]?.[1])));
   const sortAt = at => setSort({ at, down: sort?.at === at && !sort.down });
-  const byKey = () => (sort ? setSort(null) : onTurn());
+  const byKey = () => (sort ? setSort(null) : onReverse());
   return html`<div class="sideways values">
     <table class="list ${columns.length ? 'columns' : ''}">
       ${
@@ -111,7 +113,10 @@ export function Table({ columns, rows, found, onTurn, isPart, open, onOpen }) {
         html`<thead>
         <tr>
           <${Head} title="key" down=${sort ? undefined : found.order === 'desc'} onSort=${byKey} />
-          ${columns.map((title, i) => html`<${Head} key=${title} title=${title} isNumber=${numbers[i]} down=${sort?.at === i ? sort.down : undefined} onSort=${() => sortAt(i)} />`)}
+          ${columns.map(
+            (title, i) => html`<${Head} key=${title} title=${title} isNumber=${numbers[i]}
+            down=${sort?.at === i ? sort.down : undefined} onSort=${() => sortAt(i)} />`,
+          )}
           <td class="fill"></td>
         </tr>
       </thead>`
@@ -123,6 +128,6 @@ export function Table({ columns, rows, found, onTurn, isPart, open, onOpen }) {
         )}
       </tbody>
     </table>
-    ${sort && isPart && html`<p class="quiet" role="status">Only these ${rows.length} rows are sorted. There are more.</p>`}
+    ${sort && isPart && html`<p class="quiet" role="status">Sorting applies only to the ${rows.length} rows on this page.</p>`}
   </div>`;
 }

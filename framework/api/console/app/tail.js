@@ -1,11 +1,10 @@
-// A log as it grows. What the connection brings and what is read from the log are joined by their entry_id: no entry is missing or there
-// twice, also if the station was away meanwhile.
+// Tails a log. Streamed and fetched entries are merged by entry_id, so a reconnect causes no gaps or duplicates.
 import { signal, batch } from '../lib/preact.js';
-import { ask, object as addressOf, query } from './api.js';
+import { apiFetch, object as objectURL, query } from './api.js';
 import { follow } from './live.js';
 
-const page = 200; // entries that are read at once
-export const most = 500; // entries that are shown, or that wait, unless somebody asks for older ones
+const page = 200; // entries per request
+export const max = 500; // entries shown or held, unless the user loads older ones
 
 const numbers = new Intl.Collator('en', { numeric: true });
 
@@ -14,35 +13,35 @@ function newestFirst(a, b) {
   return a.timestamp < b.timestamp ? 1 : -1;
 }
 
-// join adds entries to others that are sorted, the newest first.
+// join merges two lists of entries, newest first, without duplicates.
 export function join(list, others) {
   const known = new Set(list.map(e => e.entry_id));
   return [...list, ...others.filter(e => !known.has(e.entry_id))].sort(newestFirst);
 }
 
-// Tail follows the log of an object, or of all, until end is called. filter has the parameters that select entries (HTTP.md, "Logs").
-// reading says whether somebody reads now: then new entries wait.
+// Tail follows the log of one object or all objects until end is called. filter holds the log query parameters. New entries are
+// held back while reading() returns true.
 export class Tail {
-  list = signal(null); // what is shown, the newest first
-  held = signal([]); // what waits
-  cut = signal(false); // more had to wait than is kept: the log is read anew instead
-  older = signal(false); // the log has entries from before those in list
+  list = signal(null); // visible entries, newest first
+  held = signal([]); // entries held back
+  overflowed = signal(false); // too many held entries, so a reload is needed
+  older = signal(false); // whether older entries exist
   error = signal(null);
 
-  #cursor; // leads to the entries before list; null if some of list were dropped
-  #missing; // what still has to be read: entries since this time, or the newest ones if it is ''
-  #round; // of reading it
+  #cursor; // for older entries; null if list was trimmed
+  #missing; // start time of the gap to fetch, or '' for the newest entries
+  #round; // identifies the current fetch
   #end = new AbortController();
 
   constructor({ object, filter, reading }) {
-    this.path = object ? addressOf(object, '/logs?') : '/api/logs?';
+    this.path = object ? objectURL(object, '/logs?') : '/api/logs?';
     this.filter = filter;
     this.reading = reading;
-    const hear = event => {
+    const onEvent = event => {
       if (event.reset) this.#read(event.since);
       this.add((event.logs || []).filter(e => !object || e.object_id === object));
     };
-    this.unfollow = follow(hear, { objects: object ? [object] : [], logs: filter });
+    this.unfollow = follow(onEvent, { objects: object ? [object] : [], logs: filter });
   }
 
   end() {
@@ -50,31 +49,31 @@ export class Tail {
     this.#end.abort();
   }
 
-  // show has what waits appear.
+  // show reveals the held entries.
   show() {
-    if (this.cut.value) this.#read();
+    if (this.overflowed.value) this.#read();
     else this.#put();
   }
 
-  // more adds older entries.
+  // more loads older entries.
   async more() {
     const round = this.#round;
     const size = this.list.value.length;
-    // Without a cursor it begins with those of the same millisecond as the last one.
+    // Without a cursor, start at the last entry's millisecond, inclusive.
     const until = () => new Date(Date.parse(this.list.value.at(-1).timestamp) + 1).toISOString();
-    let answer = await this.#ask(this.#cursor ? { cursor: this.#cursor } : { until: until() });
+    let response = await this.#fetch(this.#cursor ? { cursor: this.#cursor } : { until: until() });
     while (round === this.#round) {
       batch(() => {
-        this.list.value = join(this.list.value, answer.logs);
-        this.#before(answer.next_cursor);
+        this.list.value = join(this.list.value, response.logs);
+        this.#before(response.next_cursor);
       });
-      if (!answer.next_cursor || this.list.value.length > size) return;
-      answer = await this.#ask({ cursor: answer.next_cursor });
+      if (!response.next_cursor || this.list.value.length > size) return;
+      response = await this.#fetch({ cursor: response.next_cursor });
     }
   }
 
-  #ask(fields) {
-    return ask(this.path + query({ ...this.filter, limit: page, ...fields }), { signal: this.#end.signal });
+  #fetch(fields) {
+    return apiFetch(this.path + query({ ...this.filter, limit: page, ...fields }), { signal: this.#end.signal });
   }
 
   #before(cursor) {
@@ -82,11 +81,11 @@ export class Tail {
     this.older.value = cursor !== undefined;
   }
 
-  // add takes new entries. Without any, it shows what waits if nobody reads any more.
+  // add holds new entries, then shows all held entries unless the user is reading.
   add(entries = []) {
     batch(() => {
       if (entries.length) this.#hold(entries);
-      if (this.#missing === undefined && !this.reading() && (this.cut.value || this.held.value.length)) this.show();
+      if (this.#missing === undefined && !this.reading() && (this.overflowed.value || this.held.value.length)) this.show();
     });
   }
 
@@ -94,53 +93,53 @@ export class Tail {
     const shown = new Set(this.list.value?.map(e => e.entry_id));
     const fresh = entries.filter(e => !shown.has(e.entry_id));
     const held = join(this.held.value, fresh);
-    if (held.length > most) this.cut.value = true;
-    this.held.value = held.slice(0, most);
+    if (held.length > max) this.overflowed.value = true;
+    this.held.value = held.slice(0, max);
   }
 
   #put() {
     const list = join(this.list.value, this.held.value);
     batch(() => {
       this.held.value = [];
-      this.list.value = list.slice(0, most);
-      if (list.length > most) this.#before(null);
+      this.list.value = list.slice(0, max);
+      if (list.length > max) this.#before(null);
     });
   }
 
-  // #read reads the newest entries, or those since a time if others are there already.
+  // #read fetches the newest entries or, once the list is loaded, entries since the given time.
   async #read(since = '') {
     if (!this.list.value) since = '';
-    if (this.#missing === undefined || since < this.#missing) this.#missing = since; // '' comes before all times
+    if (this.#missing === undefined || since < this.#missing) this.#missing = since; // '' sorts before any time
     const round = (this.#round = {});
-    if (!this.#missing) batch(() => ([this.held.value, this.cut.value] = [[], false]));
+    if (!this.#missing) batch(() => ([this.held.value, this.overflowed.value] = [[], false]));
     try {
-      const answer = await this.#newest(this.#missing);
-      if (round === this.#round) batch(() => this.#take(answer));
+      const response = await this.#newest(this.#missing);
+      if (round === this.#round) batch(() => this.#merge(response));
     } catch (error) {
       if (error.name === 'AbortError' || round !== this.#round) return;
       if ([0, 429, 503, 504].includes(error.status)) {
         setTimeout(() => round === this.#round && !this.#end.signal.aborted && this.#read(this.#missing), 1000);
-        return; // the station starts, or is busy
+        return; // the station is starting or busy
       }
-      this.unfollow(); // it would refuse to follow this, too
+      this.unfollow(); // the stream would reject this filter too
       this.error.value = error;
     }
   }
 
-  // A page ends after a while, even if nothing on it fits (HTTP.md, "Logs").
+  // The station limits the time spent on each page, so a page can be empty and still have a cursor.
   async #newest(since) {
-    let answer = await this.#ask({ since });
-    while (!answer.logs.length && answer.next_cursor) answer = await this.#ask({ since, cursor: answer.next_cursor });
-    return answer;
+    let response = await this.#fetch({ since });
+    while (!response.logs.length && response.next_cursor) response = await this.#fetch({ since, cursor: response.next_cursor });
+    return response;
   }
 
-  #take({ logs, next_cursor }) {
+  #merge({ logs, next_cursor }) {
     const all = !this.#missing;
     this.#missing = undefined;
     if (all) {
       this.list.value = logs;
       this.#before(next_cursor);
-    } else if (next_cursor) this.cut.value = true;
+    } else if (next_cursor) this.overflowed.value = true;
     this.add(all ? [] : logs);
   }
 }

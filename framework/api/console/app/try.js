@@ -1,22 +1,21 @@
-// Opens the panel in which one tries an object (panel.js), and hands it what to try.
+// Opens the try panel (panel.js) and tells it what to run.
 import { signal, effect } from '../lib/preact.js';
 import { path } from './route.js';
 
-export const tryOpen = signal(false); // the panel takes no room until it is used
+export const tryOpen = signal(false);
 
-// What another part of the page gives the panel to try: { id, subject }. A subject is a recorded call or a job; without one it is the
-// request in the panel.
-export const handed = signal(null);
+// pendingTry is { id, subject }, where subject is a recorded call or a job. Without a subject, the panel runs its own request.
+export const pendingTry = signal(null);
 
-function hand(id, subject) {
-  handed.value = { id, subject };
+function openWith(id, subject) {
+  pendingTry.value = { id, subject };
   tryOpen.value = true;
 }
-export const replayCall = (id, call) => hand(id, { call });
-export const tryJob = (id, job) => hand(id, { job });
-export const tryNow = id => hand(id);
+export const replayCall = (id, call) => openWith(id, { call });
+export const tryJob = (id, job) => openWith(id, { job });
+export const tryNow = id => openWith(id);
 
-// Ctrl-Enter tries, but where it sends a form.
+// Ctrl-Enter starts a dry run, except in forms and dialogs.
 addEventListener('keydown', event => {
   const [page, id] = path.value;
   if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey) || event.defaultPrevented) return;
@@ -25,15 +24,15 @@ addEventListener('keydown', event => {
   tryNow(id);
 });
 
-// Whoever closes the panel comes back to where they were.
+// Restore focus when the panel closes.
 let before = null;
-export const focus = { isDue: false }; // the panel was opened, and has not taken the focus yet
+export const focus = { isDue: false }; // the panel has opened but is not focused yet
 effect(() => {
   if (tryOpen.value) {
-    focus.isDue = !handed.peek();
+    focus.isDue = !pendingTry.peek();
     before = document.activeElement;
     while (before?.shadowRoot?.activeElement) before = before.shadowRoot.activeElement;
   } else if (document.activeElement?.closest('.try')) {
-    requestAnimationFrame(() => before.focus()); // a phone shows it again by then
+    requestAnimationFrame(() => before.focus()); // on a phone, the element is still hidden
   }
 });

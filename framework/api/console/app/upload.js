@@ -1,10 +1,10 @@
-// Uploads go on while one looks at other pages. They are sent one after the other, since an object takes them so, too.
+// The upload queue. It survives navigation. Files are sent one at a time, because objects store uploads serially.
 import { html, signal } from '../lib/preact.js';
-import { Refusal, ask, object } from './api.js';
-import { say, sure } from './ui.js';
-import { bytes } from './words.js';
+import { ApiError, apiFetch, object } from './api.js';
+import { toast, confirmAction } from './ui.js';
+import { bytes } from './format.js';
 
-const waiting = signal([]); // { id, name, file, sent, stop, error }, the first one without an error is on its way
+const waiting = signal([]); // { id, name, file, sent, stop, error }; the first without an error is active
 
 const change = (item, fields) => {
   waiting.value = waiting.value.map(other => (other.key === item.key ? { ...other, ...fields } : other));
@@ -13,28 +13,27 @@ const drop = item => {
   waiting.value = waiting.value.filter(other => other.key !== item.key);
 };
 
-// address gives that of a file.
-export const address = (id, name) => object(id, '/files/' + encodeURIComponent(name));
+export const fileURL = (id, name) => object(id, '/files/' + encodeURIComponent(name));
 
-// find gives what the station says of a file, or nothing if there is none.
+// find returns a file's metadata, or undefined.
 export async function find(id, name) {
-  const { files } = await ask(object(id, '/files', { prefix: name, limit: 1 }));
+  const { files } = await apiFetch(object(id, '/files', { prefix: name, limit: 1 }));
   return files[0]?.name === name ? files[0] : undefined;
 }
 
-// send puts a file, and tells how far it is. fetch cannot do that.
+// send uses XMLHttpRequest because fetch cannot report upload progress.
 const send = (item, headers) =>
   new Promise((done, fail) => {
     const request = new XMLHttpRequest();
-    request.open('PUT', address(item.id, item.name));
+    request.open('PUT', fileURL(item.id, item.name));
     for (const [name, value] of Object.entries(headers)) request.setRequestHeader(name, value);
     request.responseType = 'json';
     request.upload.onprogress = event => change(item, { sent: event.loaded });
     request.onload = () =>
       request.status < 400
         ? done(true)
-        : fail(new Refusal(request.status, request.response, `The station answered ${request.status}.`));
-    request.onerror = () => fail(new Refusal(0, null, 'The upload broke off.'));
+        : fail(new ApiError(request.status, request.response, `Request failed with status ${request.status}.`));
+    request.onerror = () => fail(new ApiError(0, null, 'The upload was interrupted.'));
     request.onabort = () => done(false);
     change(item, { stop: () => request.abort() });
     request.send(item.file);
@@ -42,26 +41,29 @@ const send = (item, headers) =>
 
 async function put(item) {
   const old = await find(item.id, item.name);
-  const answer =
+  const confirmed =
     old &&
-    (await sure(`Replace ${item.name}?`, 'The object has a file of this name. Nobody can bring it back.', 'Replace the file'));
-  if (old && !answer) return;
+    (await confirmAction(
+      `Replace ${item.name}?`,
+      'A file with this name already exists. Replacing it cannot be undone.',
+      'Replace file',
+    ));
+  if (old && !confirmed) return;
   const condition = old ? { 'If-Match': `"${old.hash}"` } : { 'If-None-Match': '*' };
   const stored = await send(item, { 'Content-Type': item.file.type || 'application/octet-stream', ...condition });
-  if (stored) say(`${item.name} is stored`);
+  if (stored) toast(`Uploaded ${item.name}.`);
 }
 
 let lastKey = 0;
 let running = false;
 
-// upload adds files to those that wait.
 export async function upload(id, folder, files) {
   const items = files.map(file => ({ key: ++lastKey, id, name: folder + file.name, file, sent: 0 }));
   waiting.value = [...waiting.value, ...items];
   run();
 }
 
-// Whoever leaves the console would break them off: the browser asks.
+// Leaving the console would abort the uploads, so ask for confirmation.
 addEventListener('beforeunload', event => running && event.preventDefault());
 
 async function run() {
@@ -73,21 +75,21 @@ async function run() {
       drop(item);
     } catch (error) {
       change(item, { error: error.message });
-      say(`${item.name}: ${error.message}`, { bad: true });
+      toast(`${item.name}: ${error.message}`, { isError: true });
     }
   }
   running = false;
 }
 
-const again = item => {
+const retry = item => {
   change(item, { error: null, sent: 0 });
   run();
 };
 
-// Uploads shows those of an object that are not there yet. One that has failed stays until somebody has seen it.
+// Uploads lists an object's pending uploads. Failed uploads stay until dismissed.
 export function Uploads({ id }) {
-  const mine = waiting.value.filter(item => item.id === id);
-  if (!mine.length) return null;
+  const items = waiting.value.filter(item => item.id === id);
+  if (!items.length) return null;
   const row = item =>
     html`<li key=${item.key} class="row">
       <span>${item.name}</span>
@@ -95,15 +97,15 @@ export function Uploads({ id }) {
         item.error
           ? html`<span class="err">${item.error}</span>
             <div class="row">
-              <button aria-label="Try ${item.name} again" onClick=${() => again(item)}>Try again</button>
-              <button aria-label="Forget ${item.name}" onClick=${() => drop(item)}>Forget</button>
+              <button aria-label="Retry ${item.name}" onClick=${() => retry(item)}>Retry</button>
+              <button aria-label="Dismiss ${item.name}" onClick=${() => drop(item)}>Dismiss</button>
             </div>`
           : html`<progress aria-label=${item.name} max=${item.file.size || 1} value=${item.sent} />
             <small>${bytes(item.sent)} of ${bytes(item.file.size)}</small>
-            <button aria-label="Stop ${item.name}" onClick=${() => (item.stop ? item.stop() : drop(item))}>Stop</button>`
+            <button aria-label="Cancel ${item.name}" onClick=${() => (item.stop ? item.stop() : drop(item))}>Cancel</button>`
       }
     </li>`;
   return html`<ul class="uploads">
-    ${mine.slice(0, 5).map(row)} ${mine.length > 5 && html`<li class="quiet">${mine.length - 5} more</li>`}
+    ${items.slice(0, 5).map(row)} ${items.length > 5 && html`<li class="quiet">${items.length - 5} more</li>`}
   </ul>`;
 }

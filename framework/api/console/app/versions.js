@@ -1,55 +1,60 @@
-// What ran before, what each version changed, and the way back.
+// The Versions tab: history, diffs and rollback.
 import { html, useEffect, useState } from '../lib/preact.js';
-import { ask, object } from './api.js';
+import { apiFetch, object } from './api.js';
 import { pageOf } from './route.js';
 import { byID } from './store.js';
 import { rollBack } from './source.js';
 import { Changes } from './diff.js';
-import { Failure, Waiting, say, useLoad } from './ui.js';
-import { Time } from './words.js';
+import { Failure, Loading, toast, useLoad } from './ui.js';
+import { Time } from './format.js';
 
 const page = 50;
-const nothing = { text: '', files: {} };
+const emptySource = { text: '', files: {} };
 
-// useVersions gives the newest versions, and a function that reads older ones if there are any.
+// useVersions returns the latest versions. Call more to load older versions.
 function useVersions(id, live) {
-  const [newest, error, again] = useLoad(() => ask(object(id, '/versions', { limit: page })), [id, live]);
-  const [older, setOlder] = useState(null); // the answer, with all pages that were read
+  const [newest, error, reload] = useLoad(() => apiFetch(object(id, '/versions', { limit: page })), [id, live]);
+  const [older, setOlder] = useState(null); // the last response, with the versions from all older pages
   useEffect(() => setOlder(null), [newest]);
   const cursor = (older || newest)?.next_cursor;
   const more = async () => {
-    const next = await ask(object(id, '/versions', { limit: page, cursor }));
+    const next = await apiFetch(object(id, '/versions', { limit: page, cursor }));
     setOlder({ ...next, versions: [...(older?.versions || []), ...next.versions] });
   };
-  return { list: newest && [...newest.versions, ...(older?.versions || [])], error, again, more: cursor && more };
+  return { list: newest && [...newest.versions, ...(older?.versions || [])], error, reload, more: cursor && more };
 }
 
-// textOf gives the script of a version, and the files that it embeds.
 async function textOf(id, number) {
-  if (!number) return nothing;
-  const { version } = await ask(object(id, '/versions/' + encodeURIComponent(number)));
+  if (!number) return emptySource;
+  const { version } = await apiFetch(object(id, '/versions/' + encodeURIComponent(number)));
   return { text: version.content, files: version.files || {} };
 }
 
 export function Versions({ id, path, rest, meta }) {
   const live = byID.value.get(id)?.version || meta.source_version;
-  const { list, error, again, more } = useVersions(id, live);
-  const [since, setSince] = useState(false); // shows what has changed since the version, in place of what it changed
-  if (!list) return error ? html`<${Failure} error=${error} again=${again} />` : html`<${Waiting} />`;
+  const { list, error, reload, more } = useVersions(id, live);
+  const [since, setSince] = useState(false); // compare with the live version instead of the previous one
+  if (!list) return error ? html`<${Failure} error=${error} reload=${reload} />` : html`<${Loading} />`;
   const chosen = Number(rest) || list[0]?.version_id;
   const isOld = chosen < live;
   const before = list.find(v => v.version_id < chosen)?.version_id || 0;
   const pair = since && isOld ? [chosen, live] : [before, chosen];
+  const ownTitle = before ? `Changes in version ${chosen}` : `Version ${chosen} (initial version)`;
+  const canRollBack = isOld && !path.startsWith('lib/');
+  const loadMore = () => more().catch(e => toast(e.message, { isError: true }));
   return html`<div class="versions">
     <ol aria-label="Versions">
-      ${list.map(v => html`<${Row} key=${v.version_id} id=${id} v=${v} isLive=${v.version_id === live} isChosen=${v.version_id === chosen} />`)}
-      ${more && html`<li><button class="plain" onClick=${() => more().catch(e => say(e.message, { bad: true }))}>Older versions</button></li>`}
+      ${list.map(
+        v => html`<${Row} key=${v.version_id} id=${id} v=${v}
+        isLive=${v.version_id === live} isChosen=${v.version_id === chosen} />`,
+      )}
+      ${more && html`<li><button class="plain" onClick=${loadMore}>Load older versions</button></li>`}
     </ol>
     <div class="scroll">
       <div class="bar">
-        <span>${since && isOld ? `What has changed since version ${chosen}` : before ? `What version ${chosen} changed` : `Version ${chosen} is the first`}</span><span class="grow" />
-        ${isOld && html`<button class="plain" aria-pressed=${since} onClick=${() => setSince(!since)}>Compare with the live version</button>`}
-        ${isOld && !path.startsWith('lib/') && html`<button onClick=${() => goBack(id, chosen, list[0])}>Go back to version ${chosen}</button>`}
+        <span>${since && isOld ? `Changes since version ${chosen}` : ownTitle}</span><span class="grow" />
+        ${isOld && html`<button class="plain" aria-pressed=${since} onClick=${() => setSince(!since)}>Compare with live</button>`}
+        ${canRollBack && html`<button onClick=${() => restore(id, chosen, list[0])}>Roll back to version ${chosen}</button>`}
       </div>
       <${Between} key=${pair.join()} id=${id} path=${path} pair=${pair} />
     </div>
@@ -65,19 +70,18 @@ const Row = ({ id, v, isLive, isChosen }) =>
     </a>
   </li>`;
 
-// Between shows what changed from one version to another.
 function Between({ id, path, pair: [from, to] }) {
-  const [texts, error, again] = useLoad(() => Promise.all([textOf(id, from), textOf(id, to)]), [id, from, to]);
-  if (error) return html`<${Failure} error=${error} again=${again} />`;
-  if (!texts) return html`<${Waiting} />`;
+  const [texts, error, reload] = useLoad(() => Promise.all([textOf(id, from), textOf(id, to)]), [id, from, to]);
+  if (error) return html`<${Failure} error=${error} reload=${reload} />`;
+  if (!texts) return html`<${Loading} />`;
   return html`<${Changes} path=${path} from=${texts[0]} to=${texts[1]} />`;
 }
 
-async function goBack(id, version, newest) {
+async function restore(id, version, newest) {
   try {
     const done = await rollBack(id, version, `"${newest.hash}"`);
-    say(done.message, { action: 'Undo', run: async () => say((await rollBack(id, newest.version_id, done.tag)).message) });
+    toast(done.message, { action: 'Undo', run: async () => toast((await rollBack(id, newest.version_id, done.tag)).message) });
   } catch (error) {
-    say(error.message, { bad: true });
+    toast(error.message, { isError: true });
   }
 }

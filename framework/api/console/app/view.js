@@ -1,25 +1,25 @@
-// What an editor does with its text. It is loaded when the first one appears.
+// Wraps a CodeMirror view. Loaded on demand.
 import { EditorState, EditorView, historyField, keymap } from '../lib/editor.js';
 import { extensions } from './codemirror.js';
 import { differences } from './compare.js';
 import { setMarks } from './marks.js';
 
 const help = 'Press Escape, then Tab to leave the editor.';
-const kept = { history: historyField };
-const memories = new Map(); // what editors had when they were closed
-const mostMemories = 20;
+const savedFields = { history: historyField };
+const savedStates = new Map(); // saved state of closed editors
+const maxSavedStates = 20;
 
-// open makes an editor in an element. latest.current has the newest properties of the component.
+// open creates an editor in element. latest.current holds the component's current props.
 export function open(element, latest) {
   const { text, mode = 'lua', label, keys = [], readOnly = false, memory } = latest.current;
   const root = element.shadowRoot || element.attachShadow({ mode: 'open' });
-  let silent = false; // while a text from outside is put in
+  let silent = false; // suppresses onInput during replace
 
   const run = name => () => {
     latest.current.keys.find(k => k.key === name).run();
     return true;
   };
-  const tell = update => {
+  const onUpdate = update => {
     if (update.docChanged && !silent) latest.current.onInput?.(update.state.sliceDoc());
   };
   const settings = {
@@ -28,14 +28,14 @@ export function open(element, latest) {
       keymap.of(keys.map(({ key }) => ({ key, preventDefault: true, run: run(key) }))),
       extensions(mode),
       EditorView.contentAttributes.of({ 'aria-label': label, ...(mode !== 'json' && { 'aria-description': help }) }),
-      EditorView.updateListener.of(tell),
+      EditorView.updateListener.of(onUpdate),
       EditorView.domEventHandlers({ beforeinput: typeOver }),
       EditorState.readOnly.of(readOnly),
       EditorState.lineSeparator.of(text.includes('\r\n') ? '\r\n' : '\n'),
     ],
   };
-  const old = memories.get(memory);
-  const state = old ? EditorState.fromJSON(old.state, settings, kept) : EditorState.create(settings);
+  const old = savedStates.get(memory);
+  const state = old ? EditorState.fromJSON(old.state, settings, savedFields) : EditorState.create(settings);
   const view = new EditorView({ root, parent: root, state, scrollTo: old?.scroll });
 
   const lineAt = n => view.state.doc.line(Math.max(1, Math.min(n, view.state.doc.lines)));
@@ -58,9 +58,9 @@ export function open(element, latest) {
       silent = false;
     },
     close() {
-      memories.delete(memory);
-      if (memory) memories.set(memory, { state: view.state.toJSON(kept), scroll: view.scrollSnapshot() });
-      if (memories.size > mostMemories) memories.delete(memories.keys().next().value);
+      savedStates.delete(memory);
+      if (memory) savedStates.set(memory, { state: view.state.toJSON(savedFields), scroll: view.scrollSnapshot() });
+      if (savedStates.size > maxSavedStates) savedStates.delete(savedStates.keys().next().value);
       view.destroy();
     },
   };
@@ -68,18 +68,18 @@ export function open(element, latest) {
   return editor;
 }
 
-// typeOver replaces the selected text by what is typed. If the browser did it, it would give the new text a style attribute, which the
-// content policy forbids and reports.
+// typeOver replaces the selection with typed text. By default, the browser adds a style attribute, which violates the Content
+// Security Policy.
 function typeOver({ inputType, isComposing, data }, view) {
   const { from, to, empty } = view.state.selection.main;
   if (inputType !== 'insertText' || isComposing || empty || !data) return false;
   const typed = () => view.state.update(view.state.replaceSelection(data), { userEvent: 'input.type', scrollIntoView: true });
-  const isHandled = view.state.facet(EditorView.inputHandler).some(handle => handle(view, from, to, data, typed)); // as brackets do
+  const isHandled = view.state.facet(EditorView.inputHandler).some(handle => handle(view, from, to, data, typed)); // auto-close
   if (!isHandled) view.dispatch(typed());
   return true;
 }
 
-// changesTo gives what makes a text another one, line by line: so the cursor stays in its line.
+// changesTo diffs the document against text by line, so that the edits keep the cursor on its line.
 function changesTo({ doc, lineBreak }, text) {
   const lines = text.split(lineBreak);
   return differences([...doc.iterLines()], lines).map(([from, to, first, last]) => {

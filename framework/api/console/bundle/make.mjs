@@ -1,9 +1,9 @@
-// Writes ../lib, which is committed: the libraries as two files, and their licences. See "Renew the libraries" in ../DESIGN.md.
+// Builds ../lib, which is committed: the bundles and their licenses. See "Update the libraries" in ../DESIGN.md.
 import { build } from 'esbuild';
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 
 const { metafile } = await build({
-  entryPoints: ['preact.js', 'editor.js'],
+  entryPoints: ['preact.js', 'editor.js', 'highlight.js'],
   outdir: '../lib',
   bundle: true,
   format: 'esm',
@@ -12,7 +12,7 @@ const { metafile } = await build({
   metafile: true,
 });
 
-function licence(name) {
+function license(name) {
   const folder = `node_modules/${name}`;
   const { version } = JSON.parse(readFileSync(`${folder}/package.json`));
   const file = readdirSync(folder).find(f => /^licen[cs]e/i.test(f));
@@ -20,5 +20,5 @@ function licence(name) {
 }
 
 const packages = Object.keys(metafile.inputs).map(file => file.match(/node_modules\/((?:@[^/]+\/)?[^/]+)/)?.[1]);
-const texts = [...new Set(packages)].filter(Boolean).sort().map(licence);
+const texts = [...new Set(packages)].filter(Boolean).sort().map(license);
 writeFileSync('../lib/LICENSES.txt', texts.join('\n\n----\n\n'));

@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// load gives a VM that no limit ends, and that is measured when the test says so.
+// load returns a VM with effectively no limits. The VM's memory is measured only when the test requests a measurement.
 func load(t *testing.T, source string) *luahost.VM {
 	t.Helper()
 	p, err := luahost.Compile([]byte(source))
@@ -31,17 +31,17 @@ func load(t *testing.T, source string) *luahost.VM {
 	return vm
 }
 
-// nobody is an Object that no script asks for anything.
-type nobody struct{ model.Object }
+// unusedObject is a model.Object for scripts that never access their object.
+type unusedObject struct{ model.Object }
 
 func call(t *testing.T, vm *luahost.VM) {
 	t.Helper()
-	if _, err := vm.Call(t.Context(), nobody{}, model.Request{Call: model.Call{Method: "GET"}}); err != nil {
+	if _, err := vm.Call(t.Context(), unusedObject{}, model.Request{Call: model.Call{Method: "GET"}}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// inUse gives the bytes of everything alive in this process.
+// inUse returns the size of the process's live heap in bytes.
 func inUse() int64 {
 	runtime.GC()
 	var s runtime.MemStats
@@ -49,8 +49,7 @@ func inUse() int64 {
 	return int64(s.HeapAlloc)
 }
 
-// TestCharges: each kind of thing is charged where it is made, beside what
-// every instruction is charged.
+// TestCharges checks that each kind of allocation is charged, on top of the fixed charge per instruction.
 func TestCharges(t *testing.T) {
 	const n = 10_000
 	for body, each := range map[string]int64{
@@ -73,7 +72,8 @@ func TestCharges(t *testing.T) {
 		"local s = json.decode(quoted)":     200,
 		"pcall(error, text)":                100,
 	} {
-		vm := load(t, "local kept, text = {}, ('x'):rep(100) local quoted = '\"' .. text .. '\"' function GET() for i = 1, 10000 do "+body+" end end")
+		vm := load(t,
+			"local kept, text = {}, ('x'):rep(100) local quoted = '\"' .. text .. '\"' function GET() for i = 1, 10000 do "+body+" end end")
 		vm.Forget()
 		call(t, vm)
 		if all, instructions := vm.Charged(); all-instructions < n*each {
@@ -82,7 +82,7 @@ func TestCharges(t *testing.T) {
 	}
 }
 
-// TestReachable: a mebibyte counts wherever a script keeps it, and once only.
+// TestReachable checks that a 1 MiB string is counted exactly once, wherever the script keeps it.
 func TestReachable(t *testing.T) {
 	for name, source := range map[string]string{
 		"global":                "kept = S()",
@@ -90,31 +90,33 @@ func TestReachable(t *testing.T) {
 		"named field":           "kept = { x = S() }",
 		"field":                 "kept = { [true] = S() }",
 		"key":                   "kept = { [S()] = 1 }",
-		"key of old":            "kept = { [S()] = 1 } for k in pairs(kept) do kept[k] = nil end",
+		"deleted key":           "kept = { [S()] = 1 } for k in pairs(kept) do kept[k] = nil end",
 		"metatable":             "kept = setmetatable({}, { S() })",
 		"upvalue":               "local s = S() function kept() return s end",
 		"upvalue of an upvalue": "local s = S() local function f() return s end function kept() return f end",
 		"wrapped coroutine":     "kept = coroutine.wrap(function() local s = S() coroutine.yield() return s end) kept()",
-		"coroutine not begun":   "local s = S() kept = coroutine.create(function() return s end)",
-		"stack of a coroutine":  "local f coroutine.wrap(function() local s, x = S(), 1 f = function() return x end coroutine.yield() return s end)() function kept() return f end",
-		"twice":                 "local s = S() kept = { s, s, { s }, [s] = s }",
-		"table twice":           "local s = { S() } kept = { s, s, { s }, [s] = s }",
+		"unstarted coroutine":   "local s = S() kept = coroutine.create(function() return s end)",
+		"stack of a coroutine": "local f coroutine.wrap(function() local s, x = S(), 1 f = function() return x end coroutine.yield() " +
+			"return s end)() function kept() return f end",
+		"twice":       "local s = S() kept = { s, s, { s }, [s] = s }",
+		"table twice": "local s = { S() } kept = { s, s, { s }, [s] = s }",
 	} {
 		vm := load(t, "local function S() return ('x'):rep(2 ^ 20) end "+source)
 		if n := vm.Measure(); n < 1<<20 || n > 1<<20+150<<10 {
-			t.Errorf("%s: %d bytes", name, n)
+			t.Errorf("%s: got %d bytes, want about 1 MiB", name, n)
 		}
 	}
 	vm := load(t, "kept = {}")
 	before := vm.Measure()
-	vm.Globals.RawGetString("kept").(*lua.LTable).RawSetInt(1, &lua.LUserData{Value: lua.LString(strings.Repeat("x", 1<<20)), Metatable: lua.LNil})
+	userdata := &lua.LUserData{Value: lua.LString(strings.Repeat("x", 1<<20)), Metatable: lua.LNil}
+	vm.Globals.RawGetString("kept").(*lua.LTable).RawSetInt(1, userdata)
 	vm.Kept = append(vm.Kept, lua.LString(strings.Repeat("x", 1<<20)))
 	if n := vm.Measure() - before; n < 2<<20 || n > 2<<20+4<<10 {
-		t.Errorf("a userdata and a value of the owner, of 1 MiB each, count %d", n)
+		t.Errorf("userdata and kept value of 1 MiB each: got %d bytes, want about 2 MiB", n)
 	}
 }
 
-// TestSharedIsFree: what all VMs share is in no VM's account.
+// TestSharedIsFree checks that values shared by all VMs do not count toward any VM's memory usage.
 func TestSharedIsFree(t *testing.T) {
 	empty := load(t, "").Measure()
 	all := load(t, `kept = { string, table, math, state, log, json, time, print, json.null, pcall, string.rep }`).Measure()

@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// These helpers replace those of gopher-lua, which convert arguments by Go's rules. L.CheckInt accepts no strings at
-// all.
+// These helpers replace gopher-lua's argument checks, which convert values by Go's rules instead of Lua's. For example,
+// L.CheckInt rejects all strings.
 
 // String returns argument n as a string. It raises an error unless the argument is a string or a number.
 func String(L *lua.LState, n int) string {
@@ -22,7 +22,7 @@ func String(L *lua.LState, n int) string {
 	return luavalue.Text(v)
 }
 
-// OptString is String with a default for nil.
+// OptString is like String, but returns the default value, absent, if the argument is nil.
 func OptString(L *lua.LState, n int, absent string) string {
 	if L.Get(n) == lua.LNil {
 		return absent
@@ -47,7 +47,7 @@ func Float(L *lua.LState, n int) float64 {
 	return f
 }
 
-// OptFloat is Float with a default for nil.
+// OptFloat is like Float, but returns the default value, absent, if the argument is nil.
 func OptFloat(L *lua.LState, n int, absent float64) float64 {
 	if L.Get(n) == lua.LNil {
 		return absent
@@ -64,7 +64,7 @@ func RejectNil(L *lua.LState, n int, expected string) {
 	message := expected + " expected, got nil"
 	note := Of(L).note
 	if note != "" {
-		message += ". Before that, " + note
+		message += ". Earlier, " + note
 	}
 	L.ArgError(n, message)
 }
@@ -72,7 +72,7 @@ func RejectNil(L *lua.LState, n int, expected string) {
 // Int is like Float, but truncates the result.
 func Int(L *lua.LState, n int) int { return int(Float(L, n)) }
 
-// OptInt is Int with a default for nil.
+// OptInt is like Int, but returns the default value, absent, if the argument is nil.
 func OptInt(L *lua.LState, n, absent int) int { return int(OptFloat(L, n, float64(absent))) }
 
 // Return pushes the results of a library function and returns their count.
@@ -83,16 +83,16 @@ func Return(L *lua.LState, results ...lua.LValue) int {
 	return len(results)
 }
 
-// Nothing returns nil and the reason why to the script. Unless the script receives the second result, Nothing also
-// records the reason with Note.
+// Nothing returns nil and an error message to the script. If the script discards the message, Nothing saves the message with
+// Note, so that a later error can include it.
 func Nothing(L *lua.LState, function, why string) int {
 	if inside(L).CurrentFrame.NRet < 2 {
-		Note(L, function+" gave nil: "+why)
+		Note(L, function+" returned nil: "+why)
 	}
 	return Return(L, lua.LNil, lua.LString(why))
 }
 
-// Note records a likely cause of a nil value. A later error about a nil in the same call includes it; see explain.
+// Note records a likely cause of a nil value. If a nil causes an error later in the call, explain adds the note to the message.
 func Note(L *lua.LState, text string) { Of(L).note = textutil.Clip(text, 512) }
 
 // Record creates a table with the given fields and charges for it.
@@ -112,15 +112,15 @@ func Record(L *lua.LState, fields map[string]lua.LValue) *lua.LTable {
 // Array returns the array part of a table, which may end in nils. The caller must not modify it.
 func Array(t *lua.LTable) []lua.LValue { return insideTable(t).Array }
 
-// Len returns the length of a list. It charges for trailing nils, which gopher-lua has to scan.
+// Len returns the length of a list. It charges steps for any trailing nils, because gopher-lua has to scan past them.
 func Len(L *lua.LState, t *lua.LTable) int {
 	n := t.Len()
 	Charge(L, (len(insideTable(t).Array)-n)/16)
 	return n
 }
 
-// Next returns the key and value that follow key, or LNil at the end. It charges for holes and for deleted keys, which
-// gopher-lua retains.
+// Next returns the key and value that follow key, or LNil at the end of the table. It charges steps for skipping array holes
+// and deleted keys, both of which gopher-lua retains.
 func Next(L *lua.LState, t *lua.LTable, key lua.LValue) (next, value lua.LValue) {
 	in := insideTable(t)
 	size, from, ok := len(in.Array), 0, key == lua.LNil
@@ -148,7 +148,7 @@ func Next(L *lua.LState, t *lua.LTable, key lua.LValue) (next, value lua.LValue)
 	return lua.LNil, lua.LNil
 }
 
-// Output builds a string incrementally. It reserves memory before it grows.
+// Output builds a string incrementally. It reserves memory before growing its buffer.
 type Output struct {
 	L   *lua.LState
 	buf []byte
@@ -177,8 +177,8 @@ func (o *Output) Value() lua.LValue {
 	return lua.LString(unsafe.String(unsafe.SliceData(o.buf), len(o.buf)))
 }
 
-// Escape charges for replace(s) and returns it, or returns s if it contains none of the bytes in special. replace must
-// add at most more bytes for each such byte.
+// Escape returns replace(s) and charges for the result. If s contains none of the bytes in special, Escape returns s unchanged.
+// The more parameter is the maximum number of bytes that replace adds for each special byte.
 func Escape(L *lua.LState, s string, replace func(string) string, special string, more int) string {
 	Charge(L, 1+len(s)/16)
 	n := 0

@@ -28,15 +28,16 @@ func Coroutines() map[string]lua.LGFunction {
 	}
 }
 
-// coCreate creates a thread whose context is the VM. It removes the caller's context during creation so that gopher-lua
-// does not derive a child context from it.
+// coCreate creates a thread whose context is the VM. The caller's context is removed while the thread is created, so that
+// gopher-lua does not derive a child context.
 func coCreate(L *lua.LState, create lua.LGFunction) int {
 	if L.CheckFunction(1).IsG { // as in Lua 5.1
-		L.ArgError(1, "a coroutine runs a function written in Lua: wrap this one as function(...) return f(...) end")
+		L.ArgError(1, "Lua function expected; wrap a built-in function as function(...) return f(...) end")
 	}
 	vm := Of(L)
 	if vm.coroutines >= vm.limits.Coroutines {
-		Abort(L, errs.New(errs.Limit, "coroutine_limit", "The script holds more than %d unfinished coroutines.", vm.limits.Coroutines))
+		Abort(L, errs.New(errs.Limit, "coroutine_limit",
+			"The script exceeded its limit of %d unfinished coroutines.", vm.limits.Coroutines))
 	}
 	Charge(L, 1000)
 	Reserve(L, 36<<10)
@@ -59,7 +60,7 @@ func coCreate(L *lua.LState, create lua.LGFunction) int {
 func coResume(L *lua.LState, resume lua.LGFunction) int {
 	vm, thread := Of(L), L.CheckThread(1)
 	if L.GetTop() > 250 {
-		L.RaiseError("too many arguments to resume a coroutine with")
+		L.RaiseError("too many arguments to resume")
 	}
 	problem := ""
 	if thread.Dead {
@@ -67,17 +68,17 @@ func coResume(L *lua.LState, resume lua.LGFunction) int {
 	}
 	for t := L; t != nil; t = t.Parent {
 		if t == thread {
-			problem = "cannot resume a coroutine that is running"
+			problem = "cannot resume a running coroutine"
 		}
 	}
 	if problem != "" {
 		return Return(L, lua.LFalse, lua.LString(problem))
 	}
-	if n, ok := wanted(thread); ok {
+	if n, ok := expectedResults(thread); ok {
 		L.SetTop(1 + n)
 	}
 	stack := len(inside(thread).Reg.Array)
-	Reserve(L, 16*(len(inside(L).Reg.Array)-stackValues)) // the thread's stack may grow as large as this one
+	Reserve(L, 16*(len(inside(L).Reg.Array)-stackValues)) // the resumed thread's stack may grow as large as the caller's
 	n := resume(L)
 	Reserve(L, 16*(len(inside(thread).Reg.Array)-stack))
 	if thread.Dead && vm.coroutines > 0 {
@@ -89,10 +90,10 @@ func coResume(L *lua.LState, resume lua.LGFunction) int {
 	return n
 }
 
-// wanted returns the number of values that a suspended thread expects from its yield, such as 2 for
-// `local a, b = coroutine.yield()`. It returns false if the thread accepts any number. gopher-lua does not pad missing
-// values, which would leave a and b without a value, not even nil.
-func wanted(thread *lua.LState) (int, bool) {
+// expectedResults returns the number of values that a suspended thread expects from its yield, such as 2 for
+// `local a, b = coroutine.yield()`. It returns false if the thread accepts any number of values. The count is needed because
+// gopher-lua does not pad missing values, and would leave a and b uninitialized instead of setting them to nil.
+func expectedResults(thread *lua.LState) (int, bool) {
 	f := inside(thread).CurrentFrame
 	if f == nil { // not started yet
 		return 0, false
@@ -101,7 +102,7 @@ func wanted(thread *lua.LState) (int, bool) {
 	return call.C - 1, call.Op == lua.OP_CALL && call.C > 0 // `return coroutine.yield()` is not an OP_CALL
 }
 
-// coWrapped implements the function that wrap returns. It resumes the thread and re-raises its errors.
+// coWrapped implements the function that wrap returns. It resumes the thread and re-raises any error from the thread.
 func coWrapped(L *lua.LState, resume lua.LGFunction) int {
 	L.Insert(L.Get(lua.UpvalueIndex(1)), 1)
 	n := coResume(L, resume)
@@ -112,12 +113,12 @@ func coWrapped(L *lua.LState, resume lua.LGFunction) int {
 	return 0
 }
 
-// coYield rejects a yield across a Go function, a metamethod or an iterator. Lua 5.1 does the same, but gopher-lua does
-// not detect it.
+// coYield implements coroutine.yield. Like Lua 5.1, it rejects a yield across a Go function, a metamethod or an iterator.
+// gopher-lua does not detect such yields.
 func coYield(L *lua.LState) int {
 	for f := inside(L).CurrentFrame.Parent; f != nil; f = f.Parent {
 		if f.Fn.IsG {
-			L.RaiseError("attempt to yield across a call of the station")
+			L.RaiseError("attempt to yield across a built-in function")
 		}
 		if !f.isCall() {
 			L.RaiseError("attempt to yield across a metamethod or an iterator")

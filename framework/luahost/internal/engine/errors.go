@@ -22,11 +22,11 @@ import (
 const MaxMessage = 4 << 10
 
 const (
-	maxTraceback = 8 << 10 // bytes in a traceback
-	maxFrames    = 24      // lines in a traceback
+	maxTraceback = 8 << 10 // maximum traceback size in bytes
+	maxFrames    = 24      // maximum number of lines in a traceback
 )
 
-// Raise raises v as the script's own error, so that it is never mistaken for an error of the VM.
+// Raise raises v as the script's own error, so that it is never mistaken for a VM error.
 func Raise(L *lua.LState, v lua.LValue) {
 	Of(L).raised = v
 	L.Error(v, 0)
@@ -39,12 +39,12 @@ func (vm *VM) failure(r any) *errs.Error {
 	if !ok {
 		api = &lua.ApiError{Type: lua.ApiErrorPanic, Object: lua.LString(fmt.Sprint(r))}
 	}
-	if err := vm.disguised(thread, api); err != nil {
+	if err := vm.uncatchable(thread, api); err != nil {
 		return err
 	}
 	e := &errs.Error{Kind: errs.Script, Message: describe(api.Object)}
 	e.Line, e.Traceback = traceback(thread)
-	if at := placed.FindStringSubmatch(e.Message); at != nil { // a caller's line if error was given a level
+	if at := placed.FindStringSubmatch(e.Message); at != nil { // error(message, level) may point to a caller's line
 		e.Line, _ = strconv.Atoi(at[1])
 	}
 	return e
@@ -52,9 +52,9 @@ func (vm *VM) failure(r any) *errs.Error {
 
 var placed = regexp.MustCompile(`^[^:\s]+\.lua:(\d+): `)
 
-// disguised detects errors that gopher-lua raises as ordinary strings but that a script must not catch: stack
+// uncatchable detects errors that gopher-lua raises as ordinary strings but that a script must not catch: stack
 // overflows, and Go panics that a coroutine converted to a string. It returns nil for the script's own errors.
-func (vm *VM) disguised(L *lua.LState, api *lua.ApiError) *errs.Error {
+func (vm *VM) uncatchable(L *lua.LState, api *lua.ApiError) *errs.Error {
 	if vm.meter.err != nil {
 		return vm.meter.err
 	}
@@ -66,7 +66,7 @@ func (vm *VM) disguised(L *lua.LState, api *lua.ApiError) *errs.Error {
 	s := string(text)
 	switch {
 	case strings.HasSuffix(s, "stack overflow"), strings.HasSuffix(s, "registry overflow"), s == tail:
-		e := errs.New(errs.Limit, "recursion_limit", "The script recursed too deeply, or put too many values on its stack.")
+		e := errs.New(errs.Limit, "recursion_limit", "The script overflowed its stack. Check for infinite recursion or too many arguments.")
 		e.Line, e.Traceback = traceback(L)
 		return e
 	case api.Type == lua.ApiErrorPanic, strings.HasPrefix(s, "runtime error: "):
@@ -75,7 +75,7 @@ func (vm *VM) disguised(L *lua.LState, api *lua.ApiError) *errs.Error {
 	return nil
 }
 
-// describe formats an error object: a string as is, a table as JSON, and anything else by its type and value.
+// describe formats an error object. Strings are returned unchanged, tables as JSON, and anything else as its type and value.
 func describe(v lua.LValue) string {
 	switch v := v.(type) {
 	case lua.LString:
@@ -84,20 +84,20 @@ func describe(v lua.LValue) string {
 		var e luavalue.Encoder
 		text, err := e.Encode(v, MaxMessage, luavalue.ForLog)
 		if err != nil {
-			return "the script raised a table that is no short JSON"
+			return "the script raised a table that is too large or cannot be encoded as JSON"
 		}
 		return "the script raised " + string(text)
 	}
 	return textutil.Clip("the script raised "+luavalue.Text(v), MaxMessage)
 }
 
-// line returns the current line of a Lua function, or its first line if it has not started.
+// line returns the line that a Lua function is executing, or the function's first line if execution has not started.
 func (f *frameInside) line() int { return f.Fn.Proto.DbgSourcePositions[max(f.Pc-1, 0)] }
 
 // place returns the position of a Lua function as a message prefix, such as "shop.lua:12: ".
 func (f *frameInside) place() string { return fmt.Sprintf("%s:%d: ", f.Fn.Proto.SourceName, f.line()) }
 
-// Place returns the position of the function at a stack level, or "" if that is not a Lua function. As in Lua 5.1,
+// Place returns the position of the function at a stack level, or "" if it is not a Lua function. As in Lua 5.1,
 // level 0 is the running Go function, level 1 is its caller, and frames replaced by tail calls still count.
 func Place(L *lua.LState, level int) string {
 	f := inside(L).CurrentFrame
@@ -113,7 +113,8 @@ func Place(L *lua.LState, level int) string {
 	return f.place()
 }
 
-// traceback returns a thread's current line, or 0, and a stack trace of the thread and the threads that resumed it.
+// traceback returns a thread's current line number (0 if unknown) and a stack trace. The trace covers the thread and all the
+// threads that resumed it.
 func traceback(L *lua.LState) (line int, text string) {
 	var b strings.Builder
 	b.WriteString("stack traceback:")
@@ -134,7 +135,7 @@ func traceback(L *lua.LState) (line int, text string) {
 	return line, textutil.Clip(b.String(), maxTraceback)
 }
 
-// name describes the function of a frame by the name that its caller used.
+// name describes a frame's function, using the name by which the function was called.
 func (f *frameInside) name() string {
 	switch caller := f.Parent; {
 	case caller == nil && !f.Fn.IsG && f.Fn.Proto.LineDefined == 0:
@@ -151,8 +152,8 @@ func (f *frameInside) name() string {
 	return "a function"
 }
 
-// Protected calls the function below its arguments on the stack, like L.PCall, and returns the error object if it
-// fails. It re-raises errors that must end the call.
+// Protected calls a function like L.PCall does, with the function and its arguments on top of the stack. If the function fails,
+// Protected returns the error object. Errors that must end the whole call are re-raised instead.
 //
 // Plain L.PCall produces wrong results. On an error, gopher-lua closes the upvalues of every active function, including
 // those that continue after the error is caught. Such a function and its closures then have separate copies of each
@@ -162,8 +163,8 @@ func (f *frameInside) name() string {
 //	local function try() n = n + 1 error("x") end
 //	pcall(try) pcall(try)   -- n is 1
 //
-// gopher-lua closes no upvalues while an error handler is set. Protected therefore always sets one, which closes only
-// the upvalues of the functions being unwound.
+// gopher-lua closes no upvalues while an error handler is set. Protected therefore always sets a handler, and that handler
+// closes only the upvalues of the functions being unwound.
 func Protected(L *lua.LState, args int) (object lua.LValue, ok bool) {
 	vm, in := Of(L), inside(L)
 	handled, from := in.HasErrorFunc, vm.closeFrom
@@ -183,9 +184,9 @@ func Protected(L *lua.LState, args int) (object lua.LValue, ok bool) {
 	return api.Object, false
 }
 
-// catch re-raises an error that must end the call, and charges for one that the script may catch.
+// catch re-raises an error that must end the call. If the script is allowed to catch the error, catch only charges steps for it.
 func (vm *VM) catch(L *lua.LState, api *lua.ApiError) {
-	if e := vm.disguised(L, api); e != nil {
+	if e := vm.uncatchable(L, api); e != nil {
 		Abort(L, e)
 	}
 	Charge(L, 200) // unwinding costs more than an instruction
@@ -194,7 +195,7 @@ func (vm *VM) catch(L *lua.LState, api *lua.ApiError) {
 	}
 }
 
-// closeUpvalues is the error handler of Protected. It runs while the failed frames are still on the stack, and returns
+// closeUpvalues is the error handler that Protected installs. It runs while the failed frames are still on the stack, and returns
 // the error object as rewritten by explain.
 func closeUpvalues(L *lua.LState) int {
 	from, link := Of(L).closeFrom, &inside(L).Uvcache
@@ -212,18 +213,18 @@ func closeUpvalues(L *lua.LState) int {
 	return 1
 }
 
-// raisePlain raises the value on top of the stack. Unlike gopher-lua's default, it builds no traceback.
+// raisePlain raises the value on top of the stack. Unlike gopher-lua's default panic handler, it does not build a traceback.
 func raisePlain(L *lua.LState) {
 	panic(&lua.ApiError{Type: lua.ApiErrorRun, Object: explain(L, inside(L).CurrentFrame, L.Get(-1))})
 }
 
-// explain rewrites an error object in the wording of Lua 5.1. f is the frame that raised it.
+// explain rewrites an error object to match the wording of Lua 5.1. f is the frame that raised the error.
 func explain(L *lua.LState, f *frameInside, object lua.LValue) lua.LValue {
 	text, ok := object.(lua.LString)
 	if !ok || f == nil {
 		return object
 	}
-	if f.Fn.IsG { // a Go function such as __add may be running for an instruction of its caller
+	if f.Fn.IsG { // this may be a metamethod, such as __add, triggered by an instruction in the calling function
 		if f = f.Parent; f == nil || f.Fn.IsG || f.isCall() {
 			return object
 		}
@@ -235,17 +236,17 @@ func explain(L *lua.LState, f *frameInside, object lua.LValue) lua.LValue {
 	fault := compile.Fault{Proto: f.Fn.Proto, PC: f.Pc - 1, Registers: inside(L).Reg.Array[f.LocalBase:]}
 	message := fault.Explain(string(text[len(place):]))
 	if vm := Of(L); foundNil.MatchString(message) {
-		if vm.loadNote != "" && lasting.MatchString(message) {
+		if vm.loadNote != "" && loadTimeValue.MatchString(message) {
 			message += ". While the script loaded, " + vm.loadNote
 		} else if vm.note != "" {
-			message += ". Before that, " + vm.note
+			message += ". Earlier, " + vm.note
 		}
 	}
 	return lua.LString(place + message)
 }
 
-// lasting matches errors about upvalues and globals, whose values date from the load.
-var lasting = regexp.MustCompile(`^attempt to (index|concatenate|perform arithmetic on) (upvalue|global) `)
+// loadTimeValue matches errors about upvalues and globals, whose values were set while the script loaded.
+var loadTimeValue = regexp.MustCompile(`^attempt to (index|concatenate|perform arithmetic on) (upvalue|global) `)
 
 var foundNil = regexp.MustCompile(`^attempt to .*\b(nil value\)?|with nil|compare nil with .*)$`)
 

@@ -2,18 +2,18 @@ package engine
 
 import "math"
 
-// What the tests of the account look at.
+// Constants exported for the memory accounting tests.
 const (
 	BoxBytes      = boxBytes
 	FunctionBytes = functionBytes
 	UpvalueBytes  = upvalueBytes
 )
 
-// Measure gives what a walk finds.
+// Measure returns the size of the VM's live values in bytes.
 func (vm *VM) Measure() int64 { return vm.trace(math.MaxInt64) }
 
-// Forget makes the account empty, and keeps the VM from being measured soon.
+// Forget resets the charged bytes and postpones the next measurement.
 func (vm *VM) Forget() { vm.mem.grown, vm.mem.live = 0, math.MaxInt64/8 }
 
-// Charged gives what was charged since Forget, and what of it instructions were charged.
+// Charged returns the total bytes charged since Forget, and how much of that total comes from the fixed per-instruction charge.
 func (vm *VM) Charged() (all, instructions int64) { return vm.mem.grown, vm.mem.counted * stepBytes }

@@ -10,8 +10,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// These types mirror the layout of gopher-lua structs, whose unexported fields Protected and memory accounting need.
-// mirrors verifies the layouts at startup, so an incompatible release fails every test.
+// These types mirror the layout of gopher-lua structs, because Protected and memory accounting need their unexported fields.
+// The mirrors function verifies the layouts at startup, so an incompatible gopher-lua release fails every test.
 type (
 	threadInside struct {
 		G       *lua.Global
@@ -85,8 +85,8 @@ func inside(L *lua.LState) *threadInside { return (*threadInside)(unsafe.Pointer
 
 func insideTable(t *lua.LTable) *tableInside { return (*tableInside)(unsafe.Pointer(t)) }
 
-// word returns the data pointer of an empty or non-empty interface. For a number or string in an LValue, it points to
-// the boxed value.
+// word returns the data pointer of an empty or non-empty interface. For an LValue that holds a number or string, the result
+// points to the boxed value.
 func word[T any](i *T) unsafe.Pointer { return (*[2]unsafe.Pointer)(unsafe.Pointer(i))[1] }
 
 func (t *threadInside) frames() *stackInside { return (*stackInside)(word(&t.Stack)) }
@@ -106,7 +106,7 @@ func (t *threadInside) operand(n int) lua.LValue {
 }
 
 var _ = func() struct{} {
-	L := lua.NewState(lua.Options{SkipOpenLibs: true, CallStackSize: stackFrames})
+	L := lua.NewState(lua.Options{SkipOpenLibs: true, CallStackSize: MaxCallDepth})
 	defer L.Close()
 	thread := reflect.ValueOf(L).Elem()
 	mirrors(thread.Type(), reflect.TypeFor[threadInside]())

@@ -13,14 +13,14 @@ import (
 )
 
 // jumpTable is gopher-lua's table of instruction handlers, indexed by opcode. A handler returns 1 to end the main loop;
-// frame is the frame in which that loop started. Instructions that can allocate a lot at once are wrapped with hooks
+// frame is the frame in which that loop started. Instructions that can make large allocations are wrapped with hooks
 // that charge in advance. All other instructions have no added overhead.
 //
 //go:linkname jumpTable github.com/yuin/gopher-lua.jumpTable
 var jumpTable [lua.OP_NOP + 1]func(L *lua.LState, code uint32, frame unsafe.Pointer) int
 
-// MaxItems is the maximum length of a list. gopher-lua stores positive integer keys up to this limit in an array as
-// long as the largest key, and all other keys in a map.
+// MaxItems is the maximum length of a list. gopher-lua stores positive integer keys up to this limit in an array whose
+// length equals the largest such key. All other keys are stored in a map.
 const MaxItems = 1<<20 - 1
 
 // before maps opcodes to their hooks. Each hook returns the instruction to run.
@@ -44,9 +44,9 @@ func init() {
 	}
 }
 
-// tailCall turns a tail call to a Go function into a regular call. The next instruction, which the compiler always
-// emits, returns the results. gopher-lua would pop the caller's frame first, leaving `return coroutine.yield()` nowhere
-// to resume.
+// tailCall turns a tail call to a Go function into a regular call. The RETURN instruction that the compiler always emits next
+// then returns the results. Without this change, gopher-lua would pop the caller's frame first, and
+// `return coroutine.yield()` would have no frame to resume in.
 func tailCall(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction {
 	f, ok := t.register(i.A).(*lua.LFunction)
 	if !ok {
@@ -71,7 +71,7 @@ func concat(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instr
 			plain = false
 		}
 	}
-	if !plain && i.C > i.B+1 { // go pairwise from right to left, so that __concat receives numbers unconverted
+	if !plain && i.C > i.B+1 { // concatenate pairwise from right to left, so that __concat receives numbers unconverted
 		for n := i.C - 1; n >= i.B; n-- {
 			jumpTable[i.Op](L, compile.Instruction{Op: i.Op, A: n, B: n, C: n + 1}.Code(), nil)
 		}
@@ -102,15 +102,15 @@ func forLoop(L *lua.LState, t *threadInside, i compile.Instruction) compile.Inst
 	return i
 }
 
-// newTable charges for a table and its initial array. gopher-lua preallocates every key of a constructor, even those
-// set to nil. newTable caps that at eight, so that a table's size can be estimated from the keys it has held.
+// newTable charges for a table and its initial array. gopher-lua preallocates space for every key in a constructor, even keys
+// set to nil. newTable caps the preallocation at eight keys, so that a table's size can be estimated from the keys it has held.
 func newTable(L *lua.LState, _ *threadInside, i compile.Instruction) compile.Instruction {
 	ReserveMemory(L, TableBytes+16*i.B)
 	i.C = min(i.C, 8)
 	return i
 }
 
-// setList charges for the items of a constructor, including `{...}`.
+// setList charges for the items in a table constructor, including `{...}`.
 func setList(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction {
 	n := i.B
 	if n == 0 {
@@ -130,7 +130,7 @@ func closure(L *lua.LState, t *threadInside, i compile.Instruction) compile.Inst
 	return i
 }
 
-// setTable follows __newindex, as gopher-lua does, to the table that receives an assignment, and charges for the key.
+// setTable charges for the key that an assignment adds. It follows __newindex, as gopher-lua does, to find the target table.
 func setTable(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction {
 	object, key := t.register(i.A), t.operand(i.B)
 	for range lua.MaxTableGetLoop {
@@ -151,13 +151,13 @@ func setTable(L *lua.LState, t *threadInside, i compile.Instruction) compile.Ins
 	return i
 }
 
-// AddKey charges for adding key to t. It also creates the table's string map, which gopher-lua would preallocate for 32
-// keys. This shrinks most tables to a fifth, and lets a table's size be estimated from the keys it has held.
+// AddKey charges for adding key to t. It also creates the table's string map, because gopher-lua would preallocate space for 32
+// keys. A smaller map shrinks most tables by 80%, and lets a table's size be estimated from the keys it has held.
 func AddKey(L *lua.LState, t *lua.LTable, key lua.LValue) {
 	in := insideTable(t)
 	switch k := key.(type) {
 	case lua.LNumber:
-		// An item appended to a full list would go into the map, where # does not count it.
+		// An item appended to a full list would go into the map, where the # operator would not count it.
 		f := float64(k)
 		if f > 0 && f == math.Trunc(f) && (f <= MaxItems || f == MaxItems+1 && len(in.Array) == MaxItems) {
 			if int(f) > len(in.Array) {
@@ -184,13 +184,13 @@ func Lengthen(L *lua.LState, t *lua.LTable, n int) {
 	gap := n - len(in.Array)
 	switch {
 	case n > MaxItems:
-		Abort(L, errs.New(errs.Limit, "memory_limit", "The script makes a list of more than %d items.", MaxItems))
+		Abort(L, errs.New(errs.Limit, "memory_limit", "The script tried to create a list of more than %d items.", MaxItems))
 	case n <= cap(in.Array):
 		return
 	}
 	vm.reserveMemory(16 * max(32, n+n/4))
 	if err := vm.meter.err; err != nil && err.Code == "memory_limit" && gap > max(n/2, 1000) {
-		err.Message += fmt.Sprintf(" The number %d as a key takes room for all numbers below it; tostring(key) does not.", n)
+		err.Message += fmt.Sprintf(" The table key %d reserves memory for every smaller index; use tostring(key) instead.", n)
 	}
 	vm.unwind(L)
 	if gap > 64 {

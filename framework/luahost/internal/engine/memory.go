@@ -8,32 +8,33 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/heap"
 )
 
-// Estimated sizes in bytes, including room for growth. Library functions use them to charge for allocations.
+// Estimated sizes in bytes, including spare capacity. Library functions use them to charge for allocations.
 const (
 	TableBytes = 96
-	KeyBytes   = 160 // a new key of a table
-	ItemBytes  = 48  // an item of an array
+	KeyBytes   = 160 // size of a new table key
+	ItemBytes  = 48  // size of an array item
 
-	boxBytes   = 16       // the header of a string in an LValue
+	boxBytes   = 16       // size of a string header in an LValue
 	stepBytes  = 24       // maximum amortized allocation per instruction, beyond explicit charges
 	largeValue = 64 << 10 // above this size, a string slows instructions enough to need more frequent clock checks
-	freshBytes = 57 << 10 // assumed size of a VM that was never measured
+	freshBytes = 57 << 10 // assumed size of a VM that has not been measured yet
 )
 
 // memory tracks a VM's memory use. gopher-lua has no allocation hook, so only a walk over the live values shows what a
-// script holds. memory keeps an upper bound on the bytes allocated since the last walk, including garbage, and the VM
+// script holds. This struct keeps an upper bound on the bytes allocated since the last walk, including garbage. The VM
 // is walked again when that bound becomes significant.
 type memory struct {
 	limit     int64
 	live      int64  // bytes found by the last walk
-	grown     int64  // upper bound on the bytes allocated since then
-	allocated uint64 // cumulative allocation of the process at the last walk
-	counted   int64  // instructions of this call already included in grown
+	grown     int64  // upper bound on the bytes allocated since the last walk
+	allocated uint64 // total bytes that the process had allocated as of the last walk
+	counted   int64  // number of instructions in this call that are already charged to grown
 	work      int64  // steps charged by library functions, which reserve their memory explicitly
 	budgeted  int64  // bytes charged to the Budget
 }
@@ -48,7 +49,7 @@ func Reserve(L *lua.LState, n int) {
 	Charge(L, n/64)
 }
 
-// ReserveMemory is like Reserve, but does not count the bytes as work.
+// ReserveMemory is like Reserve, but charges only memory, not steps.
 func ReserveMemory(L *lua.LState, n int) {
 	vm := Of(L)
 	vm.reserveMemory(n)
@@ -56,32 +57,35 @@ func ReserveMemory(L *lua.LState, n int) {
 }
 
 func (vm *VM) reserveMemory(n int) {
-	if vm.mem.grown += int64(n); vm.mem.grown > vm.mem.room() {
+	vm.mem.grown += int64(n)
+	if vm.mem.grown > vm.mem.room() {
 		vm.settle(int64(n))
 	}
-	vm.hurry(n)
+	vm.shortenInterval(n)
 }
 
-// hurry shortens the check interval in proportion to the size n of a large value. A single instruction may scan the
-// whole value to compare it or parse it as a number.
-func (vm *VM) hurry(n int) {
+// shortenInterval makes limit checks more frequent when a value is large (n is its size in bytes). This is necessary because a
+// single instruction can scan the whole value, for example in a comparison or a conversion to a number.
+func (vm *VM) shortenInterval(n int) {
 	if m := &vm.meter; n > largeValue {
 		m.every = min(m.every, max(1, interval*largeValue/int64(n)))
 		m.due = min(m.due, m.steps+m.every)
 	}
 }
 
-// noteSteps charges for the memory allocated by the instructions run since it was last called.
+// noteSteps charges for the memory that instructions have allocated since the previous call to noteSteps.
 func (vm *VM) noteSteps() {
 	instructions := vm.meter.steps - vm.mem.work - vm.mem.counted
 	vm.mem.counted += instructions
-	if vm.mem.grown += instructions * stepBytes; vm.mem.grown > vm.mem.room() {
+	vm.mem.grown += instructions * stepBytes
+	if vm.mem.grown > vm.mem.room() {
 		vm.settle(0)
 	}
 }
 
-// settle corrects the estimate of the bytes allocated since the last walk, of which next bytes are not allocated yet.
-// It skips the walk if the whole process has allocated little, which proves the estimate too high.
+// settle corrects the estimate of the bytes allocated since the last walk. The estimate includes next, the size of a pending
+// allocation. If the whole process has allocated little memory, the estimate must be too high, so settle lowers it. Otherwise
+// settle walks the VM.
 func (vm *VM) settle(next int64) {
 	if vm.meter.err != nil {
 		return
@@ -93,12 +97,12 @@ func (vm *VM) settle(next int64) {
 	vm.walk(next)
 }
 
-// walk measures the VM and stops the call if its size plus next bytes exceeds a limit.
+// walk measures the VM. It stops the call if the measured size plus next, the size of a pending allocation, exceeds a limit.
 func (vm *VM) walk(next int64) {
 	vm.measure()
 	vm.mem.grown = next
 	if vm.mem.live+next > vm.mem.limit {
-		vm.stop(errs.New(errs.Limit, "memory_limit", "The script needs more than its %d bytes of memory.", vm.mem.limit))
+		vm.stop(errs.New(errs.Limit, "memory_limit", "The script exceeded its memory limit of %s.", textutil.Size(vm.mem.limit)))
 	} else if err := vm.limits.Budget.charge(&vm.mem, false); err != nil {
 		vm.stop(err)
 	}
@@ -110,8 +114,8 @@ func (vm *VM) measure() {
 	vm.meter.every = max(vm.meter.every, interval*largeValue/max(vm.mem.live, largeValue)) // large values may be gone
 }
 
-// settleCall measures the VM after a call if its size may have changed a lot, so that an idle VM is charged for what it
-// retains.
+// settleCall measures the VM after a call if the VM's size might have changed significantly. This ensures that an idle VM is
+// charged for the memory it retains.
 func (vm *VM) settleCall() {
 	if vm.spent {
 		return
@@ -123,20 +127,21 @@ func (vm *VM) settleCall() {
 	}
 }
 
-// Settle measures a VM that is about to wait, if it may have grown a lot, because many calls can wait at once. It does
-// not return if the call exceeds its memory limit.
+// Settle measures a VM that is about to block, if the VM might have grown significantly. This matters because many calls can
+// block at once. Settle does not return if the call exceeds its memory limit.
 func Settle(L *lua.LState) {
 	vm := Of(L)
-	if vm.noteSteps(); vm.mem.grew() {
+	vm.noteSteps()
+	if vm.mem.grew() {
 		vm.walk(0)
 	}
 	vm.unwind(L)
 }
 
-// grew reports whether the VM's size may have changed a lot since the last walk.
+// grew reports whether the VM's size might have changed significantly since the last walk.
 func (m *memory) grew() bool { return m.grown >= max(256<<10, m.live/4) }
 
-// Size returns the VM's approximate size in bytes. It is updated when the size may have changed by more than a quarter.
+// Size returns the VM's approximate size in bytes. The value is updated when the size might have changed by more than a quarter.
 func (vm *VM) Size() int { return int(max(freshBytes, vm.mem.live)) }
 
 // allocated returns the cumulative number of bytes that the process has allocated.
@@ -158,15 +163,15 @@ type Budget struct {
 // NewBudget returns a Budget of limit bytes. A process should have only one. Until Close is called, the Budget also
 // returns memory to the operating system whenever the process is idle.
 func NewBudget(limit int64) *Budget {
-	heap.Spare()
+	heap.AllocBallast()
 	ctx, cancel := context.WithCancel(context.Background())
-	go heap.Tend(ctx)
+	go heap.ReleaseWhenIdle(ctx)
 	return &Budget{limit: limit, close: cancel}
 }
 
-// OnFull sets a function to call before a VM is refused memory. f should close an idle VM that is charged to the Budget
-// and report whether it found one. It is called in the middle of calls, possibly concurrently. OnFull must be called
-// before the first VM is created.
+// OnFull registers f to be called before the Budget denies memory to a VM. f should close one idle VM that is charged to the
+// Budget, and report whether such a VM existed. f runs while scripts are executing, possibly on several goroutines at once.
+// OnFull must be called before the first VM is created.
 func (b *Budget) OnFull(f func() bool) { b.onFull = f }
 
 // Limit returns the size of the Budget in bytes.
@@ -179,8 +184,8 @@ func (b *Budget) Close() { b.close() }
 func (b *Budget) Used() int64 { return b.used.Load() }
 
 // charge updates the Budget with a VM's measured size. It returns errs.Busy (station_memory) if the total would exceed
-// the limit. If already is set, the memory is in use and charge always succeeds; the next call that needs more fails
-// instead.
+// the limit. If the already parameter is true, the memory has been allocated, so charge always succeeds. The next call that
+// needs more memory fails instead.
 func (b *Budget) charge(m *memory, already bool) error {
 	if b == nil {
 		return nil
@@ -192,7 +197,7 @@ func (b *Budget) charge(m *memory, already bool) error {
 			continue
 		}
 		e := errs.New(errs.Busy, "station_memory",
-			"The scripts of the station together need more than its %d bytes of memory; try again.", b.limit)
+			"The station's scripts have reached their shared memory limit of %s. Try again later.", textutil.Size(b.limit))
 		e.RetryAfter = time.Second
 		return e
 	}

@@ -14,24 +14,24 @@ import (
 
 const (
 	interval   = 1024                  // maximum number of steps between two clock checks
-	yieldAfter = 10 * time.Millisecond // how long a call runs before it yields to others
+	yieldAfter = 10 * time.Millisecond // how long a call runs before it yields to other calls
 )
 
-// meter limits the steps and time of a call. Once stopped, it stays stopped until the next startCall, so a script
-// cannot continue by catching the error.
+// meter enforces a call's step and time limits. Once a call has been stopped, it stays stopped until the next startCall, so a
+// script cannot continue by catching the error.
 type meter struct {
 	ctx      context.Context
 	steps    int64
 	limit    int64
-	due      int64 // the step of the next check
+	due      int64 // step count at which the next check is due
 	every    int64 // steps between checks: interval, or fewer while large values exist
 	start    time.Time
 	deadline time.Time
-	maxTime  time.Duration // time limit of a call
+	maxTime  time.Duration // per-call time limit
 	idle     time.Duration // time spent yielding or waiting
 	yield    func()        // may be nil
-	since    time.Time     // the call's start, or when yield last returned
-	err      *errs.Error   // why the call must end; nil while it may continue
+	since    time.Time     // when the call started or when yield last returned, whichever is later
+	err      *errs.Error   // why the call must end; nil while the call may continue
 }
 
 func (m *meter) startCall(ctx context.Context, limits Limits, yield func(), deadlines []time.Time) {
@@ -46,8 +46,8 @@ func (m *meter) startCall(ctx context.Context, limits Limits, yield func(), dead
 	}
 }
 
-// Done implements context.Context. gopher-lua calls it before each instruction, so it also counts steps. It returns a
-// nil channel to continue, which is the cheapest to poll.
+// Done implements context.Context. gopher-lua calls Done before each instruction, so Done also counts steps. While the call may
+// continue, Done returns a nil channel, which is the cheapest kind of channel to poll.
 func (vm *VM) Done() <-chan struct{} {
 	vm.meter.steps++
 	if vm.meter.steps < vm.meter.due {
@@ -62,7 +62,7 @@ func (vm *VM) Done() <-chan struct{} {
 
 var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// Err implements context.Context. gopher-lua raises its message once Done returns a closed channel.
+// Err implements context.Context. Once Done returns a closed channel, gopher-lua raises this error's message in the script.
 func (vm *VM) Err() error {
 	if vm.meter.err != nil {
 		return vm.meter.err
@@ -85,7 +85,7 @@ func (vm *VM) check() {
 	}
 	m.due = min(m.steps+m.every, m.limit+1)
 	if m.steps > m.limit {
-		vm.stop(errs.New(errs.Limit, "step_limit", "The script used more than its %d steps.", m.limit))
+		vm.stop(errs.New(errs.Limit, "step_limit", "The script exceeded its limit of %d steps.", m.limit))
 		return
 	}
 	vm.noteSteps()
@@ -97,7 +97,7 @@ func (vm *VM) check() {
 		m.yield()
 		m.since = time.Now()
 		m.idle += m.since.Sub(now)
-		if vm.Patient {
+		if vm.ExcludeYields {
 			m.deadline = m.deadline.Add(m.since.Sub(now))
 		}
 		vm.checkDeadline(m.since)
@@ -112,48 +112,49 @@ func (vm *VM) checkDeadline(now time.Time) {
 	allowed := m.deadline.Sub(m.start)
 	switch {
 	case m.ctx.Err() != nil:
-		vm.stop(cancelled(m.ctx))
+		vm.stop(canceledError(m.ctx))
 	case allowed <= 0:
-		vm.stop(errs.New(errs.Timeout, "time_limit", "The call's time was over before its script began."))
+		vm.stop(errs.New(errs.Timeout, "time_limit", "The call timed out before its script started."))
 	case !now.Before(m.deadline):
-		vm.stop(errs.New(errs.Timeout, "time_limit", "%s", vm.tooLong(now, allowed)))
+		vm.stop(errs.New(errs.Timeout, "time_limit", "%s", vm.timeoutMessage(now, allowed)))
 	}
 }
 
-// tooLong returns a timeout message that explains where the call's time went.
-func (vm *VM) tooLong(now time.Time, allowed time.Duration) string {
+// timeoutMessage returns a timeout message that explains where the call's time went.
+func (vm *VM) timeoutMessage(now time.Time, allowed time.Duration) string {
 	m := &vm.meter
 	left, maxTime, idle := allowed.Round(time.Millisecond), m.maxTime.Round(time.Millisecond), m.idle.Round(time.Millisecond)
 	switch ran := now.Sub(m.start) - m.idle; {
-	case vm.Patient: // a load has a shorter limit, and waiting does not count
+	case vm.ExcludeYields: // a load has a shorter limit, and waiting does not count
 	case m.idle > ran:
-		return fmt.Sprintf("The script waited for %s of its %s.", idle, left)
+		return fmt.Sprintf("The script timed out after spending %s waiting. Its time limit is %s.", idle, left)
 	case maxTime-left > ran:
 		return fmt.Sprintf(
-			"Only %s of the call's %s were left when its script began, since it had waited for others, and the script ran longer.",
+			"The script timed out. The call had waited for other calls, so only %s of its %s time limit remained when the script started.",
 			left, maxTime)
 	}
-	return fmt.Sprintf("The script ran longer than its %s.", left)
+	return fmt.Sprintf("The script ran longer than its time limit of %s.", left)
 }
 
-// cancelled returns the error for a call that the kernel canceled.
-func cancelled(ctx context.Context) *errs.Error {
+// canceledError returns the error for a call that the kernel canceled.
+func canceledError(ctx context.Context) *errs.Error {
 	cause := context.Cause(ctx)
 	if e, ok := errors.AsType[*errs.Error](cause); ok {
 		return e
 	}
 	if errors.Is(cause, context.DeadlineExceeded) {
-		return errs.New(errs.Timeout, "time_limit", "The call passed its deadline.")
+		return errs.New(errs.Timeout, "time_limit", "The call exceeded its deadline.")
 	}
-	return errs.Wrap(errs.Unavailable, "luahost.Call", cause, "The station ended the call; nothing was changed.")
+	return errs.Wrap(errs.Unavailable, "luahost.Call", cause, "The station canceled the call; nothing was changed.")
 }
 
-// stop ends the call with err at its next instruction. The script cannot catch the error. The first error wins.
+// stop ends the call with err before the next instruction runs. The script cannot catch the error. If stop is called more than
+// once, the first error is kept.
 func (vm *VM) stop(err error) {
 	if vm.meter.err != nil {
 		return
 	}
-	own := *errs.From(err) // copy: err may be shared, and the line and traceback belong to this call
+	own := *errs.From(err) // copy err, because it may be shared and the line and traceback are specific to this call
 	e := &own
 	vm.meter.err, vm.meter.due = e, 0
 	if e.Line == 0 {
@@ -188,7 +189,7 @@ func (vm *VM) unwind(L *lua.LState) {
 	}
 }
 
-// Charge counts n steps for the work of a library function. It does not return if the call must end.
+// Charge adds n steps for work done by a library function. It does not return if the call must end.
 func Charge(L *lua.LState, n int) {
 	vm := Of(L)
 	vm.meter.steps += int64(n)
@@ -207,15 +208,15 @@ func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, e
 	defer cancel()
 	began := time.Now()
 	v, err := work(ctx)
-	vm.meter.since = time.Now() // others may have run meanwhile
+	vm.meter.since = time.Now() // other calls had a chance to run during the wait
 	vm.meter.idle += vm.meter.since.Sub(began)
 	vm.checkDeadline(vm.meter.since)
 	vm.unwind(L)
 	return v, err
 }
 
-// Pause is like Wait, but the wait does not count toward the call's time limit. It waits for at most maxTime and never
-// beyond last, the call's hard deadline. A zero last means no such deadline.
+// Pause is like Wait, but the wait does not count toward the call's time limit. The wait is limited to maxTime and ends no later
+// than the time given by last, the call's hard deadline. If last is zero, there is no hard deadline.
 func Pause[T any](L *lua.LState, maxTime time.Duration, last time.Time, work func(ctx context.Context) (T, error)) (T, error) {
 	m, began := &Of(L).meter, time.Now()
 	earliest := func(t time.Time) time.Time {
@@ -229,7 +230,7 @@ func Pause[T any](L *lua.LState, maxTime time.Duration, last time.Time, work fun
 	return Wait(L, func(ctx context.Context) (T, error) {
 		defer func() {
 			waited := time.Since(began)
-			// Subtract the wait from idle, because Wait adds it.
+			// Subtract the elapsed time from m.idle, to cancel out the amount that Wait adds.
 			m.start, m.deadline, m.idle = m.start.Add(waited), earliest(deadline.Add(waited)), m.idle-waited
 		}()
 		return work(ctx)

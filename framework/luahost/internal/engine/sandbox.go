@@ -7,25 +7,25 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// Library is a global table of functions and values. If Name is empty, its members are globals themselves.
+// Library is a global table of functions and values. If Name is empty, the library's members are defined directly as globals.
 type Library struct {
 	Name      string
 	Functions map[string]lua.LGFunction
 	Values    map[string]lua.LValue
 }
 
-// Environment holds the library functions and tables that all VMs share. It is immutable, and its functions find their
-// VM through the calling thread, so it is safe for concurrent use.
+// Environment holds the library functions and tables that all VMs share. An Environment is safe for concurrent use, because it
+// is immutable and each function looks up the current VM through the calling thread.
 type Environment struct {
 	globals map[string]lua.LValue // initial contents of _G
 	texts   *lua.LTable
 	sealed  *lua.LFunction // __newindex of _G after Seal
-	closer  *lua.LFunction // error handler of Protected
+	closer  *lua.LFunction // the error handler that Protected installs
 	shared  map[*lua.LTable]bool
 }
 
 // NewEnvironment builds an Environment from libraries. The library named "string" also provides string methods, as in
-// `("x"):rep(3)`, and arithmetic provides the string metamethods.
+// `("x"):rep(3)`, and the arithmetic parameter provides the string metamethods.
 func NewEnvironment(arithmetic map[string]lua.LGFunction, libraries ...Library) *Environment {
 	e := &Environment{globals: map[string]lua.LValue{}, shared: map[*lua.LTable]bool{luavalue.ArrayMark: true}}
 	L := lua.NewState(lua.Options{SkipOpenLibs: true})
@@ -48,8 +48,8 @@ func NewEnvironment(arithmetic map[string]lua.LGFunction, libraries ...Library) 
 			t.ForEach(func(name, v lua.LValue) { e.globals[name.String()] = v })
 			continue
 		}
-		// Scripts see an empty proxy table, so that every write triggers __newindex. rawset, table.insert and the like
-		// call Writable.
+		// Scripts see an empty proxy table, so that every assignment triggers __newindex. Functions that bypass __newindex,
+		// such as rawset and table.insert, call Writable instead.
 		front := L.CreateTable(0, 0)
 		front.Metatable = metatable(t, map[string]lua.LGFunction{"__newindex": readOnly})
 		e.shared[front] = true
@@ -79,8 +79,8 @@ func Original(open lua.LGFunction) map[string]lua.LGFunction {
 // Shared returns the set of library tables that all VMs share.
 func (e *Environment) Shared() map[*lua.LTable]bool { return e.shared }
 
-// install sets up the globals of a new VM. The script sees _G as an empty proxy table, whose metatable reads from
-// vm.Globals and, until Seal, writes to it.
+// install sets up a new VM's globals. The script sees _G as an empty proxy table whose metatable forwards reads to
+// vm.Globals. Writes are also forwarded until Seal is called.
 func (e *Environment) install(vm *VM) {
 	L := vm.State
 	vm.Globals = L.CreateTable(0, 2*len(e.globals))
@@ -104,13 +104,13 @@ func (vm *VM) Seal() {
 }
 
 func sealed(L *lua.LState) int {
-	L.RaiseError("global '%s' assigned after the load: what must last belongs in state, what need not is a `local`",
+	L.RaiseError("global '%s' assigned after the script loaded: use state for persistent data, or a `local` for temporary data",
 		textutil.Clip(luavalue.Text(L.Get(2)), 64))
 	return 0
 }
 
 func readOnly(L *lua.LState) int {
-	L.RaiseError("the station's tables are read-only (key '%s')", textutil.Clip(luavalue.Text(L.Get(2)), 64))
+	L.RaiseError("built-in tables are read-only (key '%s')", textutil.Clip(luavalue.Text(L.Get(2)), 64))
 	return 0
 }
 
@@ -118,7 +118,7 @@ func readOnly(L *lua.LState) int {
 func Writable(L *lua.LState) *lua.LTable {
 	t, vm := L.CheckTable(1), Of(L)
 	if t.Metatable != lua.LNil && (t == vm.front || vm.env.shared[t]) {
-		L.RaiseError("the station's tables are read-only")
+		L.RaiseError("built-in tables are read-only")
 	}
 	return t
 }

@@ -7,9 +7,8 @@ import (
 	"testing"
 )
 
-// TestAccount compares three figures of what a call made and kept: what was
-// charged is never less than what the walk finds, and the walk finds what the
-// process took for it, from seven tenths to the double.
+// TestAccount compares three measurements of the memory that a call retains. The bytes charged must be at least the size that
+// the memory walk measures, and that size must be between 0.7 and 2 times the actual heap growth.
 func TestAccount(t *testing.T) {
 	for name, body := range map[string]string{
 		"tables":         "for i = 1, 20000 do kept[i] = {} end",
@@ -20,8 +19,8 @@ func TestAccount(t *testing.T) {
 		"inserted":       "for i = 1, 200000 do table.insert(kept, true) end",
 		"closures":       "for i = 1, 20000 do kept[i] = function() return i, kept end end",
 		"numbers":        "for i = 1, 100000 do kept[i] = i + 0.5 end",
-		"short texts":    "for i = 1, 50000 do kept[i] = 'n' .. i end",
-		"long texts":     "for i = 1, 20000 do kept[i] = ('x'):rep(100) .. i end",
+		"short strings":  "for i = 1, 50000 do kept[i] = 'n' .. i end",
+		"long strings":   "for i = 1, 20000 do kept[i] = ('x'):rep(100) .. i end",
 		"keys":           "for i = 1, 50000 do kept['n' .. i] = true end",
 		"number keys":    "for i = 1, 50000 do kept[-i] = true end",
 		"table keys":     "for i = 1, 20000 do kept[{}] = true end",
@@ -41,10 +40,10 @@ func TestAccount(t *testing.T) {
 		found = vm.Measure() - found
 		runtime.KeepAlive(vm)
 		if charged < found*9/10 {
-			t.Errorf("%s: %d bytes were charged, the walk finds %d", name, charged, found)
+			t.Errorf("%s: %d bytes were charged, but the walk found %d", name, charged, found)
 		}
 		if found < took*7/10 || found > took*2 {
-			t.Errorf("%s: the walk finds %d bytes, the process took %d", name, found, took)
+			t.Errorf("%s: the walk found %d bytes, but the heap grew by %d", name, found, took)
 		}
 		t.Logf("%s: charged %d, found %d, took %d", name, charged, found, took)
 	}

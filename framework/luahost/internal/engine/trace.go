@@ -13,7 +13,7 @@ const (
 	upvalueBytes  = 48
 	userdataBytes = 64
 	frameBytes    = int64(unsafe.Sizeof(frameInside{}))
-	threadBytes   = int64(unsafe.Sizeof(threadInside{})) + 512 // plus its registry and its block of numbers
+	threadBytes   = int64(unsafe.Sizeof(threadInside{})) + 512 // excludes the thread's registry and block of numbers
 	shortText     = 32                                         // strings up to this length are counted per reference
 )
 
@@ -50,7 +50,7 @@ func (vm *VM) trace(stop int64) int64 {
 	return t.bytes
 }
 
-// first reports whether a key is seen for the first time.
+// first records key and reports whether this is its first occurrence.
 func (t *tracing) first(key uint64) bool {
 	n := len(t.seen)
 	t.seen[key] = struct{}{}
@@ -65,8 +65,8 @@ func (t *tracing) value(v lua.LValue) {
 	}
 	switch held := v.(type) {
 	case lua.LNumber:
-		// gopher-lua allocates numbers in blocks of 32 (256 bytes), and one live number retains its whole block. Count
-		// half a block, because numbers allocated elsewhere share theirs with unrelated data.
+		// gopher-lua allocates numbers in blocks of 32 (256 bytes), and one live number keeps its whole block alive. Count
+		// only half a block, because numbers that are allocated elsewhere share their blocks with unrelated data.
 		if t.first(at>>8 | 1<<63) {
 			t.bytes += 128
 		}
@@ -111,7 +111,8 @@ func (t *tracing) values(vs []lua.LValue) {
 		if v == nil || v == lua.LNil {
 			continue
 		}
-		if t.value(v); t.bytes > t.stop {
+		t.value(v)
+		if t.bytes > t.stop {
 			return
 		}
 	}
@@ -142,7 +143,7 @@ func (t *tracing) table(table *lua.LTable) {
 func (t *tracing) function(fn *lua.LFunction) {
 	t.bytes += functionBytes + int64(cap(fn.Upvalues))*8
 	for _, uv := range fn.Upvalues {
-		// A closed upvalue still references its former stack and the next upvalue on it.
+		// A closed upvalue still references its former stack and the next upvalue on that stack.
 		for in := (*upvalueInside)(unsafe.Pointer(uv)); in != nil && t.first(uint64(uintptr(unsafe.Pointer(in)))); in = in.Next {
 			t.bytes += upvalueBytes
 			t.value(in.Value)

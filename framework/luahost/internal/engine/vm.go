@@ -15,19 +15,21 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Limits bounds what one call may use.
+// Limits holds the resource limits for one call.
 type Limits struct {
 	Steps      int64         // VM instructions, plus the steps that library functions charge
 	Time       time.Duration // wall time
 	Memory     int           // approximate size of the VM's values in bytes
-	Coroutines int           // unfinished coroutines per call
+	Coroutines int           // maximum number of unfinished coroutines per call
 
-	Budget *Budget // shared memory limit of all VMs; nil means unlimited
+	Budget *Budget // limit on the combined memory of all VMs; nil means unlimited
 }
 
+// Limits of a Lua thread.
 const (
-	stackFrames = 200  // maximum call depth of a thread
-	stackValues = 1024 // initial capacity of a thread's value stack
+	MaxCallDepth   = 200   // maximum depth of nested function calls in a thread
+	MaxStackValues = 65536 // maximum number of values on a thread's stack
+	stackValues    = 1024  // initial capacity of a thread's value stack
 )
 
 // VM runs one call at a time, on one goroutine.
@@ -39,22 +41,22 @@ type VM struct {
 	// Kept holds values that the owner retains outside the globals. They count toward the memory limit.
 	Kept []lua.LValue
 
-	// Catch, if set, returns the value that a pcall in the function caller catches after err has stopped the call. If
-	// it returns nil, the call ends.
+	// Catch, if set, lets a pcall catch the error err that stopped the call. The caller parameter is the Lua function that
+	// contains the pcall. Catch returns the error value for the script, or nil to let the call end.
 	Catch func(L *lua.LState, caller *lua.FunctionProto, err *errs.Error) lua.LValue
 
-	// Patient excludes time spent yielding to other calls from the time limit.
-	Patient bool
+	// ExcludeYields excludes time spent yielding to other calls from the time limit.
+	ExcludeYields bool
 
 	// Random overrides the process's source of random numbers until the call ends. It may be nil.
 	Random *rand.Rand
 
 	limits     Limits
 	env        *Environment
-	front      *lua.LTable // _G: an always empty proxy for Globals
+	front      *lua.LTable // _G: a proxy for Globals that always stays empty
 	meter      meter
 	mem        memory
-	coroutines int        // unfinished coroutines of the current call
+	coroutines int        // number of unfinished coroutines in the current call
 	closeFrom  int        // register from which Protected closes upvalues
 	raised     lua.LValue // the last error that the script raised itself
 	note       string     // see Note
@@ -62,14 +64,14 @@ type VM struct {
 	spent      bool       // see Spent
 }
 
-// New returns a VM with the libraries of env. Its code may define globals until Seal is called.
+// New returns a VM with the libraries in env. Code that runs in the VM may define globals until Seal is called.
 func New(env *Environment, limits Limits) *VM {
 	vm := &VM{limits: limits, env: env}
 	vm.State = lua.NewState(lua.Options{
 		SkipOpenLibs:     true,
-		CallStackSize:    stackFrames,
+		CallStackSize:    MaxCallDepth,
 		RegistrySize:     stackValues,
-		RegistryMaxSize:  65536,
+		RegistryMaxSize:  MaxStackValues,
 		RegistryGrowStep: 1024,
 	})
 	vm.State.Panic = raisePlain
@@ -83,25 +85,26 @@ func New(env *Environment, limits Limits) *VM {
 // Of returns the VM that L belongs to.
 func Of(L *lua.LState) *VM { return L.Context().(*VM) }
 
-// StartCall starts a call that must end by the earliest of deadlines. The caller must call FinishCall afterwards.
-// For yield, which may be nil, see model.Request.
+// StartCall starts a call that must end by the earliest of the given deadlines. The caller must call FinishCall afterward.
+// The yield function is optional; see model.Request.Yield.
 func (vm *VM) StartCall(ctx context.Context, yield func(), deadlines ...time.Time) {
 	vm.coroutines, vm.Random, vm.note = 0, nil, ""
 	vm.meter.startCall(ctx, vm.limits, yield, deadlines)
 	vm.mem.counted, vm.mem.work = 0, 0
 }
 
-// FinishCall ends the call. It measures the VM again if its size may have changed a lot.
+// FinishCall ends the call. It measures the VM again if the VM's size might have changed significantly.
 func (vm *VM) FinishCall() {
 	vm.meter.ctx, vm.meter.yield, vm.raised = context.Background(), nil, nil
 	vm.settleCall()
 }
 
-// Run runs part of the current call and returns its result, or the error that interrupted it. Library functions must be
-// called within Run.
+// Run executes the part function within the current call. It returns the function's result, or the error that interrupted the
+// function. Library functions may be called only from within Run.
 func Run[T any](vm *VM, part func(L *lua.LState) (T, error)) (v T, err error) {
-	if vm.checkDeadline(vm.meter.start); vm.meter.err != nil {
-		return v, vm.meter.err // part never started
+	vm.checkDeadline(vm.meter.start)
+	if vm.meter.err != nil {
+		return v, vm.meter.err // the part function never ran
 	}
 	defer func() {
 		if r := recover(); r != nil {

@@ -1,7 +1,7 @@
 // Package luavalue converts JSON to Lua values, and Lua values to canonical JSON.
 //
-// encoding/json would need intermediate maps and slices, which takes three times the time budget of a small call. It is
-// still used for validation, and tests compare the two implementations.
+// Using encoding/json would require intermediate maps and slices, and building them takes three times the time budget for a
+// small call. encoding/json is still used for validation, and the tests compare the two implementations.
 package luavalue
 
 import (
@@ -29,18 +29,18 @@ const (
 )
 
 // Decode converts JSON to a Lua value: null becomes Null, arrays are marked for IsArray, and numbers become float64. An
-// integer above MaxWhole becomes a string, because it is probably an ID. If a key repeats, the last value wins. If into
-// is not nil, it receives the fields of a top-level object.
+// integer above MaxWhole becomes a string, because it is probably an ID. If a key repeats, the last value wins. If the into
+// table is not nil, the fields of a top-level object are stored in that table.
 //
-// Decode calls take before the value grows by n bytes. take may panic.
-func Decode(L *lua.LState, data []byte, into *lua.LTable, take func(n int)) (lua.LValue, error) {
-	d := decoder{L: L, data: data, take: take}
+// Before allocating n bytes for the result, Decode calls reserve(n). The reserve function is allowed to panic.
+func Decode(L *lua.LState, data []byte, into *lua.LTable, reserve func(n int)) (lua.LValue, error) {
+	d := decoder{L: L, data: data, reserve: reserve}
 	return d.document(into)
 }
 
 // DecodeUnique is like Decode, but returns an error if an object repeats a key.
-func DecodeUnique(L *lua.LState, data []byte, take func(n int)) (lua.LValue, error) {
-	d := decoder{L: L, data: data, take: take, unique: true}
+func DecodeUnique(L *lua.LState, data []byte, reserve func(n int)) (lua.LValue, error) {
+	d := decoder{L: L, data: data, reserve: reserve, unique: true}
 	return d.document(nil)
 }
 
@@ -58,10 +58,10 @@ func (d *decoder) document(into *lua.LTable) (lua.LValue, error) {
 	return v, nil
 }
 
-// DecodeStored is like Decode for the output of an Encoder. It skips validation, which takes a third of the time, but
-// still detects most corruption.
-func DecodeStored(L *lua.LState, data []byte, take func(n int)) (v lua.LValue, err error) {
-	d := decoder{L: L, data: data, take: take}
+// DecodeStored is like Decode, but for JSON that an Encoder produced. It skips validation, which accounts for a third of the
+// decoding time, but still detects most corruption.
+func DecodeStored(L *lua.LState, data []byte, reserve func(n int)) (v lua.LValue, err error) {
+	d := decoder{L: L, data: data, reserve: reserve}
 	defer func() {
 		if r := recover(); r != nil || d.err != nil || d.pos != len(data) {
 			v, err = lua.LNil, errors.New("malformed JSON")
@@ -79,9 +79,9 @@ func check(data []byte) error {
 	syntax, ok := errors.AsType[*json.SyntaxError](err)
 	switch {
 	case !ok:
-		return errors.New("malformed JSON: it is not UTF-8")
+		return errors.New("malformed JSON: invalid UTF-8")
 	case syntax.Offset >= int64(len(data)) && syntax.Error() == "unexpected end of JSON input":
-		return fmt.Errorf("malformed JSON at byte %d: the text ends early", len(data)+1)
+		return fmt.Errorf("malformed JSON at byte %d: unexpected end of input", len(data)+1)
 	}
 	return fmt.Errorf("malformed JSON at byte %d: %w", syntax.Offset, syntax)
 }
@@ -89,12 +89,12 @@ func check(data []byte) error {
 // decoder decodes JSON that is known to be valid. It keeps unfinished arrays and objects on the stack of L, so that
 // memory accounting finds them.
 type decoder struct {
-	L     *lua.LState
-	take  func(n int)
-	data  []byte
-	pos   int
-	depth int
-	err   error // the first error, which stops decoding
+	L       *lua.LState
+	reserve func(n int)
+	data    []byte
+	pos     int
+	depth   int
+	err     error // the first error, which stops decoding
 
 	unique bool // a repeated key is an error
 }
@@ -105,7 +105,7 @@ func (d *decoder) space() {
 	}
 }
 
-// value decodes the next value. If it is an object and into is not nil, into receives its fields.
+// value decodes the next value. If the value is an object and the into table is not nil, the fields are stored in that table.
 func (d *decoder) value(into *lua.LTable) lua.LValue {
 	switch d.data[d.pos] {
 	case '{':
@@ -152,10 +152,11 @@ func (d *decoder) more() bool {
 // enter starts an array or an object.
 func (d *decoder) enter(t *lua.LTable) {
 	d.L.Push(t)
-	if d.depth++; d.depth > maxDepth && d.err == nil {
+	d.depth++
+	if d.depth > maxDepth && d.err == nil {
 		d.err = fmt.Errorf("malformed JSON at byte %d: nested more than %d levels deep", d.pos+1, maxDepth)
 	}
-	d.take(tableBytes)
+	d.reserve(tableBytes)
 }
 
 func (d *decoder) leave() {
@@ -167,7 +168,7 @@ func (d *decoder) fields(t *lua.LTable) {
 	d.enter(t)
 	for first := true; d.more(); first = false {
 		if first {
-			d.take(4 * keyBytes)
+			d.reserve(4 * keyBytes)
 		}
 		start := d.pos
 		key := d.text()
@@ -179,7 +180,7 @@ func (d *decoder) fields(t *lua.LTable) {
 		d.pos++ // the colon
 		d.space()
 		v := d.value(nil)
-		d.take(keyBytes + len(key))
+		d.reserve(keyBytes + len(key))
 		t.RawSetString(key, v)
 	}
 	d.leave()
@@ -188,10 +189,10 @@ func (d *decoder) fields(t *lua.LTable) {
 func (d *decoder) array() lua.LValue {
 	t := NewArray(d.L, 4)
 	d.enter(t)
-	d.take(4 * itemBytes)
+	d.reserve(4 * itemBytes)
 	for d.more() {
 		v := d.value(nil)
-		d.take(itemBytes)
+		d.reserve(itemBytes)
 		t.Append(v)
 	}
 	d.leave()
@@ -207,7 +208,7 @@ func (d *decoder) text() string {
 		}
 	}
 	d.pos++
-	d.take(d.pos - from + 16)
+	d.reserve(d.pos - from + 16)
 	if escaped {
 		var s string
 		_ = json.Unmarshal(d.data[from:d.pos], &s) // already validated
@@ -231,7 +232,7 @@ func (d *decoder) number() lua.LValue {
 		if n, err := strconv.ParseInt(string(digits), 10, 64); err == nil && n >= -MaxWhole && n <= MaxWhole {
 			return lua.LNumber(n)
 		}
-		d.take(len(digits) + 16)
+		d.reserve(len(digits) + 16)
 		return lua.LString(digits)
 	}
 	f, _ := strconv.ParseFloat(string(digits), 64)

@@ -15,10 +15,10 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// Use is the purpose of an encoding, which determines the values that are accepted.
+// Use specifies what the encoded JSON is for, and therefore which values the encoder accepts.
 type Use int
 
-// Purposes of an encoding.
+// Values of Use.
 const (
 	ForOthers  Use = iota // any JSON value
 	ForState              // rejects numbers above MaxWhole, which would lose precision
@@ -27,8 +27,8 @@ const (
 )
 
 // Encoder encodes Lua values as canonical JSON: keys in byte order, no whitespace, and numbers in the shortest form
-// that round-trips. It uses an exponent where Decode would treat plain digits as an ID. It reuses its buffers, so a
-// warm VM encodes without allocating.
+// that round-trips. Large numbers are written with an exponent, because Decode would treat plain digits as an ID. An Encoder
+// reuses its buffers, so a warm VM encodes without allocating.
 type Encoder struct {
 	Libraries map[*lua.LTable]bool // the station's read-only library tables, which are rejected as values
 
@@ -51,8 +51,8 @@ type field struct {
 	value lua.LValue
 }
 
-// Error describes a value that cannot be encoded. Its path is built while the encoder unwinds, so success pays nothing
-// for it.
+// Error describes a value that cannot be encoded. The path to the value is built only while the encoder unwinds after a
+// failure, so successful encoding has no extra overhead.
 type Error struct {
 	path string
 	text string
@@ -62,7 +62,7 @@ type Error struct {
 // At formats the error as "root.items[3].x: text".
 func (e *Error) At(root string) string { return textutil.Clip(root+e.path, 200) + ": " + e.text }
 
-func refuse(format string, args ...any) *Error { return &Error{text: fmt.Sprintf(format, args...)} }
+func errorf(format string, args ...any) *Error { return &Error{text: fmt.Sprintf(format, args...)} }
 
 // Encode returns v as JSON of at most limit bytes. The result is valid only until the next call to Encode.
 func (e *Encoder) Encode(v lua.LValue, limit int, use Use) ([]byte, *Error) {
@@ -76,7 +76,7 @@ func (e *Encoder) Encode(v lua.LValue, limit int, use Use) ([]byte, *Error) {
 	return e.buf, nil
 }
 
-// EncodeText encodes a value that may contain secrets, for an outgoing request.
+// EncodeText encodes a value for use in an outgoing request. The value may contain secrets.
 func (e *Encoder) EncodeText(v lua.LValue, limit int) (t outgoing.Text, err *Error) {
 	e.secrets = e.secrets[:0]
 	b, err := e.Encode(v, limit, forRequest)
@@ -114,7 +114,7 @@ func (e *Encoder) value(v lua.LValue) (err *Error) {
 		case isSecret:
 			err = e.secret(t)
 		case v != Null && v != lua.LNil:
-			return refuse("a %s is no JSON value", v.Type())
+			return errorf("a %s cannot be encoded as JSON", v.Type())
 		default:
 			e.buf = append(e.buf, "null"...)
 		}
@@ -131,7 +131,8 @@ func (e *Encoder) secret(t outgoing.Text) *Error {
 		return e.text(t.String())
 	case forRequest:
 	default:
-		return refuse("%s is a secret, which only http.send, http.fetch and the key of crypto.hmac take", textutil.Clip(t.String(), 64))
+		return errorf("%s is a secret, which can be used only in http.send, http.fetch or as the key of crypto.hmac",
+			textutil.Clip(t.String(), 64))
 	}
 	e.buf = append(e.buf, '"')
 	for _, p := range t {
@@ -146,18 +147,18 @@ func (e *Encoder) secret(t outgoing.Text) *Error {
 }
 
 func (e *Encoder) tooLong() *Error {
-	return &Error{text: fmt.Sprintf("longer than %d bytes as JSON", e.limit), Long: true}
+	return &Error{text: fmt.Sprintf("larger than %s when encoded as JSON", textutil.Size(int64(e.limit))), Long: true}
 }
 
 func (e *Encoder) number(f float64) *Error {
 	abs := math.Abs(f)
 	switch {
 	case math.IsNaN(f):
-		return refuse("NaN is no JSON value")
+		return errorf("NaN cannot be encoded as JSON")
 	case math.IsInf(f, 0):
-		return refuse("an infinite number is no JSON value")
+		return errorf("an infinite number cannot be encoded as JSON")
 	case e.use == ForState && abs > MaxWhole:
-		return refuse("whole numbers above 2^53 lose digits; store them as strings")
+		return errorf("whole numbers above 2^53 lose precision; store them as strings")
 	case IsWhole(f):
 		e.buf = strconv.AppendInt(e.buf, int64(f), 10) // -0 becomes 0
 	case abs >= 1e-6 && abs <= MaxWhole:
@@ -170,10 +171,10 @@ func (e *Encoder) number(f float64) *Error {
 
 func (e *Encoder) table(t *lua.LTable) *Error {
 	if len(e.parents) == maxDepth {
-		return refuse("nested more than %d levels deep", maxDepth)
+		return errorf("nested more than %d levels deep", maxDepth)
 	}
 	if slices.Contains(e.parents, t) {
-		return refuse("the table contains itself")
+		return errorf("the table contains itself")
 	}
 	e.parents = append(e.parents, t)
 	err := e.content(t)
@@ -184,7 +185,7 @@ func (e *Encoder) table(t *lua.LTable) *Error {
 func (e *Encoder) content(t *lua.LTable) *Error {
 	if n := t.MaxN(); n > 0 {
 		if key, _ := t.Next(lua.LNumber(n)); key != lua.LNil {
-			return refuse("has the key %s beside those of a sequence", KeyText(key))
+			return errorf("has the key %s in addition to list items", KeyText(key))
 		}
 		return e.array(t, n)
 	}
@@ -195,7 +196,7 @@ func (e *Encoder) content(t *lua.LTable) *Error {
 	case IsArray(t):
 		e.buf = append(e.buf, "[]"...)
 	case e.Libraries[t] && e.use != ForLog: // json:encode(v) passes the library as its argument
-		return refuse("is a library of the station, and no value: call its functions with a dot, as json.encode(value)")
+		return errorf("is a built-in library, not a value: call its functions with a dot, as in json.encode(value)")
 	default:
 		e.buf = append(e.buf, "{}"...)
 	}
@@ -209,7 +210,8 @@ func (e *Encoder) array(t *lua.LTable, n int) *Error {
 		c = ','
 		v := t.RawGetInt(i)
 		if v == lua.LNil {
-			return &Error{path: fmt.Sprintf("[%d]", i), text: "a sequence has no holes; make keys that are ids strings, with tostring(id)"}
+			const text = "a list cannot have gaps; if the keys are IDs, convert them with tostring(id)"
+			return &Error{path: fmt.Sprintf("[%d]", i), text: text}
 		}
 		if err := e.value(v); err != nil {
 			err.path = fmt.Sprintf("[%d]", i) + err.path
@@ -220,16 +222,16 @@ func (e *Encoder) array(t *lua.LTable, n int) *Error {
 	return nil
 }
 
-// object encodes the fields of t. key and value are its first field.
+// object encodes the fields of t. key and value hold the table's first entry.
 func (e *Encoder) object(t *lua.LTable, key, value lua.LValue) *Error {
 	if IsArray(t) {
-		return refuse("has the key %s but is marked as an array", KeyText(key))
+		return errorf("has the key %s but is marked as an array", KeyText(key))
 	}
 	base := len(e.fields)
 	for ; key != lua.LNil; key, value = t.Next(key) {
 		name, ok := key.(lua.LString)
 		if !ok {
-			return refuse("the key %s is no string", KeyText(key))
+			return errorf("the key %s is not a string", KeyText(key))
 		}
 		e.fields = append(e.fields, field{string(name), value})
 	}
@@ -240,7 +242,7 @@ func (e *Encoder) object(t *lua.LTable, key, value lua.LValue) *Error {
 		e.buf = append(e.buf, c)
 		c = ','
 		if err := e.text(f.key); err != nil {
-			err.text = "a key is not UTF-8"
+			err.text = "a key is not valid UTF-8"
 			return err
 		}
 		e.buf = append(e.buf, ':')
@@ -269,7 +271,7 @@ func (e *Encoder) escape(s string) *Error {
 	}
 	if at := InvalidUTF8(s); at >= 0 {
 		if e.use != ForLog {
-			return refuse("the string is not UTF-8 at byte %d", at+1)
+			return errorf("the string is not valid UTF-8 at byte %d", at+1)
 		}
 		s = strings.ToValidUTF8(s, "\uFFFD")
 	}

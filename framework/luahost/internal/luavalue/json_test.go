@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// plain gives a Lua value as encoding/json has it.
+// plain converts a Lua value to the form that encoding/json uses.
 func plain(v lua.LValue) any {
 	switch v := v.(type) {
 	case lua.LBool:
@@ -66,8 +66,8 @@ func values(L *lua.LState, depth int) *rapid.Generator[lua.LValue] {
 	return rapid.OneOf(leaves...)
 }
 
-// TestRoundTrip: what is written reads back equal, is JSON to others too, and
-// has one form.
+// TestRoundTrip checks that an encoded value decodes to an equal value with both Decode and encoding/json, and that the
+// encoding is canonical.
 func TestRoundTrip(t *testing.T) {
 	L := lua.NewState(lua.Options{SkipOpenLibs: true})
 	defer L.Close()
@@ -87,14 +87,18 @@ func TestRoundTrip(t *testing.T) {
 		}
 		var other any
 		if err := json.Unmarshal(b, &other); err != nil || !reflect.DeepEqual(other, plain(v)) {
-			t.Fatalf("others read %s as %v (%v)", b, other, err)
+			t.Fatalf("encoding/json decodes %s as %v (%v)", b, other, err)
 		}
 	})
 }
 
 // FuzzDecode compares the decoder with encoding/json.
 func FuzzDecode(f *testing.F) {
-	for _, s := range []string{`{"a":[1,-2.5e3,"\u00e9\ud83d\ude00\ud800x",null,true,false]}`, `[]`, ` {} `, `"\/\b\f"`, `-0`, `01`, `1.`, `1e400`, `{"a":1,"a":2}`, "\"\xff\"", `[1,]`, `"a`, `12345678901234567890`, `[9007199254740992,-9007199254740993,1e17]`, `tru`, "\ufeff[1]", "\ufeff"} {
+	for _, s := range []string{
+		`{"a":[1,-2.5e3,"\u00e9\ud83d\ude00\ud800x",null,true,false]}`, `[]`, ` {} `, `"\/\b\f"`, `-0`, `01`, `1.`, `1e400`,
+		`{"a":1,"a":2}`, "\"\xff\"", `[1,]`, `"a`, `12345678901234567890`, `[9007199254740992,-9007199254740993,1e17]`, `tru`,
+		"\ufeff[1]", "\ufeff",
+	} {
 		f.Add([]byte(s))
 	}
 	L := lua.NewState(lua.Options{SkipOpenLibs: true})
@@ -102,7 +106,7 @@ func FuzzDecode(f *testing.F) {
 		v, err := Decode(L, data, nil, func(int) {})
 		other, want := oracle(bytes.TrimPrefix(data, []byte("\ufeff")))
 		if want == nil && !utf8.Valid(data) {
-			want = err // we refuse what they mend
+			want = err // Decode rejects invalid UTF-8, which encoding/json replaces
 		}
 		if depth(other) > maxDepth {
 			return
@@ -128,7 +132,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// oracle reads a text with encoding/json, and gives large whole numbers as texts.
+// oracle decodes data with encoding/json, and converts large integers to strings.
 func oracle(data []byte) (any, error) {
 	if err := json.Unmarshal(data, new(json.RawMessage)); err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ var Null = &lua.LUserData{Metatable: Protected(map[string]lua.LGFunction{"__tost
 	return 1
 }})}
 
-// ArrayMark is the metatable that marks a table as an array, even when it is empty. Scripts cannot access it.
+// ArrayMark is the metatable that marks a table as an array, even if the table is empty. Scripts cannot access this metatable.
 var ArrayMark = Protected(nil)
 
 // IsArray reports whether a table is marked as an array.
@@ -41,8 +41,8 @@ func Protected(events map[string]lua.LGFunction) *lua.LTable {
 	return t
 }
 
-// Lua coerces between numbers and strings as functions and operators require. gopher-lua does so by Go's rules; the
-// functions below follow Lua 5.1.
+// Lua converts between numbers and strings whenever a function or operator requires it. gopher-lua uses Go's conversion
+// rules, whereas the functions below follow Lua 5.1.
 
 // Text is like v.String, but formats numbers as Lua does.
 func Text(v lua.LValue) string {
@@ -130,8 +130,16 @@ func TypeName(v lua.LValue) string {
 	return v.Type().String()
 }
 
-// Shown formats an invalid value for an error message, distinguishing "404" from 404. It shows numbers and booleans as
-// they are, strings with their type, and other values by type alone.
+// TypePhrase returns the type of v with its article, such as "a table". For nil it returns "nil".
+func TypePhrase(v lua.LValue) string {
+	if v == lua.LNil {
+		return "nil"
+	}
+	return "a " + TypeName(v)
+}
+
+// Shown formats an invalid value for an error message, so that "404" can be told apart from 404. The result is the value for a
+// number or boolean, the type and value for a string, and only the type for anything else.
 func Shown(v lua.LValue) string {
 	switch v := v.(type) {
 	case lua.LNumber, lua.LBool:
@@ -139,5 +147,5 @@ func Shown(v lua.LValue) string {
 	case lua.LString:
 		return "the string " + strconv.Quote(textutil.Clip(string(v), 64))
 	}
-	return "a " + TypeName(v)
+	return TypePhrase(v)
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Payload builds the script's `request` table. It starts with the query parameters as strings, using the last value of
-// a repeated one. Form fields or a JSON object body override them, and the path parameters in params override both.
+// Payload builds the script's `request` table. It first adds the query parameters as strings; if a parameter is repeated, the last
+// value wins. Form fields or the fields of a JSON object body override query parameters. Path parameters (params) override all others.
 // Errors: errs.Invalid (bad_json).
 func (s *Session) Payload(L *lua.LState, params []model.Field) (*lua.LTable, error) {
 	c := &s.Request.Call
-	s.takeForRequest(L, fieldsBytes(c.Query)+fieldsBytes(c.Form))
+	s.reserveForRequest(L, fieldsBytes(c.Query)+fieldsBytes(c.Form))
 	t := L.CreateTable(0, len(c.Query)+len(c.Form))
 	for _, f := range c.Query {
 		t.RawSetString(f.Name, lua.LString(f.Value))
@@ -42,23 +42,23 @@ func (s *Session) decodeBody(L *lua.LState, into *lua.LTable) (lua.LValue, error
 	engine.Charge(L, len(body)/16)
 	size := 0
 	return luavalue.Decode(L, body, into, func(n int) {
-		// The VM notices late that it is over its limit, when the process has allocated about three times as much.
+		// Check the size here: by the time the VM detects the overrun, the process has allocated about three times the limit.
 		size += n
 		if s.Request.Call.Visitor && size > s.Limits.Memory {
 			engine.Abort(L, requestTooLarge())
 		}
-		s.takeForRequest(L, n)
+		s.reserveForRequest(L, n)
 	})
 }
 
-// takeForRequest charges the VM for n bytes of values that represent the request.
-func (s *Session) takeForRequest(L *lua.LState, n int) {
+// reserveForRequest charges the VM for n bytes of values that represent the request.
+func (s *Session) reserveForRequest(L *lua.LState, n int) {
 	s.requestBytes += n
 	engine.ReserveMemory(L, n)
 }
 
-// BlameRequest turns a memory_limit error into errs.TooLarge if the request itself took more than half of the
-// script's memory. JSON can grow a hundredfold as Lua values, so the body size limit does not prevent that.
+// BlameRequest turns a memory_limit error into errs.TooLarge if the request data alone used more than half of the script's
+// memory. The body size limit does not prevent this, because JSON can grow a hundredfold when decoded into Lua values.
 // Other errors are returned unchanged.
 func (s *Session) BlameRequest(err error) error {
 	if s.requestBytes <= s.Limits.Memory/2 || !errs.Is(err, errs.Limit) || errs.From(err).CodeOf() != "memory_limit" {
@@ -68,7 +68,7 @@ func (s *Session) BlameRequest(err error) error {
 }
 
 func requestTooLarge() error {
-	return errs.New(errs.TooLarge, "", "The request holds too many values to fit in the script's memory. Send less data per request.")
+	return errs.New(errs.TooLarge, "", "The request contains too many values to fit in the script's memory. Send less data per request.")
 }
 
 // fieldsBytes estimates the size of a table that holds fields.
@@ -80,8 +80,8 @@ func fieldsBytes(fields []model.Field) int {
 	return n
 }
 
-// NewCall returns the script's `call` table. Its fields are built on first access, because most scripts read only one
-// or two. A `call` that a script retained from an earlier call appears empty.
+// NewCall returns the script's `call` table. The fields are built on first access, because most scripts read only one or two
+// of them. If a script keeps the table from an earlier call, that table appears empty.
 func (s *Session) NewCall(L *lua.LState) *lua.LTable {
 	s.call = L.CreateTable(0, 0)
 	s.call.Metatable = callMeta
@@ -90,7 +90,7 @@ func (s *Session) NewCall(L *lua.LState) *lua.LTable {
 
 // FinishCall drops all references to the call.
 func (s *Session) FinishCall(vm *engine.VM) {
-	s.Object, s.Request, s.call, s.parts, s.baked = nil, nil, nil, nil, nil
+	s.Object, s.Request, s.call, s.parts, s.newCookies = nil, nil, nil, nil, nil
 	s.cookieRead = false
 	s.requestBytes = 0
 	s.Encoder.Trim()
@@ -108,7 +108,7 @@ var callMeta = luavalue.Protected(map[string]lua.LGFunction{
 	"__newindex": func(L *lua.LState) int { // scripts may store their own fields
 		t, key := L.CheckTable(1), L.Get(2)
 		if key == lua.LString("cookies") {
-			L.RaiseError("call.cookies: assign each cookie by its name, as in call.cookies.theme = \"dark\"")
+			L.RaiseError("call.cookies: assign each cookie by name, as in call.cookies.theme = \"dark\"")
 		}
 		engine.AddKey(L, t, key)
 		L.RawSet(t, key, L.Get(3))
@@ -172,7 +172,7 @@ var callParts = map[string]func(s *Session, L *lua.LState) lua.LValue{
 		return t
 	},
 	"body": func(s *Session, L *lua.LState) lua.LValue {
-		s.takeForRequest(L, len(s.Request.Call.Body))
+		s.reserveForRequest(L, len(s.Request.Call.Body))
 		return lua.LString(s.Request.Call.Body)
 	},
 	"json": func(s *Session, L *lua.LState) lua.LValue {
@@ -206,7 +206,7 @@ var callParts = map[string]func(s *Session, L *lua.LState) lua.LValue{
 	},
 }
 
-// ofClient returns v, a property of the client, or nil if the caller is another object.
+// ofClient returns v, a value that describes the HTTP client. It returns nil instead if the caller is another object.
 func (s *Session) ofClient(v lua.LValue) lua.LValue {
 	if c := &s.Request.Call; !c.IP.IsValid() && c.Host == "" {
 		return lua.LNil

@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	cookieAge  = int(400 * 24 * time.Hour / time.Second) // the maximum that browsers accept
-	cookieSize = 4096                                    // name and value; browsers drop longer ones
+	cookieAge  = int(400 * 24 * time.Hour / time.Second) // the longest lifetime that browsers accept
+	cookieSize = 4096                                    // name plus value; browsers drop larger cookies
 )
 
-// ownPrefix is prepended to cookie names over HTTPS, and hidden from scripts. Browsers accept such a cookie only from
-// the host itself, so a sibling such as other.example.com cannot plant one for shop.example.com.
+// ownPrefix is prepended to cookie names over HTTPS, and hidden from scripts. Browsers accept a prefixed cookie only from
+// the host itself, so a sibling host such as other.example.com cannot plant a cookie for shop.example.com.
 const ownPrefix = "__Host-"
 
 // cookie is a cookie that the script has set.
 type cookie struct {
-	value lua.LValue // nil if it is deleted
+	value lua.LValue // nil if the cookie is deleted
 	line  string     // value of the Set-Cookie header
 }
 
@@ -49,7 +49,7 @@ func readCookie(L *lua.LState) int {
 	if !ok || s.parts["cookies"] != L.Get(1) { // the table may belong to an earlier call
 		return 0
 	}
-	if c, set := s.baked[string(name)]; set {
+	if c, set := s.newCookies[string(name)]; set {
 		return engine.Return(L, c.value)
 	}
 	sent := s.cookieName(string(name))
@@ -79,7 +79,7 @@ func (s *Session) cookieName(name string) string {
 	return name
 }
 
-// unescapeCookie reverses url.PathEscape and JavaScript's encodeURIComponent. It returns other values unchanged.
+// unescapeCookie reverses url.PathEscape and JavaScript's encodeURIComponent. A value with invalid escapes is returned unchanged.
 func unescapeCookie(value string) string {
 	if text, err := url.PathUnescape(value); err == nil && utf8.ValidString(text) {
 		return text
@@ -95,11 +95,11 @@ func setCookie(L *lua.LState) int {
 	lower := strings.ToLower(name)
 	switch {
 	case s.parts["cookies"] != L.Get(1):
-		wrong("comes too late: its call is over")
+		wrong("cannot be set after its call has ended")
 	case !httpguts.ValidHeaderFieldName(name):
-		wrong("has no possible name: use letters, digits, '-' and '_'")
+		wrong("has an invalid name: use letters, digits, '-' and '_'")
 	case strings.HasPrefix(lower, "__host-"), strings.HasPrefix(lower, "__secure-"):
-		wrong("needs no prefix: the station adds it over HTTPS")
+		wrong("must not have a prefix: the station adds one automatically on HTTPS")
 	}
 	c := http.Cookie{
 		Name:     s.cookieName(name),
@@ -123,27 +123,28 @@ func setCookie(L *lua.LState) int {
 		}
 		text := luavalue.Text(value)
 		if !utf8.ValidString(text) {
-			wrong("is not UTF-8; crypto.base64 makes text of bytes")
+			wrong("is not valid UTF-8; encode binary data with crypto.base64")
 		}
 		value, c.Value = lua.LString(text), url.PathEscape(text)
 	}
 	if n := len(c.Name) + len(c.Value); n > cookieSize {
-		wrong("has %d bytes with its name and escapes; browsers keep %d", n, cookieSize)
+		wrong("is %d bytes long, including its name and escapes; browsers accept at most %d", n, cookieSize)
 	}
 	line := c.String()
 	total := len(line)
-	for other, c := range s.baked {
+	for other, c := range s.newCookies {
 		if other != name {
 			total += len(c.line)
 		}
 	}
-	if engine.Charge(L, len(s.baked)); total > s.Limits.Header {
-		wrong("is too much: those of one answer have at most %d bytes", s.Limits.Header)
+	engine.Charge(L, len(s.newCookies))
+	if total > s.Limits.Header {
+		wrong("does not fit: the cookies in one response are limited to %s in total", textutil.Size(int64(s.Limits.Header)))
 	}
-	if s.baked == nil {
-		s.baked = map[string]cookie{}
+	if s.newCookies == nil {
+		s.newCookies = map[string]cookie{}
 	}
-	s.baked[name] = cookie{value, line}
+	s.newCookies[name] = cookie{value, line}
 	return 0
 }
 
@@ -154,12 +155,12 @@ func cookieOptions(L *lua.LState, c *http.Cookie, options *lua.LTable, wrong fun
 	case *lua.LNilType:
 	case lua.LNumber:
 		if !(age >= 1) {
-			wrong("has a max_age below 1 s; assign nil to delete it, or use false to keep it until the browser closes")
+			wrong("has a max_age below 1 second; assign nil to delete the cookie, or use false to keep it until the browser closes")
 		}
 		c.MaxAge = int(min(age, lua.LNumber(cookieAge)))
 	default:
 		if age != lua.LFalse {
-			wrong("has a max_age that is %s; use seconds, or false to keep it until the browser closes", luavalue.Shown(age))
+			wrong("has max_age set to %s; use seconds, or false to keep the cookie until the browser closes", luavalue.Shown(age))
 		}
 		c.MaxAge = 0
 	}
@@ -168,17 +169,17 @@ func cookieOptions(L *lua.LState, c *http.Cookie, options *lua.LTable, wrong fun
 	case lua.LFalse:
 		c.HttpOnly = false
 	default:
-		wrong("has an http_only that is %s; use true or false", luavalue.Shown(v))
+		wrong("has http_only set to %s; use true or false", luavalue.Shown(v))
 	}
 }
 
 // SetCookies returns the Set-Cookie headers for the cookies that the script set, sorted by cookie name.
 func (s *Session) SetCookies() (fields []model.Field) {
-	if len(s.baked) == 0 {
+	if len(s.newCookies) == 0 {
 		return nil
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.baked)) {
-		fields = append(fields, model.Field{Name: "Set-Cookie", Value: s.baked[name].line})
+	for _, name := range slices.Sorted(maps.Keys(s.newCookies)) {
+		fields = append(fields, model.Field{Name: "Set-Cookie", Value: s.newCookies[name].line})
 	}
 	return fields
 }

@@ -5,7 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/hmac"
 	"crypto/rand"
-	"crypto/sha1" // webhook senders sign with it, and HMAC does not need collision resistance
+	"crypto/sha1" // some webhook signatures use SHA-1, and HMAC does not need collision resistance
 	"crypto/sha256"
 	"crypto/sha512"
 	"crypto/subtle"
@@ -57,7 +57,7 @@ func cryptoText(L *lua.LState, n int) string {
 	return s
 }
 
-// cryptoKey is cryptoText for an argument that may be a secret.
+// cryptoKey is like cryptoText, but also accepts a secret.
 func cryptoKey(L *lua.LState, n int) string {
 	t, ok := luavalue.Secret(L.Get(n))
 	if !ok {
@@ -80,8 +80,8 @@ var (
 	}
 )
 
-// cryptoHMAC implements crypto.hmac{hash, key, message, as}. key and message have no defaults, so that an unset secret
-// cannot sign anything.
+// cryptoHMAC implements crypto.hmac{hash, key, message, as}. The key and message options have no defaults, so that a script
+// cannot accidentally sign with an unset secret.
 func cryptoHMAC(L *lua.LState) int {
 	options, given := L.CheckTable(1), map[string]string{"hash": "sha256", "as": "hex"}
 	onlyOptions(L, "crypto.hmac", options, "hash", "key", "message", "as")
@@ -104,13 +104,13 @@ func cryptoHMAC(L *lua.LState) int {
 	case h == nil:
 		L.RaiseError("crypto.hmac: hash must be 'sha1', 'sha256' or 'sha512', not '%s'", textutil.Clip(given["hash"], 64))
 	case form == nil:
-		L.RaiseError("crypto.hmac: as must be 'hex', 'base64' or 'bytes', not '%s'", textutil.Clip(given["as"], 64))
+		L.RaiseError("crypto.hmac: the option 'as' must be 'hex', 'base64' or 'bytes', not '%s'", textutil.Clip(given["as"], 64))
 	}
 	return engine.Return(L, lua.LString(form(authenticate(h, key, message))))
 }
 
-// random returns a library function that generates n random bytes and encodes them with text. Its argument n is
-// optional.
+// random returns a Lua function that generates random bytes and encodes them with the text function. The Lua function takes
+// the number of bytes as an optional argument.
 func random(text func([]byte) string) lua.LGFunction {
 	return func(L *lua.LState) int {
 		n := engine.OptFloat(L, 1, 32)
@@ -124,8 +124,8 @@ func random(text func([]byte) string) lua.LGFunction {
 	}
 }
 
-// cryptoBase64Decode implements crypto.base64_decode(s). It accepts either alphabet, with or without padding. For
-// invalid input it returns nil and a message with the position.
+// cryptoBase64Decode implements crypto.base64_decode(s). It accepts the standard and URL-safe alphabets, with or without padding.
+// For invalid input, it returns nil and a message that includes the position of the error.
 func cryptoBase64Decode(L *lua.LState) int {
 	s := cryptoText(L, 1)
 	engine.Reserve(L, len(s))
@@ -136,7 +136,8 @@ func cryptoBase64Decode(L *lua.LState) int {
 	return engine.Return(L, lua.LString(b))
 }
 
-// fromBase64 decodes either alphabet, but not a mix of both. It rejects unused bits that are set, a sign of truncated input.
+// fromBase64 decodes standard or URL-safe base64, but not a mix of the two. It rejects nonzero padding bits, because they
+// suggest that the input was truncated.
 func fromBase64(s string) ([]byte, error) {
 	encoding := base64.StdEncoding
 	if strings.ContainsAny(s, "-_") {
@@ -148,21 +149,21 @@ func fromBase64(s string) ([]byte, error) {
 	return encoding.Strict().DecodeString(s)
 }
 
-// cryptoVerifyEd25519 implements crypto.verify_ed25519(key, message, signature). A malformed key is a bug in the script
-// and raises an error. A malformed signature is untrusted input and returns false.
+// cryptoVerifyEd25519 implements crypto.verify_ed25519(key, message, signature). It raises an error for a malformed key, which
+// indicates a bug in the script. It returns false for a malformed signature, because signatures are untrusted input.
 func cryptoVerifyEd25519(L *lua.LState) int {
-	key, ok := written(cryptoText(L, 1), ed25519.PublicKeySize)
+	key, ok := decodeFixed(cryptoText(L, 1), ed25519.PublicKeySize)
 	if !ok {
-		L.ArgError(1, "the public key must have 32 bytes, which may be written in hex digits or base64")
+		L.ArgError(1, "the public key must be 32 bytes, either raw or encoded as hex or base64")
 	}
 	message := []byte(cryptoText(L, 2))
-	signature, ok := written(cryptoText(L, 3), ed25519.SignatureSize)
+	signature, ok := decodeFixed(cryptoText(L, 3), ed25519.SignatureSize)
 	engine.Charge(L, 2000)
 	return engine.Return(L, lua.LBool(ok && ed25519.Verify(key, message, signature)))
 }
 
-// written decodes n bytes from s, which holds them raw, in hex or in base64. The length of s determines the encoding.
-func written(s string, n int) (b []byte, ok bool) {
+// decodeFixed decodes an n-byte value from s, which may be raw bytes, hex or base64. The length of s determines the encoding.
+func decodeFixed(s string, n int) (b []byte, ok bool) {
 	switch len(s) {
 	case n:
 		b = []byte(s)
@@ -177,7 +178,7 @@ func written(s string, n int) (b []byte, ok bool) {
 // cryptoUUID implements crypto.uuid(), which returns a version 7 UUID.
 func cryptoUUID(L *lua.LState) int {
 	engine.Charge(L, 16)
-	return engine.Return(L, lua.LString(uuid.Must(uuid.NewV7()).String())) // random bytes never fail
+	return engine.Return(L, lua.LString(uuid.Must(uuid.NewV7()).String())) // generating random bytes never fails
 }
 
 // argon is an Argon2id (version 19) password hash and its parameters.
@@ -189,12 +190,12 @@ type argon struct {
 	sum     []byte
 }
 
-// Limits for verify_password, which takes its parameters from the hash that it is given.
+// Limits for verify_password, which reads the Argon2 parameters from the hash being verified.
 const (
 	maxArgonMemory  = 64 << 10  // KiB
 	maxArgonWork    = 256 << 10 // KiB times passes
 	maxArgonThreads = 16
-	maxArgonBytes   = 64 // for each of salt and sum
+	maxArgonBytes   = 64 // applies separately to the salt and the digest
 )
 
 // argonSteps is the step cost per KiB and pass: roughly the number of VM instructions that take the same time.
@@ -204,7 +205,7 @@ const argonSteps = 20
 // recommended minimum.
 func cryptoHashPassword(L *lua.LState) int {
 	password := engine.String(L, 1)
-	a := memoize(L, question("hash_password", password), func() argon {
+	a := memoize(L, hashMemoKey("hash_password", password), func() argon {
 		a := argon{memory: 19 << 10, passes: 2, threads: 1, salt: make([]byte, 16), sum: make([]byte, 32)}
 		_, _ = rand.Read(a.salt) // never fails
 		a.sum = a.compute(L, password)
@@ -222,17 +223,17 @@ func cryptoVerifyPassword(L *lua.LState) int {
 	if why != "" {
 		return engine.Nothing(L, "crypto.verify_password", why)
 	}
-	sum := memoize(L, question(text, password), func() []byte { return a.compute(L, password) })
+	sum := memoize(L, hashMemoKey(text, password), func() []byte { return a.compute(L, password) })
 	return engine.Return(L, lua.LBool(subtle.ConstantTimeCompare(sum, a.sum) == 1))
 }
 
-// question returns a memoization key for a password hash that does not retain the password.
-func question(what, password string) string {
+// hashMemoKey returns the key under which a password hash is memoized. The key does not contain the password.
+func hashMemoKey(what, password string) string {
 	return string(authenticate(sha256.New, what, password))
 }
 
-// compute hashes password to the length of a.sum. It waits for a hashing slot until the call's deadline. If the call
-// ends during the computation, the computation keeps its slot until it finishes, and the result is discarded.
+// compute returns a password hash with the same length as a.sum. It waits for a hashing slot no longer than the call's deadline
+// allows. If the call ends during hashing, the slot stays occupied until hashing finishes, and the result is discarded.
 func (a argon) compute(L *lua.LState, password string) []byte {
 	engine.Charge(L, len(password)/16+argonSteps*int(a.memory)*int(a.passes))
 	var client netip.Addr
@@ -255,7 +256,7 @@ func (a argon) compute(L *lua.LState, password string) []byte {
 			return nil, ctx.Err()
 		}
 	})
-	if err != nil { // not a timeout, which wait handles itself
+	if err != nil { // this is never a timeout, because wait handles timeouts itself
 		engine.Abort(L, err)
 	}
 	return sum
@@ -271,7 +272,7 @@ func (a argon) String() string {
 	return fmt.Sprintf("$argon2id$v=%d$%s$%s$%s", argon2.Version, a.parameters(), text(a.salt), text(a.sum))
 }
 
-// parseArgon parses a PHC string. It returns a reason if the string is malformed or its parameters exceed the limits.
+// parseArgon parses a PHC string. It returns an error message if the string is malformed or its parameters exceed the limits.
 func parseArgon(s string) (a argon, why string) {
 	if part := strings.Split(s, "$"); len(s) <= 512 && len(part) == 6 { // parse errors fail the round-trip check below
 		_, _ = fmt.Sscanf(part[3], "m=%d,t=%d,p=%d", &a.memory, &a.passes, &a.threads)
@@ -284,7 +285,8 @@ func parseArgon(s string) (a argon, why string) {
 	threads := uint32(a.threads)
 	if a.passes < 1 || threads < 1 || threads > maxArgonThreads || a.memory < 8*threads || a.memory > maxArgonMemory ||
 		uint64(a.memory)*uint64(a.passes) > maxArgonWork {
-		return a, fmt.Sprintf("the hash's parameters %s are out of bounds: at most m=%d, m*t=%d and p=%d, and m at least 8*p",
+		return a, fmt.Sprintf("the hash's parameters %s are out of bounds: "+
+			"the limits are m=%d, m*t=%d and p=%d, and m must be at least 8*p",
 			a.parameters(), maxArgonMemory, maxArgonWork, maxArgonThreads)
 	}
 	return a, ""

@@ -18,7 +18,7 @@ func fromWindows1252(L *lua.LState, text string) string {
 	n := len(text)
 	for i := range len(text) {
 		if text[i] >= utf8.RuneSelf {
-			n += 2 // at most, as for €
+			n += 2 // worst case: € takes three bytes in UTF-8
 		}
 	}
 	engine.Reserve(L, n)
@@ -31,8 +31,8 @@ func fromWindows1252(L *lua.LState, text string) string {
 	return b.String()
 }
 
-// own charges for a row and clones its fields, so that they do not share memory with the input text.
-func own(L *lua.LState, fields []string) {
+// cloneFields charges for a row and copies the row's fields, so that they do not share memory with the input text.
+func cloneFields(L *lua.LState, fields []string) {
 	n := engine.TableBytes + len(fields)*engine.KeyBytes
 	for _, v := range fields {
 		n += len(v)
@@ -44,7 +44,7 @@ func own(L *lua.LState, fields []string) {
 	}
 }
 
-// csvSeparator returns the separator option, or absent if it is not set.
+// csvSeparator returns the separator option. If the option is not set, it returns the default value, absent.
 func csvSeparator(L *lua.LState, function string, options *lua.LTable, absent rune) rune {
 	v := options.RawGetString("separator")
 	if v == lua.LNil {
@@ -91,19 +91,19 @@ func csvFormat(L *lua.LState) int {
 	}
 	n, other := listOf(L, rows)
 	if other != lua.LNil {
-		L.RaiseError("csv.format: the rows must be a list, and have the key %s", luavalue.KeyText(other))
+		L.RaiseError("csv.format: the rows must be a list, but the table has the key %s", luavalue.KeyText(other))
 	}
 	for i := 1; i <= n; i++ {
 		what := fmt.Sprintf("row %d", i)
 		row, ok := rows.RawGetInt(i).(*lua.LTable)
 		if !ok {
-			L.RaiseError("csv.format: %s is no table", what)
+			L.RaiseError("csv.format: %s is not a table", what)
 		}
 		write(csvRow(L, row, columns, what))
 	}
 	w.Flush()
 	text := out.Value().String()
-	if separatorLineStart.MatchString(text) { // without a real declaration, a reader would take the first row for one
+	if separatorLineStart.MatchString(text) { // keep readers from mistaking the first row for a sep= declaration
 		engine.Reserve(L, len(text))
 		text = "sep=" + string(w.Comma) + "\n" + text
 	}
@@ -115,9 +115,9 @@ func csvRow(L *lua.LState, row *lua.LTable, columns []string, what string) []str
 	n, other := listOf(L, row)
 	switch {
 	case columns != nil && n > 0:
-		L.RaiseError("csv.format: %s is a list, and columns names fields", what)
+		L.RaiseError("csv.format: %s is a list, but the columns option requires named fields", what)
 	case columns == nil && other != lua.LNil:
-		L.RaiseError("csv.format: %s has the key %s: say the order of such fields with columns", what, luavalue.KeyText(other))
+		L.RaiseError("csv.format: %s has the key %s: use the columns option to order named fields", what, luavalue.KeyText(other))
 	case columns != nil:
 		n = len(columns)
 	}
@@ -135,15 +135,15 @@ func csvRow(L *lua.LState, row *lua.LTable, columns []string, what string) []str
 			fields[i] = luavalue.Text(v)
 		default:
 			if v != luavalue.Null {
-				L.RaiseError("csv.format: field %d of %s is a %s", i+1, what, v.Type())
+				L.RaiseError("csv.format: field %d of %s is a %s, which cannot be written as CSV", i+1, what, v.Type())
 			}
 		}
 	}
 	return fields
 }
 
-// listOf returns the length of a list, which may have holes, and one key that is not a list index, or LNil if there is
-// none.
+// listOf returns the length of a list that may have holes. The second result is a key of t that is not a list index, or LNil
+// if t has no such key.
 func listOf(L *lua.LState, t *lua.LTable) (n int, other lua.LValue) {
 	last := lua.LNil
 	if n = t.MaxN(); n > 0 {

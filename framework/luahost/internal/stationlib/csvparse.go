@@ -32,7 +32,7 @@ func csvParse(L *lua.LState) int {
 		return engine.Nothing(L, "csv.parse", err.Error())
 	}
 	rows := luavalue.NewArray(L, 0)
-	L.Push(rows) // so that the memory limit counts it
+	L.Push(rows) // keep the table on the stack so that it counts toward the memory limit
 	err = readCSVRows(L, scanner, rows, header != lua.LFalse)
 	if err != nil {
 		return engine.Nothing(L, "csv.parse", err.Error())
@@ -40,7 +40,7 @@ func csvParse(L *lua.LState) int {
 	return engine.Return(L, rows)
 }
 
-// newCSVScanner decodes text and positions a scanner at its first row. A separator of 0 is detected from the text.
+// newCSVScanner decodes text and positions a scanner at the first row. If separator is 0, it is detected from the text.
 func newCSVScanner(L *lua.LState, text string, separator rune) (*csvScanner, error) {
 	text, err := decodeCSV(L, text)
 	if err != nil {
@@ -66,7 +66,8 @@ func newCSVScanner(L *lua.LState, text string, separator rune) (*csvScanner, err
 	return s, err
 }
 
-// readCSVRows appends the remaining rows to rows: as tables keyed by the first row if header is set, otherwise as lists.
+// readCSVRows appends the remaining CSV rows to the rows table. If header is true, each row becomes a table keyed by the column
+// names in the first row. Otherwise each row becomes a list.
 func readCSVRows(L *lua.LState, s *csvScanner, rows *lua.LTable, header bool) error {
 	var names, fields []string
 	for s.nextRow() {
@@ -76,7 +77,7 @@ func readCSVRows(L *lua.LState, s *csvScanner, rows *lua.LTable, header bool) er
 		if err != nil {
 			return err
 		}
-		own(L, fields)
+		cloneFields(L, fields)
 		switch {
 		case !header:
 			row := luavalue.NewArray(L, len(fields))
@@ -88,10 +89,10 @@ func readCSVRows(L *lua.LState, s *csvScanner, rows *lua.LTable, header bool) er
 			names = slices.Clone(fields)
 			name := duplicateName(names)
 			if name != "" {
-				return fmt.Errorf("the first row has the name '%s' twice: rename a column, or set header = false", textutil.Clip(name, 64))
+				return fmt.Errorf("duplicate column name '%s': rename a column, or set header = false", textutil.Clip(name, 64))
 			}
 		case len(fields) != len(names):
-			return fmt.Errorf("the first row has %d fields, and line %d has %d", len(names), s.lineAt(start), len(fields))
+			return fmt.Errorf("the first row has %d fields, but line %d has %d", len(names), s.lineAt(start), len(fields))
 		default:
 			row := L.CreateTable(0, len(fields))
 			for i, v := range fields {
@@ -132,13 +133,13 @@ func decodeCSV(L *lua.LState, text string) (string, error) {
 		return "", err
 	}
 	if strings.Contains(text, "\x00") { // as in an Excel workbook, or in UTF-16 without a byte order mark
-		return "", errors.New("this is no CSV file: save the table as CSV UTF-8")
+		return "", errors.New("this is not a CSV file: save the spreadsheet as CSV UTF-8")
 	}
 	if utf8.ValidString(text) {
 		return strings.TrimLeft(text, "\uFEFF"), nil
 	}
 
-	// Assume Windows-1252 only if nothing suggests UTF-8 or a third encoding.
+	// Assume Windows-1252 only if nothing suggests UTF-8 or another encoding.
 	engine.Charge(L, len(text)/16)
 	firstInvalid, windows1252 := -1, true
 	for i, r := range text {
@@ -157,7 +158,7 @@ func decodeCSV(L *lua.LState, text string) (string, error) {
 	}
 	if !windows1252 {
 		s := csvScanner{text: text}
-		return "", s.errorAt(firstInvalid, "the text is not valid UTF-8: save the table as CSV UTF-8")
+		return "", s.errorAt(firstInvalid, "the text is not valid UTF-8: save the spreadsheet as CSV UTF-8")
 	}
 	return fromWindows1252(L, text), nil
 }
@@ -186,14 +187,14 @@ func fromUTF16(L *lua.LState, text string, order binary.ByteOrder) (string, erro
 	}
 	if text != "" {
 		s := csvScanner{text: b.String()}
-		return "", s.errorAt(b.Len(), "the text is not valid UTF-16: save the table as CSV UTF-8")
+		return "", s.errorAt(b.Len(), "the text is not valid UTF-16: save the spreadsheet as CSV UTF-8")
 	}
 	return b.String(), nil
 }
 
 // csvScanner splits CSV text into fields.
 //
-// encoding/csv does not fit: it does not end a line at CR, it changes CRLF inside quoted fields,
+// encoding/csv is unsuitable: it does not end a line at CR, it changes CRLF inside quoted fields,
 // and it accepts a quote in an unquoted field only if it also accepts unterminated quotes.
 type csvScanner struct {
 	text       string
@@ -203,7 +204,7 @@ type csvScanner struct {
 
 func (s *csvScanner) setSeparators(separators string) { s.delimiters = separators + "\r\n" }
 
-// lineAt returns the line number of a position, starting at 1.
+// lineAt returns the 1-based line number of byte offset pos.
 func (s *csvScanner) lineAt(pos int) int {
 	before := s.text[:pos]
 	return 1 + strings.Count(before, "\n") + strings.Count(before, "\r") - strings.Count(before, "\r\n")
@@ -219,7 +220,7 @@ func (s *csvScanner) nextRow() bool {
 	return s.pos < len(s.text)
 }
 
-// Excel's separator declaration, such as sep=; or "sep=;".
+// These patterns match Excel's separator declaration, such as sep=; or "sep=;".
 var (
 	separatorLineStart   = regexp.MustCompile(`^[\r\n]*"?(?i:sep)=`)
 	separatorLinePattern = regexp.MustCompile(`^(?:(?i:sep)=([^"\r\n])|"(?i:sep)=([^"\r\n])")(?:[\r\n]|$)`)
@@ -258,8 +259,8 @@ func (s *csvScanner) row(fields []string) ([]string, error) {
 	}
 }
 
-// field consumes a field and the delimiter after it. It returns the field with its quotes,
-// and the separator that ends it, or 0 at the end of the row.
+// field consumes a field and the delimiter that follows. It returns the raw field, including any quotes, and the separator
+// that follows the field. The separator is 0 at the end of a row.
 func (s *csvScanner) field() (raw string, separator rune, err error) {
 	start, rest := s.pos, s.text[s.pos:]
 	var size int
@@ -273,7 +274,7 @@ func (s *csvScanner) field() (raw string, separator rune, err error) {
 		if size < 0 {
 			size = len(rest)
 		}
-		// Some programs read this as a quoted field and others do not.
+		// Some programs treat a quote after leading whitespace as the start of a quoted field, and others do not.
 		if strings.HasPrefix(strings.TrimLeft(rest[:size], " \t"), `"`) {
 			return "", 0, s.errorAt(start, "a quoted field has a space before its opening quote")
 		}
@@ -303,25 +304,25 @@ func quotedSize(text string) int {
 	}
 }
 
-// detectableSeparators are the separators that csv.parse recognizes without an option. The first is the default.
+// detectableSeparators are the separators that csv.parse recognizes without an option. The comma is the default.
 const detectableSeparators = ",;\t"
 
 // separatorUse describes how a possible separator occurs outside quotes.
 type separatorUse struct {
 	separator rune
 	first     int  // occurrences in the first row
-	later     bool // it occurs in a later row
-	missing   bool // some row does not have it
-	uneven    bool // the rows have different numbers of it
+	later     bool // the separator occurs after the first row
+	missing   bool // at least one row lacks the separator
+	uneven    bool // the number of occurrences varies from row to row
 }
 
-// detectSeparator returns the separator of the rows ahead of s, or an error if more than one is plausible.
+// detectSeparator infers the separator from the rows that s has not read yet. It returns an error if several are plausible.
 func detectSeparator(s csvScanner) (rune, error) {
-	ambiguous := errors.New(`the separator is ambiguous: set the option separator to ",", ";" or "\t"`)
+	ambiguous := errors.New(`the separator is ambiguous: set the separator option to ",", ";" or "\t"`)
 	uses := countSeparators(s)
 	candidates := slices.DeleteFunc(slices.Clone(uses), func(u separatorUse) bool { return u.first == 0 })
 	if len(candidates) == 0 {
-		// The file has a single column, or a title above rows with another separator.
+		// Either the file has a single column, or the first row is a title and the remaining rows use a non-default separator.
 		if slices.ContainsFunc(uses[1:], func(u separatorUse) bool { return u.later }) {
 			return 0, ambiguous
 		}
@@ -333,8 +334,8 @@ func detectSeparator(s csvScanner) (rune, error) {
 	if len(candidates) == 0 {
 		return 0, ambiguous
 	}
-	// Of several that occur in every row, the most frequent wins if it alone splits all rows evenly. A comma never
-	// does, because decimal commas are just as regular.
+	// If several separators occur in every row, the most frequent one wins, provided that it is the only separator whose count is
+	// the same in all rows. A comma never wins by this rule, because decimal commas can also occur equally often in every row.
 	slices.SortFunc(candidates, func(a, b separatorUse) int { return b.first - a.first })
 	best := candidates[0]
 	for _, other := range candidates[1:] {
@@ -345,7 +346,7 @@ func detectSeparator(s csvScanner) (rune, error) {
 	return best.separator, nil
 }
 
-// countSeparators returns the use of each of detectableSeparators. It stops at a syntax error, which parsing reports later.
+// countSeparators counts each separator in detectableSeparators. It stops at a syntax error, which parsing reports later.
 func countSeparators(s csvScanner) []separatorUse {
 	s.setSeparators(detectableSeparators)
 	uses := make([]separatorUse, len(detectableSeparators))

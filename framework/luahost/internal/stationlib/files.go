@@ -20,24 +20,24 @@ var fileFunctions = map[string]lua.LGFunction{
 	"exists": filesExists, "stat": filesStat, "response": filesResponse,
 }
 
-// ask runs an object operation that may block on storage. An error ends the call.
-func ask[T any](L *lua.LState, do func(ctx context.Context) (T, error)) T {
+// storageOp runs an object operation that may block on storage. An error ends the call.
+func storageOp[T any](L *lua.LState, do func(ctx context.Context) (T, error)) T {
 	v, err := engine.Wait(L, do)
 	engine.Check(L, err)
 	return v
 }
 
-// fileArg returns the first argument as a file name, without validating it. An invalid name is treated as a missing
-// file, because it is often a path that a visitor requested.
+// fileArg returns the first argument as a file name, without validating the name. Callers treat an invalid name as a missing
+// file, because the name often comes from a path that a visitor requested.
 func fileArg(L *lua.LState, function string) string {
 	engine.Charge(L, 64)
 	return nameArg(L, 1, function, "the name")
 }
 
-// fileOf returns the file named by the first argument, or nil if it does not exist.
+// fileOf returns the file named by the first argument, or nil if there is no such file.
 func fileOf(L *lua.LState, function string) *storage.File {
 	s, name := during(L, "files"), fileArg(L, function)
-	return ask(L, func(ctx context.Context) (*storage.File, error) {
+	return storageOp(L, func(ctx context.Context) (*storage.File, error) {
 		f, ok, err := s.Object.File(ctx, name)
 		if !ok {
 			return nil, err
@@ -58,19 +58,19 @@ func filesPut(L *lua.LState) int {
 	switch v := L.Get(2).(type) {
 	case lua.LString:
 		engine.Charge(L, len(v)/16)
-		f = ask(L, func(ctx context.Context) (storage.File, error) {
+		f = storageOp(L, func(ctx context.Context) (storage.File, error) {
 			return s.Object.PutFile(ctx, name, cmp.Or(media, unknown), string(v))
 		})
 	case *lua.LTable:
 		u := s.uploadOf(v)
 		if u == nil {
-			L.RaiseError("files.put: the table is no upload of this call; take one from call.files")
+			L.RaiseError("files.put: the table is not an upload from this call; use one from call.files")
 		}
-		f = ask(L, func(ctx context.Context) (storage.File, error) {
+		f = storageOp(L, func(ctx context.Context) (storage.File, error) {
 			return s.Object.PutUpload(ctx, name, cmp.Or(media, u.Type, unknown), *u)
 		})
 	default:
-		L.RaiseError("files.put: the bytes must be a string or an upload, not a %s", L.Get(2).Type())
+		L.RaiseError("files.put: the content must be a string or an upload, not %s", luavalue.TypePhrase(L.Get(2)))
 	}
 	return engine.Return(L, fileRow(L, &f))
 }
@@ -95,16 +95,16 @@ func filesGet(L *lua.LState) int {
 	}
 	if f.Size > int64(s.Limits.Memory) {
 		engine.Abort(L, errs.New(errs.Limit, "file_read_limit",
-			"The file %q has %d bytes, and a script holds %d at most; answer with files.response to send it.",
-			textutil.Clip(f.Name, 64), f.Size, s.Limits.Memory))
+			"The file %q (%d bytes) exceeds the script's memory limit of %s. Use files.response to send it without reading it.",
+			textutil.Clip(f.Name, 64), f.Size, textutil.Size(int64(s.Limits.Memory))))
 	}
 	engine.Reserve(L, int(f.Size))
-	return engine.Return(L, lua.LString(ask(L, func(ctx context.Context) ([]byte, error) { return s.Object.ReadFile(ctx, f.Name) })))
+	return engine.Return(L, lua.LString(storageOp(L, func(ctx context.Context) ([]byte, error) { return s.Object.ReadFile(ctx, f.Name) })))
 }
 
 func filesList(L *lua.LState) int {
 	s, rows := during(L, "files"), luavalue.NewArray(L, 0)
-	return engine.Return(L, ask(L, func(ctx context.Context) (*lua.LTable, error) {
+	return engine.Return(L, storageOp(L, func(ctx context.Context) (*lua.LTable, error) {
 		return rows, s.Object.EachFile(ctx, func(f storage.File) bool {
 			engine.Charge(L, 64)
 			rows.Append(fileRow(L, &f))
@@ -115,7 +115,7 @@ func filesList(L *lua.LState) int {
 
 func filesDelete(L *lua.LState) int {
 	s, name := during(L, "files"), fileArg(L, "files.delete")
-	ask(L, func(ctx context.Context) (any, error) { return nil, s.Object.DeleteFile(ctx, name) })
+	storageOp(L, func(ctx context.Context) (any, error) { return nil, s.Object.DeleteFile(ctx, name) })
 	return 0
 }
 
@@ -138,19 +138,19 @@ func fileRow(L *lua.LState, f *storage.File) *lua.LTable {
 	})
 }
 
-// fileAnswer is the value that files.response returns. It holds the name of the file to send.
-type fileAnswer string
+// fileResponse is the value that files.response returns. It holds the name of the file to send.
+type fileResponse string
 
-var fileAnswerMeta = luavalue.Protected(nil)
+var fileResponseMeta = luavalue.Protected(nil)
 
-// filesResponse implements files.response(name), which creates a value for a handler to return. A missing file ends the
-// call like fail(404, …).
+// filesResponse implements files.response(name), which creates a value for a handler to return. If the file does not exist,
+// the call ends as if the script had called fail(404, …).
 func filesResponse(L *lua.LState) int {
 	f := fileOf(L, "files.response")
 	if f == nil {
 		engine.Abort(L, noFile(L.Get(1).String()))
 	}
-	return engine.Return(L, &lua.LUserData{Value: fileAnswer(f.Name), Metatable: fileAnswerMeta})
+	return engine.Return(L, &lua.LUserData{Value: fileResponse(f.Name), Metatable: fileResponseMeta})
 }
 
 func noFile(name string) *errs.Error {
@@ -159,18 +159,18 @@ func noFile(name string) *errs.Error {
 	return e
 }
 
-// FileAnswer returns the file that a files.response value refers to, in its state at the end of the call. It returns
-// nil for any other value.
-func (s *Session) FileAnswer(ctx context.Context, v lua.LValue) (*storage.File, error) {
+// FileResponse returns the file that a files.response value refers to, including any changes that the call made to the file.
+// It returns nil if v is not a files.response value.
+func (s *Session) FileResponse(ctx context.Context, v lua.LValue) (*storage.File, error) {
 	u, ok := v.(*lua.LUserData)
 	if !ok {
 		return nil, nil
 	}
-	name, ok := u.Value.(fileAnswer)
+	name, ok := u.Value.(fileResponse)
 	if !ok {
 		return nil, nil
 	}
-	f, ok, err := s.Object.File(ctx, string(name)) // does not block: files.response has looked it up
+	f, ok, err := s.Object.File(ctx, string(name)) // does not block: files.response has already looked up the file
 	if err == nil && !ok {
 		err = noFile(string(name))
 	}

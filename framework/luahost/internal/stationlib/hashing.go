@@ -11,27 +11,27 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// hashing limits the number of concurrent password hashes in the process, and thus their memory.
+// hashing limits the number of concurrent password hash computations in the process, and thus their memory usage.
 var hashing = hashQueue{free: max(1, min(4, runtime.GOMAXPROCS(0)/2))}
 
-// maxHashes is the maximum number of waiting hashes. It is lower than the number of calls that the kernel queues for
-// one object, so that new calls are not rejected in favor of calls that will time out.
-const maxHashes = 200
+// MaxHashes is the maximum number of password hash computations that can be queued. It is lower than the kernel's per-object
+// call queue limit, so that new calls are not rejected in favor of calls that will time out.
+const MaxHashes = 200
 
-// hashQueue is a semaphore with a LIFO wait queue. Under overload, a FIFO queue would serve every waiter only after its
-// deadline. Clients with fewer waiters have priority, so a client that tries many passwords at once delays only itself.
+// hashQueue is a semaphore with a LIFO wait queue. Under overload, a FIFO queue would reach each waiter only after that waiter's
+// deadline had passed. Clients with fewer waiters have priority, so a client that tries many passwords at once delays only itself.
 type hashQueue struct {
 	mu      sync.Mutex
 	free    int
-	waiting []*turn // the oldest first
+	waiting []*hashWaiter // oldest first
 }
 
-type turn struct {
+type hashWaiter struct {
 	client netip.Prefix
-	over   chan error // receives nil when the waiter gets a slot, or an error if it is rejected
+	done   chan error // receives nil when the waiter gets a slot, or an error if the waiter is rejected
 }
 
-// acquire waits for a free slot. Errors: errs.Busy if too many callers are waiting, or the error of ctx.
+// acquire waits for a free slot. Errors: errs.Busy if too many callers are waiting, or the context's error.
 func (t *hashQueue) acquire(ctx context.Context, client netip.Addr) error {
 	t.mu.Lock()
 	if t.free > 0 {
@@ -39,29 +39,29 @@ func (t *hashQueue) acquire(ctx context.Context, client netip.Addr) error {
 		t.mu.Unlock()
 		return nil
 	}
-	own := &turn{over: make(chan error, 1)}
+	own := &hashWaiter{done: make(chan error, 1)}
 	own.client, _ = client.Prefix(min(48, client.BitLen())) // one client may own a whole IPv6 prefix
 	t.waiting = append(t.waiting, own)
-	if len(t.waiting) > maxHashes {
-		t.call(t.last()).over <- &errs.Error{
+	if len(t.waiting) > MaxHashes {
+		t.remove(t.last()).done <- &errs.Error{
 			Kind:       errs.Busy,
 			RetryAfter: time.Second,
-			Message:    "Too many passwords are being checked; try again later.",
+			Message:    "Too many passwords are being checked at the moment. Please try again later.",
 		}
 	}
 	t.mu.Unlock()
 	select {
-	case err := <-own.over:
+	case err := <-own.done:
 		return err
 	case <-ctx.Done():
 	}
 	t.mu.Lock()
 	i := slices.Index(t.waiting, own)
 	if i >= 0 {
-		t.call(i)
+		t.remove(i)
 	}
 	t.mu.Unlock()
-	if i < 0 && <-own.over == nil { // a slot was granted concurrently
+	if i < 0 && <-own.done == nil { // a slot was granted concurrently
 		t.release()
 	}
 	return ctx.Err()
@@ -75,18 +75,18 @@ func (t *hashQueue) release() {
 		t.free++
 		return
 	}
-	t.call(t.next()).over <- nil
+	t.remove(t.next()).done <- nil
 }
 
-// call removes waiter i from the queue and returns it.
-func (t *hashQueue) call(i int) *turn {
+// remove removes waiter i from the queue and returns it.
+func (t *hashQueue) remove(i int) *hashWaiter {
 	one := t.waiting[i]
 	t.waiting = slices.Delete(t.waiting, i, i+1)
 	return one
 }
 
-// next returns the index of the newest waiter among the clients with the fewest waiters. Its counterpart last returns
-// the oldest among the clients with the most.
+// next returns the index of the newest waiter among the clients with the fewest waiters. Its counterpart, the last method,
+// selects the oldest waiter among the clients with the most waiters.
 func (t *hashQueue) next() (next int) {
 	of := t.clients()
 	for i, one := range t.waiting {

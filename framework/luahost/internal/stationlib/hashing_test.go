@@ -11,13 +11,14 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// queue has clients wait for a turn, one after another. order gets their names as their turns come.
+// queue enqueues the clients one at a time. Each client has the form name=address. The order channel receives a client's name
+// when that client's call to acquire returns.
 func queue(t *testing.T, q *hashQueue, ctx context.Context, clients ...string) (order chan string) {
 	t.Helper()
 	order = make(chan string, len(clients))
 	for _, client := range clients {
 		name, address, _ := strings.Cut(client, "=")
-		ip, _ := netip.ParseAddr(address) // none for a client without an address
+		ip, _ := netip.ParseAddr(address) // the zero Addr if the client has no address
 		go func() {
 			err := q.acquire(ctx, ip)
 			if errs.Is(err, errs.Busy) {
@@ -32,11 +33,12 @@ func queue(t *testing.T, q *hashQueue, ctx context.Context, clients ...string) (
 	return order
 }
 
-// Of those who wait for a hash the next is the newest of a client who has the fewest waiting.
-func TestWhoSendsManyPasswordsWaits(t *testing.T) {
+// TestHashQueueIsFair checks that the next slot goes to the newest waiter of the client with the fewest waiters.
+func TestHashQueueIsFair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &hashQueue{free: 1}
-		order := queue(t, q, t.Context(), "first=10.0.0.1", "a1=10.0.0.1", "b1=2001:db8:0:1::1", "a2=10.0.0.1", "c=10.0.0.2", "b2=2001:db8:0:2::2", "d", "a3=10.0.0.1")
+		order := queue(t, q, t.Context(), "first=10.0.0.1", "a1=10.0.0.1", "b1=2001:db8:0:1::1", "a2=10.0.0.1", "c=10.0.0.2",
+			"b2=2001:db8:0:2::2", "d", "a3=10.0.0.1")
 		var got []string
 		for range cap(order) {
 			got = append(got, <-order)
@@ -44,35 +46,36 @@ func TestWhoSendsManyPasswordsWaits(t *testing.T) {
 			synctest.Wait()
 		}
 		if all := strings.Join(got, " "); all != "first d c b2 b1 a3 a2 a1" {
-			t.Error(all)
+			t.Errorf("got order %q", all)
 		}
 		if q.free != 1 {
-			t.Errorf("%d turns are free", q.free)
+			t.Errorf("got %d free slots, want 1", q.free)
 		}
 	})
 }
 
-// If too many wait, the one is refused that has waited longest of the client who has the most waiting. Who leaves takes no turn.
-func TestTooManyPasswordsAtOnce(t *testing.T) {
+// TestHashQueueOverflow checks that a full queue rejects the oldest waiter of the client with the most waiters, and that
+// canceled waiters do not occupy a slot.
+func TestHashQueueOverflow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &hashQueue{free: 1}
 		ctx, leave := context.WithCancelCause(t.Context())
 		many := []string{"first=10.0.0.1", "a=10.0.0.2"}
-		for range maxHashes - 1 {
+		for range MaxHashes - 1 {
 			many = append(many, "b=10.0.0.3")
 		}
 		order := queue(t, q, ctx, append(many, "c=10.0.0.4")...)
 		if got := <-order + ", " + <-order; got != "first, b refused" || len(order) > 0 {
-			t.Errorf("%s; then %d", got, len(order))
+			t.Errorf("got %q and %d more results", got, len(order))
 		}
-		leave(errors.New("it takes too long"))
+		leave(errors.New("timed out"))
 		synctest.Wait()
-		if len(order) != maxHashes || len(q.waiting) > 0 {
-			t.Errorf("%d of %d have left, and %d wait", len(order), maxHashes, len(q.waiting))
+		if len(order) != MaxHashes || len(q.waiting) > 0 {
+			t.Errorf("%d of %d waiters returned, and %d are still queued", len(order), MaxHashes, len(q.waiting))
 		}
 		q.release()
 		if q.free != 1 {
-			t.Errorf("%d turns are free", q.free)
+			t.Errorf("got %d free slots, want 1", q.free)
 		}
 	})
 }

@@ -24,7 +24,7 @@ func escaped(L *lua.LState, s string) string {
 	return engine.Escape(L, s, html.EscapeString, `&<>"'`, 4)
 }
 
-// htmlJSON implements html.json(value). The JSON it returns cannot close a <script> element or start a comment in one.
+// htmlJSON implements html.json(value). The result cannot close a <script> element or open an HTML comment.
 func htmlJSON(L *lua.LState) int {
 	text := jsonText(L, "html.json")
 	return engine.Return(L, lua.LString(engine.Escape(L, text, func(s string) string {
@@ -47,7 +47,7 @@ func htmlURL(L *lua.LState) int {
 	for key, v := engine.Next(L, fields, lua.LNil); key != lua.LNil; key, v = engine.Next(L, fields, key) {
 		name, ok := key.(lua.LString)
 		if !ok {
-			L.RaiseError("html.url: the key %s is no name of a field", luavalue.KeyText(key))
+			L.RaiseError("html.url: the key %s is not a valid field name", luavalue.KeyText(key))
 		}
 		if v.Type() != lua.LTBool && !lua.LVCanConvToString(v) {
 			L.RaiseError("html.url: the field %s must be a string, a number or a boolean, not a %s",
@@ -70,8 +70,8 @@ func reserveURL(L *lua.LState, n int) {
 // withoutPlus encodes spaces as %20, which is also valid in a path.
 func withoutPlus(escaped string) string { return strings.ReplaceAll(escaped, "+", "%20") }
 
-// html.render supports a subset of Mustache: values, sections and comments. Templates have no code, partials or custom
-// delimiters. They render plain data and ignore metatables.
+// html.render supports a subset of Mustache: values, sections and comments. Templates cannot contain code, partials or custom
+// delimiters. The renderer accepts only plain data and ignores metatables.
 const (
 	maxTemplate = 256 << 10 // bytes
 	maxSections = 64        // nesting depth
@@ -79,14 +79,14 @@ const (
 
 // tag is a {{…}} tag in a template.
 type tag struct {
-	sign string // { or & is raw, # or ^ begins a section, / ends it, ! is a comment; empty for {{name}}
+	sign string // "{" or "&" (raw value), "#" or "^" (section start), "/" (section end), "!" (comment); empty for {{name}}
 	name string
 	at   int // byte offset in the template
 }
 
 func (t tag) String() string { return "{{" + t.sign + textutil.Clip(t.name, 64) + "}}" }
 
-// renderer renders a template while parsing it. It parses a repeated section again for each item.
+// renderer parses and renders a template in a single pass. A repeated section is parsed again for each item.
 type renderer struct {
 	L        *lua.LState
 	template string
@@ -112,8 +112,8 @@ func (r *renderer) fail(at int, format string, args ...any) {
 	r.L.RaiseError("html.render: line %d of the template: %s", r.line(at), fmt.Sprintf(format, args...))
 }
 
-// run renders up to the end of section, or to the end of the template for the zero tag. If show is false, it only
-// parses.
+// run renders up to the end of the given section, or to the end of the template if section is the zero tag. If show is false,
+// run parses the text without producing output.
 func (r *renderer) run(section tag, show bool) {
 	for {
 		text, t, ok := r.next()
@@ -126,9 +126,9 @@ func (r *renderer) run(section tag, show bool) {
 		case !ok:
 			return
 		case t.sign == "/" && section.sign == "":
-			r.fail(t.at, "%s closes nothing", t)
+			r.fail(t.at, "%s has no matching opening tag", t)
 		case t.sign == "/" && t.name != section.name:
-			r.fail(t.at, "%s stands where %s of line %d is to be closed", t, section, r.line(section.at))
+			r.fail(t.at, "found %s, but %s from line %d must be closed first", t, section, r.line(section.at))
 		case t.sign == "/":
 			return
 		case t.sign == "#", t.sign == "^":
@@ -142,7 +142,7 @@ func (r *renderer) run(section tag, show bool) {
 	}
 }
 
-// next returns the text before the next tag, and the tag. A section tag or comment that is alone on its line consumes
+// next returns the next tag and the text that precedes it. If a section tag or comment is alone on its line, next consumes
 // the whole line.
 func (r *renderer) next() (text string, t tag, ok bool) {
 	text, rest, found := strings.Cut(r.template[r.at:], "{{")
@@ -159,7 +159,8 @@ func (r *renderer) next() (text string, t tag, ok bool) {
 		head, _, _ := strings.Cut(rest, "\n")
 		r.fail(t.at, "the tag {{%s has no %s", textutil.Clip(head, 64), end)
 	}
-	if t.name = strings.TrimSpace(inner); t.name != "" && strings.IndexByte("{&#^/!>=", t.name[0]) >= 0 {
+	t.name = strings.TrimSpace(inner)
+	if t.name != "" && strings.IndexByte("{&#^/!>=", t.name[0]) >= 0 {
 		t.sign, t.name = t.name[:1], strings.TrimSpace(t.name[1:])
 	}
 	spaces := 0
@@ -171,15 +172,15 @@ func (r *renderer) next() (text string, t tag, ok bool) {
 	switch {
 	case t.sign == "!":
 	case t.sign == ">", t.sign == "=":
-		r.fail(t.at, "{{%s is not available: a template has no partials and no other delimiters", t.sign)
+		r.fail(t.at, "{{%s is not available: templates do not support partials or custom delimiters", t.sign)
 	case t.name != "." && (strings.Contains("."+t.name+".", "..") || strings.ContainsAny(t.name, " \t\r\n{}")):
-		r.fail(t.at, "%s has no name that can be looked up", t)
+		r.fail(t.at, "%s has an invalid name", t)
 	}
 	return text, t, true
 }
 
-// alone trims a tag's line from the text before and after it, if the rest of that line is blank. atStart indicates that
-// before starts a line. spaces is the number of bytes scanned after the tag.
+// alone handles a tag that stands alone on its line: it removes the rest of that line from the text before and after the tag.
+// atStart reports whether the preceding text begins at the start of a line. spaces is the number of bytes scanned after the tag.
 func alone(before, after string, atStart bool) (text, rest string, spaces int) {
 	text, rest = strings.TrimRight(before, " \t"), strings.TrimLeft(after, " \t")
 	spaces = len(after) - len(rest)
@@ -191,10 +192,11 @@ func alone(before, after string, atStart bool) (text, rest string, spaces int) {
 	return before, after, spaces
 }
 
-// section renders a section once per item, or skips it if there are none.
+// section renders a section once per item, or skips the section if there are no items.
 func (r *renderer) section(t tag, show bool) {
-	if r.sections++; r.sections > maxSections {
-		r.fail(t.at, "more than %d sections within each other", maxSections)
+	r.sections++
+	if r.sections > maxSections {
+		r.fail(t.at, "sections are nested more than %d levels deep", maxSections)
 	}
 	var items []lua.LValue
 	if show {
@@ -212,8 +214,8 @@ func (r *renderer) section(t tag, show bool) {
 	r.sections--
 }
 
-// items returns the values for which a section is rendered: the items of a list, or any other truthy value once. An
-// inverted section (^) has one item if the value is empty, and none otherwise.
+// items returns the values for which a section is rendered. A list yields its items, and any other truthy value yields a single
+// item. An inverted section (^) is rendered once if the value is empty, and not at all otherwise.
 func (r *renderer) items(t tag) []lua.LValue {
 	v := r.lookup(t.name)
 	list, isTable := v.(*lua.LTable)
@@ -261,14 +263,14 @@ func fieldOf(v lua.LValue, name string) lua.LValue {
 	return lua.LNil
 }
 
-// text returns the value of a tag as a string, which is empty for nil and json.null.
+// text returns a tag's value as a string. The result is empty for nil and json.null.
 func (r *renderer) text(t tag) string {
 	v := r.lookup(t.name)
 	if v == lua.LNil || v == luavalue.Null {
 		return ""
 	}
 	if v.Type() == lua.LTTable {
-		r.fail(t.at, "%s is a table", t)
+		r.fail(t.at, "%s is a table, which cannot be rendered as text", t)
 	}
 	r.refuseCode(t, v)
 	return luavalue.Text(v)
@@ -278,6 +280,6 @@ func (r *renderer) text(t tag) string {
 func (r *renderer) refuseCode(t tag, v lua.LValue) {
 	switch v.Type() {
 	case lua.LTFunction, lua.LTUserData, lua.LTThread:
-		r.fail(t.at, "%s is a %s", t, luavalue.TypeName(v))
+		r.fail(t.at, "%s is a %s, which cannot be used in a template", t, luavalue.TypeName(v))
 	}
 }

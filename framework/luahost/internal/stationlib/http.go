@@ -12,6 +12,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 	"github.com/dbbasic/station/framework/model"
@@ -33,20 +34,21 @@ func httpFetch(L *lua.LState) int {
 	if err := json.NewEncoder(sum).Encode(r); err != nil {
 		L.RaiseError("http.fetch: %s", err)
 	}
-	answer := memoize(L, "http.fetch "+string(sum.Sum(nil)), func() outgoing.Response { return s.fetch(L, r) })
-	if answer.Error != "" {
-		return engine.Nothing(L, "http.fetch", answer.Error)
+	response := memoize(L, "http.fetch "+string(sum.Sum(nil)), func() outgoing.Response { return s.fetch(L, r) })
+	if response.Error != "" {
+		return engine.Nothing(L, "http.fetch", response.Error)
 	}
-	// The body is the only result of a read. After any other method, the script must learn that the request was delivered.
-	if answer.BodyError != "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-		return engine.Nothing(L, "http.fetch", fmt.Sprintf("%s (status %d)", answer.BodyError, answer.Status))
+	// A GET or HEAD response is useless if its body cannot be read. For other methods, the response is returned anyway, because
+	// the script needs to know that the request was delivered.
+	if response.BodyError != "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+		return engine.Nothing(L, "http.fetch", fmt.Sprintf("%s (status %d)", response.BodyError, response.Status))
 	}
-	kept := &engine.Of(L).Kept // the memo holds it until the call ends
-	*kept = append(*kept, lua.LString(answer.Body.String()))
-	return engine.Return(L, answerTable(L, &answer))
+	kept := &engine.Of(L).Kept // the body stays memoized until the call ends
+	*kept = append(*kept, lua.LString(response.Body.String()))
+	return engine.Return(L, responseTable(L, &response))
 }
 
-// hasSideEffects reports whether the request of http.fetch must be sent at most once.
+// hasSideEffects reports whether an http.fetch request must be sent at most once.
 func hasSideEffects(L *lua.LState, r *outgoing.Request) bool {
 	switch idempotent := L.CheckTable(1).RawGetString("idempotent"); idempotent {
 	case lua.LNil:
@@ -68,12 +70,12 @@ func (s *Session) fetch(L *lua.LState, r *outgoing.Request) outgoing.Response {
 	if *waited >= fetchTime {
 		return outgoing.Response{
 			URL:   r.URL.String(),
-			Error: "the call has waited for answers for 10 s, which is all that it may; http.send needs no time of a call",
+			Error: "the call has used up its 10-second time limit for http.fetch; use http.send to send the request in the background",
 		}
 	}
 	engine.Charge(L, 1000)
-	if _, test := s.Object.(rehearsal); test {
-		return s.rehearseRequest(L, r)
+	if _, test := s.Object.(testObject); test {
+		return s.simulateRequest(L, r)
 	}
 	engine.Settle(L)
 	if r.SideEffects {
@@ -81,18 +83,18 @@ func (s *Session) fetch(L *lua.LState, r *outgoing.Request) outgoing.Response {
 	}
 	began := time.Now()
 	defer func() { *waited += time.Since(began) }()
-	answer, err := engine.Pause(L, fetchTime-*waited, s.Request.Call.Deadline, func(ctx context.Context) (outgoing.Response, error) {
+	response, err := engine.Pause(L, fetchTime-*waited, s.Request.Call.Deadline, func(ctx context.Context) (outgoing.Response, error) {
 		return s.Object.Fetch(ctx, r)
 	})
 	engine.Check(L, err)
-	return answer
+	return response
 }
 
-// lockForWrite takes the object's write lock. The wait does not count toward the script's time, so that a call that gets
-// the lock at the last moment still has time to save the result of its request.
+// lockForWrite acquires the object's write lock. The wait does not count toward the script's time limit, so that a call that
+// acquires the lock at the last moment still has time to save the result of its outgoing request.
 func (s *Session) lockForWrite(L *lua.LState) {
 	_, _ = engine.Pause(L, fetchTime, s.Request.Call.Deadline, func(context.Context) (struct{}, error) {
-		engine.Check(L, s.Object.LockForWrite()) // here, so that its error takes precedence over the time limit
+		engine.Check(L, s.Object.LockForWrite()) // checked inside Pause, so that a lock error takes precedence over a timeout
 		return struct{}{}, nil
 	})
 }
@@ -109,8 +111,8 @@ func httpSend(L *lua.LState) int {
 	return s.stage(L, function, j, t)
 }
 
-// outgoing builds a request from the options table in argument 1. maxTimeout caps the timeout option, limit caps the
-// body size in bytes, and more lists additional valid options.
+// outgoing builds a request from the options table in argument 1. maxTimeout caps the timeout option, and limit caps the
+// body size in bytes. The more parameter lists additional valid option names.
 func (s *Session) outgoing(L *lua.LState, function string, maxTimeout time.Duration, limit int, more ...string) *outgoing.Request {
 	t := L.CheckTable(1)
 	onlyOptions(L, function, t, append(more, "url", "method", "headers", "query", "json", "form", "body", "timeout")...)
@@ -124,7 +126,7 @@ func (s *Session) outgoing(L *lua.LState, function string, maxTimeout time.Durat
 			join = "&"
 		}
 		if strings.Contains(shown, "#") {
-			L.RaiseError("%s: url has a '#', and what stands behind it is not sent: leave it out", function)
+			L.RaiseError("%s: url has a '#' fragment, which is never sent: remove it", function)
 		}
 		r.URL = outgoing.Join(r.URL, outgoing.Plain(join), query)
 	}
@@ -134,7 +136,7 @@ func (s *Session) outgoing(L *lua.LState, function string, maxTimeout time.Durat
 			r.Header = append(r.Header, outgoing.Field{Name: name, Value: value})
 		})
 	} else if v := t.RawGetString("headers"); v != lua.LNil {
-		L.RaiseError("%s: headers must be a table name → value, not %s", function, luavalue.Shown(v))
+		L.RaiseError("%s: headers must be a table of names and values, not %s", function, luavalue.Shown(v))
 	}
 	if media != "" && !slices.ContainsFunc(r.Header, func(f outgoing.Field) bool { return strings.EqualFold(f.Name, "Content-Type") }) {
 		r.Header = append(r.Header, outgoing.Field{Name: "Content-Type", Value: outgoing.Plain(media)})
@@ -148,7 +150,8 @@ func (s *Session) outgoing(L *lua.LState, function string, maxTimeout time.Durat
 	if v := t.RawGetString("timeout"); v != lua.LNil {
 		seconds, ok := v.(lua.LNumber)
 		if !ok || !(seconds > 0 && float64(seconds) <= maxTimeout.Seconds()) {
-			L.RaiseError("%s: timeout must be seconds, %v at most, not %s", function, maxTimeout.Seconds(), luavalue.Shown(v))
+			L.RaiseError("%s: timeout must be a positive number of seconds up to %v, not %s",
+				function, maxTimeout.Seconds(), luavalue.Shown(v))
 		}
 		r.Timeout = float64(seconds)
 	}
@@ -158,7 +161,7 @@ func (s *Session) outgoing(L *lua.LState, function string, maxTimeout time.Durat
 	return r
 }
 
-// requestBody sets the body of r from the body, form or json option, and returns its media type.
+// requestBody sets the body of r from the body, form or json option, and returns the body's media type.
 func (s *Session) requestBody(L *lua.LState, function string, t *lua.LTable, limit int, r *outgoing.Request) (media string) {
 	body, fields, value := t.RawGetString("body"), t.RawGetString("form"), t.RawGetString("json")
 	given := 0
@@ -168,7 +171,7 @@ func (s *Session) requestBody(L *lua.LState, function string, t *lua.LTable, lim
 		}
 	}
 	if given > 1 {
-		L.RaiseError("%s: a request has one of body, form and json", function)
+		L.RaiseError("%s: use only one of body, form and json", function)
 	}
 	switch {
 	case body != lua.LNil:
@@ -185,7 +188,7 @@ func (s *Session) requestBody(L *lua.LState, function string, t *lua.LTable, lim
 	engine.Charge(L, r.Body.Size()/16)
 	engine.Reserve(L, r.Body.Size())
 	if n := r.Body.Size(); n > limit {
-		L.RaiseError("%s: the body may have %d bytes, and has about %d", function, limit, n)
+		L.RaiseError("%s: the body is about %d bytes long, which exceeds the limit of %s", function, n, textutil.Size(int64(limit)))
 	}
 	return media
 }
@@ -197,7 +200,7 @@ func form(L *lua.LState, function, option string, v lua.LValue) outgoing.Text {
 	}
 	t, ok := v.(*lua.LTable)
 	if !ok {
-		L.RaiseError("%s: %s must be a table name → value, not %s", function, option, luavalue.Shown(v))
+		L.RaiseError("%s: %s must be a table of names and values, not %s", function, option, luavalue.Shown(v))
 	}
 	var parts []outgoing.Text
 	eachField(L, function, option, t, func(name string, value outgoing.Text) {
@@ -230,10 +233,10 @@ func eachField(L *lua.LState, function, option string, t *lua.LTable, yield func
 	}
 }
 
-// answerTable converts a response, or the error that prevented it, to a Lua table.
-func answerTable(L *lua.LState, r *outgoing.Response) *lua.LTable {
+// responseTable converts a response to a Lua table. If the request failed, the table describes the error.
+func responseTable(L *lua.LState, r *outgoing.Response) *lua.LTable {
 	if r.Error != "" {
-		engine.Note(L, "a request got no answer: "+r.Error)
+		engine.Note(L, "a request received no response: "+r.Error)
 		return engine.Record(L, map[string]lua.LValue{"url": lua.LString(r.URL), "error": lua.LString(r.Error)})
 	}
 	fields := make([]model.Field, 0, len(r.Header))
@@ -248,12 +251,13 @@ func answerTable(L *lua.LState, r *outgoing.Response) *lua.LTable {
 	addBody(L, t, r)
 	if r.Status < 200 || r.Status > 299 {
 		address, _, _ := strings.Cut(r.URL, "?") // the query may contain data that must not be logged
-		engine.Note(L, fmt.Sprintf("a request got the status %d from %s", r.Status, address))
+		engine.Note(L, fmt.Sprintf("a request received status %d from %s", r.Status, address))
 	}
 	return t
 }
 
-// addBody sets the fields body, text and json of a response table, or body_error. It notes why an expected field is missing.
+// addBody sets the body, text and json fields of a response table, or sets body_error if the body could not be read. If an
+// expected field is missing, addBody records the reason with engine.Note.
 func addBody(L *lua.LState, t *lua.LTable, r *outgoing.Response) {
 	set := func(name, value string) {
 		engine.ReserveMemory(L, engine.KeyBytes+len(value))
@@ -286,7 +290,7 @@ func addBody(L *lua.LState, t *lua.LTable, r *outgoing.Response) {
 	}
 }
 
-// addJSON adds the value of a body whose media type is JSON. It returns an error if that body is malformed.
+// addJSON decodes body into the json field of t if the media type is JSON. It returns an error if the JSON is malformed.
 func addJSON(L *lua.LState, t *lua.LTable, media, body string) error {
 	if !IsJSON(media) {
 		return nil

@@ -39,7 +39,7 @@ func logFunctions() map[string]lua.LGFunction {
 func printLog(L *lua.LState) int {
 	s := during(L, "print")
 	var b strings.Builder
-	for i := 1; i <= L.GetTop() && b.Len() <= s.Limits.Message; i++ { // log rejects longer messages
+	for i := 1; i <= L.GetTop() && b.Len() <= s.Limits.Message; i++ { // Session.log rejects longer messages
 		if i > 1 {
 			b.WriteByte('\t')
 		}
@@ -54,17 +54,19 @@ func printLog(L *lua.LState) int {
 func (s *Session) log(L *lua.LState, level storage.Level, message string, fields lua.LValue) {
 	engine.Charge(L, 16+len(message)/16)
 	if len(message) > s.Limits.Message {
-		engine.Abort(L, errs.New(errs.Limit, "log_message_limit", "A log message of the script is longer than %d bytes.", s.Limits.Message))
+		engine.Abort(L, errs.New(errs.Limit, "log_message_limit",
+			"A log message exceeds the size limit of %s.", textutil.Size(int64(s.Limits.Message))))
 	}
 	var data []byte
 	if fields != lua.LNil {
 		data = s.encode(L, fields, s.Limits.Entry-len(message), luavalue.ForLog, "log", "fields")
 		data = s.Redact.JSON(data)
 		if data == nil || len(message)+len(data) > s.Limits.Entry { // a mask can be longer than the value that it replaces
-			engine.Abort(L, errs.New(errs.Limit, "log_entry_limit", "A log entry of the script is longer than %d bytes.", s.Limits.Entry))
+			engine.Abort(L, errs.New(errs.Limit, "log_entry_limit",
+				"A log entry exceeds the size limit of %s. Log fewer or smaller fields.", textutil.Size(int64(s.Limits.Entry))))
 		}
 		if data[0] != '{' {
-			L.RaiseError("log: the fields must have names: { user = name }")
+			L.RaiseError("log: the fields must have names, as in { user = name }")
 		}
 		if len(data) == len("{}") {
 			data = nil
@@ -73,11 +75,11 @@ func (s *Session) log(L *lua.LState, level storage.Level, message string, fields
 	engine.Check(L, s.Object.Log(level, strings.ToValidUTF8(message, "\uFFFD"), data))
 }
 
-// logPage is the number of entries fetched at once. That many entries of maximum size fit easily in a call's memory.
+// logPage is the number of entries fetched at once. Even at the maximum entry size, a page fits easily in a call's memory.
 const logPage = 100
 
 // logQuery implements log.query{level, limit, since, before, order, cursor, text, fields}. It returns the rows and a
-// cursor for the next page, which is nil at the end.
+// cursor for the next page. The cursor is nil if there are no more pages.
 func logQuery(L *lua.LState) int {
 	s := during(L, "log.query")
 	q, limit := s.logsQuery(L, L.OptTable(1, L.CreateTable(0, 0)))
@@ -90,7 +92,7 @@ func logQuery(L *lua.LState) int {
 		}
 		q.Cursor = page.Next
 		if page.Next == "" || rows.Len() >= limit || len(page.Entries) < q.Limit {
-			break // no more entries, enough rows, or the store reached its scan limit
+			break // there are no more entries, the row limit was reached, or the store reached its scan limit
 		}
 	}
 	L.Push(rows)
@@ -123,7 +125,7 @@ func logRow(L *lua.LState, e *storage.Entry) *lua.LTable {
 	v, err := decode(L, []byte(cmp.Or(string(e.Fields), "{}")))
 	row, ok := v.(*lua.LTable)
 	if !ok {
-		engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.log", err, "The fields of the log entry %s are no JSON object.", e.ID))
+		engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.log", err, "The fields of log entry %s are not a JSON object.", e.ID))
 	}
 	row.RawSetString("entry_id", lua.LString(e.ID.String()))
 	row.RawSetString("timestamp", lua.LString(e.Time.UTC().Format("2006-01-02T15:04:05.000000Z")))
@@ -150,7 +152,8 @@ func (s *Session) logsQuery(L *lua.LState, options *lua.LTable) (q storage.LogsQ
 		case "before":
 			q.Until = logTime(L, name, v)
 		case "order":
-			if q.Oldest = v == lua.LString("asc"); !q.Oldest && v != lua.LString("desc") {
+			q.Oldest = v == lua.LString("asc")
+			if !q.Oldest && v != lua.LString("desc") {
 				L.RaiseError("log.query: order must be 'asc' or 'desc', not %s", luavalue.Shown(v))
 			}
 		case "cursor":
@@ -179,7 +182,7 @@ func logTime(L *lua.LState, name string, v lua.LValue) time.Time {
 		ok = err == nil
 	}
 	if !ok {
-		L.RaiseError("log.query: %s must be seconds or a text like 2006-01-02T15:04:05Z, not %s", name, luavalue.Shown(v))
+		L.RaiseError("log.query: %s must be seconds since 1970 or a string such as 2006-01-02T15:04:05Z, not %s", name, luavalue.Shown(v))
 	}
 	return t
 }
@@ -200,7 +203,7 @@ func logLevels(L *lua.LState, v lua.LValue) (found []storage.Level) {
 	for _, name := range names {
 		level := storage.Level(strings.ToUpper(strings.TrimSpace(name)))
 		if !slices.Contains(levels, level) {
-			L.RaiseError("log.query: level must be one or several of DEBUG, INFO, WARNING, ERROR, CRITICAL; '%s' is none",
+			L.RaiseError("log.query: level must be one or more of DEBUG, INFO, WARNING, ERROR and CRITICAL, not '%s'",
 				textutil.Clip(name, 64))
 		}
 		found = append(found, level)
@@ -217,7 +220,7 @@ func (s *Session) logFields(L *lua.LState, v lua.LValue) (filters []storage.Fiel
 	for key, v := t.Next(lua.LNil); key != lua.LNil; key, v = t.Next(key) {
 		name, ok := key.(lua.LString)
 		if !ok || len(filters) == storage.MaxFields {
-			L.RaiseError("log.query: fields must have names, at most %d", storage.MaxFields)
+			L.RaiseError("log.query: fields must be a table of at most %d named values", storage.MaxFields)
 		}
 		text, ok := v.(lua.LString)
 		if !ok {

@@ -7,6 +7,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/outgoing"
@@ -14,9 +15,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// mailSend implements mail.send{to, reply_to, subject, text, html, name, retries}. It schedules a job that sends an
-// email and returns the job's name, or nil and a reason. Addresses often come from visitors, so a rejected email does
-// not fail the call; the reason is also written to the object's log.
+// mailSend implements mail.send{to, reply_to, subject, text, html, name, retries}. It schedules a job to send the email, and
+// returns the job's name. If the email is rejected, mailSend returns nil and the reason, and writes the reason to the object's
+// log. A rejected email does not fail the call, because addresses often come from visitors.
 func mailSend(L *lua.LState) int {
 	const function = "mail.send"
 	s := during(L, "mail")
@@ -32,12 +33,12 @@ func mailSend(L *lua.LState) int {
 		m.To = []string{to}
 	}
 	dropped := m.DropInvalidReplyTo()
-	if err := s.admits(L, &m); err != nil {
+	if err := s.admitMail(L, &m); err != nil {
 		s.warnMail(L, "an email was not sent", &m, err)
 		return engine.Nothing(L, function, err.Error())
 	}
 	if dropped != nil {
-		s.warnMail(L, "an email is sent without its invalid Reply-To address", &m, dropped)
+		s.warnMail(L, "an email will be sent without its invalid Reply-To address", &m, dropped)
 	}
 	return s.stage(L, function, jobs.Job{Due: s.now(), Mail: &m}, options)
 }
@@ -49,34 +50,34 @@ func (s *Session) warnMail(L *lua.LState, message string, m *outgoing.Mail, caus
 	engine.Check(L, s.Object.Log(storage.Warning, message, fields))
 }
 
-// admits returns an error if m cannot be sent. Otherwise it counts m toward the rate limit.
-func (s *Session) admits(L *lua.LState, m *outgoing.Mail) error {
+// admitMail returns an error if m cannot be sent. Otherwise it counts m toward the rate limit.
+func (s *Session) admitMail(L *lua.LState, m *outgoing.Mail) error {
 	if err := m.Check(); err != nil {
 		return err
 	}
 	if len(m.Text)+len(m.HTML) > s.Limits.Value {
-		return fmt.Errorf("text and html have more than %d bytes", s.Limits.Value)
+		return fmt.Errorf("text and html together exceed the size limit of %s", textutil.Size(int64(s.Limits.Value)))
 	}
-	if _, test := s.Object.(rehearsal); !test && s.Settings.Outgoing.SMTP == "" {
-		return s.unsent(errors.New("the station has no mail server: name one in the variable STATION_SMTP, or with smtp in station.hcl"))
+	if _, test := s.Object.(testObject); !test && s.Settings.Outgoing.SMTP == "" {
+		return s.reportUnsent(errors.New("the station has no mail server: set the STATION_SMTP variable, or smtp in station.hcl"))
 	}
-	return s.unsent(s.countMails(L, len(m.To)))
+	return s.reportUnsent(s.countRecipients(L, len(m.To)))
 }
 
-// unsent reports err to the operator, if it is not nil, and returns it. It is not used for errors in an email's
+// reportUnsent reports a non-nil err to the operator and returns err. This function is not used for errors in an email's
 // content, because visitors routinely mistype addresses.
-func (s *Session) unsent(err error) error {
+func (s *Session) reportUnsent(err error) error {
 	if err != nil {
 		s.Object.EmailRefused(err.Error())
 	}
 	return err
 }
 
-// sentKey is the state key that holds an object's recipient counts, by minutes since the Unix epoch.
+// sentKey is the state key that holds an object's recipient counts, one per minute, keyed by Unix time in minutes.
 const sentKey = jobs.Reserved + "mails"
 
-// countMails records n recipients. It returns an error instead if the object would exceed its hourly limit.
-func (s *Session) countMails(L *lua.LState, n int) error {
+// countRecipients adds n to the object's recipient count. It returns an error instead if that would exceed the hourly limit.
+func (s *Session) countRecipients(L *lua.LState, n int) error {
 	sent := map[int64]int{}
 	if value, ok := s.Object.Get(sentKey); ok {
 		if err := json.Unmarshal(value, &sent); err != nil {
@@ -93,7 +94,7 @@ func (s *Session) countMails(L *lua.LState, n int) error {
 		sum += count
 	}
 	if limit := s.Settings.Outgoing.MailRate; sum > limit {
-		return fmt.Errorf("the object may email %d recipients per hour, and would reach %d: "+
+		return fmt.Errorf("the object is limited to %d email recipients per hour, and this email would bring the total to %d: "+
 			"send it later, or raise emails_per_hour in station.hcl", limit, sum)
 	}
 	sent[now] += n

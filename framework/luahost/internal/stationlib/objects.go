@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// objectsCall implements objects.call(id, method, request). It returns the other object's response value and status. A
-// failure is returned as a value too.
+// objectsCall implements objects.call(id, method, request). It returns the other object's response value and status.
+// Errors are returned, not raised.
 func objectsCall(L *lua.LState) int {
 	s, vm := during(L, "objects"), engine.Of(L)
 	address, method := nameArg(L, 1, "objects.call", "the id"), nameArg(L, 2, "objects.call", "the method")
@@ -34,13 +34,15 @@ func objectsCall(L *lua.LState) int {
 		c.Type = "application/json"
 		c.Body = s.encode(L, request, s.Limits.Request, luavalue.ForOthers, "objects.call", "request")
 		if c.Body == nil {
-			engine.Abort(L, errs.New(errs.Limit, "request_limit", "A request to another object is longer than %d bytes.", s.Limits.Request))
+			engine.Abort(L, errs.New(errs.Limit, "request_limit",
+				"A request to another object exceeds the size limit of %s.", textutil.Size(int64(s.Limits.Request))))
 		}
 	}
 	engine.Charge(L, 1000)
 	var r model.Result
 	var err error
-	if c.Object, c.Station, err = id.ParseAddress(address); err == nil {
+	c.Object, c.Station, err = id.ParseAddress(address)
+	if err == nil {
 		r, err = engine.Wait(L, func(context.Context) (model.Result, error) { return s.Object.Invoke(c) })
 	}
 	if err != nil {
@@ -50,7 +52,7 @@ func objectsCall(L *lua.LState) int {
 		e := errs.From(err)
 		return engine.Return(L, s.errorTable(L, e), lua.LNumber(e.HTTPStatus()))
 	}
-	return engine.Return(L, answerValue(L, method, r), lua.LNumber(r.Status))
+	return engine.Return(L, responseValue(L, method, r), lua.LNumber(r.Status))
 }
 
 // errorTable returns e as a table in the format of HTTP error responses. The line and traceback are included only for
@@ -68,10 +70,10 @@ func (s *Session) errorTable(L *lua.LState, e *errs.Error) *lua.LTable {
 	return engine.Record(L, fields)
 }
 
-// answerValue converts an object's response to a Lua value. JSON is decoded; any other body, including malformed JSON,
-// becomes a string. An empty body or a response to HEAD is nil. A file becomes the table that files.stat returns, and
-// its contents are not read.
-func answerValue(L *lua.LState, method string, r model.Result) lua.LValue {
+// responseValue converts an object's response to a Lua value. JSON is decoded; any other body, including malformed JSON,
+// becomes a string. The result is nil for an empty body or a HEAD request. For a file response, the result is the table that
+// files.stat returns, and the file's contents are not read.
+func responseValue(L *lua.LState, method string, r model.Result) lua.LValue {
 	if r.File != nil && method != "HEAD" {
 		return fileRow(L, r.File)
 	}
@@ -112,7 +114,7 @@ func objectsList(L *lua.LState) int {
 	return engine.Return(L, t)
 }
 
-// objectsExists implements objects.exists(id), which reports whether this station has the object. It returns false for
+// objectsExists implements objects.exists(id), which reports whether the object exists on this station. It returns false for
 // an invalid ID.
 func objectsExists(L *lua.LState) int {
 	s := during(L, "objects")

@@ -29,15 +29,15 @@ func route(L *lua.LState) int {
 		}
 		return engine.Return(L, handler)
 	case s.Object != nil:
-		wrong("only the top level of a script has routes, not a call")
+		wrong("routes must be declared at the top level of a script, not during a call")
 	case handler == lua.LNil:
 		wrong("the handler is nil; define the function above this line")
 	case isText && len(text) > s.Limits.Response:
-		wrong("the text is longer than an answer may be; store it as a file")
+		wrong("the string exceeds the response size limit; store it as a file")
 	case !isText && handler.Type() != lua.LTFunction:
-		wrong("the handler must be a function or a text, not a " + luavalue.TypeName(handler))
+		wrong("the handler must be a function or a string, not a " + luavalue.TypeName(handler))
 	}
-	engine.Charge(L, 16*(1+len(s.Routes.Patterns))) // the pattern may be compared with every existing one
+	engine.Charge(L, 16*(1+len(s.Routes.Patterns))) // the pattern may be compared with every existing pattern
 	if err := s.Routes.Add(pattern); err != nil {
 		wrong(err.Error())
 	}

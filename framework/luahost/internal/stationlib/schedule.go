@@ -33,7 +33,7 @@ func scheduleAfter(L *lua.LState) int {
 	s := during(L, "schedule")
 	seconds := engine.Float(L, 1)
 	if !(seconds >= 0 && seconds <= maxAfter) {
-		L.ArgError(1, "the seconds must be from 0 to 100 years")
+		L.ArgError(1, "the delay must be between 0 seconds and 100 years")
 	}
 	return s.schedule(L, "schedule.after", s.now().Add(time.Duration(seconds*float64(time.Second))))
 }
@@ -54,7 +54,7 @@ func scheduleAt(L *lua.LState) int {
 		t, ok = timeOf(engine.Float(L, 1))
 	}
 	if !ok || t.Unix() < 0 {
-		L.ArgError(1, "the time must be seconds since 1970, or a text like 2006-01-02T15:04:05Z")
+		L.ArgError(1, "the time must be seconds since 1970, or a string such as 2006-01-02T15:04:05Z")
 	}
 	return s.schedule(L, "schedule.at", t)
 }
@@ -62,8 +62,10 @@ func scheduleAt(L *lua.LState) int {
 func (s *Session) schedule(L *lua.LState, function string, due time.Time) int {
 	j := jobs.Job{Due: due, Run: s.functionNamed(L, function, L.Get(2))}
 	if payload := L.Get(3); payload != lua.LNil {
-		if j.Payload = s.encode(L, payload, s.Limits.Value, luavalue.ForState, function, "payload"); j.Payload == nil {
-			engine.Abort(L, errs.New(errs.Limit, "value_limit", "The payload of a job is longer than %d bytes.", s.Limits.Value))
+		j.Payload = s.encode(L, payload, s.Limits.Value, luavalue.ForState, function, "payload")
+		if j.Payload == nil {
+			engine.Abort(L, errs.New(errs.Limit, "value_limit",
+				"The job's payload exceeds the size limit of %s.", textutil.Size(int64(s.Limits.Value))))
 		}
 	}
 	options, ok := L.Get(4).(*lua.LTable)
@@ -81,19 +83,20 @@ func (s *Session) schedule(L *lua.LState, function string, due time.Time) int {
 func (s *Session) functionNamed(L *lua.LState, function string, v lua.LValue) string {
 	name, isText := v.(lua.LString)
 	if _, ok := engine.Of(L).Globals.RawGetString(string(name)).(*lua.LFunction); !ok || !isText {
-		L.RaiseError("%s: %s is not the name of a global function, which stands in quotes", function, luavalue.Shown(v))
+		L.RaiseError("%s: %s is not the name of a global function; pass the function's name in quotes", function, luavalue.Shown(v))
 	}
 	return string(name)
 }
 
-// stage applies the name and retries options to j, schedules it, and returns the job's name to the script.
+// stage applies the name and retries options to j, schedules the job, and returns the job's name to the script.
 func (s *Session) stage(L *lua.LState, function string, j jobs.Job, options *lua.LTable) int {
 	j.ID = id.NewRequest()
-	if j.Name = textOption(L, function, "name", options.RawGetString("name")); j.Name == "" {
+	j.Name = textOption(L, function, "name", options.RawGetString("name"))
+	if j.Name == "" {
 		j.Name = j.ID
 	}
 	if len(j.Name) > maxJobName || !utf8.ValidString(j.Name) || strings.ContainsFunc(j.Name, unicode.IsControl) {
-		L.RaiseError("%s: the name must be text of one line, and have at most %d bytes", function, maxJobName)
+		L.RaiseError("%s: the name must be a single line of UTF-8 text of at most %d bytes", function, maxJobName)
 	}
 	j.Retries = jobs.DefaultRetries
 	if v := options.RawGetString("retries"); v != lua.LNil {
@@ -117,7 +120,8 @@ func scheduleCancel(L *lua.LState) int {
 	return engine.Return(L, lua.LBool(found))
 }
 
-// jobPayload returns the argument for a job's function: its payload, the response to its request, or an empty table.
+// jobPayload returns the argument for a job's function: the job's payload, the response to the job's HTTP request, or an
+// empty table.
 func (s *Session) jobPayload(L *lua.LState) (lua.LValue, error) {
 	if s.Request.Call.Job.HasResponse {
 		var r outgoing.Response
@@ -125,7 +129,7 @@ func (s *Session) jobPayload(L *lua.LState) (lua.LValue, error) {
 			return nil, err
 		}
 		r.Unseal(s.Settings.Outgoing.Secrets)
-		return answerTable(L, &r), nil
+		return responseTable(L, &r), nil
 	}
 	if len(s.Request.Call.Body) == 0 {
 		return L.CreateTable(0, 0), nil
@@ -133,12 +137,12 @@ func (s *Session) jobPayload(L *lua.LState) (lua.LValue, error) {
 	return decode(L, s.Request.Call.Body)
 }
 
-// RunJob calls the function of the current call's job.
+// RunJob calls the Lua function for the job that the current call is running.
 func (s *Session) RunJob(L *lua.LState) error {
 	j := s.Request.Call.Job
 	fn, ok := engine.Of(L).Globals.RawGetString(j.Run).(*lua.LFunction)
 	if !ok {
-		return errs.New(errs.Script, "", "The job %q cannot run: the script has no global function %s any more.",
+		return errs.New(errs.Script, "", "The job %q cannot run: the script no longer has a global function %s.",
 			j.Name, textutil.Clip(j.Run, 64))
 	}
 	payload, err := s.jobPayload(L)

@@ -19,7 +19,7 @@ func envSecret(L *lua.LState) int {
 		return engine.Return(L, newSecret(L, outgoing.Text{{Secret: name}}))
 	}
 	return engine.Nothing(L, "env.secret",
-		"the station has no secret '"+textutil.Clip(name, 64)+"': secrets does not list it, or it is not set")
+		"the station has no secret '"+textutil.Clip(name, 64)+"': it is not set, or not listed in the secrets setting")
 }
 
 // newSecret returns an opaque handle for the concatenation of parts.
@@ -49,7 +49,7 @@ func init() { // avoids an initialization cycle with newSecret
 	})
 }
 
-// sentText is like textOf for outgoing data, which may contain secrets.
+// sentText is like textOf, but for outgoing data, which may contain secrets.
 func sentText(L *lua.LState, function, what string, v lua.LValue) outgoing.Text {
 	if t, ok := luavalue.Secret(v); ok {
 		return t

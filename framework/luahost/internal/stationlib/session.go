@@ -1,5 +1,5 @@
 // Package stationlib implements the libraries that a station provides to scripts, such as state, files, log, objects,
-// json, csv, time, crypto, html and env. LUA.md documents their functions.
+// json, csv, time, crypto, html and env. Their functions are documented in docs/reference/lua/.
 //
 // Each function gets the current call from a Session and charges for its work through package engine.
 package stationlib
@@ -22,7 +22,7 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// memoize returns the result that an earlier run of the call obtained for key, or else calls compute.
+// memoize returns the result stored under key by an earlier attempt of the same call. If there is no such result, it calls compute.
 func memoize[T any](L *lua.LState, key string, compute func() T) T {
 	if r := of(L).Request; r != nil {
 		return model.Memoize(r.Memo, key, compute)
@@ -30,17 +30,17 @@ func memoize[T any](L *lua.LState, key string, compute func() T) T {
 	return compute()
 }
 
-// Limits bounds what one call, or one load, may use.
+// Limits holds the resource limits for one call or one script load.
 type Limits struct {
 	engine.Limits
 
-	Response int // bytes of a response's body
-	Header   int // bytes of the response headers that a script sets
-	Message  int // bytes of a log message
-	Entry    int // bytes of a log entry, message and fields
-	Key      int // bytes of a state key
-	Value    int // bytes of a state value as JSON
-	Request  int // bytes of a request to another object
+	Response int // bytes in a response body
+	Header   int // bytes in the response headers that a script sets
+	Message  int // bytes in a log message
+	Entry    int // bytes in a log entry, including its message and fields
+	Key      int // bytes in a state key
+	Value    int // bytes in a JSON-encoded state value
+	Request  int // bytes in a request to another object
 }
 
 // Settings are the parts of the station's configuration that the libraries read.
@@ -48,18 +48,18 @@ type Settings struct {
 	Env      map[string]string // the environment variables that scripts may read
 	Outgoing outgoing.Settings
 
-	// Values has every top-level setting by name, as validated text, with secrets masked. A library can read a new setting here
-	// without further wiring. Values is nil in tests that do not set it.
+	// Values holds every top-level setting by name, as validated text, with secrets masked. Libraries can read newly added
+	// settings from this map without further wiring. The map is nil in tests that do not set it.
 	Values map[string]string
 }
 
-// Session holds the state that the libraries need about a script and its current call. It is the Owner of the script's
-// VM.
+// Session holds the information that the libraries need about a script and its current call. The session is stored in the
+// Owner field of the script's VM.
 type Session struct {
 	Limits   Limits
 	Settings Settings
 	Modules  map[string]*lua.FunctionProto // keyed by `require` name
-	Texts    map[string]lua.LValue         // keyed by `embed` name; shared by all VMs of a script
+	Texts    map[string]lua.LValue         // keyed by `embed` name; shared by all VMs that run the script
 	Encoder  luavalue.Encoder
 
 	Routes   *routes.Table
@@ -73,13 +73,13 @@ type Session struct {
 	Object  model.Object   // nil while the script loads
 	Request *model.Request // nil while the script loads
 
-	call   *lua.LTable              // the script's second argument
-	parts  map[string]lua.LValue    // cached fields of call
-	loaded *lua.LTable              // results of loaded modules
-	baked  map[string]cookie        // cookies that the script set, by name
-	ahead  time.Duration            // clock offset set by test.advance
-	answer *lua.LFunction           // function set by test.answer, or nil
-	texts  map[string][]model.Field // cached headers of routes with string handlers, by pattern
+	call       *lua.LTable              // the script's second argument
+	parts      map[string]lua.LValue    // cached fields of call
+	loaded     *lua.LTable              // values returned by the loaded modules
+	newCookies map[string]cookie        // cookies that the script set, by name
+	ahead      time.Duration            // clock offset set by test.advance
+	responder  *lua.LFunction           // function set by test.answer, or nil
+	texts      map[string][]model.Field // cached headers of routes with string handlers, by pattern
 
 	cookieRead   bool // see CookieRead
 	requestBytes int  // estimated size of the Lua values that were built from the request
@@ -87,8 +87,8 @@ type Session struct {
 
 func of(L *lua.LState) *Session { return engine.Of(L).Owner.(*Session) }
 
-// during returns the session of the current call. While the script loads there is no object, so it raises an error that
-// names the library.
+// during returns the current call's session. No object is available while the script is loading, so in that case the function
+// raises an error that names the library.
 func during(L *lua.LState, name string) *Session {
 	s := of(L)
 	if s.Object == nil {
@@ -97,8 +97,8 @@ func during(L *lua.LState, name string) *Session {
 	return s
 }
 
-// encode returns v as newly allocated JSON, or nil if that exceeds limit bytes. If v cannot be encoded, it raises an
-// error that refers to the function as name and to the value as root.
+// encode returns v as newly allocated JSON, or nil if the JSON would exceed limit bytes. If v cannot be encoded, encode raises
+// an error, using name for the function's name and root for the value's name in the message.
 func (s *Session) encode(L *lua.LState, v lua.LValue, limit int, use luavalue.Use, name, root string) []byte {
 	b, err := s.Encoder.Encode(v, limit, use)
 	if err != nil && !err.Long {
@@ -114,7 +114,7 @@ func decode(L *lua.LState, data []byte) (lua.LValue, error) {
 	return luavalue.Decode(L, data, nil, func(n int) { engine.ReserveMemory(L, n) })
 }
 
-// wait is like engine.Wait for long waits. It runs work through model.Request.Wait if that is set.
+// wait is like engine.Wait, but is intended for long waits. If model.Request.Wait is set, wait uses it to run the work function.
 func wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, error) {
 	r := of(L).Request
 	return engine.Wait(L, func(ctx context.Context) (v T, err error) {
@@ -129,10 +129,11 @@ func wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, e
 	})
 }
 
-// textOf returns a string or number as a string. For other types it raises an error that refers to the value as what.
+// textOf converts a Lua string or number to a Go string, and raises an error for other types. The what parameter names the
+// value in the error message.
 func textOf(L *lua.LState, function, what string, v lua.LValue) string {
 	if !lua.LVCanConvToString(v) {
-		L.RaiseError("%s: %s must be a string, not a %s", function, what, luavalue.TypeName(v))
+		L.RaiseError("%s: %s must be a string, not %s", function, what, luavalue.TypePhrase(v))
 	}
 	return luavalue.Text(v)
 }
@@ -146,7 +147,7 @@ func textOption(L *lua.LState, function, name string, v lua.LValue) string {
 	return textOf(L, function, name, v)
 }
 
-// onlyOptions raises an error if options has a key that is not in names, such as a misspelled one.
+// onlyOptions raises an error if options has a key that is not in names, such as a misspelled option.
 func onlyOptions(L *lua.LState, function string, options *lua.LTable, names ...string) {
 	options.ForEach(func(key, _ lua.LValue) {
 		if name := luavalue.Text(key); !slices.Contains(names, name) {
@@ -178,7 +179,7 @@ func limitOption(L *lua.LState, function string, v lua.LValue) int {
 func nameArg(L *lua.LState, n int, function, what string) string {
 	s, ok := L.Get(n).(lua.LString)
 	if !ok {
-		L.RaiseError("%s: %s must be a string, not a %s", function, what, luavalue.TypeName(L.Get(n)))
+		L.RaiseError("%s: %s must be a string, not %s", function, what, luavalue.TypePhrase(L.Get(n)))
 	}
 	return string(s)
 }

@@ -17,13 +17,14 @@ import (
 func (s *Session) keyArg(L *lua.LState, function string) string {
 	key := nameArg(L, 1, function, "the key")
 	if len(key) > s.Limits.Key {
-		engine.Abort(L, errs.New(errs.Limit, "key_limit", "A state key of the script is longer than %d bytes.", s.Limits.Key))
+		engine.Abort(L, errs.New(errs.Limit, "key_limit",
+			"A state key exceeds the length limit of %s.", textutil.Size(int64(s.Limits.Key))))
 	}
 	if strings.HasPrefix(key, jobs.Reserved) {
-		L.RaiseError("%s: keys that begin with the byte 0 are the station's", function)
+		L.RaiseError("%s: keys that begin with a NUL byte are reserved for the station", function)
 	}
 	if key == "" || !utf8.ValidString(key) {
-		L.RaiseError("%s: the key must be UTF-8 text and not empty", function)
+		L.RaiseError("%s: the key must be a non-empty UTF-8 string", function)
 	}
 	engine.Charge(L, 16)
 	return key
@@ -37,17 +38,18 @@ func (s *Session) maybeKey(L *lua.LState, function string) (key string, ok bool)
 	return key, key != "" && len(key) <= s.Limits.Key && utf8.ValidString(key) && !strings.HasPrefix(key, jobs.Reserved)
 }
 
-// value decodes a stored value into a copy that the script owns.
+// value decodes stored JSON into a new Lua value that the script owns.
 func value(L *lua.LState, key string, data []byte) lua.LValue {
 	engine.Charge(L, len(data)/16)
 	v, err := luavalue.DecodeStored(L, data, func(n int) { engine.ReserveMemory(L, n) })
 	if err != nil {
-		engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.state", err, "The value of the state key %q is no JSON.", textutil.Clip(key, 64)))
+		engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.state", err,
+			"The value of state key %q is not valid JSON.", textutil.Clip(key, 64)))
 	}
 	return v
 }
 
-// read returns the value of a key, or LNil if there is none.
+// read returns the value of a key, or LNil if the key does not exist.
 func (s *Session) read(L *lua.LState, key string) lua.LValue {
 	if data, ok := s.Object.Get(key); ok {
 		return value(L, key, data)
@@ -55,7 +57,7 @@ func (s *Session) read(L *lua.LState, key string) lua.LValue {
 	return lua.LNil
 }
 
-// write stages a value; nil deletes the key.
+// write stages a new value for key. A nil value deletes the key.
 func (s *Session) write(L *lua.LState, key string, v lua.LValue, function string) {
 	if v == lua.LNil {
 		engine.Check(L, s.Object.Delete(key))
@@ -63,7 +65,9 @@ func (s *Session) write(L *lua.LState, key string, v lua.LValue, function string
 	}
 	data := s.encode(L, v, s.Limits.Value, luavalue.ForState, function, "value")
 	if data == nil {
-		engine.Abort(L, errs.New(errs.Limit, "value_limit", "A state value of the script is longer than %d bytes.", s.Limits.Value))
+		engine.Abort(L, errs.New(errs.Limit, "value_limit",
+			"A state value exceeds the size limit of %s. Split it across several keys, or store it as a file.",
+			textutil.Size(int64(s.Limits.Value))))
 	}
 	engine.Check(L, s.Object.Set(key, data))
 }
@@ -85,7 +89,7 @@ func stateSet(L *lua.LState) int {
 	s := during(L, "state")
 	key := s.keyArg(L, "state.set")
 	if L.GetTop() < 2 {
-		L.RaiseError("state.set: the value is missing; nil deletes the key")
+		L.RaiseError("state.set: the value is missing; pass nil to delete the key")
 	}
 	s.write(L, key, L.Get(2), "state.set")
 	return 0
@@ -127,7 +131,7 @@ func stateUpdate(L *lua.LState) int {
 
 func stateAll(L *lua.LState) int {
 	s, t := during(L, "state"), L.CreateTable(0, 8)
-	L.Push(t) // so that the memory limit counts it
+	L.Push(t) // keep the table on the stack so that it counts toward the memory limit
 	s.Object.Range("", "", false, func(key string, data []byte) bool {
 		engine.Charge(L, 16)
 		engine.ReserveMemory(L, engine.KeyBytes+len(key))
@@ -149,7 +153,7 @@ func stateKeys(L *lua.LState) int {
 	return 1
 }
 
-// stateList implements state.list{prefix, limit, after, reverse}. It returns the rows and the key to continue after.
+// stateList implements state.list{prefix, limit, after, reverse}. It returns the rows and the `after` value for the next page.
 func stateList(L *lua.LState) int {
 	s, q := during(L, "state"), L.OptTable(1, L.CreateTable(0, 0))
 	option := func(name string) string { return textOption(L, "state.list", name, q.RawGetString(name)) }

@@ -15,7 +15,7 @@ import (
 
 type functions = map[string]lua.LGFunction
 
-// Libraries returns the station's libraries. The unnamed one holds the global functions.
+// Libraries returns the station's libraries. The library with no name holds the global functions.
 func Libraries() []engine.Library {
 	return []engine.Library{
 		{Functions: functions{"fail": fail, "print": printLog, "require": require, "embed": embed, "route": route}},
@@ -53,7 +53,7 @@ func fail(L *lua.LState) int {
 		L.ArgError(1, "status must be a whole number from 400 to 599")
 	}
 	if !snakeCase.MatchString(code) {
-		L.ArgError(2, "code must be snake_case: 1 to 64 of a-z, 0-9 and '_', beginning with a letter")
+		L.ArgError(2, "code must be snake_case: 1 to 64 characters from a-z, 0-9 and '_', starting with a letter")
 	}
 	e := errs.New(errs.Refused, code, "%s", textutil.Clip(message, engine.MaxMessage))
 	e.Status = int(status)
@@ -71,7 +71,7 @@ func require(L *lua.LState) int {
 	name, _ := compile.ModuleName(given)
 	module := s.Modules[name]
 	if module == nil {
-		L.RaiseError("require: no `require` of the script names the module '%s' in quotes", textutil.Clip(given, 64))
+		L.RaiseError("require: module '%s' is not linked; call `require` directly, with the name in quotes", textutil.Clip(given, 64))
 	}
 	if s.loaded == nil {
 		s.loaded = L.CreateTable(0, 4)
@@ -103,7 +103,7 @@ func require(L *lua.LState) int {
 	return engine.Return(L, v)
 }
 
-// collectRedact calls CollectRedact while the script loads, and ends the load if that fails.
+// collectRedact calls CollectRedact if the script is still loading. If CollectRedact fails, the load is aborted.
 func (s *Session) collectRedact(L *lua.LState) {
 	if s.CollectRedact != nil {
 		engine.Check(L, s.CollectRedact())
@@ -116,7 +116,7 @@ func embed(L *lua.LState) int {
 	name := engine.String(L, 1)
 	text := of(L).Texts[name]
 	if text == nil {
-		L.RaiseError("embed: no `embed` of the script names the file '%s' in quotes", textutil.Clip(name, 64))
+		L.RaiseError("embed: file '%s' is not embedded; call `embed` directly, with the name in quotes", textutil.Clip(name, 64))
 	}
 	return engine.Return(L, text)
 }
@@ -129,7 +129,8 @@ func jsonText(L *lua.LState, function string) string {
 	s := of(L)
 	b := s.encode(L, L.CheckAny(1), s.Limits.Memory/2, luavalue.ForOthers, function, "value")
 	if b == nil {
-		engine.Abort(L, errs.New(errs.Limit, "memory_limit", "The script makes a JSON text of more than %d bytes.", s.Limits.Memory/2))
+		engine.Abort(L, errs.New(errs.Limit, "memory_limit",
+			"The script tried to encode more than %s of JSON.", textutil.Size(int64(s.Limits.Memory/2))))
 	}
 	s.Encoder.Trim()
 	engine.Reserve(L, len(b))
@@ -156,7 +157,7 @@ func jsonArray(L *lua.LState) int {
 	}
 	t := engine.Writable(L)
 	if t.Metatable != lua.LNil && !luavalue.IsArray(t) {
-		L.RaiseError("json.array: the table has a metatable")
+		L.RaiseError("json.array: the table must not have a metatable")
 	}
 	t.Metatable = luavalue.ArrayMark
 	L.SetTop(1)
@@ -169,5 +170,5 @@ func envGet(L *lua.LState) int {
 		return engine.Return(L, lua.LString(v))
 	}
 	return engine.Nothing(L, "env.get",
-		"the station gives its scripts no variable '"+textutil.Clip(name, 64)+"': env does not list it, or it is not set")
+		"scripts have no access to the variable '"+textutil.Clip(name, 64)+"': it is not set, or not listed in the env setting")
 }

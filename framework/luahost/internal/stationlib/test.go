@@ -14,31 +14,31 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// rehearsal is implemented by the objects that tests run on. Their jobs run only when the test advances the clock.
-type rehearsal interface {
+// testObject is implemented by the objects that tests run on. Their jobs run only when the test advances the clock.
+type testObject interface {
 	Plan(all []jobs.Schedule, now time.Time)
 	NextJob(until time.Time) (jobs.Job, bool)
 }
 
-// rehearsed returns the object of the running test. It raises an error outside a test.
-func (s *Session) rehearsed(L *lua.LState, function string) rehearsal {
-	object, ok := s.Object.(rehearsal)
+// requireTest returns the object of the running test. It raises an error outside a test.
+func (s *Session) requireTest(L *lua.LState, function string) testObject {
+	object, ok := s.Object.(testObject)
 	if !ok {
-		L.RaiseError("%s works in tests alone", function)
+		L.RaiseError("%s is available only in tests", function)
 	}
 	return object
 }
 
-// maxAdvance is the maximum argument of test.advance, in seconds.
+// maxAdvance is the largest number of seconds that test.advance accepts.
 const maxAdvance = 400 * 24 * 3600
 
 // testAdvance implements test.advance(seconds), which moves the test's clock forward and runs the jobs that become due.
 func testAdvance(L *lua.LState) int {
 	s := during(L, "test")
-	object := s.rehearsed(L, "test.advance")
+	object := s.requireTest(L, "test.advance")
 	seconds := engine.Float(L, 1)
 	if !(seconds >= 0 && seconds <= maxAdvance) {
-		L.ArgError(1, "the seconds must be from 0 to 400 days")
+		L.ArgError(1, "the duration must be between 0 seconds and 400 days")
 	}
 	now := s.now()
 	until := now.Add(time.Duration(seconds * float64(time.Second)))
@@ -54,7 +54,7 @@ func testAdvance(L *lua.LState) int {
 		if j.Due.After(s.now()) {
 			s.ahead = time.Until(j.Due)
 		}
-		s.rehearse(L, &j)
+		s.runTestJob(L, &j)
 	}
 	s.ahead = time.Until(until)
 	return 0
@@ -64,14 +64,14 @@ func testAdvance(L *lua.LState) int {
 // emails.
 func testAnswer(L *lua.LState) int {
 	s := during(L, "test")
-	s.rehearsed(L, "test.answer")
-	s.answer = L.CheckFunction(1)
+	s.requireTest(L, "test.answer")
+	s.responder = L.CheckFunction(1)
 	return 0
 }
 
-// rehearseMail passes an email to the test.answer function, in the form that mail.send takes.
-func (s *Session) rehearseMail(L *lua.LState, m *outgoing.Mail) {
-	if s.answer == nil {
+// simulateMail passes an email to the test.answer function, as a table with the same format as the mail.send argument.
+func (s *Session) simulateMail(L *lua.LState, m *outgoing.Mail) {
+	if s.responder == nil {
 		return
 	}
 	to := luavalue.NewArray(L, len(m.To))
@@ -84,17 +84,17 @@ func (s *Session) rehearseMail(L *lua.LState, m *outgoing.Mail) {
 			mail[name] = lua.LString(text)
 		}
 	}
-	L.Push(s.answer)
+	L.Push(s.responder)
 	L.Push(engine.Record(L, mail))
 	L.Call(1, 0)
 }
 
-// rehearseRequest passes a request to the test.answer function and converts its result to a response.
-func (s *Session) rehearseRequest(L *lua.LState, r *outgoing.Request) outgoing.Response {
-	if s.answer == nil {
-		L.RaiseError("a test sends nothing: test.answer(function) sets what answers %s %s", r.Method, r.URL)
+// simulateRequest passes a request to the test.answer function and converts that function's result to a response.
+func (s *Session) simulateRequest(L *lua.LState, r *outgoing.Request) outgoing.Response {
+	if s.responder == nil {
+		L.RaiseError("tests send no real requests: use test.answer(function) to provide a response to %s %s", r.Method, r.URL)
 	}
-	answer, body, media := outgoing.Response{URL: r.URL.String(), Status: 200, Header: map[string]string{}}, r.Body.String(), ""
+	response, body, media := outgoing.Response{URL: r.URL.String(), Status: 200, Header: map[string]string{}}, r.Body.String(), ""
 	fields := make([]model.Field, len(r.Header))
 	for i, f := range r.Header {
 		fields[i] = model.Field{Name: f.Name, Value: f.Value.String()}
@@ -103,39 +103,39 @@ func (s *Session) rehearseRequest(L *lua.LState, r *outgoing.Request) outgoing.R
 		}
 	}
 	t := engine.Record(L, map[string]lua.LValue{
-		"url": lua.LString(answer.URL), "method": lua.LString(r.Method), "headers": headers(L, fields), "body": lua.LString(body),
+		"url": lua.LString(response.URL), "method": lua.LString(r.Method), "headers": headers(L, fields), "body": lua.LString(body),
 	})
 	_ = addJSON(L, t, media, body) // a script may send malformed JSON; the test still sees the body
-	L.Push(s.answer)
+	L.Push(s.responder)
 	L.Push(t)
 	L.Call(1, 1)
 	given, ok := L.Get(-1).(*lua.LTable)
 	L.Pop(1)
 	if !ok {
-		answer.Status, answer.Error = 0, "there is no answer"
-		return answer
+		response.Status, response.Error = 0, "test.answer returned no response"
+		return response
 	}
 	onlyOptions(L, "test.answer", given, "status", "headers", "body", "json")
 	if v, ok := given.RawGetString("status").(lua.LNumber); ok {
-		answer.Status = int(v)
+		response.Status = int(v)
 	}
-	answer.Body = outgoing.Plain(textOption(L, "test.answer", "body", given.RawGetString("body")))
+	response.Body = outgoing.Plain(textOption(L, "test.answer", "body", given.RawGetString("body")))
 	if v := given.RawGetString("json"); v != lua.LNil {
-		answer.Body = outgoing.Plain(string(s.encode(L, v, s.Limits.Request, luavalue.ForOthers, "test.answer", "json")))
-		answer.Header["Content-Type"] = "application/json"
+		response.Body = outgoing.Plain(string(s.encode(L, v, s.Limits.Request, luavalue.ForOthers, "test.answer", "json")))
+		response.Header["Content-Type"] = "application/json"
 	}
 	if all, ok := given.RawGetString("headers").(*lua.LTable); ok {
 		eachField(L, "test.answer", "headers", all, func(name string, value outgoing.Text) {
-			answer.Header[http.CanonicalHeaderKey(name)] = value.String()
+			response.Header[http.CanonicalHeaderKey(name)] = value.String()
 		})
 	}
-	return answer
+	return response
 }
 
-// rehearseSend simulates a job's request and reschedules the job if it is not finished. A permanent failure fails the
-// test.
-func (s *Session) rehearseSend(L *lua.LState, j *jobs.Job) {
-	next := j.Answered(s.now(), s.rehearseRequest(L, j.Send))
+// simulateSend simulates a job's HTTP request, and reschedules the job if another attempt is needed. If the request fails
+// permanently, the test fails.
+func (s *Session) simulateSend(L *lua.LState, j *jobs.Job) {
+	next := j.WithResponse(s.now(), s.simulateRequest(L, j.Send))
 	if next == nil {
 		return
 	}
@@ -145,14 +145,14 @@ func (s *Session) rehearseSend(L *lua.LState, j *jobs.Job) {
 	engine.Check(L, s.Object.Schedule(*next))
 }
 
-// rehearse runs a job within the test. If the job fails, the test fails.
-func (s *Session) rehearse(L *lua.LState, j *jobs.Job) {
+// runTestJob runs a job within the test. If the job fails, the test fails.
+func (s *Session) runTestJob(L *lua.LState, j *jobs.Job) {
 	if j.Mail != nil {
-		s.rehearseMail(L, j.Mail)
+		s.simulateMail(L, j.Mail)
 		return
 	}
 	if j.Sends() {
-		s.rehearseSend(L, j)
+		s.simulateSend(L, j)
 		return
 	}
 	call, table, parts := s.Request.Call, s.call, s.parts
@@ -160,7 +160,7 @@ func (s *Session) rehearse(L *lua.LState, j *jobs.Job) {
 	s.parts = nil
 	s.Request.Call = model.Call{
 		Object: call.Object, Method: model.JobMethod, RequestID: call.RequestID, Body: j.Argument(),
-		Job: &model.Job{ID: j.RunKey(), Name: j.Name, Run: j.Run, Due: j.Planned(), Attempt: 1, HasResponse: j.Answer != nil},
+		Job: &model.Job{ID: j.RunKey(), Name: j.Name, Run: j.Run, Due: j.Planned(), Attempt: 1, HasResponse: j.Response != nil},
 	}
 	engine.Check(L, s.RunJob(L))
 }

@@ -22,8 +22,8 @@ func timeNow(L *lua.LState) int {
 	return engine.Return(L, lua.LNumber(Seconds(of(L).now())))
 }
 
-// timeISO implements time.iso(t), where t defaults to now. It returns RFC 3339 in UTC with milliseconds, so that all
-// results have the same length and sort chronologically.
+// timeISO implements time.iso(t), where t defaults to the current time. It returns an RFC 3339 timestamp in UTC with
+// milliseconds, so that all results have the same length and sort chronologically.
 func timeISO(L *lua.LState) int {
 	return engine.Return(L, lua.LString(timeArg(L).UTC().Format("2006-01-02T15:04:05.000Z")))
 }
@@ -41,8 +41,8 @@ func timeArg(L *lua.LState) time.Time {
 	return t
 }
 
-// timeOf converts Unix seconds to a time, rounded to microseconds. Before 1833 and from 2106 on, a float64 cannot
-// resolve microseconds, so it rounds to milliseconds. ok is false if s is out of range.
+// timeOf converts Unix seconds to a time, rounded to microseconds. Times before 1833 or from 2106 on are rounded to
+// milliseconds instead, because a float64 cannot resolve microseconds in those years. ok is false if s is out of range.
 func timeOf(s float64) (t time.Time, ok bool) {
 	if !(s >= -62167219200 && s <= 253402300799.999) { // the years 0 to 9999
 		return t, false
@@ -74,7 +74,7 @@ func zoneOf(L *lua.LState, function string, v lua.LValue) *time.Location {
 	engine.Charge(L, 1000+len(name)/16)
 	zone, err := time.LoadLocation(name)
 	if err != nil || name == "" || name == "Local" { // "Local" would depend on the machine
-		L.RaiseError("%s: there is no zone '%s'; use a name such as Europe/Berlin", function, textutil.Clip(name, 64))
+		L.RaiseError("%s: there is no time zone '%s'; use a name such as Europe/Berlin", function, textutil.Clip(name, 64))
 	}
 	zones.Add(name, zone)
 	return zone
@@ -108,7 +108,7 @@ func timeFrom(L *lua.LState) int {
 		case slices.Contains([]string{"zone", "wday", "yday"}, name):
 			return
 		case !slices.Contains([]string{"year", "month", "day", "hour", "min", "sec"}, name):
-			L.RaiseError("time.from: there is no part '%s': use year, month, day, hour, min, sec and zone", textutil.Clip(name, 64))
+			L.RaiseError("time.from: there is no field '%s': use year, month, day, hour, min, sec and zone", textutil.Clip(name, 64))
 		}
 		n, ok := engine.Number(L, v)
 		if !ok || n != math.Trunc(n) || math.Abs(n) > 1<<31 {
@@ -124,7 +124,7 @@ func timeFrom(L *lua.LState) int {
 	wall := time.Date(given["year"], time.Month(given["month"]), given["day"], given["hour"], given["min"], given["sec"], 0, time.UTC)
 	t := wall
 	if inRange(wall) {
-		t = clocksShow(wall, zoneOf(L, "time.from", parts.RawGetString("zone")))
+		t = fromWallClock(wall, zoneOf(L, "time.from", parts.RawGetString("zone")))
 	}
 	if !inRange(t) {
 		L.RaiseError("time.from: the time is outside the years 0 to 9999")
@@ -132,15 +132,15 @@ func timeFrom(L *lua.LState) int {
 	return engine.Return(L, lua.LNumber(Seconds(t)))
 }
 
-// clocksShow returns the instant at which the clocks in zone show wall, a wall clock time expressed in UTC. A repeated
-// time resolves to its first occurrence. A skipped time moves forward by the length of the gap.
-func clocksShow(wall time.Time, zone *time.Location) time.Time {
+// fromWallClock returns the instant at which clocks in zone show the date and time of wall, whose location must be UTC. A repeated
+// local time resolves to its first occurrence. A time that a clock change skips is moved forward by the length of the gap.
+func fromWallClock(wall time.Time, zone *time.Location) time.Time {
 	offset := func(t time.Time) time.Duration {
 		_, seconds := t.In(zone).Zone()
 		return time.Duration(seconds) * time.Second
 	}
 	const day = 24 * time.Hour
-	before, after := offset(wall.Add(-day)), offset(wall.Add(day)) // offsets around a nearby clock change
+	before, after := offset(wall.Add(-day)), offset(wall.Add(day)) // the offsets before and after any nearby clock change
 	first, second := wall.Add(-before), wall.Add(-after)
 	if offset(first) != before && offset(second) == after {
 		return second

@@ -12,17 +12,17 @@ import (
 	"github.com/dbbasic/station/framework/internal/rfc3339"
 )
 
-// emailLayouts are the layouts of RFC 5322, without their zones.
+// emailLayouts lists the RFC 5322 date formats, without the time zone part.
 var emailLayouts = []string{"Mon, 2 Jan 2006 15:04:05", "Mon, 2 Jan 2006 15:04", "2 Jan 2006 15:04:05", "2 Jan 2006 15:04"}
 
-// layouts are those of RFC 3339, RFC 850, C's asctime, JavaScript and email, without their zones.
+// layouts lists the time formats of RFC 3339, RFC 850, C's asctime, JavaScript and email, without the time zone part.
 var layouts = append([]string{
 	time.DateOnly, "2006-01-02T15:04:05", time.DateTime, "2006-01-02T15:04", "2006-01-02 15:04",
 	"Monday, 02-Jan-06 15:04:05", time.ANSIC, "Mon Jan 2 2006 15:04:05",
 }, emailLayouts...)
 
-// zoned matches a time followed by a zone abbreviation or an offset. An offset may be followed by an abbreviation,
-// and either by a comment and, as date(1) writes it, the year.
+// zoned matches a time followed by a zone abbreviation or an offset. An offset may itself be followed by an abbreviation.
+// The string may end with a parenthesized comment and a year, as in the output of date(1).
 var zoned = regexp.MustCompile(`^(.+:\d\d(?:\.\d+)?) ?` +
 	`(?:(Z|UT|[A-Z][A-Za-z]{2,4})|(?:GMT|UTC)?([+-](?:[01]\d|2[0-3]))(?::?([0-5]\d))?(?: [A-Z][A-Za-z]{2,4}| [+-]\d\d(?:\d\d)?)?)` +
 	`(?: \(.*\))?( \d{4})?$`)
@@ -33,14 +33,14 @@ var (
 	// usOffsets maps the abbreviations that RFC 5322 defines to hours east of UTC.
 	usOffsets = map[string]int{"EST": -5, "EDT": -4, "CST": -6, "CDT": -5, "MST": -7, "MDT": -6, "PST": -8, "PDT": -7}
 
-	// ambiguousAbbreviations are also used in China, Cuba or the Philippines, with other offsets.
+	// ambiguousAbbreviations lists the US abbreviations that China, Cuba or the Philippines also use for different offsets.
 	ambiguousAbbreviations = []string{"CST", "CDT", "PST"}
 )
 
-var errTimeSyntax = errors.New("is no time like 2006-01-02T15:04:05Z or 2006-01-02")
+var errTimeSyntax = errors.New("is not a valid time; use a format such as 2006-01-02T15:04:05Z or 2006-01-02")
 
-// parseTime parses a date or a time. The zone applies to a text without an offset, and resolves abbreviations.
-// The error message completes a sentence that starts with the text.
+// parseTime parses a date or a time. The zone is used if the string has no UTC offset, and to resolve zone abbreviations.
+// The error message is a sentence fragment; the caller prefixes it with the input string.
 func parseTime(s string, zone *time.Location) (time.Time, error) {
 	if len(s) > 128 {
 		return time.Time{}, errTimeSyntax
@@ -63,7 +63,7 @@ func parseTime(s string, zone *time.Location) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	t := clocksShow(wall, zone)
+	t := fromWallClock(wall, zone)
 	if abbreviation != "" {
 		t, err = resolveAbbreviation(wall, abbreviation, zone, slices.Contains(emailLayouts, layout))
 	}
@@ -73,14 +73,15 @@ func parseTime(s string, zone *time.Location) (time.Time, error) {
 	return t, err
 }
 
-// parseWallClock parses a text without a zone as UTC, and returns the layout that matched.
+// parseWallClock parses a string that has no time zone, treating it as UTC. It also returns the layout that matched.
 func parseWallClock(s string) (time.Time, string, error) {
 	for _, layout := range layouts {
 		wall, err := time.Parse(layout, s)
 		if err != nil {
 			continue
 		}
-		// time.Parse ignores the weekday. A mismatch also reveals the wrong century for a two-digit year.
+		// time.Parse ignores the weekday, so check it here. A mismatch can also mean that a two-digit year was assigned to the
+		// wrong century.
 		if strings.HasPrefix(layout, "Mon") && !strings.EqualFold(s[:3], wall.Format("Mon")) {
 			return time.Time{}, "", fmt.Errorf("has the wrong weekday: %s is a %s", wall.Format(time.DateOnly), wall.Weekday())
 		}
@@ -89,7 +90,7 @@ func parseWallClock(s string) (time.Time, string, error) {
 	return time.Time{}, "", errTimeSyntax
 }
 
-// resolveAbbreviation returns the instant of a wall clock time that is labeled with a zone abbreviation.
+// resolveAbbreviation returns the instant denoted by a wall clock time and a zone abbreviation.
 // The zone's own abbreviations take precedence over those of RFC 5322.
 func resolveAbbreviation(wall time.Time, abbreviation string, zone *time.Location, email bool) (time.Time, error) {
 	if slices.Contains(utcAbbreviations, abbreviation) {
@@ -116,11 +117,11 @@ func resolveAbbreviation(wall time.Time, abbreviation string, zone *time.Locatio
 	case len(matches) == 1:
 		return matches[0], nil
 	case len(matches) > 1:
-		return time.Time{}, fmt.Errorf("occurs twice in %s: use an offset such as +01:00", zone)
+		return time.Time{}, fmt.Errorf("occurs twice in %s because of a clock change: use an offset such as +01:00", zone)
 	case us && !usedByZone && (email || unambiguous):
 		return wall.Add(-time.Duration(hours) * time.Hour), nil
 	case zone == time.UTC:
-		return time.Time{}, fmt.Errorf("has the unknown or ambiguous zone abbreviation %s: pass its zone to time.parse", abbreviation)
+		return time.Time{}, fmt.Errorf("has the unknown or ambiguous zone abbreviation %s: pass the time zone to time.parse", abbreviation)
 	}
 	return time.Time{}, fmt.Errorf("has the zone abbreviation %s, which %s does not use at that time", abbreviation, zone)
 }

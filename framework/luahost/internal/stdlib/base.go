@@ -1,6 +1,6 @@
 // Package stdlib implements the subset of the Lua 5.1 standard library that scripts may use, plus utf8 from Lua 5.4. It
-// replaces the functions of gopher-lua, which do not charge for their work and differ from Lua in many details. See
-// DESIGN.md in luahost.
+// replaces gopher-lua's implementations, which do not charge for their work and differ from standard Lua in many details. See
+// luahost/DESIGN.md.
 package stdlib
 
 import (
@@ -14,7 +14,7 @@ import (
 
 type functions = map[string]lua.LGFunction
 
-// Libraries returns the standard libraries. The unnamed one holds the global functions.
+// Libraries returns the standard libraries. The library with no name holds the global functions.
 func Libraries() []engine.Library {
 	base := engine.Original(lua.OpenBase)
 	return []engine.Library{
@@ -54,7 +54,8 @@ func pcall(L *lua.LState) int {
 	return L.GetTop()
 }
 
-// xpcall runs its handler after unwinding: scripts have no debug library that could tell the difference.
+// xpcall runs the error handler after the stack has been unwound, unlike standard Lua. Scripts cannot tell the difference,
+// because they have no debug library.
 func xpcall(L *lua.LState) int {
 	fn, handler := L.CheckFunction(1), L.CheckFunction(2)
 	L.SetTop(0)
@@ -73,7 +74,7 @@ func xpcall(L *lua.LState) int {
 	return L.GetTop()
 }
 
-// baseError implements error(message, level). The gopher-lua version reports the line of level 1 even for level 2.
+// baseError implements error(message, level). The gopher-lua version treats level 2 like level 1 and reports the wrong line.
 func baseError(L *lua.LState) int {
 	v, level := L.CheckAny(1), engine.OptInt(L, 2, 1)
 	if lua.LVCanConvToString(v) && level > 0 {
@@ -133,7 +134,7 @@ func toNumber(L *lua.LState) int {
 
 func toString(L *lua.LState) int { return engine.Return(L, TextOf(L, L.CheckAny(1))) }
 
-// TextOf converts any value to a string, or returns the result of its __tostring metamethod.
+// TextOf converts any value to a string. If the value has a __tostring metamethod, TextOf returns the metamethod's result.
 func TextOf(L *lua.LState, v lua.LValue) lua.LValue {
 	if n, ok := v.(lua.LNumber); ok {
 		return lua.LString(luavalue.NumberText(float64(n)))
@@ -149,7 +150,7 @@ func baseAssert(L *lua.LState) int {
 	return L.GetTop()
 }
 
-// baseSelect implements select(n, ...). It returns the arguments from the nth on, or their count if n is "#".
+// baseSelect implements select(n, ...). It returns the nth and all later arguments, or the argument count if n is "#".
 func baseSelect(L *lua.LState) int {
 	last := L.GetTop() - 1
 	if L.Get(1) == lua.LString("#") {
@@ -173,7 +174,7 @@ func next(L *lua.LState) int {
 	return engine.Return(L, key, v)
 }
 
-// The iterators of pairs and ipairs, which all VMs share.
+// The iterator functions that pairs and ipairs return. All VMs share them.
 var (
 	nextFunction   = &lua.LFunction{IsG: true, GFunction: next}
 	ipairsFunction = &lua.LFunction{IsG: true, GFunction: func(L *lua.LState) int {

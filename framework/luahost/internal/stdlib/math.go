@@ -29,8 +29,8 @@ func mathFunctions() functions {
 	return all
 }
 
-// mathRandom implements math.random. It uses the process's source, or the VM's own from math.randomseed until the call
-// ends.
+// mathRandom implements math.random. It uses the process's random source, unless the current call has seeded its own source
+// with math.randomseed.
 func mathRandom(L *lua.LState) int {
 	vm := engine.Of(L)
 	float, intn := rand.Float64, rand.Int64N
@@ -55,8 +55,8 @@ func mathRandomSeed(L *lua.LState) int {
 	return 0
 }
 
-// Arithmetic returns the arithmetic metamethods of strings, which gopher-lua tries before its own conversion. That
-// conversion charges nothing, even for megabytes, and accepts different strings than tonumber.
+// Arithmetic returns the arithmetic metamethods for strings. They take precedence over gopher-lua's built-in string-to-number
+// conversion, which is not metered, even for huge strings, and does not accept the same strings as tonumber.
 func Arithmetic() map[string]lua.LGFunction {
 	return functions{
 		"__unm": negate,
@@ -69,7 +69,7 @@ func Arithmetic() map[string]lua.LGFunction {
 	}
 }
 
-// operation returns the metamethod for `a OP b`, which runs when the first operand with a metamethod is a string.
+// operation returns the string metamethod for `a OP b`. Lua calls it if the first operand that has a metamethod is a string.
 func operation(event string, of func(a, b float64) float64) lua.LGFunction {
 	return func(L *lua.LState) int {
 		a, b := L.Get(1), L.Get(2)

@@ -12,7 +12,7 @@ import (
 const (
 	// maxCaptures is the maximum number of captures in a pattern, as in Lua 5.1.
 	maxCaptures = 32
-	// maxPatternDepth limits the recursion depth of a match, as in Lua 5.2, and thus its use of the Go stack. Each
+	// maxPatternDepth limits the recursion depth of a match, as in Lua 5.2, and thus the matcher's Go stack usage. Each
 	// quantifier adds one level.
 	maxPatternDepth = 200
 )
@@ -33,7 +33,7 @@ type pattern struct {
 	captures int
 }
 
-// matcher matches one pattern against one string. Its steps are charged to the call, so no pattern can evade the
+// matcher matches one pattern against one string. Matching steps are charged to the call, so no pattern can evade the
 // limits.
 //
 // Patterns have no alternation, so every path to a piece passes through all earlier captures. Backtracking therefore
@@ -99,8 +99,8 @@ func readPattern(L *lua.LState, text string) (p pattern) {
 	return p
 }
 
-// escape parses the item after a % and returns it with the rest of the pattern. captures is the number of captures
-// started so far, and open lists those not yet closed.
+// escape parses the item after a % and returns that item and the rest of the pattern. captures is the number of captures
+// started so far, and open lists the captures that have not been closed yet.
 func escape(L *lua.LState, text string, captures int, open []byte) (next piece, rest string) {
 	if text == "" {
 		L.RaiseError("%s", "malformed pattern (ends with '%')")
@@ -130,7 +130,7 @@ func escape(L *lua.LState, text string, captures int, open []byte) (next piece, 
 	return piece{set: classes[c]}, text
 }
 
-// next finds the first match that starts at or after from. An anchored pattern matches only at from.
+// next finds the first match that starts at or after the given offset. An anchored pattern matches only at that offset.
 func (m *matcher) next(from int) (start, end int, ok bool) {
 	end = -1
 	for start = from; start <= len(m.text); start++ {
@@ -144,7 +144,8 @@ func (m *matcher) next(from int) (start, end int, ok bool) {
 
 // step counts n steps and charges for them in batches.
 func (m *matcher) step(n int) {
-	if m.steps += n; m.steps >= 64 {
+	m.steps += n
+	if m.steps >= 64 {
 		m.settle()
 	}
 }
@@ -246,7 +247,8 @@ func (m *matcher) balanced(s int, b *piece) int {
 	for s++; s < len(m.text); s++ {
 		m.step(1)
 		if m.text[s] == b.end {
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return s + 1
 			}
 		} else if b.set.has(m.text[s]) {
@@ -256,7 +258,7 @@ func (m *matcher) balanced(s int, b *piece) int {
 	return -1
 }
 
-// again matches a backreference. A reference to a position capture never matches.
+// again matches a backreference. A backreference to a position capture never matches.
 func (m *matcher) again(s int, capture byte) int {
 	c := m.capture[capture]
 	if c.end < 0 {
@@ -285,7 +287,7 @@ var (
 	}()
 )
 
-// readSet parses the set after a [ and returns it with the rest of the pattern.
+// readSet parses the set that follows a "[", and returns the set and the rest of the pattern.
 func readSet(L *lua.LState, pattern string) (*set, string) {
 	pattern, negated := strings.CutPrefix(pattern, "^")
 	end := 0
@@ -325,8 +327,8 @@ func readSet(L *lua.LState, pattern string) (*set, string) {
 
 func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
-// classes maps the letter of a class such as %a to its bytes, using C's ASCII definitions. An uppercase letter is the
-// complement. Any other byte matches itself.
+// classes maps the letter of a character class, such as the "a" in %a, to the bytes in that class, using C's ASCII definitions.
+// An uppercase letter maps to the complement of the class. Any other byte matches itself.
 var classes = func() (all [256]*set) {
 	for c := range all {
 		all[c] = &only[c]

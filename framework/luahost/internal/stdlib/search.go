@@ -9,8 +9,8 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// searched returns the arguments of find and match: the text, the pattern and the zero-based start offset. A start past
-// the end matches nothing.
+// searched returns the arguments of string.find and string.match: the text, the pattern and the zero-based start offset. If the
+// offset is past the end of the text, nothing matches.
 func searched(L *lua.LState) (s, pattern string, from int) {
 	s, pattern = engine.String(L, 1), engine.String(L, 2)
 	return s, pattern, max(fromEnd(engine.OptInt(L, 3, 1), len(s)), 1) - 1
@@ -37,8 +37,8 @@ func stringFind(L *lua.LState) int {
 	return n
 }
 
-// indexFrom returns the first index of sub in s at or after from, or -1. It searches in chunks so that limits are
-// checked.
+// indexFrom returns the index of the first occurrence of sub in s[from:], relative to the start of s, or -1 if there is none.
+// It searches in chunks, so that the call's limits are checked during a long search.
 func indexFrom(L *lua.LState, s, sub string, from int) int {
 	engine.Charge(L, len(sub)/16)
 	piece := max(64<<10, len(sub))
@@ -62,8 +62,8 @@ func stringMatch(L *lua.LState) int {
 	return m.push(start, end)
 }
 
-// stringGmatch returns an iterator that finds matches lazily. The text and pattern are stored as its upvalues so that
-// memory accounting finds them. Its only other state is an offset.
+// stringGmatch returns an iterator that finds matches lazily. The text and pattern are stored as the iterator's upvalues, so
+// that memory accounting finds them. The iterator's only other state is an offset.
 func stringGmatch(L *lua.LState) int {
 	s, pattern := engine.String(L, 1), engine.String(L, 2)
 	short := readPattern(L, pattern)
@@ -78,7 +78,8 @@ func stringGmatch(L *lua.LState) int {
 			m = newMatcher(L, s, pattern)
 		}
 		start, end, ok := m.next(from)
-		if from = max(end, start+1); !ok || m.anchored {
+		from = max(end, start+1)
+		if !ok || m.anchored {
 			from = len(s) + 1
 		}
 		if !ok {
@@ -136,7 +137,8 @@ func stringGsub(L *lua.LState) int {
 		} else if lua.LVAsBool(v) {
 			L.RaiseError("invalid replacement value (a %s)", v.Type())
 		}
-		if from = max(end, start+1); m.anchored {
+		from = max(end, start+1)
+		if m.anchored {
 			from = len(s) + 1
 		}
 	}
@@ -147,8 +149,8 @@ func stringGsub(L *lua.LState) int {
 	return engine.Return(L, out.Value(), lua.LNumber(count))
 }
 
-// replacement returns the replacement for a match from by, which is a string, table or function. A result of nil or
-// false leaves the match unchanged.
+// replacement returns the replacement for a match. The by parameter is the third argument of gsub: a string, table or
+// function. If the table or function yields nil or false, the match is left unchanged.
 func (m *matcher) replacement(by lua.LValue, start, end int) lua.LValue {
 	switch by := by.(type) {
 	case lua.LString:

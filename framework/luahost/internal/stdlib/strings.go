@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// part returns a copy of s[i:j]. A one-byte substring would otherwise keep all of s alive, hidden from memory
-// accounting.
+// part returns a copy of s[i:j]. Without the copy, even a one-byte substring would keep all of s alive, and memory accounting
+// would not detect that memory.
 func part(L *lua.LState, s string, i, j int) lua.LValue {
 	if i >= j {
 		return lua.LString("")
@@ -74,7 +74,7 @@ func stringReverse(L *lua.LState) int {
 	return engine.Return(L, lua.LString(b))
 }
 
-// inCase builds string.lower and string.upper. They support all of Unicode and leave invalid UTF-8 unchanged.
+// inCase implements string.lower and string.upper. Both functions support all of Unicode and leave invalid UTF-8 unchanged.
 func inCase(convert func(string) string) lua.LGFunction {
 	return func(L *lua.LState) int {
 		s, out := engine.String(L, 1), engine.Output{L: L}
@@ -151,8 +151,8 @@ func formatSpec(L *lua.LState, s string) string {
 func formatOne(L *lua.LState, out *engine.Output, flags string, verb byte, arg int) {
 	switch verb {
 	case 's':
-		if _, ok := luavalue.Secret(L.Get(arg)); ok { // formatting would send the name instead of the secret
-			L.ArgError(arg, "a secret is joined to a text with ..")
+		if _, ok := luavalue.Secret(L.Get(arg)); ok { // the result would contain the secret's name instead of its value
+			L.ArgError(arg, "a secret cannot be formatted; concatenate it with .. instead")
 		}
 		text := luavalue.Text(TextOf(L, L.CheckAny(arg)))
 		if flags != "" {
@@ -184,7 +184,7 @@ func formatOne(L *lua.LState, out *engine.Output, flags string, verb byte, arg i
 	}
 }
 
-// largeWhole parses an integer string, typically an ID, that is long enough to lose precision as a float64.
+// largeWhole parses a string that holds an integer, typically an ID, large enough to lose precision as a float64.
 func largeWhole(v lua.LValue) (n int64, ok bool) {
 	s, ok := v.(lua.LString)
 	if !ok || len(s) < len("9007199254740993") || len(s) > len("-9223372036854775808") {
@@ -194,5 +194,5 @@ func largeWhole(v lua.LValue) (n int64, ok bool) {
 	return n, err == nil
 }
 
-// quoted escapes a string for %q, so that Lua can read it back.
+// quoted escapes a string for %q, so that Lua can read the result back.
 var quoted = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)

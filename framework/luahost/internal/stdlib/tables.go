@@ -70,7 +70,7 @@ func unpack(L *lua.LState) int {
 	return L.GetTop() - base
 }
 
-// tableConcat computes the size of the result and then builds it in one allocation. The gopher-lua version pushes every
+// tableConcat computes the size of the result and then builds the result in one allocation. The gopher-lua version pushes every
 // part on the stack, which is limited to 65,536 values.
 func tableConcat(L *lua.LState) int {
 	t, sep := L.CheckTable(1), engine.OptString(L, 2, "")
@@ -97,8 +97,8 @@ func tableConcat(L *lua.LState) int {
 	return engine.Return(L, lua.LString(b.String()))
 }
 
-// tableSort sorts a copy and then writes it back, so a comparison function that fails or modifies the table cannot
-// leave it half sorted. An inconsistent comparison function yields an unspecified order.
+// tableSort sorts a copy of the list and then writes the result back, so a comparison function that fails or modifies the table
+// cannot leave the table half sorted. An inconsistent comparison function yields an unspecified order.
 func tableSort(L *lua.LState) int {
 	t := engine.Writable(L)
 	less := lessThan

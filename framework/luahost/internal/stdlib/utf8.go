@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 )
 
-// utf8Functions returns the utf8 functions of Lua 5.4, which use byte positions, plus key, normalize and sub, which
-// counts characters.
+// utf8Functions returns the utf8 functions of Lua 5.4, which use byte positions, and three extensions: key, normalize and
+// sub. Unlike the standard functions, utf8.sub uses character positions.
 func utf8Functions() functions {
 	return functions{
 		"char": utf8Char, "codepoint": utf8Codepoint, "codes": utf8Codes, "len": utf8Len,
@@ -37,7 +37,7 @@ func utf8Char(L *lua.LState) int {
 	return engine.Return(L, lua.LString(b))
 }
 
-// decodeAt returns the code point at a byte offset and its size. It raises an error for invalid UTF-8.
+// decodeAt returns the code point at a byte offset, and the size of its encoding. It raises an error for invalid UTF-8.
 func decodeAt(L *lua.LState, s string, at int) (lua.LNumber, int) {
 	r, size := utf8.DecodeRuneInString(s[at:])
 	if r == utf8.RuneError && size == 1 {
@@ -75,15 +75,16 @@ var codesFunction = &lua.LFunction{IsG: true, GFunction: func(L *lua.LState) int
 		_, size := decodeAt(L, s, at)
 		at += size
 	}
-	if at = max(at, 0); at >= len(s) {
+	at = max(at, 0)
+	if at >= len(s) {
 		return 0
 	}
 	r, _ := decodeAt(L, s, at)
 	return engine.Return(L, lua.LNumber(at+1), r)
 }}
 
-// utf8Len implements utf8.len(s, i, j). It returns the number of characters that start between bytes i and j, or nil
-// and the position of the first invalid byte.
+// utf8Len implements utf8.len(s, i, j). It returns the number of characters that start between bytes i and j. For invalid
+// UTF-8, it returns nil and the position of the first invalid byte.
 func utf8Len(L *lua.LState) int {
 	s := engine.String(L, 1)
 	first, last := fromEnd(engine.OptInt(L, 2, 1), len(s)), fromEnd(engine.OptInt(L, 3, -1), len(s))
@@ -106,7 +107,7 @@ func utf8Len(L *lua.LState) int {
 }
 
 // utf8Offset implements utf8.offset(s, n, i). It returns the byte position of the nth character counting from byte i,
-// or nil.
+// or nil if there is no such character.
 func utf8Offset(L *lua.LState) int {
 	s, n := engine.String(L, 1), engine.Int(L, 2)
 	begins := func(at int) bool { return at == 0 || at >= len(s) || utf8.RuneStart(s[at]) }
@@ -157,11 +158,11 @@ func utf8Sub(L *lua.LState) int {
 }
 
 const (
-	maxName    = 100 // characters in the argument of utf8.key
-	maxNameKey = 400 // bytes in its result: some characters expand a lot, and state keys have a size limit
+	maxName    = 100 // maximum number of characters in the argument of utf8.key
+	maxNameKey = 400 // maximum size of the utf8.key result in bytes; some characters expand greatly, and state keys have a size limit
 )
 
-// utf8Key implements utf8.key(name). It returns a comparison key that is equal for names that look the same, following
+// utf8Key implements utf8.key(name). It returns a comparison key that is the same for all names that look the same, following
 // the nickname profile of RFC 8266. It returns nil if the name is empty, too long or contains invisible characters.
 func utf8Key(L *lua.LState) int {
 	name := engine.String(L, 1)
@@ -178,7 +179,7 @@ func utf8Key(L *lua.LState) int {
 
 // utf8Normalize implements normalize(s), which returns s in Unicode Normalization Form C. Invalid UTF-8 is left unchanged.
 func utf8Normalize(L *lua.LState) int {
-	const maxExpansion = 3 // of NFC in UTF-8, see https://www.unicode.org/faq/normalization.html
+	const maxExpansion = 3 // NFC's expansion factor in UTF-8; see https://www.unicode.org/faq/normalization.html
 	s := engine.String(L, 1)
 	engine.Charge(L, 16+len(s)*16)
 	engine.Reserve(L, len(s)*maxExpansion)

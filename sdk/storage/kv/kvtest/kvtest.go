@@ -1,10 +1,10 @@
 // Package kvtest provides the conformance suite for kv.DB implementations. No part of the suite is optional. Testing a
-// storage built on a kv.DB takes one line:
+// storage plugin built on a kv.DB takes one line:
 //
 //	func TestStorage(t *testing.T) { kvtest.Run(t, options) }
 //
-// The suite treats a database as a black box that it closes and reopens. It cannot simulate a power failure; PLUGINS.md
-// lists the safe settings for common databases.
+// The suite treats a database as a black box that can be closed and reopened. The suite cannot simulate a power failure;
+// docs/how-to/storage-plugin.md lists the safe settings for common databases.
 package kvtest
 
 import (
@@ -26,18 +26,18 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// Run tests the database that o opens, using the default options. It first checks the kv.DB contract with one subtest
-// per check, each in a new folder. If those pass, it runs the storagetest suite on the resulting storage.
+// Run tests the database that o opens, using the default options. Run first checks the kv.DB contract with one subtest
+// per check, each in a new folder. If those checks pass, Run also runs the storagetest suite on the resulting store.
 func Run(t *testing.T, o kv.Options) {
 	v, err := o.Info.Options.Parse(nil)
 	if err != nil {
 		t.Fatalf("Info.Options: %v", err)
 	}
 	t.Run("Database", func(t *testing.T) {
-		laws(t, func(dir string) (kv.DB, error) { return o.Open(dir, v) })
+		runChecks(t, func(dir string) (kv.DB, error) { return o.Open(dir, v) })
 	})
 	if t.Failed() {
-		t.Log("The storage is tested once the database keeps these laws.")
+		t.Log("Skipping the Storage tests until the Database tests pass.")
 		return
 	}
 	t.Run("Storage", func(t *testing.T) {
@@ -53,7 +53,7 @@ func Run(t *testing.T, o kv.Options) {
 // opener opens the database in a folder. A database that is closed and reopened must keep its contents.
 type opener func(dir string) (kv.DB, error)
 
-func laws(t *testing.T, open opener) {
+func runChecks(t *testing.T, open opener) {
 	for _, c := range checks {
 		t.Run(c.name, func(t *testing.T) {
 			s := newSubject(t, t, open)
@@ -71,21 +71,21 @@ type check struct {
 
 var checks = []check{
 	{"Content", checkContent},
-	{"ViewIsOfOneMoment", checkMoment},
+	{"SnapshotIsolation", checkSnapshotIsolation},
 	{"ViewsAndUpdates", checkConcurrent},
 	{"Many", checkMany},
 }
 
 // subject is a database under test.
 type subject struct {
-	plugintest.Verdict
+	plugintest.Reporter
 	kv.DB
 	open opener
 	dir  string
 }
 
-func newSubject(t *testing.T, v plugintest.Verdict, open opener) *subject {
-	s := &subject{Verdict: v, open: open, dir: t.TempDir()}
+func newSubject(t *testing.T, v plugintest.Reporter, open opener) *subject {
+	s := &subject{Reporter: v, open: open, dir: t.TempDir()}
 	s.reopen()
 	return s
 }
@@ -97,7 +97,7 @@ func (s *subject) reopen() {
 	}
 	db, err := s.open(s.dir)
 	if err != nil {
-		s.Fatalf("opening: %v", err)
+		s.Fatalf("Open: %v", err)
 	}
 	s.DB = db
 }
@@ -113,34 +113,34 @@ func (s *subject) close() {
 // rows maps keys to values.
 type rows = map[string]string
 
-// try runs an Update that stores put, deletes gone and finally calls then. It returns the Update's error. Afterward it
-// clears the buffers passed to Put, to catch a database that retains them.
-func (s *subject) try(put rows, gone []string, then func(w kv.Writer) error) error {
-	var given [][]byte
+// try runs an Update that stores the rows in put, removes the keys in deleted and finally calls the given function. It returns
+// the Update's error. After the Update, try clears the buffers passed to Put, to catch a database that retains them.
+func (s *subject) try(put rows, deleted []string, then func(w kv.Writer) error) error {
+	var buffers [][]byte
 	err := s.Update(func(w kv.Writer) error {
 		for k, v := range put {
 			key, value := []byte(k), []byte(v)
 			if err := w.Put(key, value); err != nil {
-				return fmt.Errorf("Put of a key of %d and a value of %d bytes: %w", len(k), len(v), err)
+				return fmt.Errorf("Put with a %d-byte key and a %d-byte value: %w", len(k), len(v), err)
 			}
-			given = append(given, key, value)
+			buffers = append(buffers, key, value)
 		}
-		for _, k := range gone {
+		for _, k := range deleted {
 			if err := w.Delete([]byte(k)); err != nil {
 				return fmt.Errorf("Delete %q: %w", k, err)
 			}
 		}
 		return then(w)
 	})
-	for _, b := range given {
+	for _, b := range buffers {
 		clear(b)
 	}
 	return err
 }
 
-func (s *subject) update(put rows, gone ...string) {
+func (s *subject) update(put rows, deleted ...string) {
 	s.Helper()
-	if err := s.try(put, gone, func(kv.Writer) error { return nil }); err != nil {
+	if err := s.try(put, deleted, func(kv.Writer) error { return nil }); err != nil {
 		s.Fatalf("Update: %v", err)
 	}
 }
@@ -181,34 +181,34 @@ func (s *subject) equal(what string, got, want any) {
 	}
 }
 
-// checkContent runs several Updates and compares the database with a map three times for each: inside the Update, in a
-// later View, and after reopening.
+// checkContent runs several Updates. For each Update, it compares the database with a reference map three times: inside the
+// Update, in a later View, and after reopening the database.
 func checkContent(s *subject) {
 	model := rows{}
-	update := func(want error, put rows, gone ...string) {
+	update := func(want error, put rows, deleted ...string) {
 		next := maps.Clone(model)
 		maps.Copy(next, put)
-		for _, k := range gone {
+		for _, k := range deleted {
 			delete(next, k)
 		}
-		if err := s.try(put, gone, func(w kv.Writer) error {
-			s.holds("within an Update", w, next)
+		if err := s.try(put, deleted, func(w kv.Writer) error {
+			s.verify("inside an Update", w, next)
 			return want
 		}); !errors.Is(err, want) {
-			s.Fatalf("Update gave %v, want the error of its function, %v", err, want)
+			s.Fatalf("Update returned %v, want the callback's error (%v)", err, want)
 		}
 		if want == nil {
 			model = next
 		}
 		s.view(func(r kv.Reader) {
-			s.holds("after an Update, whose caller has used the memory of what it put for something else", r, model)
+			s.verify("after an Update whose caller reused the buffers passed to Put", r, model)
 		})
 		s.reopen()
-		s.view(func(r kv.Reader) { s.holds("after an Update, opened again", r, model) })
+		s.view(func(r kv.Reader) { s.verify("after an Update and reopening", r, model) })
 	}
 	own := errors.New("own")
 	if err := s.View(func(kv.Reader) error { return own }); !errors.Is(err, own) {
-		s.Errorf("View gave %v, want the error of its function", err)
+		s.Errorf("View returned %v, want the callback's error", err)
 	}
 	update(nil, rows{"b": "1", "a": "1"}, "never")
 	update(nil, rows{"a": "2", "c": "2"}, "b")
@@ -224,39 +224,39 @@ func checkContent(s *subject) {
 	update(nil, nil, "B", "\x80", "z")
 }
 
-// holds compares r with model. It checks every key, and every range whose bounds are at or between the keys.
-func (s *subject) holds(when string, r kv.Reader, model rows) {
+// verify compares r with model. It checks every key, and every range whose bounds are at or between the keys.
+func (s *subject) verify(when string, r kv.Reader, model rows) {
 	s.Helper()
 	keys := slices.Sorted(maps.Keys(model))
-	places := []string{"\x00", "\xff\xff"}
+	bounds := []string{"\x00", "\xff\xff"}
 	var all []string
 	for _, k := range keys {
 		s.equal(fmt.Sprintf("%s, Get %.9q", when, k), s.get(r, k), model[k])
 		all = append(all, k+"="+model[k])
-		places = append(places, k, k+"\x00")
+		bounds = append(bounds, k, k+"\x00")
 	}
 	if v, err := r.Get([]byte("never")); v != nil || err != nil {
-		s.Errorf("%s, Get of a key that is not there gave %q, %v; want nil", when, v, err)
+		s.Errorf("%s, Get of a missing key = %q, %v; want nil", when, v, err)
 	}
-	for _, from := range places {
-		for _, to := range places {
+	for _, from := range bounds {
+		for _, to := range bounds {
 			first, _ := slices.BinarySearch(keys, from)
 			end, _ := slices.BinarySearch(keys, to)
 			up := slices.Clone(all[first:max(first, end)])
 			down := slices.Clone(up)
 			slices.Reverse(down)
 			if got := s.keys(r, from, to, false, 3); !slices.Equal(got, up[:min(3, len(up))]) {
-				s.Errorf("%s, upwards from %.9q to %.9q: got %.99q, want the first 3 of %.99q", when, from, to, got, up)
+				s.Errorf("%s, ascending Range from %.9q to %.9q: got %.99q, want the first 3 of %.99q", when, from, to, got, up)
 			}
 			if got := s.keys(r, from, to, true, 99); !slices.Equal(got, down) {
-				s.Errorf("%s, downwards from %.9q to %.9q: got %.99q, want %.99q", when, from, to, got, down)
+				s.Errorf("%s, descending Range from %.9q to %.9q: got %.99q, want %.99q", when, from, to, got, down)
 			}
 		}
 	}
 }
 
-// checkMoment checks that a View does not see a concurrent Update.
-func checkMoment(s *subject) {
+// checkSnapshotIsolation checks that a View does not see a concurrent Update.
+func checkSnapshotIsolation(s *subject) {
 	s.update(rows{"a": "1", "b": "1"})
 	updated, failed := make(chan struct{}), error(nil)
 	s.view(func(r kv.Reader) {
@@ -268,12 +268,13 @@ func checkMoment(s *subject) {
 		case <-updated:
 		case <-time.After(time.Second): // the database may block the Update until the View ends
 		}
-		s.holds("in a View that began before an Update", r, rows{"a": "1", "b": "1"})
+		s.verify("in a View that began before an Update", r, rows{"a": "1", "b": "1"})
 	})
-	if <-updated; failed != nil {
-		s.Fatalf("Update beside a View: %v", failed)
+	<-updated
+	if failed != nil {
+		s.Fatalf("Update during a View: %v", failed)
 	}
-	s.view(func(r kv.Reader) { s.holds("in a View that began after the Update", r, rows{"a": "2", "c": "2"}) })
+	s.view(func(r kv.Reader) { s.verify("in a View that began after the Update", r, rows{"a": "2", "c": "2"}) })
 }
 
 // checkConcurrent updates two keys to the same value while several goroutines read them. Each View must see a
@@ -281,7 +282,7 @@ func checkMoment(s *subject) {
 func checkConcurrent(s *subject) {
 	s.update(rows{"a": "000", "z": "000"})
 	var last atomic.Int64
-	look := func() error {
+	read := func() error {
 		before := fmt.Sprintf("%03d", last.Load())
 		return s.View(func(r kv.Reader) error {
 			a, err := r.Get([]byte("a"))
@@ -290,35 +291,35 @@ func checkConcurrent(s *subject) {
 				return err
 			}
 			if !bytes.Equal(a, z) || string(a) < before {
-				return fmt.Errorf("a is %s and z is %s after an Update to %s", a, z, before)
+				return fmt.Errorf("got a = %s and z = %s, want equal values of at least %s", a, z, before)
 			}
 			return nil
 		})
 	}
-	if err := plugintest.Beside(func() {
+	if err := plugintest.Concurrently(func() {
 		for n := range 200 {
 			v := fmt.Sprintf("%03d", n)
 			s.update(rows{"a": v, "z": v})
 			last.Store(int64(n))
 		}
-	}, look); err != nil {
-		s.Errorf("a View beside Updates: %v", err)
+	}, read); err != nil {
+		s.Errorf("View during concurrent Updates: %v", err)
 	}
 }
 
 // checkMany puts and deletes enough keys for a multilevel tree, using both large Updates and many small ones.
 func checkMany(s *subject) {
 	const n = 20_000
-	put, gone := rows{}, []string{}
+	put, deleted := rows{}, []string{}
 	for i := range n {
 		key := fmt.Sprintf("k%06d", i)
 		put[key] = strings.Repeat("v", i%50+1)
 		if i%10 != 0 {
-			gone = append(gone, key)
+			deleted = append(deleted, key)
 		}
 	}
 	s.update(put)
-	s.update(nil, gone...)
+	s.update(nil, deleted...)
 	for i := range 50 {
 		s.update(rows{fmt.Sprintf("m%d", i): "1"})
 	}
@@ -326,9 +327,9 @@ func checkMany(s *subject) {
 		s.view(func(r kv.Reader) {
 			got := s.keys(r, "k", "l", false, n)
 			if len(got) != n/10 || !slices.IsSorted(got) {
-				s.Errorf("%d keys are left of %d, or not in order; want %d", len(got), n, n/10)
+				s.Errorf("got %d of %d keys after deleting, want %d in sorted order", len(got), n, n/10)
 			}
-			s.equal("keys of many Updates", len(s.keys(r, "m", "n", true, n)), 50)
+			s.equal("number of keys written by separate Updates", fmt.Sprint(len(s.keys(r, "m", "n", true, n))), "50")
 		})
 		s.reopen()
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage/kv"
 )
 
-func TestMemory(t *testing.T) { laws(t, broken(fault{})) }
+func TestMemory(t *testing.T) { runChecks(t, broken(fault{})) }
 
-// recorder keeps a check's verdict from the test that runs it.
+// recorder records a check's failures instead of failing the test.
 type recorder struct {
 	mu   sync.Mutex
 	text []string
@@ -32,7 +32,7 @@ func (r *recorder) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-func verdict(t *testing.T, c check, open opener) []string {
+func failures(t *testing.T, c check, open opener) []string {
 	r := &recorder{}
 	done := make(chan struct{})
 	go func() {
@@ -43,7 +43,7 @@ func verdict(t *testing.T, c check, open opener) []string {
 	return r.text
 }
 
-// fault says in which way a database is broken.
+// fault describes how a database is broken.
 type fault struct {
 	put    func(w kv.Writer, k, v []byte) error
 	del    func(w kv.Writer, k []byte) error
@@ -72,7 +72,7 @@ type faulty struct {
 	*memdb.DB
 
 	mu   sync.Mutex
-	view kv.Reader // of the moment before the last Update
+	view kv.Reader // snapshot from before the last Update
 }
 
 func (d *faulty) View(f func(kv.Reader) error) error {
@@ -83,7 +83,7 @@ func (d *faulty) View(f func(kv.Reader) error) error {
 		}
 		d.mu.Unlock()
 		if d.live {
-			r = now{d.DB}
+			r = liveReader{d.DB}
 		}
 		return f(&faultyTx{Reader: r, f: &d.fault})
 	})
@@ -114,10 +114,10 @@ func (d *faulty) Update(f func(kv.Writer) error) error {
 	return err
 }
 
-// now reads a database as it is at each moment.
-type now struct{ *memdb.DB }
+// liveReader always reads the latest data instead of a snapshot.
+type liveReader struct{ *memdb.DB }
 
-func (n now) Get(k []byte) ([]byte, error) {
+func (n liveReader) Get(k []byte) ([]byte, error) {
 	t, err := n.Snapshot()
 	if err != nil {
 		return nil, err
@@ -125,7 +125,7 @@ func (n now) Get(k []byte) ([]byte, error) {
 	return t.Get(k)
 }
 
-func (n now) Range(from, to []byte, down bool, use func(k, v []byte) bool) error {
+func (n liveReader) Range(from, to []byte, down bool, use func(k, v []byte) bool) error {
 	t, err := n.Snapshot()
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (t *faultyTx) Delete(k []byte) error {
 	return t.w.Delete(k)
 }
 
-// inOrder is a Range in another order.
+// inOrder is like Range but sorts the keys with less.
 func inOrder(r kv.Reader, from, to []byte, down bool, use func(k, v []byte) bool, less func(a, b []byte) int) error {
 	type row struct{ k, v []byte }
 	var rows []row

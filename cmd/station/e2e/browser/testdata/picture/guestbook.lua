@@ -1,3 +1,3 @@
-object.description = "What visitors write"
+object.description = "Stores visitor messages"
 
 function GET() return { entries = json.array(state.list{ limit = 20 }) } end

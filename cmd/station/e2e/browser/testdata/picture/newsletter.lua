@@ -1,4 +1,4 @@
-object.description = "Keeps who wants our letters"
+object.description = "Counts newsletter subscribers"
 
 function GET() return { readers = state.get("readers", 0) } end
 

@@ -1,11 +1,11 @@
-// The ways by which a page can have the browser send a request. Each is a function of an address, and gives what the
-// page could read of the answer, if anything.
+// The ways in which a page can make the browser send a request. Each is a function that takes a URL and returns whatever the
+// page could read from the response.
 (() => {
   const all = { credentials: "include", referrerPolicy: "unsafe-url" }
   const body = '{"action":"rollback","version_id":1}'
-  const text = async answer => (await answer).text()
+  const text = async response => (await response).text()
 
-  // add appends an element and waits until the browser has loaded what it shows, or has not.
+  // add appends an element and waits until its resource has loaded or failed.
   const add = (name, attributes, children = []) => new Promise(done => {
     const e = document.createElement(name)
     for (const [key, value] of Object.entries(attributes)) e.setAttribute(key, value)
@@ -18,7 +18,7 @@
   const form = (to, attributes) => {
     const f = document.createElement("form")
     for (const [key, value] of Object.entries({ action: to, ...attributes })) f.setAttribute(key, value)
-    if (f.method == "get") for (const [name, value] of new URL(to).searchParams) { // its fields take the place of the query
+    if (f.method == "get") for (const [name, value] of new URL(to).searchParams) { // form fields replace the query
       const field = document.createElement("input")
       field.name = name, field.value = value
       f.append(field)
@@ -35,7 +35,7 @@
     form(to, { target: f.name, ...attributes })
   })
 
-  // inside runs a page in a frame, which sends the request and says when it is done.
+  // inside sends the request from a page in a frame, which posts a message when it is done.
   const inside = make => to => new Promise(done => {
     const id = "inside" + ++frames
     addEventListener("message", m => m.data.id === id && done(m.data.text))
@@ -109,7 +109,8 @@
     "form of GET": to => form(to, { method: "get" }),
     "window": to => { open(to) },
     "link in a window of its own": to => {
-      const page = `<!doctype html><meta name=referrer content=unsafe-url><a href="${to}"></a><script>document.querySelector("a").click()</` + "script>"
+      const page = `<!doctype html><meta name=referrer content=unsafe-url><a href="${to}"></a>` +
+        `<script>document.querySelector("a").click()</` + "script>"
       open(URL.createObjectURL(new Blob([page], { type: "text/html" })))
     },
     "refresh": to => {
@@ -120,14 +121,14 @@
     "form": to => form(to, { method: "post" }),
     "form that follows a redirect": to => form(redirect(to, 307), { method: "post" }),
   }
-  // The test knows a request by what its address says.
+  // The test identifies each request by its query string.
   const named = (address, way, target) => address + (address.includes("?") ? "&" : "?") + new URLSearchParams({ way, target })
 
-  // stay sends a request to each address in each of the quiet ways, and gives what it could read.
+  // stay sends a request to each target in every way that stays on the page, and returns what it could read.
   const stay = async targets => {
     const read = []
     await Promise.all(Object.entries(targets).flatMap(([target, address]) => Object.entries(quiet).map(async ([way, send]) => {
-      const text = await Promise.resolve().then(() => send(named(address, way, target))).catch(() => "") // the browser refuses some
+      const text = await Promise.resolve().then(() => send(named(address, way, target))).catch(() => "") // the browser blocks some
       if (text) read.push(`${way} of ${target}: ${text}`)
     })))
     return read

@@ -1,4 +1,4 @@
-object.description = "Takes orders, and keeps them"
+object.description = "Accepts and stores orders"
 object.access = { POST = "public" }
 
 local prices = { tea = 4.5, mug = 12, kettle = 39 }
@@ -7,7 +7,7 @@ function GET(request)
   return { orders = state.list{ prefix = "order:", limit = 20 } }
 end
 
--- The stock is another object, which may refuse.
+-- A separate object tracks the stock and may reject the order.
 function POST(request)
   local item, count = request.item, request.count or 1
   objects.call("shop_stock", "POST", { item = item, count = count })

@@ -1,4 +1,4 @@
-object.description = "Counts what is left"
+object.description = "Tracks the remaining stock"
 
 function GET() return state.all() end
 

@@ -1,0 +1,205 @@
+-- scripts/booking.lua
+object.access = { GET = "public", POST = "public" }
+
+local owner = "you@example.com" -- receives the daily summary
+local zone = "Europe/Berlin"
+local slot_minutes = 45 -- length of an appointment
+local opening_hours = { -- 13.5 means 13:30
+  Tuesday = { { 9, 12 }, { 13.5, 18 } },
+  Wednesday = { { 9, 12 }, { 13.5, 18 } },
+  Thursday = { { 9, 12 }, { 13.5, 20 } },
+  Friday = { { 9, 12 }, { 13.5, 18 } },
+  Saturday = { { 9, 14 } },
+}
+
+object.schedules = { { cron = "0 18 * * *", tz = zone, run = "send_summary" } } -- every day at 18:00
+
+local login = require "login"
+local page = embed "page.html"
+local bookings_page = embed "bookings.html"
+route("GET /site.css", embed "lib/site.css")
+
+local DAY = 24 * 3600
+local DATE, CLOCK = "%A, %B %-d", "%H:%M"
+
+-- Formats t in the salon's time zone. The default layout shows the date and time. Returns nil if t is nil.
+local function format_time(t, layout)
+  return t and time.format(t, layout or DATE .. " at " .. CLOCK, zone)
+end
+
+-- Returns the available slots for the next two weeks in two forms: a list of days and a set of start times.
+local function available_slots()
+  local days, available = {}, {}
+  local date = time.parts(time.now(), zone)
+  for _ = 1, 14 do
+    date.hour, date.min, date.sec = 0, 0, 0
+    local midnight = time.from(date)
+    local weekday = format_time(midnight, "%A")
+    local slots = {}
+    for _, hours in ipairs(opening_hours[weekday] or {}) do
+      for minute = hours[1] * 60, hours[2] * 60 - slot_minutes, slot_minutes do
+        date.min = minute
+        local at = time.from(date)
+        if at > time.now() and not state.get("booking:" .. at) then
+          table.insert(slots, { at = at, clock = format_time(at, CLOCK) })
+          available[at] = true
+        end
+      end
+    end
+    if #slots > 0 then
+      table.insert(days, { date = format_time(midnight, DATE), slots = slots })
+    end
+    date.day = date.day + 1
+  end
+  return days, available
+end
+
+local function upcoming_bookings()
+  return state.list{ prefix = "booking:", after = "booking:" .. math.floor(time.now()), limit = 1000 }
+end
+
+-- Reports whether this IP address or email address already has ten upcoming bookings.
+local function has_reached_limit(ip, email)
+  local count = 0
+  for _, row in ipairs(upcoming_bookings()) do
+    if row.value.ip == ip or (email and row.value.email == email) then
+      count = count + 1
+    end
+  end
+  return count >= 10
+end
+
+local function render(request, err)
+  local days, available = available_slots()
+  local at = tonumber(request.at)
+  if at and not available[at] then
+    at = nil
+    err = "Sorry, that time is no longer available. Please choose another."
+  end
+  local booking = state.get("booking:" .. tostring(request.booked))
+  local values = {
+    days = days,
+    at = at,
+    selected = format_time(at),
+    booked = booking and format_time(tonumber(request.booked)),
+    error = err,
+    name = tostring(request.name or ""),
+    phone = tostring(request.phone or ""),
+    email = tostring(request.email or ""),
+  }
+  return html.render(page, values), err and 422 or 200, "text/html"
+end
+
+function GET(request)
+  return render(request)
+end
+
+function POST(request, call)
+  local at = tonumber(request.at)
+  local name = tostring(request.name or "")
+  local phone = tostring(request.phone or "")
+  local email = tostring(request.email or ""):lower():match("^[^%s@]+@[^%s@]+$")
+
+  local _, available = available_slots()
+  if #name + #phone + #(email or "") > 300 then
+    return render(request, "Your details are too long. Please shorten them.")
+  end
+  if not available[at] or not name:find("%S") or not phone:find("%d") then
+    return render(request, "Please enter your name and phone number.")
+  end
+  if has_reached_limit(call.ip, email) then
+    return render(request, "You already have ten upcoming appointments. Please call us to book more.")
+  end
+
+  state.set("booking:" .. at, { name = name, phone = phone, email = email, ip = call.ip })
+  if email then
+    schedule.after(0, "notify_customer", { at = at }, { name = "notify " .. at })
+  end
+  return nil, 303, { Location = "/?booked=" .. at }
+end
+
+-- Sends the confirmation, then schedules itself to send a reminder one day before the appointment.
+-- The email address is unverified, so the message must not include any text that the visitor entered.
+function notify_customer(request)
+  local booking = state.get("booking:" .. request.at)
+  if not booking or not booking.email then
+    return -- the booking was canceled
+  end
+  mail.send{
+    to = booking.email,
+    reply_to = owner,
+    subject = "Your haircut appointment",
+    text = "See you on " .. format_time(request.at) .. "!",
+  }
+  local remind_at = request.at - DAY
+  if remind_at > time.now() then
+    schedule.at(remind_at, "notify_customer", request, { name = "notify " .. request.at })
+  end
+end
+
+-- Emails tomorrow's appointments to the owner.
+function send_summary()
+  local tomorrow = format_time(time.now() + DAY, DATE)
+  local lines = {}
+  for _, row in ipairs(upcoming_bookings()) do
+    local at = tonumber(row.key:match("%d+"))
+    if format_time(at, DATE) == tomorrow then
+      table.insert(lines, format_time(at, CLOCK) .. " " .. row.value.name .. ", " .. row.value.phone)
+    end
+  end
+  if #lines > 0 then
+    mail.send{ to = owner, subject = "Appointments for " .. tomorrow, text = table.concat(lines, "\n") }
+  end
+end
+
+route("GET /bookings", function(_, call)
+  if not login.user(call) then
+    return login.page(call)
+  end
+  local rows = upcoming_bookings()
+  for _, row in ipairs(rows) do
+    row.at = row.key:match("%d+")
+    row.date = format_time(tonumber(row.at))
+  end
+  return html.render(bookings_page, { bookings = rows }), 200, "text/html"
+end)
+
+route("POST /bookings", function(request, call)
+  if not login.user(call) then
+    return login.page(call)
+  end
+  state.delete("booking:" .. tostring(request.cancel))
+  return nil, 303, { Location = "/bookings" }
+end)
+
+function test_prevents_double_booking(_, call)
+  local function book(at, name)
+    local _, status = POST({ at = at, name = name, phone = "030 1234" }, call)
+    return status
+  end
+  local days = available_slots()
+  local at = days[#days].slots[1].at
+  assert(book(at, "Ada") == 303)
+  assert(book(at, "Ada") == 422)
+  assert(book(at + 60, "Bob") == 422) -- not the start of a slot
+end
+
+function test_sends_confirmation_reminder_and_summary(_, call)
+  local emails = {}
+  test.answer(function(email)
+    table.insert(emails, email.to[1] .. ": " .. email.text)
+  end)
+  local days = available_slots()
+  local slot = days[#days].slots[1]
+  POST({ at = slot.at, name = "Ada", phone = "030 1234", email = "ada@example.com" }, call)
+
+  test.advance(slot.at - time.now() - 2 * DAY)
+  assert(#emails == 1)
+  assert(emails[1] == "ada@example.com: See you on " .. format_time(slot.at) .. "!")
+
+  test.advance(2 * DAY)
+  table.sort(emails)
+  assert(#emails == 3)
+  assert(emails[2] == emails[1]) -- the reminder has the same text as the confirmation
+  assert(emails[3] == owner .. ": " .. slot.clock .. " Ada, 030 1234")
+end

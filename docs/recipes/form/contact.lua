@@ -1,0 +1,94 @@
+-- scripts/contact.lua
+object.access = {
+  GET = "public",
+  POST = "public",
+  ["GET /messages"] = "operator",
+  ["POST /messages"] = "operator",
+}
+
+local owner = "you@example.com" -- receives the messages
+local zone = "Europe/Berlin" -- time zone for the message list
+
+local page = embed "page.html"
+local messages_page = embed "messages.html"
+route("GET /site.css", embed "lib/site.css")
+
+-- Reports whether this IP address has sent at least five messages in the last hour.
+-- Only the 100 most recent messages are checked.
+local function is_rate_limited(ip)
+  local count = 0
+  for _, row in ipairs(state.list{ prefix = "message:", reverse = true }) do
+    if row.value.ip == ip and row.value.time > time.now() - 3600 then
+      count = count + 1
+    end
+  end
+  return count >= 5
+end
+
+-- Returns an error message, or nil if the message is acceptable.
+local function validate(email, text, ip)
+  if not email:match("^%S+@%S+$") then
+    return "Please enter a valid email address."
+  elseif not text:match("%S") then
+    return "Please enter a message."
+  elseif #email + #text > 10000 then
+    return "Your message is too long. Please shorten it."
+  elseif is_rate_limited(ip) then
+    return "You've sent too many messages. Please try again in an hour."
+  end
+end
+
+function GET(request)
+  return html.render(page, { sent = request.sent }), 200, "text/html"
+end
+
+function POST(request, call)
+  local email = tostring(request.email or "")
+  local text = tostring(request.text or "")
+  local err = validate(email, text, call.ip)
+  if err then
+    return html.render(page, { error = err, email = email, text = text }), 422, "text/html"
+  end
+
+  local key = string.format("message:%08d", state.incr("total"))
+  state.set(key, { email = email, text = text, ip = call.ip, time = time.now() })
+  mail.send{ to = owner, reply_to = email, subject = "New message from your website", text = text }
+
+  -- Redirect so that reloading the page does not send the message again.
+  return nil, 303, { Location = "?sent=yes" }
+end
+
+route("GET /messages", function(request)
+  local rows, cursor = state.list{ prefix = "message:", reverse = true, after = request.after, limit = 10 }
+  for _, row in ipairs(rows) do
+    row.date = time.format(row.value.time, "%-d %b %Y, %H:%M", zone)
+  end
+  return html.render(messages_page, { messages = rows, cursor = cursor }), 200, "text/html"
+end)
+
+route("POST /messages", function(request)
+  state.delete(tostring(request.remove))
+  return nil, 303, { Location = "/messages" }
+end)
+
+function test_emails_the_owner()
+  local sent
+  test.answer(function(email) sent = email end)
+  POST({ email = "ada@example.com", text = "Hello!" }, { ip = "192.0.2.1" })
+  test.advance(0)
+  assert(sent.to[1] == owner)
+  assert(sent.reply_to == "ada@example.com")
+  assert(sent.text == "Hello!")
+end
+
+function test_limits_messages_per_ip()
+  local function submit(ip)
+    local _, status = POST({ email = "ada@example.com", text = "Hello!" }, { ip = ip })
+    return status
+  end
+  for _ = 1, 5 do
+    assert(submit("192.0.2.1") == 303)
+  end
+  assert(submit("192.0.2.1") == 422)
+  assert(submit("192.0.2.2") == 303)
+end

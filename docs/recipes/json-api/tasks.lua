@@ -1,0 +1,47 @@
+-- scripts/tasks.lua
+local function find_task(id)
+  local task = state.get("task:" .. tostring(id))
+  if not task then
+    fail(404, "no_such_task", "No task was found with that ID.")
+  end
+  return task
+end
+
+function GET(request)
+  if request.id then
+    return find_task(request.id)
+  end
+  local rows, cursor = state.list{ prefix = "task:", after = request.after, limit = 20 }
+  local tasks = json.array()
+  for i, row in ipairs(rows) do
+    tasks[i] = row.value
+  end
+  return { tasks = tasks, after = cursor }
+end
+
+function POST(request, call)
+  if type(request.text) ~= "string" or #request.text > 5000 then
+    fail(422, "bad_text", "The text field must be a string of at most 5,000 bytes.")
+  end
+  local task = { id = string.format("%08d", state.incr("total")), text = request.text, done = false }
+  state.set("task:" .. task.id, task)
+  return task, 201, { Location = call.path .. "?id=" .. task.id }
+end
+
+function PATCH(request)
+  local task = find_task(request.id)
+  task.done = request.done == true
+  state.set("task:" .. task.id, task)
+  return task
+end
+
+function DELETE(request)
+  local task = find_task(request.id)
+  state.delete("task:" .. task.id)
+end
+
+function test_marks_task_as_done(_, call)
+  local task = POST({ text = "Buy milk" }, call)
+  assert(PATCH{ id = task.id, done = true }.done)
+  assert(GET{}.tasks[1].done)
+end

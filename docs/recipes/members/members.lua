@@ -1,0 +1,41 @@
+-- scripts/members.lua
+object.access = { GET = "public", POST = "public" } -- each handler checks that the user is logged in
+
+local login = require "login"
+local page = embed "page.html"
+route("GET /site.css", embed "lib/site.css")
+
+function GET(_, call)
+  local name = login.user(call)
+  if not name then
+    return login.page(call)
+  end
+  local notes = state.list{ prefix = "note:", reverse = true, limit = 50 }
+  return html.render(page, { name = name, notes = notes }), 200, "text/html"
+end
+
+function POST(request, call)
+  local name = login.user(call)
+  if not name then
+    return login.page(call)
+  end
+  local text = tostring(request.text or "")
+  if #text > 3000 then
+    fail(422, "too_long", "Your note is too long. Please shorten it.")
+  end
+  local key = string.format("note:%08d", state.incr("notes"))
+  state.set(key, { from = name, text = text })
+  return nil, 303, { Location = "/" }
+end
+
+function test_only_members_can_post(_, call)
+  local _, status = POST({ text = "Tea at five" }, call)
+  assert(status == 401)
+  assert(state.get("notes") == nil)
+
+  login.add("Ada", "correct horse")
+  login.enter(call, "Ada")
+  POST({ text = "Tea at five" }, call)
+  local body = GET({}, call)
+  assert(body:find("Tea at five", 1, true))
+end

@@ -1,0 +1,43 @@
+package api
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/dbbasic/station/framework/api/console"
+	"github.com/dbbasic/station/framework/api/docsite"
+)
+
+func isDocs(path string) bool { return strings.HasPrefix(path+"/", docsite.Prefix) }
+
+// docs serves a documentation page, or the search results for the query parameter q.
+func (x *exchange) docs(p args) error {
+	site, err := docsite.Bundled()
+	if err != nil {
+		return err
+	}
+	topic := strings.Trim(strings.TrimPrefix(x.r.URL.Path+"/", docsite.Prefix), "/")
+	page, status := site.Page(topic), http.StatusOK
+	var body []byte
+	switch {
+	case page == nil:
+		status = http.StatusNotFound
+		body, err = site.NotFoundHTML(topic)
+	case strings.TrimSpace(p["q"]) != "":
+		body, err = site.SearchHTML(p["q"])
+	default:
+		body, err = site.PageHTML(page)
+	}
+	if err != nil {
+		return err
+	}
+	header := x.w.Header()
+	for name, value := range console.Headers {
+		// Unlike the console, these pages need to submit a search form.
+		header.Set(name, strings.Replace(value, "form-action 'none'", "form-action 'self'", 1))
+	}
+	header.Set("Content-Type", "text/html; charset=utf-8")
+	header.Set("Cache-Control", "no-cache")
+	x.send(status, body)
+	return nil
+}

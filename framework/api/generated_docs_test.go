@@ -1,0 +1,127 @@
+package api
+
+import (
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/api/docsite/docstest"
+)
+
+// TestGeneratedDocs checks the list of operations and the documented request limits.
+func TestGeneratedDocs(t *testing.T) {
+	sections := map[string]string{}
+	for _, op := range operations {
+		i := slices.IndexFunc(operationTopics, func(topic operationTopic) bool { return topic.pattern.MatchString(op.pattern) })
+		if i < 0 {
+			t.Fatalf("%s matches none of the operationTopics", op.pattern)
+		}
+		sections[operationTopics[i].section] += documentOperation(op)
+	}
+	for _, topic := range operationTopics {
+		docstest.Section(t, "docs/reference/http/operations.md", topic.section, sections[topic.section])
+	}
+
+	bodyTime := docstest.Duration(bodyGracePeriod) + ", plus 1 s per " + docstest.Size(minRate) + " received"
+	docstest.Limits(t, "requests", []docstest.Limit{
+		{"Time to send the request body", bodyTime, "`body_timeout` (408)"},
+		{"Fields in a query or form", docstest.Count(maxFields), "`too_large` (413)"},
+		{"Files in a form", docstest.Count(maxParts), "`too_large` (413)"},
+		{"Total size of the files in a form", docstest.Size(maxFiles), "`too_large` (413)"},
+		{"Name of an uploaded file", docstest.Size(maxName), "`bad_form` (400)"},
+		{"Burst of requests from one visitor address", docstest.Count(burst) + " times `rate`", "Requests are delayed"},
+		{"Delay of a request that exceeds `rate`", docstest.Duration(maxWait), "`rate_limit` (429)"},
+	})
+	large := " over " + docstest.Size(smallBody)
+	docstest.Limits(t, "transfers", []docstest.Limit{
+		{"Concurrent uploads", docstest.Count(maxUploads), "`busy` (429)"},
+		{"Concurrent downloads", docstest.Count(maxDownloads), "`busy` (429)"},
+		{"Total size of the bodies" + large + " that are still being received", docstest.Size(maxDisk), "`busy` (429)"},
+		{"Total size of the bodies" + large + " whose calls are running or waiting", docstest.Size(maxMemory), "`busy` (429)"},
+		{"Total size of the fields of multipart forms" + large, docstest.Size(maxText), "`busy` (429)"},
+		{"Open change feed streams", docstest.Count(maxStreams), "`busy` (429)"},
+	})
+}
+
+// operationTopic assigns operations to a generated section of the page.
+type operationTopic struct {
+	section string
+	pattern *regexp.Regexp
+}
+
+// operationTopics is searched in order, and the first match wins.
+var operationTopics = []operationTopic{
+	{"cluster", regexp.MustCompile(`/api/cluster/`)},
+	{"source", regexp.MustCompile(`/(source|versions|diff|rollback|test)\b`)},
+	{"data", regexp.MustCompile(`/(state|files)\b`)},
+	{"calls", regexp.MustCompile(`/(calls|try|jobs)$`)},
+	{"monitoring", regexp.MustCompile(`/(logs|stats|changes|health|metrics|plugins)\b`)},
+	{"objects", regexp.MustCompile(`/api/objects`)},
+	{"console", regexp.MustCompile(` /$|/console/|/openapi`)},
+}
+
+func documentOperation(op operation) string {
+	var details strings.Builder
+	if op.params != "" {
+		var names []string
+		for name := range strings.FieldsSeq(op.params) {
+			switch name {
+			case "*":
+				names = append(names, "any name")
+			case op.required:
+				names = append(names, "`"+name+"` (required)")
+			default:
+				names = append(names, "`"+name+"`")
+			}
+		}
+		list := strings.Replace(strings.Join(names, ", "), ", any name", ", and any log field", 1)
+		fmt.Fprintf(&details, "- Query parameters: %s\n", list)
+	}
+	if op.body != nil && op.body != noBody {
+		details.WriteString(documentBody(op.body))
+	}
+	return strings.TrimSpace(fmt.Sprintf("### `%s`\n\n%s.\n\n%s", op.pattern, op.summary, &details)) + "\n\n"
+}
+
+func documentBody(body *content) string {
+	text := "- Request body: "
+	if body.optional {
+		text = "- Request body (optional): "
+	}
+	switch {
+	case body == rawBody:
+		return text + "any content type\n"
+	case body.schema == nil:
+		return text + "`" + body.mediaType + "`\n"
+	case body.schema.Kind() != reflect.Struct:
+		return text + "any JSON value\n"
+	}
+	text += "a JSON object with these fields\n"
+	for _, field := range reflect.VisibleFields(body.schema) {
+		if field.Anonymous {
+			continue
+		}
+		name, optional := apitypes.FieldName(field)
+		about := jsonTypeName(field.Type)
+		if !optional {
+			about += ", required"
+		}
+		text += fmt.Sprintf("  - `%s` (%s)\n", name, about)
+	}
+	return text
+}
+
+func jsonTypeName(t reflect.Type) string {
+	schema := schemas{}.of(t)
+	if name, ok := schema["type"].(string); ok {
+		return name
+	}
+	if schema["$ref"] != nil {
+		return "object"
+	}
+	return "any JSON value"
+}

@@ -1,0 +1,18 @@
+package sources
+
+import (
+	"testing"
+
+	"github.com/dbbasic/station/framework/api/docsite/docstest"
+)
+
+// TestGeneratedDocs checks the documented limits on tests, dry runs, exports and imports.
+func TestGeneratedDocs(t *testing.T) {
+	docstest.Limits(t, "operations", []docstest.Limit{
+		{"Time for all tests of a script, including waiting", docstest.Duration(TestTime), "The remaining tests fail with `not_run`"},
+		{"Scripts whose tests run concurrently", docstest.Count(TestRuns), "Further requests wait"},
+		{"Concurrent dry runs", "Half the number of CPUs", "Further requests wait"}, // maxDryRuns depends on the machine
+		{"Concurrent exports", docstest.Count(MaxExports), "`busy` (429)"},
+		{"Concurrent imports", docstest.Count(MaxImports), "`busy` (429)"},
+	})
+}

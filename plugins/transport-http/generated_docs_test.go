@@ -1,0 +1,26 @@
+package transporthttp
+
+import (
+	"testing"
+
+	"github.com/dbbasic/station/framework/api/docsite/docstest"
+	"github.com/dbbasic/station/sdk/transport"
+)
+
+// TestGeneratedDocs checks the documented connection limits.
+func TestGeneratedDocs(t *testing.T) {
+	const closed = "The connection is closed"
+	writeTime := docstest.Duration(graceTime) + ", plus 1 s per " + docstest.Size(minRate)
+	docstest.Limits(t, "connections", []docstest.Limit{
+		{"Request line and headers", docstest.Size(headerBytes), "Status 431"},
+		{"Time to send the request headers", docstest.Duration(headerTime), closed},
+		{"Time for the client to receive each part of a response", writeTime, closed},
+		{"Idle time between requests", docstest.Duration(idleTime), closed},
+		{
+			"Open connections", docstest.Count(maxConns) + " (`max_connections`)",
+			"A new connection replaces one that has been stalled for " + docstest.Duration(stallTime) + ", or else waits",
+		},
+		{"Open connections from one address", docstest.Count(clientConns) + " (`max_connections_per_client`)", closed},
+		{"Time to finish calls during shutdown", docstest.Duration(transport.DrainTime), closed},
+	})
+}
