@@ -63,6 +63,8 @@ func followUnderLoad(t *testing.T, program string, flags []string) {
 			}
 		})
 	}
+	// The command reconnects only after its first connection has succeeded.
+	stationtest.Until(t, "the command is following the log", func() bool { return printed.String() != "" })
 	for i, victim := range []string{program, "transport-http"} {
 		stationtest.Until(t, "the load is running", func() bool { return sent.Load() > int64((i+1)*tailEntries/4) })
 		pid := s.Plugins()[victim]
