@@ -13,6 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/server"
+	"github.com/dbbasic/station/framework/server/config"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
@@ -74,6 +75,7 @@ func newFixture(t *testing.T, files ...string) *fixture {
 func (b *fixture) start() {
 	b.t.Helper()
 	c := server.Config{Station: "s1", Version: "test", Log: slog.New(slog.NewTextHandler(b.t.Output(), nil))}
+	c.Limits = config.DefaultLimits()
 	scripts, err := scriptdir.OpenFolder(b.dir, c.Log)
 	b.must(err)
 	s := store{&storagetest.Queued{Storage: b.memory.Open(b.t, plugin.Config{Station: "s1", DataDir: "d"})}, b}

@@ -30,6 +30,7 @@ type Config struct {
 	Scripts    string // folder; must exist
 	Storage    config.Plugin
 	Transports []config.Plugin // at least one
+	Limits     config.Limits
 
 	Cluster       cluster.Settings // empty for a standalone station, or for an existing cluster member
 	ClusterPlugin config.Plugin    // runs only on members

@@ -6,7 +6,7 @@ import "fmt"
 // "64 MiB", "1536 KiB" or "1000 bytes".
 func Size(bytes int64) string {
 	unit := "bytes"
-	for _, larger := range []string{"KiB", "MiB", "GiB"} {
+	for _, larger := range []string{"KiB", "MiB", "GiB", "TiB"} {
 		if bytes == 0 || bytes%1024 != 0 {
 			break
 		}

@@ -2,8 +2,8 @@
 // overrides the defaults. The package records where each value came from, and reports every problem with its position
 // and, if possible, a suggestion.
 //
-// settings.go declares all settings. file.go parses the file, block.go resolves the settings of a block, and station.go
-// and plugin.go interpret them.
+// settings.go declares the settings. file.go parses the file, block.go resolves the settings of a block, and station.go,
+// limits.go and plugin.go interpret them.
 package config
 
 import (
@@ -28,7 +28,7 @@ type Sources struct {
 	File    string              // path of the file; empty for none
 	Over    map[string]Override // by setting name; see Overrides
 	Bundled map[plugin.Kind]map[string]Bundled
-	// Describe starts an external plugin to get its description. If Describe is nil, Load reads only the top-level settings.
+	// Describe starts an external plugin to get its description. If Describe is nil, Load skips the plugin blocks.
 	Describe func(context.Context, pluginhost.Spec) (plugin.Info, error)
 }
 
@@ -69,6 +69,7 @@ type Config struct {
 	AlertDelay   time.Duration     // how long a problem must be critical before an alert is sent
 	NoJobs       bool              // disables jobs, outgoing requests and emails
 	Cluster      cluster.Settings  // zero if no cluster setting is given
+	Limits       Limits
 	Storage      Plugin
 	Transports   []Plugin  // at least one
 	Settings     []Setting // for display, in file order and with secrets masked
@@ -110,6 +111,7 @@ func Load(ctx context.Context, src Sources) (*Config, error) {
 	body := l.read()
 	if len(l.problems) == 0 {
 		l.station(body)
+		l.limits(body)
 		if src.Describe != nil {
 			l.plugins(ctx, body)
 		}

@@ -27,23 +27,30 @@ func Example(storage, transport plugin.Info, set map[string]string) []byte {
 		example(&b, "", o, nil)
 		b.WriteByte('\n')
 	}
+	comment(&b, "", "The limits apply to each object. A size is a whole number of KiB, MiB, GiB or TiB. "+
+		"In a cluster, use the same limits on all stations.")
+	exampleBlock(&b, limitsBlock, limitSettings, nil)
+	b.WriteByte('\n')
 	comment(&b, "", "The storage plugin stores the objects' data. A station has exactly one.")
-	exampleBlock(&b, storage, slices.Concat(storage.Options, pluginSettings), set)
+	exampleBlock(&b, blockTitle(storage), slices.Concat(storage.Options, pluginSettings), set)
 	b.WriteByte('\n')
 	comment(&b, "", "A transport plugin accepts requests from clients. To run several transports, add a block for each. "+
 		"To use a third-party plugin, add a block with its name and set program.")
 	listening := listenSetting
 	listening.Default = DefaultListen
-	exampleBlock(&b, transport, slices.Concat(plugin.Schema{listening}, servingSettings, optionsOf(transport), pluginSettings), nil)
+	settings := slices.Concat(plugin.Schema{listening}, servingSettings, optionsOf(transport), pluginSettings)
+	exampleBlock(&b, blockTitle(transport), settings, nil)
 	return []byte(b.String())
 }
 
-func exampleBlock(b *strings.Builder, i plugin.Info, settings plugin.Schema, set map[string]string) {
+func blockTitle(i plugin.Info) string { return fmt.Sprintf("%s %q", i.Kind, i.Name) }
+
+func exampleBlock(b *strings.Builder, title string, settings plugin.Schema, set map[string]string) {
 	mark := "#"
 	if len(set) > 0 {
 		mark = ""
 	}
-	fmt.Fprintf(b, "%s%s %q {\n", mark, i.Kind, i.Name)
+	fmt.Fprintf(b, "%s%s {\n", mark, title)
 	for n, o := range settings {
 		if n > 0 {
 			b.WriteByte('\n')

@@ -25,6 +25,7 @@ func TestGeneratedDocs(t *testing.T) {
 		schema plugin.Schema
 	}{
 		{"station", "", forStation, stationSettings},
+		{"limits", "`limits`", forLimits, limitSettings},
 		{"storage-tsv", "`storage \"tsv\"`", forStorage, optionsOf(storagetsv.New(log, "").Info())},
 		{"transport", "any `transport`", forHTTP, append(plugin.Schema{listening}, servingSettings...)},
 		{"transport-http", "`transport \"http\"`", "", optionsOf(transporthttp.New(log, "").Info())},
@@ -69,6 +70,12 @@ func documentSetting(b *strings.Builder, o plugin.Option, block string, t target
 	}
 	if o.Min != 0 || o.Max != 0 {
 		fmt.Fprintf(b, "- Range: %s to %s\n", documentNumber(o, o.Min), documentNumber(o, o.Max))
+	}
+	if r, ok := sizeRanges[o.Name]; ok && t == forLimits {
+		fmt.Fprintf(b, "- Range: `%q` to `%q`\n", sizeText(r.min), sizeText(r.max))
+	}
+	if o.Name == "call_time" {
+		fmt.Fprintf(b, "- Range: %s to %s\n", docstest.Duration(minCallTime), docstest.Duration(maxCallTime))
 	}
 	for _, over := range Overrides {
 		if over.Setting != o.Name || over.target != t {

@@ -28,8 +28,11 @@ type pluginBlock struct {
 	broken  bool // the plugin cannot be queried for its options
 }
 
-// blockExamples shows the block types in error messages.
-const blockExamples = `storage "tsv" { … } and transport "http" { … }`
+// These examples show the block types in error messages.
+const (
+	pluginExamples = `storage "tsv" { … } and transport "http" { … }`
+	blockExamples  = "limits { … }, " + pluginExamples
+)
 
 // pluginName matches a valid plugin name.
 var pluginName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,63}$`)
@@ -42,13 +45,14 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 		kind := plugin.Kind(hb.Type)
 		_, setting := stationSettings.Option(hb.Type)
 		switch {
+		case hb.Type == limitsBlock:
 		case setting:
 			l.errorAt(hb.TypeRange, "%s is a setting, not a block. Write %[1]s = … instead.", hb.Type)
 		case kind != plugin.Storage && kind != plugin.Transport:
 			l.errorAt(hb.TypeRange, "Unknown block type %q.%s Blocks look like %s.",
-				cut(hb.Type), suggestion(hb.Type, []string{"storage", "transport"}), blockExamples)
+				cut(hb.Type), suggestion(hb.Type, []string{limitsBlock, "storage", "transport"}), blockExamples)
 		case len(hb.Labels) != 1:
-			l.errorAt(hb.TypeRange, "A block needs exactly one name, as in %s.", blockExamples)
+			l.errorAt(hb.TypeRange, "A block needs exactly one name, as in %s.", pluginExamples)
 		case !pluginName.MatchString(hb.Labels[0]):
 			l.errorAt(hb.LabelRanges[0],
 				"%q is not a valid plugin name. Use up to 64 characters from a-z, 0-9, _ and -, starting with a letter.",

@@ -198,6 +198,7 @@ type target string
 
 const (
 	forStation target = "station"
+	forLimits  target = "limits"
 	forStorage target = "storage"
 	forHTTP    target = "http"
 )
@@ -212,7 +213,7 @@ type Overridable struct {
 }
 
 // Overrides lists the settings that can be overridden.
-var Overrides = []Overridable{
+var Overrides = append([]Overridable{
 	{Setting: "station_id", Variable: "STATION_ID", Flag: "station-id", target: forStation},
 	{Setting: "data", Variable: "STATION_DATA", Flag: "data", target: forStation},
 	{Setting: "scripts", Variable: "STATION_SCRIPTS", Flag: "scripts", target: forStation},
@@ -235,7 +236,7 @@ var Overrides = []Overridable{
 	{Setting: "fsync", Variable: "STATION_FSYNC", Flag: "fsync", target: forStorage},
 	{Setting: "log_retention", Variable: "STATION_LOG_RETENTION", Flag: "log-retention", target: forStorage},
 	{Setting: "max_log_size", Variable: "STATION_MAX_LOG_SIZE", Flag: "max-log-size", target: forStorage},
-}
+}, limitOverrides()...)
 
 // over returns the override for a setting of the given target, if there is one.
 func (l *loader) over(t target, setting string) (Override, bool) {

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
@@ -22,7 +21,8 @@ type Scripts struct {
 	Folder   string // the station's scripts folder
 	Path     string // a file or folder, inside or outside Folder; empty means all of Folder
 	Settings luahost.Settings
-	Timeout  time.Duration // time limit per test; 0 means the same limit as for a call
+	Script   luahost.Limits // Script.Time is the time limit for each test
+	Kernel   kernel.Limits
 }
 
 // Problem describes why a script on disk would be refused, or why one of its tests failed.
@@ -95,10 +95,7 @@ func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 	if err != nil {
 		return found, nil, err
 	}
-	f := &folder{path: path, modules: luahost.Modules{}, settings: s.Settings, limits: luahost.DefaultLimits()}
-	if s.Timeout > 0 {
-		f.limits.Time = s.Timeout
-	}
+	f := &folder{path: path, modules: luahost.Modules{}, settings: s.Settings, limits: s.Script}
 	for _, m := range found.Modules {
 		f.modules[m.Module] = luahost.CompileModule(m.Module, m.Text)
 	}
@@ -183,7 +180,7 @@ func (s Scripts) Test(ctx context.Context, only *regexp.Regexp, each func(Tested
 		t := Tested{Path: filepath.Join(f.path, c.Path), folder: f}
 		load := func() (*luahost.VM, error) { return f.load(c) }
 		t.Report, err = Run(ctx, load, Options{
-			Object: c.Object, Station: "test", Version: 1, Limits: kernel.DefaultLimits(), Only: only,
+			Object: c.Object, Station: "test", Version: 1, Limits: s.Kernel, Only: only,
 		})
 		if ctx.Err() != nil {
 			return errStopped

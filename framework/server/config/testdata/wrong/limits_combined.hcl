@@ -1,0 +1,4 @@
+limits {
+  total_file_size = "10MiB"
+  response_size   = "17MiB"
+}
