@@ -9,7 +9,7 @@ import (
 	"testing/iotest"
 
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -243,13 +243,13 @@ function f() end`).Handler.(*listener)
 	if _, err := h.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: "POST", Caller: operator}); err != nil {
 		t.Fatal(err)
 	}
-	stored, err := h.Sources.Store.State(t.Context(), storage.StateQuery{Object: "a", Prefix: jobs.Reserved, Limit: 9})
+	stored, err := h.Sources.Store.State(t.Context(), storage.StateQuery{Object: "a", Prefix: keyspace.Reserved, Limit: 9})
 	if err != nil || len(stored.Items) != 3 {
 		t.Fatal(stored, err)
 	}
 	key := stored.Items[0].Key
 	for _, q := range []model.StateQuery{
-		{}, {Prefix: jobs.Reserved}, {Prefix: key, Limit: 1}, {After: key}, {Prefix: jobs.Reserved, After: key},
+		{}, {Prefix: keyspace.Reserved}, {Prefix: key, Limit: 1}, {After: key}, {Prefix: keyspace.Reserved, After: key},
 	} {
 		q.Object = "a"
 		page, more, err := h.Kernel.State(t.Context(), q)

@@ -8,7 +8,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -42,7 +42,7 @@ func (a *shared) removeValue(ctx context.Context, d model.StateChange) error {
 // checkKey returns an error unless key is a valid state key of at most limit bytes.
 func checkKey(key string, limit int) error {
 	switch {
-	case key < jobs.End || !utf8.ValidString(key):
+	case key < keyspace.End || !utf8.ValidString(key):
 		return errs.New(errs.Invalid, "bad_key", "A state key must be a non-empty UTF-8 string that does not start with a NUL byte.")
 	case len(key) > limit:
 		return errs.New(errs.TooLarge, "key_limit", "The state key exceeds the length limit of %s.", textutil.Size(int64(limit)))

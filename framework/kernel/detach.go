@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
@@ -99,8 +100,8 @@ func (tx *transaction) detach(how detachment) error {
 	}
 	tx.detached = a
 	touched, files := tx.touched, tx.files // copies, because the snapshot still needs its undo logs
-	touched.undo(&o.live.state)
-	files.undo(o.live.files)
+	touched.Undo(&o.live.state)
+	files.Undo(o.live.files)
 	o.vm = warmVM{}
 	if t := tx.task; t.leftMailbox {
 		t.releaseMailbox()
@@ -170,7 +171,7 @@ func (tx *transaction) ensureAttached(writes bool) (err error) {
 // discardSnapshot discards the changes that the call made to a stale snapshot. The changes never reached the object, so there
 // is nothing to undo.
 func (tx *transaction) discardSnapshot() {
-	tx.touched, tx.files = changes[item]{}, changes[file]{}
+	tx.touched, tx.files = memtable.UndoLog[memtable.Item]{}, memtable.UndoLog[file]{}
 }
 
 // reattach waits until the call runs in the mailbox again, and applies the call's changes to the object unless the snapshot is
@@ -353,22 +354,20 @@ func (o *object) changed() {
 	o.spares = nil
 }
 
-// copy returns a copy-on-write snapshot of l.
+// copy returns a copy-on-write snapshot of l, without the tombstones.
 func (l *live) copy() *live {
 	c := *l
-	c.state.all = *l.state.all.Copy()
+	c.state = l.state.Copy()
 	if l.files != nil {
-		files := *l.files
-		files.all = *l.files.all.Copy()
-		c.files = &files
+		c.files = new(l.files.Copy())
 	}
 	return &c
 }
 
 // adopt replaces the keys and files of l with those of the snapshot c.
 func (l *live) adopt(c *live) {
-	l.state.all, l.state.bytes = c.state.all, c.state.bytes
+	l.state.Adopt(&c.state)
 	if c.files != nil {
-		l.files.all, l.files.bytes = c.files.all, c.files.bytes
+		l.files.Adopt(c.files)
 	}
 }

@@ -110,7 +110,8 @@ type dryRun struct {
 	ctx     context.Context // the client's context; canceling it ends the dry run
 	station *Dispatcher     // runs the real objects
 	kernel  *Dispatcher     // runs the dry run
-	files   bool            // snapshots include the file table
+	began   time.Time
+	files   bool // snapshots include the file table
 
 	mu             sync.Mutex
 	before         map[id.Object]*live // the snapshots before any change
@@ -127,7 +128,10 @@ type dryRun struct {
 func newDryRun(ctx context.Context, d *Dispatcher, replies []outgoing.Response) *dryRun {
 	limits := d.Limits
 	limits.Warm = math.MaxInt // an evicted object would lose its changes
-	t := &dryRun{Store: d.Store, ctx: ctx, station: d, responses: replies, before: map[id.Object]*live{}, uploads: map[string][]byte{}}
+	t := &dryRun{
+		Store: d.Store, ctx: ctx, station: d, began: time.Now(), responses: replies,
+		before: map[id.Object]*live{}, uploads: map[string][]byte{},
+	}
 	t.kernel = New(Options{
 		Station: d.Station, Store: t, Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler), Limits: limits,
 		Boot: d.Options.Boot, OnSlowScript: d.OnSlowScript, Outgoing: t,
@@ -183,10 +187,6 @@ func (t *dryRun) copy(name id.Object) (*live, error) {
 	}
 	if err != nil {
 		return nil, err
-	}
-	l.state.tombstones = map[string]hlc.Stamp{} // do not share the map with the original
-	if l.files != nil {
-		l.files.tombstones = map[string]hlc.Stamp{}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -3,9 +3,11 @@ package kernel
 import (
 	"bytes"
 	"encoding/json"
+	"time"
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -20,7 +22,7 @@ func (t *dryRun) report(result *model.DryRunResult) {
 	if t.pendingRequest != nil {
 		result.PendingRequest = outgoingRequest(t.pendingRequest)
 	}
-	r := report{DryRunResult: result, seen: map[change]bool{{object: result.Call.Object, name: t.jobKey}: true}}
+	r := report{DryRunResult: result, now: t.began, seen: map[change]bool{{object: result.Call.Object, name: t.jobKey}: true}}
 	for i := range t.commits {
 		c := &t.commits[i]
 		was, is := t.before[c.Object], t.kernel.objects[c.Object].live
@@ -48,6 +50,7 @@ func (t *dryRun) report(result *model.DryRunResult) {
 // report collects changes without duplicates.
 type report struct {
 	*model.DryRunResult
+	now   time.Time // keys that had expired when the dry run began count as missing
 	seen  map[change]bool
 	n     int
 	bytes int
@@ -79,9 +82,10 @@ func (r *report) isNew(c change) bool {
 }
 
 func (r *report) key(object id.Object, key string, was, is *live) {
-	before, had := was.get(key)
-	after, has := is.get(key)
-	if had == has && bytes.Equal(before, after) || !r.isNew(change{object: object, name: key}) {
+	before, had := was.state.Value(key, r.now)
+	after, has := is.state.Value(key, r.now)
+	expires := is.state.Expires(key)
+	if had == has && bytes.Equal(before, after) && (!has || expires.Equal(was.state.Expires(key))) || !r.isNew(change{object: object, name: key}) {
 		return
 	}
 	value, canceled := after, !has
@@ -92,8 +96,8 @@ func (r *report) key(object id.Object, key string, was, is *live) {
 		if r.room(len(value)) {
 			r.Jobs = append(r.Jobs, jobDiff(object, &j, canceled))
 		}
-	} else if key >= jobs.End && r.room(len(before)+len(after)) {
-		r.State = append(r.State, model.KeyDiff{Object: object, Key: key, Before: before, After: after})
+	} else if key >= keyspace.End && r.room(len(before)+len(after)) {
+		r.State = append(r.State, model.KeyDiff{Object: object, Key: key, Before: before, After: after, Expires: expires})
 	}
 }
 
@@ -109,7 +113,7 @@ func jobDiff(object id.Object, j *jobs.Job, canceled bool) model.JobDiff {
 }
 
 func (l *live) fileNamed(name string) *storage.File {
-	f, has := l.files.all.Get(name)
+	f, has := l.files.Get(name)
 	if !has {
 		return nil
 	}

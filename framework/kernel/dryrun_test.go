@@ -220,7 +220,7 @@ function PUT() schedule.after(3600, "remind", { n = 7 }, { name = "r" }) end
 function remind(payload) state.set("sent", payload.n) end
 function count() error("what?") end`)
 	s.must(t, "shop", "PUT")
-	if _, err := s.DueJobs(t.Context(), "shop"); err != nil { // stores the script's schedule
+	if _, _, err := s.DueJobs(t.Context(), "shop"); err != nil { // stores the script's schedule
 		t.Fatal(err)
 	}
 	before := s.dumpStorage(t, "shop")

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
+	"github.com/dbbasic/station/framework/memtable"
 )
 
 // TestGeneratedDocs checks that the documented call limits and object data limits match the code.
@@ -21,7 +22,7 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Data written by one dry run", docstest.Size(maxDryRunBytes), "`dry_run_limit` (500)"},
 	})
 	docstest.Limits(t, "objects", []docstest.Limit{
-		{"State: keys and values, plus " + docstest.Size(keyOverhead) + " per key", docstest.Size(l.State), "`state_limit` (500)"},
+		{"State: keys and values, plus " + docstest.Size(memtable.KeyBytes(0, 0)) + " per key", docstest.Size(l.State), "`state_limit` (500)"},
 		{"Size of one file", docstest.Size(l.File), "`file_limit` (500), or `file_too_large` (413) for an upload"},
 		{"Total size of all files", docstest.Size(l.Files), "`files_limit` (500)"},
 		{"Number of files", docstest.Count(l.FileCount), "`file_count_limit` (500)"},

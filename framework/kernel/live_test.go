@@ -1,108 +1,13 @@
 package kernel
 
 import (
-	"slices"
-	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
 )
-
-// TestScan compares scan with a sorted slice, using keys and bounds that are close to each other.
-func TestScan(t *testing.T) {
-	text := rapid.StringOfN(rapid.SampledFrom([]rune{'a', 'b', 'ÿ', '\U0010ffff'}), 0, 3, -1)
-	rapid.Check(t, func(t *rapid.T) {
-		l := newLive(storage.Object{})
-		var keys []string
-		for _, k := range rapid.SliceOfDistinct(text.Filter(nonEmpty), rapid.ID[string]).Draw(t, "keys") {
-			l.state.put(k, item{value: []byte(k)})
-			keys = append(keys, k)
-		}
-		slices.Sort(keys)
-		prefix, after, reverse := text.Draw(t, "prefix"), text.Draw(t, "after"), rapid.Bool().Draw(t, "reverse")
-		if reverse {
-			slices.Reverse(keys)
-		}
-		want := []string{}
-		for _, k := range keys {
-			if strings.HasPrefix(k, prefix) && (after == "" || !reverse && k > after || reverse && k < after) {
-				want = append(want, k)
-			}
-		}
-		got := []string{}
-		l.scan(prefix, after, reverse, func(key string, _ []byte) bool {
-			got = append(got, key)
-			return true
-		})
-		if d := cmp.Diff(want, got); d != "" {
-			t.Fatalf("prefix %q after %q reverse %v (-want +got):\n%s", prefix, after, reverse, d)
-		}
-		for _, k := range keys {
-			l.state.remove(k)
-		}
-		if l.state.bytes != 0 || l.state.all.Len() != 0 {
-			t.Fatalf("%d bytes are counted for an empty state", l.state.bytes)
-		}
-	})
-}
-
-func nonEmpty(s string) bool { return s != "" }
-
-// TestGroups checks that paging through grouped state covers every key exactly once, either as a row or in a group's
-// count.
-func TestGroups(t *testing.T) {
-	text := rapid.StringOfN(rapid.SampledFrom([]rune{'a', ':', '\U0010ffff'}), 0, 4, -1)
-	rapid.Check(t, func(t *rapid.T) {
-		var l live
-		keys := rapid.SliceOfDistinct(text.Filter(nonEmpty), rapid.ID[string]).Draw(t, "keys")
-		for _, k := range keys {
-			l.state.all.Set(k, item{value: []byte(k)})
-		}
-		slices.Sort(keys)
-		q := model.StateQuery{
-			Prefix:    text.Draw(t, "prefix"),
-			Delimiter: rapid.SampledFrom([]string{"", ":", "::", "a"}).Draw(t, "delimiter"),
-			Limit:     rapid.IntRange(0, 3).Draw(t, "limit"),
-			Reverse:   rapid.Bool().Draw(t, "reverse"),
-		}
-		if q.Reverse {
-			slices.Reverse(keys)
-		}
-		var want, got []model.StateRow
-		for _, k := range keys {
-			rest, in := strings.CutPrefix(k, q.Prefix)
-			first, _, grouped := strings.Cut(rest, q.Delimiter)
-			group := q.Prefix + first + q.Delimiter
-			switch {
-			case !in:
-			case q.Delimiter == "" || !grouped:
-				want = append(want, model.StateRow{Key: k, Value: []byte(k)})
-			case len(want) > 0 && want[len(want)-1].Key == group:
-				want[len(want)-1].Count++
-			default:
-				want = append(want, model.StateRow{Key: group, Count: 1})
-			}
-		}
-		for more := true; more; {
-			var page []model.StateRow
-			if page, more = l.page(q); q.Limit > 0 && len(page) > q.Limit || more && len(page) == 0 {
-				t.Fatalf("a page has %d rows", len(page))
-			}
-			got = append(got, page...)
-			if more {
-				q.After = page[len(page)-1].Key
-			}
-		}
-		if d := cmp.Diff(want, got); d != "" {
-			t.Fatalf("%+v (-want +got):\n%s", q, d)
-		}
-	})
-}
 
 // TestLateFailureSparesTheNewState checks that a late commit failure for a state that was already replaced does not affect the new
 // state, which may have commits in flight.
@@ -133,9 +38,9 @@ func TestForgetIsRare(t *testing.T) {
 			n++
 		}
 	}
-	if n < 2 || n > 4 || len(l.state.tombstones) > 6000 {
+	if n < 2 || n > 4 || len(l.state.Tombstones()) > 6000 {
 		t.Errorf("in 200 seconds, tombstones were dropped %d times and %d remain; want 2 to 4 times and at most 6,000",
-			n, len(l.state.tombstones))
+			n, len(l.state.Tombstones()))
 	}
 }
 
@@ -174,7 +79,7 @@ func TestStampsSurviveUndo(t *testing.T) {
 				l.applied(&c)
 			}
 			for _, key := range []string{"a", "b", "c"} {
-				if got := l.state.stamp(key); got != want[key] {
+				if got := l.state.Stamp(key); got != want[key] {
 					t.Fatalf("the stamp of %q is %v, want %v", key, got, want[key])
 				}
 			}

@@ -122,7 +122,7 @@ func TestRerunHappensBeforeTheRequest(t *testing.T) {
 func TestWritersWaitForTheLock(t *testing.T) {
 	withCheckout(t, func(t *testing.T, s *station, p *fakeServer) {
 		s.must(t, "shop", "DELETE")
-		due, err := s.DueJobs(t.Context(), "shop")
+		due, _, err := s.DueJobs(t.Context(), "shop")
 		if err != nil || len(due) != 1 {
 			t.Fatal(due, err)
 		}

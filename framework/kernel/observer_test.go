@@ -75,7 +75,7 @@ func TestPostponedJobIsNotAFailure(t *testing.T) {
 	})
 	s.put(t, "a", worker)
 	s.must(t, "a", "POST")
-	due, err := s.DueJobs(t.Context(), "a")
+	due, _, err := s.DueJobs(t.Context(), "a")
 	if err != nil {
 		t.Fatal(err)
 	}

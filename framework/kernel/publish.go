@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -133,7 +134,6 @@ func (o *object) checkService() error {
 // clear empties the state for a new incarnation. It sets an empty file table rather than nil, because storage may still
 // have the old incarnation's files.
 func (l *live) clear() {
-	files := newTable[file]()
-	l.state, l.files = newTable[item](), &files
+	l.state, l.files = memtable.State{}, new(memtable.Table[file])
 	l.info.Hash, l.info.Working, l.info.Forgotten, l.info.Sessions = "", 0, 0, ""
 }

@@ -107,7 +107,7 @@ func errNotReplica(name id.Object) error {
 func (l *live) missing(changes []storage.StateChange) ([]storage.StateChange, error) {
 	out := make([]storage.StateChange, 0, len(changes))
 	for _, c := range changes {
-		switch order := l.state.stamp(c.Key).Compare(c.Stamp); {
+		switch order := l.state.Stamp(c.Key).Compare(c.Stamp); {
 		case order < 0:
 			out = append(out, c)
 		case order > 0:
@@ -120,22 +120,20 @@ func (l *live) missing(changes []storage.StateChange) ([]storage.StateChange, er
 // apply applies another station's changes to the in-memory state. The file table must be loaded.
 func (tx *transaction) apply(state []storage.StateChange, files []storage.FileChange) {
 	for i := range state {
-		c, t := &state[i], &tx.o.live.state
-		tx.touched.touch(t, c.Key)
-		if c.Deleted {
-			t.remove(c.Key)
+		if c := &state[i]; c.Deleted {
+			tx.writeUnlimited(c.Key, nil)
 		} else {
-			t.put(c.Key, item{value: c.Value})
+			tx.writeUnlimited(c.Key, c.Value)
 		}
 	}
 	t := tx.o.live.files
 	for i := range files {
 		c := &files[i]
-		tx.files.touch(t, c.Name)
+		tx.files.Touch(t, c.Name)
 		if c.Deleted {
-			t.remove(c.Name)
+			t.Remove(c.Name)
 		} else {
-			t.put(c.Name, file{File: c.File, upload: c.Upload})
+			t.Put(c.Name, file{File: c.File, upload: c.Upload})
 		}
 	}
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -37,8 +39,8 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 		joined = b.Force || b.Since >= max(o.live.info.Forgotten, b.Forgotten) && lineage.CanMerge(own, b.touched())
 		tx := &transaction{o: o, entries: append(slices.Clone(b.Entries), b.Record(joined))}
 		if joined {
-			tx.apply(b.State, b.Files)
-			for _, key := range o.live.jobs().Replaced(tx.Get) {
+			tx.apply(memtable.WithExpiries(b.State), b.Files)
+			for _, key := range o.live.state.Jobs().Replaced(tx.Get) {
 				tx.deleteJob(key)
 			}
 		}
@@ -51,7 +53,7 @@ func (b *Branch) touched() (t lineage.ChangeSet) {
 	for i := range b.State {
 		t.Keys = append(t.Keys, b.State[i].Key)
 	}
-	t.Keys = withoutJobs(t.Keys)
+	t.Keys = withoutReserved(t.Keys)
 	for i := range b.Files {
 		t.Files = append(t.Files, b.Files[i].Name)
 	}
@@ -64,10 +66,10 @@ func (o *object) touchedSince(ctx context.Context, since hlc.Time) (t lineage.Ch
 	if err != nil {
 		return t, err
 	}
-	return lineage.ChangeSet{Keys: withoutJobs(o.live.state.since(since)), Files: files.since(since)}, nil
+	return lineage.ChangeSet{Keys: withoutReserved(o.live.state.Since(since)), Files: files.Since(since)}, nil
 }
 
-// withoutJobs removes the reserved keys. Those keys never prevent a merge, because both sides may have run the same jobs.
-func withoutJobs(keys []string) []string {
-	return slices.DeleteFunc(keys, func(key string) bool { return key < jobs.End })
+// withoutReserved removes the reserved keys. Those keys never prevent a merge, because both sides may have run the same jobs.
+func withoutReserved(keys []string) []string {
+	return slices.DeleteFunc(keys, keyspace.IsReserved)
 }

@@ -148,11 +148,10 @@ func (l *live) changedSince(t lineage.Tip) (all []storage.StateChange, size int)
 			size += len(c.Key) + len(c.Value) + partOverhead
 		}
 	}
-	l.state.all.Scan(func(key string, i item) bool {
-		add(storage.StateChange{Key: key, Value: i.value, Stamp: i.stamp})
-		return true
-	})
-	for key, stamp := range l.state.tombstones {
+	for key, i := range l.state.All {
+		add(storage.StateChange{Key: key, Value: i.Value, Stamp: i.Stamp})
+	}
+	for key, stamp := range l.state.Tombstones() {
 		add(storage.StateChange{Key: key, Deleted: true, Stamp: stamp})
 	}
 	return all, size

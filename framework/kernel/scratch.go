@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
@@ -27,11 +28,16 @@ const maxScratchFiles = 32 << 20
 func NewScratch(l Limits) *Scratch {
 	l.Files = min(l.Files, maxScratchFiles)
 	live := newLive(storage.Object{})
-	files := newTable[file]()
-	live.files = &files
+	live.files = new(memtable.Table[file])
 	o := &object{d: &Dispatcher{Options: Options{Limits: l}}, live: live}
 	return &Scratch{transaction: &transaction{o: o}, data: map[string]string{}}
 }
+
+// Now returns the time that decides which keys have expired. It stands still unless SetNow is called.
+func (s *Scratch) Now() time.Time { return s.now() }
+
+// SetNow changes the result of Now.
+func (s *Scratch) SetNow(t time.Time) { s.clock = t }
 
 // Entries returns the log entries, oldest first. They have no IDs.
 func (s *Scratch) Entries() []storage.Entry { return s.entries }
@@ -76,7 +82,7 @@ func (s *Scratch) PutUpload(context.Context, string, string, model.Uploaded) (st
 
 // NextJob removes and returns the first job that is due no later than the given time, so that a test can run the job.
 func (s *Scratch) NextJob(until time.Time) (next jobs.Job, ok bool) {
-	for j := range s.o.live.jobs().All() {
+	for j := range s.o.live.state.Jobs().All() {
 		next, ok = j, !j.GaveUp && !j.Due.After(until)
 		break
 	}

@@ -24,7 +24,7 @@ type retention struct {
 // forget returns the Forget field for a commit with the given stamp, or 0 if there are few tombstones. Call forget before the
 // commit is applied. Dropping tombstones requires a full scan, so in a cluster it happens at most once a minute.
 func (l *live) forget(at hlc.Time, r retention) hlc.Time {
-	if l.deletions() <= l.state.all.Len()+r.count || at < l.info.Forgotten+2*r.time {
+	if l.deletions() <= l.state.Len()+r.count || at < l.info.Forgotten+2*r.time {
 		return 0
 	}
 	return min(at-r.time, l.highest()) // a later stamp would reset replicas that are up to date
@@ -33,9 +33,9 @@ func (l *live) forget(at hlc.Time, r retention) hlc.Time {
 // deletions returns the number of tombstones.
 func (l *live) deletions() int {
 	if l.files == nil {
-		return len(l.state.tombstones)
+		return len(l.state.Tombstones())
 	}
-	return len(l.state.tombstones) + len(l.files.tombstones)
+	return len(l.state.Tombstones()) + len(l.files.Tombstones())
 }
 
 // forgot applies a commit's Forget field by dropping the tombstones up to that stamp.
@@ -43,17 +43,17 @@ func (l *live) forgot(until hlc.Time) {
 	if until <= l.info.Forgotten {
 		return
 	}
-	l.info.Forgotten, l.state.high = until, max(l.state.high, until)
-	l.state.forget(until)
+	l.info.Forgotten = until
+	l.state.Forget(until)
 	if l.files != nil {
-		l.files.forget(until)
+		l.files.Forget(until)
 	}
 }
 
 // highest returns the highest stamp ever assigned to any of the object's keys or files.
 func (l *live) highest() hlc.Time {
 	if l.files == nil {
-		return l.state.high
+		return l.state.Highest()
 	}
-	return max(l.state.high, l.files.high)
+	return max(l.state.Highest(), l.files.Highest())
 }

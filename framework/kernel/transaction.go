@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
@@ -17,13 +18,14 @@ type transaction struct {
 	requestID string
 	source    uint64 // version of the running script, or 0 if there is none
 
-	touched changes[item] // undo log for keys
-	staged  int           // bytes counted toward Limits.Staged
+	clock   time.Time                       // see now
+	touched memtable.UndoLog[memtable.Item] // undo log for keys
+	staged  int                             // bytes counted toward Limits.Staged
 	entries []storage.Entry
 
-	files         changes[file] // undo log for files
-	written       int64         // file bytes written
-	uploads       []string      // uploads that the script created
+	files         memtable.UndoLog[file] // undo log for files
+	written       int64                  // file bytes written
+	uploads       []string               // uploads that the script created
 	version       *storage.Version
 	working       uint64 // the version in the script file, or 0 if unchanged
 	deletesObject bool   // the commit starts a new, empty incarnation
@@ -53,21 +55,12 @@ var _ model.Object = (*transaction)(nil)
 // bytes count toward Limits.Staged, because storage spends a few microseconds on each item, however small.
 const ChangeOverhead = 256
 
-// keyOverhead approximates the bytes of memory that a key uses in addition to its name and value.
-const keyOverhead = 64
-
-// StateSize returns the number of bytes that a key contributes to Limits.State, given the lengths of the key and its value.
-func StateSize(key, value int) int { return key + value + keyOverhead }
-
 // changesData reports whether the transaction has touched a key or a file.
-func (tx *transaction) changesData() bool { return len(tx.touched.list)+len(tx.files.list) > 0 }
+func (tx *transaction) changesData() bool { return len(tx.touched.Changes)+len(tx.files.Changes) > 0 }
 
 func (tx *transaction) empty() bool {
-	return len(tx.touched.list)+len(tx.entries)+len(tx.files.list) == 0 && tx.version == nil && tx.working == 0
+	return len(tx.touched.Changes)+len(tx.entries)+len(tx.files.Changes) == 0 && tx.version == nil && tx.working == 0
 }
-
-// Get implements model.Object.
-func (tx *transaction) Get(key string) ([]byte, bool) { return tx.live().get(key) }
 
 // live returns the state that the call operates on. For a detached call, this is the call's snapshot.
 func (tx *transaction) live() *live {
@@ -75,34 +68,6 @@ func (tx *transaction) live() *live {
 		return tx.detached.snapshot
 	}
 	return tx.o.live
-}
-
-// Set implements model.Object.
-func (tx *transaction) Set(key string, value []byte) error {
-	state := &tx.live().state
-	first := tx.touched.touch(state, key)
-	old := state.put(key, item{value: value})
-	if err := tx.chargeKey(key, value, old.value, first); err != nil {
-		return err
-	}
-	if limit := tx.o.d.Limits.State; state.bytes > int64(limit) {
-		return errs.New(errs.Limit, "state_limit",
-			"The object's state would exceed its limit of %s. Delete data that is no longer needed.", textutil.Size(int64(limit)))
-	}
-	return nil
-}
-
-// Delete implements model.Object.
-func (tx *transaction) Delete(key string) error {
-	state := &tx.live().state
-	first := tx.touched.touch(state, key)
-	old := state.remove(key)
-	return tx.chargeKey(key, nil, old.value, first)
-}
-
-// Range implements model.Object.
-func (tx *transaction) Range(prefix, after string, reverse bool, yield func(key string, value []byte) bool) {
-	tx.live().scan(prefix, after, reverse, yield)
 }
 
 // Log implements model.Object.
@@ -143,15 +108,6 @@ func (tx *transaction) append(level storage.Level, message string, fields []byte
 	return nil
 }
 
-// chargeKey counts a key change toward Limits.Staged. A commit holds only a key's last value, so later changes count
-// only the difference in size.
-func (tx *transaction) chargeKey(key string, value, old []byte, first bool) error {
-	if first {
-		return tx.charge(len(key) + len(value) + ChangeOverhead)
-	}
-	return tx.charge(len(value) - len(old))
-}
-
 func (tx *transaction) charge(n int) error {
 	tx.staged += n
 	if limit := tx.o.d.Limits.Staged; tx.staged > limit {
@@ -174,6 +130,6 @@ func (tx *transaction) save() (*pending, error) {
 
 // undo reverts the changes to state and files. It keeps the log entries.
 func (tx *transaction) undo() {
-	tx.touched.undo(&tx.live().state)
-	tx.files.undo(tx.live().files)
+	tx.touched.Undo(&tx.live().state)
+	tx.files.Undo(tx.live().files)
 }

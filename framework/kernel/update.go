@@ -5,7 +5,10 @@ import (
 	"encoding/json"
 	"maps"
 
+	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/query"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -68,11 +71,29 @@ type Tx struct{ tx *transaction }
 // Get returns a key's value. Reserved keys are allowed. The caller must not modify the value.
 func (t Tx) Get(key string) ([]byte, bool) { return t.tx.Get(key) }
 
-// Set stores a value, which must be canonical JSON. It returns an error if the state or the commit would be too large.
+// Set stores a value, which must be canonical JSON, and keeps the key's expiration time. It returns an error if the state or the
+// commit would be too large.
 func (t Tx) Set(key string, value []byte) error { return t.tx.Set(key, value) }
 
 // Delete removes a key, which need not exist. It returns an error if the commit would be too large.
 func (t Tx) Delete(key string) error { return t.tx.Delete(key) }
+
+// Snapshot returns the unexpired keys with a prefix, for queries, and a copy of the whole state. Both remain valid after the
+// transaction ends, so that a long read does not delay calls.
+func (t Tx) Snapshot(prefix string) (query.Rows, *memtable.State) {
+	rows := t.tx.Rows(prefix)
+	return rows, new(t.tx.live().state.Copy())
+}
+
+// Sweep deletes up to limit expired keys if a sweep is due, and returns their number. Like PutJob, it is exempt from the size limits.
+func (t Tx) Sweep(limit int) int {
+	keys := t.tx.live().state.Sweepable(t.tx.now(), limit)
+	for _, key := range keys {
+		t.tx.writeUnlimited(key, nil)
+		t.tx.writeUnlimited(keyspace.Expiry+key, nil)
+	}
+	return len(keys)
+}
 
 // File returns a file's metadata.
 func (t Tx) File(ctx context.Context, name string) (f storage.File, exists bool, err error) {
@@ -121,7 +142,7 @@ func (t Tx) Audit(message string, fields map[string]any) error {
 }
 
 // Jobs returns the object's jobs. Do not modify the jobs while iterating over them.
-func (t Tx) Jobs() jobs.Table { return t.tx.live().jobs() }
+func (t Tx) Jobs() jobs.Table { return t.tx.live().state.Jobs() }
 
 // PutJob stores a job under the job's key. The write is exempt from the size limits, so that a full object can still run its jobs.
 func (t Tx) PutJob(j *jobs.Job) { t.tx.putJob(j) }
@@ -132,8 +153,8 @@ func (t Tx) DeleteJob(key string) { t.tx.deleteJob(key) }
 // JobsPaused reports whether the object's jobs are paused, which is the case after an import until they are resumed.
 func (t Tx) JobsPaused() bool { return t.tx.live().info.Due == storage.Held }
 
-// ResumeJobs sets the object's stored due time to the first job's due time, if the two differ. This resumes paused jobs.
-func (t Tx) ResumeJobs() { t.tx.updatesDue = t.tx.live().info.Due != t.Jobs().FirstDue() }
+// ResumeJobs sets the object's stored due time to that of the first job or sweep, if the two differ. This resumes paused jobs.
+func (t Tx) ResumeJobs() { t.tx.updatesDue = t.tx.live().info.Due != t.tx.live().state.NextDue() }
 
 // PlanSchedules updates the object's schedules to match the script's declarations, loading the script if necessary. It
 // creates a separate commit, so call PlanSchedules before making any change.

@@ -7,13 +7,8 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// These constants approximate the memory that a warm object uses beyond what Limits.State counts, as measured by
-// TestWeightMatchesHeap.
-const (
-	warmOverhead      = 1 << 10
-	itemOverhead      = 160 // per key
-	tombstoneOverhead = 200 // per tombstone
-)
+// warmOverhead approximates the bytes of memory that a warm object with an empty state uses.
+const warmOverhead = 1 << 10
 
 // warmCache is an LRU cache of warm objects. While their total memory exceeds the budget, the cache evicts idle objects,
 // making them cold. An object is idle if no call is running or queued and storage has processed all of the object's commits.
@@ -29,8 +24,7 @@ type warmCache struct {
 func (o *object) weigh() int {
 	n := 0
 	if o.live != nil {
-		n += warmOverhead + int(o.live.state.bytes) +
-			itemOverhead*o.live.state.all.Len() + tombstoneOverhead*len(o.live.state.tombstones)
+		n += warmOverhead + o.live.state.Memory()
 	}
 	if o.vm.VM != nil {
 		n += o.vm.Size()

@@ -6,9 +6,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/dbbasic/station/framework/query"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -20,11 +22,13 @@ type stubObject struct {
 	fakeFiles
 }
 
-func (s *stubObject) Get(string) ([]byte, bool)                             { return s.value, s.value != nil }
-func (s *stubObject) Set(_ string, v []byte) error                          { s.value = v; return nil }
-func (s *stubObject) Delete(string) error                                   { s.value = nil; return nil }
-func (s *stubObject) Range(string, string, bool, func(string, []byte) bool) {}
-func (s *stubObject) EmailRefused(string)                                   {}
+func (s *stubObject) Get(string) ([]byte, bool)                              { return s.value, s.value != nil }
+func (s *stubObject) Set(_ string, v []byte) error                           { s.value = v; return nil }
+func (s *stubObject) SetWithTTL(key string, v []byte, _ time.Duration) error { return s.Set(key, v) }
+func (s *stubObject) Rows(string) query.Rows                                 { return query.Rows{} }
+func (s *stubObject) Delete(string) error                                    { s.value = nil; return nil }
+func (s *stubObject) Range(string, string, bool, func(string, []byte) bool)  {}
+func (s *stubObject) EmailRefused(string)                                    {}
 func (s *stubObject) Log(_ storage.Level, _ string, fields []byte) error {
 	s.fields[0], s.fields[1] = s.fields[1], fields
 	return nil

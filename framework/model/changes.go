@@ -2,6 +2,7 @@ package model
 
 import (
 	"strings"
+	"time"
 
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -51,6 +52,8 @@ type StateRow struct {
 	Key   string // the key; for a group, the common prefix up to and including the first Delimiter after Prefix
 	Value []byte // one JSON value; nil for a group
 	Count int    // number of keys in a group; 0 for a single key
+
+	Expires time.Time // zero for a permanent key and for a group
 }
 
 // StateChange describes a key that an operator sets or deletes.

@@ -45,6 +45,7 @@ type KeyDiff struct {
 	Object        id.Object
 	Key           string
 	Before, After json.RawMessage
+	Expires       time.Time // when the new value would expire; zero if it is permanent
 }
 
 // FileDiff describes a file that would have changed.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/query"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -17,19 +18,28 @@ import (
 // Unless a method is documented otherwise, an error aborts the call and the script cannot catch the error. Methods that take a
 // context may wait for storage until the context is done. A yield function can abort the call by panicking.
 type Object interface {
-	// Get returns the value of a key as canonical JSON. The caller must not modify the value.
+	// Get returns the value of a key as canonical JSON. The caller must not modify the value. An expired key does not exist, and
+	// no key expires during a call.
 	Get(key string) (value []byte, ok bool)
 
-	// Set stages a value, which must be canonical JSON, and takes ownership of it. It returns errs.Limit if the staged
-	// writes or the state would exceed their limits.
+	// Set stages a value, which must be canonical JSON, and takes ownership of it. An existing key keeps its expiration time. Set
+	// returns errs.Limit if the staged writes or the state would exceed their limits.
 	Set(key string, value []byte) error
+
+	// SetWithTTL is like Set, but the key expires after ttl. A ttl of 0 makes the key permanent. A key that expires must not be
+	// longer than keyspace.MaxExpiring.
+	SetWithTTL(key string, value []byte, ttl time.Duration) error
 
 	// Delete stages the removal of a key. The key need not exist.
 	Delete(key string) error
 
 	// Range calls yield for the keys with the given prefix, including staged ones, in ascending or descending byte order. If
 	// after is not empty, Range resumes past that key. It stops when yield returns false. yield must not change the state.
+	// An expired key is yielded with a nil value, so that the caller can meter the work of skipping it.
 	Range(prefix, after string, reverse bool, yield func(key string, value []byte) bool)
+
+	// Rows returns the keys with the given prefix, including staged ones, for queries.
+	Rows(prefix string) query.Rows
 
 	// Log stages a log entry and takes ownership of fields, which is a JSON object or nil.
 	Log(level storage.Level, message string, fields []byte) error
@@ -83,7 +93,7 @@ type Object interface {
 	// returns ErrRetry if the object has changed since the call began.
 	LockForWrite() error
 
-	// Fetch sends a request and waits for the response. If no response arrives, Response.Error gives the reason. Other calls can run
+	// Fetch sends a request and waits for the response. If no response arrives, Response.Error contains the reason. Other calls can run
 	// during the wait. If r.SideEffects is set, which requires LockForWrite, the call is never rerun afterward.
 	Fetch(ctx context.Context, r *outgoing.Request) (outgoing.Response, error)
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/observe/metrics"
 	"github.com/dbbasic/station/framework/observe/recorder"
@@ -102,9 +102,9 @@ func (m *Monitor) Committed(e kernel.BatchEvent) {
 // publish adds a durable commit to the change feed, without the names of reserved keys.
 func (m *Monitor) publish(c *storage.Commit) {
 	for _, key := range c.State {
-		if key.Key < jobs.End {
+		if keyspace.IsJob(key.Key) {
 			m.Changes.Publish(changefeed.Change{Object: c.Object, Kind: changefeed.Jobs})
-		} else {
+		} else if !keyspace.IsReserved(key.Key) {
 			m.Changes.Publish(changefeed.Change{Object: c.Object, Kind: changefeed.Key, Name: key.Key, Key: key})
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -116,7 +117,7 @@ func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList
 		}
 		l.State, l.Reason = JobsFailing, title(j)+": "+j.Error
 	}
-	l.More, err = a.eachJob(ctx, storage.StateQuery{Object: info.Object, Prefix: jobs.Reserved, Limit: MaxListed}, func(j *jobs.Job) bool {
+	l.More, err = a.eachJob(ctx, storage.StateQuery{Object: info.Object, Prefix: keyspace.Reserved, Limit: MaxListed}, func(j *jobs.Job) bool {
 		if !j.GaveUp {
 			l.Waiting++
 			if l.Next.IsZero() {
@@ -165,6 +166,9 @@ func (a *Admin) eachJob(ctx context.Context, q storage.StateQuery, yield func(*j
 			return false, err
 		}
 		for _, row := range page.Items {
+			if !keyspace.IsJob(row.Key) {
+				return false, nil
+			}
 			if j, ok := jobs.Parse(row.Key, row.Value); ok && !yield(&j) {
 				return false, nil
 			}

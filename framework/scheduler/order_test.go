@@ -297,7 +297,7 @@ func TestShutdownLetsASendFinish(t *testing.T) {
 		}
 		a.stop()
 		a.wantTrace(t, "1;")
-		if due, err := a.DueJobs(t.Context(), "a"); len(due) > 0 || err != nil || a.scheduler.Finishing("a") {
+		if due, _, err := a.DueJobs(t.Context(), "a"); len(due) > 0 || err != nil || a.scheduler.Finishing("a") {
 			t.Errorf("jobs are left: %v, %v", due, err)
 		}
 	})

@@ -47,13 +47,13 @@ func (s *Scheduler) process(ctx context.Context, object id.Object) {
 // maxWaiting limits how many of an object's jobs can wait for other servers concurrently.
 const maxWaiting = 20
 
-// runDue runs an object's due jobs in order, and reports whether any were due. While a job is waiting for another server,
-// runDue starts the next job.
+// runDue runs an object's due jobs in order, and reports whether any jobs or expired keys were due. While a job is waiting for
+// another server, runDue starts the next job.
 func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, how progress) {
 	if !s.IsHome(object) {
 		return false, away
 	}
-	due, err := s.DueJobs(ctx, object)
+	due, swept, err := s.DueJobs(ctx, object)
 	if err != nil {
 		s.Log.Debug("jobs postponed", "object", object, "error", err)
 		if errs.Is(err, errs.Timeout) { // a timeout on the write lock is not a reason to back off
@@ -101,7 +101,7 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, ho
 		}
 		how = max(how, now)
 	}
-	return len(due) > 0, how
+	return swept || len(due) > 0, how
 }
 
 // runOne calls a job's function and records any failure. started and waits are as in model.Job.

@@ -7,13 +7,15 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
 const (
-	maxDue         = 100 // maximum number of jobs that DueJobs returns
-	maxObjectSends = 20  // maximum number of concurrent requests and emails per object
+	maxDue         = 100  // maximum number of jobs that DueJobs returns
+	maxSwept       = 1000 // maximum number of expired keys that one commit deletes
+	maxObjectSends = 20   // maximum number of concurrent requests and emails per object
 )
 
 // Queue reads and changes the jobs that objects keep in their reserved keys. Each method runs as a Kernel.Update and returns
@@ -23,8 +25,9 @@ type Queue struct {
 }
 
 // DueJobs returns an object's due jobs, oldest first. It skips send jobs in excess of maxObjectSends, so that they do not
-// delay jobs that call a function. DueJobs also plans the object's schedules and removes damaged jobs.
-func (q Queue) DueJobs(ctx context.Context, object id.Object) (due []jobs.Job, err error) {
+// delay jobs that call a function. DueJobs also plans the object's schedules, removes damaged jobs, and deletes some of the
+// expired keys. swept reports whether it deleted any.
+func (q Queue) DueJobs(ctx context.Context, object id.Object) (due []jobs.Job, swept bool, err error) {
 	err = q.Kernel.Update(ctx, object, "", func(ctx context.Context, tx kernel.Tx) error {
 		if err := tx.PlanSchedules(ctx); err != nil || tx.JobsPaused() {
 			return err
@@ -36,10 +39,11 @@ func (q Queue) DueJobs(ctx context.Context, object id.Object) (due []jobs.Job, e
 				return err
 			}
 		}
+		swept = tx.Sweep(maxSwept) > 0
 		tx.ResumeJobs() // a storage repair might have lost the due time
 		return nil
 	})
-	return due, err
+	return due, swept, err
 }
 
 // dueIn returns the jobs that are due at the given time, and the keys of any jobs that cannot be parsed.
@@ -67,7 +71,7 @@ func dueIn(table jobs.Table, now time.Time) (due []jobs.Job, damaged []string) {
 // removeDamaged removes a job that cannot be parsed, and writes the job's raw text to the object's log.
 func removeDamaged(tx kernel.Tx, key string) error {
 	value, _ := tx.Get(key)
-	fields, err := json.Marshal(map[string]string{"key": key[len(jobs.Reserved):], "value": string(value)})
+	fields, err := json.Marshal(map[string]string{"key": key[len(keyspace.Reserved):], "value": string(value)})
 	if err != nil {
 		return err
 	}

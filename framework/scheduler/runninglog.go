@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -38,7 +38,7 @@ func (n *runningLog) open(name string) error {
 }
 
 func lineOf(object id.Object, key string) string {
-	return string(object) + "\t" + strings.TrimPrefix(key, jobs.Reserved) + "\n"
+	return string(object) + "\t" + strings.TrimPrefix(key, keyspace.Reserved) + "\n"
 }
 
 // ranBefore reports whether a job was running when the previous process exited. It returns true only once per job.

@@ -167,7 +167,7 @@ func TestSend(t *testing.T) {
 		t.Errorf("the attempts have different IDs: %q", ids)
 	}
 	a.stop()
-	due, err := a.DueJobs(t.Context(), "a")
+	due, _, err := a.DueJobs(t.Context(), "a")
 	if err != nil || len(due) != 1 || due[0].Name != "slow" || due[0].Failed != 0 {
 		t.Errorf("jobs due at the next start = %+v, %v; want the slow one", due, err)
 	}

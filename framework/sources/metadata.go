@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -127,7 +127,7 @@ const keyPages = 4
 
 // keys returns the first keys of an object's state, and reports whether there are more.
 func (o *Manager) keys(ctx context.Context, object id.Object) (keys []string, more bool, err error) {
-	q := storage.StateQuery{Object: object, After: jobs.Last}
+	q := storage.StateQuery{Object: object, After: keyspace.Last}
 	for range keyPages {
 		q.Limit = MaxCounted - len(keys)
 		page, err := o.Store.State(ctx, q)

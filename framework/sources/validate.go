@@ -4,8 +4,8 @@ import (
 	"io"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -41,7 +41,7 @@ type validator struct {
 
 	header archive.Header
 	last   uint64 // number of the last version
-	state  int    // size of the state in bytes; see kernel.StateSize
+	state  int    // size of the state in bytes; see memtable.KeyBytes
 	gone   int    // size of the tombstones in bytes
 	bytes  int64  // total size of the files
 	count  int    // number of files
@@ -103,7 +103,7 @@ func (e *validator) State(c storage.StateChange) error {
 	if c.Deleted { // a tombstone does not count as state, but is read when the object loads
 		size = &e.gone
 	}
-	*size += kernel.StateSize(len(c.Key), len(c.Value))
+	*size += memtable.KeyBytes(len(c.Key), len(c.Value))
 	if limit := e.o.Kernel.Limits.State; *size > limit {
 		return importTooLarge("The state in the archive exceeds the limit of %s, which applies separately to live and deleted keys.",
 			textutil.Size(int64(limit)))

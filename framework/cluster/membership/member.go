@@ -8,7 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster"
 	"github.com/dbbasic/station/framework/cluster/replication"
-	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -130,7 +130,7 @@ func (m *Member) Conflicts(ctx context.Context) []replication.Conflict {
 // Conflict implements Cluster.
 func (m *Member) Conflict(ctx context.Context, name string) (replication.ConflictChanges, error) {
 	c, err := m.Replicator.Conflict(ctx, name)
-	c.State = slices.DeleteFunc(c.State, func(s storage.StateChange) bool { return s.Key < jobs.End })
+	c.State = slices.DeleteFunc(c.State, func(s storage.StateChange) bool { return s.Key < keyspace.End })
 	return c, err
 }
 

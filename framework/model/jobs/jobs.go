@@ -8,27 +8,18 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/text"
 )
-
-// Reserved is the prefix of the keys that belong to the station. These keys sort before all others. Scripts and operators
-// can neither read nor set them.
-const Reserved = "\x00"
-
-// End sorts after all reserved keys and before all other keys.
-const End = "\x01"
-
-// Last sorts after all job keys, so a storage.StateQuery that starts after Last skips all jobs.
-const Last = Reserved + "\U0010FFFF"
 
 // FailedOnly is the due time of an object whose jobs have all failed permanently. It is the end of the year 9999, so no job
 // ever becomes due, but object listings can still show that the object needs attention.
 const FailedOnly = 253_402_300_799_000_000
 
 // FailedPrefix is the key prefix of jobs that failed permanently.
-const FailedPrefix = Reserved + gaveUp
+const FailedPrefix = keyspace.Reserved + gaveUp
 
 // Job is a background task that an object runs later. A job's key in the object's state starts with the due time, so the first
 // reserved key belongs to the next job to run. Permanently failed jobs sort last.
@@ -63,7 +54,7 @@ const (
 
 // Key returns the job's key in the object's state.
 func (j *Job) Key() string {
-	key, kind := Reserved, once
+	key, kind := keyspace.Reserved, once
 	if j.GaveUp {
 		key += gaveUp
 	}
@@ -85,7 +76,7 @@ func (j *Job) Value() ([]byte, error) { return json.Marshal(j) }
 // Parse decodes a stored job. ok is false if the key is not a job key, or if the row is damaged, for example because the
 // key does not match the value.
 func Parse(key string, value []byte) (j Job, ok bool) {
-	rest, reserved := strings.CutPrefix(key, Reserved)
+	rest, reserved := strings.CutPrefix(key, keyspace.Reserved)
 	rest, j.GaveUp = strings.CutPrefix(rest, gaveUp)
 	at, rest, _ := strings.Cut(rest, " ")
 	_, j.Name, ok = strings.Cut(rest, " ")
@@ -114,10 +105,10 @@ func IsSchedule(key string) bool { return strings.HasPrefix(behindTime(key), aga
 
 // behindTime returns the part of a waiting job's key that follows the time: the job's kind and name.
 func behindTime(key string) string {
-	if key >= End || len(key) < len(Reserved)+timeLength {
+	if key >= keyspace.End || len(key) < len(keyspace.Reserved)+timeLength {
 		return ""
 	}
-	return key[len(Reserved)+timeLength:]
+	return key[len(keyspace.Reserved)+timeLength:]
 }
 
 const timeLength = len("2006-01-02T15:04:05.000000Z")
@@ -128,10 +119,10 @@ func DueOf(key string) uint64 {
 	if strings.HasPrefix(key, FailedPrefix) {
 		return FailedOnly
 	}
-	if len(key) < len(Reserved)+timeLength || key[:len(Reserved)] != Reserved {
+	if len(key) < len(keyspace.Reserved)+timeLength || key[:len(keyspace.Reserved)] != keyspace.Reserved {
 		return 0
 	}
-	at, ok := text.ParseTime([]byte(key[len(Reserved):][:timeLength]))
+	at, ok := text.ParseTime([]byte(key[len(keyspace.Reserved):][:timeLength]))
 	if !ok {
 		return 0
 	}

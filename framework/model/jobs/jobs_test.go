@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
@@ -62,7 +63,7 @@ func TestNow(t *testing.T) {
 	if again := gone.Now(now); !gone.GaveUp || again.GaveUp || again.Attempt() != 1 || again.RunKey() != "1" || again.Due.After(now) {
 		t.Errorf("%+v runs again as %+v", gone, again)
 	}
-	if DueOf(gone.Key()) != FailedOnly || gone.Key() >= Last || once.Key() >= Last || Last >= End {
+	if DueOf(gone.Key()) != FailedOnly || !keyspace.IsJob(gone.Key()) || !keyspace.IsJob(once.Key()) {
 		t.Errorf("%q", gone.Key())
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Table yields an object's reserved keys and their values, in key order. That puts waiting jobs first, in the order
+// Table yields an object's job keys and their values, in key order. That puts waiting jobs first, in the order
 // in which they are due, and failed jobs after them.
 type Table iter.Seq2[string, []byte]
 

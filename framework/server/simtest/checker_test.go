@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -269,7 +269,7 @@ func (j *checker) changed(a, b lineage.CommitID) map[string]bool {
 		}
 	}
 	maps.DeleteFunc(keys, func(key string, _ bool) bool {
-		return key < jobs.End || j.value(a, key) == j.value(b, key) // both branches might have run the same jobs
+		return key < keyspace.End || j.value(a, key) == j.value(b, key) // both branches might have run the same jobs
 	})
 	return keys
 }

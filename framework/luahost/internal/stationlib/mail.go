@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
@@ -73,13 +74,10 @@ func (s *Session) reportUnsent(err error) error {
 	return err
 }
 
-// sentKey is the state key that holds an object's recipient counts, one per minute, keyed by Unix time in minutes.
-const sentKey = jobs.Reserved + "mails"
-
 // countRecipients adds n to the object's recipient count. It returns an error instead if that would exceed the hourly limit.
 func (s *Session) countRecipients(L *lua.LState, n int) error {
 	sent := map[int64]int{}
-	if value, ok := s.Object.Get(sentKey); ok {
+	if value, ok := s.Object.Get(keyspace.EmailCounts); ok {
 		if err := json.Unmarshal(value, &sent); err != nil {
 			engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.mail", err, "The object's count of sent emails cannot be read."))
 		}
@@ -103,6 +101,6 @@ func (s *Session) countRecipients(L *lua.LState, n int) error {
 		panic(err) // cannot happen for a map of numbers
 	}
 	engine.Charge(L, 1000)
-	engine.Check(L, s.Object.Set(sentKey, value))
+	engine.Check(L, s.Object.Set(keyspace.EmailCounts, value))
 	return nil
 }

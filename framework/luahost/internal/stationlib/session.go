@@ -152,8 +152,11 @@ func onlyOptions(L *lua.LState, function string, options *lua.LTable, names ...s
 	options.ForEach(func(key, _ lua.LValue) {
 		if name := luavalue.Text(key); !slices.Contains(names, name) {
 			last := len(names) - 1
-			L.RaiseError("%s: there is no option '%s': use %s or %s",
-				function, textutil.Clip(name, 64), strings.Join(names[:last], ", "), names[last])
+			valid := names[last]
+			if last > 0 {
+				valid = strings.Join(names[:last], ", ") + " or " + valid
+			}
+			L.RaiseError("%s: there is no option '%s': use %s", function, textutil.Clip(name, 64), valid)
 		}
 	})
 }

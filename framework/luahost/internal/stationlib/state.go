@@ -1,7 +1,8 @@
 package stationlib
 
 import (
-	"strings"
+	"math"
+	"time"
 	"unicode/utf8"
 
 	lua "github.com/yuin/gopher-lua"
@@ -9,7 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
-	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -20,7 +21,7 @@ func (s *Session) keyArg(L *lua.LState, function string) string {
 		engine.Abort(L, errs.New(errs.Limit, "key_limit",
 			"A state key exceeds the length limit of %s.", textutil.Size(int64(s.Limits.Key))))
 	}
-	if strings.HasPrefix(key, jobs.Reserved) {
+	if keyspace.IsReserved(key) {
 		L.RaiseError("%s: keys that begin with a NUL byte are reserved for the station", function)
 	}
 	if key == "" || !utf8.ValidString(key) {
@@ -35,7 +36,7 @@ func (s *Session) keyArg(L *lua.LState, function string) string {
 func (s *Session) maybeKey(L *lua.LState, function string) (key string, ok bool) {
 	key = nameArg(L, 1, function, "the key")
 	engine.Charge(L, 16)
-	return key, key != "" && len(key) <= s.Limits.Key && utf8.ValidString(key) && !strings.HasPrefix(key, jobs.Reserved)
+	return key, key != "" && len(key) <= s.Limits.Key && utf8.ValidString(key) && !keyspace.IsReserved(key)
 }
 
 // value decodes stored JSON into a new Lua value that the script owns.
@@ -57,19 +58,62 @@ func (s *Session) read(L *lua.LState, key string) lua.LValue {
 	return lua.LNil
 }
 
-// write stages a new value for key. A nil value deletes the key.
+// write stages a new value for key, which keeps its expiration time. A nil value deletes the key.
 func (s *Session) write(L *lua.LState, key string, v lua.LValue, function string) {
 	if v == lua.LNil {
 		engine.Check(L, s.Object.Delete(key))
 		return
 	}
+	engine.Check(L, s.Object.Set(key, s.encodeValue(L, v, function)))
+}
+
+func (s *Session) encodeValue(L *lua.LState, v lua.LValue, function string) []byte {
 	data := s.encode(L, v, s.Limits.Value, luavalue.ForState, function, "value")
 	if data == nil {
 		engine.Abort(L, errs.New(errs.Limit, "value_limit",
 			"A state value exceeds the size limit of %s. Split it across several keys, or store it as a file.",
 			textutil.Size(int64(s.Limits.Value))))
 	}
-	engine.Check(L, s.Object.Set(key, data))
+	return data
+}
+
+// minTTL is the shortest time to live, in seconds.
+const minTTL = 0.001
+
+// ttlArg returns the time to live from the options in the third argument, or 0 if there are no options. Options without a ttl are
+// an error, because a nil that results from a mistake would make a session permanent.
+func ttlArg(L *lua.LState, function, key string) time.Duration {
+	if L.Get(3) == lua.LNil {
+		return 0
+	}
+	options, ok := L.Get(3).(*lua.LTable)
+	if !ok {
+		L.RaiseError("%s: the third argument must be a table such as { ttl = 60 }, not %s", function, luavalue.Shown(L.Get(3)))
+	}
+	onlyOptions(L, function, options, "ttl")
+	seconds, ok := options.RawGetString("ttl").(lua.LNumber)
+	if !ok || !(seconds >= minTTL && seconds <= maxAfter) {
+		L.RaiseError("%s: ttl must be a number of seconds from %v to 100 years, not %s",
+			function, minTTL, luavalue.Shown(options.RawGetString("ttl")))
+	}
+	if len(key) > keyspace.MaxExpiring {
+		engine.Abort(L, errs.New(errs.Limit, "key_limit", "A state key with a ttl exceeds the length limit of %d bytes.", keyspace.MaxExpiring))
+	}
+	engine.Charge(L, 32)
+	return time.Duration(math.Round(float64(seconds)*1e6)) * time.Microsecond
+}
+
+// eachKey is like model.Object.Range, but meters the work and skips expired keys.
+func (s *Session) eachKey(L *lua.LState, prefix, after string, reverse bool, yield func(key string, data []byte) bool) {
+	s.Object.Range(prefix, after, reverse, func(key string, data []byte) bool {
+		engine.Charge(L, 16)
+		return data == nil || yield(key, data)
+	})
+}
+
+// keyRow returns the table by which state.list and state.find represent a key.
+func keyRow(L *lua.LState, key string, data []byte) *lua.LTable {
+	return engine.Record(L, map[string]lua.LValue{"key": lua.LString(key), "value": value(L, key, data)})
 }
 
 func stateGet(L *lua.LState) int {
@@ -91,7 +135,12 @@ func stateSet(L *lua.LState) int {
 	if L.GetTop() < 2 {
 		L.RaiseError("state.set: the value is missing; pass nil to delete the key")
 	}
-	s.write(L, key, L.Get(2), "state.set")
+	ttl := ttlArg(L, "state.set", key)
+	if L.Get(2) == lua.LNil {
+		engine.Check(L, s.Object.Delete(key))
+	} else {
+		engine.Check(L, s.Object.SetWithTTL(key, s.encodeValue(L, L.Get(2), "state.set"), ttl))
+	}
 	return 0
 }
 
@@ -107,16 +156,18 @@ func stateIncr(L *lua.LState) int {
 	s := during(L, "state")
 	key := s.keyArg(L, "state.incr")
 	engine.RejectNil(L, 2, "number")
-	n := engine.OptFloat(L, 2, 1)
-	if v := s.read(L, key); v != lua.LNil {
-		before, ok := engine.Number(L, v)
-		if !ok {
-			L.RaiseError("state.incr: the value is a %s, not a number", luavalue.TypeName(v))
-		}
-		n += before
+	n, ttl := engine.OptFloat(L, 2, 1), ttlArg(L, "state.incr", key)
+	v := s.read(L, key)
+	if v == lua.LNil {
+		engine.Check(L, s.Object.SetWithTTL(key, s.encodeValue(L, lua.LNumber(n), "state.incr"), ttl))
+		return engine.Return(L, lua.LNumber(n))
 	}
-	s.write(L, key, lua.LNumber(n), "state.incr")
-	return engine.Return(L, lua.LNumber(n))
+	before, ok := engine.Number(L, v)
+	if !ok {
+		L.RaiseError("state.incr: the value is a %s, not a number", luavalue.TypeName(v))
+	}
+	s.write(L, key, lua.LNumber(before+n), "state.incr")
+	return engine.Return(L, lua.LNumber(before+n))
 }
 
 func stateUpdate(L *lua.LState) int {
@@ -132,8 +183,7 @@ func stateUpdate(L *lua.LState) int {
 func stateAll(L *lua.LState) int {
 	s, t := during(L, "state"), L.CreateTable(0, 8)
 	L.Push(t) // keep the table on the stack so that it counts toward the memory limit
-	s.Object.Range("", "", false, func(key string, data []byte) bool {
-		engine.Charge(L, 16)
+	s.eachKey(L, "", "", false, func(key string, data []byte) bool {
 		engine.ReserveMemory(L, engine.KeyBytes+len(key))
 		t.RawSetString(key, value(L, key, data))
 		return true
@@ -144,8 +194,7 @@ func stateAll(L *lua.LState) int {
 func stateKeys(L *lua.LState) int {
 	s, prefix, t := during(L, "state"), engine.OptString(L, 1, ""), luavalue.NewArray(L, 0)
 	L.Push(t)
-	s.Object.Range(prefix, "", false, func(key string, _ []byte) bool {
-		engine.Charge(L, 16)
+	s.eachKey(L, prefix, "", false, func(key string, _ []byte) bool {
 		engine.ReserveMemory(L, engine.ItemBytes+len(key))
 		t.Append(lua.LString(key))
 		return true
@@ -156,18 +205,18 @@ func stateKeys(L *lua.LState) int {
 // stateList implements state.list{prefix, limit, after, reverse}. It returns the rows and the `after` value for the next page.
 func stateList(L *lua.LState) int {
 	s, q := during(L, "state"), L.OptTable(1, L.CreateTable(0, 0))
+	onlyOptions(L, "state.list", q, "prefix", "limit", "after", "reverse")
 	option := func(name string) string { return textOption(L, "state.list", name, q.RawGetString(name)) }
 	prefix, after := option("prefix"), option("after")
 	limit := limitOption(L, "state.list", q.RawGetString("limit"))
 	rows, last, next := luavalue.NewArray(L, limit), "", lua.LNil
 	L.Push(rows)
-	s.Object.Range(prefix, after, lua.LVAsBool(q.RawGetString("reverse")), func(key string, data []byte) bool {
-		engine.Charge(L, 16)
+	s.eachKey(L, prefix, after, lua.LVAsBool(q.RawGetString("reverse")), func(key string, data []byte) bool {
 		if rows.Len() == limit {
 			next = lua.LString(last)
 			return false
 		}
-		rows.Append(engine.Record(L, map[string]lua.LValue{"key": lua.LString(key), "value": value(L, key, data)}))
+		rows.Append(keyRow(L, key, data))
 		last = key
 		return true
 	})

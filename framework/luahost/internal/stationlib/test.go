@@ -1,7 +1,9 @@
 package stationlib
 
 import (
+	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +20,8 @@ import (
 type testObject interface {
 	Plan(all []jobs.Schedule, now time.Time)
 	NextJob(until time.Time) (jobs.Job, bool)
+	Now() time.Time
+	SetNow(t time.Time)
 }
 
 // requireTest returns the object of the running test. It raises an error outside a test.
@@ -32,7 +36,7 @@ func (s *Session) requireTest(L *lua.LState, function string) testObject {
 // maxAdvance is the largest number of seconds that test.advance accepts.
 const maxAdvance = 400 * 24 * 3600
 
-// testAdvance implements test.advance(seconds), which moves the test's clock forward and runs the jobs that become due.
+// testAdvance implements test.advance(seconds), which moves the test's clock forward. Keys expire, and jobs that become due run.
 func testAdvance(L *lua.LState) int {
 	s := during(L, "test")
 	object := s.requireTest(L, "test.advance")
@@ -40,8 +44,10 @@ func testAdvance(L *lua.LState) int {
 	if !(seconds >= 0 && seconds <= maxAdvance) {
 		L.ArgError(1, "the duration must be between 0 seconds and 400 days")
 	}
-	now := s.now()
-	until := now.Add(time.Duration(seconds * float64(time.Second)))
+	now, duration := s.now(), time.Duration(math.Round(seconds*1e6))*time.Microsecond
+	until := now.Add(duration)
+	// The clock for key expiration ignores the real time that the test takes, so that the result does not depend on the machine.
+	keysUntil := object.Now().Add(duration)
 	schedules, err := s.Schedules()
 	engine.Check(L, err)
 	object.Plan(schedules, now)
@@ -54,8 +60,12 @@ func testAdvance(L *lua.LState) int {
 		if j.Due.After(s.now()) {
 			s.ahead = time.Until(j.Due)
 		}
+		if j.Due.After(object.Now()) {
+			object.SetNow(slices.MinFunc([]time.Time{j.Due, keysUntil}, time.Time.Compare))
+		}
 		s.runTestJob(L, &j)
 	}
+	object.SetNow(keysUntil)
 	s.ahead = time.Until(until)
 	return 0
 }

@@ -1,0 +1,99 @@
+package kernel
+
+import (
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// now returns the time that decides which keys have expired. It is fixed on first use, so that no key expires during a call.
+func (tx *transaction) now() time.Time {
+	if tx.clock.IsZero() {
+		tx.clock = time.Now()
+	}
+	return tx.clock
+}
+
+// Get implements model.Object.
+func (tx *transaction) Get(key string) ([]byte, bool) { return tx.live().state.Value(key, tx.now()) }
+
+// Range implements model.Object. The call may detach during any yield, so tx.live is evaluated for each key.
+func (tx *transaction) Range(prefix, after string, reverse bool, yield func(key string, value []byte) bool) {
+	tx.live().state.Range(prefix, after, reverse, func(key string, value []byte) bool {
+		if tx.live().state.Expired(key, tx.now()) {
+			value = nil
+		}
+		return yield(key, value)
+	})
+}
+
+// Rows implements model.Object.
+func (tx *transaction) Rows(prefix string) query.Rows { return tx.live().state.Rows(prefix, tx.now()) }
+
+// Set implements model.Object.
+func (tx *transaction) Set(key string, value []byte) error {
+	expires := tx.live().state.Expires(key)
+	if !expires.IsZero() {
+		if _, exists := tx.Get(key); !exists {
+			expires = time.Time{}
+		}
+	}
+	return tx.writeWithExpiry(key, value, expires)
+}
+
+// SetWithTTL implements model.Object.
+func (tx *transaction) SetWithTTL(key string, value []byte, ttl time.Duration) error {
+	if ttl == 0 {
+		return tx.writeWithExpiry(key, value, time.Time{})
+	}
+	return tx.writeWithExpiry(key, value, tx.now().Add(ttl))
+}
+
+// Delete implements model.Object.
+func (tx *transaction) Delete(key string) error { return tx.writeWithExpiry(key, nil, time.Time{}) }
+
+// writeWithExpiry is like write, but also writes the key's expiration time. The zero time makes the key permanent.
+func (tx *transaction) writeWithExpiry(key string, value []byte, expires time.Time) (err error) {
+	if !expires.IsZero() {
+		err = tx.write(keyspace.Expiry+key, memtable.ExpiryValue(expires))
+	} else if !tx.live().state.Expires(key).IsZero() {
+		err = tx.write(keyspace.Expiry+key, nil)
+	}
+	if err != nil {
+		return err
+	}
+	return tx.write(key, value)
+}
+
+// write is like writeUnlimited, but counts the change toward the limits. A commit holds only a key's last value, so later
+// changes to the same key count only the difference in size toward Limits.Staged.
+func (tx *transaction) write(key string, value []byte) error {
+	old, first := tx.writeUnlimited(key, value)
+	staged := len(value) - len(old)
+	if first {
+		staged = len(key) + len(value) + ChangeOverhead
+	}
+	if err := tx.charge(staged); err != nil {
+		return err
+	}
+	if limit := tx.o.d.Limits.State; value != nil && tx.live().state.Bytes() > int64(limit) {
+		return errs.New(errs.Limit, "state_limit",
+			"The object's state would exceed its limit of %s. Delete data that is no longer needed.", textutil.Size(int64(limit)))
+	}
+	return nil
+}
+
+// writeUnlimited sets a key, or deletes the key if value is nil. It returns the previous value, and reports whether this is
+// the transaction's first change to the key.
+func (tx *transaction) writeUnlimited(key string, value []byte) (old []byte, first bool) {
+	state := &tx.live().state
+	first = tx.touched.Touch(state, key)
+	if value == nil {
+		return state.Remove(key).Value, first
+	}
+	return state.Put(key, memtable.Item{Value: value}).Value, first
+}

@@ -1,0 +1,138 @@
+package memtable
+
+import (
+	"bytes"
+	"strings"
+	"time"
+
+	"github.com/tidwall/btree"
+
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/text"
+)
+
+// A key's expiration time is stored under a second, reserved key (keyspace.Expiry), so storage, exports and replication need no
+// knowledge of it. Every commit that changes an expiring key also writes that second key. Reads skip expired keys, so the
+// sweep that deletes them does not have to be punctual.
+
+// sweepInterval is the minimum time between two sweeps, unless a sweep has left expired keys behind.
+const sweepInterval = time.Minute
+
+// expiry is an entry in the index of expiration times.
+type expiry struct {
+	at  int64 // Unix microseconds
+	key string
+}
+
+func (e expiry) before(other expiry) bool {
+	return e.at < other.at || e.at == other.at && e.key < other.key
+}
+
+// ExpiryValue returns the value to store under the keyspace.Expiry key for the given time.
+func ExpiryValue(at time.Time) []byte { return append(text.AppendTime([]byte{'"'}, at), '"') }
+
+// parseExpiry returns the time in a stored value. It returns query.Never if the value is nil or damaged, because damage must not
+// delete data.
+func parseExpiry(value []byte) int64 {
+	if value == nil {
+		return query.Never
+	}
+	at, ok := text.ParseTime(bytes.Trim(value, `"`))
+	if !ok {
+		return query.Never
+	}
+	return at.UnixMicro()
+}
+
+func (s *State) moveExpiry(key string, from, to int64) {
+	if s.expiries == nil {
+		s.expiries = btree.NewBTreeGOptions(expiry.before, btree.Options{NoLocks: true})
+	}
+	if from != query.Never {
+		s.expiries.Delete(expiry{from, key})
+	}
+	if to != query.Never {
+		s.expiries.Set(expiry{to, key})
+	}
+}
+
+func (s *State) expiresAt(key string) int64 {
+	if s.expiries == nil {
+		return query.Never
+	}
+	i, _ := s.Get(keyspace.Expiry + key)
+	return parseExpiry(i.Value)
+}
+
+// nextExpiring returns the first key at or after the given one that has an expiration time, or a string that sorts after all keys.
+func (s *State) nextExpiring(from string) string {
+	next := endOfKeys
+	s.rows.Ascend(keyspace.Expiry+from, func(key string, _ Item) bool {
+		if expiring, ok := strings.CutPrefix(key, keyspace.Expiry); ok {
+			next = expiring
+		}
+		return false
+	})
+	return next
+}
+
+// Expires returns a key's expiration time, which may be in the past, or the zero time if the key is permanent.
+func (s *State) Expires(key string) time.Time {
+	if at := s.expiresAt(key); at != query.Never {
+		return time.UnixMicro(at).UTC()
+	}
+	return time.Time{}
+}
+
+// Expired reports whether a key has reached its expiration time.
+func (s *State) Expired(key string, now time.Time) bool { return s.expiresAt(key) <= now.UnixMicro() }
+
+// nextSweep returns the first whole minute after the earliest expiration time, in Unix microseconds, or 0 if no key expires.
+func (s *State) nextSweep() uint64 {
+	if s.expiries == nil {
+		return 0
+	}
+	first, ok := s.expiries.Min()
+	if !ok {
+		return 0
+	}
+	return uint64(time.UnixMicro(max(first.at, 0)).Truncate(sweepInterval).Add(sweepInterval).UnixMicro())
+}
+
+// NextDue returns the time of the first job or the next sweep, whichever is earlier, in the format of storage.Commit.Due.
+func (s *State) NextDue() uint64 {
+	job, sweep := s.Jobs().FirstDue(), s.nextSweep()
+	if job == 0 || sweep == 0 {
+		return max(job, sweep)
+	}
+	return min(job, sweep)
+}
+
+// Sweepable returns up to limit expired keys, or none if the next sweep is not due yet.
+func (s *State) Sweepable(now time.Time, limit int) (keys []string) {
+	if next := s.nextSweep(); next == 0 || int64(next) > now.UnixMicro() {
+		return nil
+	}
+	s.expiries.Scan(func(e expiry) bool {
+		if e.at > now.UnixMicro() || len(keys) == limit {
+			return false
+		}
+		keys = append(keys, e.key)
+		return true
+	})
+	return keys
+}
+
+// WithExpiries completes another replica's changes for a merge. A key that changed without its expiration time is permanent on
+// that replica, so the result also deletes any expiration time that the key has here.
+func WithExpiries(changes []storage.StateChange) []storage.StateChange {
+	var all []storage.StateChange
+	for i := range changes {
+		if key := changes[i].Key; !keyspace.IsReserved(key) {
+			all = append(all, storage.StateChange{Key: keyspace.Expiry + key, Deleted: true})
+		}
+	}
+	return append(all, changes...) // later changes override the deletions
+}

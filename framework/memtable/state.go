@@ -1,0 +1,209 @@
+package memtable
+
+import (
+	"strings"
+	"time"
+
+	"github.com/tidwall/btree"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// endOfKeys sorts after every key, because keys are UTF-8.
+const endOfKeys = "\xff"
+
+// Item is a key's value in its stored encoding, so that a read returns the same result whether the object was warm or cold.
+type Item struct {
+	Value []byte
+	Stamp hlc.Stamp
+}
+
+// keyOverhead is the number of bytes that a key counts toward the state limit in addition to its name and value.
+const keyOverhead = 64
+
+// KeyBytes returns the number of bytes that a key counts toward the state limit, given the lengths of the key and its value.
+func KeyBytes(key, value int) int { return key + value + keyOverhead }
+
+// Bytes implements Row.
+func (i Item) Bytes(key string) int64 { return int64(KeyBytes(len(key), len(i.Value))) }
+
+// Changed implements Row.
+func (i Item) Changed() hlc.Stamp { return i.Stamp }
+
+// State is an object's keys. It extends a Table with two structures that are derived from the rows and kept up to date on every
+// change: an index of expiration times and the query cache. The zero value is an empty state.
+//
+// The Table's methods include reserved and expired keys. Methods that take the current time omit the expired keys.
+type State struct {
+	Table[Item]
+	expiries *btree.BTreeG[expiry] // nil if no key has ever had an expiration time
+	cache    query.Cache
+}
+
+// NewState returns the state of a stored object.
+func NewState(stored *storage.Object) State {
+	var s State
+	s.highest = stored.Forgotten
+	for _, c := range stored.State {
+		s.recordStamp(c.Key, c.Stamp, c.Deleted)
+		if c.Deleted {
+			continue
+		}
+		i := Item{c.Value, c.Stamp}
+		s.rows.Load(c.Key, i) // keys arrive sorted, so this appends
+		s.bytes += i.Bytes(c.Key)
+		s.reindex(c.Key, nil, c.Value)
+	}
+	return s
+}
+
+// Put is like Table.Put, but also updates the derived structures.
+func (s *State) Put(key string, i Item) Item {
+	old := s.Table.Put(key, i)
+	s.reindex(key, old.Value, i.Value)
+	return old
+}
+
+// Remove is like Table.Remove, but also updates the derived structures.
+func (s *State) Remove(key string) Item {
+	old := s.Table.Remove(key)
+	s.reindex(key, old.Value, nil)
+	return old
+}
+
+// Apply is like Table.Apply, but also updates the derived structures.
+func (s *State) Apply(key string, i Item, deleted bool) {
+	if deleted {
+		s.Remove(key)
+	} else {
+		s.Put(key, i)
+	}
+	s.recordStamp(key, i.Stamp, deleted)
+}
+
+// reindex updates the derived structures after a key's value has changed. A nil value means that the key does not exist.
+func (s *State) reindex(key string, before, after []byte) {
+	if expiring, ok := strings.CutPrefix(key, keyspace.Expiry); ok {
+		s.moveExpiry(expiring, parseExpiry(before), parseExpiry(after))
+		key = expiring
+	}
+	s.cache.Invalidate(key)
+}
+
+// Copy is like Table.Copy.
+func (s *State) Copy() State {
+	c := State{Table: s.Table.Copy(), cache: s.cache.Copy()}
+	if s.expiries != nil {
+		c.expiries = s.expiries.Copy()
+	}
+	return c
+}
+
+// Adopt is like Table.Adopt.
+func (s *State) Adopt(snapshot *State) {
+	s.Table.Adopt(&snapshot.Table)
+	s.expiries, s.cache = snapshot.expiries, snapshot.cache
+}
+
+// These constants approximate memory use in bytes beyond what Bytes counts, as measured by the kernel's TestWeightMatchesHeap.
+const (
+	itemOverhead      = 160
+	tombstoneOverhead = 200
+)
+
+// Memory returns the state's approximate memory use in bytes, including the query cache.
+func (s *State) Memory() int {
+	return int(s.bytes) + itemOverhead*s.Len() + tombstoneOverhead*len(s.tombstones) + s.cache.Size()
+}
+
+// Value returns a key's value, unless the key has expired. Reserved keys are allowed.
+func (s *State) Value(key string, now time.Time) ([]byte, bool) {
+	i, ok := s.Get(key)
+	if !ok || s.Expired(key, now) {
+		return nil, false
+	}
+	return i.Value, true
+}
+
+// Jobs returns the keys that hold jobs.
+func (s *State) Jobs() jobs.Table {
+	return func(yield func(key string, value []byte) bool) {
+		s.rows.Ascend(keyspace.Reserved, func(key string, i Item) bool { return keyspace.IsJob(key) && yield(key, i.Value) })
+	}
+}
+
+// Range yields the keys with the given prefix in ascending or descending byte order, including expired keys but not reserved ones.
+// If after is not empty, Range resumes past that key. yield must not change the state unless it has called Copy first.
+func (s *State) Range(prefix, after string, reverse bool, yield func(key string, value []byte) bool) {
+	step := func(key string, i Item) bool {
+		if !strings.HasPrefix(key, prefix) || keyspace.IsReserved(key) {
+			return false
+		}
+		return key == after || yield(key, i.Value)
+	}
+	if !reverse {
+		s.rows.Ascend(max(prefix, after, keyspace.End), step)
+		return
+	}
+	from := prefix + endOfKeys
+	if after != "" {
+		from = min(from, after)
+	}
+	s.rows.Descend(from, step)
+}
+
+// Page returns a page of the unexpired keys and reports whether more rows follow. q.Object is ignored.
+func (s *State) Page(q model.StateQuery, now time.Time) (page []model.StateRow, more bool) {
+	if group := q.Group(q.After); group != "" && !q.Reverse {
+		q.After = group + endOfKeys
+	}
+	last := ""
+	s.Range(q.Prefix, q.After, q.Reverse, func(key string, value []byte) bool {
+		if s.Expired(key, now) {
+			return true
+		}
+		group := q.Group(key)
+		if group != "" && group == last {
+			page[len(page)-1].Count++
+			return true
+		}
+		more = q.Limit > 0 && len(page) == q.Limit
+		if more {
+			return false
+		}
+		last = group
+		if group != "" {
+			page = append(page, model.StateRow{Key: group, Count: 1})
+		} else {
+			page = append(page, model.StateRow{Key: key, Value: value, Expires: s.Expires(key)})
+		}
+		return true
+	})
+	return page, more
+}
+
+// Rows returns the unexpired keys with the given prefix, for queries. Later changes to the state do not affect the result.
+func (s *State) Rows(prefix string, now time.Time) query.Rows {
+	return s.cache.Rows(prefix, now.UnixMicro(), func(from, to string, yield func(query.Row, int64)) {
+		expiring := "" // avoids a lookup for each permanent key
+		s.rows.Ascend(max(from, keyspace.End), func(key string, i Item) bool {
+			if key >= to {
+				return false
+			}
+			if key > expiring {
+				expiring = s.nextExpiring(key)
+			}
+			expires := int64(query.Never)
+			if key == expiring {
+				expires = s.expiresAt(key)
+			}
+			yield(query.Row{Key: key, Value: i.Value}, expires)
+			return true
+		})
+	})
+}

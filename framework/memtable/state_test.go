@@ -1,0 +1,104 @@
+package memtable
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"pgregory.net/rapid"
+
+	"github.com/dbbasic/station/framework/model"
+)
+
+// TestRange compares Range with a sorted slice, using keys and bounds that are close to each other.
+func TestRange(t *testing.T) {
+	text := rapid.StringOfN(rapid.SampledFrom([]rune{'a', 'b', 'ÿ', '\U0010ffff'}), 0, 3, -1)
+	rapid.Check(t, func(t *rapid.T) {
+		var s State
+		var keys []string
+		for _, k := range rapid.SliceOfDistinct(text.Filter(nonEmpty), rapid.ID[string]).Draw(t, "keys") {
+			s.Put(k, Item{Value: []byte(k)})
+			keys = append(keys, k)
+		}
+		slices.Sort(keys)
+		prefix, after, reverse := text.Draw(t, "prefix"), text.Draw(t, "after"), rapid.Bool().Draw(t, "reverse")
+		if reverse {
+			slices.Reverse(keys)
+		}
+		want := []string{}
+		for _, k := range keys {
+			if strings.HasPrefix(k, prefix) && (after == "" || !reverse && k > after || reverse && k < after) {
+				want = append(want, k)
+			}
+		}
+		got := []string{}
+		s.Range(prefix, after, reverse, func(key string, _ []byte) bool {
+			got = append(got, key)
+			return true
+		})
+		if d := cmp.Diff(want, got); d != "" {
+			t.Fatalf("prefix %q after %q reverse %v (-want +got):\n%s", prefix, after, reverse, d)
+		}
+		for _, k := range keys {
+			s.Remove(k)
+		}
+		if s.Bytes() != 0 || s.Len() != 0 {
+			t.Fatalf("%d bytes are counted for an empty state", s.Bytes())
+		}
+	})
+}
+
+func nonEmpty(s string) bool { return s != "" }
+
+// TestGroups checks that paging through grouped state covers every key exactly once, either as a row or in a group's
+// count.
+func TestGroups(t *testing.T) {
+	text := rapid.StringOfN(rapid.SampledFrom([]rune{'a', ':', '\U0010ffff'}), 0, 4, -1)
+	rapid.Check(t, func(t *rapid.T) {
+		var s State
+		keys := rapid.SliceOfDistinct(text.Filter(nonEmpty), rapid.ID[string]).Draw(t, "keys")
+		for _, k := range keys {
+			s.Put(k, Item{Value: []byte(k)})
+		}
+		slices.Sort(keys)
+		q := model.StateQuery{
+			Prefix:    text.Draw(t, "prefix"),
+			Delimiter: rapid.SampledFrom([]string{"", ":", "::", "a"}).Draw(t, "delimiter"),
+			Limit:     rapid.IntRange(0, 3).Draw(t, "limit"),
+			Reverse:   rapid.Bool().Draw(t, "reverse"),
+		}
+		if q.Reverse {
+			slices.Reverse(keys)
+		}
+		var want, got []model.StateRow
+		for _, k := range keys {
+			rest, in := strings.CutPrefix(k, q.Prefix)
+			first, _, grouped := strings.Cut(rest, q.Delimiter)
+			group := q.Prefix + first + q.Delimiter
+			switch {
+			case !in:
+			case q.Delimiter == "" || !grouped:
+				want = append(want, model.StateRow{Key: k, Value: []byte(k)})
+			case len(want) > 0 && want[len(want)-1].Key == group:
+				want[len(want)-1].Count++
+			default:
+				want = append(want, model.StateRow{Key: group, Count: 1})
+			}
+		}
+		for more := true; more; {
+			var page []model.StateRow
+			if page, more = s.Page(q, time.Now()); q.Limit > 0 && len(page) > q.Limit || more && len(page) == 0 {
+				t.Fatalf("a page has %d rows", len(page))
+			}
+			got = append(got, page...)
+			if more {
+				q.After = page[len(page)-1].Key
+			}
+		}
+		if d := cmp.Diff(want, got); d != "" {
+			t.Fatalf("%+v (-want +got):\n%s", q, d)
+		}
+	})
+}

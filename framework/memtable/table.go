@@ -1,0 +1,126 @@
+// Package memtable holds an object's keys and files in memory: sorted copy-on-write tables with tombstones, an undo log, key
+// expiration and the query cache. Nothing in this package is safe for concurrent use, but a copy is independent of its original.
+package memtable
+
+import (
+	"github.com/tidwall/btree"
+
+	"github.com/dbbasic/station/sdk/hlc"
+)
+
+// Row is a key's value or a file. A row has no stamp until the call that wrote the row commits.
+type Row interface {
+	// Bytes returns the row's size as counted toward the limits.
+	Bytes(name string) int64
+	// Changed returns the stamp of the row's last change.
+	Changed() hlc.Stamp
+}
+
+// Table is a sorted set of named rows. The zero value is an empty table.
+type Table[R Row] struct {
+	rows       btree.Map[string, R]
+	tombstones map[string]hlc.Stamp // stamps of the deleted rows
+	bytes      int64
+	highest    hlc.Time
+}
+
+// Get returns a row.
+func (t *Table[R]) Get(name string) (r R, ok bool) { return t.rows.Get(name) }
+
+// All calls yield for each row in name order, until yield returns false. yield must not change the table.
+func (t *Table[R]) All(yield func(name string, r R) bool) { t.rows.Scan(yield) }
+
+// Len returns the number of rows.
+func (t *Table[R]) Len() int { return t.rows.Len() }
+
+// Bytes returns the total size of the rows.
+func (t *Table[R]) Bytes() int64 { return t.bytes }
+
+// Highest returns the highest stamp of any committed change, including dropped tombstones.
+func (t *Table[R]) Highest() hlc.Time { return t.highest }
+
+// Tombstones returns the stamps of the deleted rows. The caller must not modify the map.
+func (t *Table[R]) Tombstones() map[string]hlc.Stamp { return t.tombstones }
+
+// Put stores a row and returns the previous row, or the zero value if there was none.
+func (t *Table[R]) Put(name string, r R) R {
+	old, had := t.rows.Set(name, r)
+	t.bytes += r.Bytes(name)
+	if had {
+		t.bytes -= old.Bytes(name)
+	}
+	return old
+}
+
+// Remove deletes and returns a row. It returns the zero value if the row does not exist.
+func (t *Table[R]) Remove(name string) R {
+	old, had := t.rows.Delete(name)
+	if had {
+		t.bytes -= old.Bytes(name)
+	}
+	return old
+}
+
+// Stamp returns the stamp of a row's last committed change, or the zero value.
+func (t *Table[R]) Stamp(name string) hlc.Stamp {
+	if r, has := t.rows.Get(name); has {
+		return r.Changed()
+	}
+	return t.tombstones[name]
+}
+
+// Apply records a committed change with its stamp.
+func (t *Table[R]) Apply(name string, r R, deleted bool) {
+	if deleted {
+		t.Remove(name)
+	} else {
+		t.Put(name, r)
+	}
+	t.recordStamp(name, r.Changed(), deleted)
+}
+
+func (t *Table[R]) recordStamp(name string, stamp hlc.Stamp, deleted bool) {
+	t.highest = max(t.highest, stamp.Time)
+	if !deleted {
+		delete(t.tombstones, name)
+		return
+	}
+	if t.tombstones == nil {
+		t.tombstones = map[string]hlc.Stamp{}
+	}
+	t.tombstones[name] = stamp
+}
+
+// Forget drops the tombstones up to the given stamp. The map is rebuilt, because Go maps do not shrink.
+func (t *Table[R]) Forget(until hlc.Time) {
+	kept := map[string]hlc.Stamp{}
+	for name, stamp := range t.tombstones {
+		if stamp.Time > until {
+			kept[name] = stamp
+		}
+	}
+	t.tombstones, t.highest = kept, max(t.highest, until)
+}
+
+// Since returns the names of the rows that were changed or deleted after a stamp.
+func (t *Table[R]) Since(at hlc.Time) (names []string) {
+	for name, r := range t.All {
+		if r.Changed().Time > at {
+			names = append(names, name)
+		}
+	}
+	for name, stamp := range t.tombstones {
+		if stamp.Time > at {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Copy returns a copy-on-write snapshot of the rows, without the tombstones, in constant time.
+func (t *Table[R]) Copy() Table[R] {
+	return Table[R]{rows: *t.rows.Copy(), bytes: t.bytes, highest: t.highest}
+}
+
+// Adopt replaces the rows with those of a snapshot, and keeps the tombstones. The snapshot must not be used afterward.
+func (t *Table[R]) Adopt(snapshot *Table[R]) { t.rows, t.bytes = snapshot.rows, snapshot.bytes }

@@ -1,0 +1,57 @@
+package memtable
+
+// Rows is the part of a Table or State that an UndoLog uses.
+type Rows[R Row] interface {
+	Get(name string) (R, bool)
+	Put(name string, r R) R
+	Remove(name string) R
+}
+
+// UndoLog records the rows that a transaction has changed, with their previous values. The zero value is an empty log.
+type UndoLog[R Row] struct {
+	Changes []Change[R]     // in the order of each row's first change
+	index   map[string]bool // the names in Changes; nil while there are few
+}
+
+// Change is a row's condition before a transaction.
+type Change[R Row] struct {
+	Name    string
+	Existed bool
+	old     R
+}
+
+// Touch saves a row's value before the transaction modifies the row, and reports whether this is the row's first change.
+func (u *UndoLog[R]) Touch(t Rows[R], name string) bool {
+	if u.index == nil {
+		for i := range u.Changes {
+			if u.Changes[i].Name == name {
+				return false
+			}
+		}
+	} else if u.index[name] {
+		return false
+	}
+	old, had := t.Get(name)
+	u.Changes = append(u.Changes, Change[R]{name, had, old})
+	if len(u.Changes) == 16 {
+		u.index = map[string]bool{}
+		for _, c := range u.Changes {
+			u.index[c.Name] = true
+		}
+	} else if u.index != nil {
+		u.index[name] = true
+	}
+	return true
+}
+
+// Undo restores the previous values and empties the log.
+func (u *UndoLog[R]) Undo(t Rows[R]) {
+	for _, c := range u.Changes {
+		if c.Existed {
+			t.Put(c.Name, c.old)
+		} else {
+			t.Remove(c.Name)
+		}
+	}
+	*u = UndoLog[R]{}
+}

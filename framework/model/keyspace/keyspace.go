@@ -1,0 +1,41 @@
+// Package keyspace assigns the reserved ranges of an object's state keys. The station keeps its own per-object data in these
+// ranges, so that the data is committed, replicated and exported with the script's keys, on any storage plugin. Scripts and
+// operators can neither read nor set reserved keys.
+//
+// In key order, the ranges are:
+//
+//	Reserved + due time    waiting jobs (see package jobs)
+//	Reserved + "failed "   permanently failed jobs
+//	EmailCounts            the number of recent email recipients
+//	Expiry + key           the expiration time of a key
+package keyspace
+
+import (
+	"strings"
+
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+const (
+	// Reserved is the prefix of all reserved keys, which therefore sort before all other keys.
+	Reserved = "\x00"
+	// JobsEnd sorts after all job keys and before all other reserved keys.
+	JobsEnd = Reserved + "g"
+	// EmailCounts is the key that holds an object's recipient counts, one per minute, keyed by Unix time in minutes.
+	EmailCounts = Reserved + "mails"
+	// Expiry is the prefix of the keys that hold expiration times. The rest of such a key is the key that expires.
+	Expiry = Reserved + "~"
+	// Last is a valid key that sorts after the reserved keys in use, so a storage.StateQuery that starts after Last skips them.
+	Last = Reserved + "\U0010FFFF"
+	// End sorts after all reserved keys, and is the smallest key that a script can use.
+	End = "\x01"
+)
+
+// MaxExpiring is the maximum length in bytes of a key that expires.
+const MaxExpiring = storage.MaxKey - len(Expiry)
+
+// IsReserved reports whether a key belongs to the station.
+func IsReserved(key string) bool { return strings.HasPrefix(key, Reserved) }
+
+// IsJob reports whether a key is in the range of the jobs.
+func IsJob(key string) bool { return IsReserved(key) && key < JobsEnd }

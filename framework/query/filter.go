@@ -1,0 +1,189 @@
+package query
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+)
+
+// Limits of a filter.
+const (
+	MaxConditions   = 16
+	MaxSearchFields = 16
+)
+
+// AllFields is the field name that searches a row's whole value.
+const AllFields = "*"
+
+// Filter selects the rows that satisfy all of its conditions and contain all of its search words. The zero value selects every row.
+type Filter struct {
+	conditions []condition
+	words      []string // folded
+	within     *projection
+}
+
+// condition selects the rows whose cell is in a range or a list.
+type condition struct {
+	field    *projection
+	from, to string   // the range from <= cell < to; used if list is nil
+	list     []string // sorted
+	negated  bool
+}
+
+// NewFilter parses a filter. where is empty or JSON: one condition, such as ["total", ">=", 100], or an array of conditions. The
+// words in search are looked for in the fields that within names. Error messages are suitable for the author of the query.
+func NewFilter(where, search string, within []string) (f Filter, err error) {
+	f.conditions, err = parseWhere(where)
+	if err != nil {
+		return Filter{}, err
+	}
+	if len(within) > MaxSearchFields {
+		return Filter{}, fmt.Errorf("within is limited to %d fields", MaxSearchFields)
+	}
+	if search != "" && len(within) == 0 {
+		return Filter{}, ErrNoSearchFields
+	}
+	if slices.Contains(within, AllFields) {
+		within = []string{WholeValue}
+	}
+	f.within, err = newProjection(forSearching, within...)
+	if err != nil {
+		return Filter{}, fmt.Errorf("within: %w", err)
+	}
+	f.words = strings.Fields(string(appendFolded(nil, search)))
+	slices.Sort(f.words)
+	f.words = slices.Compact(f.words)
+	return f, nil
+}
+
+// ErrNoSearchFields is returned for a search that does not name its fields.
+var ErrNoSearchFields = errors.New(`search requires within, which is a list of fields, or "*" for all fields`)
+
+// isList reports whether v is an array. An empty object also counts, because that is how an empty Lua table is encoded.
+func isList(v gjson.Result) bool { return v.IsArray() || v.Raw == "{}" }
+
+func items(list gjson.Result) []gjson.Result {
+	if !list.IsArray() {
+		return nil
+	}
+	return list.Array()
+}
+
+func parseWhere(where string) ([]condition, error) {
+	if where == "" {
+		return nil, nil
+	}
+	if !json.Valid([]byte(where)) { // unlike gjson, encoding/json limits the nesting depth
+		return nil, errors.New(`where is not valid JSON; a condition looks like ["status", "=", "open"]`)
+	}
+	all := gjson.Parse(where)
+	if !isList(all) {
+		return nil, errors.New("where must be a condition or a list of conditions; a condition lists a field, an operator and a value")
+	}
+	list := items(all)
+	if len(list) > 0 && list[0].Type != gjson.JSON {
+		list = []gjson.Result{all}
+	}
+	if len(list) > MaxConditions {
+		return nil, fmt.Errorf("where is limited to %d conditions", MaxConditions)
+	}
+	conditions := make([]condition, len(list))
+	for i := range list {
+		if err := conditions[i].parse(items(list[i])); err != nil {
+			return nil, fmt.Errorf("condition %d: %w", i+1, err)
+		}
+	}
+	return conditions, nil
+}
+
+func (c *condition) parse(parts []gjson.Result) (err error) {
+	if len(parts) == 2 && slices.Contains(operators, parts[1].Str) {
+		return errors.New("the value is missing; to match a missing field, compare with null (json.null in Lua)")
+	}
+	if len(parts) != 3 || parts[0].Type != gjson.String {
+		return errors.New("expected a list of three items: a field, an operator and a value")
+	}
+	c.field, err = newProjection(forComparing, parts[0].Str)
+	if err != nil {
+		return err
+	}
+	operator, value := parts[1].Str, parts[2]
+	switch {
+	case !slices.Contains(operators, operator):
+		return fmt.Errorf("there is no operator %s; use one of %s", textutil.Clip(parts[1].Raw, 64), strings.Join(operators, " "))
+	case operator == "in":
+		return c.parseList(value)
+	case value.Type == gjson.JSON:
+		return errNotScalar
+	case value.Type == gjson.Null && operator != "=" && operator != "!=":
+		return errors.New(`null can be compared only with "=" and "!="`)
+	}
+	cell := string(appendExact(nil, value))
+	next := cell + "\x00" // the smallest string that is greater than cell
+	switch operator {
+	case "=", "!=":
+		c.list, c.negated = []string{cell}, operator == "!="
+	case "<":
+		c.from, c.to = cell[:1], cell
+	case "<=":
+		c.from, c.to = cell[:1], next
+	case ">":
+		c.from, c.to = next, string(cell[0]+1)
+	case ">=":
+		c.from, c.to = cell, string(cell[0]+1)
+	}
+	return nil
+}
+
+var operators = []string{"=", "!=", "<", "<=", ">", ">=", "in"}
+
+var errNotScalar = errors.New("a field can be compared only with a string, a number, a boolean or null")
+
+func (c *condition) parseList(values gjson.Result) error {
+	if !isList(values) {
+		return errors.New(`the operator "in" requires a list of values`)
+	}
+	c.list = []string{}
+	for _, v := range items(values) {
+		if v.Type == gjson.JSON {
+			return errNotScalar
+		}
+		c.list = append(c.list, string(appendExact(nil, v)))
+	}
+	slices.Sort(c.list)
+	return nil
+}
+
+// match returns the rows of a block that have the prefix and pass the filter, and adds the work to steps.
+func (f *Filter) match(b *block, prefix string, steps *int) rowSet {
+	rows := b.withPrefix(prefix)
+	*steps += 2
+	for i := 0; i < len(f.conditions) && !rows.empty(); i++ {
+		c := &f.conditions[i]
+		col := b.column(c.field, steps)
+		*steps += 8 + 4*min(len(c.list), col.distinct()) + len(col.cells)/1024
+		switch {
+		case c.list == nil:
+			rows.intersect(col.between(c.from, c.to))
+		case c.negated:
+			rows.subtract(col.among(c.list))
+		default:
+			rows.intersect(col.among(c.list))
+		}
+	}
+	if len(f.words) == 0 || rows.empty() {
+		return rows
+	}
+	col := b.column(f.within, steps)
+	for i := 0; i < len(f.words) && !rows.empty(); i++ {
+		*steps += 8 + len(col.cells)/64
+		rows.intersect(col.containing(f.words[i]))
+	}
+	return rows
+}
