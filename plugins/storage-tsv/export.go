@@ -24,9 +24,6 @@ func (s *Store) Export(_ context.Context, name id.Object) (io.ReadCloser, error)
 			return nil, errs.New(errs.NotFound, "", "Object %q does not exist.", name)
 		}
 		e, err := s.openExport(o)
-		if s.unsealed(o, err) {
-			e, err = s.openExport(o)
-		}
 		if err != nil {
 			return nil, err
 		}
@@ -48,7 +45,7 @@ type export struct {
 	view
 	s        *Store
 	o        *object
-	state    []storage.StateChange
+	state    *stateView
 	log      *logView
 	versions []storage.Version    // newest first; pending versions include their source
 	files    []storage.FileChange // pending files include their upload IDs; the flusher may since have renamed the uploads
@@ -66,18 +63,19 @@ const maxHeld = 512
 // openExport takes the snapshot while holding o.files, which blocks flushes. Concurrent commits are not part of the
 // snapshot. An object can have more files than the process has file descriptors, so each file is opened only when it is
 // exported or when the flusher is about to change it.
-func (s *Store) openExport(o *object) (*export, error) {
+func (s *Store) openExport(o *object) (_ *export, err error) {
 	o.files.Lock()
 	defer o.files.Unlock()
 	e := &export{view: o.snapshot(), s: s, o: o, held: map[string]vfs.File{}}
-	v, err := s.viewState(o, e.view)
+	e.state, err = s.viewState(o, e.view)
 	if err != nil {
 		return nil, err
 	}
-	defer v.close()
-	if err := s.eachKept(v, func(c storage.StateChange) { e.state = append(e.state, c) }); err != nil {
-		return nil, err
-	}
+	defer func() {
+		if err != nil {
+			e.state.close()
+		}
+	}()
 	e.versions, err = s.versionsIn(o, &e.view, 0, math.MaxInt)
 	if err != nil {
 		return nil, err
@@ -143,6 +141,7 @@ func (e *export) close() {
 	e.o.files.Lock()
 	defer e.o.files.Unlock()
 	e.o.exports = slices.DeleteFunc(e.o.exports, func(other *export) bool { return other == e })
+	e.state.close()
 	e.log.close()
 	for _, f := range e.held {
 		if f != nil {
@@ -165,7 +164,7 @@ func (e *export) write(w io.Writer) error {
 		files = append(files, f.File)
 	}
 	for _, step := range []func() error{
-		func() error { return a.State(e.state) },
+		func() error { return e.keys(a) },
 		func() error { return a.Versions(e.versions, e.source) },
 		func() error { return a.Files(files, e.content) },
 		func() error { return e.entries(a) },
@@ -176,6 +175,19 @@ func (e *export) write(w io.Writer) error {
 		}
 	}
 	return nil
+}
+
+// keys writes the state.
+func (e *export) keys(a *archive.Writer) error {
+	each := func(add func(storage.StateChange) error) error { return e.s.eachKept(e.state, add) }
+	err := a.StreamState(each)
+	if !e.s.unsealed(e.o, err) {
+		return err
+	}
+	for i := range e.state.files {
+		e.state.files[i].sorted = false
+	}
+	return a.StreamState(each)
 }
 
 // source returns the source code of a version.

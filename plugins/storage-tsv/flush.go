@@ -184,9 +184,18 @@ func (s *Store) pauseAfter(took time.Duration) time.Duration {
 	return min(max(s.flushDelay, pauseRatio*took), pauseRatio*s.flushDelay)
 }
 
-// round flushes the pending commits. It then runs a checkpoint if a segment is full, a log is oversized or the all
-// argument is true. Calls to round must not overlap.
+// round flushes the pending commits and then merges the queued state files. Calls to round must not overlap.
 func (s *Store) round(all bool) error {
+	err := s.flush(all)
+	if !s.dead.Load() {
+		s.mergeAll(all)
+	}
+	return err
+}
+
+// flush flushes the pending commits. It then runs a checkpoint if a segment is full, a log is oversized or the all
+// argument is true.
+func (s *Store) flush(all bool) error {
 	s.journalMu.Lock()
 	var err error
 	if all {
@@ -218,9 +227,6 @@ func (s *Store) round(all bool) error {
 		if all { // an unhealthy store receives no commits, so no commit would ever clear the journal's error
 			s.setHealth(journalPart, nil)
 		}
-	}
-	if !s.dead.Load() {
-		s.mergeAll(all)
 	}
 	return err
 }

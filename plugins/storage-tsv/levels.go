@@ -241,6 +241,9 @@ func (s *Store) mergeObject(o *object) error {
 		if s.unsealed(o, err) {
 			return s.mergeObject(o)
 		}
+		if errors.Is(err, errDeleted) {
+			return nil
+		}
 		if err != nil {
 			return err
 		}
@@ -299,11 +302,12 @@ func (s *Store) mergeWhereDue(o *object, to level) error {
 func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 	above := &v.files[to+1]
 	name := o.levelPath(to)
-	var forgotten hlc.Time
-	if to == base { // no older file exists that could resurrect a deleted key
-		forgotten = o.flushed.Forgotten
+	m := merge{files: []*stateFile{above, &v.files[to]}}
+	if to == base {
+		m.forgotten = o.flushed.Forgotten // no older file exists that could resurrect a deleted key
+		m.pause = s.pauseMerge(o, v.Incarnation)
 	}
-	if err := s.merge(name+".tmp", forgotten, above, &v.files[to]); err != nil {
+	if err := s.merge(name+".tmp", &m); err != nil {
 		return err
 	}
 	if to+1 == recent && above.f != nil {
@@ -338,14 +342,70 @@ func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 	return err
 }
 
-// merge combines the given files, ordered newest first, into one sorted and synced file, which is removed on failure.
-// Unreadable lines are copied unchanged for manual recovery. Tombstones dated at or before the forgotten time are dropped.
-func (s *Store) merge(name string, forgotten hlc.Time, files ...*stateFile) error {
+// errDeleted ends a merge whose object was deleted in the meantime.
+var errDeleted = errors.New("the object was deleted")
+
+// pauseMerge returns the pause function for a merge into base.tsv. Such a merge rewrites the object's whole state, so it
+// stops to flush full segments; otherwise the commits of all objects would soon wait in waitForRoom. Flushing is safe
+// because it appends only to state.tsv, which this merge neither reads nor removes.
+//
+// The pauses end once the object's own state.tsv exceeds a segment, because the next merge sorts that file in memory.
+func (s *Store) pauseMerge(o *object, incarnation uint64) func(written int64) error {
+	next := s.mergeStep
+	deleted := func() bool { return o.snapshot().Incarnation != incarnation }
+	return func(written int64) error {
+		if written < next {
+			return nil
+		}
+		next = written + s.mergeStep
+		if deleted() {
+			return errDeleted
+		}
+		s.journalMu.Lock()
+		full := len(s.journal.Sealed) > 0
+		s.journalMu.Unlock()
+		if !full {
+			return nil
+		}
+		err := s.flush(false)
+		switch {
+		case s.dead.Load():
+			return errors.Join(errors.New("storage has stopped"), err)
+		case deleted(): // the flush may have removed the object's files
+			return errDeleted
+		case err != nil || s.recentSize(o) > s.segmentSize: // the next round retries a failed flush and logs the error
+			next = math.MaxInt64
+		}
+		return nil
+	}
+}
+
+// recentSize returns the size of an object's state.tsv, or 0 if the file cannot be opened.
+func (s *Store) recentSize(o *object) int64 {
+	o.files.Lock()
+	defer o.files.Unlock()
+	t, _ := s.openLevel(o, recent) // the next flush or merge reports an unusable file
+	if t.f != nil {
+		_ = t.f.Close() // read-only
+	}
+	return t.size
+}
+
+// merge describes a merge of state files.
+type merge struct {
+	files     []*stateFile              // newest first
+	forgotten hlc.Time                  // tombstones dated at or before this time are dropped
+	pause     func(written int64) error // if not nil, is called after each line; an error ends the merge
+}
+
+// merge combines files into one sorted and synced file, which is removed on failure. Unreadable lines are copied unchanged
+// for manual recovery.
+func (s *Store) merge(name string, m *merge) error {
 	w, err := vfs.NewWriter(s.fs, name)
 	if err != nil {
 		return err
 	}
-	if err = mergeLines(w, forgotten, files); err == nil {
+	if err = m.write(w); err == nil {
 		err = w.Finish()
 	}
 	if err != nil {
@@ -355,10 +415,10 @@ func (s *Store) merge(name string, forgotten hlc.Time, files ...*stateFile) erro
 	return err
 }
 
-func mergeLines(w *vfs.Writer, forgotten hlc.Time, files []*stateFile) error {
+func (m *merge) write(w *vfs.Writer) error {
 	line := []byte(text.StateHeader)
 	var runs []run
-	for _, t := range files {
+	for _, t := range m.files {
 		if t.f == nil {
 			continue
 		}
@@ -375,7 +435,7 @@ func mergeLines(w *vfs.Writer, forgotten hlc.Time, files []*stateFile) error {
 		if end != nil && !errors.Is(end, io.EOF) {
 			return end
 		}
-		if end == nil && (!it.Deleted || forgotten == 0 || it.Stamp.Time > forgotten) {
+		if end == nil && (!it.Deleted || m.forgotten == 0 || it.Stamp.Time > m.forgotten) {
 			line = append(append(line, it.line...), '\n')
 		}
 		if _, err := w.Write(line); err != nil {
@@ -386,5 +446,11 @@ func mergeLines(w *vfs.Writer, forgotten hlc.Time, files []*stateFile) error {
 			return err
 		}
 		line = line[:0]
+		if m.pause == nil {
+			continue
+		}
+		if err := m.pause(w.Size); err != nil {
+			return err
+		}
 	}
 }

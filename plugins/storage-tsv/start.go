@@ -265,7 +265,10 @@ func (s *Store) dropOlder(o *object) error {
 		s.observe(stamp.Time) // never reissue the stamp of a lost commit
 	}
 	err := s.readState(o, func(v *stateView) error {
-		return s.eachChange(v, false, func(c storage.StateChange) { hold(keys, c.Key, c.Stamp) })
+		return s.eachChange(v, false, func(c storage.StateChange) error {
+			hold(keys, c.Key, c.Stamp)
+			return nil
+		})
 	})
 	v := o.snapshot()
 	if v.onDisk { // no lock needed during startup

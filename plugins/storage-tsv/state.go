@@ -14,28 +14,48 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// Load implements storage.Storage. It merges the state files with the pending commits.
-func (s *Store) Load(_ context.Context, name id.Object) (storage.Object, error) {
-	return reading(s, "storage.Load", name, nil, func(o *object) (out storage.Object, err error) {
-		err = s.readState(o, func(v *stateView) error {
-			out = storage.Object{ObjectInfo: v.ObjectInfo, Boot: s.boot, Entries: v.own}
-			return s.eachKept(v, func(c storage.StateChange) { out.State = append(out.State, c) })
+// Load implements storage.Storage.
+func (s *Store) Load(ctx context.Context, name id.Object) (out storage.Object, err error) {
+	begin := func(o storage.Object) error {
+		out = o
+		return nil
+	}
+	add := func(c storage.StateChange) error {
+		out.State = append(out.State, c)
+		return nil
+	}
+	if err := s.LoadStream(ctx, name, begin, add); err != nil {
+		return storage.Object{}, err
+	}
+	return out, nil
+}
+
+// LoadStream implements storage.StreamLoader. It merges the state files with the pending commits, and holds no lock on the
+// object while it does so. It starts over if a file turns out to be unsorted.
+func (s *Store) LoadStream(_ context.Context, name id.Object, begin func(storage.Object) error, add func(storage.StateChange) error) error {
+	_, err := reading(s, "storage.Load", name, nil, func(o *object) (struct{}, error) {
+		return struct{}{}, s.readState(o, func(v *stateView) error {
+			if err := begin(storage.Object{ObjectInfo: v.ObjectInfo, Boot: s.boot, Entries: v.own}); err != nil {
+				return err
+			}
+			return s.eachKept(v, add)
 		})
-		return out, err
 	})
+	return err
 }
 
-// eachKept calls use for every key of an object, except for expired tombstones.
-func (s *Store) eachKept(v *stateView, use func(storage.StateChange)) error {
-	return s.eachChange(v, true, func(c storage.StateChange) {
-		if !v.forgot(c.Deleted, c.Stamp) {
-			use(c)
+// eachKept is like eachChange, but includes the pending commits and omits expired tombstones.
+func (s *Store) eachKept(v *stateView, use func(storage.StateChange) error) error {
+	return s.eachChange(v, true, func(c storage.StateChange) error {
+		if v.forgot(c.Deleted, c.Stamp) {
+			return nil
 		}
+		return use(c)
 	})
 }
 
-// eachChange calls use for every key of an object in bytewise order, including tombstones.
-func (s *Store) eachChange(v *stateView, pending bool, use func(storage.StateChange)) error {
+// eachChange calls use for every key of an object in bytewise order, including tombstones. It stops at the first error.
+func (s *Store) eachChange(v *stateView, pending bool, use func(storage.StateChange) error) error {
 	next, err := s.state(v, keyRange{}, pending)
 	if err != nil {
 		return err
@@ -48,7 +68,9 @@ func (s *Store) eachChange(v *stateView, pending bool, use func(storage.StateCha
 		if err != nil {
 			return err
 		}
-		use(it.StateChange)
+		if err := use(it.StateChange); err != nil {
+			return err
+		}
 	}
 }
 

@@ -40,6 +40,7 @@ const (
 	syncAllAbove    = 64                    // a checkpoint that covers more than this many objects syncs the whole file system
 	recentOver      = 64 << 10              // size above which state.tsv is merged
 	middleOver      = 512 << 10             // minimum size at which middle.tsv is merged
+	mergeStep       = 1 << 20               // bytes that a merge into base.tsv writes between two checks for a full segment
 )
 
 // Store implements storage.Storage on a folder of TSV files.
@@ -56,6 +57,7 @@ type Store struct {
 	flushDelay   time.Duration
 	scan         scanLimits
 	levels       levelSizes
+	mergeStep    int64
 	syncAllAbove int
 	uploadTTL    time.Duration
 	manual       bool // disables the flusher goroutine; the test calls round
@@ -95,7 +97,10 @@ type Store struct {
 	journalMu sync.Mutex
 }
 
-var _ storage.Storage = (*Store)(nil)
+var (
+	_ storage.Storage      = (*Store)(nil)
+	_ storage.StreamLoader = (*Store)(nil)
+)
 
 // New returns an unconfigured store. version is the plugin version that Info reports.
 func New(log *slog.Logger, version string) *Store {
@@ -115,6 +120,7 @@ func New(log *slog.Logger, version string) *Store {
 		now:          time.Now,
 		scan:         scanLimits{lines: 100_000, bytes: 4 << 20, time: 250 * time.Millisecond},
 		levels:       levelSizes{recentOver, middleOver},
+		mergeStep:    mergeStep,
 	}
 	s.fatal = func(err error) {
 		s.log.Error("storage is exiting because recent writes may not be durable", "error", err)

@@ -84,7 +84,7 @@ type Error struct {
 	Line       int           // line number in the script, or 0
 	Traceback  string        // script traceback, for callers who may see the source
 	Allow      []string      // MethodNotAllowed only: the supported methods
-	RetryAfter time.Duration // Busy only: how long to wait before retrying
+	RetryAfter time.Duration // Busy and Unavailable only: how long to wait before retrying
 
 	Op  string // failed operation, such as "storage.Commit"; logged but not sent to clients
 	Err error  // underlying cause; logged but never sent

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -85,18 +86,35 @@ func (c *Calls) Load(ctx context.Context, object id.Object) (o storage.Object, e
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s, err := pluginrpc.Open(ctx, c.conn(), service, "Load", object)
-	if err == nil {
-		err = s.RecvMsg(&o)
+	if err != nil {
+		return o, pluginrpc.FromStatus(err)
 	}
-	for err == nil {
-		var more storage.Object
-		err = s.RecvMsg(&more)
-		o.State = append(o.State, more.State...)
+	var parts [][]storage.StateChange // joined at the end, because growing one large slice would allocate five times its size
+	for {
+		var part loadPart
+		err := s.RecvMsg(&part)
+		if errors.Is(err, io.EOF) {
+			o.State = slices.Concat(parts...)
+			return o, nil
+		}
+		if err != nil {
+			return storage.Object{}, pluginrpc.FromStatus(err)
+		}
+		if parts == nil || part.Restart {
+			o, parts = part.Object, nil
+		}
+		shareStations(part.State)
+		parts = append(parts, part.State)
 	}
-	if errors.Is(err, io.EOF) {
-		return o, nil
+}
+
+// shareStations makes consecutive stamps from the same station share one string, which saves an allocation per key in the kernel.
+func shareStations(state []storage.StateChange) {
+	for i := 1; i < len(state); i++ {
+		if previous := state[i-1].Stamp.Station; state[i].Stamp.Station == previous {
+			state[i].Stamp.Station = previous
+		}
 	}
-	return storage.Object{}, pluginrpc.FromStatus(err)
 }
 
 // State implements storage.Storage.

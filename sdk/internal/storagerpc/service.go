@@ -72,22 +72,58 @@ var service = &grpc.ServiceDesc{
 	},
 }
 
+// loadPart is one message in the response to Load. Only the first part, and a part that restarts, has the object's metadata.
+type loadPart struct {
+	storage.Object
+	Restart bool // the receiver discards the earlier parts
+}
+
 // load sends an object in several messages, because the object's state may exceed the message size limit.
 func load(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
-	part, err := s.Load(stream.Context(), object)
+	var part loadPart
+	size := 0
+	begin := func(o storage.Object) error {
+		part, size = loadPart{Object: o, Restart: true}, 0
+		return nil
+	}
+	add := func(c storage.StateChange) error {
+		if size >= loadChunk {
+			if err := stream.SendMsg(&part); err != nil {
+				return err
+			}
+			part, size = loadPart{Object: storage.Object{State: part.State[:0]}}, 0
+		}
+		part.State = append(part.State, c)
+		size += len(c.Key) + len(c.Value) + 64
+		return nil
+	}
+	loader, ok := s.(storage.StreamLoader)
+	if !ok {
+		loader = wholeLoader{s}
+	}
+	if err := loader.LoadStream(stream.Context(), object, begin, add); err != nil {
+		return err
+	}
+	return stream.SendMsg(&part)
+}
+
+// wholeLoader implements storage.StreamLoader for a store that can only load an object at once.
+type wholeLoader struct{ storage.Storage }
+
+func (w wholeLoader) LoadStream(
+	ctx context.Context, object id.Object, begin func(storage.Object) error, add func(storage.StateChange) error,
+) error {
+	o, err := w.Load(ctx, object)
 	if err != nil {
 		return err
 	}
-	for rest := part.State; ; part = (storage.Object{}) {
-		n := 0
-		for size := 0; size < loadChunk && n < len(rest); n++ {
-			size += len(rest[n].Key) + len(rest[n].Value) + 64
-		}
-		part.State, rest = rest[:n], rest[n:]
-		if err := stream.SendMsg(&part); err != nil || len(rest) == 0 {
-			return err
-		}
+	state := o.State
+	o.State = nil
+	err = begin(o)
+	for i := 0; err == nil && i < len(state); i++ {
+		err = add(state[i])
 	}
+	return err
 }
 
 func writeFile(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
