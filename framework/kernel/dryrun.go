@@ -170,21 +170,13 @@ func (t *dryRun) adopt(name id.Object) *object {
 	return own
 }
 
-// copy returns a snapshot of a real object, taken between two calls. A cold object stays cold.
+// copy returns a snapshot of a real object.
 func (t *dryRun) copy(name id.Object) (*live, error) {
 	began := time.Now()
 	if err := t.roomForObject(); err != nil {
 		return nil, err
 	}
-	l, err := t.copyWarm(name)
-	if l == nil && err == nil {
-		if l, err = t.copyCold(name); err == nil && t.files { // a call may have run between reading the state and the files
-			var warm *live
-			if warm, err = t.copyWarm(name); warm != nil {
-				l = warm
-			}
-		}
-	}
+	l, err := t.snapshot(name)
 	if err != nil {
 		return nil, err
 	}
@@ -195,19 +187,21 @@ func (t *dryRun) copy(name id.Object) (*live, error) {
 	return l, nil
 }
 
-// copyWarm returns a snapshot of the state in memory, or nil if the object is cold.
-func (t *dryRun) copyWarm(name id.Object) (l *live, err error) {
+// snapshot copies an object's state between two calls, loading the object if it is cold. An object without a mailbox, which
+// only a draft can run on, is read from storage.
+func (t *dryRun) snapshot(name id.Object) (l *live, err error) {
 	o, _ := t.station.lookUp(name)
 	if o == nil {
-		return nil, nil
+		o = &object{d: t.station, id: name}
+		l, err = o.read(t.ctx)
+		if err == nil && t.files {
+			l.files, err = o.loadFiles(t.ctx)
+		}
+		return l, err
 	}
 	err = o.between(t.ctx, t.station.Limits.Time, &task{
-		rank:       rankInternal,
-		memoryOnly: true,
+		rank: rankInternal,
 		work: func(ctx context.Context, o *object) (*pending, error) {
-			if o.live == nil {
-				return o.latest, nil
-			}
 			if t.files {
 				if _, err := o.fileTable(ctx); err != nil {
 					return o.latest, err
@@ -217,19 +211,6 @@ func (t *dryRun) copyWarm(name id.Object) (l *live, err error) {
 			return o.latest, nil
 		},
 	})
-	return l, err
-}
-
-// copyCold reads a snapshot from storage.
-func (t *dryRun) copyCold(name id.Object) (*live, error) {
-	stored, err := t.Store.Load(t.ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	l := newLive(stored)
-	if t.files {
-		l.files, err = (&object{d: t.station, id: name}).loadFiles(t.ctx)
-	}
 	return l, err
 }
 

@@ -30,7 +30,7 @@ func (d *Dispatcher) Load() Load {
 	l := Load{Running: int(d.slots.held.Load()), VMs: int(d.vms.Load())}
 	for _, o := range d.mailboxes() {
 		o.mu.Lock()
-		n := len(o.queue)
+		n := o.queued()
 		o.mu.Unlock()
 		l.Waiting += n
 		l.Longest = max(l.Longest, n)
@@ -88,7 +88,7 @@ func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
 	// o.live is read only while the object is not busy, because no worker can change o.live then.
 	return model.Status{
 		Running: o.busy || o.waiting+o.running > 0,
-		Queued:  len(o.queue),
+		Queued:  o.queued(),
 		Warm:    o.busy || o.live != nil,
 		Retries: int(o.retries.Load()),
 	}, nil

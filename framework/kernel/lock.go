@@ -83,7 +83,7 @@ func (d *Dispatcher) awaitUnlocked(ctx context.Context, name id.Object) error {
 		rank:       rankInternal,
 		memoryOnly: true,
 		exclusive:  true,
-		work:       func(context.Context, *object) (*pending, error) { return nil, nil },
+		work:       noWork,
 	})
 }
 

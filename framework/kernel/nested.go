@@ -42,8 +42,8 @@ func IsUnexpected(err error) bool {
 	return false
 }
 
-func (tx *transaction) invoke(c model.Call) (model.Result, error) {
-	d := tx.o.d
+func (tx *transaction) invoke(c model.Call) (r model.Result, err error) {
+	d, spent := tx.o.d, tx.task.loadWait
 	if tx.slotless {
 		return model.Result{}, abandoned()
 	}
@@ -51,29 +51,44 @@ func (tx *transaction) invoke(c model.Call) (model.Result, error) {
 	if err != nil {
 		return model.Result{}, err
 	}
-	ctx, cancel := context.WithDeadline(context.Background(), c.Deadline)
+	due := c.Deadline
+	ctx, cancel := context.WithDeadline(context.Background(), due)
 	defer cancel()
 	d.slots.release()
-	defer func() { tx.slotless = d.slots.acquire(ctx) != nil }()
+	defer func() {
+		tx.task.excludeLoad(r.LoadWait)
+		ctx, cancel := context.WithDeadline(context.Background(), due.Add(r.LoadWait))
+		defer cancel()
+		tx.slotless = d.slots.acquire(ctx) != nil
+	}()
 	// The call may reveal any data that this object has committed, so that data must be durable first.
 	if err := tx.o.latest.acknowledged(ctx); err != nil {
 		return model.Result{}, err
 	}
+	// The callee enforces c.Deadline. This context leaves room for a load.
+	ctx, stop := context.WithDeadline(context.Background(), due.Add(model.MaxLoadWait-spent))
+	defer stop()
 	if to != d.Station {
+		began := time.Now()
 		tx.o.callsRemote.Store(true)
-		r, err := d.Peers.Forward(ctx, to, c)
+		r, err = d.Peers.Forward(ctx, to, c)
 		tx.o.callsRemote.Store(false)
+		if err != nil && errs.From(err).Code == codeLoading {
+			r.LoadWait = time.Since(began)
+		}
+		r.LoadWait = min(r.LoadWait, model.MaxLoadWait-spent)
 		tx.cannotRetry = tx.cannotRetry || !harmless(err)
 		tx.external = tx.external || r.Changed || err != nil && !harmless(err)
 		return r, err
 	}
-	t := &task{ctx: ctx, deadline: c.Deadline, call: &c, caller: tx.o}
-	r, err := d.invoke(t)
+	t := &task{ctx: ctx, deadline: due, call: &c, caller: tx.o, loadWait: spent}
+	r, err = d.invoke(t)
 	tx.cannotRetry = tx.cannotRetry || t.cannotRetry || t.wrote && !harmless(err)
 	tx.external = tx.external || t.external || t.saved && !harmless(err)
 	if t.expired() != nil {
-		return model.Result{}, abandoned()
+		r, err = model.Result{}, abandoned()
 	}
+	r.LoadWait = t.loadWait - spent
 	return r, err
 }
 

@@ -45,6 +45,9 @@ type object struct {
 	since    time.Time     // when the object last stopped running on this station, or when the mailbox was created
 	fetching chan struct{} // see fetches; nil until first used
 
+	loading     *stateLoad // the load in progress, or nil; guarded by mu
+	loadWaiters int        // number of tasks that wait for a load, or are about to run after it; guarded by mu
+
 	awaits *task // the nested call that the running call is waiting for; guarded by d.graph
 
 	idleEntry *list.Element // element of warmCache.all; d.warm.mu guards this group of fields
@@ -88,8 +91,22 @@ func (o *object) serving() bool {
 }
 
 // do runs a task in the mailbox, waits until the commits that the task depends on are durable, and returns the task's
-// error. If the mailbox is free, the task runs on the caller's goroutine, which avoids waking another goroutine.
+// error. A task that finds the object cold leaves the mailbox, waits for the load and queues again.
 func (o *object) do(t *task) error {
+	err := o.attempt(t)
+	for t.load != nil {
+		err = t.awaitLoad()
+		if err == nil {
+			err = o.attempt(t)
+		}
+		o.leaveLoad()
+	}
+	return err
+}
+
+// attempt passes a task through the mailbox once. If the mailbox is free, the task runs on the caller's goroutine, which
+// avoids waking another goroutine.
+func (o *object) attempt(t *task) error {
 	t.object = o
 	due := t.deadline // t.deadline changes if the call is rerun
 	source, free, err := o.link(t)
@@ -132,7 +149,7 @@ func (o *object) enqueue(t *task) (source Source, free bool, err error) {
 	if o.state != stateOpen && t.writes() {
 		return Source{}, false, o.errNotOpen()
 	}
-	if t.writes() && t.rank == rankNew && len(o.queue)+o.inflight >= o.d.Limits.Waiting {
+	if t.writes() && t.rank == rankNew && o.queued()+o.inflight >= o.d.Limits.Waiting {
 		return Source{}, false, o.tooMany(o.d.Limits.Waiting)
 	}
 	if !o.busy && !o.blocks(t) {
@@ -146,6 +163,14 @@ func (o *object) enqueue(t *task) (source Source, free bool, err error) {
 	t.ended, t.queuedAt = make(chan struct{}), time.Now()
 	o.queue = slices.Insert(o.queue, o.behind(t.rank), t)
 	return Source{}, false, nil
+}
+
+// queued returns the number of tasks that wait in the mailbox or for a load. The caller holds o.mu.
+func (o *object) queued() int {
+	if o.loading == nil {
+		return len(o.queue)
+	}
+	return len(o.queue) + o.loadWaiters
 }
 
 func (o *object) tooMany(n int) error {
@@ -176,11 +201,11 @@ func (o *object) withdraw(t *task) bool {
 	return i >= 0
 }
 
-// isBusy reports whether the object has a worker or a detached call.
+// isBusy reports whether the object has a worker, a detached call or a load.
 func (o *object) isBusy() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.busy || o.waiting+o.running > 0
+	return o.busy || o.loading != nil || o.waiting+o.running+o.loadWaiters > 0
 }
 
 // runAlone runs a task on the caller's goroutine. Tasks that arrive during the run are handed to a new goroutine, so

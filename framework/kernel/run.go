@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
@@ -18,57 +19,68 @@ func (o *object) perform(t *task, source Source) {
 		t.err = tooLate(why, "The call timed out while waiting for earlier calls to finish.")
 		return
 	}
-	if !t.memoryOnly {
-		t.err = o.activate(t)
-		if t.err != nil {
-			return
-		}
+	if o.live == nil && !t.memoryOnly {
+		t.load = o.joinLoad()
+		return
 	}
 	if t.call == nil {
+		ctx, cancel := context.WithDeadline(t.ctx, t.deadline)
+		defer cancel()
 		before := o.latest
-		t.barrier, t.err = t.work(t.ctx, o)
+		t.barrier, t.err = t.work(ctx, o)
 		t.wrote = t.barrier != before
 		return
 	}
 	o.performCall(t, source)
 }
 
-// loadTime is the time limit for loading an object's state. It is longer than a call's time limit: if every call
-// restarted the load, a large object on a slow disk would never respond.
-const loadTime = 30 * time.Second
+// stateLoad is a background load of a cold object's state. It has no time limit and does not occupy the mailbox.
+type stateLoad struct {
+	done chan struct{} // closed when the load has ended
+	err  error
+}
 
-// activate loads the object's state if the object is cold.
-func (o *object) activate(t *task) error {
-	if o.live != nil {
-		return nil
-	}
-	if drained := o.whenDrained(); drained != nil {
-		if why := t.wait(drained); why != nil {
-			return tooLate(why, "The call timed out while waiting for earlier changes to be saved.")
-		}
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), max(time.Until(t.deadline), loadTime))
-	defer cancel()
-	l, err := o.read(ctx)
-	if err != nil {
-		return err
-	}
-	if o.d.StartEpoch != nil {
-		l.files, err = o.loadFiles(ctx) // the files' stamps are part of the Tip
-		if err != nil {
-			return err
-		}
-	}
-	if l.info.Due > 0 {
-		o.d.Jobs.Due(o.id, l.info.Due) // a commit may have been stored without an acknowledgment
-	}
+// joinLoad returns the object's load, starting it if necessary. The caller is the worker, and its task must call leaveLoad.
+func (o *object) joinLoad() *stateLoad {
 	o.mu.Lock()
-	o.live, o.latest, o.planned = l, nil, 0
-	o.mu.Unlock()
-	if why := t.expired(); why != nil {
-		return tooLate(why, "Loading the object's data took too long. The data is loaded now, so try again.")
+	defer o.mu.Unlock()
+	o.loadWaiters++
+	if o.loading == nil {
+		o.loading = &stateLoad{done: make(chan struct{})}
+		go o.runLoad(o.loading)
 	}
-	return nil
+	return o.loading
+}
+
+// leaveLoad undoes joinLoad. Until then the object is not evicted, so each task that has waited gets to run.
+func (o *object) leaveLoad() {
+	o.mu.Lock()
+	o.loadWaiters--
+	if o.idle() {
+		o.d.warm.markIdle(o)
+	}
+	o.mu.Unlock()
+	o.d.warm.trim()
+}
+
+// runLoad reads the state, and then installs it from the mailbox.
+func (o *object) runLoad(load *stateLoad) {
+	defer close(load.done)
+	l, err := o.read(o.d.loads)
+	if err != nil && o.d.loads.Err() != nil {
+		err = errStopping()
+	}
+	load.err = err
+	install := func(context.Context, *object) (*pending, error) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if o.loading == load { // otherwise Imported has discarded the load
+			o.live, o.latest, o.planned, o.loading = l, nil, 0, nil
+		}
+		return nil, nil
+	}
+	// This fails only if the load was discarded and the mailbox was then dropped.
+	_ = o.between(context.Background(), math.MaxInt64, &task{rank: rankInternal, memoryOnly: true, work: install})
 }
 
 // read loads the state from storage. In a dry run it returns a snapshot of the real object.
@@ -76,8 +88,28 @@ func (o *object) read(ctx context.Context) (*live, error) {
 	if o.d.dryRun != nil {
 		return o.d.dryRun.copy(o.id)
 	}
+	if drained := o.whenDrained(); drained != nil {
+		select {
+		case <-drained:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 	stored, err := o.d.Store.Load(ctx, o.id)
-	return newLive(stored), err
+	if err != nil {
+		return nil, err
+	}
+	l := newLive(stored)
+	if o.d.StartEpoch != nil {
+		l.files, err = o.loadFiles(ctx) // the files' stamps are part of the Tip
+		if err != nil {
+			return nil, err
+		}
+	}
+	if l.info.Due > 0 {
+		o.d.Jobs.Due(o.id, l.info.Due) // a commit may have been stored without an acknowledgment
+	}
+	return l, nil
 }
 
 // whenDrained returns a channel that is closed once storage has processed all of the object's commits, or nil if no commit is

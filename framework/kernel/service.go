@@ -51,6 +51,13 @@ func (o *object) awaitOpen(t *task, refused error) error {
 			return errMoving(o.id)
 		}
 	}
+	// StartEpoch needs the state. Load it first, so that the wait does not count toward the time limit.
+	load := &task{ctx: t.ctx, deadline: t.deadline, loadWait: t.loadWait, rank: rankInternal, work: noWork}
+	err := o.do(load)
+	t.excludeLoad(load.loadWait - t.loadWait)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithDeadline(t.ctx, t.deadline)
 	defer cancel()
 	return o.d.StartEpoch(ctx, o.id)

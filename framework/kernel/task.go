@@ -27,6 +27,9 @@ type task struct {
 	ended    chan struct{} // closed once the task has run; nil if the task runs on the caller's goroutine
 	queuedAt time.Time     // when the task entered the queue
 
+	load     *stateLoad    // the load that the task must wait for before it can run, or nil
+	loadWait time.Duration // time that the task and its nested calls have waited for loads
+
 	// The remaining fields are set while the task runs.
 	source      Source // the source that ran; zero if the call did not start
 	result      model.Result
@@ -59,19 +62,40 @@ const (
 
 // between runs a task's work between two calls, with a timeout.
 func (o *object) between(ctx context.Context, timeout time.Duration, t *task) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	t.ctx = ctx
-	t.deadline, _ = ctx.Deadline()
+	t.ctx, t.deadline = ctx, time.Now().Add(timeout)
 	return o.do(t)
+}
+
+func noWork(context.Context, *object) (*pending, error) { return nil, nil }
+
+// awaitLoad waits for t.load, outside the task's time limit.
+func (t *task) awaitLoad() error {
+	load, began := t.load, time.Now()
+	t.load = nil
+	why := waitUntil(t.ctx, began.Add(model.MaxLoadWait-t.loadWait), load.done)
+	t.excludeLoad(time.Since(began))
+	if why == nil {
+		return load.err
+	}
+	e := errs.New(errs.Unavailable, codeLoading, "The object %q is still loading its data. Try again shortly.", t.object.id)
+	e.RetryAfter = 5 * time.Second
+	return e
+}
+
+const codeLoading = "object_loading"
+
+// excludeLoad extends the task's deadlines by time spent waiting for a load.
+func (t *task) excludeLoad(waited time.Duration) {
+	t.loadWait, t.deadline = t.loadWait+waited, t.deadline.Add(waited)
+	if t.call != nil && !t.call.Deadline.IsZero() {
+		t.call.Deadline = t.call.Deadline.Add(waited)
+	}
 }
 
 // writes reports whether the task may change the object's data.
 func (t *task) writes() bool { return t.call != nil || t.data }
 
-// wait blocks until c is ready. It returns an error if the task's deadline passes or the task's context is done first.
-func (t *task) wait(c <-chan struct{}) error { return waitUntil(t.ctx, t.deadline, c) }
-
+// waitUntil blocks until c is ready. It returns an error if the due time passes or ctx is done first.
 func waitUntil(ctx context.Context, due time.Time, c <-chan struct{}) error {
 	select {
 	case <-c:

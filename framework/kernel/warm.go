@@ -120,4 +120,6 @@ func (d *Dispatcher) Shed() bool {
 }
 
 // idle reports whether the object can be evicted. The caller holds o.mu.
-func (o *object) idle() bool { return !o.busy && o.inflight+o.waiting+o.running == 0 }
+func (o *object) idle() bool {
+	return !o.busy && o.loading == nil && o.inflight+o.waiting+o.running+o.loadWaiters == 0
+}

@@ -85,7 +85,13 @@ type Result struct {
 
 	// Changed reports that the call changed data or sent a request with side effects, so a client must not simply retry the call.
 	Changed bool
+
+	// LoadWait is how long a nested call waited for cold objects to load. That time does not count toward the caller's time limit.
+	LoadWait time.Duration
 }
+
+// MaxLoadWait is how long a call, together with its nested calls, waits for cold objects to load.
+const MaxLoadWait = 30 * time.Second
 
 // Source is the source code of an object that is in service.
 type Source struct {

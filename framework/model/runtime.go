@@ -53,7 +53,8 @@ type Object interface {
 
 	// Invoke calls another object, in a separate transaction, and waits until the result is durable or c.Deadline has
 	// passed. The caller sets Object, Station, Method, Path, Type, Body and Deadline; Invoke adds the identity and the
-	// call chain. The script receives errors as values, except ErrRetry, which ends the call.
+	// call chain. The script receives errors as values, except ErrRetry, which ends the call. Result.LoadWait is set even
+	// if the call fails.
 	Invoke(c Call) (Result, error)
 
 	// InService returns the IDs of the objects in service that start with prefix, in byte order.

@@ -86,6 +86,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		stopReplication: func() {},
 	}
 	s.createKernel(boot)
+	context.AfterFunc(ctx, s.Kernel.StopLoading)
 	s.createCluster()
 	s.createSources(scripts)
 	s.createJobAdmin()

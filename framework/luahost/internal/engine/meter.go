@@ -200,7 +200,7 @@ func Charge(L *lua.LState, n int) {
 	}
 }
 
-// Wait runs work, which may block and must not use the VM. work must return soon after ctx is done, which happens at
+// Wait runs work, which may block and must not use the VM, except for Exclude. work must return soon after ctx is done, which happens at
 // the call's deadline or when the kernel cancels the call. Wait does not return if the call has ended in the meantime.
 func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, error) {
 	vm := Of(L)
@@ -213,6 +213,13 @@ func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, e
 	vm.checkDeadline(vm.meter.since)
 	vm.unwind(L)
 	return v, err
+}
+
+// Exclude removes part of the current Wait from the time that counts toward the call's limit. It must be called from
+// Wait's work function.
+func (vm *VM) Exclude(waited time.Duration) {
+	m := &vm.meter
+	m.start, m.deadline, m.idle = m.start.Add(waited), m.deadline.Add(waited), m.idle-waited
 }
 
 // Pause is like Wait, but the wait does not count toward the call's time limit. The wait is limited to maxTime and ends no later

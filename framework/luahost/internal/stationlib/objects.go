@@ -43,7 +43,14 @@ func objectsCall(L *lua.LState) int {
 	var err error
 	c.Object, c.Station, err = id.ParseAddress(address)
 	if err == nil {
-		r, err = engine.Wait(L, func(context.Context) (model.Result, error) { return s.Object.Invoke(c) })
+		r, err = engine.Wait(L, func(context.Context) (model.Result, error) {
+			r, err := s.Object.Invoke(c)
+			vm.Exclude(r.LoadWait)
+			if last := &s.Request.Call.Deadline; !last.IsZero() {
+				*last = last.Add(r.LoadWait)
+			}
+			return r, err
+		})
 	}
 	if err != nil {
 		if errors.Is(err, model.ErrRetry) {
