@@ -48,9 +48,16 @@ type fakeStore struct {
 	*storagetest.Queued
 	down atomic.Bool
 	slow atomic.Int64 // how long Load takes, as a time.Duration
+
+	only  id.Object    // if set, only this object loads slowly
+	loads atomic.Int64 // number of slow loads that have started
 }
 
 func (d *fakeStore) Load(ctx context.Context, object id.Object) (storage.Object, error) {
+	if d.only != "" && d.only != object {
+		return d.Queued.Load(ctx, object)
+	}
+	d.loads.Add(1)
 	select {
 	case <-time.After(time.Duration(d.slow.Load())):
 		return d.Queued.Load(ctx, object)

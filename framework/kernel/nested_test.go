@@ -98,6 +98,11 @@ func TestNestedCallCarriesItsOrigin(t *testing.T) {
 	s.native("c", func(_ model.Object, r model.Request) error { seen <- r.Call; return nil })
 	s.native("b", func(o model.Object, r model.Request) error { seen <- r.Call; return nest(o, r, "c", "PUT") })
 	s.native("a", func(o model.Object, r model.Request) error { return nest(o, r, "b", "GET") })
+	for _, name := range []id.Object{"a", "b", "c"} { // a load would extend the deadline
+		if _, err := s.Info(t.Context(), name); err != nil {
+			t.Fatal(err)
+		}
+	}
 	origin := model.Call{
 		Object: "a", Method: "POST", RequestID: "r7", Caller: id.Caller{User: "ada", Roles: []string{"x"}},
 		Header: []model.Field{{Name: "X", Value: "y"}}, Deadline: time.Now().Add(20 * time.Second),

@@ -93,23 +93,26 @@ func (o *object) serving() bool {
 // do runs a task in the mailbox, waits until the commits that the task depends on are durable, and returns the task's
 // error. A task that finds the object cold leaves the mailbox, waits for the load and queues again.
 func (o *object) do(t *task) error {
-	err := o.attempt(t)
+	err := o.attempt(t, false)
 	for t.load != nil {
-		err = t.awaitLoad()
-		if err == nil {
-			err = o.attempt(t)
+		if err := t.awaitLoad(); err != nil {
+			o.leaveLoad()
+			return err
 		}
-		o.leaveLoad()
+		err = o.attempt(t, true)
 	}
 	return err
 }
 
 // attempt passes a task through the mailbox once. If the mailbox is free, the task runs on the caller's goroutine, which
 // avoids waking another goroutine.
-func (o *object) attempt(t *task) error {
+func (o *object) attempt(t *task, afterLoad bool) error {
 	t.object = o
 	due := t.deadline // t.deadline changes if the call is rerun
 	source, free, err := o.link(t)
+	if afterLoad {
+		o.leaveLoad()
+	}
 	if err != nil {
 		if err = o.awaitOpen(t, err); err != nil {
 			return err

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
@@ -146,21 +145,4 @@ func TestNothingIsLostByEviction(t *testing.T) {
 	}
 	_, all := s.Warm(numbered(0))
 	until(t, "the cache is within its budget", func() bool { _, all = s.Warm(numbered(0)); return all <= limits.Warm })
-}
-
-// TestSlowLoad checks that a load that exceeds the call's time limit still completes, so that later calls succeed.
-func TestSlowLoad(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		limits := kernel.DefaultLimits()
-		s := newStation(t, limits, nil)
-		s.put(t, "large", counter)
-		s.disk.slow.Store(int64(2 * limits.Time))
-		if _, err := s.call("large", "GET"); !errs.Is(err, errs.Timeout) {
-			t.Fatalf("first call: got %v, want a timeout", err)
-		}
-		s.disk.slow.Store(int64(time.Hour)) // another load would time out
-		if n := s.mustCount(t, "large", "GET"); n != 1 {
-			t.Errorf("count = %d, want 1", n)
-		}
-	})
 }

@@ -1,0 +1,31 @@
+//go:build slow || soak
+
+package cluster_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// TestClusterLargeObject checks that a replica catches up with an object that needs several parts, and can then run it.
+func TestClusterLargeObject(t *testing.T) {
+	rows := testenv.Size(50_000, 1_000_000)
+	c := stationtest.NewCluster(t, 2)
+	first := &stationtest.Station{Process: c.Members[0].Process, T: t}
+	first.Exchange(http.MethodPut, "/api/objects/large/import", stationtest.LargeArchive(rows), 0)
+	lastRow := func(m *stationtest.Member) bool {
+		r := c.Request(http.MethodGet, m, fmt.Sprint("/objects/large?n=", rows-1), "")
+		return r.Status == http.StatusOK && strings.Contains(r.Body, `"paid":false`)
+	}
+	stationtest.Until(t, "the object runs", func() bool { return lastRow(c.Members[0]) })
+	want := c.Digest(c.Members[0], "large")
+	took := stationtest.Until(t, "the replica is complete", func() bool { return c.Digest(c.Members[1], "large") == want })
+	t.Logf("the replica of %d rows was complete after %v", rows, took)
+	c.Move(t, "large", c.Members[1])
+	stationtest.Until(t, "the object runs on its new home", func() bool { return lastRow(c.Members[1]) })
+}

@@ -1,0 +1,116 @@
+//go:build slow || soak
+
+package limits_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// TestLargeObjectLoads imports a large object, loads it after a restart, rewrites part of it and exports it. Another object
+// must be served throughout. At full size, the test also checks how much memory the processes keep.
+func TestLargeObjectLoads(t *testing.T) {
+	rows := testenv.Size(20_000, 1_000_000)
+	work, _ := stationtest.WorkDir(t)
+	s := stationtest.LaunchIn(t, work)
+	during(s, "import", func() {
+		s.Exchange(http.MethodPut, "/api/objects/large/import", stationtest.LargeArchive(rows), 0)
+	})
+	s.Shutdown()
+	file, err := os.Stat(filepath.Join(work, "data/state/large/base.tsv"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("%d rows take %d MB on disk", rows, file.Size()/1e6)
+
+	s = stationtest.LaunchIn(t, work)
+	during(s, "cold load", func() { wantRow(s, rows-1, `"paid":false`) })
+	if stationtest.Strict {
+		during(s, "the next minute", func() { time.Sleep(time.Minute) })
+		var total int64
+		for _, bytes := range memoryOf(s) {
+			total += bytes
+		}
+		ratio := float64(total) / float64(file.Size())
+		t.Logf("all processes use %d MB, %.2f times the data on disk", total/1e6, ratio)
+		if ratio > 3.5 {
+			t.Error("the limit is 3.5 times the data on disk")
+		}
+	}
+	during(s, "rewriting a quarter", func() {
+		for n := 0; n < rows/4; n += 1000 {
+			s.Fetch(http.MethodPost, fmt.Sprint("/objects/large?n=", n), nil, http.StatusNoContent)
+		}
+	})
+	var exported string
+	during(s, "export", func() { exported = s.Exchange(http.MethodGet, "/api/objects/large/export", nil, 0) })
+	s.Shutdown()
+
+	s = stationtest.LaunchIn(t, work)
+	wantRow(s, rows/4-1, `"paid":true`)
+	wantRow(s, rows/4, `"paid":false`)
+	if s.Exchange(http.MethodGet, "/api/objects/large/export", nil, 0) != exported {
+		t.Error("the export is different after a restart")
+	}
+	s.Shutdown()
+}
+
+// wantRow reads a row of the large object, and repeats the request while the object is loading.
+func wantRow(s *stationtest.Station, n int, want string) {
+	s.T.Helper()
+	var got stationtest.Result
+	stationtest.Until(s.T, "the object is loaded", func() bool {
+		got = stationtest.Get(s.T.Context(), stationtest.NewClient(s.T), fmt.Sprint(s.URL, "/objects/large?n=", n))
+		return !strings.Contains(got.Body, "object_loading")
+	})
+	if !strings.Contains(got.Body, want) {
+		s.T.Fatalf("row %d: got %d %s, want %s", n, got.Status, got.Body, want)
+	}
+}
+
+// during runs a step while a client increments the bundled counter, and checks that every increment succeeds. At full size, it
+// also checks the counter's latency, and that the storage process stays small.
+func during(s *stationtest.Station, what string, step func()) {
+	t := s.T
+	t.Helper()
+	client, stop, done := stationtest.NewClient(t), make(chan struct{}), make(chan struct{})
+	var worst time.Duration
+	calls := 0
+	peaks, began := resetPeaks(s), time.Now()
+	go func() {
+		defer close(done)
+		for {
+			sent := time.Now()
+			if r := stationtest.Get(t.Context(), client, s.URL+stationtest.CounterPath); r.Status != http.StatusOK {
+				t.Errorf("%s: the counter returned %d %s", what, r.Status, r.Body)
+				return
+			}
+			worst, calls = max(worst, time.Since(sent)), calls+1
+			select {
+			case <-stop:
+				return
+			case <-time.After(5 * time.Millisecond):
+			}
+		}
+	}()
+	func() {
+		defer func() { close(stop); <-done }() // also if the step fails the test
+		step()
+	}()
+	peak := peaks()
+	t.Logf("%s: %v; MiB at the peak %v and afterward %v", what, time.Since(began).Round(time.Millisecond), peak, memoryOf(s))
+	stationtest.Within(t, fmt.Sprintf("  the slowest of %d calls to the counter", calls), worst, time.Second)
+	for name, bytes := range peak {
+		if stationtest.Strict && strings.Contains(name, "storage") && bytes > 200<<20 {
+			t.Errorf("%s: the storage process grew to %d MiB", what, bytes>>20)
+		}
+	}
+}
