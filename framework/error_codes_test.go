@@ -134,7 +134,7 @@ var publicCodes = map[string]map[string]string{
 		"no_cluster":         "The station is not in a cluster. Run `station cluster init` to create one.",
 		"no_leader":          "The cluster has no leader, so the change cannot be accepted.",
 		"no_other_station":   "The station cannot be drained because no other station can accept its objects.",
-		"object_loading":     "The object's data is still being loaded into memory. Nothing was changed. Retry after the `Retry-After` delay.",
+		"object_loading":     "The object's data is still being loaded into memory. Nothing was changed. Try again shortly.",
 		"object_moving":      "The object is moving to another station. Try again shortly.",
 		"recovering":         "The cluster is being recovered. Try again shortly.",
 		"registry_busy":      "The cluster's registry did not accept the change after several attempts. Try again.",

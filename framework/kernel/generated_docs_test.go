@@ -5,6 +5,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
 	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model"
 )
 
 // TestGeneratedDocs checks that the documented call limits and object data limits match the code.
@@ -12,6 +13,7 @@ func TestGeneratedDocs(t *testing.T) {
 	l := DefaultLimits()
 	docstest.Limits(t, "calls", []docstest.Limit{
 		{"Duration of a call", docstest.Duration(l.Time), "`time_limit` (504), or `timeout` (504) if the call was still waiting"},
+		{"Time that a call waits for cold objects to load", docstest.Duration(model.MaxLoadWait), "`object_loading` (503)"},
 		{"Waiting calls per object, including changes that are not yet on disk", docstest.Count(l.Waiting), "`busy` (429)"},
 		{"Objects in a call chain", docstest.Count(l.Depth), "`objects.call` returns `call_depth` (508)"},
 		{

@@ -200,8 +200,8 @@ func Charge(L *lua.LState, n int) {
 	}
 }
 
-// Wait runs work, which may block and must not use the VM, except for Exclude. work must return soon after ctx is done, which happens at
-// the call's deadline or when the kernel cancels the call. Wait does not return if the call has ended in the meantime.
+// Wait runs work, which may block and may call no VM method except Exclude. work must return soon after ctx is done, which
+// happens at the call's deadline or when the kernel cancels the call. Wait does not return if the call has ended meanwhile.
 func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, error) {
 	vm := Of(L)
 	ctx, cancel := context.WithDeadline(vm.meter.ctx, vm.meter.deadline)
