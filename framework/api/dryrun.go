@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
@@ -243,7 +244,10 @@ func (x *exchange) dryRunResult(ctx context.Context, run *model.DryRunResult) *a
 		Files: convertAll(run.Files, func(f *model.FileDiff) apitypes.FileDiff {
 			return apitypes.FileDiff{ObjectID: f.Object, Name: f.Name, Before: toFileContent(f.Before), After: toFileContent(f.After)}
 		}),
-		Jobs:    convertAll(run.Jobs, toJobDiff),
+		Jobs: convertAll(run.Jobs, toJobDiff),
+		Events: convertAll(run.Events, func(e *events.Published) apitypes.Event {
+			return apitypes.Event{ObjectID: e.Object, Topic: e.Topic, Data: e.Data}
+		}),
 		Omitted: run.Omitted,
 	}
 	if run.PendingRequest == nil {
@@ -302,6 +306,9 @@ func (x *exchange) renderResponse(
 	}
 	a, _ := inner.w.(*responseBuffer)
 	response := apitypes.ObjectResponse{Status: a.status, Headers: map[string]string{}, BodyTruncated: a.cut}
+	if err == nil {
+		response.Topics = r.Topics
+	}
 	for name, values := range a.header {
 		response.Headers[name] = strings.Join(values, "\n")
 	}

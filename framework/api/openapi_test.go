@@ -80,6 +80,7 @@ const shop = `
 local util = require "util"
 object = { description = "A shop", schedules = { { cron = "0 3 1 1 *", run = "later" } } }
 route("GET /fetch", function() return http.fetch{ url = "https://example.com/" }.status end)
+route("GET /events", function() events.publish("news", 1) return events.subscribe("news") end)
 route("GET /bytes", function() return "\255" end)
 route("POST /fail", function() error("broken") end)
 function GET() return embed "page.html" end
@@ -144,6 +145,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "DELETE /api/objects/copy", "")
 
 		c.check(200, "POST /api/try", `{"object_id": "shop", "method": "POST", "body": {"dry": true}}`)
+		c.check(200, "POST /api/try", `{"object_id": "shop", "path": "/events"}`)
 		c.check(200, "POST /api/try", `{"object_id": "shop", "path": "/fetch"}`)
 		c.check(200, "POST /api/try", `{"object_id": "shop", "path": "/fetch", "replies": [{"status": 201}]}`)
 		c.check(200, "POST /api/try", `{"object_id": "shop", "replay": "failed", "draft": {"code": "function POST() end"}}`)

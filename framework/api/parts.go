@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe"
@@ -29,6 +30,8 @@ type Parts struct {
 	Logs    *logs.Reader
 	Plugins observe.Plugins
 	Store   Store
+
+	Listeners *events.Quota // counts the clients that receive live updates
 }
 
 // Store is the part of storage that the handlers use directly.

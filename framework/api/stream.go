@@ -30,12 +30,7 @@ func (x *exchange) stream(ctx context.Context, read func(context.Context) (send 
 	if err != nil {
 		return err
 	}
-	header := x.w.Header()
-	header["Content-Type"] = []string{"text/event-stream"}
-	header["Cache-Control"] = []string{"no-store"}
-	header["X-Accel-Buffering"] = []string{"no"} // disables buffering in proxies
-	x.headerSent = true
-	x.w.WriteHeader(http.StatusOK)
+	x.startEventStream()
 	if x.r.Method == http.MethodHead {
 		return nil
 	}
@@ -68,6 +63,16 @@ func (x *exchange) stream(ctx context.Context, read func(context.Context) (send 
 			pause(ctx, streamPause)
 		}
 	}
+}
+
+// startEventStream writes the header of a stream of server-sent events.
+func (x *exchange) startEventStream() {
+	header := x.w.Header()
+	header["Content-Type"] = []string{"text/event-stream"}
+	header["Cache-Control"] = []string{"no-store, no-transform"} // a proxy that compresses the stream might buffer it
+	header["X-Accel-Buffering"] = []string{"no"}                 // disables buffering in nginx
+	x.headerSent = true
+	x.w.WriteHeader(http.StatusOK)
 }
 
 func pause(ctx context.Context, d time.Duration) {

@@ -42,8 +42,13 @@ func (s *station) follow(t *testing.T, target string) *eventReader {
 	w := &pipe{in, http.Header{}, make(chan struct{})}
 	var serving sync.WaitGroup
 	serving.Go(func() {
+		defer func() {
+			_ = in.Close()
+			if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint // a sentinel panic value
+				panic(p)
+			}
+		}()
 		s.ServeHTTP(w, r)
-		_ = in.Close()
 	})
 	<-w.begun
 	lines := bufio.NewScanner(out)
@@ -109,8 +114,8 @@ func TestStreamBounds(t *testing.T) {
 			t.Errorf("the last stream got %d, and %d are counted after it", got.StatusCode, a.streams.Load())
 		}
 		changes := s.follow(t, "/api/changes?logs=true")
-		for name, want := range map[string]string{"Content-Type": "text/event-stream", "Cache-Control": "no-store", "X-Station-Id": "here",
-			"Access-Control-Allow-Origin": "", "Content-Length": ""} {
+		for name, want := range map[string]string{"Content-Type": "text/event-stream", "Cache-Control": "no-store, no-transform",
+			"X-Station-Id": "here", "Access-Control-Allow-Origin": "", "Content-Length": ""} {
 			if got := changes.header.Get(name); got != want {
 				t.Errorf("%s: %q, want %q", name, got, want)
 			}

@@ -235,14 +235,13 @@ func (o *object) occupy(t *task) (release func(), err error) {
 }
 
 // finish handles a call whose script ended while the call was detached, and reports whether the call has reattached. The call
-// reattaches if it has something to commit. It also reattaches if it responds with a file, because storage keeps only a file's
-// newest content.
+// reattaches if it has something to commit, or if it needs the current state.
 func (tx *transaction) finish() bool {
 	t, a, due := tx.task, tx.detached, tx.task.deadline
 	t.barrier = a.seen
 	if t.err != nil {
 		due = due.Add(grace) // extra time to commit the call's log entries
-	} else if tx.empty() && t.result.File == nil {
+	} else if tx.empty() && !tx.needsCurrentState() {
 		tx.o.retire(a)
 		return false
 	}
@@ -264,7 +263,13 @@ func (tx *transaction) needsRetry() bool {
 	if errs.Is(tx.task.err, errs.Timeout) {
 		return false
 	}
-	return tx.mustRetry || tx.lost || tx.stale && (tx.changes() || tx.task.result.File != nil)
+	return tx.mustRetry || tx.lost || tx.stale && (tx.changes() || tx.needsCurrentState())
+}
+
+// needsCurrentState reports whether a call cannot take effect on an old snapshot, even if it changes nothing. Storage keeps only a
+// file's newest content, and events and subscriptions take effect when the call ends.
+func (tx *transaction) needsCurrentState() bool {
+	return tx.task.result.File != nil || len(tx.events) > 0 || tx.task.result.Topics != nil
 }
 
 // changes reports whether the call changes anything that other calls read.

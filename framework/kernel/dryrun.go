@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -112,6 +113,8 @@ type dryRun struct {
 	kernel  *Dispatcher     // runs the dry run
 	began   time.Time
 	files   bool // snapshots include the file table
+
+	published events.Recording
 
 	mu             sync.Mutex
 	before         map[id.Object]*live // the snapshots before any change

@@ -22,6 +22,7 @@ func (t *dryRun) report(result *model.DryRunResult) {
 	if t.pendingRequest != nil {
 		result.PendingRequest = outgoingRequest(t.pendingRequest)
 	}
+	result.Events, result.Omitted = t.published.Events, t.published.Omitted
 	r := report{DryRunResult: result, now: t.began, seen: map[change]bool{{object: result.Call.Object, name: t.jobKey}: true}}
 	for i := range t.commits {
 		c := &t.commits[i]

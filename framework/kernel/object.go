@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -19,8 +20,9 @@ import (
 // object is an object's mailbox and in-memory state. The mailbox's tasks are run by one goroutine at a time, called the
 // worker. Fields that only the worker uses need no lock.
 type object struct {
-	d  *Dispatcher
-	id id.Object
+	d   *Dispatcher
+	id  id.Object
+	hub events.Hub
 
 	retries     atomic.Uint64 // number of calls that were rerun
 	readsLog    atomic.Bool   // a script has read the log, so log entries count as changes

@@ -39,6 +39,7 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 		joined = b.Force || b.Since >= max(o.live.info.Forgotten, b.Forgotten) && lineage.CanMerge(own, b.touched())
 		tx := &transaction{o: o, entries: append(slices.Clone(b.Entries), b.Record(joined))}
 		if joined {
+			o.hub.CloseListeners()
 			tx.apply(memtable.WithExpiries(b.State), b.Files)
 			for _, key := range o.live.state.Jobs().Replaced(tx.Get) {
 				tx.deleteJob(key)

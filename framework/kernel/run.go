@@ -175,6 +175,7 @@ func (o *object) performCall(t *task, source Source) {
 		tx.discardSnapshot()
 		t.err = outcomeUnknown(errors.New("the object's state was reloaded during the call"))
 	}
+	defer tx.announce()
 	t.refusedEmails = tx.refusedEmails
 	t.barrier = o.latest // a cached VM may reveal anything that an earlier call saw
 	if t.err != nil {
@@ -353,6 +354,7 @@ func (o *object) fail(l *live) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.failed = l
+	o.hub.CloseListeners()
 }
 
 // errUnstoredState returns the error for a call that ran against state that was never stored.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -41,6 +42,9 @@ func (s *Scratch) SetNow(t time.Time) { s.clock = t }
 
 // Entries returns the log entries, oldest first. They have no IDs.
 func (s *Scratch) Entries() []storage.Entry { return s.entries }
+
+// Events returns the published events, oldest first.
+func (s *Scratch) Events() []events.Event { return s.events }
 
 // Logs implements model.Object. The log is empty, because there are no earlier calls.
 func (s *Scratch) Logs(context.Context, storage.LogsQuery) (storage.LogsPage, error) {

@@ -97,6 +97,7 @@ func (d *Dispatcher) closeMailbox(name id.Object) (refused []*task) {
 	o := d.locked(name)
 	defer o.mu.Unlock()
 	o.state, o.since = stateYielded, time.Now()
+	o.hub.CloseListeners()
 	d.Observer.ObjectChanged(ObjectEvent{Object: name, Kind: ObjectYielded})
 	o.queue = slices.DeleteFunc(o.queue, func(t *task) bool {
 		if t.writes() {

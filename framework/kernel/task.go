@@ -35,8 +35,8 @@ type task struct {
 	result      model.Result
 	err         error
 	barrier     *pending // the commit that must be durable before the result is returned, or nil
-	wrote       bool     // barrier is this task's own commit
-	saved       bool     // that commit changes state, files or jobs, and not only the log
+	wrote       bool     // barrier is this task's own commit, or the call's events wait for it
+	saved       bool     // the call changed state, files or jobs, or published events
 	cannotRetry bool     // see transaction.cannotRetry
 	external    bool     // see transaction.external
 	uploads     []string // uploads that the script created

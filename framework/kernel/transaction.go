@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
@@ -33,6 +34,7 @@ type transaction struct {
 
 	// The remaining fields are used only by calls.
 	task          *task
+	events        []events.Event
 	refusedEmails []string            // the reason for each refused email
 	detached      *detachedCall       // nil while the call runs in the mailbox
 	ran           time.Duration       // approximate computation time, in multiples of slice
@@ -128,8 +130,9 @@ func (tx *transaction) save() (*pending, error) {
 	return p, nil
 }
 
-// undo reverts the changes to state and files. It keeps the log entries.
+// undo reverts the changes to state and files, and discards the events. It keeps the log entries.
 func (tx *transaction) undo() {
+	tx.events = nil
 	tx.touched.Undo(&tx.live().state)
 	tx.files.Undo(tx.live().files)
 }

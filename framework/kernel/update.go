@@ -130,8 +130,9 @@ func (t Tx) Log(level storage.Level, message string, fields []byte) error {
 	return t.tx.append(level, message, fields)
 }
 
-// Audit logs a change that an operator has made.
+// Audit logs a change that an operator has made. It also closes the object's listeners, because no event describes the change.
 func (t Tx) Audit(message string, fields map[string]any) error {
+	t.tx.o.hub.CloseListeners()
 	all := map[string]any{"by": "operator"}
 	maps.Copy(all, fields)
 	encoded, err := json.Marshal(all)

@@ -10,6 +10,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/query"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -29,6 +30,7 @@ func (s *stubObject) Rows(string) query.Rows                                 { r
 func (s *stubObject) Delete(string) error                                    { s.value = nil; return nil }
 func (s *stubObject) Range(string, string, bool, func(string, []byte) bool)  {}
 func (s *stubObject) EmailRefused(string)                                    {}
+func (s *stubObject) Publish(events.Event) error                             { return nil }
 func (s *stubObject) Log(_ storage.Level, _ string, fields []byte) error {
 	s.fields[0], s.fields[1] = s.fields[1], fields
 	return nil

@@ -115,8 +115,8 @@ func TestRequireErrors(t *testing.T) {
 	if err := CompileModule("x", []byte("local x =\n=")).Err; err == nil || !strings.HasPrefix(errs.From(err).Text(), "lib/x.lua:2: ") {
 		t.Errorf("got %v", err)
 	}
-	err := CompileModule("x", []byte("events.on(1)")).Err
-	if err == nil || errs.From(err).Text() != "lib/x.lua:1: `events` is not available in this version" {
+	err := CompileModule("x", []byte("print(embed)")).Err
+	if err == nil || errs.From(err).Text() != "lib/x.lua:1: `embed` must be called with a file name in quotes; it cannot be used as a value" {
 		t.Errorf("got %v", err)
 	}
 }

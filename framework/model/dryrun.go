@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -21,6 +22,7 @@ type DryRunResult struct {
 	State          []KeyDiff
 	Files          []FileDiff
 	Jobs           []JobDiff
+	Events         []events.Published
 	Omitted        int // number of changes not listed because of the limits below
 	// ErrorPage renders the draft's `object.error_page`. ErrorPage is nil if the dry run did not use a draft.
 	ErrorPage func(values []Field) ([]byte, error)

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -35,6 +36,9 @@ type Call struct {
 	Redact    []string    // `object.redact` of the script that ran; set when the script receives the call
 	Deadline  time.Time   // if zero, the object's own time limit applies
 	Job       *Job        // the job being run, or nil; for a job, Method is JobMethod and Body is the payload
+
+	// Listener, if not nil, is subscribed if the script returns a subscription. The caller must close it, even after an error.
+	Listener *events.Listener `json:"-"`
 }
 
 // JobMethod is the Method of a job.
@@ -82,6 +86,10 @@ type Result struct {
 	Body   []byte
 	File   *storage.File // if not nil, this file is sent instead of Body
 	Unsaid bool          // the script returned no value, so a "return" may be missing
+
+	// Topics is not nil if the script returned a subscription to these topics. Body is then the data of the start event, as JSON,
+	// so a caller that cannot receive events gets an ordinary response.
+	Topics []string
 
 	// Changed reports that the call changed data or sent a request with side effects, so a client must not simply retry the call.
 	Changed bool

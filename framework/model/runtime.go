@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/query"
@@ -43,6 +44,9 @@ type Object interface {
 
 	// Log stages a log entry and takes ownership of fields, which is a JSON object or nil.
 	Log(level storage.Level, message string, fields []byte) error
+
+	// Publish stages an event and takes ownership of its data. It returns errs.Limit if the staged writes would exceed their limit.
+	Publish(e events.Event) error
 
 	// EmailRefused records that the station refused an email for a reason that the operator can fix.
 	EmailRefused(reason string)

@@ -30,6 +30,8 @@ func (v *Views) Metrics(ctx context.Context) ([]byte, error) {
 		{"station_commits_pending_bytes", "Size in bytes of the commits that storage has not acknowledged yet.", load.PendingBytes},
 		{"station_warm_bytes", "Memory used by the state and VMs of warm objects, in bytes.", load.Warm},
 		{"station_warm_limit_bytes", "Memory limit for warm objects in bytes. Above it, idle objects are evicted.", v.Kernel.Limits.Warm},
+		{"station_listeners", "Number of clients that are receiving live updates.", v.Listeners.Open()},
+		{"station_listeners_limit", "Maximum number of clients that can receive live updates.", v.Listeners.Limit()},
 		{"station_script_memory_bytes", "Bytes in use from the memory budget shared by all scripts.", int(v.Budget.Used())},
 		{"station_script_memory_limit_bytes", "Size of the memory budget shared by all scripts, in bytes.", int(v.Budget.Limit())},
 	} {

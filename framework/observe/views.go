@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
@@ -25,13 +26,14 @@ type Options struct {
 	Data    string // the data folder; if empty, free disk space is not checked
 	Log     *slog.Logger
 
-	Monitor *Monitor
-	Kernel  *kernel.Dispatcher
-	Budget  *luahost.Budget
-	Machine *health.Machine
-	Plugins Plugins
-	Sources Sources
-	Cluster Cluster
+	Monitor   *Monitor
+	Kernel    *kernel.Dispatcher
+	Budget    *luahost.Budget
+	Machine   *health.Machine
+	Plugins   Plugins
+	Sources   Sources
+	Cluster   Cluster
+	Listeners *events.Quota
 
 	// Checks report health problems in other parts of this station. They must not wait for an object or load one.
 	Checks []func(ctx context.Context) []health.Reason

@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/api"
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/observe"
@@ -85,6 +86,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		stopJobs:        func() {},
 		stopReplication: func() {},
 	}
+	s.Listeners = events.NewQuota(c.Limits.Listeners)
 	s.createKernel(boot)
 	context.AfterFunc(ctx, s.Kernel.StopLoading)
 	s.createCluster()
@@ -210,18 +212,19 @@ func (s *Server) createJobAdmin() {
 func (s *Server) createViews() {
 	s.Logs = logs.New(s.store, s.Sources)
 	s.Views = observe.NewViews(observe.Options{
-		Station: s.config.Station,
-		Version: s.config.Version,
-		Data:    s.config.Data,
-		Log:     s.log,
-		Monitor: s.Monitor,
-		Kernel:  s.Kernel,
-		Budget:  s.budget,
-		Machine: s.machine,
-		Plugins: s.Plugins,
-		Sources: s.Sources,
-		Cluster: s.Cluster,
-		Checks:  []func(context.Context) []health.Reason{s.checkJobs, s.Sources.HealthReasons},
+		Station:   s.config.Station,
+		Version:   s.config.Version,
+		Data:      s.config.Data,
+		Log:       s.log,
+		Monitor:   s.Monitor,
+		Kernel:    s.Kernel,
+		Budget:    s.budget,
+		Machine:   s.machine,
+		Plugins:   s.Plugins,
+		Sources:   s.Sources,
+		Cluster:   s.Cluster,
+		Listeners: s.Listeners,
+		Checks:    []func(context.Context) []health.Reason{s.checkJobs, s.Sources.HealthReasons},
 	})
 }
 

@@ -22,7 +22,8 @@ type conn struct {
 	net.Conn
 	bytes io.ReadWriter // faster I/O path for the same connection
 	of    *limited
-	once  sync.Once
+	once  sync.Once     // guards release
+	slot  sync.Once     // guards releaseSlot
 	wake  chan struct{} // wakes a read that is parked
 
 	client       netip.Addr   // see limited.clientOf
@@ -30,14 +31,14 @@ type conn struct {
 
 	markName, markValue string // header that identified the peer as a proxy; see keepMark
 
-	mu     sync.Mutex
-	waits  bool // waiting for the first byte of a request
-	active bool // a request is being read or handled
-	closed bool
-	parked bool // a read is parked
-	seen   bool // the previous scan saw the parked read
-	reads  deadline
-	writes deadline
+	mu        sync.Mutex
+	waits     bool // waiting for the first byte of a request
+	active    bool // a request is being read or handled
+	untracked bool // scans no longer visit the connection, so reads must not park
+	parked    bool // a read is parked
+	seen      bool // the previous scan saw the parked read
+	reads     deadline
+	writes    deadline
 }
 
 func newConn(c net.Conn, of *limited) *conn {
@@ -86,7 +87,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 // read unless the response takes longer than parkTime. park returns os.ErrDeadlineExceeded if the read was aborted.
 func (c *conn) park() error {
 	c.mu.Lock()
-	c.parked = c.active && !c.closed && c.reads.due.IsZero()
+	c.parked = c.active && !c.untracked && c.reads.due.IsZero()
 	if c.parked {
 		c.seen = false
 		c.mu.Unlock()
@@ -253,14 +254,30 @@ func (c *conn) CloseWrite() error {
 // Close closes the connection and frees its slot.
 func (c *conn) Close() error {
 	defer c.once.Do(c.release)
-	c.mu.Lock()
-	c.closed = true // prevents parking, since scans will no longer visit this connection
-	c.unpark()
-	c.mu.Unlock()
+	c.stopParking()
 	return c.Conn.Close()
 }
 
+// exempt stops counting the connection toward the connection limits. The connection stays open.
+func (c *conn) exempt() {
+	c.stopParking()
+	c.slot.Do(c.releaseSlot)
+}
+
+func (c *conn) stopParking() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.untracked = true
+	c.unpark()
+}
+
 func (c *conn) release() {
+	c.of.counts.open.Add(-1)
+	c.slot.Do(c.releaseSlot)
+	c.of.open.Done()
+}
+
+func (c *conn) releaseSlot() {
 	c.of.mu.Lock()
 	delete(c.of.conns, c)
 	c.of.clients[c.client]--
@@ -268,9 +285,7 @@ func (c *conn) release() {
 		delete(c.of.clients, c.client)
 	}
 	c.of.mu.Unlock()
-	c.of.counts.open.Add(-1)
 	<-c.of.slots
-	c.of.open.Done()
 }
 
 // allowance returns the time allowed for writing n bytes.

@@ -20,10 +20,14 @@ type handler struct {
 
 // ServeHTTP implements http.Handler.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if c := connOf(r); c != nil {
+	c := connOf(r)
+	if c != nil {
 		c.keepMark(r)
 	}
 	out := &response{ResponseWriter: w, handler: h}
+	if r.Method != http.MethodHead {
+		out.conn = c
+	}
 	if !h.accessLog {
 		h.station.ServeHTTP(out, r)
 		return
@@ -50,6 +54,7 @@ func (c *conn) keepMark(r *http.Request) {
 type response struct {
 	http.ResponseWriter
 	handler *handler
+	conn    *conn // nil if the response cannot be an event stream
 	status  int   // final status; 0 until the header is written
 	bytes   int64 // body bytes written
 	failed  bool  // a write failed
@@ -60,6 +65,10 @@ func (w *response) WriteHeader(status int) {
 	if status >= 200 && w.status == 0 {
 		w.status = status
 		w.handler.counts.statuses[min(status/100, 5)].Add(1)
+		if w.conn != nil && transport.IsEventStream(w.Header()) {
+			w.Header()["Connection"] = []string{"close"} // the connection cannot serve further requests without a slot
+			w.conn.exempt()
+		}
 	}
 	if w.handler.stopping.Err() != nil {
 		w.Header()["Connection"] = []string{"close"}

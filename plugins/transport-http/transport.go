@@ -37,7 +37,7 @@ const (
 // schema declares the plugin's settings.
 var schema = plugin.Schema{{
 	Name: "max_connections", Type: plugin.Integer, Default: strconv.Itoa(maxConns), Min: 1, Max: 1 << 20,
-	Doc: "Maximum number of open connections. At the limit, a new connection replaces a stalled one, " +
+	Doc: "Maximum number of open connections, not counting event streams. At the limit, a new connection replaces a stalled one, " +
 		"or waits if none is stalled.",
 }, {
 	Name: "max_connections_per_client", Type: plugin.Integer, Default: strconv.Itoa(clientConns), Min: 1, Max: 1 << 20,

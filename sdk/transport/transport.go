@@ -41,7 +41,15 @@ type Transport interface {
 	// A request's context must be canceled when the client disconnects, and no later than DrainTime after ctx is done.
 	// The handler returns soon after the cancellation.
 	//
+	// A response for which IsEventStream is true can stay open indefinitely. The transport must not buffer such a response, and
+	// should exempt it from its connection limits, because the station limits the number of event streams.
+	//
 	// The handler times out slow clients by setting deadlines through http.ResponseController. If the transport's
 	// http.ResponseWriter does not support deadlines, the transport must enforce its own timeouts.
 	Serve(ctx context.Context, ln net.Listener, station http.Handler) error
+}
+
+// IsEventStream reports whether a response header starts an open-ended stream of server-sent events.
+func IsEventStream(h http.Header) bool {
+	return h["Content-Length"] == nil && h.Get("Content-Type") == "text/event-stream"
 }

@@ -11,13 +11,13 @@ end
 
 function POST(request)
   local step = request.step == "-1" and -1 or 1
-  state.incr("number", step)
+  events.publish("number", state.incr("number", step))
   return nil, 303, { Location = "/" }
 end
 
--- The browser reconnects 1,000 ms after each response.
+-- Every connection starts with the current number, and then receives each new one.
 route("GET /events", function()
-  return "retry: 1000\ndata: " .. state.get("number", 0) .. "\n\n", 200, "text/event-stream"
+  return events.subscribe("number", state.get("number", 0))
 end)
 
 function test_steps_forward_and_back()
@@ -26,4 +26,5 @@ function test_steps_forward_and_back()
   POST{ step = "-1" }
   local body = GET({}, { roles = {} })
   assert(body:find("<output>1</output>", 1, true))
+  assert(test.events()[3].data == 1)
 end

@@ -69,6 +69,7 @@ type ObjectResponse struct {
 	BodyTruncated bool              `json:"body_truncated,omitzero"` // the body is longer than 4 MiB
 	Body          *string           `json:"body,omitzero"`           // set if the body is valid UTF-8
 	BodyBase64    []byte            `json:"body_base64,omitzero"`
+	Topics        []string          `json:"topics,omitzero"` // set if the handler subscribed to events; the body is then the start value
 }
 
 // CallRequest requests a live call. If Replay is set, the station replays that failed call. Otherwise, it runs the given request.
@@ -117,6 +118,7 @@ type DryRunResult struct {
 	State          []KeyDiff        `json:"state"`
 	Files          []FileDiff       `json:"files"`
 	Jobs           []JobDiff        `json:"jobs"`
+	Events         []Event          `json:"events"`
 	Omitted        int              `json:"omitted,omitzero"` // changes and log entries beyond the limit of 1,000 or 4 MiB
 }
 
@@ -126,6 +128,13 @@ type OutgoingRequest struct {
 	URL     string            `json:"url"`
 	Headers map[string]string `json:"headers"`
 	Body    string            `json:"body,omitzero"`
+}
+
+// Event is a live update that a dry run published.
+type Event struct {
+	ObjectID id.Object `json:"object_id"`
+	Topic    string    `json:"topic"`
+	Data     Value     `json:"data"`
 }
 
 // KeyDiff is a change that a dry run made to a key.

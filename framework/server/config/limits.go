@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
@@ -20,11 +21,13 @@ type Limits struct {
 	Kernel kernel.Limits
 	Script luahost.Limits // Script.Budget is not set
 	Budget int64          // total memory of all scripts in bytes; see luahost.NewBudget
+
+	Listeners events.Limits
 }
 
 // DefaultLimits returns the limits of a station that has no limits block.
 func DefaultLimits() Limits {
-	return Limits{Kernel: kernel.DefaultLimits(), Script: luahost.DefaultLimits(), Budget: luahost.DefaultBudget}
+	return Limits{Kernel: kernel.DefaultLimits(), Script: luahost.DefaultLimits(), Budget: luahost.DefaultBudget, Listeners: events.DefaultLimits()}
 }
 
 // limitsBlock is the keyword of the limits block.
@@ -66,6 +69,15 @@ var limitSettings = plugin.Schema{
 		Name: "warm_memory", Type: plugin.String, Default: sizeText(kernel.DefaultLimits().Warm),
 		Doc: "The memory budget for warm objects, not counting the largest one. " +
 			"Above the budget, the station unloads the objects that were used least recently.",
+	},
+	{
+		Name: "listeners", Type: plugin.Integer, Default: strconv.Itoa(events.DefaultLimits().Total), Min: 1, Max: 500_000,
+		Doc: "The maximum number of clients that receive live updates at the same time. " +
+			"The station never allows more than a quarter of its open file limit (ulimit -n).",
+	},
+	{
+		Name: "listeners_per_client", Type: plugin.Integer, Default: strconv.Itoa(events.DefaultLimits().PerClient), Min: 1, Max: 500_000,
+		Doc: "The maximum number of listeners from one visitor's address.",
 	},
 }
 
@@ -114,13 +126,15 @@ func (l *loader) limits(file *hclsyntax.Body) {
 	limits := DefaultLimits()
 	k, script := &limits.Kernel, &limits.Script
 	k.State = int(b.size("state"))
-	k.FileCount, _ = strconv.Atoi(b.text("file_count")) // validated by plugin.Option.Check
+	k.FileCount = b.count("file_count")
 	k.File = b.size("file_size")
 	k.Files = b.size("total_file_size")
 	k.Warm = int(b.size("warm_memory"))
 	script.Memory = int(b.size("script_memory"))
 	script.Response = int(b.size("response_size"))
 	limits.setCallTime(b.callTime())
+	limits.Listeners.Total = b.count("listeners")
+	limits.Listeners.PerClient = b.count("listeners_per_client")
 
 	// The shared budgets must have room for more than one call that is at its own limit.
 	limits.Budget = max(limits.Budget, 2*int64(script.Memory))
@@ -171,6 +185,12 @@ func (l *loader) limitsBody(file *hclsyntax.Body) *hclsyntax.Body {
 		l.errorAt(inner.TypeRange, "Nested blocks are not allowed in limits.")
 	}
 	return found.Body
+}
+
+// count returns the value of an integer setting.
+func (b *block) count(name string) int {
+	n, _ := strconv.Atoi(b.text(name)) // validated by plugin.Option.Check
+	return n
 }
 
 // size returns the value of a size setting in bytes.

@@ -23,6 +23,9 @@ func TestLimits(t *testing.T) {
 		response_size   = "20MiB"
 		call_time       = "1m"
 		warm_memory     = "1MiB"
+
+		listeners            = 9
+		listeners_per_client = 2
 	}`)
 	want := config.DefaultLimits()
 	want.Kernel.State, want.Kernel.Warm = 1<<30, 9<<20
@@ -31,6 +34,7 @@ func TestLimits(t *testing.T) {
 	want.Script.Response, want.Kernel.Responses = 20<<20, 80<<20
 	want.Script.Time, want.Kernel.Time = time.Minute, time.Minute
 	want.Script.Steps, want.Kernel.MaxTime = 1_200_000_000, 85*time.Second
+	want.Listeners.Total, want.Listeners.PerClient = 9, 2
 	warm := override{"warm_memory", config.Override{Value: "9MiB", From: config.Variable, At: "STATION_LIMITS_WARM_MEMORY"}}
 	if d := cmp.Diff(want, load(t, sources("station.hcl", warm)).Limits); d != "" {
 		t.Errorf("(-want +got):\n%s", d)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
+	"github.com/dbbasic/station/sdk/transport"
 )
 
 // Handler forwards requests to the kernel. It is the http.Handler that a transport serves.
@@ -287,6 +288,9 @@ func (x *forwarding) drain() {
 // pieces pools the buffers for copying bodies.
 var pieces = sync.Pool{New: func() any { b := make([]byte, inFrame); return &b }}
 
+// smallPieces pools the buffers for event streams, of which thousands can be idle at once.
+var smallPieces = sync.Pool{New: func() any { b := make([]byte, 2<<10); return &b }}
+
 // rest writes a response whose body arrives over the stream.
 func (x *forwarding) rest(status int) {
 	if x.connect() != nil {
@@ -296,8 +300,12 @@ func (x *forwarding) rest(status int) {
 	x.w.WriteHeader(status)
 	body := httputil.NewChunkedReader(x.conn)
 	out := &paced{w: x.w, client: http.NewResponseController(x.w), flush: x.w.Header()["Content-Length"] == nil}
-	b := pieces.Get().(*[]byte)
-	defer pieces.Put(b)
+	buffers := &pieces
+	if transport.IsEventStream(x.w.Header()) {
+		buffers = &smallPieces
+	}
+	b := buffers.Get().(*[]byte)
+	defer buffers.Put(b)
 	for {
 		n, err := body.Read(*b)
 		if n > 0 && !out.write((*b)[:n]) || err != nil && err != io.EOF {

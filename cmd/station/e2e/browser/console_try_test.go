@@ -44,10 +44,12 @@ func TestConsoleReplaysFailedCall(t *testing.T) {
 	o.press("Line 2")
 	o.waitForURL("/console/o/shop?line=2")
 	o.write("Script", "function POST(request)\n  local cups = tonumber(request.cups) or 2\n"+
+		"  events.publish(\"kitchen\", cups)\n"+
 		"  return { total = 3 * cups, order = state.incr(\"orders\") }\nend")
 	o.waitForText("200 OK")
 	o.waitForText("\"total\": 6")
 	o.waitForText("orders\nnew")
+	o.waitForText("kitchen\n2")
 	if a := stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/api/objects/shop/state"); !strings.Contains(a.Body, `"state":{}`) {
 		t.Errorf("a dry run changed the state: %s", a.Body)
 	}

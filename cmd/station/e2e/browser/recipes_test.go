@@ -29,6 +29,7 @@ func TestRecipesInBrowser(t *testing.T) {
 		{"contact", useForm},
 		{"github", useWebhook},
 		{"queue", useLivePage},
+		{"chat", useChat},
 		{"album", useAlbum},
 		{"members", useMembers},
 		{"feedback", func(v visitor, own, public string) { useWidget(v, s, own, public) }},
@@ -125,6 +126,18 @@ func useLivePage(v visitor, own, public string) {
 	v.open(public)
 	stationtest.Send(v.t, stationtest.LoopbackClient(), "POST", own, "", nil)
 	v.waitForText("number\n3")
+}
+
+func useChat(v visitor, _, public string) {
+	v.open(public)
+	v.waitForText("Connected")
+	v.fill("Your name", "Ada")
+	v.fill("Your message", " \r")
+	v.waitForText("Please enter your name and a message.")
+	v.checkAccessibility()
+	v.fill("Your message", strings.Repeat("long", 50)+"\r")
+	v.waitForText("Ada: long")
+	v.checkAccessibility()
 }
 
 func useAlbum(v visitor, own, public string) {

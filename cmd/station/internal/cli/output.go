@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"strconv"
 	"strings"
@@ -120,6 +122,18 @@ func PrintText(w io.Writer, r io.Reader) error {
 	}
 	_, err = io.WriteString(w, shown)
 	return err
+}
+
+// PrintLines is like PrintText on a terminal, but prints each line as soon as the line arrives.
+func PrintLines(w io.Writer, r io.Reader) error {
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, math.MaxInt)
+	for lines.Scan() {
+		if _, err := fmt.Fprintln(w, Visible(lines.Text(), "\t")); err != nil {
+			return err
+		}
+	}
+	return lines.Err()
 }
 
 // PrintJSON prints JSON. It indents the JSON on a terminal, and copies it unchanged otherwise.

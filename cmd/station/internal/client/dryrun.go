@@ -139,6 +139,9 @@ func (c *call) printResponse(r *apitypes.ObjectResponse) error {
 	if len(body) > 0 && !bytes.HasSuffix(body, []byte("\n")) {
 		body = append(body, '\n')
 	}
+	if len(r.Topics) > 0 {
+		fmt.Fprintf(c.OutOrStdout(), "A client would listen to %s, starting with:\n", cli.Visible(strings.Join(r.Topics, ", "), ""))
+	}
 	return c.printBody(resp, bytes.NewReader(body))
 }
 
@@ -206,6 +209,9 @@ func changesOf(t *apitypes.DryRunResult) (rows []changeRow) {
 			before, after = after, before
 		}
 		rows = append(rows, changeRow{j.ObjectID, "job", j.Action, before, after})
+	}
+	for _, e := range t.Events {
+		rows = append(rows, changeRow{e.ObjectID, "event", e.Topic, "", string(e.Data)})
 	}
 	return rows
 }

@@ -279,6 +279,8 @@ func (c *call) printBody(resp *http.Response, body io.Reader) error {
 		return nil
 	case media == "application/json" || strings.HasSuffix(media, "+json"):
 		return cli.PrintJSON(out, body)
+	case media == "text/event-stream":
+		return cli.PrintLines(out, body)
 	case strings.HasPrefix(media, "text/") || strings.HasSuffix(media, "+xml"):
 		return cli.PrintText(out, body)
 	}

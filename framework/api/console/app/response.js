@@ -127,12 +127,18 @@ const Job = ({ id, row }) =>
     ${row.payload !== undefined && !row.mail && !row.request && html`<div><ins>${inLine(row.payload)}</ins></div>`}
   </li>`;
 
+const Published = ({ id, row }) =>
+  html`<li class="change">
+    <b>${row.topic}</b><${Of} id=${id} row=${row} />
+    <div><ins>${inLine(row.data)}</ins></div>
+  </li>`;
+
 function WouldChange({ id, dryRun }) {
   const all = [...dryRun.state, ...dryRun.files];
   const changes = [...all.filter(c => c.object_id === id), ...all.filter(c => c.object_id !== id)];
   const sends = dryRun.jobs.filter(j => j.mail || j.request);
   const jobs = dryRun.jobs.filter(j => !j.mail && !j.request);
-  const nothing = !changes.length && !dryRun.jobs.length;
+  const nothing = !changes.length && !dryRun.jobs.length && !dryRun.events.length;
   const changeRow = row =>
     'key' in row
       ? html`<${Key} key=${row.object_id + row.key} id=${id} row=${row} />`
@@ -141,6 +147,7 @@ function WouldChange({ id, dryRun }) {
     <${Part} title="Would change" list=${changes}>${changeRow}<//>
     <${Part} title="Would send" list=${sends}>${row => html`<${Job} key=${row.name} id=${id} row=${row} />`}<//>
     <${Part} title="Would schedule" list=${jobs}>${row => html`<${Job} key=${row.name} id=${id} row=${row} />`}<//>
+    <${Part} title="Would publish" list=${dryRun.events}>${(row, i) => html`<${Published} key=${i} id=${id} row=${row} />`}<//>
     ${dryRun.omitted > 0 && html`<p class="quiet">${count(dryRun.omitted, 'more change')} not shown.</p>`}`;
 }
 
@@ -156,7 +163,8 @@ export function Outcome({ id, call }) {
   const fault = faultOf(response);
   const lines = call.state?.length + call.jobs?.length ? 12 : 24; // leave room for the changes
   const body = fault?.line ? html`<${Fault} id=${id} fault=${fault} />` : html`<${Body} response=${response} lines=${lines} />`;
-  return html`${response && body}
+  return html`${response?.topics && html`<p class="quiet">A client would listen to ${response.topics.join(', ')}, starting with:</p>`}
+    ${response && body}
     ${response?.body_truncated && html`<p class="quiet">The response was truncated.</p>`}
     ${call.state && response && html`<${WouldChange} id=${id} dryRun=${call} />`}
     <${Part} title=${call.state ? 'Would log' : 'Logged'} of="entries" list=${log || []}>

@@ -41,7 +41,8 @@ func Libraries() []engine.Library {
 		{Name: "schedule", Functions: functions{"after": scheduleAfter, "at": scheduleAt, "cancel": scheduleCancel}},
 		{Name: "http", Functions: functions{"fetch": httpFetch, "send": httpSend}},
 		{Name: "mail", Functions: functions{"send": mailSend}},
-		{Name: "test", Functions: functions{"advance": testAdvance, "answer": testAnswer}},
+		{Name: "events", Functions: functions{"publish": eventsPublish, "subscribe": eventsSubscribe}},
+		{Name: "test", Functions: functions{"advance": testAdvance, "answer": testAnswer, "events": testEvents}},
 		{Name: "env", Functions: functions{"get": envGet, "secret": envSecret}},
 	}
 }

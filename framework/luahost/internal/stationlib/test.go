@@ -9,6 +9,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 	"github.com/dbbasic/station/framework/model"
@@ -22,6 +23,7 @@ type testObject interface {
 	NextJob(until time.Time) (jobs.Job, bool)
 	Now() time.Time
 	SetNow(t time.Time)
+	Events() []events.Event
 }
 
 // requireTest returns the object of the running test. It raises an error outside a test.

@@ -1,0 +1,154 @@
+package api
+
+import (
+	"context"
+	_ "embed"
+	"net/http"
+	"strconv"
+
+	"github.com/dbbasic/station/framework/events"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/transport"
+)
+
+// eventsScriptPath is the path of the JavaScript client for live updates. It is served under every host name, including those of
+// sites, so that a page can load the script from its own origin.
+const eventsScriptPath = "/_station/events.js"
+
+//go:embed events.js
+var eventsScript []byte
+
+var eventsScriptTag = []string{strconv.Quote(storage.Hash(eventsScript))}
+
+// sendEventsScript serves eventsScriptPath.
+func (x *exchange) sendEventsScript() error {
+	if x.r.Method != http.MethodGet && x.r.Method != http.MethodHead {
+		return notAllowed(x.r.Method, []string{http.MethodGet, http.MethodHead})
+	}
+	header := x.w.Header()
+	header["Content-Type"] = []string{"text/javascript; charset=utf-8"}
+	header["Cache-Control"] = []string{"no-cache"}
+	header["Etag"] = eventsScriptTag
+	header["Access-Control-Allow-Origin"] = []string{"*"} // for sandboxed pages, and for widgets on other sites
+	if x.clientHasETag(eventsScriptTag) {
+		x.send(http.StatusNotModified, nil)
+	} else {
+		x.send(http.StatusOK, eventsScript)
+	}
+	return nil
+}
+
+// acquireListener counts the request as a listener until release is called. It returns errs.Busy if a listener limit is reached.
+func (x *exchange) acquireListener() (release func(), err error) {
+	return x.Listeners.Acquire(transport.ClientKey(x.Client), !x.Caller.Has(id.RoleOperator))
+}
+
+// sendEvents responds to a call that has subscribed to events, and returns when the stream ends. It calls started once the start
+// event, which is the result's body, has been sent. An error means that nothing was sent.
+func (x *exchange) sendEvents(res model.Result, l *events.Listener, started func()) error {
+	release, err := x.acquireListener()
+	if err != nil {
+		return err
+	}
+	defer release()
+	err = x.reserveResponse(res.Body)
+	if err == nil && len(res.Body) > smallBody {
+		err = x.acquire(bodyMemory, int64(len(res.Body)))
+	}
+	if err != nil {
+		return err
+	}
+	for _, f := range res.Header {
+		x.setHeader(x.w.Header(), f)
+	}
+	x.startEventStream()
+	if x.r.Method == http.MethodHead {
+		return nil
+	}
+	out := http.NewResponseController(x.w)
+	_, _ = x.w.Write(events.Message("start", res.Body)) // Flush reports a disconnect
+	if out.Flush() != nil {
+		return nil
+	}
+	x.release()
+	started()
+
+	ctx, cancel := context.WithCancel(x.r.Context())
+	defer cancel()
+	defer context.AfterFunc(x.stopped, cancel)()
+	l.Stream(ctx, x.w, out.Flush)
+	return nil
+}
+
+// forwardCall forwards a call to the object's home. If the response is an event stream, it also counts as a listener on this
+// station, where it occupies connections too, and it ends when this station stops.
+func (x *exchange) forwardCall(home id.Station, object id.Object) (err error) {
+	ctx, cancel := context.WithCancel(x.r.Context())
+	defer cancel()
+	w := &forwardedResponse{ResponseWriter: x.w, x: x, cancel: cancel}
+	x.w = w
+	defer func() {
+		x.w = w.ResponseWriter
+		if w.release != nil {
+			w.release()
+		}
+		if w.refusal == nil {
+			return
+		}
+		// Canceling the request aborts the response, but nothing has reached the client yet.
+		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint // a sentinel panic value
+			panic(p)
+		}
+		x.onlyStationHeaders()
+		x.w.Header()["X-Station-Id"] = x.own // the refusal does not come from the home
+		delete(x.w.Header(), "X-Routed-From")
+		err = undelivered(x.r.Method, false, w.refusal)
+	}()
+	return x.forward(ctx, home, object)
+}
+
+// forwardedResponse is an http.ResponseWriter that applies the listener limits to a response from another station.
+type forwardedResponse struct {
+	http.ResponseWriter
+	x       *exchange
+	cancel  context.CancelFunc // ends the forwarded request
+	release func()             // nil unless the response counts as a listener
+	refusal error              // if not nil, the response is discarded
+}
+
+// WriteHeader implements http.ResponseWriter.
+func (w *forwardedResponse) WriteHeader(status int) {
+	if transport.IsEventStream(w.Header()) {
+		release, err := w.x.acquireListener()
+		if err != nil {
+			w.refusal = err
+			w.cancel()
+			return
+		}
+		stop := context.AfterFunc(w.x.stopped, w.cancel)
+		w.release = func() {
+			stop()
+			release()
+		}
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+// Write implements http.ResponseWriter.
+func (w *forwardedResponse) Write(b []byte) (int, error) {
+	if w.refusal != nil {
+		return 0, w.refusal
+	}
+	return w.ResponseWriter.Write(b)
+}
+
+// Unwrap lets an http.ResponseController reach the connection. It returns nil for a discarded response, whose connection must
+// remain usable for the error response.
+func (w *forwardedResponse) Unwrap() http.ResponseWriter {
+	if w.refusal != nil {
+		return nil
+	}
+	return w.ResponseWriter
+}

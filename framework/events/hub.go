@@ -1,0 +1,125 @@
+// Package events implements live updates: publish-subscribe within an object, delivered as server-sent events. An event leaves
+// only after its commit is durable, and is never stored. See DESIGN.md.
+package events
+
+import "sync"
+
+const (
+	// MaxBehind is the number of bytes of events that can wait for one listener. The hub closes a listener that is further behind.
+	MaxBehind = 1 << 20
+	// maxPending is the number of bytes of one object's events that can wait for storage. Above it, the hub closes all listeners.
+	maxPending = 16 << 20
+	// eventOverhead approximates the bytes of memory that a pending event uses in addition to its topic and data.
+	eventOverhead = 128
+)
+
+// Hub delivers one object's events to that object's listeners. A listener receives exactly the events that are published after it
+// has subscribed, in order, until it is closed. The zero value is ready for use. The methods are safe for concurrent use, and never
+// wait for storage or for a client.
+type Hub struct {
+	mu           sync.Mutex // also guards the fields of the hub's listeners
+	topics       map[string]map[*Listener]struct{}
+	published    uint64  // number of the newest batch
+	pending      []batch // oldest first
+	pendingBytes int
+	delivering   bool // a goroutine is running deliver
+}
+
+// batch holds the events of one call.
+type batch struct {
+	number  uint64
+	events  []Event
+	bytes   int
+	durable func() error
+}
+
+// Publish queues the events of one call. The durable function must block until the call's commit is durable, or return an error
+// if the commit has failed. After such an error, the hub discards the events and closes all listeners.
+func (h *Hub) Publish(events []Event, durable func() error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.published++
+	b := batch{number: h.published, durable: durable}
+	for _, e := range events {
+		if len(h.topics[e.Topic]) > 0 {
+			b.events = append(b.events, e)
+			b.bytes += len(e.Topic) + len(e.Data) + eventOverhead
+		}
+	}
+	if len(b.events) == 0 {
+		return
+	}
+	if h.pendingBytes+b.bytes > maxPending {
+		h.closeListeners()
+		return
+	}
+	h.pending = append(h.pending, b)
+	h.pendingBytes += b.bytes
+	if !h.delivering {
+		h.delivering = true
+		go h.deliver()
+	}
+}
+
+// deliver passes each pending batch to the listeners once the batch is durable. It returns when no batch is left.
+func (h *Hub) deliver() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for len(h.pending) > 0 {
+		b := h.pending[0]
+		h.pending[0] = batch{}
+		h.pending = h.pending[1:]
+		h.pendingBytes -= b.bytes
+
+		h.mu.Unlock()
+		err := b.durable()
+		h.mu.Lock()
+
+		if err != nil {
+			h.closeListeners()
+			continue
+		}
+		for _, e := range b.events {
+			message := Message("", e.Data)
+			for l := range h.topics[e.Topic] {
+				if l.after < b.number {
+					l.push(message)
+				}
+			}
+		}
+	}
+	h.pending, h.delivering = nil, false
+}
+
+// Subscribe adds a new listener to the given topics.
+func (h *Hub) Subscribe(l *Listener, topics []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	*l = Listener{hub: h, topics: topics, after: h.published, wake: make(chan struct{}, 1)}
+	if h.topics == nil {
+		h.topics = map[string]map[*Listener]struct{}{}
+	}
+	for _, topic := range topics {
+		if h.topics[topic] == nil {
+			h.topics[topic] = map[*Listener]struct{}{}
+		}
+		h.topics[topic][l] = struct{}{}
+	}
+}
+
+// CloseListeners closes all current listeners, which makes their clients reconnect. Call it when the object changes in a way that
+// no event describes.
+func (h *Hub) CloseListeners() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.closeListeners()
+}
+
+func (h *Hub) closeListeners() {
+	for _, listeners := range h.topics {
+		for l := range listeners {
+			l.close()
+		}
+	}
+	h.pending, h.pendingBytes = nil, 0
+}

@@ -1,0 +1,120 @@
+package events
+
+import (
+	"context"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+const (
+	// PingInterval is the time between two ping events. Pings keep proxies from closing an idle connection, and let a client detect a
+	// dead one. events.js depends on this value.
+	PingInterval = 25 * time.Second
+	// MinLifetime is the shortest time after which a stream ends, so that the handler checks the client's access again. The actual
+	// time is random and up to twice as long, which spreads out the reconnections.
+	MinLifetime = 10 * time.Minute
+)
+
+var ping = Message("ping", []byte("null"))
+
+// Message formats a server-sent event. The name may be empty, and data must be JSON without line breaks.
+func Message(name string, data []byte) []byte {
+	if name != "" {
+		name = "event: " + name + "\n"
+	}
+	return slices.Concat([]byte(name+"data: "), data, []byte("\n\n"))
+}
+
+// Listener is one client's subscription to a Hub. The zero value is ready to be passed to Hub.Subscribe.
+type Listener struct {
+	hub    *Hub
+	topics []string
+	after  uint64        // number of the last batch that was published before the subscription
+	wake   chan struct{} // holds a value if queue or closed has changed
+
+	queue  [][]byte // messages, shared with the other listeners
+	bytes  int      // size of queue
+	closed bool
+}
+
+// Stream writes the listener's events and pings to w, and calls flush after each group of writes. It returns when the listener
+// is closed, its lifetime is over, a write fails or ctx is done. In every case, the client recovers by subscribing again.
+func (l *Listener) Stream(ctx context.Context, w io.Writer, flush func() error) {
+	lifetime := time.NewTimer(MinLifetime + rand.N(MinLifetime))
+	defer lifetime.Stop()
+	pings := time.NewTicker(PingInterval)
+	defer pings.Stop()
+	for closed := false; !closed; {
+		var messages [][]byte
+		select {
+		case <-l.wake:
+			messages, closed = l.take()
+		case <-pings.C:
+			messages = [][]byte{ping}
+		case <-lifetime.C:
+			return
+		case <-ctx.Done():
+			return
+		}
+		for _, m := range messages {
+			if _, err := w.Write(m); err != nil {
+				return
+			}
+		}
+		if flush() != nil {
+			return
+		}
+	}
+}
+
+// Close ends the subscription, if there is one. It may be called more than once.
+func (l *Listener) Close() {
+	if l.hub == nil {
+		return
+	}
+	l.hub.mu.Lock()
+	defer l.hub.mu.Unlock()
+	l.close()
+}
+
+// take removes and returns the queued messages, and reports whether they are the last ones.
+func (l *Listener) take() (messages [][]byte, closed bool) {
+	l.hub.mu.Lock()
+	defer l.hub.mu.Unlock()
+	messages = l.queue
+	l.queue, l.bytes = nil, 0
+	return messages, l.closed
+}
+
+// push queues a message, or closes the listener if it is too far behind. The caller holds hub.mu.
+func (l *Listener) push(message []byte) {
+	l.bytes += len(message)
+	if l.bytes > MaxBehind {
+		l.queue = nil
+		l.close()
+		return
+	}
+	l.queue = append(l.queue, message)
+	l.signal()
+}
+
+// close removes the listener from its hub. The caller holds hub.mu.
+func (l *Listener) close() {
+	for _, topic := range l.topics {
+		delete(l.hub.topics[topic], l)
+		if len(l.hub.topics[topic]) == 0 {
+			delete(l.hub.topics, topic)
+		}
+	}
+	l.closed = true
+	l.signal()
+}
+
+func (l *Listener) signal() {
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,34 @@
+package kernel
+
+import (
+	"context"
+
+	"github.com/dbbasic/station/framework/events"
+)
+
+// Publish implements model.Object.
+func (tx *transaction) Publish(e events.Event) error {
+	tx.events = append(tx.events, e)
+	return tx.charge(len(e.Topic) + len(e.Data) + ChangeOverhead)
+}
+
+// announce passes a successful call's events and subscription to the hub. The call still holds the mailbox, so the hub sees
+// them in the order of the calls.
+func (tx *transaction) announce() {
+	o, t, barrier := tx.o, tx.task, tx.task.barrier
+	if t.err == nil && len(tx.events) > 0 {
+		t.wrote, t.saved = true, true // repeating this call, or its caller, would duplicate the events
+		o.hub.Publish(tx.events, func() error { return barrier.acknowledged(context.Background()) })
+		if o.d.dryRun != nil {
+			o.d.dryRun.published.Add(o.id, tx.events)
+		}
+	}
+	if t.err == nil && t.result.Topics != nil && t.call.Listener != nil {
+		o.hub.Subscribe(t.call.Listener, t.result.Topics)
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if o.state != stateOpen || o.source.Version != t.source.Version { // the other listeners were closed during the call
+			t.call.Listener.Close()
+		}
+	}
+}
