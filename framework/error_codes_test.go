@@ -6,7 +6,7 @@ package framework_test
 var publicCodes = map[string]map[string]string{
 	"requests": {
 		"bad_body":      "The request body is incomplete or was sent in an unusable form.",
-		"bad_cursor":    "The cursor is invalid. Use the `next_cursor` value from the previous page.",
+		"bad_cursor":    "The cursor is invalid. Use the cursor that the previous page of the same query returned.",
 		"bad_field":     "A log query has too many field filters.",
 		"bad_file_name": "A file name or folder name is invalid.",
 		"bad_form":      "The form is malformed, or files were sent with a method that does not allow uploads.",

@@ -792,6 +792,35 @@ function GET(request, call)
 local v = ("x"):rep(1e5) while true do state.set("k", v) end
 end
 
+--- state_find_new_fields step_limit time_limit
+function GET(request, call)
+for i = 1, 500 do state.set("k" .. i, { n = i }) end
+for i = 1, math.huge do state.find{ sort = "f" .. i, limit = 1 } end
+end
+
+--- state_find_offset step_limit time_limit
+function GET(request, call)
+for i = 1, 500 do state.set("k" .. i, i) end
+while true do state.find{ offset = 1e9 } end
+end
+
+--- state_count_long_list step_limit time_limit
+function GET(request, call)
+local list = {} for i = 1, 2e4 do list[i] = i end
+while true do state.count{ where = { ".", "in", list } } end
+end
+
+--- state_search_expands step_limit time_limit
+function GET(request, call)
+local v = ("\239\183\186"):rep(5e4) state.set("k", { v })
+while true do state.set("k", v) state.count{ search = v, within = { ".", ".", ".", "." } } end
+end
+
+--- state_ttl_loop step_limit time_limit
+function GET(request, call)
+while true do state.set("k", 1, { ttl = 1 }) end
+end
+
 --- write_deletes step_limit time_limit
 function GET(request, call)
 while true do state.delete("k") end

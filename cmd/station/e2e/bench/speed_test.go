@@ -54,6 +54,8 @@ func TestSpeed(t *testing.T) {
 	t.Run("sixteen", r.sixteen)
 	t.Run("keys", func(t *testing.T) { r.large(t, "keys", sizes().keys) })
 	t.Run("entries", func(t *testing.T) { r.large(t, "entries", sizes().entries) })
+	t.Run("queries", r.queries)
+	t.Run("growth", r.queryGrowth)
 	t.Run("post", r.post)
 	t.Run("nested", r.nested)
 	t.Run("forwarded", r.forwarded)

@@ -3,7 +3,6 @@ package stationlib
 import (
 	"errors"
 	"math"
-	"net/http"
 
 	lua "github.com/yuin/gopher-lua"
 
@@ -109,9 +108,7 @@ func (q *queryCall) charge(steps int) error {
 
 func (q *queryCall) check(err error) {
 	if errors.Is(err, query.ErrCursor) { // cursors come from clients and are opaque to the script, so the script is not at fault
-		e := errs.New(errs.Refused, "bad_cursor", "This link to the next page is not valid. Please start again from the first page.")
-		e.Status = http.StatusBadRequest
-		engine.Abort(q.L, e)
+		engine.Abort(q.L, errs.New(errs.Invalid, "bad_cursor", "The page cursor is not valid. Please start again from the first page."))
 	}
 	if err != nil {
 		q.L.RaiseError("%s: %s", q.function, err)

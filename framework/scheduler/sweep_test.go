@@ -1,0 +1,73 @@
+package scheduler_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+)
+
+// expiringProgram is a fake script that writes one permanent key, one that expires in a day, and 3,500 that expire in 90 seconds.
+type expiringProgram struct{ program }
+
+func (p expiringProgram) NewVM(func()) (kernel.VM, error) { return p, nil }
+
+func (expiringProgram) Call(_ context.Context, o model.Object, _ model.Request) (model.Result, error) {
+	ttls := map[string]time.Duration{"permanent": 0, "day": 24 * time.Hour}
+	for i := range 3500 {
+		ttls[fmt.Sprint("short", i)] = 90 * time.Second
+	}
+	for key, ttl := range ttls {
+		if err := o.SetWithTTL(key, []byte("1"), ttl); err != nil {
+			return model.Result{}, err
+		}
+	}
+	return model.Result{}, nil
+}
+
+// TestSweep checks that expired keys are deleted from storage within a minute, also after a restart and without any call, and that
+// the station leaves the object cold until then.
+func TestSweep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMachine(t)
+		r := m.start()
+		r.dispatch.Serve("a", kernel.Source{Version: 1, Program: expiringProgram{program{r}}})
+		r.add("a", 0, "", "")
+		wantStored := func(want int) (due uint64) {
+			t.Helper()
+			synctest.Wait()
+			stored, err := r.Storage.Load(t.Context(), "a")
+			n := 0
+			for _, c := range stored.State {
+				if !c.Deleted {
+					n++
+				}
+			}
+			if err != nil || n != want {
+				t.Errorf("storage has %d keys (%v), want %d", n, err, want)
+			}
+			return stored.Due
+		}
+		time.Sleep(89 * time.Second)
+		wantStored(1 + 2 + 2*3500)
+		time.Sleep(32 * time.Second)
+		wantStored(1 + 2)
+
+		r.stop()
+		r = m.start("a")
+		time.Sleep(23 * time.Hour)
+		synctest.Wait()
+		if len(r.loaded) > 0 {
+			t.Error("the object was loaded before its next sweep")
+		}
+		time.Sleep(time.Hour)
+		if due := wantStored(1); due != 0 {
+			t.Errorf("the object is still due at %v", time.UnixMicro(int64(due)))
+		}
+		r.stop()
+	})
+}
