@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/cluster"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -65,6 +66,11 @@ type heartbeatCache struct {
 }
 
 func (b *heartbeatCache) last(ctx context.Context, x *exchange) (*apitypes.Heartbeat, error) {
+	if x.scope() != "" { // the cached heartbeat covers all objects
+		ctx, cancel := context.WithTimeout(ctx, operationTimeout)
+		defer cancel()
+		return x.buildHeartbeat(ctx)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if time.Since(b.made) < time.Second {
@@ -81,7 +87,10 @@ func (b *heartbeatCache) last(ctx context.Context, x *exchange) (*apitypes.Heart
 }
 
 func (x *exchange) buildHeartbeat(ctx context.Context) (*apitypes.Heartbeat, error) {
-	stations := x.Cluster.Info(ctx)
+	var stations cluster.Info
+	if x.scope() == "" {
+		stations = x.Cluster.Info(ctx)
+	}
 	stats, err := x.stats(ctx, "", args{})
 	if err != nil {
 		return nil, err
@@ -95,13 +104,16 @@ func (x *exchange) buildHeartbeat(ctx context.Context) (*apitypes.Heartbeat, err
 
 // changesQuery parses the parameters of /api/changes.
 func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
-	q.Cursor = p["cursor"]
+	q.Cursor, q.Only = p["cursor"], x.scope()
 	if id := x.r.Header.Get("Last-Event-Id"); id != "" { // overrides the cursor, because a browser reconnects with the original URL
 		q.Cursor = id
 	}
 	if names, some := p["object"]; some {
 		for name := range strings.SplitSeq(names, ",") {
 			object, err := id.ParseObject(name)
+			if err == nil {
+				err = x.allow(read, object)
+			}
 			if err != nil {
 				return q, err
 			}

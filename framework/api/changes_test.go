@@ -170,6 +170,7 @@ func TestChangesParameters(t *testing.T) {
 		}},
 	} {
 		x := exchange{listener: s.Handler.(*listener), r: &http.Request{Header: http.Header{"Last-Event-Id": {c.id}}}}
+		x.Caller = operator
 		got, err := x.changesQuery(c.args)
 		if diff := cmp.Diff(c.want, got); diff != "" || err != nil {
 			t.Errorf("%q: error %v (-want +got):\n%s", c.args, err, diff)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"mime"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -55,13 +56,38 @@ func (x *exchange) console(_ context.Context, _ id.Object, p args) error {
 	return nil
 }
 
-// openObject redirects from the console to an object's page, preserving the operator's access rights.
-func (x *exchange) openObject(_ context.Context, _ id.Object, p args) error {
+// openObject redirects from the console to an object's page, preserving a local operator's access rights. Other
+// callers are sent to the object's public site, because a login is valid only at the station's own host name.
+func (x *exchange) openObject(ctx context.Context, _ id.Object, p args) error {
 	object, err := id.ParseObject(p["object"])
 	if err != nil {
 		return err
 	}
-	x.seeOther(x.linkTo(object))
+	if err := x.allow(read, object); err != nil {
+		return err
+	}
+	if x.Token == nil {
+		x.seeOther(x.linkTo(object))
+		return nil
+	}
+	declared, err := x.Sources.DeclaredBy(ctx, object)
+	if err != nil {
+		return err
+	}
+	if len(declared.Hosts) == 0 {
+		return errs.New(errs.NotFound, "no_such_path", "The object %q has no public site, because it does not set `object.host`.", object)
+	}
+	site := url.URL{Scheme: "http", Host: declared.Hosts[0], Path: "/"}
+	if x.Secure {
+		site.Scheme = "https"
+	}
+	if strings.Contains(site.Host, ":") {
+		site.Host = "[" + site.Host + "]"
+	}
+	if port := portOf(x.r.Host); port != "" && x.ObjectsOnly {
+		site.Host += ":" + port
+	}
+	x.seeOther(site.String())
 	return nil
 }
 

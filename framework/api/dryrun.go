@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -29,8 +30,11 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 	if err != nil {
 		return nil, err
 	}
-	object, err := id.ParseObject(string(w.ObjectID))
-	if err != nil {
+	object := w.ObjectID
+	if err := reserved.Check(object); err != nil {
+		return nil, err
+	}
+	if err := x.allow(deploy, object); err != nil {
 		return nil, err
 	}
 	if home := x.Cluster.Elsewhere(object); home != "" {

@@ -131,9 +131,6 @@ func (x *exchange) hasHomePage() bool {
 	return slices.Contains(methods, http.MethodGet)
 }
 
-// isVisitors reports whether the request came through the public listener or a proxy.
-func (x *exchange) isVisitors() bool { return x.ObjectsOnly || x.Proxy != "" }
-
 // visitorMessage returns the error message to show to a visitor. A script's own message is written for visitors, so it
 // is used unchanged.
 func (x *exchange) visitorMessage(status int, e *errs.Error) string {
@@ -155,6 +152,7 @@ func (x *exchange) visitorMessage(status int, e *errs.Error) string {
 }
 
 var visitorMessages = map[int]string{
+	http.StatusUnauthorized:          "You need to log in to view this page.",
 	http.StatusForbidden:             "You do not have permission to view this page.",
 	http.StatusNotFound:              "Page not found.",
 	http.StatusRequestTimeout:        "The request took too long. Please try again.",

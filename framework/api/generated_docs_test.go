@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
+	"github.com/dbbasic/station/framework/token"
 )
 
 // TestGeneratedDocs checks the list of operations and the documented request limits.
@@ -35,6 +36,8 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Name of an uploaded file", docstest.Size(maxName), "`bad_form` (400)"},
 		{"Burst of requests from one visitor address", docstest.Count(burst) + " times `rate`", "Requests are delayed"},
 		{"Delay of a request that exceeds `rate`", docstest.Duration(maxWait), "`rate_limit` (429)"},
+		{"Tokens", docstest.Count(token.MaxTokens), "`too_many_tokens` (409)"},
+		{"Console logins, and unused login links, per token", docstest.Count(token.MaxLogins), "The oldest one ends"},
 	})
 	large := " over " + docstest.Size(smallBody)
 	docstest.Limits(t, "transfers", []docstest.Limit{
@@ -56,6 +59,7 @@ type operationTopic struct {
 // operationTopics is searched in order, and the first match wins.
 var operationTopics = []operationTopic{
 	{"cluster", regexp.MustCompile(`/api/cluster/`)},
+	{"tokens", regexp.MustCompile(`/api/(tokens|me|login|logout)\b`)},
 	{"source", regexp.MustCompile(`/(source|versions|diff|rollback|test)\b`)},
 	{"data", regexp.MustCompile(`/(state|files)\b`)},
 	{"calls", regexp.MustCompile(`/(calls|try|jobs)$`)},
@@ -66,6 +70,9 @@ var operationTopics = []operationTopic{
 
 func documentOperation(op operation) string {
 	var details strings.Builder
+	if slices.Contains(token.Rights, token.Right(op.needs)) {
+		fmt.Fprintf(&details, "- Required right: `%s`\n", op.needs)
+	}
 	if op.params != "" {
 		var names []string
 		for name := range strings.FieldsSeq(op.params) {

@@ -32,7 +32,7 @@ func TestJobsOfAllObjects(t *testing.T) {
 	s.parts.Jobs.Store = damagedState{s.store}
 	got := ""
 	for q := (storage.ObjectsQuery{Limit: 1}); ; {
-		page, more, err := s.parts.Jobs.Summaries(t.Context(), q)
+		page, more, err := s.parts.Jobs.Summaries(t.Context(), q, "")
 		if err != nil || len(page) != 1 {
 			t.Fatal(page, err)
 		}

@@ -29,7 +29,7 @@ func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (*apitypes.Job
 			return nil, badCursor()
 		}
 	}
-	list, more, err := x.Jobs.Summaries(ctx, q)
+	list, more, err := x.Jobs.Summaries(ctx, q, x.scope())
 	next := id.Object("")
 	if more {
 		next = list[len(list)-1].Object

@@ -22,7 +22,7 @@ func (x *exchange) logs(ctx context.Context, object id.Object, p args) (*apitype
 	if err != nil {
 		return nil, err
 	}
-	page, err := x.Logs.Read(ctx, q)
+	page, err := x.Logs.Within(x.scope()).Read(ctx, q)
 	if page.Next == "" || len(page.Entries) == q.Limit {
 		page.Scanned = 0 // reported only if the scan stopped early
 	}

@@ -13,7 +13,7 @@ import (
 
 // metadata serves GET /api/objects/{id}.
 func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (*apitypes.MetadataResponse, error) {
-	m, err := x.Sources.Metadata(ctx, x.Caller, object)
+	m, err := x.Sources.Metadata(ctx, operator, object)
 	if err != nil {
 		return nil, err
 	}

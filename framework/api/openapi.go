@@ -21,7 +21,7 @@ func (x *exchange) openapi(ctx context.Context, _ id.Object, p args) error {
 	for _, r := range x.routes {
 		paths[r.path] = r.describe(types)
 	}
-	list, _ := x.Sources.Page(storage.ObjectsQuery{Prefix: p["prefix"]})
+	list, _ := x.Sources.Page(storage.ObjectsQuery{Prefix: p["prefix"]}, x.scope())
 	for _, o := range list {
 		d, err := x.Sources.DeclaredBy(ctx, o.Object)
 		if err != nil {
@@ -39,8 +39,15 @@ func (x *exchange) openapi(ctx context.Context, _ id.Object, p args) error {
 			"description": "Every GET operation also accepts HEAD, and every path accepts OPTIONS.",
 			"version":     x.Version,
 		},
-		"paths":      paths,
-		"components": jsonObject{"schemas": types, "responses": jsonObject{"Error": failure}},
+		"paths":    paths,
+		"security": []jsonObject{{"token": []string{}}, {}}, // a local operator needs no token
+		"components": jsonObject{
+			"schemas":   types,
+			"responses": jsonObject{"Error": failure},
+			"securitySchemes": jsonObject{
+				"token": jsonObject{"type": "http", "scheme": "bearer", "description": `A token from "station token create".`},
+			},
+		},
 	})
 	if err == nil {
 		x.sendText("application/json", text)

@@ -178,6 +178,17 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "POST /api/cluster/conflicts/c/apply", "")
 		c.check(200, "DELETE /api/cluster/conflicts/c", "")
 
+		api.Domain = domain
+		c.check(201, "POST /api/tokens", `{"name": "ann", "can": ["write"], "only": "shop*", "expires_in_seconds": 60}`)
+		c.check(200, "GET /api/tokens", "")
+		c.check(200, "POST /api/tokens/ann/link", "")
+		c.check(200, "DELETE /api/tokens/ann", "")
+		c.check(200, "GET /api/me", "")
+		secret := s.newToken("bob", "read", "")
+		c.check(200, "POST /api/login", `{"token": "`+secret+`"}`, atDomain, fromConsole)
+		c.check(200, "POST /api/logout", "", atDomain, fromConsole)
+		c.check(200, "DELETE /api/me/token", "", bearer(secret))
+
 		c.check(400, "GET "+shop+"/state?order=sideways", "")
 		c.check(404, "GET /api/objects/none", "")
 		c.check(422, "PUT "+shop+"/source", `{"code": "error('broken')"}`)
@@ -266,7 +277,7 @@ func (c *schemaChecker) newRequest(method, target, body string) (*openapi3filter
 }
 
 // check sends a request, given as "METHOD TARGET", and validates both the request and the response.
-func (c *schemaChecker) check(status int, request, body string) {
+func (c *schemaChecker) check(status int, request, body string, headers ...string) {
 	c.t.Helper()
 	method, target, _ := strings.Cut(request, " ")
 	input, op := c.newRequest(method, target, body)
@@ -275,11 +286,14 @@ func (c *schemaChecker) check(status int, request, body string) {
 		mediaType = tarType
 	}
 	input.Request.Header.Set("Content-Type", mediaType)
-	input.Options = &openapi3filter.Options{ExcludeRequestBody: op.body == archiveBody}
+	input.Options = &openapi3filter.Options{
+		ExcludeRequestBody: op.body == archiveBody,
+		AuthenticationFunc: openapi3filter.NoopAuthenticationFunc,
+	}
 	if err := openapi3filter.ValidateRequest(c.t.Context(), input); err != nil {
 		c.t.Errorf("%s: %v", request, err)
 	}
-	got := c.station.do(method, target, body, "Content-Type: "+mediaType)
+	got := c.station.do(method, target, body, append(headers, "Content-Type: "+mediaType)...)
 	if got.StatusCode != status || got.Header.Get("Content-Type") != "application/json" {
 		c.t.Errorf("%s: got %d %.500s, want JSON with the status %d", request, got.StatusCode, got.body, status)
 		return

@@ -14,13 +14,16 @@ import (
 	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Parts holds the station components that the handlers call. All fields are required.
+// Parts holds the station components that the handlers call. All fields except Domain are required.
 type Parts struct {
 	Version string // the binary's version
+	Domain  string // the station's own host name
+	Tokens  *token.Manager
 	Kernel  *kernel.Dispatcher
 	Sources *sources.Manager
 	Jobs    *scheduler.Admin

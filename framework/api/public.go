@@ -39,9 +39,10 @@ func (x *exchange) servePublic() error {
 	return x.invoke(object, "", query)
 }
 
-// checkRate applies the public listener's rate limit. It returns errs.Busy if the client exceeds the limit.
+// checkRate applies the public listener's rate limit. It returns errs.Busy if the client exceeds the limit. Tokens that
+// can deploy are exempt.
 func (x *exchange) checkRate() error {
-	if !x.ObjectsOnly || x.Rate == 0 {
+	if !x.ObjectsOnly || x.Rate == 0 || x.Caller.Has(id.RoleOperator) {
 		return nil
 	}
 	return x.limiter.admit(x.r.Context(), x.Client)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -15,40 +16,85 @@ import (
 type right string
 
 const (
-	anyone right = "anyone" // requires no permission
-	call   right = "call"   // call an object
-	show   right = "show"   // view the station's own pages, which have no side effects and may be linked from anywhere
-	read   right = "read"   // inspect objects and the station
-	write  right = "write"  // change the state and files of objects
-	deploy right = "deploy" // change sources, import or delete objects, and run tests
-	admin  right = "admin"  // change the station
+	anyone     right = "anyone"     // requires no permission
+	show       right = "show"       // view the station's own pages, which have no side effects and may be linked from anywhere
+	identified right = "identified" // any valid token, or a local operator
+
+	call   = right(token.Call)
+	read   = right(token.Read)
+	write  = right(token.Write)
+	deploy = right(token.Deploy)
+	admin  = right(token.Admin)
 )
 
-// allow returns an error unless the caller has the given access right. It is the only place that authorizes requests.
-// Operators have all rights; the object's script decides whether other callers may call the object. The error is errs.Forbidden or
-// comes from sources.Manager.Admit.
-func (x *exchange) allow(need right, object id.Object) error {
-	switch need {
-	case anyone:
+var rights = []right{anyone, show, identified, call, read, write, deploy, admin}
+
+// allowOperation returns an error unless the caller may use an operation. object is the object in the path, if any.
+func (x *exchange) allowOperation(op *operation, object id.Object) error {
+	if op.scoped && x.Token != nil && x.Token.Has(token.Right(op.needs)) {
 		return nil
-	case call:
+	}
+	return x.allow(op.needs, object)
+}
+
+// scope returns the objects that the caller's rights apply to.
+func (x *exchange) scope() token.Scope {
+	if x.Token == nil {
+		return ""
+	}
+	return x.Token.Only
+}
+
+// allow returns an error unless the caller has a right for an object or, if object is empty, for the whole station. A caller with
+// a token has exactly that token's rights. Without a token, a local operator has all rights, and the object's script decides whether
+// other callers may call the object. The error is errs.Unauthorized or errs.Forbidden, or comes from sources.Manager.Admit.
+func (x *exchange) allow(need right, object id.Object) error {
+	switch {
+	case !slices.Contains(rights, need):
+		return errs.New(errs.Internal, "", "The operation requires an unknown right, %q.", need)
+	case need == anyone, need == show && x.AtDomain: // the console's files include the login page
+		return nil
+	case x.Token != nil:
+		return x.allowToken(need, object)
+	case x.AtDomain:
+		return errs.New(errs.Unauthorized, "",
+			`This request needs a token. Send it in the header "Authorization: Bearer %s…", or log in to the console.`, token.Prefix)
+	case need == call:
 		err := x.admit(object)
-		if err != nil && x.Proxy == "" && !x.ObjectsOnly && x.Sender != sameOrigin {
+		if err != nil && x.isLocal() && x.Sender != sameOrigin {
 			return x.crossSiteError()
 		}
 		return err
-	case show, read, write, deploy, admin:
-		switch {
-		case x.Caller.Has(id.RoleOperator), x.Proxy == "" && need == show && x.Sender == crossSiteLink:
-			return nil
-		case x.Proxy == "":
-			return x.crossSiteError()
-		}
-		return errs.New(errs.Forbidden, "operators_only",
-			"Only operators can do this, and they must connect to the station directly. "+
-				"This request came through a proxy (detected from %s), so it can only call public objects.", x.Proxy)
+	case x.Caller.Has(id.RoleOperator), x.Proxy == "" && need == show && x.Sender == crossSiteLink:
+		return nil
+	case x.Proxy == "":
+		return x.crossSiteError()
 	}
-	return errs.New(errs.Internal, "", "The operation requires an unknown right, %q.", need)
+	return errs.New(errs.Forbidden, "operators_only",
+		"Only operators can do this, and they must connect to the station directly or use a token. "+
+			"This request came through a proxy (detected from %s), so it can only call public objects.", x.Proxy)
+}
+
+// allowToken implements allow for a caller with a token.
+func (x *exchange) allowToken(need right, object id.Object) error {
+	t := x.Token
+	switch {
+	case need == show, need == identified:
+		return nil
+	case need == call && x.Session: // a script's page or redirect must never get the console's origin
+		return errs.New(errs.Unauthorized, "", "A console login cannot call objects. Send a token in the Authorization header.")
+	case !t.Has(token.Right(need)):
+		return errs.New(errs.Forbidden, "missing_right", "This request needs the right %q, which the token %q does not have.", need, t.Name)
+	case t.Only == "":
+		return nil
+	case object == "":
+		return errs.New(errs.Forbidden, "out_of_scope",
+			"This request concerns the whole station, but the token %q is limited to the objects %q.", t.Name, t.Only)
+	case !t.Only.Contains(object):
+		return errs.New(errs.Forbidden, "out_of_scope",
+			"The token %q is limited to the objects %q, which do not include %q.", t.Name, t.Only, object)
+	}
+	return nil
 }
 
 // admit returns an error unless the caller may call the object at the requested host and path.

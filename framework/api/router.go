@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -106,7 +107,7 @@ func (r *route) match(path string) ([]model.Field, bool) {
 	}
 }
 
-// route serves an operator listener request that is not addressed to a site.
+// route serves a request for the station's own host name, or an operator listener request that is not addressed to a site.
 func (x *exchange) route() error {
 	if strings.HasPrefix(x.path(), "/objects/") {
 		return x.routeCall()
@@ -167,6 +168,9 @@ func (x *exchange) routeCall() error {
 // code for the console, whose Content-Security-Policy trusts this whole origin.
 func (x *exchange) objectAddress(address string) (id.Object, id.Station, error) {
 	object, station, err := id.ParseAddress(address)
+	if err == nil {
+		err = reserved.Check(object)
+	}
 	if err == nil && isConsoleCodeRequest(x.r) {
 		err = errs.New(errs.Forbidden, "cross_origin", "The console cannot load scripts or styles from an object.")
 	}
@@ -217,7 +221,7 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	if !served {
 		op = r.ops[r.methods[0]] // OPTIONS requires the same access right as the route's first method
 	}
-	if err := x.allow(op.needs, object); err != nil {
+	if err := x.allowOperation(op, object); err != nil {
 		return err
 	}
 	if err := x.checkStation(station); err != nil {

@@ -6,11 +6,9 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-
-	"github.com/dbbasic/station/sdk/id"
 )
 
-// sender classifies the page that made a browser send a request. The station identifies the operator only by the
+// sender classifies the page that made a browser send a request. The station identifies a local operator only by the
 // address that the client uses, so any page that the operator opens could otherwise act with operator rights. Browsers report
 // where a request comes from, and pages cannot forge this information.
 type sender string
@@ -78,17 +76,6 @@ func first(r *http.Request, name string) string {
 		return values[0]
 	}
 	return ""
-}
-
-// operator is the caller of direct requests to the station. There are no accounts.
-var operator = id.Caller{Roles: []string{id.RoleOperator}}
-
-// findCaller identifies the caller. Requests from visitors and from other sites are anonymous.
-func (x *exchange) findCaller() id.Caller {
-	if x.isVisitors() || x.Sender != sameOrigin {
-		return id.Caller{}
-	}
-	return operator
 }
 
 // isThisMachine reports whether name is localhost or a loopback address.

@@ -58,7 +58,7 @@ func (x *exchange) health(context.Context, id.Object, args) (*apitypes.Health, e
 
 // summary serves GET /health/summary, which covers the whole cluster.
 func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (*apitypes.HealthSummaryResponse, error) {
-	s := x.Views.Summary(ctx)
+	s := x.Views.Summary(ctx, x.scope())
 	summary := apitypes.HealthSummary{
 		State:    string(s.Grade),
 		Message:  s.Sentence,

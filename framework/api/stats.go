@@ -15,7 +15,7 @@ const statsPage = 100
 
 // stats serves GET /api/stats.
 func (x *exchange) stats(ctx context.Context, _ id.Object, p args) (*apitypes.StatsResponse, error) {
-	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors)}
+	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors), Only: x.scope()}
 	var err error
 	q.Limit, err = limit(p, statsPage)
 	if err != nil {
@@ -27,6 +27,9 @@ func (x *exchange) stats(ctx context.Context, _ id.Object, p args) (*apitypes.St
 	}
 	if object, ok := p["object"]; ok {
 		q.Object, err = id.ParseObject(object)
+		if err == nil {
+			err = x.allow(read, q.Object)
+		}
 		if err != nil {
 			return nil, err
 		}

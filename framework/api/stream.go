@@ -43,6 +43,9 @@ func (x *exchange) stream(ctx context.Context, read func(context.Context) (send 
 		if stops {
 			err = errs.New(errs.Unavailable, "stopping", "The station is stopping. Reconnect with the ID of the last event you received.")
 		}
+		if revoked := revocation(ctx); revoked != nil {
+			stops, err = true, revoked
+		}
 		switch e := errs.From(err); {
 		case !stops && ctx.Err() != nil: // the client has disconnected
 			return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/observe/logs"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -21,6 +22,7 @@ type ChangesQuery struct {
 	Cursor  string             // the Next field of an earlier response; empty to start from now
 	Objects []id.Object        // objects whose data changes are wanted; for others, only version, home and existence changes
 	Logs    *storage.LogsQuery // filters the logs of Objects (all objects if empty) by Levels, Text and Fields; nil omits logs
+	Only    token.Scope        // omits all changes to other objects
 	Wait    time.Duration      // how long to wait for a change; 0 returns immediately
 }
 
@@ -142,6 +144,9 @@ func (v *Views) filterChanges(q *ChangesQuery, all []changefeed.Change) (c Chang
 	}
 	for i := range all {
 		change := &all[i]
+		if !q.Only.Contains(change.Object) {
+			continue
+		}
 		named := slices.Contains(q.Objects, change.Object)
 		switch change.Kind {
 		case changefeed.Object:

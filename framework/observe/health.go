@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -30,9 +32,13 @@ func (v *Views) Disk(ctx context.Context) (health.Disk, error) {
 }
 
 // Summary returns the health of all stations in the cluster.
-func (v *Views) Summary(ctx context.Context) health.Summary {
-	s, _ := v.summarize(ctx)
-	return s
+// A scope that is not empty selects only the problems of its objects.
+func (v *Views) Summary(ctx context.Context, scope token.Scope) health.Summary {
+	reasons, _ := v.gatherReasons(ctx)
+	if scope != "" {
+		reasons = slices.DeleteFunc(reasons, func(r health.Reason) bool { return r.Object == "" || !scope.Contains(r.Object) })
+	}
+	return health.Summarize(reasons)
 }
 
 // Watch starts sampling the CPU load and, if there are recipients, sending alerts. Call it once, before serving PeerHandlers.
@@ -76,6 +82,11 @@ func (v *Views) localHealth(ctx context.Context, _ struct{}) healthReport {
 
 // summarize returns the Summary, and the alert state of the other stations that send alerts.
 func (v *Views) summarize(ctx context.Context) (health.Summary, map[id.Station]alert.Memory) {
+	reasons, memories := v.gatherReasons(ctx)
+	return health.Summarize(reasons), memories
+}
+
+func (v *Views) gatherReasons(ctx context.Context) ([]health.Reason, map[id.Station]alert.Memory) {
 	stations := append([]id.Station{v.Station}, v.Cluster.ActivePeers()...)
 	reports := gather(ctx, v, stations, healthPath, struct{}{}, v.localHealth)
 	reasons := v.Cluster.PeerReasons(func(station id.Station) bool {
@@ -89,7 +100,7 @@ func (v *Views) summarize(ctx context.Context) (health.Summary, map[id.Station]a
 			memories[station] = *t.Alerts
 		}
 	}
-	return health.Summarize(reasons), memories
+	return reasons, memories
 }
 
 // localReasons returns the problems affecting this station and the objects that it runs. It never waits for or loads an object.

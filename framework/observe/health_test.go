@@ -22,7 +22,7 @@ function send() error("no such address") end`,
 		"busy.lua", `function GET() return "free" end`)
 	summary := func(want health.Grade, sentence string) (s health.Summary) {
 		t.Helper()
-		b.until(sentence, func() bool { s = b.Views.Summary(t.Context()); return s.Sentence == sentence })
+		b.until(sentence, func() bool { s = b.Views.Summary(t.Context(), ""); return s.Sentence == sentence })
 		if s.Grade != want {
 			t.Errorf("%q is %s, want %s: %+v", sentence, s.Grade, want, s.Reasons)
 		}
@@ -125,7 +125,7 @@ function GET() return #log.query{} end`)
 	})
 	call("GET")
 	var s health.Summary
-	b.until("the summary reports the backlog", func() bool { s = b.Views.Summary(t.Context()); return s.Grade == health.Warning })
+	b.until("the summary reports the backlog", func() bool { s = b.Views.Summary(t.Context(), ""); return s.Grade == health.Warning })
 	r := s.Reasons[0]
 	if s.Sentence != "Calls to diary are backing up." ||
 		!strings.HasPrefix(r.Problem, "Calls to diary are backing up: 1 queued, the oldest for ") {
@@ -133,7 +133,7 @@ function GET() return #log.query{} end`)
 	}
 	close(stored)
 	ended.Wait()
-	if s := b.Views.Summary(t.Context()); s.Grade != health.OK {
+	if s := b.Views.Summary(t.Context(), ""); s.Grade != health.OK {
 		t.Errorf("summary after the calls ended = %+v, want ok", s)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/observe/stats"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -17,6 +18,7 @@ type statsRequest struct {
 	Sort    stats.Order  `json:"sort"`
 	Limit   int          `json:"limit"`
 	Objects []id.Object  `json:"objects"`
+	Only    token.Scope  `json:"only,omitzero"`
 }
 
 // Stats returns call statistics for the last hour from all stations that respond. It first collects each station's top objects.
@@ -26,7 +28,7 @@ func (v *Views) Stats(ctx context.Context, q stats.Query) (stats.Report, error) 
 	if !slices.Contains([]stats.Order{stats.ByErrors, stats.BySlow, stats.ByBusy}, q.Sort) {
 		return stats.Report{}, errs.New(errs.Invalid, "bad_parameter", `Cannot sort stats by %q. Use "errors", "slow" or "busy".`, q.Sort)
 	}
-	request := statsRequest{Window: stats.NewWindow(q.Since, time.Now()), Sort: q.Sort, Limit: q.Limit}
+	request := statsRequest{Window: stats.NewWindow(q.Since, time.Now()), Sort: q.Sort, Limit: q.Limit, Only: q.Only}
 	stations := v.Cluster.Stations()
 	responding := stations
 	if q.Object != "" {
@@ -50,11 +52,11 @@ func (v *Views) Stats(ctx context.Context, q stats.Query) (stats.Report, error) 
 }
 
 func (v *Views) localTopObjects(_ context.Context, q statsRequest) []id.Object {
-	return v.Monitor.Stats.First(q.Window, q.Sort, q.Limit)
+	return v.Monitor.Stats.Within(q.Only).First(q.Window, q.Sort, q.Limit)
 }
 
 func (v *Views) localSums(_ context.Context, q statsRequest) *stats.Sums {
-	sums := v.Monitor.Stats.Sums(q.Window, q.Objects)
+	sums := v.Monitor.Stats.Within(q.Only).Sums(q.Window, q.Objects)
 	for object, s := range sums.Objects {
 		if status, err := v.Kernel.Status(object); err == nil { // a deleted object has no queue
 			s.Queued = status.Queued

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -38,7 +39,7 @@ type Store interface {
 
 // Summaries returns a page of the objects that have jobs, and reports whether more pages follow. It reads from storage,
 // which holds every object in the cluster. Only q.After and q.Limit are used.
-func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []Summary, more bool, err error) {
+func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery, only token.Scope) (list []Summary, more bool, err error) {
 	limit := q.Limit
 	for q.Limit = storage.MaxPage; ; {
 		page, err := a.Store.Objects(ctx, q)
@@ -47,7 +48,7 @@ func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []S
 		}
 		for i := range page {
 			q.After = page[i].Object
-			if page[i].Due == 0 {
+			if page[i].Due == 0 || !only.Contains(page[i].Object) {
 				continue
 			}
 			if len(list) == limit {

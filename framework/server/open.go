@@ -73,7 +73,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		return nil, err
 	}
 	s := &Server{
-		Parts:           api.Parts{Version: c.Version, Store: store, Plugins: plugins},
+		Parts:           api.Parts{Version: c.Version, Domain: c.Domain, Store: store, Plugins: plugins},
 		config:          c,
 		log:             c.Log,
 		store:           store,
@@ -94,6 +94,10 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	s.createJobAdmin()
 	s.createViews()
 
+	if err := s.openTokens(ctx); err != nil {
+		s.Close()
+		return nil, err
+	}
 	if err := s.Sources.Open(ctx); err != nil {
 		s.Close()
 		return nil, err
@@ -184,6 +188,7 @@ func (s *Server) createSources(scripts *scriptdir.Folder) {
 		Limits:       s.config.Limits.Script,
 		Settings:     s.config.Settings,
 		Folder:       scripts,
+		Domain:       s.Domain,
 		Changes:      s.Monitor.Changes,
 		RecordedCall: s.Monitor.RecordedCall,
 	}

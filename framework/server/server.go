@@ -22,12 +22,13 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Config configures a station. All fields except Cluster, Settings, Alerts, AlertDelay, Ready and Syncing are required.
+// Config configures a station. All fields except Domain, Cluster, Settings, Alerts, AlertDelay, Ready and Syncing are required.
 type Config struct {
 	Station    id.Station
 	Version    string // the binary's version
 	Data       string // folder; created if it does not exist
 	Scripts    string // folder; must exist
+	Domain     string // the station's own host name
 	Storage    config.Plugin
 	Transports []config.Plugin // at least one
 	Limits     config.Limits

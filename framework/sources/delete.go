@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -17,7 +18,7 @@ import (
 // the newest version. Calls in progress finish normally; queued calls find no object. A new object with the same ID starts empty
 // and continues the version numbers. If Delete returns errs.Unknown, the object might or might not have been deleted.
 func (o *Manager) Delete(ctx context.Context, object id.Object, ifMatch string) error {
-	if _, err := id.ParseObject(string(object)); err != nil {
+	if err := reserved.Check(object); err != nil {
 		return err
 	}
 	if err := o.deleteHere(ctx, object, ifMatch); err != nil {

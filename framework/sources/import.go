@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -27,7 +28,7 @@ type Importer interface {
 //
 // The object is reserved rather than locked, so that a slow client does not block other objects and modules.
 func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r io.Reader) (Imported, error) {
-	if _, err := id.ParseObject(string(object)); err != nil {
+	if err := reserved.Check(object); err != nil {
 		return Imported{}, err
 	}
 	release, err := acquire(o.imports, "imports")

@@ -137,7 +137,7 @@ func TestRemovalAndReturn(t *testing.T) {
 	one := b.file("a.lua")
 	b.must(os.Remove(b.path("a.lua")))
 	b.expect("a", "not_found")
-	if page, _ := b.Page(storage.ObjectsQuery{Prefix: "a"}); len(page) > 0 {
+	if page, _ := b.Page(storage.ObjectsQuery{Prefix: "a"}, ""); len(page) > 0 {
 		t.Errorf("the removed object is still listed: %v", page)
 	}
 	b.save("a.lua", one)

@@ -21,6 +21,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -34,6 +35,7 @@ type Options struct {
 	Limits   luahost.Limits
 	Settings luahost.Settings
 	Folder   *scriptdir.Folder // the scripts folder
+	Domain   string            // the station's own host name, which no object may declare
 
 	// RecordedCall returns a failed call for a dry run to replay.
 	RecordedCall func(object id.Object, requestID string) (model.Call, model.Memo, error)
@@ -234,15 +236,15 @@ func (o *Manager) PathOf(object id.Object) string {
 	return s.Path
 }
 
-// Page returns a page of objects in ID order, and reports whether more follow. A limit of 0 means no limit.
-func (o *Manager) Page(q storage.ObjectsQuery) (page []model.Source, more bool) {
+// Page returns a page of the objects in a scope, in ID order, and reports whether more follow. A limit of 0 means no limit.
+func (o *Manager) Page(q storage.ObjectsQuery, only token.Scope) (page []model.Source, more bool) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	o.all.Ascend(max(id.Object(q.Prefix), q.After), func(object id.Object, s Served) bool {
 		switch {
 		case !strings.HasPrefix(string(object), q.Prefix):
 			return false
-		case object == q.After || s.Script == nil:
+		case object == q.After || s.Script == nil || !only.Contains(object):
 			return true
 		case q.Limit > 0 && len(page) == q.Limit:
 			more = true

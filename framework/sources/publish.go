@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -26,7 +27,7 @@ import (
 // file. Calls in progress finish on the old version. After an error, the old version keeps running. If the error is
 // errs.Unknown, the new version might have been stored anyway.
 func (o *Manager) Publish(ctx context.Context, p Publication) (Published, error) {
-	if _, err := id.ParseObject(string(p.Object)); err != nil {
+	if err := reserved.Check(p.Object); err != nil {
 		return Published{}, err
 	}
 	if err := luahost.CheckText("", p.Text); err != nil {

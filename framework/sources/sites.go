@@ -209,6 +209,11 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 		s.markResolved(object)
 		return false
 	}
+	if slices.Contains(names, o.Domain) { // the script is older than the setting, or comes from another station
+		o.Log.Error("an object declares the station's own host name in object.host; the object is not served under that name",
+			"host", o.Domain, "object", object, "what_to_do", "remove the name from the script, or change the setting domain")
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == o.Domain })
+	}
 	s.all[object].born = born
 	o.setHostNames(object, names)
 	s.markResolved(object)
@@ -277,6 +282,9 @@ func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names 
 	if len(names) == 0 || !o.watching {
 		s.accept(at.path)
 		return func() {}, nil
+	}
+	if err := o.checkDomain(p, names); err != nil {
+		return nil, err
 	}
 	s.saving.Lock()
 	defer func() {
@@ -358,7 +366,15 @@ func (o *Manager) checkNames(p *Script) error {
 				name, other)
 		}
 	}
-	return err
+	return cmp.Or(err, o.checkDomain(p, names))
+}
+
+// checkDomain returns an error if a script declares the station's own host name.
+func (o *Manager) checkDomain(p *Script, names []string) error {
+	if !slices.Contains(names, o.Domain) {
+		return nil
+	}
+	return p.program.HostError("`object.host` lists %s, which is the station's own host name; use another name for the site", o.Domain)
 }
 
 func (s *Script) nameTaken(name string, other id.Object) error {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -92,7 +93,9 @@ func (o *Manager) listHeads(ctx context.Context) (map[id.Object]storage.ObjectIn
 			return nil, err
 		}
 		for _, info := range page {
-			all[info.Object] = info
+			if !reserved.Is(info.Object) {
+				all[info.Object] = info
+			}
 		}
 		if len(page) < q.Limit {
 			return all, nil

@@ -67,7 +67,7 @@ func TestStartWithDamagedObjects(t *testing.T) {
 		if !strings.Contains(b.log.String(), "object="+string(object)) {
 			t.Errorf("the station's log does not name %s:\n%s", object, b.log)
 		}
-		if page, _ := b.Page(storage.ObjectsQuery{Prefix: string(object)}); len(page) != 1 {
+		if page, _ := b.Page(storage.ObjectsQuery{Prefix: string(object)}, ""); len(page) != 1 {
 			t.Errorf("%s is not listed: %v", object, page)
 		}
 	}

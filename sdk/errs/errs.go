@@ -70,6 +70,8 @@ const (
 	StaleEpoch
 	// Corrupt means that stored data does not match its checksum.
 	Corrupt
+	// Unauthorized means that a request needs a token and has no valid one.
+	Unauthorized
 
 	kinds // the number of kinds; keep last
 )

@@ -117,4 +117,8 @@ var table = [kinds]row{
 		"corrupt", http.StatusInternalServerError, codes.DataLoss,
 		"The stored data is corrupt. See the station's log for the file and line.",
 	},
+	Unauthorized: {
+		"unauthorized", http.StatusUnauthorized, codes.Unauthenticated,
+		"The request needs a valid token.",
+	},
 }

@@ -123,7 +123,7 @@ func ParseEntry(s string) (Entry, error) {
 
 // Caller is the identity behind a call, as determined by the station. The call's payload cannot affect this identity.
 type Caller struct {
-	User  string   // empty if the station has no accounts
+	User  string   // the name of the caller's token; empty without a token
 	Roles []string // RoleOperator grants access to source, state and logs
 }
 

@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -29,6 +30,7 @@ const (
 	homeKey    = "home/"    // lineage.Ownership
 	sourceKey  = "source/"  // Source
 	removedKey = "removed/" // followed by a banned public key in hex; the value is the removed station's ID
+	accessKey  = "access/"  // followed by the name of an access token; see Tokens
 	tokenKey   = "token"    // the join token
 	formatKey  = "format"   // a number; see Registry.Format
 	epochsKey  = "epochs"   // the cluster generation in which the store was last restored; see restore.go
@@ -59,6 +61,8 @@ type Registry struct {
 
 	writing sync.Mutex // held while the cache file is written
 	written uint64     // the revision in the cache file
+
+	tokenChanges atomic.Uint64 // see Tokens.Revision; incremented while mu is held
 
 	mu         sync.RWMutex
 	revision   uint64
@@ -184,20 +188,23 @@ func (r *Registry) lacksText(key string, item cluster.Item) bool {
 	return is && item.Revision == r.items[key].Revision && r.sources[id.Object(object)].cached
 }
 
+func isDeleted(value json.RawMessage) bool { return len(value) == 0 || string(value) == "null" }
+
 func (r *Registry) put(key string, value json.RawMessage) error {
 	kind, name, _ := strings.Cut(key, "/")
-	gone := len(value) == 0 || string(value) == "null"
 	object := id.Object(name)
 	switch kind + "/" {
 	case stationKey:
 		var s Station
-		if gone {
+		if isDeleted(value) {
 			delete(r.stations, id.Station(name))
 			return nil
 		}
 		err := json.Unmarshal(value, &s)
 		r.stations[id.Station(name)] = s
 		return err
+	case accessKey:
+		r.tokenChanges.Add(1)
 	case tokenKey + "/":
 		return json.Unmarshal(value, &r.token)
 	case formatKey + "/":

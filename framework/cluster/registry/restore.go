@@ -113,6 +113,7 @@ func (r *Registry) replace(now cluster.Delta) {
 	clear(r.stations)
 	clear(r.ownerships)
 	clear(r.sources)
+	r.tokenChanges.Add(1)
 	r.revision, r.written = 0, 0 // the store's revisions may be lower
 	r.merge(now)
 	close(r.restored)

@@ -18,7 +18,7 @@ import (
 )
 
 // Format is the highest registry format that this build supports. See Registry.Format.
-const Format = 1
+const Format = 2
 
 // Format returns the highest format that may be written to the registry. The format is raised only once all stations support the
 // new format, which allows rolling upgrades. A station preserves but ignores items that it does not understand.

@@ -20,6 +20,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/observe/changefeed"
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -225,6 +226,9 @@ func (c *Replicator) scanReplicas(ctx context.Context, again bool) error {
 		}
 		c.mu.Lock()
 		for _, o := range page {
+			if reserved.Is(o.Object) { // each station has its own
+				continue
+			}
 			known, at := c.object(o.Object), lineage.CommitIDOf(o)
 			switch {
 			case !again:

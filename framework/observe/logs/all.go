@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -58,7 +60,8 @@ func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (Page, error) {
 	if !q.Oldest {
 		m.orderMask = math.MaxUint64
 	}
-	if err := m.open(ctx, r.objects.Logged(), logs); err != nil {
+	objects := slices.DeleteFunc(r.objects.Logged(), func(object id.Object) bool { return !r.scope.Contains(object) })
+	if err := m.open(ctx, objects, logs); err != nil {
 		return Page{}, err
 	}
 	return m.page(ctx, &q, from)

@@ -5,6 +5,7 @@ package logs
 import (
 	"context"
 
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -17,7 +18,7 @@ type Store interface {
 
 // Objects lists the objects that have logs.
 type Objects interface {
-	Logged() []id.Object           // returns the objects in service and the modules
+	Logged() []id.Object           // returns the objects in service and the modules, in a new slice
 	HasLog(object id.Object) error // returns errs.NotFound for an unknown object, errs.Invalid for a malformed ID
 }
 
@@ -25,6 +26,7 @@ type Objects interface {
 type Reader struct {
 	store   Store
 	objects Objects
+	scope   token.Scope
 	reads   chan struct{} // semaphore for merged reads
 }
 
@@ -34,6 +36,13 @@ const maxReads = 16
 // New returns a Reader that reads from store.
 func New(store Store, objects Objects) *Reader {
 	return &Reader{store: store, objects: objects, reads: make(chan struct{}, maxReads)}
+}
+
+// Within returns a Reader whose merged log contains only the objects in scope.
+func (r *Reader) Within(scope token.Scope) *Reader {
+	limited := *r
+	limited.scope = scope
+	return &limited
 }
 
 // Read returns a page of an object's log. If q.Object is empty, it merges the logs of all objects and modules.

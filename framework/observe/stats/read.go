@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -84,14 +85,23 @@ func compare(by Order, a, b named) int {
 	return cmp.Compare(a.object, b.object)
 }
 
+// View reads the part of a Collector that concerns the objects in a scope.
+type View struct {
+	*Collector
+	scope token.Scope
+}
+
+// Within returns a View of the objects in scope.
+func (f *Collector) Within(scope token.Scope) View { return View{f, scope} }
+
 // First returns the top objects in the given order, at most limit of them.
-func (f *Collector) First(w Window, by Order, limit int) []id.Object {
+func (f View) First(w Window, by Order, limit int) []id.Object {
 	if limit == 0 {
 		return nil
 	}
 	var first []named
 	for i := range f.parts {
-		first = f.parts[i].addFirst(first, w, by, limit)
+		first = f.parts[i].addFirst(first, w, by, limit, f.scope)
 	}
 	objects := make([]id.Object, len(first))
 	for i, n := range first {
@@ -101,12 +111,15 @@ func (f *Collector) First(w Window, by Order, limit int) []id.Object {
 }
 
 // addFirst merges a shard's objects into the sorted list of top objects.
-func (p *part) addFirst(first []named, w Window, by Order, limit int) []named {
+func (p *part) addFirst(first []named, w Window, by Order, limit int, scope token.Scope) []named {
 	order := func(a, b named) int { return compare(by, a, b) }
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := named{Sum: new(Sum)}
 	for object, r := range p.objects {
+		if !scope.Contains(object) {
+			continue
+		}
 		n.object, *n.Sum = object, Sum{}
 		for r := range r.in(w) {
 			n.add(r)
@@ -149,7 +162,7 @@ func NewSums(w Window) *Sums {
 }
 
 // Sums returns the totals across all objects and the sum for each given object.
-func (f *Collector) Sums(w Window, objects []id.Object) *Sums {
+func (f View) Sums(w Window, objects []id.Object) *Sums {
 	s := NewSums(w)
 	of := map[*part][]id.Object{}
 	for _, object := range objects {
@@ -158,7 +171,7 @@ func (f *Collector) Sums(w Window, objects []id.Object) *Sums {
 	}
 	for i := range f.parts {
 		p := &f.parts[i]
-		p.addTo(s, w, of[p])
+		p.addTo(s, w, of[p], f.scope)
 	}
 	return s
 }
@@ -177,14 +190,12 @@ func (f *Collector) OfVersion(w Window, object id.Object, version uint64) CallCo
 }
 
 // addTo adds a shard's totals and the sums for the given objects to s.
-func (p *part) addTo(s *Sums, w Window, objects []id.Object) {
+func (p *part) addTo(s *Sums, w Window, objects []id.Object, scope token.Scope) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for i := range p.total {
-		if r := &p.total[i]; r.minute >= w.First && r.minute <= w.Last {
-			s.Total.addIn(w, r)
-			s.Times[r.minute-w.First].add(r)
-		}
+	for _, r := range p.totals(w, scope) {
+		s.Total.addIn(w, r)
+		s.Times[r.minute-w.First].add(r)
 	}
 	s.Full = max(s.Full, p.full)
 	for _, object := range objects {
@@ -192,6 +203,24 @@ func (p *part) addTo(s *Sums, w Window, objects []id.Object) {
 			s.object(object).addIn(w, r)
 		}
 	}
+}
+
+// totals returns the rows that add up to the shard's totals for a scope. The caller holds p.mu.
+func (p *part) totals(w Window, scope token.Scope) (rows []*row) {
+	if scope == "" {
+		for i := range p.total {
+			if r := &p.total[i]; r.minute >= w.First && r.minute <= w.Last {
+				rows = append(rows, r)
+			}
+		}
+		return rows
+	}
+	for object, newest := range p.objects {
+		if scope.Contains(object) {
+			rows = slices.AppendSeq(rows, newest.in(w))
+		}
+	}
+	return rows
 }
 
 // object returns an object's Sum, creating the Sum if necessary.

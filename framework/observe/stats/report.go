@@ -3,15 +3,17 @@ package stats
 import (
 	"time"
 
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // Query selects call statistics from the last hour.
 type Query struct {
 	Sort   Order
-	Limit  int       // maximum number of objects to list
-	Since  time.Time // excludes minutes that ended before this time; zero for the whole hour
-	Object id.Object // lists only this object; if empty, lists the top objects by Sort
+	Limit  int         // maximum number of objects to list
+	Since  time.Time   // excludes minutes that ended before this time; zero for the whole hour
+	Object id.Object   // lists only this object; if empty, lists the top objects by Sort
+	Only   token.Scope // ignores the calls to other objects, also in the totals
 }
 
 // Order is the sort order of the objects in a Report.

@@ -35,7 +35,7 @@ func TestLimit(t *testing.T) {
 			t.Errorf("after minute %d with %d objects, the stats use %d bytes", minute, objects, size)
 		}
 		w := stats.NewWindow(start, at(minute))
-		s := f.Sums(w, names)
+		s := f.Within("").Sums(w, names)
 		if s.Total.Calls != all || s.Total.Errors != uint64(minute+1) {
 			t.Errorf("total after minute %d = %+v, want %d calls and %d errors", minute, s.Total.CallCount, all, minute+1)
 		}
@@ -52,7 +52,7 @@ func TestLimit(t *testing.T) {
 			}
 		}
 		if objects == 100_000 {
-			if first := f.First(w, stats.ByErrors, 10); len(first) != 10 || first[0] != names[77] {
+			if first := f.Within("").First(w, stats.ByErrors, 10); len(first) != 10 || first[0] != names[77] {
 				t.Errorf("unexpected ranking by errors: %v", first)
 			}
 		}

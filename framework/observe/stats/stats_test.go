@@ -70,7 +70,7 @@ func TestCounts(t *testing.T) {
 					add(want.Objects[c.object], c)
 				}
 			}
-			if got := f.Sums(w, []id.Object{"o0", "o1", "other"}); !reflect.DeepEqual(got, want) {
+			if got := f.Within("").Sums(w, []id.Object{"o0", "o1", "other"}); !reflect.DeepEqual(got, want) {
 				t.Fatalf("at minute %d, from %d on:\n%+v, want\n%+v", minute, first, got, want)
 			}
 		}
@@ -97,11 +97,11 @@ func TestFirst(t *testing.T) {
 		stats.BySlow:   {"slow", "busy", "broken", "idle"},
 	} {
 		for limit := range 6 {
-			if got := f.First(hour(at(59)), by, limit); !slices.Equal(got, want[:min(limit, 4)]) {
+			if got := f.Within("").First(hour(at(59)), by, limit); !slices.Equal(got, want[:min(limit, 4)]) {
 				t.Errorf("by %s with limit %d: got %v, want a prefix of %v", by, limit, got, want)
 			}
 		}
-		if got := f.Sums(hour(at(59)), want).Sorted(by); !slices.Equal(got, want) {
+		if got := f.Within("").Sums(hour(at(59)), want).Sorted(by); !slices.Equal(got, want) {
 			t.Errorf("sorted by %s: got %v, want %v", by, got, want)
 		}
 	}
@@ -117,8 +117,8 @@ func TestForget(t *testing.T) {
 		f.Forget(object)
 		f.Forget(object)
 	}
-	s := f.Sums(hour(at(0)), []id.Object{"deleted7", "shop"})
-	first := f.First(hour(at(0)), stats.ByErrors, 10)
+	s := f.Within("").Sums(hour(at(0)), []id.Object{"deleted7", "shop"})
+	first := f.Within("").First(hour(at(0)), stats.ByErrors, 10)
 	if !slices.Equal(first, []id.Object{"shop"}) || len(s.Objects) != 1 || s.Total.Errors != 500_000 || s.Objects["shop"].Calls != 500_000 {
 		t.Errorf("got top objects %v and totals %+v", first, s.Total.CallCount)
 	}
@@ -137,7 +137,7 @@ func TestQuantile(t *testing.T) {
 			f.Count("o", 1, false, took, start)
 		}
 		slices.Sort(all)
-		times := f.Sums(hour(start), nil).Total.Times
+		times := f.Within("").Sums(hour(start), nil).Total.Times
 		for percent := 1; percent <= 100; percent++ {
 			want := all[(percent*len(all)+99)/100-1]
 			got := times.Quantile(float64(percent) / 100)
@@ -153,7 +153,7 @@ func TestQuantile(t *testing.T) {
 	f := stats.New()
 	f.Count("o", 1, false, time.Hour, start)
 	f.Count("o", 1, false, -time.Second, start) // the clock was set back
-	times := f.Sums(hour(start), nil).Total.Times
+	times := f.Within("").Sums(hour(start), nil).Total.Times
 	if times.Quantile(0.95).Round(time.Second) != 34*time.Second || times.Quantile(0.5) > time.Millisecond {
 		t.Errorf("an hour counts as %v and a negative duration as %v, want 34s and about 0", times.Quantile(0.95), times.Quantile(0.5))
 	}
@@ -176,7 +176,7 @@ func TestClock(t *testing.T) {
 		calls, last uint64 // calls in the hour, and in its last minute
 	}{{100, 1, 1}, {101, 2, 1}, {100, 1, 1}, {101, 4, 3}, {200, 1, 1}, {130, 1, 1}, {131, 2, 1}, {190, 2, 1}, {191, 2, 1}} {
 		f.Count("o", 1, false, 0, at(c.minute))
-		s := f.Sums(hour(at(c.minute)), []id.Object{"o"})
+		s := f.Within("").Sums(hour(at(c.minute)), []id.Object{"o"})
 		for _, sum := range []*stats.Sum{&s.Total, s.Objects["o"]} {
 			if sum.Calls != c.calls || sum.Minutes[59].Calls != c.last {
 				t.Errorf("after a call in minute %d: got %+v, want %d calls with %d in the last minute", c.minute, sum, c.calls, c.last)
@@ -194,7 +194,7 @@ func TestRace(t *testing.T) {
 			for i := range 2000 {
 				f.Count(id.Object(fmt.Sprint("o", i%50)), 1, i%2 == 0, time.Millisecond, at(0))
 				if i%100 == worker {
-					s := f.Sums(hour(at(0)), f.First(hour(at(0)), stats.ByErrors, 100))
+					s := f.Within("").Sums(hour(at(0)), f.Within("").First(hour(at(0)), stats.ByErrors, 100))
 					for _, o := range s.Objects {
 						s.Total.Calls -= o.Calls
 					}
@@ -206,7 +206,7 @@ func TestRace(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if got := f.Sums(hour(at(0)), nil).Total.CallCount; got != (stats.CallCount{Calls: 8000, Errors: 4000}) {
+	if got := f.Within("").Sums(hour(at(0)), nil).Total.CallCount; got != (stats.CallCount{Calls: 8000, Errors: 4000}) {
 		t.Errorf("counted %+v", got)
 	}
 }
@@ -224,7 +224,7 @@ func TestVersions(t *testing.T) {
 			t.Errorf("version %d has %+v, want %+v", version, got, want)
 		}
 	}
-	if all := f.Sums(w, []id.Object{"o"}).Objects["o"]; all.Calls != 7 || all.Errors != 4 {
+	if all := f.Within("").Sums(w, []id.Object{"o"}).Objects["o"]; all.Calls != 7 || all.Errors != 4 {
 		t.Errorf("all versions together: got %+v, want 7 calls and 4 errors", all.CallCount)
 	}
 }
@@ -263,7 +263,7 @@ func BenchmarkRead(b *testing.B) {
 	for _, by := range []stats.Order{stats.ByErrors, stats.BySlow} {
 		b.Run(string(by), func(b *testing.B) {
 			for b.Loop() {
-				f.Sums(hour(at(1)), f.First(hour(at(1)), by, 100))
+				f.Within("").Sums(hour(at(1)), f.Within("").First(hour(at(1)), by, 100))
 			}
 		})
 	}

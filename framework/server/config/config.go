@@ -62,6 +62,7 @@ type Config struct {
 	Data         string // folder
 	Scripts      string // folder
 	ScriptsNamed bool   // Scripts was set explicitly, so a missing folder is an error
+	Domain       string // the station's own host name or IP address, in canonical form; empty if it has none
 	Env          []string
 	Secrets      []string
 	Outgoing     outgoing.Settings // Outgoing.Secrets is not set

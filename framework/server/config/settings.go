@@ -26,6 +26,11 @@ var stationSettings = plugin.Schema{
 			"the station serves the bundled objects from the data folder.",
 	},
 	{
+		Name: "domain", Type: plugin.String,
+		Doc: `The station's own host name, such as "station.example.com", or its IP address. ` +
+			"Under this name, every listener serves the API and the console to clients that have a token.",
+	},
+	{
 		Name: "env", Type: plugin.List, Default: "[]",
 		Doc: "The environment variables that scripts can read with env.get.",
 	},
@@ -217,6 +222,7 @@ var Overrides = append([]Overridable{
 	{Setting: "station_id", Variable: "STATION_ID", Flag: "station-id", target: forStation},
 	{Setting: "data", Variable: "STATION_DATA", Flag: "data", target: forStation},
 	{Setting: "scripts", Variable: "STATION_SCRIPTS", Flag: "scripts", target: forStation},
+	{Setting: "domain", Variable: "STATION_DOMAIN", target: forStation},
 	{Setting: "env", Variable: "STATION_ENV", Flag: "env", List: true, target: forStation},
 	{Setting: "secrets", Variable: "STATION_SECRETS", Flag: "secrets", List: true, target: forStation},
 	{Setting: "outgoing", Variable: "STATION_OUTGOING", Flag: "outgoing", List: true, target: forStation},

@@ -6,9 +6,11 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"golang.org/x/net/idna"
 
 	"github.com/dbbasic/station/framework/cluster"
 	"github.com/dbbasic/station/framework/observe/alert"
@@ -34,6 +36,7 @@ func (l *loader) station(body *hclsyntax.Body) {
 	}
 	c.Station = b.stationID("station_id")
 	c.Data, c.Scripts, c.ScriptsNamed = b.text("data"), b.text("scripts"), b.given["scripts"].From != Default
+	c.Domain = b.domain()
 	c.Env, c.Secrets = b.names("env"), b.names("secrets")
 	for _, name := range c.Secrets {
 		if slices.Contains(c.Env, name) {
@@ -70,6 +73,26 @@ func (l *loader) station(body *hclsyntax.Body) {
 		c.Settings = append(c.Settings, s)
 	}
 }
+
+// domain reads the station's own host name, and returns it in the form in which browsers send it.
+func (b *block) domain() string {
+	text := b.text("domain")
+	if text == "" {
+		return ""
+	}
+	if address, err := netip.ParseAddr(text); err == nil && address.Zone() == "" {
+		return address.Unmap().String()
+	}
+	name, err := domainNames.ToASCII(strings.TrimSuffix(text, "."))
+	if err != nil {
+		b.invalid(b.given["domain"],
+			"The option domain is %q; it must be a host name such as station.example.com or an IP address, without a scheme or port.",
+			cut(text))
+	}
+	return name
+}
+
+var domainNames = idna.New(idna.MapForLookup(), idna.BidiRule(), idna.VerifyDNSLength(true))
 
 // seconds reads an integer setting as a duration.
 func (b *block) seconds(name string) time.Duration {

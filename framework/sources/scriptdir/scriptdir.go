@@ -11,6 +11,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -36,6 +37,9 @@ func Name(name string) (object id.Object, module string, err error) {
 		module = ""
 	}
 	object, err = id.ParseObject(strings.ReplaceAll(bare, "/", "_"))
+	if reserved.Is(object) {
+		object, err = "", reserved.Check(object)
+	}
 	if strings.Contains(module, ".") && bare != name {
 		err = errors.New("a module name cannot contain a dot, because require treats dots as folder separators")
 	}

@@ -35,6 +35,7 @@ func Commands(own Locate) []*cobra.Command {
 		cli.Group("jobs", "List and manage background jobs", build(own, jobCommands)...),
 		cli.Group("state", "Read or change an object's state", build(own, stateCommands)...),
 		cli.Group("files", "Manage an object's files", build(own, filesCommands)...),
+		cli.Group("token", "Manage access tokens", build(own, tokenCommands)...),
 		cli.Group("cluster", "Create and manage a cluster", build(own, clusterCommands)...),
 		cli.Group("conflicts", "List and resolve replication conflicts", build(own, conflictCommands)...),
 		cli.Group("plugin", "List or create plugins", build(own, pluginCommands)...),
@@ -97,6 +98,10 @@ func flags() *pflag.FlagSet {
 	f.String("since", "", "show only data since this `time`: a timestamp such as 2026-01-31T12:00:00Z, or an age such as 90m, 12h or 7d")
 	f.String("until", "", "show only entries before this `time` (same format as --since)")
 	f.String("level", "", "show only these levels, separated by commas: DEBUG, INFO, WARNING, ERROR, CRITICAL")
+
+	f.String("can", "", "the token's `rights`, separated by commas: call, read, write, deploy or admin")
+	f.String("only", "", "limit the token to the objects that match these `patterns`, separated by commas, such as 'shop*'")
+	f.String("expires", "", "the token's `lifetime`, such as 12h or 90d (default: no expiration)")
 
 	f.String("cluster-listen", "", "`HOST:PORT` to listen on for cluster traffic (default 0.0.0.0:8002)")
 	f.String("advertise", "", "`HOST:PORT` that other stations connect to, if different from this machine's address")

@@ -1,0 +1,166 @@
+package api
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// This file determines who the caller is. rights.go determines what the caller may do.
+
+// sessionCookie is the name of the console's cookie. Because of the prefix, browsers do not let other hosts set it.
+const sessionCookie = "__Host-station"
+
+// recheckInterval is how often a running request checks that its token is still valid.
+const recheckInterval = 500 * time.Millisecond
+
+// operator is the caller of direct requests to the operator listener.
+var operator = id.Caller{Roles: []string{id.RoleOperator}}
+
+// authenticate identifies the caller, and removes the station's credentials from the request. It returns errs.Unauthorized for an
+// invalid token. An invalid cookie leaves the caller anonymous, so that the login page still loads.
+func (x *exchange) authenticate() error {
+	x.AtDomain = x.isDomain()
+	bearer, session := takeBearer(x.r.Header), ""
+	if x.AtDomain {
+		session = takeSession(x.r)
+	}
+	switch {
+	case bearer != "":
+		c, err := x.Tokens.Verify(token.Bearer, bearer)
+		if err != nil {
+			return err
+		}
+		x.setCredential(c)
+	case session != "":
+		if c, err := x.Tokens.Verify(token.Session, session); err == nil {
+			x.setCredential(c)
+		}
+	case x.isLocal() && x.Sender == sameOrigin:
+		x.Caller = operator
+	}
+	return nil
+}
+
+// setCredential makes a token the caller. The operator role discloses script errors and is passed on to nested calls, so only a
+// token that could deploy such a script gets it.
+func (x *exchange) setCredential(c *token.Credential) {
+	x.credential, x.Token, x.Session = c, c.Token, c.Kind == token.Session
+	x.Caller = id.Caller{User: c.Token.Name}
+	if c.Token.Has(token.Deploy) {
+		x.Caller.Roles = operator.Roles
+	}
+}
+
+// isDomain reports whether the request is for the station's own host name. A direct request to the operator listener under a
+// loopback name never is, so that no value of the setting can lock the local operator out.
+func (x *exchange) isDomain() bool {
+	if x.Domain == "" {
+		return false
+	}
+	name, ok := hostName(x.r.Host)
+	if !ok || x.Proxy != "" && !isCanonical(strings.ToLower(name)) || !strings.EqualFold(strings.TrimSuffix(name, "."), x.Domain) {
+		return false
+	}
+	return x.ObjectsOnly || x.Proxy != "" || !isThisMachine(name)
+}
+
+// isLocal reports whether the request reached the operator listener directly, and under a local name.
+func (x *exchange) isLocal() bool { return !x.ObjectsOnly && x.Proxy == "" && !x.AtDomain }
+
+// isVisitors reports whether the caller is treated as a visitor, who does not see the details of errors.
+func (x *exchange) isVisitors() bool {
+	if x.Token != nil {
+		return !x.Caller.Has(id.RoleOperator)
+	}
+	return !x.isLocal()
+}
+
+// takeBearer removes the Authorization headers that contain a token, and returns the first token. Other credentials are left for
+// the script.
+func takeBearer(header http.Header) (bearer string) {
+	values := header["Authorization"]
+	if len(values) == 0 {
+		return ""
+	}
+	values = slices.DeleteFunc(values, func(value string) bool {
+		words := strings.Fields(value)
+		isToken := len(words) >= 2 && strings.EqualFold(words[0], "Bearer") && strings.HasPrefix(words[1], token.Prefix)
+		if isToken && bearer == "" {
+			bearer = strings.Join(words[1:], " ")
+		}
+		return isToken
+	})
+	header["Authorization"] = values
+	if len(values) == 0 {
+		delete(header, "Authorization")
+	}
+	return bearer
+}
+
+// takeSession removes all cookies from a request to the station's own host name, and returns the session cookie if it counts.
+func takeSession(r *http.Request) string {
+	cookie, err := r.Cookie(sessionCookie)
+	delete(r.Header, "Cookie")
+	if err != nil || !isFromOwnPage(r) {
+		return ""
+	}
+	return cookie.Value
+}
+
+// isFromOwnPage reports whether a browser says that a page of the requested origin made the request. SameSite=Strict is not
+// enough, because browsers also send such a cookie from sibling subdomains, and with links that other programs open.
+func isFromOwnPage(r *http.Request) bool { return first(r, "Sec-Fetch-Site") == "same-origin" }
+
+// watchCredential cancels the request's context, and fails further reads of its body, once its token has expired or has been
+// revoked. This ends every kind of stream, including forwarded ones. The caller must call stop when the request ends.
+func (x *exchange) watchCredential() (stop func()) {
+	ctx, cancel := context.WithCancelCause(x.r.Context())
+	original := x.r
+	x.r = x.r.WithContext(ctx)
+	if x.r.Body != nil && x.r.Body != http.NoBody {
+		x.r.Body = revocableBody{ReadCloser: x.r.Body, revoked: func() error { return revocation(ctx) }}
+	}
+	tokens, credential := x.Tokens, x.credential
+	go func() {
+		for pause(ctx, recheckInterval); ctx.Err() == nil; pause(ctx, recheckInterval) {
+			if err := tokens.Recheck(credential); err != nil {
+				cancel(err)
+			}
+		}
+	}()
+	return func() {
+		cancel(nil)
+		x.r = original // the canceled context would look like a disconnect
+	}
+}
+
+// revocation returns the error with which watchCredential canceled ctx, or nil.
+func revocation(ctx context.Context) error {
+	if err := context.Cause(ctx); err != nil && errs.Is(err, errs.Unauthorized) {
+		return err
+	}
+	return nil
+}
+
+// revocableBody is a request body that fails once the request's token is no longer valid.
+type revocableBody struct {
+	io.ReadCloser
+	revoked func() error
+}
+
+// Read implements io.Reader.
+func (b revocableBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if revoked := b.revoked(); revoked != nil {
+		return 0, revoked
+	}
+	return n, err
+}

@@ -1,0 +1,183 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const (
+	loginPath       = consolePath + "login"    // the console page that a login link opens
+	maxTokenSeconds = 100 * 365 * 24 * 60 * 60 // the longest lifetime that a request may specify
+)
+
+// listTokens serves GET /api/tokens.
+func (x *exchange) listTokens(context.Context, id.Object, args) (*apitypes.TokenList, error) {
+	list := x.Tokens.List()
+	return &apitypes.TokenList{Tokens: convertAll(list, toToken), Count: len(list)}, nil
+}
+
+func toToken(t *token.Token) apitypes.Token {
+	return apitypes.Token{
+		Name:      t.Name,
+		Can:       convertAll(t.Can, func(r *token.Right) string { return string(*r) }),
+		Only:      string(t.Only),
+		CreatedAt: apitypes.Time(t.Created),
+		ExpiresAt: apitypes.Time(t.Expires),
+		Expired:   t.Expired(time.Now()),
+	}
+}
+
+// createToken serves POST /api/tokens.
+func (x *exchange) createToken(ctx context.Context, _ id.Object, _ args) (*apitypes.NewToken, error) {
+	var sent apitypes.TokenRequest
+	if _, err := x.readStrictJSON("token", &sent); err != nil {
+		return nil, err
+	}
+	t := token.Token{
+		Name: sent.Name,
+		Can:  convertAll(sent.Can, func(r *string) token.Right { return token.Right(*r) }),
+		Only: token.Scope(sent.Only),
+	}
+	if sent.ExpiresInSeconds < 0 || sent.ExpiresInSeconds > maxTokenSeconds {
+		return nil, errs.New(errs.Invalid, "bad_token_spec", "A token's lifetime must be between one second and 100 years.")
+	}
+	if sent.ExpiresInSeconds > 0 {
+		t.Expires = time.Now().UTC().Add(time.Duration(sent.ExpiresInSeconds) * time.Second)
+	}
+	secret, err := x.Tokens.Create(ctx, &t)
+	if err != nil {
+		return nil, err
+	}
+	x.statusCode = http.StatusCreated
+	return &apitypes.NewToken{Token: toToken(&t), Secret: secret}, nil
+}
+
+// revokeToken serves DELETE /api/tokens/{token}.
+func (x *exchange) revokeToken(ctx context.Context, _ id.Object, _ args) (*apitypes.Confirmation, error) {
+	return new(confirm("Revoked the token")), x.Tokens.Revoke(ctx, x.r.PathValue("token"))
+}
+
+// revokeOwnToken serves DELETE /api/me/token.
+func (x *exchange) revokeOwnToken(ctx context.Context, _ id.Object, _ args) (*apitypes.Confirmation, error) {
+	if x.credential == nil {
+		return nil, errs.New(errs.NotFound, "no_such_token", "This request has no token, so there is nothing to revoke.")
+	}
+	return new(confirm("Revoked the token")), x.Tokens.Revoke(ctx, x.Token.Name)
+}
+
+// linkToken serves POST /api/tokens/{token}/link.
+func (x *exchange) linkToken(ctx context.Context, _ id.Object, _ args) (*apitypes.LoginLink, error) {
+	if x.Domain == "" {
+		return nil, errs.New(errs.Conflict, "no_domain",
+			`The station has no host name at which to log in. Set "domain" in its settings, and restart it.`)
+	}
+	link, err := x.Tokens.NewLink(ctx, x.r.PathValue("token"))
+	if err != nil {
+		return nil, err
+	}
+	host := x.Domain
+	if x.AtDomain {
+		host = x.r.Host // keeps the port
+	} else if strings.Contains(host, ":") {
+		host = "[" + host + "]"
+	}
+	// Browsers do not send the fragment, so neither access logs nor link previews get the code.
+	return &apitypes.LoginLink{URL: "https://" + host + loginPath + "#" + link.Secret, ExpiresAt: apitypes.Time(link.Expires)}, nil
+}
+
+// me serves GET /api/me.
+func (x *exchange) me(context.Context, id.Object, args) (*apitypes.Identity, error) {
+	t, via := x.Token, "token"
+	if t == nil {
+		t, via = &token.Token{Name: id.RoleOperator, Can: []token.Right{token.Admin}}, "local"
+	} else if x.Session {
+		via = "session"
+	}
+	return x.toIdentity(t, via), nil
+}
+
+func (x *exchange) toIdentity(t *token.Token, via string) *apitypes.Identity {
+	identity := &apitypes.Identity{Name: t.Name, Via: via, Only: string(t.Only), ExpiresAt: apitypes.Time(t.Expires), Domain: x.Domain}
+	for _, r := range token.Rights {
+		if t.Has(r) {
+			identity.Rights = append(identity.Rights, string(r))
+		}
+	}
+	return identity
+}
+
+// login serves POST /api/login.
+func (x *exchange) login(ctx context.Context, _ id.Object, _ args) (*apitypes.Identity, error) {
+	if err := x.requireConsole(); err != nil {
+		return nil, err
+	}
+	var sent apitypes.LoginRequest
+	if _, err := x.readStrictJSON("login", &sent); err != nil {
+		return nil, err
+	}
+	if (sent.Code == "") == (sent.Token == "") {
+		return nil, errs.New(errs.Invalid, "bad_body", `Set either "code" or "token".`)
+	}
+	kind, secret := token.Link, sent.Code
+	if sent.Token != "" {
+		kind, secret = token.Bearer, sent.Token
+	}
+	credential, err := x.Tokens.Verify(kind, secret)
+	if err != nil {
+		return nil, err
+	}
+	session, err := x.Tokens.LogIn(ctx, credential)
+	if err != nil {
+		return nil, err
+	}
+	x.setSessionCookie(session.Secret, max(int(time.Until(session.Expires).Seconds()), 1))
+	return x.toIdentity(credential.Token, "session"), nil
+}
+
+// logout serves POST /api/logout. It succeeds even if the session has already ended.
+func (x *exchange) logout(ctx context.Context, _ id.Object, _ args) (*apitypes.Confirmation, error) {
+	if err := x.requireConsole(); err != nil {
+		return nil, err
+	}
+	if x.Session {
+		err := x.Tokens.LogOut(ctx, x.credential)
+		if err != nil && !errs.Is(err, errs.Unauthorized) {
+			return nil, err
+		}
+	}
+	x.setSessionCookie("", -1)
+	return new(confirm("Logged out")), nil
+}
+
+// requireConsole returns an error unless the console made the request at the station's own host name. Otherwise another site could
+// log the user out, or log the user in with a token of its choice.
+func (x *exchange) requireConsole() error {
+	if !x.AtDomain {
+		return errs.New(errs.Forbidden, "no_domain", `Logins work only at the station's own host name, which is the setting "domain".`)
+	}
+	if !isFromOwnPage(x.r) {
+		return errs.New(errs.Forbidden, "cross_origin",
+			"Only the console can log in and out, and only over HTTPS. Programs send their token in the Authorization header.")
+	}
+	return nil
+}
+
+// setSessionCookie sets the console's cookie. A negative maxAge, in seconds, deletes it.
+func (x *exchange) setSessionCookie(value string, maxAge int) {
+	http.SetCookie(x.w, &http.Cookie{
+		Name:     sessionCookie,
+		Value:    value,
+		Path:     "/",
+		MaxAge:   maxAge,
+		Secure:   true,
+		HttpOnly: true,
+		SameSite: http.SameSiteStrictMode,
+	})
+}

@@ -1,0 +1,154 @@
+// Package reserved stores the station's own records, such as its tokens, through the storage plugin.
+//
+// The records are the state keys of a reserved object. To the plugin, a reserved object is an ordinary object, so the storage
+// contract needs no support for it, and a storage migration copies it. The rest of the station ignores reserved objects: they have
+// no script, are not replicated, and cannot be addressed by scripts or through the API.
+package reserved
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Prefix starts the ID of every reserved object.
+const Prefix = "station.internal."
+
+// Is reports whether an object ID is reserved.
+func Is(object id.Object) bool { return strings.HasPrefix(string(object), Prefix) }
+
+// Check validates the ID of an ordinary object. It returns errs.Invalid if the ID is malformed or reserved.
+func Check(object id.Object) error {
+	if Is(object) {
+		return errs.New(errs.Invalid, "bad_object_id", "Object IDs that start with %q are reserved for the station.", Prefix)
+	}
+	_, err := id.ParseObject(string(object))
+	return err
+}
+
+// Store is the part of storage that a Table uses. See kernel.Store.
+type Store interface {
+	Begin(commits []storage.Commit, done func([]error))
+	Load(ctx context.Context, object id.Object) (storage.Object, error)
+}
+
+// Table is a durable set of JSON records, which it also keeps in memory. It is safe for concurrent use. Create only one Table for
+// each name.
+type Table struct {
+	store   Store
+	clock   *hlc.Clock
+	station id.Station
+	object  id.Object
+
+	revision atomic.Uint64
+
+	writing sync.Mutex          // held while loading or committing; taken before mu
+	tip     *storage.ObjectInfo // nil if the table must be loaded before the next commit
+
+	mu      sync.RWMutex
+	records map[string]json.RawMessage
+}
+
+// NewTable returns the table in the object Prefix+name. The table is empty until Load succeeds.
+func NewTable(store Store, clock *hlc.Clock, station id.Station, name string) *Table {
+	return &Table{store: store, clock: clock, station: station, object: id.Object(Prefix + name)}
+}
+
+// Load reads the records from storage.
+func (t *Table) Load(ctx context.Context) error {
+	t.writing.Lock()
+	defer t.writing.Unlock()
+	return t.load(ctx)
+}
+
+func (t *Table) load(ctx context.Context) error {
+	stored, err := t.store.Load(ctx, t.object)
+	if err != nil {
+		return err
+	}
+	records := map[string]json.RawMessage{}
+	for _, s := range stored.State {
+		if !s.Deleted {
+			records[s.Key] = s.Value
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.tip, t.records = new(stored.ObjectInfo), records
+	t.revision.Add(1)
+	return nil
+}
+
+// Revision returns a number that changes whenever the records change.
+func (t *Table) Revision() uint64 { return t.revision.Load() }
+
+// Records returns all records by key. The caller must not modify the values.
+func (t *Table) Records() map[string]json.RawMessage {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return maps.Clone(t.records)
+}
+
+// Update calls change with the current records, which change must not modify, and stores the records that it returns in one
+// commit. A nil value deletes a record. The commit is durable when Update returns nil. An error from change is returned as is.
+// After errs.Unknown the commit might have been stored, which the next Update finds out.
+func (t *Table) Update(ctx context.Context, change func(records map[string]json.RawMessage) (map[string]json.RawMessage, error)) error {
+	t.writing.Lock()
+	defer t.writing.Unlock()
+	if t.tip == nil {
+		if err := t.load(ctx); err != nil {
+			return err
+		}
+	}
+	changed, err := change(t.records)
+	if err != nil || len(changed) == 0 {
+		return err
+	}
+	if err := t.commit(changed); err != nil {
+		t.tip = nil
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for key, value := range changed {
+		if value == nil {
+			delete(t.records, key)
+		} else {
+			t.records[key] = value
+		}
+	}
+	t.revision.Add(1)
+	return nil
+}
+
+func (t *Table) commit(changed map[string]json.RawMessage) error {
+	now, _ := t.clock.Next()
+	stamp := hlc.Stamp{Time: now, Station: t.station}
+	c := storage.Commit{
+		Object:      t.object,
+		Incarnation: max(t.tip.Incarnation, 1),
+		Sequence:    t.tip.Sequence + 1,
+		Position:    t.tip.Position,
+		Stamp:       stamp,
+		Forget:      stamp.Time, // only replication needs tombstones
+	}
+	for _, key := range slices.Sorted(maps.Keys(changed)) {
+		c.State = append(c.State, storage.StateChange{Key: key, Value: changed[key], Deleted: changed[key] == nil, Stamp: stamp})
+	}
+	done := make(chan error, 1)
+	t.store.Begin([]storage.Commit{c}, func(results []error) { done <- results[0] })
+	err := <-done
+	if err == nil {
+		t.tip.Sequence++
+	}
+	return err
+}
