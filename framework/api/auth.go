@@ -34,13 +34,13 @@ func (x *exchange) authenticate() error {
 	}
 	switch {
 	case bearer != "":
-		c, err := x.Tokens.Verify(token.Bearer, bearer)
+		c, err := x.Tokens.Verify(x.r.Context(), token.Bearer, bearer)
 		if err != nil {
 			return err
 		}
 		x.setCredential(c)
 	case session != "":
-		if c, err := x.Tokens.Verify(token.Session, session); err == nil {
+		if c, err := x.Tokens.Verify(x.r.Context(), token.Session, session); err == nil {
 			x.setCredential(c)
 		}
 	case x.isLocal() && x.Sender == sameOrigin:

@@ -207,6 +207,9 @@ func allowance(n int64) time.Duration {
 }
 
 func bodyError(err error) error {
+	if errs.Is(err, errs.Unauthorized) { // see revocableBody
+		return err
+	}
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return errs.New(errs.TooLarge, "", "The request body exceeds the limit of %s.", textutil.Size(large.Limit))
 	}

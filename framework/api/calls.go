@@ -77,10 +77,13 @@ func (x *exchange) callResult(ctx context.Context, c *model.Call, result model.R
 
 func toCall(c *recorder.EndedCall) apitypes.Call {
 	caller := "operator"
-	if c.Visitor {
+	switch {
+	case c.Visitor:
 		caller = "visitor"
-	} else if c.Caller != "" {
+	case c.Caller != "":
 		caller = "object"
+	case c.User != "":
+		caller = "token"
 	}
 	call := apitypes.Call{
 		RequestID:      c.RequestID,
@@ -96,6 +99,7 @@ func toCall(c *recorder.EndedCall) apitypes.Call {
 		SourceVersion:  c.Version,
 		Caller:         caller,
 		CallerObjectID: c.Caller,
+		TokenName:      c.User,
 		Replayable:     c.Sent != nil && c.Sent.Lost == "",
 		ReplayedAs:     c.ReplayedAs,
 	}

@@ -130,7 +130,9 @@ func (x *exchange) simulatedExchange(object id.Object, r *http.Request, caller i
 		listener: x.listener, w: &responseBuffer{header: http.Header{}}, r: r, id: x.id, simulated: true,
 		origin: origin{Sender: sameOrigin, Caller: caller, Site: object, Client: x.Client, Secure: x.Secure},
 	}
-	if !caller.Has(id.RoleOperator) {
+	if caller.Has(id.RoleOperator) {
+		inner.Token = x.Token
+	} else {
 		inner.Proxy = "X-Forwarded-For" // selects the visitor's version of error pages
 	}
 	return inner

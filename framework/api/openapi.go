@@ -3,10 +3,12 @@ package api
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -115,6 +117,11 @@ func (op *operation) describe(types schemas) jsonObject {
 		"summary":     op.summary,
 		"parameters":  parameters,
 		"responses":   responses,
+	}
+	if slices.Contains(token.Rights, token.Right(op.needs)) {
+		operation["security"] = []jsonObject{{"token": []right{op.needs}}, {}}
+	} else if op.needs != identified {
+		operation["security"] = []jsonObject{}
 	}
 	if op.body != nil && op.body != noBody {
 		body := describeBody(op.body, types)

@@ -178,7 +178,6 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "POST /api/cluster/conflicts/c/apply", "")
 		c.check(200, "DELETE /api/cluster/conflicts/c", "")
 
-		api.Domain = domain
 		c.check(201, "POST /api/tokens", `{"name": "ann", "can": ["write"], "only": "shop*", "expires_in_seconds": 60}`)
 		c.check(200, "GET /api/tokens", "")
 		c.check(200, "POST /api/tokens/ann/link", "")

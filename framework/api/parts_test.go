@@ -17,7 +17,7 @@ func init() { api.OpenParts = openParts }
 func openParts(
 	ctx context.Context, station id.Station, data string, log *slog.Logger, scripts *scriptdir.Folder, store any, plugins observe.Plugins,
 ) (api.Parts, func(), error) {
-	c := server.Config{Station: station, Version: "test", Data: data, Log: log, Limits: config.DefaultLimits()}
+	c := server.Config{Station: station, Version: "test", Domain: api.TestDomain, Data: data, Log: log, Limits: config.DefaultLimits()}
 	s, err := server.Open(ctx, c, scripts, store.(server.Store), plugins)
 	if err != nil {
 		return api.Parts{}, nil, err

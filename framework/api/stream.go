@@ -22,8 +22,12 @@ var transientKinds = []errs.Kind{errs.Unavailable, errs.Busy, errs.Timeout, errs
 // stream sends Server-Sent Events until the client disconnects, the station stops or a permanent error occurs. read
 // waits for the next events and returns a function that sends them.
 func (x *exchange) stream(ctx context.Context, read func(context.Context) (send func() error, err error)) error {
+	limit := int64(maxStreams)
+	if x.isVisitors() { // a token that cannot deploy must not lock the operators out
+		limit /= 2
+	}
 	defer x.streams.Add(-1)
-	if x.streams.Add(1) > maxStreams {
+	if x.streams.Add(1) > limit {
 		return &errs.Error{Kind: errs.Busy, Message: "Too many change streams are open. Try again later.", RetryAfter: 5 * time.Second}
 	}
 	send, err := read(ctx)

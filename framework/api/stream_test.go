@@ -2,6 +2,7 @@ package api
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -34,10 +35,15 @@ func (p *pipe) Header() http.Header { return p.header }
 func (p *pipe) WriteHeader(int)     { close(p.begun) }
 func (*pipe) Flush()                {}
 
-func (s *station) follow(t *testing.T, target string) *eventReader {
+func (s *station) follow(t *testing.T, target string, headers ...string) *eventReader {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	r := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost"+target, nil)
+	for _, h := range headers {
+		name, value, _ := strings.Cut(h, ": ")
+		r.Header.Add(name, value)
+	}
+	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
 	out, in := io.Pipe()
 	w := &pipe{in, http.Header{}, make(chan struct{})}
 	var serving sync.WaitGroup

@@ -129,7 +129,7 @@ func (x *exchange) login(ctx context.Context, _ id.Object, _ args) (*apitypes.Id
 	if sent.Token != "" {
 		kind, secret = token.Bearer, sent.Token
 	}
-	credential, err := x.Tokens.Verify(kind, secret)
+	credential, err := x.Tokens.Verify(ctx, kind, secret)
 	if err != nil {
 		return nil, err
 	}

@@ -116,7 +116,8 @@ func TestMoveKeepsErrors(t *testing.T) {
 		t.Errorf("failures = %+v, want one for the broken object", all)
 	}
 	now := time.Now()
-	if all := s.Stats.Within("").Sums(stats.NewWindow(now.Add(-time.Hour), now), nil).Total.CallCount; all != (stats.CallCount{Calls: 2, Errors: 1}) {
+	all := s.Stats.Within("").Sums(stats.NewWindow(now.Add(-time.Hour), now), nil).Total.CallCount
+	if all != (stats.CallCount{Calls: 2, Errors: 1}) {
 		t.Errorf("totals = %+v, want 2 calls and 1 error", all)
 	}
 }

@@ -1,8 +1,8 @@
 // Package reserved stores the station's own records, such as its tokens, through the storage plugin.
 //
 // The records are the state keys of a reserved object. To the plugin, a reserved object is an ordinary object, so the storage
-// contract needs no support for it, and a storage migration copies it. The rest of the station ignores reserved objects: they have
-// no script, are not replicated, and cannot be addressed by scripts or through the API.
+// contract needs no support for it. The rest of the station ignores reserved objects: they have no script, are not replicated,
+// and cannot be addressed by scripts or through the API.
 package reserved
 
 import (

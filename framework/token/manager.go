@@ -6,8 +6,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+	"golang.org/x/time/rate"
 
 	"github.com/dbbasic/station/sdk/errs"
 )
@@ -59,11 +63,23 @@ type Credential struct {
 	secret
 }
 
-// Manager creates, verifies and revokes tokens. It is safe for concurrent use. Verifying a secret reads only memory.
+// Manager creates, verifies and revokes tokens. It is safe for concurrent use. Verifying a valid secret reads only memory.
 type Manager struct {
-	table Table
-	index atomic.Pointer[index]
+	table  Table
+	syncs  *rate.Limiter                     // limits how often an unknown secret makes a replicated table catch up
+	logins *lru.Cache[string, *rate.Limiter] // by token name; every login is a write, and any token may log in
+
+	indexing sync.Mutex // held while the index is rebuilt
+	index    atomic.Pointer[index]
 }
+
+// replicated is a Table whose Records may lag behind changes that were made on other stations.
+type replicated interface {
+	Sync(ctx context.Context) error
+}
+
+// syncTimeout limits how long Verify waits for a replicated table.
+const syncTimeout = time.Second
 
 // index is the decoded form of one revision of the table.
 type index struct {
@@ -73,9 +89,20 @@ type index struct {
 }
 
 // NewManager returns a Manager for the tokens in a table.
-func NewManager(table Table) *Manager { return &Manager{table: table} }
+func NewManager(table Table) *Manager {
+	logins, err := lru.New[string, *rate.Limiter](MaxTokens)
+	if err != nil {
+		panic(err) // fails only if the size is not positive
+	}
+	return &Manager{table: table, syncs: rate.NewLimiter(2, 10), logins: logins}
+}
 
 func (m *Manager) current() *index {
+	if known := m.index.Load(); known != nil && known.revision == m.table.Revision() {
+		return known
+	}
+	m.indexing.Lock()
+	defer m.indexing.Unlock()
 	revision := m.table.Revision() // read before the records, so that a concurrent change makes the new index outdated
 	if known := m.index.Load(); known != nil && known.revision == revision {
 		return known
@@ -106,12 +133,28 @@ func decode(name string, stored json.RawMessage) *record {
 func (m *Manager) List() []Token { return slices.Clone(m.current().tokens) }
 
 // Verify returns the credential for a secret. It returns errs.Unauthorized if the secret is unknown, expired or revoked.
-func (m *Manager) Verify(kind Kind, presented string) (*Credential, error) {
-	c := m.current().byHash[hash(presented)]
+func (m *Manager) Verify(ctx context.Context, kind Kind, presented string) (*Credential, error) {
+	hashed := hash(presented)
+	c := m.current().byHash[hashed]
+	if c == nil && m.catchUp(ctx) {
+		c = m.current().byHash[hashed]
+	}
 	if c == nil || c.Kind != kind || c.expired(time.Now()) {
 		return nil, invalid(kind)
 	}
 	return c, nil
+}
+
+// catchUp brings a replicated table up to date, and reports whether it did. Behind a load balancer, a client may present a secret
+// that another station issued a moment ago.
+func (m *Manager) catchUp(ctx context.Context) bool {
+	table, lags := m.table.(replicated)
+	if !lags || !m.syncs.Allow() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	return table.Sync(ctx) == nil
 }
 
 // Recheck returns errs.Unauthorized if a credential has expired or has been revoked since it was verified.
@@ -204,9 +247,13 @@ func (m *Manager) NewLink(ctx context.Context, name string) (link Login, err err
 	return link, err
 }
 
-// LogIn starts a session for a verified token or link code, and uses up the code. Errors: errs.Unauthorized, or an error from the
-// table.
+// LogIn starts a session for a verified token or link code, and uses up the code. Errors: errs.Unauthorized, errs.Busy, or an
+// error from the table.
 func (m *Manager) LogIn(ctx context.Context, c *Credential) (session Login, err error) {
+	m.logins.ContainsOrAdd(c.Token.Name, rate.NewLimiter(1, 2*MaxLogins))
+	if limiter, known := m.logins.Get(c.Token.Name); known && !limiter.Allow() {
+		return Login{}, &errs.Error{Kind: errs.Busy, RetryAfter: time.Second, Message: "Too many logins with this token. Try again later."}
+	}
 	err = m.change(ctx, c, func(r *record) {
 		if c.Kind == Link {
 			r.remove(c.Hash)

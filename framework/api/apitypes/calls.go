@@ -23,7 +23,8 @@ type Call struct {
 	Error          string    `json:"error,omitzero"`
 	DurationMS     float64   `json:"duration_ms"`
 	SourceVersion  uint64    `json:"source_version,omitzero"` // omitted if no script ran
-	Caller         string    `json:"caller"`                  // operator, visitor or object
+	Caller         string    `json:"caller"`                  // operator, token, visitor or object
+	TokenName      string    `json:"token_name,omitzero"`
 	CallerObjectID id.Object `json:"caller_object_id,omitzero"`
 	Replayable     bool      `json:"replayable"`
 	ReplayedAs     string    `json:"replayed_as,omitzero"` // request ID of the latest live replay

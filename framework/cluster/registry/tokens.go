@@ -28,6 +28,9 @@ func (t Tokens) Records() map[string]json.RawMessage {
 	return t.records()
 }
 
+// Sync waits until Records reflects every change committed so far. Errors: errs.Unavailable without a leader.
+func (t Tokens) Sync(ctx context.Context) error { return t.r.Sync(ctx) }
+
 // records is like Records, but the caller holds the registry's lock.
 func (t Tokens) records() map[string]json.RawMessage {
 	records := map[string]json.RawMessage{}

@@ -21,7 +21,8 @@ type EndedCall struct {
 	Took      time.Duration
 	Version   uint64    // version of the script that ran; 0 if none did
 	Caller    id.Object // the calling object, if any
-	Visitor   bool      // the caller was neither an operator nor an object
+	Visitor   bool      // the caller was neither an operator nor an object, and had no token
+	User      string    // the name of the caller's token, if any
 	Omitted   bool      // query, headers, form and body did not fit in the listing; request this call by ID to see them
 	Sent      *Sent     // a failed call's request; nil for other calls
 

@@ -86,6 +86,7 @@ func describe(e *kernel.CallEvent) (ended EndedCall, size int) {
 		Code:      next(code),
 		Error:     next(message),
 		Visitor:   e.Call.Visitor,
+		User:      e.Call.Caller.User,
 		Status:    status,
 		Began:     e.Started,
 		Took:      e.Ended.Sub(e.Started),

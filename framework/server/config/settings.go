@@ -144,7 +144,7 @@ var servingSettings = plugin.Schema{
 	{
 		Name: "serves", Type: plugin.String, Default: "all", OneOf: []string{"all", "objects"},
 		Doc: `What clients can do. "all" makes this an operator listener: clients have full access without authentication. ` +
-			`"objects" makes it a public listener: visitors can call public objects and nothing else. ` +
+			`"objects" makes it a public listener: without a token, clients can call public objects and nothing else. ` +
 			`If you configure a public listener but no "http" operator listener, the station adds one on ` + DefaultListen + ".",
 	},
 	{

@@ -15,3 +15,23 @@ func TestPublicListenerThroughNginx(t *testing.T) {
 		visit(t, s, client, "http://example.com")
 	})
 }
+
+// TestTokensThroughNginx repeats TestTokens through nginx in front of the public listener, with and without the Host header.
+func TestTokensThroughNginx(t *testing.T) {
+	m := newTokenMatrix(t)
+	client := stationtest.ThroughNginx(t, `
+server { listen 80 default_server; location / { proxy_pass `+m.PublicURL+`; } }
+server {
+  listen 80;
+  server_name *.example.com;
+  location / {
+    proxy_pass `+m.PublicURL+`;
+    proxy_set_header Host $host;
+    proxy_set_header X-Forwarded-For $remote_addr;
+  }
+}`)
+	m.check(client, ownName, m.atOwnName)
+	m.check(client, siteName, m.atSite)
+	m.check(client, "unknown.test", m.atPublicAddress)
+	m.Shutdown()
+}

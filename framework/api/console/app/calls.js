@@ -51,7 +51,7 @@ function Charts({ stats }) {
 // Request IDs are not unique, so failed calls use a call ID.
 const idOf = call => call.call_id || call.request_id;
 
-const callerOf = call => call.caller_object_id || call.caller;
+const callerOf = call => call.caller_object_id || call.token_name || call.caller;
 
 function Call({ id, call }) {
   const [open, setOpen] = useState(false);

@@ -1,0 +1,103 @@
+//go:build slow || soak
+
+package cluster_test
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+// TestTokensInCluster checks that a token and its console login work at once on every station, and that revoking the token ends
+// them and their streams on every station.
+func TestTokensInCluster(t *testing.T) {
+	t.Parallel()
+	const domain = "station.example.com"
+	c := stationtest.NewCluster(t, 2, "STATION_DOMAIN="+domain)
+	home := c.Members[0]
+
+	// The third station has an admin token from before it joins.
+	third := &stationtest.Member{ID: "station3", Dir: t.TempDir(), Address: stationtest.FreeAddress(t), Join: home.Advertised}
+	third.Advertised = third.Address
+	if err := os.Mkdir(third.Scripts(), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	alone := stationtest.Launch(t, stationtest.ServeCommand(t, third.Scripts(), filepath.Join(third.Dir, "data")))
+	var foreign, created struct{ Secret string }
+	body := alone.Fetch(http.MethodPost, "/api/tokens", strings.NewReader(`{"name": "old", "can": ["admin"]}`), http.StatusCreated)
+	if err := json.Unmarshal(body, &foreign); err != nil {
+		t.Fatal(err)
+	}
+	alone.Shutdown()
+	c.Members = append(c.Members, third)
+	c.Start(t, third)
+	c.AwaitAllVoting(t)
+
+	const source = `function GET() return events.subscribe("news", {}) end; function POST() return "ok" end`
+	c.SaveSource(t, home, "news", source)
+	c.AwaitSource(t, "news", source, 1)
+	c.Move(t, "news", home)
+	c.AwaitServing(t, home, "news")
+
+	client := stationtest.OneShotClient()
+	open := func(m *stationtest.Member, method, path, body string, header http.Header, want int) *http.Response {
+		t.Helper()
+		r, err := http.NewRequestWithContext(t.Context(), method, m.URL+path, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Host, r.Header = domain, header
+		response, err := client.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = response.Body.Close() }) // nothing to do if closing fails
+		if response.StatusCode != want {
+			t.Fatalf("%s %s on %s: got %d, want %d", method, path, m.ID, response.StatusCode, want)
+		}
+		return response
+	}
+
+	result := c.Request(http.MethodPost, c.Members[1], "/api/tokens", `{"name": "ann", "can": ["call", "write"], "only": "news"}`)
+	if err := json.Unmarshal([]byte(result.Body), &created); err != nil || result.Status != http.StatusCreated {
+		t.Fatalf("creating a token: %d %s", result.Status, result.Body)
+	}
+	bearer := http.Header{"Authorization": {"Bearer " + created.Secret}}
+	session := http.Header{"Sec-Fetch-Site": {"same-origin"}}
+	login := open(c.Members[2], http.MethodPost, "/api/login", `{"token": "`+created.Secret+`"}`, session, http.StatusOK)
+	session.Set("Cookie", login.Cookies()[0].Name+"="+login.Cookies()[0].Value)
+
+	var streams []*http.Response
+	for _, m := range c.Members {
+		open(m, http.MethodGet, "/api/me", "", http.Header{"Authorization": {"Bearer " + foreign.Secret}}, http.StatusUnauthorized)
+		open(m, http.MethodPut, "/api/objects/news/state?key=k", "1", session, http.StatusOK)
+		open(m, http.MethodPost, "/api/objects/news/calls", "{}", bearer, http.StatusForbidden)
+		streams = append(streams,
+			open(m, http.MethodGet, "/objects/news", "", bearer, http.StatusOK),
+			open(m, http.MethodGet, "/api/changes?logs=true", "", session, http.StatusOK))
+	}
+
+	if result := c.Request(http.MethodDelete, c.Members[1], "/api/tokens/ann", ""); result.Status != http.StatusOK {
+		t.Fatalf("revoking the token: %d %s", result.Status, result.Body)
+	}
+	revoked := time.Now()
+	for _, stream := range streams {
+		timer := time.AfterFunc(stationtest.Patience, func() { _ = stream.Body.Close() }) // interrupts the read
+		_, _ = io.Copy(io.Discard, stream.Body)                                           // a forwarded stream is aborted
+		if !timer.Stop() {
+			t.Fatalf("the stream %s outlived its token", stream.Request.URL)
+		}
+	}
+	stationtest.Within(t, "ending all streams", time.Since(revoked), 2*time.Second)
+	for _, m := range c.Members {
+		open(m, http.MethodGet, "/api/me", "", bearer, http.StatusUnauthorized)
+		open(m, http.MethodGet, "/api/me", "", session, http.StatusUnauthorized)
+	}
+}
