@@ -106,6 +106,7 @@ func (v *Views) gatherReasons(ctx context.Context) ([]health.Reason, map[id.Stat
 // localReasons returns the problems affecting this station and the objects that it runs. It never waits for or loads an object.
 func (v *Views) localReasons(ctx context.Context) []health.Reason {
 	all := health.Reasons(v.Health())
+	all = append(all, health.CertificateReasons(v.Plugins.Plugins())...)
 	if v.Data != "" {
 		disk, err := v.Disk(ctx)
 		all = append(all, health.DiskReasons(disk, err)...)

@@ -44,6 +44,8 @@ type Status struct {
 	Problem  string      // one line; empty while the plugin is healthy
 	Restarts int         // number of restarts, including failed ones
 
+	Certificates []plugin.CertificateProblem // from the most recent ping
+
 	LastProblem string    // the most recent Problem, even if resolved; empty if there has never been a problem
 	LastSeen    time.Time // when LastProblem was last observed
 }
@@ -53,11 +55,17 @@ func (s *Status) Healthy() bool { return s.PID != 0 && s.Problem == "" }
 
 // setProblem records a problem. It sanitizes and truncates the text, which may come from the plugin.
 func (s *Status) setProblem(text string) {
+	text = sanitize(text)
+	s.Problem, s.LastProblem, s.LastSeen = text, text, time.Now()
+}
+
+// sanitize turns a plugin's text into one line of valid UTF-8 with at most maxProblem bytes.
+func sanitize(text string) string {
 	text = strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " ")
 	if len(text) > maxProblem {
 		text = strings.ToValidUTF8(text[:maxProblem], "") + "…"
 	}
-	s.Problem, s.LastProblem, s.LastSeen = text, text, time.Now()
+	return text
 }
 
 // Supervisor keeps one plugin running.
@@ -292,7 +300,12 @@ func (s *Supervisor) pingLoop(ctx context.Context, p *Plugin) error {
 			continue
 		}
 		misses = 0
+		for i := range health.Certificates {
+			c := &health.Certificates[i]
+			c.Host, c.Problem = sanitize(c.Host), sanitize(c.Problem)
+		}
 		s.setStatus(func(st *Status) {
+			st.Certificates = health.Certificates
 			switch {
 			case health.OK && st.PID == 0: // keep the reason why the plugin is out of service
 			case health.OK:

@@ -63,7 +63,7 @@ func archiveOldData(c *Config) error {
 	to := filepath.Join(c.Data, "before-cluster-"+time.Now().UTC().Format("20060102T150405"))
 	moved := false
 	for _, e := range entries {
-		if e.Name() == "cluster" || strings.HasPrefix(e.Name(), "before-cluster-") {
+		if e.Name() == "cluster" || e.Name() == transportsFolder || strings.HasPrefix(e.Name(), "before-cluster-") {
 			continue
 		}
 		if in, err := os.ReadDir(filepath.Join(c.Data, e.Name())); err == nil && len(in) == 0 { // skip empty folders

@@ -20,6 +20,7 @@ import (
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
+	"github.com/dbbasic/station/sdk/transport"
 )
 
 // Config configures a station. All fields except Domain, Cluster, Settings, Alerts, AlertDelay, Ready and Syncing are required.
@@ -150,7 +151,8 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 	var running transports
 	defer running.stop()
 	for i, t := range c.Transports {
-		if err := running.start(ctx, plugins, t, sockets[i], &store, c.Station, handlerFor(t.Serving, at[i])); err != nil {
+		handler := transport.WithHostNames(handlerFor(t.Serving, at[i]), s.hostNames)
+		if err := running.start(ctx, plugins, t, sockets[i], &store, &c, handler); err != nil {
 			return false, err
 		}
 	}

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"path/filepath"
 	"sync"
 
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/server/config"
-	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
@@ -51,6 +51,14 @@ func addresses(sockets []*listen.Socket) []net.Addr {
 	return out
 }
 
+// transportsFolder is the folder in the data folder in which transports keep their files, such as certificates.
+const transportsFolder = "transports"
+
+// hostNames returns the names for which a transport may obtain certificates.
+func (s *Server) hostNames(ctx context.Context) ([]string, error) {
+	return s.Sources.HostNames(ctx)
+}
+
 // transports holds the supervisors of the running transports.
 type transports []*pluginhost.Supervisor
 
@@ -61,7 +69,7 @@ func (r *transports) start(
 	t config.Plugin,
 	socket *listen.Socket,
 	store *pluginhost.Storage,
-	station id.Station,
+	c *Config,
 	api http.Handler,
 ) error {
 	spec := pluginhost.Spec{Kind: plugin.Transport, Name: t.Name, Command: t.Command}
@@ -74,11 +82,12 @@ func (r *transports) start(
 			if err != nil {
 				return err
 			}
-			c := plugin.Config{Station: station, Boot: boot.Number, Options: t.Options}
+			dataDir := filepath.Join(c.Data, transportsFolder, t.Name)
+			settings := plugin.Config{Station: c.Station, DataDir: dataDir, Boot: boot.Number, Options: t.Options}
 			for _, proxy := range t.Serving.Proxies {
-				c.Proxies = append(c.Proxies, proxy.String())
+				settings.Proxies = append(settings.Proxies, proxy.String())
 			}
-			return p.Configure(ctx, c)
+			return p.Configure(ctx, settings)
 		},
 		Serve: func(ctx context.Context, p *pluginhost.Plugin) error { return p.Serve(ctx, api) },
 		Down:  func(error) {},

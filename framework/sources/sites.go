@@ -70,6 +70,18 @@ func (o *Manager) Site(ctx context.Context, name string) (id.Object, error) {
 	return s.find(name), nil
 }
 
+// HostNames returns the host names and IP addresses of all sites, in sorted order. It returns errs.Unavailable if scripts are
+// still loading.
+func (o *Manager) HostNames(ctx context.Context) ([]string, error) {
+	s := &o.sites
+	if err := s.settle(ctx); err != nil {
+		return nil, err
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.Sorted(maps.Keys(s.names)), nil
+}
+
 // isResolved reports whether an object's host names are known, in which case a lookup need not wait for other scripts.
 func (s *sites) isResolved(object id.Object) bool {
 	s.mu.RLock()

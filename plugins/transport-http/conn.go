@@ -2,6 +2,7 @@ package transporthttp
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -23,11 +24,19 @@ type conn struct {
 	bytes io.ReadWriter // faster I/O path for the same connection
 	of    *limited
 	once  sync.Once     // guards release
-	slot  sync.Once     // guards releaseSlot
+	http1 sync.Once     // guards the call to limited.http1.Done
 	wake  chan struct{} // wakes a read that is parked
 
 	client       netip.Addr   // see limited.clientOf
 	readingSince atomic.Int64 // when the wait for request bytes began, according to limited.clock; 0 if not waiting
+
+	multiplexed atomic.Bool   // the connection uses HTTP/2
+	working     atomic.Int64  // TLS only: requests that are being handled and are not waiting for their body
+	workedAt    atomic.Int64  // TLS only: when working last decreased, according to limited.clock
+	ownSlot     chan struct{} // HTTP/2 only: held by the request that uses the connection's slot
+
+	eventStreams int  // open event streams; guarded by of.mu
+	closed       bool // guarded by of.mu
 
 	markName, markValue string // header that identified the peer as a proxy; see keepMark
 
@@ -42,16 +51,38 @@ type conn struct {
 }
 
 func newConn(c net.Conn, of *limited) *conn {
-	return &conn{Conn: c, bytes: socket.New(c), of: of, waits: true, wake: make(chan struct{}, 1),
+	return &conn{Conn: c, bytes: socket.New(c), of: of, waits: true, wake: make(chan struct{}, 1), ownSlot: make(chan struct{}, 1),
 		reads: deadline{move: c.SetReadDeadline}, writes: deadline{move: c.SetWriteDeadline}}
 }
 
-// state records a connection state change from net/http.
-func (c *conn) state(s http.ConnState) {
+// unwrap returns the conn that c is or wraps, or nil if there is none.
+func unwrap(c net.Conn) *conn {
+	if encrypted, ok := c.(*tls.Conn); ok {
+		c = encrypted.NetConn()
+	}
+	own, _ := c.(*conn)
+	return own
+}
+
+// trackState records a connection state change from net/http.
+func trackState(nc net.Conn, s http.ConnState) {
+	c := unwrap(nc)
+	if c == nil || c.multiplexed.Load() {
+		return
+	}
+	encrypted, secure := nc.(*tls.Conn)
+	started := secure && s == http.StateActive
+	if started && encrypted.ConnectionState().NegotiatedProtocol == "h2" {
+		c.multiplexed.Store(true)
+		c.http1.Do(c.of.http1.Done)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.waits = s == http.StateNew || s == http.StateIdle
 	c.active = s == http.StateActive
+	if started {
+		_ = c.reads.until(time.Time{}) // removes a deadline that a shutdown set; cannot fail
+	}
 }
 
 // Read implements net.Conn. It also records when a request starts to arrive.
@@ -75,7 +106,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 		n, err = c.bytes.Read(b)
 		c.mu.Lock()
 		again = c.reads.ended(n, err)
-		c.waits = c.waits && n == 0
+		c.waits = c.waits && (n == 0 || c.of.secure) // TLS records are not necessarily part of a request
 		c.mu.Unlock()
 	}
 	c.of.counts.received.Add(int64(n))
@@ -126,8 +157,16 @@ func (c *conn) hasten() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.waits {
-		_ = c.reads.until(time.Now().Add(silentTime)) // a closed connection needs no deadline
+		_ = c.reads.until(c.lastChance()) // a closed connection needs no deadline
 	}
+}
+
+// lastChance returns the time by which a request must arrive during shutdown.
+func (c *conn) lastChance() time.Time {
+	if c.of.secure {
+		return time.Now().Add(tlsSilentTime)
+	}
+	return time.Now().Add(silentTime)
 }
 
 // SetReadDeadline implements net.Conn. During shutdown, it caps the deadline at silentTime if the connection is waiting
@@ -136,7 +175,7 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.waits && c.of.ending.Load() {
-		if latest := time.Now().Add(silentTime); t.IsZero() || t.After(latest) {
+		if latest := c.lastChance(); t.IsZero() || t.After(latest) {
 			t = latest
 		}
 	}
@@ -233,7 +272,7 @@ type connKey struct{}
 
 // withConn stores c in the context for connOf.
 func withConn(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, c)
+	return context.WithValue(ctx, connKey{}, unwrap(c))
 }
 
 // connOf returns a request's connection, or nil in tests that do not use a connection.
@@ -258,10 +297,13 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// exempt stops counting the connection toward the connection limits. The connection stays open.
-func (c *conn) exempt() {
+// startEventStream stops counting the connection toward the connection limits. The connection stays open.
+func (c *conn) startEventStream() {
 	c.stopParking()
-	c.slot.Do(c.releaseSlot)
+	c.of.mu.Lock()
+	defer c.of.mu.Unlock()
+	c.eventStreams++
+	c.releaseSlot()
 }
 
 func (c *conn) stopParking() {
@@ -273,18 +315,24 @@ func (c *conn) stopParking() {
 
 func (c *conn) release() {
 	c.of.counts.open.Add(-1)
-	c.slot.Do(c.releaseSlot)
+	c.of.mu.Lock()
+	c.closed = true
+	c.releaseSlot()
+	c.of.mu.Unlock()
+	c.http1.Do(c.of.http1.Done)
 	c.of.open.Done()
 }
 
+// releaseSlot frees the connection's slot if it holds one. The caller holds c.of.mu.
 func (c *conn) releaseSlot() {
-	c.of.mu.Lock()
+	if _, holds := c.of.conns[c]; !holds {
+		return
+	}
 	delete(c.of.conns, c)
 	c.of.clients[c.client]--
 	if c.of.clients[c.client] == 0 {
 		delete(c.of.clients, c.client)
 	}
-	c.of.mu.Unlock()
 	<-c.of.slots
 }
 

@@ -223,7 +223,7 @@ func TestReadAfterClose(t *testing.T) {
 		l := limitConns(nil, 1)
 		l.slots <- struct{}{}
 		c := l.track(server, netip.Addr{})
-		c.state(http.StateActive)
+		trackState(c, http.StateActive)
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}

@@ -21,10 +21,22 @@ type handler struct {
 // ServeHTTP implements http.Handler.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := connOf(r)
-	if c != nil {
-		c.keepMark(r)
-	}
 	out := &response{ResponseWriter: w, handler: h}
+	switch {
+	case c == nil:
+	case r.ProtoMajor == 1:
+		c.keepMark(r)
+	default: // HTTP/2 has explicit frames, so one request cannot hide in another
+		out.releaseSlot = c.admit(r.Context())
+		if out.releaseSlot == nil {
+			return // the client canceled the request
+		}
+		defer out.finish()
+	}
+	if c != nil && r.TLS != nil {
+		r = c.startWork(r)
+		defer c.pauseWork()
+	}
 	if r.Method != http.MethodHead {
 		out.conn = c
 	}
@@ -58,6 +70,9 @@ type response struct {
 	status  int   // final status; 0 until the header is written
 	bytes   int64 // body bytes written
 	failed  bool  // a write failed
+
+	releaseSlot func() // HTTP/2 only: frees the slot from conn.admit
+	streaming   bool   // the response is an event stream
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -66,14 +81,33 @@ func (w *response) WriteHeader(status int) {
 		w.status = status
 		w.handler.counts.statuses[min(status/100, 5)].Add(1)
 		if w.conn != nil && transport.IsEventStream(w.Header()) {
-			w.Header()["Connection"] = []string{"close"} // the connection cannot serve further requests without a slot
-			w.conn.exempt()
+			w.startEventStream()
 		}
 	}
 	if w.handler.stopping.Err() != nil {
 		w.Header()["Connection"] = []string{"close"}
 	}
 	w.ResponseWriter.WriteHeader(status)
+}
+
+// startEventStream exempts the response and its connection from the limits.
+func (w *response) startEventStream() {
+	w.streaming = true
+	w.conn.startEventStream()
+	if w.releaseSlot != nil {
+		w.releaseSlot()
+		return
+	}
+	w.Header()["Connection"] = []string{"close"} // the connection cannot serve further requests without a slot
+}
+
+// finish ends an HTTP/2 request.
+func (w *response) finish() {
+	if w.streaming {
+		w.conn.endEventStream()
+		return
+	}
+	w.releaseSlot()
 }
 
 // Write implements http.ResponseWriter.

@@ -20,14 +20,16 @@ const evictionSample = 64
 // stalled one, or waits if none is stalled.
 func limitConns(ln net.Listener, n int) *limited {
 	return &limited{
-		Listener: ln,
-		slots:    make(chan struct{}, n),
-		closed:   make(chan struct{}),
-		counts:   &counts{},
-		started:  time.Now(),
-		warnings: rate.Sometimes{Interval: time.Minute},
-		conns:    map[*conn]struct{}{},
-		clients:  map[netip.Addr]int{},
+		Listener:   ln,
+		slots:      make(chan struct{}, n),
+		extraSlots: n,
+		extra:      map[netip.Addr]int{},
+		closed:     make(chan struct{}),
+		counts:     &counts{},
+		started:    time.Now(),
+		warnings:   rate.Sometimes{Interval: time.Minute},
+		conns:      map[*conn]struct{}{},
+		clients:    map[netip.Addr]int{},
 	}
 }
 
@@ -37,10 +39,12 @@ type limited struct {
 	once          sync.Once
 	closed        chan struct{}
 	open          sync.WaitGroup // counts the open connections
+	http1         sync.WaitGroup // counts the open connections that do not use HTTP/2
 	counts        *counts
 	ending        atomic.Bool // stopAccepting has been called
 	scanScheduled atomic.Bool // a call to scanParked is scheduled
 
+	secure    bool           // the connections use TLS
 	started   time.Time      // the origin of clock
 	perClient int            // maximum connections per client address; 0 means no limit
 	proxies   []netip.Prefix // addresses exempt from perClient; the local machine is always exempt
@@ -50,7 +54,10 @@ type limited struct {
 	mu      sync.Mutex
 	clients map[netip.Addr]int // open connections by conn.client
 	last    time.Time          // deadline for accepting queued connections; zero before stopAccepting
-	conns   map[*conn]struct{}
+	conns   map[*conn]struct{} // the connections that hold a slot
+
+	extraSlots int                // free slots for concurrent HTTP/2 requests; see conn.admit
+	extra      map[netip.Addr]int // extra slots in use, by conn.client
 }
 
 // Accept waits for a connection, then for a free slot. It closes a new connection if the client has reached its
@@ -131,7 +138,7 @@ func (l *limited) longestStalled() *conn {
 	cutoff := l.clock() - int64(stallTime)
 	earliest, compared := cutoff, 0
 	for c := range l.conns {
-		since := c.readingSince.Load()
+		since := c.stalledSince()
 		if since == 0 || since > cutoff {
 			continue
 		}
@@ -154,6 +161,7 @@ func (l *limited) track(accepted net.Conn, client netip.Addr) *conn {
 	c := newConn(accepted, l)
 	c.client = client
 	l.open.Add(1)
+	l.http1.Add(1)
 	l.counts.open.Add(1)
 	l.counts.accepted.Add(1)
 	l.mu.Lock()

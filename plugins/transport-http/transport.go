@@ -1,9 +1,10 @@
 // Package transporthttp is the bundled HTTP transport, built on net/http. It limits connections, header sizes and slow
-// clients, and shuts down gracefully. The station's handler produces all responses.
+// clients, serves HTTPS with automatic certificates, and shuts down gracefully. The station's handler produces the responses.
 package transporthttp
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -32,6 +33,9 @@ const (
 	maxConns    = 4096                   // default for max_connections; further connections wait in the listen queue
 	clientConns = 512                    // default for max_connections_per_client
 	stallTime   = 250 * time.Millisecond // a full listener may evict a connection whose client has been silent for this long
+
+	tlsSilentTime = time.Second // replaces silentTime on a TLS connection, which may still have to complete its handshake
+	maxStreams    = 100         // concurrent requests on an HTTP/2 connection
 )
 
 // schema declares the plugin's settings.
@@ -47,15 +51,37 @@ var schema = plugin.Schema{{
 	Name: "access_log", Type: plugin.Bool, Default: "false",
 	Doc: "Write each request to the station's log, with its method, path (without the query string), status, byte count, " +
 		"duration, request ID and object.",
+}, {
+	Name: "https", Type: plugin.String, Default: httpsOff, OneOf: []string{httpsOff, httpsAuto, httpsFiles, httpsRedirect},
+	Doc: `HTTPS on a public listener. "auto" obtains and renews a certificate for the domain setting and for each name in object.host, ` +
+		`and accepts the terms of the certificate authority. "files" uses certificate_file and key_file. ` +
+		`"redirect" is for port 80: it redirects clients to HTTPS and responds to the certificate authority's challenges.`,
+}, {
+	Name: "acme_email", Type: plugin.String,
+	Doc: `Contact address for the account at the certificate authority, with https = "auto". Optional.`,
+}, {
+	Name: "acme_directory", Type: plugin.String, Default: letsEncrypt,
+	Doc: `ACME directory URL of the certificate authority, with https = "auto".`,
+}, {
+	Name: "acme_ca_file", Type: plugin.String,
+	Doc: "Absolute path of a PEM file with the root certificates to trust when connecting to acme_directory, instead of the system's.",
+}, {
+	Name: "certificate_file", Type: plugin.String,
+	Doc: `Absolute path of a PEM file with the certificate chain, with https = "files". It is reloaded when it changes.`,
+}, {
+	Name: "key_file", Type: plugin.String,
+	Doc: "Absolute path of a PEM file with the private key for certificate_file.",
 }}
 
-// Transport implements transport.Transport for HTTP/1.1.
+// Transport implements transport.Transport for HTTP/1.1 and, over TLS, HTTP/2.
 type Transport struct {
 	log     *slog.Logger
 	version string
 	use     atomic.Pointer[settings] // nil before Configure
 	broken  atomic.Value             // string that describes why Serve failed
 	counts  counts
+
+	certificateProblems atomic.Pointer[[]plugin.CertificateProblem] // nil before the first check
 }
 
 // settings holds the options parsed by Configure.
@@ -64,6 +90,7 @@ type settings struct {
 	clientConns int
 	proxies     []netip.Prefix
 	accessLog   bool
+	https       httpsSettings
 }
 
 var _ transport.Transport = (*Transport)(nil)
@@ -96,6 +123,10 @@ func (t *Transport) Configure(_ context.Context, c plugin.Config) error {
 		}
 		use.proxies = append(use.proxies, proxy)
 	}
+	use.https, err = parseHTTPS(v, c)
+	if err != nil {
+		return err
+	}
 	t.use.Store(use)
 	return nil
 }
@@ -105,7 +136,11 @@ func (t *Transport) Health(context.Context) plugin.Health {
 	if problem, ok := t.broken.Load().(string); ok {
 		return plugin.Health{Problem: problem}
 	}
-	return plugin.Health{OK: true}
+	health := plugin.Health{OK: true}
+	if problems := t.certificateProblems.Load(); problems != nil {
+		health.Certificates = *problems
+	}
+	return health
 }
 
 // Close implements plugin.Plugin. It does nothing, because Serve stops when its context is canceled.
@@ -128,9 +163,23 @@ func (t *Transport) Serve(ctx context.Context, ln net.Listener, station http.Han
 	conns := limitConns(ln, use.maxConns)
 	conns.counts = &t.counts
 	conns.perClient, conns.proxies, conns.log = use.clientConns, use.proxies, t.log
-	srv := newServer(t.log, &handler{log: t.log, station: station, stopping: ctx, counts: &t.counts, accessLog: use.accessLog})
+	h := &handler{log: t.log, station: station, stopping: ctx, counts: &t.counts, accessLog: use.accessLog}
+	var accept net.Listener = conns
+	switch use.https.mode {
+	case httpsRedirect:
+		h.station = redirectHandler(t.log, use.https.dataDir)
+	case httpsAuto, httpsFiles:
+		config, stop, err := t.startTLS(ctx, &use.https, ln.Addr(), station)
+		if err != nil {
+			return err
+		}
+		defer stop()
+		conns.secure = true
+		accept = tls.NewListener(conns, config)
+	}
+	srv := newServer(t.log, h)
 	failed := make(chan error, 1)
-	go func() { failed <- srv.Serve(conns) }()
+	go func() { failed <- srv.Serve(accept) }()
 	select {
 	case err := <-failed:
 		_ = srv.Close()
@@ -140,18 +189,25 @@ func (t *Transport) Serve(ctx context.Context, ln net.Listener, station http.Han
 	}
 	conns.stopAccepting()
 	t.log.Debug("HTTP listener stopped", "error", <-failed)
-	t.drain(conns)
-	_ = srv.Close()
+	t.drain(ctx, srv, conns)
 	return nil
 }
 
-// drain waits up to transport.DrainTime for in-flight calls to finish.
-func (t *Transport) drain(conns *limited) {
+// drain waits up to transport.DrainTime for in-flight calls to finish, and then closes the server.
+func (t *Transport) drain(ctx context.Context, srv *http.Server, conns *limited) {
+	defer srv.Close() //nolint:errcheck // the listener may already be closed
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), transport.DrainTime)
+	defer cancel()
+	go func() {
+		// Only Shutdown sends GOAWAY on idle HTTP/2 connections. It must not see HTTP/1 connections; see stopAccepting.
+		conns.http1.Wait()
+		_ = srv.Shutdown(ctx) // drain reports a timeout
+	}()
 	over := make(chan struct{})
 	go func() { conns.open.Wait(); close(over) }()
 	select {
 	case <-over:
-	case <-time.After(transport.DrainTime):
+	case <-ctx.Done():
 		t.log.Warn("shutdown timed out; closing connections with requests in progress", "after", transport.DrainTime)
 	}
 }
@@ -161,6 +217,7 @@ func (t *Transport) drain(conns *limited) {
 func newServer(log *slog.Logger, h http.Handler) *http.Server {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
+	protocols.SetHTTP2(true) // only over TLS
 	return &http.Server{
 		Handler:                      h,
 		DisableGeneralOptionsHandler: true, // "OPTIONS *" gets a JSON response too
@@ -168,13 +225,10 @@ func newServer(log *slog.Logger, h http.Handler) *http.Server {
 		IdleTimeout:                  idleTime,
 		MaxHeaderBytes:               headerBytes - 4096, // net/http adds 4096
 		Protocols:                    &protocols,
+		HTTP2:                        &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReadFrameSize: 16 << 10},
 		ConnContext:                  withConn,
-		ConnState: func(c net.Conn, s http.ConnState) {
-			if c, ok := c.(*conn); ok {
-				c.state(s)
-			}
-		},
-		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+		ConnState:                    trackState,
+		ErrorLog:                     slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 }
 

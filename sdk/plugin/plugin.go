@@ -28,7 +28,7 @@ type Info struct {
 // Config is the configuration that the kernel passes to a plugin at startup.
 type Config struct {
 	Station id.Station        // the station that the plugin serves
-	DataDir string            // absolute path of the plugin's data folder; empty for a transport
+	DataDir string            // absolute path of the plugin's data folder; a transport must create it, and shares it by plugin name
 	Boot    uint64            // boot number of the station's storage; 0 for the storage plugin itself
 	Options map[string]string // the plugin's settings by name, as input for Schema.Parse; missing settings use their defaults
 	Proxies []string          // trusted proxies on other machines, in CIDR notation; set only for a transport
@@ -38,6 +38,17 @@ type Config struct {
 type Health struct {
 	OK      bool
 	Problem string // one sentence that describes the problem if OK is false
+
+	// Certificates lists the host names whose TLS certificates need attention; only a transport sets it. These problems do
+	// not affect OK, because the transport still serves its other names.
+	Certificates []CertificateProblem
+}
+
+// CertificateProblem describes why a host name has no valid TLS certificate, or soon will have none.
+type CertificateProblem struct {
+	Host     string // empty if the problem affects all host names
+	Problem  string // one or more sentences that name the host, the cause and the remedy
+	Critical bool   // clients cannot connect, or soon will be unable to
 }
 
 // Plugin is the interface that all kinds of plugins implement. All methods must be safe for concurrent use.

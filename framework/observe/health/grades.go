@@ -29,6 +29,7 @@ type Reason struct {
 	Kind    ReasonKind `json:"kind"`
 	Grade   Grade      `json:"grade"`
 	Object  id.Object  `json:"object,omitempty"` // the affected object, if any
+	Host    string     `json:"host,omitempty"`   // the affected host name, if any
 	Station id.Station `json:"station"`          // the station that is affected or that noticed the problem
 	Problem string     `json:"problem"`          // what is wrong
 	Advice  string     `json:"advice,omitempty"` // a suggested command, if any
@@ -53,6 +54,7 @@ const (
 	ReasonDisk     ReasonKind = "disk"        // the disk is almost full
 	ReasonStation  ReasonKind = "station"     // a station does not respond
 	ReasonCluster  ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate
+	ReasonTLS      ReasonKind = "certificate" // a host name has no TLS certificate, or its renewal is failing
 	ReasonErrors   ReasonKind = "errors"      // calls to an object are failing
 	ReasonJobs     ReasonKind = "jobs"        // an object's jobs have failed permanently
 	ReasonEmails   ReasonKind = "email"       // the station refused to send an object's emails

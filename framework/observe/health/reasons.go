@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -21,6 +22,20 @@ func Reasons(h Health) (all []Reason) {
 			r.Grade = Warning
 		}
 		all = append(all, r)
+	}
+	return all
+}
+
+// CertificateReasons returns the certificate problems that the transports report.
+func CertificateReasons(plugins []pluginhost.Status) (all []Reason) {
+	for i := range plugins {
+		for _, c := range plugins[i].Certificates {
+			r := Reason{Kind: ReasonTLS, Grade: Warning, Host: c.Host, Problem: Ended(c.Problem)}
+			if c.Critical {
+				r.Grade = Critical
+			}
+			all = append(all, r)
+		}
 	}
 	return all
 }

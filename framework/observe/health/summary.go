@@ -20,6 +20,7 @@ var phrases = []struct {
 	{ReasonDisk, "the disk on %s is almost full", "the disks on %d stations are almost full"},
 	{ReasonStation, "the station %s is not responding", "%d stations are not responding"},
 	{ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},
+	{ReasonTLS, "%s has a certificate problem", "%d host names have certificate problems"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
 	{ReasonJobs, "a job for %s has failed permanently", "jobs for %d objects have failed permanently"},
 	{ReasonEmails, "emails from %s were not sent", "emails from %d objects were not sent"},
@@ -54,9 +55,9 @@ func Summarize(reasons []Reason) Summary {
 	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed}
 }
 
-// Subject returns the object that a reason concerns, or the reason's station if there is no object.
+// Subject returns the object or host name that a reason concerns, or else the reason's station.
 func Subject(r *Reason) string {
-	return cmp.Or(string(r.Object), string(r.Station))
+	return cmp.Or(string(r.Object), r.Host, string(r.Station))
 }
 
 func worse(a, b Reason) int {
@@ -64,7 +65,7 @@ func worse(a, b Reason) int {
 		-cmp.Compare(rank(a.Grade), rank(b.Grade)),
 		cmp.Compare(kindRank(a.Kind), kindRank(b.Kind)),
 		-cmp.Compare(a.Weight, b.Weight),
-		cmp.Compare(a.Object, b.Object), cmp.Compare(a.Station, b.Station))
+		cmp.Compare(a.Object, b.Object), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Station, b.Station))
 }
 
 func rank(g Grade) int {

@@ -118,6 +118,9 @@ func (l *loader) plugin(ctx context.Context, kind plugin.Kind, name string, body
 			b.Options[o.Name] = s.Value
 		}
 	}
+	if kind == plugin.Transport && b.bundled {
+		b.checkHTTPS()
+	}
 	return b
 }
 

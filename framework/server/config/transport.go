@@ -45,6 +45,21 @@ func (b *pluginBlock) serving() {
 	}
 }
 
+// Scheme returns the URL scheme with which clients reach an "http" transport.
+func (p *Plugin) Scheme() string {
+	if mode := p.Options["https"]; mode == "auto" || mode == "files" {
+		return "https"
+	}
+	return "http"
+}
+
+// checkHTTPS records a problem if the https option is set on an operator listener, which commands reach over plain HTTP.
+func (b *pluginBlock) checkHTTPS() {
+	if mode := b.Options["https"]; mode != "" && mode != "off" && !b.Serving.ObjectsOnly {
+		b.invalid(b.given["https"], "The option https applies only to a public listener. Add serves = \"objects\" to this block.")
+	}
+}
+
 // hostName matches a lowercase host name or an IPv4 address.
 var hostName = regexp.MustCompile(`^[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?)*$`)
 

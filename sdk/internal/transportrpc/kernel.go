@@ -2,6 +2,7 @@ package transportrpc
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -46,6 +47,9 @@ func (k *kernel) handle(call *pluginrpc.Call[request, response]) {
 // noRequest is the empty request that WithContext copies.
 var noRequest http.Request
 
+// overTLS is the TLS state of every request that arrived over TLS. The details of the connection stay in the transport.
+var overTLS = tls.ConnectionState{HandshakeComplete: true}
+
 // open builds the http.Request from its wire form.
 func (w *responseWriter) open() *http.Request {
 	q := w.request
@@ -60,6 +64,9 @@ func (w *responseWriter) open() *http.Request {
 	r.Body, r.ContentLength = http.NoBody, q.length
 	if q.old {
 		r.Proto, r.ProtoMinor = "HTTP/1.0", 0
+	}
+	if q.secure {
+		r.TLS = &overTLS
 	}
 	if q.upload || len(q.body) > 0 || q.broken != whole {
 		r.Body = w

@@ -60,10 +60,11 @@ func (x *forwarding) forward() error {
 	r := x.r
 	q := request{
 		method: r.Method, target: cmp.Or(r.RequestURI, r.URL.RequestURI()), host: r.Host, remote: r.RemoteAddr,
-		old: !r.ProtoAtLeast(1, 1), header: r.Header, length: r.ContentLength, stream: x.stream,
+		old: !r.ProtoAtLeast(1, 1), secure: r.TLS != nil, header: r.Header, length: r.ContentLength, stream: x.stream,
 	}
 	switch {
 	case r.Body == nil || r.Body == http.NoBody:
+	case r.ProtoMajor >= 2 && r.ContentLength == 0: // the HTTP/2 server never uses http.NoBody
 	case r.ContentLength > 0 && r.ContentLength <= inFrame && r.Header["Expect"] == nil:
 		q.body, q.broken = x.smallBody()
 	default:
@@ -245,7 +246,8 @@ func (x *forwarding) upload() error {
 
 // stopUpload ends the upload after the response has arrived. If unread is set, the client may still be sending, so its
 // connection is not reused, and a full-duplex transport sends the response before reading the rest of the request body
-// (see drain). If more is set, the response body follows on the stream.
+// (see drain). HTTP/2 needs neither, because it can end one upload without closing the connection. If more is set, the
+// response body follows on the stream.
 func (x *forwarding) stopUpload(unread, more bool) {
 	if more {
 		defer x.closeEarly()()
@@ -256,7 +258,8 @@ func (x *forwarding) stopUpload(unread, more bool) {
 		_ = x.conn.SetDeadline(time.Unix(1, 0)) // an expired deadline interrupts pending I/O
 		<-x.decided
 		client := http.NewResponseController(x.w)
-		x.early = client.EnableFullDuplex() == nil
+		multiplexed := x.r.ProtoMajor >= 2
+		x.early = !multiplexed && client.EnableFullDuplex() == nil
 		if x.early {
 			x.w.Header()["Connection"] = []string{"close"}
 			_ = x.conn.SetReadDeadline(time.Time{})
@@ -264,7 +267,9 @@ func (x *forwarding) stopUpload(unread, more bool) {
 		}
 		if x.requested.Load() {
 			_ = client.SetReadDeadline(time.Unix(1, 0))
-			x.w.Header()["Connection"] = []string{"close"}
+			if !multiplexed {
+				x.w.Header()["Connection"] = []string{"close"}
+			}
 		}
 	}
 	<-x.uploaded
@@ -312,6 +317,7 @@ func (x *forwarding) rest(status int) {
 			x.abort()
 		}
 		if err != nil {
+			out.setDeadline(time.Now()) // for the bytes that net/http sends after the handler returns
 			return
 		}
 	}
@@ -333,13 +339,20 @@ func (p *paced) write(b []byte) bool {
 	}
 	began := time.Now()
 	p.sent += int64(len(b))
-	_ = p.client.SetWriteDeadline(began.Add(allowance(p.sent) - p.took)) // deadline support is optional
+	p.setDeadline(began)
 	_, err := p.w.Write(b)
 	if err == nil && p.flush {
 		err = p.client.Flush()
 	}
 	p.took += time.Since(began)
+	// In HTTP/2, an expired deadline aborts the response even if no write is in progress, as in an idle event stream.
+	_ = p.client.SetWriteDeadline(time.Time{})
 	return err == nil
+}
+
+// setDeadline limits a write that starts at the given time to the rest of the client's allowance.
+func (p *paced) setDeadline(start time.Time) {
+	_ = p.client.SetWriteDeadline(start.Add(allowance(p.sent) - p.took)) // deadline support is optional
 }
 
 // closeEarly registers a callback that closes the stream when the link breaks or the client disconnects. Closing the stream

@@ -13,6 +13,7 @@ type request struct {
 	host   string
 	remote string // the client's address
 	old    bool   // HTTP/1.0
+	secure bool   // the client used TLS
 	header http.Header
 	body   []byte
 	broken uint64 // how the body ended: whole, tooSlow or cutOff
@@ -114,7 +115,7 @@ func (r *headerReader) add(value string) {
 }
 
 func sizeOfRequest(q *request) int {
-	return 10*perField + len(q.method) + len(q.target) + len(q.host) + len(q.remote) + len(q.body) + sizeOfHeader(q.header)
+	return 11*perField + len(q.method) + len(q.target) + len(q.host) + len(q.remote) + len(q.body) + sizeOfHeader(q.header)
 }
 
 func appendRequest(b []byte, q *request) ([]byte, error) {
@@ -128,6 +129,7 @@ func appendRequest(b []byte, q *request) ([]byte, error) {
 	b = pluginrpc.AppendNumber(b, 10, uint64(q.length))
 	b = pluginrpc.AppendNumber(b, 11, q.stream)
 	b = pluginrpc.AppendNumber(b, 12, bit(q.upload))
+	b = pluginrpc.AppendNumber(b, 13, bit(q.secure))
 	return appendHeader(b, q.header), nil
 }
 
@@ -159,6 +161,8 @@ func parseRequest(b []byte) (q request, err error) {
 			q.stream = r.Number()
 		case 12:
 			q.upload = r.Number() != 0
+		case 13:
+			q.secure = r.Number() != 0
 		default:
 			r.Skip()
 		}

@@ -127,6 +127,18 @@ func checkRequests(s *station) {
 	}
 }
 
+// checkTLS checks that a request is marked as encrypted only if the protocol is.
+func checkTLS(s *station) {
+	var encrypted atomic.Bool
+	s.serve(func(_ http.ResponseWriter, r *http.Request) { encrypted.Store(r.TLS != nil) })
+	if _, err := s.get(s.client(), "/objects/a"); err != nil {
+		s.Fatalf("request failed: %v", err)
+	}
+	if got, want := encrypted.Load(), s.h.Scheme == "https"; got != want {
+		s.Errorf("Request.TLS is set: got %t, want %t (a station marks cookies as Secure if the field is set)", got, want)
+	}
+}
+
 // checkResponses checks that the status, headers and body reach the client unchanged.
 func checkResponses(s *station) {
 	var next atomic.Pointer[message]

@@ -3,6 +3,7 @@ package transporttest
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -71,6 +72,7 @@ var faults = []struct {
 	{"Requests", `got header X-Two ["1"]`, mutateRequest(func(r *http.Request) { r.Header.Set("X-Two", r.Header.Get("X-Two")) })},
 	{"Requests", `got Host ""`, mutateRequest(func(r *http.Request) { r.Host = "" })},
 	{"Requests", "got a body of 0 bytes", mutateRequest(func(r *http.Request) { r.Body = http.NoBody })},
+	{"TLS", "Request.TLS is set", mutateRequest(func(r *http.Request) { r.TLS = &tls.ConnectionState{} })},
 	{"Responses", `200, want "" "" 404`, mutateResponse(func(a *httptest.ResponseRecorder) { a.Code = 200 })},
 	{"Responses", "got header Set-Cookie", mutateResponse(func(a *httptest.ResponseRecorder) { a.Header().Del("Set-Cookie") })},
 	{"Responses", "want 256 bytes", mutateResponse(func(a *httptest.ResponseRecorder) {

@@ -39,7 +39,7 @@ type Harness struct {
 	// through a broker. The suite then skips the connection checks.
 	NoListener bool
 
-	// Scheme is the URL scheme of the requests. Empty means "http".
+	// Scheme is the URL scheme of the requests. Empty means "http". With "https", requests must have their TLS field set.
 	Scheme string
 
 	// MaxBody is the protocol's size limit for a request or response body, in bytes. Zero means 8 MiB, which is a
@@ -93,6 +93,7 @@ func (r requirement) run(t *testing.T, h Harness, check func(*station)) {
 var requirements = []requirement{
 	{"Plugin", checkPlugin, everywhere},
 	{"Requests", checkRequests, everywhere},
+	{"TLS", checkTLS, everywhere},
 	{"Responses", checkResponses, everywhere},
 	{"Bodies", checkBodies, everywhere},
 	{"ManyClients", checkManyClients, everywhere},
@@ -170,10 +171,12 @@ func (s *station) serveOn(ln net.Listener, h http.HandlerFunc) {
 	s.stop, s.served = cancel, make(chan struct{})
 	go func() {
 		defer close(s.served)
-		s.result = tr.Serve(ctx, ln, h)
+		s.result = tr.Serve(ctx, ln, transport.WithHostNames(h, noHostNames))
 		_ = tr.Close(context.WithoutCancel(ctx)) // checkPlugin reports this error
 	}()
 }
+
+func noHostNames(context.Context) ([]string, error) { return nil, nil }
 
 // client returns a new client.
 func (s *station) client() http.RoundTripper {

@@ -1,0 +1,149 @@
+//go:build slow
+
+package https_test
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/letsencrypt/pebble/v2/ca"
+	"github.com/letsencrypt/pebble/v2/db"
+	"github.com/letsencrypt/pebble/v2/va"
+	"github.com/letsencrypt/pebble/v2/wfe"
+	"github.com/miekg/dns"
+)
+
+// pebble is Let's Encrypt's ACME server for tests, running in this process. It validates challenges over the network.
+type pebble struct {
+	directory string         // the ACME directory URL
+	caFile    string         // the certificate of the directory's HTTPS server
+	roots     *x509.CertPool // trusts the certificates that Pebble issues
+
+	store    *db.MemoryStore
+	ca       *ca.CAImpl
+	resolver string
+	api      atomic.Pointer[http.Handler]
+
+	// While renewEarly is set, Pebble tells clients that their certificates are due, and delays all orders but the first.
+	renewEarly atomic.Bool
+
+	mu     sync.Mutex
+	orders []order
+}
+
+// order is an ACME order.
+type order struct {
+	Identifiers []struct{ Value string }
+	Profile     string
+}
+
+var discard = log.New(io.Discard, "", 0)
+
+// startPebble starts an ACME server. Call validateAt before the first order.
+func startPebble(t *testing.T) *pebble {
+	t.Helper()
+	t.Setenv("PEBBLE_VA_NOSLEEP", "1")
+	t.Setenv("PEBBLE_WFE_NONCEREJECT", "0")
+	t.Setenv("PEBBLE_AUTHZREUSE", "0")
+	p := &pebble{store: db.NewMemoryStore(), roots: x509.NewCertPool(), resolver: startDNS(t)}
+	p.ca = ca.New(discard, p.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {}, "shortlived": {}})
+	p.roots.AddCert(p.ca.GetRootCert(0).Cert)
+	srv := httptest.NewTLSServer(p)
+	t.Cleanup(srv.Close)
+	p.directory, p.caFile = srv.URL+wfe.DirectoryPath, filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(p.caFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: srv.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// validateAt sets the ports that stand for 80 and 443.
+func (p *pebble) validateAt(httpPort, tlsPort int) {
+	validator := va.New(discard, httpPort, tlsPort, false, p.resolver, p.store)
+	frontEnd := wfe.New(discard, p.store, validator, p.ca, []string{"pebble.letsencrypt.org"}, false, false, 0, 0)
+	api := frontEnd.Handler()
+	p.api.Store(&api)
+}
+
+// ServeHTTP records orders and applies renewEarly. Pebble handles everything else.
+func (p *pebble) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	switch {
+	case strings.Contains(r.URL.Path, "/renewalInfo/") && p.renewEarly.Load():
+		window := map[string]time.Time{"start": time.Now().Add(-time.Hour), "end": time.Now()}
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("Retry-After", "3600")
+		_ = json.NewEncoder(w).Encode(map[string]any{"suggestedWindow": window}) // the client reports a failure
+		return
+	case r.URL.Path == "/order-plz":
+		if err := p.record(r); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		for p.renewEarly.Load() && len(p.ordered()) > 1 && r.Context().Err() == nil {
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	(*p.api.Load()).ServeHTTP(w, r)
+}
+
+func (p *pebble) record(r *http.Request) error {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return err
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	var signed struct{ Payload string }
+	if err := json.Unmarshal(body, &signed); err != nil {
+		return err
+	}
+	var o order
+	if err := json.NewDecoder(base64.NewDecoder(base64.RawURLEncoding, strings.NewReader(signed.Payload))).Decode(&o); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.orders = append(p.orders, o)
+	return nil
+}
+
+// ordered returns all orders so far.
+func (p *pebble) ordered() []order {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.orders
+}
+
+// startDNS starts a DNS server that resolves all names to 127.0.0.1, except for those that begin with "nodns".
+func startDNS(t *testing.T) (addr string) {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = ln.Close() })
+	resolve := func(w dns.ResponseWriter, query *dns.Msg) {
+		reply := new(dns.Msg).SetReply(query)
+		if q := query.Question[0]; q.Qtype == dns.TypeA && !strings.HasPrefix(q.Name, "nodns") {
+			header := dns.RR_Header{Name: q.Name, Rrtype: dns.TypeA, Class: dns.ClassINET}
+			reply.Answer = []dns.RR{&dns.A{Hdr: header, A: net.IPv4(127, 0, 0, 1)}}
+		}
+		_ = w.WriteMsg(reply) // Pebble reports a failure
+	}
+	go func() { _ = dns.ActivateAndServe(ln, nil, dns.HandlerFunc(resolve)) }() // ends when ln is closed
+	return ln.Addr().String()
+}

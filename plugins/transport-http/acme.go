@@ -1,0 +1,280 @@
+package transporthttp
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/caddyserver/certmagic"
+	"github.com/mholt/acmez/v3"
+	"github.com/mholt/acmez/v3/acme"
+
+	"github.com/dbbasic/station/sdk/plugin"
+)
+
+const (
+	letsEncrypt    = certmagic.LetsEncryptProductionCA
+	acmeProtocol   = acmez.ACMETLS1Protocol // the ALPN protocol of the TLS-ALPN-01 challenge
+	addressProfile = "shortlived"           // the only profile under which Let's Encrypt certifies IP addresses
+
+	orderWait = 20 * time.Second // how long a handshake waits for a certificate; the order continues afterward
+	// After a failed order, the delay before the next one doubles from minBackoff to maxBackoff. Certificate authorities limit
+	// failed orders, and any client can trigger one.
+	minBackoff = time.Minute
+	maxBackoff = 30 * time.Minute
+)
+
+// acmeSource is a certificateSource that obtains and renews certificates on demand, during handshakes.
+type acmeSource struct {
+	serving   context.Context //nolint:containedctx // orders outlive the handshake that starts them
+	log       *slog.Logger
+	hosts     *hostNames
+	names     *certmagic.Config // for DNS names
+	addresses *certmagic.Config // for IP addresses, which need addressProfile
+
+	mu        sync.Mutex
+	failures  map[string]failure // by name; removed when an order succeeds or the station no longer has the name
+	publicIPs []string           // the IP addresses among the station's host names
+}
+
+// failure describes the last of a series of failed orders for a name.
+type failure struct {
+	reason  string
+	expires time.Time // when the current certificate expires; zero if there is none
+	backoff time.Duration
+	retryAt time.Time
+}
+
+// errRefused is the error for a handshake that must not start an order.
+var errRefused = errors.New("refusing to order a certificate")
+
+// newACMESource returns a source for the listener at addr. It stops working when ctx is done.
+func newACMESource(ctx context.Context, log *slog.Logger, s *httpsSettings, addr *net.TCPAddr, hosts *hostNames) *acmeSource {
+	a := &acmeSource{serving: ctx, log: log, hosts: hosts, failures: map[string]failure{}}
+	logger := newZapLogger(log)
+	cache := certmagic.NewCache(certmagic.CacheOptions{
+		Logger: logger,
+		GetConfigForCert: func(c certmagic.Certificate) (*certmagic.Config, error) {
+			return a.configFor(c.Names[0]), nil
+		},
+	})
+	context.AfterFunc(ctx, cache.Stop)
+	// certmagic opens ports 80 and 443 for a challenge unless the port is already in use. Pointing it at this listener keeps it
+	// from opening ports that are not in the settings.
+	listenHost := ""
+	if !addr.IP.IsUnspecified() {
+		listenHost = addr.IP.String()
+	}
+	newConfig := func(profile string) *certmagic.Config {
+		config := certmagic.New(cache, certmagic.Config{
+			Logger:   logger,
+			Storage:  &certmagic.FileStorage{Path: s.dataDir},
+			OnDemand: &certmagic.OnDemandConfig{DecisionFunc: a.permit},
+			OnEvent:  a.onEvent,
+			OCSP:     certmagic.OCSPConfig{DisableStapling: true}, // Let's Encrypt has retired OCSP
+		})
+		config.Issuers = []certmagic.Issuer{certmagic.NewACMEIssuer(config, certmagic.ACMEIssuer{
+			Logger:         logger,
+			CA:             s.directory,
+			TrustedRoots:   s.roots,
+			Email:          s.email,
+			Agreed:         true,
+			Profile:        profile,
+			ListenHost:     listenHost,
+			AltHTTPPort:    addr.Port,
+			AltTLSALPNPort: addr.Port,
+		})}
+		return config
+	}
+	a.names, a.addresses = newConfig(""), newConfig(addressProfile)
+	return a
+}
+
+func (a *acmeSource) configFor(name string) *certmagic.Config {
+	if certmagic.SubjectIsIP(name) {
+		return a.addresses
+	}
+	return a.names
+}
+
+// abandonKey is the context key for the function that ends the order that a handshake has started.
+type abandonKey struct{}
+
+func (a *acmeSource) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	name, request := strings.ToLower(hello.ServerName), *hello
+	if name == "" { // clients send no server name when they connect to an IP address
+		local := a.publicAddress(hello.Conn.LocalAddr())
+		name, request.Conn = local.IP.String(), natConn{hello.Conn, local}
+	}
+	if strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) { // certmagic would map it to a different name
+		return nil, fmt.Errorf("invalid server name %q", name)
+	}
+	type result struct {
+		cert *tls.Certificate
+		err  error
+	}
+	done := make(chan result, 1)
+	go func() {
+		ctx, abandon := context.WithCancel(a.serving)
+		defer abandon()
+		cert, err := a.configFor(name).GetCertificateWithContext(context.WithValue(ctx, abandonKey{}, abandon), &request)
+		if err == nil && len(cert.Certificate) == 0 { // the stored certificate has expired, and its renewal failed
+			cert, err = nil, fmt.Errorf("%w: %s has no valid certificate", errRefused, name)
+		}
+		if err != nil && ctx.Err() == nil && !slices.Contains(hello.SupportedProtos, acmeProtocol) {
+			a.recordOtherError(name, err)
+		}
+		done <- result{cert, err}
+	}()
+	select {
+	case r := <-done:
+		_ = hello.Conn.SetDeadline(time.Now().Add(headerTime)) // the time spent on an order is not the client's fault
+		return r.cert, r.err
+	case <-time.After(orderWait):
+		return nil, fmt.Errorf("the certificate for %s is not ready yet", name)
+	}
+}
+
+// publicAddress returns the IP address that a client used to reach the local address. Behind NAT, the two differ, so if the
+// local address is not one of the station's host names, publicAddress returns the first such address of the same family.
+func (a *acmeSource) publicAddress(addr net.Addr) *net.TCPAddr {
+	local := addr.(*net.TCPAddr) // startTLS checked the listener
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if slices.Contains(a.publicIPs, local.IP.String()) {
+		return local
+	}
+	for _, name := range a.publicIPs {
+		if ip := net.ParseIP(name); (ip.To4() == nil) == (local.IP.To4() == nil) {
+			return &net.TCPAddr{IP: ip, Port: local.Port}
+		}
+	}
+	return local
+}
+
+// natConn replaces a connection's local address, from which certmagic derives the name if the client sent none.
+type natConn struct {
+	net.Conn
+	local net.Addr
+}
+
+// LocalAddr implements net.Conn.
+func (c natConn) LocalAddr() net.Addr { return c.local }
+
+// permit returns nil if certmagic may load, order or renew a certificate for name.
+func (a *acmeSource) permit(_ context.Context, name string) error {
+	names, err := a.hosts.refresh(a.serving)
+	if !slices.Contains(names, name) {
+		return fmt.Errorf("%w: %w", errRefused, cmp.Or(err, errors.New("the station does not serve this name")))
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	// A refusal would also discard the current certificate, so certmagic's own backoff applies while there is a valid one.
+	if f, now := a.failures[name], time.Now(); now.Before(f.retryAt) && now.After(f.expires) {
+		return fmt.Errorf("%w: the previous order failed", errRefused)
+	}
+	return nil
+}
+
+// onEvent records the outcome of an order.
+func (a *acmeSource) onEvent(ctx context.Context, event string, data map[string]any) error {
+	name, _ := data["identifier"].(string)
+	switch event {
+	case "cert_obtained":
+		a.log.Info("obtained a certificate", "host", name, "renewal", data["renewal"])
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		delete(a.failures, name)
+	case "cert_failed":
+		if a.serving.Err() != nil {
+			return nil
+		}
+		var expires time.Time
+		if remaining, renewal := data["remaining"].(time.Duration); renewal {
+			expires = time.Now().Add(remaining)
+		}
+		err, _ := data["error"].(error)
+		a.recordFailure(name, err, expires)
+		if abandon, waiting := ctx.Value(abandonKey{}).(context.CancelFunc); waiting {
+			abandon() // otherwise certmagic would retry for minutes while handshakes wait
+		}
+	}
+	return nil
+}
+
+// recordOtherError records an error for which certmagic emits no event, such as an unwritable data folder.
+func (a *acmeSource) recordOtherError(name string, err error) {
+	if errors.Is(err, errRefused) || errors.Is(err, context.Canceled) || a.permit(a.serving, name) != nil {
+		return
+	}
+	a.recordFailure(name, err, time.Time{})
+}
+
+func (a *acmeSource) recordFailure(name string, err error, expires time.Time) {
+	reason := fmt.Sprint(err)
+	if problem, ok := errors.AsType[acme.Problem](err); ok {
+		reason = fmt.Sprintf("the certificate authority reported %q", problem.Detail)
+	}
+	a.log.Warn("cannot obtain a certificate", "host", name, "error", err)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	backoff := min(max(2*a.failures[name].backoff, minBackoff), maxBackoff)
+	a.failures[name] = failure{reason: reason, expires: expires, backoff: backoff, retryAt: time.Now().Add(backoff)}
+}
+
+func (a *acmeSource) check(ctx context.Context, names []string) []plugin.CertificateProblem {
+	failures := a.setNames(names)
+	issuer := a.names.Issuers[0].IssuerKey()
+	var failed, pending []plugin.CertificateProblem
+	for _, name := range names {
+		if f, ok := failures[name]; ok {
+			failed = append(failed, plugin.CertificateProblem{Host: name, Problem: f.describe(name), Critical: true})
+		} else if !a.names.Storage.Exists(ctx, certmagic.StorageKeys.SiteCert(issuer, name)) {
+			const format = "%s has no certificate yet; the station orders one at the first HTTPS request. Open https://%s/. " +
+				"If the request does not arrive, check that the name points to this server and that port 443 is open."
+			pending = append(pending, plugin.CertificateProblem{Host: name, Problem: fmt.Sprintf(format, name, urlHost(name))})
+		}
+	}
+	return append(failed, pending...)
+}
+
+// setNames updates the state that depends on the station's host names, and returns a copy of the remaining failures.
+func (a *acmeSource) setNames(names []string) map[string]failure {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.publicIPs = a.publicIPs[:0]
+	for _, name := range names {
+		if certmagic.SubjectIsIP(name) {
+			a.publicIPs = append(a.publicIPs, name)
+		}
+	}
+	maps.DeleteFunc(a.failures, func(name string, _ failure) bool { return !slices.Contains(names, name) })
+	return maps.Clone(a.failures)
+}
+
+// describe explains a failure to the operator.
+func (f failure) describe(name string) string {
+	const advice = "Check that the name points to this server and that ports 80 and 443 are open."
+	if time.Now().Before(f.expires) {
+		return fmt.Sprintf("The certificate for %s expires on %s and cannot be renewed: %s. %s", name, formatTime(f.expires), f.reason, advice)
+	}
+	return fmt.Sprintf("%s has no certificate: %s. %s The next HTTPS request after %s starts a new attempt.",
+		name, f.reason, advice, f.retryAt.Format("15:04:05 MST"))
+}
+
+// urlHost returns a host name or IP address in the form that a URL requires.
+func urlHost(name string) string {
+	if strings.Contains(name, ":") {
+		return "[" + name + "]"
+	}
+	return name
+}

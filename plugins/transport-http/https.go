@@ -1,0 +1,169 @@
+package transporthttp
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"net/http"
+	"net/mail"
+	"net/url"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/plugin"
+	"github.com/dbbasic/station/sdk/transport"
+)
+
+// Values of the https option.
+const (
+	httpsOff      = "off"
+	httpsAuto     = "auto"
+	httpsFiles    = "files"
+	httpsRedirect = "redirect"
+)
+
+const (
+	checkInterval = 2 * time.Second // how often certificate files are reloaded and certificate problems are collected
+	maxProblems   = 100             // maximum number of certificate problems that Health reports
+)
+
+// httpsSettings holds the HTTPS options.
+type httpsSettings struct {
+	mode      string
+	dataDir   string // shared by all blocks of this plugin
+	email     string
+	directory string
+	roots     *x509.CertPool    // nil means the system's roots
+	files     *certificateFiles // nil unless mode is httpsFiles
+}
+
+// modeOptions lists the options that apply to only one value of the https option.
+var modeOptions = []struct{ name, mode string }{
+	{"acme_email", httpsAuto}, {"acme_directory", httpsAuto}, {"acme_ca_file", httpsAuto},
+	{"certificate_file", httpsFiles}, {"key_file", httpsFiles},
+}
+
+// parseHTTPS validates the HTTPS options and reads the files that they name.
+func parseHTTPS(v plugin.Values, c plugin.Config) (httpsSettings, error) {
+	s := httpsSettings{mode: v.String("https"), dataDir: c.DataDir, email: v.String("acme_email"), directory: v.String("acme_directory")}
+	for _, o := range modeOptions {
+		if declared, _ := schema.Option(o.name); v.String(o.name) != declared.Default && s.mode != o.mode {
+			return s, invalid("The option %s applies only to a block with https = %q.", o.name, o.mode)
+		}
+	}
+	for _, name := range []string{"acme_ca_file", "certificate_file", "key_file"} {
+		if path := v.String(name); path != "" && !filepath.IsAbs(path) {
+			return s, invalid("The option %s is %q; it must be an absolute path.", name, path)
+		}
+	}
+	if u, err := url.Parse(s.directory); err != nil || u.Scheme != "https" || u.Host == "" {
+		return s, invalid("The option acme_directory is %q; it must be a URL that starts with https://.", s.directory)
+	}
+	if address, err := mail.ParseAddress(s.email); s.email != "" && (err != nil || address.Address != s.email) {
+		return s, invalid("The option acme_email is %q; it must be an email address, such as \"admin@example.com\".", s.email)
+	}
+	if path := v.String("acme_ca_file"); path != "" {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return s, invalid("Cannot read acme_ca_file: %v.", err)
+		}
+		s.roots = x509.NewCertPool()
+		if !s.roots.AppendCertsFromPEM(text) {
+			return s, invalid("The option acme_ca_file names %s, which contains no certificate in PEM format.", path)
+		}
+	}
+	if s.mode == httpsFiles {
+		s.files = &certificateFiles{certPath: v.String("certificate_file"), keyPath: v.String("key_file")}
+		if s.files.certPath == "" || s.files.keyPath == "" {
+			return s, invalid("A block with https = %q needs the options certificate_file and key_file.", httpsFiles)
+		}
+		if err := s.files.reload(); err != nil {
+			return s, invalid("Cannot load certificate_file and key_file: %v.", err)
+		}
+	}
+	return s, nil
+}
+
+func invalid(format string, args ...any) error { return errs.New(errs.Invalid, "", format, args...) }
+
+// certificateSource provides the certificates for a TLS listener.
+type certificateSource interface {
+	// certificate implements tls.Config.GetCertificate.
+	certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error)
+	// check returns the current problems, critical ones first. names lists the station's host names.
+	check(ctx context.Context, names []string) []plugin.CertificateProblem
+}
+
+// startTLS returns the TLS configuration for the listener at addr, and checks its certificates until stop is called.
+func (t *Transport) startTLS(
+	ctx context.Context, s *httpsSettings, addr net.Addr, station http.Handler,
+) (config *tls.Config, stop func(), err error) {
+	names := &hostNames{station: station}
+	config = &tls.Config{NextProtos: []string{"h2", "http/1.1"}, MinVersion: tls.VersionTLS12}
+	tcp, isTCP := addr.(*net.TCPAddr)
+	if s.mode == httpsAuto && !isTCP {
+		return nil, nil, invalid(`A block with https = "auto" must listen on a TCP address, such as listen = ":443".`)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var source certificateSource = s.files
+	if s.mode == httpsAuto {
+		source = newACMESource(ctx, t.log, s, tcp, names)
+		config.NextProtos = append(config.NextProtos, acmeProtocol)
+	}
+	config.GetCertificate = source.certificate
+	var watching sync.WaitGroup
+	watching.Go(func() { t.watchCertificates(ctx, source, names) })
+	return config, func() {
+		cancel()
+		watching.Wait()
+	}, nil
+}
+
+// watchCertificates collects the certificate problems for Health, which must not access the disk, until ctx is done.
+func (t *Transport) watchCertificates(ctx context.Context, source certificateSource, names *hostNames) {
+	for {
+		list, err := names.refresh(ctx)
+		if err != nil {
+			t.log.Debug("checking certificates against the previous host names", "error", err)
+		}
+		problems := source.check(ctx, list)
+		problems = problems[:min(len(problems), maxProblems)]
+		t.certificateProblems.Store(&problems)
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(checkInterval):
+		}
+	}
+}
+
+// hostNames queries the station for its host names. Concurrent callers share a query, so a flood of handshakes for unknown names
+// keeps at most one in flight.
+type hostNames struct {
+	station http.Handler
+
+	mu      sync.Mutex // held during a query
+	started time.Time  // when the last query began
+	list    []string   // from the last successful query
+	err     error      // from the last query
+}
+
+// refresh returns a list that includes every name that the station had when refresh was called. On error, it returns the previous list.
+func (h *hostNames) refresh(ctx context.Context) ([]string, error) {
+	called := time.Now()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.started.After(called) {
+		h.started = time.Now()
+		var list []string
+		list, h.err = transport.HostNames(ctx, h.station)
+		if h.err == nil {
+			h.list = list
+		}
+	}
+	return h.list, h.err
+}
