@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/dbbasic/station/framework/pluginhost"
@@ -56,7 +57,11 @@ const transportsFolder = "transports"
 
 // hostNames returns the names for which a transport may obtain certificates.
 func (s *Server) hostNames(ctx context.Context) ([]string, error) {
-	return s.Sources.HostNames(ctx)
+	names, err := s.Sources.HostNames(ctx)
+	if err == nil && s.Domain != "" {
+		names = slices.Insert(names, 0, s.Domain)
+	}
+	return names, err
 }
 
 // transports holds the supervisors of the running transports.
