@@ -21,6 +21,8 @@ func TestGeneratedDocs(t *testing.T) {
 			"A new connection replaces one that has been stalled for " + docstest.Duration(stallTime) + ", or else waits",
 		},
 		{"Open connections from one address", docstest.Count(clientConns) + " (`max_connections_per_client`)", closed},
+		{"Concurrent requests on an HTTP/2 connection", docstest.Count(maxStreams), "The client waits or opens another connection"},
+		{"Time that a TLS handshake waits for a new certificate", docstest.Duration(orderWait), "The handshake fails; the order continues"},
 		{"Time to finish calls during shutdown", docstest.Duration(transport.DrainTime), closed},
 	})
 }

@@ -233,7 +233,6 @@ func TestFailedOrder(t *testing.T) {
 		t.Fatal("the station has a certificate for a name without a DNS record")
 	}
 	s.awaitHealth("nodns.example.com has no certificate: the certificate authority reported", true)
-	t.Log(stationtest.Shell(t, s.work, s.URL, "station health || true"), s.Logs)
 	orders := len(s.pebble.ordered())
 	if _, err := s.visit("nodns.example.com", "/"); err == nil || len(s.pebble.ordered()) != orders {
 		t.Errorf("a second request got the error %v and caused the orders %v", err, s.pebble.ordered()[orders:])

@@ -1,6 +1,7 @@
 package https_test
 
 import (
+	"bufio"
 	"fmt"
 	"net/http"
 	"strings"
@@ -39,5 +40,30 @@ func TestCertificateFiles(t *testing.T) {
 	s.Shutdown()
 	if strings.Contains(s.Logs.String(), "shutdown timed out") {
 		t.Error("an idle HTTP/2 connection delayed the shutdown")
+	}
+}
+
+// TestEventStream checks that an event stream and other requests share an HTTP/2 connection.
+func TestEventStream(t *testing.T) {
+	const votes = `object.access = "public"
+object.host = "votes.example.com"
+function GET() return events.subscribe("votes") end
+function POST() events.publish("votes", "one more") end
+`
+	s := stationtest.LaunchHTTPS(t, stationtest.WorkDirWith(t, "votes", votes), "", "votes.example.com")
+	stream, err := s.Client.Get("https://votes.example.com/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Body.Close() //nolint:errcheck // read-only
+	stationtest.Send(t, s.Client, http.MethodPost, "https://votes.example.com/", "", nil)
+	for lines := bufio.NewScanner(stream.Body); !strings.Contains(lines.Text(), "one more"); {
+		if !lines.Scan() {
+			t.Fatalf("the stream (%s, %s) ended without the event: %v", stream.Proto, stream.Status, lines.Err())
+		}
+	}
+	s.Shutdown()
+	if strings.Contains(s.Logs.String(), "shutdown timed out") {
+		t.Error("an event stream delayed the shutdown")
 	}
 }
