@@ -110,7 +110,7 @@ func (x *exchange) readFormFile(c *model.Call, body *formBody, part *multipart.P
 	defer cancel()
 	if !x.usesDraft { // a draft may have different handlers
 		if err := x.Sources.CheckHandler(ctx, c.Object, c.Method, c.Route); err != nil {
-			return err
+			return x.Sources.CallerError(err, *c)
 		}
 	}
 	stored, err := x.stageFile(ctx, c.Object, io.MultiReader(bytes.NewReader(first), file))

@@ -385,3 +385,31 @@ func TestStoredTokens(t *testing.T) {
 		t.Errorf("the reserved object is listed: %s", list)
 	}
 }
+
+// TestCallTokenSeesNoCode checks that a token that can only call learns the methods of an object, but not why its script is broken.
+func TestCallTokenSeesNoCode(t *testing.T) {
+	s := open(t, "a.lua", `object.access = { GET = "public" }`+echo, "broken.lua", `error("`+secret+`")`)
+	caller := bearer(s.newToken("caller", "call", ""))
+	if allow := s.do("OPTIONS", "/objects/a", "", caller).Header.Get("Allow"); !strings.Contains(allow, "POST") {
+		t.Errorf("got Allow %q, want the private methods too", allow)
+	}
+	upload := formPart(`name="f"; filename="a.txt"`, "text/plain", "a") + formEnd
+	if got := s.do("POST", "/objects/broken", upload, multiPart); !strings.Contains(got.body, secret) {
+		t.Errorf("the operator does not see the cause: %s", got.body)
+	}
+	for _, got := range []response{s.do("GET", "/objects/broken", "", caller), s.do("POST", "/objects/broken", upload, caller, multiPart)} {
+		if got.StatusCode < 400 || strings.Contains(got.body, secret) {
+			t.Errorf("%s: got %d %s", got.Request.Method, got.StatusCode, got.body)
+		}
+	}
+}
+
+// TestSecretAsName checks that the access log does not get a secret that was sent in place of a token's name.
+func TestSecretAsName(t *testing.T) {
+	s := open(t)
+	got := s.do("DELETE", "/api/tokens/"+s.newToken("t", "read", ""), "")
+	got.wantError(t, 404, "no_such_token")
+	if logged := got.Request.Pattern; logged == "" || strings.Contains(logged+got.body, token.Prefix) {
+		t.Errorf("got the logged path %q and the response %s", logged, got.body)
+	}
+}

@@ -73,7 +73,8 @@ func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error
 	case c.Method != "OPTIONS":
 		return model.Result{}, vm.notAllowed(c, methods)
 	}
-	if access, err := vm.Access(); err == nil && !c.Caller.Has(id.RoleOperator) { // non-operators see only public methods
+	anonymous := c.Caller.User == "" && !c.Caller.Has(id.RoleOperator)
+	if access, err := vm.Access(); err == nil && anonymous { // anonymous callers see only public methods
 		if public := vm.session.Routes.Methods(path, access); len(public) > 0 {
 			methods = public
 		}

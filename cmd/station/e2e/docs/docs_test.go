@@ -26,6 +26,7 @@ var selfContained = []string{
 	"docs/how-to/debugging.md",
 	"docs/how-to/export-import.md",
 	"docs/how-to/testing.md",
+	"docs/how-to/tokens.md",
 	"docs/recipes",
 	"docs/reference/http",
 	"docs/reference/lua",
