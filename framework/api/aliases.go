@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -120,7 +121,6 @@ func (x *exchange) rollbackAlias(object id.Object, c *model.Call) error {
 	}
 	request := apitypes.RollbackRequest{
 		VersionID: json.Number(values["version_id"]),
-		Author:    values["author"],
 		Message:   values["message"],
 	}
 	if isJSON(c.Type) {
@@ -130,7 +130,9 @@ func (x *exchange) rollbackAlias(object id.Object, c *model.Call) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(x.r.Context()), operationTimeout)
 	defer cancel()
-	response, err := x.rollbackTo(ctx, object, request)
+	response, err := x.audited(audit.Entry{Action: rollbackAuditAction, Object: object}, func() (apitypes.Response, error) {
+		return x.rollbackTo(ctx, object, request)
+	})
 	if err == nil {
 		x.sendJSON(http.StatusOK, response)
 	}

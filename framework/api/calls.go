@@ -41,8 +41,10 @@ func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*api
 			`Set "replay" to the request ID of a failed call, or set "method" to make a new call.`)
 	}
 	if sent.Replay == "" {
+		x.entry.Detail = sent.Method // the path might contain a secret
 		return x.sendCall(ctx, object, &sent.ObjectRequest)
 	}
+	x.entry.Detail = "replay of " + sent.Replay
 	c, err := x.Monitor.CallToReplay(object, sent.Replay, x.id, sent.Force)
 	if err != nil {
 		return nil, err

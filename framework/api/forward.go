@@ -48,7 +48,10 @@ func (x *exchange) forward(ctx context.Context, to id.Station, object id.Object)
 	r := x.r.WithContext(ctx)
 	r.Header = maps.Clone(r.Header)
 	r.Header[forwardingHeader] = []string{string(text)}
-	return x.Cluster.ForwardHTTP(x.w, r, to)
+	x.relayed = true // also if ForwardHTTP panics to abort a partial response
+	err = x.Cluster.ForwardHTTP(x.w, r, to)
+	x.relayed = err == nil
+	return err
 }
 
 // acceptForwarded restores the request's ID and origin from forwardingHeader. A request without this header was not forwarded:

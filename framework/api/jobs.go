@@ -102,6 +102,7 @@ func (x *exchange) manageJobs(ctx context.Context, object id.Object, _ args) (*a
 	if err := x.readJSON("job", &sent); err != nil {
 		return nil, err
 	}
+	x.entry.Target, x.entry.Detail = sent.Name, sent.Action
 	order := scheduler.JobOrder{Object: object, Action: scheduler.JobAction(sent.Action), Name: sent.Name, RequestID: x.id}
 	result := func(message string) *apitypes.JobResult {
 		return &apitypes.JobResult{ObjectConfirmation: confirmObject(object, message)}

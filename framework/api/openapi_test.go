@@ -110,7 +110,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.checkEvent(events)
 		s.do("POST", "/objects/shop", "").want(t, 204, "")
 		c.checkEvent(events)
-		c.check(200, "PUT /api/objects/new/source", `{"code": "function GET() end", "author": "ann"}`)
+		c.check(200, "PUT /api/objects/new/source", `{"code": "function GET() end"}`)
 		c.checkEvent(events)
 		upload := formPart(`name="f"; filename="a.txt"`, "text/plain", "a") + formPart(`name="n"`, "", "1") + formEnd
 		s.do("POST", "/fail", upload, "Host: shop.localhost", multiPart).wantError(t, 500, "script_failed")
@@ -130,6 +130,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "GET "+shop+"/status", "")
 		c.check(200, "GET "+shop+"/logs", "")
 		c.check(200, "GET /api/logs?limit=1", "")
+		c.check(200, "GET /api/audit?limit=1", "")
 
 		c.check(200, "PUT "+shop+"/state?key=k", `[1]`)
 		c.check(200, "GET "+shop+"/state?delimiter=:", "")

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/kernel"
@@ -24,6 +25,7 @@ type Parts struct {
 	Version string // the binary's version
 	Domain  string // the station's own host name
 	Tokens  *token.Manager
+	Audit   audit.Reader
 	Kernel  *kernel.Dispatcher
 	Sources *sources.Manager
 	Jobs    *scheduler.Admin

@@ -9,6 +9,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
+// rollbackAuditAction names a rollback in the audit trail.
+const rollbackAuditAction = "source.rollback"
+
 // rollback serves POST /api/objects/{id}/rollback.
 func (x *exchange) rollback(ctx context.Context, object id.Object, _ args) (*apitypes.RolledBack, error) {
 	var request apitypes.RollbackRequest
@@ -31,11 +34,13 @@ func (x *exchange) rollbackTo(ctx context.Context, object id.Object, request api
 	if err != nil {
 		return nil, err
 	}
-	p := sources.Publication{Object: object, Author: request.Author, Message: request.Message, IfMatch: match}
+	p := sources.Publication{Object: object, Message: request.Message, IfMatch: match}
+	p.Author, _ = x.actor()
 	done, err := x.Sources.Rollback(ctx, p, version)
 	if err != nil {
 		return nil, err
 	}
+	x.entry.Detail = fmt.Sprintf("version %d, a copy of version %d", done.Version, version)
 	x.setETag(done.Hash)
 	return &apitypes.RolledBack{
 		Confirmation: confirm(fmt.Sprintf("Rolled back to version %d", version)),

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/sdk/errs"
@@ -215,29 +217,50 @@ func (x *exchange) noSuchPath() error {
 	return errs.New(errs.NotFound, "no_such_path", "There is nothing at %q. %s", clip(path), hint)
 }
 
-// run checks the caller's access rights and the query, then serves the route's operation for the request method.
+// run serves the route's operation for the request method, records the request in the audit trail, and sends the response.
 func (x *exchange) run(r *route, object id.Object, station id.Station, query []model.Field) error {
+	serve := func() (apitypes.Response, error) { return x.perform(r, object, station, query) }
+	var response apitypes.Response
+	var err error
+	if op := r.ops[x.r.Method]; op != nil && op.auditAction() != "" {
+		response, err = x.audited(audit.Entry{Action: op.auditAction(), Object: object, Target: x.auditTarget(op, query)}, serve)
+	} else {
+		response, err = serve()
+	}
+	switch {
+	case err != nil || response == nil:
+	case x.clientHasETag(x.w.Header()["Etag"]):
+		x.send(http.StatusNotModified, nil)
+	default:
+		x.sendJSON(cmp.Or(x.statusCode, http.StatusOK), response)
+	}
+	return err
+}
+
+// perform checks the caller's access rights and the query, then calls the operation's handler or forwards the request. The result is
+// nil if the response has already been written.
+func (x *exchange) perform(r *route, object id.Object, station id.Station, query []model.Field) (apitypes.Response, error) {
 	op, served := r.ops[x.r.Method]
 	if !served {
 		op = r.ops[r.methods[0]] // OPTIONS requires the same access right as the route's first method
 	}
 	if err := x.allowOperation(op, object); err != nil {
-		return err
+		return nil, err
 	}
 	if err := x.checkStation(station); err != nil {
-		return err
+		return nil, err
 	}
 	if err := validateQuery(x.r.URL.RawQuery); err != nil {
-		return err
+		return nil, err
 	}
 	if x.r.Method == http.MethodOptions {
-		return x.options(r.methods)
+		return nil, x.options(r.methods)
 	}
 	if !served {
-		return notAllowed(x.r.Method, r.methods)
+		return nil, notAllowed(x.r.Method, r.methods)
 	}
 	if err := checkKnownParams(query, strings.Fields(op.params)); err != nil {
-		return err
+		return nil, err
 	}
 	a := make(args, len(query))
 	for _, f := range query {
@@ -252,7 +275,7 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	}
 	readOnly := op.readOnly || x.r.Method == http.MethodGet || x.r.Method == http.MethodHead
 	if to := x.forwardTarget(op.at, readOnly, object, station); to != "" {
-		return x.forward(ctx, to, object)
+		return nil, x.forward(ctx, to, object)
 	}
 	if !readOnly { // a change completes even if its client disconnects
 		ctx = context.WithoutCancel(ctx)
@@ -264,18 +287,10 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	}
 	if op.at == syncedHome && readOnly && station == "" {
 		if err := x.Cluster.AwaitHome(ctx, object); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	response, err := op.serve.run(x, ctx, object, a)
-	switch {
-	case err != nil || response == nil:
-	case x.clientHasETag(x.w.Header()["Etag"]):
-		x.send(http.StatusNotModified, nil)
-	default:
-		x.sendJSON(cmp.Or(x.statusCode, http.StatusOK), response)
-	}
-	return err
+	return op.serve.run(x, ctx, object, a)
 }
 
 // checkKnownParams returns an errs.Invalid error that lists the unknown parameters, if there are any.

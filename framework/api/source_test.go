@@ -39,7 +39,7 @@ func TestPutSource(t *testing.T) {
 		t.Errorf("the ETag is %s and then %s, want %s", sent, read, tag)
 	}
 	s.do("GET", "/objects/a", "").want(t, 200, "3")
-	if got := s.do("GET", "/api/objects/a/versions/3", "").body; !strings.Contains(got, `"author":"me","message":"why"`) {
+	if got := s.do("GET", "/api/objects/a/versions/3", "").body; !strings.Contains(got, `"author":"operator","message":"why"`) {
 		t.Errorf("the version is %s", got)
 	}
 	s.put("a", versionOf(3)).want(t, 200,
@@ -163,7 +163,7 @@ func TestRollbackFields(t *testing.T) {
 		n := itoa(2*i + 4)
 		s.do("POST", "/objects/a"+c.query, c.body, c.header).want(t, 200,
 			`{"status":"ok","message":"Rolled back to version 1","version_id":1,"new_version_id":`+n+`,"object_id":"a"}`)
-		if got := s.do("GET", "/api/objects/a/versions/"+n, "").body; !strings.Contains(got, `"author":"a","message":"m"`) {
+		if got := s.do("GET", "/api/objects/a/versions/"+n, "").body; !strings.Contains(got, `"author":"operator","message":"m"`) {
 			t.Errorf("%+v: got the version %s", c, got)
 		}
 		s.do("GET", "/objects/a", "").want(t, 200, "1")

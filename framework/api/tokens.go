@@ -51,6 +51,10 @@ func (x *exchange) createToken(ctx context.Context, _ id.Object, _ args) (*apity
 	if sent.ExpiresInSeconds > 0 {
 		t.Expires = time.Now().UTC().Add(time.Duration(sent.ExpiresInSeconds) * time.Second)
 	}
+	x.entry.Target, x.entry.Detail = sent.Name, "can "+strings.Join(sent.Can, ",")
+	if sent.Only != "" {
+		x.entry.Detail += ", only " + sent.Only
+	}
 	secret, err := x.Tokens.Create(ctx, &t)
 	if err != nil {
 		return nil, err
@@ -69,6 +73,7 @@ func (x *exchange) revokeOwnToken(ctx context.Context, _ id.Object, _ args) (*ap
 	if x.credential == nil {
 		return nil, errs.New(errs.NotFound, "no_such_token", "This request has no token, so there is nothing to revoke.")
 	}
+	x.entry.Target = x.Token.Name
 	return new(confirm("Revoked the token")), x.Tokens.Revoke(ctx, x.Token.Name)
 }
 
@@ -94,11 +99,10 @@ func (x *exchange) linkToken(ctx context.Context, _ id.Object, _ args) (*apitype
 
 // me serves GET /api/me.
 func (x *exchange) me(context.Context, id.Object, args) (*apitypes.Identity, error) {
-	t, via := x.Token, "token"
+	name, via := x.actor()
+	t := x.Token
 	if t == nil {
-		t, via = &token.Token{Name: id.RoleOperator, Can: []token.Right{token.Admin}}, "local"
-	} else if x.Session {
-		via = "session"
+		t = &token.Token{Name: name, Can: []token.Right{token.Admin}}
 	}
 	return x.toIdentity(t, via), nil
 }
@@ -133,6 +137,7 @@ func (x *exchange) login(ctx context.Context, _ id.Object, _ args) (*apitypes.Id
 	if err != nil {
 		return nil, err
 	}
+	x.entry.Actor, x.entry.Via = credential.Token.Name, "session"
 	session, err := x.Tokens.LogIn(ctx, credential)
 	if err != nil {
 		return nil, err

@@ -139,6 +139,7 @@ func (s *Server) servePeers(ctx context.Context, forwarded http.Handler) {
 	node := s.member.Node
 	handlers := s.member.Replicator.Handlers()
 	maps.Copy(handlers, s.Views.PeerHandlers())
+	maps.Copy(handlers, s.Audit.PeerHandlers())
 	node.Serve(cluster.Service{
 		API:      forwarded,
 		Invoke:   s.invokeForPeer,

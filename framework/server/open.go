@@ -94,6 +94,10 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	s.createJobAdmin()
 	s.createViews()
 
+	if err := s.openAudit(ctx); err != nil {
+		s.Close()
+		return nil, err
+	}
 	if err := s.openTokens(ctx); err != nil {
 		s.Close()
 		return nil, err
@@ -122,6 +126,7 @@ func (s *Server) Close() {
 	if err := s.Kernel.Close(ctx); err != nil {
 		s.log.Warn("calls were still running at shutdown", "error", err)
 	}
+	s.Audit.Local.Close()
 	s.outgoing.Close()
 	s.budget.Close()
 }
@@ -190,6 +195,7 @@ func (s *Server) createSources(scripts *scriptdir.Folder) {
 		Folder:       scripts,
 		Domain:       s.Domain,
 		Changes:      s.Monitor.Changes,
+		FileChanged:  s.auditFile,
 		RecordedCall: s.Monitor.RecordedCall,
 	}
 	o.Limits.Budget = s.budget
@@ -229,7 +235,7 @@ func (s *Server) createViews() {
 		Sources:   s.Sources,
 		Cluster:   s.Cluster,
 		Listeners: s.Listeners,
-		Checks:    []func(context.Context) []health.Reason{s.checkJobs, s.Sources.HealthReasons},
+		Checks:    []func(context.Context) []health.Reason{s.checkJobs, s.checkAudit, s.Sources.HealthReasons},
 	})
 }
 

@@ -48,6 +48,9 @@ type Options struct {
 
 	// Changes, if not nil, is notified when an object is saved or deleted.
 	Changes *changefeed.Feed
+	// FileChanged, if not nil, is called when a change to a script file has put a version into service. Version 0 means that the
+	// file was removed, which took the object out of service. It is not called for a new station's initial scripts.
+	FileChanged func(object id.Object, path string, version uint64)
 }
 
 // Store is the read-only part of storage that the Manager uses.
@@ -86,6 +89,9 @@ type Manager struct {
 func New(o Options) *Manager {
 	if o.AwaitPeers == nil {
 		o.AwaitPeers = func(context.Context, id.Object, uint64) {}
+	}
+	if o.FileChanged == nil {
+		o.FileChanged = func(id.Object, string, uint64) {}
 	}
 	return &Manager{
 		Options:      o,

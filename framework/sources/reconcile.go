@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
@@ -60,6 +61,9 @@ func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Sc
 		err := o.serveNewest(ctx, at, file.Text, info)
 		if err == nil && back && at.module == "" {
 			o.logSaved(ctx, time.Now(), "script is live", "object", at.object, "path", at.path, "version", info.Head)
+		}
+		if err == nil && out != nil && o.watching { // a removed file has returned
+			o.FileChanged(at.object, at.path, info.Head)
 		}
 		return err
 	}
@@ -116,7 +120,8 @@ func (o *Manager) halfReplaced(ctx context.Context, info storage.ObjectInfo, sou
 
 // reconcileMissing reconciles an object whose file is missing.
 func (o *Manager) reconcileMissing(ctx context.Context, at location, info storage.ObjectInfo) error {
-	s, _ := o.Lookup(at.object)
+	s, out := o.Lookup(at.object)
+	withdrawn := out == nil && info.Hash != "" && !o.isRemoved(at.object)
 	switch {
 	case info.Hash == "", o.isRemoved(at.object):
 	case info.Working != info.Head: // the newest version was never in the file
@@ -137,6 +142,9 @@ func (o *Manager) reconcileMissing(ctx context.Context, at location, info storag
 	}
 	o.Folder.Forget(at.path)
 	o.remove(at)
+	if withdrawn {
+		o.FileChanged(at.object, at.path, 0)
+	}
 	return nil
 }
 
@@ -275,9 +283,10 @@ func (o *Manager) acceptEdit(ctx context.Context, at location, file scriptdir.Sc
 	if at.module != "" {
 		p = o.requiring(at, file.Text)
 	}
+	var done registry.Published
 	err := luahost.CheckText(at.path, file.Text)
 	if err == nil {
-		_, err = o.install(ctx, at, at.edit(info.Head, storage.Version{
+		done, err = o.install(ctx, at, at.edit(info.Head, storage.Version{
 			Author:  "station",
 			Message: readFrom + at.path + o.changedTexts(at, file.Text),
 			Hash:    file.Hash,
@@ -287,10 +296,14 @@ func (o *Manager) acceptEdit(ctx context.Context, at location, file scriptdir.Sc
 	if errs.Is(err, errs.Source) {
 		return o.refuse(ctx, at, file.Text, info, err)
 	}
-	if err == nil {
-		o.clearError(at)
+	if err != nil {
+		return err
 	}
-	return err
+	o.clearError(at)
+	if o.watching || len(o.heads) > 0 {
+		o.FileChanged(at.object, at.path, done.Version.Number)
+	}
+	return nil
 }
 
 // changedTexts returns a suffix for the version message, listing the files that differ from the running version. The suffix

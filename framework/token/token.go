@@ -20,6 +20,9 @@ import (
 // Prefix starts the secret of every token. It distinguishes tokens from the credentials that scripts define.
 const Prefix = "station_"
 
+// StationName is the author of the changes that the station makes itself or reads from script files. No token can have this name.
+const StationName = "station"
+
 // Right is a permission that a token grants.
 type Right string
 
@@ -101,6 +104,8 @@ func (t *Token) validate() error {
 			clip(t.Name))
 	case t.Name == id.RoleOperator:
 		return errs.New(errs.Invalid, "bad_token_spec", "The name %q stands for the local operator. Choose another name.", t.Name)
+	case t.Name == StationName:
+		return errs.New(errs.Invalid, "bad_token_spec", "The name %q stands for the station itself. Choose another name.", t.Name)
 	case len(t.Can) == 0:
 		return errs.New(errs.Invalid, "bad_token_spec", "A token needs at least one right. %s", rights)
 	case t.Only == "":

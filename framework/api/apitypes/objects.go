@@ -128,7 +128,6 @@ type SourceRequest struct {
 	Code    *string           `json:"code"`
 	Files   map[string]string `json:"files,omitzero"`   // contents of embedded files by name; unlisted files stay unchanged
 	Path    string            `json:"path,omitzero"`    // script file for a new object; defaults to its ID plus ".lua"
-	Author  string            `json:"author,omitzero"`  // at most 256 bytes
 	Message string            `json:"message,omitzero"` // at most 4,096 bytes
 }
 
@@ -184,7 +183,6 @@ type VersionSource struct {
 // RollbackRequest saves an earlier version as the newest one.
 type RollbackRequest struct {
 	VersionID json.Number `json:"version_id"` // a string of digits is also accepted
-	Author    string      `json:"author,omitzero"`
 	Message   string      `json:"message,omitzero"`
 }
 

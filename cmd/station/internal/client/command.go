@@ -87,7 +87,6 @@ func flags() *pflag.FlagSet {
 
 	f.String("version", "", "print the version with this `number` instead of the live one")
 	f.String("if-match", "", "proceed only if the latest version has this `hash`")
-	f.String("author", "", "author of the new version")
 	f.StringP("message", "m", "", "description of the change")
 
 	f.Bool("errors", false, "show only failed calls")

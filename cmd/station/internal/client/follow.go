@@ -30,18 +30,23 @@ type follower struct {
 	startedAt string  // the station's time when the stream first started; empty until then
 }
 
-// follow prints a log as it is written. It returns nil when the command is interrupted.
-func (c *call) follow(path string, filters []string, out *entries) error {
+// checkFollowFlags rejects flags that conflict with --follow, and removes the default limit if --since is set.
+func (c *call) checkFollowFlags() error {
 	switch {
 	case c.text("until") != "":
 		return cli.Usage("--until cannot be combined with --follow")
 	case c.text("since") != "" && c.Flags().Changed("limit"):
 		return cli.Usage("--since and --limit cannot be combined when following a log")
+	case c.text("since") != "":
+		return c.Flags().Set("limit", "0")
 	}
-	if c.text("since") != "" {
-		if err := c.Flags().Set("limit", "0"); err != nil {
-			return err
-		}
+	return nil
+}
+
+// follow prints a log as it is written. It returns nil when the command is interrupted.
+func (c *call) follow(path string, filters []string, out *entries) error {
+	if err := c.checkFollowFlags(); err != nil {
+		return err
 	}
 	out.seen = new(seen)
 	f := follower{

@@ -26,12 +26,13 @@ var objectCommands = []command{
 	{"try", "data include draft reply visitor job output", tryObject},
 	{"replay", "include draft reply live force output", replayCall},
 	{"logs", "output limit=100 follow query since until level", printLogs},
+	{"audit", "output limit=100 follow query since until", printAudit},
 	{"calls", "output errors", printCalls},
 	{"status", "output", printStatus},
 	{"health", "output", printHealth},
 	{"top", "output sort since once", printTop},
 	{"source", "version", printSource},
-	{"save", "author message if-match", saveSource},
+	{"save", "message if-match", saveSource},
 	{"versions", "output limit=10", func(c *call) error {
 		columns := "version=version_id timestamp author message"
 		if c.text("output") == cli.TSV { // only programs need the hash
@@ -40,7 +41,7 @@ var objectCommands = []command{
 		return c.list(c.object+"/versions", "versions", columns)
 	}},
 	{"diff", "", printDiff},
-	{"rollback", "author message", rollBack},
+	{"rollback", "message", rollBack},
 	{"rm", "yes if-match", func(c *call) error {
 		if err := c.confirm("Permanently delete " + c.arg(0) + " and its script, versions, state, log and files?"); err != nil {
 			return err
@@ -115,7 +116,7 @@ func saveSource(c *call) error {
 	if err != nil {
 		return err
 	}
-	sent.Author, sent.Message = c.text("author"), c.text("message")
+	sent.Message = c.text("message")
 	err = c.change(c.arg(0), request{method: http.MethodPut, path: c.object + "/source", json: sent})
 	if err == nil {
 		c.printSourceError()
@@ -172,7 +173,6 @@ func rollBack(c *call) error {
 	}
 	sent := apitypes.RollbackRequest{
 		VersionID: json.Number(strings.TrimLeft(c.arg(1), "0")), // JSON does not allow leading zeros
-		Author:    c.text("author"),
 		Message:   c.text("message"),
 	}
 	return c.post(c.arg(0), c.object+"/rollback", sent)

@@ -1,0 +1,180 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Query selects a page of entries. A filter with the zero value matches every entry.
+type Query struct {
+	Actor     string
+	Client    string
+	Action    string // an action such as "state.set", or its first part, such as "state"
+	Object    id.Object
+	Target    string
+	Outcome   Outcome
+	RequestID string
+	Text      string    // case-insensitive substring of a text field
+	Since     time.Time // inclusive
+	Until     time.Time // exclusive
+
+	Oldest bool   // oldest first; otherwise newest first
+	Limit  int    // at least 1
+	Cursor Cursor // from an earlier Page, or nil
+}
+
+func (q *Query) matches(e *Entry) bool {
+	is := func(filter, value string) bool { return filter == "" || filter == value }
+	category, _, _ := strings.Cut(e.Action, ".")
+	return is(q.Actor, e.Actor) &&
+		is(q.Client, e.Client) &&
+		(is(q.Action, e.Action) || q.Action == category) &&
+		is(string(q.Object), string(e.Object)) &&
+		is(q.Target, e.Target) &&
+		is(string(q.Outcome), string(e.Outcome)) &&
+		is(q.RequestID, e.RequestID) &&
+		!e.Time.Before(q.Since) &&
+		(q.Until.IsZero() || e.Time.Before(q.Until)) &&
+		(q.Text == "" || e.contains(strings.ToLower(q.Text)))
+}
+
+// contains reports whether one of the entry's text fields contains a lowercase string.
+func (e *Entry) contains(text string) bool {
+	fields := []string{e.Actor, e.Client, e.Action, string(e.Object), e.Target, e.Detail, string(e.Outcome), e.Code, e.RequestID}
+	return slices.ContainsFunc(fields, func(field string) bool { return strings.Contains(strings.ToLower(field), text) })
+}
+
+// Cursor holds, for each station, the Seq of the last entry that a reader has passed. Because each station has its own position,
+// paging skips no entry even if the stations' clocks differ.
+type Cursor map[id.Station]int64
+
+// String returns the form that ParseCursor accepts.
+func (c Cursor) String() string {
+	var parts []string
+	for _, station := range slices.Sorted(maps.Keys(c)) {
+		parts = append(parts, fmt.Sprintf("%s:%d", station, c[station]))
+	}
+	return strings.Join(parts, ",")
+}
+
+// ParseCursor parses the result of Cursor.String. Errors: errs.Invalid.
+func ParseCursor(s string) (Cursor, error) {
+	c := Cursor{}
+	for part := range strings.SplitSeq(s, ",") {
+		station, number, _ := strings.Cut(part, ":")
+		seq, err := strconv.ParseUint(number, 10, 62)
+		if err != nil {
+			return nil, errs.New(errs.Invalid, "bad_cursor", "%q is not a valid cursor for the audit trail.", textutil.Clip(s, 64))
+		}
+		c[id.Station(station)] = int64(seq)
+	}
+	return c, nil
+}
+
+// Page is a page of entries from all stations.
+type Page struct {
+	Entries []Entry
+	Next    Cursor       // continues the query; nil on the last page
+	Follow  Cursor       // an Oldest query with this cursor returns the entries that are recorded after this read
+	Missing []id.Station // stations that did not respond, and whose entries are therefore missing
+}
+
+// part is one station's response to a Query.
+type part struct {
+	Entries []Entry // up to Limit+1, so that the reader can tell whether more follow
+	Newest  int64   // the station's highest Seq
+}
+
+// read returns this station's part of a page.
+func (t *Trail) read(q *Query) part {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	seq, resumes := q.Cursor[t.station]
+	candidates := slices.Backward(t.entries)
+	if q.Oldest {
+		candidates = slices.All(t.entries[t.index(seq+1):])
+	} else if resumes {
+		candidates = slices.Backward(t.entries[:t.index(seq)])
+	}
+	p := part{Newest: t.newest()}
+	for _, e := range candidates {
+		if len(p.Entries) > q.Limit {
+			break
+		}
+		if q.matches(e) {
+			p.Entries = append(p.Entries, *e)
+		}
+	}
+	return p
+}
+
+// Cluster is the part of membership.Cluster that a Reader uses.
+type Cluster interface {
+	Stations() []id.Station
+	Request(ctx context.Context, to id.Station, path string, request, response any) error
+}
+
+// Reader reads the trails of all stations.
+type Reader struct {
+	Local   *Trail
+	Cluster Cluster
+}
+
+const (
+	peerPath    = "/audit"        // where a station serves its part of a page
+	peerTimeout = 3 * time.Second // how long a read waits for another station
+)
+
+// PeerHandlers returns the handlers for requests from other stations, keyed by path.
+func (r Reader) PeerHandlers() map[string]fanout.Handler {
+	read := func(_ context.Context, _ id.Station, q Query) (part, error) { return r.Local.read(&q), nil }
+	return map[string]fanout.Handler{peerPath: fanout.Typed(read)}
+}
+
+// Read returns a page of entries, merged by time.
+func (r Reader) Read(ctx context.Context, q Query) Page {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	stations := r.Cluster.Stations()
+	parts := fanout.Gather(stations, func(station id.Station) (p part, ok bool) {
+		if station == r.Local.station {
+			return r.Local.read(&q), true
+		}
+		err := r.Cluster.Request(ctx, station, peerPath, q, &p)
+		return p, err == nil
+	})
+
+	page := Page{Follow: Cursor{}}
+	for _, station := range stations {
+		p, responded := parts[station]
+		page.Entries = append(page.Entries, p.Entries...)
+		page.Follow[station] = p.Newest
+		if !responded {
+			page.Missing = append(page.Missing, station)
+			page.Follow[station] = q.Cursor[station]
+		}
+	}
+	slices.SortFunc(page.Entries, func(a, b Entry) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.Station, b.Station)) })
+	if !q.Oldest {
+		slices.Reverse(page.Entries)
+	}
+	if len(page.Entries) > q.Limit {
+		page.Entries, page.Next = page.Entries[:q.Limit], Cursor{}
+		maps.Copy(page.Next, q.Cursor)
+		for _, e := range page.Entries {
+			page.Next[e.Station] = e.Seq
+		}
+	}
+	return page
+}

@@ -1,0 +1,287 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Limits on the size of a trail.
+const (
+	MaxEntries = 10_000 // entries per station
+	MaxText    = 256    // bytes in Entry.Target and in Entry.Detail
+)
+
+const (
+	maxWait       = 5 * time.Second // how long Record and Close wait for storage
+	retryInterval = time.Second     // pause after a failed commit
+)
+
+// Table stores a trail's entries. *reserved.Table implements it.
+type Table interface {
+	Load(ctx context.Context) error
+	Records() map[string]json.RawMessage
+	Update(ctx context.Context, change func(map[string]json.RawMessage) (map[string]json.RawMessage, error)) error
+}
+
+// Trail holds one station's entries in memory, and stores them in the background with group commit. It is safe for concurrent use.
+type Trail struct {
+	table   Table
+	station id.Station
+	log     *slog.Logger
+	limit   int // MaxEntries, except in tests
+
+	wake    chan struct{} // tells the writer that there is something to store
+	closing chan struct{}
+	closed  chan struct{}
+
+	mu      sync.Mutex
+	entries []*Entry           // ordered by Seq; an entry is never modified
+	groups  map[group][]*Entry // the same entries by group
+	next    *batch             // the changes that the next commit stores
+	failure error              // why the last commit failed, or nil
+}
+
+// group identifies the entries that displace each other when the trail is full.
+type group struct {
+	actor   string
+	action  string
+	outcome Outcome
+}
+
+// batch is the content of one commit.
+type batch struct {
+	changes map[int64]*Entry // by Seq; nil deletes a stored entry
+	done    chan struct{}    // closed once err is set
+	err     error
+}
+
+func newBatch() *batch { return &batch{changes: map[int64]*Entry{}, done: make(chan struct{})} }
+
+// put adds a change. Adding an entry and deleting it cancel out, which keeps a batch bounded while storage is down.
+func (b *batch) put(seq int64, e *Entry) {
+	if _, present := b.changes[seq]; present {
+		delete(b.changes, seq)
+	} else {
+		b.changes[seq] = e
+	}
+}
+
+// New returns an empty Trail. The caller must call Load before recording anything, and Close when done.
+func New(table Table, station id.Station, log *slog.Logger) *Trail {
+	t := &Trail{
+		table:   table,
+		station: station,
+		log:     log,
+		limit:   MaxEntries,
+		wake:    make(chan struct{}, 1),
+		closing: make(chan struct{}),
+		closed:  make(chan struct{}),
+		groups:  map[group][]*Entry{},
+		next:    newBatch(),
+	}
+	go t.write()
+	return t
+}
+
+// Load reads the stored entries. If it returns errs.Corrupt, the trail is usable but lacks the entries that could not be read.
+func (t *Trail) Load(ctx context.Context) (err error) {
+	if err := t.table.Load(ctx); err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	records := t.table.Records()
+	for _, key := range slices.Sorted(maps.Keys(records)) {
+		e := new(Entry)
+		if invalid := json.Unmarshal(records[key], e); invalid != nil || key != keyOf(e.Seq) {
+			err = errs.Wrap(errs.Corrupt, "audit.Load", invalid, "The audit entry %q is damaged.", key)
+			continue
+		}
+		t.insert(e)
+	}
+	return err
+}
+
+// keyOf returns the storage key of an entry. Keys sort in the same order as sequence numbers.
+func keyOf(seq int64) string { return fmt.Sprintf("%019d", seq) }
+
+// Record adds an entry, which readers see at once. For a successful change, it waits until the entry is durable. If storage fails
+// or is slow, it writes the entry to the station's log instead, and the trail keeps trying to store the entry.
+func (t *Trail) Record(e Entry) {
+	b := t.add(&e)
+	if e.Outcome != OK {
+		return
+	}
+	timeout := time.NewTimer(maxWait)
+	defer timeout.Stop()
+	select {
+	case <-b.done:
+		if b.err == nil {
+			return
+		}
+	case <-timeout.C:
+	}
+	t.log.Warn("a change was made, but its audit entry is not stored yet", "actor", e.Actor, "client", e.Client,
+		"action", e.Action, "object", e.Object, "target", e.Target, "detail", e.Detail, "request_id", e.RequestID)
+}
+
+// RecordAsync is like Record, but never waits.
+func (t *Trail) RecordAsync(e Entry) { t.add(&e) }
+
+// secret matches the secret of a token, which an operator might pass by mistake instead of the token's name.
+var secret = regexp.MustCompile(token.Prefix + `[a-z2-7]{26}`)
+
+// sanitize returns a copy of s without secrets, shortened to MaxText.
+func sanitize(s string) string {
+	return strings.Clone(textutil.Clip(secret.ReplaceAllLiteralString(s, token.Prefix+"…"), MaxText))
+}
+
+// add completes and inserts an entry, and returns the batch that will store it.
+func (t *Trail) add(e *Entry) *batch {
+	e.Station, e.Target, e.Detail = t.station, sanitize(e.Target), sanitize(e.Detail)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e.Time = time.Now().UTC().Truncate(time.Microsecond)
+	e.Seq = max(e.Time.UnixMicro(), t.newest()+1)
+	t.next.put(e.Seq, e)
+	t.insert(e)
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+	return t.next
+}
+
+// newest returns the highest sequence number, or 0. The caller holds t.mu.
+func (t *Trail) newest() int64 {
+	if len(t.entries) == 0 {
+		return 0
+	}
+	return t.entries[len(t.entries)-1].Seq
+}
+
+// insert appends an entry in memory, and enforces the size limit. The caller holds t.mu.
+func (t *Trail) insert(e *Entry) {
+	g := group{actor: e.Actor, action: e.Action, outcome: e.Outcome}
+	t.entries = append(t.entries, e)
+	t.groups[g] = append(t.groups[g], e)
+	if len(t.entries) > t.limit {
+		t.evict()
+	}
+}
+
+// evict removes the oldest entry of the largest group, so that a flood of similar requests displaces only its own entries. Among
+// groups of equal size, it picks the one with the oldest entry. The caller holds t.mu.
+func (t *Trail) evict() {
+	var largest group
+	var members []*Entry
+	for g, list := range t.groups {
+		if len(list) > len(members) || len(list) == len(members) && list[0].Seq < members[0].Seq {
+			largest, members = g, list
+		}
+	}
+	seq := members[0].Seq
+	t.groups[largest] = slices.Delete(members, 0, 1)
+	if len(members) == 1 {
+		delete(t.groups, largest)
+	}
+	i := t.index(seq)
+	t.entries = slices.Delete(t.entries, i, i+1)
+	t.next.put(seq, nil)
+}
+
+// index returns the position of the first entry whose Seq is at least seq. The caller holds t.mu.
+func (t *Trail) index(seq int64) int {
+	i, _ := slices.BinarySearchFunc(t.entries, seq, func(e *Entry, seq int64) int { return cmp.Compare(e.Seq, seq) })
+	return i
+}
+
+// write commits batches until the trail is closed.
+func (t *Trail) write() {
+	defer close(t.closed)
+	wake, retry := t.wake, (<-chan time.Time)(nil)
+	for {
+		select {
+		case <-wake:
+		case <-retry:
+		case <-t.closing:
+			if err := t.commit(); err != nil {
+				t.log.Error("the newest audit entries are lost, because they could not be stored", "error", err)
+			}
+			return
+		}
+		wake, retry = t.wake, nil
+		if t.commit() != nil {
+			wake, retry = nil, time.After(retryInterval)
+		}
+	}
+}
+
+// commit stores the next batch. If that fails, the changes move to the following batch.
+func (t *Trail) commit() error {
+	t.mu.Lock()
+	b := t.next
+	t.next = newBatch()
+	t.mu.Unlock()
+	defer close(b.done)
+	if len(b.changes) > 0 {
+		b.err = t.table.Update(context.Background(), b.encode)
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.failure = b.err
+	if b.err != nil {
+		for seq, e := range b.changes {
+			t.next.put(seq, e)
+		}
+	}
+	return b.err
+}
+
+// encode returns the batch's changes as records for Table.Update.
+func (b *batch) encode(map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+	records := make(map[string]json.RawMessage, len(b.changes))
+	for seq, e := range b.changes {
+		var record json.RawMessage
+		if e != nil {
+			var err error
+			if record, err = json.Marshal(e); err != nil {
+				return nil, err
+			}
+		}
+		records[keyOf(seq)] = record
+	}
+	return records, nil
+}
+
+// Err returns the reason why some entries are only in memory, or nil if the last commit succeeded.
+func (t *Trail) Err() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.failure
+}
+
+// Close stores the remaining entries, and waits a limited time for that. It must be called only once.
+func (t *Trail) Close() {
+	close(t.closing)
+	select {
+	case <-t.closed:
+	case <-time.After(maxWait):
+		t.log.Error("the newest audit entries might be lost, because storage did not respond")
+	}
+}
