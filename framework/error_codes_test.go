@@ -59,7 +59,7 @@ var publicCodes = map[string]map[string]string{
 	"scripts": {
 		"bad_path":         "The script path does not correspond to the object's ID.",
 		"bad_version":      "A version number is missing or invalid.",
-		"bad_version_text": "The version's author or message is too long or is not UTF-8.",
+		"bad_version_text": "The version's message is too long or is not UTF-8.",
 		"conflict":         "The object was changed by another request in the meantime. Review that change and try again.",
 		"invalid_encoding": "The script is not valid UTF-8, so it cannot be returned as JSON. Convert the script file to UTF-8.",
 		"missing_code":     "The request has no `code` field. Set `code` to the script's source.",

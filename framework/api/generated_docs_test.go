@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
+	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/token"
 )
 
@@ -37,6 +38,7 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Burst of requests from one visitor address", docstest.Count(burst) + " times `rate`", "Requests are delayed"},
 		{"Delay of a request that exceeds `rate`", docstest.Duration(maxWait), "`rate_limit` (429)"},
 		{"Tokens", docstest.Count(token.MaxTokens), "`too_many_tokens` (409)"},
+		{"Audit entries per station", docstest.Count(audit.MaxEntries), "[Frequent entries are dropped](../how-to/audit.md#the-size-limit)"},
 		{"Console logins, and unused login links, per token", docstest.Count(token.MaxLogins), "The oldest one ends"},
 	})
 	large := " over " + docstest.Size(smallBody)
@@ -63,7 +65,7 @@ var operationTopics = []operationTopic{
 	{"source", regexp.MustCompile(`/(source|versions|diff|rollback|test)\b`)},
 	{"data", regexp.MustCompile(`/(state|files)\b`)},
 	{"calls", regexp.MustCompile(`/(calls|try|jobs)$`)},
-	{"monitoring", regexp.MustCompile(`/(logs|stats|changes|health|metrics|plugins)\b`)},
+	{"monitoring", regexp.MustCompile(`/(logs|audit|stats|changes|health|metrics|plugins)\b`)},
 	{"objects", regexp.MustCompile(`/api/objects`)},
 	{"console", regexp.MustCompile(` /$|/console/|/openapi`)},
 }
@@ -72,6 +74,9 @@ func documentOperation(op operation) string {
 	var details strings.Builder
 	if slices.Contains(token.Rights, token.Right(op.needs)) {
 		fmt.Fprintf(&details, "- Required right: `%s`\n", op.needs)
+	}
+	if action := op.auditAction(); action != "" {
+		fmt.Fprintf(&details, "- Audit action: `%s`\n", action)
 	}
 	if op.params != "" {
 		var names []string

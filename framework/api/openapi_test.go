@@ -104,6 +104,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		s.plugins = plugins{{Spec: pluginhost.Spec{Kind: plugin.Storage, Name: "tsv"}, PID: 7, Since: time.Now()}}
 		api := s.Handler.(*listener)
 		api.Cluster = cannedCluster{api.Cluster}
+		api.Audit.Cluster = silentPeer{s.id}
 		c := coverage.on(s)
 
 		events := s.follow(t, "/api/changes?object=shop&logs=true")

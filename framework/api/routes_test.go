@@ -73,7 +73,7 @@ func TestUnknownParameters(t *testing.T) {
 		}
 		method, target, _ := strings.Cut(fillPath(op.pattern), " ")
 		for name := range strings.FieldsSeq(op.params) {
-			if got := s.do(method, target+"?"+name+"=1", ""); strings.Contains(got.body, "unknown_parameter") {
+			if got := s.do(method, target+"?"+name+"=1", ""); got.StatusCode == 400 && strings.Contains(got.body, "unknown_parameter") {
 				t.Errorf("%s does not accept %s: %s", op.pattern, name, got.body)
 			}
 		}

@@ -250,7 +250,7 @@ func sources() []badRequest {
 		"missing_code": {`{}`, `{"cod":"x"}`, `{"code":null}`, `{"CODE":"x"}`, `{"Code":"x"}`},
 		"bad_json": {
 			`{"code":1}`, `{"code":["x"]}`, `{"code":{}}`, `{"code":true}`, `[]`, `["code"]`, `{"code":"x"`, `{"code":"x"}}`,
-			`{"code":"x"} {}`, `{"code":"x",}`, `{code:"x"}`, `{'code':'x'}`, `{"code":"x","author":1}`, `{"code":"x","message":{}}`,
+			`{"code":"x"} {}`, `{"code":"x",}`, `{code:"x"}`, `{'code':'x'}`, `{"code":"x","message":{}}`,
 			`{"code":"x","files":[]}`, `{"code":"x","files":{"a":1}}`, "{\"code\":\"\xff\"}", "{\"code\":\"a\nb\"}", `{"code":"\x"}`,
 			`{"code":"\u12"}`, strings.Repeat(`{"code":`, 20_000), `{"code":` + strings.Repeat("[", 20_000),
 		},
@@ -258,7 +258,7 @@ func sources() []badRequest {
 			`{"code":"function GET() end","files":{"a.html":"a"}}`, `{"code":"return embed 'lib/a.css'","files":{"lib/a.css":"a"}}`,
 		},
 		"bad_version_text": {
-			`{"code":"x","author":"` + strings.Repeat("a", 257) + `"}`, `{"code":"x","message":"` + strings.Repeat("m", 4097) + `"}`,
+			`{"code":"x","message":"` + strings.Repeat("m", 4097) + `"}`,
 		},
 	}, func(code, text string) badRequest { return bad("", put(text), 400, code) })
 	all = append(all, each("source", []string{
@@ -291,7 +291,7 @@ func sources() []badRequest {
 		},
 		"bad_json": {
 			`{"action":"rollback","version_id":"x"}`, `{"action":"rollback","version_id":""}`, `{"action":"rollback","version_id":[1]}`,
-			`{"action":"rollback","version_id":true}`, `{"action":"rollback","version_id":1,"author":1}`,
+			`{"action":"rollback","version_id":true}`, `{"action":"rollback","version_id":1,"message":1}`,
 			`{"action":"rollback","version_id":1`, "{\"action\":\"rollback\",\"version_id\":1,\"author\":\"\xff\"}",
 			`{"\u0061ction":"\u0072ollback","version_id":{}}`,
 		},

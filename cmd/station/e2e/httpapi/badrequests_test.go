@@ -127,13 +127,14 @@ func everything(s *stationtest.Station) map[string]string {
 	return all
 }
 
-// digests returns the SHA-256 hash of every script and of every object's files in the data folder. It skips the journal.
+// digests returns the SHA-256 hash of every script and of every object's files in the data folder. It skips the journal,
+// and the audit trail, which records failed requests.
 func digests(t *testing.T, work string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	for _, top := range []string{"scripts", "data/state", "data/logs", "data/versions", "data/files"} {
 		err := filepath.WalkDir(filepath.Join(work, top), func(path string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() {
+			if err != nil || d.IsDir() || strings.Contains(path, "station.internal.audit") {
 				return err
 			}
 			content, err := os.ReadFile(path)

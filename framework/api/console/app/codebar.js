@@ -1,7 +1,6 @@
 // The toolbar above the script editor.
 import { html } from '../lib/preact.js';
 import { pageOf } from './route.js';
-import { author } from './source.js';
 import { Key, idOf } from './format.js';
 
 export function Bar(props) {
@@ -47,17 +46,15 @@ export const Conflict = ({ version, compare, overwriteLive, discard }) =>
     <button onClick=${discard}>Discard my changes</button>
   </div>`;
 
-// Message is the form for the next version's message and author.
+// Message is the form for the next version's message.
 export function Message({ message, write, save }) {
   const submit = event => {
     event.preventDefault();
     save();
   };
-  const field = (label, value, onInput, maxlength) =>
-    html`<input aria-label=${label} placeholder=${label} value=${value}
-      onInput=${event => onInput(event.target.value)} maxlength=${maxlength} />`;
+  const label = 'Describe your changes';
   return html`<form class="note row" onSubmit=${submit}>
-    ${field('Describe your changes', message, write, 1000)} ${field('Your name', author.value, value => (author.value = value), 60)}
+    <input aria-label=${label} placeholder=${label} value=${message} onInput=${event => write(event.target.value)} maxlength="1000" />
     <button hidden>Save</button>
   </form>`;
 }

@@ -1,15 +1,10 @@
 // Manages an object's live source and the user's draft.
-import { batch, signal, useEffect, useRef, useState } from '../lib/preact.js';
+import { batch, useEffect, useRef, useState } from '../lib/preact.js';
 import { apiFetch, fetchWithTag, object, jsonOptions } from './api.js';
 import { drafts, saveDraft } from './drafts.js';
-import { saveLocal, loadLocal } from './storage.js';
 import { useRetry } from './live.js';
 import { byID } from './store.js';
 import { toast } from './ui.js';
-
-export const author = signal(loadLocal('station.author', '')); // shown in the version history
-author.subscribe(value => saveLocal('station.author', value));
-const by = () => author.value || 'console';
 
 const read = async id => ({ files: {}, ...(await apiFetch(object(id, '/source'))) });
 const emptySource = { source: '', files: {}, version: 0 };
@@ -83,7 +78,6 @@ export function useSource({ id, path, isNew }) {
     const body = {
       ...sourceOf(sent),
       path: isNew ? path : undefined,
-      author: by(),
       message: message || undefined,
     };
     setSaving(true);
@@ -124,7 +118,7 @@ export function useSource({ id, path, isNew }) {
 
 // rollBack restores an earlier version if the current ETag matches tag. It returns the response and the new ETag.
 export async function rollBack(id, version, tag) {
-  const body = { version_id: version, author: by() };
+  const body = { version_id: version };
   const done = await fetchWithTag(object(id, '/rollback'), jsonOptions('POST', body, { 'If-Match': tag }));
   return { ...done.body, tag: done.tag };
 }
