@@ -15,15 +15,16 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestLargeObjectLoads imports a large object, loads it after a restart, rewrites part of it and exports it. Another object
+// TestLargeObjectLoads imports a large object, loads it after a restart, exports it and rewrites part of it. Another object
 // must be served throughout. At full size, the test also checks how much memory the processes keep.
 func TestLargeObjectLoads(t *testing.T) {
 	rows := testenv.Size(20_000, 1_000_000)
 	work, _ := stationtest.WorkDir(t)
 	s := stationtest.LaunchIn(t, work)
-	during(s, "import", func() {
+	peaks := during(s, "import", func() {
 		s.Exchange(http.MethodPut, "/api/objects/large/import", stationtest.LargeArchive(rows), 0)
 	})
+	wantSmallStorage(t, peaks)
 	s.Shutdown()
 	file, err := os.Stat(filepath.Join(work, "data/state/large/base.tsv"))
 	if err != nil {
@@ -32,7 +33,7 @@ func TestLargeObjectLoads(t *testing.T) {
 	t.Logf("%d rows take %d MB on disk", rows, file.Size()/1e6)
 
 	s = stationtest.LaunchIn(t, work)
-	during(s, "cold load", func() { wantRow(s, rows-1, `"paid":false`) })
+	wantSmallStorage(t, during(s, "cold load", func() { wantRow(s, rows-1, `"paid":false`) }))
 	if stationtest.Strict {
 		during(s, "the next minute", func() { time.Sleep(time.Minute) })
 		var total int64
@@ -45,22 +46,38 @@ func TestLargeObjectLoads(t *testing.T) {
 			t.Error("the limit is 3.5 times the data on disk")
 		}
 	}
+	export := func() string { return s.Exchange(http.MethodGet, "/api/objects/large/export", nil, 0) }
+	wantSmallStorage(t, during(s, "export", func() { export() }))
 	during(s, "rewriting a quarter", func() {
 		for n := 0; n < rows/4; n += 1000 {
 			s.Fetch(http.MethodPost, fmt.Sprint("/objects/large?n=", n), nil, http.StatusNoContent)
 		}
 	})
-	var exported string
-	during(s, "export", func() { exported = s.Exchange(http.MethodGet, "/api/objects/large/export", nil, 0) })
+	exported := export()
+	if stationtest.Strict {
+		during(s, "settling", func() {
+			stationtest.Until(t, "storage has returned its memory", func() bool { return memoryOf(s)["storage-tsv"] < smallStorage })
+		})
+	}
 	s.Shutdown()
 
 	s = stationtest.LaunchIn(t, work)
 	wantRow(s, rows/4-1, `"paid":true`)
 	wantRow(s, rows/4, `"paid":false`)
-	if s.Exchange(http.MethodGet, "/api/objects/large/export", nil, 0) != exported {
+	if export() != exported {
 		t.Error("the export is different after a restart")
 	}
 	s.Shutdown()
+}
+
+// smallStorage is less than half of the full-size object, so a storage process of this size holds no copy of the state.
+const smallStorage = 100 << 20
+
+func wantSmallStorage(t *testing.T, peaks memoryUsage) {
+	t.Helper()
+	if bytes := peaks["storage-tsv"]; stationtest.Strict && bytes > smallStorage {
+		t.Errorf("the storage process grew to %d MiB", bytes>>20)
+	}
 }
 
 // wantRow reads a row of the large object, and repeats the request while the object is loading.
@@ -77,8 +94,8 @@ func wantRow(s *stationtest.Station, n int, want string) {
 }
 
 // during runs a step while a client increments the bundled counter, and checks that every increment succeeds. At full size, it
-// also checks the counter's latency, and that the storage process stays small.
-func during(s *stationtest.Station, what string, step func()) {
+// also checks the counter's latency. It returns the peak memory use of each process.
+func during(s *stationtest.Station, what string, step func()) memoryUsage {
 	t := s.T
 	t.Helper()
 	client, stop, done := stationtest.NewClient(t), make(chan struct{}), make(chan struct{})
@@ -108,9 +125,5 @@ func during(s *stationtest.Station, what string, step func()) {
 	peak := peaks()
 	t.Logf("%s: %v; MiB at the peak %v and afterward %v", what, time.Since(began).Round(time.Millisecond), peak, memoryOf(s))
 	stationtest.Within(t, fmt.Sprintf("  the slowest of %d calls to the counter", calls), worst, time.Second)
-	for name, bytes := range peak {
-		if stationtest.Strict && strings.Contains(name, "storage") && bytes > 200<<20 {
-			t.Errorf("%s: the storage process grew to %d MiB", what, bytes>>20)
-		}
-	}
+	return peak
 }

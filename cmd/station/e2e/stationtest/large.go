@@ -36,7 +36,7 @@ func writeLarge(w io.Writer, rows int) error {
 	if err != nil {
 		return err
 	}
-	created, note := time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC), strings.Repeat("x", 111)
+	created, note := time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC), strings.Repeat("x", 116)
 	err = a.StreamState(func(add func(storage.StateChange) error) error {
 		for n := range rows {
 			err := add(storage.StateChange{
