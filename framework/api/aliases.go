@@ -128,7 +128,7 @@ func (x *exchange) rollbackAlias(object id.Object, c *model.Call) error {
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(x.r.Context()), operationTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(x.r.Context()), x.operationTimeout())
 	defer cancel()
 	response, err := x.rollbackTo(ctx, object, request)
 	if err == nil {

@@ -31,7 +31,7 @@ func (x *exchange) changes(ctx context.Context, _ id.Object, p args) error {
 		pause(ctx, changesPause-time.Since(lastEvent))
 		lastEvent = time.Now()
 		q.Wait = max(heartbeatInterval-time.Since(lastBeat), 0)
-		pollCtx, cancel := context.WithTimeout(ctx, q.Wait+operationTimeout)
+		pollCtx, cancel := context.WithTimeout(ctx, q.Wait+x.operationTimeout())
 		defer cancel()
 		c, err := x.Views.Changes(pollCtx, q)
 		return func() error {
@@ -71,7 +71,7 @@ func (b *heartbeatCache) last(ctx context.Context, x *exchange) (*apitypes.Heart
 		return b.heartbeat, nil
 	}
 	// Other clients need the result even if this client disconnects.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operationTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), x.operationTimeout())
 	defer cancel()
 	heartbeat, err := x.buildHeartbeat(ctx)
 	if err == nil {

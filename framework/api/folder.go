@@ -35,7 +35,7 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 	if err := x.acquire(uploadSlots, 1); err != nil {
 		return nil, err
 	}
-	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, maxFiles+x.MaxBody)
+	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, x.Kernel.Limits.Files+tarOverhead)
 	t := folderTar{body: x.body()}
 	t.Reader = tar.NewReader(io.MultiReader(t.body, unexpectedEOF{}))
 	stored, deleted, err := x.storeFolder(ctx, f, t.next)
@@ -54,6 +54,9 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 		Skipped:            t.skipped,
 	}, nil
 }
+
+// tarOverhead is the number of bytes that a folder's archive may use for headers, padding and skipped files.
+const tarOverhead = 64 << 20
 
 // folderTar reads a folder from a tar archive. Unlike package tar, it treats a truncated archive as an error even if the archive
 // is cut off between two files.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
+	"github.com/dbbasic/station/framework/kernel"
 )
 
 // TestGeneratedDocs checks the list of operations and the documented request limits.
@@ -31,7 +32,10 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Time to send the request body", bodyTime, "`body_timeout` (408)"},
 		{"Fields in a query or form", docstest.Count(maxFields), "`too_large` (413)"},
 		{"Files in a form", docstest.Count(maxParts), "`too_large` (413)"},
-		{"Total size of the files in a form", docstest.Size(maxFiles), "`too_large` (413)"},
+		{
+			"Total size of the files in a form",
+			docstest.Size(kernel.DefaultLimits().Files) + " (`limits.total_file_size`)", "`too_large` (413)",
+		},
 		{"Name of an uploaded file", docstest.Size(maxName), "`bad_form` (400)"},
 		{"Burst of requests from one visitor address", docstest.Count(burst) + " times `rate`", "Requests are delayed"},
 		{"Delay of a request that exceeds `rate`", docstest.Duration(maxWait), "`rate_limit` (429)"},

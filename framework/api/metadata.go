@@ -51,6 +51,10 @@ func (x *exchange) status(ctx context.Context, object id.Object, _ args) (*apity
 	if err != nil {
 		return nil, err
 	}
+	usage := map[string]apitypes.Usage{}
+	for _, u := range x.Views.Usage(ctx, object) {
+		usage[u.Setting] = apitypes.Usage{Used: u.Used, Limit: u.Limit}
+	}
 	home := x.Cluster.Placement(ctx, object)
 	return &apitypes.ObjectStatus{
 		ObjectID:  object,
@@ -61,6 +65,7 @@ func (x *exchange) status(ctx context.Context, object id.Object, _ args) (*apity
 		Home:      home.Station,
 		HomeSince: apitypes.Time(home.Since),
 		Replicas:  convertAll(home.Replicas, toReplica),
+		Usage:     usage,
 	}, err
 }
 

@@ -22,10 +22,10 @@ func (x *exchange) readForm(c *model.Call, boundary string) error {
 	if boundary == "" {
 		return errs.New(errs.Invalid, "bad_form", "The multipart form's Content-Type has no boundary parameter.")
 	}
-	if x.r.ContentLength > maxFiles+x.maxBody() {
-		return x.tooLarge()
+	if x.r.ContentLength > x.Kernel.Limits.Files+x.maxBody() {
+		return formTooLarge(x.Kernel.Limits.Files)
 	}
-	body := &formBody{body: x.body(), free: smallBody}
+	body := &formBody{body: x.body(), free: smallBody, maxFiles: x.Kernel.Limits.Files}
 	// The final boundary might be missing its line break.
 	parts := multipart.NewReader(io.MultiReader(body, strings.NewReader("\r\n"), unexpectedEOF{}), boundary)
 	for {
@@ -122,19 +122,23 @@ func (x *exchange) readFormFile(c *model.Call, body *formBody, part *multipart.P
 	return nil
 }
 
+func formTooLarge(limit int64) error {
+	return errs.New(errs.TooLarge, "", "The files in the form exceed the total limit of %s (limits.total_file_size).", textutil.Size(limit))
+}
+
 // filePart reads one file from a form.
 type filePart struct {
 	body *formBody
 	part *multipart.Part
 }
 
-// Read implements io.Reader. It returns any error from formBody, or errs.TooLarge if the form's files exceed maxFiles
+// Read implements io.Reader. It returns any error from formBody, or errs.TooLarge if the form's files are too large
 // in total.
 func (f *filePart) Read(b []byte) (int, error) {
 	n, err := f.part.Read(b)
 	f.body.files += int64(n)
-	if f.body.files > maxFiles {
-		return 0, errs.New(errs.TooLarge, "", "The files in the form exceed the total limit of %s.", textutil.Size(maxFiles))
+	if f.body.files > f.body.maxFiles {
+		return 0, formTooLarge(f.body.maxFiles)
 	}
 	if err != nil && err != io.EOF { //nolint:errorlint // only io.EOF itself is the end of the part
 		err = f.body.fault(err)
@@ -146,8 +150,9 @@ func (f *filePart) Read(b []byte) (int, error) {
 // except file contents: fields, part headers and boundaries.
 type formBody struct {
 	*body
-	files int64 // bytes of file contents read so far
-	free  int64 // bytes of memory reserved for non-file data
+	files    int64 // bytes of file contents read so far
+	free     int64 // bytes of memory reserved for non-file data
+	maxFiles int64 // limit on the bytes of file contents
 }
 
 // Read implements io.Reader. It returns the same errors as readBody.

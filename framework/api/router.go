@@ -253,7 +253,7 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	if !readOnly { // a change completes even if its client disconnects
 		ctx = context.WithoutCancel(ctx)
 	}
-	if limit := cmp.Or(op.timeout, operationTimeout); limit > 0 {
+	if limit := cmp.Or(op.timeout, x.operationTimeout()); limit > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()

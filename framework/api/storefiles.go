@@ -115,7 +115,8 @@ func (a *shared) removeFile(ctx context.Context, d model.FileChange) error {
 func (a *shared) stageFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error) {
 	u, err := a.Store.WriteFile(ctx, object, http.MaxBytesReader(nil, io.NopCloser(r), a.Kernel.Limits.File))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		err = errs.New(errs.TooLarge, "file_too_large", "The file exceeds the size limit of %s.", textutil.Size(a.Kernel.Limits.File))
+		err = errs.New(errs.TooLarge, "file_too_large",
+			"The file exceeds the size limit of %s. Send a smaller file, or raise limits.file_size.", textutil.Size(a.Kernel.Limits.File))
 	}
 	return u, err
 }
@@ -164,7 +165,8 @@ func (a *shared) stageFolder(ctx context.Context, f model.FolderChange, next nex
 		names[name] = true
 		if len(names) > limits.FileCount {
 			return files, errs.New(errs.TooLarge, "file_count_limit",
-				"The archive exceeds the limit of %d files per object.", limits.FileCount)
+				"The object %q would exceed its limit of %d files. Upload fewer files, or raise limits.file_count.",
+				f.Object, limits.FileCount)
 		}
 		u, err := a.stageFile(ctx, f.Object, r)
 		if err != nil {
@@ -175,7 +177,8 @@ func (a *shared) stageFolder(ctx context.Context, f model.FolderChange, next nex
 		size += u.Size
 		if size > limits.Files {
 			return files, errs.New(errs.TooLarge, "files_limit",
-				"The files exceed the limit of %s per object.", textutil.Size(limits.Files))
+				"The files of %q would exceed their limit of %s. Upload fewer files, or raise limits.total_file_size.",
+				f.Object, textutil.Size(limits.Files))
 		}
 	}
 }

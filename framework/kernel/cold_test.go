@@ -148,7 +148,7 @@ func TestLoadOutlastsRequests(t *testing.T) {
 func TestCallsQueueForALoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := kernel.DefaultLimits()
-		limits.Waiting, limits.Warm = 4, 0 // the object is evicted as soon as no call needs it
+		limits.Waiting, limits.Warm = 4, -1 // the object is evicted as soon as no call needs it
 		s := newStation(t, limits, nil)
 		s.putLarge(t, 45*time.Second)
 		s.put(t, "other", counter)

@@ -219,13 +219,16 @@ func (t *dryRun) snapshot(name id.Object) (l *live, err error) {
 
 // roomForObject returns an error if the dry run has no memory for another object. Dry runs never evict objects.
 func (t *dryRun) roomForObject() error {
-	limit := t.station.Limits.Warm
-	if t.kernel.Load().Warm <= limit {
+	limit, warm := t.station.Limits.Warm, t.kernel.warm
+	warm.mu.Lock()
+	full := warm.exceeds(limit)
+	warm.mu.Unlock()
+	if !full {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.failed = errs.New(errs.Limit, "dry_run_limit", "The objects in a dry run can use at most %d MiB of memory.", limit>>20)
+	t.failed = errs.New(errs.Limit, "dry_run_limit", "The objects in a dry run can use at most %d MiB (limits.warm_memory).", limit>>20)
 	return t.failed
 }
 

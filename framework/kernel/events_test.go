@@ -239,7 +239,7 @@ func TestListenersAreClosed(t *testing.T) {
 // TestListenersStayOpen checks that a listener survives internal commits and the eviction of its object.
 func TestListenersStayOpen(t *testing.T) {
 	limits := generousLimits()
-	limits.Warm = 0
+	limits.Warm = -1 // evicts even the largest object
 	s := newStation(t, limits, nil)
 	s.put(t, "a", ticker)
 	s.put(t, "b", ticker)

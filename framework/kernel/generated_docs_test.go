@@ -12,7 +12,10 @@ import (
 func TestGeneratedDocs(t *testing.T) {
 	l := DefaultLimits()
 	docstest.Limits(t, "calls", []docstest.Limit{
-		{"Duration of a call", docstest.Duration(l.Time), "`time_limit` (504), or `timeout` (504) if the call was still waiting"},
+		{
+			"Duration of a call",
+			docstest.Duration(l.Time) + " (`limits.call_time`)", "`time_limit` (504), or `timeout` (504) if the call was still waiting",
+		},
 		{"Time that a call waits for cold objects to load", docstest.Duration(model.MaxLoadWait), "`object_loading` (503)"},
 		{"Waiting calls per object, including changes that are not yet on disk", docstest.Count(l.Waiting), "`busy` (429)"},
 		{"Objects in a call chain", docstest.Count(l.Depth), "`objects.call` returns `call_depth` (508)"},
@@ -20,13 +23,19 @@ func TestGeneratedDocs(t *testing.T) {
 			"Data written by one call, plus " + docstest.Size(ChangeOverhead) + " per change or log entry",
 			docstest.Size(l.Staged), "`staged_limit` (500)",
 		},
-		{"File content written by one call", docstest.Size(l.Files), "`files_limit` (500)"},
+		{"File content written by one call", docstest.Size(l.Files) + " (`limits.total_file_size`)", "`files_limit` (500)"},
 		{"Data written by one dry run", docstest.Size(maxDryRunBytes), "`dry_run_limit` (500)"},
 	})
 	docstest.Limits(t, "objects", []docstest.Limit{
-		{"State: keys and values, plus " + docstest.Size(memtable.KeyBytes(0, 0)) + " per key", docstest.Size(l.State), "`state_limit` (500)"},
-		{"Size of one file", docstest.Size(l.File), "`file_limit` (500), or `file_too_large` (413) for an upload"},
-		{"Total size of all files", docstest.Size(l.Files), "`files_limit` (500)"},
-		{"Number of files", docstest.Count(l.FileCount), "`file_count_limit` (500)"},
+		{
+			"State: keys and values, plus " + docstest.Size(memtable.KeyBytes(0, 0)) + " per key",
+			docstest.Size(l.State) + " (`limits.state`)", "`state_limit` (500)",
+		},
+		{
+			"Size of one file",
+			docstest.Size(l.File) + " (`limits.file_size`)", "`file_limit` (500), or `file_too_large` (413) for an upload",
+		},
+		{"Total size of all files", docstest.Size(l.Files) + " (`limits.total_file_size`)", "`files_limit` (500)"},
+		{"Number of files", docstest.Count(l.FileCount) + " (`limits.file_count`)", "`file_count_limit` (500)"},
 	})
 }

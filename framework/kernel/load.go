@@ -91,5 +91,20 @@ func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
 		Queued:  o.queued(),
 		Warm:    o.busy || o.live != nil,
 		Retries: int(o.retries.Load()),
+		Usage:   o.usage,
 	}, nil
+}
+
+// measure updates o.usage between two tasks. The caller is the worker and holds o.mu.
+func (o *object) measure() {
+	if o.live == nil {
+		return
+	}
+	o.usage.HasState, o.usage.State = true, o.live.state.Bytes()
+	if files := o.live.files; files != nil {
+		o.usage.HasFiles, o.usage.FileCount, o.usage.FileBytes = true, int64(files.Len()), files.Bytes()
+	}
+	if o.failed == o.live { // storage holds different data
+		o.usage = model.Usage{}
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/dbbasic/station/framework/events"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -46,6 +47,7 @@ type object struct {
 	lock     *detachedCall // the detached call that holds the write lock, or nil
 	since    time.Time     // when the object last stopped running on this station, or when the mailbox was created
 	fetching chan struct{} // see fetches; nil until first used
+	usage    model.Usage   // as of the end of the last task; kept while the object is cold
 
 	loading     *stateLoad // the load in progress, or nil; guarded by mu
 	loadWaiters int        // number of tasks that wait for a load, or are about to run after it; guarded by mu
@@ -261,6 +263,7 @@ func (o *object) run(t *task, source Source) {
 func (o *object) next() (*task, Source) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.measure()
 	// A call that overtakes waiting writers may turn out to be a writer too. The call must then queue behind those writers.
 	i := 0
 	for ; i < len(o.queue) && o.blocks(o.queue[i]); i++ {

@@ -208,7 +208,8 @@ func TestOperatorChangeIsQueued(t *testing.T) {
 		t.Errorf("the queued change or the earlier call failed: %v", err)
 	}
 	until(t, "nothing runs", func() bool { st, err := s.Status("a"); return err == nil && !st.Running })
-	if st, err := s.Status("a"); err != nil || !reflect.DeepEqual(st, model.Status{Warm: true}) {
+	idle := model.Status{Warm: true, Usage: model.Usage{HasState: true, State: 66}}
+	if st, err := s.Status("a"); err != nil || !reflect.DeepEqual(st, idle) {
 		t.Errorf("Status of an idle object = %+v, %v", st, err)
 	}
 	_, err := s.Status("none")

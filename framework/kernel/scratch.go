@@ -9,6 +9,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -26,11 +27,10 @@ var _ model.Object = (*Scratch)(nil)
 const maxScratchFiles = 32 << 20
 
 // NewScratch returns an empty Scratch.
-func NewScratch(l Limits) *Scratch {
-	l.Files = min(l.Files, maxScratchFiles)
+func NewScratch(name id.Object, l Limits) *Scratch {
 	live := newLive(storage.Object{})
 	live.files = new(memtable.Table[file])
-	o := &object{d: &Dispatcher{Options: Options{Limits: l}}, live: live}
+	o := &object{id: name, d: &Dispatcher{Options: Options{Limits: l}}, live: live}
 	return &Scratch{transaction: &transaction{o: o}, data: map[string]string{}}
 }
 
@@ -73,6 +73,9 @@ func (s *Scratch) PutFile(_ context.Context, name, media, data string) (storage.
 	t := s.o.live.files
 	if err := s.roomFor(t, name, media, int64(len(data))); err != nil {
 		return storage.File{}, err
+	}
+	if s.written > maxScratchFiles {
+		return storage.File{}, errs.New(errs.Limit, "files_limit", "A test can write at most %d MiB of files.", maxScratchFiles>>20)
 	}
 	u := storage.Upload{Hash: storage.Hash([]byte(data)), Size: int64(len(data))}
 	s.data[u.Hash] = data

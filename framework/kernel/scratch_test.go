@@ -16,7 +16,7 @@ import (
 func TestScratch(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Staged, limits.State = 2200, 400
-	s := kernel.NewScratch(limits)
+	s := kernel.NewScratch("a", limits)
 	for _, key := range []string{"a:2", "b", "a:1"} {
 		if err := s.Set(key, []byte(`"x"`)); err != nil {
 			t.Fatal(err)
@@ -42,7 +42,7 @@ func TestScratch(t *testing.T) {
 	if e := s.Entries(); len(e) != 1 || e[0].Message != "one" || string(e[0].Fields) != `{"n":1}` || e[0].Time.IsZero() {
 		t.Errorf("the log is %+v", e)
 	}
-	if _, ok := kernel.NewScratch(limits).Get("a:1"); ok {
+	if _, ok := kernel.NewScratch("a", limits).Get("a:1"); ok {
 		t.Error("a new scratch object is not empty")
 	}
 }
@@ -51,7 +51,7 @@ func TestScratch(t *testing.T) {
 func TestScratchFiles(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.FileCount = 9
-	s := kernel.NewScratch(limits)
+	s := kernel.NewScratch("a", limits)
 	ctx := t.Context()
 	f, err := s.PutFile(ctx, "a", "text/plain", "one")
 	if err != nil || f.Size != 3 || f.Hash != storage.Hash([]byte("one")) || f.Type != "text/plain" {

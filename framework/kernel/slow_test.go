@@ -77,7 +77,7 @@ func TestManyObjectsStayWithinBudget(t *testing.T) {
 			t.Fatalf("object %d: %q, %v", i, r.Body, err)
 		}
 	}
-	until(t, "the cache is within its budget", func() bool { _, all := s.Warm(numbered(0)); return all <= budget })
+	until(t, "the cache is within its budget", func() bool { _, all := s.Warm(numbered(0)); return all <= budget+smallObject })
 	if warm, all := s.Warm(numbered(0)); warm || all == 0 {
 		t.Errorf("first object warm = %v, cache size = %d; want a cold object and a nonempty cache", warm, all)
 	}

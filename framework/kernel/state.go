@@ -57,34 +57,35 @@ func (tx *transaction) SetWithTTL(key string, value []byte, ttl time.Duration) e
 func (tx *transaction) Delete(key string) error { return tx.writeWithExpiry(key, nil, time.Time{}) }
 
 // writeWithExpiry is like write, but also writes the key's expiration time. The zero time makes the key permanent.
+// The write must not grow the state beyond Limits.State or, if it was larger, beyond its size when the transaction began.
 func (tx *transaction) writeWithExpiry(key string, value []byte, expires time.Time) (err error) {
+	state := &tx.live().state
+	size := state.Bytes()
 	if !expires.IsZero() {
 		err = tx.write(keyspace.Expiry+key, memtable.ExpiryValue(expires))
-	} else if !tx.live().state.Expires(key).IsZero() {
+	} else if !state.Expires(key).IsZero() {
 		err = tx.write(keyspace.Expiry+key, nil)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = tx.write(key, value)
 	}
-	return tx.write(key, value)
+	began, _ := tx.touched.Before(state)
+	if limit := int64(tx.o.d.Limits.State); err == nil && state.Bytes() > max(limit, began, size) {
+		return errs.New(errs.Limit, "state_limit",
+			"The state of %q would exceed its limit of %s. Delete data, or raise limits.state.", tx.o.id, textutil.Size(limit))
+	}
+	return err
 }
 
-// write is like writeUnlimited, but counts the change toward the limits. A commit holds only a key's last value, so later
-// changes to the same key count only the difference in size toward Limits.Staged.
+// write is like writeUnlimited, but counts the change toward Limits.Staged. A commit holds only a key's last value, so
+// later changes to the same key count only the difference in size.
 func (tx *transaction) write(key string, value []byte) error {
 	old, first := tx.writeUnlimited(key, value)
 	staged := len(value) - len(old)
 	if first {
 		staged = len(key) + len(value) + ChangeOverhead
 	}
-	if err := tx.charge(staged); err != nil {
-		return err
-	}
-	if limit := tx.o.d.Limits.State; value != nil && tx.live().state.Bytes() > int64(limit) {
-		return errs.New(errs.Limit, "state_limit",
-			"The object's state would exceed its limit of %s. Delete data that is no longer needed.", textutil.Size(int64(limit)))
-	}
-	return nil
+	return tx.charge(staged)
 }
 
 // writeUnlimited sets a key, or deletes the key if value is nil. It returns the previous value, and reports whether this is

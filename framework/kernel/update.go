@@ -102,7 +102,7 @@ func (t Tx) File(ctx context.Context, name string) (f storage.File, exists bool,
 
 // EachFile calls yield for each file in name order, until yield returns false. yield must not change any file.
 func (t Tx) EachFile(ctx context.Context, yield func(storage.File) bool) error {
-	return t.tx.EachFile(ctx, yield)
+	return t.tx.EachFile(ctx, "", yield)
 }
 
 // PutFile turns an upload into a file. It returns an error if that would exceed a limit.

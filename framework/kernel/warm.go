@@ -12,12 +12,16 @@ const warmOverhead = 1 << 10
 
 // warmCache is an LRU cache of warm objects. While their total memory exceeds the budget, the cache evicts idle objects,
 // making them cold. An object is idle if no call is running or queued and storage has processed all of the object's commits.
+//
+// The largest object does not count toward the budget. Otherwise, an object that exceeds the budget would be loaded for every call.
 type warmCache struct {
 	budget int
 
 	mu    sync.Mutex
 	bytes int       // total size of the warm objects, each measured when it was last idle
 	all   list.List // *object values, least recently used first
+
+	largest *object // the heaviest object, or nil; if it shrinks, another object replaces it when that one is next counted
 }
 
 // weigh returns the object's approximate memory use in bytes. The caller holds o.mu, and the object has no worker.
@@ -54,6 +58,19 @@ func (w *warmCache) count(o *object) {
 	n := o.weigh()
 	w.bytes += n - o.weight
 	o.weight, o.large = n, o.vm.VM != nil && o.vm.Size() > model.SmallVM
+	w.compare(o)
+}
+
+// compare records o as the largest object unless another one is heavier. The caller holds w.mu.
+func (w *warmCache) compare(o *object) {
+	if w.largest == nil || o.weight >= w.largest.weight {
+		w.largest = o
+	}
+}
+
+// exceeds reports whether the objects other than the largest use more than budget bytes. The caller holds w.mu.
+func (w *warmCache) exceeds(budget int) bool {
+	return w.largest != nil && w.bytes-w.largest.weight > budget
 }
 
 // trim evicts objects until the cache is within its budget or no idle object remains. The caller must not hold any lock.
@@ -80,7 +97,7 @@ func (w *warmCache) cool(o *object) bool {
 func (w *warmCache) oldest(large bool) *object {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for at := w.all.Front(); at != nil && (large || w.bytes > w.budget); at = at.Next() {
+	for at := w.all.Front(); at != nil && (large || w.exceeds(w.budget)); at = at.Next() {
 		if o, _ := at.Value.(*object); o.large || !large {
 			w.remove(o)
 			return o
@@ -106,6 +123,11 @@ func (w *warmCache) drop(o *object) {
 	defer w.mu.Unlock()
 	w.remove(o)
 	w.count(o)
+	if w.largest == o {
+		for at := w.all.Front(); at != nil; at = at.Next() {
+			w.compare(at.Value.(*object))
+		}
+	}
 }
 
 // Shed evicts the least recently used idle object whose VM is larger than model.SmallVM, and reports whether such an

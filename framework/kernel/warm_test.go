@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
@@ -17,6 +19,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
+
+// smallObject is an upper bound on the memory, in bytes, of a warm object that has little state.
+const smallObject = 64 << 10
 
 func numbered(i int) id.Object { return id.Object(fmt.Sprintf("o%05d", i)) }
 
@@ -51,7 +56,7 @@ func TestLRUEviction(t *testing.T) {
 	probe.mustCount(t, "a", "PUT")
 	until(t, "the object is idle", func() bool { warm, _ := probe.Warm("a"); return warm })
 	_, one := probe.Warm("a")
-	limits.Warm = 3*one + one/2
+	limits.Warm = 2*one + one/2 // three objects fit, because the largest does not count
 
 	s := newStation(t, limits, nil)
 	for _, n := range []id.Object{"a", "b", "c", "d"} {
@@ -66,12 +71,48 @@ func TestLRUEviction(t *testing.T) {
 	}
 }
 
+// TestLargestObjectStaysWarm checks that an object that exceeds the budget stays warm while small objects are called, until
+// another such object needs the room.
+func TestLargestObjectStaysWarm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limits := kernel.DefaultLimits()
+		limits.Warm = 3 * smallObject
+		s := newStation(t, limits, nil)
+		s.put(t, "large", `function GET() for i = 1, 6 do state.set("k" .. i, ("x"):rep(1e5)) end end`)
+		s.put(t, "medium", `function GET() for i = 1, 4 do state.set("k" .. i, ("x"):rep(1e5)) end end`)
+		s.put(t, "small", counter)
+		for _, name := range []id.Object{"medium", "small"} {
+			synctest.Wait()
+			s.Cool(name)
+		}
+		for i, step := range []struct{ call, warm string }{
+			{"large", "large"},
+			{"small", "large small"},
+			{"large", "large small"},
+			{"small", "large small"},
+			{"medium", "medium small"},
+			{"medium", "medium small"},
+			{"large", "large"},
+		} {
+			if _, err := s.call(id.Object(step.call), "GET"); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			for _, name := range []string{"large", "medium", "small"} {
+				if warm, _ := s.Warm(id.Object(name)); warm != strings.Contains(step.warm, name) {
+					t.Errorf("after step %d (%s): %s is warm: %v; want the warm objects %s", i, step.call, name, warm, step.warm)
+				}
+			}
+		}
+	})
+}
+
 // TestUnacknowledgedCommitsKeepAnObjectWarm checks that an object with unacknowledged commits is never evicted, because the
 // changes exist only in memory.
 func TestUnacknowledgedCommitsKeepAnObjectWarm(t *testing.T) {
 	g := newGate()
 	limits := kernel.DefaultLimits()
-	limits.Warm = 0
+	limits.Warm = -1 // evicts even the largest object
 	s := newStation(t, limits, func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	s.put(t, "c", counter)
 	first := s.start("c", "GET")
@@ -144,5 +185,5 @@ func TestNothingIsLostByEviction(t *testing.T) {
 		}
 	}
 	_, all := s.Warm(numbered(0))
-	until(t, "the cache is within its budget", func() bool { _, all = s.Warm(numbered(0)); return all <= limits.Warm })
+	until(t, "the cache is within its budget", func() bool { _, all = s.Warm(numbered(0)); return all <= limits.Warm+smallObject })
 }

@@ -62,7 +62,7 @@ func FillErrorPage(template string, values []model.Field, limits Limits) ([]byte
 		L.Call(2, 1)
 		page := L.Get(-1).String()
 		if len(page) > limits.Response {
-			return nil, errs.New(errs.Limit, "response_limit", "The page exceeds the size limit of %s.",
+			return nil, errs.New(errs.Limit, "response_limit", "The page exceeds the size limit of %s (limits.response_size).",
 				textutil.Size(int64(limits.Response)))
 		}
 		return []byte(page), nil

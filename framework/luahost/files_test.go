@@ -36,9 +36,9 @@ func (f *fakeFiles) File(ctx context.Context, name string) (storage.File, bool, 
 	return g, ok, f.enter(ctx)
 }
 
-func (f *fakeFiles) EachFile(ctx context.Context, yield func(storage.File) bool) error {
+func (f *fakeFiles) EachFile(ctx context.Context, from string, yield func(storage.File) bool) error {
 	for _, name := range slices.Sorted(maps.Keys(f.files)) {
-		if !yield(f.files[name]) {
+		if name >= from && !yield(f.files[name]) {
 			break
 		}
 	}

@@ -15,15 +15,15 @@ import (
 func TestGeneratedDocs(t *testing.T) {
 	l := DefaultLimits()
 	docstest.Limits(t, "execution", []docstest.Limit{
-		{"Steps per call", docstest.Count(l.Steps), "`step_limit` (500)"},
-		{"Memory per script", docstest.Size(l.Memory), "`memory_limit` (500)"},
+		{"Steps per call", docstest.Count(l.Steps) + ", or more if `limits.call_time` is raised", "`step_limit` (500)"},
+		{"Memory per script", docstest.Size(l.Memory) + " (`limits.script_memory`)", "`memory_limit` (500)"},
 		{"Items in a list", docstest.Count(engine.MaxItems), "`memory_limit` (500)"},
 		{"Nested function calls", docstest.Count(engine.MaxCallDepth), "`recursion_limit` (500)"},
 		{"Values on the stack", docstest.Count(engine.MaxStackValues), "`recursion_limit` (500)"},
 		{"Unfinished coroutines", docstest.Count(l.Coroutines), "`coroutine_limit` (500)"},
 		{
 			"Memory of all scripts on a station, beyond the first " + docstest.Size(model.SmallVM) + " of each",
-			docstest.Size(DefaultBudget), "`station_memory` (429)",
+			docstest.Size(DefaultBudget) + ", or twice `limits.script_memory` if that is more", "`station_memory` (429)",
 		},
 		{
 			"Calls on a station that are waiting for a password hash",
@@ -31,12 +31,12 @@ func TestGeneratedDocs(t *testing.T) {
 		},
 	})
 	docstest.Limits(t, "values", []docstest.Limit{
-		{"Response body", docstest.Size(l.Response), "`response_limit` (500)"},
+		{"Response body", docstest.Size(l.Response) + " (`limits.response_size`)", "`response_limit` (500)"},
 		{"Response headers", docstest.Size(l.Header), "`response_limit` (500)"},
 		{"Request passed to `objects.call`, as JSON", docstest.Size(l.Request), "`request_limit` (500)"},
 		{"State key", docstest.Size(l.Key), "`key_limit` (500)"},
 		{"State value, as JSON", docstest.Size(l.Value), "`value_limit` (500)"},
-		{"File read with `files.get`", docstest.Size(l.Memory), "`file_read_limit` (500)"},
+		{"File read with `files.get`", docstest.Size(l.Memory) + " (`limits.script_memory`)", "`file_read_limit` (500)"},
 		{"Log message", docstest.Size(l.Message), "`log_message_limit` (500)"},
 		{"Log entry, including its message and fields", docstest.Size(l.Entry), "`log_entry_limit` (500)"},
 	})

@@ -30,6 +30,9 @@ func (t *Table[R]) Get(name string) (r R, ok bool) { return t.rows.Get(name) }
 // All calls yield for each row in name order, until yield returns false. yield must not change the table.
 func (t *Table[R]) All(yield func(name string, r R) bool) { t.rows.Scan(yield) }
 
+// From is like All, but starts at the given name.
+func (t *Table[R]) From(name string, yield func(name string, r R) bool) { t.rows.Ascend(name, yield) }
+
 // Len returns the number of rows.
 func (t *Table[R]) Len() int { return t.rows.Len() }
 

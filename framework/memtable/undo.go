@@ -5,12 +5,16 @@ type Rows[R Row] interface {
 	Get(name string) (R, bool)
 	Put(name string, r R) R
 	Remove(name string) R
+	Len() int
+	Bytes() int64
 }
 
 // UndoLog records the rows that a transaction has changed, with their previous values. The zero value is an empty log.
 type UndoLog[R Row] struct {
 	Changes []Change[R]     // in the order of each row's first change
 	index   map[string]bool // the names in Changes; nil while there are few
+	bytes   int64           // size of the table before the first change
+	rows    int             // length of the table before the first change
 }
 
 // Change is a row's condition before a transaction.
@@ -31,6 +35,7 @@ func (u *UndoLog[R]) Touch(t Rows[R], name string) bool {
 	} else if u.index[name] {
 		return false
 	}
+	u.bytes, u.rows = u.Before(t)
 	old, had := t.Get(name)
 	u.Changes = append(u.Changes, Change[R]{name, had, old})
 	if len(u.Changes) == 16 {
@@ -42,6 +47,14 @@ func (u *UndoLog[R]) Touch(t Rows[R], name string) bool {
 		u.index[name] = true
 	}
 	return true
+}
+
+// Before returns the size and length that the table had before the transaction.
+func (u *UndoLog[R]) Before(t Rows[R]) (bytes int64, rows int) {
+	if len(u.Changes) == 0 {
+		return t.Bytes(), t.Len()
+	}
+	return u.bytes, u.rows
 }
 
 // Undo restores the previous values and empties the log.

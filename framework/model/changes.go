@@ -72,4 +72,14 @@ type Status struct {
 	Queued  int  // number of calls and changes in the mailbox queue
 	Warm    bool // the state is in memory
 	Retries int  // number of calls rerun after a conflict since the station started
+	Usage   Usage
+}
+
+// Usage is the amount of an object's data that counts toward its limits.
+type Usage struct {
+	HasState  bool  `json:"has_state"` // State is known
+	State     int64 `json:"state"`     // bytes
+	HasFiles  bool  `json:"has_files"` // FileCount and FileBytes are known
+	FileCount int64 `json:"file_count"`
+	FileBytes int64 `json:"file_bytes"`
 }

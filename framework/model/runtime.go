@@ -70,9 +70,9 @@ type Object interface {
 	// File returns a file's metadata. Staged files are included.
 	File(ctx context.Context, name string) (f storage.File, ok bool, err error)
 
-	// EachFile calls yield for the files in the byte order of their names, until yield returns false. yield must not
-	// change any file.
-	EachFile(ctx context.Context, yield func(f storage.File) bool) error
+	// EachFile calls yield for the files in the byte order of their names, starting at the name from, until yield
+	// returns false. yield must not change any file.
+	EachFile(ctx context.Context, from string, yield func(f storage.File) bool) error
 
 	// ReadFile returns the content of an existing file.
 	ReadFile(ctx context.Context, name string) ([]byte, error)

@@ -35,12 +35,16 @@ func (v *Views) Summary(ctx context.Context) health.Summary {
 	return s
 }
 
-// Watch starts sampling the CPU load and, if there are recipients, sending alerts. Call it once, before serving PeerHandlers.
-// The returned stop function cancels both tasks and waits for them to finish.
+// Watch starts sampling the CPU load, saving the objects' usage and, if there are recipients, sending alerts. Call it once, before
+// serving PeerHandlers. The returned stop function cancels these tasks and waits for them to finish.
 func (v *Views) Watch(ctx context.Context, recipients []string, delay time.Duration, sending outgoing.Settings) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
 	tasks.Go(func() { v.Machine.Watch(ctx) })
+	if v.Data != "" {
+		saved := v.restoreUsage()
+		tasks.Go(func() { v.saveUsage(ctx, saved) })
+	}
 	if len(recipients) > 0 && !sending.Off {
 		v.alerts = alert.New(alert.Options{
 			Station:   v.Station,
@@ -101,6 +105,7 @@ func (v *Views) localReasons(ctx context.Context) []health.Reason {
 	}
 	all = append(all, health.BusyReasons(v.Machine.Busy(ctx))...)
 	all = append(all, v.callReasons()...)
+	all = append(all, v.usageReasons()...)
 	for _, check := range v.Checks {
 		all = append(all, check(ctx)...)
 	}

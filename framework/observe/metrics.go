@@ -29,7 +29,7 @@ func (v *Views) Metrics(ctx context.Context) ([]byte, error) {
 		{"station_vms", "Number of cached or running Lua VMs.", load.VMs},
 		{"station_commits_pending_bytes", "Size in bytes of the commits that storage has not acknowledged yet.", load.PendingBytes},
 		{"station_warm_bytes", "Memory used by the state and VMs of warm objects, in bytes.", load.Warm},
-		{"station_warm_limit_bytes", "Memory limit for warm objects in bytes. Above it, idle objects are evicted.", v.Kernel.Limits.Warm},
+		{"station_warm_limit_bytes", "Memory budget for warm objects in bytes, not counting the largest object.", v.Kernel.Limits.Warm},
 		{"station_listeners", "Number of clients that are receiving live updates.", v.Listeners.Open()},
 		{"station_listeners_limit", "Maximum number of clients that can receive live updates.", v.Listeners.Limit()},
 		{"station_script_memory_bytes", "Bytes in use from the memory budget shared by all scripts.", int(v.Budget.Used())},
@@ -37,6 +37,7 @@ func (v *Views) Metrics(ctx context.Context) ([]byte, error) {
 	} {
 		p.Gauge(g.name, g.help, float64(g.value))
 	}
+	v.addUsageMetrics(&p)
 	v.Cluster.AddMetrics(&p)
 	health.Measure(ctx, v.Plugins.Reports(ctx), v.Log, &p)
 	return p.Text()

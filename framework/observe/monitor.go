@@ -37,6 +37,7 @@ type monitored struct {
 	version  atomic.Uint64
 	calls    atomic.Uint64
 	recorded recorder.List
+	fallback atomic.Pointer[model.Usage] // see usage.go; nil if there is none
 }
 
 var _ kernel.Observer = (*Monitor)(nil)

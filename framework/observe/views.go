@@ -23,11 +23,12 @@ import (
 type Options struct {
 	Station id.Station
 	Version string // version of the station binary
-	Data    string // the data folder; if empty, free disk space is not checked
+	Data    string // the data folder; if empty, free disk space is not checked and usage is not saved
 	Log     *slog.Logger
 
 	Monitor   *Monitor
 	Kernel    *kernel.Dispatcher
+	Store     Store
 	Budget    *luahost.Budget
 	Machine   *health.Machine
 	Plugins   Plugins

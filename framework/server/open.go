@@ -30,6 +30,7 @@ type Store interface {
 	kernel.Store
 	sources.Store
 	api.Store
+	observe.Store
 }
 
 // Server owns the running parts of a station.
@@ -218,6 +219,7 @@ func (s *Server) createViews() {
 		Log:       s.log,
 		Monitor:   s.Monitor,
 		Kernel:    s.Kernel,
+		Store:     s.store,
 		Budget:    s.budget,
 		Machine:   s.machine,
 		Plugins:   s.Plugins,

@@ -23,7 +23,7 @@ func (b *fixture) draft(object id.Object, text string, files map[string]string) 
 	vm, err := s.Script.Load(nil)
 	b.must(err)
 	defer vm.Close()
-	r, err := vm.Call(b.t.Context(), kernel.NewScratch(b.limits), model.Request{Call: model.Call{Object: object, Method: "GET"}})
+	r, err := vm.Call(b.t.Context(), kernel.NewScratch("a", b.limits), model.Request{Call: model.Call{Object: object, Method: "GET"}})
 	b.must(err)
 	return string(r.Body)
 }

@@ -9,7 +9,10 @@ import (
 // TestGeneratedDocs checks the documented limits on tests, dry runs, exports and imports.
 func TestGeneratedDocs(t *testing.T) {
 	docstest.Limits(t, "operations", []docstest.Limit{
-		{"Time for all tests of a script, including waiting", docstest.Duration(TestTime), "The remaining tests fail with `not_run`"},
+		{
+			"Time for all tests of a script, including waiting",
+			docstest.Duration(TestTime) + ", or `limits.call_time` if that is longer", "The remaining tests fail with `not_run`",
+		},
 		{"Scripts whose tests run concurrently", docstest.Count(TestRuns), "Further requests wait"},
 		{"Concurrent dry runs", "Half the number of CPUs", "Further requests wait"}, // maxDryRuns depends on the machine
 		{"Concurrent exports", docstest.Count(MaxExports), "`busy` (429)"},

@@ -43,7 +43,7 @@ func (o *Manager) loadDraft(ctx context.Context, p Publication) (s Served, err e
 }
 
 func (o *Manager) test(ctx context.Context, s Served) (scripttest.Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, TestTime)
+	ctx, cancel := context.WithTimeout(ctx, max(TestTime, s.Script.Limits.Time))
 	defer cancel()
 	select {
 	case o.testRuns <- struct{}{}:

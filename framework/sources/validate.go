@@ -105,8 +105,8 @@ func (e *validator) State(c storage.StateChange) error {
 	}
 	*size += memtable.KeyBytes(len(c.Key), len(c.Value))
 	if limit := e.o.Kernel.Limits.State; *size > limit {
-		return importTooLarge("The state in the archive exceeds the limit of %s, which applies separately to live and deleted keys.",
-			textutil.Size(int64(limit)))
+		return importTooLarge("The state of %q would exceed its limit of %s, which applies separately to live and deleted keys. "+
+			"Raise limits.state to import it.", e.object, textutil.Size(int64(limit)))
 	}
 	return checkStamp(c.Stamp, "key", c.Key)
 }
@@ -141,11 +141,14 @@ func (e *validator) File(f storage.File, content io.Reader) error {
 	e.bytes += f.Size
 	switch l := e.o.Kernel.Limits; {
 	case f.Size > l.File:
-		return importTooLarge("The file %q is %d bytes long, which exceeds the limit of %s.", f.Name, f.Size, textutil.Size(l.File))
+		return importTooLarge("The file %q is %d bytes long, which exceeds the limit of %s. Raise limits.file_size to import it.",
+			f.Name, f.Size, textutil.Size(l.File))
 	case e.bytes > l.Files:
-		return importTooLarge("The files in the archive exceed the total limit of %s for one object.", textutil.Size(l.Files))
+		return importTooLarge("The files of %q would exceed their limit of %s. Raise limits.total_file_size to import them.",
+			e.object, textutil.Size(l.Files))
 	case e.count > l.FileCount:
-		return importTooLarge("The archive exceeds the limit of %d files for one object.", l.FileCount)
+		return importTooLarge("The object %q would exceed its limit of %d files. Raise limits.file_count to import it.",
+			e.object, l.FileCount)
 	}
 	_, err := io.Copy(io.Discard, content) // the content is verified only when read to the end
 	return err

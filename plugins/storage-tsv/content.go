@@ -87,6 +87,7 @@ func (s *Store) flushFiles(o *object, pending []change) error {
 	if err := s.flushLines(o, fileKind, b); err != nil {
 		return err
 	}
+	s.indexes.appended(o, len(b), newest)
 	err := s.compactIndex(o)
 	if _, ok := errors.AsType[vfs.SyncError](err); ok || err == nil {
 		return err
@@ -152,6 +153,7 @@ func (s *Store) compactIndex(o *object) error {
 	o.indexed = 2 * int64(len(b))
 	o.touched[fileKind].names = true
 	s.damage.forget(t.name)
+	s.indexes.forget(o)
 	return vfs.Replace(s.fs, t.name, b, false)
 }
 
@@ -242,6 +244,7 @@ func (s *Store) wipeFiles(o *object, older, pending []change) error {
 		o.touched[fileKind].names = true
 	}
 	o.indexed = 0
+	s.indexes.forget(o)
 	for _, n := range []string{index.name, index.name + ".tmp"} {
 		if err := s.drop(o, n, &o.touched[fileKind]); err != nil {
 			return err

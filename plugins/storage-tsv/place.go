@@ -48,6 +48,7 @@ func (in *importer) commit() error {
 	defer s.rowsMu.Unlock()
 	s.uploads.preparing.Lock() // stops an upload from creating a folder at a rename target
 	defer s.uploads.preparing.Unlock()
+	s.indexes.forget(o)
 	if err := in.clear(); err != nil {
 		return err
 	}

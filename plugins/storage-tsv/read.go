@@ -223,16 +223,20 @@ func (s *Store) versionText(o *object, incarnation uint64, v *storage.Version) (
 // commits.
 func (s *Store) Files(_ context.Context, q storage.FilesQuery) (list []storage.File, err error) {
 	return reading(s, "storage.Files", q.Object, storage.CheckLimit(q.Limit), func(o *object) ([]storage.File, error) {
-		o.files.Lock() // excludes a concurrent flush
-		v := o.snapshot()
-		files, err := s.listFiles(o.table(fileKind), &v)
-		o.files.Unlock()
-		for _, g := range files {
-			if g.Name > q.After && strings.HasPrefix(g.Name, q.Prefix) && (q.Tombstones || !g.Deleted) && len(list) < q.Limit {
-				list = append(list, g.File)
-			}
+		files, v, err := s.currentFiles(o)
+		if err != nil {
+			return nil, err
 		}
-		return list, err
+		files.Ascend(max(q.Prefix, q.After), func(name string, f storage.File) bool {
+			if !strings.HasPrefix(name, q.Prefix) {
+				return false
+			}
+			if name != q.After && (!f.Deleted || q.Tombstones && !v.forgot(true, f.Stamp)) {
+				list = append(list, f)
+			}
+			return len(list) < q.Limit
+		})
+		return list, nil
 	})
 }
 
@@ -312,15 +316,11 @@ func (s *Store) openFile(o *object, name string) (g storage.File, c vfs.File, er
 	if !v.onDisk {
 		return g, nil, nil
 	}
-	err = s.eachRow(o.table(fileKind), true, func(r row) (bool, error) {
-		f, ok := text.ParseFile(r.cols)
-		if ok && f.Name == name {
-			g = f
-			return true, io.EOF
-		}
-		return ok, nil
-	})
-	if err = vfs.UnlessMissing(err); err == nil && g.Hash != "" {
+	files, err := s.fileIndex(o)
+	if err != nil {
+		return g, nil, err
+	}
+	if g, _ = files.Get(name); g.Hash != "" {
 		c, err = s.openBytes(o, &storage.FileChange{File: g})
 	}
 	return g, c, err

@@ -93,6 +93,7 @@ type Store struct {
 	bootNamed uint64             // highest boot number in this station's committed log entries; guarded by journalMu
 
 	uploads uploads
+	indexes indexCache
 
 	journalMu sync.Mutex
 }

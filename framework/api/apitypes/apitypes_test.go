@@ -59,7 +59,7 @@ func TestEncoding(t *testing.T) {
 	}
 }
 
-// TestLargeStateAllocations checks that encoding an object's state, which can be up to 64 MiB, does not allocate many times
+// TestLargeStateAllocations checks that encoding an object's state, which can be very large, does not allocate many times
 // that amount of memory.
 func TestLargeStateAllocations(t *testing.T) {
 	const keys, valueSize = 256, 16 << 10

@@ -32,7 +32,7 @@ func (s State) MarshalJSON() ([]byte, error) {
 	for _, member := range s {
 		size += len(member.Key) + len(member.Value) + len("\"\"\n:\n,")
 	}
-	b := bytes.NewBuffer(make([]byte, 0, size)) // an object's state can be up to 64 MiB, so avoid growing the buffer
+	b := bytes.NewBuffer(make([]byte, 0, size)) // an object's state can be very large, so avoid growing the buffer
 	enc := newEncoder(b)
 	b.WriteByte('{')
 	for i, member := range s {

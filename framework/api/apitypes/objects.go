@@ -115,6 +115,15 @@ type ObjectStatus struct {
 	Home      id.Station `json:"home"`
 	HomeSince Time       `json:"home_since,omitzero"`
 	Replicas  []Replica  `json:"replicas"` // one entry for each of the other stations
+
+	// Usage is keyed by the name of the limit's setting: state, file_count or total_file_size. Unknown values are omitted.
+	Usage map[string]Usage `json:"usage"`
+}
+
+// Usage reports how much of a limit an object uses, in bytes or files.
+type Usage struct {
+	Used  int64 `json:"used"` // can exceed the limit, for example after the limit was lowered
+	Limit int64 `json:"limit"`
 }
 
 // Replica reports how far an object's replica on another station lags behind.

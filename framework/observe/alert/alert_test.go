@@ -229,6 +229,35 @@ func TestAlerts(t *testing.T) {
 	})
 }
 
+// TestFullObject checks that an almost full object is reported while it is only a warning, and again when it becomes critical.
+func TestFullObject(t *testing.T) {
+	withFixture(t, func(w *fixture) {
+		fill := func(percent int64) {
+			r := health.FullReason("club", []health.Usage{{Setting: health.LimitState, Used: percent << 20, Limit: 100 << 20}})
+			w.mu.Lock()
+			w.problems = []health.Reason{r}
+			w.mu.Unlock()
+			time.Sleep(time.Hour)
+			synctest.Wait()
+		}
+		const full = "s1: The object club is running out of space."
+		w.start("s1")
+		fill(80)
+		fill(94)
+		w.want(full)
+		fill(95)
+		w.want(full, full)
+		w.pass(time.Hour)
+		w.want(full, full, resolved)
+		w.in.mu.Lock()
+		defer w.in.mu.Unlock()
+		const want = "The object club uses 80% of its limit of 100 MiB for state. Delete data, or raise limits.state."
+		if !strings.Contains(w.in.chat[0], want) {
+			t.Errorf("unexpected chat message %q", w.in.chat[0])
+		}
+	})
+}
+
 // TestFlapping checks that an intermittent problem is reported once, or never if each episode is short.
 func TestFlapping(t *testing.T) {
 	withFixture(t, func(w *fixture) {

@@ -18,7 +18,7 @@ const (
 	between = 15 * time.Minute
 )
 
-// Memory records the critical problems and which of them have been reported. A Memory is immutable.
+// Memory records the problems that trigger alerts, and which of them have been reported. A Memory is immutable.
 type Memory struct {
 	Judged   time.Time          `json:"judged"`           // time of the last check; the most recent Memory wins
 	Alarmed  time.Time          `json:"alarmed,omitzero"` // time of the last alert; zero once all problems were reported as resolved
@@ -37,7 +37,14 @@ type message struct {
 	about       []string // keys of Memory.Problems; empty if the message says that all problems are resolved
 }
 
-func keyOf(r *health.Reason) string { return string(r.Kind) + " " + health.Subject(r) }
+// keyOf returns a problem's key in Memory.Problems. A warning has its own key, so that another alert is sent if it becomes critical.
+func keyOf(r *health.Reason) string {
+	key := string(r.Kind) + " " + health.Subject(r)
+	if r.Grade != health.Critical {
+		key += " " + string(r.Grade)
+	}
+	return key
+}
 
 // renameOldKinds updates the keys that were stored before two kinds of problem were renamed, so that their alerts are not sent again.
 func (m *Memory) renameOldKinds() {
@@ -60,7 +67,7 @@ func (m Memory) evaluate(now time.Time, s *health.Summary, delay time.Duration) 
 	blind := now.Sub(m.Judged) > takeover // after a gap in the checks, the duration of each problem is unknown
 	var fresh, rest []health.Reason
 	for _, r := range s.Reasons {
-		if r.Grade != health.Critical {
+		if !r.Alerts() {
 			rest = append(rest, r)
 			continue
 		}

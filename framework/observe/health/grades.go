@@ -44,6 +44,10 @@ func (r *Reason) Text() string {
 	return r.Problem + " " + r.Advice
 }
 
+// Alerts reports whether the problem triggers an alert. An almost full object does so before the problem is critical, because the
+// operator needs time to make room.
+func (r *Reason) Alerts() bool { return r.Grade == Critical || r.Kind == ReasonFull }
+
 // ReasonKind classifies a health problem.
 type ReasonKind string
 
@@ -53,6 +57,7 @@ const (
 	ReasonDisk     ReasonKind = "disk"        // the disk is almost full
 	ReasonStation  ReasonKind = "station"     // a station does not respond
 	ReasonCluster  ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate
+	ReasonFull     ReasonKind = "full"        // an object's state or files are close to a limit
 	ReasonErrors   ReasonKind = "errors"      // calls to an object are failing
 	ReasonJobs     ReasonKind = "jobs"        // an object's jobs have failed permanently
 	ReasonEmails   ReasonKind = "email"       // the station refused to send an object's emails

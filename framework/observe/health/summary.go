@@ -20,6 +20,7 @@ var phrases = []struct {
 	{ReasonDisk, "the disk on %s is almost full", "the disks on %d stations are almost full"},
 	{ReasonStation, "the station %s is not responding", "%d stations are not responding"},
 	{ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},
+	{ReasonFull, "the object %s is running out of space", "%d objects are running out of space"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
 	{ReasonJobs, "a job for %s has failed permanently", "jobs for %d objects have failed permanently"},
 	{ReasonEmails, "emails from %s were not sent", "emails from %d objects were not sent"},

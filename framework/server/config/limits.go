@@ -40,7 +40,8 @@ var limitSettings = plugin.Schema{
 		Doc: "The maximum size of one object's state. An object keeps its whole state in memory while it is warm.",
 	},
 	{
-		Name: "file_count", Type: plugin.Integer, Default: strconv.Itoa(kernel.DefaultLimits().FileCount), Min: 1, Max: 1_000_000,
+		Name: "file_count", Type: plugin.Integer, Default: strconv.Itoa(kernel.DefaultLimits().FileCount),
+		Min: 1, Max: 300_000, // a new replica receives the list of all files in one message
 		Doc: "The maximum number of files in one object.",
 	},
 	{
@@ -68,7 +69,7 @@ var limitSettings = plugin.Schema{
 	{
 		Name: "warm_memory", Type: plugin.String, Default: sizeText(kernel.DefaultLimits().Warm),
 		Doc: "The memory budget for warm objects, not counting the largest one. " +
-			"Above the budget, the station unloads the objects that were used least recently.",
+			"Above the budget, the station evicts the objects that were used least recently.",
 	},
 	{
 		Name: "listeners", Type: plugin.Integer, Default: strconv.Itoa(events.DefaultLimits().Total), Min: 1, Max: 500_000,
@@ -87,7 +88,7 @@ var sizeRanges = map[string]struct{ min, max int64 }{
 	"file_size":       {1 << 10, 1 << 40},
 	"total_file_size": {1 << 10, 1 << 50},
 	"script_memory":   {2 << 20, 1 << 30},
-	"response_size":   {1 << 10, 32 << 20}, // a response is held in memory, and travels between stations in one message
+	"response_size":   {64 << 10, 32 << 20}, // a response is held in memory, and travels between stations in one message
 	"warm_memory":     {1 << 20, min(1<<40, math.MaxInt)},
 }
 

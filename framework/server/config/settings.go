@@ -60,7 +60,7 @@ var stationSettings = plugin.Schema{
 	},
 	{
 		Name: "alert_delay_seconds", Type: plugin.Integer, Default: "60", Min: 10, Max: 3600,
-		Doc: "How long a problem must stay critical before an alert is sent.",
+		Doc: "How long a problem must last before an alert is sent.",
 	},
 	{
 		Name: "no_jobs", Type: plugin.Bool, Default: "false",

@@ -87,7 +87,7 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 	if over(ctx) { // loading used up the remaining time
 		return result, failed(ctx, &result, notRun())
 	}
-	scratch := kernel.NewScratch(o.Limits)
+	scratch := kernel.NewScratch(o.Object, o.Limits)
 	deadline, _ := ctx.Deadline()
 	begun := time.Now()
 	skipped, reason, err := vm.Test(ctx, scratch, model.Request{

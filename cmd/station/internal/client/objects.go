@@ -198,10 +198,21 @@ func printStatus(c *call) error {
 	r.Add("queued calls", fmt.Sprint(s.Queued))
 	r.Add("in memory", yesNo(s.Warm))
 	r.Add("retried calls", fmt.Sprint(s.Retries))
+	r.Add("state size", usageText(s.Usage["state"], cli.Size))
+	r.Add("files", usageText(s.Usage["file_count"], func(n int64) string { return fmt.Sprint(n) }))
+	r.Add("size of files", usageText(s.Usage["total_file_size"], cli.Size))
 	for _, replica := range s.Replicas {
 		r.Add("replica on "+string(replica.StationID), replicaState(replica.MissingCommits))
 	}
 	return r.Flush()
+}
+
+// usageText describes how much of a limit is used. u is zero if the station did not report the usage.
+func usageText(u apitypes.Usage, format func(int64) string) string {
+	if u.Limit == 0 {
+		return "unknown"
+	}
+	return fmt.Sprintf("%s of %s (%d%%)", format(u.Used), format(u.Limit), u.Used*100/u.Limit)
 }
 
 func replicaState(missing *uint64) string {

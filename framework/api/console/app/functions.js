@@ -53,7 +53,7 @@ export default [
 ["time.from","(parts)","Converts date and time fields to Unix seconds. Out-of-range fields carry over."],
 ["files.put","(name, bytes, type?)","Creates or replaces a file from a string or an upload."],
 ["files.get","(name)","Returns a file's contents, or nil if it does not exist."],
-["files.list","()","Lists the files, sorted by name."],
+["files.list","(query?)","Lists the files, sorted by name. With a query, returns up to `limit` files (default 100) and the `after` value for the next page."],
 ["files.delete","(name)","Deletes a file, if it exists."],
 ["files.exists","(name)","Reports whether a file exists."],
 ["files.stat","(name)","Returns a file's metadata, or nil if it does not exist."],

@@ -8,6 +8,7 @@ import { Name, number } from './format.js';
 import { Empty, Icon, Failure, Menu, Loading, lazy, toast, confirmAction, useIsMounted, useLoad } from './ui.js';
 import { Handle } from './resize.js';
 import { tryOpen } from './try.js';
+import { Usage } from './usage.js';
 
 // Tabs, by URL segment.
 const tabs = {
@@ -59,6 +60,7 @@ export function ObjectPage({ id, tab, rest }) {
       <nav class="tabs" aria-label="Object sections">
         ${names.map(name => html`<${Tab} key=${name} id=${id} name=${name} isCurrent=${name === at && !(showsTry && isPhone.value)} />`)}
       </nav>
+      ${(at === 'state' || at === 'files') && html`<${Usage} key=${id} id=${id} tab=${at} />`}
     </header>
     <div class="part" hidden=${showsTry && isPhone.value}>
       ${meta?.source_error && html`<${SourceError} id=${id} error=${meta.source_error} />`}

@@ -11,8 +11,9 @@ import { Empty, Loading, useLoad } from './ui.js';
 const tones = { ok: 'ok', warning: 'warn', critical: 'bad' };
 
 // where returns the page for investigating a problem.
-function where({ kind, object_id }) {
+function where({ kind, object_id, advice }) {
   if (!object_id) return pageOf.stations;
+  if (kind === 'full') return pageOf.object(object_id, advice.includes('limits.state') ? 'state' : 'files');
   const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', jobs: 'jobs', email: 'log' };
   return pageOf.object(object_id, parts[kind]);
 }

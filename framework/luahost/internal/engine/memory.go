@@ -102,7 +102,8 @@ func (vm *VM) walk(next int64) {
 	vm.measure()
 	vm.mem.grown = next
 	if vm.mem.live+next > vm.mem.limit {
-		vm.stop(errs.New(errs.Limit, "memory_limit", "The script exceeded its memory limit of %s.", textutil.Size(vm.mem.limit)))
+		vm.stop(errs.New(errs.Limit, "memory_limit",
+			"The script exceeded its memory limit of %s (limits.script_memory).", textutil.Size(vm.mem.limit)))
 	} else if err := vm.limits.Budget.charge(&vm.mem, false); err != nil {
 		vm.stop(err)
 	}
@@ -197,7 +198,8 @@ func (b *Budget) charge(m *memory, already bool) error {
 			continue
 		}
 		e := errs.New(errs.Busy, "station_memory",
-			"The station's scripts have reached their shared memory limit of %s. Try again later.", textutil.Size(b.limit))
+			"The station's scripts have reached their shared memory limit of %s, which grows with limits.script_memory. Try again later.",
+			textutil.Size(b.limit))
 		e.RetryAfter = time.Second
 		return e
 	}

@@ -85,7 +85,8 @@ func (vm *VM) check() {
 	}
 	m.due = min(m.steps+m.every, m.limit+1)
 	if m.steps > m.limit {
-		vm.stop(errs.New(errs.Limit, "step_limit", "The script exceeded its limit of %d steps.", m.limit))
+		vm.stop(errs.New(errs.Limit, "step_limit",
+			"The script exceeded its limit of %d steps, which grows with limits.call_time.", m.limit))
 		return
 	}
 	vm.noteSteps()
@@ -126,14 +127,16 @@ func (vm *VM) timeoutMessage(now time.Time, allowed time.Duration) string {
 	left, maxTime, idle := allowed.Round(time.Millisecond), m.maxTime.Round(time.Millisecond), m.idle.Round(time.Millisecond)
 	switch ran := now.Sub(m.start) - m.idle; {
 	case vm.ExcludeYields: // a load has a shorter limit, and waiting does not count
+		return fmt.Sprintf("The script ran longer than its time limit of %s.", left)
 	case m.idle > ran:
-		return fmt.Sprintf("The script timed out after spending %s waiting. Its time limit is %s.", idle, left)
+		return fmt.Sprintf("The script timed out after spending %s waiting. Its time limit is %s (limits.call_time).", idle, left)
 	case maxTime-left > ran:
 		return fmt.Sprintf(
-			"The script timed out. The call had waited for other calls, so only %s of its %s time limit remained when the script started.",
+			"The script timed out. The call had waited for other calls, "+
+				"so only %s of its %s time limit remained when the script started (limits.call_time).",
 			left, maxTime)
 	}
-	return fmt.Sprintf("The script ran longer than its time limit of %s.", left)
+	return fmt.Sprintf("The script ran longer than its time limit of %s (limits.call_time).", left)
 }
 
 // canceledError returns the error for a call that the kernel canceled.

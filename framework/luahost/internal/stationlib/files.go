@@ -3,6 +3,7 @@ package stationlib
 import (
 	"cmp"
 	"context"
+	"math"
 	"mime"
 	"strings"
 
@@ -95,22 +96,49 @@ func filesGet(L *lua.LState) int {
 	}
 	if f.Size > int64(s.Limits.Memory) {
 		engine.Abort(L, errs.New(errs.Limit, "file_read_limit",
-			"The file %q (%d bytes) exceeds the script's memory limit of %s. Use files.response to send it without reading it.",
+			"The file %q (%d bytes) exceeds the script's memory limit of %s (limits.script_memory). "+
+				"Use files.response to send it without reading it.",
 			textutil.Clip(f.Name, 64), f.Size, textutil.Size(int64(s.Limits.Memory))))
 	}
 	engine.Reserve(L, int(f.Size))
 	return engine.Return(L, lua.LString(storageOp(L, func(ctx context.Context) ([]byte, error) { return s.Object.ReadFile(ctx, f.Name) })))
 }
 
+// filesList returns all files or, given a query, one page of files and the `after` value for the next page.
 func filesList(L *lua.LState) int {
-	s, rows := during(L, "files"), luavalue.NewArray(L, 0)
-	return engine.Return(L, storageOp(L, func(ctx context.Context) (*lua.LTable, error) {
-		return rows, s.Object.EachFile(ctx, func(f storage.File) bool {
+	s, paged := during(L, "files"), L.Get(1) != lua.LNil
+	prefix, after, limit := "", "", math.MaxInt
+	if paged {
+		q := L.CheckTable(1)
+		onlyOptions(L, "files.list", q, "prefix", "after", "limit")
+		prefix = textOption(L, "files.list", "prefix", q.RawGetString("prefix"))
+		after = textOption(L, "files.list", "after", q.RawGetString("after"))
+		limit = limitOption(L, "files.list", q.RawGetString("limit"))
+	}
+	rows, last, next := luavalue.NewArray(L, 0), "", lua.LNil
+	L.Push(rows)
+	storageOp(L, func(ctx context.Context) (any, error) {
+		return nil, s.Object.EachFile(ctx, max(prefix, after), func(f storage.File) bool {
+			switch {
+			case !strings.HasPrefix(f.Name, prefix):
+				return false
+			case f.Name == after:
+				return true
+			case rows.Len() == limit:
+				next = lua.LString(last)
+				return false
+			}
 			engine.Charge(L, 64)
 			rows.Append(fileRow(L, &f))
+			last = f.Name
 			return true
 		})
-	}))
+	})
+	if !paged {
+		return 1
+	}
+	L.Push(next)
+	return 2
 }
 
 func filesDelete(L *lua.LState) int {

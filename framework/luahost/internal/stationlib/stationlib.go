@@ -132,7 +132,8 @@ func jsonText(L *lua.LState, function string) string {
 	b := s.encode(L, L.CheckAny(1), s.Limits.Memory/2, luavalue.ForOthers, function, "value")
 	if b == nil {
 		engine.Abort(L, errs.New(errs.Limit, "memory_limit",
-			"The script tried to encode more than %s of JSON.", textutil.Size(int64(s.Limits.Memory/2))))
+			"The script tried to encode more than %s of JSON, which is half of limits.script_memory.",
+			textutil.Size(int64(s.Limits.Memory/2))))
 	}
 	s.Encoder.Trim()
 	engine.Reserve(L, len(b))

@@ -1,0 +1,66 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// The settings in the limits block that bound an object's data.
+const (
+	LimitState     = "state"
+	LimitFileCount = "file_count"
+	LimitFileBytes = "total_file_size"
+)
+
+const (
+	// AlmostFull is the fraction of a limit at which an object is reported.
+	AlmostFull = 0.8
+	// criticallyFull is the fraction of a limit at which the problem becomes critical.
+	criticallyFull = 0.95
+)
+
+// Usage is how much of one limit an object uses, in bytes or files. Used can exceed Limit.
+type Usage struct {
+	Setting string
+	Used    int64
+	Limit   int64
+}
+
+// Ratio returns the fraction of the limit that is used.
+func (u Usage) Ratio() float64 { return float64(u.Used) / float64(u.Limit) }
+
+// Percent returns the percentage of the limit that is used, rounded down.
+func (u Usage) Percent() int64 { return u.Used * 100 / u.Limit }
+
+// FullReason reports an object that has reached AlmostFull for at least one of its limits.
+func FullReason(object id.Object, usage []Usage) Reason {
+	r := Reason{Kind: ReasonFull, Grade: Warning, Object: object}
+	var problems, settings []string
+	for _, u := range usage {
+		if u.Ratio() < AlmostFull {
+			continue
+		}
+		if u.Ratio() >= criticallyFull {
+			r.Grade = Critical
+		}
+		r.Weight = max(r.Weight, uint64(u.Percent()))
+		problems = append(problems, fmt.Sprintf("%d%% of its limit of %s", u.Percent(), u.limitText()))
+		settings = append(settings, "limits."+u.Setting)
+	}
+	r.Problem = fmt.Sprintf("The object %s uses %s.", object, strings.Join(problems, " and "))
+	r.Advice = fmt.Sprintf("Delete data, or raise %s.", strings.Join(settings, " and "))
+	return r
+}
+
+func (u Usage) limitText() string {
+	switch u.Setting {
+	case LimitFileCount:
+		return fmt.Sprintf("%d files", u.Limit)
+	case LimitFileBytes:
+		return textutil.Size(u.Limit) + " for files"
+	}
+	return textutil.Size(u.Limit) + " for state"
+}
