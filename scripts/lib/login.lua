@@ -12,9 +12,9 @@
 -- The state holds only hashes of passwords, cookies and links, so reading it is not enough to log in. However, a link that
 -- is sent by email is stored in the data folder as part of that email.
 --
---   login:user:ada                  an account, with its role and the browsers that have logged in
---   login:wrong:1962819             the number of failed logins in a 15-minute period
---   login:wrong:1962819:10.0.0.7    the same, for one IP address
+--   login:user:ada          an account, with its role and the browsers that have logged in
+--   login:wrong             the number of failed logins; expires 15 minutes after the first one
+--   login:wrong:10.0.0.7    the same, for one IP address
 
 local login = {}
 
@@ -27,7 +27,7 @@ local minute, hour, day = 60, 60 * 60, 24 * 60 * 60
 local session_ttl = 30 * day -- counted from the last visit
 local link_ttl = 7 * day
 local max_browsers = 50      -- per account; logging in on another browser logs out the oldest browser
-local period = 15 * minute
+local period = 15 * minute   -- counted from the first failed login
 local max_failures = 10      -- failed logins per period and IP address
 local attack_threshold = 200 -- after this many failed logins in a period, each IP address gets only one attempt
 local max_password = 1024    -- bytes
@@ -156,35 +156,35 @@ local function matches(typed, account, browser, token)
   return typed ~= password and #typed <= max_password and verify(typed, account, browser, token)
 end
 
+-- Removes one attempt from a counter. Unlike state.set, state.update keeps the counter's expiration time.
+local function uncount(key)
+  state.update(key, function(count) return count > 1 and count - 1 or nil end)
+end
+
 route("POST /login", function(request, call)
   check_origin(call)
-  local key, password, now = key_of(request.name), text(request.password), time.now()
+  local key, password = key_of(request.name), text(request.password)
   local browser, account, token = browser_of(call)
   if not account or key_of(account.name) ~= key then browser, account = nil, state.get(key) end
 
-  local all = ("login:wrong:%d"):format(now / period)
+  local all = "login:wrong"
   local own = all .. ":" .. (browser and crypto.sha256(token) or call.ip and network(call.ip) or key) -- Unix sockets have no IP
   local tries = not browser and state.get(all, 0) >= attack_threshold and 1 or max_failures
   if state.get(own, 0) >= tries then
-    local minutes = math.ceil((period - now % period) / minute)
-    local message = ("Too many failed login attempts. Please try again in %d minute%s."):format(minutes, minutes == 1 and "" or "s")
+    local message = ("Too many failed login attempts. Please try again in %d minutes."):format(period / minute)
     return show_form(call, 429, { wrong = message, name = request.name, back = request.back })
   end
 
   -- A failed call also rolls back the attempt counters. So count the attempt and render the error page first: if either step
   -- fails, the password has not been checked yet, and the visitor learns nothing.
-  for _, row in ipairs(state.list{ prefix = "login:wrong:", limit = 10 }) do
-    if row.key < all then state.delete(row.key) end -- left over from an earlier period
-  end
-  local all_before, own_before = state.get(all), state.get(own)
-  state.incr(all)
-  state.incr(own)
+  state.incr(all, 1, { ttl = period })
+  state.incr(own, 1, { ttl = period })
   local values = { wrong = "Incorrect name or password.", name = request.name, back = request.back }
   local page, status, media = show_form(call, 401, values)
   if not matches(password, account, browser, token) then return page, status, media end
 
-  state.set(all, all_before)
-  state.set(own, own_before)
+  uncount(all)
+  uncount(own)
   login.enter(call, request.name, password)
   local back = bounded(request.back) -- local paths only: //example.com and /\example.com lead to other sites
   return nil, 303, { Location = back:find("^/[!-~]*$") and not back:find("^/[/\\]") and back or "/" }

@@ -80,7 +80,23 @@ end
 
 function test_a_correct_password_is_not_counted()
   login.add("ada", "correct horse")
-  assert(enter(visitor(), "ada", "correct horse") == 303 and #state.keys("login:wrong:") == 0)
+  assert(enter(visitor(), "ada", "correct horse") == 303 and #state.keys("login:wrong") == 0)
+end
+
+function test_failed_attempts_expire()
+  login.add("ada", "correct horse")
+  local call = visitor()
+  login.enter(call, "ada", "correct horse")
+  assert(enter(visitor(), "ada", "wrong") == 401)
+  for _ = 1, 9 do assert(enter(call, "ada", "wrong") == 401) end
+  test.advance(10 * 60)
+  assert(enter(visitor(), "ada", "correct horse") == 303)
+  assert(state.get("login:wrong:10.0.0.7") == 1, "a correct password should not reset the counter")
+  assert(enter(call, "ada", "wrong") == 401 and enter(call, "ada", "correct horse") == 429)
+
+  test.advance(5 * 60)
+  assert(#state.keys("login:wrong") == 0, "later attempts should not extend the period")
+  assert(enter(call, "ada", "correct horse") == 303)
 end
 
 function test_passwords_are_normalized()
@@ -109,23 +125,20 @@ function test_a_known_browser_has_its_own_rate_limit()
   repeat
     tries, status = tries + 1, enter(known, "ada", "wrong")
   until status ~= 401
-  assert(status == 429 and tries > 10 and tries < 22, tries) -- up to 20 attempts are allowed if a new period starts during the test
+  assert(status == 429 and tries == 11, tries)
   assert(enter(known, "ada", "correct horse") == 429)
   assert(enter(visitor(), "ada", "correct horse") == 303)
 end
 
 function test_rate_limited_attempts_skip_hashing()
   login.add("ada", "correct horse")
-  local period = time.now() / 900
-  for i = 0, 1 do state.set(("login:wrong:%d:10.0.0.7"):format(period + i), 10) end -- a new period might start during the test
+  state.set("login:wrong:10.0.0.7", 10)
   local before = json.encode(state.all())
   for _ = 1, 200 do assert(enter(visitor(), "ada", "correct horse") == 429) end -- would time out if each attempt hashed a password
   assert(json.encode(state.all()) == before)
 
-  for i = 0, 1 do
-    state.set(("login:wrong:%d"):format(period + i), 200) -- simulate a distributed attack
-    state.set(("login:wrong:%d:10.0.0.8"):format(period + i), 1)
-  end
+  state.set("login:wrong", 200) -- simulate a distributed attack
+  state.set("login:wrong:10.0.0.8", 1)
   local second, first = visitor(), visitor()
   second.ip, first.ip = "10.0.0.8", "10.0.0.9"
   assert(enter(second, "ada", "correct horse") == 429 and enter(first, "ada", "correct horse") == 303)

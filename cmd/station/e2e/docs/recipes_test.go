@@ -156,7 +156,7 @@ func checkMembers(t *testing.T, s *stationtest.Station) {
 	site := stationtest.ExampleSite("members", s.PublicURL)
 	tries := 1
 	for ; stationtest.LogIn(t, site, "ada", "wrong", "2001:db8:0:1::1", "").Status == http.StatusUnauthorized; tries++ {
-		if tries > 20 { // a new 15-minute rate limit window might start during the test
+		if tries > 10 {
 			t.Fatal("login attempts from one address are not rate limited")
 		}
 	}

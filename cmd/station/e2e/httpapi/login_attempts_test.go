@@ -22,7 +22,7 @@ func TestLoginCountsOversizedAttempts(t *testing.T) {
 		form.Set(field, strings.Repeat(`"`, 220_000)) // each quote takes five bytes when escaped
 		header := map[string]string{"X-Forwarded-For": fmt.Sprint("192.0.2.", i)}
 		attempts, status := 0, http.StatusUnauthorized
-		for status == http.StatusUnauthorized && attempts <= 20 { // a new rate limit window might begin during the test
+		for status == http.StatusUnauthorized && attempts <= 10 {
 			stationtest.Until(t, "the password is hashed within the time limit", func() bool {
 				status = stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/login", form.Encode(), header).Status
 				return status != http.StatusGatewayTimeout // a call that times out is rolled back and does not count as an attempt
