@@ -1,26 +1,18 @@
 -- scripts/inventory.lua
 object.access = { GET = "public", POST = "public" } -- each handler checks that the user is logged in
 
--- The field separator for exports. Use "," if your copy of Excel displays numbers as 2.50 rather than 2,50.
-local separator = ";"
+local categories = { "Coffee", "Equipment", "Tea" }
+local separator, decimal_mark = ";", "," -- for exports; use "," and "." if Excel displays 2.50 rather than 2,50
 
 local login = require "login"
 local list_page = embed "list.html"
 local form_page = embed "form.html"
 route("GET /site.css", embed "lib/site.css")
 
-local PREFIX = "article:" -- an item's key is this prefix followed by the item number
+local PREFIX = "item:"
+local FIELDS = { "number", "name", "category", "price", "stock" }
+local PAGE_SIZE = 50
 local BOM = "\239\187\191" -- tells Excel that a file is encoded in UTF-8
-
--- Returns the column names. Importing a file replaces these names. An item is a list with one string
--- per column, starting with the item number.
-local function columns()
-  return state.get("columns", { "Number", "Name", "Price", "Stock" })
-end
-
-local function as_string(value)
-  return tostring(value or "")
-end
 
 -- Wraps a handler so that only logged-in users can call it.
 local function require_login(handler)
@@ -32,131 +24,207 @@ local function require_login(handler)
   end
 end
 
--- Calls visit for each item after the given key. If visit returns a value, scan stops and returns that value.
-local function scan(after, visit)
-  repeat
-    local rows, cursor = state.list{ prefix = PREFIX, after = after, limit = 500 }
-    for _, row in ipairs(rows) do
-      local result = visit(row.value, row.key)
-      if result then
-        return result
-      end
-    end
-    after = cursor
-  until not cursor
+-- Converts any input to a trimmed string of at most 200 characters.
+local function text(value)
+  return utf8.sub(tostring(value or ""), 1, 200):match("^%s*(.-)%s*$")
 end
 
--- Reports whether the item contains every word in the query, ignoring case.
-local function matches(item, query)
-  local text = table.concat(item, " "):lower()
-  for word in query:lower():gmatch("%S+") do
-    if not text:find(word, 1, true) then
-      return false
+-- Returns value if the list contains it, or nil otherwise.
+local function one_of(list, value)
+  for _, allowed in ipairs(list) do
+    if value == allowed then
+      return value
     end
   end
-  return true
+end
+
+local function format_price(cents)
+  return string.format("%.2f", cents / 100)
+end
+
+local function new_key()
+  return string.format("%s%08d", PREFIX, state.incr("last_id"))
+end
+
+-- Converts a form or a CSV row to an item. If the input is invalid, returns nil and an error message.
+local function parse_item(input)
+  local number, name = text(input.number):upper(), text(input.name)
+  local category = one_of(categories, text(input.category))
+  local price, stock = text(input.price):gsub(",", "."), text(input.stock)
+  if number == "" or utf8.len(number) > 30 then
+    return nil, "Please enter an item number of up to 30 characters."
+  elseif name == "" or utf8.len(name) > 150 then
+    return nil, "Please enter a name of up to 150 characters."
+  elseif not category then
+    return nil, "The category must be one of: " .. table.concat(categories, ", ") .. "."
+  elseif #price > 10 or not price:find("^%d+%.?%d?%d?$") then
+    return nil, "Please enter a price such as 2.50."
+  elseif #stock > 9 or not stock:find("^%d+$") then
+    return nil, "Please enter the stock as a whole number."
+  end
+  -- Store numbers as numbers, so that queries can sort and sum them. Prices are in cents.
+  local cents = math.floor(tonumber(price) * 100 + 0.5)
+  return { number = number, name = name, category = category, price = cents, stock = tonumber(stock) }
+end
+
+local function category_options(selected)
+  local options = {}
+  for i, category in ipairs(categories) do
+    options[i] = { label = category, selected = category == selected }
+  end
+  return options
 end
 
 GET = require_login(function(request)
-  local query = as_string(request.q)
-  local items = {}
-  local last_key
-  local cursor = scan(request.after, function(item, key)
-    if not matches(item, query) then
-      return
-    end
-    if #items == 50 then
-      return last_key -- this match belongs on the next page
-    end
-    last_key = key
-    local number = table.remove(item, 1)
-    table.insert(items, { link = html.url{ number = number }, number = number, cells = item })
-  end)
+  local q = text(request.q)
+  local category = one_of(categories, request.category)
+  local sort = one_of(FIELDS, request.sort) or "name"
+  local order = request.order == "descending" and "descending" or "ascending"
 
-  local next_page = cursor and html.url{ q = query, after = cursor }
-  local values = { q = query, columns = columns(), items = items, next_page = next_page }
+  -- All three queries select the same rows.
+  local where = category and { "category", "=", category }
+  local within = { "number", "name" }
+  local count, stock = state.count{ prefix = PREFIX, where = where, search = q, within = within, sum = "stock" }
+  local groups = state.group{
+    prefix = PREFIX, where = where, search = q, within = within,
+    by = "category", sum = "stock",
+  }
+  local pages = math.max(1, math.ceil(count / PAGE_SIZE))
+  local page = math.max(1, math.min(pages, math.floor(tonumber(request.page) or 1)))
+  local rows = state.find{
+    prefix = PREFIX, where = where, search = q, within = within,
+    sort = sort, reverse = order == "descending", offset = (page - 1) * PAGE_SIZE, limit = PAGE_SIZE,
+  }
+
+  for _, row in ipairs(rows) do
+    row.id = row.key:sub(#PREFIX + 1)
+    row.price = format_price(row.value.price)
+  end
+  local headings = {}
+  for i, field in ipairs(FIELDS) do
+    headings[i] = {
+      field = field,
+      label = field:gsub("^.", string.upper),
+      is_sorted = field == sort,
+      next_order = field == sort and order == "ascending" and "descending" or "ascending",
+    }
+  end
+  local values = {
+    q = q, options = category_options(category), filter = html.url{ q = q, category = category },
+    headings = headings, sort = sort, order = order, rows = rows,
+    page = page, pages = pages, previous = page > 1 and page - 1, next = page < pages and page + 1,
+    groups = groups, count = count, stock = stock,
+  }
   return html.render(list_page, values), 200, "text/html"
 end)
 
-local function render_form(request, err)
-  local item = state.get(PREFIX .. as_string(request.number), {})
-  local fields = {}
-  for i, name in ipairs(columns()) do
-    fields[i] = { index = i, name = name, value = as_string(request["field" .. i] or item[i]) }
+-- Returns the key and the item for request.id, or nothing if the request is for a new item.
+local function requested_item(request)
+  if text(request.id) ~= "" then
+    local key = PREFIX .. text(request.id)
+    return key, state.get(key) or fail(404, "no_such_item", "This item doesn't exist. It may have been removed.")
   end
-  local values = { fields = fields, number = item[1], error = err }
+end
+
+local function render_form(id, input, err)
+  local values = { id = text(id), options = category_options(input.category), error = err }
+  for _, field in ipairs(FIELDS) do
+    values[field] = text(input[field])
+  end
   return html.render(form_page, values), err and 422 or 200, "text/html"
 end
 
 route("GET /edit", require_login(function(request)
-  return render_form(request)
+  local _, item = requested_item(request)
+  if item then
+    item.price = format_price(item.price)
+  end
+  return render_form(request.id, item or {})
 end))
 
 route("POST /edit", require_login(function(request)
-  local item = {}
-  for i in ipairs(columns()) do
-    item[i] = as_string(request["field" .. i])
-  end
-  if #item[1] > 100 or #table.concat(item) > 2000 then
-    return render_form(request, "Some fields are too long. Please shorten them.")
-  end
-
-  local old_key = PREFIX .. as_string(request.number)
-  local new_key = PREFIX .. item[1]
-  if item[1] == "" or (new_key ~= old_key and state.get(new_key)) then
-    return render_form(request, "Please enter a unique item number.")
-  end
-
-  state.delete(old_key)
-  if not request.remove then
-    state.set(new_key, item)
-  end
-  return nil, 303, { Location = "/" }
-end))
-
-route("POST /articles.csv", require_login(function(_, call)
-  if not call.files.file then
-    fail(422, "no_file", "Please choose a file to upload.")
-  end
-  files.put("articles.csv", call.files.file)
-  local rows, err = csv.parse(files.get("articles.csv"), { header = false })
-  if not rows or #rows < 2 then
-    fail(422, "bad_csv", err or "The file doesn't contain any items.")
-  end
-
-  for _, key in ipairs(state.keys(PREFIX)) do
+  local key = requested_item(request)
+  if key and request.remove then
     state.delete(key)
+    return nil, 303, { Location = "/" }
   end
-  state.set("columns", rows[1])
-  for i = 2, #rows do
-    local number = rows[i][1]
-    if number == "" or state.get(PREFIX .. number) then
-      fail(422, "bad_number", "Row " .. i .. " has a missing or duplicate item number.")
-    end
-    state.set(PREFIX .. number, rows[i])
+
+  local item, err = parse_item(request)
+  if not item then
+    return render_form(request.id, request, err)
   end
+  -- The call is a transaction, so no other call can take the number between this check and state.set.
+  local owner = state.find{ prefix = PREFIX, where = { "number", "=", item.number }, limit = 1 }[1]
+  if owner and owner.key ~= key then
+    return render_form(request.id, request, "Another item already has this number.")
+  end
+  state.set(key or new_key(), item)
   return nil, 303, { Location = "/" }
 end))
 
-route("GET /articles.csv", require_login(function()
-  local rows = { columns() }
-  scan(nil, function(item)
-    table.insert(rows, item)
+-- Calls visit with the key and value of every item, reading 1,000 items into memory at a time.
+local function each_item(visit)
+  local rows, cursor
+  repeat
+    rows, cursor = state.list{ prefix = PREFIX, after = cursor, limit = 1000 }
+    for _, row in ipairs(rows) do
+      visit(row.key, row.value)
+    end
+  until not cursor
+end
+
+route("GET /items.csv", require_login(function()
+  local options = { separator = separator }
+  local lines = { BOM, csv.format({ FIELDS }, options) }
+  each_item(function(_, item)
+    local price = format_price(item.price):gsub("%.", decimal_mark)
+    table.insert(lines, csv.format({ { item.number, item.name, item.category, price, item.stock } }, options))
   end)
   -- Serve the export as a file, because the CSV data might exceed the size limit for a string response.
-  files.put("articles.csv", BOM .. csv.format(rows, { separator = separator }), "text/csv")
-  return files.response("articles.csv")
+  files.put("export.csv", table.concat(lines), "text/csv")
+  return files.response("export.csv")
 end))
 
-function test_imports_excel_csv(_, call)
+route("POST /items.csv", require_login(function(_, call)
+  local upload = call.files.file
+  if not upload or upload.size > 1000000 then
+    fail(422, "bad_file", "Please choose a CSV file of up to 1 MB.")
+  end
+  files.put("import.csv", upload)
+  local data = files.get("import.csv")
+  local _, line_count = data:gsub("[^\r\n]+", "")
+  if line_count > 10001 then -- more rows could exceed the memory and write limits of a call
+    fail(422, "too_many_rows", "Please split the list into files of up to 10,000 items.")
+  end
+  local rows, err = csv.parse(data)
+  if not rows then
+    fail(422, "bad_csv", "The file isn't valid CSV: " .. err .. ".")
+  end
+
+  -- Look up numbers in a table, because a query for each of thousands of rows would be too slow.
+  local keys, imported = {}, {}
+  each_item(function(key, item) keys[item.number] = key end)
+  for i, row in ipairs(rows) do
+    local item, problem = parse_item(row)
+    if not item or imported[item.number] then
+      fail(422, "bad_row", "Row " .. i + 1 .. ": " .. (problem or "An earlier row has the same item number."))
+    end
+    imported[item.number] = true
+    state.set(keys[item.number] or new_key(), item)
+  end
+  return nil, 303, { Location = "/" }
+end))
+
+function test_keeps_numbers_unique(_, call)
   login.add("Ada", "correct horse")
   login.enter(call, "Ada")
-
-  local file = "Number;Name\r\nA&B;T\252r\r\n" -- \252 is "ü" in Windows-1252
-  local upload_call = setmetatable({ files = { file = file } }, { __index = call })
-  local import = route("POST /articles.csv")
-  import({}, upload_call)
-
-  local body = GET({ q = "TÜR" }, call)
-  assert(body:find("?number=A%26B", 1, true))
+  local function save(id, number, name)
+    local form = { id = id, number = number, name = name, category = "Coffee", price = "2,50", stock = "3" }
+    local _, status = route("POST /edit")(form, call)
+    return status
+  end
+  assert(save("", "C1", "Mocha") == 303)
+  assert(save("", "c1", "Espresso") == 422)
+  assert(save("00000001", "C1", "Café crème") == 303) -- an item can keep its own number
+  assert(GET({ q = "CREME cafe" }, call):find("Café crème", 1, true))
 end

@@ -3,10 +3,10 @@ package docs_test
 import (
 	"bytes"
 	"fmt"
+	"html"
 	"maps"
 	"mime/multipart"
 	"net/http"
-	"net/url"
 	"regexp"
 	"strings"
 	"sync"
@@ -53,67 +53,143 @@ func checkBooking(t *testing.T, s *stationtest.Station) {
 	}
 }
 
-// checkInventory imports 5,000 items in Excel's CSV format, and then exports, searches and edits them.
+// inventory is a logged-in client of the inventory recipe.
+type inventory struct {
+	t            *testing.T
+	site, cookie string
+}
+
+func (v inventory) send(method, path, body string) stationtest.Response {
+	v.t.Helper()
+	return stationtest.Send(v.t, stationtest.LoopbackClient(), method, v.site+path, body, map[string]string{"Cookie": v.cookie})
+}
+
+func (v inventory) upload(text string) stationtest.Response {
+	v.t.Helper()
+	var body bytes.Buffer
+	form := multipart.NewWriter(&body)
+	part, err := form.CreateFormFile("file", "items.csv")
+	if err == nil {
+		_, err = part.Write([]byte(text))
+	}
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	if err := form.Close(); err != nil {
+		v.t.Fatal(err)
+	}
+	header := map[string]string{"Cookie": v.cookie, "Content-Type": form.FormDataContentType()}
+	return stationtest.Send(v.t, stationtest.LoopbackClient(), "POST", v.site+"/items.csv", body.String(), header)
+}
+
+var (
+	itemLink = regexp.MustCompile(`<a href="/edit\?id=\d+">([^<]*)`)
+	nextLink = regexp.MustCompile(`<a href="\?([^"]*)">Next`)
+)
+
+// list returns the item numbers on a page, and the page itself.
+func (v inventory) list(query string) (numbers []string, page string) {
+	v.t.Helper()
+	r := v.send("GET", "/?"+query, "")
+	if r.Status != http.StatusOK {
+		v.t.Fatalf("GET /?%.50s: got %.300s, want 200", query, r)
+	}
+	for _, link := range itemLink.FindAllStringSubmatch(r.Body, -1) {
+		numbers = append(numbers, html.UnescapeString(link[1]))
+	}
+	return numbers, r.Body
+}
+
+// checkInventory imports 2,000 items in Excel's CSV format, and then exports, lists and edits them.
 func checkInventory(t *testing.T, s *stationtest.Station) {
-	site, c := stationtest.SiteURL("inventory", s.PublicURL), stationtest.LoopbackClient()
-	member := map[string]string{"Cookie": stationtest.AddMember(t, c, s, "inventory", "ada")}
+	cookie := stationtest.AddMember(t, stationtest.LoopbackClient(), s, "inventory", "ada")
+	v := inventory{t, stationtest.SiteURL("inventory", s.PublicURL), cookie}
+	const header = "number;name;category;price;stock\n"
 	var table strings.Builder
-	table.WriteString("Nummer;Größe;Preis\n")
-	for i := range 5000 {
-		fmt.Fprintf(&table, "A&B %04d;\"%d \"\"Zoll\"\"; schön\";%d,50 €\n", i, i%40, i)
+	table.WriteString(header)
+	for i := range 2000 {
+		fmt.Fprintf(&table, "A&B %04d;\"%d \"\"Zoll\"\"; schön\";%s;%d,29;3\n", i, i%40, []string{"Tea", "Coffee"}[i%2], i)
 	}
-	upload := func(text string) stationtest.Response {
-		var body bytes.Buffer
-		form := multipart.NewWriter(&body)
-		part, err := form.CreateFormFile("file", "articles.csv")
-		if err == nil {
-			_, err = part.Write([]byte(text))
+	excel := strings.NewReplacer("\n", "\r\n", "ö", "\xf6").Replace(table.String())
+	for range 2 { // the second import updates the same items
+		if r := v.upload(excel); r.Status != http.StatusSeeOther {
+			t.Fatalf("import: got %s, want 303", r)
 		}
-		if err != nil {
-			t.Fatal(err)
+	}
+	for rows, want := range map[string]string{
+		"x;A;Tea;1;1\nX;B;Tea;1;1\n":           "Row 3: An earlier row has the same item number.",
+		"x;A;Tea;1,000;1\n":                    "Row 2: Please enter a price",
+		"x;A\n":                                "valid CSV",
+		strings.Repeat("x;A;Tea;1;1\n", 10001): "Please split the list",
+	} {
+		if r := v.upload(header + rows); r.Status != http.StatusUnprocessableEntity || !strings.Contains(r.Body, want) {
+			t.Errorf("importing %.30q: got %s, want 422 with %q", rows, r, want)
 		}
-		if err := form.Close(); err != nil {
-			t.Fatal(err)
-		}
-		header := maps.Clone(member)
-		header["Content-Type"] = form.FormDataContentType()
-		return stationtest.Send(t, c, "POST", site+"/articles.csv", body.String(), header)
 	}
-	excel := strings.NewReplacer("\n", "\r\n", "ö", "\xf6", "ß", "\xdf", "€", "\x80").Replace(table.String())
-	if r := upload(excel); r.Status != http.StatusSeeOther {
-		t.Fatalf("import: got %s, want 303", r)
-	}
-	r := upload("Nummer\n1\n1\n")
-	if r.Status != http.StatusUnprocessableEntity || !strings.Contains(r.Body, "Row 3 has a missing or duplicate item number.") {
-		t.Errorf("import with a duplicate number: got %s, want 422 for row 3", r)
-	}
-	if r := stationtest.Send(t, c, "GET", site+"/articles.csv", "", member); r.Body != "\ufeff"+table.String() {
+	if r := v.send("GET", "/items.csv", ""); r.Body != "\ufeff"+table.String() {
 		t.Errorf("the export differs from the import: got %d bytes, want %d plus a BOM: %.200s", len(r.Body), table.Len(), r.Body)
 	}
+	checkInventoryList(v)
 
-	link := regexp.MustCompile(`<a href="/edit\?([^"]*)">`)
-	found := link.FindAllStringSubmatch(stationtest.Send(t, c, "GET", site+"/?q=SCH%C3%96N+4321", "", member).Body, -1)
-	if len(found) != 1 || found[0][1] != "number=A%26B%204321" {
-		t.Errorf("search: got %q, want only item A&B 4321", found)
-	}
-	seen, next := map[string]bool{}, "q=zoll"
-	for next != "" {
-		page := stationtest.Send(t, c, "GET", site+"/?"+next, "", member).Body
-		for _, item := range link.FindAllStringSubmatch(page, -1) {
-			seen[item[1]] = true
-		}
-		more := regexp.MustCompile(`<a href="\?([^"]*)">`).FindStringSubmatch(page)
-		next = ""
-		if more != nil {
-			next = strings.ReplaceAll(more[1], "&amp;", "&")
+	const item = "&number=a%26b+1234&name=Sencha&category=Tea&price=1&stock=1"
+	for id, want := range map[string]int{
+		"":         http.StatusUnprocessableEntity, // the number is taken
+		"00000001": http.StatusUnprocessableEntity,
+		"00001235": http.StatusSeeOther,
+		"99999999": http.StatusNotFound,
+	} {
+		if r := v.send("POST", "/edit", "id="+id+item); r.Status != want {
+			t.Errorf("saving item %q with the number of item 00001235: got %.300s, want %d", id, r, want)
 		}
 	}
-	if len(seen) != 5000 {
-		t.Errorf("got %d items across all pages, want 5000", len(seen))
+	for _, body := range []string{"number=%FF&name=%FF", "id=%FF", "{\"number\": \"\xff\", \"name\": \"\\ud800\"}"} {
+		if r := v.send("POST", "/edit", body); r.Status >= http.StatusInternalServerError {
+			t.Errorf("saving %q, which is not valid UTF-8: got %s", body, r)
+		}
 	}
-	item := url.Values{"number": {"A&B 4321"}, "field1": {"A&B 4321"}, "field2": {"new"}, "field3": {"1"}}
-	stationtest.Send(t, c, "POST", site+"/edit", item.Encode(), member)
-	if r := stationtest.Send(t, c, "GET", site+"/?q=4321+new", "", member); !strings.Contains(r.Body, "4321") {
-		t.Errorf("search does not find the edited item: %s", r)
+	if numbers, _ := v.list("q=sencha"); len(numbers) != 1 {
+		t.Errorf("search for the edited item: got %q, want one item", numbers)
+	}
+}
+
+// checkInventoryList checks searching, filtering, sorting, totals and pagination, with valid and invalid parameters.
+func checkInventoryList(v inventory) {
+	for _, c := range []struct{ query, first, text string }{
+		{"q=SCHON+1234", "A&B 1234", "Page 1 of 1<"},
+		{"sort=price&order=descending", "A&B 1999", "<td>Tea<td>1000<td>3000"},
+		{"sort=price&page=2&category=Coffee", "A&B 0101", "Page 2 of 20<"},
+		{"sort=number&page=1e300", "A&B 1950", "Page 40 of 40<"},
+		{"sort=number&page=2.5", "A&B 0050", "Page 2 of 40<"},
+		{"page=-1&sort=a..b&order=x&category=x", "A&B 0000", "<td>2000<td>6000"},
+		{"page=nan&sort=%FF&category=%FF", "A&B 0000", "Page 1 of 40<"},
+	} {
+		numbers, page := v.list(c.query)
+		if len(numbers) == 0 || numbers[0] != c.first || !strings.Contains(page, c.text) {
+			v.t.Errorf("GET /?%s: want %s first and the text %q; got %s", c.query, c.first, c.text, page)
+		}
+	}
+	for _, q := range []string{"%FF", "%00", strings.Repeat("x+", 2000)} {
+		v.list("q=" + q)
+	}
+
+	seen := map[string]bool{}
+	for query := "q=39+zoll&category=Coffee&sort=stock"; query != ""; {
+		numbers, page := v.list(query)
+		for _, number := range numbers {
+			seen[number] = true
+		}
+		query = ""
+		if next := nextLink.FindStringSubmatch(page); next != nil {
+			query = html.UnescapeString(next[1])
+		}
+	}
+	want := 0
+	for i := 1; i < 2000; i += 2 {
+		if i%40 == 39 || strings.Contains(fmt.Sprint(i), "39") {
+			want++
+		}
+	}
+	if len(seen) != want {
+		v.t.Errorf("got %d items across all pages, want %d", len(seen), want)
 	}
 }

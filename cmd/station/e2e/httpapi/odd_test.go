@@ -47,7 +47,7 @@ func TestOddRequests(t *testing.T) {
 		{"feedback", "/", "page=/docs&helpful=Yes", "/"},
 		{"booking", "/", "at=1&name=Ada&phone=1", "/?booked=1e999"},
 		{"booking", "/bookings", "cancel=1", "/bookings"},
-		{"inventory", "/edit", "number=&field1=1&field2=Tea", "/"},
+		{"inventory", "/edit", "id=&number=1&name=Sencha&category=Tea&price=1&stock=1", "/"},
 		{"guestbook", "/", "text=Hello", "/"},
 		{"guestbook", "/remove", "key=x", "/"},
 		{"advanced_blog", "/write", "title=Sea&text=Salt", "/"},
