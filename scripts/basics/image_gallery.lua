@@ -35,7 +35,7 @@ local function add(title, file, size)
   local length = type(title) == "string" and utf8.len(title) or 0
   if length < 1 or length > 100 then fail(422, "title_required", "Enter a description of up to 100 characters.") end
   if size > max_bytes then fail(422, "too_large", "The image is larger than 5 MiB.") end
-  if #state.keys() >= max_images then fail(422, "full", "The gallery is full. Remove an image first.") end
+  if state.count() >= max_images then fail(422, "full", "The gallery is full. Remove an image first.") end
   local id = crypto.uuid() -- these IDs sort by creation time
   files.put(id, file)
   files.put(id, file, kind(files.get(id)) or fail(422, "no_image", "Upload a PNG, JPEG, GIF or WebP image."))

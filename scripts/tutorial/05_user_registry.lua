@@ -4,8 +4,7 @@
 --   curl -d '{"user_id": "ada", "email": "ada@example.com", "name": "Ada"}' …/objects/tutorial_05_user_registry
 --   curl '…/objects/tutorial_05_user_registry?user_id=ada'
 --
--- Each user is stored under its own key, such as `user:ada`. The key `count` holds
--- the number of users, so GET does not have to count them.
+-- Each user is stored under its own key, such as `user:ada`.
 
 object = {
   name = "user registry",
@@ -48,7 +47,6 @@ function POST(request)
   -- else that the client sent.
   local user = { user_id = request.user_id, email = request.email, name = request.name, created_at = time.iso() }
   state.set(key, user)
-  state.incr("count")
   log.info("User created", { user_id = user.user_id })
   return { status = "ok", message = "User created", user = user }
 end
@@ -76,7 +74,7 @@ function GET(request)
   local rows, last = state.list{ prefix = "user:", after = after and "user:" .. after, limit = 100 }
   local users = {}
   for _, row in ipairs(rows) do users[row.value.user_id] = row.value end
-  return { status = "ok", users = users, count = state.get("count", 0), next = last and last:sub(#"user:" + 1) }
+  return { status = "ok", users = users, count = state.count{ prefix = "user:" }, next = last and last:sub(#"user:" + 1) }
 end
 
 function PUT(request)
@@ -101,7 +99,6 @@ function DELETE(request)
   local key, user, err = find(request)
   if err then return err end
   state.delete(key)
-  state.incr("count", -1)
   log.info("User deleted", { user_id = user.user_id })
   return { status = "ok", message = "User deleted", user_id = user.user_id }
 end

@@ -58,13 +58,12 @@ function POST(request)
   if not is_text(description, description_bytes) then
     return error_response("description must be a string of at most " .. description_bytes .. " bytes")
   end
-  if state.get("count", 0) >= capacity then
+  if state.count{ prefix = "task:" } >= capacity then
     return error_response("the queue is full (" .. capacity .. " tasks); delete some first")
   end
 
   -- `last_id` only increases, so an ID is never reused, even after its task is deleted.
   local id = state.incr("last_id")
-  state.incr("count")
   local task = {
     task_id = id, title = title, description = description, priority = priority,
     status = "PENDING", created_at = time.iso(),
@@ -87,14 +86,15 @@ function GET(request)
   end
   if priority ~= nil and not one_of(priority, ranks) then return error_response("priority must be HIGH, NORMAL or LOW") end
 
+  -- state.find returns the rows that satisfy every condition in `where`.
+  local where = {}
+  if status then table.insert(where, { "status", "=", status }) end
+  if priority then table.insert(where, { "priority", "=", priority }) end
+  local rows = state.find{ prefix = "task:", where = where, limit = capacity }
+
   -- json.array marks the table as a list. Otherwise an empty list would be encoded as {}.
   local tasks = json.array()
-  for _, row in ipairs(state.list{ prefix = "task:", limit = capacity }) do
-    local task = row.value
-    if (status == nil or task.status == status) and (priority == nil or task.priority == priority) then
-      tasks[#tasks + 1] = task
-    end
-  end
+  for i, row in ipairs(rows) do tasks[i] = row.value end
   table.sort(tasks, function(a, b)
     if a.priority ~= b.priority then return ranks[a.priority] < ranks[b.priority] end
     return a.task_id < b.task_id
@@ -126,7 +126,6 @@ function DELETE(request)
   local task, err = find(request.task_id)
   if err then return err end
   state.delete(key_of(task.task_id))
-  state.incr("count", -1)
   log.info("Task deleted", { task_id = task.task_id })
   return { status = "ok", message = "Task deleted", task_id = task.task_id }
 end

@@ -55,18 +55,13 @@ local function available_slots()
 end
 
 local function upcoming_bookings()
-  return state.list{ prefix = "booking:", after = "booking:" .. math.floor(time.now()), limit = 1000 }
+  return state.find{ prefix = "booking:", where = { "at", ">", time.now() }, limit = 1000 }
 end
 
--- Reports whether this IP address or email address already has ten upcoming bookings.
-local function has_reached_limit(ip, email)
-  local count = 0
-  for _, row in ipairs(upcoming_bookings()) do
-    if row.value.ip == ip or (email and row.value.email == email) then
-      count = count + 1
-    end
-  end
-  return count >= 10
+-- Reports whether there are already ten upcoming bookings with this value in the given field.
+local function has_reached_limit(field, value)
+  local where = { { "at", ">", time.now() }, { field, "=", value } }
+  return state.count{ prefix = "booking:", where = where } >= 10
 end
 
 local function render(request, err)
@@ -107,11 +102,11 @@ function POST(request, call)
   if not available[at] or not name:find("%S") or not phone:find("%d") then
     return render(request, "Please enter your name and phone number.")
   end
-  if has_reached_limit(call.ip, email) then
+  if has_reached_limit("ip", call.ip or json.null) or (email and has_reached_limit("email", email)) then
     return render(request, "You already have ten upcoming appointments. Please call us to book more.")
   end
 
-  state.set("booking:" .. at, { name = name, phone = phone, email = email, ip = call.ip })
+  state.set("booking:" .. at, { at = at, name = name, phone = phone, email = email, ip = call.ip })
   if email then
     schedule.after(0, "notify_customer", { at = at }, { name = "notify " .. at })
   end
@@ -142,7 +137,7 @@ function send_summary()
   local tomorrow = format_time(time.now() + DAY, DATE)
   local lines = {}
   for _, row in ipairs(upcoming_bookings()) do
-    local at = tonumber(row.key:match("%d+"))
+    local at = row.value.at
     if format_time(at, DATE) == tomorrow then
       table.insert(lines, format_time(at, CLOCK) .. " " .. row.value.name .. ", " .. row.value.phone)
     end
@@ -158,8 +153,7 @@ route("GET /bookings", function(_, call)
   end
   local rows = upcoming_bookings()
   for _, row in ipairs(rows) do
-    row.at = row.key:match("%d+")
-    row.date = format_time(tonumber(row.at))
+    row.date = format_time(row.value.at)
   end
   return html.render(bookings_page, { bookings = rows }), 200, "text/html"
 end)
@@ -182,6 +176,21 @@ function test_prevents_double_booking(_, call)
   assert(book(at, "Ada") == 303)
   assert(book(at, "Ada") == 422)
   assert(book(at + 60, "Bob") == 422) -- not the start of a slot
+end
+
+function test_limits_upcoming_bookings()
+  local function book(ip, email)
+    local days = available_slots()
+    local request = { at = days[#days].slots[1].at, name = "Ada", phone = "030 1234", email = email }
+    local _, status = POST(request, { ip = ip })
+    return status
+  end
+  for _ = 1, 10 do
+    assert(book("192.0.2.1", "ada@example.com") == 303)
+  end
+  assert(book("192.0.2.1", "bob@example.com") == 422)
+  assert(book("192.0.2.2", "ada@example.com") == 422)
+  assert(book("192.0.2.2", "bob@example.com") == 303)
 end
 
 function test_sends_confirmation_reminder_and_summary(_, call)

@@ -13,18 +13,6 @@ local page = embed "page.html"
 local messages_page = embed "messages.html"
 route("GET /site.css", embed "lib/site.css")
 
--- Reports whether this IP address has sent at least five messages in the last hour.
--- Only the 100 most recent messages are checked.
-local function is_rate_limited(ip)
-  local count = 0
-  for _, row in ipairs(state.list{ prefix = "message:", reverse = true }) do
-    if row.value.ip == ip and row.value.time > time.now() - 3600 then
-      count = count + 1
-    end
-  end
-  return count >= 5
-end
-
 -- Returns an error message, or nil if the message is acceptable.
 local function validate(email, text, ip)
   if not email:match("^%S+@%S+$") then
@@ -33,7 +21,7 @@ local function validate(email, text, ip)
     return "Please enter a message."
   elseif #email + #text > 10000 then
     return "Your message is too long. Please shorten it."
-  elseif is_rate_limited(ip) then
+  elseif state.incr("sent:" .. tostring(ip), 1, { ttl = 3600 }) > 5 then -- five messages per hour
     return "You've sent too many messages. Please try again in an hour."
   end
 end
@@ -51,7 +39,7 @@ function POST(request, call)
   end
 
   local key = string.format("message:%08d", state.incr("total"))
-  state.set(key, { email = email, text = text, ip = call.ip, time = time.now() })
+  state.set(key, { email = email, text = text, time = time.now() })
   mail.send{ to = owner, reply_to = email, subject = "New message from your website", text = text }
 
   -- Redirect so that reloading the page does not send the message again.
@@ -91,4 +79,8 @@ function test_limits_messages_per_ip()
   end
   assert(submit("192.0.2.1") == 422)
   assert(submit("192.0.2.2") == 303)
+
+  test.answer(function() end)
+  test.advance(3600)
+  assert(submit("192.0.2.1") == 303)
 end

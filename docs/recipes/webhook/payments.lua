@@ -1,6 +1,5 @@
 -- scripts/payments.lua
 object.access = { POST = "public" }
-object.schedules = { { cron = "0 3 * * *", run = "delete_old_events" } }
 
 local secret = assert(env.get("WEBHOOK_SECRET"))
 local encoded_key = secret:gsub("^whsec_", "")
@@ -30,7 +29,7 @@ function POST(_, call)
   if state.get("event:" .. id) then
     return { status = "known" } -- already processed
   end
-  state.set("event:" .. id, time.now())
+  state.set("event:" .. id, true, { ttl = 30 * 24 * 3600 })
 
   local event = call.json
   if event.type == "payment.succeeded" then
@@ -39,25 +38,20 @@ function POST(_, call)
   return { status = "ok" }
 end
 
--- Deletes old event IDs in batches of 1,000, because incoming payments have to wait while a batch runs.
-function delete_old_events(request)
-  local cutoff = time.now() - 30 * 24 * 3600
-  local rows, cursor = state.list{ prefix = "event:", after = request.after, limit = 1000 }
-  for _, row in ipairs(rows) do
-    if row.value < cutoff then
-      state.delete(row.key)
-    end
+function test_remembers_events_for_30_days()
+  local function deliver()
+    local timestamp = tostring(math.floor(time.now()))
+    local signature = crypto.hmac{ key = key, message = "msg_1." .. timestamp .. ".{}", as = "base64" }
+    local headers = {
+      ["Webhook-Id"] = "msg_1",
+      ["Webhook-Timestamp"] = timestamp,
+      ["Webhook-Signature"] = "v1," .. signature,
+    }
+    return POST({}, { headers = headers, body = "{}", json = {} }).status
   end
-  if cursor then
-    schedule.after(0, "delete_old_events", { after = cursor })
-  end
-end
-
-function test_deletes_old_events()
-  for n = 1, 2500 do
-    state.set("event:" .. n, 0)
-  end
-  state.set("event:new", time.now())
+  assert(deliver() == "ok")
+  test.advance(29 * 24 * 3600)
+  assert(deliver() == "known")
   test.advance(24 * 3600)
-  assert(state.keys("event:")[1] == "event:new")
+  assert(deliver() == "ok")
 end

@@ -19,7 +19,7 @@ function POST(request)
 
   local votes = state.get(path)
   if not votes then
-    if state.incr("pages") > 1000 then
+    if state.count{ prefix = "/" } >= 1000 then
       fail(409, "too_many_pages", "This widget has reached its limit of 1,000 pages.")
     end
     votes = { yes = 0, no = 0 }
