@@ -31,7 +31,7 @@ func NewScratch(name id.Object, l Limits) *Scratch {
 	live := newLive(storage.Object{})
 	live.files = new(memtable.Table[file])
 	o := &object{id: name, d: &Dispatcher{Options: Options{Limits: l}}, live: live}
-	return &Scratch{transaction: &transaction{o: o}, data: map[string]string{}}
+	return &Scratch{transaction: &transaction{o: o, simulated: true}, data: map[string]string{}}
 }
 
 // Now returns the time that decides which keys have expired. It stands still unless SetNow is called.

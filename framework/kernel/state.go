@@ -50,7 +50,11 @@ func (tx *transaction) SetWithTTL(key string, value []byte, ttl time.Duration) e
 	if ttl == 0 {
 		return tx.writeWithExpiry(key, value, time.Time{})
 	}
-	return tx.writeWithExpiry(key, value, tx.now().Add(ttl))
+	start := tx.now()
+	if !tx.simulated {
+		start = start.Add(time.Since(start)) // the call may have waited since its clock was fixed
+	}
+	return tx.writeWithExpiry(key, value, start.Add(ttl))
 }
 
 // Delete implements model.Object.

@@ -160,6 +160,24 @@ func TestNoKeyExpiresDuringCall(t *testing.T) {
 	s.wantVisible(t, "in the next call", false)
 }
 
+// TestTTLStartsAtWrite checks that a call that looks up a key, waits and then writes the key does not shorten the key's life.
+func TestTTLStartsAtWrite(t *testing.T) {
+	s := newStation(t, generousLimits(), nil)
+	p := s.pause(t, "a", strings.Replace(expiring, `cheap)`, `cheap) state.set("k", 1, { ttl = 3600 })`, 1))
+	slow := s.start("a", "POST")
+	await(t, p.began)
+	time.Sleep(2 * time.Millisecond)
+	earliest := time.Now().Add(time.Hour).Truncate(time.Microsecond)
+	close(p.end)
+	if o := await(t, slow); o.err != nil {
+		t.Fatal(o.err)
+	}
+	rows, _, err := s.State(t.Context(), model.StateQuery{Object: "a"})
+	if err != nil || len(rows) != 1 || rows[0].Expires.Before(earliest) {
+		t.Errorf("got %+v (%v), want a key that expires at %v or later", rows, err, earliest)
+	}
+}
+
 // TestMergeCarriesExpiry checks that a merged key has the expiration time that it had on the other replica.
 func TestMergeCarriesExpiry(t *testing.T) {
 	for _, expires := range []bool{false, true} {

@@ -19,10 +19,11 @@ type transaction struct {
 	requestID string
 	source    uint64 // version of the running script, or 0 if there is none
 
-	clock   time.Time                       // see now
-	touched memtable.UndoLog[memtable.Item] // undo log for keys
-	staged  int                             // bytes counted toward Limits.Staged
-	entries []storage.Entry
+	clock     time.Time                       // see now
+	simulated bool                            // clock belongs to a script test, so real time does not count
+	touched   memtable.UndoLog[memtable.Item] // undo log for keys
+	staged    int                             // bytes counted toward Limits.Staged
+	entries   []storage.Entry
 
 	files         memtable.UndoLog[file] // undo log for files
 	written       int64                  // file bytes written
