@@ -95,8 +95,12 @@ func (s *State) reindex(key string, before, after []byte) {
 	s.cache.Invalidate(key)
 }
 
-// Copy is like Table.Copy.
+// Copy is like Table.Copy, but first fills the gaps in the query cache if a query has run into any. Blocks that a snapshot adds are
+// discarded with it, so a script that queries only after it has detached would otherwise never benefit from the cache.
 func (s *State) Copy() State {
+	if s.cache.Missed() {
+		s.Rows("", time.Now())
+	}
 	c := State{Table: s.Table.Copy(), cache: s.cache.Copy()}
 	if s.expiries != nil {
 		c.expiries = s.expiries.Copy()

@@ -1,6 +1,7 @@
 package memtable
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/query"
 )
 
 // TestRange compares Range with a sorted slice, using keys and bounds that are close to each other.
@@ -101,4 +103,23 @@ func TestGroups(t *testing.T) {
 			t.Fatalf("%+v (-want +got):\n%s", q, d)
 		}
 	})
+}
+
+// TestSnapshotsWarmCache checks that the cache also serves a script that always detaches before its first query.
+func TestSnapshotsWarmCache(t *testing.T) {
+	var s State
+	for i := range 5000 {
+		s.Put(fmt.Sprint("row", i), Item{Value: []byte(`{"n":1}`)})
+	}
+	cost := func() (steps int) {
+		snapshot := s.Copy()
+		total, err := snapshot.Rows("row", time.Now()).Count(query.Filter{}, "n", func(n int) error { steps += n; return nil })
+		if err != nil || total.Sum != 5000 {
+			t.Fatal(total, err)
+		}
+		return steps
+	}
+	if first, _, third := cost(), cost(), cost(); third > first/10 {
+		t.Errorf("a query costs %d steps on the first snapshot, and %d on the third", first, third)
+	}
 }

@@ -68,7 +68,10 @@ func (r Rows) aggregate(f Filter, by *projection, sum string, budget Budget) (_ 
 	a := aggregation{totals: map[string]*Total{}}
 	m := r.newMeter(budget)
 	for _, b := range r.blocks {
-		rows := f.match(b, r.prefix, &m.steps)
+		rows, err := f.match(b, r.prefix, m)
+		if err != nil {
+			return nil, err
+		}
 		switch {
 		case rows.empty():
 		case by == nil && addends == nil:

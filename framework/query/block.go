@@ -82,7 +82,7 @@ func newBlock(from, to string, rows []storedRow, now int64, changes *atomic.Uint
 		}
 		b.validUntil = min(b.validUntil, r.expires)
 		b.rows = append(b.rows, r.Row)
-		b.columnLimit += r.size() + 64 // as much as the row counts toward the state limit
+		b.columnLimit += r.size() + max(r.size(), 64) // a search column alone can be as large as the rows
 	}
 	return b
 }

@@ -34,14 +34,22 @@ type Cache struct {
 	changes  *atomic.Uint64 // incremented whenever a block is added or gains a column; shared with copies
 	size     int            // the result of Size
 	sizeAsOf uint64         // the value of changes when size was computed
+
+	missed *atomic.Bool // see Missed; shared with copies, and nil until the first copy
 }
 
 // Copy returns a copy-on-write snapshot. The copies share their blocks, so a column that one extracts also serves the other.
 func (c *Cache) Copy() Cache {
+	if c.missed == nil {
+		c.missed = new(atomic.Bool)
+	}
 	snapshot := *c
 	snapshot.blocks = *c.blocks.Copy()
 	return snapshot
 }
+
+// Missed reports whether the cache or one of its copies has read rows from a Source since the previous call to Missed.
+func (c *Cache) Missed() bool { return c.missed != nil && c.missed.Swap(false) }
 
 // Invalidate drops the block that covers a key. Call it whenever the key's value or expiration time changes.
 func (c *Cache) Invalidate(key string) {
@@ -134,6 +142,9 @@ func (c *Cache) Rows(prefix string, now int64, source Source) Rows {
 	}
 	if len(added)+len(outdated) > 0 {
 		c.changes.Add(1)
+	}
+	if rows.read > 0 && c.missed != nil {
+		c.missed.Store(true)
 	}
 	return rows
 }

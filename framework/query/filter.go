@@ -160,14 +160,14 @@ func (c *condition) parseList(values gjson.Result) error {
 	return nil
 }
 
-// match returns the rows of a block that have the prefix and pass the filter, and adds the work to steps.
-func (f *Filter) match(b *block, prefix string, steps *int) rowSet {
+// match returns the rows of a block that have the prefix and pass the filter. It returns the budget's error.
+func (f *Filter) match(b *block, prefix string, m *meter) (rowSet, error) {
 	rows := b.withPrefix(prefix)
-	*steps += 2
+	m.steps += 2
 	for i := 0; i < len(f.conditions) && !rows.empty(); i++ {
 		c := &f.conditions[i]
-		col := b.column(c.field, steps)
-		*steps += 8 + 4*min(len(c.list), col.distinct()) + len(col.cells)/1024
+		col := b.column(c.field, &m.steps)
+		m.steps += 8 + 4*min(len(c.list), col.distinct()) + len(col.cells)/1024
 		switch {
 		case c.list == nil:
 			rows.intersect(col.between(c.from, c.to))
@@ -178,12 +178,15 @@ func (f *Filter) match(b *block, prefix string, steps *int) rowSet {
 		}
 	}
 	if len(f.words) == 0 || rows.empty() {
-		return rows
+		return rows, nil
 	}
-	col := b.column(f.within, steps)
+	col := b.column(f.within, &m.steps)
 	for i := 0; i < len(f.words) && !rows.empty(); i++ {
-		*steps += 8 + len(col.cells)/64
+		m.steps += 8 + len(col.cells)/64
 		rows.intersect(col.containing(f.words[i]))
+		if err := m.report(); err != nil { // a visitor chooses the number of words
+			return rowSet{}, err
+		}
 	}
-	return rows
+	return rows, nil
 }

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// Budget is called between blocks with the work that a query has done since the previous call, in steps of at most about 50 ns.
-// An error ends the query. No lock is held during the call, so a Budget may also block or panic.
+// Budget is called after each block and search word with the work that a query has done since the previous call, in steps of at
+// most about 50 ns. An error ends the query. No lock is held during the call, so a Budget may also block or panic.
 type Budget func(steps int) error
 
 // meter collects work until it is reported to the Budget.
@@ -55,7 +55,11 @@ func (r Rows) Find(f Filter, p Page, budget Budget) (page []Row, next string, er
 	for skip := p.Offset; len(merge.runs) > 0; merge.advance() {
 		run := merge.runs[0]
 		if !run.filtered {
-			run.matches, run.filtered = f.match(run.block, r.prefix, &m.steps), true
+			run.matches, err = f.match(run.block, r.prefix, m)
+			if err != nil {
+				return nil, "", err
+			}
+			run.filtered = true
 		}
 		m.steps += 4
 		if err := m.report(); err != nil {

@@ -77,6 +77,13 @@ func TestSearchFolding(t *testing.T) {
 		{"東京都", "京", true},
 		{"مُحَمَّد", "محمد", true},
 		{"किताब", "कताब", false},
+		{"カード", "カート", false},
+		{"ｶｰﾄﾞ", "カード", true},
+		{"한국", "하", false},
+		{"\u1112\u1161\u11ab", "한", true},
+		{"ada", "\ufeff\u202aada\u202c\u200b", true},
+		{"می\u200cخواهم", "میخواهم", true},
+		{"❤", "❤\ufe0f", true},
 		{"abc", "a%", false},
 		{"abc", "a_c", false},
 		{"abc", "a*", false},
@@ -168,6 +175,44 @@ func TestCacheSavesWork(t *testing.T) {
 	cache.Invalidate(all[777].Key)
 	if written := cost(); cold < len(all) || warm > cold/20 || written <= warm || written > warm+cold/20 {
 		t.Errorf("a query costs %d steps at first, %d when repeated, and %d after a write", cold, warm, written)
+	}
+}
+
+// TestLongTextIsCached checks that there is room for the other columns of a query that searches almost all of each row.
+func TestLongTextIsCached(t *testing.T) {
+	for _, word := range []string{"text ", "한국어 ", "データ "} {
+		value := fmt.Sprintf(`{"body":"%s%%d","title":"%s%%[1]d"}`, strings.Repeat(word, 400), strings.Repeat(word, 20))
+		var values []string
+		for i := range 200 {
+			values = append(values, fmt.Sprintf(value, i))
+		}
+		rows := rowsOf(values...)
+		cost := func() (steps int) {
+			budget := func(n int) error { steps += n; return nil }
+			if _, _, err := rows.Find(mustFilter(t, "", "missing", "title", "body"), Page{Sort: "title", Limit: 1}, budget); err != nil {
+				t.Fatal(err)
+			}
+			return steps
+		}
+		if cold, warm := cost(), cost(); warm > cold/5 {
+			t.Errorf("a search in %q costs %d steps at first, and %d when repeated", word, cold, warm)
+		}
+	}
+}
+
+// TestLongSearchReportsWork checks that a search for many words, all of which one row contains, can be interrupted.
+func TestLongSearchReportsWork(t *testing.T) {
+	var text strings.Builder
+	for i := range 5000 {
+		fmt.Fprint(&text, "word", i, " ")
+	}
+	rows, f := rowsOf(`"`+text.String()+`"`), mustFilter(t, "", text.String(), AllFields)
+	largest := 0
+	budget := func(n int) error { largest = max(largest, n); return nil }
+	page, _, found := rows.Find(f, Page{Limit: 1}, budget)
+	total, counted := rows.Count(f, "", budget)
+	if len(page) != 1 || total.Count != 1 || largest > text.Len() {
+		t.Errorf("found %d (%v), counted %d (%v), and took up to %d steps between reports", len(page), found, total.Count, counted, largest)
 	}
 }
 
