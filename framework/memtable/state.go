@@ -49,15 +49,20 @@ type State struct {
 func NewState(stored *storage.Object) State {
 	var s State
 	s.highest = stored.Forgotten
-	for _, c := range stored.State {
-		s.recordStamp(c.Key, c.Stamp, c.Deleted)
-		if c.Deleted {
-			continue
+	// Appending sorted keys leaves every B-tree node half empty. A second pass over the odd keys fills the nodes, which
+	// halves the tree's memory.
+	for first := range 2 {
+		for n := first; n < len(stored.State); n += 2 {
+			c := &stored.State[n]
+			s.recordStamp(c.Key, c.Stamp, c.Deleted)
+			if c.Deleted {
+				continue
+			}
+			i := Item{c.Value, c.Stamp}
+			s.rows.Set(c.Key, i)
+			s.bytes += i.Bytes(c.Key)
+			s.reindex(c.Key, nil, c.Value)
 		}
-		i := Item{c.Value, c.Stamp}
-		s.rows.Load(c.Key, i) // keys arrive sorted, so this appends
-		s.bytes += i.Bytes(c.Key)
-		s.reindex(c.Key, nil, c.Value)
 	}
 	return s
 }

@@ -1,0 +1,31 @@
+package memtable
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+func liveHeap() int {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+// TestLoadedStateIsCompact checks the memory that a loaded state needs in addition to its keys and values.
+func TestLoadedStateIsCompact(t *testing.T) {
+	const rows = 100_000
+	var stored storage.Object
+	for i := range rows {
+		stored.State = append(stored.State, storage.StateChange{Key: fmt.Sprintf("k%07d", i), Value: []byte("1")})
+	}
+	before := liveHeap()
+	s := NewState(&stored)
+	if perRow := (liveHeap() - before) / rows; perRow > 80 || s.Len() != rows {
+		t.Errorf("%d rows take %d bytes each, want %d rows of at most 80 bytes", s.Len(), perRow, rows)
+	}
+	runtime.KeepAlive(stored)
+}
