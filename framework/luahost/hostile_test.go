@@ -44,6 +44,8 @@ func TestHostile(t *testing.T) {
 		{"return pcall(unpack, {}, 1, 1e8)", "recursion_limit"},
 		{"local function f() coroutine.wrap(f)() end f()", ""},
 		{"local t = {} while true do t[#t + 1] = coroutine.create(function() end) end", "coroutine_limit"},
+		{"local t = {} while true do t[#t + 1] = events.subscribe('a', ('x'):rep(1e5)) end", "memory_limit"},
+		{"return pcall(events.publish, 'a', ('x'):rep(1e5))", "event_limit"},
 		{"return pcall(string.rep, 'x', 1e9)", "memory_limit"},
 		{"return pcall(string.rep, 'x', 1/0)", "memory_limit"},
 		{"local t = {} for i = 1, 50 do t[i] = string.rep('x', 1e6) end return pcall(table.concat, t)", "memory_limit"},

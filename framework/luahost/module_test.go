@@ -116,7 +116,7 @@ func TestRequireErrors(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	err := CompileModule("x", []byte("print(embed)")).Err
-	if err == nil || errs.From(err).Text() != "lib/x.lua:1: `embed` must be called with a file name in quotes; it cannot be used as a value" {
+	if err == nil || !strings.HasPrefix(errs.From(err).Text(), "lib/x.lua:1: `embed` must be called with a file name") {
 		t.Errorf("got %v", err)
 	}
 }

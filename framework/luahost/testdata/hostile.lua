@@ -6,13 +6,6 @@ function GET(request, call)
 while true do end
 end
 
---- events_subscribe_many memory_limit
-function GET(request, call)
-local topics, all = {}, {}
-for i = 1, 16 do topics[i] = ("x"):rep(200) .. i end
-while true do all[#all + 1] = events.subscribe(topics, topics) end
-end
-
 --- loop_repeat step_limit time_limit
 function GET(request, call)
 repeat local x = 1 until false

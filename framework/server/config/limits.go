@@ -27,7 +27,12 @@ type Limits struct {
 
 // DefaultLimits returns the limits of a station that has no limits block.
 func DefaultLimits() Limits {
-	return Limits{Kernel: kernel.DefaultLimits(), Script: luahost.DefaultLimits(), Budget: luahost.DefaultBudget, Listeners: events.DefaultLimits()}
+	return Limits{
+		Kernel:    kernel.DefaultLimits(),
+		Script:    luahost.DefaultLimits(),
+		Budget:    luahost.DefaultBudget,
+		Listeners: events.DefaultLimits(),
+	}
 }
 
 // limitsBlock is the keyword of the limits block.

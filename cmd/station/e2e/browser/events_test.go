@@ -7,12 +7,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -86,7 +88,7 @@ func openChat(t *testing.T, station string) chatRoom {
 	t.Helper()
 	room := chatRoom{t: t, proxy: newFrontProxy(t, station)}
 	for _, name := range []string{"Ada", "Bob"} {
-		v := visitor{t: t, ctx: browser(t)}
+		v := newVisitor(t)
 		v.open(stationtest.SiteURL("chat", room.proxy.url))
 		v.waitForText("Connected")
 		v.fill("Your name", name)
@@ -109,14 +111,14 @@ func (c chatRoom) checkPages() {
 	c.t.Helper()
 	r := stationtest.Send(c.t, http.DefaultClient, "GET", *c.proxy.station.Load()+"/api/objects/chat/state?prefix=message:", "", nil)
 	var stored struct {
-		Rows []struct{ Value struct{ Name, Text string } }
+		State map[string]struct{ Name, Text string }
 	}
-	if err := json.Unmarshal([]byte(r.Body), &stored); err != nil || len(stored.Rows) == 0 {
+	if err := json.Unmarshal([]byte(r.Body), &stored); err != nil || len(stored.State) == 0 {
 		c.t.Fatalf("reading the messages: %v, %s", err, r)
 	}
 	var want strings.Builder
-	for _, row := range stored.Rows {
-		want.WriteString(row.Value.Name + ": " + row.Value.Text)
+	for _, key := range slices.Sorted(maps.Keys(stored.State)) {
+		want.WriteString(stored.State[key].Name + ": " + stored.State[key].Text)
 	}
 	for _, v := range c.pages {
 		v.waitForText("Connected")
@@ -241,7 +243,8 @@ func TestEventsClient(t *testing.T) {
 	do(t, ctx, navigate(stationtest.SiteURL("probe", proxy.url)))
 	expect("connecting, reconnecting")
 	for i, limit := range []int{1000, 2000, 4000, 8000, 16000, 30000, 30000} {
-		waitForCondition(t, ctx, fmt.Sprint("the delay is up to ", limit), fmt.Sprintf("timer.delay >= %d && timer.delay <= %d", limit/2, limit))
+		inRange := fmt.Sprintf("timer.delay >= %d && timer.delay <= %d", limit/2, limit)
+		waitForCondition(t, ctx, inRange, inRange)
 		proxy.refuseEvents([]int{http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusBadGateway}[i%3])
 		run("timer.run()")
 	}

@@ -18,13 +18,19 @@ import (
 const liveScript = `object.access = "public"
 function GET() return events.subscribe("count", state.get("count", 0)) end
 function POST() events.publish("count", state.incr("count")) end
+function PATCH() schedule.after(0, "tick") end
+function tick() events.publish("count", state.incr("count")) end
 function PUT() return { count = state.get("count", 0) } end`
 
 // startLive starts a station that serves liveScript and accepts the given number of listeners, but only 16 other connections.
 func startLive(t *testing.T, listeners int) *stationtest.Station {
 	t.Helper()
 	work := stationtest.WorkDirWith(t, "live", liveScript)
-	settings := fmt.Sprintf("limits {\n listeners = %d\n}\ntransport \"http\" {\n listen = \"127.0.0.1:0\"\n max_connections = 16\n}\n", listeners)
+	settings := fmt.Sprintf(`limits { listeners = %d }
+transport "http" {
+  listen          = "127.0.0.1:0"
+  max_connections = 16
+}`, listeners)
 	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
 		t.Fatal(err)
 	}
@@ -93,6 +99,17 @@ func TestListenersDoNotLockOutOthers(t *testing.T) {
 	if strings.Contains(s.Logs.String(), "shutdown timed out") {
 		t.Error("the open streams delayed the shutdown")
 	}
+}
+
+// TestJobPublishes checks that jobs can publish events, and that the scheduler's own commits leave a stream open.
+func TestJobPublishes(t *testing.T) {
+	s := startLive(t, 1)
+	stream := listen(t, s, 1)[0]
+	for _, want := range []string{"data: 1\n", "data: 2\n"} {
+		s.Fetch("PATCH", "/objects/live", nil, http.StatusNoContent)
+		awaitLine(t, stream, want)
+	}
+	s.Shutdown()
 }
 
 func residentBytes(s *stationtest.Station) (sum int64) {

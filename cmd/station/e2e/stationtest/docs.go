@@ -1,6 +1,7 @@
 package stationtest
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -205,9 +206,12 @@ func LaunchIn(t *testing.T, work string) *Station {
 }
 
 // Shell runs a shell command in dir against the station at url, and returns its output. It retries cat commands, because files in the data
-// folder are written with a delay.
+// folder are written with a delay. For "curl -N URL", which never ends, it returns the stream's first event.
 func Shell(t *testing.T, dir, url, line string) (out string) {
 	t.Helper()
+	if stream, ok := strings.CutPrefix(line, "curl -N "); ok {
+		return firstEvent(t, stream)
+	}
 	file := strings.HasPrefix(line, "cat ")
 	station, err := Binary()
 	if err != nil {
@@ -225,4 +229,19 @@ func Shell(t *testing.T, dir, url, line string) (out string) {
 		return err == nil
 	})
 	return out
+}
+
+// firstEvent returns the first server-sent event at a URL.
+func firstEvent(t *testing.T, url string) string {
+	t.Helper()
+	response, err := LoopbackClient().Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close() //nolint:errcheck // read-only
+	var event strings.Builder
+	for lines := bufio.NewScanner(response.Body); lines.Scan() && lines.Text() != ""; {
+		event.WriteString(lines.Text() + "\n")
+	}
+	return event.String()
 }
