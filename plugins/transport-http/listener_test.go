@@ -1,6 +1,7 @@
 package transporthttp
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"log/slog"
@@ -63,6 +64,44 @@ func TestConnectionsPerClient(t *testing.T) {
 		_ = first.Close()
 		synctest.Wait()
 		connect("192.0.2.1", true)
+	})
+}
+
+// TestEventStreamsAreExempt checks that event streams count toward neither connection limit, and that their handlers still notice a
+// disconnect.
+func TestEventStreamsAreExempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := New(slog.New(slog.DiscardHandler), "test")
+		options := map[string]string{"max_connections": "1", "max_connections_per_client": "1"}
+		if err := tr.Configure(t.Context(), plugin.Config{Options: options}); err != nil {
+			t.Fatal(err)
+		}
+		ended := make(chan struct{})
+		stream := func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "text/event-stream")
+			w.WriteHeader(http.StatusOK)
+			_ = http.NewResponseController(w).Flush() // the client reports a failure
+			<-r.Context().Done()
+			ended <- struct{}{}
+		}
+		ln := &pipes{conns: make(chan net.Conn), done: make(chan struct{})}
+		go func() { _ = tr.Serve(t.Context(), ln, http.HandlerFunc(stream)) }()
+		var clients []net.Conn
+		for range 3 {
+			client, server := net.Pipe()
+			ln.conns <- remoteConn{server, netip.MustParseAddr("192.0.2.1")}
+			_, _ = io.WriteString(client, "GET / HTTP/1.1\r\nHost: a\r\n\r\n") // if this fails, so does the read
+			header := make([]byte, 1024)
+			n, err := client.Read(header)
+			if err != nil || !bytes.Contains(header[:n], []byte("Connection: close")) {
+				t.Fatalf("stream %d: got %q, %v; want a response that closes its connection", len(clients), header[:n], err)
+			}
+			clients = append(clients, client)
+		}
+		for _, client := range clients {
+			_ = client.Close() // never fails
+			<-ended
+		}
 	})
 }
 

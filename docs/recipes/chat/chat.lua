@@ -13,8 +13,8 @@ end
 -- Every connection starts with the stored messages, and then receives each new one.
 route("GET /events", function()
   local messages = json.array()
-  for i, row in ipairs(state.list{ prefix = "message:", limit = keep }) do
-    messages[i] = row.value
+  for _, row in ipairs(state.list{ prefix = "message:", reverse = true, limit = keep }) do
+    table.insert(messages, 1, row.value)
   end
   return events.subscribe("messages", { messages = messages, keep = keep })
 end)
