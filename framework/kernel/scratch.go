@@ -38,7 +38,7 @@ func NewScratch(name id.Object, l Limits) *Scratch {
 func (s *Scratch) Now() time.Time { return s.now() }
 
 // SetNow changes the result of Now.
-func (s *Scratch) SetNow(t time.Time) { s.clock = t }
+func (s *Scratch) SetNow(t time.Time) { s.clock = t.Truncate(time.Microsecond) }
 
 // Entries returns the log entries, oldest first. They have no IDs.
 func (s *Scratch) Entries() []storage.Entry { return s.entries }

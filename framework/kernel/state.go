@@ -13,7 +13,7 @@ import (
 // now returns the time that decides which keys have expired. It is fixed on first use, so that no key expires during a call.
 func (tx *transaction) now() time.Time {
 	if tx.clock.IsZero() {
-		tx.clock = time.Now()
+		tx.clock = time.Now().Truncate(time.Microsecond) // the precision of stored times
 	}
 	return tx.clock
 }
@@ -34,13 +34,14 @@ func (tx *transaction) Range(prefix, after string, reverse bool, yield func(key 
 // Rows implements model.Object.
 func (tx *transaction) Rows(prefix string) query.Rows { return tx.live().state.Rows(prefix, tx.now()) }
 
+// TTL implements model.Object.
+func (tx *transaction) TTL(key string) time.Duration { return tx.live().state.TTL(key, tx.now()) }
+
 // Set implements model.Object.
 func (tx *transaction) Set(key string, value []byte) error {
-	expires := tx.live().state.Expires(key)
-	if !expires.IsZero() {
-		if _, exists := tx.Get(key); !exists {
-			expires = time.Time{}
-		}
+	var expires time.Time
+	if ttl := tx.TTL(key); ttl > 0 {
+		expires = tx.now().Add(ttl)
 	}
 	return tx.writeWithExpiry(key, value, expires)
 }
@@ -51,8 +52,8 @@ func (tx *transaction) SetWithTTL(key string, value []byte, ttl time.Duration) e
 		return tx.writeWithExpiry(key, value, time.Time{})
 	}
 	start := tx.now()
-	if !tx.simulated {
-		start = start.Add(time.Since(start)) // the call may have waited since its clock was fixed
+	if now := time.Now(); now.After(start) && !tx.simulated { // the call may have waited since its clock was fixed
+		start = now
 	}
 	return tx.writeWithExpiry(key, value, start.Add(ttl))
 }

@@ -26,6 +26,7 @@ type stubObject struct {
 func (s *stubObject) Get(string) ([]byte, bool)                              { return s.value, s.value != nil }
 func (s *stubObject) Set(_ string, v []byte) error                           { s.value = v; return nil }
 func (s *stubObject) SetWithTTL(key string, v []byte, _ time.Duration) error { return s.Set(key, v) }
+func (s *stubObject) TTL(string) time.Duration                               { return 0 }
 func (s *stubObject) Rows(string) query.Rows                                 { return query.Rows{} }
 func (s *stubObject) Delete(string) error                                    { s.value = nil; return nil }
 func (s *stubObject) Range(string, string, bool, func(string, []byte) bool)  {}

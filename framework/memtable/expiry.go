@@ -86,6 +86,18 @@ func (s *State) Expires(key string) time.Time {
 	return time.Time{}
 }
 
+// TTL returns the time until a key expires, or 0 if the key is permanent, missing or expired.
+func (s *State) TTL(key string, now time.Time) time.Duration {
+	expires := s.Expires(key)
+	if !expires.After(now) {
+		return 0
+	}
+	if _, exists := s.Get(key); !exists {
+		return 0
+	}
+	return expires.Sub(now)
+}
+
 // Expired reports whether a key has reached its expiration time.
 func (s *State) Expired(key string, now time.Time) bool { return s.expiresAt(key) <= now.UnixMicro() }
 

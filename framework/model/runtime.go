@@ -31,6 +31,9 @@ type Object interface {
 	// longer than keyspace.MaxExpiring.
 	SetWithTTL(key string, value []byte, ttl time.Duration) error
 
+	// TTL returns the time until a key expires, or 0 if the key is permanent or does not exist.
+	TTL(key string) time.Duration
+
 	// Delete stages the removal of a key. The key need not exist.
 	Delete(key string) error
 

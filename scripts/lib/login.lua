@@ -171,7 +171,8 @@ route("POST /login", function(request, call)
   local own = all .. ":" .. (browser and crypto.sha256(token) or call.ip and network(call.ip) or key) -- Unix sockets have no IP
   local tries = not browser and state.get(all, 0) >= attack_threshold and 1 or max_failures
   if state.get(own, 0) >= tries then
-    local message = ("Too many failed login attempts. Please try again in %d minutes."):format(period / minute)
+    local minutes = math.ceil((state.ttl(own) or period) / minute)
+    local message = ("Too many failed login attempts. Please try again in %d minute%s."):format(minutes, minutes == 1 and "" or "s")
     return show_form(call, 429, { wrong = message, name = request.name, back = request.back })
   end
 

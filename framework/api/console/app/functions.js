@@ -28,6 +28,7 @@ export default [
 ["state.delete","(key)","Deletes a key, if it exists."],
 ["state.incr","(key, n?, options?)","Adds `n` (default 1) to a key's value and returns the sum. A missing key counts as 0. `ttl` applies only if the key is new."],
 ["state.update","(key, fn)","Sets a key to `fn(value)` and returns the new value; nil deletes the key."],
+["state.ttl","(key)","Returns the seconds until a key expires, or nil if the key is permanent or does not exist."],
 ["state.all","()","Returns all keys and their values."],
 ["state.keys","(prefix?)","Lists the keys that start with `prefix`, in order."],
 ["state.list","(query?)","Returns up to `limit` rows (default 100) in key order, and the `after` value for the next page."],

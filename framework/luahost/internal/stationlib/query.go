@@ -25,6 +25,9 @@ type queryCall struct {
 // startQuery reads the options that all queries share. more lists the function's other options.
 func startQuery(L *lua.LState, function string, more ...string) *queryCall {
 	s := during(L, "state")
+	if v := L.Get(1); v != lua.LNil && v.Type() != lua.LTTable {
+		L.RaiseError(`%s: the argument must be a table such as { prefix = "user:" }, not %s`, function, luavalue.Shown(v))
+	}
 	q := &queryCall{L: L, function: function, options: L.OptTable(1, L.CreateTable(0, 0))}
 	onlyOptions(L, function, q.options, append([]string{"prefix", "where", "search", "within"}, more...)...)
 	var where []byte

@@ -156,6 +156,9 @@ func stateIncr(L *lua.LState) int {
 	s := during(L, "state")
 	key := s.keyArg(L, "state.incr")
 	engine.RejectNil(L, 2, "number")
+	if L.Get(2).Type() == lua.LTTable {
+		L.RaiseError("state.incr: the amount must come before the options, as in state.incr(key, 1, { ttl = 60 })")
+	}
 	n, ttl := engine.OptFloat(L, 2, 1), ttlArg(L, "state.incr", key)
 	v := s.read(L, key)
 	if v == lua.LNil {
@@ -173,11 +176,25 @@ func stateIncr(L *lua.LState) int {
 func stateUpdate(L *lua.LState) int {
 	s := during(L, "state")
 	key, fn := s.keyArg(L, "state.update"), L.CheckFunction(2)
+	if L.Get(3) != lua.LNil {
+		L.RaiseError("state.update: there are no options; to set a ttl, use state.set")
+	}
 	L.Push(fn)
 	L.Push(s.read(L, key))
 	L.Call(1, 1)
 	s.write(L, key, L.Get(-1), "state.update")
 	return 1
+}
+
+// stateTTL implements state.ttl(key). It returns the seconds until the key expires, or nil if the key is permanent or missing.
+func stateTTL(L *lua.LState) int {
+	s := during(L, "state")
+	if key, ok := s.maybeKey(L, "state.ttl"); ok {
+		if left := s.Object.TTL(key); left > 0 {
+			return engine.Return(L, lua.LNumber(left.Seconds()))
+		}
+	}
+	return engine.Return(L, lua.LNil)
 }
 
 func stateAll(L *lua.LState) int {

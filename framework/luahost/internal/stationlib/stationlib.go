@@ -22,7 +22,7 @@ func Libraries() []engine.Library {
 		{Name: "state", Functions: functions{
 			"get": stateGet, "set": stateSet, "delete": stateDelete, "all": stateAll,
 			"keys": stateKeys, "list": stateList, "incr": stateIncr, "update": stateUpdate,
-			"find": stateFind, "count": stateCount, "group": stateGroup,
+			"find": stateFind, "count": stateCount, "group": stateGroup, "ttl": stateTTL,
 		}},
 		{Name: "log", Functions: logFunctions()},
 		{Name: "files", Functions: fileFunctions},
