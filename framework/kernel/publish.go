@@ -59,9 +59,10 @@ func (d *Dispatcher) SetWorking(ctx context.Context, name id.Object, number uint
 // Imported reloads an object that was imported directly into storage, and returns the object's stored metadata.
 func (d *Dispatcher) Imported(ctx context.Context, name id.Object) (storage.ObjectInfo, error) {
 	err := d.onMailbox(ctx, name, task{rank: rankInternal, memoryOnly: true, work: func(_ context.Context, o *object) (*pending, error) {
+		o.reload() // the state in memory may predate the import
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		o.failed, o.loading = o.live, nil // the state in memory, or a load in progress, may predate the import
+		o.loading = nil // and so may a load in progress
 		return nil, nil
 	}})
 	if err != nil {
