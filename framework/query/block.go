@@ -82,7 +82,7 @@ func newBlock(from, to string, rows []storedRow, now int64, changes *atomic.Uint
 		}
 		b.validUntil = min(b.validUntil, r.expires)
 		b.rows = append(b.rows, r.Row)
-		b.columnLimit += r.size() + max(r.size(), 64) // a search column alone can be as large as the rows
+		b.columnLimit += r.size() + max(r.size()*3/2, 64) // a search column alone can be twice as large as the rows
 	}
 	return b
 }

@@ -26,29 +26,53 @@ var ignored = &unicode.RangeTable{LatinOffset: 1, R16: []unicode.Range16{
 	{Lo: 0x2060, Hi: 0x2069, Stride: 1},
 	{Lo: 0xfe00, Hi: 0xfe0f, Stride: 1},
 	{Lo: 0xfeff, Hi: 0xfeff, Stride: 1},
+}, R32: []unicode.Range32{
+	{Lo: 0x1d165, Hi: 0x1d172, Stride: 1}, // the stems of musical notes, which NFC would split off
 }}
 
-// appendFolded appends s in lowercase and without accents, in Unicode normalization form KC. In decomposed form, a search would
-// match part of a Japanese or Korean character, and Korean text would be up to three times as long.
+// appendFolded appends s in lowercase and without accents, and spells out ligatures and width variants. The result is composed
+// (NFC), so that a search cannot match part of a Japanese or Korean character.
+//
+// The result is at most twice as long as s, so that a column always fits in the cache. A character that stands for a whole phrase,
+// such as U+FDFA, is therefore not spelled out.
 func appendFolded(b []byte, s string) []byte {
 	start := len(b)
-	for _, r := range norm.NFKD.String(s) {
-		switch {
-		case 'A' <= r && r <= 'Z':
-			b = append(b, byte(r-'A'+'a'))
-		case r < utf8.RuneSelf:
-			b = append(b, byte(r))
-		case !unicode.Is(ignored, r):
-			r = unicode.ToLower(unicode.ToUpper(r)) // also unifies letters with two lowercase forms, such as σ and ς
-			if plain, ok := replacements[r]; ok {
-				b = append(b, plain...)
-			} else {
-				b = utf8.AppendRune(b, r)
-			}
+	for i, r := range s {
+		var parts []byte
+		if r >= utf8.RuneSelf {
+			parts = norm.NFKD.PropertiesString(s[i:]).Decomposition()
+		}
+		if parts == nil {
+			b = appendFoldedRune(b, r)
+			continue
+		}
+		before := len(b)
+		for _, part := range string(parts) {
+			b = appendFoldedRune(b, part)
+		}
+		if len(b)-before > 2*utf8.RuneLen(r) {
+			b = utf8.AppendRune(b[:before], r)
 		}
 	}
 	if norm.NFC.QuickSpan(b[start:]) == len(b)-start {
 		return b
 	}
 	return append(b[:start], norm.NFC.Bytes(b[start:])...)
+}
+
+// appendFoldedRune is like appendFolded, but for a character that has no decomposition.
+func appendFoldedRune(b []byte, r rune) []byte {
+	switch {
+	case 'A' <= r && r <= 'Z':
+		return append(b, byte(r-'A'+'a'))
+	case r < utf8.RuneSelf:
+		return append(b, byte(r))
+	case unicode.Is(ignored, r):
+		return b
+	}
+	r = unicode.ToLower(unicode.ToUpper(r)) // also unifies letters with two lowercase forms, such as σ and ς
+	if plain, ok := replacements[r]; ok {
+		return append(b, plain...)
+	}
+	return utf8.AppendRune(b, r)
 }

@@ -80,6 +80,8 @@ func TestSearchFolding(t *testing.T) {
 		{"カード", "カート", false},
 		{"ｶｰﾄﾞ", "カード", true},
 		{"한국", "하", false},
+		{"\u09df", "\u09af\u09bc", true},
+		{"a \ufdfa b", "\ufdfa", true},
 		{"\u1112\u1161\u11ab", "한", true},
 		{"ada", "\ufeff\u202aada\u202c\u200b", true},
 		{"می\u200cخواهم", "میخواهم", true},
@@ -95,6 +97,17 @@ func TestSearchFolding(t *testing.T) {
 		total, err := rowsOf(string(text)).Count(mustFilter(t, "", c.search, AllFields), "", unlimited)
 		if err != nil || (total.Count == 1) != c.want {
 			t.Errorf("searching %q for %q: %d matches (%v), want a match: %v", c.text, c.search, total.Count, err, c.want)
+		}
+	}
+}
+
+func TestFoldingAtMostDoublesLength(t *testing.T) {
+	var folded []byte
+	for r := range rune(0x30000) { // later planes have no decompositions or case mappings
+		s := string(r)
+		folded = appendFolded(folded[:0], s)
+		if len(folded) > 2*len(s) {
+			t.Errorf("%U folds to %d bytes", r, len(folded))
 		}
 	}
 }
@@ -180,7 +193,7 @@ func TestCacheSavesWork(t *testing.T) {
 
 // TestLongTextIsCached checks that there is room for the other columns of a query that searches almost all of each row.
 func TestLongTextIsCached(t *testing.T) {
-	for _, word := range []string{"text ", "한국어 ", "データ "} {
+	for _, word := range []string{"text ", "한국어 ", "データ ", "\ufdfa", "\u0958\u0958"} {
 		value := fmt.Sprintf(`{"body":"%s%%d","title":"%s%%[1]d"}`, strings.Repeat(word, 400), strings.Repeat(word, 20))
 		var values []string
 		for i := range 200 {
@@ -264,7 +277,7 @@ func TestSizeIsBounded(t *testing.T) {
 		}
 	}
 	used, reported := heap()-before, cache.Size()
-	if reported > 200*len(all) || used > reported*3/2 || used < reported*2/3 {
+	if reported > 250*len(all) || used > reported*3/2 || used < reported*2/3 {
 		t.Errorf("the cache of %d rows uses %d bytes and reports %d", len(all), used, reported)
 	}
 	for _, r := range all {
