@@ -91,13 +91,14 @@ type detachment struct {
 	sideEffects bool // see detachedCall
 }
 
-// detach moves the call to a snapshot of the state and lets the mailbox continue, if trySnapshot allows it.
+// detach moves the call to a snapshot of the state and lets the mailbox continue, if tryDetach allows it.
 func (tx *transaction) detach(how detachment) error {
 	o := tx.o
-	a, err := o.trySnapshot(how)
+	a, err := o.tryDetach(how)
 	if a == nil {
 		return err
 	}
+	a.snapshot = o.live.copy() // may fill the query cache, so o.mu must not be held
 	tx.detached = a
 	touched, files := tx.touched, tx.files // copies, because the snapshot still needs its undo logs
 	touched.Undo(&o.live.state)
@@ -120,12 +121,12 @@ func (t *task) releaseMailbox() {
 	}
 }
 
-// trySnapshot returns a snapshot for a call that may detach, or nil if the call must stay in the mailbox.
+// tryDetach registers a call that may detach, or returns nil if the call must stay in the mailbox.
 //
 // A CPU-bound call detaches only if another task is waiting, and at most Limits.VMs such calls detach. Further calls stay in the
 // mailbox, which preserves data cached in their local variables, unless a resumed call or an internal task is waiting. Waiting
 // calls that use a lot of memory count toward the same limit. The call that holds the write lock can always detach to wait.
-func (o *object) trySnapshot(how detachment) (*detachedCall, error) {
+func (o *object) tryDetach(how detachment) (*detachedCall, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	next := o.firstRunnable()
@@ -147,7 +148,7 @@ func (o *object) trySnapshot(how detachment) (*detachedCall, error) {
 	} else {
 		o.running++
 	}
-	a := &detachedCall{snapshot: o.live.copy(), version: o.version, seen: o.latest, vm: o.vm, waits: light, sideEffects: how.sideEffects}
+	a := &detachedCall{version: o.version, seen: o.latest, vm: o.vm, waits: light, sideEffects: how.sideEffects}
 	if locks {
 		o.lock = a
 	}

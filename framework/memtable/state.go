@@ -100,11 +100,11 @@ func (s *State) reindex(key string, before, after []byte) {
 	s.cache.Invalidate(key)
 }
 
-// Copy is like Table.Copy, but first fills the gaps in the query cache if a query has run into any. Blocks that a snapshot adds are
+// Copy is like Table.Copy, but first fills any gaps in the query cache that the last query ran into. Blocks that a snapshot adds are
 // discarded with it, so a script that queries only after it has detached would otherwise never benefit from the cache.
 func (s *State) Copy() State {
-	if s.cache.Missed() {
-		s.Rows("", time.Now())
+	if prefix := s.cache.Missed(); prefix != nil {
+		s.Rows(*prefix, time.Now())
 	}
 	c := State{Table: s.Table.Copy(), cache: s.cache.Copy()}
 	if s.expiries != nil {

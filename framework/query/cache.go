@@ -35,21 +35,27 @@ type Cache struct {
 	size     int            // the result of Size
 	sizeAsOf uint64         // the value of changes when size was computed
 
-	missed *atomic.Bool // see Missed; shared with copies, and nil until the first copy
+	missed *atomic.Pointer[string] // see Missed; shared with copies, and nil until the first copy
 }
 
 // Copy returns a copy-on-write snapshot. The copies share their blocks, so a column that one extracts also serves the other.
 func (c *Cache) Copy() Cache {
 	if c.missed == nil {
-		c.missed = new(atomic.Bool)
+		c.missed = new(atomic.Pointer[string])
 	}
 	snapshot := *c
 	snapshot.blocks = *c.blocks.Copy()
 	return snapshot
 }
 
-// Missed reports whether the cache or one of its copies has read rows from a Source since the previous call to Missed.
-func (c *Cache) Missed() bool { return c.missed != nil && c.missed.Swap(false) }
+// Missed returns the last prefix for which the cache or one of its copies had to read from a Source. It returns nil if that has
+// not happened since the previous call to Missed.
+func (c *Cache) Missed() (prefix *string) {
+	if c.missed == nil {
+		return nil
+	}
+	return c.missed.Swap(nil)
+}
 
 // Invalidate drops the block that covers a key. Call it whenever the key's value or expiration time changes.
 func (c *Cache) Invalidate(key string) {
@@ -144,7 +150,7 @@ func (c *Cache) Rows(prefix string, now int64, source Source) Rows {
 		c.changes.Add(1)
 	}
 	if rows.read > 0 && c.missed != nil {
-		c.missed.Store(true)
+		c.missed.Store(new(prefix))
 	}
 	return rows
 }
