@@ -91,6 +91,18 @@ func TestFiles(t *testing.T) {
 	_ = wantError(t, o, `return files.response("a/")`, errs.Refused, `There is no file "a/".`)
 }
 
+func TestFilesListPages(t *testing.T) {
+	want(t, newFake(), `
+		for _, name in ipairs{ "a", "p/1", "p/2", "p/3", "p/4", "z" } do files.put(name, "") end
+		local pages, after = {}, nil
+		repeat
+			local page
+			page, after = files.list{ prefix = "p/", limit = 2, after = after }
+			pages[#pages + 1] = page[1].name .. " " .. page[#page].name
+		until not after
+		return pages`, `["p/1 p/2","p/3 p/4"]`)
+}
+
 func TestFilesInvalidArguments(t *testing.T) {
 	o := newFake()
 	for body, part := range map[string]string{

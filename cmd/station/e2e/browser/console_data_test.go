@@ -198,7 +198,10 @@ func TestConsoleFiles(t *testing.T) {
 	}
 	o.open("o/shop/files")
 	o.waitForText("This object has no files yet")
+	o.waitForText("0 of 100,000 files")
 	upload("<b>one</b>")
+	o.waitForText("1 of 100,000 files")
+	o.waitForText("10 B of 1.0 GiB")
 	o.press("page.html")
 	o.waitForText("<b>one</b>")
 	upload("<b>two</b>")
