@@ -92,12 +92,19 @@ func (x *exchange) state(ctx context.Context, object id.Object, p args) (*apityp
 	if q.Delimiter != "" {
 		response.Groups = []apitypes.KeyGroup{}
 	}
+	expires := map[string]apitypes.Time{}
 	for _, row := range page {
 		if row.Count > 0 {
 			response.Groups = append(response.Groups, apitypes.KeyGroup{Prefix: row.Key, Count: row.Count})
 		} else {
 			response.State = append(response.State, apitypes.KeyValue{Key: row.Key, Value: row.Value})
 		}
+		if !row.Expires.IsZero() {
+			expires[row.Key] = apitypes.Time(row.Expires)
+		}
+	}
+	if len(expires) > 0 {
+		response.ExpiresAt = expires
 	}
 	if one {
 		x.setETag(storage.Hash(page[0].Value))
@@ -129,6 +136,16 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*api
 		return nil, err
 	}
 	s := model.StateChange{Object: object, Key: p["key"], Value: value, RequestID: x.id}
+	if field, ok := p["field"]; ok && field == "" { // must not replace the whole value
+		return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "field" is empty. Omit it to set the whole value.`)
+	}
+	if text, ok := p["ttl"]; ok {
+		ttl, err := parseTTL(text)
+		if err != nil {
+			return nil, err
+		}
+		s.TTL = &ttl
+	}
 	s.IfMatch, err = x.matchTag("key")
 	if err != nil {
 		return nil, err
@@ -137,7 +154,7 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*api
 	if err != nil {
 		return nil, err
 	}
-	hash, err := x.storeValue(ctx, s)
+	hash, err := x.storeValue(ctx, s, p["field"])
 	if err != nil {
 		return nil, err
 	}

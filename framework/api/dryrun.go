@@ -239,7 +239,9 @@ func (x *exchange) dryRunResult(ctx context.Context, run *model.DryRunResult) *a
 			return entry
 		}),
 		State: convertAll(run.State, func(k *model.KeyDiff) apitypes.KeyDiff {
-			return apitypes.KeyDiff{ObjectID: k.Object, Key: k.Key, Before: orNil(k.Before), After: orNil(k.After)}
+			return apitypes.KeyDiff{
+				ObjectID: k.Object, Key: k.Key, Before: orNil(k.Before), After: orNil(k.After), ExpiresAt: apitypes.Time(k.Expires),
+			}
 		}),
 		Files: convertAll(run.Files, func(f *model.FileDiff) apitypes.FileDiff {
 			return apitypes.FileDiff{ObjectID: f.Object, Name: f.Name, Before: toFileContent(f.Before), After: toFileContent(f.After)}

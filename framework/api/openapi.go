@@ -125,7 +125,9 @@ func describeParameter(name, in string, required bool) jsonObject {
 		schema = jsonObject{"type": "integer", "minimum": 1, "maximum": storage.MaxPage}
 	case "n", "from", "to":
 		schema = jsonObject{"type": "integer", "minimum": 1}
-	case "details", "sizes", "errors", "logs":
+	case "offset":
+		schema = jsonObject{"type": "integer", "minimum": 0}
+	case "fields", "details", "sizes", "errors", "logs":
 		schema = jsonObject{"type": "boolean", "enum": []bool{true}}
 	}
 	return jsonObject{"name": name, "in": in, "required": required, "schema": schema}

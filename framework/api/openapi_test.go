@@ -132,7 +132,10 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "GET /api/logs?limit=1", "")
 
 		c.check(200, "PUT "+shop+"/state?key=k", `[1]`)
+		c.check(200, "PUT "+shop+"/state?key=k&ttl=3600", `{"n":1}`)
 		c.check(200, "GET "+shop+"/state?delimiter=:", "")
+		c.check(200, "GET "+shop+"/state/rows?fields=true&limit=1", "")
+		c.check(200, "GET "+shop+"/state/count?by=n&sum=n", "")
 		c.check(200, "DELETE "+shop+"/state?key=k", "")
 		c.check(201, "PUT "+shop+"/files/a.json", `{}`)
 		c.check(200, "GET "+shop+"/files?delimiter=/", "")

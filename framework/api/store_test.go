@@ -139,7 +139,7 @@ func TestStoreValue(t *testing.T) {
 	s := open(t, "a.lua", storeScript)
 	h := s.Handler.(*listener)
 	set := func(key, value string) error {
-		_, err := h.storeValue(t.Context(), model.StateChange{Object: "a", Key: key, Value: []byte(value)})
+		_, err := h.storeValue(t.Context(), model.StateChange{Object: "a", Key: key, Value: []byte(value)}, "")
 		return err
 	}
 	if err := set("k", ` { "b" : 1.0, "a" : [ ] } `); err != nil {
@@ -157,7 +157,7 @@ func TestStoreValue(t *testing.T) {
 	wantKind(t, "a reserved key", set("\x00a", "1"), errs.Invalid, "bad_key")
 	wantKind(t, "a key that is not UTF-8", set("\xff", "1"), errs.Invalid, "bad_key")
 	wantKind(t, "a long key", set(strings.Repeat("k", storage.MaxKey+1), "1"), errs.TooLarge, "key_limit")
-	_, err = h.storeValue(t.Context(), model.StateChange{Object: "none", Key: "k", Value: []byte("1")})
+	_, err = h.storeValue(t.Context(), model.StateChange{Object: "none", Key: "k", Value: []byte("1")}, "")
 	wantKind(t, "no object", err, errs.NotFound, "")
 	wantKind(t, "no object", h.removeValue(t.Context(), model.StateChange{Object: "none", Key: "k"}), errs.NotFound, "")
 	wantKind(t, "no key", h.removeValue(t.Context(), model.StateChange{Object: "a", Key: "none"}), errs.NotFound, "no_such_key")
@@ -257,7 +257,7 @@ function f() end`).Handler.(*listener)
 			t.Errorf("%+v: got %+v %v %v", q, page, more, err)
 		}
 	}
-	_, err = h.storeValue(t.Context(), model.StateChange{Object: "a", Key: key, Value: []byte("1")})
+	_, err = h.storeValue(t.Context(), model.StateChange{Object: "a", Key: key, Value: []byte("1")}, "")
 	wantKind(t, "setting a job's key", err, errs.Invalid, "bad_key")
 	wantKind(t, "deleting a job's key", h.removeValue(t.Context(), model.StateChange{Object: "a", Key: key}), errs.Invalid, "bad_key")
 	m, err := h.Sources.Metadata(t.Context(), operator, "a")

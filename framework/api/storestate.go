@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"strconv"
+	"time"
 	"unicode/utf8"
 
 	"github.com/dbbasic/station/framework/dataedit"
@@ -13,9 +15,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// storeValue sets a state key in its own commit, and returns the hash of the stored value. If the error is errs.Unknown, the
-// value might have been stored anyway.
-func (a *shared) storeValue(ctx context.Context, s model.StateChange) (hash string, err error) {
+// storeValue sets a state key, or only the given field of its value, in its own commit. It returns the hash of the key's new
+// value. If the error is errs.Unknown, the value might have been stored anyway.
+func (a *shared) storeValue(ctx context.Context, s model.StateChange, field string) (hash string, err error) {
 	served, err := a.Sources.Find(s.Object)
 	if err != nil {
 		return "", err
@@ -24,11 +26,40 @@ func (a *shared) storeValue(ctx context.Context, s model.StateChange) (hash stri
 	if err := checkKey(s.Key, limits.Key); err != nil {
 		return "", err
 	}
+	if s.TTL != nil && *s.TTL > 0 && len(s.Key) > keyspace.MaxExpiring {
+		return "", errs.New(errs.TooLarge, "key_limit", "A state key with a ttl exceeds the length limit of %d bytes.", keyspace.MaxExpiring)
+	}
 	s.Value, err = luahost.StateValue(s.Value, limits)
 	if err != nil {
 		return "", err
 	}
-	return storage.Hash(s.Value), a.editor().SetState(ctx, s)
+	if field == "" {
+		return storage.Hash(s.Value), a.editor().SetState(ctx, s)
+	}
+	whole, err := a.editor().SetField(ctx, s, field, func(value []byte) error {
+		_, err := luahost.StateValue(value, limits)
+		return err
+	})
+	return storage.Hash(whole), err
+}
+
+// The range of a time to live in seconds, which is the same as in scripts.
+const (
+	minTTL = 0.001
+	maxTTL = 100 * 366 * 24 * 3600
+)
+
+// parseTTL parses the value of the "ttl" parameter. It returns 0 for "never".
+func parseTTL(text string) (time.Duration, error) {
+	if text == "never" {
+		return 0, nil
+	}
+	seconds, err := strconv.ParseFloat(text, 64)
+	if err != nil || !(seconds >= minTTL && seconds <= maxTTL) {
+		return 0, errs.New(errs.Invalid, "bad_parameter",
+			`The parameter "ttl" must be a number of seconds from %v to 100 years, or "never".`, minTTL)
+	}
+	return time.Duration(seconds * float64(time.Second)), nil
 }
 
 // removeValue deletes a state key in its own commit.

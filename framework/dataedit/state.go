@@ -7,6 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/query"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -23,18 +24,60 @@ func (e Editor) SetState(ctx context.Context, s model.StateChange) error {
 		if err := checkKey(tx, s); err != nil {
 			return err
 		}
-		if err := tx.Set(s.Key, s.Value); err != nil {
+		return set(tx, s, map[string]any{})
+	})
+}
+
+// SetField is like SetState, but replaces only one field of an existing key's value, and returns the whole new value. It stores
+// that value only if validate accepts it. SetField returns errs.NotFound if the key does not exist.
+func (e Editor) SetField(ctx context.Context, s model.StateChange, field string, validate func(value []byte) error) ([]byte, error) {
+	err := e.Kernel.Update(ctx, s.Object, s.RequestID, func(_ context.Context, tx kernel.Tx) (err error) {
+		old, exists := tx.Get(s.Key)
+		if !exists {
+			return noSuchKey(s.Key)
+		}
+		if err := checkKey(tx, s); err != nil {
 			return err
 		}
-		return tx.Audit("state set", map[string]any{"key": s.Key, "size": len(s.Value)})
+		s.Value, err = query.SetField(old, field, s.Value)
+		if err != nil {
+			return errs.New(errs.Invalid, "bad_parameter", "The field of the key %q cannot be set: %s.", s.Key, err)
+		}
+		if err := validate(s.Value); err != nil {
+			return err
+		}
+		return set(tx, s, map[string]any{"field": field})
 	})
+	if err != nil {
+		return nil, err
+	}
+	return s.Value, nil
+}
+
+// set stores a value, and logs the change with the given additional fields.
+func set(tx kernel.Tx, s model.StateChange, fields map[string]any) (err error) {
+	fields["key"], fields["size"] = s.Key, len(s.Value)
+	if s.TTL == nil {
+		err = tx.Set(s.Key, s.Value)
+	} else {
+		fields["ttl"] = s.TTL.Seconds()
+		err = tx.SetWithTTL(s.Key, s.Value, *s.TTL)
+	}
+	if err != nil {
+		return err
+	}
+	return tx.Audit("state set", fields)
+}
+
+func noSuchKey(key string) error {
+	return errs.New(errs.NotFound, "no_such_key", "The object's state has no key %q.", key)
 }
 
 // DeleteState deletes a key. It returns errs.NotFound if the key does not exist.
 func (e Editor) DeleteState(ctx context.Context, s model.StateChange) error {
 	return e.Kernel.Update(ctx, s.Object, s.RequestID, func(_ context.Context, tx kernel.Tx) error {
 		if _, exists := tx.Get(s.Key); !exists {
-			return errs.New(errs.NotFound, "no_such_key", "The object's state has no key %q.", s.Key)
+			return noSuchKey(s.Key)
 		}
 		if err := checkKey(tx, s); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"time"
 
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -74,6 +75,11 @@ func (t Tx) Get(key string) ([]byte, bool) { return t.tx.Get(key) }
 // Set stores a value, which must be canonical JSON, and keeps the key's expiration time. It returns an error if the state or the
 // commit would be too large.
 func (t Tx) Set(key string, value []byte) error { return t.tx.Set(key, value) }
+
+// SetWithTTL is like Set, but the key expires after ttl. A ttl of 0 makes the key permanent.
+func (t Tx) SetWithTTL(key string, value []byte, ttl time.Duration) error {
+	return t.tx.SetWithTTL(key, value, ttl)
+}
 
 // Delete removes a key, which need not exist. It returns an error if the commit would be too large.
 func (t Tx) Delete(key string) error { return t.tx.Delete(key) }

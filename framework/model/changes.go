@@ -64,6 +64,8 @@ type StateChange struct {
 	IfMatch   string // hash that the existing value must have; Any matches any existing value; empty means no condition
 	IfAbsent  bool   // fail if the key exists
 	RequestID string // recorded in the log; generated if empty
+
+	TTL *time.Duration // the key's new time to live; 0 makes the key permanent, and nil keeps its expiration time
 }
 
 // Status describes an object's current activity.

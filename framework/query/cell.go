@@ -38,13 +38,22 @@ type field []string
 // parseField parses a field name such as "address.city". A backslash makes the next character literal, so that a member name can
 // contain a dot. A visitor may have chosen the name, so gjson's own path syntax is disabled.
 func parseField(name string) (field, error) {
+	members, err := splitField(name)
+	for i := range members {
+		members[i] = gjson.Escape(members[i])
+	}
+	return members, err
+}
+
+// splitField returns the member names in a field name.
+func splitField(name string) ([]string, error) {
 	if name == WholeValue {
 		return nil, nil
 	}
 	if len(name) > maxFieldName {
 		return nil, fmt.Errorf("a field name is limited to %d bytes", maxFieldName)
 	}
-	var f field
+	var f []string
 	var member []byte
 	for i := 0; i <= len(name); i++ {
 		switch {
@@ -56,7 +65,7 @@ func parseField(name string) (field, error) {
 		case len(member) == 0:
 			return nil, fmt.Errorf(`%q is not a field name; use a name such as "total" or "address.city"`, textutil.Clip(name, 64))
 		default:
-			f = append(f, gjson.Escape(string(member)))
+			f = append(f, string(member))
 			member = nil
 		}
 	}
@@ -90,6 +99,7 @@ const (
 	forComparing purpose = iota // values are exact
 	forSorting                  // strings are folded and truncated
 	forSearching                // all nested strings and numbers are folded, and each is followed by a space
+	forListing                  // the names of an object's members; see appendMembers
 )
 
 // projection describes the contents of a column.
@@ -122,6 +132,8 @@ func (p *projection) appendCell(b, document []byte) []byte {
 	}
 	v := p.fields[0].get(document)
 	switch {
+	case p.purpose == forListing:
+		return appendMembers(b, v)
 	case p.purpose == forSorting && v.Type == gjson.String:
 		return appendFolded(append(b, stringCell), v.Str[:min(len(v.Str), SortBytes)])
 	case p.purpose == forSorting && v.Type == gjson.JSON:

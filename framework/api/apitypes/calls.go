@@ -139,10 +139,11 @@ type Event struct {
 
 // KeyDiff is a change that a dry run made to a key.
 type KeyDiff struct {
-	ObjectID id.Object `json:"object_id"`
-	Key      string    `json:"key"`
-	Before   Value     `json:"before,omitzero"` // omitted for a new key
-	After    Value     `json:"after,omitzero"`  // omitted for a deleted key
+	ObjectID  id.Object `json:"object_id"`
+	Key       string    `json:"key"`
+	Before    Value     `json:"before,omitzero"`     // omitted for a new key
+	After     Value     `json:"after,omitzero"`      // omitted for a deleted key
+	ExpiresAt Time      `json:"expires_at,omitzero"` // when the new value would expire
 }
 
 // FileDiff is a change that a dry run made to a file.

@@ -11,10 +11,11 @@ import (
 // StatePage is a page of an object's state.
 type StatePage struct {
 	OK
-	ObjectID   id.Object  `json:"object_id"`
-	State      State      `json:"state"`
-	Groups     []KeyGroup `json:"groups,omitzero"` // only if the request specifies a delimiter
-	NextCursor string     `json:"next_cursor,omitzero"`
+	ObjectID   id.Object       `json:"object_id"`
+	State      State           `json:"state"`
+	ExpiresAt  map[string]Time `json:"expires_at,omitzero"` // by key; only the keys that expire
+	Groups     []KeyGroup      `json:"groups,omitzero"`     // only if the request specifies a delimiter
+	NextCursor string          `json:"next_cursor,omitzero"`
 }
 
 // State is encoded as a JSON object whose members keep their order, because clients can request keys in descending order.
@@ -77,6 +78,43 @@ func (s *State) UnmarshalJSON(data []byte) error {
 type KeyGroup struct {
 	Prefix string `json:"prefix"` // ends with the delimiter
 	Count  int    `json:"count"`
+}
+
+// RowPage is a page of the rows that match a query.
+type RowPage struct {
+	OK
+	ObjectID   id.Object `json:"object_id"`
+	Rows       []Row     `json:"rows"`
+	Total      int       `json:"total"`           // matching rows on all pages
+	Fields     []string  `json:"fields,omitzero"` // only if the request has fields=true
+	NextCursor string    `json:"next_cursor,omitzero"`
+}
+
+// Row is a state key and its value.
+type Row struct {
+	Key       string `json:"key"`
+	Value     Value  `json:"value"`
+	ExpiresAt Time   `json:"expires_at,omitzero"`
+}
+
+// RowCount summarizes the rows that match a query.
+type RowCount struct {
+	OK
+	ObjectID id.Object `json:"object_id"`
+	Total
+	Groups []RowGroup `json:"groups,omitzero"` // only if the request specifies a field to group by
+}
+
+// RowGroup summarizes the rows that have the same value in a field.
+type RowGroup struct {
+	Value Value `json:"value"`
+	Total
+}
+
+// Total is a number of rows, and the sum of one of their fields.
+type Total struct {
+	Count int   `json:"count"`
+	Sum   Value `json:"sum,omitzero"` // only if requested; a number, or null if the sum overflows
 }
 
 // KeyConfirmation confirms that a key was set or deleted.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -127,8 +126,8 @@ func CheckArgs(cmd *cobra.Command) {
 		if check(cmd, args) != nil {
 			err = fmt.Errorf("wrong number of arguments; usage: %s %s", cmd.Parent().CommandPath(), cmd.Use)
 		}
-		if format := Text(cmd, "output"); err == nil && format != "" && !slices.Contains(Formats, format) {
-			err = fmt.Errorf("--output must be table, json or tsv, not %q", format)
+		if err == nil {
+			err = checkFormat(cmd)
 		}
 		if err != nil {
 			return Usage("%w (see %s --help)", err, cmd.CommandPath())

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -26,14 +27,39 @@ const (
 	Table = "table"
 	JSON  = "json" // the station's response
 	TSV   = "tsv"  // escaped as in package text
+	CSV   = "csv"  // only for commands that call AllowCSV
 )
 
-// Formats lists all output formats.
+// Formats lists the output formats that every list supports.
 var Formats = []string{Table, JSON, TSV}
 
 // OutputFlag adds -o to the flags of a command that prints a list.
 func OutputFlag(f *pflag.FlagSet) {
 	f.StringP("output", "o", Table, "output `format`: table, json or tsv")
+}
+
+// AllowCSV adds CSV to the formats that a command's -o flag accepts. The command must print that format itself.
+func AllowCSV(cmd *cobra.Command) {
+	f := cmd.Flag("output")
+	f.Usage = "output `format`: table, json, tsv or csv"
+	f.Annotations = map[string][]string{moreFormats: {CSV}}
+}
+
+// moreFormats is the flag annotation that lists a command's additional output formats.
+const moreFormats = "formats"
+
+// checkFormat returns an error if the command has an -o flag with an unsupported value.
+func checkFormat(cmd *cobra.Command) error {
+	format := Text(cmd, "output")
+	if format == "" {
+		return nil
+	}
+	all := slices.Concat(Formats, cmd.Flag("output").Annotations[moreFormats])
+	if slices.Contains(all, format) {
+		return nil
+	}
+	last := len(all) - 1
+	return fmt.Errorf("--output must be %s or %s, not %q", strings.Join(all[:last], ", "), all[last], format)
 }
 
 // Rows prints a list as a table or, with -o tsv, as tab-separated values.

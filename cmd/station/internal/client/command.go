@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -31,17 +32,17 @@ type command struct {
 // Commands returns the commands that talk to a running station. If no address is given, the commands call own
 // to find the station.
 func Commands(own Locate) []*cobra.Command {
-	return append(build(own, slices.Concat(objectCommands, memberCommands)),
-		cli.Group("jobs", "List and manage background jobs", build(own, jobCommands)...),
-		cli.Group("state", "Read or change an object's state", build(own, stateCommands)...),
-		cli.Group("files", "Manage an object's files", build(own, filesCommands)...),
-		cli.Group("cluster", "Create and manage a cluster", build(own, clusterCommands)...),
-		cli.Group("conflicts", "List and resolve replication conflicts", build(own, conflictCommands)...),
-		cli.Group("plugin", "List or create plugins", build(own, pluginCommands)...),
+	return append(build(own, flags, slices.Concat(objectCommands, memberCommands)),
+		cli.Group("jobs", "List and manage background jobs", build(own, flags, jobCommands)...),
+		cli.Group("state", "Read or change an object's state", buildState(own)...),
+		cli.Group("files", "Manage an object's files", build(own, flags, filesCommands)...),
+		cli.Group("cluster", "Create and manage a cluster", build(own, flags, clusterCommands)...),
+		cli.Group("conflicts", "List and resolve replication conflicts", build(own, flags, conflictCommands)...),
+		cli.Group("plugin", "List or create plugins", build(own, flags, pluginCommands)...),
 	)
 }
 
-func build(own Locate, table []command) (commands []*cobra.Command) {
+func build(own Locate, flags func() *pflag.FlagSet, table []command) (commands []*cobra.Command) {
 	for _, row := range table {
 		cmd := cli.Command(row.name, flags(), row.flags+" url config", func(cmd *cobra.Command, args []string) error {
 			c, err := newCall(cmd, args, own)
@@ -143,8 +144,12 @@ func (c *call) text(flag string) string { return cli.Text(c.Command, flag) }
 
 // limit returns the value of --limit.
 func (c *call) limit() int {
-	n, _ := c.Flags().GetUint16("limit")
-	return int(n)
+	f := c.Flag("limit")
+	if f == nil {
+		return 0
+	}
+	n, _ := strconv.Atoi(f.Value.String()) // the flag is a number, and Atoi clamps one that is too large
+	return n
 }
 
 // is returns the value of a boolean flag.

@@ -2,9 +2,7 @@ package client
 
 import (
 	"archive/tar"
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,25 +12,12 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
-	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/sdk/id"
 )
-
-var stateCommands = []command{
-	{"ls", "output", func(c *call) error {
-		return c.list(query(c.object+"/state", "prefix", c.arg(1)), "state", "key value")
-	}},
-	{"get", "text", printValue},
-	{"set", "text", setValue},
-	{"rm", "", func(c *call) error {
-		return c.change(c.arg(0), request{method: http.MethodDelete, path: c.key()})
-	}},
-}
 
 var filesCommands = []command{
 	{"ls", "output", func(c *call) error {
@@ -48,48 +33,8 @@ var filesCommands = []command{
 	}},
 }
 
-// key returns the API path of the state key in the second argument.
-func (c *call) key() string { return query(c.object+"/state", "key", c.arg(1)) }
-
 // file returns the API path of one of the object's files.
 func (c *call) file(name string) string { return c.object + "/files/" + url.PathEscape(name) }
-
-func printValue(c *call) error {
-	var page apitypes.StatePage
-	if err := c.getJSON(c.key(), &page); err != nil {
-		return err
-	}
-	if len(page.State) != 1 {
-		return c.noStation("it returned %d keys instead of one", len(page.State))
-	}
-	value := page.State[0].Value
-	if !c.is("text") {
-		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(value, '\n')))
-	}
-	var s *string
-	if json.Unmarshal(value, &s) != nil || s == nil {
-		return fmt.Errorf("the value of %q is not a string; omit --text", cli.Visible(c.arg(1), ""))
-	}
-	return cli.PrintText(c.OutOrStdout(), strings.NewReader(*s))
-}
-
-func setValue(c *call) (err error) {
-	value := []byte(c.arg(2))
-	if c.arg(2) == "-" {
-		if value, err = c.readInput("-"); err != nil {
-			return err
-		}
-	}
-	switch {
-	case c.is("text") && !utf8.Valid(value):
-		return cli.Usage("the value is not valid UTF-8")
-	case c.is("text"):
-		value = encoded(string(value))
-	case !json.Valid(value):
-		return cli.Usage("the value is not valid JSON; use --text to set a string (see %s --help)", c.CommandPath())
-	}
-	return c.change(c.arg(0), request{method: http.MethodPut, path: c.key(), json: json.RawMessage(value)})
-}
 
 func putFile(c *call) error {
 	if info, err := os.Stat(c.arg(1)); err == nil && info.IsDir() {

@@ -198,7 +198,11 @@ type changeRow struct {
 
 func changesOf(t *apitypes.DryRunResult) (rows []changeRow) {
 	for _, k := range t.State {
-		rows = append(rows, changeRow{k.ObjectID, "state", k.Key, string(k.Before), string(k.After)})
+		after := string(k.After)
+		if !k.ExpiresAt.IsZero() {
+			after += " (expires at " + k.ExpiresAt.String() + ")"
+		}
+		rows = append(rows, changeRow{k.ObjectID, "state", k.Key, string(k.Before), after})
 	}
 	for _, f := range t.Files {
 		rows = append(rows, changeRow{f.ObjectID, "file", f.Name, fileCell(f.Before), fileCell(f.After)})

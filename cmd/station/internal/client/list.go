@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,11 +20,11 @@ type object = map[string]json.RawMessage
 // page is one page of a list.
 type page struct {
 	response json.RawMessage   // the raw response
-	rows     []json.RawMessage // the list's items; a member of a JSON object becomes an item with "key" and "value"
+	rows     []json.RawMessage // the list's items
 }
 
-// pageSize is the page size for commands with a --limit flag. These commands list either versions or log entries, and a log
-// entry can be up to 64 KiB. The station returns other lists in full.
+// pageSize is the page size for commands with a --limit flag. These commands list versions, state rows or log entries, and a
+// log entry can be up to 64 KiB. The station returns other lists in full.
 const pageSize = 500
 
 // pages iterates over a list's pages until --limit items have been read. If the limit is 0, it reads all items. name is the
@@ -44,6 +43,8 @@ func (c *call) pages(path, name string) iter.Seq2[page, error] {
 			}
 			if cursor != "" {
 				at = query(at, "cursor", cursor)
+			} else {
+				at = c.withFlags(at, "offset") // the cursor is already past the skipped rows
 			}
 			p, next, err := c.page(at, name)
 			left -= len(p.rows)
@@ -61,25 +62,12 @@ func (c *call) page(path, name string) (p page, next string, err error) {
 	}
 	var members object
 	if err = json.Unmarshal(p.response, &members); err == nil {
-		p.rows, err = rows(members[name])
+		err = json.Unmarshal(members[name], &p.rows)
 	}
 	if err != nil {
 		err = c.noStation("its response does not include a valid %q list: %w", name, err)
 	}
 	return p, cell("", members["next_cursor"]), err
-}
-
-func rows(list json.RawMessage) (all []json.RawMessage, err error) {
-	if !bytes.HasPrefix(list, []byte("{")) {
-		err = json.Unmarshal(list, &all)
-		return all, err
-	}
-	var keyed object
-	err = json.Unmarshal(list, &keyed)
-	for _, key := range slices.Sorted(maps.Keys(keyed)) {
-		all = append(all, encoded(object{"key": encoded(key), "value": keyed[key]}))
-	}
-	return all, err
 }
 
 // encoded returns v as JSON without HTML escaping.

@@ -26,10 +26,10 @@ func TestListPagination(t *testing.T) {
 		if limit, err := strconv.Atoi(q.Get("limit")); err == nil {
 			size = min(limit, 2)
 		}
-		kind, open, shut, element := "objects", '[', ']', `{"object_id":"e%d"}`
+		kind, element := "objects", `{"object_id":"e%d"}`
 		switch {
-		case strings.HasSuffix(r.URL.Path, "/state"):
-			kind, open, shut, element = "state", '{', '}', `"e%d":"<&>"`
+		case strings.HasSuffix(r.URL.Path, "/state/rows"):
+			kind, element = "rows", `{"key":"e%d","value":"<&>"}`
 		case strings.HasSuffix(r.URL.Path, "/files"):
 			kind, element = "files", `{"name":"e%d"}`
 		case strings.HasSuffix(r.URL.Path, "/versions"):
@@ -39,7 +39,7 @@ func TestListPagination(t *testing.T) {
 		for i := from; i < min(from+size, all); i++ {
 			page = append(page, fmt.Sprintf(element, i))
 		}
-		body := fmt.Sprintf(`{"status":"ok","%s":%c%s%c,"count":%d`, kind, open, strings.Join(page, ","), shut, len(page))
+		body := fmt.Sprintf(`{"status":"ok","%s":[%s],"count":%d`, kind, strings.Join(page, ","), len(page))
 		if next := from + len(page); next < all {
 			body += fmt.Sprintf(`,"next_cursor":"%d"`, next)
 		}
@@ -49,7 +49,7 @@ func TestListPagination(t *testing.T) {
 	}))
 	t.Cleanup(srv.Close)
 	counts := map[string]int{
-		"ls": 5, "state ls x": 5, "files ls x": 5,
+		"ls": 5, "state ls x -n 0": 5, "files ls x": 5,
 		"versions x -n 0": 5, "versions x -n 3": 3, "versions x -n 200": 5,
 	}
 	for command, want := range counts {

@@ -55,17 +55,22 @@ func printLogs(c *call) (err error) {
 // resolveAge converts an age such as 90m, 12h or 7d to a timestamp. It returns any other string unchanged, for the station to
 // parse.
 func resolveAge(ago string) string {
-	long := ago
-	if days, ok := strings.CutSuffix(ago, "d"); ok {
-		if n, err := strconv.Atoi(days); err == nil && n >= 0 && n < 1e5 {
-			long = strconv.Itoa(24*n) + "h"
-		}
-	}
-	d, err := time.ParseDuration(long)
-	if err != nil || d < 0 || long == "0" {
+	d, ok := parseDuration(ago)
+	if !ok {
 		return ago
 	}
 	return time.Now().Add(-d).UTC().Format(time.RFC3339Nano)
+}
+
+// parseDuration parses a duration that has a unit and is not negative, such as 90m or 7d.
+func parseDuration(text string) (d time.Duration, ok bool) {
+	if days, ok := strings.CutSuffix(text, "d"); ok {
+		if n, err := strconv.Atoi(days); err == nil && n >= 0 && n < 1e5 {
+			text = strconv.Itoa(24*n) + "h"
+		}
+	}
+	d, err := time.ParseDuration(text)
+	return d, err == nil && d >= 0 && text != "0"
 }
 
 // logs prints a log, oldest entry first. Without a limit it prints each page as it arrives; otherwise it collects the

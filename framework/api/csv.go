@@ -1,0 +1,186 @@
+package api
+
+import (
+	"context"
+	"io"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// maxCSVExports limits concurrent exports, because each holds a snapshot of a state until its download ends.
+const maxCSVExports = 4
+
+// exportCSV serves GET /api/objects/{id}/state/csv. It encodes the rows twice, first only to measure them, so that clients can
+// show their progress although the station never holds the whole file.
+func (x *exchange) exportCSV(ctx context.Context, object id.Object, p args) error {
+	page, err := pageOf(p)
+	if err != nil {
+		return err
+	}
+	page.Limit, err = atLeast(p, "limit", 1, math.MaxInt)
+	if err != nil {
+		return err
+	}
+	defer x.csvExports.Add(-1)
+	if x.csvExports.Add(1) > maxCSVExports {
+		return busy("Too many CSV exports are in progress. Try again later.")
+	}
+	var table *csvTable
+	size := 0
+	err = x.runQuery(ctx, object, p, func(q stateQuery) (err error) {
+		table, err = newCSVTable(q, page)
+		if err != nil {
+			return err
+		}
+		return table.encode(func(chunk []byte) error {
+			size += len(chunk)
+			return q.budget(len(chunk))
+		})
+	})
+	if err != nil {
+		return err
+	}
+	header := x.w.Header()
+	header["Content-Type"] = []string{"text/csv; charset=utf-8"}
+	header["Content-Length"] = []string{strconv.Itoa(size)}
+	header["Content-Disposition"] = []string{`attachment; filename="` + string(object) + `.csv"`} // an object ID needs no escaping
+	header["Cache-Control"] = []string{"no-store"}
+	x.headerSent = true
+	x.w.WriteHeader(http.StatusOK)
+	if x.r.Method != http.MethodHead && table.writeTo(x.w) != nil {
+		panic(http.ErrAbortHandler) // the client has disconnected
+	}
+	return nil
+}
+
+// csvTable is the result of a query. Its columns are the key, the members, the whole value if the members do not cover every
+// row, and the expiration time if any row has one.
+type csvTable struct {
+	query.Shape
+	rows     []query.Row
+	state    *memtable.State
+	expiring bool
+}
+
+func newCSVTable(q stateQuery, page query.Page) (_ *csvTable, err error) {
+	t := &csvTable{state: q.state}
+	t.rows, _, err = q.rows.Find(q.filter, page, q.budget)
+	if err != nil {
+		return nil, err
+	}
+	t.expiring = slices.ContainsFunc(t.rows, func(r query.Row) bool { return !q.state.Expires(r.Key).IsZero() })
+	t.Shape, err = q.rows.Shape(q.filter, q.budget)
+	return t, err
+}
+
+func (t *csvTable) writeTo(w io.Writer) error {
+	return t.encode(func(chunk []byte) error {
+		_, err := w.Write(chunk)
+		return err
+	})
+}
+
+// encode passes the file to write in chunks, until write returns an error. The format is RFC 4180.
+func (t *csvTable) encode(write func(chunk []byte) error) error {
+	b := t.appendHeader([]byte("\ufeff")) // without a byte order mark, Excel assumes a legacy encoding
+	cells := make([]gjson.Result, len(t.Members))
+	for _, row := range t.rows {
+		if len(b) >= streamChunkSize {
+			if err := write(b); err != nil {
+				return err
+			}
+			b = b[:0]
+		}
+		b = t.appendRow(b, row, cells)
+	}
+	return write(b)
+}
+
+func (t *csvTable) appendHeader(b []byte) []byte {
+	unique := func(name string) string {
+		for slices.Contains(t.Members, name) {
+			name = "_" + name
+		}
+		return name
+	}
+	b = append(b, unique("key")...)
+	for _, name := range t.Members {
+		b = appendCSVText(append(b, ','), name)
+	}
+	if t.Other {
+		b = append(b, ","+unique("value")...)
+	}
+	if t.expiring {
+		b = append(b, ","+unique("expires_at")...)
+	}
+	return append(b, "\r\n"...)
+}
+
+// appendRow appends one record. cells is scratch space with one element per member.
+func (t *csvTable) appendRow(b []byte, row query.Row, cells []gjson.Result) []byte {
+	clear(cells)
+	value := gjson.ParseBytes(row.Value)
+	covered := false // the cells hold the whole value
+	if value.IsObject() {
+		listed, all := 0, 0
+		value.ForEach(func(name, member gjson.Result) bool {
+			all++
+			if i, ok := slices.BinarySearch(t.Members, name.Str); ok {
+				cells[i] = member
+				listed++
+			}
+			return true
+		})
+		covered = all > 0 && listed == all
+	}
+	b = appendCSVText(b, row.Key)
+	for i := range cells {
+		b = appendCSVValue(append(b, ','), &cells[i])
+	}
+	if t.Other {
+		b = append(b, ',')
+	}
+	if !covered {
+		b = appendCSVValue(b, &value)
+	}
+	if t.expiring {
+		b = append(b, ","+apitypes.Time(t.state.Expires(row.Key)).String()...)
+	}
+	return append(b, "\r\n"...)
+}
+
+// appendCSVValue appends a string as text, null as an empty cell, and any other value as JSON.
+func appendCSVValue(b []byte, v *gjson.Result) []byte {
+	switch v.Type {
+	case gjson.Null:
+		return b
+	case gjson.String:
+		return appendCSVText(b, v.Str)
+	case gjson.JSON:
+		return appendCSVText(b, v.Raw)
+	default:
+		return append(b, v.Raw...)
+	}
+}
+
+// appendCSVText appends a cell. Visitors may have written the text, so text that a spreadsheet could run as a formula gets a leading
+// apostrophe (https://owasp.org/www-community/attacks/CSV_Injection).
+func appendCSVText(b []byte, s string) []byte {
+	if strings.IndexAny(strings.TrimSpace(s), "=+-@＝＋－＠") == 0 {
+		s = "'" + s
+	}
+	if !strings.ContainsAny(s, "\",;\t\r\n") { // some spreadsheets also split at semicolons and tabs
+		return append(b, s...)
+	}
+	return append(b, `"`+strings.ReplaceAll(s, `"`, `""`)+`"`...)
+}

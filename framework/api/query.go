@@ -1,0 +1,191 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const (
+	maxQueries      = 4                // queries that run at the same time; others wait
+	queryTimeout    = 30 * time.Second // includes that wait
+	defaultPageRows = 100              // rows on a page if the request has no limit
+	maxPageBytes    = 4 << 20          // total size of a page's keys and values, unless the page has only one row
+)
+
+// stateQuery is a query on a snapshot of an object's state.
+type stateQuery struct {
+	rows   query.Rows
+	state  *memtable.State // for the rows' expiration times
+	filter query.Filter
+	budget query.Budget // ends the query when its context ends
+}
+
+// runQuery takes a snapshot of the keys that the request selects, and calls fn with it. The object keeps serving calls while fn
+// runs. fn returns errors from package query, which runQuery converts.
+func (x *exchange) runQuery(ctx context.Context, object id.Object, p args, fn func(stateQuery) error) (err error) {
+	if len(x.r.URL.Query()["where"]) > 1 { // using only the last one would silently select too many rows
+		return errs.New(errs.Invalid, "bad_parameter", `The parameter "where" cannot be repeated. Send a list of conditions instead.`)
+	}
+	within := []string{query.AllFields}
+	if fields, ok := p["within"]; ok {
+		within = strings.Split(fields, ",")
+	}
+	var q stateQuery
+	q.filter, err = query.NewFilter(p["where"], p["search"], within)
+	if err != nil {
+		return queryError(err)
+	}
+	// Wait for the object first, so that an object that is busy or loading does not hold up queries on other objects.
+	err = x.Kernel.View(ctx, object, func(_ context.Context, tx kernel.Tx) error {
+		q.rows, q.state = tx.Snapshot(p["prefix"])
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	q.budget = func(int) error { return ctx.Err() }
+	select {
+	case x.queries <- struct{}{}:
+		defer func() { <-x.queries }()
+		return queryError(fn(q))
+	case <-ctx.Done():
+		return queryError(ctx.Err())
+	}
+}
+
+// queryError converts an error from package query. It returns nil if err is nil.
+func queryError(err error) error {
+	switch {
+	case err == nil, errors.Is(err, context.Canceled):
+		return err
+	case errors.Is(err, context.DeadlineExceeded):
+		return errs.New(errs.Timeout, "", "The query did not finish in time. Try again, or use a longer prefix.")
+	case errors.Is(err, query.ErrCursor):
+		return badCursor()
+	}
+	return errs.New(errs.Invalid, "bad_parameter", "The query is invalid: %s.", err)
+}
+
+// pageOf parses the parameters that sort and skip rows. The caller sets the limit.
+func pageOf(p args) (page query.Page, err error) {
+	page = query.Page{Sort: p["sort"], Reverse: p["order"] == "desc", After: p["cursor"]}
+	if err := checkOrder(p); err != nil {
+		return page, err
+	}
+	page.Offset, err = atLeast(p, "offset", 0, 0)
+	return page, err
+}
+
+// atLeast parses a whole number that has no upper limit. It returns absent if the parameter is missing.
+func atLeast(p args, name string, least, absent int) (int, error) {
+	s, ok := p[name]
+	if !ok {
+		return absent, nil
+	}
+	n, err := strconv.Atoi(s)
+	if err != nil || n < least {
+		return 0, errs.New(errs.Invalid, "bad_parameter", "The parameter %q must be a whole number of at least %d.", name, least)
+	}
+	return n, nil
+}
+
+// rows serves GET /api/objects/{id}/state/rows.
+func (x *exchange) rows(ctx context.Context, object id.Object, p args) (*apitypes.RowPage, error) {
+	page, err := pageOf(p)
+	if err != nil {
+		return nil, err
+	}
+	page.Limit, err = limit(p, defaultPageRows)
+	if err != nil {
+		return nil, err
+	}
+	withFields, err := boolParam(p, "fields")
+	if err != nil {
+		return nil, err
+	}
+	response := &apitypes.RowPage{ObjectID: object}
+	return response, x.runQuery(ctx, object, p, func(q stateQuery) error {
+		rows, next, err := q.find(page)
+		if err != nil {
+			return err
+		}
+		response.NextCursor = next
+		response.Rows = convertAll(rows, func(r *query.Row) apitypes.Row {
+			return apitypes.Row{Key: r.Key, Value: r.Value, ExpiresAt: apitypes.Time(q.state.Expires(r.Key))}
+		})
+		total, err := q.rows.Count(q.filter, "", q.budget)
+		response.Total = total.Count
+		if err == nil && withFields {
+			response.Fields, err = q.fields()
+		}
+		return err
+	})
+}
+
+// find returns a page and the cursor for the next one. It shortens the page to maxPageBytes.
+func (q stateQuery) find(page query.Page) ([]query.Row, string, error) {
+	rows, next, err := q.rows.Find(q.filter, page, q.budget)
+	size := 0
+	for i, r := range rows {
+		size += len(r.Key) + len(r.Value)
+		if i > 0 && size > maxPageBytes {
+			page.Limit = i
+			return q.rows.Find(q.filter, page, q.budget) // only Find can create the cursor
+		}
+	}
+	return rows, next, err
+}
+
+// fields returns the names of the fields that a table needs to show all matching rows.
+func (q stateQuery) fields() ([]string, error) {
+	shape, err := q.rows.Shape(q.filter, q.budget)
+	names := convertAll(shape.Members, func(member *string) string { return query.FieldName(*member) })
+	if shape.Other {
+		names = append(names, query.WholeValue)
+	}
+	return names, err
+}
+
+// count serves GET /api/objects/{id}/state/count.
+func (x *exchange) count(ctx context.Context, object id.Object, p args) (*apitypes.RowCount, error) {
+	response := &apitypes.RowCount{ObjectID: object}
+	sum := p["sum"]
+	return response, x.runQuery(ctx, object, p, func(q stateQuery) error {
+		total, err := q.rows.Count(q.filter, sum, q.budget)
+		response.Total = toTotal(total, sum != "")
+		if err != nil || p["by"] == "" {
+			return err
+		}
+		groups, err := q.rows.Group(q.filter, p["by"], sum, q.budget)
+		response.Groups = convertAll(groups, func(g *query.Group) apitypes.RowGroup {
+			return apitypes.RowGroup{Value: g.Value, Total: toTotal(g.Total, sum != "")}
+		})
+		return err
+	})
+}
+
+func toTotal(t query.Total, withSum bool) apitypes.Total {
+	total := apitypes.Total{Count: t.Count}
+	switch {
+	case !withSum:
+	case math.IsInf(t.Sum, 0) || math.IsNaN(t.Sum):
+		total.Sum = apitypes.Value("null")
+	default:
+		total.Sum, _ = json.Marshal(t.Sum) // encoding a finite number cannot fail
+	}
+	return total
+}
