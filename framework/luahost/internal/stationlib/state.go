@@ -88,7 +88,8 @@ func ttlArg(L *lua.LState, function, key string) time.Duration {
 	}
 	options, ok := L.Get(3).(*lua.LTable)
 	if !ok {
-		L.RaiseError("%s: the third argument must be a table such as { ttl = 60 }, not %s", function, luavalue.Shown(L.Get(3)))
+		L.RaiseError("%s: the third argument must be a table such as { ttl = 60 }, not %s; "+
+			"if the value is a call with several results, such as gsub, put that call in parentheses", function, luavalue.Shown(L.Get(3)))
 	}
 	onlyOptions(L, function, options, "ttl")
 	seconds, ok := options.RawGetString("ttl").(lua.LNumber)
