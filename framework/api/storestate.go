@@ -27,7 +27,8 @@ func (a *shared) storeValue(ctx context.Context, s model.StateChange, field stri
 		return "", err
 	}
 	if s.TTL != nil && *s.TTL > 0 && len(s.Key) > keyspace.MaxExpiring {
-		return "", errs.New(errs.TooLarge, "key_limit", "A state key with a ttl exceeds the length limit of %d bytes.", keyspace.MaxExpiring)
+		return "", errs.New(errs.TooLarge, "key_limit",
+			"A state key with a ttl exceeds the length limit of %d bytes.", keyspace.MaxExpiring)
 	}
 	s.Value, err = luahost.StateValue(s.Value, limits)
 	if err != nil {
@@ -43,21 +44,15 @@ func (a *shared) storeValue(ctx context.Context, s model.StateChange, field stri
 	return storage.Hash(whole), err
 }
 
-// The range of a time to live in seconds, which is the same as in scripts.
-const (
-	minTTL = 0.001
-	maxTTL = 100 * 366 * 24 * 3600
-)
-
 // parseTTL parses the value of the "ttl" parameter. It returns 0 for "never".
 func parseTTL(text string) (time.Duration, error) {
 	if text == "never" {
 		return 0, nil
 	}
 	seconds, err := strconv.ParseFloat(text, 64)
-	if err != nil || !(seconds >= minTTL && seconds <= maxTTL) {
+	if err != nil || !(seconds >= keyspace.MinTTL && seconds <= keyspace.MaxTTL) {
 		return 0, errs.New(errs.Invalid, "bad_parameter",
-			`The parameter "ttl" must be a number of seconds from %v to 100 years, or "never".`, minTTL)
+			`The parameter "ttl" must be a number of seconds from %v to 100 years, or "never".`, keyspace.MinTTL)
 	}
 	return time.Duration(seconds * float64(time.Second)), nil
 }

@@ -86,7 +86,8 @@ func (r *report) key(object id.Object, key string, was, is *live) {
 	before, had := was.state.Value(key, r.now)
 	after, has := is.state.Value(key, r.now)
 	expires := is.state.Expires(key)
-	if had == has && bytes.Equal(before, after) && (!has || expires.Equal(was.state.Expires(key))) || !r.isNew(change{object: object, name: key}) {
+	unchanged := had == has && bytes.Equal(before, after) && (!has || expires.Equal(was.state.Expires(key)))
+	if unchanged || !r.isNew(change{object: object, name: key}) {
 		return
 	}
 	value, canceled := after, !has

@@ -3,7 +3,6 @@ package kernel
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
@@ -48,7 +47,6 @@ func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip
 	if err != nil {
 		return Part{}, err
 	}
-	p.sortState()
 	return p.Part, nil
 }
 
@@ -116,11 +114,13 @@ func (p *partBuilder) finish(ctx context.Context, o *object) error {
 	if err := p.readLog(ctx); err != nil || p.More {
 		return err
 	}
-	size := 0
 	p.Forgotten = o.live.info.Forgotten
-	p.State, size = o.live.changedSince(p.To)
-	p.More = size > max(p.room, 0) && len(p.State) > 1
+	p.State, p.More = o.live.state.ChangedSince(p.To, p.room, func(c *storage.StateChange) int {
+		return len(c.Key) + len(c.Value) + partOverhead
+	})
 	if p.More {
+		last := &p.State[len(p.State)-1]
+		p.To.Stamp, p.To.Key = last.Stamp.Time, last.Key
 		p.To.Began = cmp.Or(p.To.Began, to.Stamp)
 		return nil
 	}
@@ -138,40 +138,4 @@ func (o *object) checkBoot(ctx context.Context) error {
 	}
 	o.reload()
 	return errs.New(errs.Unavailable, "", "Storage was restarted, so the object %q has to be reloaded.", o.id)
-}
-
-// changedSince returns the key changes after a tip, and their total size.
-func (l *live) changedSince(t lineage.Tip) (all []storage.StateChange, size int) {
-	add := func(c storage.StateChange) {
-		if c.Stamp.Time > t.Stamp || c.Stamp.Time == t.Stamp && t.Key != "" && c.Key > t.Key {
-			all = append(all, c)
-			size += len(c.Key) + len(c.Value) + partOverhead
-		}
-	}
-	for key, i := range l.state.All {
-		add(storage.StateChange{Key: key, Value: i.Value, Stamp: i.Stamp})
-	}
-	for key, stamp := range l.state.Tombstones() {
-		add(storage.StateChange{Key: key, Deleted: true, Stamp: stamp})
-	}
-	return all, size
-}
-
-// sortState sorts the changes by stamp and key, and drops those that do not fit.
-func (p *partBuilder) sortState() {
-	slices.SortFunc(p.State, func(a, b storage.StateChange) int {
-		return cmp.Or(cmp.Compare(a.Stamp.Time, b.Stamp.Time), cmp.Compare(a.Key, b.Key))
-	})
-	if !p.More {
-		return
-	}
-	for i := range p.State {
-		c := &p.State[i]
-		if p.room <= 0 && i > 0 {
-			p.State = p.State[:i]
-			return
-		}
-		p.room -= len(c.Key) + len(c.Value) + partOverhead
-		p.To.Stamp, p.To.Key = c.Stamp.Time, c.Key
-	}
 }

@@ -11,7 +11,10 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // TestRange compares Range with a sorted slice, using keys and bounds that are close to each other.
@@ -122,4 +125,34 @@ func TestSnapshotsWarmCache(t *testing.T) {
 	if first, _, third := cost(), cost(), cost(); third > first/10 {
 		t.Errorf("a query costs %d steps on the first snapshot, and %d on the third", first, third)
 	}
+}
+
+// TestChangedSince checks that following the parts yields every change exactly once and in order, in parts of the requested size.
+func TestChangedSince(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var s State
+		var want, got []string
+		for i, at := range rapid.SliceOf(rapid.IntRange(1, 9)).Draw(t, "stamps") {
+			key := fmt.Sprint("k", i)
+			s.Apply(key, Item{Value: []byte("1"), Stamp: hlc.Stamp{Time: hlc.Time(at)}}, i%3 == 0)
+			want = append(want, fmt.Sprint(at, " ", key))
+		}
+		slices.Sort(want)
+		room := rapid.IntRange(-1, 5).Draw(t, "room")
+		var tip lineage.Tip
+		for more := true; more; {
+			var part []storage.StateChange
+			part, more = s.ChangedSince(tip, room, func(*storage.StateChange) int { return 1 })
+			if len(part) != min(max(room, 1), len(want)-len(got)) {
+				t.Fatalf("a part has %d of the remaining %d changes", len(part), len(want)-len(got))
+			}
+			for _, c := range part {
+				got = append(got, fmt.Sprint(int(c.Stamp.Time), " ", c.Key))
+				tip.Stamp, tip.Key = c.Stamp.Time, c.Key
+			}
+		}
+		if d := cmp.Diff(want, got); d != "" {
+			t.Fatalf("(-want +got):\n%s", d)
+		}
+	})
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
 )
 
 // MaxGroups is the maximum number of groups in a result.
@@ -88,7 +90,8 @@ func (r Rows) aggregate(f Filter, by *projection, sum string, budget Budget) (_ 
 			m.steps += rows.len()/4 + groups.distinct() + len(groups.cells)/256
 		}
 		if len(a.totals) > MaxGroups || a.bytes > maxGroupBytes {
-			return nil, fmt.Errorf("the result exceeds the limit of %d groups or 4 MiB; add a condition, or group by another field", MaxGroups)
+			return nil, fmt.Errorf("the result exceeds the limit of %d groups or %s; add a condition, or group by another field",
+				MaxGroups, textutil.Size(maxGroupBytes))
 		}
 		if err := m.report(); err != nil {
 			return nil, err

@@ -309,7 +309,7 @@ func TestSnapshotsShareBlocks(t *testing.T) {
 
 // FuzzFieldName checks that any member name selects exactly that member, even if it looks like gjson's path syntax.
 func FuzzFieldName(f *testing.F) {
-	for _, name := range []string{"a.b", "*", "a?", "#", "@this", "!true", `a\`, `"`, "[a]", "{a}", "a|b", "..", ".", "0", "é", " ", "\n"} {
+	for name := range strings.SplitSeq(`a.b,*,a?,#,@this,!true,a\,",[a],{a},a|b,..,.,0,é, ,`+"\n", ",") {
 		f.Add(name)
 	}
 	f.Fuzz(func(t *testing.T, name string) {

@@ -117,7 +117,8 @@ func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList
 		}
 		l.State, l.Reason = JobsFailing, title(j)+": "+j.Error
 	}
-	l.More, err = a.eachJob(ctx, storage.StateQuery{Object: info.Object, Prefix: keyspace.Reserved, Limit: MaxListed}, func(j *jobs.Job) bool {
+	q := storage.StateQuery{Object: info.Object, Prefix: keyspace.Reserved, Limit: MaxListed}
+	l.More, err = a.eachJob(ctx, q, func(j *jobs.Job) bool {
 		if !j.GaveUp {
 			l.Waiting++
 			if l.Next.IsZero() {

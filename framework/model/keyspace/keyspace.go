@@ -31,8 +31,12 @@ const (
 	End = "\x01"
 )
 
-// MaxExpiring is the maximum length in bytes of a key that expires.
-const MaxExpiring = storage.MaxKey - len(Expiry)
+// Limits of keys that expire.
+const (
+	MaxExpiring = storage.MaxKey - len(Expiry) // key length in bytes
+	MinTTL      = 0.001                        // seconds
+	MaxTTL      = 100 * 366 * 24 * 3600        // seconds
+)
 
 // IsReserved reports whether a key belongs to the station.
 func IsReserved(key string) bool { return strings.HasPrefix(key, Reserved) }

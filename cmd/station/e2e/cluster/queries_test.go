@@ -37,7 +37,9 @@ end`)
 	}
 	write := func(method string, m *stationtest.Member) {
 		t.Helper()
-		stationtest.Until(t, "the idempotent write succeeds", func() bool { return c.Request(method, m, "/objects/club", "").Status/100 == 2 })
+		stationtest.Until(t, "the idempotent write succeeds", func() bool {
+			return c.Request(method, m, "/objects/club", "").Status/100 == 2
+		})
 	}
 	c.Move(t, "club", first)
 	write(http.MethodPost, first)

@@ -77,9 +77,6 @@ func (s *Session) encodeValue(L *lua.LState, v lua.LValue, function string) []by
 	return data
 }
 
-// minTTL is the shortest time to live, in seconds.
-const minTTL = 0.001
-
 // ttlArg returns the time to live from the options in the third argument, or 0 if there are no options. Options without a ttl are
 // an error, because a nil that results from a mistake would make a session permanent.
 func ttlArg(L *lua.LState, function, key string) time.Duration {
@@ -93,12 +90,13 @@ func ttlArg(L *lua.LState, function, key string) time.Duration {
 	}
 	onlyOptions(L, function, options, "ttl")
 	seconds, ok := options.RawGetString("ttl").(lua.LNumber)
-	if !ok || !(seconds >= minTTL && seconds <= maxAfter) {
+	if !ok || !(seconds >= keyspace.MinTTL && seconds <= keyspace.MaxTTL) {
 		L.RaiseError("%s: ttl must be a number of seconds from %v to 100 years, not %s",
-			function, minTTL, luavalue.Shown(options.RawGetString("ttl")))
+			function, keyspace.MinTTL, luavalue.Shown(options.RawGetString("ttl")))
 	}
 	if len(key) > keyspace.MaxExpiring {
-		engine.Abort(L, errs.New(errs.Limit, "key_limit", "A state key with a ttl exceeds the length limit of %d bytes.", keyspace.MaxExpiring))
+		engine.Abort(L, errs.New(errs.Limit, "key_limit",
+			"A state key with a ttl exceeds the length limit of %d bytes.", keyspace.MaxExpiring))
 	}
 	engine.Charge(L, 32)
 	return time.Duration(math.Round(float64(seconds)*1e6)) * time.Microsecond

@@ -1,0 +1,50 @@
+package memtable
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// ChangedSince returns the earliest changes after a tip, sorted by stamp and key, and reports whether more changes follow. The
+// result ends with the change that uses up room, as measured by size, and always has at least one change if there is any.
+//
+// ChangedSince scans all keys, but holds and sorts only a few times as many changes as it returns.
+func (s *State) ChangedSince(t lineage.Tip, room int, size func(*storage.StateChange) int) (changes []storage.StateChange, more bool) {
+	compare := func(a, b storage.StateChange) int {
+		return cmp.Or(cmp.Compare(a.Stamp.Time, b.Stamp.Time), cmp.Compare(a.Key, b.Key))
+	}
+	var last storage.StateChange // if more is set, no later change fits
+	added := 0                   // size of the changes that were added since the last trim
+	trim := func() {
+		slices.SortFunc(changes, compare)
+		added = 0
+		for i, left := 1, room; i < len(changes); i++ {
+			left -= size(&changes[i-1])
+			if left <= 0 {
+				changes, last, more = changes[:i], changes[i-1], true
+			}
+		}
+	}
+	add := func(c storage.StateChange) {
+		isNew := c.Stamp.Time > t.Stamp || c.Stamp.Time == t.Stamp && t.Key != "" && c.Key > t.Key
+		if !isNew || more && compare(c, last) > 0 {
+			return
+		}
+		changes = append(changes, c)
+		added += size(&changes[len(changes)-1])
+		if added > 2*room {
+			trim()
+		}
+	}
+	for key, i := range s.All {
+		add(storage.StateChange{Key: key, Value: i.Value, Stamp: i.Stamp})
+	}
+	for key, stamp := range s.tombstones {
+		add(storage.StateChange{Key: key, Deleted: true, Stamp: stamp})
+	}
+	trim()
+	return changes, more
+}
