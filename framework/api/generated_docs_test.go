@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
 	"github.com/dbbasic/station/framework/audit"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/token"
 )
 
@@ -33,7 +34,10 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Time to send the request body", bodyTime, "`body_timeout` (408)"},
 		{"Fields in a query or form", docstest.Count(maxFields), "`too_large` (413)"},
 		{"Files in a form", docstest.Count(maxParts), "`too_large` (413)"},
-		{"Total size of the files in a form", docstest.Size(maxFiles), "`too_large` (413)"},
+		{
+			"Total size of the files in a form",
+			docstest.Size(kernel.DefaultLimits().Files) + " (`limits.total_file_size`)", "`too_large` (413)",
+		},
 		{"Name of an uploaded file", docstest.Size(maxName), "`bad_form` (400)"},
 		{"Burst of requests from one visitor address", docstest.Count(burst) + " times `rate`", "Requests are delayed"},
 		{"Delay of a request that exceeds `rate`", docstest.Duration(maxWait), "`rate_limit` (429)"},
@@ -45,6 +49,8 @@ func TestGeneratedDocs(t *testing.T) {
 	docstest.Limits(t, "transfers", []docstest.Limit{
 		{"Concurrent uploads", docstest.Count(maxUploads), "`busy` (429)"},
 		{"Concurrent downloads", docstest.Count(maxDownloads), "`busy` (429)"},
+		{"Concurrent CSV exports", docstest.Count(maxCSVExports), "`busy` (429)"},
+		{"Concurrent state queries through the API", docstest.Count(maxQueries), "Queries wait"},
 		{"Total size of the bodies" + large + " that are still being received", docstest.Size(maxDisk), "`busy` (429)"},
 		{"Total size of the bodies" + large + " whose calls are running or waiting", docstest.Size(maxMemory), "`busy` (429)"},
 		{"Total size of the fields of multipart forms" + large, docstest.Size(maxText), "`busy` (429)"},

@@ -13,7 +13,7 @@ import (
 // now returns the time that decides which keys have expired. It is fixed on first use, so that no key expires during a call.
 func (tx *transaction) now() time.Time {
 	if tx.clock.IsZero() {
-		tx.clock = time.Now()
+		tx.clock = time.Now().Truncate(time.Microsecond) // the precision of stored times
 	}
 	return tx.clock
 }
@@ -34,13 +34,14 @@ func (tx *transaction) Range(prefix, after string, reverse bool, yield func(key 
 // Rows implements model.Object.
 func (tx *transaction) Rows(prefix string) query.Rows { return tx.live().state.Rows(prefix, tx.now()) }
 
+// TTL implements model.Object.
+func (tx *transaction) TTL(key string) time.Duration { return tx.live().state.TTL(key, tx.now()) }
+
 // Set implements model.Object.
 func (tx *transaction) Set(key string, value []byte) error {
-	expires := tx.live().state.Expires(key)
-	if !expires.IsZero() {
-		if _, exists := tx.Get(key); !exists {
-			expires = time.Time{}
-		}
+	var expires time.Time
+	if ttl := tx.TTL(key); ttl > 0 {
+		expires = tx.now().Add(ttl)
 	}
 	return tx.writeWithExpiry(key, value, expires)
 }
@@ -50,41 +51,46 @@ func (tx *transaction) SetWithTTL(key string, value []byte, ttl time.Duration) e
 	if ttl == 0 {
 		return tx.writeWithExpiry(key, value, time.Time{})
 	}
-	return tx.writeWithExpiry(key, value, tx.now().Add(ttl))
+	start := tx.now()
+	if now := time.Now(); now.After(start) && !tx.simulated { // the call may have waited since its clock was fixed
+		start = now
+	}
+	return tx.writeWithExpiry(key, value, start.Add(ttl))
 }
 
 // Delete implements model.Object.
 func (tx *transaction) Delete(key string) error { return tx.writeWithExpiry(key, nil, time.Time{}) }
 
 // writeWithExpiry is like write, but also writes the key's expiration time. The zero time makes the key permanent.
+// The write must not grow the state beyond Limits.State or, if it was larger, beyond its size when the transaction began.
 func (tx *transaction) writeWithExpiry(key string, value []byte, expires time.Time) (err error) {
+	state := &tx.live().state
+	size := state.Bytes()
 	if !expires.IsZero() {
 		err = tx.write(keyspace.Expiry+key, memtable.ExpiryValue(expires))
-	} else if !tx.live().state.Expires(key).IsZero() {
+	} else if !state.Expires(key).IsZero() {
 		err = tx.write(keyspace.Expiry+key, nil)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = tx.write(key, value)
 	}
-	return tx.write(key, value)
+	began, _ := tx.touched.Before(state)
+	if limit := int64(tx.o.d.Limits.State); err == nil && state.Bytes() > max(limit, began, size) {
+		return errs.New(errs.Limit, "state_limit",
+			"The state of %q would exceed its limit of %s. Delete data, or raise limits.state.", tx.o.id, textutil.Size(limit))
+	}
+	return err
 }
 
-// write is like writeUnlimited, but counts the change toward the limits. A commit holds only a key's last value, so later
-// changes to the same key count only the difference in size toward Limits.Staged.
+// write is like writeUnlimited, but counts the change toward Limits.Staged. A commit holds only a key's last value, so
+// later changes to the same key count only the difference in size.
 func (tx *transaction) write(key string, value []byte) error {
 	old, first := tx.writeUnlimited(key, value)
 	staged := len(value) - len(old)
 	if first {
 		staged = len(key) + len(value) + ChangeOverhead
 	}
-	if err := tx.charge(staged); err != nil {
-		return err
-	}
-	if limit := tx.o.d.Limits.State; value != nil && tx.live().state.Bytes() > int64(limit) {
-		return errs.New(errs.Limit, "state_limit",
-			"The object's state would exceed its limit of %s. Delete data that is no longer needed.", textutil.Size(int64(limit)))
-	}
-	return nil
+	return tx.charge(staged)
 }
 
 // writeUnlimited sets a key, or deletes the key if value is nil. It returns the previous value, and reports whether this is

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"time"
 
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -75,6 +76,11 @@ func (t Tx) Get(key string) ([]byte, bool) { return t.tx.Get(key) }
 // commit would be too large.
 func (t Tx) Set(key string, value []byte) error { return t.tx.Set(key, value) }
 
+// SetWithTTL is like Set, but the key expires after ttl. A ttl of 0 makes the key permanent.
+func (t Tx) SetWithTTL(key string, value []byte, ttl time.Duration) error {
+	return t.tx.SetWithTTL(key, value, ttl)
+}
+
 // Delete removes a key, which need not exist. It returns an error if the commit would be too large.
 func (t Tx) Delete(key string) error { return t.tx.Delete(key) }
 
@@ -102,7 +108,7 @@ func (t Tx) File(ctx context.Context, name string) (f storage.File, exists bool,
 
 // EachFile calls yield for each file in name order, until yield returns false. yield must not change any file.
 func (t Tx) EachFile(ctx context.Context, yield func(storage.File) bool) error {
-	return t.tx.EachFile(ctx, yield)
+	return t.tx.EachFile(ctx, "", yield)
 }
 
 // PutFile turns an upload into a file. It returns an error if that would exceed a limit.

@@ -36,9 +36,9 @@ func (f *fakeFiles) File(ctx context.Context, name string) (storage.File, bool, 
 	return g, ok, f.enter(ctx)
 }
 
-func (f *fakeFiles) EachFile(ctx context.Context, yield func(storage.File) bool) error {
+func (f *fakeFiles) EachFile(ctx context.Context, from string, yield func(storage.File) bool) error {
 	for _, name := range slices.Sorted(maps.Keys(f.files)) {
-		if !yield(f.files[name]) {
+		if name >= from && !yield(f.files[name]) {
 			break
 		}
 	}
@@ -89,6 +89,18 @@ func TestFiles(t *testing.T) {
 		`[false,false,true,"x"]`)
 	want(t, o, `files.delete("../x") return { files.exists(""), files.stat("../x") == nil, files.get("a//b") == nil }`, "[false,true,true]")
 	_ = wantError(t, o, `return files.response("a/")`, errs.Refused, `There is no file "a/".`)
+}
+
+func TestFilesListPages(t *testing.T) {
+	want(t, newFake(), `
+		for _, name in ipairs{ "a", "p/1", "p/2", "p/3", "p/4", "z" } do files.put(name, "") end
+		local pages, after = {}, nil
+		repeat
+			local page
+			page, after = files.list{ prefix = "p/", limit = 2, after = after }
+			pages[#pages + 1] = page[1].name .. " " .. page[#page].name
+		until not after
+		return pages`, `["p/1 p/2","p/3 p/4"]`)
 }
 
 func TestFilesInvalidArguments(t *testing.T) {

@@ -1,6 +1,7 @@
 package memtable
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,10 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // TestRange compares Range with a sorted slice, using keys and bounds that are close to each other.
@@ -99,6 +104,55 @@ func TestGroups(t *testing.T) {
 		}
 		if d := cmp.Diff(want, got); d != "" {
 			t.Fatalf("%+v (-want +got):\n%s", q, d)
+		}
+	})
+}
+
+// TestSnapshotsWarmCache checks that the cache also serves a script that always detaches before its first query.
+func TestSnapshotsWarmCache(t *testing.T) {
+	var s State
+	for i := range 5000 {
+		s.Put(fmt.Sprint("row", i), Item{Value: []byte(`{"n":1}`)})
+	}
+	cost := func() (steps int) {
+		snapshot := s.Copy()
+		total, err := snapshot.Rows("row", time.Now()).Count(query.Filter{}, "n", func(n int) error { steps += n; return nil })
+		if err != nil || total.Sum != 5000 {
+			t.Fatal(total, err)
+		}
+		return steps
+	}
+	if first, _, third := cost(), cost(), cost(); third > first/10 {
+		t.Errorf("a query costs %d steps on the first snapshot, and %d on the third", first, third)
+	}
+}
+
+// TestChangedSince checks that following the parts yields every change exactly once and in order, in parts of the requested size.
+func TestChangedSince(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var s State
+		var want, got []string
+		for i, at := range rapid.SliceOf(rapid.IntRange(1, 9)).Draw(t, "stamps") {
+			key := fmt.Sprint("k", i)
+			s.Apply(key, Item{Value: []byte("1"), Stamp: hlc.Stamp{Time: hlc.Time(at)}}, i%3 == 0)
+			want = append(want, fmt.Sprint(at, " ", key))
+		}
+		slices.Sort(want)
+		room := rapid.IntRange(-1, 5).Draw(t, "room")
+		var tip lineage.Tip
+		for more := true; more; {
+			var part []storage.StateChange
+			part, more = s.ChangedSince(tip, room, func(*storage.StateChange) int { return 1 })
+			if len(part) != min(max(room, 1), len(want)-len(got)) {
+				t.Fatalf("a part has %d of the remaining %d changes", len(part), len(want)-len(got))
+			}
+			for _, c := range part {
+				got = append(got, fmt.Sprint(int(c.Stamp.Time), " ", c.Key))
+				tip.Stamp, tip.Key = c.Stamp.Time, c.Key
+			}
+		}
+		if d := cmp.Diff(want, got); d != "" {
+			t.Fatalf("(-want +got):\n%s", d)
 		}
 	})
 }

@@ -64,6 +64,8 @@ type StateChange struct {
 	IfMatch   string // hash that the existing value must have; Any matches any existing value; empty means no condition
 	IfAbsent  bool   // fail if the key exists
 	RequestID string // recorded in the log; generated if empty
+
+	TTL *time.Duration // the key's new time to live; 0 makes the key permanent, and nil keeps its expiration time
 }
 
 // Status describes an object's current activity.
@@ -72,4 +74,14 @@ type Status struct {
 	Queued  int  // number of calls and changes in the mailbox queue
 	Warm    bool // the state is in memory
 	Retries int  // number of calls rerun after a conflict since the station started
+	Usage   Usage
+}
+
+// Usage is the amount of an object's data that counts toward its limits.
+type Usage struct {
+	HasState  bool  `json:"has_state"` // State is known
+	State     int64 `json:"state"`     // bytes
+	HasFiles  bool  `json:"has_files"` // FileCount and FileBytes are known
+	FileCount int64 `json:"file_count"`
+	FileBytes int64 `json:"file_bytes"`
 }

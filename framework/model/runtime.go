@@ -31,6 +31,9 @@ type Object interface {
 	// longer than keyspace.MaxExpiring.
 	SetWithTTL(key string, value []byte, ttl time.Duration) error
 
+	// TTL returns the time until a key expires, or 0 if the key is permanent or does not exist.
+	TTL(key string) time.Duration
+
 	// Delete stages the removal of a key. The key need not exist.
 	Delete(key string) error
 
@@ -70,9 +73,9 @@ type Object interface {
 	// File returns a file's metadata. Staged files are included.
 	File(ctx context.Context, name string) (f storage.File, ok bool, err error)
 
-	// EachFile calls yield for the files in the byte order of their names, until yield returns false. yield must not
-	// change any file.
-	EachFile(ctx context.Context, yield func(f storage.File) bool) error
+	// EachFile calls yield for the files in the byte order of their names, starting at the name from, until yield
+	// returns false. yield must not change any file.
+	EachFile(ctx context.Context, from string, yield func(f storage.File) bool) error
 
 	// ReadFile returns the content of an existing file.
 	ReadFile(ctx context.Context, name string) ([]byte, error)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
 )
 
 // MaxGroups is the maximum number of groups in a result.
@@ -68,7 +70,10 @@ func (r Rows) aggregate(f Filter, by *projection, sum string, budget Budget) (_ 
 	a := aggregation{totals: map[string]*Total{}}
 	m := r.newMeter(budget)
 	for _, b := range r.blocks {
-		rows := f.match(b, r.prefix, &m.steps)
+		rows, err := f.match(b, r.prefix, m)
+		if err != nil {
+			return nil, err
+		}
 		switch {
 		case rows.empty():
 		case by == nil && addends == nil:
@@ -85,7 +90,8 @@ func (r Rows) aggregate(f Filter, by *projection, sum string, budget Budget) (_ 
 			m.steps += rows.len()/4 + groups.distinct() + len(groups.cells)/256
 		}
 		if len(a.totals) > MaxGroups || a.bytes > maxGroupBytes {
-			return nil, fmt.Errorf("the result exceeds the limit of %d groups or 4 MiB; add a condition, or group by another field", MaxGroups)
+			return nil, fmt.Errorf("the result exceeds the limit of %d groups or %s; add a condition, or group by another field",
+				MaxGroups, textutil.Size(maxGroupBytes))
 		}
 		if err := m.report(); err != nil {
 			return nil, err

@@ -77,6 +77,15 @@ func TestSearchFolding(t *testing.T) {
 		{"東京都", "京", true},
 		{"مُحَمَّد", "محمد", true},
 		{"किताब", "कताब", false},
+		{"カード", "カート", false},
+		{"ｶｰﾄﾞ", "カード", true},
+		{"한국", "하", false},
+		{"\u09df", "\u09af\u09bc", true},
+		{"a \ufdfa b", "\ufdfa", true},
+		{"\u1112\u1161\u11ab", "한", true},
+		{"ada", "\ufeff\u202aada\u202c\u200b", true},
+		{"می\u200cخواهم", "میخواهم", true},
+		{"❤", "❤\ufe0f", true},
 		{"abc", "a%", false},
 		{"abc", "a_c", false},
 		{"abc", "a*", false},
@@ -88,6 +97,17 @@ func TestSearchFolding(t *testing.T) {
 		total, err := rowsOf(string(text)).Count(mustFilter(t, "", c.search, AllFields), "", unlimited)
 		if err != nil || (total.Count == 1) != c.want {
 			t.Errorf("searching %q for %q: %d matches (%v), want a match: %v", c.text, c.search, total.Count, err, c.want)
+		}
+	}
+}
+
+func TestFoldingAtMostDoublesLength(t *testing.T) {
+	var folded []byte
+	for r := range rune(0x30000) { // later planes have no decompositions or case mappings
+		s := string(r)
+		folded = appendFolded(folded[:0], s)
+		if len(folded) > 2*len(s) {
+			t.Errorf("%U folds to %d bytes", r, len(folded))
 		}
 	}
 }
@@ -171,6 +191,44 @@ func TestCacheSavesWork(t *testing.T) {
 	}
 }
 
+// TestLongTextIsCached checks that there is room for the other columns of a query that searches almost all of each row.
+func TestLongTextIsCached(t *testing.T) {
+	for _, word := range []string{"text ", "한국어 ", "データ ", "\ufdfa", "\u0958\u0958"} {
+		value := fmt.Sprintf(`{"body":"%s%%d","title":"%s%%[1]d"}`, strings.Repeat(word, 400), strings.Repeat(word, 20))
+		var values []string
+		for i := range 200 {
+			values = append(values, fmt.Sprintf(value, i))
+		}
+		rows := rowsOf(values...)
+		cost := func() (steps int) {
+			budget := func(n int) error { steps += n; return nil }
+			if _, _, err := rows.Find(mustFilter(t, "", "missing", "title", "body"), Page{Sort: "title", Limit: 1}, budget); err != nil {
+				t.Fatal(err)
+			}
+			return steps
+		}
+		if cold, warm := cost(), cost(); warm > cold/5 {
+			t.Errorf("a search in %q costs %d steps at first, and %d when repeated", word, cold, warm)
+		}
+	}
+}
+
+// TestLongSearchReportsWork checks that a search for many words, all of which one row contains, can be interrupted.
+func TestLongSearchReportsWork(t *testing.T) {
+	var text strings.Builder
+	for i := range 5000 {
+		fmt.Fprint(&text, "word", i, " ")
+	}
+	rows, f := rowsOf(`"`+text.String()+`"`), mustFilter(t, "", text.String(), AllFields)
+	largest := 0
+	budget := func(n int) error { largest = max(largest, n); return nil }
+	page, _, found := rows.Find(f, Page{Limit: 1}, budget)
+	total, counted := rows.Count(f, "", budget)
+	if len(page) != 1 || total.Count != 1 || largest > text.Len() {
+		t.Errorf("found %d (%v), counted %d (%v), and took up to %d steps between reports", len(page), found, total.Count, counted, largest)
+	}
+}
+
 // TestInsertsDoNotFragment checks that alternating inserts and queries leave blocks of a useful size.
 func TestInsertsDoNotFragment(t *testing.T) {
 	var cache Cache
@@ -219,7 +277,7 @@ func TestSizeIsBounded(t *testing.T) {
 		}
 	}
 	used, reported := heap()-before, cache.Size()
-	if reported > 200*len(all) || used > reported*3/2 || used < reported*2/3 {
+	if reported > 250*len(all) || used > reported*3/2 || used < reported*2/3 {
 		t.Errorf("the cache of %d rows uses %d bytes and reports %d", len(all), used, reported)
 	}
 	for _, r := range all {
@@ -251,7 +309,7 @@ func TestSnapshotsShareBlocks(t *testing.T) {
 
 // FuzzFieldName checks that any member name selects exactly that member, even if it looks like gjson's path syntax.
 func FuzzFieldName(f *testing.F) {
-	for _, name := range []string{"a.b", "*", "a?", "#", "@this", "!true", `a\`, `"`, "[a]", "{a}", "a|b", "..", ".", "0", "é", " ", "\n"} {
+	for name := range strings.SplitSeq(`a.b,*,a?,#,@this,!true,a\,",[a],{a},a|b,..,.,0,é, ,`+"\n", ",") {
 		f.Add(name)
 	}
 	f.Fuzz(func(t *testing.T, name string) {

@@ -77,9 +77,6 @@ func (s *Session) encodeValue(L *lua.LState, v lua.LValue, function string) []by
 	return data
 }
 
-// minTTL is the shortest time to live, in seconds.
-const minTTL = 0.001
-
 // ttlArg returns the time to live from the options in the third argument, or 0 if there are no options. Options without a ttl are
 // an error, because a nil that results from a mistake would make a session permanent.
 func ttlArg(L *lua.LState, function, key string) time.Duration {
@@ -88,16 +85,18 @@ func ttlArg(L *lua.LState, function, key string) time.Duration {
 	}
 	options, ok := L.Get(3).(*lua.LTable)
 	if !ok {
-		L.RaiseError("%s: the third argument must be a table such as { ttl = 60 }, not %s", function, luavalue.Shown(L.Get(3)))
+		L.RaiseError("%s: the third argument must be a table such as { ttl = 60 }, not %s; "+
+			"if the value is a call with several results, such as gsub, put that call in parentheses", function, luavalue.Shown(L.Get(3)))
 	}
 	onlyOptions(L, function, options, "ttl")
 	seconds, ok := options.RawGetString("ttl").(lua.LNumber)
-	if !ok || !(seconds >= minTTL && seconds <= maxAfter) {
+	if !ok || !(seconds >= keyspace.MinTTL && seconds <= keyspace.MaxTTL) {
 		L.RaiseError("%s: ttl must be a number of seconds from %v to 100 years, not %s",
-			function, minTTL, luavalue.Shown(options.RawGetString("ttl")))
+			function, keyspace.MinTTL, luavalue.Shown(options.RawGetString("ttl")))
 	}
 	if len(key) > keyspace.MaxExpiring {
-		engine.Abort(L, errs.New(errs.Limit, "key_limit", "A state key with a ttl exceeds the length limit of %d bytes.", keyspace.MaxExpiring))
+		engine.Abort(L, errs.New(errs.Limit, "key_limit",
+			"A state key with a ttl exceeds the length limit of %d bytes.", keyspace.MaxExpiring))
 	}
 	engine.Charge(L, 32)
 	return time.Duration(math.Round(float64(seconds)*1e6)) * time.Microsecond
@@ -156,6 +155,9 @@ func stateIncr(L *lua.LState) int {
 	s := during(L, "state")
 	key := s.keyArg(L, "state.incr")
 	engine.RejectNil(L, 2, "number")
+	if L.Get(2).Type() == lua.LTTable {
+		L.RaiseError("state.incr: the amount must come before the options, as in state.incr(key, 1, { ttl = 60 })")
+	}
 	n, ttl := engine.OptFloat(L, 2, 1), ttlArg(L, "state.incr", key)
 	v := s.read(L, key)
 	if v == lua.LNil {
@@ -173,11 +175,25 @@ func stateIncr(L *lua.LState) int {
 func stateUpdate(L *lua.LState) int {
 	s := during(L, "state")
 	key, fn := s.keyArg(L, "state.update"), L.CheckFunction(2)
+	if L.Get(3) != lua.LNil {
+		L.RaiseError("state.update: there are no options; to set a ttl, use state.set")
+	}
 	L.Push(fn)
 	L.Push(s.read(L, key))
 	L.Call(1, 1)
 	s.write(L, key, L.Get(-1), "state.update")
 	return 1
+}
+
+// stateTTL implements state.ttl(key). It returns the seconds until the key expires, or nil if the key is permanent or missing.
+func stateTTL(L *lua.LState) int {
+	s := during(L, "state")
+	if key, ok := s.maybeKey(L, "state.ttl"); ok {
+		if left := s.Object.TTL(key); left > 0 {
+			return engine.Return(L, lua.LNumber(left.Seconds()))
+		}
+	}
+	return engine.Return(L, lua.LNil)
 }
 
 func stateAll(L *lua.LState) int {
