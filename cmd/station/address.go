@@ -66,7 +66,13 @@ func ownStation(cmd *cobra.Command) (at, from string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	from = filepath.Join(c.Data, addressFile)
+	return stationOn(c.Data, `start one with "station serve", or set --url (for example, http://`+config.DefaultListen+")")
+}
+
+// stationOn returns the address of the station that uses a data folder, and the path of the address file. If no station is
+// running, the error ends with advice.
+func stationOn(data, advice string) (at, from string, err error) {
+	from = filepath.Join(data, addressFile)
 	f, err := os.Open(from)
 	if err == nil {
 		defer f.Close() //nolint:errcheck // read-only
@@ -74,15 +80,14 @@ func ownStation(cmd *cobra.Command) (at, from string, err error) {
 	}
 	switch {
 	case err == nil || errors.Is(err, fs.ErrNotExist):
-		const format = `no station is running on the data folder %s; start one with "station serve", or set --url (for example, http://%s)`
-		return "", "", cli.Exit(cli.Unreachable, fmt.Errorf(format, c.Data, config.DefaultListen))
+		return "", "", cli.Exit(cli.Unreachable, fmt.Errorf("no station is running on the data folder %s; %s", data, advice))
 	case !errors.Is(err, syscall.EWOULDBLOCK):
 		return "", "", fmt.Errorf("cannot find the station for this data folder (set its address with --url): %w", err)
 	}
 	text, err := io.ReadAll(f)
 	at = strings.TrimSpace(string(text))
 	if err == nil && at == "" {
-		err = cli.Usage("the station on the data folder %s has no HTTP operator listener; set its address with --url", c.Data)
+		err = cli.Usage("the station on the data folder %s has no HTTP operator listener; set its address with --url", data)
 	}
 	return at, from, err
 }

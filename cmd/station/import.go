@@ -27,7 +27,7 @@ func runImport(cmd *cobra.Command, args []string) error {
 		if err := onlyFor(cmd, "DIR", "data", "station-id"); err != nil {
 			return err
 		}
-		return client.Import(cmd, ownStation, args[0], cli.Text(cmd, "as"))
+		return client.Import(cmd, localStation, args[0], cli.Text(cmd, "as"))
 	}
 	if err := onlyFor(cmd, "FILE", "url", "as"); err != nil {
 		return err

@@ -64,11 +64,22 @@ func saveSite(s *stationtest.Station, name string) {
 	}
 }
 
-// TestDeployUnit checks that the documented systemd unit keeps restarting a station, for example while the disk is full. By default,
+const unitFile = "cmd/station/internal/install/station.service"
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// TestDeployUnit checks that the systemd unit keeps restarting a station, for example while the disk is full. By default,
 // systemd stops trying after five starts within 10 s.
 func TestDeployUnit(t *testing.T) {
 	t.Parallel()
-	unit := stationtest.DeployBlock(t, "ini", "ExecStart=")
+	unit := readFile(t, filepath.Join(stationtest.Root, unitFile))
 	for _, line := range []string{"StartLimitIntervalSec=0", "Restart=always", "RestartSec=5", "RestartPreventExitStatus=5"} {
 		if !strings.Contains(unit, "\n"+line+"\n") {
 			t.Errorf("the unit has no line %s", line)

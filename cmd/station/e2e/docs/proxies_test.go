@@ -162,11 +162,12 @@ func testCertificate(t *testing.T, folder string) (file string, trusted *tls.Con
 	return file, &tls.Config{RootCAs: roots, ServerName: "example.com"} // the name in httptest's certificate
 }
 
-// TestDeployHealthCheck checks that the health check in the documented Dockerfile succeeds on the operator listener only.
+// TestDeployHealthCheck checks that the health check in the Dockerfile succeeds on the operator listener only.
 func TestDeployHealthCheck(t *testing.T) {
 	testenv.Program(t, "wget")
 	s := launchDeployed(t, "127.0.0.1:8080")
-	check := regexp.MustCompile(`(?m)^HEALTHCHECK CMD (.+)$`).FindStringSubmatch(stationtest.DeployBlock(t, "dockerfile", "HEALTHCHECK"))
+	dockerfile := readFile(t, filepath.Join(stationtest.Root, "Dockerfile"))
+	check := regexp.MustCompile(`(?m)^HEALTHCHECK CMD (.+)$`).FindStringSubmatch(dockerfile)
 	if check == nil {
 		t.Fatal("the Dockerfile has no HEALTHCHECK")
 	}

@@ -12,8 +12,17 @@ import (
 // buildDir holds the programs that this process builds. Main creates and removes it.
 var buildDir string
 
-// Binary returns the path of the station program, which it builds on first use.
-var Binary = sync.OnceValues(func() (string, error) { return build("./cmd/station") })
+// BinaryVariable is the environment variable that names a station program to test. A test sets it to run itself in a child
+// process that cannot build the program.
+const BinaryVariable = "TEST_STATION_BINARY"
+
+// Binary returns the path of the station program, which it builds on first use unless BinaryVariable is set.
+var Binary = sync.OnceValues(func() (string, error) {
+	if path := os.Getenv(BinaryVariable); path != "" {
+		return path, nil
+	}
+	return build("./cmd/station")
+})
 
 // build builds a main package in the checkout and returns the executable's path.
 // It uses "go run" because that command caches the linked program, whereas "go build" would link it again for every test package.

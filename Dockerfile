@@ -1,0 +1,17 @@
+# See docs/how-to/docker.md.
+FROM golang:1.26 AS build
+WORKDIR /src
+COPY go.mod go.sum ./
+RUN go mod download
+COPY . .
+ARG VERSION
+RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.releaseVersion=$VERSION" -o /station ./cmd/station
+
+FROM alpine:3
+RUN adduser -D -u 1000 -h /site station
+COPY --from=build /station /usr/local/bin/station
+USER 1000:1000
+WORKDIR /site
+VOLUME /site
+HEALTHCHECK CMD wget -q -O /dev/null http://127.0.0.1:8001/health/ready
+CMD ["station", "serve"]

@@ -1,0 +1,60 @@
+//go:build external
+
+package install_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// sandboxVariable is set by testdata/sandbox, once the machine's real folders are hidden.
+const sandboxVariable = "TEST_INSTALL_SANDBOX"
+
+// TestInstall runs each script in testdata as root, in its own mount, network and process namespaces. Everything in them is real
+// except for systemctl; see testdata/sandbox and testdata/systemctl.
+func TestInstall(t *testing.T) {
+	if script := os.Getenv(sandboxVariable); script != "" {
+		testscript.Run(t, testscript.Params{
+			Files:               []string{script},
+			RequireExplicitExec: true,
+			Setup: func(env *testscript.Env) error {
+				env.Setenv("SOURCE", filepath.Join(stationtest.Root, "cmd/station/internal/install"))
+				return nil
+			},
+		})
+		return
+	}
+	if out, err := exec.Command("unshare", "--mount", "--net", "--pid", "--fork", "true").CombinedOutput(); err != nil {
+		t.Skipf("this test needs root on Linux, with permission to create namespaces: %v %s", err, out)
+	}
+	for _, name := range []string{"curl", "ip", "openssl", "setpriv", "systemd-analyze", "useradd"} {
+		testenv.Program(t, name)
+	}
+	binary, err := stationtest.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	scripts, err := filepath.Glob("testdata/*.txtar")
+	if err != nil || len(scripts) == 0 {
+		t.Fatalf("found no scripts: %v", err)
+	}
+	for _, script := range scripts {
+		t.Run(strings.TrimSuffix(filepath.Base(script), ".txtar"), func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc",
+				"bash", "testdata/sandbox", binary, script, os.Args[0], "-test.run=^TestInstall$", "-test.v")
+			out, err := cmd.CombinedOutput()
+			if err != nil || !strings.Contains(string(out), "--- PASS: TestInstall") {
+				t.Errorf("%v\n%s", err, out)
+			}
+		})
+	}
+}

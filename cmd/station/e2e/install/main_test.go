@@ -1,0 +1,10 @@
+// Package install_test tests "station install" on a throwaway view of the machine.
+package install_test
+
+import (
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+func TestMain(m *testing.M) { stationtest.Main(m) }

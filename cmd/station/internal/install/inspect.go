@@ -1,0 +1,241 @@
+package install
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/pluginhost/listen"
+	"github.com/dbbasic/station/framework/server/config"
+)
+
+//go:embed station.hcl.tmpl
+var settingsTemplate string
+
+var errNotRoot = errors.New("installing a service requires root; run the command with sudo, or add --dry-run to see what it would do")
+
+// installation holds the state of one run of the command.
+type installation struct {
+	self        string // path of the running binary
+	packaged    bool   // a .deb or .rpm package provides the binary and the unit
+	hasUser     bool
+	newSettings []byte // the settings file to write; nil if one exists
+
+	notes    []string // information for the operator
+	problems []error  // reasons not to start
+
+	link string // the login link, set by the last step
+}
+
+// inspect examines the machine without changing it. It returns an error if name is invalid or the inspection fails. Unmet
+// requirements are in the result's problems.
+func inspect(ctx context.Context, name string) (*installation, error) {
+	domain, err := parseName(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	in := &installation{packaged: exists(packagedUnit)}
+	in.self, err = os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("cannot locate the station executable: %w", err)
+	}
+	_, err = user.Lookup(userName)
+	if _, unknown := errors.AsType[user.UnknownUserError](err); err != nil && !unknown {
+		return nil, err
+	}
+	in.hasUser = err == nil
+
+	if os.Geteuid() != 0 {
+		in.problems = append(in.problems, errNotRoot)
+	}
+	hasSystemd := exists("/run/systemd/system") // the same test as sd_booted(3)
+	if !hasSystemd {
+		in.problemf(`this machine is not running systemd; start "station serve" with its service manager, or see "station docs docker"`)
+	}
+	if in.packaged {
+		in.checkPackage()
+	}
+	if exists(operatorUnit) {
+		in.notes = append(in.notes, operatorUnit+" takes precedence over the bundled unit. Delete it to use the bundled one.")
+	}
+	settings, err := in.chooseSettings(ctx, domain)
+	if err != nil {
+		return nil, err
+	}
+	var ownPorts []string
+	if hasSystemd && in.hasUser && isActive(ctx) {
+		ownPorts, err = servicePorts()
+		if err != nil {
+			return nil, err
+		}
+	}
+	in.checkPorts(ctx, settings, ownPorts)
+	return in, nil
+}
+
+func (in *installation) problemf(format string, args ...any) {
+	in.problems = append(in.problems, fmt.Errorf(format, args...))
+}
+
+// parseName returns the canonical form of a host name or IP address, as the domain setting defines it.
+func parseName(ctx context.Context, name string) (string, error) {
+	c, err := config.Load(ctx, config.Sources{Over: map[string]config.Override{"domain": {Value: name, From: config.Flag, At: "NAME"}}})
+	if ctx.Err() != nil {
+		return "", ctx.Err()
+	}
+	if err != nil || c.Domain == "" {
+		return "", cli.Usage("%q is not a host name or an IP address; use a name such as station.example.com, without a scheme or port", name)
+	}
+	return c.Domain, nil
+}
+
+// isPublic reports whether a public certificate authority might certify a host name or IP address.
+func isPublic(domain string) bool {
+	if address, err := netip.ParseAddr(domain); err == nil {
+		return address.IsGlobalUnicast() && !address.IsPrivate()
+	}
+	dot := strings.LastIndexByte(domain, '.')
+	switch top := domain[dot+1:]; top {
+	case "localhost", "local", "internal":
+		return false
+	default:
+		return dot > 0 && strings.Trim(top, "0123456789") != "" // a numeric ending is a mistyped IP address
+	}
+}
+
+// checkPackage records a problem if a package and a manual installation would shadow each other.
+func (in *installation) checkPackage() {
+	for _, path := range []string{localBinary, localUnit} {
+		if exists(path) {
+			in.problemf("%s takes precedence over the station package; delete the file, or remove the package", path)
+		}
+	}
+	if in.self != packagedBinary {
+		in.problemf(`the station is installed as a package; update the package, and then run "sudo %s install"`, packagedBinary)
+	}
+}
+
+// chooseSettings returns the settings that the service will use: those in the existing file, or else new ones for the domain.
+func (in *installation) chooseSettings(ctx context.Context, domain string) ([]byte, error) {
+	settings, err := os.ReadFile(SettingsFile)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		if !isPublic(domain) {
+			return nil, cli.Usage("Let's Encrypt cannot issue a certificate for %s; use a public host name or IP address, "+
+				`or see "station docs systemd" for how to use your own settings`, domain)
+		}
+		in.newSettings = []byte(strings.ReplaceAll(settingsTemplate, "@DOMAIN@", domain))
+		in.notes = append(in.notes, termsNotice)
+		return in.newSettings, nil
+	case errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0:
+		in.notes = append(in.notes, "Only root can read "+folder+", so this dry run assumes that it contains valid settings.")
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	c, err := config.Load(ctx, config.Sources{File: SettingsFile})
+	switch {
+	case err != nil:
+		in.problems = append(in.problems, err)
+	case c.Domain == "":
+		in.problemf("%s has no domain setting; add the line domain = %q to it", SettingsFile, domain)
+	case c.Domain != domain:
+		in.problemf("this station is installed as %s; use that name, or set domain = %q in %s to rename the station",
+			c.Domain, domain, SettingsFile)
+	}
+	return settings, nil
+}
+
+// checkPorts records a problem for each TCP address in the settings that is unavailable. It skips ownPorts, which
+// the running service releases when it restarts.
+func (in *installation) checkPorts(ctx context.Context, settings []byte, ownPorts []string) {
+	for _, address := range tcpAddresses(settings) {
+		_, port, _ := net.SplitHostPort(address.Text) // validated by listen.Parse
+		if slices.Contains(ownPorts, port) {
+			continue
+		}
+		socket, err := listen.Open(ctx, address)
+		if err == nil {
+			err = socket.Close()
+		}
+		switch {
+		case err == nil:
+		case errors.Is(err, syscall.EACCES) && os.Geteuid() != 0: // only root can check a privileged port
+		case errors.Is(err, syscall.EADDRINUSE):
+			in.problemf(`port %s is in use; stop the program that "sudo ss -ltnp sport = :%s" shows, `+
+				`or see "station docs production" for how to run the station behind it`, port, port)
+		default:
+			in.problems = append(in.problems, err)
+		}
+	}
+}
+
+// servicePorts returns the TCP ports on which the service's user is listening.
+func servicePorts() ([]string, error) {
+	uid, _, err := serviceUser()
+	if err != nil {
+		return nil, err
+	}
+	const localAddress, state, owner, listening = 1, 3, 7, "0A" // columns and a state in proc_net(5)
+	var ports []string
+	for _, path := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+		table, err := os.ReadFile(path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // IPv6 may be disabled
+			return nil, err
+		}
+		for line := range strings.Lines(string(table)) {
+			fields := strings.Fields(line)
+			if len(fields) <= owner || fields[state] != listening || fields[owner] != strconv.Itoa(uid) {
+				continue
+			}
+			_, hex, _ := strings.Cut(fields[localAddress], ":")
+			port, err := strconv.ParseUint(hex, 16, 16)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", path, err)
+			}
+			ports = append(ports, strconv.FormatUint(port, 10))
+		}
+	}
+	return ports, nil
+}
+
+// tcpAddresses returns the TCP addresses of the transports in a settings file. It skips anything invalid, which a later step
+// reports. It does not use config.Load, which would start the external plugins named in the file as root.
+func tcpAddresses(settings []byte) []listen.Address {
+	file, _ := hclsyntax.ParseConfig(settings, SettingsFile, hcl.InitialPos)
+	var addresses []listen.Address
+	for _, block := range file.Body.(*hclsyntax.Body).Blocks {
+		attribute, ok := block.Body.Attributes["listen"]
+		if block.Type != "transport" || !ok {
+			continue
+		}
+		value, diagnostics := attribute.Expr.Value(nil)
+		if diagnostics.HasErrors() || value.Type() != cty.String || value.IsNull() {
+			continue
+		}
+		if address, err := listen.Parse(value.AsString(), folder); err == nil && address.Network == "tcp" {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}

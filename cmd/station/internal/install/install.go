@@ -1,0 +1,83 @@
+// Package install implements "station install", which sets up a station as a systemd service.
+//
+// The command first inspects the machine without changing it (inspect.go), and then runs a list of steps (steps.go). A dry run
+// prints the same steps. Every step can be repeated, so running the command again completes an interrupted installation.
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+)
+
+// These names must match station.service and .goreleaser.yaml.
+const (
+	service         = "station.service"
+	environmentFile = "/etc/station.env"
+	userName        = "station"
+	folder          = "/var/lib/station"
+
+	// SettingsFile is the path of the service's settings file.
+	SettingsFile = folder + "/station.hcl"
+
+	// The unit is not in /etc/systemd/system, so that an update never overwrites the operator's overrides.
+	localUnit      = "/usr/local/lib/systemd/system/" + service
+	localBinary    = "/usr/local/bin/station"
+	packagedUnit   = "/usr/lib/systemd/system/" + service
+	packagedBinary = "/usr/bin/station"
+	operatorUnit   = "/etc/systemd/system/" + service
+)
+
+const termsNotice = "The station obtains its certificates from Let's Encrypt and accepts the terms of service on your behalf:\n" +
+	"https://letsencrypt.org/repository/"
+
+// Run installs or updates the service for the given host name or IP address, and prints a login link. It changes nothing if
+// the machine does not meet the requirements.
+func Run(ctx context.Context, stdout io.Writer, name string) error {
+	in, err := inspect(ctx, name)
+	if err != nil {
+		return err
+	}
+	if len(in.problems) > 0 {
+		return errors.Join(append(in.problems, errors.New("nothing was changed"))...)
+	}
+	in.printNotes(stdout)
+	syscall.Umask(0o022) // the caller's umask must not hide new folders from the service's user
+	for _, s := range in.steps() {
+		fmt.Fprintln(stdout, "-", s.description)
+		if err := s.run(ctx); err != nil {
+			return fmt.Errorf("%w\nfix the problem, and run this command again to continue", err)
+		}
+	}
+	fmt.Fprintf(stdout, "\nThe station is running. Open this link within 15 minutes to log in. It works only once:\n%s\n", in.link)
+	return nil
+}
+
+// DryRun prints the steps that Run would take, and reports on stderr the problems that would stop it. It does not need root.
+func DryRun(ctx context.Context, stdout, stderr io.Writer, name string) error {
+	in, err := inspect(ctx, name)
+	if err != nil {
+		return err
+	}
+	in.printNotes(stdout)
+	for _, s := range in.steps() {
+		fmt.Fprintln(stdout, "-", s.description)
+	}
+	fmt.Fprintln(stdout, "\nThis was a dry run. Nothing was changed.")
+	for _, problem := range in.problems {
+		if !errors.Is(problem, errNotRoot) {
+			cli.PrintError(stderr, fmt.Errorf("the installation would fail: %w", problem))
+		}
+	}
+	return nil
+}
+
+func (in *installation) printNotes(stdout io.Writer) {
+	for _, note := range in.notes {
+		fmt.Fprintf(stdout, "%s\n\n", note)
+	}
+}
