@@ -45,7 +45,8 @@ func TestRelease(t *testing.T) {
 		}
 		for _, format := range formats {
 			file := findFile(t, dist, target+format)
-			if line := fmt.Sprintf("%x  %s\n", sha256.Sum256([]byte(readFile(t, file))), filepath.Base(file)); !strings.Contains(checksums, line) {
+			line := fmt.Sprintf("%x  %s\n", sha256.Sum256([]byte(readFile(t, file))), filepath.Base(file))
+			if !strings.Contains(checksums, line) {
 				t.Errorf("checksums.txt has no line %q", line)
 			}
 		}

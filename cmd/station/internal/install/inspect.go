@@ -99,7 +99,7 @@ func parseName(ctx context.Context, name string) (string, error) {
 		return "", ctx.Err()
 	}
 	if err != nil || c.Domain == "" {
-		return "", cli.Usage("%q is not a host name or an IP address; use a name such as station.example.com, without a scheme or port", name)
+		return "", cli.Usage("%q is not a host name or an IP address; use the form station.example.com, without a scheme or port", name)
 	}
 	return c.Domain, nil
 }

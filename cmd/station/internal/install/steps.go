@@ -58,12 +58,13 @@ func (in *installation) steps() []step {
 			step{"Check the settings and install this binary as " + binary, in.installBinary},
 			step{"Write the systemd unit " + localUnit, installUnit})
 	}
+	createLink := func(ctx context.Context) (err error) {
+		in.link, err = loginLink(ctx, binary)
+		return err
+	}
 	return append(steps,
 		step{"Enable and start (or restart) " + service, restart},
-		step{fmt.Sprintf("Wait for the station, and create a login link for the token %q", tokenName), func(ctx context.Context) (err error) {
-			in.link, err = loginLink(ctx, binary)
-			return err
-		}})
+		step{fmt.Sprintf("Wait for the station, and create a login link for the token %q", tokenName), createLink})
 }
 
 func createUser(ctx context.Context) error {
