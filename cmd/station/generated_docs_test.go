@@ -21,7 +21,7 @@ func TestGeneratedDocs(t *testing.T) {
 	ls, _, _ := root.Find([]string{"ls"})
 	serve, _, _ := root.Find([]string{"serve"})
 	r := commandReference{
-		common:   []*pflag.Flag{ls.Flag("url"), ls.Flag("config"), ls.Flag("output")},
+		common:   []*pflag.Flag{ls.Flag("url"), ls.Flag("remote"), ls.Flag("config"), ls.Flag("output")},
 		settings: serve.Flags(),
 	}
 	index := [][]string{{"Command", "Summary"}}
@@ -66,9 +66,12 @@ func (r commandReference) entry(cmd *cobra.Command) string {
 	var own []*pflag.Flag
 	var common []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Hidden {
+			return
+		}
 		if slices.ContainsFunc(r.common, func(other *pflag.Flag) bool { return sameFlag(f, other) }) {
 			common = append(common, "`--"+f.Name+"`")
-		} else if !f.Hidden {
+		} else {
 			own = append(own, f)
 		}
 	})

@@ -29,7 +29,7 @@ func runImport(cmd *cobra.Command, args []string) error {
 		}
 		return client.Import(cmd, localStation, args[0], cli.Text(cmd, "as"))
 	}
-	if err := onlyFor(cmd, "FILE", "url", "as"); err != nil {
+	if err := onlyFor(cmd, "FILE", "url", "remote", "as"); err != nil {
 		return err
 	}
 	settings, err := loadConfig(cmd)

@@ -4,10 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"os/exec"
-	"runtime"
-	"syscall"
 
+	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/server/config"
 )
 
@@ -27,14 +25,8 @@ func openConsole(ctx context.Context, log *slog.Logger, address string) {
 		log.Warn("ignoring --open: the console needs an HTTP listener on a TCP address such as 127.0.0.1:8001")
 		return
 	}
-	program := "xdg-open"
-	if runtime.GOOS == "darwin" {
-		program = "open"
-	}
-	cmd := exec.CommandContext(context.WithoutCancel(ctx), program, address)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keep Ctrl-C from also killing the browser
 	go func() {
-		if err := cmd.Run(); err != nil {
+		if err := cli.Browse(ctx, address); err != nil {
 			log.Warn("cannot open the console in a browser", "address", address, "error", err)
 		}
 	}()

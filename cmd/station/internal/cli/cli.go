@@ -21,6 +21,7 @@ const (
 	Unreachable = 3 // the station did not respond
 	NotFound    = 4 // the station has no such resource
 	Refused     = 5 // the object returned an error, its script failed or does not load, or the cluster rejected the station
+	Denied      = 6 // the token is missing, invalid or too narrow
 )
 
 // Error is an error with an exit code.

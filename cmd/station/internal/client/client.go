@@ -1,5 +1,5 @@
-// Package client implements the commands that talk to a running station, using only its HTTP API. client.go sends
-// requests, command.go defines the command type, and the other files hold the commands by topic.
+// Package client implements the commands that talk to a running station, using only its HTTP API. target.go selects
+// the station, client.go sends requests, command.go defines the command type, and the other files hold the commands by topic.
 package client
 
 import (
@@ -13,7 +13,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -26,9 +25,6 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// URLVariable is the environment variable that holds the station's address.
-const URLVariable = "STATION_URL"
-
 // responseTimeout is the timeout for a station's response headers. For comparison, a call to an object may take 5 s.
 const responseTimeout = time.Minute
 
@@ -36,10 +32,11 @@ const responseTimeout = time.Minute
 // also returns the path of the file that held the address.
 type Locate func(cmd *cobra.Command) (at, from string, err error)
 
-// Flags adds the --url flag, which selects the station.
+// Flags adds the flags --url and --remote, which select the station.
 func Flags(f *pflag.FlagSet) {
 	f.String("url", "",
 		"station address, as http://HOST:PORT or unix:PATH (default $"+URLVariable+", or the station running on your data folder)")
+	f.Bool("remote", false, "use the station that this folder is linked to (see \"station login\")")
 }
 
 // call is one invocation of a command, together with the command's connection to the station.
@@ -48,29 +45,29 @@ type call struct {
 	args   []string
 	object string // API path of the object that the first argument names
 
-	http *http.Client
-	base string // URL prefix for request paths
-	at   string // the address as shown in messages
-	from string // where the address came from, such as "--url" or "data/address"
+	target   // at is the address as shown in messages, without a password
+	http     *http.Client
+	base     string // URL prefix for request paths
+	isRemote bool   // the station is linked, or on another machine
 }
 
-// newCall returns a call to a station. It looks for the address in --url, then in $STATION_URL, and finally calls own.
+// newCall returns a call to the station that findTarget selects.
 func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
-	at, from := cli.Text(cmd, "url"), "--url"
-	if at == "" {
-		at, from = os.Getenv(URLVariable), URLVariable
+	t, err := findTarget(cmd, own)
+	if err != nil {
+		return nil, err
 	}
-	if at == "" {
-		var err error
-		if at, from, err = own(cmd); err != nil {
-			return nil, err
-		}
-	}
+	return connect(cmd, args, t)
+}
+
+// connect returns a call to a station. The call never follows redirects, so its token reaches no other origin.
+func connect(cmd *cobra.Command, args []string, t target) (*call, error) {
+	at, from := t.at, t.from
 	wire := http.DefaultTransport.(*http.Transport).Clone()
 	wire.ResponseHeaderTimeout = responseTimeout
 	wire.ExpectContinueTimeout = responseTimeout // a station always accepts or rejects a body explicitly
 	wire.DisableCompression = true
-	c := &call{Command: cmd, args: args, from: from, http: &http.Client{
+	c := &call{Command: cmd, args: args, target: t, http: &http.Client{
 		Transport:     wire,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -90,7 +87,14 @@ func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 		// Do not quote the address: it may contain a password.
 		return nil, cli.Usage("%s is not a valid station address; use the form http://127.0.0.1:8001 or unix:PATH", from)
 	}
+	if t.token != "" && u.User != nil {
+		return nil, cli.Usage("%s contains a user name, which cannot be combined with %s", from, tokenVariable)
+	}
+	if t.token != "" && u.Scheme == "http" {
+		restrictToPrivate(wire)
+	}
 	c.base, c.at = strings.TrimSuffix(u.String(), "/"), u.Redacted()
+	c.isRemote = t.linked || !isLoopback(u.Hostname())
 	return c, nil
 }
 
@@ -166,9 +170,16 @@ func (c *call) open(r request) (*http.Response, error) {
 
 // send sends a request and returns the response regardless of its status.
 func (c *call) send(r request) (*http.Response, error) {
+	if r.site != "" && c.token != "" && c.isRemote { // a proxy would route the token to a different host
+		return nil, cli.Usage(`a remote station serves a site's paths only at the site's own host name; ` +
+			`request the path there, or use "station try" for a dry run`)
+	}
 	header := r.header.Clone()
 	if header == nil {
 		header = http.Header{}
+	}
+	if c.token != "" {
+		header.Set("Authorization", "Bearer "+c.token)
 	}
 	if r.json != nil {
 		text, err := json.Marshal(r.json)
@@ -207,14 +218,17 @@ func (c *call) unreachable(err error) error {
 	if file, ok := errors.AsType[*fs.PathError](err); ok { // reading the request body failed, so the station discards the request
 		return file
 	}
-	if wrong, ok := errors.AsType[cli.Error](err); ok { // this error also comes from reading the request body
+	if wrong, ok := errors.AsType[cli.Error](err); ok { // from reading the request body, or from restrictToPrivate
 		return wrong
 	}
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		err = e.Err // the wrapper repeats the address
 	}
-	return cli.Exit(cli.Unreachable,
-		fmt.Errorf("cannot reach a station at %s (from %s): %w; check that the station is running, or set --url", c.at, c.from, err))
+	advice := "check that the station is running, or set --url"
+	if c.linked {
+		advice = "check the URL, and that the station is running"
+	}
+	return cli.Exit(cli.Unreachable, fmt.Errorf("cannot reach a station at %s (from %s): %w; %s", c.at, c.from, err, advice))
 }
 
 // noStation returns the error for a response that a station would never send.
@@ -238,9 +252,15 @@ func (f *failure) Error() string {
 
 // decodeError converts an error response into an error with an exit code.
 func (c *call) decodeError(resp *http.Response, raw []byte) error {
+	if c.token != "" { // a proxy's error may quote the request's headers
+		raw = bytes.ReplaceAll(raw, []byte(c.token), []byte("[token]"))
+	}
 	f := &failure{http: resp.StatusCode}
 	if err := json.Unmarshal(raw, &f.body); err != nil || f.body.Message == "" {
 		return c.noStation("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
+	}
+	if !fromObject(resp) && isDenial(f.body.Code) {
+		return c.denied(f)
 	}
 	e := cli.Exit(exitCode(resp), f)
 	e.Detail = f.body.Traceback
@@ -254,6 +274,8 @@ func exitCode(resp *http.Response) int {
 		return cli.Refused
 	case resp.StatusCode == http.StatusNotFound:
 		return cli.NotFound
+	case resp.StatusCode == http.StatusUnauthorized, resp.StatusCode == http.StatusForbidden:
+		return cli.Denied
 	}
 	return cli.Failed
 }

@@ -31,7 +31,7 @@ type command struct {
 // Commands returns the commands that talk to a running station. If no address is given, the commands call own
 // to find the station.
 func Commands(own Locate) []*cobra.Command {
-	return append(build(own, slices.Concat(objectCommands, memberCommands)),
+	return append(slices.Concat(build(own, objectCommands), build(own, memberCommands), loginCommands()),
 		cli.Group("jobs", "List and manage background jobs", build(own, jobCommands)...),
 		cli.Group("state", "Read or change an object's state", build(own, stateCommands)...),
 		cli.Group("files", "Manage an object's files", build(own, filesCommands)...),
@@ -44,7 +44,7 @@ func Commands(own Locate) []*cobra.Command {
 
 func build(own Locate, table []command) (commands []*cobra.Command) {
 	for _, row := range table {
-		cmd := cli.Command(row.name, flags(), row.flags+" url config", func(cmd *cobra.Command, args []string) error {
+		cmd := cli.Command(row.name, flags(), row.flags+" url remote config", func(cmd *cobra.Command, args []string) error {
 			c, err := newCall(cmd, args, own)
 			if err == nil && strings.Contains(cmd.Use, " ID") {
 				c.object, err = objectPath(args[0])
@@ -109,19 +109,25 @@ func flags() *pflag.FlagSet {
 }
 
 // completeID returns a shell completion function for an object ID in the first argument. It queries the running station
-// with a timeout of half a second.
+// with a timeout of half a second, or two seconds for a remote station.
 func completeID(own Locate) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) (ids []cobra.Completion, _ cobra.ShellCompDirective) {
 		if len(args) > 0 || !idFirst.MatchString(cmd.Use) {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), 500*time.Millisecond)
+		c, err := newCall(cmd, args, own)
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		timeout := 500 * time.Millisecond
+		if c.isRemote {
+			timeout = 2 * time.Second
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 		defer cancel()
 		cmd.SetContext(ctx)
 		var found apitypes.ObjectList
-		if c, err := newCall(cmd, args, own); err == nil {
-			_ = c.getJSON(query(objectsPath, "limit", "1000", "prefix", prefix), &found) // on error there are no completions
-		}
+		_ = c.getJSON(query(objectsPath, "limit", "1000", "prefix", prefix), &found) // on error there are no completions
 		for _, o := range found.Objects {
 			if _, err := id.ParseObject(string(o.ObjectID)); err == nil { // other characters could be shell metacharacters
 				ids = append(ids, string(o.ObjectID))
@@ -196,6 +202,9 @@ func (c *call) confirm(question string) error {
 	}
 	if !cli.IsTerminal(c.InOrStdin()) {
 		return cli.Usage("cannot ask for confirmation without a terminal; pass --yes (see %s --help)", c.CommandPath())
+	}
+	if c.isRemote {
+		question = "On " + c.at + ": " + question
 	}
 	return agree(c.Context(), c.InOrStdin(), c.ErrOrStderr(), question)
 }

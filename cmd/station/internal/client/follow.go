@@ -103,7 +103,7 @@ func (f *follower) stream() (opened bool, err error) {
 			continue
 		}
 		if event["event"] == "end" {
-			return true, streamError(event["data"])
+			return true, f.streamError(event["data"])
 		}
 		if event["data"] != "" {
 			if err := f.handleEvent(event["data"]); err != nil {
@@ -164,10 +164,13 @@ func (f *follower) catchUp(since string) error {
 }
 
 // streamError returns the error in a stream's final event, for example that the station is stopping.
-func streamError(data string) error {
+func (f *follower) streamError(data string) error {
 	e := &failure{}
 	if err := json.Unmarshal([]byte(data), &e.body); err != nil {
 		return err
+	}
+	if isDenial(e.body.Code) {
+		return f.denied(e)
 	}
 	return cli.Exit(cli.NotFound, e)
 }

@@ -49,6 +49,7 @@ var objectCommands = []command{
 		return c.change(c.arg(0), request{method: http.MethodDelete, path: c.object})
 	}},
 	{"export", "force", exportObject},
+	{"open", "", openConsole},
 }
 
 func listObjects(c *call) error {
