@@ -70,15 +70,15 @@ func TestConsoleConcurrentStateEdits(t *testing.T) {
 	if tries, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](`!!document.querySelector("[aria-pressed=true]")`)); err != nil || tries {
 		t.Errorf("Ctrl-Enter also started a dry run, %v", err)
 	}
-	o.waitForText("price\t6") // the table briefly shows 7, the value from before the save
+	o.waitForRow("price 6") // the table briefly shows 7, the value from before the save
 	o.press("Undo")
-	o.waitForText("price\t7")
+	o.waitForRow("price 7")
 	checkKey(s, "shop", "price", "7")
 
 	o.press("price")
 	o.write("Value as JSON", "9007199254740993") // too large for a JavaScript number
 	o.keysOn(editor, "\r", chromedp.ModifierCtrl)
-	o.waitForText(`price	"9007199254740993"`)
+	o.waitForRow(`price "9007199254740993"`)
 	o.focus("Undo")
 	setKey(s, "shop", "price", "8")
 	o.press("Undo")
@@ -128,7 +128,7 @@ func TestConsoleSlowStateSave(t *testing.T) {
 	o.keysOn(editor, "\r", chromedp.ModifierCtrl)
 	do(t, o.ctx, chromedp.Evaluate[chromedp.Void]("setTimeout(goOn, 1000)"))
 	o.press("Overwrite") // the button is enabled once the station has rejected the first save
-	o.waitForText("price\t8")
+	o.waitForRow("price 8")
 	s.Shutdown()
 }
 
@@ -144,14 +144,14 @@ func TestConsoleLargeState(t *testing.T) {
 	setKey(s, "shop", odd, "1")
 	o := newOperator(t, s.URL)
 	o.open("o/shop/state")
-	o.waitForText("000250\t250\ttea")
+	o.waitForRow("000250 250 tea")
 	setKey(s, "shop", "order:000251", `{ "item": "soap", "count": 1 }`)
-	o.waitForText("000251\t1\tsoap")
+	o.waitForRow("000251 1 soap")
 	o.press("Show all")
 	o.waitForURL("/state?prefix=order%3A")
-	o.waitForText("000152\t")
+	o.waitForRow("000152 152 tea")
 	o.press("Next page")
-	o.waitForText("000052\t")
+	o.waitForRow("000052 52 tea")
 	if rows, err := chromedp.Run(o.ctx, chromedp.Evaluate[int](`document.querySelectorAll("tbody tr").length`)); err != nil || rows != 100 {
 		t.Errorf("got %d rows, %v; want 100", rows, err)
 	}

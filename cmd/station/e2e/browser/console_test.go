@@ -76,7 +76,8 @@ const focusByName = `(name => {
 	const all = root => [...root.querySelectorAll("*")].flatMap(e => [e, ...(e.shadowRoot ? all(e.shadowRoot) : [])])
 	const takesFocus = e => (e.tabIndex >= 0 || e.contentEditable == "true") &&
 		!e.disabled && e.ariaDisabled != "true" && e.checkVisibility()
-	return all(document).filter(e => takesFocus(e) && e.computedName == name).find(e => {
+	return all(document).find(e => { // stops at the first match, because computedName is slow on a large page
+		if (!takesFocus(e) || e.computedName != name) return false
 		e.focus()
 		return e.getRootNode().activeElement == e
 	})

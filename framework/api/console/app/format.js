@@ -73,6 +73,10 @@ export function Time({ t }) {
   return html`<time datetime=${at.toISOString()} title=${at.toLocaleString()}>${ago(at.getTime())}</time>`;
 }
 
+// Expiry shows when a key expires.
+export const Expiry = ({ at, prefix = 'expires ' }) =>
+  html`<time class="quiet" datetime=${at} title=${new Date(at).toLocaleString()}>${prefix}${ahead(at)}</time>`;
+
 // Name shows an ID with its folder prefix dimmed.
 export function Name({ id, path }) {
   const folder = path?.includes('/') ? path.slice(0, path.lastIndexOf('/')).replaceAll('/', '_') + '_' : '';

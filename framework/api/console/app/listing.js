@@ -2,12 +2,13 @@
 import { html, useEffect, useState } from '../lib/preact.js';
 import { follow, useRetry } from './live.js';
 
-// useListing calls read initially and whenever affected(event) returns any names. Reloads are at least 1 to 5 s apart,
+// useListing calls read(signal) initially and whenever affected(event) returns any names. Reloads are at least 1 to 5 s apart,
 // depending on load time. The hook returns read's result plus { changed, round }, or { error, reload } on failure.
 export function useListing(id, read, affected, deps) {
   const [found, setFound] = useState({});
   useEffect(() => {
-    let canceled, timer, reading, stale;
+    const controller = new AbortController();
+    let timer, reading, stale;
     let changed = new Set();
     const load = async () => {
       stale = true;
@@ -16,8 +17,8 @@ export function useListing(id, read, affected, deps) {
       const changedNames = changed;
       changed = new Set();
       const startedAt = performance.now();
-      const next = await read().catch(error => ({ error }));
-      if (canceled) return;
+      const next = await read(controller.signal).catch(error => ({ error }));
+      if (controller.signal.aborted) return;
       setFound(old =>
         next.error
           ? { ...old, error: next.error, reload: load }
@@ -36,7 +37,7 @@ export function useListing(id, read, affected, deps) {
     };
     const stop = follow(on, { objects: [id] });
     return () => {
-      canceled = true;
+      controller.abort();
       clearTimeout(timer);
       stop();
     };

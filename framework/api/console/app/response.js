@@ -91,6 +91,7 @@ function Key({ id, row }) {
   const mark = before === undefined ? 'new' : after === undefined ? 'deleted' : '';
   return html`<li class="change">
     <b>${key}</b><${Of} id=${id} row=${row} />${mark && html`<small>${mark}</small>`}
+    ${row.expires_at && html`<small>expires ${ahead(row.expires_at)}</small>`}
     ${
       isTable(before) && isTable(after)
         ? html`<${Differences} before=${before} after=${after} />`

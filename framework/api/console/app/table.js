@@ -1,133 +1,193 @@
-// Shows state as a sortable table, with one column per field when the values have the same shape.
-import { html, useState } from '../lib/preact.js';
+// Shows state as a table with one column per field, and edits single fields in place.
+import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/preact.js';
+import { fetchWithTag, object } from './api.js';
 import { flash } from './listing.js';
-import { brief } from './format.js';
-import { own } from './ui.js';
+import { Expiry, brief } from './format.js';
+import { own, toast, useIsMounted } from './ui.js';
 
-export const maxColumns = 8;
 const maxText = 200; // characters per cell
+const maxAttempts = 5; // to save a field while the row's other fields keep changing
 
-const isTable = v => v !== null && typeof v === 'object' && !Array.isArray(v);
+// wholeValue is the field name that stands for a row's whole value. Other names escape special characters with a backslash.
+export const wholeValue = '.';
+export const titleOf = field => (field === wholeValue ? 'value' : field.replace(/\\(.)/g, '$1'));
 
-// inOrder sorts names in descending order (newest first) by default, or ascending if the list is complete and contains a name
-// without digits.
-export function inOrder(names, order, isComplete) {
-  const words = isComplete && names.some(name => !/\d/.test(name));
-  order ||= words ? 'asc' : 'desc';
-  const sorted = [...names].sort(); // JSON.parse puts integer keys first
-  return { order, names: order === 'desc' ? sorted.reverse() : sorted };
-}
+const isObject = v => v !== null && typeof v === 'object' && !Array.isArray(v);
+const fieldOf = (value, field) => (field === wholeValue ? value : isObject(value) ? own(value, titleOf(field)) : undefined);
 
-// tableOf builds one row per key, with a column for each field that most values have. A cell is [key, value].
-export function tableOf(folder, keys, state) {
-  const tables = keys.map(key => state[key]).filter(isTable);
-  const uses = new Map();
-  if (tables.length > 1 && tables.length >= 0.8 * keys.length)
-    for (const field of tables.flatMap(Object.keys)) uses.set(field, (uses.get(field) || 0) + 1);
-  const columns = [...uses.keys()].filter(field => uses.get(field) >= tables.length / 2).slice(0, maxColumns);
-  const cells = key =>
-    columns.length && isTable(state[key]) ? columns.map(field => [key, own(state[key], field)]) : [[key, state[key]]];
-  return { columns, rows: keys.map(key => ({ name: key.slice(folder.length) || key, key, cells: cells(key) })) };
-}
-
-// crossTable pivots keys such as customer:ada:orders and customer:ada:spent into a row "ada" with two columns. It returns null if
-// the keys do not have that shape.
-export function crossTable(folder, state, order) {
-  const rows = new Map();
-  const columns = new Set();
-  for (const [key, value] of Object.entries(state)) {
-    const [name, field, ...more] = key.slice(folder.length).split(':');
-    if (!field || more.length || (value !== null && typeof value === 'object')) return null;
-    columns.add(field);
-    if (!rows.has(name)) rows.set(name, new Map());
-    rows.get(name).set(field, [key, value]);
+// asJSON returns text if it is JSON, and otherwise encodes it as a string.
+export function asJSON(text) {
+  try {
+    JSON.parse(text);
+    return text;
+  } catch {
+    return JSON.stringify(text);
   }
-  if (rows.size < 2 || columns.size > maxColumns) return null;
-  const { names } = inOrder([...rows.keys()], order);
-  const sorted = [...columns].sort();
-  return { columns: sorted, rows: names.map(name => ({ name, cells: sorted.map(field => rows.get(name).get(field) || []) })) };
+}
+
+// saveField sets a field to the given JSON text, provided that the field still has the value seen. Otherwise, it throws an error
+// whose property "current" holds the new value. The station leaves the other fields untouched.
+async function saveField(id, key, field, seen, text) {
+  for (let attempt = 1; ; attempt++) {
+    const { body, tag } = await fetchWithTag(object(id, '/state', { key }));
+    const value = fieldOf(body.state[key], field);
+    if (JSON.stringify(value) !== JSON.stringify(seen)) {
+      const change = value === undefined ? 'was removed' : `changed to ${plain(value)}`;
+      throw Object.assign(new Error(`This field ${change} in the meantime.`), { current: { value } });
+    }
+    try {
+      const headers = { 'Content-Type': 'application/json', 'If-Match': tag };
+      return await fetchWithTag(object(id, '/state', { key, field }), { method: 'PUT', headers, body: text });
+    } catch (error) {
+      if (error.code !== 'precondition_failed' || attempt === maxAttempts) throw error;
+    }
+  }
+}
+
+// FieldEditor edits a string as plain text and any other value as JSON, so that an edit never changes a type by accident. A missing
+// or null field accepts both. isEdited is a ref that tells the table whether there are unsaved changes.
+function FieldEditor({ id, name, field, value, isEdited, onClose }) {
+  const initial = value === undefined ? '' : brief(value);
+  const [text, setText] = useState(initial);
+  const [conflict, setConflict] = useState(null); // { value }
+  const [error, setError] = useState(null);
+  const [isSaving, setSaving] = useState(false);
+  const isMounted = useIsMounted();
+  const area = useRef();
+  useLayoutEffect(() => {
+    area.current.focus();
+    area.current.select();
+    area.current.form.scrollIntoView({ block: 'nearest', inline: 'nearest' });
+  }, []);
+  isEdited.current = text !== initial;
+  const label = `${titleOf(field)} of ${name}`;
+  const save = async event => {
+    event.preventDefault();
+    if (isSaving) return;
+    if (text === initial && !conflict) return onClose();
+    const json = typeof value === 'string' ? JSON.stringify(text) : value == null ? asJSON(text) : text;
+    const seen = conflict ? conflict.value : value;
+    setSaving(true);
+    try {
+      await saveField(id, name, field, seen, json);
+      const undo = () => saveField(id, name, field, JSON.parse(json), JSON.stringify(seen));
+      toast(`Saved ${label}.`, seen === undefined ? {} : { action: 'Undo', run: undo });
+      if (isMounted.current) onClose(true);
+    } catch (error) {
+      if (!isMounted.current) toast(`Could not save ${label}: ${error.message}`, { isError: true });
+      setSaving(false);
+      setError(error);
+      if (error.current) setConflict(error.current);
+    }
+  };
+  const onKey = event => {
+    if (event.isComposing) return;
+    if (event.key === 'Escape') onClose();
+    if (event.key === 'Enter' && !event.shiftKey && event.target === area.current) save(event);
+  };
+  return html`<form onSubmit=${save} onKeyDown=${onKey}>
+    <textarea ref=${area} rows="1" aria-label=${label} spellcheck="false" autocapitalize="none" readOnly=${isSaving}
+      value=${text} onInput=${event => setText(event.target.value)} />
+    ${error && html`<p class="err" role="alert">${error.message}</p>`}
+    <div class="row">
+      <button class="main">${conflict ? 'Overwrite' : 'Save'}</button>
+      <button type="button" onClick=${() => onClose()}>Cancel</button>
+    </div>
+  </form>`;
 }
 
 const isTime = v => typeof v === 'string' && /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z$/.test(v);
-const day = { day: 'numeric', month: 'short', hour: '2-digit', minute: '2-digit', second: '2-digit', hour12: false };
+const dateAndTime = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' });
 
 // Quote a string only if it looks like another type.
 const plain = v =>
-  typeof v === 'string' && /^(-?[\d.]+|true|false|null|)$/.test(v) ? JSON.stringify(v) : brief(v).slice(0, maxText);
+  (typeof v === 'string' && /^(-?[\d.]+|true|false|null|\s*)$/.test(v) ? JSON.stringify(v) : brief(v)).slice(0, maxText);
 
-function Text({ value }) {
+function textOf(value) {
   if (value === undefined) return html`<span class="quiet">–</span>`;
-  if (isTime(value))
-    return html`<time class="quiet" datetime=${value} title=${value}>${new Date(value).toLocaleString(undefined, day)}</time>`;
+  if (isTime(value) && !isNaN(new Date(value)))
+    return html`<time class="quiet" datetime=${value} title=${value}>${dateAndTime.format(new Date(value))}</time>`;
   return plain(value);
 }
 
-const compare = (a, b) => {
-  if (a === b) return 0;
-  if (a === undefined || b === undefined) return a === undefined ? 1 : -1; // missing values sort last
-  return typeof a === typeof b ? (a < b ? -1 : 1) : typeof a < typeof b ? -1 : 1;
-};
-
-function sortBy(rows, sort) {
-  if (!sort) return rows;
-  const sorted = [...rows].sort((a, b) => compare(a.cells[sort.at]?.[1], b.cells[sort.at]?.[1]));
-  return sort.down ? sorted.reverse() : sorted;
-}
-
-function Head({ title, isNumber, down, onSort }) {
-  const arrow = down === undefined ? '' : down ? ' ↓' : ' ↑';
-  return html`<th class=${isNumber ? 'num' : ''} aria-sort=${arrow && (down ? 'descending' : 'ascending')}>
-    <button class="link" onClick=${onSort}>${title}${arrow && html`<span aria-hidden="true">${arrow}</span>`}</button>
+// Head is a column heading. order is set if the rows are sorted by this column.
+function Head({ title, isNumber, order, onSort }) {
+  const arrow = order && html`<span aria-hidden="true">${order === 'desc' ? ' ↓' : ' ↑'}</span>`;
+  return html`<th class=${isNumber ? 'num' : ''} aria-sort=${order && (order === 'desc' ? 'descending' : 'ascending')}>
+    <button class="link" onClick=${() => onSort(order === 'asc' ? 'desc' : 'asc')}>${title}${arrow}</button>
   </th>`;
 }
 
-// Row renders one button per key: for the whole row or for each cell.
-function Row({ row, columns, numbers, found, open, onOpen }) {
-  const classes = key => `${key !== undefined && open === key ? 'open' : ''} ${flash(found, key)}`;
-  const cell = ([key, value], i) => {
-    const span = columns.length && row.cells.length < columns.length ? columns.length : null;
-    const text = html`<${Text} value=${value} />`;
-    return html`<td class="${numbers[i] && !span ? 'num' : ''} ${row.key ? '' : classes(key)}" colspan=${span}
-      onClick=${() => key && !row.key && onOpen(key)}>
-      ${row.key || !key ? text : html`<button class="link" aria-label=${key}>${text}</button>`}
-    </td>`;
-  };
-  return html`<tr class=${row.key ? classes(row.key) : ''} onClick=${() => row.key && onOpen(row.key)}>
-    <th scope="row">${row.key ? html`<button class="link">${row.name}</button>` : row.name}</th>
-    ${row.cells.map(cell)}
-    <td class="fill"></td>
-  </tr>`;
+const steps = { ArrowUp: [-1, 0], ArrowDown: [1, 0], ArrowLeft: [0, -1], ArrowRight: [0, 1] };
+
+// moveFocus lets the arrow keys move between cells. Only the keys are tab stops, because a table may have thousands of cells.
+function moveFocus(event) {
+  const step = steps[event.key];
+  if (!step || event.altKey || event.metaKey || !event.target.matches('.link')) return;
+  event.preventDefault();
+  let [row, column] = [event.target.closest('tr').rowIndex, event.target.parentNode.cellIndex];
+  for (let cell; (cell = event.currentTarget.rows[(row += step[0])]?.cells[(column += step[1])]);) {
+    const button = cell.querySelector('textarea, .link');
+    if (button) return button.focus();
+  }
 }
 
-// The station sorts by key, and the browser sorts by other columns. isPart means that there are more rows. An empty last column
-// fills the remaining width.
-export function Table({ columns, rows, found, onReverse, isPart, open, onOpen }) {
-  const [sort, setSort] = useState(null);
-  const numbers = columns.map((_, i) => rows.every(row => [undefined, 'number'].includes(typeof row.cells[i]?.[1])));
-  const sortAt = at => setSort({ at, down: sort?.at === at && !sort.down });
-  const byKey = () => (sort ? setSort(null) : onReverse());
-  return html`<div class="sideways values">
-    <table class="list ${columns.length ? 'columns' : ''}">
-      ${
-        columns.length > 0 &&
-        html`<thead>
-        <tr>
-          <${Head} title="key" down=${sort ? undefined : found.order === 'desc'} onSort=${byKey} />
-          ${columns.map(
-            (title, i) => html`<${Head} key=${title} title=${title} isNumber=${numbers[i]}
-            down=${sort?.at === i ? sort.down : undefined} onSort=${() => sortAt(i)} />`,
-          )}
-          <td class="fill"></td>
-        </tr>
-      </thead>`
-      }
-      <tbody>
-        ${sortBy(rows, sort).map(
-          row =>
-            html`<${Row} key=${row.name} row=${row} columns=${columns} numbers=${numbers} found=${found} open=${open} onOpen=${onOpen} />`,
-        )}
-      </tbody>
-    </table>
-    ${sort && isPart && html`<p class="quiet" role="status">Sorting applies only to the ${rows.length} rows on this page.</p>`}
-  </div>`;
+// Table shows found, a page of rows. The table has headings only if onSort is set. place identifies the query.
+export function Table({ id, found, place, open, onOpen, onSort, onSaved }) {
+  const [edit, setEdit] = useState(null); // { key, field, found }
+  const table = useRef();
+  const isEdited = useRef(false);
+  const edited = useRef(); // the cell to refocus when the editor closes
+  useEffect(() => setEdit(null), [place]);
+  useLayoutEffect(() => {
+    if (edit) return;
+    if (document.activeElement === document.body) edited.current?.querySelector('button')?.focus();
+    edited.current = null;
+  }, [edit]);
+  const shown = edit?.found || found; // updates must not move or remove the row that is being edited
+  const { rows, fields, folder, sort, order } = shown;
+  const titles = new Set(fields.filter(field => field !== wholeValue).map(titleOf));
+  const isCovered = value =>
+    isObject(value) && Object.keys(value).length > 0 && Object.keys(value).every(name => titles.has(name));
+  const applies = (row, field) => (field === wholeValue ? !isCovered(row.value) : isObject(row.value));
+  const isNumber = fields.map(f => rows.every(row => !applies(row, f) || typeof (fieldOf(row.value, f) ?? 0) === 'number'));
+  const expiring = rows.some(row => row.expires_at);
+
+  const startEdit = (event, key, field) => {
+    if (edit && isEdited.current) return table.current.querySelector('textarea').focus();
+    edited.current = event.currentTarget.parentNode;
+    setEdit({ key, field, found: shown });
+  };
+  const endEdit = isSaved => {
+    setEdit(null);
+    if (isSaved) onSaved();
+  };
+  const cell = (row, field, i) => {
+    if (!applies(row, field)) return html`<td key=${field} />`;
+    const value = fieldOf(row.value, field);
+    if (edit?.key === row.key && edit.field === field)
+      return html`<td key=${field} class="editing">
+        <${FieldEditor} id=${id} name=${row.key} field=${field} value=${value} isEdited=${isEdited} onClose=${endEdit} />
+      </td>`;
+    return html`<td key=${field} class=${isNumber[i] && onSort ? 'num' : ''}>
+      <button class="link" tabindex="-1" title="Edit" onClick=${event => startEdit(event, row.key, field)}>${textOf(value)}</button>
+    </td>`;
+  };
+  const head = (field, i) =>
+    html`<${Head} key=${field} title=${field ? titleOf(field) : 'key'} isNumber=${isNumber[i]} order=${sort === field ? order : null}
+      onSort=${order => onSort(field, order)} />`;
+  // An empty last column fills the remaining width.
+  return html`<table ref=${table} class="list values" onKeyDown=${moveFocus}>
+    ${onSort && html`<thead><tr>${head()}${fields.map(head)}${expiring && html`<th>expires</th>`}<td class="fill" /></tr></thead>`}
+    <tbody>
+      ${rows.map(
+        row => html`<tr key=${row.key} class="${open === row.key ? 'open' : ''} ${flash(shown, row.key)}">
+          <th scope="row"><button class="link" onClick=${() => onOpen(row.key)}>${row.key.slice(folder.length) || row.key}</button></th>
+          ${fields.map((field, i) => cell(row, field, i))}
+          ${expiring && html`<td>${row.expires_at && html`<${Expiry} at=${row.expires_at} prefix=${onSort ? '' : 'expires '} />`}</td>`}
+          <td class="fill" />
+        </tr>`,
+      )}
+    </tbody>
+  </table>`;
 }

@@ -3,29 +3,32 @@ import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/preac
 import { fetchWithTag, object } from './api.js';
 import { saveLocal, loadLocal } from './storage.js';
 import { follow } from './live.js';
-import { Failure, Loading, toast, useIsMounted } from './ui.js';
-import { Key } from './format.js';
+import { Failure, Loading, own, toast, useIsMounted } from './ui.js';
+import { Expiry, Key } from './format.js';
 
-const valueURL = (id, key) => object(id, '/state', { key });
+const valueURL = (id, key, ttl) => object(id, '/state', { key, ttl });
 
-// A value is { text, tag }. tag is the ETag, or null if the key does not exist.
+// A value is { text, tag, expires }. tag is the ETag, or null if the key does not exist.
 const missing = { text: '', tag: null };
 const unchanged = value => (value.tag ? { 'If-Match': value.tag } : { 'If-None-Match': '*' });
 
 async function read(id, key) {
   try {
     const { body, tag } = await fetchWithTag(valueURL(id, key));
-    return { text: JSON.stringify(body.state[key], null, 2), tag }; // stored numbers parse losslessly
+    const text = JSON.stringify(body.state[key], null, 2); // stored numbers parse losslessly
+    return { text, tag, expires: own(body.expires_at || {}, key) };
   } catch (error) {
     if (error.code === 'no_such_key') return missing;
     throw error;
   }
 }
 
-// write replaces old with text, which is sent unparsed, because parsing would round large numbers.
-async function write(id, key, text, old) {
+// write replaces old with text, which is sent unparsed, because parsing would round large numbers. Without expires, the
+// key keeps its expiration time.
+async function write(id, key, text, old, expires) {
+  const ttl = expires && Math.max(0.001, (new Date(expires) - Date.now()) / 1000);
   const headers = { 'Content-Type': 'application/json', ...unchanged(old) };
-  const { tag } = await fetchWithTag(valueURL(id, key), { method: 'PUT', headers, body: text });
+  const { tag } = await fetchWithTag(valueURL(id, key, ttl), { method: 'PUT', headers, body: text });
   return { text, tag };
 }
 
@@ -54,7 +57,7 @@ function useValue(id, name) {
   const [error, setError] = useState(null);
   const merge = found =>
     setValue(old => {
-      if (old.base?.tag === found.tag) return { ...old, theirs: null };
+      if (old.base?.tag === found.tag) return { ...old, base: { ...old.base, expires: found.expires }, theirs: null };
       return !old.base || old.text === old.base.text
         ? { ...old, base: found, text: found.text, theirs: null }
         : { ...old, theirs: found };
@@ -156,7 +159,7 @@ export function Value({ id, name, focus, onClose }) {
   const drop = () =>
     attempt(async () => {
       await remove(id, key, base);
-      toast(`Deleted ${key}.`, { action: 'Undo', run: () => write(id, key, base.text, missing) });
+      toast(`Deleted ${key}.`, { action: 'Undo', run: () => write(id, key, base.text, missing, base.expires) });
     });
   const onKey = event => {
     if (event.key === 'Escape') onClose(); // keeps the unsaved edit
@@ -175,6 +178,7 @@ export function Value({ id, name, focus, onClose }) {
             onInput=${e => value.rename(e.target.value)} readOnly=${isSaving} autocapitalize="none" spellcheck="false" />`
         : html`<h2>${name}${value.isEdited && html` <small>unsaved</small>`}</h2>`
     }
+    ${base.expires && html`<p><${Expiry} at=${base.expires} prefix="Expires " /></p>`}
     ${name !== null && !base.tag && html`<p class="quiet">This key does not exist. Save a value to create it.</p>`}
     ${
       theirs &&
