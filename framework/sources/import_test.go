@@ -295,11 +295,11 @@ func TestImportRefused(t *testing.T) {
 		"head too high":   {func(c *contents) { c.Head, c.versions[0].Number = 1<<63, 1<<63 }, "bad_archive", ""},
 		"too many tombstones": {func(c *contents) {
 			c.state = nil
-			for i := range l.State/(64+storage.MaxKey) + 1 {
+			for i := range maxTombstoneBytes(l)/(64+storage.MaxKey) + 1 {
 				key := fmt.Sprintf("%0*d", storage.MaxKey, i)
 				c.state = append(c.state, storage.StateChange{Key: key, Deleted: true, Stamp: hlc.Stamp{Time: 1, Station: "s1"}})
 			}
-		}, "import_too_large", "state"},
+		}, "import_too_large", "deleted keys"},
 		"trailing byte":         {func(c *contents) { c.trailing = "x" }, "bad_archive", "unexpected data"},
 		"long trailing padding": {func(c *contents) { c.trailing = strings.Repeat("\x00", 64<<10) }, "bad_archive", "unexpected data"},
 		"too much state": {func(c *contents) {

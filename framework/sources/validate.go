@@ -4,6 +4,7 @@ import (
 	"io"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/sdk/errs"
@@ -26,6 +27,11 @@ const maxBootAhead = 1 << 48
 // clock could have written any date, but it must still be possible to create a later timestamp.
 const maxYear = 9999
 
+// maxTombstoneBytes returns the limit on the size of an archive's tombstones. An object that is within its limits must be able to
+// import its own export. The kernel keeps one tombstone per live key, which can be nine times as large as that key, plus a
+// fixed number of tombstones and those of the last commit.
+func maxTombstoneBytes(l kernel.Limits) int64 { return 9*int64(l.State) + 2*int64(l.Staged) }
+
 // validator is an archive.Sink that checks whether this station can import an archive. It discards the data.
 type validator struct {
 	o      *Manager
@@ -41,8 +47,8 @@ type validator struct {
 
 	header archive.Header
 	last   uint64 // number of the last version
-	state  int    // size of the state in bytes; see memtable.KeyBytes
-	gone   int    // size of the tombstones in bytes
+	state  int64  // size of the state in bytes; see memtable.KeyBytes
+	gone   int64  // size of the tombstones in bytes
 	bytes  int64  // total size of the files
 	count  int    // number of files
 }
@@ -99,14 +105,19 @@ func (e *validator) State(c storage.StateChange) error {
 		return importTooLarge("The value of the key %q is %d bytes long, which exceeds the limit of %s.",
 			c.Key, len(c.Value), textutil.Size(int64(limit)))
 	}
-	size := &e.state
+	size := int64(memtable.KeyBytes(len(c.Key), len(c.Value)))
 	if c.Deleted { // a tombstone does not count as state, but is read when the object loads
-		size = &e.gone
+		e.gone += size
+	} else {
+		e.state += size
 	}
-	*size += memtable.KeyBytes(len(c.Key), len(c.Value))
-	if limit := e.o.Kernel.Limits.State; *size > limit {
-		return importTooLarge("The state of %q would exceed its limit of %s, which applies separately to live and deleted keys. "+
-			"Raise limits.state to import it.", e.object, textutil.Size(int64(limit)))
+	switch l := e.o.Kernel.Limits; {
+	case e.state > int64(l.State):
+		return importTooLarge("The state of %q would exceed its limit of %s. Raise limits.state to import it.",
+			e.object, textutil.Size(int64(l.State)))
+	case e.gone > maxTombstoneBytes(l):
+		return importTooLarge("The archive of %q lists more than %s of deleted keys. Raise limits.state to import it.",
+			e.object, textutil.Size(maxTombstoneBytes(l)))
 	}
 	return checkStamp(c.Stamp, "key", c.Key)
 }
