@@ -25,16 +25,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-<<<<<<< HEAD
-// URLVariable is the environment variable that holds the station's address.
-const URLVariable = "STATION_URL"
-
 // responseTimeout is the timeout for a station's response headers. It exceeds the longest call that limits.call_time allows.
 const responseTimeout = 7 * time.Minute
-=======
-// responseTimeout is the timeout for a station's response headers. For comparison, a call to an object may take 5 s.
-const responseTimeout = time.Minute
->>>>>>> trunk-e
 
 // Locate returns the address of the station that uses the configured data folder, as http://HOST:PORT or unix:PATH. It
 // also returns the path of the file that held the address.

@@ -32,8 +32,7 @@ type command struct {
 // Commands returns the commands that talk to a running station. If no address is given, the commands call own
 // to find the station.
 func Commands(own Locate) []*cobra.Command {
-<<<<<<< HEAD
-	return append(build(own, flags, slices.Concat(objectCommands, memberCommands)),
+	return append(slices.Concat(build(own, flags, objectCommands), build(own, flags, memberCommands), loginCommands()),
 		cli.Group("jobs", "List and manage background jobs", build(own, flags, jobCommands)...),
 		cli.Group("state", "Read or change an object's state", buildState(own)...),
 		cli.Group("files", "Manage an object's files", build(own, flags, filesCommands)...),
@@ -41,16 +40,6 @@ func Commands(own Locate) []*cobra.Command {
 		cli.Group("cluster", "Create and manage a cluster", build(own, flags, clusterCommands)...),
 		cli.Group("conflicts", "List and resolve replication conflicts", build(own, flags, conflictCommands)...),
 		cli.Group("plugin", "List or create plugins", build(own, flags, pluginCommands)...),
-=======
-	return append(slices.Concat(build(own, objectCommands), build(own, memberCommands), loginCommands()),
-		cli.Group("jobs", "List and manage background jobs", build(own, jobCommands)...),
-		cli.Group("state", "Read or change an object's state", build(own, stateCommands)...),
-		cli.Group("files", "Manage an object's files", build(own, filesCommands)...),
-		cli.Group("token", "Manage access tokens", build(own, tokenCommands)...),
-		cli.Group("cluster", "Create and manage a cluster", build(own, clusterCommands)...),
-		cli.Group("conflicts", "List and resolve replication conflicts", build(own, conflictCommands)...),
-		cli.Group("plugin", "List or create plugins", build(own, pluginCommands)...),
->>>>>>> trunk-e
 	)
 }
 
