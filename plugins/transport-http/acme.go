@@ -130,8 +130,8 @@ func (a *acmeSource) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, 
 		if err == nil && len(cert.Certificate) == 0 { // the stored certificate has expired, and its renewal failed
 			cert, err = nil, fmt.Errorf("%w: %s has no valid certificate", errRefused, name)
 		}
-		if err != nil && ctx.Err() == nil && !slices.Contains(hello.SupportedProtos, acmeProtocol) {
-			a.recordOtherError(name, err)
+		if ctx.Err() == nil && !slices.Contains(hello.SupportedProtos, acmeProtocol) {
+			a.recordHandshake(name, err)
 		}
 		done <- result{cert, err}
 	}()
@@ -211,12 +211,19 @@ func (a *acmeSource) onEvent(ctx context.Context, event string, data map[string]
 	return nil
 }
 
-// recordOtherError records an error for which certmagic emits no event, such as an unwritable data folder.
-func (a *acmeSource) recordOtherError(name string, err error) {
-	if errors.Is(err, errRefused) || errors.Is(err, context.Canceled) || a.permit(a.serving, name) != nil {
-		return
+// recordHandshake records the outcomes for which certmagic emits no event, such as an unreadable data folder and its repair.
+func (a *acmeSource) recordHandshake(name string, err error) {
+	switch {
+	case err == nil:
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if a.failures[name].expires.IsZero() { // a failed renewal remains a problem while the old certificate works
+			delete(a.failures, name)
+		}
+	case errors.Is(err, errRefused), errors.Is(err, context.Canceled):
+	case a.permit(a.serving, name) == nil: // clients must not be able to add arbitrary names
+		a.recordFailure(name, err, time.Time{})
 	}
-	a.recordFailure(name, err, time.Time{})
 }
 
 func (a *acmeSource) recordFailure(name string, err error, expires time.Time) {
@@ -265,7 +272,8 @@ func (a *acmeSource) setNames(names []string) map[string]failure {
 func (f failure) describe(name string) string {
 	const advice = "Check that the name points to this server and that ports 80 and 443 are open."
 	if time.Now().Before(f.expires) {
-		return fmt.Sprintf("The certificate for %s expires on %s and cannot be renewed: %s. %s", name, formatTime(f.expires), f.reason, advice)
+		return fmt.Sprintf("The certificate for %s expires on %s and cannot be renewed: %s. %s",
+			name, formatTime(f.expires), f.reason, advice)
 	}
 	return fmt.Sprintf("%s has no certificate: %s. %s The next HTTPS request after %s starts a new attempt.",
 		name, f.reason, advice, f.retryAt.Format("15:04:05 MST"))

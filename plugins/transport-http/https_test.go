@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -282,7 +283,7 @@ func TestInvalidHTTPSOptions(t *testing.T) {
 		`key_file applies only to a block with https = "files"`:  {"https": "auto", "key_file": "/key.pem"},
 		"needs the options certificate_file and key_file":        {"https": "files", "key_file": "/key.pem"},
 		"must be an absolute path":                               {"https": "files", "key_file": "key.pem"},
-		"Cannot load certificate_file":                           {"https": "files", "key_file": os.DevNull, "certificate_file": os.DevNull},
+		"Cannot load certificate_file":                           {"https": "files", "key_file": "/", "certificate_file": "/"},
 		"must be an email address":                               {"https": "auto", "acme_email": "admin"},
 		"starts with https://":                                   {"https": "auto", "acme_directory": "http://ca.example"},
 		"contains no certificate":                                {"https": "auto", "acme_ca_file": os.DevNull},
@@ -291,5 +292,20 @@ func TestInvalidHTTPSOptions(t *testing.T) {
 		if errs.KindOf(err) != errs.Invalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %q", options, err, want)
 		}
+	}
+}
+
+// TestExtraSlotsPerClient checks that a client's connections share one limit on concurrent HTTP/2 requests.
+func TestExtraSlotsPerClient(t *testing.T) {
+	l := limitConns(nil, 10)
+	l.perClient = 1
+	from := func(address string) *conn { return &conn{of: l, client: netip.MustParseAddr(address)} }
+	first, second, other := from("192.0.2.1"), from("192.0.2.1"), from("192.0.2.2")
+	if !first.acquireExtraSlot() || second.acquireExtraSlot() || !other.acquireExtraSlot() {
+		t.Fatal("want exactly one extra slot for each client")
+	}
+	first.releaseExtraSlot()
+	if !second.acquireExtraSlot() {
+		t.Error("a released slot is not available")
 	}
 }

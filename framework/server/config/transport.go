@@ -53,9 +53,12 @@ func (p *Plugin) Scheme() string {
 	return "http"
 }
 
-// checkHTTPS records a problem if the https option is set on an operator listener, which commands reach over plain HTTP.
+// checkHTTPS records a problem if the https option does not suit the listener. Commands reach the operator listener over plain HTTP.
 func (b *pluginBlock) checkHTTPS() {
-	if mode := b.Options["https"]; mode != "" && mode != "off" && !b.Serving.ObjectsOnly {
+	switch mode := b.Options["https"]; {
+	case mode == "auto" && b.Listen.Network == "unix":
+		b.invalid(b.given["https"], "A block with https = \"auto\" must listen on a TCP address, such as listen = \":443\".")
+	case mode != "" && mode != "off" && !b.Serving.ObjectsOnly:
 		b.invalid(b.given["https"], "The option https applies only to a public listener. Add serves = \"objects\" to this block.")
 	}
 }

@@ -25,7 +25,10 @@ func http2Server(t *testing.T, h http.Handler) *httptest.Server {
 // TestTLSFlag checks that the station learns whether the client used TLS.
 func TestTLSFlag(t *testing.T) {
 	station := func(w http.ResponseWriter, r *http.Request) { _, _ = fmt.Fprint(w, r.TLS != nil) }
-	servers := map[string]*httptest.Server{"false": connectedServer(t, station), "true": http2Server(t, connect(t, http.HandlerFunc(station)))}
+	servers := map[string]*httptest.Server{
+		"false": connectedServer(t, station),
+		"true":  http2Server(t, connect(t, http.HandlerFunc(station))),
+	}
 	for want, srv := range servers {
 		res, err := srv.Client().Get(srv.URL)
 		if err != nil {
