@@ -39,7 +39,7 @@ checksum:
 snapshot:
   version_template: "{{ incpatch .Version }}-dev.g{{ .ShortCommit }}"
 
-# The release workflow uploads the files, so goreleaser needs neither a token nor a git remote.
+# The release workflow uploads the files, so goreleaser needs no token.
 release:
   disable: true
 changelog:
