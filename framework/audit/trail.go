@@ -51,6 +51,7 @@ type Trail struct {
 	mu      sync.Mutex
 	entries []*Entry           // ordered by Seq; an entry is never modified
 	groups  map[group][]*Entry // the same entries by group
+	counts  map[string]int     // number of entries by actor
 	next    *batch             // the changes that the next commit stores
 	failure error              // why the last commit failed, or nil
 }
@@ -91,6 +92,7 @@ func New(table Table, station id.Station, log *slog.Logger) *Trail {
 		closing: make(chan struct{}),
 		closed:  make(chan struct{}),
 		groups:  map[group][]*Entry{},
+		counts:  map[string]int{},
 		next:    newBatch(),
 	}
 	go t.write()
@@ -179,18 +181,20 @@ func (t *Trail) insert(e *Entry) {
 	g := group{actor: e.Actor, action: e.Action, outcome: e.Outcome}
 	t.entries = append(t.entries, e)
 	t.groups[g] = append(t.groups[g], e)
+	t.counts[e.Actor]++
 	if len(t.entries) > t.limit {
 		t.evict()
 	}
 }
 
-// evict removes the oldest entry of the largest group, so that a flood of similar requests displaces only its own entries. Among
-// groups of equal size, it picks the one with the oldest entry. The caller holds t.mu.
+// evict removes the oldest entry in the largest group of the actor with the most entries, so that a flood of requests displaces its
+// own entries first. In a tie, it removes the older entry. The caller holds t.mu.
 func (t *Trail) evict() {
 	var largest group
 	var members []*Entry
 	for g, list := range t.groups {
-		if len(list) > len(members) || len(list) == len(members) && list[0].Seq < members[0].Seq {
+		order := cmp.Or(cmp.Compare(t.counts[g.actor], t.counts[largest.actor]), cmp.Compare(len(list), len(members)))
+		if order > 0 || order == 0 && list[0].Seq < members[0].Seq {
 			largest, members = g, list
 		}
 	}
@@ -198,6 +202,10 @@ func (t *Trail) evict() {
 	t.groups[largest] = slices.Delete(members, 0, 1)
 	if len(members) == 1 {
 		delete(t.groups, largest)
+	}
+	t.counts[largest.actor]--
+	if t.counts[largest.actor] == 0 {
+		delete(t.counts, largest.actor)
 	}
 	i := t.index(seq)
 	t.entries = slices.Delete(t.entries, i, i+1)

@@ -127,7 +127,7 @@ func TestConsoleVersions(t *testing.T) {
 	const markup = `<img src=x onerror="document.title='attacked'">`
 	saveSource(s, "shop", map[string]any{
 		"code": `function GET() return embed "page.html" end -- ` + markup, "files": map[string]string{"page.html": "<h1>Open</h1>"},
-		"author": markup, "message": markup,
+		"message": markup,
 	})
 	o := newOperator(t, s.URL)
 	o.open("o/shop")
@@ -141,7 +141,8 @@ func TestConsoleVersions(t *testing.T) {
 
 	o.press("Versions")
 	o.waitForText("We are on holiday")
-	o.waitForText("by " + markup)
+	o.waitForText(markup)
+	o.waitForText("by operator")
 	o.waitForText("shop/page.html")
 	o.open("o/shop/versions/1")
 	o.waitForText("-- " + markup)

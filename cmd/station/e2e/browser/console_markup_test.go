@@ -52,7 +52,7 @@ func TestConsoleShowsMarkup(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"loud": markupScript, "broken": "error([[" + markup + "]])"})
 	c := stationtest.LoopbackClient()
-	code, err := json.Marshal(map[string]string{"code": markupScript + "-- " + markup, "author": markup, "message": markup})
+	code, err := json.Marshal(map[string]string{"code": markupScript + "-- " + markup, "message": markup})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,243 @@
+package audit
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// table is a Table in memory whose commits can fail or be slow.
+type table struct {
+	mu      sync.Mutex
+	records map[string]json.RawMessage
+	err     error
+	delay   time.Duration
+}
+
+func (*table) Load(context.Context) error { return nil }
+
+func (m *table) Records() map[string]json.RawMessage {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return maps.Clone(m.records)
+}
+
+func (m *table) Update(_ context.Context, change func(map[string]json.RawMessage) (map[string]json.RawMessage, error)) error {
+	time.Sleep(m.delay)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.err != nil {
+		return m.err
+	}
+	changed, err := change(m.records)
+	maps.Copy(m.records, changed)
+	maps.DeleteFunc(m.records, func(_ string, value json.RawMessage) bool { return value == nil })
+	return err
+}
+
+func (m *table) fail(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.err = err
+}
+
+func newTable() *table { return &table{records: map[string]json.RawMessage{}} }
+
+func open(t *testing.T, m *table, station id.Station) (*Trail, *bytes.Buffer) {
+	t.Helper()
+	log := new(bytes.Buffer)
+	trail := New(m, station, slog.New(slog.NewTextHandler(log, nil)))
+	t.Cleanup(trail.Close)
+	if err := trail.Load(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return trail, log
+}
+
+func targets(entries []Entry) string {
+	var all []string
+	for _, e := range entries {
+		all = append(all, e.Target)
+	}
+	return strings.Join(all, " ")
+}
+
+// stored returns the targets of the entries that a restarted station would load.
+func stored(t *testing.T, m *table) string {
+	t.Helper()
+	trail, _ := open(t, m, "a")
+	return targets(trail.read(&Query{Oldest: true, Limit: MaxEntries}).Entries)
+}
+
+func edit(target string) Entry {
+	return Entry{Actor: "ann", Action: "state.set", Target: target, Outcome: OK}
+}
+
+// TestFlood checks that a flood displaces neither other actors' entries nor the flooding actor's rare ones.
+func TestFlood(t *testing.T) {
+	m := newTable()
+	trail, _ := open(t, m, "a")
+	trail.limit = 10
+	for range 3 {
+		trail.Record(Entry{Actor: "bob", Action: "state.set", Target: "bob", Outcome: OK})
+	}
+	trail.Record(Entry{Actor: "ann", Action: "object.delete", Target: "rare", Outcome: OK})
+	for i := range 100 {
+		trail.Record(Entry{Actor: "ann", Action: "token.create", Target: "x", Outcome: Denied})
+		trail.Record(Entry{Actor: "ann", Action: "object.delete", Target: "x", Outcome: Denied})
+		trail.Record(edit(strconv.Itoa(i)))
+	}
+	if got, want := stored(t, m), "bob bob bob rare x x 98 x x 99"; got != want {
+		t.Errorf("stored %q, want %q", got, want)
+	}
+}
+
+// TestStorageFails checks that entries are logged, stay readable and bounded, and are stored once storage recovers.
+func TestStorageFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newTable()
+		trail, log := open(t, m, "a")
+		trail.limit = 3
+		trail.Record(edit("before"))
+		m.fail(errs.New(errs.Unavailable, "", "The disk is full."))
+		for i := range 10 {
+			trail.Record(edit(strconv.Itoa(i)))
+		}
+		if got := targets(trail.read(&Query{Limit: 9}).Entries); got != "9 8 7" || trail.Err() == nil {
+			t.Errorf("got the entries %q and the error %v, want the newest three and an error", got, trail.Err())
+		}
+		if n := strings.Count(log.String(), "actor=ann"); n != 10 {
+			t.Errorf("logged %d entries, want 10:\n%s", n, log)
+		}
+		if n := len(trail.next.changes); n != 4 {
+			t.Errorf("%d changes are waiting, want three entries and one deletion", n)
+		}
+		m.fail(nil)
+		time.Sleep(2 * retryInterval)
+		if got := stored(t, m); got != "7 8 9" || trail.Err() != nil {
+			t.Errorf("stored %q with the error %v, want the newest three and no error", got, trail.Err())
+		}
+	})
+}
+
+// TestRecordWaits checks that Record waits until the entry is durable, but not indefinitely.
+func TestRecordWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newTable()
+		m.delay = maxWait / 2
+		trail, log := open(t, m, "a")
+		trail.Record(edit("slow"))
+		if got := stored(t, m); got != "slow" || log.Len() > 0 {
+			t.Errorf("stored %q and logged %q, want only a stored entry", got, log)
+		}
+		m.delay = maxWait + time.Second
+		trail.Record(edit("stuck"))
+		if got := stored(t, m); got != "slow" || !strings.Contains(log.String(), "target=stuck") {
+			t.Errorf("stored %q and logged %q, want the second entry only in the log", got, log)
+		}
+	})
+}
+
+func TestCloseStoresEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newTable()
+		m.delay = time.Second
+		trail := New(m, "a", slog.New(slog.DiscardHandler))
+		trail.RecordAsync(edit("1"))
+		synctest.Wait()
+		trail.RecordAsync(edit("2"))
+		trail.Close()
+		if got := stored(t, m); got != "1 2" {
+			t.Errorf("stored %q, want both entries", got)
+		}
+	})
+}
+
+func TestDamagedEntry(t *testing.T) {
+	m := newTable()
+	trail, _ := open(t, m, "a")
+	trail.Record(edit("intact"))
+	m.records["0"] = json.RawMessage(`"damaged"`)
+	again := New(m, "a", slog.New(slog.DiscardHandler))
+	defer again.Close()
+	err := again.Load(t.Context())
+	if got := targets(again.read(&Query{Limit: 9}).Entries); got != "intact" || !errs.Is(err, errs.Corrupt) {
+		t.Errorf("got the entries %q and the error %v, want the intact entry and errs.Corrupt", got, err)
+	}
+}
+
+// cluster connects trails through their peer handlers. A nil trail is a station that is down.
+type cluster map[id.Station]*Trail
+
+func (c cluster) Stations() []id.Station { return slices.Sorted(maps.Keys(c)) }
+
+func (c cluster) Request(ctx context.Context, to id.Station, path string, request, response any) error {
+	if c[to] == nil {
+		return errors.New("down")
+	}
+	text, _ := json.Marshal(request)
+	result, err := Reader{Local: c[to]}.PeerHandlers()[path](ctx, "", text)
+	if err != nil {
+		return err
+	}
+	text, _ = json.Marshal(result)
+	return json.Unmarshal(text, response)
+}
+
+// TestReadCluster checks paging in both orders, and that following misses no entry that arrives out of order.
+func TestReadCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _ := open(t, newTable(), "a")
+		b, _ := open(t, newTable(), "b")
+		c := cluster{"a": a, "b": b}
+		r := Reader{Local: a, Cluster: c}
+		start := time.Now()
+		for i, trail := range []*Trail{a, a, a, b, a, b, b} {
+			trail.Record(edit(strconv.Itoa(i)))
+			time.Sleep(time.Second)
+		}
+		for want, q := range map[string]Query{
+			"[0 1][2 3][4 5][6]": {Oldest: true, Limit: 2},
+			"[6 5 4][3 2 1][0]":  {Limit: 3},
+			"[4 3 2]":            {Limit: 3, Since: start.Add(2 * time.Second), Until: start.Add(5 * time.Second)},
+		} {
+			got := ""
+			for more := true; more; more = q.Cursor != nil {
+				page := r.Read(t.Context(), q)
+				got += fmt.Sprintf("[%s]", targets(page.Entries))
+				q.Cursor = page.Next
+			}
+			if got != want {
+				t.Errorf("got the pages %s, want %s", got, want)
+			}
+		}
+
+		follow := Query{Oldest: true, Limit: 9, Cursor: r.Read(t.Context(), Query{Limit: 1}).Follow}
+		c["b"] = nil
+		b.Record(edit("earlier"))
+		time.Sleep(time.Second)
+		a.Record(edit("later"))
+		page := r.Read(t.Context(), follow)
+		if got := targets(page.Entries); got != "later" || !slices.Equal(page.Missing, []id.Station{"b"}) {
+			t.Errorf("while b is down: got %q, missing %v", got, page.Missing)
+		}
+		c["b"], follow.Cursor = b, page.Follow
+		if got := targets(r.Read(t.Context(), follow).Entries); got != "earlier" {
+			t.Errorf("after b has returned: got %q, want its entry", got)
+		}
+	})
+}
