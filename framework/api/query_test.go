@@ -69,7 +69,8 @@ func TestQueryRows(t *testing.T) {
 	} {
 		page, keys := s.rowPage(t, c.params+"&fields=true")
 		if fields := strings.Join(page.Fields, " "); keys != c.keys || page.Total != c.total || fields != c.fields {
-			t.Errorf("%s: got %q of %d with fields %q, want %q of %d with %q", c.params, keys, page.Total, fields, c.keys, c.total, c.fields)
+			t.Errorf("%s: got %q of %d with fields %q, want %q of %d with %q",
+				c.params, keys, page.Total, fields, c.keys, c.total, c.fields)
 		}
 	}
 	first, _ := s.rowPage(t, "prefix=i:&sort=total&limit=2")
