@@ -26,9 +26,9 @@ type operator struct {
 	url string
 }
 
-func newOperator(t *testing.T, url string) operator {
+func newOperator(t *testing.T, url string, more ...chromedp.ExecAllocatorOption) operator {
 	t.Helper()
-	o := operator{newVisitor(t), url}
+	o := operator{newVisitor(t, more...), url}
 	do(t, o.ctx, chromedp.EmulateViewport(1400, 900))
 	var mu sync.Mutex
 	var faults []string

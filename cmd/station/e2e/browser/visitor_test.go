@@ -25,10 +25,10 @@ type visitor struct {
 	axe string // the source of axe-core
 }
 
-func newVisitor(t *testing.T) visitor {
+func newVisitor(t *testing.T, more ...chromedp.ExecAllocatorOption) visitor {
 	t.Helper()
 	axe := axeCore(t)
-	ctx := browser(t, chromedp.Flag("enable-blink-features", "ComputedAccessibilityInfo")) // element.computedName
+	ctx := browser(t, append(more, chromedp.Flag("enable-blink-features", "ComputedAccessibilityInfo"))...) // element.computedName
 	do(t, ctx, phone)
 	return visitor{t, ctx, axe}
 }

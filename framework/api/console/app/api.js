@@ -11,6 +11,9 @@ export class ApiError extends Error {
 // outage.seen is set when a station is unavailable. live.js clears the flag and retries.
 export const outage = { seen: false };
 
+// session.js sets hooks.onUnauthorized, which is called for each response with status 401.
+export const hooks = { onUnauthorized: null };
+
 // apiFetch returns the response body, parsed if it is JSON. It throws an ApiError for status 400 and above.
 export const apiFetch = async (path, options) => (await fetchWithTag(path, options)).body;
 
@@ -26,6 +29,7 @@ export async function fetchWithTag(path, options = {}) {
     throw new ApiError(0, null, 'Cannot reach the station.');
   }
   if (response.status === 503) outage.seen = true;
+  if (response.status === 401) hooks.onUnauthorized?.();
   const isJSON = response.headers.get('Content-Type')?.startsWith('application/json');
   const body = isJSON ? JSON.parse(text) : text;
   if (!response.ok) throw new ApiError(response.status, body, `Request failed with status ${response.status}.`);

@@ -11,6 +11,7 @@ import { JsonText } from './text.js';
 import { Fault, toneOf } from './response.js';
 import { logOf } from './dryrun.js';
 import { replayCall } from './try.js';
+import { can } from './session.js';
 
 const read = id => Promise.all([apiFetch(object(id, '/calls')), apiFetch('/api/stats?' + query({ object: id }))]);
 
@@ -69,7 +70,7 @@ function Call({ id, call }) {
       <td class="act">
         ${call.replayed_as && html`<small>replayed</small>`}
         ${call.replay_warning && html`<small class="warn" title=${call.replay_warning}>side effects</small>`}
-        ${call.replayable && html`<button onClick=${() => replayCall(id, call)}>Replay</button>`}
+        ${call.replayable && can('deploy') && html`<button onClick=${() => replayCall(id, call)}>Replay</button>`}
       </td>
     </tr>
     ${open && html`<tr class="inside"><td colspan="8"><${Details} id=${id} call=${call} /></td></tr>`}`;

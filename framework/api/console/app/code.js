@@ -11,11 +11,12 @@ import { Changes } from './diff.js';
 import { Editor } from './editor.js';
 import { Bar, Conflict, Message } from './codebar.js';
 import { tryNow } from './try.js';
+import { can } from './session.js';
 
 export function Code(props) {
   const source = useSource(props);
   if (!source.live) return source.error ? html`<${Failure} error=${source.error} reload=${source.load} />` : html`<${Loading} />`;
-  if (props.path.startsWith('lib/')) return html`<${Module} ...${props} source=${source.live.source} />`;
+  if (props.path.startsWith('lib/') || !can('deploy')) return html`<${ReadOnly} ...${props} source=${source.live.source} />`;
   if (!source.text && !source.isEdited && !source.live.version) return html`<${Loading} />`; // the template is still loading
   return html`<${Script} ...${props} source=${source} />`;
 }
@@ -23,11 +24,15 @@ export function Code(props) {
 const modeOf = name => own({ lua: 'lua', html: 'html' }, /\w+$/.exec(name)) || 'text';
 const lineInURL = () => Number(params.value.get('line')) || undefined;
 
-// Module shows a shared file, read-only.
-function Module({ path, source }) {
+// ReadOnly shows a shared file, or a script that the login may not change.
+function ReadOnly({ path, source }) {
   const line = lineInURL();
   return html`<div class="code">
-    <p class="banner">This shared file is read-only here. To change it, edit scripts/${path}.</p>
+    ${
+      can('deploy')
+        ? html`<p class="banner">This shared file is read-only here. To change it, edit scripts/${path}.</p>`
+        : html`<div class="bar"><span class="what">scripts/${path}</span><small>read-only</small></div>`
+    }
     <${Editor} text=${source} mode=${modeOf(path)} label=${path} line=${line} marks=${here(line)} readOnly />
   </div>`;
 }

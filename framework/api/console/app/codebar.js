@@ -2,6 +2,7 @@
 import { html } from '../lib/preact.js';
 import { pageOf } from './route.js';
 import { Key, idOf } from './format.js';
+import { inScope } from './session.js';
 
 export function Bar(props) {
   const { path, isNew, source, loadError, showsChanges, isTesting } = props;
@@ -29,7 +30,7 @@ export function Bar(props) {
 function FileNames({ path, names, file, choose }) {
   if (!names.length) return html`<span class="what">scripts/${path}</span>`;
   const own = names.filter(name => !name.startsWith('lib/'));
-  const shared = names.filter(name => name.startsWith('lib/'));
+  const shared = names.filter(name => name.startsWith('lib/') && inScope(idOf(name)));
   const button = name =>
     html`<button key=${name} class="plain" aria-pressed=${file === name} onClick=${() => choose(name)}>${name || path}</button>`;
   return html`<nav class="names" aria-label="Script files">

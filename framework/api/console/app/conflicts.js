@@ -4,6 +4,7 @@ import { apiFetch, send } from './api.js';
 import { pageOf } from './route.js';
 import { Failure, toast, confirmAction, useLoad } from './ui.js';
 import { bytes, number } from './format.js';
+import { can } from './session.js';
 
 const maxRows = 100; // keys and files shown per conflict
 
@@ -59,8 +60,7 @@ function Change({ c, done }) {
       <td class="act">
         <div class="row end">
           <button aria-expanded=${open} onClick=${() => setOpen(!open)}>Show</button>
-          <button onClick=${apply}>Apply</button>
-          <button class="danger" onClick=${remove}>Discard</button>
+          ${can('admin') && html`<button onClick=${apply}>Apply</button><button class="danger" onClick=${remove}>Discard</button>`}
         </div>
       </td>
     </tr>

@@ -59,7 +59,7 @@ function More({ e, object, small, all, within }) {
     ${!within && e.traceback && html`<pre>${e.traceback.replace(/^stack traceback:\n/, '').replace(/^\t/gm, '')}</pre>`}
     ${!many && html`<${Fields} e=${e} small=${small} />`}
     <p class="row">
-      ${!within && e.line && html`<a class="button" href=${pageOf.object(id, '', { line: e.line })}>Go to line ${e.line}</a>`}
+      ${!within && e.line && html`<a class="button" href=${pageOf.object(id, 'code', { line: e.line })}>Go to line ${e.line}</a>`}
       ${!many && !small && e.request_id && html`<a class="button" href=${requestLogs}>View request logs</a>`}
       ${!within && id !== object && html`<a class="button" href=${pageOf.object(id, 'log')}>View object log</a>`}
     </p>

@@ -8,6 +8,7 @@ import { pageOf, params, setParams } from './route.js';
 import { Empty, Failure, Icon, Loading, toast } from './ui.js';
 import { Uploads, upload } from './upload.js';
 import { Time, bytes, count } from './format.js';
+import { can } from './session.js';
 
 const maxRows = 100;
 
@@ -90,7 +91,8 @@ const NoFiles = ({ folder }) =>
   folder
     ? html`<${Empty} title="This folder is empty" />`
     : html`<${Empty} title="This object has no files yet">
-        <p>Drop files here, or store them from a script with<br /><code>files.put("name.txt", bytes, "text/plain")</code>.</p>
+        ${can('write') && html`<p>Drop files here to upload them.</p>`}
+        ${can('deploy') && html`<p>Scripts store files with<br /><code>files.put("name.txt", bytes, "text/plain")</code>.</p>`}
       <//>`;
 
 export function Files({ id }) {
@@ -99,10 +101,12 @@ export function Files({ id }) {
   const [dragging, setDragging] = useState(false);
   const input = useRef();
   const button = useRef();
+  const list = useRef();
   const opener = useRef();
   const put = list => upload(id, folder, [...list]);
   const drop = event => {
     event.preventDefault();
+    if (!can('write')) return;
     setDragging(false);
     const isFolder = [...event.dataTransfer.items].some(item => item.webkitGetAsEntry?.()?.isDirectory);
     if (isFolder) toast('Folders cannot be dropped here. To upload a folder, run "station files put".', { isError: true });
@@ -110,7 +114,7 @@ export function Files({ id }) {
   };
   const drag = event => {
     event.preventDefault();
-    setDragging(true);
+    setDragging(can('write'));
   };
   const onOpen = name => {
     opener.current = document.activeElement;
@@ -118,7 +122,7 @@ export function Files({ id }) {
   };
   const close = () => {
     setParams({ file: null });
-    (opener.current?.isConnected ? opener : button).current.focus();
+    (opener.current?.isConnected ? opener.current : button.current || list.current).focus();
   };
   return html`<div class="files" onDragOver=${drag}
     onDragLeave=${e => e.currentTarget.contains(e.relatedTarget) || setDragging(false)} onDrop=${drop}>
@@ -129,11 +133,13 @@ export function Files({ id }) {
         put(e.target.files);
         e.target.value = '';
       }} />
-      <button ref=${button} onClick=${() => input.current.click()}><${Icon} is="plus" />Upload</button>
+      ${can('write') && html`<button ref=${button} onClick=${() => input.current.click()}><${Icon} is="plus" />Upload</button>`}
     </div>
     <${Uploads} id=${id} />
     <div class="two">
-      <div class="scroll" tabindex="-1"><${Rows} key=${folder} id=${id} folder=${folder} open=${open} onOpen=${onOpen} /></div>
+      <div class="scroll" tabindex="-1" ref=${list}>
+        <${Rows} key=${folder} id=${id} folder=${folder} open=${open} onOpen=${onOpen} />
+      </div>
       ${
         open &&
         html`<${Handle} panel="value" label="Resize preview" right />

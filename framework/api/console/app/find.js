@@ -4,6 +4,7 @@ import { go } from './route.js';
 import { find, newObject } from './search.js';
 import { Icon } from './ui.js';
 import { Key } from './format.js';
+import { can } from './session.js';
 
 const open = signal(null); // null, 'all' or 'new'
 
@@ -70,7 +71,7 @@ function Dialog({ isNew }) {
         autocapitalize="none" autocomplete="off" spellcheck="false" />
     </div>
     <ul id="found" role="listbox" aria-label="Results">${rows.map(option)}</ul>
-    ${!isNew && !text && html`<${Keys} />`}
+    ${!isNew && !text && can('deploy') && html`<${Keys} />`}
     ${isNew && !rows.length && html`<p class="none" role="status">${text ? fresh.why : 'The object will be served at /objects/NAME.'}</p>`}
   </dialog>`;
 }

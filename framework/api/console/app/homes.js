@@ -5,6 +5,7 @@ import { pageOf } from './route.js';
 import { byID, errorsOf, objects } from './store.js';
 import { Name, number } from './format.js';
 import { Menu, own, toast } from './ui.js';
+import { can } from './session.js';
 
 const max = 50; // objects shown per station
 
@@ -66,7 +67,8 @@ function ObjectRow({ o, others, to, move }) {
     ${
       to
         ? html`<small>moving to ${to}…</small>`
-        : others.length > 0 &&
+        : can('admin') &&
+          others.length > 0 &&
           html`<${Menu} label="Move ${id}">
           ${others.map(s => html`<button key=${s.station_id} onClick=${() => move(id, s.station_id)}>Move to ${s.station_id}</button>`)}
         <//>`

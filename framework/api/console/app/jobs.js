@@ -7,6 +7,7 @@ import { Time, ahead, count, isGeneratedID, duration, withoutLocation } from './
 import { Empty, Failure, Loading, toast, confirmAction } from './ui.js';
 import { Json } from './text.js';
 import { tryJob } from './try.js';
+import { can } from './session.js';
 
 // useJobs returns [jobs, error] from /api/objects/{id}/jobs, and reloads on changes.
 function useJobs(id) {
@@ -63,8 +64,8 @@ function Job({ id, job, isSchedule }) {
         ${failures > 0 && html`<span class="err">${count(failures, 'failure')}</span> `}${error && withoutLocation(error)}
       </td>
       <td class="act">
-        <div class="row end">
-          <button onClick=${() => tryJob(id, name)}>Try</button>
+        <div class="row end" hidden=${!can('write')}>
+          ${can('deploy') && html`<button onClick=${() => tryJob(id, name)}>Try</button>`}
           ${isFailed && html`<button onClick=${once(() => manageJob(id, 'retry', name))}>Retry</button>`}
           ${state === 'waiting' && html`<button onClick=${once(() => manageJob(id, 'run', name))}>Run now</button>`}
           ${state !== 'running' && !isSchedule && html`<button class="danger" onClick=${cancel}>Cancel</button>`}
@@ -101,7 +102,7 @@ const nameOf = ({ every, cron, tz = '', run }) =>
 
 const NoJobs = () =>
   html`<${Empty} title="This object has no jobs">
-    <p>Scripts can run functions later or on a schedule:</p><pre class="example">${example}</pre>
+    ${can('deploy') && html`<p>Scripts can run functions later or on a schedule:</p><pre class="example">${example}</pre>`}
   <//>`;
 
 // Stopped explains why jobs are not running, and offers to resume imported jobs.
@@ -110,7 +111,7 @@ function Stopped({ id, jobs }) {
   if (!why) return null;
   return html`<div class="banner row">
     <span class="grow">${why}</span>
-    ${jobs.state === 'stopped' && html`<button onClick=${() => manageJob(id, 'resume')}>Resume jobs</button>`}
+    ${jobs.state === 'stopped' && can('write') && html`<button onClick=${() => manageJob(id, 'resume')}>Resume jobs</button>`}
   </div>`;
 }
 

@@ -2,6 +2,7 @@
 // six connections per host across all tabs.
 import { batch, signal, useEffect } from '../lib/preact.js';
 import { outage, query } from './api.js';
+import { checkLogin } from './session.js';
 
 export const connection = signal('new'); // 'new', 'live' or 'lost'
 export const retryCount = signal(0); // incremented when failed requests should be retried
@@ -86,7 +87,7 @@ function onMessage(message) {
   const event = JSON.parse(message.data);
   batch(() => {
     connection.value = 'live';
-    if (outage.seen && event.stations) {
+    if (outage.seen && event.summary) {
       outage.seen = false; // set again if the retry fails, so retries run every 5 s
       retryCount.value++;
     }
@@ -102,6 +103,7 @@ function resetIdleTimer() {
 // reconnect retries with backoff. EventSource's own retry gives up when a busy station rejects the connection.
 function reconnect() {
   close();
+  checkLogin(); // EventSource does not report the status of a rejected connection
   outage.seen = true;
   lostTimer ??= setTimeout(() => (connection.value = 'lost'), lostDelay);
   scheduleConnect(backoff);

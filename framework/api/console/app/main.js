@@ -1,39 +1,44 @@
 // The layout around every page.
 import { html, render, useEffect, useRef } from '../lib/preact.js';
 import { connection } from './live.js';
-import { path, pageOf } from './route.js';
+import { path, pageName, pageOf, pages } from './route.js';
 import { startStore, stationVersion, station } from './store.js';
 import { Toasts, ConfirmDialog, lazy, own } from './ui.js';
 import { Handle } from './resize.js';
 import { Side, ObjectList } from './side.js';
 import { Find, openFind } from './find.js';
 import { Overview } from './overview.js';
+import { Account } from './account.js';
+import { inScope } from './session.js';
 
 const ObjectPage = lazy(() => import('./object.js'), 'ObjectPage');
-const Logs = lazy(() => import('./log.js'), 'Logs');
-const Stations = lazy(() => import('./stations.js'), 'Stations');
 
-const titles = { '': 'Overview', objects: 'Objects', logs: 'Logs', stations: 'Stations' };
+// The component for each page in route.js.
+const components = {
+  data: lazy(() => import('./home.js'), 'Home'),
+  overview: Overview,
+  objects: () => html`<div class="page"><h1 class="hidden">Objects</h1><${ObjectList} /></div>`,
+  logs: lazy(() => import('./log.js'), 'Logs'),
+  stations: lazy(() => import('./stations.js'), 'Stations'),
+  tokens: lazy(() => import('./tokens.js'), 'Tokens'),
+  audit: lazy(() => import('./audit.js'), 'Audit'),
+  account: Account,
+};
+
+const titles = new Map([...pages.map(page => [page.name, page.title]), ['account', 'Account']]);
 
 function Page() {
-  const [page, id, tab = '', rest] = path.value;
-  if (page === 'o' && id) return html`<${ObjectPage} key=${id} id=${id} tab=${tab} rest=${rest} />`;
-  if (id) return html`<${NotFound} />`;
-  switch (page) {
-    case '':
-      return html`<${Overview} />`;
-    case 'objects':
-      return html`<div class="page"><h1 class="hidden">Objects</h1><${ObjectList} /></div>`;
-    case 'logs':
-      return html`<${Logs} />`;
-    case 'stations':
-      return html`<${Stations} />`;
-  }
-  return html`<${NotFound} />`;
+  const [, id, tab = '', rest] = path.value;
+  const name = pageName.value;
+  if (name === 'o' && id) return inScope(id) ? html`<${ObjectPage} key=${id} id=${id} tab=${tab} rest=${rest} />` : noAccess;
+  if (id || !own(components, name)) return html`<${DeadEnd} title="Page not found" />`;
+  return titles.has(name) ? html`<${components[name]} />` : noAccess;
 }
 
-const NotFound = () =>
-  html`<div class="page"><h1>Page not found</h1><p><a href=${pageOf.overview}>Go to the overview</a></p></div>`;
+const DeadEnd = ({ title }) =>
+  html`<div class="page"><h1>${title}</h1><p><a href=${pageOf.home}>Go to the start page</a></p></div>`;
+
+const noAccess = html`<${DeadEnd} title="Your login does not have access to this page" />`;
 
 // Banner warns when the connection is lost or the console is outdated.
 function Banner() {
@@ -60,7 +65,7 @@ function App() {
   }, [where]);
   useEffect(() => {
     const [page, id] = path.value;
-    document.title = `${page === 'o' ? id : own(titles, page) || 'Console'} · ${name}`;
+    document.title = `${page === 'o' ? id : titles.get(pageName.value) || 'Console'} · ${name}`;
   }, [where, name]);
   return html`<a class="skip" href="#main">Skip to content</a>
     <aside><${Side} /><${Handle} panel="side" label="Resize sidebar" max=${480} /></aside>

@@ -9,10 +9,11 @@ import { Empty, Icon, Failure, Menu, Loading, lazy, toast, confirmAction, useIsM
 import { Handle } from './resize.js';
 import { tryOpen } from './try.js';
 import { Usage } from './usage.js';
+import { can, isLocal } from './session.js';
 
 // Tabs, by URL segment.
 const tabs = {
-  '': ['Code', lazy(() => import('./code.js'), 'Code')],
+  code: ['Code', lazy(() => import('./code.js'), 'Code')],
   calls: ['Calls', lazy(() => import('./calls.js'), 'Calls')],
   state: ['State', lazy(() => import('./state.js'), 'State')],
   files: ['Files', lazy(() => import('./files.js'), 'Files')],
@@ -21,7 +22,8 @@ const tabs = {
   versions: ['Versions', lazy(() => import('./versions.js'), 'Versions')],
 };
 const Try = lazy(() => import('./panel.js'), 'Try');
-const moduleTabs = ['', 'log', 'versions']; // modules have no data or calls
+const objectTabs = can('deploy') ? Object.keys(tabs) : ['state', 'files', 'jobs', 'log', 'calls', 'code', 'versions'];
+const moduleTabs = ['code', 'log', 'versions']; // modules have no data or calls
 
 // On a phone, the try panel replaces the tab's content.
 const phone = matchMedia('(max-width: 760px)');
@@ -39,6 +41,7 @@ export function ObjectPage({ id, tab, rest }) {
   const isNew = error?.code === 'not_found';
   if (!meta && !error) return html`<div class="page"><${Loading} /></div>`;
   if (!meta && !isNew) return html`<div class="page"><${Failure} error=${error} reload=${reload} /></div>`;
+  if (isNew && !can('deploy')) return html`<div class="page"><${Empty} title="There is no object named ${id}" /></div>`;
   if (meta && isNew && tab)
     return html`<div class="page"><${Empty} title="${id} or its script file was deleted">
       <p><a href=${pageOf.object(id)}>Create it again</a></p>
@@ -46,8 +49,8 @@ export function ObjectPage({ id, tab, rest }) {
 
   const path = meta?.source_path || params.value.get('path') || drafts.value[id]?.path || id + '.lua';
   const isModule = path.startsWith('lib/');
-  const names = isNew ? [''] : isModule ? moduleTabs : Object.keys(tabs);
-  const at = names.includes(tab) ? tab : '';
+  const names = isNew ? ['code'] : isModule ? moduleTabs : objectTabs;
+  const at = names.includes(tab) ? tab : names[0];
   const [, Part] = tabs[at];
   const showsTry = tryOpen.value && !isModule;
   return html`<div class="object ${showsTry ? '' : 'alone'}">
@@ -63,7 +66,7 @@ export function ObjectPage({ id, tab, rest }) {
       ${(at === 'state' || at === 'files') && html`<${Usage} key=${id} id=${id} tab=${at} />`}
     </header>
     <div class="part" hidden=${showsTry && isPhone.value}>
-      ${meta?.source_error && html`<${SourceError} id=${id} error=${meta.source_error} />`}
+      ${meta?.source_error && (can('deploy') || at === 'code') && html`<${SourceError} id=${id} error=${meta.source_error} />`}
       <${Part} id=${id} rest=${rest} path=${path} isNew=${isNew} meta=${meta} onSaved=${reload} />
     </div>
     ${
@@ -88,6 +91,9 @@ function Tab({ id, name, isCurrent }) {
   </a>`;
 }
 
+// hasSite reports whether the browser can open the object. A login is not valid on sites, so it can open only those with a host name.
+const hasSite = meta => !!meta?.methods.includes('GET') && (isLocal() || !!meta.host);
+
 // meta is null for a new object.
 function Actions({ id, meta, isModule }) {
   const isMounted = useIsMounted();
@@ -107,22 +113,24 @@ function Actions({ id, meta, isModule }) {
   };
   return html`<div class="row">
     ${
-      meta?.methods.includes('GET') &&
+      hasSite(meta) &&
       html`<a class="button" href=${pageOf.site(id)} target="_blank" rel="noopener">
       <${Icon} is="open" />Open
     </a>`
     }
     ${
       !isModule &&
+      can('deploy') &&
       html`<button aria-pressed=${tryOpen.value} onClick=${() => (tryOpen.value = !tryOpen.value)}>
       <${Icon} is="side" />Try it
     </button>`
     }
     ${
       meta &&
+      (!isModule || can('deploy')) &&
       html`<${Menu} label="More">
       ${!isModule && html`<a class="button" href=${object(id, '/export')} download="${id}.tar">Export with all data</a>`}
-      <button class="danger" onClick=${remove}>Delete…</button>
+      ${can('deploy') && html`<button class="danger" onClick=${remove}>Delete…</button>`}
     <//>`
     }
   </div>`;

@@ -7,6 +7,7 @@ import { objects, stats, summary, byID, problemsByID } from './store.js';
 import { Chart, Spark } from './charts.js';
 import { Name, Time, idOf, moment, number, parseError, duration } from './format.js';
 import { Empty, Loading, useLoad } from './ui.js';
+import { can, inScope } from './session.js';
 
 const tones = { ok: 'ok', warning: 'warn', critical: 'bad' };
 
@@ -15,7 +16,7 @@ function where({ kind, object_id, advice }) {
   if (!object_id) return pageOf.stations;
   if (kind === 'full') return pageOf.object(object_id, advice.includes('limits.state') ? 'state' : 'files');
   const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', jobs: 'jobs', email: 'log' };
-  return pageOf.object(object_id, parts[kind]);
+  return pageOf.object(object_id, parts[kind] || 'code');
 }
 
 // ---- health summary ----
@@ -138,7 +139,9 @@ function LastError({ id, time }) {
   );
   if (!entry) return html`<small><${Time} t=${time} /></small>`;
   const { path, message, line = entry.line } = parseError(entry.message);
-  const to = line ? pageOf.object(path ? idOf(path) : id, '', { line }) : pageOf.object(id, 'log', { level: 'error,critical' });
+  const script = path ? idOf(path) : id;
+  const to =
+    line && inScope(script) ? pageOf.object(script, 'code', { line }) : pageOf.object(id, 'log', { level: 'error,critical' });
   return html`<div>
     <a href=${to} title=${entry.message}><span>${message}</span> <small>${line && `line ${line}`}</small></a>
     <small><${Time} t=${time} /></small>
@@ -152,7 +155,7 @@ function NoCalls() {
   const recent = [...objects.value].sort((a, b) => (a.changed_at < b.changed_at ? 1 : -1)).slice(0, maxRecent);
   return html`<section class="begin">
     <h2>No calls to show</h2>
-    <p class="quiet">Stats cover the last hour and reset when the station restarts. Open an object to try it:</p>
+    <p class="quiet">Stats cover the last hour and reset when the station restarts. Open an object${can('deploy') && ' to try it'}:</p>
     <ul>
       ${recent.map(
         o => html`<li key=${o.object_id}>
@@ -160,14 +163,14 @@ function NoCalls() {
       </li>`,
       )}
     </ul>
-    <p><button onClick=${() => openFind('new')}>Create an object</button></p>
+    ${can('deploy') && html`<p><button onClick=${() => openFind('new')}>Create an object</button></p>`}
   </section>`;
 }
 
 export function Overview() {
   const calls = stats.value?.total.calls;
   if (!summary.value || !stats.value || !(calls || objects.value)) return html`<div class="page"><${Loading} /></div>`;
-  if (objects.value?.length === 0)
+  if (objects.value?.length === 0 && can('deploy'))
     return html`<div class="page"><${Empty} title="This station has no objects yet">
       <p>An object is a script with its own data and its own URL.</p>
       <p><button class="main" onClick=${() => openFind('new')}>Create your first object</button></p>

@@ -5,6 +5,7 @@ import { useListing } from './listing.js';
 import { Failure, Raster, Loading, isRaster, toast, confirmAction, useIsMounted, useLoad } from './ui.js';
 import { fileURL, find } from './upload.js';
 import { Time, bytes } from './format.js';
+import { can } from './session.js';
 
 const maxText = 64 << 10; // bytes
 
@@ -68,7 +69,7 @@ export function Preview({ id, name, onClose }) {
       html`<p class="quiet">${bytes(file.size)} · ${file.type} · <${Time} t=${file.time} /></p>
         <div class="row">
           <a class="button" href=${fileURL(id, name)} download=${name.split('/').at(-1)}>Download</a>
-          <button class="danger" onClick=${remove}>Delete</button>
+          ${can('write') && html`<button class="danger" onClick=${remove}>Delete</button>`}
         </div>
         <${isRaster(file.type) ? Image : Text} key=${file.hash} id=${id} file=${file} />`
     }

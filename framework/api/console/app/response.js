@@ -6,6 +6,7 @@ import { ahead, bytes, count, idOf, number, parseError } from './format.js';
 import { Difference, Differences } from './change.js';
 import { JsonText, Text, inLine, parsed } from './text.js';
 import { Entry } from './entry.js';
+import { inScope } from './session.js';
 
 const statusText = {
   200: 'OK',
@@ -60,8 +61,9 @@ function faultOf(response) {
 export function Fault({ id, fault }) {
   const object = fault.path ? idOf(fault.path) : id;
   const place = object === id ? `Line ${fault.line}` : `${object}, line ${fault.line}`;
+  const to = pageOf.object(object, 'code', { line: fault.line });
   return html`<p class="fault">
-    ${fault.line > 0 && html`<a href=${pageOf.object(object, '', { line: fault.line })}>${place}</a>`} <span>${fault.message}</span>
+    ${fault.line > 0 && (inScope(object) ? html`<a href=${to}>${place}</a>` : place)} <span>${fault.message}</span>
   </p>`;
 }
 

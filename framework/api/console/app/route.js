@@ -1,6 +1,7 @@
 // Client-side routing. The URL determines the view, as in /console/o/shop_orders/state?key=total. Opening a URL never has side
 // effects.
 import { signal, computed } from '../lib/preact.js';
+import { can, me } from './session.js';
 
 const here = signal(new URL(location.href));
 
@@ -44,14 +45,33 @@ const withQuery = (address, fields) => {
 
 // pageOf builds page URLs.
 export const pageOf = {
-  overview: '/console/',
+  home: '/console/',
+  overview: can('deploy') ? '/console/' : '/console/overview',
+  account: '/console/account',
   objects: '/console/objects',
   stations: '/console/stations',
   logs: (fields = {}) => withQuery('/console/logs', fields),
-  object: (id, tab = '', fields = {}) => withQuery(`/console/o/${encodeURIComponent(id)}${tab && '/' + tab}`, fields),
+  object(id, tab = '', fields = {}) {
+    const segment = !tab || (tab === 'code' && can('deploy')) ? '' : '/' + tab; // the first tab needs no segment
+    return withQuery(`/console/o/${encodeURIComponent(id)}${segment}`, fields);
+  },
   // The object's own site, outside the console.
   site: id => '/console/open?object=' + encodeURIComponent(id),
 };
+
+// pages lists the pages that the login may open, in the order of the sidebar. Extra pages are not in a phone's navigation bar.
+export const pages = [
+  !can('deploy') && { name: 'data', title: 'Data', to: pageOf.home },
+  { name: 'overview', title: 'Overview', to: pageOf.overview },
+  can('deploy') && { name: 'objects', title: 'Objects', to: pageOf.objects },
+  { name: 'logs', title: 'Logs', to: pageOf.logs() },
+  !me.only && { name: 'stations', title: 'Stations', to: pageOf.stations },
+  can('admin') && { name: 'tokens', title: 'Tokens', to: '/console/tokens', isExtra: true },
+  can('admin') && { name: 'audit', title: 'Audit trail', to: '/console/audit', isExtra: true },
+].filter(Boolean);
+
+// pageName is the name of the current page: a name in pages, 'account', or 'o' for an object.
+export const pageName = computed(() => path.value[0] || pages[0].name);
 
 addEventListener('popstate', () => {
   here.value = new URL(location.href);

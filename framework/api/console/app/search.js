@@ -1,15 +1,14 @@
 // Search results for the Ctrl-K dialog.
-import { pageOf } from './route.js';
+import { pageOf, pages as allPages } from './route.js';
 import { objects, byID, truncated, failing, isFailing, errorsOf } from './store.js';
 import { count, idOf, isGeneratedID } from './format.js';
+import { can, inScope, me } from './session.js';
 
 const max = 9; // results shown
 
 const pages = [
-  { text: 'Overview', to: pageOf.overview },
-  { text: 'Logs', to: pageOf.logs() },
+  ...allPages.filter(page => page.name !== 'objects').map(({ title, to }) => ({ text: title, to })),
   { text: 'Error logs', to: pageOf.logs({ level: 'error,critical' }) },
-  { text: 'Stations', to: pageOf.stations },
 ].map(page => ({ ...page, note: 'page' }));
 const parts = ['code', 'calls', 'state', 'files', 'log', 'jobs', 'versions'];
 
@@ -50,7 +49,7 @@ function row(one, part) {
     text: part ? `${id} ${part}` : id,
     note: errors ? count(errors, 'error') : one.description || one.path,
     isError: errors > 0,
-    to: pageOf.object(id, part === 'code' ? '' : part),
+    to: pageOf.object(id, part),
   };
 }
 
@@ -68,7 +67,7 @@ export function find(text) {
   rows.push(...best([...list, ...pages], wanted, max).map(one => row(one)));
   rows.push({ text: `Search logs for “${text.trim()}”`, note: 'logs', to: pageOf.logs({ q: text.trim() }) });
   const fresh = newObject(text);
-  if (fresh.to) rows.push(fresh);
+  if (fresh.to && can('deploy')) rows.push(fresh);
   return rows;
 }
 
@@ -79,6 +78,7 @@ export function newObject(text) {
   const id = idOf(path);
   if (!/^[a-z0-9][a-z0-9_.-]*(\/[a-z0-9_.-]+)*$/.test(path) || id.length > 128)
     return { why: 'Use only a–z, 0–9, "_", "." and "-", starting with a letter or digit. Use "/" for folders.' };
+  if (!inScope(id)) return { why: `Your login is limited to the objects ${me.only}.` };
   if (byID.value.has(id)) return { why: `An object named ${id} already exists.` };
   return {
     text: truncated.value ? `Open or create object ${id}` : `Create object ${id}`, // a truncated list may omit the ID

@@ -1,12 +1,14 @@
 // The sidebar: page links, and objects grouped by folder.
 import { html, signal, computed, effect } from '../lib/preact.js';
-import { path, pageOf } from './route.js';
+import { path, pageName, pageOf, pages } from './route.js';
 import { objects, truncated, failing, isFailing, errorsOf, station, failure, byID } from './store.js';
 import { number, Key } from './format.js';
 import { Failure, Icon, Loading, own } from './ui.js';
 import { openFind } from './find.js';
+import { confirmLogOut } from './account.js';
 import { drafts } from './drafts.js';
 import { saveLocal, loadLocal } from './storage.js';
+import { can, isLocal, me } from './session.js';
 
 // ---- theme ----
 const themes = ['system', 'light', 'dark'];
@@ -139,7 +141,12 @@ export const ObjectList = () =>
   html`<nav class="objects" aria-label="Objects" onKeyDown=${walk}>
     <div class="row">
       <h2>Objects</h2>
-      <button class="plain" title="New object" aria-label="New object" onClick=${() => openFind('new')}><${Icon} is="plus" /></button>
+      ${
+        can('deploy') &&
+        html`<button class="plain" title="New object" aria-label="New object" onClick=${() => openFind('new')}>
+          <${Icon} is="plus" />
+        </button>`
+      }
     </div>
     ${
       (objects.value?.length > 10 || filter.value) &&
@@ -150,21 +157,31 @@ export const ObjectList = () =>
   </nav>`;
 
 export function Side() {
-  const page = path.value[0] || 'overview';
-  const link = (name, text, to = pageOf[name], at = page === name) =>
-    html`<a class=${name} href=${to} aria-current=${at ? 'page' : null}><${Icon} is=${name} /><span>${text}</span></a>`;
+  const page = pageName.value;
+  const isCurrent = name => name === page || (name === 'objects' && page === 'o');
+  const link = ({ name, title, to, isExtra }) =>
+    html`<a class="to-${name} ${isExtra ? 'wide' : ''}" href=${to} aria-current=${isCurrent(name) ? 'page' : null}>
+      <${Icon} is=${name} /><span>${title}</span>
+    </a>`;
   return html`<div class="side">
-    <a class="station" href=${pageOf.overview}>
+    <a class="station" href=${pageOf.home}>
       <img src="/console/-/icon.svg" alt="" width="20" height="20" /><b>${station.value?.station_id || 'Station'}</b>
     </a>
     <nav aria-label="Pages">
-      ${link('overview', 'Overview')} ${link('objects', 'Objects', pageOf.objects, page === 'objects' || page === 'o')}
-      ${link('logs', 'Logs', pageOf.logs())} ${link('stations', 'Stations')}
-      <a class="docs" href="/console/docs/" target="_self"><${Icon} is="docs" /><span>Docs</span></a>
+      ${pages.map(link)}
+      <a class="wide" href="/console/docs/" target="_self"><${Icon} is="docs" /><span>Docs</span></a>
       <button class="find" onClick=${() => openFind()}><${Icon} is="find" /><span>Search</span><${Key} k="K" /></button>
+      ${link({ name: 'account', title: 'More', to: pageOf.account })}
     </nav>
     ${page !== 'objects' && html`<${ObjectList} />`}
     <footer>
+      ${
+        !isLocal() &&
+        html`<div class="row">
+          <a href=${pageOf.account} aria-label="Logged in as ${me.name}"><${Icon} is="account" /><span>${me.name}</span></a>
+          <button class="plain" onClick=${confirmLogOut}>Log out</button>
+        </div>`
+      }
       <button class="plain" onClick=${nextTheme} title="Switch theme">
         <${Icon} is=${theme.value} /><span>Theme: ${theme.value}</span>
       </button>

@@ -6,6 +6,7 @@ import { Time, bytes, count, number } from './format.js';
 import { Loading, toast, confirmAction, useLoad } from './ui.js';
 import { Homes } from './homes.js';
 import { Conflicts } from './conflicts.js';
+import { can } from './session.js';
 
 export function Stations() {
   const all = stations.value;
@@ -89,7 +90,7 @@ function Row({ s, all }) {
     <td class="num wide">${s.is_active ? percent(s.metrics.cpu_percent) : '–'}</td>
     <td class="num wide">${s.is_active ? percent(s.metrics.memory_percent) : '–'}</td>
     <td class="wide">${s.version}</td>
-    <td class="act"><div class="row end"><${Actions} s=${s} /></div></td>
+    <td class="act"><div class="row end">${can('admin') && html`<${Actions} s=${s} />`}</div></td>
   </tr>`;
 }
 
@@ -150,7 +151,7 @@ function Standalone({ s }) {
     <h1>${s.station_id}</h1>
     <dl class="facts">${Object.entries(facts).map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
     <${Plugins} />
-    <section>
+    <section hidden=${!can('admin')}>
       <h2>Add stations</h2>
       <p class="quiet">This station is not part of a cluster, so its data has no replicas. To start a cluster, run the command below.
         It prints the command to run on the other machines. For details, run "station docs clusters".</p>

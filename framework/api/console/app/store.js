@@ -2,13 +2,14 @@
 import { signal, computed, batch } from '../lib/preact.js';
 import { apiFetch, query } from './api.js';
 import { follow } from './live.js';
+import { me } from './session.js';
 
 export const objects = signal(null); // from /api/objects?details=true, sorted by ID, up to maxObjects
 export const truncated = signal(false); // whether the list is incomplete
 export const stations = signal(null); // from /api/cluster/stations
 export const stats = signal(null); // from /api/stats: last-hour totals and the 100 objects with the most errors
 export const summary = signal(null); // from /health/summary
-export const station = signal(null); // from /api/cluster/info: the station that serves the console
+export const station = signal(null); // from /api/cluster/info: the station that serves the console; null for a limited token
 export const failure = signal(null); // the error from loading objects
 export const now = signal(Date.now()); // for relative times; updated every 5 s
 
@@ -47,7 +48,7 @@ async function load() {
   const rows = (pendingRows = []);
   stale = false;
   try {
-    const [list, info] = await Promise.all([readObjects(), apiFetch('/api/cluster/info')]);
+    const [list, info] = await Promise.all([readObjects(), me.only ? null : apiFetch('/api/cluster/info')]);
     if (pendingRows !== rows) return; // superseded by a later load
     pendingRows = null;
     batch(() => {

@@ -1,6 +1,7 @@
 // Opens the try panel (panel.js) and tells it what to run.
 import { signal, effect } from '../lib/preact.js';
 import { path } from './route.js';
+import { can } from './session.js';
 
 export const tryOpen = signal(false);
 
@@ -19,7 +20,7 @@ export const tryNow = id => openWith(id);
 addEventListener('keydown', event => {
   const [page, id] = path.value;
   if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey) || event.defaultPrevented) return;
-  if (page !== 'o' || !id || event.target.closest('form, dialog')) return;
+  if (page !== 'o' || !id || !can('deploy') || event.target.closest('form, dialog')) return;
   event.preventDefault();
   tryNow(id);
 });

@@ -7,6 +7,7 @@ import { rollBack } from './source.js';
 import { Changes } from './diff.js';
 import { Failure, Loading, toast, useLoad } from './ui.js';
 import { Time } from './format.js';
+import { can } from './session.js';
 
 const page = 50;
 const emptySource = { text: '', files: {} };
@@ -40,7 +41,7 @@ export function Versions({ id, path, rest, meta }) {
   const before = list.find(v => v.version_id < chosen)?.version_id || 0;
   const pair = since && isOld ? [chosen, live] : [before, chosen];
   const ownTitle = before ? `Changes in version ${chosen}` : `Version ${chosen} (initial version)`;
-  const canRollBack = isOld && !path.startsWith('lib/');
+  const canRollBack = isOld && can('deploy') && !path.startsWith('lib/');
   const loadMore = () => more().catch(e => toast(e.message, { isError: true }));
   return html`<div class="versions">
     <ol aria-label="Versions">

@@ -1,0 +1,371 @@
+//go:build browser
+
+package browser_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/chromedp"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+const ownName = "https://station.example.test"
+
+// loginScripts are a client's site, another client's private object, and a hostile site on a sibling subdomain.
+var loginScripts = map[string]string{
+	"shop": `object = { description = "Orders and prices", host = "shop.example.test", access = "public" }
+function GET() return "<h1>Shop</h1>", 200, "text/html" end
+function POST()
+  state.set("price", 12)
+  files.put("terms.txt", "No refunds", "text/plain")
+  schedule.after(86400, "remind", {}, { name = "call=back" }) -- a form can send this name as JSON
+end
+function PUT() error("out of stock") end
+function remind() end`,
+	"bank": `function POST() state.set("balance", "top secret") end`,
+	"evil": `object = { host = "evil.example.test", access = "public" }
+function GET() return "<!doctype html><h1>Evil</h1>", 200, "text/html" end`,
+}
+
+// launchOwnName starts a station that serves its own host name over HTTPS, and a browser that reaches it under any name.
+func launchOwnName(t *testing.T) (*stationtest.HTTPSStation, operator) {
+	t.Helper()
+	work := t.TempDir()
+	if err := os.Mkdir(filepath.Join(work, "scripts"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range loginScripts {
+		if err := stationtest.WriteNew(filepath.Join(work, "scripts", name+".lua"), text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := stationtest.LaunchHTTPS(t, work, `domain = "station.example.test"`, "*.example.test")
+	s.Fetch(http.MethodPost, "/objects/shop", nil, http.StatusNoContent)
+	s.Fetch(http.MethodPost, "/objects/bank", nil, http.StatusNoContent)
+	return s, newOperator(t, ownName, chromedp.IgnoreCertErrors, chromedp.Flag("host-resolver-rules", "MAP * "+s.Addr))
+}
+
+// createToken creates a token as the local operator, and returns its secret.
+func createToken(t *testing.T, s *stationtest.HTTPSStation, name, right, only string) string {
+	t.Helper()
+	request := strings.NewReader(fmt.Sprintf(`{"name":%q,"can":[%q],"only":%q}`, name, right, only))
+	var token struct{ Secret string }
+	if err := json.Unmarshal(s.Fetch(http.MethodPost, "/api/tokens", request, http.StatusCreated), &token); err != nil {
+		t.Fatal(err)
+	}
+	return token.Secret
+}
+
+// logIn pastes a token into the login page, and waits for the console.
+func (o operator) logIn(name, secret string) {
+	o.t.Helper()
+	o.write("Token", secret)
+	o.press("Log in")
+	o.focus("Logged in as " + name)
+}
+
+// evaluate returns the result of a JavaScript expression, which may be a promise.
+func evaluate[T any](o operator, expression string) T {
+	o.t.Helper()
+	result, err := chromedp.Run(o.ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	return result
+}
+
+// checkPage checks accessibility at both widths, and then returns to the desktop.
+func (o operator) checkPage() {
+	o.t.Helper()
+	o.checkAccessibility()
+	do(o.t, o.ctx, chromedp.EmulateViewport(1400, 900))
+}
+
+const storedText = "JSON.stringify([localStorage, sessionStorage])"
+
+// TestConsoleLogin follows a freelancer and a client who share a browser.
+func TestConsoleLogin(t *testing.T) {
+	t.Parallel()
+	s, o := launchOwnName(t)
+
+	// A wrong token is rejected. The right one leads to the page that was requested.
+	secret := createToken(t, s, "ada", "admin", "")
+	o.open("o/shop")
+	o.waitForURL("/console/login")
+	o.write("Token", "station_wrong")
+	o.press("Log in")
+	o.waitForText("The token is unknown")
+	o.checkPage()
+	o.logIn("ada", secret)
+	o.waitForURL("/console/o/shop")
+
+	// Revoking the token ends the login. The draft and the page are still there after the next one.
+	o.write("Script", "-- ada's draft")
+	o.waitForText("edited since version 1")
+	s.Fetch(http.MethodDelete, "/api/tokens/ada", nil, http.StatusOK)
+	revoked := time.Now()
+	o.waitForText("Your login as ada has ended.")
+	stationtest.Within(t, "ending the login", time.Since(revoked), 2*time.Second)
+	o.logIn("ada", createToken(t, s, "ada", "admin", ""))
+	o.waitForText("-- ada's draft")
+
+	// Ada creates a token and a login link for the client, and revokes another token.
+	createToken(t, s, "old", "read", "")
+	o.press("Tokens")
+	o.press("New token")
+	o.write("Name", "client")
+	o.keysOn("write", " ")
+	o.write("Limit to objects", "shop*")
+	o.checkPage()
+	o.press("Create token")
+	const shownSecret = `document.querySelector("dialog textarea").value`
+	o.focus("Secret")
+	if got := evaluate[string](o, shownSecret); !strings.HasPrefix(got, "station_") {
+		t.Errorf("got the secret %q", got)
+	}
+	o.press("Done")
+	o.press("Login link for client")
+	o.focus("Link")
+	link := evaluate[string](o, shownSecret)
+	o.press("Done")
+	o.press("Revoke old")
+	o.press("Revoke token")
+	o.waitForText("Revoked old.")
+	o.checkPage()
+
+	o.press("Audit trail")
+	o.press("ada")
+	o.waitForURL("/console/audit?actor=ada")
+	o.waitForText("token.link")
+	o.checkPage()
+
+	// Opening the link removes the code from the address, and does not use it up.
+	for range 2 {
+		o.visitor.open("about:blank")
+		o.visitor.open(link)
+		o.waitForText("Your login link works once.")
+		if got := evaluate[string](o, "navigation.entries().map(e => e.url).join() + location.href"); strings.Contains(got, "#") {
+			t.Errorf("the history contains the code: %s", got)
+		}
+	}
+	o.press("Log in")
+	o.focus("Logged in as client")
+	if got := evaluate[string](o, storedText); strings.Contains(got, "ada") {
+		t.Errorf("the client's browser storage contains %s", got)
+	}
+
+	// The client starts with the site's data, and can edit it, download it and open the site.
+	o.waitForText("Orders and prices")
+	o.checkPage()
+	o.press("shop Orders and prices")
+	o.press("price")
+	o.write("Value as JSON", "13")
+	o.press("Save Ctrl ↵")
+	o.waitForText("Saved price.")
+	o.focus("13")
+	downloads := t.TempDir()
+	saveDownloads(t, o.ctx, downloads)
+	o.open("o/shop/files?file=terms.txt")
+	o.press("Download")
+	waitForFile(t, filepath.Join(downloads, "terms.txt"), "No refunds")
+	waitForElementText(t, o.pressForNewTab("Open"), "h1", "Shop")
+	closeTabs(t, o.ctx)
+
+	// Logging out deletes the client's edits. The link does not work again.
+	o.press("State")
+	o.press("price")
+	o.write("Value as JSON", "14")
+	o.press("Log out")
+	o.press("Discard changes and log out")
+	o.focus("Token")
+	if got := evaluate[string](o, storedText); strings.Contains(got, "price") || strings.Contains(got, "client") {
+		t.Errorf("after the logout, the browser storage contains %s", got)
+	}
+	o.visitor.open(link)
+	o.waitForText("Your login link works once.")
+	o.press("Log in")
+	o.waitForText("This login link has expired or was already used.")
+	s.Shutdown()
+}
+
+// controls lists the console's pages. Each has a text that appears once it has loaded, and controls with the right that they need.
+var controls = []struct {
+	page, shows string
+	needs       map[string]string
+}{
+	{"overview", "out of stock", map[string]string{"New object": "deploy", "Tokens": "admin", "Audit trail": "admin"}},
+	{"logs", "out of stock", nil},
+	{"o/shop/state?key=price", "12", map[string]string{"Add key": "write", "Save Ctrl ↵": "write", "Delete": "write"}},
+	{"o/shop/files?file=terms.txt", "No refunds", map[string]string{"Download": "read", "Upload": "write", "Delete": "write"}},
+	{"o/shop/jobs", "call=back", map[string]string{"Run now": "write", "Cancel": "write", "Try": "deploy"}},
+	{"o/shop/calls", "out of stock", map[string]string{"Replay": "deploy", "Try it": "deploy", "Open": "read"}},
+	{"o/shop/versions/1", "function remind", map[string]string{"Roll back to version 1": "deploy"}},
+	{"o/shop/code", "scripts/shop.lua", map[string]string{"Run tests": "deploy"}},
+}
+
+// TestConsoleRights checks that each kind of token gets exactly the controls that it may use, and that no request is refused.
+func TestConsoleRights(t *testing.T) {
+	t.Parallel()
+	s, o := launchOwnName(t)
+	source, err := json.Marshal(map[string]string{"code": loginScripts["shop"] + "\n-- version 2"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Fetch(http.MethodPut, "/api/objects/shop/source", strings.NewReader(string(source)), http.StatusOK)
+	s.Fetch(http.MethodPut, "/objects/shop", nil, http.StatusInternalServerError)
+
+	o.open("login")
+	o.write("Token", createToken(t, s, "sensor", "call", ""))
+	o.press("Log in")
+	o.waitForText("This token can only call objects.")
+
+	var mu sync.Mutex
+	var refused []string
+	if err := chromedp.Listen(o.ctx, func(event any) {
+		if e, ok := event.(*network.EventResponseReceived); ok && e.Response.Status >= http.StatusBadRequest {
+			mu.Lock()
+			defer mu.Unlock()
+			refused = append(refused, fmt.Sprint(e.Response.Status, " ", e.Response.URL))
+		}
+	}); err != nil {
+		t.Fatal(err)
+	}
+	// show opens a page without reloading the console, after removing the previous page so that its text cannot match.
+	show := func(page, text string) {
+		t.Helper()
+		const script = `history.pushState(null, "", "/console/%s"), dispatchEvent(new PopStateEvent("popstate"))`
+		evaluate[bool](o, fmt.Sprintf(script, "nowhere"))
+		o.waitForText("Page not found")
+		evaluate[bool](o, fmt.Sprintf(script, page))
+		o.waitForText(text)
+	}
+	const noAccess = "Your login does not have access to this page"
+	rights := []string{"read", "write", "deploy", "admin"} // each includes the previous ones
+	for i, token := range []struct{ right, only string }{
+		{"read", ""}, {"write", "shop*"}, {"deploy", "shop*"}, {"admin", ""},
+	} {
+		name := fmt.Sprint("token", i)
+		o.open("login")
+		o.logIn(name, createToken(t, s, name, token.right, token.only))
+		for _, c := range controls {
+			show(c.page, c.shows)
+			for control, need := range c.needs {
+				if slices.Index(rights, token.right) >= slices.Index(rights, need) {
+					o.focus(control)
+				} else if evaluate[bool](o, "!!"+fmt.Sprintf(focusByName, fmt.Sprintf("%q", control))) {
+					t.Errorf("%v: the page %s offers %q", token, c.page, control)
+				}
+			}
+		}
+		if token.only == "" {
+			show("stations", "Restarts")
+		} else {
+			show("stations", noAccess)
+			show("o/bank", noAccess)
+		}
+		if token.right != "admin" {
+			show("tokens", noAccess)
+			show("audit", noAccess)
+		}
+		mu.Lock()
+		if len(refused) > 0 {
+			t.Errorf("%v: these requests failed: %q", token, refused)
+		}
+		refused = nil
+		mu.Unlock()
+	}
+	s.Shutdown()
+}
+
+// siblingScript runs in a page on a sibling subdomain. It tries to read and change data, and returns what it was able to read.
+const siblingScript = `(async (at, token) => {
+  const reached = []
+  const attempt = async (way, run) => {
+    try {
+      if (await run()) reached.push(way)
+    } catch {} // blocked by the browser
+  }
+  const add = (name, attributes) => new Promise((done, refused) => {
+    const e = Object.assign(document.createElement(name), attributes, { onload: () => done(e), onerror: refused })
+    document.body.append(e)
+  })
+  const state = at + "/api/objects/bank/state"
+  const credentials = "include"
+  await attempt("fetch", async () => (await fetch(state, { credentials })).ok)
+  await attempt("PUT", async () => (await fetch(state + "?key=balance", { method: "PUT", body: "0", credentials })).ok)
+  await attempt("EventSource", () => new Promise(done => {
+    const e = new EventSource(at + "/api/changes", { withCredentials: true })
+    e.onmessage = e.onerror = event => { e.close(); done(event.data) }
+  }))
+  await attempt("script", () => add("script", { src: state }))
+  await attempt("module", () => import(at + "/console/-/app/api.js"))
+  await attempt("frame", async () => (await add("iframe", { src: state })).contentDocument.body.textContent)
+  await attempt("frame of the console", async () => (await add("iframe", { src: at + "/console/" })).contentDocument.body)
+  await attempt("cookie", () => document.cookie.includes("station"))
+
+  // These requests need no preflight, so they reach the station with the cookie.
+  const posts = { "/api/tokens": { name: "stolen", can: ["admin"] }, "/api/login": { token }, "/api/logout": undefined }
+  for (const [path, body] of Object.entries(posts))
+    await attempt("POST " + path, async () =>
+      (await fetch(at + path, { method: "POST", mode: "no-cors", body: JSON.stringify(body), credentials })).ok)
+  for (const path of ["/api/objects/shop/jobs", "/api/logout"]) {
+    const frame = await add("iframe", { name: path })
+    const form = Object.assign(document.createElement("form"), { method: "POST", action: at + path, enctype: "text/plain", target: path })
+    form.append(Object.assign(document.createElement("input"), { name: '{"action":"cancel","name":"call', value: 'back"}' }))
+    document.body.append(form)
+    await new Promise(done => { frame.onload = done; form.submit() })
+  }
+
+  // A cookie with a longer path comes first. The nameless cookie would be sent as "__Host-station=tossed".
+  for (const name of ["__Host-station", "__host-station", "=__Host-station", "\u2000__Host-station"])
+    document.cookie = name + "=tossed; Domain=example.test; Path=/api; Secure"
+  return reached
+})(%q, %q)`
+
+// TestConsoleSiblingSubdomain checks that a page on a sibling subdomain can neither read nor change anything while the console is open.
+// Browsers send the console's cookie with that page's requests, despite SameSite=Strict.
+func TestConsoleSiblingSubdomain(t *testing.T) {
+	t.Parallel()
+	s, o := launchOwnName(t)
+	o.open("login")
+	o.logIn("ada", createToken(t, s, "ada", "admin", ""))
+
+	evil := o
+	evil.ctx = newTab(t, o.ctx, chromedp.Evaluate[chromedp.Void]("open('https://evil.example.test/', '_blank', 'noopener')", byUser))
+	waitForElementText(t, evil.ctx, "h1", "Evil")
+	attack := fmt.Sprintf(siblingScript, ownName, createToken(t, s, "mallory", "read", ""))
+	if reached := evaluate[[]string](evil, attack); len(reached) > 0 {
+		t.Errorf("the page succeeded with %q", reached)
+	}
+	// Neither a link from the sibling nor a typed URL carries the login.
+	const state = "/api/objects/bank/state"
+	evaluate[string](evil, fmt.Sprintf("location.href = %q", ownName+state))
+	evil.waitForText("You need to log in")
+	evil.visitor.open(ownName + state + "?key=balance")
+	evil.waitForText("You need to log in")
+
+	if got := evaluate[string](o, `fetch("/api/me").then(r => r.text())`); !strings.Contains(got, `"name":"ada"`) {
+		t.Errorf("the console's login is now %s", got)
+	}
+	if got := evaluate[string](o, fmt.Sprintf("fetch(%q).then(r => r.text())", state)); !strings.Contains(got, "top secret") {
+		t.Errorf("the state is now %s", got)
+	}
+	if got := string(s.Fetch(http.MethodGet, "/api/tokens", nil, http.StatusOK)); strings.Contains(got, "stolen") {
+		t.Errorf("the tokens are now %s", got)
+	}
+	if got := string(s.Fetch(http.MethodGet, "/api/objects/shop/jobs", nil, http.StatusOK)); !strings.Contains(got, "call=back") {
+		t.Errorf("the jobs are now %s", got)
+	}
+	s.Shutdown()
+}
