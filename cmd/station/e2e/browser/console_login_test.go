@@ -173,7 +173,7 @@ func TestConsoleLogin(t *testing.T) {
 	o.write("Value as JSON", "13")
 	o.press("Save Ctrl ↵")
 	o.waitForText("Saved price.")
-	o.focus("13")
+	waitForElementText(t, o.ctx, ".values td button", "13")
 	downloads := t.TempDir()
 	saveDownloads(t, o.ctx, downloads)
 	o.open("o/shop/files?file=terms.txt")
@@ -206,7 +206,7 @@ var controls = []struct {
 }{
 	{"overview", "out of stock", map[string]string{"New object": "deploy", "Tokens": "admin", "Audit trail": "admin"}},
 	{"logs", "out of stock", nil},
-	{"o/shop/state?key=price", "12", map[string]string{"Add key": "write", "Save Ctrl ↵": "write", "Delete": "write"}},
+	{"o/shop/state?key=price", "1 row", map[string]string{"Add key": "write", "Save Ctrl ↵": "write", "Delete": "write"}},
 	{"o/shop/files?file=terms.txt", "No refunds", map[string]string{"Download": "read", "Upload": "write", "Delete": "write"}},
 	{"o/shop/jobs", "call=back", map[string]string{"Run now": "write", "Cancel": "write", "Try": "deploy"}},
 	{"o/shop/calls", "out of stock", map[string]string{"Replay": "deploy", "Try it": "deploy", "Open": "read"}},
@@ -260,6 +260,9 @@ func TestConsoleRights(t *testing.T) {
 		o.logIn(name, createToken(t, s, name, token.right, token.only))
 		for _, c := range controls {
 			show(c.page, c.shows)
+			if strings.Contains(c.page, "key=") {
+				o.focus("Value as JSON") // the panel loads separately
+			}
 			for control, need := range c.needs {
 				if slices.Index(rights, token.right) >= slices.Index(rights, need) {
 					o.focus(control)

@@ -64,7 +64,7 @@ function Login({ initialCode }) {
     <${Status} onLogOut=${() => attempt(logOut)} />
     ${error && html`<p class="failure" role="alert">${error.message}</p>`}
     <form onSubmit=${submit}>
-      ${code ? html`<p>Your login link works once. Use it in the browser in which you want to stay logged in.</p>` : html`<${TokenField} />`}
+      ${code ? html`<p>Your login link works once. Use it in the browser where you want to stay logged in.</p>` : html`<${TokenField} />`}
       <button class="main" aria-disabled=${isBusy}>Log in</button>
     </form>
     ${!code && html`<p class="quiet">No token? Ask the station's administrator for a login link.</p>`}

@@ -9,6 +9,7 @@ import { QueryBar } from './query.js';
 import { Handle } from './resize.js';
 import { Table, wholeValue } from './table.js';
 import { Value } from './value.js';
+import { can } from './session.js';
 
 const fullPage = 100; // rows or groups
 const shortPage = 10; // rows in a group preview
@@ -142,7 +143,8 @@ const NoKeys = ({ prefix, isQuery }) =>
   prefix || isQuery
     ? html`<${Empty} title=${isQuery ? 'No rows match this query' : 'No keys match this prefix'} />`
     : html`<${Empty} title="This object has no state yet">
-        <p>Scripts store data with <code>state.set("key", value)</code>.<br />It appears here as soon as it is saved.</p>
+        ${can('deploy') && html`<p>Scripts store data with <code>state.set("key", value)</code>.</p>`}
+        <p>Data appears here as soon as it is saved.</p>
       <//>`;
 
 export function State({ id }) {
@@ -170,7 +172,7 @@ export function State({ id }) {
       <input type="search" aria-label="Search values" placeholder="Search values" value=${query.search || ''}
         onInput=${type('search')} autocapitalize="none" spellcheck="false" />
       <span class="grow" />
-      <button onClick=${() => open(null)}>Add key</button>
+      ${can('write') && html`<button onClick=${() => open(null)}>Add key</button>`}
     </div>
     <div class="two">
       <${Keys} id=${id} query=${query} open=${key} onOpen=${open} />

@@ -4,6 +4,7 @@ import { fetchWithTag, object } from './api.js';
 import { flash } from './listing.js';
 import { Expiry, brief } from './format.js';
 import { own, toast, useIsMounted } from './ui.js';
+import { can } from './session.js';
 
 const maxText = 200; // characters per cell
 const maxAttempts = 5; // to save a field while the row's other fields keep changing
@@ -154,6 +155,7 @@ export function Table({ id, found, place, open, onOpen, onSort, onSaved }) {
   const expiring = rows.some(row => row.expires_at);
 
   const startEdit = (event, key, field) => {
+    if (!can('write')) return onOpen(key); // shows the whole value
     if (edit && isEdited.current) return table.current.querySelector('textarea').focus();
     edited.current = event.currentTarget.parentNode;
     setEdit({ key, field, found: shown });
@@ -170,7 +172,8 @@ export function Table({ id, found, place, open, onOpen, onSort, onSaved }) {
         <${FieldEditor} id=${id} name=${row.key} field=${field} value=${value} isEdited=${isEdited} onClose=${endEdit} />
       </td>`;
     return html`<td key=${field} class=${isNumber[i] && onSort ? 'num' : ''}>
-      <button class="link" tabindex="-1" title="Edit" onClick=${event => startEdit(event, row.key, field)}>${textOf(value)}</button>
+      <button class="link" tabindex="-1" title=${can('write') ? 'Edit' : 'Show'}
+        onClick=${event => startEdit(event, row.key, field)}>${textOf(value)}</button>
     </td>`;
   };
   const head = (field, i) =>

@@ -71,7 +71,7 @@ export function Tokens() {
 
 function List({ tokens, link, revoke }) {
   if (!tokens.length)
-    return html`<${Empty} title="This station has no tokens yet"><p>A token gives a person or a program access from another machine.</p><//>`;
+    return html`<${Empty} title="This station has no tokens yet"><p>A token gives a person or program access from elsewhere.</p><//>`;
   const row = token => {
     const { name, only, expired, expires_at: end } = token;
     return html`<tr key=${name}>

@@ -5,6 +5,7 @@ import { saveLocal, loadLocal } from './storage.js';
 import { follow } from './live.js';
 import { Failure, Loading, own, toast, useIsMounted } from './ui.js';
 import { Expiry, Key } from './format.js';
+import { can } from './session.js';
 
 const valueURL = (id, key, ttl) => object(id, '/state', { key, ttl });
 
@@ -109,6 +110,16 @@ const Theirs = ({ value, isNew, isSaving, onAccept, onReplace }) =>
     </div>
   </section>`;
 
+// ReadOnly shows a value to a login that cannot write.
+const ReadOnly = ({ name, value, area, onClose }) =>
+  html`<div class="edit" onKeyDown=${event => event.key === 'Escape' && onClose()}>
+    <h2>${name}</h2>
+    ${value.expires && html`<p><${Expiry} at=${value.expires} prefix="Expires " /></p>`}
+    ${!value.tag && html`<p class="quiet">This key does not exist.</p>`}
+    <textarea ref=${area} aria-label="Value as JSON" readonly value=${value.text} />
+    <div class="row"><button onClick=${onClose}>Close</button></div>
+  </div>`;
+
 // Value edits a key, or adds a key if name is null. focus is false if a link opened the editor.
 export function Value({ id, name, focus, onClose }) {
   const value = useValue(id, name);
@@ -121,6 +132,8 @@ export function Value({ id, name, focus, onClose }) {
     if (base && focus) (first.current || area.current).focus();
   }, [!base]);
   if (!base) return error ? html`<${Failure} error=${error} reload=${() => value.refresh(name)} />` : html`<${Loading} />`;
+
+  if (!can('write')) return html`<${ReadOnly} name=${name} value=${theirs || base} area=${area} onClose=${onClose} />`;
 
   const close = () => {
     value.forget();
