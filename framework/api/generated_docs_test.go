@@ -42,7 +42,7 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Burst of requests from one visitor address", docstest.Count(burst) + " times `rate`", "Requests are delayed"},
 		{"Delay of a request that exceeds `rate`", docstest.Duration(maxWait), "`rate_limit` (429)"},
 		{"Tokens", docstest.Count(token.MaxTokens), "`too_many_tokens` (409)"},
-		{"Audit entries per station", docstest.Count(audit.MaxEntries), "[Frequent entries are dropped](../how-to/audit.md#the-size-limit)"},
+		{"Audit entries per station", docstest.Count(audit.MaxEntries), "The busiest actor loses its oldest entries"},
 		{"Console logins, and unused login links, per token", docstest.Count(token.MaxLogins), "The oldest one ends"},
 	})
 	large := " over " + docstest.Size(smallBody)
