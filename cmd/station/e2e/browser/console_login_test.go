@@ -141,7 +141,7 @@ func TestConsoleLogin(t *testing.T) {
 	o.press("Done")
 	o.press("Revoke old")
 	o.press("Revoke token")
-	o.waitForText("Revoked old.")
+	waitForCondition(t, o.ctx, "the revoked token is gone", `!document.querySelector("[aria-label='Revoke old']")`)
 	o.checkPage()
 
 	o.press("Audit trail")
@@ -172,7 +172,6 @@ func TestConsoleLogin(t *testing.T) {
 	o.press("price")
 	o.write("Value as JSON", "13")
 	o.press("Save Ctrl ↵")
-	o.waitForText("Saved price.")
 	waitForElementText(t, o.ctx, ".values td button", "13")
 	downloads := t.TempDir()
 	saveDownloads(t, o.ctx, downloads)
@@ -370,5 +369,10 @@ func TestConsoleSiblingSubdomain(t *testing.T) {
 	if got := string(s.Fetch(http.MethodGet, "/api/objects/shop/jobs", nil, http.StatusOK)); !strings.Contains(got, "call=back") {
 		t.Errorf("the jobs are now %s", got)
 	}
+
+	// The user's own logout works, and ends the login in every tab.
+	evil.open("")
+	evil.press("Log out")
+	o.waitForURL("/console/login")
 	s.Shutdown()
 }
