@@ -121,7 +121,7 @@ func Open(o Options) (*Registry, error) {
 }
 
 // persistInterval is how long changes accumulate before the cache is written. Changes lost in a crash are delivered again; see
-// PersistHome for the exception.
+// PersistHome and Tokens.Update for the exceptions.
 const persistInterval = time.Second
 
 // Run watches the store for changes until ctx is done. It first reads the whole store, because the cache has no source texts.

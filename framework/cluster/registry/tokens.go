@@ -53,7 +53,7 @@ func (t Tokens) Update(ctx context.Context, change func(records map[string]json.
 	if err := r.RaiseFormat(ctx); err != nil {
 		return err
 	}
-	return r.propose(ctx, func(c cluster.Change) error {
+	err := r.propose(ctx, func(c cluster.Change) error {
 		if r.format < tokensFormat {
 			return errs.New(errs.Conflict, "upgrade_needed",
 				"A station in this cluster runs a version that does not support tokens. Upgrade all stations first.")
@@ -64,4 +64,13 @@ func (t Tokens) Update(ctx context.Context, change func(records map[string]json.
 		}
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	// A restarted station verifies tokens against its cache file until it has a leader, so a revocation must be in that file.
+	if err := r.write(r.Revision()); err != nil {
+		r.log.Error("cannot write the registry cache; after a crash, this station would use outdated tokens until it has a leader",
+			"file", r.file, "error", err)
+	}
+	return nil
 }

@@ -1,0 +1,33 @@
+package registry_test
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/sdk/cluster/clustertest"
+)
+
+// TestTokensSurviveCrash checks that a station that crashes right after changing a token knows the change before it has a leader.
+func TestTokensSurviveCrash(t *testing.T) {
+	o := options(t, clustertest.NewMemory(), "s1")
+	r := openWith(t, o)
+	if err := r.Bootstrap(t.Context(), registry.Station{ID: "s1", Key: []byte("1"), Format: 2}, "token"); err != nil {
+		t.Fatal(err)
+	}
+	for _, record := range []json.RawMessage{json.RawMessage(`{"name":"ci"}`), nil} {
+		err := r.Tokens().Update(t.Context(), func(map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+			return map[string]json.RawMessage{"ci": record}, nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		again, err := registry.Open(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := again.Tokens().Records()["ci"]; string(got) != string(record) {
+			t.Errorf("after a crash: got the record %q, want %q", got, record)
+		}
+	}
+}
