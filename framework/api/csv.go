@@ -57,8 +57,8 @@ func (x *exchange) exportCSV(ctx context.Context, object id.Object, p args) erro
 	header["Cache-Control"] = []string{"no-store"}
 	x.headerSent = true
 	x.w.WriteHeader(http.StatusOK)
-	if x.r.Method != http.MethodHead && table.writeTo(x.w) != nil {
-		panic(http.ErrAbortHandler) // the client has disconnected
+	if x.r.Method != http.MethodHead && table.writeTo(ctx, x.w) != nil {
+		panic(http.ErrAbortHandler) // the client has disconnected, or its token is no longer valid
 	}
 	return nil
 }
@@ -83,8 +83,11 @@ func newCSVTable(q stateQuery, page query.Page) (_ *csvTable, err error) {
 	return t, err
 }
 
-func (t *csvTable) writeTo(w io.Writer) error {
+func (t *csvTable) writeTo(ctx context.Context, w io.Writer) error {
 	return t.encode(func(chunk []byte) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		_, err := w.Write(chunk)
 		return err
 	})

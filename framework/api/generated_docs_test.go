@@ -44,6 +44,7 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Tokens", docstest.Count(token.MaxTokens), "`too_many_tokens` (409)"},
 		{"Audit entries per station", docstest.Count(audit.MaxEntries), "The busiest actor loses its oldest entries"},
 		{"Console logins, and unused login links, per token", docstest.Count(token.MaxLogins), "The oldest one ends"},
+		{"Body of a login request", docstest.Size(maxLoginBody), "`too_large` (413)"},
 	})
 	large := " over " + docstest.Size(smallBody)
 	docstest.Limits(t, "transfers", []docstest.Limit{

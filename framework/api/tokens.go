@@ -15,6 +15,7 @@ import (
 const (
 	loginPath       = consolePath + "login"    // the console page that a login link opens
 	maxTokenSeconds = 100 * 365 * 24 * 60 * 60 // the longest lifetime that a request may specify
+	maxLoginBody    = 1 << 10                  // bytes; anyone can send a login request, and decoding a large one is expensive
 )
 
 // listTokens serves GET /api/tokens.
@@ -122,6 +123,7 @@ func (x *exchange) login(ctx context.Context, _ id.Object, _ args) (*apitypes.Id
 	if err := x.requireConsole(); err != nil {
 		return nil, err
 	}
+	x.r.Body = http.MaxBytesReader(nil, x.r.Body, maxLoginBody)
 	var sent apitypes.LoginRequest
 	if _, err := x.readStrictJSON("login", &sent); err != nil {
 		return nil, err
