@@ -6,9 +6,12 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -60,6 +63,10 @@ var errRefused = errors.New("refusing to order a certificate")
 // newACMESource returns a source for the listener at addr. It stops working when ctx is done.
 func newACMESource(ctx context.Context, log *slog.Logger, s *httpsSettings, addr *net.TCPAddr, hosts *hostNames) *acmeSource {
 	a := &acmeSource{serving: ctx, log: log, hosts: hosts, failures: map[string]failure{}}
+	// A power failure can leave a damaged lock file, which certmagic never removes.
+	if err := os.RemoveAll(filepath.Join(s.dataDir, "locks")); err != nil {
+		log.Warn("cannot remove the locks of earlier certificate orders", "error", err)
+	}
 	logger := newZapLogger(log)
 	cache := certmagic.NewCache(certmagic.CacheOptions{
 		Logger: logger,
@@ -178,17 +185,23 @@ func (a *acmeSource) permit(_ context.Context, name string) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	// A refusal would also discard the current certificate, so certmagic's own backoff applies while there is a valid one.
+	// A refusal would also discard the current certificate, so onEvent applies the backoff while there is a valid one.
 	if f, now := a.failures[name], time.Now(); now.Before(f.retryAt) && now.After(f.expires) {
 		return fmt.Errorf("%w: the previous order failed", errRefused)
 	}
 	return nil
 }
 
-// onEvent records the outcome of an order.
+// onEvent delays a renewal that has recently failed, and records the outcome of an order.
 func (a *acmeSource) onEvent(ctx context.Context, event string, data map[string]any) error {
 	name, _ := data["identifier"].(string)
 	switch event {
+	case "cert_obtaining": // certmagic's own backoff starts again every 5 minutes
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if f, now := a.failures[name], time.Now(); now.Before(f.retryAt) && now.Before(f.expires) {
+			return fmt.Errorf("%w: the previous renewal failed", errRefused)
+		}
 	case "cert_obtained":
 		a.log.Info("obtained a certificate", "host", name, "renewal", data["renewal"])
 		a.mu.Lock()
@@ -222,8 +235,20 @@ func (a *acmeSource) recordHandshake(name string, err error) {
 		}
 	case errors.Is(err, errRefused), errors.Is(err, context.Canceled):
 	case a.permit(a.serving, name) == nil: // clients must not be able to add arbitrary names
-		a.recordFailure(name, err, time.Time{})
+		a.recordFailure(name, errors.Join(err, a.discardDamaged(name)), time.Time{})
 	}
+}
+
+// discardDamaged deletes the stored certificate for name if its files are readable but invalid, so that the next attempt orders a
+// new one. certmagic replaces the key and the certificate separately, so a crash during a renewal can leave a pair that does not match.
+func (a *acmeSource) discardDamaged(name string) error {
+	config := a.configFor(name)
+	_, err := config.CacheManagedCertificate(a.serving, name)
+	if _, unreadable := errors.AsType[*fs.PathError](err); err == nil || unreadable || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	a.log.Warn("discarding a damaged certificate", "host", name, "error", err)
+	return config.Storage.Delete(a.serving, certmagic.StorageKeys.SiteCert(config.Issuers[0].IssuerKey(), name))
 }
 
 func (a *acmeSource) recordFailure(name string, err error, expires time.Time) {

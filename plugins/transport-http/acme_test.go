@@ -55,6 +55,20 @@ func TestFailedRenewal(t *testing.T) {
 	}
 }
 
+// TestRenewalBackoff checks that visitors cannot make the station repeat a failed renewal before the delay is over.
+func TestRenewalBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newTestSource(t, t.TempDir(), "a.example")
+		a.recordFailure("a.example", errors.New("no"), time.Now().Add(time.Hour))
+		event := map[string]any{"identifier": "a.example"}
+		early := a.onEvent(t.Context(), "cert_obtaining", event)
+		time.Sleep(minBackoff)
+		if due := a.onEvent(t.Context(), "cert_obtaining", event); early == nil || due != nil {
+			t.Errorf("got %v during the delay, and %v at its end", early, due)
+		}
+	})
+}
+
 // TestUnwritableDataFolder checks that health reports an error that occurs before the order.
 func TestUnwritableDataFolder(t *testing.T) {
 	a := newTestSource(t, os.DevNull, "a.example")

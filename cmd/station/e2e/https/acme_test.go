@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // closedPort makes one type of challenge fail, so that the other type must succeed.
@@ -241,4 +242,32 @@ func TestFailedOrder(t *testing.T) {
 	s.save("shop.example.com")
 	s.mustVisit("shop.example.com", "/")
 	s.awaitHealth("certificate", false)
+}
+
+// TestDamagedFiles checks that the station replaces the files that a crash during a renewal can leave behind.
+func TestDamagedFiles(t *testing.T) {
+	s := startAuto(t, "")
+	s.save("shop.example.com")
+	old := s.mustVisit("shop.example.com", "/")
+	s.Shutdown()
+	dir := filepath.Join(s.work, "data", "transports", "http")
+	keys, err := filepath.Glob(filepath.Join(dir, "certificates", "*", "*", "*.key"))
+	if err != nil || len(keys) != 1 {
+		t.Fatalf("found the keys %v: %v", keys, err)
+	}
+	testenv.WriteCertificate(t, filepath.Join(t.TempDir(), "unused.pem"), keys[0], "shop.example.com")
+	if err := os.WriteFile(filepath.Join(dir, "locks", "issue_cert_shop.example.com.lock"), make([]byte, 64), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	s.launch(t)
+	if _, err := s.visit("shop.example.com", "/"); err == nil {
+		t.Fatal("the station uses a key that does not match the certificate")
+	}
+	s.awaitHealth("private key does not match", true)
+	s.Shutdown() // skips the delay after a failure
+	s.launch(t)
+	if s.mustVisit("SHOP.example.com", "/") == old {
+		t.Error("the certificate was not replaced")
+	}
 }
