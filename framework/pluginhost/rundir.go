@@ -1,7 +1,6 @@
 package pluginhost
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,10 +11,12 @@ import (
 
 // runDir is a private folder for the sockets between a kernel and its plugins. The folder is in the system's temporary
 // folder because Unix socket paths are limited to about 100 bytes. The owning kernel holds a lock on a file inside it,
-// which distinguishes a folder in use from one that a killed kernel left behind.
+// which distinguishes a folder in use from one that a killed kernel left behind. It also locks the folder itself,
+// because systemd-tmpfiles would otherwise delete the sockets after some days, even with PrivateTmp.
 type runDir struct {
-	path string
-	lock *os.File
+	path   string
+	folder *os.File
+	lock   *os.File
 }
 
 const lockName = "lock"
@@ -35,18 +36,31 @@ func newRunDir(parent string) (*runDir, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Lock the file before renaming it, so that sweep never finds an unlocked lock file.
-	f, err := os.CreateTemp(path, "new-")
-	if err == nil {
-		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+	r := &runDir{path: path}
+	if err := r.acquireLocks(); err != nil {
+		r.remove()
+		return nil, err
 	}
-	if err == nil {
-		err = os.Rename(f.Name(), filepath.Join(path, lockName))
-	}
+	return r, nil
+}
+
+func (r *runDir) acquireLocks() (err error) {
+	r.folder, err = os.Open(r.path)
 	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(path))
+		return err
 	}
-	return &runDir{path: path, lock: f}, nil
+	if err := unix.Flock(int(r.folder.Fd()), unix.LOCK_SH); err != nil {
+		return err
+	}
+	// Lock the file before renaming it, so that sweep never finds an unlocked lock file.
+	r.lock, err = os.CreateTemp(r.path, "new-")
+	if err != nil {
+		return err
+	}
+	if err := unix.Flock(int(r.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		return err
+	}
+	return os.Rename(r.lock.Name(), filepath.Join(r.path, lockName))
 }
 
 // sweep removes the folders whose owner has exited. It skips a folder without a lock file, which is either still being
@@ -78,4 +92,5 @@ func sweep(parent, prefix string) {
 func (r *runDir) remove() {
 	_ = os.RemoveAll(r.path) // any leftovers are removed at the next startup
 	_ = r.lock.Close()
+	_ = r.folder.Close()
 }
