@@ -13,5 +13,6 @@ COPY --from=build /station /usr/local/bin/station
 USER 1000:1000
 WORKDIR /site
 VOLUME /site
-HEALTHCHECK CMD wget -q -O /dev/null http://127.0.0.1:8001/health/ready
+# BusyBox wget ignores no_proxy, so "-Y off" keeps the check away from an HTTP proxy.
+HEALTHCHECK CMD wget -Y off -q -O /dev/null http://127.0.0.1:8001/health/ready
 CMD ["station", "serve"]

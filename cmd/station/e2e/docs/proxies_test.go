@@ -162,7 +162,8 @@ func testCertificate(t *testing.T, folder string) (file string, trusted *tls.Con
 	return file, &tls.Config{RootCAs: roots, ServerName: "example.com"} // the name in httptest's certificate
 }
 
-// TestDeployHealthCheck checks that the health check in the Dockerfile succeeds on the operator listener only.
+// TestDeployHealthCheck checks that the health check in the Dockerfile succeeds on the operator listener only, and
+// ignores an HTTP proxy.
 func TestDeployHealthCheck(t *testing.T) {
 	testenv.Program(t, "wget")
 	s := launchDeployed(t, "127.0.0.1:8080")
@@ -173,7 +174,7 @@ func TestDeployHealthCheck(t *testing.T) {
 	}
 	for address, wantOK := range map[string]bool{s.URL: true, s.PublicURL: false} {
 		command := strings.Replace(check[1], "http://127.0.0.1:8001", address, 1)
-		out, err := exec.CommandContext(t.Context(), "sh", "-c", command).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), "env", "http_proxy=http://127.0.0.1:9", "no_proxy=", "sh", "-c", command).CombinedOutput()
 		if (err == nil) != wantOK {
 			t.Errorf("%s: got error %v, want success = %t\n%s", command, err, wantOK, out)
 		}
