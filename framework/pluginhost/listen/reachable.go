@@ -35,7 +35,7 @@ func OwnAddress(ctx context.Context) string {
 		}
 	}
 	all, err := net.InterfaceAddrs()
-	if err != nil { // the systemd unit of "station install" forbids listing interfaces
+	if err != nil { // a sandbox may forbid listing interfaces
 		return ""
 	}
 	return only(all)

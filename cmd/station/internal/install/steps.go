@@ -72,7 +72,8 @@ func createUser(ctx context.Context) error {
 	if _, err := user.LookupGroup(userName); err == nil {
 		group = "--gid=" + userName
 	}
-	_, err := output(exec.CommandContext(ctx, "useradd", "--system", group, "--home-dir", folder, "--no-create-home",
+	// After "su" on Debian, PATH does not include /usr/sbin.
+	_, err := output(exec.CommandContext(ctx, "/usr/sbin/useradd", "--system", group, "--home-dir", folder, "--no-create-home",
 		"--shell", "/usr/sbin/nologin", userName))
 	return err
 }
