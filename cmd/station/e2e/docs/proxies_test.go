@@ -174,7 +174,7 @@ func TestDeployHealthCheck(t *testing.T) {
 	}
 	for address, wantOK := range map[string]bool{s.URL: true, s.PublicURL: false} {
 		command := strings.Replace(check[1], "http://127.0.0.1:8001", address, 1)
-		out, err := exec.CommandContext(t.Context(), "env", "http_proxy=http://127.0.0.1:9", "no_proxy=", "sh", "-c", command).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), "sh", "-c", "http_proxy=http://127.0.0.1:9 no_proxy= "+command).CombinedOutput()
 		if (err == nil) != wantOK {
 			t.Errorf("%s: got error %v, want success = %t\n%s", command, err, wantOK, out)
 		}
