@@ -254,7 +254,8 @@ func (x *exchange) perform(r *route, object id.Object, station id.Station, query
 		return nil, err
 	}
 	if x.r.Method == http.MethodOptions {
-		return nil, x.options(r.methods)
+		x.options(r.methods)
+		return nil, nil
 	}
 	if !served {
 		return nil, notAllowed(x.r.Method, r.methods)

@@ -345,6 +345,9 @@ func TestOwnHostName(t *testing.T) {
 	reader := bearer(s.newToken("reader", "read", ""))
 	s.do("GET", "/api/objects", "", atDomain, "Via: 1.1 proxy", reader).wantStatus(t, 200)
 	public.do("GET", "/api/objects", "", atDomain+".", "Via: 1.1 proxy", reader).wantError(t, 403, "unknown_host")
+	if got := public.do("GET", "/api/cluster/stations", "", atDomain, reader); !strings.Contains(got.body, `"https://`+TestDomain+`"`) {
+		t.Errorf("the station does not list itself under its own name: %s", got.body)
+	}
 
 	claim := `{"code": "object.access, object.host = 'public', '` + TestDomain + `'; function GET() end"}`
 	if got := s.do("PUT", "/api/objects/new/source", claim); got.StatusCode != 422 || !strings.Contains(got.body, "own host name") {

@@ -178,7 +178,7 @@ func TestHTTP2RequestLimit(t *testing.T) {
 func TestHTTP2EventStreams(t *testing.T) {
 	withTLS(t, map[string]string{"max_connections": "1"}, slowStation, func(t *testing.T, s *tlsTransport) {
 		listen := func(c *http.ClientConn) io.Closer {
-			res, err := send(c, "/events", nil) //nolint:bodyclose // the caller closes the body
+			res, err := send(c, "/events", nil)
 			if err != nil {
 				t.Fatal(err)
 			}

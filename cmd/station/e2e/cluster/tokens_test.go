@@ -17,6 +17,8 @@ import (
 
 // TestTokensInCluster checks that a token and its console login work at once on every station, and that revoking the token ends
 // them and their streams on every station.
+//
+//nolint:bodyclose // open registers a cleanup for each response
 func TestTokensInCluster(t *testing.T) {
 	t.Parallel()
 	const domain = "station.example.com"
