@@ -111,7 +111,7 @@ func (r commandReference) describe(f *pflag.Flag) string {
 	}
 	_, usage := pflag.UnquoteUsage(f)
 	text := docstest.Inline(strings.ToUpper(usage[:1]) + strings.TrimSuffix(usage[1:], ".") + ".")
-	if !slices.Contains([]string{"", "0", "false", "[]"}, f.DefValue) {
+	if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
 		text += " The default is `" + f.DefValue + "`."
 	}
 	return text

@@ -41,7 +41,7 @@ func stateFlags() *pflag.FlagSet {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.StringArray("where", nil, "select only rows that meet this `condition`, such as 'total >= 100'; repeat to add conditions")
 	f.String("search", "", "select only rows whose values contain all of these `words`")
-	f.String("within", "", "search only these `fields`, separated by commas (default all fields)")
+	f.String("within", "", "search only these `fields`, separated by commas (default: all fields)")
 	f.String("sort", "", "sort by this `field` instead of by key")
 	f.Bool("reverse", false, "sort in descending order")
 	f.Uint("offset", 0, "skip the first `n` rows")
@@ -49,7 +49,7 @@ func stateFlags() *pflag.FlagSet {
 	f.String("by", "", "count the rows for each value of this `field`")
 	f.String("sum", "", "also add up this `field`")
 	f.String("field", "", "set only this `field` of the key's value")
-	f.String("ttl", "", "let the key expire after this `time`, such as 90s, 12h or 7d; \"never\" makes the key permanent")
+	f.String("ttl", "", "make the key expire after this `time`, such as 90s, 12h or 7d; \"never\" makes the key permanent")
 	f.AddFlagSet(flags())
 	return f
 }

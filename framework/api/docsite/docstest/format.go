@@ -59,6 +59,7 @@ var literal = regexp.MustCompile(strings.Join([]string{
 	`\["[^]]*"\]`,              // a list of strings
 	`\B--?[a-z][a-z-]*`,        // a flag
 	`\b[a-z]+://[^\s"]*[\w/]`,  // a URL
+	`\blimits\.\w+`,            // a setting in the limits block
 	`\$?\b[A-Za-z]+(_[\w*]+)+`, // an identifier with an underscore
 }, "|"))
 
