@@ -1,5 +1,5 @@
 // Shows state as a table with one column per field, and edits single fields in place.
-import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/preact.js';
+import { html, useLayoutEffect, useRef, useState } from '../lib/preact.js';
 import { fetchWithTag, object } from './api.js';
 import { flash } from './listing.js';
 import { Expiry, brief } from './format.js';
@@ -139,7 +139,7 @@ export function Table({ id, found, place, open, onOpen, onSort, onSaved }) {
   const table = useRef();
   const isEdited = useRef(false);
   const edited = useRef(); // the cell to refocus when the editor closes
-  useEffect(() => setEdit(null), [place]);
+  useLayoutEffect(() => setEdit(null), [place]); // a deferred effect could close an editor that has just opened
   useLayoutEffect(() => {
     if (edit) return;
     if (document.activeElement === document.body) edited.current?.querySelector('button')?.focus();
