@@ -135,6 +135,7 @@ func TestConsoleLogin(t *testing.T) {
 		t.Errorf("got the secret %q", got)
 	}
 	o.press("Done")
+	waitForCondition(t, o.ctx, "the dialog is gone", `!document.querySelector("dialog textarea")`) // its close event is asynchronous
 	o.press("Login link for client")
 	o.focus("Link")
 	link := evaluate[string](o, shownSecret)

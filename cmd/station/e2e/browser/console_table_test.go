@@ -85,9 +85,9 @@ func TestConsoleEditField(t *testing.T) {
 	o.keysOn("code of user:1", kb.Escape)
 	o.waitForFocus("a")
 	o.keys("\r")
-	editor := o.write("code of user:1", "12")
+	o.write("code of user:1", "12")
 	setKey(s, "shop", "user:1", row("a", "2"))
-	o.keysOn(editor, "\r")
+	o.press("Save") // with Enter, a delayed keypress event could reach the cell after the save, and reopen the editor
 	o.focus("Undo") // a notification stays open while it has focus
 	checkKey(s, "shop", "user:1", row("12", "2"))
 	o.press("Undo")
@@ -100,7 +100,7 @@ func TestConsoleEditField(t *testing.T) {
 	o.keys("\r")
 	o.keysOn(o.write("visits of user:1", "many"), "\r")
 	o.waitForText("malformed JSON")
-	editor = o.write("visits of user:1", "10")
+	editor := o.write("visits of user:1", "10")
 	setKey(s, "shop", "user:1", row("a", "3"))
 	o.keysOn(editor, "\r")
 	o.waitForText("This field changed to 3 in the meantime.")

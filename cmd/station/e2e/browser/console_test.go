@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/cdproto/log"
@@ -83,11 +84,18 @@ const focusByName = `(name => {
 	})
 })(%s)`
 
+// poll is like chromedp.Run with a timeout, because a document that is being replaced may never respond.
+func poll[T any](ctx context.Context, action chromedp.Action[T]) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	return chromedp.Run(ctx, action)
+}
+
 // focus waits for a button, link or field with the given name, and focuses it.
 func (o operator) focus(name string) {
 	o.t.Helper()
 	stationtest.Until(o.t, fmt.Sprintf("the page has %q", name), func() bool {
-		found, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool]("!!"+fmt.Sprintf(focusByName, strconv.Quote(name))))
+		found, err := poll(o.ctx, chromedp.Evaluate[bool]("!!"+fmt.Sprintf(focusByName, strconv.Quote(name))))
 		return err == nil && found
 	})
 }
@@ -110,7 +118,7 @@ func (o operator) enter(name, script string) {
 func (o operator) sendKeysUntil(name, script, event string, keys func()) {
 	o.t.Helper()
 	stationtest.Until(o.t, fmt.Sprintf("%q receives a %s event", name, event), func() bool {
-		found, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](fmt.Sprintf(`(e => {
+		found, err := poll(o.ctx, chromedp.Evaluate[bool](fmt.Sprintf(`(e => {
 			isLost = true
 			e?.addEventListener(%q, () => (isLost = false), { capture: true, once: true })
 			return !!e
@@ -119,7 +127,7 @@ func (o operator) sendKeysUntil(name, script, event string, keys func()) {
 			return false
 		}
 		keys()
-		isLost, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool]("window.isLost === true"))
+		isLost, err := poll(o.ctx, chromedp.Evaluate[bool]("window.isLost === true"))
 		return err != nil || !isLost // an error means that the keys caused a navigation
 	})
 }
@@ -167,7 +175,7 @@ func (o operator) keysOn(name, key string, held ...chromedp.Modifier) {
 func (o operator) waitForURL(address string) {
 	o.t.Helper()
 	stationtest.Until(o.t, "the address ends in "+address, func() bool {
-		at, err := chromedp.Run(o.ctx, chromedp.Location())
+		at, err := poll(o.ctx, chromedp.Location())
 		return err == nil && strings.HasSuffix(at, address)
 	})
 }

@@ -51,24 +51,43 @@ func TestTokensInCluster(t *testing.T) {
 	client := stationtest.OneShotClient()
 	open := func(m *stationtest.Member, method, path, body string, header http.Header, want int) *http.Response {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), method, m.URL+path, strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Host, r.Header = domain, header
-		response, err := client.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = response.Body.Close() }) // nothing to do if closing fails
+		var response *http.Response
+		stationtest.Until(t, "the cluster responds in time", func() bool {
+			r, err := http.NewRequestWithContext(t.Context(), method, m.URL+path, strings.NewReader(body))
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Host, r.Header = domain, header
+			began := time.Now()
+			if response, err = client.Do(r); err != nil {
+				t.Fatal(err)
+			}
+			stream := response.Body
+			t.Cleanup(func() { _ = stream.Close() }) // nothing to do if closing fails
+			// A station waits only one second for a new token to arrive.
+			gaveUp := response.StatusCode == http.StatusUnauthorized && time.Since(began) >= time.Second
+			return response.StatusCode == want || !gaveUp && response.StatusCode < http.StatusBadGateway
+		})
 		if response.StatusCode != want {
 			t.Fatalf("%s %s on %s: got %d, want %d", method, path, m.ID, response.StatusCode, want)
 		}
 		return response
 	}
 
-	result := c.Request(http.MethodPost, c.Members[1], "/api/tokens", `{"name": "ann", "can": ["call", "write"], "only": "news"}`)
-	if err := json.Unmarshal([]byte(result.Body), &created); err != nil || result.Status != http.StatusCreated {
+	// revoke succeeds also if an earlier attempt with an unknown outcome has removed the token.
+	revoke := func() bool {
+		status := c.Request(http.MethodDelete, c.Members[1], "/api/tokens/ann", "").Status
+		return status == http.StatusOK || status == http.StatusNotFound
+	}
+	var result stationtest.Result
+	stationtest.Until(t, "the token is created", func() bool {
+		result = c.Request(http.MethodPost, c.Members[1], "/api/tokens", `{"name": "ann", "can": ["call", "write"], "only": "news"}`)
+		if result.Status == http.StatusConflict { // an attempt that timed out has created it
+			revoke()
+		}
+		return result.Status == http.StatusCreated
+	})
+	if err := json.Unmarshal([]byte(result.Body), &created); err != nil {
 		t.Fatalf("creating a token: %d %s", result.Status, result.Body)
 	}
 	bearer := http.Header{"Authorization": {"Bearer " + created.Secret}}
@@ -86,9 +105,7 @@ func TestTokensInCluster(t *testing.T) {
 			open(m, http.MethodGet, "/api/changes?logs=true", "", session, http.StatusOK))
 	}
 
-	if result := c.Request(http.MethodDelete, c.Members[1], "/api/tokens/ann", ""); result.Status != http.StatusOK {
-		t.Fatalf("revoking the token: %d %s", result.Status, result.Body)
-	}
+	stationtest.Until(t, "the token is revoked", revoke)
 	revoked := time.Now()
 	for _, stream := range streams {
 		timer := time.AfterFunc(stationtest.Patience, func() { _ = stream.Body.Close() }) // interrupts the read

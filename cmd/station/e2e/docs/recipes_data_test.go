@@ -79,7 +79,12 @@ func (v inventory) upload(text string) stationtest.Response {
 		v.t.Fatal(err)
 	}
 	header := map[string]string{"Cookie": v.cookie, "Content-Type": form.FormDataContentType()}
-	return stationtest.Send(v.t, stationtest.LoopbackClient(), "POST", v.site+"/items.csv", body.String(), header)
+	var r stationtest.Response
+	stationtest.Until(v.t, "the import finishes within the time limit", func() bool {
+		r = stationtest.Send(v.t, stationtest.LoopbackClient(), "POST", v.site+"/items.csv", body.String(), header)
+		return r.Status != http.StatusGatewayTimeout // a call that times out is rolled back
+	})
+	return r
 }
 
 var (

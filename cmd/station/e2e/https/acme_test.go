@@ -16,6 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -97,15 +98,16 @@ func (s *autoStation) visit(host, path string) (serial string, err error) {
 	return res.TLS.PeerCertificates[0].SerialNumber.String(), nil
 }
 
-// mustVisit is like visit, but fails the test on error. It retries once the station has a certificate, because a handshake
+// mustVisit is like visit, but fails the test on error. It retries after a slow failure, because a handshake
 // gives up on an order that an overloaded machine has slowed down.
 func (s *autoStation) mustVisit(host, path string) (serial string) {
 	s.T.Helper()
-	serial, err := s.visit(host, path)
-	if err != nil && !strings.Contains(s.Logs.String(), "cannot obtain") {
-		stationtest.Until(s.T, "the order completes", func() bool { return strings.Contains(s.Logs.String(), "obtained a certificate") })
+	var err error
+	stationtest.Until(s.T, "the order completes", func() bool {
+		began := time.Now()
 		serial, err = s.visit(host, path)
-	}
+		return err == nil || time.Since(began) < 5*time.Second
+	})
 	if err != nil {
 		s.T.Fatalf("%s: %v", host, err)
 	}

@@ -32,8 +32,11 @@ func TestInstall(t *testing.T) {
 		})
 		return
 	}
-	if out, err := exec.Command("unshare", "--mount", "--net", "--pid", "--fork", "true").CombinedOutput(); err != nil {
-		t.Skipf("this test needs root on Linux, with permission to create namespaces: %v %s", err, out)
+	const mounts = `mount -t tmpfs tmpfs /run && mkdir /run/upper /run/work &&
+		mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work /etc`
+	probe := exec.Command("unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "sh", "-c", mounts)
+	if out, err := probe.CombinedOutput(); err != nil {
+		t.Skipf("this test needs root on Linux, with permission to create namespaces and overlay mounts: %v %s", err, out)
 	}
 	for _, name := range []string{"curl", "ip", "openssl", "setpriv", "systemd-analyze", "useradd"} {
 		testenv.Program(t, name)
