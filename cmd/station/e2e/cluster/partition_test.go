@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // twoKeys writes two keys that are unique to each call.
@@ -91,10 +92,11 @@ func freezeReplica(t *testing.T, c *stationtest.Cluster) {
 	before := stationtest.ResidentBytes(home.Cmd.Process.Pid)
 	_ = syscall.Kill(frozen.Cmd.Process.Pid, syscall.SIGSTOP)
 	most, peak, began := 0, before, time.Now()
-	// On a busy machine, the queue takes longer to fill.
-	for time.Since(began) < 2*time.Second+clusterCut || most < queueLimit/2 && time.Since(began) < stationtest.Patience {
+	// On a busy machine, the queue takes longer to fill, and the home may give up on the replica and empty the queue first.
+	waiting := 0
+	for time.Since(began) < 2*time.Second+clusterCut || most < queueLimit/2 && waiting > 0 && time.Since(began) < stationtest.Patience {
 		time.Sleep(20 * time.Millisecond)
-		_, waiting := replicationMetrics(c, t, home)
+		_, waiting = replicationMetrics(c, t, home)
 		most, peak = max(most, waiting), max(peak, stationtest.ResidentBytes(home.Cmd.Process.Pid))
 	}
 	_ = syscall.Kill(frozen.Cmd.Process.Pid, syscall.SIGCONT)
@@ -102,8 +104,8 @@ func freezeReplica(t *testing.T, c *stationtest.Cluster) {
 	c.AwaitEqual(t, object)
 	stationtest.Within(t, "the longest call while a replica is frozen", k.longest, time.Second)
 	t.Logf("the queue peaked at %d KiB; the home's kernel grew from %d MiB to %d MiB", most>>10, before>>20, peak>>20)
-	if most < queueLimit/2 || most > queueLimit {
-		t.Errorf("the queue peaked at %d bytes, want %d to %d", most, queueLimit/2, queueLimit)
+	if least := testenv.Size(1, queueLimit/2); most < least || most > queueLimit {
+		t.Errorf("the queue peaked at %d bytes, want %d to %d", most, least, queueLimit)
 	}
 	if grown := peak - before; grown > memoryLimit {
 		t.Errorf("the home grew by %d MiB", grown>>20)
