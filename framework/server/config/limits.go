@@ -79,7 +79,7 @@ var limitSettings = plugin.Schema{
 	{
 		Name: "listeners", Type: plugin.Integer, Default: strconv.Itoa(events.DefaultLimits().Total), Min: 1, Max: 500_000,
 		Doc: "The maximum number of clients that receive live updates at the same time. " +
-			"The station never allows more than a quarter of its open file limit (ulimit -n).",
+			"The station never allows more than a quarter of its open file limit (ulimit -Hn).",
 	},
 	{
 		Name: "listeners_per_client", Type: plugin.Integer, Default: strconv.Itoa(events.DefaultLimits().PerClient), Min: 1, Max: 500_000,

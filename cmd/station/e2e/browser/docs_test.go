@@ -15,9 +15,9 @@ import (
 func TestDocsInBrowser(t *testing.T) {
 	v := newVisitor(t)
 	s := stationtest.LaunchIn(t, t.TempDir())
-	v.open(s.URL + "/console/")
+	v.open(s.URL + "/console/account") // on a phone, this page has the link
 	v.waitForText("Docs")
-	do(t, v.ctx, chromedp.Evaluate[chromedp.Void](`document.querySelector("a.docs").click()`))
+	do(t, v.ctx, chromedp.Evaluate[chromedp.Void](`document.querySelector('[aria-label="More pages"] a[href="/console/docs/"]').click()`))
 	v.waitForText("Getting started")
 	v.checkAccessibility()
 
