@@ -123,9 +123,11 @@ func TestStorageFails(t *testing.T) {
 		if n := strings.Count(log.String(), "actor=ann"); n != 10 {
 			t.Errorf("logged %d entries, want 10:\n%s", n, log)
 		}
+		trail.mu.Lock()
 		if n := len(trail.next.changes); n != 4 {
 			t.Errorf("%d changes are waiting, want three entries and one deletion", n)
 		}
+		trail.mu.Unlock()
 		m.fail(nil)
 		time.Sleep(2 * retryInterval)
 		if got := stored(t, m); got != "7 8 9" || trail.Err() != nil {

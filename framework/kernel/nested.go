@@ -114,13 +114,13 @@ const remoteDeadlockTime = time.Second
 
 // suspectsDeadlock waits for a queued nested call that came from another station. If, after remoteDeadlockTime, the
 // object is itself waiting for another station, the method withdraws the call and returns true.
-func (o *object) suspectsDeadlock(t *task) bool {
+func (o *object) suspectsDeadlock(t *task, due time.Time) bool {
 	if t.call == nil || len(t.call.Chain) == 0 || t.caller != nil {
 		return false
 	}
 	for {
 		look := time.Now().Add(remoteDeadlockTime)
-		if look.After(t.deadline) || waitUntil(t.ctx, look, t.ended) == nil || t.ctx.Err() != nil {
+		if look.After(due) || waitUntil(t.ctx, look, t.ended) == nil || t.ctx.Err() != nil {
 			return false
 		}
 		if o.awaitsRemote() {

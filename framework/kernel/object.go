@@ -112,7 +112,7 @@ func (o *object) do(t *task) error {
 // avoids waking another goroutine.
 func (o *object) attempt(t *task, afterLoad bool) error {
 	t.object = o
-	due := t.deadline // t.deadline changes if the call is rerun
+	due := t.deadline // once the task is queued, the worker may change t.deadline
 	source, free, err := o.link(t)
 	if afterLoad {
 		o.leaveLoad()
@@ -129,7 +129,7 @@ func (o *object) attempt(t *task, afterLoad bool) error {
 		o.runAlone(t, source)
 		return t.outcome(t.awaitDurable())
 	}
-	if o.suspectsDeadlock(t) {
+	if o.suspectsDeadlock(t, due) {
 		return errs.New(errs.Loop, "call_deadlock",
 			"The call was rejected to avoid a deadlock: %q is waiting for another station, which may be waiting for this call.", o.id)
 	}

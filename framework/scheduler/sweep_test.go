@@ -61,9 +61,11 @@ func TestSweep(t *testing.T) {
 		r = m.start("a")
 		time.Sleep(23 * time.Hour)
 		synctest.Wait()
+		r.mu.Lock()
 		if len(r.loaded) > 0 {
 			t.Error("the object was loaded before its next sweep")
 		}
+		r.mu.Unlock()
 		time.Sleep(time.Hour)
 		if due := wantStored(1); due != 0 {
 			t.Errorf("the object is still due at %v", time.UnixMicro(int64(due)))
