@@ -9,6 +9,7 @@ import (
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/query"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -150,6 +151,9 @@ func (t Tx) Audit(message string, fields map[string]any) error {
 
 // Jobs returns the object's jobs. Do not modify the jobs while iterating over them.
 func (t Tx) Jobs() jobs.Table { return t.tx.live().state.Jobs() }
+
+// Markers returns the object's migration markers.
+func (t Tx) Markers() migration.Table { return t.tx.live().state.Markers() }
 
 // PutJob stores a job under the job's key. The write is exempt from the size limits, so that a full object can still run its jobs.
 func (t Tx) PutJob(j *jobs.Job) { t.tx.putJob(j) }

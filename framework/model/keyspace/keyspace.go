@@ -7,6 +7,7 @@
 //	Reserved + due time    waiting jobs (see package jobs)
 //	Reserved + "failed "   permanently failed jobs
 //	EmailCounts            the number of recent email recipients
+//	Migration + name       the marker of a migration (see package migration)
 //	Expiry + key           the expiration time of a key
 package keyspace
 
@@ -23,6 +24,8 @@ const (
 	JobsEnd = Reserved + "g"
 	// EmailCounts is the key that holds an object's recipient counts, one per minute, keyed by Unix time in minutes.
 	EmailCounts = Reserved + "mails"
+	// Migration is the prefix of the migration markers. The rest of such a key is the migration's name.
+	Migration = Reserved + "migration "
 	// Expiry is the prefix of the keys that hold expiration times. The rest of such a key is the key that expires.
 	Expiry = Reserved + "~"
 	// Last is a valid key that sorts after the reserved keys in use, so a storage.StateQuery that starts after Last skips them.
@@ -43,3 +46,6 @@ func IsReserved(key string) bool { return strings.HasPrefix(key, Reserved) }
 
 // IsJob reports whether a key is in the range of the jobs.
 func IsJob(key string) bool { return IsReserved(key) && key < JobsEnd }
+
+// IsMigration reports whether a key is in the range of the migration markers.
+func IsMigration(key string) bool { return strings.HasPrefix(key, Migration) }

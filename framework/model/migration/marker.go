@@ -1,0 +1,74 @@
+// Package migration defines the markers that record which of an object's migrations have run, and the rules that depend on
+// the markers. It does no I/O. Package migrate runs the migrations.
+package migration
+
+import (
+	"encoding/json"
+	"iter"
+	"strings"
+
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// Marker records how far a migration has run. It is stored under a reserved state key, and each batch of the migration commits
+// together with the new marker. A migration that has committed nothing has no marker.
+type Marker struct {
+	Name    string          `json:"-"`
+	Done    bool            `json:"done,omitzero"`
+	Cursor  json.RawMessage `json:"cursor,omitzero"` // the argument of the next batch, as canonical JSON; nil if Done
+	Batches int             `json:"batches"`         // number of committed batches
+}
+
+// Key returns the state key of a migration's marker.
+func Key(name string) string { return keyspace.Migration + name }
+
+// NameOf returns the name of the migration whose marker is stored under key. ok is false for all other keys.
+func NameOf(key string) (name string, ok bool) { return strings.CutPrefix(key, keyspace.Migration) }
+
+// Value returns the value to store under the marker's key.
+func (m Marker) Value() []byte {
+	value, err := json.Marshal(m)
+	if err != nil {
+		panic(err) // the cursor is valid JSON
+	}
+	return value
+}
+
+// Parse decodes the marker that is stored under key. It returns errs.Corrupt if the value is not a marker.
+func Parse(key string, value []byte) (Marker, error) {
+	name, _ := NameOf(key)
+	m := Marker{Name: name}
+	err := json.Unmarshal(value, &m)
+	if err != nil || m.Done == (m.Cursor != nil) {
+		return Marker{Name: name}, errs.New(errs.Corrupt, "",
+			"The marker of the migration %q is damaged. Restore the object from a backup.", name)
+	}
+	return m, nil
+}
+
+// Table yields the keys and values of an object's markers in key order.
+type Table iter.Seq2[string, []byte]
+
+// All returns the markers, sorted by name. It returns the same errors as Parse.
+func (t Table) All() (all []Marker, err error) {
+	for key, value := range t {
+		m, err := Parse(key, value)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, m)
+	}
+	return all, nil
+}
+
+// requestPrefix is reserved: the API replaces a client's request ID that starts with it.
+const requestPrefix = "migration."
+
+// RequestID returns the request ID of a migration's commits and log entries. All batches have the same ID.
+func RequestID(name string) string { return requestPrefix + name }
+
+// OfRequest returns the name of the migration that a request ID belongs to. ok is false for all other IDs.
+func OfRequest(requestID string) (name string, ok bool) {
+	return strings.CutPrefix(requestID, requestPrefix)
+}
