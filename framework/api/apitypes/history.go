@@ -1,0 +1,83 @@
+package apitypes
+
+import "github.com/dbbasic/station/sdk/id"
+
+// HistoryPage is a page of the changes to an object's state, newest first.
+type HistoryPage struct {
+	OK
+	ObjectID   id.Object       `json:"object_id"`
+	Changes    []HistoryChange `json:"changes"`
+	Count      int             `json:"count"`              // changes on this page
+	BeginsAt   Time            `json:"begins_at,omitzero"` // earlier changes are not in the history; omitted if none are missing
+	NextCursor string          `json:"next_cursor,omitzero"`
+}
+
+// HistoryChange is a recorded change to a key.
+type HistoryChange struct {
+	Timestamp Time   `json:"timestamp"`
+	Key       string `json:"key"`
+	Before    Value  `json:"before,omitzero"` // omitted if the change created the key
+	After     Value  `json:"after,omitzero"`  // omitted if the change deleted the key
+	RequestID string `json:"request_id,omitzero"`
+	Version   uint64 `json:"version,omitzero"` // the script version that made the change
+	Actor     string `json:"actor,omitzero"`   // the operator who made the change
+	Thinned   bool   `json:"thinned,omitzero"` // "after" includes later changes that have no entry of their own
+}
+
+// HistoryErased confirms that the earlier values of some keys were erased.
+type HistoryErased struct {
+	ObjectConfirmation
+	Erased int `json:"erased"` // number of history entries
+}
+
+// RevertPlan describes what an undo or a restore changes. The counts cover all keys, and the two lists hold one page of them.
+type RevertPlan struct {
+	Changed     int `json:"changed"`     // keys that change, including those that are deleted
+	Deleted     int `json:"deleted"`     // keys that are deleted
+	Conflicting int `json:"conflicting"` // keys that stay as they are because of a conflict
+
+	Changes   []RevertedKey `json:"changes"`
+	Conflicts []RevertedKey `json:"conflicts"`
+
+	Migrations  []CrossedMigration `json:"migrations,omitzero"`
+	CodeVersion uint64             `json:"code_version,omitzero"` // with_code: the version to roll back to, unless its code is live
+	Warnings    []RevertWarning    `json:"warnings"`              // show all of them before asking for confirmation
+}
+
+// RevertedKey is a key that an undo or a restore changes, or cannot change.
+type RevertedKey struct {
+	Key     string `json:"key"`
+	Current Value  `json:"current,omitzero"` // omitted if the key does not exist
+	Target  Value  `json:"target,omitzero"`  // the value to store, which a conflict prevents; omitted if the key is to be deleted
+	Note    string `json:"note,omitzero"`    // human-readable: the reason for a conflict, or why the target is not exact
+}
+
+// CrossedMigration is a migration that ran during or after the reverted changes.
+type CrossedMigration struct {
+	Name     string `json:"name"`
+	Restored bool   `json:"restored"` // its marker is restored together with the data
+}
+
+// RevertWarning describes a way in which an undo or a restore falls short of what the user might expect.
+type RevertWarning struct {
+	Code    string `json:"code"`    // machine-readable
+	Message string `json:"message"` // human-readable
+}
+
+// RevertPreview is the preview of an undo or a restore.
+type RevertPreview struct {
+	OK
+	ObjectID id.Object `json:"object_id"`
+	RevertPlan
+	Preview    string `json:"preview"` // send this as the parameter "preview" to apply what this preview shows, and nothing else
+	NextCursor string `json:"next_cursor,omitzero"`
+}
+
+// Reverted confirms an undo or a restore.
+type Reverted struct {
+	ObjectConfirmation
+	RevertPlan
+	RequestID    string   `json:"request_id"`              // identifies the changes in the history
+	NewVersionID uint64   `json:"new_version_id,omitzero"` // with_code: the version that the rollback created
+	Reverse      []string `json:"reverse"`                 // the commands that reverse the operation, in order; empty if there are none
+}
