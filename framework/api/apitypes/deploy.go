@@ -1,0 +1,166 @@
+package apitypes
+
+import "github.com/dbbasic/station/sdk/id"
+
+// DeployRequest describes a release. A client sends it twice: first to get a DeployPlan, and then, with PlanID, to apply that plan.
+// Paths are slash-separated and relative to the scripts folder.
+type DeployRequest struct {
+	// Files holds the contents of the project's scripts, modules and embedded files by path. Omit it for an undo.
+	Files map[string]string `json:"files,omitzero"`
+	// Pulled holds the hashes that the client last fetched with a SourceTree, by path. An empty hash stands for a path in
+	// SourceTree.Removed. A server change that is listed here is not a conflict.
+	Pulled map[string]string `json:"pulled,omitzero"`
+
+	Undo  bool `json:"undo,omitzero"`  // restore the sources from before the newest deployment that has not been undone
+	Prune bool `json:"prune,omitzero"` // take sources out of service that were deployed earlier but are not in Files
+	Force bool `json:"force,omitzero"` // overwrite conflicts, and let an undo go back past a migration
+
+	Message string `json:"message,omitzero"` // at most 1,024 bytes
+	Commit  string `json:"commit,omitzero"`  // the git commit; at most 128 bytes
+
+	// PlanID is the ID of the plan that the user confirmed. The deployment is refused if the plan is no longer the same.
+	// Without it, the station applies whatever plan results from the request.
+	PlanID string `json:"plan_id,omitzero"`
+}
+
+// DeployPlan reports what a deployment would change, and the results of its checks. The request succeeds even if checks fail.
+type DeployPlan struct {
+	OK
+	PlanID string `json:"plan_id"`
+	// Ready reports whether the plan can be applied: it has no problems, and Force is set or not needed.
+	Ready   bool   `json:"ready"`
+	Changed bool   `json:"changed"`         // false if every source is unchanged
+	Undoes  uint64 `json:"undoes,omitzero"` // the deployment that an undo reverses
+
+	Changes   []DeployChange   `json:"changes"`   // sorted by path; includes unchanged sources
+	Conflicts []DeployConflict `json:"conflicts"` // listed even with Force
+	Problems  []DeployProblem  `json:"problems"`
+	Prunable  []string         `json:"prunable"` // without Prune: the paths that Prune would take out of service
+
+	// Tests and migrations run only if every script loads and no conflict stops the deployment. An undo runs no tests.
+	TestsPassed  int `json:"tests_passed"`
+	TestsFailed  int `json:"tests_failed"` // each of them is in Problems
+	TestsSkipped int `json:"tests_skipped"`
+}
+
+// The values of DeployChange.Action.
+const (
+	DeployCreate    = "create"
+	DeployUpdate    = "update"
+	DeployRelink    = "relink" // the object's own files are unchanged, but one of its modules changes
+	DeployPrune     = "prune"  // the source is taken out of service; an object keeps its data
+	DeployUnchanged = "unchanged"
+)
+
+// DeployChange is the effect of a deployment on one object or module.
+type DeployChange struct {
+	ObjectID id.Object `json:"object_id"` // for a module, the ID under which its versions are stored
+	Path     string    `json:"path"`
+	Module   bool      `json:"module,omitzero"`
+	Action   string    `json:"action"`         // create, update, relink, prune or unchanged
+	Before   uint64    `json:"version_before"` // 0 if the source was not in service
+	After    uint64    `json:"version_after"`  // 0 if the source is pruned
+
+	// The remaining fields are set only in a plan.
+	Files      []string          `json:"files,omitzero"`      // update: paths of the script and embedded files that differ
+	Uses       []string          `json:"uses,omitzero"`       // paths of the changed modules that the object uses
+	Hosts      []string          `json:"hosts,omitzero"`      // the host names that the new version declares
+	Migrations []DeployMigration `json:"migrations,omitzero"` // pending migrations, in order
+	// PastMigrations names the migrations that an undo goes back past. They are not reversed, so the undo needs Force.
+	PastMigrations []string `json:"past_migrations,omitzero"`
+}
+
+// DeployMigration is the dry run of a pending migration. If the dry run fails, the error is in DeployPlan.Problems.
+type DeployMigration struct {
+	Name     string `json:"name"`
+	Steps    int    `json:"steps"`    // transactions that the dry run completed
+	Finished bool   `json:"finished"` // false if the dry run failed, reached a limit, or stopped before this migration
+}
+
+// DeployConflict is a file that was changed on the server since the last deployment, and that the deployment would overwrite.
+type DeployConflict struct {
+	ObjectID  id.Object `json:"object_id"`
+	Path      string    `json:"path"`
+	Removed   bool      `json:"removed,omitzero"` // the file was removed from the server; the fields below are omitted
+	Author    string    `json:"author,omitzero"`  // "station" for an edit in the server's scripts folder
+	Timestamp Time      `json:"timestamp,omitzero"`
+	VersionID uint64    `json:"version_id,omitzero"`
+}
+
+// The values of DeployProblem.Check.
+const (
+	CheckLoad      = "load"
+	CheckTest      = "test"
+	CheckMigration = "migration"
+)
+
+// DeployProblem is a failed check.
+type DeployProblem struct {
+	Check    string    `json:"check"` // load, test or migration
+	ObjectID id.Object `json:"object_id"`
+	Path     string    `json:"path"`          // the file that Line refers to: the script or one of its modules
+	Line     int       `json:"line,omitzero"` // omitted if unknown
+	Name     string    `json:"name,omitzero"` // the test or migration
+	Message  string    `json:"message"`
+}
+
+// Deployed confirms that a release is live. Its migrations might still be running.
+type Deployed struct {
+	Confirmation
+	Deployment *Deployment `json:"deployment,omitzero"` // omitted if nothing changed, in which case no deployment is recorded
+}
+
+// Deployment is the record of a deployment.
+type Deployment struct {
+	DeploymentID uint64         `json:"deployment_id"` // starts at 1
+	Timestamp    Time           `json:"timestamp"`
+	Author       string         `json:"author"`
+	Message      string         `json:"message"`
+	Commit       string         `json:"commit,omitzero"`
+	Undoes       uint64         `json:"undoes,omitzero"`     // the deployment that this one reversed
+	UndoneBy     uint64         `json:"undone_by,omitzero"`  // the deployment that reversed this one
+	Unfinished   bool           `json:"unfinished,omitzero"` // the station is still switching objects to this release
+	Changes      []DeployChange `json:"changes"`             // sorted by path; without unchanged sources
+}
+
+// DeploymentList is a page of deployments, newest first.
+type DeploymentList struct {
+	OK
+	Deployments []Deployment `json:"deployments"`
+	Count       int          `json:"count"` // deployments on this page
+	NextCursor  string       `json:"next_cursor,omitzero"`
+}
+
+// DeploymentResponse holds one deployment.
+type DeploymentResponse struct {
+	OK
+	Deployment Deployment `json:"deployment"`
+}
+
+// SourceTree holds the scripts, modules and embedded files that are in service.
+type SourceTree struct {
+	OK
+	Files   []SourceFile `json:"files"`   // sorted by path
+	Removed []string     `json:"removed"` // paths of the scripts and modules that were deployed, and then removed on the server
+}
+
+// SourceFile is a file in a SourceTree.
+type SourceFile struct {
+	Path     string    `json:"path"` // relative to the scripts folder
+	ObjectID id.Object `json:"object_id"`
+	Content  string    `json:"content"`
+	Hash     string    `json:"hash"`     // of Content
+	Deployed bool      `json:"deployed"` // a deployment has included the object or module
+}
+
+// DeployedFiles lists the static files that deployments have uploaded, so that a client deletes no other files. The station only
+// stores the list. In a request, each object's list replaces the stored one, and an empty list removes it.
+type DeployedFiles struct {
+	Objects map[id.Object]map[string]string `json:"objects"` // file hashes by object ID and file name
+}
+
+// DeployedFilesResponse holds the lists of all objects.
+type DeployedFilesResponse struct {
+	OK
+	DeployedFiles
+}
