@@ -32,12 +32,10 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 	if err != nil {
 		return nil, err
 	}
-	if err := x.acquire(uploadSlots, 1); err != nil {
+	t, err := x.openFolderTar()
+	if err != nil {
 		return nil, err
 	}
-	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, x.Kernel.Limits.Files+tarOverhead)
-	t := folderTar{body: x.body()}
-	t.Reader = tar.NewReader(io.MultiReader(t.body, unexpectedEOF{}))
 	stored, deleted, err := x.storeFolder(ctx, f, t.next)
 	if err = cmp.Or(t.body.err, err); err != nil { // prefer the read error, which explains why the archive is malformed
 		return nil, err
@@ -66,6 +64,17 @@ type folderTar struct {
 
 	skipped      int // number of hidden files
 	firstSkipped string
+}
+
+// openFolderTar takes an upload slot, and returns a reader for the request's body.
+func (x *exchange) openFolderTar() (*folderTar, error) {
+	if err := x.acquire(uploadSlots, 1); err != nil {
+		return nil, err
+	}
+	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, x.Kernel.Limits.Files+tarOverhead)
+	t := &folderTar{body: x.body()}
+	t.Reader = tar.NewReader(io.MultiReader(t.body, unexpectedEOF{}))
+	return t, nil
 }
 
 // next advances to the next file. After the last file, it drains the body and returns io.EOF.

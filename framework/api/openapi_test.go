@@ -144,6 +144,9 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "DELETE "+shop+"/files/a.json", "")
 		archive := s.do("GET", shop+"/export", "").body
 		c.check(200, "PUT "+shop+"/files?prefix=backup/", archive)
+		c.check(200, "POST "+shop+"/static", archive)
+		c.check(200, "GET "+shop+"/static", "")
+		c.check(200, "POST "+shop+"/static/delete", `{"names":["a.json"]}`)
 		c.check(200, "PUT /api/objects/copy/import", archive)
 		c.on(open(t)).check(200, "PUT "+shop+"/import", archive)
 		c.on(open(t, "lib/util.lua", "return {1}")).check(200, "PUT "+shop+"/import", archive)

@@ -61,18 +61,25 @@ func (e Editor) PutFolder(
 			}
 			deleted++
 		}
-		for _, file := range files {
-			upload := storage.Upload{ID: file.Upload, Size: file.Size, Hash: file.Hash}
-			if _, err := tx.PutFile(ctx, file.Name, file.Type, upload); err != nil {
-				return err
-			}
+		if err := putFiles(ctx, tx, files); err != nil {
+			return err
 		}
 		return tx.Audit("folder uploaded", map[string]any{"name": f.Folder, "files": len(files), "deleted": deleted})
 	})
 	return deleted, err
 }
 
-// DiscardFiles removes the uploads of files that will not be passed to PutFolder.
+func putFiles(ctx context.Context, tx kernel.Tx, files []storage.FileChange) error {
+	for _, file := range files {
+		upload := storage.Upload{ID: file.Upload, Size: file.Size, Hash: file.Hash}
+		if _, err := tx.PutFile(ctx, file.Name, file.Type, upload); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// DiscardFiles removes the uploads of files that will not be passed to PutFolder or PutStatic.
 func (e Editor) DiscardFiles(object id.Object, files []storage.FileChange) {
 	e.Kernel.DiscardUploads(object, uploadsOf(files))
 }

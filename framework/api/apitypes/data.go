@@ -176,6 +176,17 @@ type FolderStored struct {
 	Skipped int    `json:"skipped,omitzero"` // number of hidden files skipped
 }
 
+// DeleteStaticRequest is a request to delete static files, which are the files that "station deploy" uploaded.
+type DeleteStaticRequest struct {
+	Names []string `json:"names"` // names of other files are ignored
+}
+
+// StaticChanged confirms that static files were stored or deleted.
+type StaticChanged struct {
+	ObjectConfirmation
+	Count int `json:"count"` // number of files stored or deleted
+}
+
 // LogPage is a page of one object's log, or of the logs of all objects.
 type LogPage struct {
 	OK

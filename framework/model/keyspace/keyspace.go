@@ -8,6 +8,7 @@
 //	Reserved + "failed "   permanently failed jobs
 //	EmailCounts            the number of recent email recipients
 //	Migration + name       the marker of a migration (see package migration)
+//	Static + file name     the hash of a file that "station deploy" uploaded
 //	Expiry + key           the expiration time of a key
 package keyspace
 
@@ -26,6 +27,8 @@ const (
 	EmailCounts = Reserved + "mails"
 	// Migration is the prefix of the migration markers. The rest of such a key is the migration's name.
 	Migration = Reserved + "migration "
+	// Static is the prefix of the keys that mark static files (see package dataedit). The rest of such a key is the file's name.
+	Static = Reserved + "static "
 	// Expiry is the prefix of the keys that hold expiration times. The rest of such a key is the key that expires.
 	Expiry = Reserved + "~"
 	// Last is a valid key that sorts after the reserved keys in use, so a storage.StateQuery that starts after Last skips them.
