@@ -3,11 +3,15 @@ package cli
 import (
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"time"
 )
 
-// Progress shows a progress line on a terminal. It prints nothing to other writers.
+// barWidth is the width of a progress bar in characters.
+const barWidth = 20
+
+// Progress shows a progress line on a terminal, with a bar if the total is known. It prints nothing to other writers.
 type Progress struct {
 	label string
 	total int64 // 0 if unknown
@@ -44,7 +48,8 @@ func (p *Progress) Set(done int64) {
 	p.shown = time.Now()
 	amount := fmt.Sprintf("%d MiB", done>>20)
 	if p.total > 0 {
-		amount = fmt.Sprintf("%d%%", 100*done/p.total)
+		filled := int(barWidth * min(max(done, 0), p.total) / p.total)
+		amount = fmt.Sprintf("[%-*s] %3d%%", barWidth, strings.Repeat("=", filled), 100*done/p.total)
 	}
 	fmt.Fprintf(p.to, "\r\x1b[K%s %s", amount, p.label)
 }
