@@ -90,14 +90,10 @@ func (o *Manager) deleteModule(ctx context.Context, at location, ifMatch string)
 		err = otherVersion(at.object, info)
 	}
 	if err == nil {
-		err = o.withdraw(ctx, at, info)
-	}
-	if err == nil {
-		err = o.removeSeen(ctx, at, info)
+		err = o.takeOut(ctx, at)
 	}
 	if err == nil {
 		o.modules.edited = true
-		o.remove(at)
 	}
 	return err
 }

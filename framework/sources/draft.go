@@ -47,7 +47,15 @@ func (o *Manager) drafted(path string, source []byte) *Script {
 	s := o.script(path, source)
 	o.linking.RUnlock()
 	_, shared := luahost.Embeds(source)
-	for _, path := range o.lacking(shared) {
+	s.modules = maps.Clone(s.modules)
+	maps.Copy(s.modules, o.peekShared(shared))
+	return s
+}
+
+// peekShared reads those of the given embedded files in lib/ that are not in service yet.
+func (o *Manager) peekShared(paths []string) luahost.Modules {
+	all := luahost.Modules{}
+	for _, path := range o.lacking(paths) {
 		text, err := o.Folder.Peek(path)
 		module := luahost.CompileModule(text.Module, text.Text)
 		switch {
@@ -56,8 +64,7 @@ func (o *Manager) drafted(path string, source []byte) *Script {
 		case len(text.Text) == 0: // the file is being written
 			continue
 		}
-		s.modules = maps.Clone(s.modules)
-		s.modules[strings.TrimPrefix(path, "lib/")] = module
+		all[strings.TrimPrefix(path, "lib/")] = module
 	}
-	return s
+	return all
 }

@@ -46,6 +46,10 @@ type Options struct {
 	// AwaitPeers waits briefly until all stations run a version of an object. Version 0 means that the object is deleted.
 	AwaitPeers func(ctx context.Context, object id.Object, version uint64)
 
+	// Unfinished, if not nil, reports whether a call to Apply was interrupted on any station and will be repeated. Until then,
+	// objects are not updated to changed modules, because their own scripts might be about to change too.
+	Unfinished func(ctx context.Context) bool
+
 	// Changes, if not nil, is notified when an object is saved or deleted.
 	Changes *changefeed.Feed
 	// FileChanged, if not nil, is called when a change to a script file has put a version into service. Version 0 means that the
@@ -71,6 +75,8 @@ type Manager struct {
 	began         time.Time                        // when startup finished
 	joined        bool                             // the station started in a cluster without any local objects
 
+	switching sync.Mutex // held from a change of modules until the objects have switched to them; acquired before linking
+
 	linking sync.RWMutex // held for writing while a module changes; acquired before the locks field
 	locks   locks        // held while an object's source changes
 	modules modules      // guarded by linking
@@ -89,6 +95,9 @@ type Manager struct {
 func New(o Options) *Manager {
 	if o.AwaitPeers == nil {
 		o.AwaitPeers = func(context.Context, id.Object, uint64) {}
+	}
+	if o.Unfinished == nil {
+		o.Unfinished = func(context.Context) bool { return false }
 	}
 	if o.FileChanged == nil {
 		o.FileChanged = func(id.Object, string, uint64) {}
@@ -156,12 +165,12 @@ func (o *Manager) list(at location, version uint64, hash string, uses []storage.
 	o.Changes.Touch(at.object)
 }
 
-// mentions reports whether a word occurs in a script or in one of the script's modules. If the word does not occur, the
+// mentions reports whether a word might occur in a script or in one of the script's modules. If the word does not occur, the
 // script cannot declare a field with that name, so there is no need to load the script.
 func (o *Manager) mentions(s Served, word string) bool {
 	return bytes.Contains(s.Text, []byte(word)) || slices.ContainsFunc(s.uses, func(u storage.Use) bool {
 		module, err := o.Lookup(u.Module)
-		return err == nil && bytes.Contains(module.Text, []byte(word))
+		return err != nil || module.Version != u.Version || bytes.Contains(module.Text, []byte(word))
 	})
 }
 

@@ -3,14 +3,12 @@ package sources
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
-	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -84,84 +82,6 @@ func (o *Manager) dropModule(at location) {
 	o.Log.Info("module was removed", "module", at.module, "path", at.path)
 }
 
-// relink updates objects after modules have changed. Each object that uses a changed module gets a new version. An object
-// that fails to load with the changed module keeps its current version. In a cluster, only the station where the module was
-// edited creates the new versions. relink also retries refused scripts, which might load now.
-func (o *Manager) relink(ctx context.Context) {
-	m := &o.modules
-	o.linking.RLock() // check under the read lock first: the write lock blocks all source changes
-	changed := m.changed
-	o.linking.RUnlock()
-	if !changed {
-		return
-	}
-	o.linking.Lock()
-	defer o.linking.Unlock()
-	if !m.changed { // a concurrent relink has done the work
-		return
-	}
-	m.changed = false
-	var all []Served
-	var refused []string
-	o.mu.RLock()
-	o.all.Scan(func(object id.Object, s Served) bool {
-		t := o.sourceErrors[object]
-		ofFile := t.Hash != s.Hash // if false, the running source fails to load with the newest modules
-		if m.edited && !m.have(s.uses) || t.Kind == Refused && !ofFile && len(s.uses) > 0 {
-			all = append(all, s)
-		}
-		if t.Kind == Refused && ofFile || s.Version == 0 {
-			refused = append(refused, s.Path)
-		}
-		return true
-	})
-	o.mu.RUnlock()
-	for _, path := range refused {
-		o.Folder.Again(path, 0)
-	}
-	if err := forEachParallel(ctx, all, o.relinkOne); err != nil {
-		o.Log.Warn("cannot update all objects to the current modules; retrying", "error", err)
-		m.changed = true
-		o.relinkLater()
-		return
-	}
-	m.edited = false
-}
-
-// relinkLater schedules a relink by having the watcher report one module file again.
-func (o *Manager) relinkLater() {
-	for module := range o.modules.versions {
-		o.Folder.Again(o.PathOf(module), retryPause)
-		return
-	}
-}
-
-// relinkOne updates an object to the newest modules. It does not clear a source error caused by the object's own file.
-func (o *Manager) relinkOne(ctx context.Context, s Served) error {
-	at := location{object: s.Object, path: s.Path}
-	info, err := o.Kernel.Info(ctx, at.object)
-	if err != nil {
-		return err
-	}
-	p := o.script(at.path, s.Text)
-	if err = p.loads(); err == nil {
-		if changed := changedUses(s.uses, o.modules.uses(p)); changed != "" {
-			e := at.edit(info.Head, storage.Version{Author: "station", Message: changed, Hash: s.Hash, Text: s.Text})
-			_, err = o.install(ctx, at, e, p, info.Working == info.Head)
-		}
-	}
-	t := o.storedError(at.object)
-	switch ofFile := t.Kind != "" && t.Hash != s.Hash; {
-	case errs.Is(err, errs.Source) && !ofFile:
-		return o.refuse(ctx, at, s.Text, info, err)
-	case err == nil && !ofFile:
-		o.clearError(at)
-	case errs.Is(err, errs.Source):
-		return nil
-	}
-	return err
-}
-
 // have reports whether all versions in uses are the newest module versions.
 func (m *modules) have(uses []storage.Use) bool {
 	return !slices.ContainsFunc(uses, func(u storage.Use) bool { return m.versions[u.Module] != u.Version })
@@ -216,20 +136,4 @@ func (o *Manager) headUses(ctx context.Context, object id.Object) ([]storage.Use
 		return nil, err
 	}
 	return list[0].Uses, nil
-}
-
-// changedUses describes the differences between two lists of module versions. It returns an empty string if the lists are equal.
-func changedUses(old, now []storage.Use) string {
-	var parts []string
-	for _, u := range now {
-		if !slices.Contains(old, u) {
-			parts = append(parts, fmt.Sprintf("%s is now at version %d", u.Module, u.Version))
-		}
-	}
-	for _, u := range old {
-		if !slices.ContainsFunc(now, func(n storage.Use) bool { return n.Module == u.Module }) {
-			parts = append(parts, string(u.Module)+" is no longer used")
-		}
-	}
-	return strings.Join(parts, ", ")
 }

@@ -50,15 +50,21 @@ func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (
 // buildFunc returns the full source to store. The caller holds the object's lock.
 type buildFunc func(at location, p Publication, newest storage.ObjectInfo) ([]byte, error)
 
-func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Published, error) {
+func checkVersionTexts(author, message string) error {
 	for _, f := range []struct {
 		name, text string
 		limit      int
-	}{{"author", p.Author, MaxAuthor}, {"message", p.Message, MaxMessage}} {
+	}{{"author", author, MaxAuthor}, {"message", message, MaxMessage}} {
 		if len(f.text) > f.limit || !utf8.ValidString(f.text) {
-			return Published{}, errs.New(errs.Invalid, "bad_version_text",
-				"A version's %s must be valid UTF-8 and at most %d bytes long.", f.name, f.limit)
+			return errs.New(errs.Invalid, "bad_version_text", "A version's %s must be valid UTF-8 and at most %d bytes long.", f.name, f.limit)
 		}
+	}
+	return nil
+}
+
+func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Published, error) {
+	if err := checkVersionTexts(p.Author, p.Message); err != nil {
+		return Published{}, err
 	}
 	_, shared := luahost.Embeds(p.Text)
 	o.Folder.Expect(shared)
@@ -192,9 +198,9 @@ func (at location) edit(base uint64, v storage.Version) registry.Edit {
 	return registry.Edit{Object: at.object, Path: at.path, Base: base, Version: v}
 }
 
-// install validates an edit, stores it as the newest version and serves it with the newest modules. p is the edited
-// script or, for a module, a stub that requires the module. install returns errs.Source if p does not load, errs.Conflict if
-// the base is not the newest version, or an error from storage or the registry.
+// install validates an edit, stores it as the newest version and serves it. p is the edited script or, for a module, a stub that
+// requires the module. Unless the edit lists its modules, p must use the newest ones. install returns errs.Source if p does not
+// load, errs.Conflict if the base is not the newest version, or an error from storage or the registry.
 func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
 	names, err := p.check()
 	if err != nil { // a script that does not load never becomes a version
@@ -205,9 +211,10 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 		return registry.Published{}, err
 	}
 	defer release()
-	if at.module == "" {
+	if at.module == "" && e.Version.Uses == nil {
 		e.Version.Uses = o.modules.uses(p)
 	}
+	e.Version.Message += o.modules.holdNote(e.Version.Uses)
 	done, err := o.nextVersion(ctx, e)
 	if err != nil {
 		return done, err

@@ -57,8 +57,12 @@ func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Sc
 				return err
 			}
 		}
-		back := out != nil || o.storedError(at.object).Kind != ""
+		was := o.storedError(at.object)
+		back := out != nil || was.Kind != ""
 		err := o.serveNewest(ctx, at, file.Text, info)
+		if err == nil && was.Kind == Refused && was.Hash != file.Hash && at.module == "" {
+			err = o.fileRestored(ctx, at.object)
+		}
 		if err == nil && back && at.module == "" {
 			o.logSaved(ctx, time.Now(), "script is live", "object", at.object, "path", at.path, "version", info.Head)
 		}
@@ -245,6 +249,9 @@ func (o *Manager) refresh(ctx context.Context, at location, file *scriptdir.Scri
 func (o *Manager) serveNewest(ctx context.Context, at location, text []byte, info storage.ObjectInfo) error {
 	if at.module != "" {
 		o.setModule(at, luahost.CompileModule(at.module, text), text, info.Head)
+		if o.storedError(at.object).Kind != "" { // scripts may be waiting for the file; see checkModuleFiles
+			o.modules.changed, o.modules.edited = true, true
+		}
 		o.clearError(at)
 		return nil
 	}
@@ -285,6 +292,9 @@ func (o *Manager) acceptEdit(ctx context.Context, at location, file scriptdir.Sc
 	}
 	var done registry.Published
 	err := luahost.CheckText(at.path, file.Text)
+	if err == nil && at.module == "" && info.Hash != "" {
+		err = o.checkModuleFiles(p)
+	}
 	if err == nil {
 		done, err = o.install(ctx, at, at.edit(info.Head, storage.Version{
 			Author:  "station",

@@ -24,7 +24,7 @@ func (o *Manager) Test(ctx context.Context, object id.Object) (scripttest.Report
 	if err != nil {
 		return scripttest.Report{}, err
 	}
-	return o.test(ctx, s)
+	return o.TestScript(ctx, s)
 }
 
 // TestDraft is like Test, but for an unsaved source. It can also return any error from Draft.
@@ -33,7 +33,7 @@ func (o *Manager) TestDraft(ctx context.Context, p Publication) (scripttest.Repo
 	if err != nil {
 		return scripttest.Report{}, err
 	}
-	return o.test(ctx, s)
+	return o.TestScript(ctx, s)
 }
 
 // loadDraft calls Draft in a script slot.
@@ -42,7 +42,8 @@ func (o *Manager) loadDraft(ctx context.Context, p Publication) (s Served, err e
 	return s, cmp.Or(waited, err)
 }
 
-func (o *Manager) test(ctx context.Context, s Served) (scripttest.Report, error) {
+// TestScript is like Test, but for any script, such as that of a Step.
+func (o *Manager) TestScript(ctx context.Context, s Served) (scripttest.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(TestTime, s.Script.Limits.Time))
 	defer cancel()
 	select {

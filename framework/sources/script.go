@@ -43,7 +43,12 @@ var _ kernel.Program = (*Script)(nil)
 
 // script returns a Script that uses the newest modules.
 func (o *Manager) script(file string, text []byte) *Script {
-	s := &Script{file: file, text: text, Limits: o.Limits, settings: o.Settings, modules: o.modules.newest}
+	return o.linked(file, text, o.modules.newest)
+}
+
+// linked returns a Script that uses the given modules.
+func (o *Manager) linked(file string, text []byte, modules luahost.Modules) *Script {
+	s := &Script{file: file, text: text, Limits: o.Limits, settings: o.Settings, modules: modules}
 	s.recorded.Store(!bytes.Contains(text, []byte("recorded")))
 	return s
 }

@@ -31,6 +31,8 @@ type sites struct {
 	known      atomic.Bool            // the scripts found at startup are resolved, so the oldest owner of each name is known
 	refused    map[string][]string    // host names declared by each file that was refused because a name was taken, keyed by path
 
+	moving atomic.Bool // Apply is saving scripts whose host names it has checked; a name may briefly have two objects
+
 	saving sync.Mutex // held while a script with host names is saved; taken before mu
 }
 
@@ -261,7 +263,7 @@ func (o *Manager) setHostNames(object id.Object, names []string) {
 		have := append([]id.Object{object}, s.names[name]...)
 		slices.SortFunc(have, func(a, b id.Object) int { return cmp.Or(s.all[a].born.Compare(s.all[b].born), cmp.Compare(a, b)) })
 		s.names[name] = have
-		if len(have) > 1 {
+		if len(have) > 1 && !s.moving.Load() {
 			o.Log.Error("several objects declare the same name in object.host; visitors reach the oldest one",
 				"host", name, "found", have[0], "not_found", have[1:],
 				"what_to_do", "remove the name from the other scripts")
@@ -291,7 +293,7 @@ func (o *Manager) setHostNames(object id.Object, names []string) {
 // claimNames returns errs.Source if a name is taken, and errs.Unavailable if scripts are still loading.
 func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names []string, fromFile bool) (release func(), err error) {
 	s := &o.sites
-	if len(names) == 0 || !o.watching {
+	if len(names) == 0 || !o.watching || s.moving.Load() {
 		s.accept(at.path)
 		return func() {}, nil
 	}

@@ -66,10 +66,14 @@ func (o *Manager) replaceBroken(ctx context.Context, at location, file scriptdir
 // logBrokenText copies a file that fails to load into the object's log before the file is overwritten, and reports whether
 // a copy was made. A file that is in conflict is skipped, because the author may have started merging it.
 func (o *Manager) logBrokenText(ctx context.Context, at location, file scriptdir.Script, version uint64) (broken bool, err error) {
-	if at.module != "" || o.storedError(at.object).Kind == Conflict {
+	if o.storedError(at.object).Kind == Conflict {
 		return false, nil
 	}
-	if _, err := o.script("", file.Text).check(); !errs.Is(err, errs.Source) {
+	p := o.script("", file.Text)
+	if at.module != "" {
+		p = o.requiring(at, file.Text)
+	}
+	if _, err := p.check(); !errs.Is(err, errs.Source) {
 		return false, err
 	}
 	var text any = string(file.Text)
@@ -112,11 +116,7 @@ func (o *Manager) reportError(ctx context.Context, at location, t SourceError) {
 	if t.Kind == Pending && t.Serving > 0 {
 		log, message = o.Log.Warn, "script is not live yet; retrying"
 	}
-	where := t.File
-	if t.Line > 0 {
-		where = fmt.Sprintf("%s:%d", t.File, t.Line)
-	}
-	text := where + ": " + t.Message
+	text := t.place() + ": " + t.Message
 	if at.module != "" {
 		log(strings.NewReplacer("script", "module", "object", "module").Replace(message),
 			"module", at.module, "path", at.path, "kind", t.Kind, "serving_version", t.Serving, "error", text)
@@ -132,6 +132,14 @@ func (o *Manager) reportError(ctx context.Context, at location, t SourceError) {
 	if err != nil {
 		o.Log.Warn("cannot write a source error to the object's log", "object", at.object, "error", err)
 	}
+}
+
+// place returns the file and, if known, the line of the error.
+func (t *SourceError) place() string {
+	if t.Line == 0 {
+		return t.File
+	}
+	return fmt.Sprintf("%s:%d", t.File, t.Line)
 }
 
 // clearError clears an object's source error once the object is running the code in its file.
@@ -187,12 +195,8 @@ func (o *Manager) HealthReasons(context.Context) (all []health.Reason) {
 		if t.Serving == 0 {
 			r.Grade, serves = health.Critical, "no version is running"
 		}
-		at := t.File
-		if t.Line > 0 {
-			at = fmt.Sprintf("%s:%d", t.File, t.Line)
-		}
 		r.Problem = fmt.Sprintf("The script file for %s is not live (%s), and %s. Error in %s: %s",
-			object, t.Kind, serves, at, health.Ended(textutil.Clip(t.Message, maxQuoted)))
+			object, t.Kind, serves, t.place(), health.Ended(textutil.Clip(t.Message, maxQuoted)))
 		all = append(all, r)
 	}
 	return all

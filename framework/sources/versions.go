@@ -59,6 +59,11 @@ func (o *Manager) sourceVersion(ctx context.Context, object id.Object, number ui
 	if _, err := o.Lookup(object); err != nil {
 		return storage.Version{}, err
 	}
+	return o.Stored(ctx, object, number)
+}
+
+// Stored returns one version of an object or module, which need not be in service. The text includes the embedded files.
+func (o *Manager) Stored(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
 	v, err := o.Store.Version(ctx, object, number)
 	if errs.Is(err, errs.NotFound) {
 		err = errs.New(errs.NotFound, "no_such_version", "The object %q has no version %d.", object, number)

@@ -31,7 +31,7 @@ func (o *Manager) Watch(ctx context.Context) (end func()) {
 	o.watching, o.began = true, time.Now()
 	all.Go(func() {
 		o.Folder.Watch(ctx, func(paths []string) {
-			all.Go(func() { o.syncChanges(ctx, paths); o.relink(ctx) })
+			all.Go(func() { o.syncGroup(ctx, paths) })
 		})
 	})
 	resolving, stopResolving := context.WithCancel(context.WithoutCancel(ctx)) // calls outlive ctx and still need host names
@@ -45,6 +45,22 @@ func (o *Manager) Watch(ctx context.Context) (end func()) {
 		stopResolving()
 		all.Wait()
 	}
+}
+
+// syncGroup handles files that changed together. Like Apply, it saves the modules, then the scripts, and then relinks the remaining
+// objects. No other relink may come in between, because that would run the old scripts with the new modules.
+func (o *Manager) syncGroup(ctx context.Context, paths []string) {
+	if !slices.ContainsFunc(paths, scriptdir.IsModule) {
+		o.syncChanges(ctx, paths)
+		paths = nil
+		if !o.modulesChanged() {
+			return
+		}
+	}
+	o.switching.Lock()
+	defer o.switching.Unlock()
+	o.syncChanges(ctx, paths)
+	o.relink(ctx)
 }
 
 // syncChanges reconciles files that changed together. Modules come first, so that no new script runs with an old

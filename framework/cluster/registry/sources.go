@@ -43,6 +43,7 @@ type Edit struct {
 	Path    string          // path of the script, relative to the scripts folder
 	Base    uint64          // the version that the edit is based on; 0 for a new object
 	Version storage.Version // without a Number
+	Always  bool            // create a version even if the text and modules are those of the base version
 }
 
 // Published is the result of an Edit.
@@ -78,7 +79,7 @@ func Next(head Source, e Edit) (Published, error) {
 	v, old := e.Version, head.Version
 	same := old.Hash != "" && v.Hash == old.Hash
 	switch {
-	case same && (e.Base != old.Number || slices.Equal(v.Uses, old.Uses)):
+	case same && (e.Base != old.Number || slices.Equal(v.Uses, old.Uses) && !e.Always):
 		head.Version.Text = v.Text
 		if head.Removed { // the script was restored
 			head.Removed, head.Path = false, e.Path

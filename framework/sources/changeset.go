@@ -1,0 +1,347 @@
+package sources
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// ChangeSet is a group of scripts and modules that are checked and saved together. Sources that it does not mention stay as they are.
+type ChangeSet struct {
+	Files   []File
+	Remove  []string // paths of the scripts and modules to take out of service; their data and versions are kept
+	Author  string   // as in Publication
+	Message string
+}
+
+// File is a script, a module, or an embedded file in lib/.
+type File struct {
+	Path   string // relative to the scripts folder
+	Source []byte // includes the files that are embedded from the script's own folder; see compile.Join
+}
+
+// Action is what a ChangeSet does to one object or module.
+type Action string
+
+// The actions of a Step.
+const (
+	Create Action = "create" // the source is not in service yet
+	Update Action = "update" // the source changes
+	Relink Action = "relink" // the script stays the same, but its modules change
+	Remove Action = "remove" // the source is taken out of service
+	Keep   Action = "keep"   // nothing changes
+)
+
+// Step is the effect of a ChangeSet on one object or module.
+type Step struct {
+	// Served is the source after the step. Its Script is linked with the next modules; it is nil for a module and for a removal.
+	// In the result of Check, Version is the expected number.
+	Served
+	Action     Action
+	Before     uint64 // version in service before the step; 0 if there is none
+	BeforeHash string
+	BeforeText []byte
+	Modules    []string // paths of the script's modules that change with this step
+	Held       bool     // the object was rolled back to older modules, which this step replaces
+	Err        error    // errs.Source if the step is not possible
+
+	outside bool     // the ChangeSet does not mention the object, which uses one of its modules
+	program *Script  // Script, or for a module a stub that requires it
+	hosts   []string // host names that the script declares
+}
+
+// Plan lists the steps of a ChangeSet: first the modules, then the objects, each in path order.
+type Plan []Step
+
+// Err returns the error of the first step that is not possible, or nil.
+func (p Plan) Err() error {
+	for i := range p {
+		if p[i].Err != nil {
+			return p[i].Err
+		}
+	}
+	return nil
+}
+
+// Check returns what Apply would do, without changing anything or blocking saves. It loads every script of the set, and every other
+// script that uses a changed module, with the next modules. A script that could not be saved has an error in its Step. Check itself
+// returns errs.Invalid for a malformed set, or an error from storage.
+func (o *Manager) Check(ctx context.Context, set ChangeSet) (Plan, error) {
+	if err := set.validate(); err != nil {
+		return nil, err
+	}
+	unloaded := o.peekShared(set.embedded())
+	o.linking.RLock()
+	c := o.newPlanner()
+	o.linking.RUnlock()
+	maps.Copy(c.next.newest, unloaded)
+	return c.plan(ctx, set)
+}
+
+func (set *ChangeSet) validate() error {
+	if err := checkVersionTexts(set.Author, set.Message); err != nil {
+		return err
+	}
+	seen := map[id.Object]string{}
+	for _, path := range append(set.paths(), set.Remove...) {
+		object, _, _ := scriptdir.Name(path) // an invalid name fails both checks below
+		if !scriptdir.IsModule(path) && (!scriptdir.IsPathOf(path, object) || isModule(object)) {
+			return errs.New(errs.Invalid, "bad_path",
+				"%q is not a valid path for a script or module. Use a path such as shop.lua or lib/money.lua.", textutil.Clip(path, 64))
+		}
+		if other, twice := seen[object]; twice {
+			return errs.New(errs.Invalid, "bad_path", "%v.", scriptdir.Twice{Object: object, Path: path, Other: other})
+		}
+		seen[object] = path
+	}
+	return nil
+}
+
+func (set *ChangeSet) paths() (paths []string) {
+	for _, f := range set.Files {
+		paths = append(paths, f.Path)
+	}
+	return paths
+}
+
+// embedded returns the paths of the files in lib/ that the sources of the set embed.
+func (set *ChangeSet) embedded() (paths []string) {
+	for _, f := range set.Files {
+		_, shared := luahost.Embeds(f.Source)
+		paths = append(paths, shared...)
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+// planner computes a Plan from a snapshot of the sources.
+type planner struct {
+	o       *Manager
+	all     map[id.Object]Served
+	present modules // the modules before the change
+	next    modules // the modules after the change
+}
+
+// newPlanner takes a snapshot of the sources. The caller holds o.linking.
+func (o *Manager) newPlanner() *planner {
+	c := &planner{o: o, all: map[id.Object]Served{}, present: o.modules}
+	c.next = modules{newest: maps.Clone(o.modules.newest), versions: maps.Clone(o.modules.versions)}
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	o.all.Scan(func(object id.Object, s Served) bool {
+		c.all[object] = s
+		return true
+	})
+	return c
+}
+
+func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
+	var steps []*Step
+	for _, f := range set.Files {
+		s, err := c.save(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		steps = append(steps, s)
+	}
+	for _, path := range set.Remove {
+		if s := c.remove(path); s != nil {
+			steps = append(steps, s)
+		}
+	}
+	steps = append(steps, c.users(steps)...)
+	if err := forEachParallel(ctx, steps, c.load); err != nil {
+		return nil, err
+	}
+	var plan Plan
+	for _, s := range steps {
+		// An object that already fails to load with the newest modules must not block every later change to them.
+		stuck := s.Err != nil && c.o.storedError(s.Object).Kind == Refused
+		if !s.outside || !stuck {
+			plan = append(plan, *s)
+		}
+	}
+	slices.SortFunc(plan, func(a, b Step) int {
+		switch {
+		case isModule(a.Object) == isModule(b.Object):
+			return strings.Compare(a.Path, b.Path)
+		case isModule(a.Object):
+			return -1
+		}
+		return 1
+	})
+	return plan, c.o.checkHosts(ctx, plan)
+}
+
+// step returns a step that leaves a source as it is.
+func (c *planner) step(object id.Object) *Step {
+	was := c.all[object]
+	s := &Step{Served: was, Action: Keep}
+	if was.Version > 0 {
+		s.Before, s.BeforeHash, s.BeforeText = was.Version, was.Hash, was.Text
+	}
+	return s
+}
+
+// save returns the step for a file of the set. A module is added to the next modules.
+func (c *planner) save(ctx context.Context, f File) (*Step, error) {
+	object, module, _ := scriptdir.Name(f.Path)
+	s := c.step(object)
+	at := location{object, module, cmp.Or(s.Path, f.Path)} // a script that is in service keeps its path
+	s.Served = at.served(s.Before, storage.Hash(f.Source), f.Source)
+	if module != "" && at.path != f.Path {
+		s.Err = errs.New(errs.Source, "", "%s: %v", f.Path, scriptdir.Twice{Object: object, Path: f.Path, Other: at.path})
+		return s, nil
+	}
+	if s.Hash == s.BeforeHash {
+		return s, nil
+	}
+	info, err := c.o.newest(ctx, object)
+	if err != nil {
+		return nil, err
+	}
+	s.Action, s.Version = Update, info.Head+1
+	if s.Before == 0 {
+		s.Action = Create
+	}
+	s.Err = luahost.CheckText(at.path, f.Source)
+	if module != "" {
+		c.next.newest[module], c.next.versions[object] = luahost.CompileModule(module, f.Source), s.Version
+	}
+	return s, nil
+}
+
+// remove returns the step that takes a source out of service, or nil if it is not in service.
+func (c *planner) remove(path string) *Step {
+	object, module, _ := scriptdir.Name(path)
+	was, there := c.all[object]
+	if !there || module != "" && was.Path != path {
+		return nil
+	}
+	s := c.step(object)
+	s.Action, s.Served = Remove, locationOf(object, was.Path).served(0, "", nil)
+	delete(c.next.newest, module)
+	delete(c.next.versions, object)
+	return s
+}
+
+// users returns the steps for the other objects that use a module that the given steps change.
+func (c *planner) users(steps []*Step) (users []*Step) {
+	mentioned := map[id.Object]bool{}
+	for _, s := range steps {
+		mentioned[s.Object] = true
+	}
+	changes := func(u storage.Use) bool { return c.next.versions[u.Module] != c.present.versions[u.Module] }
+	for object, was := range c.all {
+		if !mentioned[object] && slices.ContainsFunc(was.uses, changes) && !c.o.fileIsRefused(was) {
+			s := c.step(object)
+			s.outside = true
+			users = append(users, s)
+		}
+	}
+	return users
+}
+
+// load loads the source of a step with the next modules, and completes the step.
+func (c *planner) load(ctx context.Context, s *Step) error {
+	at := locationOf(s.Object, s.Path)
+	if s.Action == Remove || s.Err != nil {
+		return nil
+	}
+	if at.module != "" {
+		s.program = c.o.linked(at.path, luahost.Naming(at.module), c.next.newest)
+	} else {
+		s.program = c.o.linked(at.path, s.Text, c.next.newest)
+		s.Script = s.program
+	}
+	if err := c.o.Kernel.Occupy(ctx, func(func()) { s.hosts, s.Err = s.program.check() }); err != nil {
+		return err
+	}
+	if s.Err != nil && !errs.Is(s.Err, errs.Source) {
+		return s.Err
+	}
+	if at.module != "" {
+		return nil
+	}
+	was := c.all[s.Object]
+	s.uses = c.next.uses(s.program)
+	for _, name := range s.program.names {
+		module := luahost.ModuleID(name)
+		if !slices.Contains(was.uses, storage.Use{Module: module, Version: c.next.versions[module]}) {
+			s.Modules = append(s.Modules, luahost.ModulePath(name))
+		}
+	}
+	if s.Action == Keep && !slices.Equal(s.uses, was.uses) {
+		s.Action, s.Version = Relink, s.Before+1
+	}
+	message, err := c.o.holdMessage(ctx, &c.present, was)
+	s.Held = message != ""
+	return err
+}
+
+// checkHosts sets the error of each step whose script declares a host name that another object would have after the plan.
+func (o *Manager) checkHosts(ctx context.Context, plan Plan) error {
+	if !o.watching { // see claimNames
+		return nil
+	}
+	if err := o.sites.settle(ctx); err != nil {
+		return err
+	}
+	changing := map[id.Object]bool{}
+	for i := range plan {
+		changing[plan[i].Object] = plan[i].Action != Keep
+	}
+	owners := map[string]id.Object{}
+	for i := range plan {
+		s := &plan[i]
+		if s.Action == Keep || s.Err != nil {
+			continue
+		}
+		s.Err = o.checkDomain(s.program, s.hosts)
+		for _, name := range s.hosts {
+			owner := owners[name]
+			if present := o.sites.find(name); owner == "" && !changing[present] {
+				owner = present
+			}
+			if owner != "" && owner != s.Object {
+				s.Err = s.program.nameTaken(name, owner)
+			}
+			owners[name] = s.Object
+		}
+	}
+	return nil
+}
+
+// maxNamed is the number of objects that an error message lists.
+const maxNamed = 5
+
+// explain returns the error of a plan that changes one module, and names the scripts that the change would break.
+func (p Plan) explain() error {
+	if len(p) == 0 || p[0].Err != nil || p.Err() == nil {
+		return p.Err()
+	}
+	var broken []string
+	for i := range p {
+		if p[i].Err != nil {
+			broken = append(broken, p[i].Path)
+		}
+	}
+	if len(broken) > maxNamed {
+		broken = append(broken[:maxNamed], fmt.Sprintf("and %d more", len(broken)-maxNamed))
+	}
+	e := *errs.From(p.Err())
+	e.Message = fmt.Sprintf(
+		"%s (%s was not saved, because it would break %s; to change a module and its scripts together, use \"station deploy\")",
+		e.Text(), p[0].Path, strings.Join(broken, ", "))
+	return &e
+}

@@ -1,0 +1,255 @@
+package sources
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// relink updates objects after modules have changed. It retries the refused files, which might load now, and then calls
+// relinkObjects. The caller holds o.switching.
+func (o *Manager) relink(ctx context.Context) {
+	for ctx.Err() == nil && o.modulesChanged() {
+		unfinished := o.Unfinished(ctx)
+		o.linking.Lock()
+		o.modules.changed = unfinished
+		if unfinished {
+			o.relinkLater()
+		}
+		o.linking.Unlock()
+		if unfinished {
+			return
+		}
+		if o.watching { // startup has just tried them
+			o.syncChanges(ctx, o.refusedPaths())
+		}
+		o.linking.Lock()
+		err := o.relinkObjects(ctx)
+		if err != nil {
+			o.Log.Warn("cannot update all objects to the current modules; retrying", "error", err)
+			o.modules.changed = true
+			o.relinkLater()
+		}
+		o.linking.Unlock()
+		if err != nil {
+			return
+		}
+	}
+}
+
+func (o *Manager) modulesChanged() bool {
+	o.linking.RLock()
+	defer o.linking.RUnlock()
+	return o.modules.changed
+}
+
+// refusedPaths returns the paths of the files that do not load.
+func (o *Manager) refusedPaths() (paths []string) {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	o.all.Scan(func(object id.Object, s Served) bool {
+		if t := o.sourceErrors[object]; t.Kind == Refused && t.Hash != s.Hash || s.Version == 0 {
+			paths = append(paths, s.Path)
+		}
+		return true
+	})
+	return paths
+}
+
+// relinkObjects calls relinkOne for each object that does not use the newest modules. In a cluster, only the station where a module
+// was edited creates the new versions. The caller holds o.linking for writing.
+func (o *Manager) relinkObjects(ctx context.Context) error {
+	m := &o.modules
+	var all []Served
+	o.mu.RLock()
+	o.all.Scan(func(object id.Object, s Served) bool {
+		t := o.sourceErrors[object]
+		stuck := t.Kind == Refused && t.Hash == s.Hash && len(s.uses) > 0 // the running script did not load with the newest modules
+		if m.edited && !m.have(s.uses) || stuck {
+			all = append(all, s)
+		}
+		return true
+	})
+	o.mu.RUnlock()
+	if err := forEachParallel(ctx, all, o.relinkOne); err != nil {
+		return err
+	}
+	m.edited = false
+	return nil
+}
+
+// relinkLater schedules a relink by having the watcher report one module file again. The caller holds o.linking.
+func (o *Manager) relinkLater() {
+	for module := range o.modules.versions {
+		o.Folder.Again(o.PathOf(module), retryPause)
+		return
+	}
+}
+
+// relinkOne updates an object to the newest modules. The object keeps its modules if it is held, or if its script file does not
+// load: that file was probably written for the new modules, and the running script was not.
+func (o *Manager) relinkOne(ctx context.Context, s Served) error {
+	at := location{object: s.Object, path: s.Path}
+	held, err := o.holdMessage(ctx, &o.modules, s)
+	switch t := o.storedError(s.Object); {
+	case err != nil, held != "":
+		return err
+	case t.Kind == Pending && t.Hash != s.Hash && t.Hash != "":
+		return errs.New(errs.Unavailable, "", "The edit of %s has not been stored yet.", s.Path)
+	case !o.fileIsRefused(s):
+		return o.useNewestModules(ctx, s)
+	case o.Registry == nil:
+		return nil
+	}
+	// The other stations cannot see this station's file, and would relink the object when they restart.
+	return o.hold(ctx, at, s.Text, s.uses, "station", keptBecause+s.Path)
+}
+
+// useNewestModules gives an object a version with the newest modules. If the script does not load with them, the object keeps its
+// version and reports the error. A source error caused by the object's own file is not cleared.
+func (o *Manager) useNewestModules(ctx context.Context, s Served) error {
+	at := location{object: s.Object, path: s.Path}
+	info, err := o.Kernel.Info(ctx, at.object)
+	if err != nil {
+		return err
+	}
+	p := o.script(at.path, s.Text)
+	err = p.loads()
+	if changed := changedUses(s.uses, o.modules.uses(p)); err == nil && changed != "" {
+		if !o.sites.moving.Load() { // Apply does not depend on the files
+			err = o.checkModuleFiles(p)
+		}
+		if err == nil {
+			e := at.edit(info.Head, storage.Version{Author: "station", Message: changed, Hash: s.Hash, Text: s.Text})
+			_, err = o.install(ctx, at, e, p, info.Working == info.Head)
+		}
+	}
+	t := o.storedError(at.object)
+	switch ofFile := t.Kind != "" && t.Hash != s.Hash; {
+	case errs.Is(err, errs.Source) && !ofFile:
+		return o.refuse(ctx, at, s.Text, info, err)
+	case err == nil && !ofFile:
+		o.clearError(at)
+	case errs.Is(err, errs.Source):
+		return nil
+	}
+	return err
+}
+
+// fileIsRefused reports whether an object's script file differs from the running script and does not load.
+func (o *Manager) fileIsRefused(s Served) bool {
+	t := o.storedError(s.Object)
+	return t.Kind == Refused && t.Hash != s.Hash
+}
+
+// checkModuleFiles returns an error if a script uses a module whose file has an edit that is not in service. The script might
+// depend on that edit. The error is errs.Source if the edit does not load.
+func (o *Manager) checkModuleFiles(p *Script) error {
+	if _, err := p.compile(); err != nil {
+		return err
+	}
+	for _, name := range p.names {
+		switch t := o.storedError(luahost.ModuleID(name)); {
+		case t.Hash == "": // there is no error, or the file cannot be read
+		case t.Kind == Refused:
+			e := errs.New(errs.Source, "", "%s: %s", t.place(), t.Message)
+			e.Line = t.Line
+			return e
+		case t.Kind == Pending:
+			return errs.New(errs.Unavailable, "", "The edit of %s has not been stored yet.", t.File)
+		}
+	}
+	return nil
+}
+
+// A version *holds* its modules if it was saved on purpose with older modules than the newest ones, as by a rollback. The message of
+// such a version ends with holdNote, which names the newest module versions at that time. The object is therefore held, on every
+// station and after a restart, until its script or one of its modules gets a new version.
+
+// keptBecause starts the message of a version that holds its modules because the script file does not load.
+const keptBecause = "Kept because of an error in "
+
+// holdNote describes the modules in uses that are not the newest. It returns an empty string if there are none. The wording is
+// stored, so changing it releases all held objects.
+func (m *modules) holdNote(uses []storage.Use) string {
+	var parts []string
+	for _, u := range uses {
+		switch newest := m.versions[u.Module]; newest {
+		case u.Version:
+		case 0:
+			parts = append(parts, fmt.Sprintf("%s stays at version %d although it was removed", u.Module, u.Version))
+		default:
+			parts = append(parts, fmt.Sprintf("%s stays at version %d instead of %d", u.Module, u.Version, newest))
+		}
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return " (" + textutil.Clip(strings.Join(parts, ", "), MaxMessage/2) + ")"
+}
+
+// holdMessage returns the message of an object's running version if the object is held, and otherwise an empty string.
+func (o *Manager) holdMessage(ctx context.Context, m *modules, s Served) (string, error) {
+	note := m.holdNote(s.uses)
+	if note == "" {
+		return "", nil
+	}
+	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: s.Object, Before: s.Version + 1, Limit: 1})
+	if err != nil || len(list) == 0 || !strings.HasSuffix(list[0].Message, note) {
+		return "", err
+	}
+	return list[0].Message, nil
+}
+
+// hold saves a version of an object that runs with the given module versions, and keeps them. The caller holds the object's lock.
+func (o *Manager) hold(ctx context.Context, at location, text []byte, uses []storage.Use, author, message string) error {
+	info, err := o.Kernel.Info(ctx, at.object)
+	if err != nil {
+		return err
+	}
+	p, err := o.pinned(ctx, at.path, text, uses)
+	if err != nil {
+		return err
+	}
+	e := at.edit(info.Head, storage.Version{Author: author, Message: message, Hash: storage.Hash(text), Text: text, Uses: uses})
+	e.Always = !o.modules.have(uses)
+	_, err = o.install(ctx, at, e, p, info.Hash == e.Version.Hash && info.Working == info.Head)
+	return err
+}
+
+// fileRestored updates an object whose refused file has been changed back to the running script, so that the object gets the
+// modules that it missed in the meantime. The caller holds the object's lock.
+func (o *Manager) fileRestored(ctx context.Context, object id.Object) error {
+	s, _ := o.Lookup(object) // zero if it is not in service
+	if o.modules.have(s.uses) {
+		return nil
+	}
+	held, err := o.holdMessage(ctx, &o.modules, s)
+	if err != nil || held != "" && !strings.HasPrefix(held, keptBecause) {
+		return err
+	}
+	return o.useNewestModules(ctx, s)
+}
+
+// changedUses describes the differences between two lists of module versions. It returns an empty string if the lists are equal.
+func changedUses(old, now []storage.Use) string {
+	var parts []string
+	for _, u := range now {
+		if !slices.Contains(old, u) {
+			parts = append(parts, fmt.Sprintf("%s is now at version %d", u.Module, u.Version))
+		}
+	}
+	for _, u := range old {
+		if !slices.ContainsFunc(now, func(n storage.Use) bool { return n.Module == u.Module }) {
+			parts = append(parts, string(u.Module)+" is no longer used")
+		}
+	}
+	return strings.Join(parts, ", ")
+}
