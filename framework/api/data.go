@@ -136,6 +136,7 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*api
 		return nil, err
 	}
 	s := model.StateChange{Object: object, Key: p["key"], Value: value, RequestID: x.id}
+	s.Operator, _ = x.actor()
 	if field, ok := p["field"]; ok && field == "" { // must not replace the whole value
 		return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "field" is empty. Omit it to set the whole value.`)
 	}
@@ -174,7 +175,8 @@ func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (*
 	if err != nil {
 		return nil, err
 	}
-	err = x.removeValue(ctx, model.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id})
+	operator, _ := x.actor()
+	err = x.removeValue(ctx, model.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id, Operator: operator})
 	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "Deleted the key"), Key: p["key"]}, err
 }
 

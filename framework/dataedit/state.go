@@ -56,6 +56,7 @@ func (e Editor) SetField(ctx context.Context, s model.StateChange, field string,
 
 // set stores a value, and logs the change with the given additional fields.
 func set(tx kernel.Tx, s model.StateChange, fields map[string]any) (err error) {
+	tx.SetOperator(s.Operator)
 	fields["key"], fields["size"] = s.Key, len(s.Value)
 	if s.TTL == nil {
 		err = tx.Set(s.Key, s.Value)
@@ -82,6 +83,7 @@ func (e Editor) DeleteState(ctx context.Context, s model.StateChange) error {
 		if err := checkKey(tx, s); err != nil {
 			return err
 		}
+		tx.SetOperator(s.Operator)
 		if err := tx.Delete(s.Key); err != nil {
 			return err
 		}

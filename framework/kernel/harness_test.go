@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/dataedit"
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
@@ -262,4 +263,5 @@ func goroutine() string {
 
 func (program) HasSchedules() bool { return true }
 
-func (program) Recorded() bool { return true }
+func (program) History() *history.Policy { return &history.Policy{} }
+func (program) Recorded() bool           { return true }

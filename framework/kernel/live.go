@@ -22,10 +22,8 @@ func newLive(stored storage.Object) *live {
 }
 
 // build returns the next commit for a transaction's changes, without modifying l. The commit's log entries have no IDs
-// yet. Its stamp is later than all of the object's existing stamps, even those from a clock that was running ahead on
-// this station or on the one that exported the object.
+// yet. at must be later than all of the object's existing stamps.
 func (l *live) build(station id.Station, at hlc.Time, epoch uint64, tx *transaction) storage.Commit {
-	at = max(at, l.highest()+1)
 	stamp := hlc.Stamp{Time: at, Station: station}
 	c := storage.Commit{
 		Incarnation: max(l.info.Incarnation, 1), Sequence: l.info.Sequence + 1, Stamp: stamp,
@@ -33,7 +31,8 @@ func (l *live) build(station id.Station, at hlc.Time, epoch uint64, tx *transact
 	}
 	c.Due = l.due(tx)
 	for _, was := range tx.touched.Changes {
-		if i, has := l.state.Get(was.Name); has || was.Existed {
+		i, has := l.state.Get(was.Name)
+		if (has || was.Existed) && i.Stamp.Time == 0 { // a key with a stamp is unchanged, see history.Record
 			c.State = append(c.State, storage.StateChange{Key: was.Name, Value: i.Value, Deleted: !has, Stamp: stamp})
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -101,6 +102,7 @@ func (o *object) measure() {
 		return
 	}
 	o.usage.HasState, o.usage.State = true, o.live.state.Bytes()
+	o.usage.HistoryEvicted = history.Evicted(&o.live.state)
 	if files := o.live.files; files != nil {
 		o.usage.HasFiles, o.usage.FileCount, o.usage.FileBytes = true, int64(files.Len()), files.Bytes()
 	}

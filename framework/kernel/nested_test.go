@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -483,5 +484,6 @@ func TestCloseDrainsNestedCalls(t *testing.T) {
 }
 
 func (native) HasSchedules() bool                    { return false }
+func (native) History() *history.Policy              { return &history.Policy{} }
 func (native) Recorded() bool                        { return true }
 func (nativeVM) Schedules() ([]jobs.Schedule, error) { return nil, nil }

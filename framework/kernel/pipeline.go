@@ -61,6 +61,7 @@ func (p *pipeline) add(c *pending) error {
 	if p.closed != nil {
 		return errs.New(errs.Unavailable, "stopping", "The station is stopping. Nothing was changed.")
 	}
+	c.size = min(c.size, max(maxBatch, p.limit/2)) // a commit with a large history must not need the whole backlog for itself
 	if p.bytes > 0 && p.bytes+c.size > p.limit {
 		return errs.New(errs.Unavailable, "storage_behind",
 			"Storage has a backlog of %d bytes. Nothing was changed. Try again shortly.", p.bytes)

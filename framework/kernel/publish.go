@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -93,6 +94,7 @@ type deleted struct{ object id.Object }
 
 func (d deleted) NewVM(func()) (VM, error) { return nil, NotInService(d.object) }
 func (deleted) HasSchedules() bool         { return false }
+func (deleted) History() *history.Policy   { return nil }
 func (deleted) Recorded() bool             { return false }
 
 // Delete starts a new, empty incarnation of an object and takes the object out of service. Earlier calls finish first,

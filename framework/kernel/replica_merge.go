@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -40,7 +41,7 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 		tx := &transaction{o: o, entries: append(slices.Clone(b.Entries), b.Record(joined))}
 		if joined {
 			o.hub.CloseListeners()
-			tx.apply(memtable.WithExpiries(b.State), b.Files)
+			tx.apply(memtable.WithExpiries(history.Merge(&o.live.state, &tx.touched, b.State)), b.Files)
 			for _, key := range o.live.state.Jobs().Replaced(tx.Get) {
 				tx.deleteJob(key)
 			}

@@ -250,6 +250,8 @@ func (o *object) commit(tx *transaction, requestID string, source uint64) (*pend
 		return nil, storageDown()
 	}
 	stampTime, _ := o.d.Clock.Next()
+	stampTime = max(stampTime, o.live.highest()+1) // a clock may have run ahead, here or on the station that exported the object
+	o.recordHistory(tx, stampTime)
 	c := o.live.build(o.d.Station, stampTime, o.epoch.Load(), tx)
 	c.Object, c.RequestID, c.Source = o.id, requestID, source
 	if hasData(&c) { // commits without data are not replicated

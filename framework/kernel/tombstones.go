@@ -11,6 +11,9 @@ import (
 const (
 	// maxTombstones is how many tombstones an object can keep, on top of an allowance of one per key.
 	maxTombstones = 1000
+	// historyTombstones multiplies maxTombstones for the history's separate allowance. Thinning leaves tombstones all the time,
+	// and dropping them too often would turn merges into conflicts.
+	historyTombstones = 10
 	// tombstoneTime is the minimum time that a cluster keeps tombstones. A replica that lags further behind is reset.
 	tombstoneTime = hlc.Time(time.Minute/time.Millisecond) << 16
 )
@@ -24,7 +27,10 @@ type retention struct {
 // forget returns the Forget field for a commit with the given stamp, or 0 if there are few tombstones. Call forget before the
 // commit is applied. Dropping tombstones requires a full scan, so in a cluster it happens at most once a minute.
 func (l *live) forget(at hlc.Time, r retention) hlc.Time {
-	if l.deletions() <= l.state.Len()+r.count || at < l.info.Forgotten+2*r.time {
+	historyKeys, _ := l.state.HistorySize()
+	ofHistory := l.state.HistoryTombstones()
+	few := l.deletions()-ofHistory <= l.state.Len()+r.count && ofHistory <= historyKeys+historyTombstones*r.count
+	if few || at < l.info.Forgotten+2*r.time {
 		return 0
 	}
 	return min(at-r.time, l.highest()) // a later stamp would reset replicas that are up to date

@@ -18,6 +18,7 @@ type transaction struct {
 	o         *object
 	requestID string
 	source    uint64 // version of the running script, or 0 if there is none
+	operator  string // see Tx.SetOperator
 
 	clock     time.Time                       // see now
 	simulated bool                            // clock belongs to a script test, so real time does not count

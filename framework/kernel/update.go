@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -92,14 +93,14 @@ func (t Tx) Snapshot(prefix string) (query.Rows, *memtable.State) {
 	return rows, new(t.tx.live().state.Copy())
 }
 
-// Sweep deletes up to limit expired keys if a sweep is due, and returns their number. Like PutJob, it is exempt from the size limits.
+// Sweep deletes up to limit expired keys and history rows if a sweep is due, and returns their number. It ignores the size limits.
 func (t Tx) Sweep(limit int) int {
 	keys := t.tx.live().state.Sweepable(t.tx.now(), limit)
 	for _, key := range keys {
 		t.tx.writeUnlimited(key, nil)
 		t.tx.writeUnlimited(keyspace.Expiry+key, nil)
 	}
-	return len(keys)
+	return len(keys) + history.Sweep(&t.tx.live().state, &t.tx.touched, t.tx.o.d.Limits.History, t.tx.now(), limit-len(keys))
 }
 
 // File returns a file's metadata.
@@ -165,7 +166,7 @@ func (t Tx) DeleteJob(key string) { t.tx.deleteJob(key) }
 func (t Tx) JobsPaused() bool { return t.tx.live().info.Due == storage.Held }
 
 // ResumeJobs sets the object's stored due time to that of the first job or sweep, if the two differ. This resumes paused jobs.
-func (t Tx) ResumeJobs() { t.tx.updatesDue = t.tx.live().info.Due != t.tx.live().state.NextDue() }
+func (t Tx) ResumeJobs() { t.tx.updatesDue = t.tx.live().info.Due != t.tx.nextDue() }
 
 // PlanSchedules updates the object's schedules to match the script's declarations, loading the script if necessary. It
 // creates a separate commit, so call PlanSchedules before making any change.

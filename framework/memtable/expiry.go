@@ -20,13 +20,13 @@ import (
 // sweepInterval is the minimum time between two sweeps, unless a sweep has left expired keys behind.
 const sweepInterval = time.Minute
 
-// expiry is an entry in the index of expiration times.
-type expiry struct {
-	at  int64 // Unix microseconds
+// timedKey is an entry in an index of keys by time.
+type timedKey struct {
+	at  int64 // Unix microseconds for an expiration time, or an hlc.Time in the history
 	key string
 }
 
-func (e expiry) before(other expiry) bool {
+func (e timedKey) before(other timedKey) bool {
 	return e.at < other.at || e.at == other.at && e.key < other.key
 }
 
@@ -48,13 +48,13 @@ func parseExpiry(value []byte) int64 {
 
 func (s *State) moveExpiry(key string, from, to int64) {
 	if s.expiries == nil {
-		s.expiries = btree.NewBTreeGOptions(expiry.before, btree.Options{NoLocks: true})
+		s.expiries = btree.NewBTreeGOptions(timedKey.before, btree.Options{NoLocks: true})
 	}
 	if from != query.Never {
-		s.expiries.Delete(expiry{from, key})
+		s.expiries.Delete(timedKey{from, key})
 	}
 	if to != query.Never {
-		s.expiries.Set(expiry{to, key})
+		s.expiries.Set(timedKey{to, key})
 	}
 }
 
@@ -114,12 +114,14 @@ func (s *State) nextSweep() uint64 {
 }
 
 // NextDue returns the time of the first job or the next sweep, whichever is earlier, in the format of storage.Commit.Due.
-func (s *State) NextDue() uint64 {
-	job, sweep := s.Jobs().FirstDue(), s.nextSweep()
-	if job == 0 || sweep == 0 {
-		return max(job, sweep)
+func (s *State) NextDue() uint64 { return EarlierDue(s.Jobs().FirstDue(), s.nextSweep()) }
+
+// EarlierDue returns the earlier of two due times, in which 0 means never.
+func EarlierDue(a, b uint64) uint64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
 	}
-	return min(job, sweep)
+	return min(a, b)
 }
 
 // Sweepable returns up to limit expired keys, or none if the next sweep is not due yet.
@@ -127,7 +129,7 @@ func (s *State) Sweepable(now time.Time, limit int) (keys []string) {
 	if next := s.nextSweep(); next == 0 || int64(next) > now.UnixMicro() {
 		return nil
 	}
-	s.expiries.Scan(func(e expiry) bool {
+	s.expiries.Scan(func(e timedKey) bool {
 		if e.at > now.UnixMicro() || len(keys) == limit {
 			return false
 		}

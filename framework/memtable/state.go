@@ -36,14 +36,17 @@ func (i Item) Bytes(key string) int64 { return int64(KeyBytes(len(key), len(i.Va
 // Changed implements Row.
 func (i Item) Changed() hlc.Stamp { return i.Stamp }
 
-// State is an object's keys. It extends a Table with two structures that are derived from the rows and kept up to date on every
-// change: an index of expiration times and the query cache. The zero value is an empty state.
+// State is an object's keys. It extends a Table with structures that are derived from the rows and kept up to date on every
+// change: indexes of expiration times and of the history, and the query cache. The zero value is an empty state.
 //
 // The Table's methods include reserved and expired keys. Methods that take the current time omit the expired keys.
 type State struct {
 	Table[Item]
-	expiries *btree.BTreeG[expiry] // nil if no key has ever had an expiration time
+	expiries *btree.BTreeG[timedKey] // nil if no key has ever had an expiration time
 	cache    query.Cache
+	history  historyIndex
+
+	historyTombstones int
 }
 
 // NewState returns the state of a stored object.
@@ -55,16 +58,19 @@ func NewState(stored *storage.Object) State {
 	for first := range 2 {
 		for n := first; n < len(stored.State); n += 2 {
 			c := &stored.State[n]
-			s.recordStamp(c.Key, c.Stamp, c.Deleted)
+			s.stamp(c.Key, c.Stamp, c.Deleted)
 			if c.Deleted {
 				continue
 			}
 			i := Item{c.Value, c.Stamp}
 			s.rows.Set(c.Key, i)
 			s.bytes += i.Bytes(c.Key)
-			s.reindex(c.Key, nil, c.Value)
+			if !keyspace.IsHistory(c.Key) {
+				s.reindex(c.Key, nil, c.Value)
+			}
 		}
 	}
+	s.indexHistory()
 	return s
 }
 
@@ -89,11 +95,15 @@ func (s *State) Apply(key string, i Item, deleted bool) {
 	} else {
 		s.Put(key, i)
 	}
-	s.recordStamp(key, i.Stamp, deleted)
+	s.stamp(key, i.Stamp, deleted)
 }
 
 // reindex updates the derived structures after a key's value has changed. A nil value means that the key does not exist.
 func (s *State) reindex(key string, before, after []byte) {
+	if keyspace.IsHistory(key) {
+		s.history.update(key, before, after)
+		return
+	}
 	if expiring, ok := strings.CutPrefix(key, keyspace.Expiry); ok {
 		s.moveExpiry(expiring, parseExpiry(before), parseExpiry(after))
 		key = expiring
@@ -107,7 +117,10 @@ func (s *State) Copy() State {
 	if prefix := s.cache.Missed(); prefix != nil {
 		s.Rows(*prefix, time.Now())
 	}
-	c := State{Table: s.Table.Copy(), cache: s.cache.Copy()}
+	c := State{Table: s.Table.Copy(), cache: s.cache.Copy(), history: s.history}
+	if s.history.byTime != nil {
+		c.history.byTime = s.history.byTime.Copy()
+	}
 	if s.expiries != nil {
 		c.expiries = s.expiries.Copy()
 	}
@@ -117,7 +130,7 @@ func (s *State) Copy() State {
 // Adopt is like Table.Adopt.
 func (s *State) Adopt(snapshot *State) {
 	s.Table.Adopt(&snapshot.Table)
-	s.expiries, s.cache = snapshot.expiries, snapshot.cache
+	s.expiries, s.cache, s.history = snapshot.expiries, snapshot.cache, snapshot.history
 }
 
 // These constants approximate memory use in bytes beyond what Bytes counts, as measured by the kernel's TestWeightMatchesHeap.
@@ -128,7 +141,7 @@ const (
 
 // Memory returns the state's approximate memory use in bytes, including the query cache.
 func (s *State) Memory() int {
-	return int(s.bytes) + itemOverhead*s.Len() + tombstoneOverhead*len(s.tombstones) + s.cache.Size()
+	return int(s.bytes) + itemOverhead*s.Table.Len() + tombstoneOverhead*len(s.tombstones) + s.cache.Size()
 }
 
 // Value returns a key's value, unless the key has expired. Reserved keys are allowed.

@@ -21,7 +21,7 @@ type UndoLog[R Row] struct {
 type Change[R Row] struct {
 	Name    string
 	Existed bool
-	old     R
+	Old     R
 }
 
 // Touch saves a row's value before the transaction modifies the row, and reports whether this is the row's first change.
@@ -61,7 +61,7 @@ func (u *UndoLog[R]) Before(t Rows[R]) (bytes int64, rows int) {
 func (u *UndoLog[R]) Undo(t Rows[R]) {
 	for _, c := range u.Changes {
 		if c.Existed {
-			t.Put(c.Name, c.old)
+			t.Put(c.Name, c.Old)
 		} else {
 			t.Remove(c.Name)
 		}

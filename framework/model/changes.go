@@ -64,6 +64,7 @@ type StateChange struct {
 	IfMatch   string // hash that the existing value must have; Any matches any existing value; empty means no condition
 	IfAbsent  bool   // fail if the key exists
 	RequestID string // recorded in the log; generated if empty
+	Operator  string // the author of the change, recorded in the history
 
 	TTL *time.Duration // the key's new time to live; 0 makes the key permanent, and nil keeps its expiration time
 }
@@ -84,4 +85,6 @@ type Usage struct {
 	HasFiles  bool  `json:"has_files"` // FileCount and FileBytes are known
 	FileCount int64 `json:"file_count"`
 	FileBytes int64 `json:"file_bytes"`
+
+	HistoryEvicted time.Time `json:"history_evicted,omitzero"` // time of the newest change that the history size limit pushed out
 }

@@ -37,6 +37,9 @@ type Object interface {
 	// Delete stages the removal of a key. The key need not exist.
 	Delete(key string) error
 
+	// Erase is like Delete, but also removes the key's history.
+	Erase(key string) error
+
 	// Range calls yield for the keys with the given prefix, including staged ones, in ascending or descending byte order. If
 	// after is not empty, Range resumes past that key. It stops when yield returns false. yield must not change the state.
 	// An expired key is yielded with a nil value, so that the caller can meter the work of skipping it.

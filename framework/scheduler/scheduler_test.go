@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -150,6 +151,7 @@ type program struct{ *run }
 
 func (p program) NewVM(func()) (kernel.VM, error)   { return p, nil }
 func (program) HasSchedules() bool                  { return false }
+func (program) History() *history.Policy            { return &history.Policy{} }
 func (program) Recorded() bool                      { return true }
 func (program) Schedules() ([]jobs.Schedule, error) { return nil, nil }
 func (program) Size() int                           { return 1 }

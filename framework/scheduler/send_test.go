@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
@@ -25,8 +26,9 @@ import (
 
 type script struct{ *luahost.Program }
 
-func (script) HasSchedules() bool { return false }
-func (script) Recorded() bool     { return true }
+func (script) HasSchedules() bool       { return false }
+func (script) History() *history.Policy { return &history.Policy{} }
+func (script) Recorded() bool           { return true }
 
 func (s script) NewVM(yield func()) (kernel.VM, error) {
 	return s.Program.NewVM(luahost.DefaultLimits(), yield)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api"
 	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/kernel"
@@ -150,6 +151,7 @@ func (s *Server) createKernel(boot storage.Boot) {
 	}
 	if s.config.node != nil {
 		o.Peers = s.config.node
+		o.HistorySupported = func() bool { return s.config.node.Registry.Format() >= registry.HistoryFormat }
 		o.StartEpoch = func(ctx context.Context, object id.Object) error { return s.member.Replicator.StartEpoch(ctx, object) }
 		o.Replicate = func(commits []storage.Commit) { s.member.Replicator.Committed(commits) }
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/luahost/routes"
@@ -34,9 +35,10 @@ type Script struct {
 	names   []string // names of the linked modules
 	err     error
 
-	declared atomic.Pointer[Declared]  // cached by Manager.Declared
-	saved    atomic.Pointer[time.Time] // cached by Manager.Saved
-	recorded atomic.Bool               // see Recorded
+	declared atomic.Pointer[Declared]       // cached by Manager.Declared
+	saved    atomic.Pointer[time.Time]      // cached by Manager.Saved
+	recorded atomic.Bool                    // see Recorded
+	history  atomic.Pointer[history.Policy] // see History
 }
 
 var _ kernel.Program = (*Script)(nil)
@@ -105,6 +107,9 @@ func (s *Script) HasSchedules() bool { return bytes.Contains(s.text, []byte("sch
 // has loaded.
 func (s *Script) Recorded() bool { return s.recorded.Load() }
 
+// History implements kernel.Program.
+func (s *Script) History() *history.Policy { return s.history.Load() }
+
 // NewVM implements kernel.Program. It returns the same errors as Load.
 func (s *Script) NewVM(pass func()) (kernel.VM, error) {
 	vm, err := s.Load(pass)
@@ -125,6 +130,8 @@ func (s *Script) Load(pass func()) (*luahost.VM, error) {
 	if err == nil {
 		recorded, wrong := vm.Recorded()
 		s.recorded.Store(recorded && wrong == nil)
+		policy, _ := vm.History() // Check reports an invalid policy, and the object keeps its previous one
+		s.history.Store(policy)
 	}
 	return vm, err
 }

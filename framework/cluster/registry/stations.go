@@ -18,7 +18,11 @@ import (
 )
 
 // Format is the highest registry format that this build supports. See Registry.Format.
-const Format = 2
+const Format = 3
+
+// HistoryFormat is the format that introduced the history of keys. An older station as home would change keys without
+// recording it.
+const HistoryFormat = 3
 
 // Format returns the highest format that may be written to the registry. The format is raised only once all stations support the
 // new format, which allows rolling upgrades. A station preserves but ignores items that it does not understand.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -260,7 +261,7 @@ func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *r
 	if err != nil {
 		return false, err
 	}
-	r.Keys, r.Files, r.Entries = len(rest.State), len(rest.Files), len(rest.Entries)
+	r.Keys, r.Files, r.Entries = rest.keys(), len(rest.Files), len(rest.Entries)
 	change := kernel.Branch{
 		Since:     shared.Stamp,
 		State:     rest.State,
@@ -313,6 +314,16 @@ type record struct {
 // covers reports whether the record's branch contains the commit other. at is the head of that branch.
 func (r *record) covers(at, other lineage.CommitID) bool {
 	return lineage.Replica{Position: at.Position, Sessions: lineage.ParseSessions(r.Sessions, at.Position)}.Contains(other)
+}
+
+// keys returns the number of changed keys, not counting the history's notes of erasures.
+func (t Content) keys() (n int) {
+	for i := range t.State {
+		if !keyspace.IsHistory(t.State[i].Key) {
+			n++
+		}
+	}
+	return n
 }
 
 // last returns the branch's highest stamp and the ID of the branch's last log entry.

@@ -19,6 +19,7 @@ import (
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/dataedit"
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
@@ -414,9 +415,11 @@ func (s *station) position(object id.Object) lineage.Position {
 	return lineage.PositionOf(infos[0])
 }
 
-func (noScript) HasSchedules() bool   { return false }
-func (noScript) Recorded() bool       { return true }
-func (slowScript) HasSchedules() bool { return false }
-func (slowScript) Recorded() bool     { return true }
+func (noScript) HasSchedules() bool         { return false }
+func (noScript) History() *history.Policy   { return &history.Policy{} }
+func (noScript) Recorded() bool             { return true }
+func (slowScript) HasSchedules() bool       { return false }
+func (slowScript) History() *history.Policy { return &history.Policy{} }
+func (slowScript) Recorded() bool           { return true }
 
 func (s *station) editor() dataedit.Editor { return dataedit.Editor{Kernel: s.Dispatcher} }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
@@ -236,7 +237,7 @@ func (c *Replicator) readBranch(ctx context.Context, b Branch, since lineage.Tip
 		if err != nil {
 			return content, err
 		}
-		for _, change := range p.State {
+		for _, change := range history.WithoutRows(p.State) {
 			state[change.Key] = change
 		}
 		content.Entries = append(content.Entries, p.Entries...)

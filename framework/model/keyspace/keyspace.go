@@ -9,12 +9,15 @@
 //	EmailCounts            the number of recent email recipients
 //	Migration + name       the marker of a migration (see package migration)
 //	Static + file name     the hash of a file that "station deploy" uploaded
+//	History + ...          earlier values of keys (see package history)
 //	Expiry + key           the expiration time of a key
 package keyspace
 
 import (
+	"strconv"
 	"strings"
 
+	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -29,6 +32,8 @@ const (
 	Migration = Reserved + "migration "
 	// Static is the prefix of the keys that mark static files (see package dataedit). The rest of such a key is the file's name.
 	Static = Reserved + "static "
+	// History is the prefix of the keys that hold the history.
+	History = Reserved + "past"
 	// Expiry is the prefix of the keys that hold expiration times. The rest of such a key is the key that expires.
 	Expiry = Reserved + "~"
 	// Last is a valid key that sorts after the reserved keys in use, so a storage.StateQuery that starts after Last skips them.
@@ -52,3 +57,27 @@ func IsJob(key string) bool { return IsReserved(key) && key < JobsEnd }
 
 // IsMigration reports whether a key is in the range of the migration markers.
 func IsMigration(key string) bool { return strings.HasPrefix(key, Migration) }
+
+// IsHistory reports whether a key is in the range of the history.
+func IsHistory(key string) bool { return strings.HasPrefix(key, History) }
+
+// HistoryTimeLength is the length of the suffix that HistoryKey adds.
+const HistoryTimeLength = len(zeroTime)
+
+const zeroTime = "@0000000000000000"
+
+// HistoryKey appends a time to a prefix in the history range. Keys with the same prefix sort by time.
+func HistoryKey(prefix string, at hlc.Time) string {
+	digits := strconv.FormatUint(uint64(at), 16)
+	return prefix + zeroTime[:len(zeroTime)-len(digits)] + digits
+}
+
+// HistoryTime returns the time that HistoryKey has added to a key, and reports whether there is one.
+func HistoryTime(key string) (at hlc.Time, ok bool) {
+	suffix := len(key) - HistoryTimeLength
+	if suffix < len(History) || key[suffix] != zeroTime[0] {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(key[suffix+1:], 16, 63)
+	return hlc.Time(n), err == nil
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -61,5 +62,6 @@ func (program) Call(ctx context.Context, o model.Object, r model.Request) (model
 }
 
 func (program) HasSchedules() bool                  { return false }
+func (program) History() *history.Policy            { return &history.Policy{} }
 func (program) Recorded() bool                      { return true }
 func (program) Schedules() ([]jobs.Schedule, error) { return nil, nil }

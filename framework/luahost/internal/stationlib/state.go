@@ -151,6 +151,14 @@ func stateDelete(L *lua.LState) int {
 	return 0
 }
 
+func stateErase(L *lua.LState) int {
+	s := during(L, "state")
+	if key, ok := s.maybeKey(L, "state.erase"); ok {
+		engine.Check(L, s.Object.Erase(key))
+	}
+	return 0
+}
+
 func stateIncr(L *lua.LState) int {
 	s := during(L, "state")
 	key := s.keyArg(L, "state.incr")

@@ -20,7 +20,7 @@ func Libraries() []engine.Library {
 	return []engine.Library{
 		{Functions: functions{"fail": fail, "print": printLog, "require": require, "embed": embed, "route": route}},
 		{Name: "state", Functions: functions{
-			"get": stateGet, "set": stateSet, "delete": stateDelete, "all": stateAll,
+			"get": stateGet, "set": stateSet, "delete": stateDelete, "erase": stateErase, "all": stateAll,
 			"keys": stateKeys, "list": stateList, "incr": stateIncr, "update": stateUpdate,
 			"find": stateFind, "count": stateCount, "group": stateGroup, "ttl": stateTTL,
 		}},

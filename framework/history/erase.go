@@ -1,0 +1,92 @@
+package history
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// maxErased bounds the changes in a transaction that erases keys, so that its commit fits into a message to storage.
+const maxErased = 400_000
+
+// Erase removes a key's history, and keeps Record from adding the value that the key had before the transaction. The caller
+// deletes the key itself. Erase changes the state through the undo log. It returns errs.Limit if the commit would be too large.
+func Erase(s *memtable.State, log *memtable.UndoLog[memtable.Item], key string) error {
+	w := writer{s: s, log: log}
+	w.erase(hashOf(key))
+	if len(log.Changes) > maxErased {
+		return errs.New(errs.Limit, "staged_limit",
+			"The call would erase more than %d history entries. Split the work into several calls.", maxErased)
+	}
+	return nil
+}
+
+// erase replaces the rows of a key with a note of the erasure. The note contains neither the key nor a value, and expires
+// like a row.
+func (w *writer) erase(hash string) {
+	var names []string
+	for _, prefix := range []string{rowPrefix + hash, erasurePrefix + hash} {
+		w.s.From(prefix, func(name string, _ memtable.Item) bool {
+			if !strings.HasPrefix(name, prefix) {
+				return false
+			}
+			names = append(names, name)
+			return true
+		})
+	}
+	for _, name := range names {
+		w.put(name, nil)
+	}
+	w.put(pendingErasure(hash), []byte("true"))
+}
+
+// pendingErasure returns the name of an erasure note until Record knows the time of the commit.
+func pendingErasure(hash string) string { return erasurePrefix + hash }
+
+// erasures gives the transaction's erasure notes their final names, and returns the hashes of the erased keys.
+func (w *writer) erasures(keep bool) (hashes map[string]bool) {
+	for _, was := range w.log.Changes {
+		hash, ok := strings.CutPrefix(was.Name, erasurePrefix)
+		if !ok || len(hash) != hashLength {
+			continue
+		}
+		if hashes == nil {
+			hashes = map[string]bool{}
+		}
+		hashes[hash] = true
+		w.put(was.Name, nil)
+		if keep {
+			w.put(keyspace.HistoryKey(was.Name, w.now), []byte("true"))
+		}
+	}
+	return hashes
+}
+
+func isErasure(c *storage.StateChange) bool {
+	_, timed := keyspace.HistoryTime(c.Key)
+	return timed && !c.Deleted && strings.HasPrefix(c.Key, erasurePrefix)
+}
+
+// WithoutRows returns a diverged replica's changes without their history, except for the notes of erasures. It reuses the
+// memory of changes.
+func WithoutRows(changes []storage.StateChange) []storage.StateChange {
+	return slices.DeleteFunc(changes, func(c storage.StateChange) bool { return keyspace.IsHistory(c.Key) && !isErasure(&c) })
+}
+
+// Merge repeats the erasures of a diverged replica, and returns that replica's changes without their history. Applying those
+// changes then records them like any others.
+func Merge(s *memtable.State, log *memtable.UndoLog[memtable.Item], changes []storage.StateChange) (data []storage.StateChange) {
+	w := writer{s: s, log: log}
+	for i := range changes {
+		if c := &changes[i]; isErasure(c) {
+			w.erase(hashIn(c.Key))
+		} else if !keyspace.IsHistory(c.Key) {
+			data = append(data, *c)
+		}
+	}
+	return data
+}

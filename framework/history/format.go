@@ -1,0 +1,164 @@
+package history
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"strconv"
+	"strings"
+
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/hlc"
+)
+
+// The keys in the keyspace.History range. A state key may already have the maximum length, so rows are named after its hash.
+const (
+	rowPrefix     = keyspace.History + " "     // + hash + time: one change
+	erasurePrefix = keyspace.History + "-"     // + hash + time: the key was erased, see Erase
+	gapsKey       = keyspace.History + ".gaps" // see gaps
+	startKey      = keyspace.History + ".start"
+
+	hashBytes  = 15
+	hashLength = hashBytes * 8 / 6
+)
+
+func hashOf(key string) string {
+	sum := sha256.Sum256([]byte(key))
+	var text [hashLength]byte
+	base64.RawURLEncoding.Encode(text[:], sum[:hashBytes])
+	return string(text[:])
+}
+
+// hashIn returns the hash in the name of a row or an erasure.
+func hashIn(name string) string { return name[len(rowPrefix):][:hashLength] }
+
+// timeOf returns the time in the name of a row or an erasure.
+func timeOf(name string) hlc.Time {
+	at, _ := keyspace.HistoryTime(name)
+	return at
+}
+
+// row is the stored form of a change. Its value is the JSON array
+//
+//	[version, keys, "written", "deleted", beforeTTL, "request ID", "operator", "key", before]
+//
+// in which before is absent if the key did not exist. Before comes last so that a reader never has to scan it, and times
+// are strings because they exceed the precision of JSON numbers.
+type row struct {
+	Change
+	written hlc.Time // when Before was written; the previous row ends here
+	deleted hlc.Time // the last deletion that the row covers; it cannot be read from a tombstone, because tombstones are dropped
+}
+
+// rowOverhead is an upper bound on the size of a row, apart from its three strings and the value.
+const rowOverhead = len(rowPrefix) + hashLength + keyspace.HistoryTimeLength + 96
+
+func (r *row) encode() []byte {
+	var buffer [256]byte
+	b := append(buffer[:0], '[')
+	b = append(strconv.AppendUint(b, r.Version, 10), ',')
+	b = append(strconv.AppendInt(b, int64(r.Keys), 10), ',')
+	b = append(appendTime(b, r.written), ',')
+	b = append(appendTime(b, r.deleted), ',')
+	b = append(strconv.AppendBool(b, r.BeforeTTL), ',')
+	b = append(appendString(b, r.RequestID), ',')
+	b = append(appendString(b, r.Operator), ',')
+	b = appendString(b, r.Key)
+	if r.Before != nil {
+		b = append(b, ',')
+	}
+	value := make([]byte, 0, len(b)+len(r.Before)+1)
+	return append(append(append(value, b...), r.Before...), ']')
+}
+
+// parseRow decodes a row, and reports whether it is well formed. Before refers to the memory of value.
+func parseRow(name string, value []byte) (r row, ok bool) {
+	at, named := keyspace.HistoryTime(name)
+	f := fieldsOf(value)
+	r.Time = at
+	r.Version = f.number()
+	r.Keys = int(f.number())
+	r.written = f.time()
+	r.deleted = f.time()
+	r.BeforeTTL = string(f.next()) == "true"
+	r.RequestID = f.string()
+	r.Operator = f.string()
+	r.Key = f.string()
+	if len(f.rest) > 0 {
+		r.Before = f.rest
+	}
+	return r, named && !f.damaged
+}
+
+// versionOf returns the script version in a row's value, without decoding the other fields.
+func versionOf(value []byte) uint64 {
+	f := fieldsOf(value)
+	return f.number()
+}
+
+func appendTime(b []byte, t hlc.Time) []byte {
+	return append(strconv.AppendUint(append(b, '"'), uint64(t), 16), '"')
+}
+
+func appendString(b []byte, s string) []byte {
+	if strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }) {
+		quoted, _ := json.Marshal(s) // encoding a string cannot fail
+		return append(b, quoted...)
+	}
+	return append(append(append(b, '"'), s...), '"')
+}
+
+// fields reads the leading scalars of a JSON array that this package has written.
+type fields struct {
+	rest    []byte
+	damaged bool
+}
+
+func fieldsOf(array []byte) fields {
+	if len(array) < 2 || array[0] != '[' || array[len(array)-1] != ']' {
+		return fields{damaged: true}
+	}
+	return fields{rest: array[1 : len(array)-1 : len(array)-1]}
+}
+
+func (f *fields) next() []byte {
+	quoted := false
+	for i := 0; i < len(f.rest); i++ {
+		switch c := f.rest[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case c == ',' && !quoted:
+			field := f.rest[:i]
+			f.rest = f.rest[i+1:]
+			return field
+		}
+	}
+	field := f.rest
+	f.rest = nil
+	return field
+}
+
+func (f *fields) number() uint64 {
+	n, err := strconv.ParseUint(string(f.next()), 10, 64)
+	f.damaged = f.damaged || err != nil
+	return n
+}
+
+func (f *fields) time() hlc.Time {
+	n, err := strconv.ParseUint(string(bytes.Trim(f.next(), `"`)), 16, 64)
+	f.damaged = f.damaged || err != nil
+	return hlc.Time(n)
+}
+
+func (f *fields) string() string {
+	field := f.next()
+	if len(field) >= 2 && field[0] == '"' && bytes.IndexByte(field, '\\') < 0 {
+		return string(field[1 : len(field)-1])
+	}
+	var s string
+	f.damaged = f.damaged || json.Unmarshal(field, &s) != nil
+	return s
+}

@@ -1,0 +1,121 @@
+// Package history keeps the earlier values of an object's keys. Each commit stores the before-images of the keys that it
+// changes under reserved keys of the same object, so the history is as durable as the data, on any storage and on every
+// replica. The package works on a memtable.State and does no I/O. See DESIGN.md.
+package history
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/sdk/hlc"
+)
+
+// Change is one change to a key, or several consecutive changes by one script version that thinning has merged.
+//
+// The history sees only permanent keys. A key that gains a ttl counts as deleted, and a key that loses its ttl as created.
+type Change struct {
+	Key   string
+	Time  hlc.Time // stamp of the commit that replaced Before
+	Until hlc.Time // stamp of the commit that wrote After; later than Time if changes were merged
+
+	Before    []byte // nil if the key did not exist or had a ttl; the caller must not modify it
+	After     []byte // likewise
+	BeforeTTL bool   // Before is nil because the key had a ttl
+	AfterTTL  bool   // After is nil because the key had a ttl; false again once that key has been deleted
+
+	RequestID string // of the commit at Time; empty for a merge after a partition
+	Version   uint64 // the script version that ran, or 0 if none did
+	Operator  string // who made the change, if no script did
+	Keys      int    // the number of keys with a history that the commit at Time changed
+}
+
+// Merged reports whether the Change also covers later changes, possibly by other requests.
+func (c *Change) Merged() bool { return c.Until != c.Time }
+
+// Of returns the changes of a key, newest first.
+func Of(s *memtable.State, key string) []Change {
+	for _, changes := range withPrefix(s, rowPrefix+hashOf(key)) {
+		return changes
+	}
+	return nil
+}
+
+// All yields each key that has a history, with its changes, newest first. The keys come in no useful order, and include
+// migration markers. The state must not change during the iteration.
+func All(s *memtable.State) iter.Seq2[string, []Change] { return withPrefix(s, rowPrefix) }
+
+func withPrefix(s *memtable.State, prefix string) iter.Seq2[string, []Change] {
+	return func(yield func(string, []Change) bool) {
+		horizon := HorizonOf(s)
+		var rows []row // the rows of one key, oldest first
+		more := true
+		flush := func() {
+			if len(rows) > 0 && more {
+				more = yield(rows[0].Key, link(s, rows))
+			}
+			rows = rows[:0]
+		}
+		s.From(prefix, func(name string, i memtable.Item) bool {
+			if !strings.HasPrefix(name, prefix) {
+				return false
+			}
+			r, ok := parseRow(name, i.Value)
+			if !ok || r.Time <= horizon.gaps.end(r.Key) { // a damaged row reads like one that was thinned
+				return true
+			}
+			if len(rows) > 0 && rows[0].Key != r.Key {
+				flush()
+			}
+			rows = append(rows, r)
+			return more
+		})
+		flush()
+	}
+}
+
+// link turns the rows of one key, oldest first, into changes, newest first.
+func link(s *memtable.State, rows []row) []Change {
+	changes := make([]Change, 0, len(rows))
+	next := current(s, rows[0].Key)
+	for _, r := range slices.Backward(rows) {
+		r.After, r.AfterTTL, r.Until = next.Before, next.BeforeTTL, r.until(&next)
+		changes = append(changes, r.Change)
+		next = r
+	}
+	return changes
+}
+
+// current returns a key's present value as the row that its next change would add.
+func current(s *memtable.State, key string) (r row) {
+	i, exists := s.Get(key)
+	if exists && !s.Expires(key).IsZero() {
+		r.BeforeTTL = true
+		return r
+	}
+	r.Before, r.written = i.Value, i.Stamp.Time
+	return r
+}
+
+// until returns the time of the last change that r covers, given the row that follows it.
+func (r *row) until(next *row) hlc.Time {
+	if next.Before == nil {
+		return max(r.Time, r.deleted)
+	}
+	return max(r.Time, next.written)
+}
+
+// ValueAt returns a key's value after all commits up to and including t. changes must not be empty, and t must not be
+// before the key's horizon. If thinning has removed that value, ValueAt returns an earlier one and exact is false.
+func ValueAt(changes []Change, t hlc.Time) (value []byte, exact bool) {
+	for i := range changes {
+		switch c := &changes[i]; {
+		case c.Until <= t:
+			return c.After, true
+		case c.Time <= t:
+			return c.Before, false
+		}
+	}
+	return changes[len(changes)-1].Before, true
+}

@@ -1,0 +1,121 @@
+package history
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/sdk/hlc"
+)
+
+// Horizon says how far back an object's history is complete. Some older changes may still be listed.
+type Horizon struct {
+	// Since is a time after which every change is recorded, except for the keys that the script excludes.
+	// It is 0 if the history reaches back to the object's creation.
+	Since hlc.Time
+	// Off is set if no key is recorded. Since is then the time of the object's last change.
+	Off bool
+
+	gaps gaps
+}
+
+// HorizonOf returns an object's horizon.
+func HorizonOf(s *memtable.State) Horizon {
+	start, started := startOf(s)
+	h := Horizon{gaps: gapsOf(s)}
+	end := h.gaps.end("")
+	h.Since, h.Off = max(start.since, end), end == open
+	if !started || h.Off {
+		h.Since = s.Highest()
+	}
+	return h
+}
+
+// For is like Since for one key, which the script may have excluded until recently. recorded is false if the key is excluded now.
+func (h Horizon) For(key string) (since hlc.Time, recorded bool) {
+	end := h.gaps.end(key)
+	if end == open {
+		return 0, false
+	}
+	return max(h.Since, end), true
+}
+
+// Evicted returns the time of the newest change that was dropped because of the size limit, or the zero time.
+func Evicted(s *memtable.State) time.Time {
+	if start, _ := startOf(s); start.evicted > 0 {
+		return start.evicted.Wall()
+	}
+	return time.Time{}
+}
+
+// start is the value of startKey, which exists once an object records its history.
+type start struct {
+	since   hlc.Time // changes up to this time may be missing
+	evicted hlc.Time // see Evicted
+}
+
+func startOf(s *memtable.State) (st start, ok bool) {
+	i, _ := s.Get(startKey)
+	f := fieldsOf(i.Value)
+	st.since = f.time()
+	st.evicted = f.time()
+	return st, !f.damaged
+}
+
+func (st start) encode() []byte {
+	b := append(appendTime([]byte{'['}, st.since), ',')
+	return append(appendTime(b, st.evicted), ']')
+}
+
+// gap says that changes to the keys with a prefix were not recorded until some time. Rows from before the end of a gap are
+// ignored, because the values that followed them are unknown.
+type gap struct {
+	prefix string
+	end    hlc.Time
+}
+
+// open is the end of a gap for a prefix that is still excluded.
+const open = hlc.Time(math.MaxUint64)
+
+// gaps is the value of gapsKey, stored as ["prefix", "end", "prefix", "end", ...]. Each prefix occurs once.
+type gaps []gap
+
+func gapsOf(s *memtable.State) (list gaps) {
+	i, _ := s.Get(gapsKey)
+	for f := fieldsOf(i.Value); len(f.rest) > 0; {
+		list = append(list, gap{f.string(), f.time()})
+	}
+	return list
+}
+
+// encode returns nil if there are no gaps.
+func (list gaps) encode() []byte {
+	if len(list) == 0 {
+		return nil
+	}
+	b := []byte{'['}
+	for _, g := range list {
+		b = append(appendString(b, g.prefix), ',')
+		b = append(appendTime(b, g.end), ',')
+	}
+	b[len(b)-1] = ']'
+	return b
+}
+
+// end returns the latest end of the gaps that affect a key, or 0 if none does.
+func (list gaps) end(key string) (end hlc.Time) {
+	for _, g := range list {
+		if strings.HasPrefix(key, g.prefix) {
+			end = max(end, g.end)
+		}
+	}
+	return end
+}
+
+// with returns the gaps with that of a prefix added or replaced.
+func (list gaps) with(prefix string, end hlc.Time) gaps {
+	others := slices.DeleteFunc(slices.Clone(list), func(g gap) bool { return g.prefix == prefix })
+	return append(others, gap{prefix, end})
+}

@@ -1,0 +1,46 @@
+package kernel
+
+import (
+	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/sdk/hlc"
+)
+
+// recordHistory adds the history of a transaction's changes to the transaction.
+func (o *object) recordHistory(tx *transaction, at hlc.Time) {
+	if len(tx.touched.Changes) == 0 || o.d.dryRun != nil {
+		return
+	}
+	limits := o.d.Limits.History
+	if o.d.HistorySupported != nil && !history.Started(&o.live.state) && !o.d.HistorySupported() {
+		limits.Size = 0
+	}
+	c := history.Commit{Time: at, RequestID: tx.requestID, Version: tx.source, Operator: tx.operator}
+	o.mu.Lock()
+	program := o.source.Program
+	o.mu.Unlock()
+	if program != nil {
+		c.Policy = program.History()
+	}
+	history.Record(&o.live.state, &tx.touched, limits, c)
+}
+
+// nextDue returns the time of the object's first job or next sweep.
+func (tx *transaction) nextDue() uint64 {
+	state := &tx.live().state
+	return memtable.EarlierDue(state.NextDue(), history.NextSweep(state, tx.o.d.Limits.History))
+}
+
+// Erase implements model.Object.
+func (tx *transaction) Erase(key string) error {
+	if err := tx.Delete(key); err != nil {
+		return err
+	}
+	return history.Erase(&tx.live().state, &tx.touched, key)
+}
+
+// Erase is like Delete, but also removes the key's history.
+func (t Tx) Erase(key string) error { return t.tx.Erase(key) }
+
+// SetOperator sets the name that the history shows as the author of the transaction's changes.
+func (t Tx) SetOperator(name string) { t.tx.operator = name }

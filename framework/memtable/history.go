@@ -1,0 +1,112 @@
+package memtable
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tidwall/btree"
+
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/hlc"
+)
+
+// historyIndex accounts for the keys in the keyspace.History range, which package history reads and writes. Those keys are
+// stored with all others, but count toward a size limit of their own.
+type historyIndex struct {
+	byTime *btree.BTreeG[timedKey] // the keys that end in a time; nil until there is one
+	keys   int
+	bytes  int64
+}
+
+// update accounts for a change to a history key. A nil value means that the key does not exist.
+func (h *historyIndex) update(key string, before, after []byte) {
+	h.count(key, before, -1)
+	h.count(key, after, +1)
+	at, timed := keyspace.HistoryTime(key)
+	switch {
+	case !timed:
+	case before == nil && after != nil:
+		h.tree().Load(timedKey{int64(at), key})
+	case before != nil && after == nil:
+		h.tree().Delete(timedKey{int64(at), key})
+	}
+}
+
+func (h *historyIndex) count(key string, value []byte, sign int) {
+	if value != nil {
+		h.keys += sign
+		h.bytes += int64(sign * KeyBytes(len(key), len(value)))
+	}
+}
+
+func (h *historyIndex) tree() *btree.BTreeG[timedKey] {
+	if h.byTime == nil {
+		h.byTime = btree.NewBTreeGOptions(timedKey.before, btree.Options{NoLocks: true})
+	}
+	return h.byTime
+}
+
+// indexHistory builds the index for a state that was just loaded. Sorting first is faster than inserting in key order.
+func (s *State) indexHistory() {
+	var timed []timedKey
+	s.From(keyspace.History, func(key string, i Item) bool {
+		if !keyspace.IsHistory(key) {
+			return false
+		}
+		s.history.count(key, i.Value, +1)
+		if at, ok := keyspace.HistoryTime(key); ok {
+			timed = append(timed, timedKey{int64(at), key})
+		}
+		return true
+	})
+	slices.SortFunc(timed, func(a, b timedKey) int {
+		if a.at != b.at {
+			return cmp.Compare(a.at, b.at)
+		}
+		return cmp.Compare(a.key, b.key)
+	})
+	for _, k := range timed {
+		s.history.tree().Load(k)
+	}
+}
+
+// Len returns the number of keys, not counting the history.
+func (s *State) Len() int { return s.Table.Len() - s.history.keys }
+
+// Bytes returns the size that counts toward the state limit, which excludes the history.
+func (s *State) Bytes() int64 { return s.Table.Bytes() - s.history.bytes }
+
+// HistorySize returns the number of keys in the history and their size, counted like Bytes.
+func (s *State) HistorySize() (keys int, bytes int64) { return s.history.keys, s.history.bytes }
+
+// HistoryTombstones returns how many of the tombstones belong to history keys.
+func (s *State) HistoryTombstones() int { return s.historyTombstones }
+
+// OldestHistory returns the history key with the earliest time.
+func (s *State) OldestHistory() (key string, at hlc.Time, ok bool) {
+	if s.history.byTime == nil {
+		return "", 0, false
+	}
+	first, ok := s.history.byTime.Min()
+	return first.key, hlc.Time(first.at), ok
+}
+
+// stamp is like recordStamp, but also counts the tombstones of history keys.
+func (s *State) stamp(key string, stamp hlc.Stamp, deleted bool) {
+	before := len(s.tombstones)
+	s.recordStamp(key, stamp, deleted)
+	if keyspace.IsHistory(key) {
+		s.historyTombstones += len(s.tombstones) - before
+	}
+}
+
+// Forget is like Table.Forget.
+func (s *State) Forget(until hlc.Time) {
+	s.Table.Forget(until)
+	s.historyTombstones = 0
+	for key := range s.tombstones {
+		if keyspace.IsHistory(key) {
+			s.historyTombstones++
+		}
+	}
+}
