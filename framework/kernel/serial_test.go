@@ -101,8 +101,8 @@ type readResult struct {
 	Nested *readResult
 }
 
-// history is the sequence of an object's committed states.
-type history struct {
+// callHistory is the sequence of an object's committed states.
+type callHistory struct {
 	logs     bool           // scripts read the object's log, so log entries count as changes
 	sequence uint64         // sequence number of the last commit
 	data     []data         // the initial state, and the state after each change
@@ -110,7 +110,7 @@ type history struct {
 	errors   []string
 }
 
-func (h *history) add(c *storage.Commit) {
+func (h *callHistory) add(c *storage.Commit) {
 	if c.Sequence != h.sequence+1 {
 		return // the commit builds on a failed commit, so storage rejects it
 	}
@@ -137,7 +137,7 @@ func (h *history) add(c *storage.Commit) {
 
 // check describes how a call violates serializability, or returns "" if it does not. began and ended are the number of
 // changes that the object had when the call started and ended.
-func (h *history) check(call string, steps []op, began, ended int, read []string) string {
+func (h *callHistory) check(call string, steps []op, began, ended int, read []string) string {
 	fits := func(d data) bool { return slices.Equal(d.replay(call, steps), read) }
 	at, wrote := h.changes[call]
 	switch {
@@ -157,15 +157,15 @@ type serialFixture struct {
 	*station
 	mu      sync.Mutex
 	batches int
-	of      map[id.Object]*history
+	of      map[id.Object]*callHistory
 
 	random *rand.Rand
 }
 
 func newSerialFixture(t *testing.T) *serialFixture {
-	w := &serialFixture{random: testenv.Rand(t), of: map[id.Object]*history{}}
+	w := &serialFixture{random: testenv.Rand(t), of: map[id.Object]*callHistory{}}
 	for _, name := range []id.Object{"outer", "quiet"} {
-		w.of[name] = &history{logs: name == "outer", data: []data{{}}, changes: map[string]int{}}
+		w.of[name] = &callHistory{logs: name == "outer", data: []data{{}}, changes: map[string]int{}}
 	}
 	w.station = newStation(t, generousLimits(), func(m *storagetest.Memory) { m.OnCommit = w.commit })
 	wait := func() { time.Sleep(time.Duration(w.random.IntN(3000)) * time.Microsecond) }
