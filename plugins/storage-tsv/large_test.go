@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// largeObject gives object "a" n keys in base.tsv, with values of about 1 KiB.
+// largeObject stores n keys of object "a" in base.tsv, with values of about 1 KiB.
 func largeObject(t *testing.T, s *Store, n int) {
 	t.Helper()
 	c := smallCommit("a", 1)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -69,6 +70,31 @@ func ReplaceFile(name string, b []byte) error {
 		return err
 	}
 	return Rename(f.Name(), name)
+}
+
+// WriteFile is like ReplaceFile, but streams the content from write and sets the file's permissions to mode. It is safe in a folder
+// that other processes write to, because its temporary file, ".NAME.RANDOM.tmp", has a unique name. If write returns an error, the
+// existing file is unchanged and the temporary file is removed. A process that is killed leaves the temporary file behind.
+func WriteFile(name string, mode fs.FileMode, write func(io.Writer) error) error {
+	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*.tmp") // has mode 0600
+	if err != nil {
+		return err
+	}
+	err = write(f)
+	if err == nil {
+		err = errors.Join(f.Chmod(mode), f.Sync())
+	}
+	if closeErr := f.Close(); err == nil {
+		err = closeErr
+	}
+	if err == nil {
+		err = os.Rename(f.Name(), name)
+	}
+	if err != nil {
+		_ = os.Remove(f.Name()) // the first error explains more
+		return err
+	}
+	return Sync(filepath.Dir(name))
 }
 
 const (

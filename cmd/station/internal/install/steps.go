@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
+	disk "github.com/dbbasic/station/sdk/storage/folder"
 )
 
 // unit is the systemd unit. The .deb and .rpm packages contain the same file.
@@ -174,7 +175,7 @@ func replaceFile(path string, content []byte, mode fs.FileMode, prepare func(sta
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return nil
+	return disk.Sync(filepath.Dir(path))
 }
 
 // validate checks the settings file together with the settings in the environment file.

@@ -7,6 +7,7 @@ package remote
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/server/config"
+	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
 // Origin is the scheme, host and port of a station in canonical form, such as "https://station.example.com".
@@ -147,17 +149,8 @@ func RemoveToken(origin Origin) error {
 
 // writeLine atomically replaces a file with one line of text.
 func writeLine(path, line string, mode fs.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".station-*.tmp") // has mode 0600
-	if err != nil {
+	return folder.WriteFile(path, mode, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, line)
 		return err
-	}
-	_, err = f.WriteString(line + "\n")
-	err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return nil
+	})
 }

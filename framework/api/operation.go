@@ -1,0 +1,113 @@
+package api
+
+import (
+	"context"
+	"reflect"
+	"time"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// operation describes one API endpoint: an HTTP method and a path.
+type operation struct {
+	// pattern is "METHOD PATH". A path parameter such as {n} matches one segment, but {name} matches the rest of the path,
+	// because file names contain slashes. Handlers read the decoded value with x.r.PathValue.
+	pattern string
+	// summary describes the operation in the OpenAPI document. It is an imperative phrase without a final period.
+	summary string
+	// action names the operation in the audit trail, as "noun.verb". Every operation that can change something is recorded, under
+	// its pattern if action is empty. Any other operation is recorded only if it sets action.
+	action string
+	// at selects the station that serves the request. It is set only for paths under /api/objects/{id}.
+	at placement
+	// needs is the required access right. An operation that does not set this field is refused for every caller.
+	needs right
+	// scoped marks an operation without an object in its path whose handler restricts itself to x.scope(). Any other such operation
+	// is refused for a token that is limited to some objects.
+	scoped bool
+	// body describes the request body. Every POST and PUT must set this field, to noBody if the operation takes no body.
+	body *content
+	// serve is the handler, wrapped by returns or writes.
+	serve handler
+	// params lists the accepted query parameters, separated by spaces. "*" accepts any name.
+	params string
+	// required names the query parameter that the request must have, if any.
+	required string
+	// readOnly marks a POST that changes nothing. Like a GET, such a request is canceled when its client disconnects.
+	readOnly bool
+	// timeout limits the handler's context. Zero means operationTimeout.
+	timeout time.Duration
+}
+
+// Special values of operation.timeout.
+const (
+	untimed = -1 // the handler streams a body and enforces its own deadlines
+	endless = -2 // the handler runs until the client disconnects or the station stops
+)
+
+// placement selects which station in a cluster serves a request about an object. Every station has the object's source,
+// but only the object's home has the current data.
+type placement string
+
+const (
+	home       placement = "home"        // the station that runs the object
+	syncedHome placement = "synced home" // the home, once it has caught up with the previous home
+	anyStation placement = "any station" // the station that received the request
+)
+
+// args holds the last value of each query parameter.
+type args map[string]string
+
+// handler serves an operation and describes its successful responses.
+type handler struct {
+	run      func(*exchange, context.Context, id.Object, args) (apitypes.Response, error) // nil result: the response is already written
+	response *content
+	statuses []int // defaults to 200 if empty
+}
+
+// returns wraps a function whose result is sent as JSON. The result type determines the schema in the OpenAPI document.
+// The function returns nil if it has forwarded the request to another station.
+func returns[T apitypes.Response](serve func(*exchange, context.Context, id.Object, args) (*T, error), statuses ...int) handler {
+	run := func(x *exchange, ctx context.Context, object id.Object, p args) (apitypes.Response, error) {
+		response, err := serve(x, ctx, object, p)
+		if err != nil || response == nil {
+			return nil, err
+		}
+		return *response, nil
+	}
+	return handler{run: run, response: jsonBody[T](), statuses: statuses}
+}
+
+// writes wraps a function that writes its own response.
+func writes(serve func(*exchange, context.Context, id.Object, args) error, response *content, statuses ...int) handler {
+	run := func(x *exchange, ctx context.Context, object id.Object, p args) (apitypes.Response, error) {
+		return nil, serve(x, ctx, object, p)
+	}
+	return handler{run: run, response: response, statuses: statuses}
+}
+
+// content describes the body of a request or response for the OpenAPI document.
+type content struct {
+	mediaType string
+	schema    reflect.Type // type of a JSON body, or of each event's data in a stream
+	optional  bool         // a request may omit the body
+}
+
+var (
+	noBody      = &content{}
+	rawBody     = &content{mediaType: "*/*"}
+	textBody    = &content{mediaType: "text/plain"}
+	csvBody     = &content{mediaType: "text/csv"}
+	htmlBody    = &content{mediaType: "text/html"}
+	archiveBody = &content{mediaType: tarType}
+	eventStream = &content{mediaType: "text/event-stream", schema: reflect.TypeFor[apitypes.ChangeEvent]()}
+)
+
+func jsonBody[T any]() *content {
+	return &content{mediaType: "application/json", schema: reflect.TypeFor[T]()}
+}
+
+func optional(c *content) *content {
+	return &content{mediaType: c.mediaType, schema: c.schema, optional: true}
+}
