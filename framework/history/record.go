@@ -157,9 +157,12 @@ func (w *writer) changes(rows []row, c *Commit, erased map[string]bool) (_ []row
 			continue
 		}
 		r := row{Change: Change{Key: key, Time: c.Time, RequestID: c.RequestID, Version: c.Version, Operator: c.Operator}}
+		if was.Existed && erased != nil && erased[hashOf(key)] {
+			continue // even if the key has a new value: a row would say that the key was created, and a restore would delete it
+		}
 		if hadTTL[key] {
 			r.BeforeTTL = was.Existed
-		} else if erased == nil || !erased[hashOf(key)] {
+		} else {
 			r.Before, r.written = was.Old.Value, was.Old.Stamp.Time
 		}
 		after := item.Value

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
@@ -265,3 +267,8 @@ func (program) HasSchedules() bool { return true }
 
 func (program) History() *history.Policy { return &history.Policy{} }
 func (program) Recorded() bool           { return true }
+
+// withoutHistory returns the changes that are not part of the history.
+func withoutHistory(changes []storage.StateChange) []storage.StateChange {
+	return slices.DeleteFunc(slices.Clone(changes), func(c storage.StateChange) bool { return keyspace.IsHistory(c.Key) })
+}

@@ -85,7 +85,7 @@ func TestFailedCallChangesNothingAndKeepsItsLog(t *testing.T) {
 				t.Errorf("the count is %d after a failed call, want 1", got)
 			}
 			stored, err := s.disk.Load(t.Context(), "c")
-			if err != nil || len(stored.State) != 1 || string(stored.State[0].Value) != "1" {
+			if keys := withoutHistory(stored.State); err != nil || len(keys) != 1 || string(keys[0].Value) != "1" {
 				t.Errorf("storage holds %+v, %v", stored.State, err)
 			}
 			entries := s.logs(t, "c")

@@ -149,7 +149,7 @@ func (m *member) pull(t fataler, object id.Object, from *member, partSize int, m
 		}
 		c := storage.Commit{State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from.Station}}
 		if !p.More {
-			c.Position, c.Sessions, c.Forget = uint64(p.To.Position), p.To.Sessions, p.Forgotten
+			c.Position, c.Sessions, c.Forget, c.Due = uint64(p.To.Position), p.To.Sessions, p.Forgotten, p.To.Due
 			c.Files = m.fetch(t, object, from, p.Files)
 		}
 		if err := m.ApplyCommit(ctx, object, at.CommitID(), c); err != nil {
@@ -219,7 +219,7 @@ func TestStartEpoch(t *testing.T) {
 	last := lineage.At(3, 1)
 	for _, c := range m.commits() {
 		last = last.Next()
-		if c.Object != "c" || lineage.Position(c.Position) != last || len(c.State) != 1 || len(c.Entries) != 1 {
+		if c.Object != "c" || lineage.Position(c.Position) != last || len(withoutHistory(c.State)) != 1 || len(c.Entries) != 1 {
 			t.Errorf("unexpected commit at %v: %+v", last, c)
 		}
 	}

@@ -83,7 +83,7 @@ func TestNestedCommitSurvivesCallerFailure(t *testing.T) {
 	_, err = s.call("a", "GET")
 	wantKind(t, err, errs.Script)
 	stored, err := s.disk.Load(t.Context(), "b")
-	if err != nil || len(stored.State) != 1 || string(stored.State[0].Value) != "2" {
+	if keys := withoutHistory(stored.State); err != nil || len(keys) != 1 || string(keys[0].Value) != "2" {
 		t.Errorf("the callee's state = %+v, %v; want 2", stored.State, err)
 	}
 	if stored, err = s.disk.Load(t.Context(), "a"); err != nil || len(stored.State) != 0 {
@@ -233,7 +233,7 @@ func TestFailedNestedCommitIsAValue(t *testing.T) {
 			if err != nil || json.Unmarshal(r.Body, &v) != nil || r.Status != c.status || v.Status != "error" || v.Code != code {
 				t.Errorf("the caller saw %d %s, %v; want %s", r.Status, r.Body, err, code)
 			}
-			if stored, err := s.disk.Load(t.Context(), "a"); err != nil || len(stored.State) != 1 {
+			if stored, err := s.disk.Load(t.Context(), "a"); err != nil || len(withoutHistory(stored.State)) != 1 {
 				t.Errorf("the caller's own write is %+v, %v", stored.State, err)
 			}
 		})

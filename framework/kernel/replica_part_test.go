@@ -242,7 +242,7 @@ func TestJoin(t *testing.T) {
 				t.Errorf("the log ends with %+v", log[n-2:])
 			}
 			all := home.dump(t, "o")
-			for _, change := range p.State {
+			for _, change := range withoutHistory(p.State) {
 				if has := strings.Contains(all, change.Key+"="+string(change.Value)+" "); has != joined {
 					t.Errorf("change to %q applied = %t, want the opposite:\n%s", change.Key, has, all)
 				}

@@ -12,9 +12,11 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+	"unicode"
 
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/metrics"
 	"github.com/dbbasic/station/sdk/id"
@@ -91,13 +93,18 @@ func measureState(ctx context.Context, store Store, object id.Object, u *model.U
 			return err
 		}
 		for _, item := range page.Items {
-			size += memtable.KeyBytes(len(item.Key), len(item.Value))
+			if !keyspace.IsHistory(item.Key) {
+				size += memtable.KeyBytes(len(item.Key), len(item.Value))
+			}
 		}
 		if page.Next == "" {
 			u.HasState, u.State = true, int64(size)
 			return nil
 		}
 		q.After = page.Next
+		if keyspace.IsHistory(q.After) { // skip the rest of the history
+			q.After = keyspace.History + string(unicode.MaxRune)
+		}
 	}
 }
 
@@ -108,7 +115,7 @@ func (o *monitored) withFallback(u model.Usage) model.Usage {
 		return u
 	}
 	if !u.HasState {
-		u.HasState, u.State = old.HasState, old.State
+		u.HasState, u.State, u.HistoryEvicted = old.HasState, old.State, old.HistoryEvicted
 	}
 	if !u.HasFiles {
 		u.HasFiles, u.FileCount, u.FileBytes = old.HasFiles, old.FileCount, old.FileBytes
@@ -151,7 +158,7 @@ func (v *Views) fullest() (all []objectUsage) {
 		for _, part := range v.againstLimits(u.usage) {
 			u.ratio = max(u.ratio, part.Ratio())
 		}
-		if u.ratio > 0 && v.Cluster.Elsewhere(name) == "" {
+		if (u.ratio > 0 || !u.usage.HistoryEvicted.IsZero()) && v.Cluster.Elsewhere(name) == "" {
 			all = append(all, u)
 		}
 	}
@@ -161,13 +168,15 @@ func (v *Views) fullest() (all []objectUsage) {
 	return all
 }
 
-// usageReasons reports the objects that are close to a limit.
+// usageReasons reports the objects that are close to a limit, or whose history is too small.
 func (v *Views) usageReasons() (all []health.Reason) {
 	for _, o := range v.fullest() {
-		if o.ratio < health.AlmostFull {
-			break
+		if o.ratio >= health.AlmostFull {
+			all = append(all, health.FullReason(o.object, v.againstLimits(o.usage)))
 		}
-		all = append(all, health.FullReason(o.object, v.againstLimits(o.usage)))
+		if limits := v.Kernel.Limits.History; time.Since(o.usage.HistoryEvicted) < min(health.MinHistory, limits.Keep) {
+			all = append(all, health.ShortHistoryReason(o.object, int64(limits.Size)))
+		}
 	}
 	return all
 }

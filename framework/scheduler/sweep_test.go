@@ -9,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/keyspace"
 )
 
 // expiringProgram is a fake script that writes one permanent key, one that expires in a day, and 3,500 that expire in 90 seconds.
@@ -43,7 +44,7 @@ func TestSweep(t *testing.T) {
 			stored, err := r.Storage.Load(t.Context(), "a")
 			n := 0
 			for _, c := range stored.State {
-				if !c.Deleted {
+				if !c.Deleted && !keyspace.IsHistory(c.Key) {
 					n++
 				}
 			}

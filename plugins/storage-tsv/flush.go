@@ -26,6 +26,9 @@ type flusher struct {
 	buf     []byte
 	swept   int // position of the log retention sweep in the object list
 
+	purged time.Time // objects whose turn came before this time have been queued for a purge
+	purges []*object // objects that wait for a purge
+
 	oversized map[*object]struct{} // objects whose logs will be trimmed at the next checkpoint
 }
 
@@ -115,6 +118,7 @@ func (s *Store) startFlusher() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.flusher.stop = cancel
 	s.flusher.oversized = map[*object]struct{}{}
+	s.flusher.purged = s.now()
 	for _, name := range s.objects.list() { // the limit may have been lowered, or a crash may have interrupted a trim
 		s.queues.unchecked.add(s.objects.get(name))
 	}
@@ -189,6 +193,7 @@ func (s *Store) round(all bool) error {
 	err := s.flush(all)
 	if !s.dead.Load() {
 		s.mergeAll(all)
+		s.purge()
 	}
 	return err
 }

@@ -251,6 +251,7 @@ func (s *Store) mergeObject(o *object) error {
 	o.files.Lock()
 	o.unsorted = false
 	o.files.Unlock()
+	o.purging = false
 	return nil
 }
 
@@ -290,7 +291,7 @@ func (s *Store) mergeWhereDue(o *object, to level) error {
 	if to == base {
 		over = s.levels.middleOver(t.size)
 	}
-	if above.size > over || t.f != nil && !t.sorted {
+	if above.size > over || o.purging && above.f != nil || t.f != nil && !t.sorted {
 		return s.mergeInto(o, v, to)
 	}
 	return nil

@@ -53,7 +53,7 @@ type Store struct {
 	fatal        func(error) // exits the process
 	segmentSize  int64
 	logSize      int64
-	now          func() time.Time // clock for log retention
+	now          func() time.Time // clock for log retention and purges
 	flushDelay   time.Duration
 	scan         scanLimits
 	levels       levelSizes

@@ -213,7 +213,7 @@ function login.add(name, password, role)
   return true
 end
 
-function login.remove(name) state.delete(key_of(name)) end
+function login.remove(name) state.erase(key_of(name)) end
 
 function login.set_role(name, role)
   local account = existing(name)
@@ -293,6 +293,7 @@ local function choose(request, call)
     wrong = password_error(password)
     if not wrong then
       account.password, account.browsers, account.link = crypto.hash_password(password), {}, nil -- logs out all browsers
+      state.erase(key_of(account.name)) -- so that the old password and sessions do not stay in the history
       save(account)
       login.enter(call, account.name, password)
       return nil, 303, { Location = "/" }

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -31,7 +33,7 @@ func TestReplicate(t *testing.T) {
 	if err := home.put("counter", "a.txt", "hello"); err != nil {
 		t.Fatal(err)
 	}
-	if got := n.equal("counter"); strings.Count(got, "\n") != 1+7+1+102 {
+	if got := n.equal("counter"); strings.Count(got, "\n")-strings.Count(got, keyspace.History) != 1+7+1+102 {
 		t.Errorf("unexpected replica content:\n%s", got)
 	}
 	n.until("there is no lag", func() bool {
@@ -192,6 +194,7 @@ func TestReadAfterMove(t *testing.T) {
 		home := n.stations[id.Station(fmt.Sprint("s", i%2+1))]
 		n.until("the new home opens the object", func() bool { return home.AwaitOpen(t.Context(), "counter") == nil })
 		stored, err := home.disk.Load(t.Context(), "counter")
+		stored.State = history.WithoutRows(stored.State)
 		if err != nil || i > 0 && (len(stored.State) != 1 || string(stored.State[0].Value) != fmt.Sprint(i-1)) {
 			t.Fatalf("state on the new home = %v, %v; want %d", stored.State, err, i-1)
 		}

@@ -66,6 +66,7 @@ const (
 	ReasonWaiting  ReasonKind = "waiting"     // calls to an object have been waiting for a long time
 	ReasonEarlier  ReasonKind = "past_errors" // calls to an object failed within the last day, but not recently
 	ReasonScript   ReasonKind = "script"      // an object's running version differs from its script file
+	ReasonHistory  ReasonKind = "history"     // less than a day of an object's changes fits into its history
 	ReasonAudit    ReasonKind = "audit"       // the audit trail cannot be stored
 	ReasonReplicas ReasonKind = "replication" // a station's replicas are behind
 	ReasonCPU      ReasonKind = "cpu"         // a station's CPUs are saturated

@@ -28,6 +28,7 @@ var phrases = []struct {
 	{ReasonWaiting, "calls to %s are backing up", "calls to %d objects are backing up"},
 	{ReasonEarlier, "the object %s had errors", "%d objects had errors"},
 	{ReasonScript, "the object %s is out of sync with its script file", "%d objects are out of sync with their script files"},
+	{ReasonHistory, "the history of %s covers less than a day", "the history of %d objects covers less than a day"},
 	{ReasonAudit, "the audit trail on %s cannot be stored", "the audit trail on %d stations cannot be stored"},
 	{ReasonReplicas, "the replicas on %s are behind", "the replicas on %d stations are behind"},
 	{ReasonCPU, "CPU usage on %s is high", "CPU usage on %d stations is high"},

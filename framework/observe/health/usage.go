@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/id"
@@ -53,6 +54,18 @@ func FullReason(object id.Object, usage []Usage) Reason {
 	r.Problem = fmt.Sprintf("The object %s uses %s.", object, strings.Join(problems, " and "))
 	r.Advice = fmt.Sprintf("Delete data, or raise %s.", strings.Join(settings, " and "))
 	return r
+}
+
+// MinHistory is how far back an object's history should reach before the size limit drops changes.
+const MinHistory = 24 * time.Hour
+
+// ShortHistoryReason reports an object whose history has dropped changes that are younger than MinHistory.
+func ShortHistoryReason(object id.Object, limit int64) Reason {
+	return Reason{
+		Kind: ReasonHistory, Grade: Warning, Object: object,
+		Problem: fmt.Sprintf("Less than a day of changes to the object %s fits into its history of %s.", object, textutil.Size(limit)),
+		Advice:  "Raise history.size, or use object.history to leave out keys that you would never restore.",
+	}
 }
 
 func (u Usage) limitText() string {

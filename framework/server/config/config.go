@@ -114,6 +114,7 @@ func Load(ctx context.Context, src Sources) (*Config, error) {
 	if len(l.problems) == 0 {
 		l.station(body)
 		l.limits(body)
+		l.history(body)
 		if src.Describe != nil {
 			l.plugins(ctx, body)
 		}

@@ -26,6 +26,7 @@ func TestGeneratedDocs(t *testing.T) {
 	}{
 		{"station", "", forStation, stationSettings},
 		{"limits", "`limits`", forLimits, limitSettings},
+		{"history", "`history`", "", historySettings},
 		{"storage-tsv", "`storage \"tsv\"`", forStorage, optionsOf(storagetsv.New(log, "").Info())},
 		{"transport", "any `transport`", forHTTP, append(plugin.Schema{listening}, servingSettings...)},
 		{"transport-http", "`transport \"http\"`", "", optionsOf(transporthttp.New(log, "").Info())},
@@ -71,7 +72,7 @@ func documentSetting(b *strings.Builder, o plugin.Option, block string, t target
 	if o.Min != 0 || o.Max != 0 {
 		fmt.Fprintf(b, "- Range: %s to %s\n", documentNumber(o, o.Min), documentNumber(o, o.Max))
 	}
-	if r, ok := sizeRanges[o.Name]; ok && t == forLimits {
+	if r, ok := sizeRanges[o.Name]; ok && o.Type == plugin.String {
 		fmt.Fprintf(b, "- Range: `%q` to `%q`\n", sizeText(r.min), sizeText(r.max))
 	}
 	if o.Name == "call_time" {

@@ -95,6 +95,7 @@ var sizeRanges = map[string]struct{ min, max int64 }{
 	"script_memory":   {2 << 20, 1 << 30},
 	"response_size":   {64 << 10, 32 << 20}, // a response is held in memory, and travels between stations in one message
 	"warm_memory":     {1 << 20, min(1<<40, math.MaxInt)},
+	"size":            {1 << 20, 1 << 30}, // in the history block
 }
 
 // The range of call_time.
@@ -125,7 +126,7 @@ func limitOverrides() (all []Overridable) {
 
 // limits reads the limits block.
 func (l *loader) limits(file *hclsyntax.Body) {
-	b := &block{loader: l, title: limitsBlock, body: l.limitsBody(file), given: map[string]Setting{}}
+	b := &block{loader: l, title: limitsBlock, body: l.singleBlock(file, limitsBlock), given: map[string]Setting{}}
 	before := len(l.problems)
 	b.resolve(limitSettings, forLimits)
 
@@ -170,16 +171,16 @@ func (l *Limits) setCallTime(d time.Duration) {
 	l.Kernel.Time, l.Script.Time = d, d
 }
 
-// limitsBody returns the body of the limits block, or an empty body if the file has no such block.
-func (l *loader) limitsBody(file *hclsyntax.Body) *hclsyntax.Body {
+// singleBlock returns the body of a block that has no name and may appear once, or an empty body if the file has no such block.
+func (l *loader) singleBlock(file *hclsyntax.Body, keyword string) *hclsyntax.Body {
 	var found *hclsyntax.Block
 	for _, b := range file.Blocks {
 		switch {
-		case b.Type != limitsBlock:
+		case b.Type != keyword:
 		case len(b.Labels) > 0:
-			l.errorAt(b.LabelRanges[0], "The limits block has no name, because it applies to all objects. Write limits { … } instead.")
+			l.errorAt(b.LabelRanges[0], "The %s block has no name, because it applies to all objects. Write %[1]s { … } instead.", keyword)
 		case found != nil:
-			l.errorAt(b.TypeRange, "Only one limits block is allowed, and there is already one on line %d.", found.TypeRange.Start.Line)
+			l.errorAt(b.TypeRange, "Only one %s block is allowed, and there is already one on line %d.", keyword, found.TypeRange.Start.Line)
 		default:
 			found = b
 		}
@@ -188,7 +189,7 @@ func (l *loader) limitsBody(file *hclsyntax.Body) *hclsyntax.Body {
 		return &hclsyntax.Body{}
 	}
 	for _, inner := range found.Body.Blocks {
-		l.errorAt(inner.TypeRange, "Nested blocks are not allowed in limits.")
+		l.errorAt(inner.TypeRange, "Nested blocks are not allowed in %s.", keyword)
 	}
 	return found.Body
 }
