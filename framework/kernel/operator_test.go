@@ -366,3 +366,32 @@ func TestLostUpload(t *testing.T) {
 		t.Errorf("Close = %v; unexpected station log: %s", err, logged)
 	}
 }
+
+// TestUpdateLarge checks that a large update is exempt from a call's write limit and time limit, but not from the state limit.
+func TestUpdateLarge(t *testing.T) {
+	limits := kernel.DefaultLimits()
+	limits.Staged, limits.State = 1000, 10_000
+	s := newStation(t, limits, nil)
+	s.put(t, "a", counter)
+	fill := func(keys int) func(context.Context, kernel.Tx) error {
+		return func(_ context.Context, tx kernel.Tx) error {
+			for i := range keys {
+				if err := tx.Set(strconv.Itoa(i), []byte("1")); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+	}
+	wantKind(t, s.Update(t.Context(), "a", "", fill(100)), errs.TooLarge)
+	wantKind(t, s.UpdateLarge(t.Context(), "a", "", fill(1000)), errs.TooLarge)
+	err := s.UpdateLarge(t.Context(), "a", "", func(ctx context.Context, tx kernel.Tx) error {
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) <= limits.Time {
+			t.Errorf("the update has only %v", time.Until(deadline))
+		}
+		return fill(100)(ctx, tx)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

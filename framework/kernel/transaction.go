@@ -24,6 +24,7 @@ type transaction struct {
 	simulated bool                            // clock belongs to a script test, so real time does not count
 	touched   memtable.UndoLog[memtable.Item] // undo log for keys
 	staged    int                             // bytes counted toward Limits.Staged
+	large     bool                            // Limits.Staged does not apply
 	entries   []storage.Entry
 
 	files         memtable.UndoLog[file] // undo log for files
@@ -114,7 +115,7 @@ func (tx *transaction) append(level storage.Level, message string, fields []byte
 
 func (tx *transaction) charge(n int) error {
 	tx.staged += n
-	if limit := tx.o.d.Limits.Staged; tx.staged > limit {
+	if limit := tx.o.d.Limits.Staged; tx.staged > limit && !tx.large {
 		return errs.New(errs.Limit, "staged_limit",
 			"The call would exceed its write limit of %s, counting %d extra bytes for each change. Split the work into several calls.",
 			textutil.Size(int64(limit)), ChangeOverhead)

@@ -31,7 +31,25 @@ func (d *Dispatcher) Update(ctx context.Context, name id.Object, requestID strin
 func (d *Dispatcher) UpdateWithUploads(
 	ctx context.Context, name id.Object, requestID string, uploads []string, fn func(context.Context, Tx) error,
 ) error {
-	t, err := d.between(ctx, name, true, func(ctx context.Context, o *object) (*pending, error) {
+	return d.update(ctx, name, requestID, uploads, d.Limits.Time, fn)
+}
+
+// largeUpdateTime is the time limit of UpdateLarge.
+const largeUpdateTime = 2 * time.Minute
+
+// UpdateLarge is like Update, but is exempt from Limits.Staged and has a longer time limit. The caller must keep the commit, including
+// its history, within the 128 MiB that a storage plugin accepts. The object's calls wait until the commit is durable.
+func (d *Dispatcher) UpdateLarge(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) error {
+	return d.update(ctx, name, requestID, nil, max(largeUpdateTime, d.Limits.Time), func(ctx context.Context, t Tx) error {
+		t.tx.large = true
+		return fn(ctx, t)
+	})
+}
+
+func (d *Dispatcher) update(
+	ctx context.Context, name id.Object, requestID string, uploads []string, timeout time.Duration, fn func(context.Context, Tx) error,
+) error {
+	t, err := d.between(ctx, name, true, timeout, func(ctx context.Context, o *object) (*pending, error) {
 		tx := &transaction{o: o, requestID: requestID}
 		if err := fn(ctx, Tx{tx}); err != nil {
 			tx.undo()
@@ -51,7 +69,7 @@ func (d *Dispatcher) UpdateWithUploads(
 // View is like Update, but discards fn's changes instead of committing them. View does not wait for the write lock, and
 // also works on a replica.
 func (d *Dispatcher) View(ctx context.Context, name id.Object, fn func(context.Context, Tx) error) error {
-	_, err := d.between(ctx, name, false, func(ctx context.Context, o *object) (*pending, error) {
+	_, err := d.between(ctx, name, false, d.Limits.Time, func(ctx context.Context, o *object) (*pending, error) {
 		tx := &transaction{o: o}
 		defer tx.undo()
 		return o.latest, ofRequest(fn(ctx, Tx{tx}))
@@ -90,8 +108,11 @@ func (t Tx) Delete(key string) error { return t.tx.Delete(key) }
 // transaction ends, so that a long read does not delay calls.
 func (t Tx) Snapshot(prefix string) (query.Rows, *memtable.State) {
 	rows := t.tx.Rows(prefix)
-	return rows, new(t.tx.live().state.Copy())
+	return rows, t.State()
 }
+
+// State is like Snapshot, but returns only the copy of the state.
+func (t Tx) State() *memtable.State { return new(t.tx.live().state.Copy()) }
 
 // Sweep deletes up to limit expired keys and history rows if a sweep is due, and returns their number. It ignores the size limits.
 func (t Tx) Sweep(limit int) int {
