@@ -47,6 +47,7 @@ var publicCodes = map[string]map[string]string{
 	},
 	"missing": {
 		"no_such_call":     "The call is not among the object's recent calls.",
+		"no_such_changes":  "The object's history has no changes that match the request, version, prefix and times of an undo.",
 		"no_such_conflict": "The replication conflict does not exist. It may already have been applied or discarded.",
 		"no_such_file":     "The object has no file with this name. `files.response` also fails with this code.",
 		"no_such_job":      "The object has no job with this name. The job may already have run.",
@@ -72,6 +73,8 @@ var publicCodes = map[string]map[string]string{
 		"stale_base":     "The change is based on an outdated version. Reapply the change to the latest version.",
 	},
 	"archives": {
+		"before_history":     "The object's history does not reach back to the requested time, or is turned off. Restore a backup instead.",
+		"preview_outdated":   "The object has changed too much since the preview of an undo or a restore. Preview again.",
 		"bad_archive":        "The archive is incomplete or contains data that is not valid for an object.",
 		"file_not_removable": "The object was not deleted because its script file cannot be removed. See the station's log.",
 		"import_in_progress": "Another request is importing an object with this ID.",
@@ -97,6 +100,7 @@ var publicCodes = map[string]map[string]string{
 		"file_read_limit":   "The file is too large for `files.get`. Use `files.response` to send the file without loading it into memory.",
 		"file_too_large":    "An uploaded file exceeds `limits.file_size`.",
 		"files_limit":       "The object's files, or the files written by one call, would exceed `limits.total_file_size`.",
+		"revert_limit":      "An undo or a restore is too large for one transaction. Use a prefix to revert the keys in parts.",
 		"key_limit":         "A state key is too long.",
 		"listener_limit":    "The station or the visitor's address has too many listeners for live updates. Try again later.",
 		"log_entry_limit":   "A log entry is too large. Log fewer or smaller fields.",

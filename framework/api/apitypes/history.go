@@ -16,18 +16,20 @@ type HistoryPage struct {
 type HistoryChange struct {
 	Timestamp Time   `json:"timestamp"`
 	Key       string `json:"key"`
-	Before    Value  `json:"before,omitzero"` // omitted if the change created the key
-	After     Value  `json:"after,omitzero"`  // omitted if the change deleted the key
+	Before    Value  `json:"before,omitzero"`     // omitted if the change created the key
+	After     Value  `json:"after,omitzero"`      // omitted if the change deleted the key
+	BeforeTTL bool   `json:"before_ttl,omitzero"` // "before" is omitted because the key had a ttl
+	AfterTTL  bool   `json:"after_ttl,omitzero"`  // "after" is omitted because the key got a ttl
 	RequestID string `json:"request_id,omitzero"`
 	Version   uint64 `json:"version,omitzero"` // the script version that made the change
 	Actor     string `json:"actor,omitzero"`   // the operator who made the change
 	Thinned   bool   `json:"thinned,omitzero"` // "after" includes later changes that have no entry of their own
 }
 
-// HistoryErased confirms that the earlier values of some keys were erased.
+// HistoryErased confirms that keys were erased together with their history.
 type HistoryErased struct {
 	ObjectConfirmation
-	Erased int `json:"erased"` // number of history entries
+	Erased int `json:"erased"` // number of keys
 }
 
 // RevertPlan describes what an undo or a restore changes. The counts cover all keys, and the two lists hold one page of them.

@@ -32,7 +32,8 @@ type command struct {
 // Commands returns the commands that talk to a running station. If no address is given, the commands call own
 // to find the station.
 func Commands(own Locate) []*cobra.Command {
-	return append(slices.Concat(build(own, flags, objectCommands), build(own, flags, memberCommands), loginCommands()),
+	return append(slices.Concat(build(own, flags, objectCommands), build(own, historyFlags, historyCommands),
+		build(own, flags, memberCommands), loginCommands()),
 		cli.Group("jobs", "List and manage background jobs", build(own, flags, jobCommands)...),
 		cli.Group("state", "Read or change an object's state", buildState(own)...),
 		cli.Group("files", "Manage an object's files", build(own, flags, filesCommands)...),

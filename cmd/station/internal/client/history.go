@@ -1,0 +1,350 @@
+package client
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
+)
+
+var historyCommands = []command{
+	{"history", "prefix request version since until limit=20 output erase yes", printHistory},
+	{"undo", "request version prefix field since until limit=20 dry-run yes", undo},
+	{"restore", "at with-code prefix field limit=20 dry-run yes", restore},
+}
+
+// historyFlags returns the flags of the history commands. They take precedence over the shared flags of the same name.
+func historyFlags() *pflag.FlagSet {
+	const examples = "14:04 (today, in your time zone), '2026-01-31 14:04', 2026-01-31T13:04:00Z, or an age such as 90m"
+	f := pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.String("request", "", "select the changes made by the request with this `ID`")
+	f.String("version", "", "select the changes made by the script version with this `number`")
+	f.String("prefix", "", "select only keys that start with this `text`")
+	f.String("field", "", "change only the top-level field with this `name`")
+	f.String("since", "", "select only changes since this `time`: "+examples)
+	f.String("until", "", "select only changes before this `time` (same format as --since)")
+	f.String("at", "", "the `time` to go back to: "+examples)
+	f.Bool("with-code", false, "also roll back to the script version that was live at that time")
+	f.Bool("erase", false, "permanently erase KEY, or the keys selected by --prefix: both the value and its history")
+	f.Bool("dry-run", false, "show the preview and change nothing")
+	f.UintP("limit", "n", 0, "list at most `n` changes (0 for all)")
+	f.AddFlagSet(flags())
+	return f
+}
+
+// historyPath returns the API path of a history operation, with the parameters that select changes. It reports how it has
+// interpreted each time, because the user and the station might be in different time zones.
+func (c *call) historyPath(operation string) (string, error) {
+	path := c.withFlags(c.object+"/history"+operation, "prefix", "field", "version")
+	if len(c.args) > 1 {
+		path = query(path, "key", c.arg(1))
+	}
+	if c.Flags().Changed("request") {
+		path = query(path, "request_id", c.text("request"))
+	}
+	if c.is("with-code") {
+		path = query(path, "with_code", "true")
+	}
+	now := time.Now()
+	for _, flag := range []string{"at", "since", "until"} {
+		if !c.Flags().Changed(flag) {
+			continue
+		}
+		t, err := parseTime(c.text(flag), now)
+		if err != nil {
+			return "", cli.Usage("--%s %q: %w", flag, c.text(flag), err)
+		}
+		if _, err := time.Parse(time.RFC3339, c.text(flag)); err != nil {
+			fmt.Fprintf(c.ErrOrStderr(), "--%s is %s (%s UTC).\n",
+				flag, t.Format(time.DateTime+" -07:00"), t.UTC().Format(time.DateTime))
+		}
+		path = query(path, flag, t.UTC().Format(time.RFC3339Nano))
+	}
+	return path, nil
+}
+
+func printHistory(c *call) error {
+	if c.is("erase") {
+		return eraseHistory(c)
+	}
+	path, err := c.historyPath("")
+	if err != nil {
+		return err
+	}
+	all, err := c.allPages(path, "changes")
+	if err != nil {
+		return err
+	}
+	if c.text("output") == cli.JSON {
+		return c.printList(all, "")
+	}
+	var page apitypes.HistoryPage
+	if err := json.Unmarshal(all.response, &page); err != nil {
+		return c.noStation("%w", err)
+	}
+	r := cli.NewRows(c.Command, "time", "key", "before", "after", "version", "operator", "request_id", "note")
+	for _, change := range page.Changes {
+		when, before, after := change.Timestamp.String(), string(change.Before), string(change.After)
+		if c.text("output") == cli.Table {
+			when = time.Time(change.Timestamp).Local().Format(localLayout)
+			before, after = contrast(change.Before, change.After)
+		}
+		r.Add(when, change.Key, before, after, nonZero(change.Version), change.Actor, change.RequestID, historyNote(&change))
+	}
+	if err := r.Flush(); err != nil {
+		return err
+	}
+	switch {
+	case page.NextCursor != "":
+		fmt.Fprintln(c.ErrOrStderr(), "There are older changes. Use --limit to list more.")
+	case !page.BeginsAt.IsZero():
+		fmt.Fprintf(c.ErrOrStderr(), "The history begins at %s.\n", time.Time(page.BeginsAt).Local().Format(localLayout))
+	}
+	return nil
+}
+
+func historyNote(change *apitypes.HistoryChange) string {
+	var notes []string
+	if change.Thinned {
+		notes = append(notes, "includes later changes")
+	}
+	if change.BeforeTTL {
+		notes = append(notes, "had a ttl")
+	}
+	if change.AfterTTL {
+		notes = append(notes, "got a ttl")
+	}
+	return strings.Join(notes, "; ")
+}
+
+func eraseHistory(c *call) error {
+	for _, flag := range []string{"request", "version", "since", "until", "limit", "output"} {
+		if c.Flags().Changed(flag) {
+			return cli.Usage("--erase erases a key's whole history, so it cannot be combined with --%s", flag)
+		}
+	}
+	if (c.arg(1) == "") == (c.text("prefix") == "") {
+		return cli.Usage("--erase needs either a KEY or --prefix")
+	}
+	what := fmt.Sprintf("the key %q", c.arg(1))
+	if c.arg(1) == "" {
+		what = fmt.Sprintf("all keys that start with %q", c.text("prefix"))
+	}
+	path, err := c.historyPath("")
+	if err != nil {
+		return err
+	}
+	if err := c.confirm(fmt.Sprintf("Permanently erase %s from %s, including the current value and the history?", what, c.arg(0))); err != nil {
+		return err
+	}
+	return c.change(c.arg(0), request{method: http.MethodDelete, path: path})
+}
+
+func undo(c *call) error {
+	if c.Flags().Changed("request") == c.Flags().Changed("version") {
+		return cli.Usage("select the changes to undo with either --request or --version (see \"station history %s\")", c.arg(0))
+	}
+	return c.revert("/undo")
+}
+
+func restore(c *call) error {
+	if !c.Flags().Changed("at") {
+		return cli.Usage("specify the time to go back to, as in --at 14:04")
+	}
+	return c.revert("/restore")
+}
+
+// revert previews an undo or a restore, asks for confirmation, and applies it. With --yes there is no preview to adhere to, so it
+// applies the operation to the current state, and prints what it has done.
+func (c *call) revert(operation string) error {
+	path, err := c.historyPath(operation)
+	if err != nil {
+		return err
+	}
+	out := c.OutOrStdout()
+	var preview apitypes.RevertPreview
+	if c.is("dry-run") || !c.is("yes") {
+		preview, err = c.previewRevert(path)
+		if err != nil {
+			return err
+		}
+		if err := c.printRevertPlan(&preview.RevertPlan, "current", "target"); err != nil {
+			return err
+		}
+		summary := summarizeRevert(&preview.RevertPlan)
+		if summary == "" {
+			fmt.Fprintln(out, "There is nothing to change.")
+			return nil
+		}
+		fmt.Fprintln(out, summary)
+		if c.is("dry-run") {
+			fmt.Fprintln(out, "This was a dry run. Nothing was changed.")
+			return nil
+		}
+		if err := c.confirm(fmt.Sprintf("Apply these changes to %s?", c.arg(0))); err != nil {
+			return err
+		}
+		path = query(path, "preview", preview.Preview)
+	}
+	var done apitypes.Reverted
+	if err := c.do(request{method: http.MethodPost, path: query(path, "limit", c.revertPageSize())}, &done); err != nil {
+		return err
+	}
+	if c.is("yes") || done.Changed != preview.Changed || done.Conflicting != preview.Conflicting {
+		if !c.is("yes") {
+			fmt.Fprintln(out, "Some keys have changed since the preview. The result is:")
+		}
+		if err := c.printRevertPlan(&done.RevertPlan, "before", "after"); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(out, "%s: %s\n", c.arg(0), cli.Visible(done.Message, ""))
+	if len(done.Reverse) > 0 {
+		fmt.Fprintln(out, "To reverse this, run:")
+	}
+	for _, command := range done.Reverse {
+		fmt.Fprintf(out, "  %s%s\n", cli.Visible(command, ""), c.targetFlags())
+	}
+	return nil
+}
+
+// targetFlags returns the flags that make another command use the same station.
+func (c *call) targetFlags() (text string) {
+	if c.is("remote") {
+		text += " --remote"
+	}
+	if c.text("url") != "" {
+		text += " --url " + shellQuote(c.at)
+	}
+	if c.text("config") != "" {
+		text += " --config " + shellQuote(c.text("config"))
+	}
+	return text
+}
+
+// shellSafe matches a word that needs no quotes in a shell.
+var shellSafe = regexp.MustCompile(`^[\w./:-]+$`)
+
+func shellQuote(word string) string {
+	if shellSafe.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+func (c *call) revertPageSize() string {
+	if c.limit() == 0 {
+		return strconv.Itoa(pageSize)
+	}
+	return strconv.Itoa(min(c.limit(), pageSize))
+}
+
+// previewRevert returns a preview with up to --limit changes and as many conflicts.
+func (c *call) previewRevert(path string) (all apitypes.RevertPreview, err error) {
+	path = query(path, "limit", c.revertPageSize())
+	err = c.getJSON(path, &all)
+	for err == nil && all.NextCursor != "" && (c.limit() == 0 || max(len(all.Changes), len(all.Conflicts)) < c.limit()) {
+		var next apitypes.RevertPreview
+		err = c.getJSON(query(path, "preview", all.Preview, "cursor", all.NextCursor), &next)
+		all.Changes = append(all.Changes, next.Changes...)
+		all.Conflicts = append(all.Conflicts, next.Conflicts...)
+		all.NextCursor = next.NextCursor
+	}
+	if n := c.limit(); n > 0 {
+		all.Changes, all.Conflicts = all.Changes[:min(n, len(all.Changes))], all.Conflicts[:min(n, len(all.Conflicts))]
+	}
+	return all, err
+}
+
+// printRevertPlan prints the keys and warnings of a plan. from and to are the headings of the two value columns.
+func (c *call) printRevertPlan(plan *apitypes.RevertPlan, from, to string) error {
+	out := c.OutOrStdout()
+	if len(plan.Changes)+len(plan.Conflicts) > 0 {
+		r := cli.NewRows(c.Command, "key", from, to, "note")
+		for _, k := range plan.Changes {
+			current, target := contrast(k.Current, k.Target)
+			r.Add(k.Key, current, target, k.Note)
+		}
+		for _, k := range plan.Conflicts {
+			current, target := contrast(k.Current, k.Target)
+			r.Add(k.Key, current, target, "conflict, not changed: "+k.Note)
+		}
+		if err := r.Flush(); err != nil {
+			return err
+		}
+	}
+	if more := plan.Changed + plan.Conflicting - len(plan.Changes) - len(plan.Conflicts); more > 0 {
+		fmt.Fprintf(out, "… and %s. Use --dry-run --limit 0 to list all keys.\n", cli.Counted(more, "more key", "more keys"))
+	}
+	for _, w := range plan.Warnings {
+		fmt.Fprintln(out, cli.Painting(out).In(cli.Yellow, "Warning:"), cli.Visible(w.Message, ""))
+	}
+	return nil
+}
+
+// summarizeRevert describes what a plan does, or returns "" if the plan does nothing.
+func summarizeRevert(plan *apitypes.RevertPlan) string {
+	acts := plan.Changed > 0 || plan.CodeVersion > 0
+	for _, m := range plan.Migrations {
+		acts = acts || m.Restored
+	}
+	if !acts {
+		return ""
+	}
+	text := cli.Counted(plan.Changed, "key", "keys") + " to change"
+	if plan.Deleted > 0 {
+		text += fmt.Sprintf(", including %d to delete", plan.Deleted)
+	}
+	text += "; " + cli.Counted(plan.Conflicting, "conflict", "conflicts") + "."
+	if plan.CodeVersion > 0 {
+		text += fmt.Sprintf(" The script is rolled back to version %d.", plan.CodeVersion)
+	}
+	return text
+}
+
+// maxValueWidth is the number of characters of a value that a table shows.
+const maxValueWidth = 60
+
+// contrast formats two values for a table. If both are objects, it omits the fields that are equal, so that the difference is visible.
+func contrast(a, b json.RawMessage) (string, string) {
+	var first, second object
+	if json.Unmarshal(a, &first) != nil || json.Unmarshal(b, &second) != nil || first == nil || second == nil {
+		return abbreviate(a, false), abbreviate(b, false)
+	}
+	fields := len(first)
+	maps.DeleteFunc(first, func(name string, value json.RawMessage) bool {
+		equal := bytes.Equal(value, second[name])
+		if equal {
+			delete(second, name)
+		}
+		return equal
+	})
+	return abbreviate(encoded(first), len(first) < fields), abbreviate(encoded(second), len(first) < fields)
+}
+
+// abbreviate shortens a value to maxValueWidth. partial marks an object from which fields were omitted.
+func abbreviate(value json.RawMessage, partial bool) string {
+	text := string(value)
+	switch {
+	case text == "":
+		return "(none)"
+	case partial && text == "{}":
+		text = "{…}"
+	case partial:
+		text = text[:len(text)-1] + ",…}"
+	}
+	if runes := []rune(text); len(runes) > maxValueWidth {
+		return string(runes[:maxValueWidth-1]) + "…"
+	}
+	return text
+}

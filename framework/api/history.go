@@ -1,0 +1,149 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/revert"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// historyPage is the default page size of the history and of previews.
+const historyPage = 100
+
+// historyFilter parses the parameters that select changes. It rejects empty values, which would silently select too much.
+func historyFilter(p args) (f revert.Filter, err error) {
+	for _, name := range []string{"key", "prefix", "field", "request_id"} {
+		if value, ok := p[name]; ok && value == "" {
+			return f, errs.New(errs.Invalid, "bad_parameter", "The parameter %q must not be empty.", name)
+		}
+	}
+	for _, name := range []string{"key", "prefix"} {
+		if value, ok := p[name]; ok {
+			if err := checkKey(value, storage.MaxKey); err != nil {
+				return f, err
+			}
+		}
+	}
+	f = revert.Filter{Prefix: p["prefix"], RequestID: p["request_id"]}
+	if version, ok := p["version"]; ok {
+		f.Version, err = versionNumber(version)
+		if err != nil {
+			return f, err
+		}
+	}
+	f.Since, err = timeParam(p, "since")
+	if err != nil {
+		return f, err
+	}
+	f.Until, err = timeParam(p, "until")
+	if err == nil && !f.Until.IsZero() && !f.Since.Before(f.Until) {
+		err = errs.New(errs.Invalid, "bad_parameter", `The parameter "since" must be earlier than "until".`)
+	}
+	return f, err
+}
+
+// listHistory serves GET /api/objects/{id}/history.
+func (x *exchange) listHistory(ctx context.Context, object id.Object, p args) (_ *apitypes.HistoryPage, err error) {
+	q := revert.Query{Key: p["key"]}
+	q.Filter, err = historyFilter(p)
+	if err != nil {
+		return nil, err
+	}
+	q.Limit, err = limit(p, historyPage)
+	if err != nil {
+		return nil, err
+	}
+	q.After, err = historyCursor(p)
+	if err != nil {
+		return nil, err
+	}
+	page, err := x.reverter.List(ctx, object, q)
+	if err != nil {
+		return nil, err
+	}
+	n := fitPage(len(page.Changes), func(i int) int { return len(page.Changes[i].Before) + len(page.Changes[i].After) })
+	response := &apitypes.HistoryPage{ObjectID: object, Changes: convertAll(page.Changes[:n], toHistoryChange), Count: n}
+	if page.Since != 0 {
+		response.BeginsAt = apitypes.Time(page.Since.Wall())
+	}
+	if page.More || n < len(page.Changes) {
+		last := &page.Changes[n-1]
+		response.NextCursor = cursorOf(fmt.Sprintf("%d %s", last.Time, last.Key))
+	}
+	return response, nil
+}
+
+// fitPage returns how many of n items fit in maxPageBytes. The first item always fits.
+func fitPage(n int, size func(i int) int) int {
+	total := 0
+	for i := range n {
+		total += size(i)
+		if i > 0 && total > maxPageBytes {
+			return i
+		}
+	}
+	return n
+}
+
+func historyCursor(p args) (revert.Position, error) {
+	last, err := textCursor(p)
+	if err != nil || last == "" {
+		return revert.Position{}, err
+	}
+	stamp, key, _ := strings.Cut(last, " ")
+	at, err := strconv.ParseUint(stamp, 10, 64)
+	if err != nil || at == 0 {
+		return revert.Position{}, badCursor()
+	}
+	return revert.Position{Time: hlc.Time(at), Key: key}, nil
+}
+
+func toHistoryChange(c *history.Change) apitypes.HistoryChange {
+	return apitypes.HistoryChange{
+		Timestamp: apitypes.Time(c.Time.Wall()),
+		Key:       c.Key,
+		Before:    c.Before,
+		After:     c.After,
+		BeforeTTL: c.BeforeTTL,
+		AfterTTL:  c.AfterTTL,
+		RequestID: c.RequestID,
+		Version:   c.Version,
+		Actor:     c.Operator,
+		Thinned:   c.Merged(),
+	}
+}
+
+// author identifies the request in the history.
+func (x *exchange) author() revert.Author {
+	name, _ := x.actor()
+	return revert.Author{RequestID: x.id, Operator: name}
+}
+
+// eraseHistory serves DELETE /api/objects/{id}/history. The audit trail does not name the key, which can be personal data.
+func (x *exchange) eraseHistory(ctx context.Context, object id.Object, p args) (*apitypes.HistoryErased, error) {
+	if _, err := historyFilter(p); err != nil {
+		return nil, err
+	}
+	if (p["key"] == "") == (p["prefix"] == "") {
+		return nil, errs.New(errs.Invalid, "bad_parameter", `Select the keys to erase with either "key" or "prefix".`)
+	}
+	n, err := x.reverter.Erase(ctx, object, p["key"], p["prefix"], x.author())
+	x.entry.Detail = textutil.Count(n, "key")
+	if err != nil {
+		return nil, err
+	}
+	if n == 0 {
+		return nil, errs.New(errs.NotFound, "no_such_key", "No such key has a value or a history in %q. Nothing was erased.", object)
+	}
+	message := fmt.Sprintf("Erased %s, including the history", textutil.Count(n, "key"))
+	return &apitypes.HistoryErased{ObjectConfirmation: confirmObject(object, message), Erased: n}, nil
+}

@@ -1,0 +1,299 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/revert"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// revertTimeout outlasts loading an object, planning, and the largest commit.
+const revertTimeout = 5 * time.Minute
+
+// revertRequest is a parsed request for an undo, a restore or the preview of either.
+type revertRequest struct {
+	revert.Selection
+	object id.Object
+	limit  int
+	live   uint64 // the live script version
+	code   uint64 // the version to roll back to, or 0
+}
+
+// readRevert parses a request for any of the four operations.
+func (x *exchange) readRevert(ctx context.Context, object id.Object, p args) (*revertRequest, error) {
+	served, err := x.Sources.Find(object)
+	if err != nil {
+		return nil, err
+	}
+	r := &revertRequest{Selection: revert.Selection{Field: p["field"]}, object: object, live: served.Version}
+	r.Filter, err = historyFilter(p)
+	if err != nil {
+		return nil, err
+	}
+	r.limit, err = limit(p, historyPage)
+	if err != nil {
+		return nil, err
+	}
+	if text, ok := p["preview"]; ok {
+		r.Preview, ok = revert.ParseToken(text)
+		if !ok {
+			return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "preview" must be the field "preview" of a preview.`)
+		}
+	}
+	if strings.HasSuffix(x.r.URL.Path, "/restore") {
+		return r, x.readRestore(ctx, r, p)
+	}
+	if (r.RequestID == "") == (r.Version == 0) {
+		return nil, errs.New(errs.Invalid, "bad_parameter", `Select the changes to undo with either "request_id" or "version".`)
+	}
+	if r.Version != 0 {
+		v, _, err := x.Sources.Version(ctx, object, r.Version)
+		r.Published = v.Time
+		return r, err
+	}
+	return r, nil
+}
+
+// readRestore parses the parameters that only a restore has.
+func (x *exchange) readRestore(ctx context.Context, r *revertRequest, p args) (err error) {
+	r.At, err = timeParam(p, "at")
+	switch {
+	case err != nil:
+		return err
+	case r.At.IsZero():
+		return errs.New(errs.Invalid, "bad_parameter", `The parameter "at" is missing. Set it to the time to go back to.`)
+	case r.At.After(time.Now()):
+		return errs.New(errs.Invalid, "bad_parameter", "Cannot go back to %s, because the station's time is only %s. Check the time zone.",
+			r.At.UTC().Format(time.RFC3339), time.Now().UTC().Format(time.RFC3339))
+	}
+	withCode, err := boolParam(p, "with_code")
+	if err != nil || !withCode {
+		return err
+	}
+	if r.Preview.Version != 0 && r.Preview.Version != r.live {
+		return errs.New(errs.Conflict, "preview_outdated",
+			"The script of %q has changed since the preview. Nothing was changed. Preview again.", r.object)
+	}
+	r.code, err = x.codeAt(ctx, r)
+	return err
+}
+
+// codeAt returns the version that was live at the time of a restore, or 0 if the live version has the same code.
+func (x *exchange) codeAt(ctx context.Context, r *revertRequest) (uint64, error) {
+	var live storage.Version
+	for q := (storage.VersionsQuery{Object: r.object, Limit: storage.MaxPage, Before: r.live + 1}); q.Before > 1; {
+		page, err := x.Sources.Versions(ctx, q)
+		if err != nil {
+			return 0, err
+		}
+		q.Before = 0
+		for _, v := range page {
+			if v.Number == r.live {
+				live = v
+			}
+			q.Before = v.Number
+			switch {
+			case v.Time.UnixMilli() > r.At.UnixMilli():
+			case v.Hash == live.Hash && slices.Equal(v.Uses, live.Uses):
+				return 0, nil
+			default:
+				return v.Number, nil
+			}
+		}
+	}
+	return 0, errs.New(errs.NotFound, "no_such_version", "%q had no script at that time. Choose a later time.", r.object)
+}
+
+// previewRevert serves GET /api/objects/{id}/history/undo and GET /api/objects/{id}/history/restore.
+func (x *exchange) previewRevert(ctx context.Context, object id.Object, p args) (*apitypes.RevertPreview, error) {
+	r, err := x.readRevert(ctx, object, p)
+	if err != nil {
+		return nil, err
+	}
+	offset := 0
+	if cursor, ok := p["cursor"]; ok {
+		offset, err = strconv.Atoi(cursor)
+		if err != nil || offset < 1 {
+			return nil, badCursor()
+		}
+	}
+	plan, err := x.reverter.Preview(ctx, object, r.Selection)
+	if err != nil {
+		return nil, err
+	}
+	plan.Token.Version = r.live
+	response := &apitypes.RevertPreview{ObjectID: object, RevertPlan: r.page(plan, offset), Preview: plan.Token.String()}
+	if end := offset + max(len(response.Changes), len(response.Conflicts)); end < max(response.Changed, response.Conflicting) {
+		response.NextCursor = strconv.Itoa(end)
+	}
+	return response, nil
+}
+
+// page converts a plan, with the changes and the conflicts that follow an offset.
+func (r *revertRequest) page(plan *revert.Plan, offset int) apitypes.RevertPlan {
+	changes, conflicts := plan.Changes[min(offset, len(plan.Changes)):], plan.Conflicts[min(offset, len(plan.Conflicts)):]
+	n := fitPage(r.limit, func(i int) (size int) {
+		for _, list := range [][]revert.Key{changes, conflicts} {
+			if i < len(list) {
+				size += len(list[i].Current) + len(list[i].Target)
+			}
+		}
+		return size
+	})
+	toKey := func(k *revert.Key) apitypes.RevertedKey {
+		return apitypes.RevertedKey{Key: k.Name, Current: k.Current, Target: k.Target, Note: k.Note()}
+	}
+	page := apitypes.RevertPlan{
+		Changed:     len(plan.Changes),
+		Deleted:     plan.Deleted,
+		Conflicting: len(plan.Conflicts),
+		Changes:     convertAll(changes[:min(n, len(changes))], toKey),
+		Conflicts:   convertAll(conflicts[:min(n, len(conflicts))], toKey),
+		CodeVersion: r.code,
+		Warnings:    convertAll(plan.Warnings, func(w *revert.Warning) apitypes.RevertWarning { return apitypes.RevertWarning(*w) }),
+	}
+	for _, m := range plan.Migrations {
+		page.Migrations = append(page.Migrations, apitypes.CrossedMigration{Name: m.Name, Restored: m.Restored})
+	}
+	if r.Version == r.live {
+		page.Warnings = append(page.Warnings, apitypes.RevertWarning{
+			Code:    "version_is_live",
+			Message: fmt.Sprintf("Version %d is still live and can repeat its changes. Roll back or fix the script first.", r.live),
+		})
+	}
+	return page
+}
+
+// applyRevert serves POST /api/objects/{id}/history/undo and POST /api/objects/{id}/history/restore.
+func (x *exchange) applyRevert(ctx context.Context, object id.Object, p args) (*apitypes.Reverted, error) {
+	x.entry.Target = revertTarget(p)
+	if withCode, _ := boolParam(p, "with_code"); withCode { // readRevert reports an invalid value
+		if err := x.allow(deploy, object); err != nil {
+			return nil, err
+		}
+	}
+	r, err := x.readRevert(ctx, object, p)
+	if err != nil {
+		return nil, err
+	}
+	var done reverted
+	if r.code == 0 {
+		done.plan, done.before, err = x.reverter.Apply(ctx, object, r.Selection, x.author())
+	} else {
+		done, err = x.restoreWithCode(ctx, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	message := "Changed " + textutil.Count(len(done.plan.Changes), "key")
+	if n := len(done.plan.Conflicts); n > 0 {
+		message += fmt.Sprintf(", and left %s unchanged", textutil.Count(n, "conflict"))
+	}
+	if done.version != 0 {
+		message += fmt.Sprintf(". Rolled back to version %d, as version %d", r.code, done.version)
+	}
+	x.entry.Detail = message
+	return &apitypes.Reverted{
+		ObjectConfirmation: confirmObject(object, message),
+		RevertPlan:         r.page(done.plan, 0),
+		RequestID:          x.id,
+		NewVersionID:       done.version,
+		Reverse:            r.reverse(done, x.id),
+	}, nil
+}
+
+// revertTarget describes a request's selection for the audit trail.
+func revertTarget(p args) string {
+	var parts []string
+	for _, name := range []string{"request_id", "version", "at", "prefix", "field", "since", "until"} {
+		if value, ok := p[name]; ok {
+			parts = append(parts, name+"="+value)
+		}
+	}
+	return strings.Join(parts, " ")
+}
+
+// reverted is the outcome of an undo or a restore.
+type reverted struct {
+	plan    *revert.Plan
+	before  time.Time // a time just before the first change
+	version uint64    // the version that the rollback created, or 0
+}
+
+// restoreWithCode restores the state and rolls the script back. These are two commits, ordered so that the live script never misses
+// a migration marker in between, which would start that migration.
+func (x *exchange) restoreWithCode(ctx context.Context, r *revertRequest) (done reverted, err error) {
+	plan, err := x.reverter.Check(ctx, r.object, r.Selection)
+	if err != nil {
+		return done, err
+	}
+	unfinished := slices.ContainsFunc(plan.Migrations, func(m revert.Migration) bool { return m.Restored && !m.Done })
+	stateFirst := restoresMarkers(plan) && !unfinished
+	if stateFirst {
+		done.plan, done.before, err = x.reverter.Apply(ctx, r.object, r.Selection, x.author())
+		if err != nil {
+			return done, err
+		}
+	} else {
+		done.before = revert.Moment()
+	}
+	author, _ := x.actor()
+	published, err := x.Sources.Rollback(ctx, sources.Publication{Object: r.object, Author: author}, r.code)
+	if err != nil && stateFirst {
+		return done, x.halfDone("The state was restored, but rolling the script back failed", err)
+	}
+	done.version = published.Version
+	if err != nil || stateFirst {
+		return done, err
+	}
+	done.plan, _, err = x.reverter.Apply(ctx, r.object, r.Selection, x.author())
+	if err != nil {
+		return done, x.halfDone(fmt.Sprintf("The script was rolled back to version %d, but restoring the state failed", r.code), err)
+	}
+	return done, nil
+}
+
+// halfDone returns the error for a restore with code whose second step has failed. Repeating the request finishes the restore.
+func (x *exchange) halfDone(what string, cause error) error {
+	x.entry.Detail = what
+	e := *errs.From(cause)
+	e.Message = fmt.Sprintf("%s; repeat the restore to finish it. The cause was: %s", what, e.Text())
+	return &e
+}
+
+func restoresMarkers(plan *revert.Plan) bool {
+	return slices.ContainsFunc(plan.Migrations, func(m revert.Migration) bool { return m.Restored })
+}
+
+// reverse returns the commands that reverse an operation.
+func (r *revertRequest) reverse(done reverted, requestID string) []string {
+	commands := []string{}
+	if restoresMarkers(done.plan) && done.plan.Reversible { // an undo would leave the markers alone
+		command := fmt.Sprintf("station restore %s --at %s", r.object, done.before.UTC().Format(time.RFC3339Nano))
+		if done.version != 0 {
+			command += " --with-code"
+		}
+		return append(commands, command)
+	}
+	if len(done.plan.Changes) > 0 && done.plan.Reversible {
+		command := fmt.Sprintf("station undo %s --request %s", r.object, requestID)
+		if strings.HasPrefix(r.Prefix, revert.Accounts) {
+			command += " --prefix " + revert.Accounts
+		}
+		commands = append(commands, command)
+	}
+	if done.version != 0 {
+		commands = append(commands, fmt.Sprintf("station rollback %s %d", r.object, r.live))
+	}
+	return commands
+}

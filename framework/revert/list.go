@@ -1,0 +1,148 @@
+package revert
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Query requests a page of changes. Changes are ordered newest first, and then by key.
+type Query struct {
+	Filter
+	Key   string   // if not empty, only this key's changes are listed
+	After Position // the last change on the previous page; zero for the first page
+	Limit int
+}
+
+// Position identifies a change.
+type Position struct {
+	Time hlc.Time
+	Key  string
+}
+
+func compareChanges(a, b history.Change) int {
+	return cmp.Or(cmp.Compare(b.Time, a.Time), strings.Compare(a.Key, b.Key))
+}
+
+// Page is a page of changes.
+type Page struct {
+	Changes []history.Change
+	More    bool     // older changes follow
+	Since   hlc.Time // earlier changes are not in the history; 0 if none are missing
+}
+
+func (r *Reverter) snapshot(ctx context.Context, object id.Object) (state *memtable.State, err error) {
+	err = r.kernel.View(ctx, object, func(_ context.Context, tx kernel.Tx) error {
+		state = tx.State()
+		return nil
+	})
+	return state, err
+}
+
+// List returns a page of an object's history. Without q.Key, it scans the whole history.
+func (r *Reverter) List(ctx context.Context, object id.Object, q Query) (page Page, err error) {
+	state, err := r.snapshot(ctx, object)
+	if err != nil {
+		return page, err
+	}
+	horizon := history.HorizonOf(state)
+	page.Since = horizon.Since
+	if q.Key != "" {
+		page.Since, _ = horizon.For(q.Key)
+		page.add(&q, history.Of(state, q.Key))
+	} else {
+		err = r.scan(ctx, func() error {
+			for _, changes := range history.All(state) {
+				if ctx.Err() != nil {
+					return tooSlow(ctx)
+				}
+				page.add(&q, changes)
+			}
+			return nil
+		})
+	}
+	page.trim(q.Limit)
+	return page, err
+}
+
+// add adds the changes that the query selects. The page never holds much more than twice its limit.
+func (page *Page) add(q *Query, changes []history.Change) {
+	after := history.Change{Time: q.After.Time, Key: q.After.Key}
+	for _, c := range changes {
+		if q.matches(&c) && hasPrefix(c.Key, q.Prefix) && (after.Time == 0 || compareChanges(after, c) < 0) {
+			page.Changes = append(page.Changes, c)
+		}
+	}
+	if len(page.Changes) > 2*q.Limit {
+		page.trim(q.Limit)
+	}
+}
+
+func (page *Page) trim(limit int) {
+	slices.SortFunc(page.Changes, compareChanges)
+	if len(page.Changes) > limit {
+		page.Changes, page.More = page.Changes[:limit], true
+	}
+}
+
+// hasPrefix is like strings.HasPrefix, but is false for the station's own keys.
+func hasPrefix(key, prefix string) bool {
+	return strings.HasPrefix(key, prefix) && !keyspace.IsReserved(key)
+}
+
+// eraseBatch is the number of keys that one transaction erases.
+const eraseBatch = 1000
+
+// Erase deletes a key together with its history or, if key is empty, all keys with a prefix. It returns the number of keys that had a
+// value or a history. A large erasure takes several transactions, and can be repeated after an error.
+func (r *Reverter) Erase(ctx context.Context, object id.Object, key, prefix string, by Author) (erased int, err error) {
+	state, err := r.snapshot(ctx, object)
+	if err != nil {
+		return 0, err
+	}
+	keys := map[string]bool{}
+	if _, exists := state.Get(key); key != "" && (exists || len(history.Of(state, key)) > 0) {
+		keys[key] = true
+	}
+	if key == "" {
+		state.Range(prefix, "", false, func(key string, _ []byte) bool {
+			keys[key] = true
+			return true
+		})
+		err = r.scan(ctx, func() error {
+			for key := range history.All(state) {
+				if hasPrefix(key, prefix) {
+					keys[key] = true
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	for batch := range slices.Chunk(slices.Sorted(maps.Keys(keys)), eraseBatch) {
+		err := r.kernel.UpdateLarge(ctx, object, by.RequestID, func(_ context.Context, tx kernel.Tx) error {
+			for _, key := range batch {
+				if err := tx.Erase(key); err != nil {
+					return err
+				}
+			}
+			return tx.Audit("keys erased", map[string]any{"keys": len(batch)}) // a key's name can be personal data too
+		})
+		if err != nil {
+			return erased, err
+		}
+		erased += len(batch)
+	}
+	return erased, nil
+}

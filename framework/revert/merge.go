@@ -1,0 +1,90 @@
+package revert
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/tidwall/gjson"
+)
+
+// merge is a three-way merge: it returns current without the change from before to after. All values are canonical JSON, and nil
+// is a missing key. Objects are merged by their top-level fields, and any other value is indivisible. If only is not empty, merge
+// reverts just that field, and ignores changes that created or deleted the key.
+//
+// clean is false if the same value or field has changed again. The result then overwrites that later change.
+func merge(before, after, current []byte, only string) (result []byte, clean bool) {
+	if only == "" {
+		result, clean = mergeValue(before, after, current)
+		if clean {
+			return result, true
+		}
+	}
+	b, a, c := fieldsOf(before), fieldsOf(after), fieldsOf(current)
+	switch {
+	case only != "" && (b == nil || a == nil || bytes.Equal(b[only].value, a[only].value)):
+		return current, true
+	case b == nil || a == nil || c == nil:
+		return before, false
+	}
+	names := []string{only}
+	if only == "" {
+		names = slices.AppendSeq(slices.Collect(maps.Keys(b)), maps.Keys(a))
+	}
+	clean = true
+	for _, name := range names {
+		value, ok := mergeValue(b[name].value, a[name].value, c[name].value)
+		clean = clean && ok
+		switch {
+		case value == nil:
+			delete(c, name)
+		case !bytes.Equal(value, c[name].value):
+			c[name] = b[name]
+		}
+	}
+	return c.encode(), clean
+}
+
+// mergeValue is like merge, but treats the values as indivisible.
+func mergeValue(before, after, current []byte) (result []byte, clean bool) {
+	if bytes.Equal(before, after) {
+		return current, true
+	}
+	return before, bytes.Equal(current, after) || bytes.Equal(current, before)
+}
+
+// fields holds the top-level fields of a JSON object by name.
+type fields map[string]field
+
+// field keeps its original encoding, so that a merged value is canonical and its numbers keep all their digits.
+type field struct {
+	quotedName string
+	value      []byte
+}
+
+// fieldsOf returns the fields of a value, or nil if the value is not an object.
+func fieldsOf(value []byte) fields {
+	if !bytes.HasPrefix(value, []byte("{")) {
+		return nil
+	}
+	all := fields{}
+	gjson.ParseBytes(value).ForEach(func(name, v gjson.Result) bool {
+		all[name.Str] = field{name.Raw, []byte(v.Raw)}
+		return true
+	})
+	return all
+}
+
+// encode returns the object as canonical JSON.
+func (f fields) encode() []byte {
+	b := []byte{'{'}
+	for i, name := range slices.Sorted(maps.Keys(f)) {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = append(b, f[name].quotedName...)
+		b = append(b, ':')
+		b = append(b, f[name].value...)
+	}
+	return append(b, '}')
+}

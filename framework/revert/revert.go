@@ -1,0 +1,161 @@
+// Package revert implements the operations on an object's history: listing and erasing changes, undoing the changes of a request or
+// a script version, and restoring the state of an earlier time. Package history records the changes. See DESIGN.md.
+package revert
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// maxScans is the number of operations that scan a whole history at the same time. Others wait.
+const maxScans = 2
+
+// Reverter runs the operations. Its methods return any error from kernel.View and kernel.Update.
+type Reverter struct {
+	kernel *kernel.Dispatcher
+	scans  chan struct{} // a semaphore
+}
+
+// New returns a Reverter for the objects of a station.
+func New(k *kernel.Dispatcher) *Reverter {
+	return &Reverter{kernel: k, scans: make(chan struct{}, maxScans)}
+}
+
+// scan runs fn once fewer than maxScans other scans are running.
+func (r *Reverter) scan(ctx context.Context, fn func() error) error {
+	select {
+	case r.scans <- struct{}{}:
+		defer func() { <-r.scans }()
+		return fn()
+	case <-ctx.Done():
+		return tooSlow(ctx)
+	}
+}
+
+// tooSlow returns the error for a scan whose context has ended.
+func tooSlow(ctx context.Context) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+	return errs.New(errs.Timeout, "", "Reading the history took too long. Nothing was changed. Try again.")
+}
+
+// Preview plans an operation without changing anything. It returns errs.NotFound if an undo selects no changes, errs.Conflict if
+// the history does not reach back far enough, and errs.TooLarge if the operation exceeds MaxBytes.
+func (r *Reverter) Preview(ctx context.Context, object id.Object, s Selection) (*Plan, error) {
+	p, err := r.plan(ctx, object, s)
+	if err != nil {
+		return nil, err
+	}
+	return p.result(r.historySize()), nil
+}
+
+// Check is like Preview, but also returns an error if the object does not accept changes, for example because a migration is running.
+func (r *Reverter) Check(ctx context.Context, object id.Object, s Selection) (*Plan, error) {
+	if err := r.kernel.Update(ctx, object, "", func(context.Context, kernel.Tx) error { return nil }); err != nil {
+		return nil, err
+	}
+	return r.Preview(ctx, object, s)
+}
+
+func (r *Reverter) historySize() int64 { return int64(r.kernel.Limits.History.Size) }
+
+// plan plans an operation on a snapshot, while the object keeps serving calls.
+func (r *Reverter) plan(ctx context.Context, object id.Object, s Selection) (*planner, error) {
+	p := &planner{Selection: s, object: object}
+	err := r.kernel.View(ctx, object, func(ctx context.Context, tx kernel.Tx) error {
+		if err := p.use(tx.State()); err != nil || !s.restoresMarkers() {
+			return err
+		}
+		return tx.EachFile(ctx, func(f storage.File) bool {
+			if f.Stamp.Time > s.moment() {
+				p.files++
+			}
+			return true
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := r.scan(ctx, func() error { return p.planAll(ctx) }); err != nil {
+		return nil, err
+	}
+	return p, p.check()
+}
+
+// Author identifies the request that changes an object.
+type Author struct {
+	RequestID string
+	Operator  string
+}
+
+// Apply is like Preview, but also applies the plan in one transaction. If the plan restores migration markers, before is a time
+// that a restore can go back to in order to reverse the operation.
+func (r *Reverter) Apply(ctx context.Context, object id.Object, s Selection, by Author) (plan *Plan, before time.Time, err error) {
+	p, err := r.plan(ctx, object, s)
+	if err != nil {
+		return nil, before, err
+	}
+	err = r.kernel.UpdateLarge(ctx, object, by.RequestID, func(_ context.Context, tx kernel.Tx) error {
+		if err := p.catchUp(tx.State()); err != nil {
+			return err
+		}
+		if err := p.check(); err != nil {
+			return err
+		}
+		before = Moment()
+		tx.SetOperator(by.Operator)
+		return p.write(tx)
+	})
+	if err != nil {
+		return nil, before, err
+	}
+	return p.result(r.historySize()), before, nil
+}
+
+// Moment returns the current time in milliseconds, and waits until that millisecond is over. A restore to the result therefore
+// keeps all earlier changes, and reverts all later ones.
+func Moment() time.Time {
+	now := time.Now().Truncate(time.Millisecond)
+	time.Sleep(time.Millisecond)
+	return now
+}
+
+// write makes the planned changes.
+func (p *planner) write(tx kernel.Tx) error {
+	writes := slices.Collect(p.writes)
+	if len(writes) == 0 {
+		return nil
+	}
+	// Values that shrink go first, so that the state exceeds its limit only if the final state does.
+	growth := func(k Key) int { return cmp.Compare(len(k.Target), len(k.Current)) }
+	slices.SortFunc(writes, func(a, b Key) int { return cmp.Or(growth(a)-growth(b), strings.Compare(a.Name, b.Name)) })
+	for _, k := range writes {
+		var err error
+		if k.Target == nil {
+			err = tx.Delete(k.Name)
+		} else {
+			err = tx.SetWithTTL(k.Name, k.Target, 0)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if p.restores() {
+		return tx.Audit("state restored", map[string]any{"keys": len(writes), "at": formatTime(p.moment())})
+	}
+	fields := map[string]any{"keys": len(writes), "undone_version": p.Version}
+	if p.RequestID != "" {
+		fields = map[string]any{"keys": len(writes), "undone_request": p.RequestID}
+	}
+	return tx.Audit("changes undone", fields)
+}

@@ -1,0 +1,198 @@
+package revert
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/sdk/hlc"
+)
+
+// Filter selects changes from the history. Every condition that is set must hold. Times have millisecond precision.
+type Filter struct {
+	Prefix    string
+	RequestID string
+	Version   uint64
+	Since     time.Time // inclusive
+	Until     time.Time // exclusive
+}
+
+// matches reports whether the filter selects at least some of the changes that a history entry covers. It ignores Prefix.
+func (f *Filter) matches(c *history.Change) bool {
+	return (f.RequestID == "" || f.RequestID == c.RequestID) && (f.Version == 0 || f.Version == c.Version) &&
+		c.Until >= hlc.At(f.Since) && (f.Until.IsZero() || c.Time < hlc.At(f.Until))
+}
+
+// overshoots reports whether a matching entry might also cover changes that the filter does not select.
+func (f *Filter) overshoots(c *history.Change) bool {
+	return c.Merged() && f.RequestID != "" || c.Time < hlc.At(f.Since) || !f.Until.IsZero() && c.Until >= hlc.At(f.Until)
+}
+
+// Selection describes an undo or a restore.
+type Selection struct {
+	Filter           // a restore uses only Prefix
+	At     time.Time // the time that a restore goes back to; zero for an undo
+	Field  string    // if not empty, only this top-level field is reverted
+
+	// Published is when Version was saved, so that the plan can tell whether the history covers all of the version's changes.
+	Published time.Time
+	// Preview is the token of the preview to adhere to. The zero value plans on the current state.
+	Preview Token
+}
+
+func (s *Selection) restores() bool { return !s.At.IsZero() }
+
+// restoresMarkers reports whether the selection covers all keys, so that the migration markers have to follow the data.
+func (s *Selection) restoresMarkers() bool { return s.restores() && s.Prefix == "" && s.Field == "" }
+
+// moment returns the last stamp in the millisecond of At.
+func (s *Selection) moment() hlc.Time { return hlc.At(s.At.Add(time.Millisecond)) - 1 }
+
+// selects reports whether the operation reverts at least some of the changes that a history entry covers.
+func (s *Selection) selects(c *history.Change) bool {
+	if s.restores() {
+		return c.Until > s.moment()
+	}
+	return s.matches(c)
+}
+
+// Accounts is the key prefix of the login module. These keys are reverted only on request, so that no old password or deleted
+// account comes back by accident.
+const Accounts = "login:"
+
+// spares reports whether the key belongs to an account that the selection does not ask for.
+func (s *Selection) spares(key string) bool {
+	return strings.HasPrefix(key, Accounts) && !strings.HasPrefix(s.Prefix, Accounts)
+}
+
+// Reasons for a conflict.
+const (
+	changedAgain = "it was changed again later"
+	changedLate  = "it was changed after the preview"
+	thinned      = "it changed too often to tell the changes apart"
+	hasTTL       = "it has a ttl"
+	hadTTL       = "it had a ttl, so its earlier value was not recorded"
+	unrecorded   = "its history does not reach back that far"
+)
+
+// Key is the plan for one key. A nil value is a missing key.
+type Key struct {
+	Name     string
+	Current  []byte
+	Target   []byte
+	Conflict string   // why the key cannot be set to Target; empty if it can
+	Earlier  hlc.Time // if not 0, the value to restore was thinned out, and Target is the value from before this time
+
+	late bool // the key has changed since the preview
+}
+
+// changes reports whether the plan writes the key.
+func (k *Key) changes() bool { return k.Conflict == "" && !bytes.Equal(k.Current, k.Target) }
+
+// Note returns the reason for a conflict, or for a target that is not exact.
+func (k *Key) Note() string {
+	if k.Conflict == "" && k.Earlier != 0 {
+		return fmt.Sprintf("thinned out; this is the value from before %s", formatTime(k.Earlier))
+	}
+	return k.Conflict
+}
+
+func formatTime(t hlc.Time) string { return t.Wall().Format("2006-01-02T15:04:05.000Z") }
+
+// planKey plans a key from its changes, which are ordered newest first.
+//
+// With a preview, it plans the key as the preview did, and then merges the result with any later changes.
+func (s *Selection) planKey(changes []history.Change, current []byte) Key {
+	asOf := s.Preview.asOf
+	if asOf == 0 || changes[0].Until <= asOf {
+		return s.revert(changes, current)
+	}
+	seen := current
+	for len(changes) > 0 && changes[0].Time > asOf {
+		seen, changes = changes[0].Before, changes[1:]
+	}
+	k := Key{Current: current, Target: current, late: true}
+	if len(changes) == 0 {
+		return k
+	}
+	if changes[0].Until > asOf { // thinning has dropped the value that the preview saw
+		k = s.revert(changes, current)
+		if s.selects(&changes[0]) {
+			k.Conflict = changedLate
+		}
+		k.late = true
+		return k
+	}
+	previewed := s.revert(changes, seen)
+	target, clean := merge(previewed.Target, seen, current, "")
+	k.Target, k.Earlier = target, previewed.Earlier
+	switch {
+	case bytes.Equal(target, current):
+	case previewed.Conflict != "":
+		k.Conflict = previewed.Conflict
+	case !clean:
+		k.Conflict = changedLate
+	}
+	return k
+}
+
+// revert plans a key whose value after the given changes is current.
+func (s *Selection) revert(changes []history.Change, current []byte) Key {
+	if s.restores() {
+		return s.restore(changes, current)
+	}
+	return s.undo(changes, current)
+}
+
+// restore goes back to the value from before the oldest change after At.
+func (s *Selection) restore(changes []history.Change, current []byte) Key {
+	k := Key{Current: current, Target: current}
+	n := 0
+	for n < len(changes) && s.selects(&changes[n]) {
+		n++
+	}
+	if n == 0 {
+		return k
+	}
+	oldest := &changes[n-1]
+	if oldest.Time <= s.moment() {
+		k.Earlier = oldest.Time
+	}
+	k.Target, _ = merge(oldest.Before, current, current, s.Field) // nothing conflicts with the current value itself
+	if oldest.BeforeTTL {
+		k.Target, k.Conflict = current, hadTTL
+	}
+	return k
+}
+
+// undo reverts each run of consecutive selected changes, starting with the newest.
+func (s *Selection) undo(changes []history.Change, current []byte) Key {
+	k := Key{Current: current, Target: current}
+	for i := 0; i < len(changes); i++ {
+		if !s.selects(&changes[i]) {
+			continue
+		}
+		after := changes[i].After
+		overshoots := s.overshoots(&changes[i])
+		for i+1 < len(changes) && s.selects(&changes[i+1]) {
+			i++
+			overshoots = overshoots || s.overshoots(&changes[i])
+		}
+		if changes[i].BeforeTTL {
+			return Key{Current: current, Target: current, Conflict: hadTTL}
+		}
+		target, clean := merge(changes[i].Before, after, k.Target, s.Field)
+		k.Target = target
+		if overshoots {
+			k.Conflict = thinned
+		} else if !clean && k.Conflict == "" {
+			k.Conflict = changedAgain
+		}
+	}
+	if k.Conflict == changedAgain && bytes.Equal(k.Target, current) { // the key has already been repaired
+		k.Conflict = ""
+	}
+	return k
+}

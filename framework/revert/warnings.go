@@ -1,0 +1,74 @@
+package revert
+
+import (
+	"fmt"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/sdk/hlc"
+)
+
+// tally holds the facts about a plan's keys that only the warnings need.
+type tally struct {
+	accounts int      // account keys that are spared
+	late     int      // keys that have changed since the preview of a restore
+	earlier  []string // keys whose value at that time was thinned out
+	recorded int64    // approximate size of the history entries that the operation adds
+}
+
+// warn adds the warnings to a plan.
+func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
+	add := func(code, format string, args ...any) {
+		plan.Warnings = append(plan.Warnings, Warning{code, fmt.Sprintf(format, args...)})
+	}
+	if p.Version != 0 && p.horizon.Since >= max(hlc.At(p.Published), hlc.At(p.Since), 1) {
+		add("history_incomplete", "The history begins at %s, after version %d was saved. Earlier changes of that version are not undone.",
+			formatTime(p.horizon.Since), p.Version)
+	}
+	missing := 0
+	for _, n := range p.missing {
+		missing += n
+	}
+	if missing > 0 {
+		add("history_incomplete", "The history lacks the request's changes to %s, because they were thinned out, erased or have expired. "+
+			"Those changes are not undone.", textutil.Count(missing, "key"))
+	}
+	if len(t.earlier) > 0 {
+		add("thinned", "The values of that time were thinned out for %s, starting with %q. Earlier values take their place.",
+			textutil.Count(len(t.earlier), "key"), t.earlier[0])
+	}
+	if p.untracked > 0 {
+		add("no_history", "Not restored: %s without history, such as keys with a ttl, that changed after that time.",
+			textutil.Count(p.untracked, "key"))
+	}
+	if t.late > 0 {
+		add("changed_since_preview", "Changes that were made to %s after the preview are kept.", textutil.Count(t.late, "key"))
+	}
+	if t.accounts > 0 {
+		add("accounts", "Accounts are left alone, so that no old password comes back. To include their %s, use the prefix %q.",
+			textutil.Count(t.accounts, "key"), Accounts)
+	}
+	if p.files > 0 {
+		add("files", "Not restored: %s added or changed after that time. Files have no history; a backup has the old ones.",
+			textutil.Count(p.files, "file"))
+	}
+	for _, m := range plan.Migrations {
+		switch {
+		case !m.Restored:
+			add("migration", "This crosses the migration %q, which does not run again. Reverted values may be in the old format.", m.Name)
+		case m.Done:
+			add("migration", "The migration %q had finished at that time, so it is marked as done again.", m.Name)
+		default:
+			add("migration", "The migration %q had not finished at that time, so it runs again if the live script lists it.", m.Name)
+		}
+	}
+	_, used := p.state.HistorySize()
+	switch {
+	case len(plan.Changes) == 0:
+	case !plan.Reversible:
+		add("irreversible", "The overwritten values may exceed history.size (%s). In that case, this operation discards the history "+
+			"and cannot be reversed. Create a backup first.", textutil.Size(historySize))
+	case used+t.recorded > historySize:
+		add("history_full", "The history is nearly full (%s), so recording this operation discards the oldest changes.",
+			textutil.Size(historySize))
+	}
+}
