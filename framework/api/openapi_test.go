@@ -139,6 +139,8 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "GET "+shop+"/state/rows?fields=true&limit=1", "")
 		c.check(200, "GET "+shop+"/state/count?by=n&sum=n", "")
 		c.check(200, "DELETE "+shop+"/state?key=k", "")
+		s.setMarker("shop", "to_cents")
+		c.check(200, "PUT "+shop+"/state?key=last", `"a conflict"`)
 		c.check(200, "GET "+shop+"/history?limit=2", "")
 		c.check(200, "GET "+shop+"/history/undo?version=1&limit=1", "")
 		c.check(200, "POST "+shop+"/history/undo?version=1&prefix=last", "")

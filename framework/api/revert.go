@@ -36,6 +36,7 @@ func (x *exchange) readRevert(ctx context.Context, object id.Object, p args) (*r
 		return nil, err
 	}
 	r := &revertRequest{Selection: revert.Selection{Field: p["field"]}, object: object, live: served.Version}
+	r.MaxValue = served.Script.Limits.Value
 	r.Filter, err = historyFilter(p)
 	if err != nil {
 		return nil, err

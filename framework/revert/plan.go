@@ -188,6 +188,8 @@ func (p *planner) plan(key string, changes []history.Change) {
 		return
 	case k.changes() && (!recorded || p.restores() && p.moment() < since):
 		k.Conflict = unrecorded
+	case k.changes() && len(k.Target) > p.MaxValue:
+		k.Conflict = tooLarge
 	}
 	if k.changes() || k.Conflict != "" || k.Earlier != 0 || k.late {
 		if k.Name = key; k.Conflict != "" {

@@ -36,6 +36,8 @@ type Selection struct {
 	At     time.Time // the time that a restore goes back to; zero for an undo
 	Field  string    // if not empty, only this top-level field is reverted
 
+	// MaxValue is the size limit of a value, which merging two values can exceed.
+	MaxValue int
 	// Published is when Version was saved, so that the plan can tell whether the history covers all of the version's changes.
 	Published time.Time
 	// Preview is the token of the preview to adhere to. The zero value plans on the current state.
@@ -74,6 +76,7 @@ const (
 	thinned      = "it changed too often to tell the changes apart"
 	hasTTL       = "it has a ttl"
 	hadTTL       = "it had a ttl, so its earlier value was not recorded"
+	tooLarge     = "the merged value would be too large"
 	unrecorded   = "its history does not reach back that far"
 )
 

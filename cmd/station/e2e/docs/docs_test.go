@@ -28,6 +28,7 @@ var selfContained = []string{
 	"docs/how-to/export-import.md",
 	"docs/how-to/testing.md",
 	"docs/how-to/tokens.md",
+	"docs/how-to/undo.md",
 	"docs/recipes",
 	"docs/reference/http",
 	"docs/reference/lua",

@@ -1,0 +1,135 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/migration"
+	"github.com/dbbasic/station/framework/revert"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// setMarker marks a migration as done, without running it.
+func (s *station) setMarker(object id.Object, name string) {
+	s.t.Helper()
+	must(s.t, s.Handler.(*listener).Kernel.Update(context.Background(), object, "", func(_ context.Context, tx kernel.Tx) error {
+		return tx.Set(migration.Key(name), migration.Marker{Done: true, Batches: 1}.Value())
+	}))
+}
+
+// succeed sends a request and decodes its successful response.
+func succeed[T any](s *station, method, target string, headers ...string) (response T) {
+	s.t.Helper()
+	body := s.do(method, target, "", headers...).body
+	if !strings.HasPrefix(body, `{"status":"ok"`) {
+		s.t.Fatalf("%s %s: %s", method, target, body)
+	}
+	must(s.t, json.Unmarshal([]byte(body), &response))
+	return response
+}
+
+const fillScript = `function POST(request)
+  for i = 1, tonumber(request.keys) do state.set("k" .. i, string.rep("x", tonumber(request.size or 1))) end
+end`
+
+// TestHistoryPages checks that the pages of the history and of a preview list everything once, also if values shorten a page.
+func TestHistoryPages(t *testing.T) {
+	s := open(t, "a.lua", fillScript)
+	s.do("POST", "/objects/a?keys=25", "").want(t, 204, "")
+	s.do("POST", "/objects/a?keys=20&size=250000", "").want(t, 204, "")
+
+	seen := map[string]bool{}
+	for cursor := ""; ; {
+		page := succeed[apitypes.HistoryPage](s, "GET", "/api/objects/a/history?limit=18"+cursor)
+		if cursor == "" && (page.Count >= 18 || page.Changes[0].Key != "k1" || page.Changes[0].Before == nil) {
+			t.Errorf("the first page has %d changes, and starts with %q", page.Count, page.Changes[0].Key)
+		}
+		for _, c := range page.Changes {
+			if name := c.RequestID + c.Key; seen[name] {
+				t.Errorf("%s was listed twice", name)
+			}
+			seen[c.RequestID+c.Key] = true
+		}
+		if page.NextCursor == "" {
+			break
+		}
+		cursor = "&cursor=" + page.NextCursor
+	}
+	if len(seen) != 45 {
+		t.Errorf("the history has %d changes, want 45", len(seen))
+	}
+
+	const undo = "/api/objects/a/history/undo?version=1&limit=10"
+	page := succeed[apitypes.RevertPreview](s, "GET", undo)
+	s.do("POST", "/objects/a?keys=30", "").want(t, 204, "")
+	keys := map[string]bool{}
+	for {
+		for _, k := range append(page.Changes, page.Conflicts...) {
+			keys[k.Key] = true
+		}
+		if page.NextCursor == "" {
+			break
+		}
+		page = succeed[apitypes.RevertPreview](s, "GET", undo+"&preview="+page.Preview+"&cursor="+page.NextCursor)
+	}
+	if keys["k26"] || !keys["k25"] {
+		t.Errorf("later pages do not adhere to the preview: %v", keys)
+	}
+}
+
+func TestRevertRejectsBadRequests(t *testing.T) {
+	s := open(t, "a.lua", fillScript)
+	s.do("POST", "/objects/a?keys=1", "").want(t, 204, "")
+	for request, code := range map[string]string{
+		"GET ?cursor=AA":                          "bad_cursor",
+		"GET ?since=2&until=1":                    "bad_parameter",
+		"GET ?prefix=%00":                         "bad_key",
+		"DELETE ":                                 "bad_parameter",
+		"DELETE ?prefix=":                         "bad_parameter",
+		"DELETE ?key=%00past":                     "bad_key",
+		"DELETE ?key=k1&prefix=k":                 "bad_parameter",
+		"GET /undo?version=1&cursor=-1":           "bad_cursor",
+		"POST /undo":                              "bad_parameter",
+		"POST /undo?version=1&request_id=r":       "bad_parameter",
+		"POST /undo?version=1&field=":             "bad_parameter",
+		"POST /undo?version=1&preview=x":          "bad_parameter",
+		"POST /undo?version=1&at=1":               "unknown_parameter",
+		"POST /restore":                           "bad_parameter",
+		"POST /restore?at=14:04":                  "bad_parameter",
+		"POST /restore?at=1&with_code=perhaps":    "bad_parameter",
+		"POST /restore?at=2999-01-01T00:00:00Z":   "bad_parameter",
+		"POST /restore?at=1&since=1&request_id=r": "unknown_parameter",
+	} {
+		method, rest, _ := strings.Cut(request, " ")
+		t.Run(request, func(t *testing.T) { s.do(method, "/api/objects/a/history"+rest, "").wantError(t, 400, code) })
+	}
+}
+
+// TestRestoreWithCode checks that rolling back needs the right to deploy, and does not overwrite a version that the preview has not seen.
+func TestRestoreWithCode(t *testing.T) {
+	s := open(t, "a.lua", fillScript)
+	s.do("POST", "/objects/a?keys=1", "").want(t, 204, "")
+	restore := "/api/objects/a/history/restore?with_code=true&at=" + moment()
+	save := func(n int) {
+		s.do("PUT", "/api/objects/a/source", fmt.Sprintf(`{"code":"function GET() return %d end"}`, n))
+	}
+	save(2)
+	writer := bearer(s.newToken("ann", "write", ""))
+	s.do("POST", restore, "", writer).wantError(t, 403, "missing_right")
+
+	preview := succeed[apitypes.RevertPreview](s, "GET", restore)
+	save(3)
+	s.do("POST", restore+"&preview="+url.QueryEscape(preview.Preview), "").wantError(t, 409, "preview_outdated")
+	if done := succeed[apitypes.Reverted](s, "POST", restore); preview.CodeVersion != 1 || done.NewVersionID != 4 {
+		t.Errorf("the preview names version %d, and the restore created version %d", preview.CodeVersion, done.NewVersionID)
+	}
+}
+
+func moment() string { return revert.Moment().UTC().Format(time.RFC3339Nano) }
