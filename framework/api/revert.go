@@ -2,9 +2,10 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
-	"strconv"
+	"sort"
 	"strings"
 	"time"
 
@@ -121,28 +122,40 @@ func (x *exchange) previewRevert(ctx context.Context, object id.Object, p args) 
 	if err != nil {
 		return nil, err
 	}
-	offset := 0
-	if cursor, ok := p["cursor"]; ok {
-		offset, err = strconv.Atoi(cursor)
-		if err != nil || offset < 1 {
-			return nil, badCursor()
-		}
+	var after previewCursor
+	cursor, err := textCursor(p)
+	if err != nil || cursor != "" && json.Unmarshal([]byte(cursor), &after) != nil {
+		return nil, badCursor()
 	}
 	plan, err := x.reverter.Preview(ctx, object, r.Selection)
 	if err != nil {
 		return nil, err
 	}
 	plan.Token.Version = r.live
-	response := &apitypes.RevertPreview{ObjectID: object, RevertPlan: r.page(plan, offset), Preview: plan.Token.String()}
-	if end := offset + max(len(response.Changes), len(response.Conflicts)); end < max(response.Changed, response.Conflicting) {
-		response.NextCursor = strconv.Itoa(end)
+	page, more := r.page(plan, after)
+	response := &apitypes.RevertPreview{ObjectID: object, RevertPlan: page, Preview: plan.Token.String()}
+	if more {
+		for _, k := range page.Changes {
+			after.Change = k.Key
+		}
+		for _, k := range page.Conflicts {
+			after.Conflict = k.Key
+		}
+		text, _ := json.Marshal(after) // encoding strings cannot fail
+		response.NextCursor = cursorOf(string(text))
 	}
 	return response, nil
 }
 
-// page converts a plan, with the changes and the conflicts that follow an offset.
-func (r *revertRequest) page(plan *revert.Plan, offset int) apitypes.RevertPlan {
-	changes, conflicts := plan.Changes[min(offset, len(plan.Changes)):], plan.Conflicts[min(offset, len(plan.Conflicts)):]
+// previewCursor holds the last key that each list of a preview has shown.
+type previewCursor struct{ Change, Conflict string }
+
+// page converts a plan, with the changes and the conflicts that follow a cursor. It reports whether more of either follow.
+func (r *revertRequest) page(plan *revert.Plan, after previewCursor) (page apitypes.RevertPlan, more bool) {
+	following := func(list []revert.Key, last string) []revert.Key {
+		return list[sort.Search(len(list), func(i int) bool { return list[i].Name > last }):]
+	}
+	changes, conflicts := following(plan.Changes, after.Change), following(plan.Conflicts, after.Conflict)
 	n := fitPage(r.limit, func(i int) (size int) {
 		for _, list := range [][]revert.Key{changes, conflicts} {
 			if i < len(list) {
@@ -154,7 +167,7 @@ func (r *revertRequest) page(plan *revert.Plan, offset int) apitypes.RevertPlan 
 	toKey := func(k *revert.Key) apitypes.RevertedKey {
 		return apitypes.RevertedKey{Key: k.Name, Current: k.Current, Target: k.Target, Note: k.Note()}
 	}
-	page := apitypes.RevertPlan{
+	page = apitypes.RevertPlan{
 		Changed:     len(plan.Changes),
 		Deleted:     plan.Deleted,
 		Conflicting: len(plan.Conflicts),
@@ -172,7 +185,7 @@ func (r *revertRequest) page(plan *revert.Plan, offset int) apitypes.RevertPlan 
 			Message: fmt.Sprintf("Version %d is still live and can repeat its changes. Roll back or fix the script first.", r.live),
 		})
 	}
-	return page
+	return page, n < max(len(changes), len(conflicts))
 }
 
 // applyRevert serves POST /api/objects/{id}/history/undo and POST /api/objects/{id}/history/restore.
@@ -204,9 +217,10 @@ func (x *exchange) applyRevert(ctx context.Context, object id.Object, p args) (*
 		message += fmt.Sprintf(". Rolled back to version %d, as version %d", r.code, done.version)
 	}
 	x.entry.Detail = message
+	page, _ := r.page(done.plan, previewCursor{})
 	return &apitypes.Reverted{
 		ObjectConfirmation: confirmObject(object, message),
-		RevertPlan:         r.page(done.plan, 0),
+		RevertPlan:         page,
 		RequestID:          x.id,
 		NewVersionID:       done.version,
 		Reverse:            r.reverse(done, x.id),

@@ -95,7 +95,7 @@ func TestRevertRejectsBadRequests(t *testing.T) {
 		"DELETE ?prefix=":                         "bad_parameter",
 		"DELETE ?key=%00past":                     "bad_key",
 		"DELETE ?key=k1&prefix=k":                 "bad_parameter",
-		"GET /undo?version=1&cursor=-1":           "bad_cursor",
+		"GET /undo?version=1&cursor=AA":           "bad_cursor",
 		"POST /undo":                              "bad_parameter",
 		"POST /undo?version=1&request_id=r":       "bad_parameter",
 		"POST /undo?version=1&field=":             "bad_parameter",
