@@ -169,6 +169,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "POST "+shop+"/calls", `{"replay": "failed", "force": true}`)
 		c.check(200, "GET "+shop+"/calls", "")
 		c.check(200, "GET "+shop+"/jobs", "")
+		c.check(200, "GET "+shop+"/migrations", "")
 		c.check(200, "GET /api/jobs", "")
 		c.check(200, "POST "+shop+"/jobs", `{"action": "cancel", "name": "reminder"}`)
 

@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/observe/logs"
@@ -36,7 +37,8 @@ type Parts struct {
 	Plugins observe.Plugins
 	Store   Store
 
-	Listeners *events.Quota // counts the clients that receive live updates
+	Migrations *migrate.Runner
+	Listeners  *events.Quota // counts the clients that receive live updates
 }
 
 // Store is the part of storage that the handlers use directly.

@@ -6,6 +6,7 @@ import (
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/migration"
 )
 
 // TestGeneratedDocs checks that the documented call limits and object data limits match the code.
@@ -17,6 +18,8 @@ func TestGeneratedDocs(t *testing.T) {
 			docstest.Duration(l.Time) + " (`limits.call_time`)", "`time_limit` (504), or `timeout` (504) if the call was still waiting",
 		},
 		{"Time that a call waits for cold objects to load", docstest.Duration(model.MaxLoadWait), "`object_loading` (503)"},
+		{"Time that a call waits for a migration", docstest.Duration(migration.MaxWait), "`migrating` (503)"},
+		{"Cursor of a migration, as JSON", docstest.Size(migration.MaxCursor), "`cursor_limit` (500)"},
 		{"Waiting calls per object, including changes that are not yet on disk", docstest.Count(l.Waiting), "`busy` (429)"},
 		{"Objects in a call chain", docstest.Count(l.Depth), "`objects.call` returns `call_depth` (508)"},
 		{
@@ -24,6 +27,7 @@ func TestGeneratedDocs(t *testing.T) {
 			docstest.Size(l.Staged), "`staged_limit` (500)",
 		},
 		{"File content written by one call", docstest.Size(l.Files) + " (`limits.total_file_size`)", "`files_limit` (500)"},
+		{"Time that a dry run spends on an object's migrations", docstest.Duration(migration.DryRunTime), "`dry_run_limit` (500)"},
 		{"Data written by one dry run", docstest.Size(maxDryRunBytes), "`dry_run_limit` (500)"},
 	})
 	docstest.Limits(t, "objects", []docstest.Limit{

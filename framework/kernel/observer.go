@@ -2,10 +2,12 @@ package kernel
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -102,6 +104,8 @@ func (t *task) failed(err error) bool {
 	switch {
 	case err == nil:
 		return t.result.Status >= http.StatusInternalServerError
+	case errors.Is(err, migration.ErrPending): // planned downtime, which health reports separately
+		return false
 	case t.call.Job != nil:
 		return !t.call.Job.StaysScheduled(err)
 	}

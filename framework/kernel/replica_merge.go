@@ -9,6 +9,7 @@ import (
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -27,7 +28,7 @@ type Branch struct {
 }
 
 // Join merges a branch into an open object as one commit, and reports whether the branch was merged. The merge succeeds
-// if the two sides changed different keys and files, and neither side has dropped tombstones since they diverged.
+// if the two sides changed different keys and files, have the same migration markers, and have kept their tombstones since they diverged.
 // Otherwise Join commits only the log entries. The branch's jobs are added to the home's jobs, but the branch's
 // schedules are ignored, because the home has kept running the schedules. Join returns the same errors as a call.
 func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined bool, err error) {
@@ -37,11 +38,16 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 		if err != nil {
 			return o.latest, err
 		}
-		joined = b.Force || b.Since >= max(o.live.info.Forgotten, b.Forgotten) && lineage.CanMerge(own, b.touched())
-		tx := &transaction{o: o, entries: append(slices.Clone(b.Entries), b.Record(joined))}
+		tx := &transaction{o: o}
+		markers := migration.Divergence{Home: tx.Get, Changed: o.live.state.Since(b.Since), Branch: b.State}
+		if err := markers.CheckApply(); b.Force && err != nil {
+			return o.latest, err
+		}
+		joined = b.Force || b.Since >= max(o.live.info.Forgotten, b.Forgotten) && lineage.CanMerge(own, b.touched()) && markers.Agrees()
+		tx.entries = append(slices.Clone(b.Entries), b.Record(joined))
 		if joined {
 			o.hub.CloseListeners()
-			tx.apply(memtable.WithExpiries(history.Merge(&o.live.state, &tx.touched, b.State)), b.Files)
+			tx.apply(memtable.WithExpiries(history.Merge(&o.live.state, &tx.touched, migration.WithoutMarkers(b.State))), b.Files)
 			for _, key := range o.live.state.Jobs().Replaced(tx.Get) {
 				tx.deleteJob(key)
 			}

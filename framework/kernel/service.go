@@ -70,6 +70,7 @@ func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 	o.epoch.Store(epoch)
 	if o.state != stateOpen {
 		o.openings.Add(1)
+		d.Migrator.Wake(name, o.source.Program)
 		if o.source.Program != nil && o.source.Program.HasSchedules() {
 			d.Jobs.Wake(name)
 		}
@@ -98,6 +99,7 @@ func (d *Dispatcher) closeMailbox(name id.Object) (refused []*task) {
 	defer o.mu.Unlock()
 	o.state, o.since = stateYielded, time.Now()
 	o.hub.CloseListeners()
+	d.Migrator.Wake(name, nil)
 	d.Observer.ObjectChanged(ObjectEvent{Object: name, Kind: ObjectYielded})
 	o.queue = slices.DeleteFunc(o.queue, func(t *task) bool {
 		if t.writes() {

@@ -20,6 +20,7 @@ import (
 // Update runs fn between two calls to an object and commits fn's changes, or discards them if fn returns an error. Features
 // use Update to change an object without a script. Update waits in the mailbox like a call that writes, has the same time
 // limit as a call, and returns once everything that fn has read or written is durable. requestID may be empty.
+// It also waits for a running migration as a call does, but is allowed after a migration has failed.
 //
 // Update returns fn's errors and the same errors as Invoke, except that exceeding a limit is errs.TooLarge, as no script is at fault.
 func (d *Dispatcher) Update(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) error {
@@ -57,6 +58,9 @@ func (d *Dispatcher) update(
 		}
 		if tx.empty() && !tx.updatesDue {
 			return o.latest, nil
+		}
+		if tx.changesData() {
+			d.Migrator.Edited(name, tx.changesKey(keyspace.IsMigration))
 		}
 		return tx.save()
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/events"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -37,12 +38,19 @@ type Call struct {
 	Deadline  time.Time   // if zero, the object's own time limit applies
 	Job       *Job        // the job being run, or nil; for a job, Method is JobMethod and Body is the payload
 
+	// Batch, if not nil, makes the call run a batch of a migration. See MigrationCall.
+	Batch *migration.Batch `json:"-"`
 	// Listener, if not nil, is subscribed if the script returns a subscription. The caller must close it, even after an error.
 	Listener *events.Listener `json:"-"`
 }
 
 // JobMethod is the Method of a job.
 const JobMethod = "JOB"
+
+// MigrationCall returns the call that runs one batch of the named migration.
+func MigrationCall(object id.Object, name string) Call {
+	return Call{Object: object, Method: "MIGRATION", RequestID: migration.RequestID(name), Batch: &migration.Batch{Name: name}}
+}
 
 // Job describes a job that is due, and tracks the job's execution.
 type Job struct {

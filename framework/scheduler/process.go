@@ -7,6 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -129,7 +130,7 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 	switch {
 	case err == nil:
 		return done
-	case !job.Began:
+	case !job.Began, migration.Blocked(err):
 		s.Log.Debug("jobs postponed", "object", object, "job", j.Name, "error", err)
 		return stuck
 	case job.StaysScheduled(err):

@@ -85,7 +85,7 @@ func (q Queue) ChangeJob(
 	ctx context.Context, object id.Object, job *jobs.Job, change func(jobs.Job) (*jobs.Job, storage.Entry),
 ) (found bool, err error) {
 	key, runKey := job.Key(), job.RunKey()
-	err = q.Kernel.Update(ctx, object, "", func(_ context.Context, tx kernel.Tx) error {
+	err = q.Kernel.UpdateJobs(ctx, object, func(_ context.Context, tx kernel.Tx) error {
 		var j jobs.Job
 		if j, found = jobs.Lookup(tx.Get, key, runKey); !found {
 			return nil
@@ -105,7 +105,7 @@ func (q Queue) ChangeJob(
 
 // PausedJobs counts an imported object's waiting jobs and schedules. If there are none, it unpauses the object's jobs.
 func (q Queue) PausedJobs(ctx context.Context, object id.Object) (waiting, schedules int, err error) {
-	err = q.Kernel.Update(ctx, object, "", func(ctx context.Context, tx kernel.Tx) error {
+	err = q.Kernel.UpdateJobs(ctx, object, func(ctx context.Context, tx kernel.Tx) error {
 		if !tx.JobsPaused() {
 			return nil
 		}

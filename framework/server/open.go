@@ -14,6 +14,7 @@ import (
 	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/logs"
@@ -89,6 +90,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		stopReplication: func() {},
 	}
 	s.Listeners = events.NewQuota(c.Limits.Listeners)
+	s.Migrations = migrate.New()
 	s.createKernel(boot)
 	context.AfterFunc(ctx, s.Kernel.StopLoading)
 	s.createCluster()
@@ -112,6 +114,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	if s.member != nil {
 		s.startReplication(ctx)
 	}
+	s.startMigrations()
 	if !s.outgoing.Off {
 		s.startJobs(ctx)
 	}
@@ -122,6 +125,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 func (s *Server) Close() {
 	s.stopWatching()
 	s.stopJobs()
+	s.Migrations.Close()
 	s.stopReplication()
 	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
 	defer cancel()
@@ -147,6 +151,7 @@ func (s *Server) createKernel(boot storage.Boot) {
 		Observer:     s.Monitor,
 		OnSlowScript: s.tuner.Needed,
 		Jobs:         s.scheduler,
+		Migrator:     s.Migrations,
 		Outgoing:     s.outgoing,
 	}
 	if s.config.node != nil {
@@ -239,7 +244,7 @@ func (s *Server) createViews() {
 		Sources:   s.Sources,
 		Cluster:   s.Cluster,
 		Listeners: s.Listeners,
-		Checks:    []func(context.Context) []health.Reason{s.checkJobs, s.checkAudit, s.Sources.HealthReasons},
+		Checks:    []func(context.Context) []health.Reason{s.checkJobs, s.checkMigrations, s.checkAudit, s.Sources.HealthReasons},
 	})
 }
 
@@ -298,9 +303,10 @@ func (s *Server) startReplication(ctx context.Context) {
 	}
 }
 
-// flush stops the jobs and sends the last commits to the peers, which may take over the objects.
+// flush stops the jobs and migrations, and sends the last commits to the peers, which may take over the objects.
 func (s *Server) flush() {
 	s.stopJobs()
+	s.Migrations.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), flushTime)
 	defer cancel()
 	s.member.Replicator.Flush(ctx)

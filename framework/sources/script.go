@@ -103,6 +103,9 @@ func (s *Script) compile() (*luahost.Program, error) {
 // HasSchedules implements kernel.Program.
 func (s *Script) HasSchedules() bool { return bytes.Contains(s.text, []byte("schedules")) }
 
+// MayMigrate implements migrate.Program.
+func (s *Script) MayMigrate() bool { return luahost.MayMigrate(s.text, s.modules) }
+
 // Recorded implements kernel.Program. If the script's source contains the word "recorded", the result is false until the script
 // has loaded.
 func (s *Script) Recorded() bool { return s.recorded.Load() }
@@ -174,6 +177,7 @@ type Declared struct {
 	Redact      redact.Names  // masked in addition to the built-in names
 	ErrorPage   string        // the site's error page template; empty if there is none
 	Description string        // taken from Fields and truncated to maxDescription
+	Migrations  []string      // names in `object.migrations`, in order
 	Late        bool          // loading timed out, so all other fields are empty
 }
 
@@ -196,6 +200,7 @@ func (o *Manager) Declared(ctx context.Context, s *Script) (*Declared, error) {
 		d.Hosts, _ = vm.Hosts()
 		d.Readers, _ = vm.Readers()
 		d.Redact = vm.Redact()
+		d.Migrations = vm.Migrations()
 		d.ErrorPage = vm.ErrorPage()
 		var wrong error
 		d.Access, wrong = vm.Access()

@@ -4,6 +4,7 @@ package migration
 
 import (
 	"encoding/json"
+	"fmt"
 	"iter"
 	"strings"
 
@@ -28,11 +29,10 @@ func NameOf(key string) (name string, ok bool) { return strings.CutPrefix(key, k
 
 // Value returns the value to store under the marker's key.
 func (m Marker) Value() []byte {
-	value, err := json.Marshal(m)
-	if err != nil {
-		panic(err) // the cursor is valid JSON
+	if m.Done {
+		return fmt.Appendf(nil, `{"batches":%d,"done":true}`, m.Batches)
 	}
-	return value
+	return fmt.Appendf(nil, `{"batches":%d,"cursor":%s}`, m.Batches, m.Cursor) // json.Marshal would escape the cursor differently
 }
 
 // Parse decodes the marker that is stored under key. It returns errs.Corrupt if the value is not a marker.
@@ -45,6 +45,16 @@ func Parse(key string, value []byte) (Marker, error) {
 			"The marker of the migration %q is damaged. Restore the object from a backup.", name)
 	}
 	return m, nil
+}
+
+// Lookup returns a migration's marker, which has only a name if the migration has committed nothing. get returns the value of a
+// state key. Lookup returns the same errors as Parse.
+func Lookup(name string, get func(key string) ([]byte, bool)) (Marker, error) {
+	value, found := get(Key(name))
+	if !found {
+		return Marker{Name: name}, nil
+	}
+	return Parse(Key(name), value)
 }
 
 // Table yields the keys and values of an object's markers in key order.

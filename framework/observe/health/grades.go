@@ -54,20 +54,21 @@ type ReasonKind string
 
 // The kinds of problems, most severe first.
 const (
-	ReasonPlugin   ReasonKind = "plugin"      // a plugin is down or unhealthy
-	ReasonDisk     ReasonKind = "disk"        // the disk is almost full
-	ReasonStation  ReasonKind = "station"     // a station does not respond
-	ReasonCluster  ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate
-	ReasonTLS      ReasonKind = "certificate" // a host name has no TLS certificate, or its renewal is failing
-	ReasonFull     ReasonKind = "full"        // an object's state or files are close to a limit
-	ReasonErrors   ReasonKind = "errors"      // calls to an object are failing
-	ReasonJobs     ReasonKind = "jobs"        // an object's jobs have failed permanently
-	ReasonEmails   ReasonKind = "email"       // the station refused to send an object's emails
-	ReasonWaiting  ReasonKind = "waiting"     // calls to an object have been waiting for a long time
-	ReasonEarlier  ReasonKind = "past_errors" // calls to an object failed within the last day, but not recently
-	ReasonScript   ReasonKind = "script"      // an object's running version differs from its script file
-	ReasonHistory  ReasonKind = "history"     // less than a day of an object's changes fits into its history
-	ReasonAudit    ReasonKind = "audit"       // the audit trail cannot be stored
-	ReasonReplicas ReasonKind = "replication" // a station's replicas are behind
-	ReasonCPU      ReasonKind = "cpu"         // a station's CPUs are saturated
+	ReasonPlugin    ReasonKind = "plugin"      // a plugin is down or unhealthy
+	ReasonDisk      ReasonKind = "disk"        // the disk is almost full
+	ReasonStation   ReasonKind = "station"     // a station does not respond
+	ReasonCluster   ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate
+	ReasonTLS       ReasonKind = "certificate" // a host name has no TLS certificate, or its renewal is failing
+	ReasonFull      ReasonKind = "full"        // an object's state or files are close to a limit
+	ReasonErrors    ReasonKind = "errors"      // calls to an object are failing
+	ReasonMigration ReasonKind = "migration"   // an object's migration has failed, or has been running for some time
+	ReasonJobs      ReasonKind = "jobs"        // an object's jobs have failed permanently
+	ReasonEmails    ReasonKind = "email"       // the station refused to send an object's emails
+	ReasonWaiting   ReasonKind = "waiting"     // calls to an object have been waiting for a long time
+	ReasonEarlier   ReasonKind = "past_errors" // calls to an object failed within the last day, but not recently
+	ReasonScript    ReasonKind = "script"      // an object's running version differs from its script file
+	ReasonHistory   ReasonKind = "history"     // less than a day of an object's changes fits into its history
+	ReasonAudit     ReasonKind = "audit"       // the audit trail cannot be stored
+	ReasonReplicas  ReasonKind = "replication" // a station's replicas are behind
+	ReasonCPU       ReasonKind = "cpu"         // a station's CPUs are saturated
 )

@@ -162,3 +162,25 @@ func JobsReason(object id.Object, count int, since time.Time, title, failure str
 		Advice:  fmt.Sprintf("Run \"station jobs retry %s\", or \"station jobs cancel %[1]s\" to discard %s.", object, them),
 	}
 }
+
+// longMigration is how long a migration can run before it is reported.
+const longMigration = 10 * time.Second
+
+// MigrationReasons reports an object whose migration has been running or failing since the given time. failure is empty if the
+// migration is running.
+func MigrationReasons(object id.Object, name string, since time.Time, failure string) []Reason {
+	r := Reason{Kind: ReasonMigration, Grade: Warning, Object: object, Since: since}
+	switch {
+	case failure != "":
+		r.Grade = Critical
+		r.Problem = fmt.Sprintf("Calls to %s are rejected because a migration failed: %s", object, Ended(failure))
+		r.Advice = "Fix the script or the data. The migration then resumes at its cursor."
+	case time.Since(since) < longMigration:
+		return nil
+	default:
+		r.Problem = fmt.Sprintf("Calls to %s are rejected while the migration %s runs. It started %s ago.",
+			object, name, Duration(time.Since(since)))
+		r.Advice = fmt.Sprintf("Run \"station status %s\" to see the progress.", object)
+	}
+	return []Reason{r}
+}

@@ -22,6 +22,7 @@ var phrases = []struct {
 	{ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},
 	{ReasonTLS, "the certificate for %s needs attention", "the certificates for %d host names need attention"},
 	{ReasonFull, "the object %s is running out of space", "%d objects are running out of space"},
+	{ReasonMigration, "the object %s is blocked by a migration", "%d objects are blocked by migrations"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
 	{ReasonJobs, "a job for %s has failed permanently", "jobs for %d objects have failed permanently"},
 	{ReasonEmails, "emails from %s were not sent", "emails from %d objects were not sent"},

@@ -14,6 +14,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -90,6 +91,11 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 	scratch := kernel.NewScratch(o.Object, o.Limits)
 	deadline, _ := ctx.Deadline()
 	begun := time.Now()
+	if err := migrate(ctx, vm, scratch, o); err != nil {
+		result.Duration, result.Log = time.Since(begun), scratch.Entries()
+		return result, failed(ctx, &result, err)
+	}
+	migrationEntries := len(scratch.Entries())
 	skipped, reason, err := vm.Test(ctx, scratch, model.Request{
 		Call: model.Call{
 			Object: o.Object, Method: "GET", Path: "/objects/" + string(o.Object),
@@ -98,7 +104,7 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 		Station: o.Station, Version: o.Version, Deadline: deadline, Yield: o.Pass,
 	}, name)
 	result.Duration = time.Since(begun)
-	result.Log = scratch.Entries()
+	result.Log = scratch.Entries()[migrationEntries:]
 	switch {
 	case err != nil:
 		return result, failed(ctx, &result, err)
@@ -108,6 +114,22 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 		result.Outcome = Passed
 	}
 	return result, nil
+}
+
+// migrate runs the script's migrations, as on a new object. Together they have the time limit of one call.
+func migrate(ctx context.Context, vm *luahost.VM, scratch *kernel.Scratch, o Options) error {
+	ctx, cancel := context.WithTimeout(ctx, o.Limits.Time)
+	defer cancel()
+	deadline, _ := ctx.Deadline()
+	_, err := migration.Run(func(name string) ([]migration.Marker, error) {
+		if name != "" && over(ctx) { // a short batch may finish without checking the time
+			return nil, errs.New(errs.Timeout, "", "The migration %s did not finish in time on an empty object.", name)
+		}
+		c := model.MigrationCall(o.Object, name)
+		_, err := vm.Call(ctx, scratch, model.Request{Call: c, Station: o.Station, Version: o.Version, Deadline: deadline, Yield: o.Pass})
+		return c.Batch.Pending, err
+	})
+	return err
 }
 
 // over reports whether ctx is done or its deadline has passed. Both are checked because the context's timer fires slightly

@@ -205,7 +205,24 @@ func printStatus(c *call) error {
 	for _, replica := range s.Replicas {
 		r.Add("replica on "+string(replica.StationID), replicaState(replica.MissingCommits))
 	}
-	return r.Flush()
+	var list apitypes.MigrationList
+	err := c.getJSON(c.object+"/migrations", &list) // unlike the status, this needs storage
+	for i := range list.Migrations {
+		r.Add("migration "+list.Migrations[i].Name, migrationState(&list.Migrations[i]))
+	}
+	return errors.Join(r.Flush(), err)
+}
+
+// migrationState describes how far a migration has run.
+func migrationState(m *apitypes.Migration) string {
+	text := m.State
+	if m.Cursor != nil {
+		text += fmt.Sprintf(" after %s, at the cursor %s", cli.Counted(m.Batches, "batch", "batches"), m.Cursor)
+	}
+	if m.Error != "" {
+		text += ": " + m.Error
+	}
+	return text
 }
 
 // usageText describes how much of a limit is used. u is zero if the station did not report the usage.

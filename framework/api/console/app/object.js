@@ -52,6 +52,7 @@ export function ObjectPage({ id, tab, rest }) {
   const names = isNew ? ['code'] : isModule ? moduleTabs : objectTabs;
   const at = names.includes(tab) ? tab : names[0];
   const [, Part] = tabs[at];
+  const migration = problemsByID.value.get(id)?.find(r => r.kind === 'migration');
   const showsTry = tryOpen.value && !isModule;
   return html`<div class="object ${showsTry ? '' : 'alone'}">
     <header>
@@ -67,6 +68,7 @@ export function ObjectPage({ id, tab, rest }) {
     </header>
     <div class="part" hidden=${showsTry && isPhone.value}>
       ${meta?.source_error && (can('deploy') || at === 'code') && html`<${SourceError} id=${id} error=${meta.source_error} />`}
+      ${migration && html`<div class="banner" role="alert"><b>${migration.message}</b> ${migration.advice}</div>`}
       <${Part} id=${id} rest=${rest} path=${path} isNew=${isNew} meta=${meta} onSaved=${reload} />
     </div>
     ${

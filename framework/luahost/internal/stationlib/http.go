@@ -28,6 +28,7 @@ const (
 // httpFetch implements http.fetch. It returns the response, or nil and an error message.
 func httpFetch(L *lua.LState) int {
 	s := during(L, "http")
+	s.refuseInMigration(L, "http.fetch")
 	r := s.outgoing(L, "http.fetch", fetchTime, s.Limits.Request, "idempotent")
 	r.SideEffects = hasSideEffects(L, r)
 	sum := sha256.New()

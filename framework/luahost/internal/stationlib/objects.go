@@ -21,6 +21,7 @@ import (
 // Errors are returned, not raised.
 func objectsCall(L *lua.LState) int {
 	s, vm := during(L, "objects"), engine.Of(L)
+	s.refuseInMigration(L, "objects.call")
 	address, method := nameArg(L, 1, "objects.call", "the id"), nameArg(L, 2, "objects.call", "the method")
 	if !slices.Contains(routes.Methods, method) {
 		L.RaiseError("objects.call: the method must be one of %s, not '%s'", strings.Join(routes.Methods, ", "), textutil.Clip(method, 64))

@@ -1,0 +1,76 @@
+//go:build slow || soak
+
+package cluster_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// TestMigrationInAPartition stops a migration halfway, moves the object, and cuts off its home. Both sides then finish the migration.
+// The object receives no call until the end, so only the move and the failover can start the migration on a new home.
+func TestMigrationInAPartition(t *testing.T) {
+	t.Parallel()
+	stationtest.CanPartition(t)
+	c := (&stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Network: &stationtest.Network{}}).Grow(t, 3)
+	isolated, other := c.Members[1], c.Members[2]
+	rows := testenv.Size(2000, 100_000)
+	await := func(m *stationtest.Member, method, path, body, want string) (a stationtest.Result) {
+		t.Helper()
+		stationtest.Until(t, fmt.Sprintf("%s %s on %s returns %s", method, path, m.ID, want), func() bool {
+			a = c.Request(method, m, path, body)
+			return a.Status/100 == 2 && strings.Contains(a.Body, want)
+		})
+		return a
+	}
+	checkRows := func() {
+		t.Helper()
+		c.AwaitEqual(t, "rows")
+		await(other, http.MethodGet, "/api/objects/rows/migrations", "", fmt.Sprintf(`"state":"done","batches":%d}`, rows/500+1))
+		for from := 0; from < rows; from += 1000 {
+			if a := await(other, http.MethodGet, fmt.Sprintf("/objects/rows?from=%d", from), "", ""); a.Count != 1000 {
+				t.Errorf("%d of the 1,000 rows from %d were converted once", a.Count, from)
+			}
+		}
+	}
+	c.SaveSource(t, other, "rows", stationtest.RowsScript)
+	c.AwaitSource(t, "rows", stationtest.RowsScript, 1)
+	c.Move(t, "rows", c.Members[0])
+	for from := 0; from < rows; from += 1000 {
+		await(other, http.MethodPut, fmt.Sprintf("/objects/rows?from=%d", from), "", "")
+	}
+	text := stationtest.RowsMigration(500, `assert(cursor.batch < 2 or state.get("continue"))`)
+	c.SaveSource(t, other, "rows", text)
+	c.AwaitSource(t, "rows", text, 2)
+	const stopped = `"state":"failed","batches":2,`
+	await(other, http.MethodGet, "/api/objects/rows/migrations", "", stopped)
+	c.Move(t, "rows", isolated)
+	await(other, http.MethodGet, "/api/objects/rows/migrations", "", stopped)
+	await(other, http.MethodGet, "/health/summary", "", `"kind":"migration"`)
+	c.AwaitEqual(t, "rows")
+
+	heal := c.Partition(isolated)
+	defer heal()
+	await(other, http.MethodGet, "/api/objects/rows/migrations", "", stopped)
+	for _, m := range []*stationtest.Member{isolated, other} {
+		await(m, http.MethodPut, "/api/objects/rows/state?key=continue", `{"value":true}`, "")
+		await(m, http.MethodGet, "/api/objects/rows/migrations", "", `"state":"done"`)
+	}
+	heal()
+	listed := await(other, http.MethodGet, "/api/cluster/conflicts", "", `"rows"`)
+	checkRows()
+
+	var list apitypes.ConflictList
+	if err := json.Unmarshal([]byte(listed.Body), &list); err != nil {
+		t.Fatal(err)
+	}
+	runStation(c, t, &stationtest.Station{Process: other.Process, T: t}, "conflicts apply --yes "+list.Conflicts[0].ConflictID)
+	checkRows()
+}

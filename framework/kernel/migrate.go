@@ -1,0 +1,90 @@
+package kernel
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/migration"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Migrator is the kernel's view of package migrate. Only Await may block.
+type Migrator interface {
+	// Wake is called when a version goes live or an object starts running on this station, and with nil when the object stops.
+	Wake(object id.Object, p Program)
+	// Edited is called when Update has changed an object's data. markers reports whether a migration marker was among the changes.
+	Edited(object id.Object, markers bool)
+	// Running reports whether a migration may be in progress.
+	Running(object id.Object) bool
+	// Await starts an object's pending migrations and waits briefly for them. An error means that they have not finished.
+	Await(ctx context.Context, object id.Object) error
+}
+
+// inlineMigrator runs migrations on the goroutine of the call that needs them. It is the default, which dry runs use.
+type inlineMigrator struct{ d *Dispatcher }
+
+func (inlineMigrator) Wake(id.Object, Program) {}
+func (inlineMigrator) Edited(id.Object, bool)  {}
+func (inlineMigrator) Running(id.Object) bool  { return false }
+
+func (m inlineMigrator) Await(ctx context.Context, object id.Object) error {
+	began := time.Now()
+	_, err := migration.Run(func(name string) ([]migration.Marker, error) {
+		if time.Since(began) > migration.DryRunTime {
+			return nil, errs.New(errs.Limit, "dry_run_limit", "The migrations of %q take too long for a dry run.", object)
+		}
+		return m.d.Migrate(ctx, object, name)
+	})
+	return err
+}
+
+// Migrate runs one migration.Batch and returns the migrations that are still pending. It returns the same errors as Invoke.
+func (d *Dispatcher) Migrate(ctx context.Context, object id.Object, name string) ([]migration.Marker, error) {
+	o, err := d.inService(object)
+	if err != nil {
+		return nil, err
+	}
+	c := model.MigrationCall(object, name)
+	c.Deadline = time.Now().Add(d.Limits.MaxTime) // includes queueing time; the script still has the usual time limit
+	t := &task{call: &c, ctx: ctx, deadline: c.Deadline, rank: rankInternal}
+	defer d.dropUploads(t)
+	err = o.do(t)
+	return c.Batch.Pending, err
+}
+
+// afterMigrations queues a task again if migration.ErrPending rejected it. Like a load, the wait is outside the time limit.
+func (o *object) afterMigrations(t *task, err error) error {
+	for tries := 0; tries < 3 && errors.Is(err, migration.ErrPending); tries++ { // another version may go live meanwhile
+		began := time.Now()
+		err = o.d.Migrator.Await(t.ctx, o.id)
+		t.excludeLoad(time.Since(began))
+		if err != nil && (t.call != nil || o.d.Migrator.Running(o.id)) { // an Update may repair the data after a failure
+			return err
+		}
+		t.barrier, t.leftMailbox = nil, false
+		err = o.do(t)
+	}
+	return err
+}
+
+// Sandbox calls fn with a Dispatcher like the one that Try uses, in which an object runs a draft. It returns fn's error, unless
+// the dry run itself has failed.
+func (d *Dispatcher) Sandbox(ctx context.Context, object id.Object, draft Program, fn func(*Dispatcher) error) error {
+	p := newDryRun(ctx, d, nil)
+	p.files = true
+	p.kernel.Serve(object, Source{Version: p.versionOf(object) + 1, Program: draft})
+	err := fn(p.kernel)
+	p.close()
+	return cmp.Or(p.failed, err)
+}
+
+// UpdateJobs is like Update for a function that changes only jobs, and therefore need not wait for a migration.
+func (d *Dispatcher) UpdateJobs(ctx context.Context, name id.Object, fn func(context.Context, Tx) error) error {
+	return d.Update(context.WithValue(ctx, jobsOnly{}, true), name, "", fn)
+}
+
+type jobsOnly struct{} // the context key that UpdateJobs sets

@@ -1,0 +1,363 @@
+// Package migrate runs the migrations that scripts list in `object.migrations`, and reports their progress. The markers in an
+// object's state are authoritative, and the script runtime rejects calls until the markers are complete. This package only
+// decides when the next batch runs. See DESIGN.md.
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/migration"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+const (
+	// maxBackground limits the concurrent batches that no call is waiting for, so that a release for many objects leaves CPU
+	// time and memory for the others.
+	maxBackground = 4
+	// A failed migration is retried with exponential backoff, because a busy machine can cause a timeout.
+	firstRetry = 10 * time.Second
+	lastRetry  = 10 * time.Minute
+	// outagePause is the delay after an error that is not the migration's fault, such as a storage restart.
+	outagePause = 500 * time.Millisecond
+)
+
+// Program is a kernel.Program that can tell whether it has migrations. Other programs are migrated on their first call.
+type Program interface {
+	kernel.Program
+	// MayMigrate reports whether the script may declare migrations. It does not load the script.
+	MayMigrate() bool
+}
+
+// Options configures a Runner. All fields are required.
+type Options struct {
+	Kernel *kernel.Dispatcher
+	Store  interface {
+		State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
+	}
+	// IsHome reports whether an object is assigned to this station.
+	IsHome func(object id.Object) bool
+	Log    *slog.Logger
+}
+
+// Runner is the station's kernel.Migrator. It is safe for concurrent use.
+type Runner struct {
+	Options
+	ctx        context.Context
+	cancel     context.CancelFunc
+	started    chan struct{} // closed by Start
+	background chan struct{} // semaphore for maxBackground
+	goroutines sync.WaitGroup
+
+	mu      sync.RWMutex
+	workers map[id.Object]*worker
+}
+
+var _ kernel.Migrator = (*Runner)(nil)
+
+// worker is the goroutine of an object whose migrations are being checked, are running, or have failed. Runner.mu guards the
+// fields that change.
+type worker struct {
+	object  id.Object
+	poked   chan struct{} // holds a value if the script or the data has changed since the last batch began
+	urgent  chan struct{} // closed once a call has waited for the worker
+	program Program       // the version that went live, or nil
+
+	settled chan struct{} // closed when the worker stops running; nil while the worker pauses after a failure
+	waiting int           // number of calls in Await
+	current string        // the migration that is running, or empty
+	since   time.Time     // when the worker first ran a batch
+	failure *failure      // the last failure, until a batch succeeds or another version goes live
+}
+
+// failure is the error of a migration's batch.
+type failure struct {
+	name  string // empty if the markers cannot be read
+	err   error
+	since time.Time     // when the migration first failed
+	pause time.Duration // the delay before the next attempt
+}
+
+// New returns a Runner that runs nothing until Start is called. The caller must Close the Runner.
+func New() *Runner {
+	r := &Runner{started: make(chan struct{}), background: make(chan struct{}, maxBackground), workers: map[id.Object]*worker{}}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	return r
+}
+
+// Start lets migrations run. It is separate from New because the kernel needs the Runner first.
+func (r *Runner) Start(o Options) {
+	r.Options = o
+	close(r.started)
+}
+
+// Close waits for the running batches and starts no more. Unfinished migrations resume at the next startup.
+func (r *Runner) Close() {
+	r.mu.Lock()
+	r.cancel()
+	r.mu.Unlock()
+	r.goroutines.Wait()
+}
+
+// Wake implements kernel.Migrator.
+func (r *Runner) Wake(object id.Object, p kernel.Program) {
+	program, _ := p.(Program)
+	mayMigrate := program != nil && program.MayMigrate()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if mayMigrate || r.workers[object] != nil {
+		w := r.poke(object)
+		w.program, w.failure = program, nil
+	}
+}
+
+// Edited implements kernel.Migrator. An edit may have repaired the value on which a migration failed.
+func (r *Runner) Edited(object id.Object, markers bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if markers || r.workers[object] != nil {
+		r.poke(object)
+	}
+}
+
+// Running implements kernel.Migrator.
+func (r *Runner) Running(object id.Object) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	w := r.workers[object]
+	return w != nil && w.settled != nil
+}
+
+// Await implements kernel.Migrator. It returns migration.ErrPending after migration.MaxWait, and migration.ErrFailed
+// without waiting if a migration has failed.
+func (r *Runner) Await(ctx context.Context, object id.Object) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	w := r.workers[object]
+	if w == nil {
+		w = r.poke(object)
+	}
+	if w.settled != nil && w.waiting < r.Kernel.Limits.Waiting {
+		r.wait(ctx, w)
+	}
+	switch {
+	case w.settled != nil:
+		return migration.ErrPending
+	case w.failure != nil:
+		return migration.ErrFailed
+	}
+	return nil
+}
+
+// wait waits briefly for a running worker to settle. The caller holds r.mu, which is released during the wait.
+func (r *Runner) wait(ctx context.Context, w *worker) {
+	if !isClosed(w.urgent) {
+		close(w.urgent)
+	}
+	settled := w.settled
+	w.waiting++
+	r.mu.Unlock()
+	select {
+	case <-settled:
+	case <-time.After(migration.MaxWait):
+	case <-ctx.Done():
+	case <-r.ctx.Done():
+	}
+	r.mu.Lock()
+	w.waiting--
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// poke makes an object's worker check the markers again, and starts the worker if necessary. The caller holds r.mu.
+func (r *Runner) poke(object id.Object) *worker {
+	w := r.workers[object]
+	if w == nil {
+		w = &worker{object: object, poked: make(chan struct{}, 1), urgent: make(chan struct{})}
+		r.workers[object] = w
+		if r.ctx.Err() == nil {
+			r.goroutines.Go(func() { r.work(w) })
+		}
+	}
+	w.setRunning(true)
+	select {
+	case w.poked <- struct{}{}:
+	default:
+	}
+	return w
+}
+
+// setRunning updates w.settled. The caller holds Runner.mu.
+func (w *worker) setRunning(running bool) {
+	switch {
+	case running && w.settled == nil:
+		w.settled = make(chan struct{})
+	case !running && w.settled != nil:
+		close(w.settled)
+		w.settled = nil
+	}
+}
+
+// work runs an object's migrations until all have finished, the object leaves this station, or the Runner is closed.
+func (r *Runner) work(w *worker) {
+	select {
+	case <-r.started:
+	case <-r.ctx.Done():
+	}
+	var retry <-chan time.Time
+	for r.ctx.Err() == nil {
+		select {
+		case <-w.poked:
+		case <-retry:
+		case <-r.ctx.Done():
+			return
+		}
+		name, err := r.attempt(w)
+		pause, finished := r.settle(w, name, err)
+		if finished {
+			return
+		}
+		retry = time.After(pause)
+	}
+}
+
+// attempt runs the pending migrations. After an error, it also returns the name of the migration that was next.
+func (r *Runner) attempt(w *worker) (name string, err error) {
+	r.mu.Lock()
+	w.setRunning(true)
+	r.mu.Unlock()
+	if !isClosed(w.urgent) && !r.IsHome(w.object) {
+		return "", nil
+	}
+	pending, err := migration.Run(func(name string) ([]migration.Marker, error) { return r.batch(w, name) })
+	if len(pending) > 0 {
+		name = pending[0].Name
+	}
+	return name, err
+}
+
+// batch runs one migration.Batch.
+func (r *Runner) batch(w *worker, name string) ([]migration.Marker, error) {
+	select {
+	case r.background <- struct{}{}:
+		defer func() { <-r.background }()
+	case <-w.urgent:
+	case <-r.ctx.Done():
+		return nil, r.ctx.Err()
+	}
+	program := r.begin(w, name)
+	if name == "" && program != nil {
+		if status, err := r.Kernel.Status(w.object); err == nil && !status.Warm {
+			return r.storedPending(w.object, program)
+		}
+	}
+	pending, err := r.Kernel.Migrate(r.ctx, w.object, name)
+	if err == nil && name != "" {
+		r.mu.Lock()
+		w.failure = nil
+		r.mu.Unlock()
+	}
+	return pending, err
+}
+
+// begin records that a batch starts, and returns the version that last went live. The batch sees all earlier changes, so begin
+// discards their notification.
+func (r *Runner) begin(w *worker, name string) Program {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	select {
+	case <-w.poked:
+	default:
+	}
+	w.current = name
+	if name != "" && w.since.IsZero() {
+		w.since = time.Now()
+	}
+	return w.program
+}
+
+// storedPending returns a cold object's pending migrations without loading its state. Usually there are none, and a starting
+// station should not load every object that has ever been migrated.
+func (r *Runner) storedPending(object id.Object, p Program) ([]migration.Marker, error) {
+	var names []string
+	var err error
+	waited := r.Kernel.Occupy(r.ctx, func(yield func()) { names, err = declared(p, yield) })
+	if err = cmp.Or(waited, err); err != nil || len(names) == 0 {
+		return nil, err
+	}
+	markers, err := r.stored(r.ctx, object)
+	if err != nil {
+		return nil, err
+	}
+	return migration.Pending(names, markers.get)
+}
+
+// declared loads a script and returns the names of its migrations.
+func declared(p kernel.Program, yield func()) ([]string, error) {
+	vm, err := p.NewVM(yield)
+	if err != nil {
+		return nil, err
+	}
+	defer vm.Close()
+	if script, ok := vm.(interface{ Migrations() []string }); ok {
+		return script.Migrations(), nil
+	}
+	return nil, nil
+}
+
+// settle records the outcome of an attempt. It returns the delay before the next attempt, or reports that the worker has finished.
+func (r *Runner) settle(w *worker, name string, err error) (pause time.Duration, finished bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case len(w.poked) > 0 || r.ctx.Err() != nil: // the outcome is obsolete, and work does not pause
+		return lastRetry, false
+	case err == nil || cannotRunHere(err):
+		w.failure = nil
+		w.setRunning(false)
+		delete(r.workers, w.object)
+		r.Kernel.Jobs.Wake(w.object) // the scheduler may be backing off
+		return 0, true
+	case !isFailure(err):
+		r.Log.Debug("migration postponed", "object", w.object, "migration", name, "error", err)
+		return outagePause, false
+	}
+	f := &failure{name: name, err: err, since: time.Now(), pause: firstRetry}
+	if last := w.failure; last != nil {
+		f.since, f.pause = last.since, min(2*last.pause, lastRetry)
+	}
+	w.failure = f
+	w.setRunning(false)
+	return f.pause, false
+}
+
+// cannotRunHere reports whether err means that the object does not run on this station, or that its script does not load. The
+// kernel calls Wake or Await when that changes.
+func cannotRunHere(err error) bool {
+	e := errs.From(err)
+	return e.Kind == errs.NotFound || e.Kind == errs.Source || e.Code == "object_moving" || e.Code == model.OutOfService
+}
+
+// isFailure reports whether a batch's error is unlikely to go away by itself. A batch whose outcome is unknown can be repeated,
+// because the marker shows whether the batch was stored.
+func isFailure(err error) bool {
+	switch errs.KindOf(err) {
+	case errs.Busy, errs.Unavailable, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:
+		return false
+	}
+	return true
+}

@@ -1,0 +1,85 @@
+package migration
+
+import (
+	"bytes"
+	"errors"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// Limits on migrations.
+const (
+	MaxCount   = 1000             // migrations that a script can list
+	MaxName    = 64               // bytes in a name
+	MaxCursor  = 4 << 10          // bytes in a JSON-encoded cursor
+	MaxWait    = 2 * time.Second  // how long a call waits for a running migration
+	DryRunTime = 10 * time.Second // how long a dry run spends on an object's migrations
+)
+
+// ErrPending rejects a call, before the script runs, because a migration has not finished. The kernel then waits for the
+// migration and queues the call again.
+var ErrPending = retryAfter(MaxWait,
+	errs.New(errs.Unavailable, "migrating", "The object is migrating its data. Nothing was changed. Try again shortly."))
+
+// ErrFailed rejects a call because a migration has failed. It has no details, because visitors receive it.
+var ErrFailed = retryAfter(10*time.Second, errs.New(errs.Unavailable, "migration_failed",
+	"The object is unavailable because a migration of its data has failed. Nothing was changed. See its log for details."))
+
+func retryAfter(d time.Duration, e *errs.Error) error {
+	e.RetryAfter = d
+	return e
+}
+
+// Blocked reports whether err is ErrPending or ErrFailed.
+func Blocked(err error) bool { return errors.Is(err, ErrPending) || errors.Is(err, ErrFailed) }
+
+// Batch is a request to call a migration's function once, in its own transaction.
+type Batch struct {
+	// Name is the migration to run. Nothing runs unless it is the script's first unfinished migration, so an empty name only
+	// sets Pending.
+	Name string
+	// Pending receives the migrations that are unfinished after the batch, in the script's order.
+	Pending []Marker
+}
+
+// Pending returns the markers of the named migrations that have not finished, in the order of names. It returns the same errors
+// as Parse.
+func Pending(names []string, get func(key string) ([]byte, bool)) (pending []Marker, err error) {
+	for _, name := range names {
+		m, err := Lookup(name, get)
+		if err != nil {
+			return nil, err
+		}
+		if !m.Done {
+			pending = append(pending, m)
+		}
+	}
+	return pending, nil
+}
+
+// Advance returns the marker after a batch that returned cursor. A nil cursor finishes the migration. Advance returns errs.Script
+// if the cursor has not changed, because the migration would convert the same data forever.
+func (m Marker) Advance(cursor []byte) (Marker, error) {
+	if cursor != nil && bytes.Equal(cursor, m.Cursor) {
+		return m, errs.New(errs.Script, "cursor_unchanged",
+			"The migration returned the cursor that it was called with, %s. Return a new cursor to continue, or nothing to finish.",
+			textutil.Clip(string(cursor), 64))
+	}
+	return Marker{Name: m.Name, Done: cursor == nil, Cursor: cursor, Batches: m.Batches + 1}, nil
+}
+
+// Run runs batches until no migration is pending or a batch fails. The batch function receives Batch.Name and returns
+// Batch.Pending. Run returns the migrations that are still pending, so the first one is the migration that failed.
+func Run(batch func(name string) ([]Marker, error)) (pending []Marker, err error) {
+	pending, err = batch("")
+	for err == nil && len(pending) > 0 {
+		var next []Marker
+		next, err = batch(pending[0].Name)
+		if err == nil {
+			pending = next
+		}
+	}
+	return pending, err
+}

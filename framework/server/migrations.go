@@ -1,0 +1,32 @@
+package server
+
+import (
+	"context"
+
+	"github.com/dbbasic/station/framework/migrate"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// startMigrations lets migrations run. Unlike jobs, they do not need a leader, because calls wait for them.
+func (s *Server) startMigrations() {
+	s.Migrations.Start(migrate.Options{
+		Kernel: s.Kernel,
+		Store:  s.store,
+		IsHome: func(object id.Object) bool { return s.member == nil || s.member.Node.Home(object) == s.config.Station },
+		Log:    s.log,
+	})
+}
+
+// checkMigrations connects the migrations to the health summary.
+func (s *Server) checkMigrations(context.Context) (all []health.Reason) {
+	for _, b := range s.Migrations.Blockages() {
+		failure := ""
+		if b.Err != nil {
+			failure = errs.From(b.Err).Text()
+		}
+		all = append(all, health.MigrationReasons(b.Object, b.Migration, b.Since, failure)...)
+	}
+	return all
+}
