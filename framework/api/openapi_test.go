@@ -195,6 +195,15 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "POST /api/cluster/conflicts/c/apply", "")
 		c.check(200, "DELETE /api/cluster/conflicts/c", "")
 
+		const release = `{"files": {"released.lua": "function GET() return require('tax') end", "lib/tax.lua": "return 1"}, "commit": "abc"}`
+		c.check(200, "POST /api/deployments/plan", `{"files": {"shop.lua": "function GET("}}`)
+		c.check(200, "POST /api/deployments/plan", release)
+		c.check(200, "POST /api/deployments", release)
+		c.check(200, "GET /api/deployments", "")
+		c.check(200, "GET /api/deployments/1", "")
+		c.check(200, "GET /api/deployments/1/diff", "")
+		c.check(200, "GET /api/sources", "")
+
 		c.check(201, "POST /api/tokens", `{"name": "ann", "can": ["write"], "only": "shop*", "expires_in_seconds": 60}`)
 		c.check(200, "GET /api/tokens", "")
 		c.check(200, "POST /api/tokens/ann/link", "")

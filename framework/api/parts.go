@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/cluster/membership"
+	deploys "github.com/dbbasic/station/framework/deploy"
 	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/migrate"
@@ -29,6 +30,7 @@ type Parts struct {
 	Audit   audit.Reader
 	Kernel  *kernel.Dispatcher
 	Sources *sources.Manager
+	Deploy  *deploys.Manager
 	Jobs    *scheduler.Admin
 	Cluster membership.Cluster
 	Monitor *observe.Monitor

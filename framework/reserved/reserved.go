@@ -152,3 +152,27 @@ func (t *Table) commit(changed map[string]json.RawMessage) error {
 	}
 	return err
 }
+
+// Updater is a table of records, such as a Table or its counterpart in the cluster's registry.
+type Updater interface {
+	Update(ctx context.Context, change func(records map[string]json.RawMessage) (map[string]json.RawMessage, error)) error
+}
+
+// Move moves all records to another table, which keeps its own record if both have the same key. After an error, call Move again.
+func Move(ctx context.Context, from, to Updater) error {
+	return from.Update(ctx, func(moving map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+		if len(moving) == 0 {
+			return nil, nil
+		}
+		err := to.Update(ctx, func(existing map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+			added := maps.Clone(moving)
+			maps.DeleteFunc(added, func(name string, _ json.RawMessage) bool { return existing[name] != nil })
+			return added, nil
+		})
+		deleted := map[string]json.RawMessage{}
+		for name := range moving {
+			deleted[name] = nil
+		}
+		return deleted, err
+	})
+}

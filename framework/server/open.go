@@ -50,7 +50,7 @@ type Server struct {
 	member    *membership.Member // the same as Cluster; nil on a standalone station
 
 	// Each of these stops a background task and waits for the task to exit.
-	stopWatching, stopJobs, stopReplication func()
+	stopWatching, stopDeploy, stopJobs, stopReplication func()
 }
 
 const (
@@ -86,6 +86,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		tuner:           newProcTuner(),
 		scheduler:       scheduler.New(),
 		stopWatching:    func() {},
+		stopDeploy:      func() {},
 		stopJobs:        func() {},
 		stopReplication: func() {},
 	}
@@ -95,6 +96,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	context.AfterFunc(ctx, s.Kernel.StopLoading)
 	s.createCluster()
 	s.createSources(scripts)
+	s.createDeploy()
 	s.createJobAdmin()
 	s.createViews()
 
@@ -106,11 +108,12 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		s.Close()
 		return nil, err
 	}
-	if err := s.Sources.Open(ctx); err != nil {
+	if err := s.openSources(ctx); err != nil {
 		s.Close()
 		return nil, err
 	}
 	s.stopWatching = s.Sources.Watch(ctx)
+	s.stopDeploy = s.Deploy.Start(ctx)
 	if s.member != nil {
 		s.startReplication(ctx)
 	}
@@ -123,6 +126,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 
 // Close stops the station's parts, and waits a limited time for running calls to finish. Storage must still be available.
 func (s *Server) Close() {
+	s.stopDeploy()
 	s.stopWatching()
 	s.stopJobs()
 	s.Migrations.Close()
@@ -244,7 +248,9 @@ func (s *Server) createViews() {
 		Sources:   s.Sources,
 		Cluster:   s.Cluster,
 		Listeners: s.Listeners,
-		Checks:    []func(context.Context) []health.Reason{s.checkJobs, s.checkMigrations, s.checkAudit, s.Sources.HealthReasons},
+		Checks: []func(context.Context) []health.Reason{
+			s.checkJobs, s.checkMigrations, s.checkAudit, s.Sources.HealthReasons, s.Deploy.HealthReasons,
+		},
 	})
 }
 

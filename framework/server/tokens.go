@@ -23,7 +23,7 @@ func (s *Server) openTokens(ctx context.Context) error {
 		shared := s.member.Node.Registry.Tokens()
 		s.Tokens = token.NewManager(shared)
 		if s.config.founder {
-			err = sources.Retry(ctx, func() error { return token.Move(ctx, local, shared) })
+			err = sources.Retry(ctx, func() error { return reserved.Move(ctx, local, shared) })
 		}
 	}
 	if errs.Is(err, errs.Corrupt) { // the sites must keep running

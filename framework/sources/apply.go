@@ -3,49 +3,56 @@ package sources
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
-	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/sdk/errs"
 )
 
 // Apply saves a ChangeSet and returns the steps with the resulting versions. Each object switches its script, modules and embedded
 // files in one version, but objects switch one after another.
 //
-// Apply blocks all other source changes, checks the set as Check does, and passes the plan to approve, which may be nil and must
-// not change sources. If a step is not possible or approve fails, nothing changes, and Apply returns the plan with that error.
-// After any other error, some steps might have been applied. Apply is idempotent, so calling it again finishes the change.
-func (o *Manager) Apply(ctx context.Context, set ChangeSet, approve func(Plan) error) (Plan, error) {
+// Apply blocks all other source changes, and checks the set as Check does. If a step is not possible, nothing changes, and Apply
+// returns the plan with that error. After a storage error, some steps might have been applied. To be able to finish them, store a
+// Release first, as package deploy does.
+func (o *Manager) Apply(ctx context.Context, set ChangeSet) (Plan, error) {
 	if err := set.validate(); err != nil {
 		return nil, err
 	}
 	shared := set.embedded()
 	o.Folder.Expect(shared)
 	o.loadSharedTexts(ctx, shared)
-	plan, err := o.applyHere(ctx, set, approve)
-	for began := time.Now(); errors.Is(err, errBehind) && time.Since(began) < aloneTime && sleep(ctx, followPause); {
-		plan, err = o.applyHere(ctx, set, approve)
+	plan, err := o.applyHere(ctx, set)
+	for began := time.Now(); mustWait(err) && time.Since(began) < aloneTime && sleep(ctx, followPause); {
+		plan, err = o.applyHere(ctx, set)
 	}
-	if err != nil {
-		return plan, err
+	if err == nil {
+		o.AwaitPlan(ctx, plan)
 	}
-	waiting, cancel := context.WithTimeout(ctx, aloneTime)
+	return plan, err
+}
+
+func mustWait(err error) bool {
+	return errors.Is(err, errBehind) || errors.Is(err, errFrozen) || err != nil && errs.From(err).Code == registry.CodeStaleBase
+}
+
+// AwaitPlan waits briefly until the other stations have applied the steps of a plan. A slow peer catches up later.
+func (o *Manager) AwaitPlan(ctx context.Context, plan Plan) {
+	ctx, cancel := context.WithTimeout(ctx, aloneTime)
 	defer cancel()
-	// The wait can only time out, and a slow peer catches up later.
-	_ = forEachParallel(waiting, plan, func(ctx context.Context, s Step) error {
+	_ = forEachParallel(ctx, plan, func(ctx context.Context, s Step) error { // fails only when ctx is done
 		if s.Action != Keep {
 			o.AwaitPeers(ctx, s.Object, s.Version)
 		}
 		return nil
 	})
-	return plan, nil
 }
 
-func (o *Manager) applyHere(ctx context.Context, set ChangeSet, approve func(Plan) error) (Plan, error) {
-	o.switching.Lock()
-	defer o.switching.Unlock()
-	o.linking.Lock()
-	defer o.linking.Unlock()
+func (o *Manager) applyHere(ctx context.Context, set ChangeSet) (Plan, error) {
+	defer o.lockAll()()
+	if o.frozen.Load() != nil {
+		return nil, errFrozen
+	}
 	if o.lagsBehind(set) {
 		return nil, errBehind
 	}
@@ -56,31 +63,29 @@ func (o *Manager) applyHere(ctx context.Context, set ChangeSet, approve func(Pla
 	if err := plan.Err(); err != nil {
 		return plan, err
 	}
-	for i := range plan {
-		if err := o.checkNotImporting(plan[i].Object); err != nil {
-			return plan, err
-		}
+	r, err := o.NewRelease(ctx, plan, set.Author, set.Message)
+	if err == nil && o.Registry != nil {
+		err = o.Registry.Release(ctx, r.Sources, nil)
 	}
-	if approve != nil {
-		if err := approve(plan); err != nil {
-			return plan, err
-		}
-	}
-	o.sites.moving.Store(true)
-	defer o.sites.moving.Store(false)
-	defer o.relinkLater() // retries refused scripts, and finishes the relink after an error
-	if err := o.applySteps(ctx, set, plan); err != nil {
+	if err != nil {
 		return plan, err
 	}
-	if err := o.relinkObjects(ctx); err != nil {
+	if err := o.applyRelease(ctx, r); err != nil && o.Registry != nil {
+		return plan, errs.Wrap(errs.Unknown, "sources", err, "The cluster has the new versions, but this station could not store them yet.")
+	} else if err != nil {
 		return plan, err
 	}
-	for i := range plan {
-		now, _ := o.Lookup(plan[i].Object) // zero after a removal
-		plan[i].Version = now.Version
+	return plan, o.relinkObjects(ctx)
+}
+
+// lockAll blocks all source changes, including relinks.
+func (o *Manager) lockAll() (unlock func()) {
+	o.switching.Lock()
+	o.linking.Lock()
+	return func() {
+		o.linking.Unlock()
+		o.switching.Unlock()
 	}
-	_ = o.sites.settle(ctx) // only avoids a false alarm about a moving host name; see setHostNames
-	return plan, nil
 }
 
 // lagsBehind reports whether the cluster has a change to a module or to a script of the set that this station has not applied yet.
@@ -101,54 +106,6 @@ func (o *Manager) lagsBehind(set ChangeSet) bool {
 		}
 	}
 	return false
-}
-
-// applySteps saves and removes the sources that the set mentions. The caller holds o.linking.
-func (o *Manager) applySteps(ctx context.Context, set ChangeSet, plan Plan) error {
-	var sites, others, removed []Step
-	for _, s := range plan {
-		switch {
-		case s.Action == Remove:
-			removed = append(removed, s)
-		case s.outside:
-		case isModule(s.Object):
-			if err := o.saveStep(ctx, set, s); err != nil {
-				return err
-			}
-		case slices.ContainsFunc(s.hosts, func(name string) bool { return o.sites.find(name) != s.Object }):
-			sites = append(sites, s)
-		default:
-			others = append(others, s)
-		}
-	}
-	// An object that gains a host name goes first, so that the name is served without a gap.
-	for _, steps := range [][]Step{sites, others} {
-		if err := forEachParallel(ctx, steps, func(ctx context.Context, s Step) error { return o.saveStep(ctx, set, s) }); err != nil {
-			return err
-		}
-	}
-	for _, s := range removed {
-		if err := o.takeOut(ctx, locationOf(s.Object, s.Path)); err != nil {
-			return err
-		}
-	}
-	o.modules.edited = true // an earlier attempt may have saved the modules
-	return nil
-}
-
-func (o *Manager) saveStep(ctx context.Context, set ChangeSet, s Step) error {
-	if s.Action == Keep {
-		return nil
-	}
-	info, err := o.newest(ctx, s.Object)
-	if err != nil {
-		return err
-	}
-	at := locationOf(s.Object, s.Path)
-	e := at.edit(info.Head, storage.Version{Author: set.Author, Message: set.Message, Hash: s.Hash, Text: s.Text})
-	e.Always = s.Action == Create // only a new version brings back the files of a removed source
-	_, err = o.install(ctx, at, e, s.program, false)
-	return err
 }
 
 // takeOut takes an object or module out of service and removes its file. Its data and versions are kept. The caller holds the lock.

@@ -60,6 +60,9 @@ type Step struct {
 	hosts   []string // host names that the script declares
 }
 
+// Hosts returns the host names that the script declares after the step.
+func (s *Step) Hosts() []string { return s.hosts }
+
 // Plan lists the steps of a ChangeSet: first the modules, then the objects, each in path order.
 type Plan []Step
 

@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/storage"
 )
 
 // exports builds a module with one function, which returns its own name.
@@ -62,12 +60,12 @@ func TestApplySwitchesEachObjectOnce(t *testing.T) {
 		b.wantVersions("lib_m", exports("old"))
 
 		end := s[len(s)-1].watchFor("a", "old", "new")
-		plan, err = b.Apply(t.Context(), set, nil)
+		plan, err = b.Apply(t.Context(), set)
 		b.must(err)
 		wantPlan(t, plan, want)
 		expectAll(s, "a", "new")
 		end()
-		plan, err = b.Apply(t.Context(), set, nil)
+		plan, err = b.Apply(t.Context(), set)
 		b.must(err)
 		wantPlan(t, plan, "keep lib/m.lua 2>2, keep a.lua 2>2, keep b.lua 1>1")
 		expectAll(s, "gone", "not_found")
@@ -77,7 +75,7 @@ func TestApplySwitchesEachObjectOnce(t *testing.T) {
 		b.expect("gone", "not_found")
 		b.wantVersions("a", calls("old"), calls("new"))
 
-		_, err = b.Apply(t.Context(), changeSet("gone.lua", returns("gone")), nil)
+		_, err = b.Apply(t.Context(), changeSet("gone.lua", returns("gone")))
 		b.must(err)
 		expectAll(s, "gone", "gone")
 	}
@@ -85,16 +83,12 @@ func TestApplySwitchesEachObjectOnce(t *testing.T) {
 
 func TestApplyChangesNothingIfAStepFails(t *testing.T) {
 	b := newFixture(t, "lib/m.lua", exports("old"), "choosy.lua", "assert(require('m').old, 'too new')\n"+returns("choosy"))
-	plan, err := b.Apply(t.Context(), changeSet("lib/m.lua", exports("new"), "a.lua", broken), nil)
+	plan, err := b.Apply(t.Context(), changeSet("lib/m.lua", exports("new"), "a.lua", broken))
 	if !errs.Is(err, errs.Source) || len(plan) != 3 || plan[0].Err != nil || plan[1].Err == nil || plan[2].Err == nil {
 		t.Errorf("got %v with the plan %+v, want errors for both scripts", err, plan)
 	}
-	if _, err := b.Apply(t.Context(), ChangeSet{Remove: []string{"lib/m.lua"}}, nil); !errs.Is(err, errs.Source) {
+	if _, err := b.Apply(t.Context(), ChangeSet{Remove: []string{"lib/m.lua"}}); !errs.Is(err, errs.Source) {
 		t.Errorf("removing a module that is in use: got %v", err)
-	}
-	refused := errors.New("refused")
-	if _, err := b.Apply(t.Context(), changeSet("a.lua", returns("a")), func(Plan) error { return refused }); !errors.Is(err, refused) {
-		t.Errorf("got %v, want the error of approve", err)
 	}
 	for _, set := range []ChangeSet{changeSet("../a.lua", "x"), changeSet("lib_a.lua", "x"), changeSet("a/b.lua", "x", "a_b.lua", "x")} {
 		if _, err := b.Check(t.Context(), set); errs.From(err).CodeOf() != "bad_path" {
@@ -103,35 +97,6 @@ func TestApplyChangesNothingIfAStepFails(t *testing.T) {
 	}
 	b.wantVersions("lib_m", exports("old"))
 	b.expect("a", "not_found")
-}
-
-// TestApplyResumes checks that no object runs its old script with a new module between an interrupted Apply and the next one.
-func TestApplyResumes(t *testing.T) {
-	b := newFixture(t, "lib/m.lua", exports("old"), "a.lua", calls("old"), "outside.lua", callsAny)
-	b.unfinished.Store(true)
-	var failing atomic.Bool
-	failing.Store(true)
-	fail := hook(func(batch []storage.Commit) error {
-		if failing.Load() && batch[0].Object == "a" && batch[0].Version != nil {
-			return errs.New(errs.TooLarge, "disk_full", "The disk is full.")
-		}
-		return nil
-	})
-	b.before.Store(&fail)
-	set := changeSet("lib/m.lua", exports("new"), "a.lua", calls("new"))
-	if _, err := b.Apply(t.Context(), set, nil); err == nil {
-		t.Fatal("Apply succeeded although storage failed")
-	}
-	failing.Store(false)
-	b.restart()
-	b.settle()
-	b.wantVersions("a", calls("old"))
-	_, err := b.Apply(t.Context(), set, nil)
-	b.must(err)
-	b.wantVersions("a", calls("old"), calls("new"))
-	if a, outside := b.get("a"), b.get("outside"); a != "new" || outside != "new" {
-		t.Errorf("a = %q and outside = %q, want new", a, outside)
-	}
 }
 
 func TestApplyMovesHostNames(t *testing.T) {
@@ -149,17 +114,17 @@ func TestApplyMovesHostNames(t *testing.T) {
 		changeSet("c.lua", site("a.example")),
 		changeSet("c.lua", site("c.example"), "d.lua", site("c.example")),
 	} {
-		if _, err := b.Apply(t.Context(), set, nil); !errs.Is(err, errs.Source) {
+		if _, err := b.Apply(t.Context(), set); !errs.Is(err, errs.Source) {
 			t.Errorf("a name that is taken: got %v", err)
 		}
 	}
-	_, err := b.Apply(t.Context(), changeSet("a.lua", site("b.example"), "b.lua", site("a.example")), nil)
+	_, err := b.Apply(t.Context(), changeSet("a.lua", site("b.example"), "b.lua", site("a.example")))
 	b.must(err)
 	wantSite("a.example", "b")
 	wantSite("b.example", "a")
 	set := changeSet("c.lua", site("a.example"))
 	set.Remove = []string{"b.lua"}
-	_, err = b.Apply(t.Context(), set, nil)
+	_, err = b.Apply(t.Context(), set)
 	b.must(err)
 	wantSite("a.example", "c")
 	if _, err := os.Stat(b.path("b.lua")); err == nil {

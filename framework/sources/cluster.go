@@ -169,9 +169,7 @@ func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 	case s.Deleted, info.Head > s.Version.Number: // this station has just published a newer version
 		return nil
 	}
-	// If the file already holds this text, only the modules have changed.
-	sameText := info.Working > 0 && info.Working == info.Head && info.Hash == s.Version.Hash && o.Folder.Has(at.path)
-	return o.applySource(ctx, at, s, nil, sameText)
+	return o.applySource(ctx, at, s, nil, o.fileHolds(at, info, s.Version.Hash))
 }
 
 // followRemoval takes an object or module out of service after its script was removed on another station.

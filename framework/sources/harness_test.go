@@ -49,8 +49,6 @@ type fixture struct {
 	stop   func()        // stops only the file watcher
 	ahead  time.Duration // how far the wall clock is ahead
 
-	unfinished atomic.Bool // see Options.Unfinished
-
 	station id.Station                  // defaults to s1
 	cluster cluster.Store               // nil for a standalone station
 	members *atomic.Pointer[[]*fixture] // all stations in the cluster, starting with the one that created it
@@ -203,7 +201,6 @@ func (b *fixture) tryStart() error {
 	b.Manager = New(Options{
 		Kernel: d, Store: store, Log: log, Limits: luahost.DefaultLimits(), Settings: luahost.Settings{Env: b.env}, Folder: folder,
 		Registry: r, Founder: b.members == nil || (*b.members.Load())[0] == b, History: b.fetchVersions,
-		Unfinished: func(context.Context) bool { return b.unfinished.Load() },
 	})
 	b.present.Store(b.Manager)
 	began := b.Open(b.t.Context())

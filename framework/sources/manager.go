@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -46,10 +47,6 @@ type Options struct {
 	// AwaitPeers waits briefly until all stations run a version of an object. Version 0 means that the object is deleted.
 	AwaitPeers func(ctx context.Context, object id.Object, version uint64)
 
-	// Unfinished, if not nil, reports whether a call to Apply was interrupted on any station and will be repeated. Until then,
-	// objects are not updated to changed modules, because their own scripts might be about to change too.
-	Unfinished func(ctx context.Context) bool
-
 	// Changes, if not nil, is notified when an object is saved or deleted.
 	Changes *changefeed.Feed
 	// FileChanged, if not nil, is called when a change to a script file has put a version into service. Version 0 means that the
@@ -82,6 +79,8 @@ type Manager struct {
 	modules modules      // guarded by linking
 	sites   sites
 
+	frozen atomic.Pointer[Release] // see Freeze; nil while saves are allowed
+
 	exports, imports, testRuns, dryRuns chan struct{} // semaphores
 
 	mu           sync.RWMutex
@@ -95,9 +94,6 @@ type Manager struct {
 func New(o Options) *Manager {
 	if o.AwaitPeers == nil {
 		o.AwaitPeers = func(context.Context, id.Object, uint64) {}
-	}
-	if o.Unfinished == nil {
-		o.Unfinished = func(context.Context) bool { return false }
 	}
 	if o.FileChanged == nil {
 		o.FileChanged = func(id.Object, string, uint64) {}

@@ -74,6 +74,9 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 		if errors.Is(err, errBehind) && time.Since(began) < missedTime && sleep(ctx, followPause) {
 			continue
 		}
+		if errors.Is(err, errFrozen) && time.Since(began) < frozenTime && sleep(ctx, frozenTime/100) {
+			continue
+		}
 		if err == nil {
 			o.AwaitPeers(ctx, p.Object, done.Version)
 			return done, nil
@@ -202,6 +205,9 @@ func (at location) edit(base uint64, v storage.Version) registry.Edit {
 // requires the module. Unless the edit lists its modules, p must use the newest ones. install returns errs.Source if p does not
 // load, errs.Conflict if the base is not the newest version, or an error from storage or the registry.
 func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
+	if o.frozen.Load() != nil {
+		return registry.Published{}, errFrozen
+	}
 	names, err := p.check()
 	if err != nil { // a script that does not load never becomes a version
 		return registry.Published{}, err
@@ -215,9 +221,15 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 		e.Version.Uses = o.modules.uses(p)
 	}
 	e.Version.Message += o.modules.holdNote(e.Version.Uses)
+	if err := o.checkModulesCurrent(e.Version.Uses); err != nil {
+		return registry.Published{}, err
+	}
 	done, err := o.nextVersion(ctx, e)
 	if err != nil {
 		return done, err
+	}
+	if !slices.Equal(done.Version.Uses, e.Version.Uses) { // another station has saved the same text with other modules
+		p = nil
 	}
 	if err := o.applySource(ctx, at, done.Source, p, fromFile); err != nil && o.Registry != nil {
 		return done, errs.Wrap(errs.Unknown, "sources", err, "The cluster has the new version, but this station could not store it yet.")
@@ -265,6 +277,9 @@ func (o *Manager) applySource(ctx context.Context, at location, s registry.Sourc
 	case at.module != "":
 		p = o.requiring(at, v.Text)
 	default:
+		if err := o.checkModulesStored(v.Uses); err != nil {
+			return err
+		}
 		if p, err = o.pinned(ctx, at.path, v.Text, v.Uses); err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ import (
 // relinkObjects. The caller holds o.switching.
 func (o *Manager) relink(ctx context.Context) {
 	for ctx.Err() == nil && o.modulesChanged() {
-		unfinished := o.Unfinished(ctx)
+		unfinished := o.frozen.Load() != nil
 		o.linking.Lock()
 		o.modules.changed = unfinished
 		if unfinished {
@@ -123,9 +123,7 @@ func (o *Manager) useNewestModules(ctx context.Context, s Served) error {
 	p := o.script(at.path, s.Text)
 	err = p.loads()
 	if changed := changedUses(s.uses, o.modules.uses(p)); err == nil && changed != "" {
-		if !o.sites.moving.Load() { // Apply does not depend on the files
-			err = o.checkModuleFiles(p)
-		}
+		err = o.checkModuleFiles(p)
 		if err == nil {
 			e := at.edit(info.Head, storage.Version{Author: "station", Message: changed, Hash: s.Hash, Text: s.Text})
 			_, err = o.install(ctx, at, e, p, info.Working == info.Head)

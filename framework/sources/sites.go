@@ -31,7 +31,7 @@ type sites struct {
 	known      atomic.Bool            // the scripts found at startup are resolved, so the oldest owner of each name is known
 	refused    map[string][]string    // host names declared by each file that was refused because a name was taken, keyed by path
 
-	moving atomic.Bool // Apply is saving scripts whose host names it has checked; a name may briefly have two objects
+	moving atomic.Bool // a Release is being applied; a name may briefly have two objects
 
 	saving sync.Mutex // held while a script with host names is saved; taken before mu
 }
@@ -293,7 +293,7 @@ func (o *Manager) setHostNames(object id.Object, names []string) {
 // claimNames returns errs.Source if a name is taken, and errs.Unavailable if scripts are still loading.
 func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names []string, fromFile bool) (release func(), err error) {
 	s := &o.sites
-	if len(names) == 0 || !o.watching || s.moving.Load() {
+	if len(names) == 0 || !o.watching {
 		s.accept(at.path)
 		return func() {}, nil
 	}

@@ -1,6 +1,7 @@
 package sources
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -138,6 +139,9 @@ func (o *Manager) missing(ctx context.Context, paths []string) (missing []string
 		path, err := o.oldPath(ctx, object)
 		if err != nil {
 			return nil, err
+		}
+		if info.Working == 0 { // the station stopped before it wrote the object's first file
+			path = cmp.Or(o.releasedPath(object), source.Path, path)
 		}
 		missing = append(missing, path)
 	}

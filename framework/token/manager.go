@@ -299,22 +299,3 @@ func (r *record) addLogin(kind Kind, lifetime time.Duration) Login {
 	r.Secrets = append(r.Secrets, secret{Kind: kind, Hash: hash(login.Secret), Expires: login.Expires})
 	return login
 }
-
-// Move transfers all tokens, with their logins, from one table to another. A token that the target already has stays as it is.
-func Move(ctx context.Context, from, to Table) error {
-	return from.Update(ctx, func(moving map[string]json.RawMessage) (map[string]json.RawMessage, error) {
-		if len(moving) == 0 {
-			return nil, nil
-		}
-		err := to.Update(ctx, func(existing map[string]json.RawMessage) (map[string]json.RawMessage, error) {
-			added := maps.Clone(moving)
-			maps.DeleteFunc(added, func(name string, _ json.RawMessage) bool { return existing[name] != nil })
-			return added, nil
-		})
-		deleted := map[string]json.RawMessage{}
-		for name := range moving {
-			deleted[name] = nil
-		}
-		return deleted, err
-	})
-}

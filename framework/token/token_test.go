@@ -125,7 +125,7 @@ func TestMove(t *testing.T) {
 	ctx, from, to := t.Context(), newTable(t), newTable(t)
 	secret, err := token.NewManager(from).Create(ctx, reader("a"))
 	must(t, err)
-	must(t, token.Move(ctx, from, to))
+	must(t, reserved.Move(ctx, from, to))
 	_, err = token.NewManager(to).Verify(ctx, token.Bearer, secret)
 	must(t, err)
 	must(t, from.Load(ctx))

@@ -29,17 +29,17 @@ type DeployPlan struct {
 	PlanID string `json:"plan_id"`
 	// Ready reports whether the plan can be applied: it has no problems, and Force is set or not needed.
 	Ready   bool   `json:"ready"`
-	Changed bool   `json:"changed"`         // false if every source is unchanged
+	Changed bool   `json:"changed"`         // false if every source is unchanged; always true for an undo
 	Undoes  uint64 `json:"undoes,omitzero"` // the deployment that an undo reverses
 
 	Changes   []DeployChange   `json:"changes"`   // sorted by path; includes unchanged sources
 	Conflicts []DeployConflict `json:"conflicts"` // listed even with Force
-	Problems  []DeployProblem  `json:"problems"`
-	Prunable  []string         `json:"prunable"` // without Prune: the paths that Prune would take out of service
+	Problems  []DeployProblem  `json:"problems"`  // the first 100
+	Prunable  []string         `json:"prunable"`  // without Prune: the paths that Prune would take out of service
 
 	// Tests and migrations run only if every script loads and no conflict stops the deployment. An undo runs no tests.
 	TestsPassed  int `json:"tests_passed"`
-	TestsFailed  int `json:"tests_failed"` // each of them is in Problems
+	TestsFailed  int `json:"tests_failed"`
 	TestsSkipped int `json:"tests_skipped"`
 }
 
@@ -65,7 +65,7 @@ type DeployChange struct {
 	Files      []string          `json:"files,omitzero"`      // update: paths of the script and embedded files that differ
 	Uses       []string          `json:"uses,omitzero"`       // paths of the changed modules that the object uses
 	Hosts      []string          `json:"hosts,omitzero"`      // the host names that the new version declares
-	Migrations []DeployMigration `json:"migrations,omitzero"` // pending migrations, in order
+	Migrations []DeployMigration `json:"migrations,omitzero"` // pending migrations, in order; also for an unchanged object
 	// PastMigrations names the migrations that an undo goes back past. They are not reversed, so the undo needs Force.
 	PastMigrations []string `json:"past_migrations,omitzero"`
 }
@@ -149,18 +149,7 @@ type SourceFile struct {
 	Path     string    `json:"path"` // relative to the scripts folder
 	ObjectID id.Object `json:"object_id"`
 	Content  string    `json:"content"`
-	Hash     string    `json:"hash"`     // of Content
-	Deployed bool      `json:"deployed"` // a deployment has included the object or module
-}
-
-// DeployedFiles lists the static files that deployments have uploaded, so that a client deletes no other files. The station only
-// stores the list. In a request, each object's list replaces the stored one, and an empty list removes it.
-type DeployedFiles struct {
-	Objects map[id.Object]map[string]string `json:"objects"` // file hashes by object ID and file name
-}
-
-// DeployedFilesResponse holds the lists of all objects.
-type DeployedFilesResponse struct {
-	OK
-	DeployedFiles
+	Hash     string    `json:"hash"` // of Content
+	// DeployedHash is the hash of the file as it was last deployed. It is omitted if the file was never deployed.
+	DeployedHash string `json:"deployed_hash,omitzero"`
 }

@@ -60,8 +60,8 @@ func (r *Registry) Publish(ctx context.Context, e Edit) (done Published, err err
 			return err
 		}
 		r.set(c, sourceKey+string(e.Object), done.Source)
-		if old := r.ownerships[e.Object]; old.Home == "" { // a new incarnation
-			c.Put[homeKey+string(e.Object)] = mustMarshal(lineage.New(r.leastLoaded(r.homeCounts()), old))
+		if r.ownerships[e.Object].Home == "" { // a new incarnation
+			r.place(c, e.Object, r.homeCounts())
 		}
 		return nil
 	})

@@ -25,17 +25,17 @@ func (t Tokens) Revision() uint64 { return t.r.tokenChanges.Load() }
 func (t Tokens) Records() map[string]json.RawMessage {
 	t.r.mu.RLock()
 	defer t.r.mu.RUnlock()
-	return t.records()
+	return t.r.records(accessKey)
 }
 
 // Sync waits until Records reflects every change committed so far. Errors: errs.Unavailable without a leader.
 func (t Tokens) Sync(ctx context.Context) error { return t.r.Sync(ctx) }
 
-// records is like Records, but the caller holds the registry's lock.
-func (t Tokens) records() map[string]json.RawMessage {
+// records returns the items whose keys have a prefix, by the rest of the key. The caller holds r.mu.
+func (r *Registry) records(prefix string) map[string]json.RawMessage {
 	records := map[string]json.RawMessage{}
-	for key, item := range t.r.items {
-		if name, is := strings.CutPrefix(key, accessKey); is && !isDeleted(item.Value) {
+	for key, item := range r.items {
+		if name, is := strings.CutPrefix(key, prefix); is && !isDeleted(item.Value) {
 			records[name] = item.Value
 		}
 	}
@@ -58,7 +58,7 @@ func (t Tokens) Update(ctx context.Context, change func(records map[string]json.
 			return errs.New(errs.Conflict, "upgrade_needed",
 				"A station in this cluster runs a version that does not support tokens. Upgrade all stations first.")
 		}
-		changed, err := change(t.records())
+		changed, err := change(r.records(accessKey))
 		for name, record := range changed {
 			r.set(c, accessKey+name, record)
 		}

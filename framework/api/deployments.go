@@ -1,0 +1,227 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	deploys "github.com/dbbasic/station/framework/deploy"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// deployTimeout limits a plan or a deployment, which runs the tests of every script in the release.
+const deployTimeout = 10 * time.Minute
+
+// readDeployRequest decodes a release from the request body. It rejects unknown fields, because a misspelled "plan_id" would
+// apply a plan that the user has not seen.
+func (x *exchange) readDeployRequest() (deploys.Request, error) {
+	media, _, err := contentType(x.r.Header.Get("Content-Type"))
+	var c model.Call
+	if err == nil && media != "multipart/form-data" {
+		err = x.readCallBody(&c)
+	}
+	if err != nil {
+		return deploys.Request{}, err
+	}
+	if !isJSON(c.Type) {
+		return deploys.Request{}, errs.New(errs.Unsupported, "", `Send the release as JSON: {"files": {"shop.lua": "…"}}.`)
+	}
+	var sent apitypes.DeployRequest
+	if err := jsonFields(c.Body, "deployment", &sent); err != nil {
+		return deploys.Request{}, err
+	}
+	author, _ := x.actor()
+	return deploys.Request{
+		Files:   sent.Files,
+		Pulled:  sent.Pulled,
+		Undo:    sent.Undo,
+		Prune:   sent.Prune,
+		Force:   sent.Force,
+		Author:  author,
+		Message: sent.Message,
+		Commit:  sent.Commit,
+		PlanID:  sent.PlanID,
+	}, checkKnownFields(c.Body, &apitypes.DeployRequest{})
+}
+
+// planDeployment serves POST /api/deployments/plan.
+func (x *exchange) planDeployment(ctx context.Context, _ id.Object, _ args) (*apitypes.DeployPlan, error) {
+	r, err := x.readDeployRequest()
+	if err != nil {
+		return nil, err
+	}
+	p, err := x.Deploy.Plan(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return &apitypes.DeployPlan{
+		PlanID:       p.ID,
+		Ready:        p.Ready(),
+		Changed:      p.Changed(),
+		Undoes:       p.Undoes,
+		Changes:      convertAll(p.Items, toPlannedChange),
+		Conflicts:    convertAll(p.Conflicts, toDeployConflict),
+		Problems:     convertAll(p.Problems, toDeployProblem),
+		Prunable:     orEmpty(p.Prunable),
+		TestsPassed:  p.Passed,
+		TestsFailed:  p.Failed,
+		TestsSkipped: p.Skipped,
+	}, nil
+}
+
+// createDeployment serves POST /api/deployments.
+func (x *exchange) createDeployment(ctx context.Context, _ id.Object, _ args) (*apitypes.Deployed, error) {
+	r, err := x.readDeployRequest()
+	if err != nil {
+		return nil, err
+	}
+	d, err := x.Deploy.Deploy(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	if d == nil {
+		x.entry.Detail = "unchanged"
+		return &apitypes.Deployed{Confirmation: confirm("No changes: the station already runs this release")}, nil
+	}
+	x.entry.Target = strconv.FormatUint(d.Number, 10)
+	x.entry.Detail = fmt.Sprintf("changes: %d", len(d.Changes))
+	if d.Undoes > 0 {
+		x.entry.Detail += fmt.Sprintf(", undoes deployment %d", d.Undoes)
+	}
+	if r.Force {
+		x.entry.Detail += ", forced"
+	}
+	return &apitypes.Deployed{Confirmation: confirm(fmt.Sprintf("Deployment %d is live", d.Number)), Deployment: new(toDeployment(d))}, nil
+}
+
+// deployments serves GET /api/deployments. The cursor is the last deployment's number.
+func (x *exchange) deployments(_ context.Context, _ id.Object, p args) (*apitypes.DeploymentList, error) {
+	n, err := limit(p, 20)
+	if err != nil {
+		return nil, err
+	}
+	all, err := x.Deploy.List()
+	if err != nil {
+		return nil, err
+	}
+	if cursor, ok := p["cursor"]; ok {
+		before, err := strconv.ParseUint(cursor, 10, 64)
+		if err != nil {
+			return nil, badCursor()
+		}
+		all = slices.DeleteFunc(all, func(d deploys.Deployment) bool { return d.Number >= before })
+	}
+	page := &apitypes.DeploymentList{}
+	if len(all) > n {
+		all = all[:n]
+		page.NextCursor = strconv.FormatUint(all[n-1].Number, 10)
+	}
+	page.Deployments, page.Count = convertAll(all, toDeployment), len(all)
+	return page, nil
+}
+
+// findDeployment returns the deployment that the path names.
+func (x *exchange) findDeployment() (*deploys.Deployment, error) {
+	number, err := strconv.ParseUint(x.r.PathValue("n"), 10, 64)
+	if err != nil {
+		return nil, errs.New(errs.NotFound, "no_such_deployment",
+			"%q is not a deployment number. Deployments are numbered from 1.", clip(x.r.PathValue("n")))
+	}
+	return x.Deploy.Get(number)
+}
+
+// deployment serves GET /api/deployments/{n}.
+func (x *exchange) deployment(context.Context, id.Object, args) (*apitypes.DeploymentResponse, error) {
+	d, err := x.findDeployment()
+	if err != nil {
+		return nil, err
+	}
+	return &apitypes.DeploymentResponse{Deployment: toDeployment(d)}, nil
+}
+
+// deploymentDiff serves GET /api/deployments/{n}/diff.
+func (x *exchange) deploymentDiff(ctx context.Context, _ id.Object, _ args) error {
+	d, err := x.findDeployment()
+	if err != nil {
+		return err
+	}
+	var diff bytes.Buffer
+	if err := x.Deploy.Diff(ctx, &diff, d); err != nil {
+		return err
+	}
+	x.sendText("text/plain; charset=utf-8", diff.Bytes())
+	return nil
+}
+
+// sourceTree serves GET /api/sources.
+func (x *exchange) sourceTree(ctx context.Context, _ id.Object, _ args) (*apitypes.SourceTree, error) {
+	t, err := x.Deploy.Tree(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &apitypes.SourceTree{Files: convertAll(t.Files, toSourceFile), Removed: orEmpty(t.Removed)}, nil
+}
+
+func toSourceFile(f *deploys.File) apitypes.SourceFile {
+	file := apitypes.SourceFile{Path: f.Path, ObjectID: f.Object, Content: f.Text, Hash: storage.Hash([]byte(f.Text))}
+	if f.Deployed != "" {
+		file.DeployedHash = storage.Hash([]byte(f.Deployed))
+	}
+	return file
+}
+
+func toDeployment(d *deploys.Deployment) apitypes.Deployment {
+	return apitypes.Deployment{
+		DeploymentID: d.Number,
+		Timestamp:    apitypes.Time(d.Time),
+		Author:       d.Author,
+		Message:      d.Message,
+		Commit:       d.Commit,
+		Undoes:       d.Undoes,
+		UndoneBy:     d.UndoneBy,
+		Unfinished:   d.Unfinished,
+		Changes:      convertAll(d.Changes, toDeployChange),
+	}
+}
+
+func toDeployChange(c *deploys.Change) apitypes.DeployChange {
+	return apitypes.DeployChange{
+		ObjectID: c.Object,
+		Path:     c.Path,
+		Module:   c.IsModule(),
+		Action:   string(c.Action),
+		Before:   c.Before,
+		After:    c.After,
+	}
+}
+
+func toPlannedChange(item *deploys.Item) apitypes.DeployChange {
+	c := toDeployChange(&item.Change)
+	c.Files, c.Uses, c.Hosts, c.PastMigrations = orNil(item.Files), orNil(item.Uses), orNil(item.Hosts), orNil(item.PastMigrations)
+	for _, m := range item.Migrations {
+		c.Migrations = append(c.Migrations, apitypes.DeployMigration(m))
+	}
+	return c
+}
+
+func toDeployConflict(c *deploys.Conflict) apitypes.DeployConflict {
+	return apitypes.DeployConflict{
+		ObjectID:  c.Object,
+		Path:      c.Path,
+		Removed:   c.Removed,
+		Author:    c.Author,
+		Timestamp: apitypes.Time(c.Time),
+		VersionID: c.Version,
+	}
+}
+
+func toDeployProblem(p *deploys.Problem) apitypes.DeployProblem {
+	return apitypes.DeployProblem{Check: string(p.Check), ObjectID: p.Object, Path: p.Path, Line: p.Line, Name: p.Name, Message: p.Message}
+}

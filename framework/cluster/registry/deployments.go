@@ -1,0 +1,82 @@
+package registry
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/cluster"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Deployments is the table of deployment records in the registry. It does not interpret the records.
+type Deployments struct{ r *Registry }
+
+// Deployments returns the table of deployment records.
+func (r *Registry) Deployments() Deployments { return Deployments{r} }
+
+// Records returns the cached records by name.
+func (d Deployments) Records() map[string]json.RawMessage {
+	d.r.mu.RLock()
+	defer d.r.mu.RUnlock()
+	return d.r.records(deployKey)
+}
+
+// Update is like Registry.Release, but changes no source.
+func (d Deployments) Update(ctx context.Context, change func(map[string]json.RawMessage) (map[string]json.RawMessage, error)) error {
+	return d.r.Release(ctx, nil, change)
+}
+
+// Release publishes sources and stores deployment records in one atomic change. Each source must have its final version number, and
+// Release sets its incarnation.
+//
+// Release calls change, which may be nil, with the current records, and stores the records that change returns. A nil value deletes
+// a record. Release calls change again if another station has changed one of the returned records in the meantime.
+//
+// Errors: errs.Conflict if a source does not follow from the newest version, errs.Unavailable without a leader, errs.Unknown, or an
+// error from change.
+func (r *Registry) Release(
+	ctx context.Context, all []Source, change func(map[string]json.RawMessage) (map[string]json.RawMessage, error),
+) error {
+	return r.propose(ctx, func(c cluster.Change) error {
+		if change != nil {
+			changed, err := change(r.records(deployKey))
+			if err != nil {
+				return err
+			}
+			for name, record := range changed {
+				r.set(c, deployKey+name, record)
+			}
+		}
+		counts := r.homeCounts()
+		for i := range all {
+			s := &all[i]
+			head := r.sources[s.Object]
+			if s.Removed && (head.Deleted || head.Version.Number == 0) { // only this station knows the source
+				continue
+			}
+			if !s.Follows(head.Version.Number, head.Version.Hash) || !s.Removed && s.Version.Number == head.Version.Number {
+				return errs.New(errs.Conflict, CodeStaleBase, "%q was changed on another station. Try again.", s.Object)
+			}
+			s.Incarnation, s.Earlier = max(head.Incarnation, 1), head.earlier()
+			r.set(c, sourceKey+string(s.Object), s)
+			if r.ownerships[s.Object].Home == "" { // a new incarnation
+				r.place(c, s.Object, counts)
+			}
+		}
+		return nil
+	})
+}
+
+// Follows reports whether s can replace an object's newest version: s is either that version or a later one.
+func (s *Source) Follows(number uint64, hash string) bool {
+	return s.Version.Number > number || s.Version.Number == number && s.Version.Hash == hash
+}
+
+// place assigns an object to the least loaded station, and adds the object to counts. The caller holds r.mu.
+func (r *Registry) place(c cluster.Change, object id.Object, counts map[id.Station]int) {
+	home := r.leastLoaded(counts)
+	counts[home]++
+	c.Put[homeKey+string(object)] = mustMarshal(lineage.New(home, r.ownerships[object]))
+}

@@ -1,0 +1,130 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/sources/scripttest"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Check is a kind of check.
+type Check string
+
+// The checks, in the order in which they run.
+const (
+	LoadCheck      Check = "load"
+	TestCheck      Check = "test"
+	MigrationCheck Check = "migration"
+)
+
+// Limits on the problems in a plan.
+const (
+	maxProblems    = 100
+	maxProblemText = 2048 // bytes
+)
+
+// Problem is a failed check.
+type Problem struct {
+	Check   Check
+	Object  id.Object
+	Path    string // the file that Line refers to
+	Line    int    // 0 if unknown
+	Name    string // the test or migration
+	Message string
+}
+
+// String returns the problem in the form FILE:LINE: NAME: MESSAGE.
+func (p *Problem) String() string {
+	text := p.Path
+	if p.Line > 0 {
+		text += fmt.Sprintf(":%d", p.Line)
+	}
+	if p.Name != "" {
+		text += ": " + p.Name
+	}
+	return text + ": " + p.Message
+}
+
+// Migration is the dry run of a pending migration.
+type Migration struct {
+	Name     string
+	Steps    int // transactions that the dry run completed
+	Finished bool
+}
+
+// addProblem adds a failed check. If the message starts with a file and a line, they replace the step's path and the given line.
+func (p *Plan) addProblem(check Check, s *sources.Step, name, message string, line int) {
+	if len(p.Problems) == maxProblems {
+		return
+	}
+	file, placed, message := luahost.Place(message)
+	p.Problems = append(p.Problems, Problem{
+		Check:   check,
+		Object:  s.Object,
+		Path:    cmp.Or(file, s.Path),
+		Line:    cmp.Or(placed, line),
+		Name:    name,
+		Message: textutil.Clip(message, maxProblemText),
+	})
+}
+
+// check runs the tests and dry-runs the migrations of a plan whose scripts all load. An undo runs no tests: its scripts have been in
+// service before, and an operator needs it most when something is broken.
+func (m *Manager) check(ctx context.Context, p *Plan) error {
+	for i := range p.steps {
+		if s := &p.steps[i]; s.Script != nil && !p.request.Undo {
+			if err := m.runTests(ctx, p, s); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (m *Manager) runTests(ctx context.Context, p *Plan, s *sources.Step) error {
+	report, err := m.Sources.TestScript(ctx, s.Served)
+	if errs.Is(err, errs.Source) {
+		p.addProblem(TestCheck, s, "", errs.From(err).Text(), errs.From(err).Line)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	p.Passed += report.Count(scripttest.Passed)
+	p.Failed += report.Count(scripttest.Failed)
+	p.Skipped += report.Count(scripttest.Skipped)
+	for _, t := range report.Tests {
+		if t.Outcome == scripttest.Failed {
+			p.addProblem(TestCheck, s, t.Name, t.Reason, t.Line)
+		}
+	}
+	return nil
+}
+
+// passedTime is how long the checks of a plan remain valid. The data on which the migrations were tried keeps changing.
+const passedTime = 5 * time.Minute
+
+// passed identifies the last plan that passed its checks on this station.
+type passed struct {
+	planID string
+	at     time.Time
+}
+
+func (m *Manager) setPassed(planID string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.passed = passed{planID, time.Now()}
+}
+
+func (m *Manager) hasPassed(planID string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.passed.planID == planID && time.Since(m.passed.at) < passedTime
+}

@@ -1,0 +1,110 @@
+package deploy
+
+import (
+	"context"
+	"time"
+
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Conflict is a file that was changed on the server since it was last deployed, and that a deployment would overwrite.
+type Conflict struct {
+	Object  id.Object
+	Path    string
+	Removed bool // the script or module is no longer in service; the fields below are zero
+
+	// The version that last changed the file.
+	Version uint64
+	Author  string
+	Time    time.Time
+}
+
+// findConflicts makes a three-way comparison of each file of one source: as last deployed, on the server, and in the release. A
+// source that was never deployed has no files in the first, so overwriting any of its files is a conflict.
+func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, server sources.Served) ([]Conflict, error) {
+	base, wasDeployed := p.state.Deployed[s.Object]
+	if server.Version == 0 {
+		if hash, seen := p.request.Pulled[s.Path]; !wasDeployed || s.Action == sources.Remove || seen && hash == "" {
+			return nil, nil
+		}
+		if _, err := m.Sources.Lookup(s.Object); err == nil { // the source is broken rather than removed, and the release replaces it
+			return nil, nil
+		}
+		return []Conflict{{Object: s.Object, Path: s.Path, Removed: true}}, nil
+	}
+	if server.Hash == base.Hash && s.Held && server.Version != base.Version { // a rollback has restored only the object's modules
+		v, err := m.Sources.Stored(ctx, s.Object, server.Version)
+		return []Conflict{{Object: s.Object, Path: s.Path, Version: v.Number, Author: v.Author, Time: v.Time}}, err
+	}
+	before, err := m.deployedFiles(ctx, server, base)
+	if err != nil {
+		return nil, err
+	}
+	current, next := filesOf(s.Path, server.Text), filesOf(s.Path, nextSource(s))
+	var all []Conflict
+	for _, name := range differing(current, next) {
+		text, exists := current[name]
+		if !exists || text == before[name] || storage.Hash([]byte(text)) == p.request.Pulled[name] {
+			continue
+		}
+		v, err := m.lastChange(ctx, server, name, text)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, Conflict{Object: s.Object, Path: name, Version: v.Number, Author: v.Author, Time: v.Time})
+	}
+	return all, nil
+}
+
+// deployedFiles returns the files of a source as they were last deployed. It returns nil if the source was never deployed, or has
+// been deleted and created again.
+func (m *Manager) deployedFiles(ctx context.Context, server sources.Served, base deployed) (map[string]string, error) {
+	if server.Hash == base.Hash {
+		return filesOf(server.Path, server.Text), nil
+	}
+	source, err := m.source(ctx, server.Object, base.Version)
+	if errs.Is(err, errs.NotFound) {
+		return nil, nil
+	}
+	return filesOf(server.Path, source), err
+}
+
+// nextSource returns the source that a step puts into service, or nil if the step is a removal.
+func nextSource(s *sources.Step) []byte {
+	if s.Action == sources.Remove {
+		return nil
+	}
+	return s.Text
+}
+
+// source returns the text of a version, or nil for version 0.
+func (m *Manager) source(ctx context.Context, object id.Object, number uint64) ([]byte, error) {
+	if number == 0 {
+		return nil, nil
+	}
+	v, err := m.Sources.Stored(ctx, object, number)
+	return v.Text, err
+}
+
+// lastChange returns the version that gave a file its current text. That is not always the newest version, which might have changed
+// another file or only the modules.
+func (m *Manager) lastChange(ctx context.Context, s sources.Served, name, text string) (found storage.Version, err error) {
+	const maxSearched = 100
+	list, err := m.Sources.Versions(ctx, storage.VersionsQuery{Object: s.Object, Before: s.Version + 1, Limit: maxSearched})
+	if err != nil {
+		return found, err
+	}
+	for _, v := range list {
+		if v.Hash != s.Hash && v.Hash != found.Hash {
+			source, err := m.source(ctx, s.Object, v.Number)
+			if err != nil || filesOf(s.Path, source)[name] != text {
+				return found, err
+			}
+		}
+		found = v
+	}
+	return found, nil
+}

@@ -1,0 +1,383 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Size limits, in bytes, for the texts in a Request.
+const (
+	MaxMessage = 1024
+	MaxCommit  = 128
+)
+
+// Request describes a release. Paths are relative to the scripts folder.
+type Request struct {
+	Files  map[string]string // scripts, modules and embedded files by path; empty for an undo
+	Pulled map[string]string // hashes of the server's files that the client has seen, by path; empty for a removed file
+
+	Undo  bool // restore the sources from before the newest deployment that has not been undone
+	Prune bool // take sources out of service that were deployed earlier but are not in Files
+	Force bool // overwrite conflicts, and let an undo go back past a migration
+
+	Author  string
+	Message string
+	Commit  string
+	PlanID  string // if not empty, the ID that the plan must have
+}
+
+// Plan is what a Request would change, along with the results of the checks.
+type Plan struct {
+	ID        string // identifies the changes and the state of the station that they are based on
+	Undoes    uint64 // the deployment that an undo reverses
+	Items     []Item // sorted by path
+	Conflicts []Conflict
+	Problems  []Problem
+	Prunable  []string // without Request.Prune, the paths that it would take out of service
+
+	Passed, Failed, Skipped int // numbers of tests
+
+	request     Request
+	set         sources.ChangeSet
+	steps       sources.Plan // in the same order as Items
+	state       state        // the state before the deployment
+	fingerprint string       // the station's sources before the deployment
+}
+
+// Item is a planned Change.
+type Item struct {
+	Change
+	Files          []string    // for an update, the paths of the script and embedded files that differ
+	Uses           []string    // paths of the changed modules that the object uses
+	Hosts          []string    // host names that the new version declares
+	Migrations     []Migration // pending migrations, in order
+	PastMigrations []string    // migrations that an undo goes back past
+}
+
+// Plan returns what Deploy would do, without changing anything or blocking saves. Conflicts and failed checks are part of the
+// plan. Plan returns errs.Invalid or errs.TooLarge for a malformed request, errs.Conflict if there is nothing to undo, and
+// errs.Unavailable while an earlier deployment is unfinished or the cluster has no leader.
+func (m *Manager) Plan(ctx context.Context, r Request) (*Plan, error) { return m.plan(ctx, r, false) }
+
+// plan implements Plan. If passed is set, the plan r.PlanID has just passed its tests and dry runs, so they are not repeated.
+func (m *Manager) plan(ctx context.Context, r Request, passed bool) (*Plan, error) {
+	if err := r.validate(); err != nil {
+		return nil, err
+	}
+	if err := acquire(ctx, m.checking); err != nil {
+		return nil, err
+	}
+	defer func() { <-m.checking }()
+	p := &Plan{request: r}
+	if err := m.compare(ctx, p); err != nil {
+		return nil, err
+	}
+	if r.PlanID != "" && r.PlanID != p.ID {
+		return nil, errPlanChanged
+	}
+	if passed || !p.Ready() {
+		return p, nil
+	}
+	if err := m.check(ctx, p); err != nil {
+		return nil, err
+	}
+	if p.Ready() {
+		m.setPassed(p.ID)
+	}
+	return p, nil
+}
+
+func (r *Request) validate() error {
+	switch {
+	case len(r.Message) > MaxMessage || !utf8.ValidString(r.Message):
+		return badBundle("The deployment's message must be valid UTF-8 and at most %d bytes long.", MaxMessage)
+	case len(r.Commit) > MaxCommit || !utf8.ValidString(r.Commit):
+		return badBundle("The deployment's commit must be valid UTF-8 and at most %d bytes long.", MaxCommit)
+	case r.Undo && (len(r.Files) > 0 || r.Prune):
+		return badBundle("An undo restores the station's earlier sources, so it cannot have files or prune.")
+	}
+	return nil
+}
+
+// current returns the newest records. In a cluster, it first waits until this station runs the sources that are in the registry
+// for the last deployment, for all modules, and for the given files.
+func (m *Manager) current(ctx context.Context, files []sources.File) (*history, error) {
+	if m.Registry == nil {
+		if err := m.checkFinished(); err != nil {
+			return nil, err
+		}
+		return m.history()
+	}
+	if err := m.Registry.Sync(ctx); err != nil {
+		return nil, err
+	}
+	h, err := m.history()
+	if err != nil {
+		return nil, err
+	}
+	objects := slices.Collect(maps.Keys(h.State.Deployed))
+	if len(h.Deployments) > 0 {
+		objects = append(objects, h.Deployments[0].objects()...)
+	}
+	for _, f := range files {
+		objects = append(objects, objectOf(f.Path))
+	}
+	for _, s := range m.Registry.Sources() {
+		if scriptdir.IsModule(s.Path) {
+			objects = append(objects, s.Object)
+		}
+	}
+	if behind := m.catchUp(ctx, objects); behind != "" {
+		return nil, errs.New(errs.Unavailable, "", "This station has not applied the newest version of %q yet. Try again.", behind)
+	}
+	return h, nil
+}
+
+func objectOf(path string) id.Object {
+	object, _, _ := scriptdir.Name(path) // the path has been validated
+	return object
+}
+
+// compare fills in the parts of a plan that follow from the sources alone: the changes, the conflicts and the load errors.
+func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
+	if !p.request.Undo {
+		if p.set.Files, err = parseBundle(p.request.Files); err != nil {
+			return err
+		}
+	}
+	server, h, err := m.snapshot(ctx, p)
+	if err != nil {
+		return err
+	}
+	if p.request.Undo {
+		err = m.reverse(ctx, p, h)
+	} else {
+		p.findPrunable(server)
+	}
+	if err != nil {
+		return err
+	}
+	if p.steps, err = m.Sources.Check(ctx, p.set); err != nil {
+		return err
+	}
+	if m.Sources.Fingerprint() != p.fingerprint {
+		return errPlanChanged
+	}
+	slices.SortFunc(p.steps, func(a, b sources.Step) int { return cmp.Compare(a.Path, b.Path) })
+	mentioned := p.mentioned()
+	for i := range p.steps {
+		s := &p.steps[i]
+		p.Items = append(p.Items, newItem(s))
+		if s.Err != nil {
+			p.addProblem(LoadCheck, s, "", errs.From(s.Err).Text(), errs.From(s.Err).Line)
+		}
+		if mentioned[s.Object] && s.Action != sources.Keep {
+			conflicts, err := m.findConflicts(ctx, p, s, server[s.Object])
+			if err != nil {
+				return err
+			}
+			p.Conflicts = append(p.Conflicts, conflicts...)
+		}
+	}
+	p.ID = p.hash()
+	return nil
+}
+
+// snapshot returns the sources in service and the records, and notes them as the basis of a plan. It waits for a deployment that is
+// being applied.
+func (m *Manager) snapshot(ctx context.Context, p *Plan) (map[id.Object]sources.Served, *history, error) {
+	if err := acquire(ctx, m.applying); err != nil {
+		return nil, nil, err
+	}
+	defer func() { <-m.applying }()
+	h, err := m.current(ctx, p.set.Files)
+	if err != nil {
+		return nil, nil, err
+	}
+	p.state, p.fingerprint = h.State, m.Sources.Fingerprint()
+	server := map[id.Object]sources.Served{}
+	for _, s := range m.Sources.All() {
+		server[s.Object] = s
+	}
+	return server, h, nil
+}
+
+// mentioned returns the objects and modules that the release saves or removes, as opposed to those that it only relinks.
+func (p *Plan) mentioned() map[id.Object]bool {
+	all := map[id.Object]bool{}
+	for _, f := range p.set.Files {
+		all[objectOf(f.Path)] = true
+	}
+	for _, path := range p.set.Remove {
+		all[objectOf(path)] = true
+	}
+	return all
+}
+
+// findPrunable finds the deployed sources that the release no longer has.
+func (p *Plan) findPrunable(server map[id.Object]sources.Served) {
+	inRelease := p.mentioned()
+	for _, object := range slices.Sorted(maps.Keys(p.state.Deployed)) {
+		s, inService := server[object]
+		switch {
+		case inRelease[object]:
+		case p.request.Prune:
+			p.set.Remove = append(p.set.Remove, p.state.Deployed[object].Path)
+		case inService:
+			p.Prunable = append(p.Prunable, s.Path)
+		}
+	}
+}
+
+// reverse sets the plan's sources to those from before the newest deployment that has not been undone.
+func (m *Manager) reverse(ctx context.Context, p *Plan, h *history) error {
+	i := slices.IndexFunc(h.Deployments, func(d Deployment) bool { return d.Undoes == 0 && d.UndoneBy == 0 })
+	if i < 0 {
+		return errs.New(errs.Conflict, "nothing_to_undo", "There is no deployment to undo.")
+	}
+	d := &h.Deployments[i]
+	p.Undoes = d.Number
+	for _, c := range d.Changes {
+		switch c.Action {
+		case Create:
+			p.set.Remove = append(p.set.Remove, c.Path)
+		case Update, Prune:
+			source, err := m.source(ctx, c.Object, c.Before)
+			if errs.Is(err, errs.NotFound) || err == nil && source == nil {
+				return errs.New(errs.Conflict, "nothing_to_undo",
+					"Deployment %d cannot be undone, because the earlier version of %s is no longer stored. "+
+						"Deploy the earlier release from your project instead.", d.Number, c.Path)
+			}
+			if err != nil {
+				return err
+			}
+			p.set.Files = append(p.set.Files, sources.File{Path: c.Path, Source: source})
+		case Relink, Unchanged: // restoring the modules relinks their users
+		}
+	}
+	return nil
+}
+
+var actions = map[sources.Action]Action{
+	sources.Create: Create,
+	sources.Update: Update,
+	sources.Relink: Relink,
+	sources.Remove: Prune,
+	sources.Keep:   Unchanged,
+}
+
+func newItem(s *sources.Step) Item {
+	item := Item{Change: Change{Object: s.Object, Path: s.Path, Action: actions[s.Action], Before: s.Before, After: s.Version}}
+	if s.Action == sources.Update {
+		item.Files = differing(filesOf(s.Path, s.BeforeText), filesOf(s.Path, s.Text))
+	}
+	if s.Action == sources.Update || s.Action == sources.Relink {
+		item.Uses = s.Modules
+	}
+	item.Hosts = s.Hosts()
+	return item
+}
+
+// hash returns the plan's ID. Any save on the station changes the ID, because it could affect the checks.
+func (p *Plan) hash() string {
+	parts := []any{p.fingerprint, p.state.Last, p.Undoes}
+	for i := range p.steps {
+		parts = append(parts, p.Items[i].Change, p.steps[i].Hash)
+	}
+	return storage.Hash(mustMarshal(parts))
+}
+
+// Changed reports whether Deploy would record a deployment. An undo is always recorded, so that the next undo goes further back.
+func (p *Plan) Changed() bool {
+	return p.Undoes > 0 || slices.ContainsFunc(p.Items, func(item Item) bool { return item.Action != Unchanged })
+}
+
+// Ready reports whether the plan can be applied.
+func (p *Plan) Ready() bool { return p.obstacle() == nil }
+
+// obstacle returns the first reason why the plan cannot be applied, or nil.
+func (p *Plan) obstacle() error {
+	if len(p.Problems) > 0 {
+		return errs.New(errs.Conflict, "checks_failed", "Nothing was deployed, because a check failed. %s", &p.Problems[0])
+	}
+	if p.request.Force {
+		return nil
+	}
+	if len(p.Conflicts) > 0 {
+		c := &p.Conflicts[0]
+		what := "removed from the server"
+		if !c.Removed {
+			what = "changed on the server by " + cmp.Or(c.Author, "an unknown author")
+		}
+		return errs.New(errs.Conflict, "deployment_conflict",
+			"Nothing was deployed, because %s was %s. Pull the change, or force the deployment to overwrite it.", c.Path, what)
+	}
+	for _, item := range p.Items {
+		if len(item.PastMigrations) > 0 {
+			return errs.New(errs.Conflict, "past_migration",
+				"Nothing was undone, because the earlier version of %s would run on data that the migration %s has converted. "+
+					"Force the undo if that version can handle the data.", item.Path, strings.Join(item.PastMigrations, ", "))
+		}
+	}
+	return nil
+}
+
+// deployment returns the record for the plan, or nil if nothing changes.
+func (p *Plan) deployment() *Deployment {
+	if !p.Changed() {
+		return nil
+	}
+	d := &Deployment{
+		Number:  p.state.Last + 1,
+		Time:    time.Now().UTC().Truncate(time.Microsecond),
+		Author:  p.request.Author,
+		Message: p.request.Message,
+		Commit:  p.request.Commit,
+		Undoes:  p.Undoes,
+	}
+	for _, item := range p.Items {
+		if item.Action != Unchanged {
+			d.Changes = append(d.Changes, item.Change)
+		}
+	}
+	return d
+}
+
+// record returns the table update that notes the release's sources as deployed, and adds d unless it is nil. The update fails if
+// another deployment was recorded after the plan was made.
+func (p *Plan) record(d *Deployment) func(records) (records, error) {
+	return func(old records) (records, error) {
+		h, err := decodeHistory(old)
+		if err != nil {
+			return nil, err
+		}
+		if h.State.Last != p.state.Last {
+			return nil, errPlanChanged
+		}
+		mentioned := p.mentioned()
+		for object := range mentioned {
+			delete(h.State.Deployed, object)
+		}
+		for _, s := range p.steps {
+			if mentioned[s.Object] && s.Action != sources.Remove {
+				h.State.Deployed[s.Object] = deployed{Path: s.Path, Version: s.Version, Hash: s.Hash}
+			}
+		}
+		if d != nil {
+			h.State.Last = d.Number
+			h.Deployments = slices.Insert(h.Deployments, 0, *d)
+		}
+		return h.encode(old), nil
+	}
+}

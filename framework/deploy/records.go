@@ -1,0 +1,229 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// The keys of the records. A key that ends in a slash is a prefix.
+const (
+	stateKey      = "state"       // state
+	deploymentKey = "deployment/" // followed by the number modulo MaxKept, because the registry never forgets a key; Deployment
+	journalKey    = "journal/"    // followed by an object ID; registry.Source. Only on a standalone station.
+)
+
+// Limits on the deployment records. The newest record is always kept.
+const (
+	MaxKept     = 100
+	maxKeptSize = 2 << 20 // bytes
+)
+
+// records holds encoded records by key. In a change, a nil value deletes the record.
+type records = map[string]json.RawMessage
+
+// table stores records. *reserved.Table and registry.Deployments implement it.
+type table interface {
+	Records() records
+	Update(ctx context.Context, change func(records) (records, error)) error
+}
+
+// Deployment is the record of a deployment.
+type Deployment struct {
+	Number  uint64    `json:"number"`
+	Time    time.Time `json:"time"`
+	Author  string    `json:"author"`
+	Message string    `json:"message,omitzero"`
+	Commit  string    `json:"commit,omitzero"`
+	Undoes  uint64    `json:"undoes,omitzero"` // the deployment that this one reversed
+	Changes []Change  `json:"changes"`         // sorted by path; without unchanged sources
+
+	UndoneBy   uint64 `json:"-"` // the deployment that reversed this one
+	Unfinished bool   `json:"-"` // this station does not run all of the new versions yet
+}
+
+// Action is what a deployment does with a source.
+type Action string
+
+// The actions. They are stored, and appear in the API.
+const (
+	Create    Action = "create"
+	Update    Action = "update"
+	Relink    Action = "relink" // only the object's modules change
+	Prune     Action = "prune"
+	Unchanged Action = "unchanged"
+)
+
+// Change is the effect of a deployment on one object or module.
+type Change struct {
+	Object id.Object `json:"object"`
+	Path   string    `json:"path"`
+	Action Action    `json:"action"`
+	Before uint64    `json:"before,omitzero"` // 0 if the source was not in service
+	After  uint64    `json:"after,omitzero"`  // 0 if the source was pruned
+}
+
+// IsModule reports whether the change concerns a module or an embedded file in lib/.
+func (c *Change) IsModule() bool { return scriptdir.IsModule(c.Path) }
+
+// state is the result of all deployments so far. Every deployment replaces it, which orders deployments across a cluster.
+type state struct {
+	Last     uint64                 `json:"last"`     // the number of the newest deployment
+	Deployed map[id.Object]deployed `json:"deployed"` // the sources that were deployed and not pruned
+}
+
+// deployed identifies a source as it was last deployed. Conflicts are changes from that version.
+type deployed struct {
+	Path    string `json:"path"`
+	Version uint64 `json:"version"`
+	Hash    string `json:"hash"`
+}
+
+// history holds the decoded records, except for the journal.
+type history struct {
+	State       state        `json:"state"`
+	Deployments []Deployment `json:"deployments"` // newest first
+}
+
+func decodeHistory(all records) (*history, error) {
+	h := &history{State: state{Deployed: map[id.Object]deployed{}}}
+	for key, value := range all {
+		var err error
+		switch {
+		case key == stateKey:
+			err = json.Unmarshal(value, &h.State)
+		case strings.HasPrefix(key, deploymentKey):
+			var d Deployment
+			err = json.Unmarshal(value, &d)
+			h.Deployments = append(h.Deployments, d)
+		}
+		if err != nil {
+			return nil, damaged(key, err)
+		}
+	}
+	h.sort()
+	return h, nil
+}
+
+func damaged(key string, err error) error {
+	return errs.Wrap(errs.Corrupt, "deploy", err, "The deployment record %q is damaged. Restore the station from a backup.", key)
+}
+
+// sort orders the deployments, and sets their UndoneBy fields.
+func (h *history) sort() {
+	slices.SortFunc(h.Deployments, func(a, b Deployment) int { return cmp.Compare(b.Number, a.Number) })
+	for _, d := range h.Deployments {
+		if undone := h.find(d.Undoes); undone != nil {
+			undone.UndoneBy = d.Number
+		}
+	}
+}
+
+// find returns the deployment with the given number, or nil.
+func (h *history) find(number uint64) *Deployment {
+	i := slices.IndexFunc(h.Deployments, func(d Deployment) bool { return d.Number == number })
+	if i < 0 {
+		return nil
+	}
+	return &h.Deployments[i]
+}
+
+// encode returns the change that replaces the history in old with h. It drops the deployments that exceed the limits. The change
+// always includes the state.
+func (h *history) encode(old records) records {
+	change := records{stateKey: mustMarshal(h.State)}
+	for key := range old {
+		if strings.HasPrefix(key, deploymentKey) {
+			change[key] = nil
+		}
+	}
+	size := 0
+	for i, d := range h.Deployments {
+		value := mustMarshal(d)
+		size += len(value)
+		if i > 0 && (size > maxKeptSize || h.Deployments[0].Number-d.Number >= MaxKept) {
+			break
+		}
+		change[deploymentKey+strconv.FormatUint(d.Number%MaxKept, 10)] = value
+	}
+	maps.DeleteFunc(change, func(key string, value json.RawMessage) bool { return key != stateKey && slices.Equal(value, old[key]) })
+	return change
+}
+
+func journalKeys(all records) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(key string) bool { return !strings.HasPrefix(key, journalKey) })
+}
+
+// decodeJournal returns the sources that an unfinished deployment puts into service.
+func decodeJournal(all records) (journal []registry.Source, err error) {
+	for _, key := range journalKeys(all) {
+		s := registry.Source{Object: id.Object(strings.TrimPrefix(key, journalKey))}
+		if err := json.Unmarshal(all[key], &s); err != nil {
+			return nil, damaged(key, err)
+		}
+		journal = append(journal, s)
+	}
+	return journal, nil
+}
+
+func mustMarshal(v any) json.RawMessage {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err) // all records can be marshaled
+	}
+	return b
+}
+
+// Export returns the deployment records, for a backup.
+func (m *Manager) Export(context.Context) ([]byte, error) {
+	h, err := m.history()
+	if err != nil {
+		return nil, err
+	}
+	return mustMarshal(h), nil
+}
+
+// Import restores the records that Export returned. renumber maps a version in the backup to its number on this station, or to 0 if
+// the version was not restored.
+//
+// The station keeps its own deployments. If it has any, it takes from the backup only those with higher numbers. Import is idempotent.
+func (m *Manager) Import(ctx context.Context, data []byte, renumber func(object id.Object, version uint64) uint64) error {
+	var from history
+	if err := json.Unmarshal(data, &from); err != nil {
+		return errs.Wrap(errs.Invalid, "deploy.Import", err, "The deployment records in the backup are damaged.")
+	}
+	for _, d := range from.Deployments {
+		for i := range d.Changes {
+			c := &d.Changes[i]
+			c.Before, c.After = renumber(c.Object, c.Before), renumber(c.Object, c.After)
+		}
+	}
+	return m.table.Update(ctx, func(old records) (records, error) {
+		h, err := decodeHistory(old)
+		if err != nil {
+			return nil, err
+		}
+		for object, d := range from.State.Deployed {
+			d.Version = renumber(object, d.Version)
+			h.State.Deployed[object] = d
+		}
+		for _, d := range from.Deployments {
+			if d.Number > h.State.Last {
+				h.Deployments = append(h.Deployments, d)
+			}
+		}
+		h.State.Last = max(h.State.Last, from.State.Last)
+		h.sort()
+		return h.encode(old), nil
+	})
+}

@@ -1,0 +1,244 @@
+package sources
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Release is a Plan in a form that can be stored and applied later. Each source has its final version number and pins its
+// modules, so applying a Release decides nothing and loads no script. See package deploy.
+type Release struct {
+	Sources []registry.Source
+	gainers map[id.Object]bool // objects that gain a host name; they switch first, so that the name is served without a gap
+}
+
+// NewRelease returns the versions that a plan without errors stores, and the sources that it removes.
+func (o *Manager) NewRelease(ctx context.Context, plan Plan, author, message string) (r *Release, err error) {
+	r = &Release{gainers: map[id.Object]bool{}}
+	now := time.Now().UTC().Truncate(time.Microsecond)
+	for _, s := range plan {
+		if err := o.checkNotImporting(s.Object); err != nil {
+			return nil, err
+		}
+		v := storage.Version{Number: s.Version, Time: now, Author: author, Message: message, Hash: s.Hash, Uses: s.uses, Text: s.Text}
+		switch was, _ := o.Lookup(s.Object); {
+		case s.Action == Keep:
+			continue
+		case s.Action == Remove:
+			v, err = o.newestVersion(ctx, s.Object)
+			if err != nil {
+				return nil, err
+			}
+		case s.outside:
+			v.Author, v.Message = "station", changedUses(was.uses, s.uses)
+		}
+		r.Sources = append(r.Sources, registry.Source{
+			Object:  s.Object,
+			Path:    s.Path,
+			Removed: s.Action == Remove,
+			Version: registry.Version(v),
+		})
+		r.gainers[s.Object] = slices.ContainsFunc(s.hosts, func(name string) bool { return o.sites.find(name) != s.Object })
+	}
+	return r, nil
+}
+
+// newestVersion returns an object's newest stored version. The version has only a number if none of the object's scripts has loaded.
+func (o *Manager) newestVersion(ctx context.Context, object id.Object) (storage.Version, error) {
+	info, err := o.Kernel.Info(ctx, object)
+	if err != nil || info.Hash == "" {
+		return storage.Version{Number: info.Head}, err
+	}
+	return o.Stored(ctx, object, info.Head)
+}
+
+// All returns the objects and modules that have a version in service, in ID order.
+func (o *Manager) All() (all []Served) {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return slices.DeleteFunc(o.all.Values(), func(s Served) bool { return s.Version == 0 })
+}
+
+// Fingerprint returns a hash that changes whenever a version goes into or out of service. It is the same on all stations of a
+// cluster that have received the same changes.
+func (o *Manager) Fingerprint() string {
+	h := sha256.New()
+	for _, s := range o.All() {
+		_, _ = fmt.Fprintln(h, s.Object, s.Version, s.Hash) // writing to a hash cannot fail
+	}
+	return hex.EncodeToString(h.Sum(nil))
+}
+
+// frozenTime is how long a save waits for a release to finish.
+const frozenTime = 5 * time.Second
+
+// errFrozen means that a save must wait for a release. It is not transient, because startup must not wait for it.
+var errFrozen = &errs.Error{
+	Kind:       errs.Busy,
+	Code:       "deployment_unfinished",
+	Message:    `A deployment is in progress, so nothing was saved. Try again. If this persists, run "station health".`,
+	RetryAfter: time.Second,
+}
+
+// Freeze waits for the saves in progress, and then keeps this station from creating versions until Thaw is called. That reserves
+// the version numbers of r, and prevents old scripts from being linked with its modules. Freeze may be called before Open.
+func (o *Manager) Freeze(r *Release) {
+	defer o.lockAll()()
+	o.frozen.Store(r)
+}
+
+// Thaw ends a Freeze.
+func (o *Manager) Thaw() { o.frozen.Store(nil) }
+
+// CanRelease reports whether the version numbers of r are still available.
+func (o *Manager) CanRelease(ctx context.Context, r *Release) (bool, error) {
+	for _, s := range r.Sources {
+		info, err := o.newest(ctx, s.Object)
+		if err != nil || !s.Follows(info.Head, info.Hash) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// ApplyRelease puts a release into service on this station: first the modules, then the objects, then the removals. The station
+// must be frozen, and in a cluster the registry must have the release. ApplyRelease is idempotent, so after an error or a crash the
+// caller can call it again.
+func (o *Manager) ApplyRelease(ctx context.Context, r *Release) error {
+	defer o.lockAll()()
+	return o.applyRelease(ctx, r)
+}
+
+func (o *Manager) applyRelease(ctx context.Context, r *Release) error {
+	o.sites.moving.Store(true)
+	defer o.sites.moving.Store(false)
+	defer o.relinkLater() // retries refused scripts
+	var gainers, others, removals []registry.Source
+	for _, s := range r.Sources {
+		switch {
+		case s.Removed:
+			removals = append(removals, s)
+		case r.gainers[s.Object]:
+			gainers = append(gainers, s)
+		case !isModule(s.Object):
+			others = append(others, s)
+		default:
+			o.modules.edited = true
+			if err := o.releaseOne(ctx, s); err != nil {
+				return err
+			}
+		}
+	}
+	var failure atomic.Pointer[error] // a damaged object must not hold up the others
+	for _, some := range [][]registry.Source{gainers, others} {
+		err := forEachParallel(ctx, some, func(ctx context.Context, s registry.Source) error {
+			if err := o.releaseOne(ctx, s); err != nil {
+				failure.CompareAndSwap(nil, &err)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if err := failure.Load(); err != nil {
+		return *err
+	}
+	for _, s := range removals {
+		if err := o.releaseOne(ctx, s); err != nil {
+			return err
+		}
+	}
+	if o.watching {
+		_ = o.sites.settle(ctx) // only avoids a false alarm about a moving host name; see setHostNames
+	}
+	return nil
+}
+
+func (o *Manager) releaseOne(ctx context.Context, s registry.Source) error {
+	at := locationOf(s.Object, s.Path)
+	info, err := o.Kernel.Info(ctx, s.Object)
+	switch {
+	case err != nil:
+	case !s.Follows(info.Head, info.Hash): // the object has been deleted since, or the cluster has moved on
+	case s.Removed:
+		err = o.prune(ctx, at)
+	default:
+		err = o.applySource(ctx, at, s, nil, o.fileHolds(at, info, s.Version.Hash))
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.Path, err)
+	}
+	return nil
+}
+
+// fileHolds reports whether an object's file was last seen with the text of a new version, so that only the modules change.
+func (o *Manager) fileHolds(at location, info storage.ObjectInfo, hash string) bool {
+	return info.Working > 0 && info.Working == info.Head && info.Hash == hash && o.Folder.Has(at.path)
+}
+
+// prune is like takeOut, but does not fail if the file cannot be removed. Retrying would block all saves for as long as the scripts
+// folder is read-only.
+func (o *Manager) prune(ctx context.Context, at location) error {
+	err := o.takeOut(ctx, at)
+	if err == nil || errs.From(err).Code != "file_not_removable" {
+		return err
+	}
+	o.Log.Error("cannot remove a pruned script; remove the file, or it will be back in service after a restart",
+		"path", at.path, "error", errors.Unwrap(err))
+	o.remove(at)
+	return nil
+}
+
+// releasedPath returns the path that an unfinished release gives an object, or an empty string.
+func (o *Manager) releasedPath(object id.Object) string {
+	if r := o.frozen.Load(); r != nil {
+		if i := slices.IndexFunc(r.Sources, func(s registry.Source) bool { return s.Object == object }); i >= 0 {
+			return r.Sources[i].Path
+		}
+	}
+	return ""
+}
+
+// Behind reports whether this station has yet to apply the registry's newest change to an object or module.
+func (o *Manager) Behind(object id.Object) bool {
+	if o.Registry == nil {
+		return false
+	}
+	newest, known := o.Registry.Source(object)
+	served, err := o.Lookup(object)
+	if newest.Removed || newest.Deleted {
+		return err == nil && served.Version > 0 && served.Version <= newest.Version.Number
+	}
+	return known && served.Version < newest.Version.Number
+}
+
+// checkModulesStored returns errBehind if a version pins a module version that this station has not received yet.
+func (o *Manager) checkModulesStored(uses []storage.Use) error {
+	for _, u := range uses {
+		if served, _ := o.Lookup(u.Module); served.Version < u.Version && o.Behind(u.Module) {
+			return errBehind
+		}
+	}
+	return nil
+}
+
+// checkModulesCurrent returns errBehind if the cluster has changed one of the modules, and this station has not applied that change
+// yet. A version that is created then could combine the modules of two releases.
+func (o *Manager) checkModulesCurrent(uses []storage.Use) error {
+	if slices.ContainsFunc(uses, func(u storage.Use) bool { return o.Behind(u.Module) }) {
+		return errBehind
+	}
+	return nil
+}
