@@ -78,6 +78,7 @@ func TestRemoteFlag(t *testing.T) {
 		{name: "changed link in CI", link: other.URL, envURL: mine.URL, flag: "--remote"},
 	}
 	covered := map[string]bool{"login": true, "logout": true, "open": true} // by remote.txtar
+	linkedByDefault := map[string]bool{"deploy": true, "pull": true, "deployments": true}
 	for _, cmd := range visibleCommands(rootCommand()) {
 		args := sampleArgs(cmd)
 		if cmd.Flag("remote") == nil {
@@ -92,6 +93,9 @@ func TestRemoteFlag(t *testing.T) {
 			continue
 		}
 		for _, c := range cases {
+			if c.name == "no flag" && linkedByDefault[args[0]] {
+				c.want = "Bearer " + stored
+			}
 			t.Setenv("STATION_URL", c.envURL)
 			if err := remote.WriteLink(remote.Origin(c.link)); err != nil {
 				t.Fatal(err)

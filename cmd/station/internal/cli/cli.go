@@ -23,6 +23,9 @@ const (
 	Denied      = 6 // the token is missing, invalid or too narrow
 )
 
+// ErrDeclined means that the user answered no to a confirmation prompt.
+var ErrDeclined = errors.New("nothing was changed")
+
 // Error is an error with an exit code.
 type Error struct {
 	error

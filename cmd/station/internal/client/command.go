@@ -3,7 +3,6 @@ package client
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -215,8 +214,6 @@ func (c *call) confirm(question string) error {
 	return agree(c.Context(), c.InOrStdin(), c.ErrOrStderr(), question)
 }
 
-var errNothingChanged = errors.New("nothing was changed")
-
 // agree asks a yes-or-no question. An interrupt or EOF counts as no.
 func agree(ctx context.Context, in io.Reader, out io.Writer, question string) error {
 	fmt.Fprint(out, question, " [y/N] ")
@@ -232,10 +229,10 @@ func agree(ctx context.Context, in io.Reader, out io.Writer, question string) er
 	}
 	if ctx.Err() != nil || !strings.HasSuffix(line, "\n") {
 		fmt.Fprintln(out) // end the prompt's line
-		return errNothingChanged
+		return cli.ErrDeclined
 	}
 	if word := strings.TrimSpace(line); word == "y" || word == "yes" {
 		return nil
 	}
-	return errNothingChanged
+	return cli.ErrDeclined
 }

@@ -40,7 +40,7 @@ func TestAgree(t *testing.T) {
 			cancel()
 		}
 		err := agree(ctx, c.in, &out, "Sure?")
-		if (err == nil) != c.yes || err != nil && (!errors.Is(err, errNothingChanged) || cli.ExitCode(err) != cli.Failed) {
+		if (err == nil) != c.yes || err != nil && (!errors.Is(err, cli.ErrDeclined) || cli.ExitCode(err) != cli.Failed) {
 			t.Errorf("%s: got error %v, want confirmed = %v", name, err, c.yes)
 		}
 		want := "Sure? [y/N] "

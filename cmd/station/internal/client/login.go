@@ -81,7 +81,7 @@ func logIn(cmd *cobra.Command, args []string) error {
 		}
 		fmt.Fprintf(c.OutOrStdout(), "Linked this folder in %s, which is safe to commit.\n", remote.LinkFile)
 	}
-	fmt.Fprintln(c.OutOrStdout(), "Add --remote to a command to run it on this station.")
+	fmt.Fprintln(c.OutOrStdout(), `Run "station deploy" to deploy to this station, or add --remote to any other command.`)
 	return nil
 }
 

@@ -43,7 +43,8 @@ func IsSelected(cmd *cobra.Command) bool {
 	return cli.Is(cmd, "remote") || cli.Text(cmd, "url") != "" || os.Getenv(URLVariable) != ""
 }
 
-// findTarget returns the station that --remote, --url or $STATION_URL selects, in that order. Otherwise it calls own.
+// findTarget returns the station that --remote, --url or $STATION_URL selects, in that order. Otherwise it calls own, or
+// returns the linked station if own is nil.
 func findTarget(cmd *cobra.Command, own Locate) (target, error) {
 	switch {
 	case cli.Is(cmd, "remote"):
@@ -57,6 +58,12 @@ func findTarget(cmd *cobra.Command, own Locate) (target, error) {
 		return target{at: cli.Text(cmd, "url"), from: "--url"}.withEnvToken()
 	case os.Getenv(URLVariable) != "":
 		return target{at: os.Getenv(URLVariable), from: URLVariable}.withEnvToken()
+	case own == nil:
+		linked, err := linkedTarget()
+		if errors.Is(err, remote.ErrNotLinked) {
+			err = fmt.Errorf("%w\nor name the station with --url, or with %s and %s as in CI", err, URLVariable, tokenVariable)
+		}
+		return linked, err
 	}
 	at, from, err := own(cmd)
 	return target{at: at, from: from}, err

@@ -1,0 +1,154 @@
+package release
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
+)
+
+// DeploymentsPath is the API path of a station's deployments.
+const DeploymentsPath = "/api/deployments"
+
+// Options holds the flags of "station deploy".
+type Options struct {
+	DryRun  bool
+	Prune   bool
+	Force   bool
+	Undo    bool
+	Message string
+}
+
+// Deploy shows the plan for deploying the project, or for an undo. If the checks pass and the user agrees, it applies the plan and
+// waits for the migrations.
+func (s *Session) Deploy(ctx context.Context, o Options) error {
+	request, project, err := s.newRequest(ctx, o)
+	if err != nil {
+		return err
+	}
+	if o.Undo {
+		s.printf("Undo on %s", s.Address)
+	} else {
+		s.printf("Deploy to %s", s.Address)
+	}
+	p := &plan{Options: o}
+	if err := s.Station.Post(DeploymentsPath+"/plan", request, &p.DeployPlan); err != nil {
+		return err
+	}
+	if p.Ready {
+		p.static, err = s.planStatic(project, o.Prune)
+		if err != nil {
+			return err
+		}
+	}
+	s.printPlan(p)
+	switch {
+	case !p.Ready:
+		return p.refusal()
+	case !p.Changed && len(p.static) == 0:
+		s.printf("Nothing to deploy: the station is up to date.")
+	case o.DryRun:
+		s.printf("This was a dry run. Nothing was changed.")
+	case o.Undo:
+		err = s.Confirm(fmt.Sprintf("Undo deployment %d?", p.Undoes))
+	default:
+		err = s.Confirm("Deploy?")
+	}
+	if err != nil || o.DryRun {
+		return err
+	}
+	request.PlanID = p.PlanID
+	return s.apply(ctx, request, p)
+}
+
+// newRequest returns the request for a deployment, and the project's contents. An undo does not read the project.
+func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRequest, *contents, error) {
+	request := &apitypes.DeployRequest{Undo: o.Undo, Prune: o.Prune, Force: o.Force, Message: o.Message}
+	if o.Undo {
+		return request, &contents{}, nil
+	}
+	project, err := s.Project.read()
+	if err != nil {
+		return nil, nil, err
+	}
+	request.Files, request.Pulled = project.sources, project.pulled
+	var subject string
+	request.Commit, subject = s.Project.gitCommit(ctx)
+	if request.Message == "" {
+		request.Message = subject
+	}
+	return request, project, nil
+}
+
+// apply carries out a confirmed plan. It does so even if nothing changes: the station then notes that the project has caught up with
+// it, and the migrations of an earlier deployment may still be running.
+func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p *plan) error {
+	for _, c := range p.static {
+		if err := s.uploadStatic(c.object, c.early); err != nil {
+			return fmt.Errorf("%w\nno script was changed", err)
+		}
+	}
+	if err := s.switchScripts(request, p); err != nil {
+		return err
+	}
+	// The remaining files wait for the migrations, because an object accepts no other changes while it migrates.
+	migrationErr := s.awaitMigrations(ctx, p.Changes)
+	uploaded, deleted := 0, 0
+	for _, c := range p.static {
+		if err := s.finishStatic(&c); err != nil {
+			return errors.Join(migrationErr,
+				fmt.Errorf("%w\nthe scripts are live, but not all static files are; run \"station deploy\" again", err))
+		}
+		uploaded += len(c.uploads())
+		deleted += len(c.remove)
+	}
+	if len(p.static) > 0 {
+		s.printf("Static files: %d uploaded, %d deleted.", uploaded, deleted)
+	}
+	return migrationErr
+}
+
+// switchScripts makes the release's scripts live.
+func (s *Session) switchScripts(request *apitypes.DeployRequest, p *plan) error {
+	var done apitypes.Deployed
+	err := s.Station.Post(DeploymentsPath, request, &done)
+	if cli.ExitCode(err) == cli.Unreachable || errors.Is(err, context.Canceled) {
+		return fmt.Errorf("%w\nthe station applies either all of the release or none of it; run \"station deployments\" to see which", err)
+	}
+	if err != nil {
+		return err
+	}
+	switch d := done.Deployment; {
+	case d == nil:
+		return nil
+	case d.Undoes > 0:
+		s.printf("Deployment %d is live. It undoes deployment %d.", d.DeploymentID, d.Undoes)
+	default:
+		s.printf("Deployment %d is live.", d.DeploymentID)
+	}
+	var hosts []string
+	for _, c := range p.Changes {
+		if c.Action != apitypes.DeployUnchanged && len(c.Hosts) > 0 {
+			hosts = append(hosts, c.Hosts[0])
+		}
+	}
+	if len(hosts) > 0 {
+		s.printf("Updated sites: %s", summarize(hosts))
+	}
+	return nil
+}
+
+// maxNamed is the number of items that a summary names.
+const maxNamed = 5
+
+// summarize joins items with commas, and abbreviates a long list.
+func summarize(items []string) string {
+	if len(items) > maxNamed {
+		items = append(slices.Clone(items[:maxNamed]), fmt.Sprintf("and %d more", len(items)-maxNamed))
+	}
+	return strings.Join(items, ", ")
+}

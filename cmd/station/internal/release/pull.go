@@ -1,0 +1,254 @@
+package release
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// pulledFile is the file in a project that records the hashes of the files that Pull fetched. It has one line per file, so that git
+// can merge it.
+const pulledFile = ".station-pulled"
+
+const pulledHeader = "# Written by \"station pull\". Commit this file: \"station deploy\" may overwrite the versions that it lists.\n"
+
+// removedMark stands in for the hash of a file that was removed from the station.
+const removedMark = "removed"
+
+var pulledLine = regexp.MustCompile(`^([0-9a-f]{64}|` + removedMark + `)  (.+)$`)
+
+// readPulled returns the hashes in pulledFile by path. The hash of a removed file is empty.
+func (p Project) readPulled() (map[string]string, error) {
+	name := filepath.Join(p.Dir, pulledFile)
+	text, err := os.ReadFile(name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	hashes := map[string]string{}
+	for i, line := range strings.Split(string(text), "\n") {
+		line = strings.TrimSuffix(line, "\r")
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		m := pulledLine.FindStringSubmatch(line)
+		if m == nil {
+			return nil, fmt.Errorf(`%s:%d is not a hash and a path; delete the file and run "station pull" again`, name, i+1)
+		}
+		hashes[m[2]] = strings.TrimPrefix(m[1], removedMark)
+	}
+	return hashes, nil
+}
+
+func formatPulled(hashes map[string]string) []byte {
+	b := bytes.NewBufferString(pulledHeader)
+	for _, name := range slices.Sorted(maps.Keys(hashes)) {
+		hash := hashes[name]
+		if hash == "" {
+			hash = removedMark
+		}
+		fmt.Fprintf(b, "%s  %s\n", hash, name)
+	}
+	return b.Bytes()
+}
+
+// fetched is a file on the station, and what Pull does with it.
+type fetched struct {
+	apitypes.SourceFile // only Path is set if the file was removed from the station
+
+	action string // empty if the local file already matches
+}
+
+// Pull copies the station's sources into the project, and records their hashes. It asks about each file with local edits before it
+// writes anything. If the user keeps such a file, the station's version is not recorded, so it remains a conflict.
+func (s *Session) Pull(ctx context.Context) error {
+	before, err := s.Project.readPulled()
+	if err != nil {
+		return err
+	}
+	s.printf("Pull from %s", s.Address)
+	files, err := s.fetch()
+	if err != nil {
+		return err
+	}
+	project, err := os.OpenRoot(s.Project.Dir)
+	if err != nil {
+		return err
+	}
+	defer project.Close() //nolint:errcheck // all files are already closed
+	scripts, err := s.Project.openScripts(project)
+	if err != nil {
+		return err
+	}
+	defer scripts.Close() //nolint:errcheck // as above
+	for i := range files {
+		files[i].action, err = s.decide(scripts, &files[i], before[files[i].Path])
+		if ctx.Err() != nil { // an interrupt declines the whole pull, not only one file
+			return cli.ErrDeclined
+		}
+		if err != nil {
+			return err
+		}
+	}
+	after, err := s.store(scripts, files, before)
+	if err != nil {
+		return err
+	}
+	if maps.Equal(before, after) {
+		s.printf("%s is up to date.", pulledFile)
+		return nil
+	}
+	if err := replaceFile(project, pulledFile, formatPulled(after)); err != nil {
+		return err
+	}
+	s.printf("Recorded the station's versions in %s. Commit it together with the scripts.", pulledFile)
+	return nil
+}
+
+// fetch returns the station's files, including the removed ones. It refuses any path that cannot be a source file.
+func (s *Session) fetch() (files []fetched, err error) {
+	var tree apitypes.SourceTree
+	if err := s.Station.Get("/api/sources", &tree); err != nil {
+		return nil, err
+	}
+	paths := map[string]bool{}
+	for _, f := range tree.Files {
+		f.Hash = storage.Hash([]byte(f.Content))
+		files = append(files, fetched{SourceFile: f})
+		paths[f.Path] = true
+	}
+	for _, name := range tree.Removed {
+		files = append(files, fetched{SourceFile: apitypes.SourceFile{Path: name}})
+	}
+	for _, f := range files {
+		if !isSourcePath(f.Path, paths) {
+			return nil, fmt.Errorf("the station sent the path %q, which is not that of a source file; nothing was changed", f.Path)
+		}
+	}
+	slices.SortFunc(files, func(a, b fetched) int { return strings.Compare(a.Path, b.Path) })
+	return files, nil
+}
+
+// isSourcePath reports whether name is a script, a file in lib/, or a file in the folder of one of the given scripts.
+func isSourcePath(name string, scripts map[string]bool) bool {
+	if !fs.ValidPath(name) || strings.Contains("/"+name, "/.") || cli.Visible(name, "") != name {
+		return false
+	}
+	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+		if dir == "lib" || scripts[dir+".lua"] {
+			return true
+		}
+	}
+	return path.Ext(name) == ".lua"
+}
+
+// openScripts opens the scripts folder, and creates it if necessary. If the folder's path is inside the project, no symbolic link can
+// lead out of the project.
+func (p Project) openScripts(project *os.Root) (*os.Root, error) {
+	inside, err := filepath.Rel(p.Dir, p.Scripts)
+	if err != nil || !filepath.IsLocal(inside) { // the user named a folder elsewhere
+		return os.OpenRoot(p.Scripts)
+	}
+	if err := project.MkdirAll(inside, 0o755); err != nil {
+		return nil, fmt.Errorf("cannot write to %s: %w", p.Scripts, err)
+	}
+	return project.OpenRoot(inside)
+}
+
+// decide returns the action for a file, and asks the user if that action would discard local edits. The local file counts as edited
+// unless it is the version that was last pulled or deployed.
+func (s *Session) decide(scripts *os.Root, f *fetched, pulled string) (action string, err error) {
+	local := s.Project.local(f.Path)
+	text, err := scripts.ReadFile(f.Path)
+	switch missing := errors.Is(err, fs.ErrNotExist); {
+	case missing && f.Hash == "":
+		return "", nil
+	case missing:
+		return apitypes.DeployCreate, nil
+	case err != nil:
+		return "", fmt.Errorf("cannot read %s, so nothing was changed: %w", local, err)
+	}
+	hash := storage.Hash(text)
+	action, question := apitypes.DeployUpdate, local+" has changed both here and on the station. Overwrite your edits?"
+	switch f.Hash {
+	case hash:
+		return "", nil
+	case "":
+		action, question = actionDelete, local+" was removed from the station. Delete your copy?"
+	case f.DeployedHash, pulled:
+		question = local + " differs from the version that was last deployed or pulled. Overwrite your copy?"
+	}
+	if hash == pulled || hash == f.DeployedHash {
+		return action, nil
+	}
+	err = s.Confirm(question)
+	if errors.Is(err, cli.ErrDeclined) {
+		return actionKeep, nil
+	}
+	if cli.ExitCode(err) == cli.Misused {
+		err = fmt.Errorf("pulling would discard your version of %s\n%w", local, err)
+	}
+	return action, err
+}
+
+// store carries out and prints the actions, and returns the hashes to record.
+func (s *Session) store(scripts *os.Root, files []fetched, before map[string]string) (after map[string]string, err error) {
+	after = map[string]string{}
+	var rows []row
+	for _, f := range files {
+		after[f.Path] = f.Hash
+		switch f.action {
+		case "":
+			continue
+		case actionKeep:
+			hash, listed := before[f.Path]
+			after[f.Path] = hash
+			if !listed {
+				delete(after, f.Path)
+			}
+		case actionDelete:
+			err = scripts.Remove(f.Path)
+		default:
+			err = replaceFile(scripts, f.Path, []byte(f.Content))
+		}
+		if err != nil {
+			s.printRows(rows)
+			return nil, fmt.Errorf("cannot %s %s: %w", f.action, s.Project.local(f.Path), err)
+		}
+		rows = append(rows, row{action: f.action, path: s.Project.local(f.Path)})
+	}
+	s.printRows(rows)
+	if len(rows) == 0 {
+		s.printf("Your files already match the station's.")
+	}
+	return after, nil
+}
+
+// replaceFile writes a file atomically, so that a station that watches the folder never loads part of it.
+func replaceFile(root *os.Root, name string, text []byte) error {
+	if err := root.MkdirAll(path.Dir(name), 0o755); err != nil {
+		return err
+	}
+	temp := path.Join(path.Dir(name), ".station-"+rand.Text()+".tmp")
+	err := root.WriteFile(temp, text, 0o644)
+	if err == nil {
+		err = root.Rename(temp, name)
+	}
+	if err != nil {
+		_ = root.Remove(temp) // it may not exist
+	}
+	return err
+}

@@ -1,0 +1,52 @@
+package release
+
+import (
+	"fmt"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+)
+
+// Columns lists the headings for the cells that Cells returns.
+var Columns = []string{"deployment", "timestamp", "author", "commit", "changes", "status", "message"}
+
+// Cells returns a deployment's row in the list of deployments.
+func Cells(d *apitypes.Deployment) []string {
+	return []string{
+		fmt.Sprint(d.DeploymentID), d.Timestamp.String(), d.Author, shortCommit(d.Commit), fmt.Sprint(len(d.Changes)), status(d), d.Message,
+	}
+}
+
+// status describes what is special about a deployment, if anything.
+func status(d *apitypes.Deployment) string {
+	switch {
+	case d.Unfinished:
+		return "unfinished"
+	case d.UndoneBy > 0:
+		return fmt.Sprintf("undone by %d", d.UndoneBy)
+	case d.Undoes > 0:
+		return fmt.Sprintf("undoes %d", d.Undoes)
+	}
+	return ""
+}
+
+// PrintRecord prints a deployment's details, and the versions before and after it.
+func (s *Session) PrintRecord(d *apitypes.Deployment) {
+	s.printf("Deployment %d on %s", d.DeploymentID, s.Address)
+	fields := [][2]string{
+		{"Author:", d.Author}, {"Time:", formatTime(d.Timestamp)}, {"Commit:", d.Commit}, {"Status:", status(d)}, {"Message:", d.Message},
+	}
+	for _, field := range fields {
+		if field[1] != "" {
+			s.printf("  %-9s %s", field[0], field[1])
+		}
+	}
+	rows := make([]row, len(d.Changes))
+	for i, c := range d.Changes {
+		versions := fmt.Sprintf("version %d to %d", c.Before, c.After)
+		if c.Before == 0 || c.After == 0 {
+			versions = fmt.Sprintf("version %d", max(c.Before, c.After))
+		}
+		rows[i] = row{c.Action, c.Path, []string{versions}}
+	}
+	s.printRows(rows)
+}

@@ -1,0 +1,85 @@
+// Package release implements "station deploy", "station pull" and "station deployments".
+//
+// The station plans, checks and applies a release (see framework/deploy). This package reads the project, shows the plan, uploads
+// static files and follows migrations. It treats the station's responses as untrusted: it escapes what it prints, and validates
+// the paths that it writes.
+package release
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
+)
+
+// Station sends requests to a station's API, and decodes each JSON response into result. Its errors carry exit codes.
+type Station interface {
+	Get(path string, result any) error
+	Post(path string, body, result any) error
+	PostTar(path string, archive io.Reader, result any) error
+}
+
+// Session is one command's connection to a station and to the user.
+type Session struct {
+	Station Station
+	Address string // the station's address, for messages
+	Project Project
+
+	Out io.Writer
+	Err io.Writer // receives progress bars
+
+	// Confirm asks a question. It returns cli.ErrDeclined if the answer is no, and another error if it cannot ask.
+	Confirm func(question string) error
+}
+
+// printf prints a line, and escapes any control characters in it.
+func (s *Session) printf(format string, args ...any) {
+	fmt.Fprintln(s.Out, cli.Visible(fmt.Sprintf(format, args...), "\n"))
+}
+
+// row is a line of a plan: an action, the file that it applies to, and optional notes.
+type row struct {
+	action string
+	path   string
+	notes  []string
+}
+
+// Actions besides those of apitypes.DeployChange.
+const (
+	actionUpload = "upload"
+	actionDelete = "delete"
+	actionKeep   = "keep"
+)
+
+var actionColors = map[string]string{
+	apitypes.DeployCreate: cli.Green,
+	apitypes.DeployUpdate: cli.Yellow,
+	apitypes.DeployRelink: cli.Cyan,
+	apitypes.DeployPrune:  cli.Red,
+	actionUpload:          cli.Green,
+	actionDelete:          cli.Red,
+}
+
+// printRows prints rows as an indented table between empty lines.
+func (s *Session) printRows(rows []row) {
+	if len(rows) == 0 {
+		return
+	}
+	var table strings.Builder
+	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	for _, r := range rows {
+		fmt.Fprintf(w, "%s\t%s\n", cli.Visible(r.path, ""), cli.Visible(strings.Join(r.notes, "; "), ""))
+	}
+	_ = w.Flush() // a strings.Builder never fails
+	paint := cli.Painting(s.Out)
+	lines := strings.Split(table.String(), "\n")
+	fmt.Fprintln(s.Out)
+	for i, r := range rows {
+		action := fmt.Sprintf("%-6s", cli.Visible(r.action, ""))
+		fmt.Fprintf(s.Out, "  %s  %s\n", paint.In(actionColors[r.action], action), strings.TrimRight(lines[i], " "))
+	}
+	fmt.Fprintln(s.Out)
+}
