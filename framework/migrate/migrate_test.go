@@ -58,6 +58,7 @@ type station struct {
 	t       *testing.T
 	store   store
 	version uint64
+	woken   atomic.Int64       // number of times that the scheduler was woken
 	fetched chan chan struct{} // receives a channel for each http.fetch, which returns when that channel is closed
 }
 
@@ -78,7 +79,7 @@ func (s *station) start() {
 	s.Runner = New()
 	k := kernel.New(kernel.Options{
 		Station: "s1", Store: s.store, Clock: hlc.NewClock(time.Now, boot.High), Log: log, Limits: limits, Boot: boot.Number,
-		Migrator: s.Runner, Outgoing: s,
+		Migrator: s.Runner, Jobs: s, Outgoing: s,
 	})
 	s.Start(Options{Kernel: k, Store: s.store, IsHome: func(id.Object) bool { return true }, Log: log})
 }
@@ -94,6 +95,9 @@ func (s *station) Do(context.Context, *outgoing.Request) outgoing.Response {
 	<-release
 	return outgoing.Response{Status: 200}
 }
+
+func (s *station) Due(id.Object, uint64) {}
+func (s *station) Wake(id.Object)        { s.woken.Add(1) }
 
 func (s *station) check(err error) {
 	s.t.Helper()
@@ -192,6 +196,9 @@ func TestStartupLoadsLittle(t *testing.T) {
 	s.settle()
 	s.want("steps", `"a<b>c"`)
 	s.stop()
+	if s.woken.Swap(0) == 0 {
+		t.Error("the scheduler was not woken after the migrations")
+	}
 	s.start()
 	plain := s.serve(`function GET() end`)
 	s.settle()
@@ -200,8 +207,8 @@ func TestStartupLoadsLittle(t *testing.T) {
 	}
 	s.serve(steps)
 	s.settle()
-	if status, err := s.Kernel.Status("shop"); err != nil || status.Warm {
-		t.Errorf("the state of a migrated object was loaded (%v)", err)
+	if status, err := s.Kernel.Status("shop"); err != nil || status.Warm || s.woken.Load() > 0 {
+		t.Errorf("a migrated object was loaded, or the scheduler was told to load it (%v)", err)
 	}
 }
 

@@ -22,6 +22,8 @@ const (
 	// maxBackground limits the concurrent batches that no call is waiting for, so that a release for many objects leaves CPU
 	// time and memory for the others.
 	maxBackground = 4
+	// maxWaiting limits the calls that wait for an object's migrations. Further calls are rejected immediately.
+	maxWaiting = 1024
 	// A failed migration is retried with exponential backoff, because a busy machine can cause a timeout.
 	firstRetry = 10 * time.Second
 	lastRetry  = 10 * time.Minute
@@ -144,7 +146,7 @@ func (r *Runner) Await(ctx context.Context, object id.Object) error {
 	if w == nil {
 		w = r.poke(object)
 	}
-	if w.settled != nil && w.waiting < r.Kernel.Limits.Waiting {
+	if w.settled != nil && w.waiting < maxWaiting {
 		r.wait(ctx, w)
 	}
 	switch {
@@ -330,7 +332,9 @@ func (r *Runner) settle(w *worker, name string, err error) (pause time.Duration,
 		w.failure = nil
 		w.setRunning(false)
 		delete(r.workers, w.object)
-		r.Kernel.Jobs.Wake(w.object) // the scheduler may be backing off
+		if !w.since.IsZero() || isClosed(w.urgent) { // the scheduler may be backing off; waking it loads the object
+			r.Kernel.Jobs.Wake(w.object)
+		}
 		return 0, true
 	case !isFailure(err):
 		r.Log.Debug("migration postponed", "object", w.object, "migration", name, "error", err)
