@@ -81,10 +81,3 @@ func (d *Dispatcher) Sandbox(ctx context.Context, object id.Object, draft Progra
 	p.close()
 	return cmp.Or(p.failed, err)
 }
-
-// UpdateJobs is like Update for a function that changes only jobs, and therefore need not wait for a migration.
-func (d *Dispatcher) UpdateJobs(ctx context.Context, name id.Object, fn func(context.Context, Tx) error) error {
-	return d.Update(context.WithValue(ctx, jobsOnly{}, true), name, "", fn)
-}
-
-type jobsOnly struct{} // the context key that UpdateJobs sets

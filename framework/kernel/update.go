@@ -32,7 +32,12 @@ func (d *Dispatcher) Update(ctx context.Context, name id.Object, requestID strin
 func (d *Dispatcher) UpdateWithUploads(
 	ctx context.Context, name id.Object, requestID string, uploads []string, fn func(context.Context, Tx) error,
 ) error {
-	return d.update(ctx, name, requestID, uploads, d.Limits.Time, fn)
+	return d.update(ctx, name, updateOptions{requestID: requestID, uploads: uploads}, fn)
+}
+
+// UpdateJobs is like Update for a function that changes only jobs, and therefore need not wait for a migration.
+func (d *Dispatcher) UpdateJobs(ctx context.Context, name id.Object, fn func(context.Context, Tx) error) error {
+	return d.update(ctx, name, updateOptions{jobsOnly: true}, fn)
 }
 
 // largeUpdateTime is the time limit of UpdateLarge.
@@ -41,17 +46,25 @@ const largeUpdateTime = 2 * time.Minute
 // UpdateLarge is like Update, but is exempt from Limits.Staged and has a longer time limit. The caller must keep the commit, including
 // its history, within the 128 MiB that a storage plugin accepts. The object's calls wait until the commit is durable.
 func (d *Dispatcher) UpdateLarge(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) error {
-	return d.update(ctx, name, requestID, nil, max(largeUpdateTime, d.Limits.Time), func(ctx context.Context, t Tx) error {
+	return d.update(ctx, name, updateOptions{requestID: requestID, timeout: largeUpdateTime}, func(ctx context.Context, t Tx) error {
 		t.tx.large = true
 		return fn(ctx, t)
 	})
 }
 
-func (d *Dispatcher) update(
-	ctx context.Context, name id.Object, requestID string, uploads []string, timeout time.Duration, fn func(context.Context, Tx) error,
-) error {
-	t, err := d.between(ctx, name, true, timeout, func(ctx context.Context, o *object) (*pending, error) {
-		tx := &transaction{o: o, requestID: requestID}
+type updateOptions struct {
+	requestID string
+	uploads   []string
+	timeout   time.Duration // applies if it is longer than Limits.Time
+	jobsOnly  bool
+}
+
+func (d *Dispatcher) update(ctx context.Context, name id.Object, u updateOptions, fn func(context.Context, Tx) error) error {
+	t, err := d.between(ctx, name, true, max(u.timeout, d.Limits.Time), func(ctx context.Context, o *object) (*pending, error) {
+		if !u.jobsOnly && d.Migrator.Running(name) {
+			return o.latest, migration.ErrPending
+		}
+		tx := &transaction{o: o, requestID: u.requestID}
 		if err := fn(ctx, Tx{tx}); err != nil {
 			tx.undo()
 			return o.latest, ofRequest(err)
@@ -65,7 +78,7 @@ func (d *Dispatcher) update(
 		return tx.save()
 	})
 	if t == nil || !t.wrote || t.barrier.refused() {
-		d.DiscardUploads(name, uploads)
+		d.DiscardUploads(name, u.uploads)
 	}
 	return err
 }

@@ -360,7 +360,8 @@ func TestDryRun(t *testing.T) {
 			for _, m := range report.Migrations {
 				got = append(got, m.Name, string(m.State))
 			}
-			if strings.Join(got, " ") != c.want || !strings.Contains(report.Stopped, c.stopped) || (c.stopped == "") != (report.Stopped == "") {
+			stoppedAsExpected := strings.Contains(report.Stopped, c.stopped) && (c.stopped == "") == (report.Stopped == "")
+			if strings.Join(got, " ") != c.want || !stoppedAsExpected {
 				t.Errorf("got %v, stopped by %q; want %s, stopped by %q", got, report.Stopped, c.want, c.stopped)
 			}
 			if err := report.Err(); (err != nil) != (c.name == "failed") || err != nil && !strings.Contains(err.Error(), "a<b>") {

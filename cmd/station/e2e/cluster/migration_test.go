@@ -30,9 +30,16 @@ func TestMigrationInAPartition(t *testing.T) {
 		})
 		return a
 	}
+	awaitEqual := func() { // unlike AwaitEqual, this has no time limit, because a replica may have to copy the whole object
+		t.Helper()
+		stationtest.Until(t, "all replicas are equal", func() bool {
+			want := c.Digest(other, "rows")
+			return c.Digest(isolated, "rows") == want && c.Digest(c.Members[0], "rows") == want
+		})
+	}
 	checkRows := func() {
 		t.Helper()
-		c.AwaitEqual(t, "rows")
+		awaitEqual()
 		await(other, http.MethodGet, "/api/objects/rows/migrations", "", fmt.Sprintf(`"state":"done","batches":%d}`, rows/500+1))
 		for from := 0; from < rows; from += 1000 {
 			if a := await(other, http.MethodGet, fmt.Sprintf("/objects/rows?from=%d", from), "", ""); a.Count != 1000 {
@@ -54,7 +61,7 @@ func TestMigrationInAPartition(t *testing.T) {
 	c.Move(t, "rows", isolated)
 	await(other, http.MethodGet, "/api/objects/rows/migrations", "", stopped)
 	await(other, http.MethodGet, "/health/summary", "", `"kind":"migration"`)
-	c.AwaitEqual(t, "rows")
+	awaitEqual()
 
 	heal := c.Partition(isolated)
 	defer heal()
