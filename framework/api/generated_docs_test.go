@@ -68,6 +68,7 @@ type operationTopic struct {
 // operationTopics is searched in order, and the first match wins.
 var operationTopics = []operationTopic{
 	{"cluster", regexp.MustCompile(`/api/cluster/`)},
+	{"backup", regexp.MustCompile(`/api/backups?\b`)},
 	{"tokens", regexp.MustCompile(`/api/(tokens|me|login|logout)\b`)},
 	{"source", regexp.MustCompile(`/(source|versions|diff|rollback|test)\b`)},
 	{"data", regexp.MustCompile(`/(state|files)\b`)},

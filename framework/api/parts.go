@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/dbbasic/station/framework/audit"
+	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/framework/cluster/membership"
 	deploys "github.com/dbbasic/station/framework/deploy"
 	"github.com/dbbasic/station/framework/events"
@@ -31,6 +32,7 @@ type Parts struct {
 	Kernel  *kernel.Dispatcher
 	Sources *sources.Manager
 	Deploy  *deploys.Manager
+	Backups *backup.Manager
 	Jobs    *scheduler.Admin
 	Cluster membership.Cluster
 	Monitor *observe.Monitor

@@ -55,12 +55,46 @@ func (n *Node) Active() []id.Station {
 // Fetch reads a file from a peer's replica of an object. Reading ends with an error instead of io.EOF if the content does not match
 // the hash. Errors: errs.NotFound if the peer has no such file; any error that ForwardHTTP can return.
 func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error) {
+	status, body, err := n.get(ctx, to, "/api/objects/"+string(object)+"@"+string(to)+"/files/"+url.PathEscape(file))
+	if err != nil {
+		return nil, err
+	}
+	switch status {
+	case http.StatusOK:
+		return &verifiedBody{ReadCloser: body, hash: sha256.New(), want: hash}, nil
+	case http.StatusNotFound:
+		err = errs.New(errs.NotFound, "", "Station %q does not have the file %q in the object %q.", to, file, object)
+	default:
+		err = errs.New(errs.Unavailable, "",
+			"Station %q responded with status %d for the file %q in the object %q.", to, status, file, object)
+	}
+	_ = body.Close()
+	return nil, err
+}
+
+// Export requests an object's archive from the object's home. A read error means that the archive is incomplete. Errors:
+// errs.Unavailable if the home responds with an error; any error that ForwardHTTP can return.
+func (n *Node) Export(ctx context.Context, home id.Station, object id.Object) (io.ReadCloser, error) {
+	const maxError = 64 << 10
+	status, body, err := n.get(ctx, home, "/api/objects/"+string(object)+"/export")
+	if err != nil || status == http.StatusOK {
+		return body, err
+	}
+	defer body.Close() //nolint:errcheck // read-only
+	var response struct{ Message string }
+	if json.NewDecoder(io.LimitReader(body, maxError)).Decode(&response) != nil {
+		response.Message = http.StatusText(status)
+	}
+	return nil, errs.New(errs.Unavailable, "", "Station %q cannot export the object: %s", home, response.Message)
+}
+
+// get sends a GET request to a peer's API. Unless it returns an error, the caller must close the body.
+func (n *Node) get(ctx context.Context, to id.Station, path string) (status int, body io.ReadCloser, err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	at := "/api/objects/" + string(object) + "@" + string(to) + "/files/" + url.PathEscape(file)
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, path, nil)
 	if err != nil {
 		cancel()
-		return nil, err
+		return 0, nil, err
 	}
 	from, into := io.Pipe()
 	w := &download{header: http.Header{}, into: into, status: make(chan int, 1)}
@@ -70,20 +104,23 @@ func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file,
 		_ = into.CloseWithError(err) // never fails
 		close(w.status)
 	}()
-	f := &verifiedBody{from: from, cancel: cancel, hash: sha256.New(), want: hash}
-	switch status := <-w.status; status {
-	case http.StatusOK:
-		return f, nil
-	case http.StatusNotFound:
-		err = errs.New(errs.NotFound, "", "Station %q does not have the file %q in the object %q.", to, file, object)
-	case 0: // no response
+	status = <-w.status
+	if status == 0 { // no response
 		_, err = from.Read(nil)
-	default:
-		err = errs.New(errs.Unavailable, "",
-			"Station %q responded with status %d for the file %q in the object %q.", to, status, file, object)
+		return 0, nil, err
 	}
-	_ = f.Close()
-	return nil, err
+	return status, &responseBody{PipeReader: from, cancel: cancel}, nil
+}
+
+// responseBody cancels its request when it is closed.
+type responseBody struct {
+	*io.PipeReader
+	cancel context.CancelFunc
+}
+
+func (b *responseBody) Close() error {
+	b.cancel()
+	return b.PipeReader.Close()
 }
 
 // recoverAbort calls do and converts the panic that an aborted response raises into an error.
@@ -124,24 +161,18 @@ func (d *download) Write(b []byte) (int, error) {
 
 // verifiedBody reads a file and checks its hash at the end.
 type verifiedBody struct {
-	from   *io.PipeReader
-	cancel context.CancelFunc
-	hash   hash.Hash
-	want   string
+	io.ReadCloser
+	hash hash.Hash
+	want string
 }
 
 func (f *verifiedBody) Read(b []byte) (int, error) {
-	n, err := f.from.Read(b)
+	n, err := f.ReadCloser.Read(b)
 	_, _ = f.hash.Write(b[:n]) // never fails
 	if errors.Is(err, io.EOF) && hex.EncodeToString(f.hash.Sum(nil)) != f.want {
 		err = errs.New(errs.Unavailable, "hash_mismatch", "The file has changed on the other station.")
 	}
 	return n, err
-}
-
-func (f *verifiedBody) Close() error {
-	f.cancel()
-	return f.from.Close()
 }
 
 // responseBuffer is an http.ResponseWriter that buffers the response.

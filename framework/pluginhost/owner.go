@@ -28,7 +28,7 @@ func checkOwner(dir, name string) (marked bool, err error) {
 		return false, errs.New(errs.Invalid, "",
 			"The data folder %s belongs to the storage plugin %q, and %q cannot read the objects in that folder. "+
 				"Switch back to %[2]q, or use a separate data folder for %[3]q. "+
-				"To move the objects with \"station export\" and \"station import\", see \"station docs migrate-storage\". "+
+				"To move the objects with \"station backup\", see \"station docs migrate-storage\". "+
 				"If %[3]q is only a new name for the same plugin, write that name to %[4]s.",
 			dir, owner, name, filepath.Join(dir, ownerFile))
 	}

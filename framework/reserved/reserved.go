@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -113,7 +114,7 @@ func (t *Table) Update(ctx context.Context, change func(records map[string]json.
 	if err != nil || len(changed) == 0 {
 		return err
 	}
-	if err := t.commit(changed); err != nil {
+	if err := t.commit(changed, nil); err != nil {
 		t.tip = nil
 		return err
 	}
@@ -130,7 +131,37 @@ func (t *Table) Update(ctx context.Context, change func(records map[string]json.
 	return nil
 }
 
-func (t *Table) commit(changed map[string]json.RawMessage) error {
+// Object returns the ID of the object that holds the table, for reading and uploading its files.
+func (t *Table) Object() id.Object { return t.object }
+
+// SetFile turns an upload into one of the table's files, or deletes the file if u is nil. In the same commit, it deletes all
+// records, because the records of a table with files describe those files.
+func (t *Table) SetFile(ctx context.Context, name string, u *storage.Upload) error {
+	t.writing.Lock()
+	defer t.writing.Unlock()
+	if err := t.load(ctx); err != nil {
+		return err
+	}
+	f := storage.FileChange{File: storage.File{Name: name, Time: time.Now().UTC().Truncate(time.Microsecond), Deleted: u == nil}}
+	if u != nil {
+		f.Upload, f.Size, f.Hash = u.ID, u.Size, u.Hash
+	}
+	deleted := map[string]json.RawMessage{}
+	for key := range t.records {
+		deleted[key] = nil
+	}
+	if err := t.commit(deleted, []storage.FileChange{f}); err != nil {
+		t.tip = nil
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	clear(t.records)
+	t.revision.Add(1)
+	return nil
+}
+
+func (t *Table) commit(changed map[string]json.RawMessage, files []storage.FileChange) error {
 	now, _ := t.clock.Next()
 	stamp := hlc.Stamp{Time: now, Station: t.station}
 	c := storage.Commit{
@@ -143,6 +174,10 @@ func (t *Table) commit(changed map[string]json.RawMessage) error {
 	}
 	for _, key := range slices.Sorted(maps.Keys(changed)) {
 		c.State = append(c.State, storage.StateChange{Key: key, Value: changed[key], Deleted: changed[key] == nil, Stamp: stamp})
+	}
+	for _, f := range files {
+		f.Stamp = stamp
+		c.Files = append(c.Files, f)
 	}
 	done := make(chan error, 1)
 	t.store.Begin([]storage.Commit{c}, func(results []error) { done <- results[0] })

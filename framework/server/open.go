@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/api"
+	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/cluster/replication"
@@ -32,6 +33,7 @@ type Store interface {
 	kernel.Store
 	sources.Store
 	api.Store
+	backup.Store
 	observe.Store
 }
 
@@ -98,6 +100,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	s.createSources(scripts)
 	s.createDeploy()
 	s.createJobAdmin()
+	s.createBackups()
 	s.createViews()
 
 	if err := s.openAudit(ctx); err != nil {
@@ -118,6 +121,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		s.startReplication(ctx)
 	}
 	s.startMigrations()
+	s.Backups.Start(ctx)
 	if !s.outgoing.Off {
 		s.startJobs(ctx)
 	}
@@ -127,6 +131,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 // Close stops the station's parts, and waits a limited time for running calls to finish. Storage must still be available.
 func (s *Server) Close() {
 	s.stopDeploy()
+	s.Backups.Close()
 	s.stopWatching()
 	s.stopJobs()
 	s.Migrations.Close()

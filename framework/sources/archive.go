@@ -29,6 +29,8 @@ const (
 	MaxImports = 4
 )
 
+const tarBlock = 512 // tar block size in bytes
+
 // Exporter is the storage that objects are exported from.
 type Exporter interface {
 	Export(ctx context.Context, object id.Object) (io.ReadCloser, error)
@@ -167,11 +169,10 @@ type archivedModule struct {
 
 // readModules reads the modules at the start of an archive and returns a reader for the remaining data.
 func readModules(r io.Reader) (modules []archivedModule, rest io.Reader, err error) {
-	const block = 512 // tar block size in bytes
 	var taken bytes.Buffer
 	files := tar.NewReader(io.TeeReader(r, &taken))
 	for {
-		fill := -taken.Len() & (block - 1) // padding after the previous module, which Next reads with the header
+		fill := -taken.Len() & (tarBlock - 1) // padding after the previous module, which Next reads with the header
 		taken.Reset()
 		h, err := files.Next()
 		taken.Next(fill)

@@ -168,6 +168,10 @@ func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 		return o.storeDeletion(ctx, at)
 	case s.Deleted, info.Head > s.Version.Number: // this station has just published a newer version
 		return nil
+	case info.Hash != "" && lineage.IncarnationOf(info.Incarnation) < s.Incarnation: // this station missed the deletion
+		if err := o.removeStored(ctx, at); err != nil {
+			return err
+		}
 	}
 	return o.applySource(ctx, at, s, nil, o.fileHolds(at, info, s.Version.Hash))
 }
@@ -231,6 +235,11 @@ func (o *Manager) adoptAll(ctx context.Context) {
 
 // registerObject registers a local object with the cluster, which makes this station the object's home.
 func (o *Manager) registerObject(ctx context.Context, at location) error {
+	return o.registerSource(ctx, at, false)
+}
+
+// registerSource is like registerObject. If removed is set, the object stays out of service on all stations.
+func (o *Manager) registerSource(ctx context.Context, at location, removed bool) error {
 	if o.Registry == nil {
 		return nil
 	}
@@ -246,6 +255,7 @@ func (o *Manager) registerObject(ctx context.Context, at location) error {
 		Object:      at.object,
 		Path:        at.path,
 		Incarnation: lineage.IncarnationOf(info.Incarnation),
+		Removed:     removed,
 		Version:     registry.Version(v),
 	})
 }

@@ -38,6 +38,11 @@ func (o *Manager) deleteHere(ctx context.Context, object id.Object, ifMatch stri
 	if err := o.checkNotImporting(object); err != nil {
 		return err
 	}
+	return o.deleteLocked(ctx, object, ifMatch)
+}
+
+// deleteLocked deletes an object that is not a module. The caller holds the object's lock.
+func (o *Manager) deleteLocked(ctx context.Context, object id.Object, ifMatch string) error {
 	s, missing := o.Lookup(object)
 	info, err := o.Kernel.Info(ctx, object)
 	switch {

@@ -28,6 +28,12 @@ type Importer interface {
 //
 // The object is reserved rather than locked, so that a slow client does not block other objects and modules.
 func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r io.Reader) (Imported, error) {
+	return o.importObject(ctx, to, &validator{o: o, object: object}, r)
+}
+
+// importObject implements Import and Restore.
+func (o *Manager) importObject(ctx context.Context, to Importer, e *validator, r io.Reader) (Imported, error) {
+	object := e.object
 	if err := reserved.Check(object); err != nil {
 		return Imported{}, err
 	}
@@ -40,11 +46,19 @@ func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r i
 	if err != nil {
 		return Imported{}, err
 	}
-	after, err := o.reserve(ctx, object)
+	replace := e.restore != nil && e.restore.Replace
+	e.boot = boot.Number
+	e.after, err = o.reserve(ctx, object, replace)
 	if err != nil {
 		return Imported{}, err
 	}
-	e := &validator{o: o, object: object, boot: boot.Number, after: after}
+	if replace {
+		o.AwaitPeers(ctx, object, 0)
+	}
+	if e.restore != nil && e.after != (archive.After{}) {
+		// The object's log and history refer to its old version numbers, so no other version may get one of those numbers.
+		e.after.Head = max(e.after.Head, e.restore.Head)
+	}
 	done, err := o.importReserved(ctx, to, object, r, e)
 	if err != nil {
 		if !errs.Is(err, errs.Unknown) { // after errs.Unknown the object might exist and need its modules
@@ -54,7 +68,7 @@ func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r i
 		}
 		return Imported{}, err
 	}
-	done.Added, done.Different = pathsOf(e.added), e.different
+	done.Added, done.Different, done.Withheld = pathsOf(e.added), e.different, e.withheld
 	o.AwaitPeers(ctx, object, done.Version)
 	return done, nil
 }
@@ -88,15 +102,22 @@ func (o *Manager) checkNotImporting(object id.Object) error {
 	return nil
 }
 
-// reserve reserves the ID of an object that does not exist, so that nothing else can create the object. If the ID was used
-// before, the "after" result is the position from which the imported object continues.
-func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.After, err error) {
-	var known registry.Source
+// registered returns the registry's source for an object, or the zero value.
+func (o *Manager) registered(object id.Object) (s registry.Source) {
 	if o.Registry != nil {
-		if known, _ = o.Registry.Source(object); known.Deleted { // this station may not have applied the deletion yet
-			if err := o.followOne(ctx, known); err != nil {
-				return after, err
-			}
+		s, _ = o.Registry.Source(object)
+	}
+	return s
+}
+
+// reserve reserves the ID of an object that does not exist, so that nothing else can create the object. If replace is set, it
+// deletes an existing object first. If the ID was used before, the "after" result is the position from which the imported
+// object continues.
+func (o *Manager) reserve(ctx context.Context, object id.Object, replace bool) (after archive.After, err error) {
+	known := o.registered(object)
+	if known.Deleted { // this station may not have applied the deletion yet
+		if err := o.followOne(ctx, known); err != nil {
+			return after, err
 		}
 	}
 	defer o.lock(location{object: object})()
@@ -106,6 +127,12 @@ func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.
 	at, err := o.locateObject(ctx, object)
 	if err != nil {
 		return after, err
+	}
+	if replace {
+		if err := o.deleteLocked(ctx, object, ""); err != nil && !errs.Is(err, errs.NotFound) {
+			return after, err
+		}
+		known = o.registered(object)
 	}
 	info, err := o.Kernel.Info(ctx, object)
 	if err != nil {
@@ -152,7 +179,9 @@ func streamArchive(ctx context.Context, to Importer, object id.Object, r io.Read
 	pr, pw := io.Pipe()
 	stored := make(chan error, 1)
 	go func() {
-		_, err := to.Import(storing, object, io.MultiReader(&before, pr))
+		edited := editVersions(pr, e.editVersion)
+		_, err := to.Import(storing, object, io.MultiReader(&before, edited))
+		_ = edited.CloseWithError(err)
 		_ = pr.CloseWithError(err) // unblocks the writer
 		stored <- err
 	}()
@@ -211,23 +240,12 @@ func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, ope
 	}
 	if err == nil {
 		err = Retry(ctx, func() (err error) {
-			at.path, err = o.oldPath(ctx, object)
-			if err != nil {
+			if e.restore != nil {
+				at.path = e.restore.Path
+			} else if at.path, err = o.oldPath(ctx, object); err != nil {
 				return err
 			}
-			if err := o.registerObject(ctx, at); err != nil {
-				return err
-			}
-			if err := o.syncFile(ctx, at); err != nil {
-				return err
-			}
-			if s, missing := o.Find(object); missing == nil { // a missing object is reported below
-				if err := o.relinkOne(ctx, s); err != nil { // switch to this station's module versions
-					return err
-				}
-				done.Jobs, done.Schedules, err = scheduler.Queue{Kernel: o.Kernel}.PausedJobs(ctx, object)
-			}
-			return err
+			return o.serveImported(ctx, at, info, e.restore, &done)
 		})
 	}
 	if err != nil {
@@ -235,8 +253,11 @@ func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, ope
 		return done, errs.Wrap(errs.Unknown, "sources.Import", errors.Join(err, open),
 			"It is unknown whether the object %q was imported. Check again when storage is available.", object)
 	}
+	if e.restore != nil {
+		done.Renumbered = info.Head - e.restore.Head
+	}
 	s, err := o.Find(object)
-	if err != nil {
+	if err != nil && e.restore == nil {
 		return done, errs.Wrap(errs.Unknown, "sources.Import", err,
 			"The object %q was imported, but it is out of service because a module that it needs changed during the import. "+
 				"Save its script again.", object)
@@ -244,4 +265,34 @@ func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, ope
 	o.Log.Info("object was imported", "object", object, "from", e.header.Object, "path", at.path, "version", s.Version)
 	done.Published = Published{Version: s.Version, Hash: s.Hash, Created: s.Version != info.Head}
 	return done, nil
+}
+
+// serveImported puts a stored object into service and counts its paused jobs. restore is nil for an import.
+func (o *Manager) serveImported(ctx context.Context, at location, info storage.ObjectInfo, restore *Restoration, done *Imported) error {
+	if restore != nil && restore.Removed { // a missing file that held the newest version keeps the object out of service
+		if err := o.Kernel.SetWorking(ctx, at.object, info.Head); err != nil {
+			return err
+		}
+		return o.registerSource(ctx, at, true)
+	}
+	if err := o.registerObject(ctx, at); err != nil {
+		return err
+	}
+	if err := o.syncFile(ctx, at); err != nil {
+		return err
+	}
+	s, err := o.Find(at.object)
+	if err != nil {
+		return nil //nolint:nilerr // adopt reports a missing object
+	}
+	if restore == nil {
+		if err := o.relinkOne(ctx, s); err != nil { // switch to this station's module versions
+			return err
+		}
+	}
+	done.Jobs, done.Schedules, err = scheduler.Queue{Kernel: o.Kernel}.PausedJobs(ctx, at.object)
+	if restore != nil && errs.Is(err, errs.Source) { // the script does not load, so it cannot run jobs either
+		return nil
+	}
+	return err
 }

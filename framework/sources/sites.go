@@ -1,6 +1,7 @@
 package sources
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -39,6 +40,7 @@ type sites struct {
 type site struct {
 	script *Script   // the script in service
 	names  []string  // host names of the last script that was resolved
+	hidden bool      // that script declares host names, but the object does not serve them; see noHostsTag
 	born   time.Time // time of the object's first version; the same on all stations of a cluster
 }
 
@@ -208,7 +210,7 @@ func (o *Manager) resolveSites(ctx context.Context) {
 
 // resolveSite assigns an object the host names that its script declares. It returns false if resolution must be retried.
 func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Script) bool {
-	names, born, err := o.namesOf(ctx, object, script)
+	names, born, hidden, err := o.namesOf(ctx, object, script)
 	s := &o.sites
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -228,25 +230,65 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 			"host", o.Domain, "object", object, "what_to_do", "remove the name from the script, or change the setting domain")
 		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == o.Domain })
 	}
-	s.all[object].born = born
+	s.all[object].born, s.all[object].hidden = born, hidden
 	o.setHostNames(object, names)
 	s.markResolved(object)
 	return true
 }
 
-// namesOf returns the host names that a script declares, and the time when the object's first version was created.
-func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, err error) {
+// namesOf returns the host names that an object serves with a script, and the time when the object's first version was created.
+// hidden reports whether the script declares names that the object does not serve.
+func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, hidden bool, err error) {
 	d, err := o.Declared(ctx, script)
 	switch {
 	case err != nil:
-		return nil, born, err
+		return nil, born, false, err
 	case d.Late:
-		return nil, born, errors.New("loading timed out")
+		return nil, born, false, errors.New("loading timed out")
 	case len(d.Hosts) == 0:
-		return nil, born, nil
+		return nil, born, false, nil
 	}
-	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool { born = v.Time; return false })
-	return d.Hosts, born, err
+	hash, unchanged := storage.Hash(script.text), true
+	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
+		unchanged = unchanged && v.Hash == hash
+		hidden = hidden || unchanged && strings.Contains(v.Message, noHostsTag)
+		born = v.Time
+		return false
+	})
+	if hidden {
+		return nil, born, true, err
+	}
+	return d.Hosts, born, false, err
+}
+
+// noHostsTag in a version's message turns off the script's host names until the script's text changes. The tag is part of the stored
+// format. It is in the version because a version is stored atomically with an import, and is all that a station is sure to have
+// when it puts a script into service.
+const noHostsTag = "[no-hosts]"
+
+// MayHaveHosts reports whether an object is in service with a script that might declare host names.
+func (o *Manager) MayHaveHosts(object id.Object) bool {
+	o.sites.mu.RLock()
+	defer o.sites.mu.RUnlock()
+	return o.sites.all[object] != nil
+}
+
+// hidesNames reports whether an object would not serve the host names of p, because p has the text that was imported without them.
+func (s *sites) hidesNames(object id.Object, p *Script) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	one := s.all[object]
+	return one != nil && one.hidden && bytes.Equal(one.script.text, p.text)
+}
+
+// hosts loads the script and returns the host names that it declares.
+func (s *Script) hosts() ([]string, error) {
+	vm, err := s.Load(nil)
+	if err != nil {
+		return nil, err
+	}
+	defer vm.Close()
+	return vm.Hosts()
 }
 
 // setHostNames replaces the host names of an object. If several objects declare a name, visitors reach the oldest object. The
@@ -309,6 +351,9 @@ func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names 
 	if err := s.settle(ctx); err != nil {
 		return nil, err
 	}
+	if s.hidesNames(at.object, p) {
+		names = nil
+	}
 	o.freeNames(at, names)
 	for _, name := range names {
 		if other := s.find(name); other != "" && other != at.object {
@@ -366,12 +411,7 @@ func (s *sites) accept(path string) {
 
 // checkNames returns an error if an imported script declares a host name that another object already uses.
 func (o *Manager) checkNames(p *Script) error {
-	vm, err := p.Load(nil)
-	if err != nil {
-		return err
-	}
-	defer vm.Close()
-	names, err := vm.Hosts()
+	names, err := p.hosts()
 	for _, name := range names {
 		if other := o.sites.find(name); other != "" {
 			return p.program.HostError(

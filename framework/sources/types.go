@@ -31,8 +31,10 @@ type Published struct {
 // Imported is the result of an import. Modules are identified by their paths relative to the scripts folder.
 type Imported struct {
 	Published
-	Added     []string // modules that the import added to the station
-	Different []string // modules whose text differs between the station and the archive
-	Jobs      int      // number of jobs paused until an operator resumes them
-	Schedules int      // number of schedules paused until an operator resumes them
+	Added      []string // modules that the import added to the station
+	Different  []string // modules whose text differs between the station and the archive
+	Withheld   []string // host names that the script declares but the object does not serve, because it is a copy
+	Renumbered uint64   // for a restore, the amount that was added to the version numbers
+	Jobs       int      // number of jobs paused until an operator resumes them
+	Schedules  int      // number of schedules paused until an operator resumes them
 }

@@ -2,6 +2,7 @@ package sources
 
 import (
 	"io"
+	"strings"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
@@ -38,6 +39,11 @@ type validator struct {
 	object id.Object
 	boot   uint64        // this station's current boot number
 	after  archive.After // where the imported object's history starts; zero if the ID was never used
+
+	restore      *Restoration // nil for an import
+	newest       modules      // for a restore, the station's modules
+	withoutHosts bool         // the object does not serve its host names
+	withheld     []string     // those host names
 
 	modules   []archivedModule // modules in the archive
 	linked    luahost.Modules  // modules that the script is linked with
@@ -94,6 +100,9 @@ func (e *validator) Begin(h archive.Header) error {
 	if h.Head == 0 {
 		return badArchive("The archive of %q contains no source.", h.Object)
 	}
+	if e.restore == nil {
+		e.withoutHosts = h.Object != e.object && e.o.MayHaveHosts(h.Object)
+	}
 	return numbers("an object", h.Incarnation, h.Sequence, h.Head)
 }
 
@@ -132,7 +141,7 @@ func (e *validator) Version(v storage.Version) error {
 			return err
 		}
 	}
-	if v.Number != e.header.Head {
+	if v.Number != e.header.Head || e.restore != nil {
 		return numbers("a version", v.Number)
 	}
 	e.o.linking.RLock()
@@ -141,7 +150,29 @@ func (e *validator) Version(v storage.Version) error {
 	if err := e.link(script); err != nil {
 		return err
 	}
-	return e.o.checkNames(script)
+	if !e.withoutHosts {
+		return e.o.checkNames(script)
+	}
+	var err error
+	e.withheld, err = script.hosts()
+	return err
+}
+
+// editVersion changes the metadata of a version on its way to storage.
+func (e *validator) editVersion(v *storage.Version) {
+	if e.restore != nil {
+		v.Uses = e.restore.Modules.translate(v.Uses)
+	}
+	if v.Number != e.header.Head {
+		return
+	}
+	if e.withoutHosts && !strings.Contains(v.Message, noHostsTag) {
+		v.Message = strings.TrimSpace(v.Message + " " + noHostsTag)
+	}
+	if e.restore != nil {
+		note := e.newest.holdNote(v.Uses)
+		v.Message = strings.TrimSuffix(v.Message, note) + note
+	}
 }
 
 func (e *validator) File(f storage.File, content io.Reader) error {

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"slices"
 	"time"
@@ -67,6 +68,11 @@ func (m *Member) Request(ctx context.Context, to id.Station, path string, reques
 // ForwardHTTP implements Cluster.
 func (m *Member) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error {
 	return m.Node.ForwardHTTP(w, r, to)
+}
+
+// Export implements Cluster.
+func (m *Member) Export(ctx context.Context, home id.Station, object id.Object) (io.ReadCloser, error) {
+	return m.Node.Export(ctx, home, object)
 }
 
 // Home implements Cluster.

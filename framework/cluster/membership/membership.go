@@ -5,6 +5,7 @@ package membership
 import (
 	"cmp"
 	"context"
+	"io"
 	"net/http"
 	"time"
 
@@ -31,6 +32,8 @@ type Cluster interface {
 	// ForwardHTTP forwards a client's request to another station. If it returns an error, nothing has been written to w. Errors:
 	// errs.NotFound for an unknown station; errs.Unavailable if the request did not start; errs.Unknown if the request may have started.
 	ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error
+	// Export reads an object's archive from its home, which must be another station. The caller must close the stream.
+	Export(ctx context.Context, home id.Station, object id.Object) (io.ReadCloser, error)
 
 	// Home returns the station that runs an object.
 	Home(object id.Object) id.Station

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"time"
 
@@ -60,6 +61,11 @@ func (s *Standalone) Request(_ context.Context, to id.Station, _ string, _, _ an
 // ForwardHTTP fails, because there is no other station.
 func (s *Standalone) ForwardHTTP(_ http.ResponseWriter, _ *http.Request, to id.Station) error {
 	return errNoSuchPeer(to)
+}
+
+// Export fails, because there is no other station.
+func (s *Standalone) Export(_ context.Context, home id.Station, _ id.Object) (io.ReadCloser, error) {
+	return nil, errNoSuchPeer(home)
 }
 
 // Home returns this station.

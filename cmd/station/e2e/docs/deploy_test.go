@@ -125,14 +125,15 @@ end`,
 			}
 		}
 	}()
-	localize := strings.NewReplacer("/var/lib/station", work, "$(date +%a)", "Mon").Replace
-	stationtest.Shell(t, work, s.URL, localize(stationtest.DeployBlock(t, "sh", "station export")))
+	stationtest.Shell(t, work, s.URL, stationtest.DeployBlock(t, "sh", "station backup create backup.tar"))
 	close(stop)
 	<-ended
 	s.Shutdown()
 
 	s = stationtest.LaunchIn(t, restored)
-	stationtest.Shell(t, restored, s.URL, localize(stationtest.DeployBlock(t, "sh", "station import")))
+	for _, command := range []string{"station backup verify backup.tar", "station backup restore backup.tar\n"} {
+		stationtest.Shell(t, work, s.URL, stationtest.DeployBlock(t, "sh", command))
+	}
 	var got struct{ A, B, File, Logged int }
 	r := stationtest.Send(t, c, "POST", s.URL+"/objects/count", "", nil)
 	if err := json.Unmarshal([]byte(r.Body), &got); err != nil || got.A == 0 || got.A != got.B || got.A != got.File || got.A != got.Logged {

@@ -36,6 +36,7 @@ func Commands(own Locate) []*cobra.Command {
 		cli.Group("jobs", "List and manage background jobs", build(own, flags, jobCommands)...),
 		cli.Group("state", "Read or change an object's state", buildState(own)...),
 		cli.Group("files", "Manage an object's files", build(own, flags, filesCommands)...),
+		cli.Group("backup", "Create, verify and restore backups", buildBackup(own)...),
 		cli.Group("token", "Manage access tokens", build(own, flags, tokenCommands)...),
 		cli.Group("cluster", "Create and manage a cluster", build(own, flags, clusterCommands)...),
 		cli.Group("conflicts", "List and resolve replication conflicts", build(own, flags, conflictCommands)...),
@@ -74,6 +75,7 @@ func flags() *pflag.FlagSet {
 	f.Bool("force", false, "overwrite existing files")
 	f.Uint16P("limit", "n", 0, "show at most this many of the newest entries (0 for all)")
 	f.Bool("text", false, "treat the value as a plain string instead of JSON")
+	f.String("as", "", "restore the object under this `ID`, next to the original")
 	f.String("type", "", "content `type` of the file, such as text/plain")
 
 	f.BoolP("long", "l", false, "show each object's disk usage and the free disk space")

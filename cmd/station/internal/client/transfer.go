@@ -16,6 +16,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
 // input opens a file, or standard input if name is "-".
@@ -64,12 +65,12 @@ func (c *call) put(path string, header http.Header, label, from string) error {
 // putTar sends a folder as a tar archive in the body of a PUT. It skips hidden files and lists them on standard error.
 func (c *call) putTar(path string, header http.Header, label, from string) error {
 	in, out := io.Pipe()
-	folder := &visibleFS{FS: os.DirFS(from)}
+	files := &visibleFS{FS: os.DirFS(from)}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		t := tar.NewWriter(out)
-		err := t.AddFS(folder)
+		err := t.AddFS(files)
 		if err == nil {
 			err = t.Close()
 		}
@@ -80,7 +81,7 @@ func (c *call) putTar(path string, header http.Header, label, from string) error
 	}()
 	err := c.upload(path, header, label, in) // closes the pipe, which stops the goroutine
 	<-done
-	for _, name := range folder.skipped {
+	for _, name := range files.skipped {
 		fmt.Fprintf(c.ErrOrStderr(), "Skipped %s: hidden files are not uploaded with a folder.\n", cli.Visible(name, ""))
 	}
 	return err
@@ -187,22 +188,12 @@ func (c *call) receive(w io.Writer, resp *http.Response) error {
 
 // writeFile writes a file atomically. It replaces an existing file only if force is true.
 func writeFile(path string, force bool, write func(io.Writer) error) error {
-	// CreateTemp uses mode 0600, which keeps the station's data private.
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.part")
-	if err != nil {
-		return err
-	}
-	err = errors.Join(write(f), f.Sync(), f.Close())
-	if err == nil {
-		err = mayWrite(path, force) // the file may have been created in the meantime
-	}
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return nil
+	return folder.WriteFile(path, 0o600, func(w io.Writer) error { // the mode keeps the station's data private
+		if err := write(w); err != nil {
+			return err
+		}
+		return mayWrite(path, force) // the file may have been created in the meantime
+	})
 }
 
 func mayWrite(path string, force bool) error {

@@ -1,0 +1,47 @@
+package apitypes
+
+import "github.com/dbbasic/station/sdk/id"
+
+// BackupObjects lists the objects that a backup would contain, and that a restore can therefore replace.
+type BackupObjects struct {
+	OK
+	Objects []id.Object `json:"objects"` // sorted; includes objects whose script was removed
+}
+
+// RestoreEvent is an event in the response to a restore. The last event has either Result or Error.
+type RestoreEvent struct {
+	Done   int            `json:"done"`  // number of objects restored so far
+	Total  int            `json:"total"` // number of objects to restore
+	Result *RestoreResult `json:"result,omitzero"`
+	Error  *Error         `json:"error,omitzero"`
+}
+
+// RestoreResult reports what a restore has changed or, for a dry run, which objects it would restore.
+type RestoreResult struct {
+	BackupTime Time             `json:"backup_time"`
+	Objects    []RestoredObject `json:"objects"`
+	Modules    []RestoredModule `json:"modules"` // modules whose file differed from the backup; empty for a dry run
+	Missing    []BackupFailure  `json:"missing"` // what an incomplete backup lacks; empty when restoring one object
+}
+
+// RestoredObject is one object in a RestoreResult.
+type RestoredObject struct {
+	ObjectID      id.Object `json:"object_id"`
+	Replaced      bool      `json:"replaced"`                // an object with this ID existed
+	Removed       bool      `json:"removed,omitzero"`        // the object has no script file, as in the backup
+	WithheldHosts []string  `json:"withheld_hosts,omitzero"` // host names that the script declares but the object does not serve
+	RenumberedBy  uint64    `json:"renumbered_by,omitzero"`  // amount added to the version numbers
+	PausedJobs    int       `json:"paused_jobs,omitzero"`    // waiting jobs and schedules
+}
+
+// RestoredModule is one module in a RestoreResult.
+type RestoredModule struct {
+	Path string `json:"path"`
+	Kept bool   `json:"kept"` // the station's file was left as it is, because other objects use the module
+}
+
+// BackupFailure is an object or module that a station could not read for a backup.
+type BackupFailure struct {
+	Name    string `json:"name"`
+	Message string `json:"message"`
+}

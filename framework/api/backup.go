@@ -1,0 +1,152 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"reflect"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// backupRestoreParams lists the query parameters that restoreFrom reads.
+const backupRestoreParams = "object as replace dry_run"
+
+var restoreStream = &content{mediaType: "text/event-stream", schema: reflect.TypeFor[apitypes.RestoreEvent]()}
+
+// createBackup serves GET /api/backup. A failure after the first bytes aborts the connection.
+func (x *exchange) createBackup(ctx context.Context, _ id.Object, _ args) error {
+	header := x.w.Header()
+	header["Content-Type"] = []string{tarType}
+	header["Content-Disposition"] = []string{`attachment; filename="backup.tar"`}
+	header["Cache-Control"] = []string{"no-store"}
+	if x.r.Method == http.MethodHead {
+		x.send(http.StatusOK, nil)
+		return nil
+	}
+	r, w := io.Pipe()
+	var manifest backup.Manifest
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		var err error
+		manifest, err = x.Backups.Create(ctx, w)
+		_ = w.CloseWithError(err) // never fails
+	}()
+	defer func() {
+		cancel()
+		_ = r.Close() // never fails
+		<-done
+		x.entry.Detail = fmt.Sprintf("saved: %d, failed: %d", len(manifest.Objects), len(manifest.Failed))
+	}()
+	return x.sendStream(http.StatusOK, r, -1)
+}
+
+// backupObjects serves GET /api/backup/objects.
+func (x *exchange) backupObjects(ctx context.Context, _ id.Object, _ args) (*apitypes.BackupObjects, error) {
+	all, err := x.Sources.Inventory(ctx)
+	response := &apitypes.BackupObjects{Objects: []id.Object{}}
+	for _, s := range all {
+		if !s.Module {
+			response.Objects = append(response.Objects, s.Object)
+		}
+	}
+	return response, err
+}
+
+// restoreBackup serves PUT /api/backup.
+func (x *exchange) restoreBackup(ctx context.Context, _ id.Object, p args) error {
+	if err := x.tarBody(); err != nil {
+		return err
+	}
+	return x.restoreFrom(ctx, x.body(), p)
+}
+
+// restoreFrom restores the backup in r. The response starts once the backup has been checked, and reports the progress as
+// Server-Sent Events. From then on, the restore continues even if the client disconnects.
+func (x *exchange) restoreFrom(ctx context.Context, r io.Reader, p args) (err error) {
+	o := backup.RestoreOptions{Object: id.Object(p["object"]), As: id.Object(p["as"])}
+	for _, name := range []string{"object", "as"} {
+		if value, present := p[name]; present && value == "" { // otherwise an unset shell variable would restore everything
+			return errs.New(errs.Invalid, "bad_parameter", "The parameter %q must be an object ID or omitted.", name)
+		}
+	}
+	if o.Replace, err = boolParam(p, "replace"); err != nil {
+		return err
+	}
+	if o.DryRun, err = boolParam(p, "dry_run"); err != nil {
+		return err
+	}
+	var event apitypes.RestoreEvent
+	o.Progress = func(done, total int) {
+		event.Done, event.Total = done, total
+		x.sendRestoreEvent(event)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(x.stopped, cancel)()
+	done, err := x.Backups.Restore(ctx, r, o)
+	x.entry.Object = cmp.Or(o.As, o.Object)
+	x.entry.Detail = fmt.Sprintf("objects: %d, backup of %s", len(done.Objects), apitypes.Time(done.Backup.Time))
+	switch {
+	case err != nil && !x.headerSent:
+		x.entry.Detail = ""
+		return err
+	case err != nil:
+		e := errs.From(err)
+		event.Error = &apitypes.Error{Status: "error", Message: e.Text(), Code: e.CodeOf()}
+		x.reported = true
+	default:
+		event.Total, event.Result = len(done.Objects), toRestoreResult(done, o.Object == "")
+	}
+	if o.DryRun {
+		x.entry.Detail = "dry run"
+	}
+	x.sendRestoreEvent(event)
+	return err
+}
+
+func (x *exchange) sendRestoreEvent(e apitypes.RestoreEvent) {
+	if !x.headerSent {
+		x.startEventStream()
+	}
+	text, _ := encodeJSON(e) // encoding strings and numbers cannot fail
+	x.event("data: %s\n", text)
+	_ = http.NewResponseController(x.w).Flush() // the client may have disconnected
+}
+
+// toRestoreResult converts the result of a restore. all reports whether the restore was meant to bring back every object.
+func toRestoreResult(done backup.Restored, all bool) *apitypes.RestoreResult {
+	result := &apitypes.RestoreResult{
+		BackupTime: apitypes.Time(done.Backup.Time),
+		Objects:    []apitypes.RestoredObject{},
+		Modules:    []apitypes.RestoredModule{},
+		Missing:    []apitypes.BackupFailure{},
+	}
+	for _, o := range done.Objects {
+		result.Objects = append(result.Objects, apitypes.RestoredObject{
+			ObjectID:      o.ID,
+			Replaced:      o.Replaced,
+			Removed:       o.Removed,
+			WithheldHosts: o.Withheld,
+			RenumberedBy:  o.Renumbered,
+			PausedJobs:    o.PausedJobs,
+		})
+	}
+	for _, m := range done.Modules {
+		result.Modules = append(result.Modules, apitypes.RestoredModule(m))
+	}
+	if !all {
+		return result
+	}
+	for _, f := range done.Backup.Failed {
+		result.Missing = append(result.Missing, apitypes.BackupFailure{Name: f.Name, Message: f.Error})
+	}
+	return result
+}

@@ -1,0 +1,120 @@
+// Package backup writes all objects of a station or cluster to one tar stream, verifies such streams, and restores objects
+// from them. See DESIGN.md.
+package backup
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/reserved"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Options holds the dependencies of a Manager. All fields are required.
+type Options struct {
+	Station     id.Station
+	Log         *slog.Logger
+	Store       Store
+	Sources     *sources.Manager
+	Cluster     membership.Cluster
+	Staging     *reserved.Table // holds a backup while it is being restored
+	Deployments Deployments
+}
+
+// Store is the part of storage that a Manager uses.
+type Store interface {
+	sources.Exporter
+	sources.Importer
+	Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error)
+	WriteFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error)
+	DropUpload(ctx context.Context, object id.Object, upload string) error
+	ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error)
+}
+
+// Deployments exports and imports the deployment records.
+type Deployments interface {
+	// Export returns the records as JSON.
+	Export(ctx context.Context) ([]byte, error)
+	// Import stores exported records. renumber maps a version of an object or module in the records to its number on this
+	// station, or to 0 if that version was not restored.
+	Import(ctx context.Context, records []byte, renumber func(id.Object, uint64) uint64) error
+}
+
+// Manager creates and restores backups. It is safe for concurrent use.
+type Manager struct {
+	Options
+	restoring sync.Mutex    // held during a restore; taken before staging
+	staging   sync.Mutex    // held while Staging is in use
+	unsettled chan struct{} // tells recoverLoop that Staging may hold an unfinished restore
+	stop      func()        // stops recoverLoop and waits for it
+}
+
+// New returns a Manager. Call Start once the scripts are in service.
+func New(o Options) *Manager {
+	return &Manager{Options: o, unsettled: make(chan struct{}, 1), stop: func() {}}
+}
+
+// Manifest describes a backup. It is stored at the end of the backup, as manifest.json.
+type Manifest struct {
+	Time    time.Time  `json:"time"`    // when the backup started
+	Station id.Station `json:"station"` // the station that wrote the backup
+	Objects []Item     `json:"objects"`
+	Modules []Item     `json:"modules"`
+	Failed  []Failure  `json:"failed"` // the backup is incomplete unless this list is empty
+
+	Size int64 `json:"-"` // of the whole backup, in bytes
+}
+
+// Item is an object or module in a backup.
+type Item struct {
+	ID      id.Object `json:"id"`
+	Path    string    `json:"path"`             // relative to the scripts folder
+	Removed bool      `json:"removed,omitzero"` // the file had been removed from the scripts folder
+}
+
+// Failure is an object or module that could not be read, and is therefore missing from a backup.
+type Failure struct {
+	Name  string `json:"name"`
+	Error string `json:"error"`
+}
+
+// Err returns an error that names the missing objects and modules if the backup is incomplete, and nil otherwise.
+func (m *Manifest) Err() error {
+	const maxNames = 10
+	if len(m.Failed) == 0 {
+		return nil
+	}
+	var names []string
+	for _, f := range m.Failed[:min(len(m.Failed), maxNames)] {
+		names = append(names, f.Name)
+	}
+	list := strings.Join(names, ", ")
+	if more := len(m.Failed) - len(names); more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	return errs.New(errs.Unavailable, "incomplete_backup", "The backup is incomplete, because the station could not read %s.", list)
+}
+
+// transient reports whether an operation that failed with err may succeed when it is retried.
+func transient(err error) bool {
+	return errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Unknown) || errs.Is(err, errs.Busy) || errs.Is(err, errs.Timeout)
+}
+
+// sleep waits for d, and reports whether ctx is still active.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

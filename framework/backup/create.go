@@ -1,0 +1,142 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"time"
+
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// An export fails temporarily if storage restarts, if the object moves, or if its log is trimmed. Create retries such an export.
+const (
+	maxAttempts = 6                      // for each object
+	firstPause  = 100 * time.Millisecond // doubles with each attempt
+	maxPauses   = 30 * time.Second       // for the whole backup, so that an outage does not cost time for every object
+)
+
+// Create writes a backup of all objects and modules to w, while they keep serving calls. In a cluster, each object is read from
+// its home. ctx need not have a deadline.
+//
+// Create skips the objects that it cannot read and lists them in the manifest, so the caller must also check Manifest.Err. If
+// Create itself returns an error, the output is unusable. An error from w is returned unchanged.
+func (m *Manager) Create(ctx context.Context, w io.Writer) (Manifest, error) {
+	c := &creation{Manager: m, manifest: Manifest{Time: time.Now().UTC().Truncate(time.Microsecond), Station: m.Station}}
+	if err := c.run(ctx, w); err != nil {
+		return Manifest{}, err
+	}
+	return c.manifest, nil
+}
+
+// creation is one run of Create.
+type creation struct {
+	*Manager
+	w        *writer
+	manifest Manifest
+	paused   time.Duration // total time spent waiting to retry
+}
+
+// run writes the backup. Records refer to versions of objects, and those refer to versions of modules. They are read in that order,
+// so that everything that is referred to is in the backup.
+func (c *creation) run(ctx context.Context, to io.Writer) (err error) {
+	c.w, err = newWriter(to)
+	if err != nil {
+		return err
+	}
+	c.manifest.Failed = []Failure{}
+	deployments, err := c.Deployments.Export(ctx)
+	if err != nil {
+		deployments = nil
+		c.fail("the deployment records", err)
+	}
+	c.manifest.Objects, err = c.saveAll(ctx, objectsFolder)
+	if err != nil {
+		return err
+	}
+	c.manifest.Modules, err = c.saveAll(ctx, modulesFolder)
+	if err != nil {
+		return err
+	}
+	if err := c.w.jsonEntry(deploymentsEntry, json.RawMessage(deployments)); err != nil {
+		return err
+	}
+	return c.w.close(&c.manifest)
+}
+
+// saveAll writes all objects or all modules, and returns those that it could read.
+func (c *creation) saveAll(ctx context.Context, folder string) ([]Item, error) {
+	all, err := c.Sources.Inventory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	items := []Item{}
+	for _, s := range all {
+		if s.Module != (folder == modulesFolder) {
+			continue
+		}
+		item, err := c.saveWithRetries(ctx, section{folder, s.Object}, s)
+		switch {
+		case c.w.out.err != nil:
+			return nil, c.w.out.err
+		case ctx.Err() != nil:
+			return nil, errs.Wrap(errs.Unavailable, "backup.Create", context.Cause(ctx), "The backup was canceled before it finished.")
+		case err == nil:
+			items = append(items, item)
+		case !c.deleted(ctx, s):
+			c.fail(string(s.Object), err)
+		}
+	}
+	return items, nil
+}
+
+// fail records that something is missing from the backup.
+func (c *creation) fail(name string, err error) {
+	c.Log.Error("a backup is incomplete", "missing", name, "error", err)
+	c.manifest.Failed = append(c.manifest.Failed, Failure{Name: name, Error: errs.From(err).Text()})
+}
+
+// deleted reports whether an object was deleted after it was listed.
+func (c *creation) deleted(ctx context.Context, s sources.Listed) bool {
+	exists, err := c.Sources.Exists(ctx, s.Object)
+	return err == nil && !exists
+}
+
+func (c *creation) saveWithRetries(ctx context.Context, to section, s sources.Listed) (Item, error) {
+	pause := firstPause
+	for attempt := 1; ; attempt++ {
+		item, err := c.save(ctx, to, s)
+		if !transient(err) || c.w.out.err != nil || attempt == maxAttempts || c.paused >= maxPauses || !sleep(ctx, pause) {
+			return item, err
+		}
+		c.paused += pause
+		pause *= 2
+	}
+}
+
+func (c *creation) save(ctx context.Context, to section, s sources.Listed) (Item, error) {
+	path, removed, err := c.Sources.FileOf(ctx, s.Object)
+	if err != nil {
+		return Item{}, err
+	}
+	export, err := c.export(ctx, s)
+	if err != nil {
+		return Item{}, err
+	}
+	defer export.Close() //nolint:errcheck // read-only
+	return Item{ID: s.Object, Path: path, Removed: removed}, c.w.section(to, export)
+}
+
+func (c *creation) export(ctx context.Context, s sources.Listed) (io.ReadCloser, error) {
+	if s.Module { // every station has all versions, and a module has no other data
+		return c.Store.Export(ctx, s.Object)
+	}
+	if home := c.Cluster.Elsewhere(s.Object); home != "" {
+		return c.Cluster.Export(ctx, home, s.Object)
+	}
+	if err := c.Cluster.AwaitHome(ctx, s.Object); err != nil {
+		return nil, err
+	}
+	return c.Sources.Export(ctx, c.Store, s.Object)
+}

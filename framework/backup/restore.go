@@ -1,0 +1,398 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/reserved"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// RestoreOptions selects what to restore. The zero value restores everything, provided that none of the objects exists.
+type RestoreOptions struct {
+	Object  id.Object // restores only this object, with its modules
+	As      id.Object // restores Object under this ID
+	Replace bool      // allows existing objects to be replaced
+	DryRun  bool      // only checks the backup and reports the objects
+
+	// Progress, if not nil, is called once the backup has been checked, and then after each object.
+	Progress func(done, total int)
+}
+
+// Restored is the result of a restore.
+type Restored struct {
+	Backup  Manifest
+	Objects []RestoredObject // after an error, the objects that were restored before it
+	Modules []RestoredModule // the modules whose file differed from the backup; empty for a dry run
+}
+
+// RestoredObject is one restored object. A dry run does not set Renumbered and PausedJobs.
+type RestoredObject struct {
+	ID         id.Object
+	Replaced   bool     // an object with this ID existed
+	Removed    bool     // the object has no script file, as in the backup
+	Withheld   []string // host names that the object does not serve, because it is a copy or another object has one of them
+	Renumbered uint64   // amount added to the version numbers, because the ID had been used before
+	PausedJobs int      // waiting jobs and schedules
+}
+
+// RestoredModule is a module whose file differed from the backup, or was missing.
+type RestoredModule struct {
+	Path string
+	Kept bool // the file was left as it is, because other objects use the module
+}
+
+// Restore reads a backup once and checks all of it. Only then does it restore the selected objects, one after another. It leaves
+// other objects alone. Restoring an incomplete backup is not an error; see Restored.Backup. ctx need not have a deadline, and
+// canceling it stops the restore after the current object.
+//
+// Before anything has changed, Restore can fail with the errors of Verify; with errs.NotFound if the backup lacks o.Object; with
+// errs.Conflict if an object exists and o.Replace is not set; with errs.TooLarge if an object exceeds this station's limits; and
+// with errs.Busy during another restore. Later errors say how far the restore got.
+func (m *Manager) Restore(ctx context.Context, from io.Reader, o RestoreOptions) (Restored, error) {
+	if err := o.check(); err != nil {
+		return Restored{}, err
+	}
+	if !m.restoring.TryLock() {
+		return Restored{}, &errs.Error{
+			Kind:       errs.Busy,
+			Message:    "The station is already restoring a backup. Wait until that restore has finished.",
+			RetryAfter: 5 * time.Second,
+		}
+	}
+	defer m.restoring.Unlock()
+	r := &restore{Manager: m, RestoreOptions: o, exports: map[section]staged{}, pinned: map[storage.Use]sources.PinnedModule{}}
+	if o.DryRun {
+		err := r.prepare(ctx, from, io.Discard)
+		return Restored{Backup: r.backup.Manifest, Objects: r.plan}, err
+	}
+	m.staging.Lock()
+	defer m.staging.Unlock()
+	if err := m.settle(ctx); err != nil {
+		return Restored{}, err
+	}
+	defer m.cleanUp(ctx)
+	if err := m.stage(ctx, func(w io.Writer) error { return r.prepare(ctx, from, w) }); err != nil {
+		return Restored{}, err
+	}
+	r.done.Backup = r.backup.Manifest
+	err := r.apply(ctx)
+	return r.done, err
+}
+
+// cleanUp settles a restore that has ended. If that fails, recoverLoop keeps trying.
+func (m *Manager) cleanUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
+	defer cancel()
+	if m.settle(ctx) == nil {
+		return
+	}
+	select {
+	case m.unsettled <- struct{}{}:
+	default: // recoverLoop has already been told
+	}
+}
+
+func (o *RestoreOptions) check() error {
+	if o.As != "" && o.Object == "" {
+		return errs.New(errs.Invalid, "bad_parameter", "A new ID applies to a single object. Also specify the object to restore.")
+	}
+	for _, object := range []id.Object{o.Object, o.As} {
+		if object == "" {
+			continue
+		}
+		if err := reserved.Check(object); err != nil {
+			return err
+		}
+		if strings.HasPrefix(string(object), "lib_") || !scriptdir.IsPathOf(string(object)+".lua", object) {
+			return errs.New(errs.Invalid, "bad_object_id", "%q cannot be the ID of an object. Modules are restored with their objects.", object)
+		}
+	}
+	return nil
+}
+
+// restore is one run of Restore.
+type restore struct {
+	*Manager
+	RestoreOptions
+
+	backup  contents
+	exports map[section]staged                   // the selected objects, and all modules
+	pinned  map[storage.Use]sources.PinnedModule // the modules that the selected objects run with
+	items   []Item                               // the selected objects
+	plan    []RestoredObject                     // one for each item
+	targets map[id.Object]bool                   // the IDs in plan
+
+	numbers sources.ModuleNumbers
+	done    Restored
+}
+
+// staged is an export in the staged file.
+type staged struct {
+	span
+	sources.Inspection // zero for a module
+}
+
+// prepare checks the backup, copies the exports that the restore needs to w, and plans the restore.
+func (r *restore) prepare(ctx context.Context, from io.Reader, w io.Writer) error {
+	boot, err := r.Store.Boot(ctx)
+	if err != nil {
+		return err
+	}
+	out := &counter{to: w}
+	r.backup, err = read(from, func(s section, export io.Reader) (err error) {
+		e := staged{span: span{Offset: out.size}}
+		switch {
+		case ctx.Err() != nil:
+			return errs.Wrap(errs.Unavailable, "backup.Restore", context.Cause(ctx), "The restore was canceled. Nothing was changed.")
+		case s.folder == modulesFolder:
+			err = sources.VerifyArchive(io.TeeReader(export, out))
+		case r.Object == "" || r.Object == s.id:
+			e.Inspection, err = r.Sources.Inspect(s.id, boot.Number, io.TeeReader(export, out))
+		default:
+			return sources.VerifyArchive(export)
+		}
+		for _, m := range e.Modules {
+			r.pinned[m.Use] = m // one copy of each text
+		}
+		e.Size, e.Modules = out.size-e.Offset, nil
+		r.exports[s] = e
+		return err
+	})
+	if err := cmp.Or(out.err, err); err != nil {
+		return err
+	}
+	if err := r.selectItems(); err != nil {
+		return err
+	}
+	return r.planObjects(ctx)
+}
+
+func (r *restore) selectItems() error {
+	r.items = r.backup.Objects
+	if r.Object == "" {
+		return nil
+	}
+	if i := slices.IndexFunc(r.items, func(item Item) bool { return item.ID == r.Object }); i >= 0 {
+		r.items = r.items[i : i+1]
+		return nil
+	}
+	for _, f := range r.backup.Failed {
+		if f.Name == string(r.Object) {
+			return errs.New(errs.NotFound, "", "The backup does not contain %q, because the station could not read it: %s", r.Object, f.Error)
+		}
+	}
+	return errs.New(errs.NotFound, "", "The backup does not contain the object %q.", r.Object)
+}
+
+func (r *restore) planObjects(ctx context.Context) (err error) {
+	r.targets = map[id.Object]bool{}
+	for _, item := range r.items {
+		r.targets[cmp.Or(r.As, item.ID)] = true
+	}
+	for _, item := range r.items {
+		p := RestoredObject{ID: cmp.Or(r.As, item.ID), Removed: item.Removed}
+		p.Replaced, err = r.Sources.Exists(ctx, p.ID)
+		if err != nil {
+			return err
+		}
+		p.Replaced = p.Replaced || r.Sources.CheckInService(p.ID) == nil // a script that never loaded has no stored data
+		if p.Replaced && !r.Replace && !r.DryRun {
+			return errs.New(errs.Conflict, "object_exists",
+				"The object %q already exists, so nothing was restored. Confirm that existing objects may be replaced.", p.ID)
+		}
+		p.Withheld, err = r.withheld(ctx, item, p.ID)
+		if err != nil {
+			return err
+		}
+		r.plan = append(r.plan, p)
+	}
+	return nil
+}
+
+// withheld returns an object's host names if the object must not serve them.
+func (r *restore) withheld(ctx context.Context, item Item, target id.Object) ([]string, error) {
+	names := r.exports[section{objectsFolder, item.ID}].Hosts
+	if target != item.ID && r.Sources.MayHaveHosts(item.ID) {
+		return names, nil
+	}
+	for _, name := range names {
+		owner, err := r.Sources.Site(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if owner != "" && !r.targets[owner] {
+			return names, nil
+		}
+	}
+	return nil, nil
+}
+
+// apply restores the modules, the objects and the deployment records.
+func (r *restore) apply(ctx context.Context) error {
+	r.report()
+	if err := r.restoreModules(ctx); err != nil {
+		return r.stopped("the modules", err)
+	}
+	for i, item := range r.items {
+		err := context.Cause(ctx)
+		if err == nil {
+			err = r.restoreObject(context.WithoutCancel(ctx), item, r.plan[i])
+		}
+		if err != nil {
+			return r.stopped("the object \""+string(r.plan[i].ID)+"\"", err)
+		}
+		r.report()
+	}
+	if r.Object != "" || r.backup.deployments == nil {
+		return nil
+	}
+	if err := r.Deployments.Import(ctx, *r.backup.deployments, r.renumbering()); err != nil {
+		return r.stopped("the deployment records", err)
+	}
+	return nil
+}
+
+func (r *restore) report() {
+	if r.Progress != nil {
+		r.Progress(len(r.done.Objects), len(r.items))
+	}
+}
+
+// stopped returns the error for a restore that has already changed something.
+func (r *restore) stopped(at string, err error) error {
+	e := errs.New(errs.Unavailable, "restore_stopped",
+		"The restore stopped at %s, after %d of %d objects: %s Run the restore again to finish it.",
+		at, len(r.done.Objects), len(r.items), errs.From(err).Text())
+	e.Op, e.Err = "backup.Restore", err
+	return e
+}
+
+func (r *restore) restoreObject(ctx context.Context, item Item, p RestoredObject) error {
+	e := r.exports[section{objectsFolder, item.ID}]
+	in := intent{Export: e.span, Restoration: sources.Restoration{
+		Object:       p.ID,
+		Path:         item.Path,
+		Head:         e.Head,
+		Removed:      item.Removed,
+		Replace:      p.Replaced,
+		WithoutHosts: len(p.Withheld) > 0,
+		Modules:      sources.ModuleNumbers{},
+	}}
+	if p.ID != item.ID {
+		in.Path = string(p.ID) + ".lua"
+	}
+	for u := range e.Uses {
+		in.Modules[u.Module] = r.numbers[u.Module]
+	}
+	if in.Replace {
+		if err := r.setIntent(ctx, &in); err != nil {
+			return err
+		}
+	}
+	done, err := r.importStaged(ctx, in)
+	if err != nil {
+		return err
+	}
+	p.Renumbered, p.PausedJobs = done.Renumbered, done.Jobs+done.Schedules
+	r.done.Objects = append(r.done.Objects, p)
+	if in.Replace {
+		return r.setIntent(ctx, nil)
+	}
+	return nil
+}
+
+// renumbering returns the function that Deployments.Import needs.
+func (r *restore) renumbering() func(id.Object, uint64) uint64 {
+	added := map[id.Object]uint64{}
+	for _, p := range r.done.Objects {
+		added[p.ID] = p.Renumbered
+	}
+	return func(object id.Object, version uint64) uint64 {
+		if !r.targets[object] {
+			return r.numbers[object][version]
+		}
+		if e := r.exports[section{objectsFolder, object}]; version < e.First || version > e.Head {
+			return 0
+		}
+		return version + added[object]
+	}
+}
+
+// restoreModules restores all modules or, for a single object, those that one of the object's versions uses.
+func (r *restore) restoreModules(ctx context.Context) error {
+	used := map[storage.Use]bool{}
+	for _, item := range r.items {
+		maps.Copy(used, r.exports[section{objectsFolder, item.ID}].Uses)
+	}
+	modules, running := map[id.Object]Item{}, map[id.Object]bool{}
+	for u, m := range r.pinned { // these copies stand in for a module that could not be backed up
+		if used[u] {
+			modules[u.Module], running[u.Module] = Item{ID: u.Module, Path: m.Path}, true
+		}
+	}
+	saved := map[id.Object]bool{}
+	for _, item := range r.backup.Modules {
+		item.Removed = item.Removed || r.Object != "" && !running[item.ID] // only older versions need it, so it gets no file
+		modules[item.ID], saved[item.ID] = item, true
+	}
+	needed := map[id.Object]bool{}
+	for u := range used {
+		needed[u.Module] = true
+	}
+	r.numbers = sources.ModuleNumbers{}
+	for _, module := range slices.Sorted(maps.Keys(modules)) {
+		if r.Object != "" && !needed[module] {
+			continue
+		}
+		versions, err := r.moduleVersions(ctx, module, saved[module])
+		if err == nil && len(versions) > 0 {
+			err = r.restoreModule(ctx, modules[module], versions)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// moduleVersions returns the versions of a module that are in the backup, oldest first. saved reports whether the module has a section.
+func (r *restore) moduleVersions(ctx context.Context, module id.Object, saved bool) (versions []storage.Version, err error) {
+	if saved {
+		err = r.readStaged(ctx, r.exports[section{modulesFolder, module}].span, func(export io.Reader) (err error) {
+			versions, err = sources.ReadVersions(export)
+			return err
+		})
+	}
+	for u, m := range r.pinned {
+		if u.Module == module && !slices.ContainsFunc(versions, func(v storage.Version) bool { return v.Number == u.Version }) {
+			v := storage.Version{Number: u.Version, Author: "station", Message: "Restored from a backup", Text: m.Text}
+			v.Hash = storage.Hash(v.Text)
+			versions = append(versions, v)
+		}
+	}
+	slices.SortFunc(versions, func(a, b storage.Version) int { return cmp.Compare(a.Number, b.Number) })
+	return versions, err
+}
+
+// restoreModule stores a module's versions. It also restores the module's file, unless that could affect an object that is left alone.
+func (r *restore) restoreModule(ctx context.Context, item Item, versions []storage.Version) (err error) {
+	here, missing := r.Sources.Lookup(item.ID)
+	differs := !item.Removed && here.Hash != versions[len(versions)-1].Hash
+	keep := slices.ContainsFunc(r.Sources.Users(item.ID), func(user id.Object) bool { return !r.targets[user] })
+	keep = keep || missing == nil && r.As != "" && r.As != r.Object
+	r.numbers[item.ID], err = r.Sources.RestoreModule(ctx, item.Path, versions, differs && !keep)
+	if err == nil && differs {
+		r.done.Modules = append(r.done.Modules, RestoredModule{Path: item.Path, Kept: keep})
+	}
+	return err
+}

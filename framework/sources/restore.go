@@ -1,0 +1,310 @@
+package sources
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/archive"
+)
+
+// A restore is an import that reproduces an object exactly. It can replace an existing object, does not require a script that
+// loads, and keeps the object on the modules that it ran with. Package backup drives it.
+
+// VerifyArchive checks the format and the checksums of an export. It returns errs.Invalid or errs.Corrupt.
+func VerifyArchive(r io.Reader) error {
+	return readArchive(r, &versionSink{})
+}
+
+// ReadVersions is like VerifyArchive, and returns the versions, oldest first.
+func ReadVersions(r io.Reader) ([]storage.Version, error) {
+	sink := &versionSink{collect: true}
+	err := readArchive(r, sink)
+	return sink.versions, err
+}
+
+func readArchive(r io.Reader, to archive.Sink) error {
+	_, rest, err := readModules(r)
+	if err != nil {
+		return err
+	}
+	return archive.Read(rest, to)
+}
+
+// versionSink is an archive.Sink that can collect the versions and discards everything else.
+type versionSink struct {
+	collect  bool
+	versions []storage.Version
+}
+
+func (*versionSink) Begin(archive.Header) error      { return nil }
+func (*versionSink) State(storage.StateChange) error { return nil }
+func (*versionSink) Entry(storage.Entry) error       { return nil }
+
+func (s *versionSink) Version(v storage.Version) error {
+	if s.collect {
+		s.versions = append(s.versions, v)
+	}
+	return nil
+}
+
+func (*versionSink) File(_ storage.File, content io.Reader) error {
+	_, err := io.Copy(io.Discard, content) // the content is verified only when read to the end
+	return err
+}
+
+// Inspection describes an export that this station can restore.
+type Inspection struct {
+	First, Head uint64               // numbers of the oldest and the newest version
+	Uses        map[storage.Use]bool // module versions that any version uses
+	Modules     []PinnedModule       // modules that the newest version runs with
+	Hosts       []string             // host names that the newest version declares
+}
+
+// PinnedModule is the version of a module that an exported object runs with.
+type PinnedModule struct {
+	storage.Use
+	Path string
+	Text []byte
+}
+
+// inspector is a validator that also fills in an Inspection.
+type inspector struct {
+	*validator
+	Inspection
+}
+
+// Inspect checks that Restore would accept an export, and changes nothing. boot is the boot number of this station's storage.
+// Inspect returns errs.Invalid or errs.Corrupt for a malformed export, and errs.TooLarge if the object exceeds a limit.
+func (o *Manager) Inspect(object id.Object, boot uint64, r io.Reader) (Inspection, error) {
+	modules, rest, err := readModules(r)
+	if err != nil {
+		return Inspection{}, err
+	}
+	i := &inspector{validator: &validator{o: o, object: object, boot: boot, modules: modules, restore: &Restoration{}}}
+	i.Uses = map[storage.Use]bool{}
+	if err := archive.Read(rest, i); err != nil {
+		return Inspection{}, err
+	}
+	return i.Inspection, i.finish()
+}
+
+func (i *inspector) Version(v storage.Version) error {
+	if i.First == 0 {
+		i.First = v.Number
+	}
+	i.Head = v.Number
+	for _, u := range v.Uses {
+		if !isModule(u.Module) {
+			return badArchive("Version %d uses %q, which is not a module.", v.Number, u.Module)
+		}
+		i.Uses[u] = true
+	}
+	if v.Number == i.header.Head {
+		i.inspectHead(v)
+	}
+	return i.validator.Version(v)
+}
+
+func (i *inspector) inspectHead(v storage.Version) {
+	i.o.linking.RLock()
+	script := i.o.script("", v.Text)
+	i.o.linking.RUnlock()
+	script.modules = luahost.Modules{}
+	for _, m := range i.modules {
+		n := slices.IndexFunc(v.Uses, func(u storage.Use) bool { return u.Module == m.object })
+		if n >= 0 {
+			i.Modules = append(i.Modules, PinnedModule{Use: v.Uses[n], Path: m.path, Text: m.text})
+			script.modules[m.module] = luahost.CompileModule(m.module, m.text)
+		}
+	}
+	i.Hosts, _ = script.hosts() // a script that does not load has no host names, but its data is still restored
+}
+
+// ModuleNumbers maps the version numbers of modules in a backup to their numbers on this station.
+type ModuleNumbers map[id.Object]map[uint64]uint64
+
+// translate returns uses with this station's version numbers. It omits the module versions that were not restored.
+func (n ModuleNumbers) translate(uses []storage.Use) (translated []storage.Use) {
+	for _, u := range uses {
+		if number := n[u.Module][u.Version]; number > 0 {
+			translated = append(translated, storage.Use{Module: u.Module, Version: number})
+		}
+	}
+	return translated
+}
+
+// Restoration describes how to restore an object.
+type Restoration struct {
+	Object       id.Object
+	Path         string // of the script, relative to the scripts folder
+	Head         uint64 // see Inspection
+	Removed      bool   // the object gets no script file, and stays out of service
+	Replace      bool   // an existing object is deleted first
+	WithoutHosts bool   // the object does not serve the host names that its script declares
+	Modules      ModuleNumbers
+}
+
+// Restore creates an object from an export that Inspect has accepted. RestoreModule must have stored the object's modules.
+// Restore returns the same errors as Import. If how.Replace is set, the existing object may be gone even after an error.
+func (o *Manager) Restore(ctx context.Context, to Importer, how Restoration, r io.Reader) (Imported, error) {
+	e := &validator{o: o, object: how.Object, restore: &how, withoutHosts: how.WithoutHosts}
+	o.linking.RLock()
+	e.newest = o.modules // its maps are copy-on-write
+	o.linking.RUnlock()
+	return o.importObject(ctx, to, e, r)
+}
+
+// Users returns the objects in service that run with a module.
+func (o *Manager) Users(module id.Object) (users []id.Object) {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	o.all.Scan(func(object id.Object, s Served) bool {
+		if slices.ContainsFunc(s.uses, func(u storage.Use) bool { return u.Module == module }) {
+			users = append(users, object)
+		}
+		return true
+	})
+	return users
+}
+
+// RestoreModule adds versions of a module from a backup to the module's versions on this station, unless their text is already
+// there. It returns the number that each version has on this station. If serve is set, the last of the versions becomes the
+// module's current text. Otherwise the module's file stays as it is. Objects keep running the module versions that they have.
+func (o *Manager) RestoreModule(ctx context.Context, path string, versions []storage.Version, serve bool) (map[uint64]uint64, error) {
+	at := locationOf("", path)
+	at.object = luahost.ModuleID(at.module)
+	numbers, head, err := o.restoreModule(ctx, at, versions, serve)
+	if err == nil && head > 0 {
+		o.AwaitPeers(ctx, at.object, head)
+	}
+	return numbers, err
+}
+
+// restoreModule implements RestoreModule. head is the version that is now in service, or 0 if there is none.
+func (o *Manager) restoreModule(
+	ctx context.Context, at location, versions []storage.Version, serve bool,
+) (numbers map[uint64]uint64, head uint64, err error) {
+	defer o.lock(at)()
+	was, _ := o.Lookup(at.object)
+	if was.Path != "" {
+		at = locationOf(at.object, was.Path)
+	}
+	held, err := o.heldUsers(ctx, at.object)
+	if err != nil {
+		return nil, 0, err
+	}
+	numbers, added, err := o.addVersions(ctx, at, versions, was.Version > 0)
+	if added && was.Version > 0 { // even after an error, the newest version must again be the one in the file
+		v := storage.Version{Author: "station", Message: "Kept during a restore", Hash: was.Hash, Text: was.Text}
+		err = cmp.Or(err, o.serveModule(ctx, at, v))
+		for _, s := range held { // the module's new version would release them
+			err = cmp.Or(err, o.hold(ctx, location{object: s.Object, path: s.Path}, s.Text, s.uses, v.Author, v.Message))
+		}
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	last := versions[len(versions)-1]
+	switch {
+	case serve && (was.Version == 0 || was.Hash != last.Hash):
+		v := storage.Version{Author: "station", Message: "Restored from a backup", Hash: last.Hash, Text: last.Text}
+		err = o.serveModule(ctx, at, v)
+		o.Folder.Again(at.path, 0) // triggers relink, which retries refused scripts
+	case added && was.Version == 0:
+		var info storage.ObjectInfo
+		if info, err = o.Kernel.Info(ctx, at.object); err == nil {
+			err = o.withdraw(ctx, at, info)
+		}
+	}
+	now, _ := o.Lookup(at.object)
+	if now.Version > 0 && now.Hash == last.Hash {
+		numbers[last.Number] = now.Version
+	}
+	return numbers, now.Version, err
+}
+
+// heldUsers returns the objects that use a module and hold their modules. The caller holds o.linking.
+func (o *Manager) heldUsers(ctx context.Context, module id.Object) (held []Served, err error) {
+	for _, user := range o.Users(module) {
+		s, _ := o.Lookup(user)
+		message, err := o.holdMessage(ctx, &o.modules, s)
+		if err != nil {
+			return nil, err
+		}
+		if message != "" {
+			held = append(held, s)
+		}
+	}
+	return held, nil
+}
+
+// addVersions stores the versions that a module lacks, without serving them. hasFile marks each of them as the working version,
+// so that after a crash the module's file counts as an edit and becomes the newest version again.
+func (o *Manager) addVersions(
+	ctx context.Context, at location, versions []storage.Version, hasFile bool,
+) (numbers map[uint64]uint64, added bool, err error) {
+	hashes, byHash := map[uint64]string{}, map[string]uint64{}
+	err = model.EachVersion(ctx, o.Store, at.object, func(v *storage.Version) bool {
+		hashes[v.Number], byHash[v.Hash] = v.Hash, v.Number
+		return false
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	numbers = map[uint64]uint64{}
+	for _, v := range versions {
+		if hashes[v.Number] == v.Hash {
+			numbers[v.Number] = v.Number
+			continue
+		}
+		if number, ok := byHash[v.Hash]; ok {
+			numbers[v.Number] = number
+			continue
+		}
+		added = true
+		s, err := o.numberModule(ctx, at, v)
+		if err == nil {
+			err = o.catchUp(ctx, s)
+		}
+		if err == nil {
+			err = o.Kernel.Publish(ctx, kernel.Publication{Object: at.object, Version: storage.Version(s.Version), FromFile: hasFile})
+		}
+		if err != nil {
+			return nil, true, err
+		}
+		numbers[v.Number] = s.Version.Number
+	}
+	return numbers, added, nil
+}
+
+// numberModule assigns the module's next version number to v.
+func (o *Manager) numberModule(ctx context.Context, at location, v storage.Version) (registry.Source, error) {
+	info, err := o.newest(ctx, at.object)
+	if err != nil {
+		return registry.Source{}, err
+	}
+	e := at.edit(info.Head, v)
+	if !v.Time.IsZero() {
+		e.Version.Time = v.Time
+	}
+	done, err := o.nextVersion(ctx, e)
+	return done.Source, err
+}
+
+// serveModule makes v the newest version of a module. It does not check that the module loads, because the modules that it requires
+// may not have been restored yet.
+func (o *Manager) serveModule(ctx context.Context, at location, v storage.Version) error {
+	s, err := o.numberModule(ctx, at, v)
+	if err != nil {
+		return err
+	}
+	return o.applySource(ctx, at, s, nil, false)
+}
