@@ -7,7 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/keyspace"
 )
@@ -68,8 +70,20 @@ func TestSweep(t *testing.T) {
 		}
 		r.mu.Unlock()
 		time.Sleep(time.Hour)
-		if due := wantStored(1); due != 0 {
-			t.Errorf("the object is still due at %v", time.UnixMicro(int64(due)))
+		wantStored(1)
+
+		// The history of the permanent key is the last thing to expire.
+		for _, step := range []struct {
+			after   time.Duration
+			changes int
+		}{{28 * 24 * time.Hour, 1}, {25 * time.Hour, 0}} {
+			time.Sleep(step.after)
+			due := wantStored(1)
+			stored, err := r.Storage.Load(t.Context(), "a")
+			n := len(history.Of(new(memtable.NewState(&stored)), "permanent"))
+			if err != nil || n != step.changes || (due != 0) != (n > 0) {
+				t.Errorf("the history has %d changes (%v), want %d; the object is due at %d", n, err, step.changes, due)
+			}
 		}
 		r.stop()
 	})

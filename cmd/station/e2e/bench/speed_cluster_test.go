@@ -67,14 +67,22 @@ func (r *report) replicated(t *testing.T) {
 // compareCPU runs two cases alternately, and reports the CPU time of the second relative to the first.
 func (r *report) compareCPU(t *testing.T, what string, cases [2]benchCase, most float64) {
 	t.Helper()
+	r.comparePairs(t, what, sizes().pairs, most, func(i int) measured {
+		c := cases[i]
+		c.brief = true
+		return r.run(t, c)
+	})
+}
+
+// comparePairs is like compareCPU, but calls run with 0 or 1 to measure a case.
+func (r *report) comparePairs(t *testing.T, what string, pairs int, most float64, run func(i int) measured) {
+	t.Helper()
 	var ratios []float64
-	for pair := range sizes().pairs {
+	for pair := range pairs {
 		var each [2]measured
-		for i := range cases {
+		for i := range each {
 			i = (i + pair) % 2 // alternate which case goes first
-			c := cases[i]
-			c.brief = true
-			each[i] = r.run(t, c)
+			each[i] = run(i)
 		}
 		if each[0].cpu > 0 && each[1].cpu > 0 {
 			ratios = append(ratios, float64(each[1].cpu)/float64(each[0].cpu))

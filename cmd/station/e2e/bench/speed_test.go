@@ -60,6 +60,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("nested", r.nested)
 	t.Run("forwarded", r.forwarded)
 	t.Run("replicated", r.replicated)
+	t.Run("history", r.history)
 	t.Run("start", r.start)
 	t.Run("objects", r.objects)
 	t.Run("memory", r.memory)

@@ -1,0 +1,404 @@
+package history_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+const day = 24 * time.Hour
+
+// object commits transactions to a state as the kernel does, on a simulated clock. It keeps no tombstones.
+type object struct {
+	t      testing.TB
+	state  memtable.State
+	log    memtable.UndoLog[memtable.Item]
+	limits history.Limits
+	next   history.Commit
+	now    time.Time
+	size   int // of the last commit, in bytes
+}
+
+func newObject(t testing.TB) *object {
+	return &object{
+		t: t, limits: history.DefaultLimits(), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
+		next: history.Commit{Version: 1, RequestID: "r1", Policy: &history.Policy{}},
+	}
+}
+
+// stage sets a key, or deletes the key if value is empty.
+func (o *object) stage(key, value string) {
+	o.log.Touch(&o.state, key)
+	if value == "" {
+		o.state.Remove(key)
+	} else {
+		o.state.Put(key, memtable.Item{Value: []byte(value)})
+	}
+}
+
+// set commits pairs of key and value after some time has passed. A value that ends in "~" gets a ttl.
+func (o *object) set(after time.Duration, pairs ...string) hlc.Time {
+	for pair := range slices.Chunk(pairs, 2) {
+		key := pair[0]
+		value, expires := strings.CutSuffix(pair[1], "~")
+		if expires {
+			o.stage(keyspace.Expiry+key, string(memtable.ExpiryValue(o.now.Add(1000*day))))
+		} else if !o.state.Expires(key).IsZero() {
+			o.stage(keyspace.Expiry+key, "")
+		}
+		o.stage(key, value)
+	}
+	return o.commit(after)
+}
+
+func (o *object) commit(after time.Duration) hlc.Time {
+	o.now = o.now.Add(after)
+	o.next.Time = max(hlc.At(o.now), o.state.Highest()+1)
+	history.Record(&o.state, &o.log, o.limits, o.next)
+	o.size = 0
+	for _, was := range o.log.Changes {
+		i, exists := o.state.Get(was.Name)
+		if i.Stamp.Time > 0 || !exists && !was.Existed {
+			continue
+		}
+		if len(was.Name) > storage.MaxKey || exists && len(i.Value) < 1000 && !storage.ValidJSON(i.Value) {
+			o.t.Fatalf("storage would refuse %q = %s", was.Name, i.Value)
+		}
+		o.size += memtable.KeyBytes(len(was.Name), len(i.Value))
+		i.Stamp = hlc.Stamp{Time: o.next.Time, Station: "s1"}
+		o.state.Apply(was.Name, i, !exists)
+	}
+	o.state.Forget(o.state.Highest())
+	o.log = memtable.UndoLog[memtable.Item]{}
+	return o.next.Time
+}
+
+func (o *object) erase(key string) {
+	o.stage(key, "")
+	if err := history.Erase(&o.state, &o.log, key); err != nil {
+		o.t.Fatal(err)
+	}
+}
+
+// want checks a key's changes, oldest first, written as "before>after". A merged change ends in "+".
+func (o *object) want(key, want string) {
+	o.t.Helper()
+	text := func(value []byte, ttl bool) string {
+		if ttl {
+			return string(value) + "~"
+		}
+		return string(value)
+	}
+	var got []string
+	for _, c := range slices.Backward(history.Of(&o.state, key)) {
+		change := text(c.Before, c.BeforeTTL) + ">" + text(c.After, c.AfterTTL)
+		if c.Merged() {
+			change += "+"
+		}
+		got = append(got, change)
+	}
+	if strings.Join(got, " ") != want {
+		o.t.Errorf("history of %q = %q, want %q", key, strings.Join(got, " "), want)
+	}
+}
+
+// contains reports whether any key or value of the state contains a string.
+func (o *object) contains(text string) bool {
+	for key, i := range o.state.All {
+		if strings.Contains(key, text) || strings.Contains(string(i.Value), text) {
+			return true
+		}
+	}
+	return false
+}
+
+func TestChanges(t *testing.T) {
+	o := newObject(t)
+	key := "a \"\\,ü\n\x00" + strings.Repeat("k", 500)
+	o.set(time.Second, key, `{"a":[1,"x,]"]}`)
+	o.set(time.Second, key, `{"a":[1,"x,]"]}`)
+	o.next = history.Commit{RequestID: `r"2`, Operator: "ada, ops"}
+	at := o.set(time.Second, key, "null", "other", "1", keyspace.EmailCounts, "{}")
+	o.set(time.Second, key, "")
+	o.want(key, `>{"a":[1,"x,]"]} {"a":[1,"x,]"]}>null null>`)
+	c := history.Of(&o.state, key)
+	if c[1].Key != key || c[1].Time != at || c[1].RequestID != `r"2` || c[1].Operator != "ada, ops" || c[1].Keys != 2 || c[2].Version != 1 {
+		t.Errorf("changes = %+v", c)
+	}
+	if all := maps.Collect(history.All(&o.state)); len(all) != 2 || len(all[key]) != 3 {
+		t.Errorf("All = %v, want two keys", all)
+	}
+	if h := history.HorizonOf(&o.state); h.Since != 0 || h.Off {
+		t.Errorf("horizon of a new object = %+v", h)
+	}
+	if want := int64(memtable.KeyBytes(5, 1) + memtable.KeyBytes(len(keyspace.EmailCounts), 2)); o.state.Len() != 2 || o.state.Bytes() != want {
+		t.Errorf("the state counts %d keys and %d bytes, want 2 and %d", o.state.Len(), o.state.Bytes(), want)
+	}
+}
+
+func TestKeysWithTTL(t *testing.T) {
+	o := newObject(t)
+	for _, value := range []string{`"secret1"~`, `"secret2"~`, "1", "1~", `"secret3"~`, "", "2", "2~"} {
+		o.set(time.Second, "k", value)
+	}
+	o.want("k", "~>1 1> >2 2>~")
+	if o.contains("secret") {
+		t.Error("the history has a value that had a ttl")
+	}
+}
+
+func TestHotKey(t *testing.T) {
+	o := newObject(t)
+	for i := range 13 {
+		o.set(time.Second, "k", fmt.Sprint(i), keyspace.Migration+"m", fmt.Sprint(i))
+	}
+	o.set(time.Second, "k", "9") // the value that the last row began with
+	o.next.Version = 2
+	o.set(time.Second, "k", "9")
+	o.set(time.Second, "k", "20")
+	o.want("k", ">0 0>1 1>2 2>3 3>4 4>5 5>6 6>7 7>8 8>9+ 9>20")
+	o.next.Version = 0
+	for i := range 20 {
+		o.set(time.Second, "edited", fmt.Sprint(i))
+	}
+	if markers, edits := history.Of(&o.state, keyspace.Migration+"m"), history.Of(&o.state, "edited"); len(markers) != 13 || len(edits) != 20 {
+		t.Errorf("got %d changes to a marker and %d by an operator, want 13 and 20", len(markers), len(edits))
+	}
+}
+
+// TestHotKeyStaysSmall checks that thinning lets 30 days of a busy key fit into a fraction of the size limit.
+func TestHotKeyStaysSmall(t *testing.T) {
+	for _, c := range []struct{ size, most int }{{1, 40 << 10}, {200_000, 13 << 20}} {
+		o := newObject(t)
+		padding := strings.Repeat("x", c.size)
+		for i := range 40 * 24 * 3 {
+			o.set(20*time.Minute, "k", fmt.Sprintf(`"%d%s"`, i, padding))
+			if _, size := o.state.HistorySize(); size > int64(c.most) {
+				t.Fatalf("values of %d bytes: the history has %d bytes after %d changes", c.size, size, i)
+			}
+		}
+		if back := o.now.Sub(history.HorizonOf(&o.state).Since.Wall()); back < 29*day || back > 30*day+time.Hour {
+			t.Errorf("the history reaches back %v", back)
+		}
+	}
+}
+
+// TestValueAt compares the history with a model, with and without pressure from the size limit. After the horizon, a value is either
+// exact, or earlier and marked as such. The values from just before a new version are always exact.
+func TestValueAt(t *testing.T) {
+	type moment struct {
+		at      hlc.Time
+		values  map[string]string
+		release bool
+	}
+	exact, earlier, evicted := 0, 0, 0
+	for seed := range uint64(6) {
+		random, o := rand.New(rand.NewPCG(seed, 1)), newObject(t)
+		if seed%2 == 1 {
+			o.limits.Size = 150 << 10
+		}
+		var moments []moment
+		values, held := map[string]string{}, map[[2]string]hlc.Time{} // when each key first held each value
+		for i := range 3000 {
+			var pairs []string
+			for range 1 + random.IntN(3) {
+				key := fmt.Sprint("k", random.IntN(1+random.IntN(20)))
+				value := []string{"", "1", "2", "3~", fmt.Sprint(i), fmt.Sprint(i)}[random.IntN(6)]
+				pairs, values[key] = append(pairs, key, value), value
+				if value == "3~" {
+					values[key] = ""
+				}
+			}
+			pause := []time.Duration{time.Millisecond, time.Second, 20 * time.Minute}[i/100%3]
+			at := o.set(pause+time.Duration(random.Int64N(int64(pause))), pairs...)
+			for key, value := range values {
+				if held[[2]string{key, value}] == 0 {
+					held[[2]string{key, value}] = at
+				}
+			}
+			release := random.IntN(300) == 0
+			if release {
+				o.next.Version++
+			}
+			if release || random.IntN(20) == 0 {
+				moments = append(moments, moment{at, maps.Clone(values), release})
+			}
+		}
+		since, all := history.HorizonOf(&o.state).Since, maps.Collect(history.All(&o.state))
+		for _, m := range moments {
+			if m.at < since {
+				evicted++
+				continue
+			}
+			for key, current := range values {
+				got, isExact := []byte(current), true
+				if changes := all[key]; changes != nil {
+					got, isExact = history.ValueAt(changes, m.at)
+				}
+				switch {
+				case isExact && string(got) == m.values[key]:
+					exact++
+				case !isExact && !m.release && (got == nil || held[[2]string{key, string(got)}] <= m.at):
+					earlier++
+				default:
+					t.Fatalf("seed %d: %s at %v = %q (exact: %t), but it was %q", seed, key, m.at.Wall(), got, isExact, m.values[key])
+				}
+			}
+		}
+	}
+	if exact < 1000 || earlier < 100 || evicted < 10 {
+		t.Errorf("only %d exact values, %d earlier ones and %d moments before the horizon were checked", exact, earlier, evicted)
+	}
+}
+
+func TestSizeLimit(t *testing.T) {
+	o := newObject(t)
+	o.limits.Size = 20 << 10
+	var times []hlc.Time
+	for i := range 500 {
+		times = append(times, o.set(time.Second, fmt.Sprint("k", i), "1"))
+		if _, size := o.state.HistorySize(); size > int64(o.limits.Size) {
+			t.Fatalf("the history has %d bytes after %d keys", size, i)
+		}
+	}
+	since := history.HorizonOf(&o.state).Since
+	for i, at := range times {
+		if kept := history.Of(&o.state, fmt.Sprint("k", i)) != nil; kept != (at > since) {
+			t.Errorf("change %d kept = %t, which contradicts the horizon", i, kept)
+		}
+	}
+	if since < times[300] || since > times[450] || !history.Evicted(&o.state).Equal(since.Wall()) {
+		t.Errorf("horizon %v, last eviction %v, last change %v", since.Wall(), history.Evicted(&o.state), o.now)
+	}
+}
+
+// TestLargeCommit checks that the history begins again after a commit whose before-images would not fit into a message to storage.
+func TestLargeCommit(t *testing.T) {
+	o := newObject(t)
+	o.limits.Size = 1 << 30
+	large := json.RawMessage(`"` + strings.Repeat("x", 1<<20) + `"`)
+	each := func(value []byte) {
+		for i := range 100 {
+			key := fmt.Sprint("k", i)
+			o.stage(key, "")
+			if value != nil {
+				o.state.Put(key, memtable.Item{Value: value})
+			}
+		}
+	}
+	o.set(time.Second, "k0", "1")
+	each(large)
+	o.commit(time.Second)
+	each(nil)
+	at := o.commit(time.Second)
+	if since := history.HorizonOf(&o.state).Since; o.size > 1<<20 || since != at {
+		t.Errorf("the commit has %d bytes, and the horizon is %v, want %v", o.size, since, at)
+	}
+	o.set(time.Second, "k0", "2")
+	o.want("k0", ">2")
+}
+
+func TestSweep(t *testing.T) {
+	o := newObject(t)
+	o.set(0, "k", `"secret"`)
+	second := o.set(10*time.Minute, "k", "2")
+	o.set(5*day, "k", "3")
+	due := time.UnixMicro(int64(history.NextSweep(&o.state, o.limits)))
+	if want := time.Date(2026, 1, 31, 1, 0, 0, 0, time.UTC); !due.Equal(want) {
+		t.Fatalf("the sweep is due at %v, want %v", due, want)
+	}
+	if n := history.Sweep(&o.state, &o.log, o.limits, due.Add(-time.Second), 10); n != 0 {
+		t.Errorf("an early sweep removed %d rows", n)
+	}
+	n := history.Sweep(&o.state, &o.log, o.limits, due, 10)
+	o.commit(due.Sub(o.now))
+	if since := history.HorizonOf(&o.state).Since; n != 2 || since != second || o.contains("secret") || !history.Evicted(&o.state).IsZero() {
+		t.Errorf("the sweep removed %d rows and moved the horizon to %v", n, since.Wall())
+	}
+	o.want("k", "2>3")
+}
+
+func TestPolicy(t *testing.T) {
+	o := newObject(t)
+	o.set(time.Second, "token:a", `"secret1"`, "k", "1")
+	o.set(time.Second, "token:a", `"secret2"`)
+	o.next.Policy = &history.Policy{Except: []string{"token:"}}
+	o.set(time.Second, "token:a", `"secret3"`, "k", "2")
+	o.next.Policy = nil
+	last := o.set(time.Second, "token:a", "4")
+	if _, recorded := history.HorizonOf(&o.state).For("token:a"); recorded || o.contains("secret") {
+		t.Error("an excluded key has a history")
+	}
+
+	o.next.Policy = &history.Policy{}
+	o.set(time.Second, "token:a", "5")
+	o.want("token:a", "4>5")
+	o.want("k", ">1 1>2")
+	h := history.HorizonOf(&o.state)
+	if since, recorded := h.For("token:a"); since != last || !recorded || h.Since != 0 {
+		t.Errorf("the key's horizon is %v (recorded: %t) and the object's %v, want %v and 0", since, recorded, h.Since, last)
+	}
+
+	o.limits = history.Limits{}
+	last = o.set(time.Second, "k", "3")
+	if h := history.HorizonOf(&o.state); !h.Off || h.Since != last || history.NextSweep(&o.state, o.limits) != 0 {
+		t.Errorf("with the history off, the horizon is %+v", h)
+	}
+	o.limits = history.DefaultLimits()
+	o.set(time.Second, "k", "4")
+	o.want("k", "3>4")
+	if h := history.HorizonOf(&o.state); h.Off || h.Since != last {
+		t.Errorf("with the history on again, the horizon is %+v, want %v", h, last)
+	}
+}
+
+// TestExistingObject checks that the history of an object from an earlier release is complete from its last change on.
+func TestExistingObject(t *testing.T) {
+	o := newObject(t)
+	o.limits.Size = 0
+	last := o.set(time.Second, "k", "1")
+	if keys, _ := o.state.HistorySize(); keys != 0 || history.HorizonOf(&o.state).Since != last {
+		t.Errorf("an object without a history has %d history keys and the horizon %+v", keys, history.HorizonOf(&o.state))
+	}
+	o.limits = history.DefaultLimits()
+	o.set(day, "k", "2")
+	if since := history.HorizonOf(&o.state).Since; since != last {
+		t.Errorf("horizon = %v, want %v", since, last)
+	}
+}
+
+func TestErase(t *testing.T) {
+	o := newObject(t)
+	o.set(time.Second, "ada", `"secret1"`, "bob", `"secret2"`, "eve", `"secret3"`, "kept", "1")
+	o.set(time.Second, "ada", `"secret4"`, "bob", "", "kept", "2")
+	for _, key := range []string{"ada", "bob", "eve", "eve"} {
+		o.erase(key)
+	}
+	o.set(time.Second, "eve", "5")
+	if o.contains("secret") || o.contains("ada") {
+		t.Error("an erased key or value remains")
+	}
+	o.want("eve", "") // a restore must not take the key for a new one
+	o.want("kept", ">1 1>2")
+}
+
+func BenchmarkHotKey(b *testing.B) {
+	o := newObject(b)
+	for i := range 200 {
+		o.set(6*time.Second, "count", fmt.Sprint(i))
+	}
+	for i := 0; b.Loop(); i++ {
+		o.set(0, "count", []string{"1", "2"}[i%2])
+	}
+}
