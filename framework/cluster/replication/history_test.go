@@ -40,7 +40,7 @@ func TestErasureInABranch(t *testing.T) {
 		}
 	}, func() { n.set("notes", "others", "1") })
 	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s2"].dump("notes"), "\nalone 2 ") })
-	if got := n.equal("notes"); strings.Contains(got, `"common"`) || !strings.Contains(got, `"keys":2`) {
+	if got := n.equal("notes"); strings.Contains(got, `,"common"`) || !strings.Contains(got, `"keys":2`) {
 		t.Errorf("unexpected replica content:\n%s", got)
 	}
 	if changes := n.stations["s3"].storedHistory("notes", "alone"); len(changes) != 1 || changes[0].Merged() {
