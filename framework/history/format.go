@@ -31,7 +31,7 @@ func hashOf(key string) string {
 }
 
 // hashIn returns the hash in the name of a row or an erasure.
-func hashIn(name string) string { return name[len(rowPrefix):][:hashLength] }
+func hashIn(name string) string { return name[len(rowPrefix) : len(name)-keyspace.HistoryTimeLength] }
 
 // timeOf returns the time in the name of a row or an erasure.
 func timeOf(name string) hlc.Time {

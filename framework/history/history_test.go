@@ -393,6 +393,24 @@ func TestErase(t *testing.T) {
 	o.want("kept", ">1 1>2")
 }
 
+// TestDamagedRows checks that rows from a manual edit or a crafted archive are ignored, and expire like others.
+func TestDamagedRows(t *testing.T) {
+	o := newObject(t)
+	at := o.set(time.Second, "k", "1")
+	for i, value := range []string{`1`, `[]`, `["\\"]`, `[1,1,"0","0",false,"","",5]`} {
+		o.stage(keyspace.HistoryKey(fmt.Sprint(keyspace.History, " ", i), at), value)
+	}
+	o.stage(keyspace.HistoryKey(keyspace.History+" ", at), `[1,1,"0","0",false,"","","short name"]`)
+	o.commit(time.Second)
+	if all := maps.Collect(history.All(&o.state)); len(all) != 2 {
+		t.Errorf("All = %v, want the two well-formed rows", all)
+	}
+	o.set(31*day, "other", "1")
+	if keys, _ := o.state.HistorySize(); keys != 2 {
+		t.Errorf("the history has %d keys, want its start and one row", keys)
+	}
+}
+
 func BenchmarkHotKey(b *testing.B) {
 	o := newObject(b)
 	for i := range 200 {

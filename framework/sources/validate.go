@@ -4,10 +4,12 @@ import (
 	"io"
 	"strings"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -33,6 +35,12 @@ const maxYear = 9999
 // fixed number of tombstones and those of the last commit.
 func maxTombstoneBytes(l kernel.Limits) int64 { return 9*int64(l.State) + 2*int64(l.Staged) }
 
+// maxHistoryBytes returns the limit on the size of an archive's history, including its tombstones. A history that exceeds
+// history.size is accepted, and is trimmed later.
+func maxHistoryBytes(l kernel.Limits) int64 {
+	return 4 * int64(max(l.History.Size, history.DefaultLimits().Size))
+}
+
 // validator is an archive.Sink that checks whether this station can import an archive. It discards the data.
 type validator struct {
 	o      *Manager
@@ -55,6 +63,7 @@ type validator struct {
 	last   uint64 // number of the last version
 	state  int64  // size of the state in bytes; see memtable.KeyBytes
 	gone   int64  // size of the tombstones in bytes
+	past   int64  // size of the history in bytes
 	bytes  int64  // total size of the files
 	count  int    // number of files
 }
@@ -110,11 +119,18 @@ func (e *validator) State(c storage.StateChange) error {
 	if err := e.check(storage.Commit{State: []storage.StateChange{c}}); err != nil {
 		return err
 	}
+	size := int64(memtable.KeyBytes(len(c.Key), len(c.Value)))
+	if keyspace.IsHistory(c.Key) {
+		e.past += size
+		if limit := maxHistoryBytes(e.o.Kernel.Limits); e.past > limit {
+			return importTooLarge("The history of %q exceeds %s. Raise history.size to import it.", e.object, textutil.Size(limit))
+		}
+		return checkStamp(c.Stamp, "key", c.Key)
+	}
 	if limit := e.o.Limits.Value; len(c.Value) > limit {
 		return importTooLarge("The value of the key %q is %d bytes long, which exceeds the limit of %s.",
 			c.Key, len(c.Value), textutil.Size(int64(limit)))
 	}
-	size := int64(memtable.KeyBytes(len(c.Key), len(c.Value)))
 	if c.Deleted { // a tombstone does not count as state, but is read when the object loads
 		e.gone += size
 	} else {
