@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scripttest"
 	"github.com/dbbasic/station/sdk/errs"
@@ -17,7 +19,7 @@ import (
 // Check is a kind of check.
 type Check string
 
-// The checks, in the order in which they run.
+// The checks. They appear in the API.
 const (
 	LoadCheck      Check = "load"
 	TestCheck      Check = "test"
@@ -79,13 +81,57 @@ func (p *Plan) addProblem(check Check, s *sources.Step, name, message string, li
 // service before, and an operator needs it most when something is broken.
 func (m *Manager) check(ctx context.Context, p *Plan) error {
 	for i := range p.steps {
-		if s := &p.steps[i]; s.Script != nil && !p.request.Undo {
-			if err := m.runTests(ctx, p, s); err != nil {
-				return err
-			}
+		s := &p.steps[i]
+		if s.Script == nil {
+			continue
+		}
+		if err := m.tryMigrations(ctx, p, s, &p.Items[i]); err != nil {
+			return err
+		}
+		if p.request.Undo {
+			continue
+		}
+		if err := m.runTests(ctx, p, s); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step, item *Item) error {
+	report, err := migrate.DryRun(ctx, m.Sources.Kernel, s.Object, s.Script)
+	for _, status := range report.Migrations {
+		item.Migrations = append(item.Migrations, Migration{Name: status.Name, Steps: status.Batches, Finished: status.Done})
+		if status.Err != nil {
+			p.addProblem(MigrationCheck, s, status.Name, errs.From(status.Err).Text(), errs.From(status.Err).Line)
+		}
+	}
+	return err
+}
+
+// pastMigrations returns the migrations that the running script lists and the next one does not, and that might have changed data.
+func (m *Manager) pastMigrations(ctx context.Context, running, next sources.Served) (past []string, err error) {
+	var names [2][]string
+	for i, script := range []*sources.Script{running.Script, next.Script} {
+		declared, err := m.Sources.Declared(ctx, script)
+		if err != nil {
+			return nil, err
+		}
+		if declared.Late {
+			return nil, errs.New(errs.Busy, "", "%s did not load in time, so its migrations are unknown. Try again.", next.Path)
+		}
+		names[i] = declared.Migrations
+	}
+	all, err := m.Migrations.Status(ctx, running.Object, names[0])
+	stopped := false // a migration has failed, so it and the later ones make no progress
+	for _, s := range all {
+		stopped = stopped || s.State == migrate.Failed
+		untouched := stopped && !s.Done && s.Batches == 0
+		if !untouched && slices.Contains(names[0], s.Name) && !slices.Contains(names[1], s.Name) {
+			past = append(past, s.Name)
+		}
+	}
+	return past, err
 }
 
 func (m *Manager) runTests(ctx context.Context, p *Plan, s *sources.Step) error {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources"
@@ -32,10 +33,11 @@ var finishTime = 5 * time.Second
 
 // Options holds the dependencies of a Manager.
 type Options struct {
-	Sources  *sources.Manager
-	Local    *reserved.Table    // holds the records of a standalone station
-	Registry *registry.Registry // holds the records of a cluster; nil on a standalone station
-	Log      *slog.Logger
+	Sources    *sources.Manager
+	Migrations *migrate.Runner
+	Local      *reserved.Table    // holds the records of a standalone station
+	Registry   *registry.Registry // holds the records of a cluster; nil on a standalone station
+	Log        *slog.Logger
 }
 
 // Manager plans and applies deployments. It is safe for concurrent use.

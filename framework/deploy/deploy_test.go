@@ -222,3 +222,46 @@ func TestExportAndImport(t *testing.T) {
 	want(t, "number", to.deploy(deploy.Request{Undo: true}).Number, 3)
 	want(t, "after the undo", to.get("a"), "one")
 }
+
+func TestMigrations(t *testing.T) {
+	testenv.Parallel(t)
+	s := newStation(t)
+	const get = "function GET() return tostring(state.incr('price')) end\n"
+	migrating := func(body string) deploy.Request {
+		return deploy.Request{Files: files{"a.lua": get + "object = { migrations = { 'to_cents' } }\nfunction to_cents() " + body + " end"}}
+	}
+	s.deploy(deploy.Request{Files: files{"a.lua": get}})
+	want(t, "price", s.get("a"), 1)
+
+	failing := migrating("assert(not state.get('price'), 'only on real data')")
+	want(t, "problem", &s.plan(failing).Problems[0], "a.lua:3: to_cents: only on real data (in the migration to_cents)")
+	s.refuse(failing, "checks_failed")
+
+	working := migrating("state.set('price', state.get('price', 0) * 100)")
+	want(t, "dry run", s.plan(working).Items[0].Migrations, []deploy.Migration{{Name: "to_cents", Steps: 1, Finished: true}})
+	want(t, "price after the dry run", s.get("a"), 2)
+	s.deploy(working)
+	until(t, "the migration has run", func() bool { return s.get("a") == "201" })
+	want(t, "pending migrations", s.plan(working).Items[0].Migrations, "[]")
+
+	want(t, "past migrations", s.plan(deploy.Request{Undo: true}).Items[0].PastMigrations, "[to_cents]")
+	s.refuse(deploy.Request{Undo: true}, "past_migration")
+	s.deploy(deploy.Request{Undo: true, Force: true})
+	want(t, "price after the undo", s.get("a"), 202)
+}
+
+// TestUndoOfFailedMigration checks that an undo needs no force if the migration has not changed anything.
+func TestUndoOfFailedMigration(t *testing.T) {
+	testenv.Parallel(t)
+	s := newStation(t)
+	const get = "function GET() return tostring(state.incr('n')) end\n"
+	s.deploy(deploy.Request{Files: files{"a.lua": get}})
+	r := deploy.Request{Files: files{"a.lua": get + "object = { migrations = { 'm' } }\nfunction m() assert(not state.get('n')) end"}}
+	r.PlanID = s.plan(r).ID
+	s.get("a") // the data changes after the dry run
+	s.deploy(r)
+	until(t, "the migration has failed", func() bool { return s.get("a") == "migration_failed" })
+	s.refuse(deploy.Request{Files: r.Files}, "checks_failed")
+	s.deploy(deploy.Request{Undo: true})
+	until(t, "the object works again", func() bool { return s.get("a") == "2" })
+}

@@ -178,20 +178,30 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 	mentioned := p.mentioned()
 	for i := range p.steps {
 		s := &p.steps[i]
-		p.Items = append(p.Items, newItem(s))
-		if s.Err != nil {
-			p.addProblem(LoadCheck, s, "", errs.From(s.Err).Text(), errs.From(s.Err).Line)
-		}
-		if mentioned[s.Object] && s.Action != sources.Keep {
-			conflicts, err := m.findConflicts(ctx, p, s, server[s.Object])
-			if err != nil {
-				return err
-			}
-			p.Conflicts = append(p.Conflicts, conflicts...)
+		if err := m.addItem(ctx, p, s, server[s.Object], mentioned[s.Object]); err != nil {
+			return err
 		}
 	}
 	p.ID = p.hash()
 	return nil
+}
+
+// addItem adds a step to a plan, along with the step's load error and conflicts. running is the source that the step replaces.
+func (m *Manager) addItem(ctx context.Context, p *Plan, s *sources.Step, running sources.Served, mentioned bool) (err error) {
+	item := newItem(s)
+	switch {
+	case s.Err != nil:
+		p.addProblem(LoadCheck, s, "", errs.From(s.Err).Text(), errs.From(s.Err).Line)
+	case p.request.Undo && running.Script != nil && s.Script != nil:
+		item.PastMigrations, err = m.pastMigrations(ctx, running, s.Served)
+	}
+	p.Items = append(p.Items, item)
+	if err != nil || !mentioned || s.Action == sources.Keep {
+		return err
+	}
+	conflicts, err := m.findConflicts(ctx, p, s, running)
+	p.Conflicts = append(p.Conflicts, conflicts...)
+	return err
 }
 
 // snapshot returns the sources in service and the records, and notes them as the basis of a plan. It waits for a deployment that is

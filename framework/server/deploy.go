@@ -12,10 +12,11 @@ import (
 
 func (s *Server) createDeploy() {
 	s.Deploy = deploy.New(deploy.Options{
-		Sources:  s.Sources,
-		Local:    reserved.NewTable(s.store, s.Kernel.Clock, s.config.Station, "deployments"),
-		Registry: s.Sources.Registry,
-		Log:      s.log,
+		Sources:    s.Sources,
+		Migrations: s.Migrations,
+		Local:      reserved.NewTable(s.store, s.Kernel.Clock, s.config.Station, "deployments"),
+		Registry:   s.Sources.Registry,
+		Log:        s.log,
 	})
 }
 

@@ -1,0 +1,106 @@
+package deploy
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/framework/luahost/compile"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+func TestBadBundles(t *testing.T) {
+	numbered := func(n int, text string) map[string]string {
+		files := map[string]string{}
+		for i := range n {
+			files[fmt.Sprintf("s%d.lua", i)] = text
+		}
+		return files
+	}
+	largest := strings.Repeat(" ", compile.MaxSource)
+	for _, c := range []struct {
+		files map[string]string
+		want  string
+	}{
+		{nil, "has no files"},
+		{map[string]string{"../a.lua": "x"}, "not a valid path"},
+		{map[string]string{"/a.lua": "x"}, "not a valid path"},
+		{map[string]string{`a\..\b.lua`: "x"}, "not a valid path"},
+		{map[string]string{"lib/../../a.txt": "x"}, "not a valid path"},
+		{map[string]string{"a\x00.lua": "x"}, "not a valid path"},
+		{map[string]string{"a/.git/b.lua": "x"}, "no script embeds it"},
+		{map[string]string{"a.lua": "x", "a/unused.html": "x"}, "no script embeds it"},
+		{map[string]string{"station.internal.tokens.lua": "x"}, "reserved for the station"},
+		{map[string]string{"a/b.lua": "x", "a_b.lua": "x"}, "both map to the object"},
+		{map[string]string{"a.lua": "x", "a.lua/b.lua": "x"}, "both a file and a folder"},
+		{map[string]string{"a.lua": ""}, "is empty"},
+		{map[string]string{"a.lua": "\xff"}, "not valid UTF-8"},
+		{map[string]string{"a.lua": largest + " "}, "file size limit"},
+		{numbered(MaxFiles+1, "x"), "but the limit is"},
+		{numbered(MaxSize/len(largest)+1, largest), "exceeds the limit of 16 MiB"},
+	} {
+		if _, err := parseBundle(c.files); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("got %v, want an error with %q", err, c.want)
+		}
+	}
+}
+
+// FuzzBundle checks that an accepted bundle stays inside the scripts folder, and that its sources contain exactly its files.
+func FuzzBundle(f *testing.F) {
+	f.Add("a.lua", "return embed 'p.html'", "a/p.html", "<p>")
+	f.Add("in/a.lua", "return embed 'lib/p.html', embed '../x'", "lib/p.html", "\n--embedded []")
+	f.Add("a.lua", "x\n--embedded ../../x\ny\n--embedded [{\"name\":\"../../x\",\"size\":1}]", "lib/m.lua", "return embed 'p.html'")
+	f.Add("a.lua", "return embed 'b.lua'", "a/b.lua", "return 1")
+	f.Fuzz(func(t *testing.T, name, text, otherName, otherText string) {
+		files := map[string]string{name: text, otherName: otherText}
+		all, err := parseBundle(files)
+		if err != nil {
+			if !errs.Is(err, errs.Invalid) && !errs.Is(err, errs.TooLarge) {
+				t.Fatalf("got the unexpected error %v", err)
+			}
+			return
+		}
+		got := map[string]string{}
+		for _, f := range all {
+			maps.Copy(got, filesOf(f.Path, f.Source))
+		}
+		if !maps.Equal(got, files) {
+			t.Errorf("got the files %q, want %q", got, files)
+		}
+		for name := range got {
+			if !filepath.IsLocal(name) {
+				t.Errorf("%q is outside the scripts folder", name)
+			}
+		}
+	})
+}
+
+func TestRecordsAreBounded(t *testing.T) {
+	stored := records{}
+	add := func(d Deployment) *history {
+		h, err := decodeHistory(stored)
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.Deployments = append([]Deployment{d}, h.Deployments...)
+		maps.Copy(stored, h.encode(stored))
+		maps.DeleteFunc(stored, func(_ string, value json.RawMessage) bool { return value == nil })
+		if h, err = decodeHistory(stored); err != nil {
+			t.Fatal(err)
+		}
+		return h
+	}
+	var h *history
+	for n := range uint64(MaxKept + 5) {
+		h = add(Deployment{Number: n + 1})
+	}
+	if all := h.Deployments; len(all) != MaxKept || all[0].Number != MaxKept+5 || all[MaxKept-1].Number != 6 {
+		t.Errorf("got %d deployments, from %d to %d", len(all), all[0].Number, all[len(all)-1].Number)
+	}
+	if h = add(Deployment{Number: MaxKept + 6, Message: strings.Repeat("x", maxKeptSize)}); len(h.Deployments) != 1 {
+		t.Errorf("got %d deployments, want only the newest one", len(h.Deployments))
+	}
+}
