@@ -76,7 +76,7 @@ var publicCodes = map[string]map[string]string{
 		"conflict":         "The object was changed by another request in the meantime. Review that change and try again.",
 		"invalid_encoding": "The script is not valid UTF-8, so it cannot be returned as JSON. Convert the script file to UTF-8.",
 		"missing_code":     "The request has no `code` field. Set `code` to the script's source.",
-		"module_conflict": "The operation does not apply to modules, which can be changed only by editing their files, " +
+		"module_conflict": "The operation does not apply to modules, " +
 			"or an imported module has the same ID as a different module.",
 		"not_embedded":   "The request contains a file that the script does not embed. Remove the file from the request.",
 		"path_mismatch":  "The object's script is already stored at a different path. Omit the path, or rename the file first.",

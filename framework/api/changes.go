@@ -142,12 +142,18 @@ func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 
 func toChangeEvent(c *observe.Changes) *apitypes.ChangeEvent {
 	event := &apitypes.ChangeEvent{
-		Reset:   c.Missed,
-		Objects: orNil(convertAll(c.Objects, toObjectChange)),
-		State:   orNil(convertAll(c.State, toKeyChange)),
-		Files:   orNil(convertAll(c.Files, toFileChange)),
-		Logs:    orNil(convertAll(c.Entries, toStoredLogEntry)),
-		Jobs:    orNil(c.Jobs),
+		Reset: c.Missed,
+		State: orNil(convertAll(c.State, toKeyChange)),
+		Files: orNil(convertAll(c.Files, toFileChange)),
+		Logs:  orNil(convertAll(c.Entries, toStoredLogEntry)),
+		Jobs:  orNil(c.Jobs),
+	}
+	for i := range c.Objects {
+		if o := &c.Objects[i]; o.Module {
+			event.Modules = append(event.Modules, o.Object)
+		} else {
+			event.Objects = append(event.Objects, toObjectChange(o))
+		}
 	}
 	if c.Missed {
 		event.Since = new(apitypes.Time(c.Since))

@@ -250,7 +250,7 @@ func TestForwardRollback(t *testing.T) {
 	c.move("x", "b")
 	got := c.stations["a"].do("POST", "/objects/x", `{"action":"rollback","version_id":1}`)
 	got.wantFrom(t, "b", "a")
-	if !strings.Contains(got.body, "Rolled back to version 1") {
+	if !strings.Contains(got.body, "the code of version 1 is already live") {
 		t.Errorf("got %d %s", got.StatusCode, got.body)
 	}
 }

@@ -70,7 +70,7 @@ var operationTopics = []operationTopic{
 	{"cluster", regexp.MustCompile(`/api/cluster/`)},
 	{"backup", regexp.MustCompile(`/api/backups?\b`)},
 	{"tokens", regexp.MustCompile(`/api/(tokens|me|login|logout)\b`)},
-	{"source", regexp.MustCompile(`/(source|versions|diff|rollback|test)\b`)},
+	{"source", regexp.MustCompile(`/(source|modules|versions|diff|rollback|test)\b`)},
 	{"data", regexp.MustCompile(`/(state|files)\b`)},
 	{"calls", regexp.MustCompile(`/(calls|try|jobs)$`)},
 	{"monitoring", regexp.MustCompile(`/(logs|audit|stats|changes|health|metrics|plugins)\b`)},

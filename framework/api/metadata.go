@@ -84,6 +84,9 @@ func (x *exchange) test(ctx context.Context, object id.Object, _ args) (*apitype
 		report, err := x.Sources.Test(ctx, object)
 		return toTestReport(&report), err
 	}
+	if err := x.allowSourceChange(object); err != nil { // the draft of a module is checked against other objects
+		return nil, err
+	}
 	p, err := x.readSource(object)
 	if err != nil {
 		return nil, err

@@ -113,6 +113,8 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.checkEvent(events)
 		c.check(200, "PUT /api/objects/new/source", `{"code": "function GET() end"}`)
 		c.checkEvent(events)
+		c.check(200, "PUT /api/objects/lib_util/source", `{"code": "return { 2 }"}`)
+		c.checkEvent(events)
 		upload := formPart(`name="f"; filename="a.txt"`, "text/plain", "a") + formPart(`name="n"`, "", "1") + formEnd
 		s.do("POST", "/fail", upload, "Host: shop.localhost", multiPart).wantError(t, 500, "script_failed")
 		s.do("POST", "/fail", "{}", "Host: shop.localhost", "X-Request-Id: failed").wantError(t, 500, "script_failed")
@@ -120,6 +122,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		const shop = "/api/objects/shop"
 		c.check(200, "GET /api/objects?details=true&sizes=true&limit=2", "")
 		c.check(200, "GET /api/objects?prefix=none", "")
+		c.check(200, "GET /api/modules", "")
 		c.check(200, "GET "+shop, "")
 		c.check(200, "GET /api/objects/broken", "")
 		c.check(200, "GET "+shop+"/source", "")

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/sources"
@@ -23,6 +24,9 @@ func (x *exchange) rollback(ctx context.Context, object id.Object, _ args) (*api
 
 // rollbackTo saves the source of an earlier version as a new version.
 func (x *exchange) rollbackTo(ctx context.Context, object id.Object, request apitypes.RollbackRequest) (*apitypes.RolledBack, error) {
+	if err := x.allowSourceChange(object); err != nil {
+		return nil, err
+	}
 	if err := x.refuseConditions("If-None-Match"); err != nil {
 		return nil, err
 	}
@@ -41,11 +45,21 @@ func (x *exchange) rollbackTo(ctx context.Context, object id.Object, request api
 		return nil, err
 	}
 	x.entry.Detail = fmt.Sprintf("version %d, a copy of version %d", done.Version, version)
+	message := fmt.Sprintf("Rolled back to version %d", version) + relinked(done.Published)
+	if len(done.Older) > 0 {
+		message += " with its older " + strings.Join(done.Older, ", ")
+	}
+	if !done.Created {
+		x.entry.Detail = fmt.Sprintf("version %d, unchanged", done.Version)
+		message = fmt.Sprintf("No changes: the code of version %d is already live", version)
+	}
 	x.setETag(done.Hash)
 	return &apitypes.RolledBack{
-		Confirmation: confirm(fmt.Sprintf("Rolled back to version %d", version)),
+		Confirmation: confirm(message),
 		VersionID:    version,
 		NewVersionID: done.Version,
 		ObjectID:     object,
+		Unchanged:    !done.Created,
+		OlderModules: done.Older,
 	}, nil
 }

@@ -124,10 +124,11 @@ func TestNarrowRights(t *testing.T) {
 func TestScopedOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const script = `object.access, object.host = "public", "%s.example.com"
+require "m"
 function POST() log.info("called"); state.incr("n"); schedule.after(3600, "GET") end
 function GET() error("failed") end`
-		s := open(t, "shop.lua", fmt.Sprintf(script, "shop"), "hidden.lua", fmt.Sprintf(script, "hidden"))
-		client := bearer(s.newToken("client", "deploy", "other,sh*"))
+		s := open(t, "shop.lua", fmt.Sprintf(script, "shop"), "hidden.lua", fmt.Sprintf(script, "hidden"), "lib/m.lua", "return 1")
+		client := bearer(s.newToken("client", "deploy", "other,sh*,lib_m"))
 		stream := s.follow(t, "/api/changes?logs=true", client)
 		stream.next()
 		s.follow(t, "/api/changes").next() // fills the shared heartbeat cache

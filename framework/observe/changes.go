@@ -43,6 +43,7 @@ type ChangedObject struct {
 	model.Source            // Text is omitted
 	Home         id.Station // the station that runs the object
 	Gone         bool       // the object was deleted or taken out of service
+	Module       bool       // the ID is that of a module in service
 }
 
 // ChangedKey is a change to a state key. Large values are omitted.
@@ -150,9 +151,7 @@ func (v *Views) filterChanges(q *ChangesQuery, all []changefeed.Change) (c Chang
 		named := slices.Contains(q.Objects, change.Object)
 		switch change.Kind {
 		case changefeed.Object:
-			if o, ok := v.changedObject(change.Object); ok {
-				c.Objects = append(c.Objects, o)
-			}
+			c.Objects = append(c.Objects, v.changedObject(change.Object))
 		case changefeed.Entry:
 			if filter != nil && (named || len(q.Objects) == 0) && filter.Match(change.Entry) {
 				c.Entries = append(c.Entries, logs.Entry{Object: change.Object, Entry: *change.Entry})
@@ -174,16 +173,16 @@ func (v *Views) filterChanges(q *ChangesQuery, all []changefeed.Change) (c Chang
 	return c
 }
 
-// changedObject returns the current state of an object. ok is false for a module.
-func (v *Views) changedObject(object id.Object) (o ChangedObject, ok bool) {
+// changedObject returns the current state of an object or module.
+func (v *Views) changedObject(object id.Object) ChangedObject {
 	s, isModule, err := v.Sources.Current(object)
 	if err != nil {
-		return ChangedObject{Source: model.Source{Object: object}, Gone: true}, true
+		return ChangedObject{Source: model.Source{Object: object}, Gone: true}
 	}
-	o = ChangedObject{Source: s, Home: v.Station}
+	o := ChangedObject{Source: s, Home: v.Station, Module: isModule}
 	if elsewhere := v.Cluster.Elsewhere(object); elsewhere != "" {
 		o.Home = elsewhere
 	}
 	o.Text = nil
-	return o, !isModule
+	return o
 }

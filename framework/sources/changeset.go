@@ -22,6 +22,8 @@ type ChangeSet struct {
 	Remove  []string // paths of the scripts and modules to take out of service; their data and versions are kept
 	Author  string   // as in Publication
 	Message string
+
+	ifMatch string // as in Publication, for a set with one file
 }
 
 // File is a script, a module, or an embedded file in lib/.
@@ -155,6 +157,9 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 		if err != nil {
 			return nil, err
 		}
+		if set.ifMatch != "" && set.ifMatch != s.BeforeHash {
+			return nil, notNewest(s.Object, s.Before)
+		}
 		steps = append(steps, s)
 	}
 	for _, path := range set.Remove {
@@ -246,7 +251,7 @@ func (c *planner) users(steps []*Step) (users []*Step) {
 	}
 	changes := func(u storage.Use) bool { return c.next.versions[u.Module] != c.present.versions[u.Module] }
 	for object, was := range c.all {
-		if !mentioned[object] && slices.ContainsFunc(was.uses, changes) && !c.o.fileIsRefused(was) {
+		if !mentioned[object] && slices.ContainsFunc(was.uses, changes) && !c.next.holds(was.uses) && !c.o.fileIsRefused(was) {
 			s := c.step(object)
 			s.outside = true
 			users = append(users, s)
@@ -287,9 +292,8 @@ func (c *planner) load(ctx context.Context, s *Step) error {
 	if s.Action == Keep && !slices.Equal(s.uses, was.uses) {
 		s.Action, s.Version = Relink, s.Before+1
 	}
-	message, err := c.o.holdMessage(ctx, &c.present, was)
-	s.Held = message != ""
-	return err
+	s.Held = c.present.holds(was.uses)
+	return nil
 }
 
 // checkHosts sets the error of each step whose script declares a host name that another object would have after the plan.
@@ -344,7 +348,7 @@ func (p Plan) explain() error {
 	}
 	e := *errs.From(p.Err())
 	e.Message = fmt.Sprintf(
-		"%s (%s was not saved, because it would break %s; to change a module and its scripts together, use \"station deploy\")",
+		"%s (this change to %s would break %s; to change a module and its scripts together, use \"station deploy\")",
 		e.Text(), p[0].Path, strings.Join(broken, ", "))
 	return &e
 }

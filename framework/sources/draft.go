@@ -10,24 +10,37 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Draft returns what the object would run if p were saved now: the next version, with the current modules, and with the
-// newest version's embedded files unless p replaces those files. Nothing is saved, served or watched. Draft returns the
-// same errors as Publish, including errs.Source if the script would be refused.
+// Draft returns what the object would run if p were saved now: the next version, with the current modules and the newest version's
+// embedded files, unless p replaces them. Nothing is saved, served or watched. Draft returns the same errors as Publish, including
+// errs.Source if the script would be refused, but it does not accept a module.
 func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
 	at, err := o.locate(ctx, p)
 	if err != nil {
 		return Served{}, err
 	}
+	s, missing := o.Lookup(p.Object) // zero for a new object
+	if p.Text == nil && len(p.Modules) > 0 {
+		if missing != nil {
+			return Served{}, missing
+		}
+		script, files := split(s.Text)
+		maps.Copy(files, p.Files)
+		p.Text, p.Files = script, files
+	}
 	if err := luahost.CheckText(at.path, p.Text); err != nil {
+		return Served{}, err
+	}
+	modules, err := o.draftedModules(p.Modules)
+	if err != nil {
 		return Served{}, err
 	}
 	source, err := o.withTexts(at, p, storage.ObjectInfo{})
 	if err != nil {
 		return Served{}, err
 	}
-	s, _ := o.Lookup(p.Object) // zero for a new object
 	draft := at.served(s.Version+1, storage.Hash(source), source)
 	draft.Script = o.drafted(at.path, source)
+	maps.Copy(draft.Script.modules, modules)
 	names, err := draft.Script.check()
 	if err != nil {
 		return Served{}, err

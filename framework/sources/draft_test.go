@@ -66,7 +66,6 @@ func TestDraft(t *testing.T) {
 			"a/shop.lua:1: `object.host` lists shop.example.com, which already belongs to the object site; " +
 				"remove the name from one of the scripts",
 		},
-		{"lib_m", "return 'new'", nil, `"lib_m" is a module. To change it, edit the file lib/m.lua.`},
 	} {
 		if got := b.draft(x.object, x.text, x.files); got != x.want {
 			t.Errorf("%s %q:\ngot  %s\nwant %s", x.object, x.text, got, x.want)
@@ -118,8 +117,6 @@ func TestPathOfNewScript(t *testing.T) {
 		{"a_._b", "a/./b.lua", "bad_path"},
 		{"a_.b", "a/.b.lua", "bad_path"},
 		{"node_modules_b", "node_modules/b.lua", "bad_path"},
-		{"lib_b", "lib/b.lua", "module_conflict"},
-		{"lib_b", "lib_b.lua", "module_conflict"},
 		{"there_already", "there_already.lua", "path_mismatch"},
 		{"a_waiting", "a/waiting.lua", "path_mismatch"},
 	} {

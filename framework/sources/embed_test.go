@@ -165,7 +165,7 @@ func TestScriptAndPageChangeTogether(t *testing.T) {
 	}
 }
 
-// TestRollbackOfEmbeddedFiles checks that a rollback restores the object's own embedded files, but not the shared ones.
+// TestRollbackOfEmbeddedFiles checks that a rollback restores the object's embedded files, and leaves the shared ones unchanged on disk.
 func TestRollbackOfEmbeddedFiles(t *testing.T) {
 	script := `local a, b = embed "page.html", embed "lib/site.css" function GET() return a .. b end`
 	b := newFixture(t, "shop.lua", script, "shop/page.html", "one ", "lib/site.css", "old")
@@ -176,7 +176,7 @@ func TestRollbackOfEmbeddedFiles(t *testing.T) {
 	b.expect("shop", "two new")
 	_, err := b.rollback("shop", 1) // version 1 has the same script as the current version
 	b.must(err)
-	b.expect("shop", "one new")
+	b.expect("shop", "one old")
 	if b.file("shop/page.html") != "one " || b.file("lib/site.css") != "new" {
 		t.Error("the files do not match the running version")
 	}
@@ -189,7 +189,7 @@ func TestRollbackOfEmbeddedFiles(t *testing.T) {
 	b.save("shop.lua", returns("plain"))
 	b.expect("shop", "plain")
 	b.save("shop/page.html", "a draft")
-	_, err = b.rollback("shop", 2)
+	_, err = b.rollback("shop", 3)
 	b.must(err)
 	b.expect("shop", "two new")
 	problem := b.storedError("shop")

@@ -364,6 +364,6 @@ func returns(text string) string { return fmt.Sprintf("function GET() return %q 
 
 const broken = "local x = 1\nfunction GET( end"
 
-func (b *fixture) rollback(object id.Object, version uint64) (Published, error) {
+func (b *fixture) rollback(object id.Object, version uint64) (RolledBack, error) {
 	return b.Rollback(b.t.Context(), Publication{Object: object}, version)
 }

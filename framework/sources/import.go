@@ -286,7 +286,7 @@ func (o *Manager) serveImported(ctx context.Context, at location, info storage.O
 		return nil //nolint:nilerr // adopt reports a missing object
 	}
 	if restore == nil {
-		if err := o.relinkOne(ctx, s); err != nil { // switch to this station's module versions
+		if err := o.useNewestModules(ctx, s); err != nil { // switch to this station's module versions
 			return err
 		}
 	}

@@ -174,9 +174,8 @@ func TestImportOverExistingID(t *testing.T) {
 			`Delete it first with "station rm a", or import under another ID.`,
 		"removed": `object_exists: The object "removed" still has its data, although its script was removed. ` +
 			`Delete it first with "station rm removed", or import under another ID.`,
-		"lib_m": `module_conflict: "lib_m" is a module. To change it, edit the file lib/m.lua.`,
-		"lib_new": `module_conflict: The ID "lib_new" is reserved for modules. ` +
-			`To create a module, add a file to lib/ in the scripts folder.`,
+		"lib_m":   `module_conflict: "lib_m" is the module lib/m.lua, not an object.`,
+		"lib_new": `module_conflict: The ID "lib_new" is reserved for modules. Choose another ID.`,
 	} {
 		_, err := b.importFrom(t.Context(), object, forbiddenReader{t})
 		if e := errs.From(err); e.CodeOf()+": "+e.Text() != want {

@@ -219,22 +219,10 @@ func TestReadsOfModules(t *testing.T) {
 	for what, read := range map[string]func() error{
 		"a call":     func() error { _, err := h.Kernel.Invoke(ctx, model.Call{Object: m, Method: "GET"}); return err },
 		"its state":  func() error { _, _, err := h.Kernel.State(ctx, model.StateQuery{Object: m}); return err },
-		"its tests":  func() error { _, err := h.Test(ctx, m); return err },
 		"no version": func() error { _, _, err := h.Version(ctx, m, 3); return err },
 		"no module":  func() error { _, _, err := h.Source("lib_none"); return err },
 	} {
 		if err := read(); !errs.Is(err, errs.NotFound) {
-			t.Errorf("%s: %v", what, err)
-		}
-	}
-	for what, change := range map[string]func() error{
-		"sources": func() error {
-			_, err := h.Publish(ctx, Publication{Object: m, Text: []byte("return 3")})
-			return err
-		},
-		"rollback": func() error { _, err := h.Rollback(ctx, Publication{Object: m}, 1); return err },
-	} {
-		if err := change(); !errs.Is(err, errs.Conflict) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

@@ -69,6 +69,7 @@ func (o *Manager) setModule(at location, module luahost.Module, text []byte, ver
 	was, _ := o.all.Get(at.object)
 	now.hasFile = was.hasFile
 	o.all.Set(at.object, now)
+	o.Changes.Touch(at.object)
 }
 
 // dropModule removes a module. Objects that use the module keep their pinned version.

@@ -1,10 +1,8 @@
 package sources
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"slices"
@@ -25,30 +23,36 @@ import (
 
 // Publish stores a script and its embedded files as the newest version, puts that version into service and updates the script
 // file. Calls in progress finish on the old version. After an error, the old version keeps running. If the error is
-// errs.Unknown, the new version might have been stored anyway.
+// errs.Unknown, the new version might have been stored anyway. For a module, Publish also updates the objects that use it.
 func (o *Manager) Publish(ctx context.Context, p Publication) (Published, error) {
 	if err := reserved.Check(p.Object); err != nil {
 		return Published{}, err
 	}
+	if len(p.Modules) > 0 {
+		return Published{}, errs.New(errs.Invalid, "bad_body",
+			`Only a draft can include modules. To save a script together with its modules, use "station deploy".`)
+	}
+	if o.IsModule(p.Object) {
+		f, err := o.moduleFile(p)
+		if err != nil {
+			return Published{}, err
+		}
+		return o.saveModule(ctx, p, f)
+	}
 	if err := luahost.CheckText("", p.Text); err != nil {
 		return Published{}, err
 	}
-	return o.save(ctx, p, o.withTexts)
+	return o.save(ctx, p, o.buildEdit)
 }
 
-// Rollback publishes an older version again, even if the source is not valid UTF-8. It ignores p.Text and p.Files.
-func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (Published, error) {
-	v, err := o.sourceVersion(ctx, p.Object, version)
-	if err != nil {
-		return Published{}, err
-	}
-	p.Text = v.Text
-	p.Message = cmp.Or(p.Message, fmt.Sprintf("Rolled back to version %d", version))
-	return o.save(ctx, p, func(_ location, p Publication, _ storage.ObjectInfo) ([]byte, error) { return p.Text, nil })
+// buildEdit is the buildFunc for a new script.
+func (o *Manager) buildEdit(at location, p Publication, newest storage.ObjectInfo) (storage.Version, error) {
+	source, err := o.withTexts(at, p, newest)
+	return storage.Version{Text: source}, err
 }
 
-// buildFunc returns the full source to store. The caller holds the object's lock.
-type buildFunc func(at location, p Publication, newest storage.ObjectInfo) ([]byte, error)
+// buildFunc returns the text of the version to store and, unless they are the newest, its modules. The caller holds the object's lock.
+type buildFunc func(at location, p Publication, newest storage.ObjectInfo) (storage.Version, error)
 
 func checkVersionTexts(author, message string) error {
 	for _, f := range []struct {
@@ -126,19 +130,30 @@ func (o *Manager) publish(ctx context.Context, p Publication, build buildFunc) (
 		return Published{}, err
 	}
 	if p.IfMatch != "" && p.IfMatch != info.Hash {
-		return Published{}, errs.New(errs.Precondition, "",
-			"The change to %q is not based on its newest version (%d). Reapply your change to that version.", p.Object, info.Head)
+		return Published{}, notNewest(p.Object, info.Head)
 	}
-	source, err := build(at, p, info)
+	v, err := build(at, p, info)
+	if errors.Is(err, errUnchanged) {
+		return Published{Version: info.Head, Hash: info.Hash}, nil
+	}
 	if err != nil {
 		return Published{}, err
 	}
-	e := at.edit(info.Head, storage.Version{Author: p.Author, Message: p.Message, Hash: storage.Hash(source), Text: source})
-	done, err := o.install(ctx, at, e, o.script(at.path, source), false)
+	script, err := o.pinned(ctx, at.path, v.Text, v.Uses)
+	if err != nil {
+		return Published{}, err
+	}
+	v.Author, v.Message, v.Hash = p.Author, p.Message, storage.Hash(v.Text)
+	done, err := o.install(ctx, at, at.edit(info.Head, v), script, false)
 	if err != nil {
 		return Published{}, err
 	}
 	return Published{Version: done.Version.Number, Hash: done.Version.Hash, Created: done.Created}, nil
+}
+
+func notNewest(object id.Object, newest uint64) error {
+	return errs.New(errs.Precondition, "",
+		"The change to %q is not based on its newest version (%d). Reapply your change to that version.", object, newest)
 }
 
 // newest returns an object's storage info, updated from the registry if another station has just saved a newer version.
@@ -157,12 +172,11 @@ func (o *Manager) locateObject(ctx context.Context, object id.Object) (location,
 	s, err := o.Lookup(object)
 	switch {
 	case err == nil && s.Script == nil:
-		return location{}, errs.New(errs.Conflict, "module_conflict", "%q is a module. To change it, edit the file %s.", object, s.Path)
+		return location{}, errs.New(errs.Conflict, "module_conflict", "%q is the module %s, not an object.", object, s.Path)
 	case err == nil:
 		return location{object: object, path: s.Path}, nil
 	case isModule(object):
-		return location{}, errs.New(errs.Conflict, "module_conflict",
-			"The ID %q is reserved for modules. To create a module, add a file to lib/ in the scripts folder.", object)
+		return location{}, errs.New(errs.Conflict, "module_conflict", "The ID %q is reserved for modules. Choose another ID.", object)
 	}
 	path, err := o.oldPath(ctx, object)
 	return location{object: object, path: path}, err
@@ -220,7 +234,6 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 	if at.module == "" && e.Version.Uses == nil {
 		e.Version.Uses = o.modules.uses(p)
 	}
-	e.Version.Message += o.modules.holdNote(e.Version.Uses)
 	if err := o.checkModulesCurrent(e.Version.Uses); err != nil {
 		return registry.Published{}, err
 	}

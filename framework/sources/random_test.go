@@ -77,7 +77,7 @@ func (c *changes) overHTTP(r *rand.Rand) {
 		c.must(err)
 		done, err := c.rollback("a", v.Number)
 		if err == nil {
-			c.record(done, string(v.Text), true)
+			c.record(done.Published, string(v.Text), true)
 		} else if !errs.Is(err, errs.NotFound) { // out of service
 			c.t.Errorf("rollback to %d: %v", v.Number, err)
 		}

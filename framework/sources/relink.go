@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -97,10 +96,9 @@ func (o *Manager) relinkLater() {
 // load: that file was probably written for the new modules, and the running script was not.
 func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	at := location{object: s.Object, path: s.Path}
-	held, err := o.holdMessage(ctx, &o.modules, s)
 	switch t := o.storedError(s.Object); {
-	case err != nil, held != "":
-		return err
+	case o.modules.holds(s.uses):
+		return nil
 	case t.Kind == Pending && t.Hash != s.Hash && t.Hash != "":
 		return errs.New(errs.Unavailable, "", "The edit of %s has not been stored yet.", s.Path)
 	case !o.fileIsRefused(s):
@@ -109,7 +107,7 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 		return nil
 	}
 	// The other stations cannot see this station's file, and would relink the object when they restart.
-	return o.hold(ctx, at, s.Text, s.uses, "station", keptBecause+s.Path)
+	return o.hold(ctx, at, s.Text, s.uses, "station", "Keeps its modules, because "+s.Path+" does not load")
 }
 
 // useNewestModules gives an object a version with the newest modules. If the script does not load with them, the object keeps its
@@ -167,43 +165,28 @@ func (o *Manager) checkModuleFiles(p *Script) error {
 	return nil
 }
 
-// A version *holds* its modules if it was saved on purpose with older modules than the newest ones, as by a rollback. The message of
-// such a version ends with holdNote, which names the newest module versions at that time. The object is therefore held, on every
-// station and after a restart, until its script or one of its modules gets a new version.
-
-// keptBecause starts the message of a version that holds its modules because the script file does not load.
-const keptBecause = "Kept because of an error in "
-
-// holdNote describes the modules in uses that are not the newest. It returns an empty string if there are none. The wording is
-// stored, so changing it releases all held objects.
-func (m *modules) holdNote(uses []storage.Use) string {
-	var parts []string
-	for _, u := range uses {
-		switch newest := m.versions[u.Module]; newest {
-		case u.Version:
-		case 0:
-			parts = append(parts, fmt.Sprintf("%s stays at version %d although it was removed", u.Module, u.Version))
-		default:
-			parts = append(parts, fmt.Sprintf("%s stays at version %d instead of %d", u.Module, u.Version, newest))
+// holding returns a copy of uses that skips the newest version of each module that it does not use.
+func (m *modules) holding(uses []storage.Use) []storage.Use {
+	uses = slices.Clone(uses)
+	for i, u := range uses {
+		uses[i].Skips = 0
+		if newest := m.versions[u.Module]; newest > u.Version {
+			uses[i].Skips = newest
 		}
 	}
-	if len(parts) == 0 {
-		return ""
-	}
-	return " (" + textutil.Clip(strings.Join(parts, ", "), MaxMessage/2) + ")"
+	return uses
 }
 
-// holdMessage returns the message of an object's running version if the object is held, and otherwise an empty string.
-func (o *Manager) holdMessage(ctx context.Context, m *modules, s Served) (string, error) {
-	note := m.holdNote(s.uses)
-	if note == "" {
-		return "", nil
+// holds reports whether an object with the given uses is held: it skips some module versions on purpose, as after a rollback, and
+// those versions are still the newest. A held object is not relinked.
+func (m *modules) holds(uses []storage.Use) (held bool) {
+	for _, u := range uses {
+		if u.Skips > 0 && u.Skips != m.versions[u.Module] {
+			return false
+		}
+		held = held || u.Skips > 0
 	}
-	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: s.Object, Before: s.Version + 1, Limit: 1})
-	if err != nil || len(list) == 0 || !strings.HasSuffix(list[0].Message, note) {
-		return "", err
-	}
-	return list[0].Message, nil
+	return held
 }
 
 // hold saves a version of an object that runs with the given module versions, and keeps them. The caller holds the object's lock.
@@ -216,8 +199,8 @@ func (o *Manager) hold(ctx context.Context, at location, text []byte, uses []sto
 	if err != nil {
 		return err
 	}
-	e := at.edit(info.Head, storage.Version{Author: author, Message: message, Hash: storage.Hash(text), Text: text, Uses: uses})
-	e.Always = !o.modules.have(uses)
+	e := at.edit(info.Head, storage.Version{Author: author, Message: message, Hash: storage.Hash(text), Text: text})
+	e.Version.Uses = o.modules.holding(uses)
 	_, err = o.install(ctx, at, e, p, info.Hash == e.Version.Hash && info.Working == info.Head)
 	return err
 }
@@ -229,9 +212,11 @@ func (o *Manager) fileRestored(ctx context.Context, object id.Object) error {
 	if o.modules.have(s.uses) {
 		return nil
 	}
-	held, err := o.holdMessage(ctx, &o.modules, s)
-	if err != nil || held != "" && !strings.HasPrefix(held, keptBecause) {
-		return err
+	if o.modules.holds(s.uses) {
+		v, err := o.Store.Version(ctx, object, s.Version)
+		if err != nil || v.Author != "station" { // an operator chose the modules, not relinkOne
+			return err
+		}
 	}
 	return o.useNewestModules(ctx, s)
 }

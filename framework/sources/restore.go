@@ -197,10 +197,7 @@ func (o *Manager) restoreModule(
 	if was.Path != "" {
 		at = locationOf(at.object, was.Path)
 	}
-	held, err := o.heldUsers(ctx, at.object)
-	if err != nil {
-		return nil, 0, err
-	}
+	held := o.heldUsers(at.object)
 	numbers, added, err := o.addVersions(ctx, at, versions, was.Version > 0)
 	if added && was.Version > 0 { // even after an error, the newest version must again be the one in the file
 		v := storage.Version{Author: "station", Message: "Kept during a restore", Hash: was.Hash, Text: was.Text}
@@ -232,18 +229,13 @@ func (o *Manager) restoreModule(
 }
 
 // heldUsers returns the objects that use a module and hold their modules. The caller holds o.linking.
-func (o *Manager) heldUsers(ctx context.Context, module id.Object) (held []Served, err error) {
+func (o *Manager) heldUsers(module id.Object) (held []Served) {
 	for _, user := range o.Users(module) {
-		s, _ := o.Lookup(user)
-		message, err := o.holdMessage(ctx, &o.modules, s)
-		if err != nil {
-			return nil, err
-		}
-		if message != "" {
+		if s, _ := o.Lookup(user); o.modules.holds(s.uses) {
 			held = append(held, s)
 		}
 	}
-	return held, nil
+	return held
 }
 
 // addVersions stores the versions that a module lacks, without serving them. hasFile marks each of them as the working version,

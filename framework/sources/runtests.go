@@ -17,19 +17,28 @@ const (
 	TestTime = 30 * time.Second // time limit for all tests of one script, including time spent waiting to start
 )
 
-// Test runs the tests of an object's current script without reading or changing the object. Failed tests appear in the
-// report, not in the error.
+// Test runs the tests of a module or of an object's current script, without reading or changing the object. Failed tests appear in
+// the report, not in the error.
 func (o *Manager) Test(ctx context.Context, object id.Object) (scripttest.Report, error) {
-	s, err := o.Find(object)
+	s, err := o.Lookup(object)
 	if err != nil {
 		return scripttest.Report{}, err
+	}
+	if s.Script == nil {
+		o.linking.RLock()
+		s = o.withTests(s, o.modules.newest)
+		o.linking.RUnlock()
 	}
 	return o.TestScript(ctx, s)
 }
 
 // TestDraft is like Test, but for an unsaved source. It can also return any error from Draft.
 func (o *Manager) TestDraft(ctx context.Context, p Publication) (scripttest.Report, error) {
-	s, err := o.loadDraft(ctx, p)
+	load := o.loadDraft
+	if o.IsModule(p.Object) {
+		load = o.draftModule
+	}
+	s, err := load(ctx, p)
 	if err != nil {
 		return scripttest.Report{}, err
 	}

@@ -10,6 +10,7 @@ type Publication struct {
 	Path    string    // script path of a new object, relative to the scripts folder; defaults to ID.lua
 	Text    []byte
 	Files   map[string]string // embedded files to replace, by name within the script's own folder
+	Modules map[string]string // for a draft only: modules to replace, by path; if Text is nil, the live script is used
 	IfMatch string            // hash that the newest version must have; empty for an unconditional save
 	Author  string            // up to MaxAuthor bytes of UTF-8; empty if unknown
 	Message string            // description of the change; up to MaxMessage bytes of UTF-8
@@ -26,6 +27,14 @@ type Published struct {
 	Version uint64
 	Hash    string // SHA-256 of the text, 64 hex digits
 	Created bool   // a version was created; false if the newest version already had this text
+	// Relinked is, for a module, the number of objects that were updated to it.
+	Relinked int
+}
+
+// RolledBack is the result of a rollback.
+type RolledBack struct {
+	Published
+	Older []string // paths of the modules that the object now uses in an older version than the newest
 }
 
 // Imported is the result of an import. Modules are identified by their paths relative to the scripts folder.

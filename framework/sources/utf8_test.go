@@ -39,7 +39,7 @@ func TestNotUTF8(t *testing.T) {
 func TestOldVersionNotUTF8(t *testing.T) {
 	b := newFixture(t, "lib/m.lua", "return 1")
 	old := latin + "require 'm'\n" + returns("old")
-	_, err := b.Manager.save(t.Context(), Publication{Object: "a", Text: []byte(old)}, b.withTexts) // Publish would refuse it
+	_, err := b.Manager.save(t.Context(), Publication{Object: "a", Text: []byte(old)}, b.buildEdit) // Publish would refuse it
 	b.must(err)
 	b.restart()
 	b.expect("a", "old")

@@ -153,7 +153,7 @@ func (e *validator) Version(v storage.Version) error {
 		return err
 	}
 	for _, u := range v.Uses {
-		if err := numbers("a module", u.Version); err != nil {
+		if err := numbers("a module", u.Version, u.Skips); err != nil {
 			return err
 		}
 	}
@@ -186,8 +186,7 @@ func (e *validator) editVersion(v *storage.Version) {
 		v.Message = strings.TrimSpace(v.Message + " " + noHostsTag)
 	}
 	if e.restore != nil {
-		note := e.newest.holdNote(v.Uses)
-		v.Message = strings.TrimSuffix(v.Message, note) + note
+		v.Uses = e.newest.holding(v.Uses)
 	}
 }
 

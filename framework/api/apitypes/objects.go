@@ -39,6 +39,27 @@ type ObjectDetails struct {
 	Queued      *int       `json:"queued,omitzero"` // waiting calls; omitted if the home is unreachable
 }
 
+// ModuleList lists the modules and the embedded files in lib/, sorted by ID.
+type ModuleList struct {
+	OK
+	Modules []Module `json:"modules"`
+	Count   int      `json:"count"`
+}
+
+// Module is an item in a ModuleList.
+type Module struct {
+	ObjectID id.Object `json:"object_id"`
+	Script
+	UserCount int          `json:"user_count"` // objects that use the module, directly or through another module
+	Users     []ModuleUser `json:"users"`      // the first 1,000 of those objects
+}
+
+// ModuleUser is an object that uses a module.
+type ModuleUser struct {
+	ObjectID      id.Object `json:"object_id"`
+	ModuleVersion uint64    `json:"module_version"` // the version of the module that the object runs with
+}
+
 // Disk describes the file system of the data folder.
 type Disk struct {
 	Free  uint64 `json:"free"`
@@ -136,6 +157,7 @@ type Replica struct {
 type SourceRequest struct {
 	Code    *string           `json:"code"`
 	Files   map[string]string `json:"files,omitzero"`   // contents of embedded files by name; unlisted files stay unchanged
+	Modules map[string]string `json:"modules,omitzero"` // in a draft only: unsaved modules by path; code is then optional
 	Path    string            `json:"path,omitzero"`    // script file for a new object; defaults to its ID plus ".lua"
 	Message string            `json:"message,omitzero"` // at most 4,096 bytes
 }
@@ -173,6 +195,8 @@ type Version struct {
 	Author    string `json:"author"`
 	Message   string `json:"message"`
 	Hash      string `json:"hash"`
+
+	Modules map[id.Object]uint64 `json:"modules,omitzero"` // the versions of the modules that this version runs with
 }
 
 // VersionResponse holds one version with its source.
@@ -201,6 +225,8 @@ type RolledBack struct {
 	VersionID    uint64    `json:"version_id"`     // the version that was restored
 	NewVersionID uint64    `json:"new_version_id"` // the version that is live now
 	ObjectID     id.Object `json:"object_id"`
+	Unchanged    bool      `json:"unchanged,omitzero"`     // the live version already had this code, so no version was created
+	OlderModules []string  `json:"older_modules,omitzero"` // paths of the modules that the object now uses in an older version
 }
 
 // Imported confirms an import.

@@ -119,7 +119,8 @@ type ChangeEvent struct {
 	State   []KeyChange    `json:"state,omitzero"`
 	Files   []FileChange   `json:"files,omitzero"`
 	Logs    []LogEntry     `json:"logs,omitzero"`
-	Jobs    []id.Object    `json:"jobs,omitzero"` // objects whose jobs have changed
+	Jobs    []id.Object    `json:"jobs,omitzero"`    // objects whose jobs have changed
+	Modules []id.Object    `json:"modules,omitzero"` // modules that have a new version or an error in their file
 
 	*Heartbeat                   // sent every 5 seconds
 	Queued     map[id.Object]int `json:"queued,omitzero"` // with Heartbeat: waiting calls for each object that the client follows

@@ -154,10 +154,13 @@ func (f *Folder) fallBackToPolling(why error) {
 		"folder", f.path, "error", why, "what_to_do", remedy)
 }
 
-// Again makes Watch report a script after a delay, even if the script has not changed.
+// Again makes Watch report a script after a delay, even if the script has not changed. It does not postpone an earlier report.
 func (f *Folder) Again(name string, after time.Duration) {
 	f.mu.Lock()
-	f.file(name).again = time.Now().Add(after)
+	s, at := f.file(name), time.Now().Add(after)
+	if s.again.IsZero() || at.Before(s.again) {
+		s.again = at
+	}
 	f.mu.Unlock()
 	f.scanSoon()
 }

@@ -75,7 +75,7 @@ func source(number uint64, text string) *storage.Version {
 		Text:    []byte(text),
 	}
 	if n := number % 3; n > 0 { // every third version uses no modules
-		v.Uses = []storage.Use{{Module: "lib_dates", Version: number}, {Module: "lib_text", Version: math.MaxUint64}}[:n]
+		v.Uses = []storage.Use{{Module: "lib_dates", Version: number, Skips: number + 1}, {Module: "lib_text", Version: math.MaxUint64}}[:n]
 	}
 	return v
 }

@@ -89,7 +89,7 @@ func ParseEntry(cols [][]byte, how Verdict) (e storage.Entry, ok bool) {
 }
 
 // AppendVersion appends the columns of a version, without its source code. Module dependencies follow the hash: "<hash>
-// lib_text@3 lib_time@1".
+// lib_text@3 lib_time@1!2", where "!2" is Use.Skips.
 func AppendVersion(b []byte, v *storage.Version) []byte {
 	b = append(AppendNumber(b, v.Number), '\t')
 	b = append(AppendTime(b, v.Time), '\t')
@@ -99,6 +99,9 @@ func AppendVersion(b []byte, v *storage.Version) []byte {
 	for _, u := range v.Uses {
 		b = append(append(b, ' '), u.Module...)
 		b = AppendNumber(append(b, '@'), u.Version)
+		if u.Skips > 0 {
+			b = AppendNumber(append(b, '!'), u.Skips)
+		}
 	}
 	return b
 }
@@ -115,16 +118,27 @@ func ParseVersion(cols [][]byte) (v storage.Version, ok bool) {
 	}
 	v = storage.Version{Number: n, Time: t, Author: string(author), Message: string(message), Hash: string(hash)}
 	for more {
-		var use []byte
-		use, rest, more = bytes.Cut(rest, []byte(" "))
-		module, number, _ := bytes.Cut(use, []byte("@"))
-		n, ok := ParseNumber(number)
+		var text []byte
+		text, rest, more = bytes.Cut(rest, []byte(" "))
+		use, ok := parseUse(text)
 		if !ok || len(v.Uses) == storage.MaxUses {
 			return storage.Version{}, false
 		}
-		v.Uses = append(v.Uses, storage.Use{Module: id.Object(module), Version: n})
+		v.Uses = append(v.Uses, use)
 	}
 	return v, storage.CheckUses(v.Uses) == nil
+}
+
+func parseUse(text []byte) (u storage.Use, ok bool) {
+	module, numbers, _ := bytes.Cut(text, []byte("@"))
+	version, skips, skipping := bytes.Cut(numbers, []byte("!"))
+	u.Module = id.Object(module)
+	u.Version, ok = ParseNumber(version)
+	if ok && skipping {
+		u.Skips, ok = ParseNumber(skips)
+		ok = ok && u.Skips > 0
+	}
+	return u, ok
 }
 
 // AppendFile appends the columns of a file.

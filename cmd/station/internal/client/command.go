@@ -78,10 +78,12 @@ func flags() *pflag.FlagSet {
 	f.String("as", "", "restore the object under this `ID`, next to the original")
 	f.String("type", "", "content `type` of the file, such as text/plain")
 
+	f.Bool("modules", false, "list modules instead of objects")
 	f.BoolP("long", "l", false, "show each object's disk usage and the free disk space")
 
 	f.StringP("data", "d", "", "JSON request `body`; use @FILE to read a file, or - for standard input")
 	f.String("draft", "", "run the script in `FILE` instead of the live version (- for standard input)")
+	f.StringArray("module", nil, "use the module in `FILE` instead of its live version; repeat for each module")
 	f.StringArray("reply", nil, "`response` to an outgoing request, as [STATUS] BODY; repeat for each request, in order")
 	f.Bool("live", false, "run the call live instead of as a dry run, and save its changes")
 	f.Bool("visitor", false, "call as a visitor instead of an operator")
@@ -189,7 +191,7 @@ func (c *call) change(label string, r request) error {
 	if r.sent != nil {
 		r.sent.Clear()
 	}
-	if done.NewVersionID > 0 {
+	if done.NewVersionID > 0 && !done.Unchanged {
 		done.Message = fmt.Sprintf("%s, as version %d", done.Message, done.NewVersionID)
 	}
 	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(label, ""), cli.Visible(done.Message, ""))

@@ -51,8 +51,8 @@ func replayCall(c *call) error {
 		}
 		return c.try(&apitypes.DryRunRequest{Replay: c.args[1]})
 	}
-	if c.text("draft") != "" || c.Flags().Changed("reply") {
-		return cli.Usage("--live cannot be combined with --draft or --reply")
+	if c.text("draft") != "" || c.Flags().Changed("module") || c.Flags().Changed("reply") {
+		return cli.Usage("--live cannot be combined with --draft, --module or --reply")
 	}
 	var result apitypes.CallResult
 	sent := apitypes.CallRequest{Replay: c.args[1], Force: c.is("force")}
@@ -69,11 +69,9 @@ func replayCall(c *call) error {
 // try completes a dry run request from the arguments and flags, sends the request and prints the result.
 func (c *call) try(sent *apitypes.DryRunRequest) (err error) {
 	sent.ObjectID = id.Object(c.args[0])
-	if file := c.text("draft"); file != "" {
-		sent.Draft, err = c.script(file)
-		if err != nil {
-			return err
-		}
+	sent.Draft, err = c.draft()
+	if err != nil {
+		return err
 	}
 	replies, _ := c.Flags().GetStringArray("reply")
 	for _, reply := range replies {
@@ -89,6 +87,28 @@ func (c *call) try(sent *apitypes.DryRunRequest) (err error) {
 		}
 	}
 	return c.printChanges(&t)
+}
+
+// draft reads the files that --draft and --module name. It returns nil if there are none.
+func (c *call) draft() (draft *apitypes.SourceRequest, err error) {
+	if file := c.text("draft"); file != "" {
+		draft, err = c.script(file)
+	}
+	files, _ := c.Flags().GetStringArray("module")
+	if err != nil || len(files) == 0 {
+		return draft, err
+	}
+	draft = cmp.Or(draft, &apitypes.SourceRequest{})
+	draft.Modules = map[string]string{}
+	for _, file := range files {
+		module, err := c.script(file)
+		if err != nil {
+			return nil, err
+		}
+		path, _ := modulePath(file)
+		draft.Modules[path] = *module.Code
+	}
+	return draft, nil
 }
 
 // doOrPrint decodes the response to r into result. With -o json it prints the response instead.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -21,10 +22,10 @@ import (
 )
 
 var objectCommands = []command{
-	{"ls", "output long", listObjects},
+	{"ls", "output long modules", listObjects},
 	{"run", "data include", runObject},
-	{"try", "data include draft reply visitor job output", tryObject},
-	{"replay", "include draft reply live force output", replayCall},
+	{"try", "data include draft module reply visitor job output", tryObject},
+	{"replay", "include draft module reply live force output", replayCall},
 	{"logs", "output limit=100 follow query since until level", printLogs},
 	{"audit", "output limit=100 follow query since until", printAudit},
 	{"calls", "output errors", printCalls},
@@ -53,6 +54,12 @@ var objectCommands = []command{
 }
 
 func listObjects(c *call) error {
+	if c.is("modules") {
+		if len(c.args) > 0 || c.is("long") {
+			return cli.Usage("--modules cannot be combined with a prefix or --long")
+		}
+		return c.list("/api/modules", "modules", "object_id version path users=user_count")
+	}
 	path := query(objectsPath, "prefix", c.arg(0))
 	if !c.is("long") {
 		return c.list(path, "objects", "object_id version path")
@@ -118,11 +125,26 @@ func saveSource(c *call) error {
 		return err
 	}
 	sent.Message = c.text("message")
+	if path, inLib := modulePath(c.arg(1)); inLib {
+		if object, _, _ := scriptdir.Name(path); string(object) == c.arg(0) { // the ID alone does not tell lib/a/b.lua from lib/a_b.lua
+			sent.Path = path
+		}
+	}
 	err = c.change(c.arg(0), request{method: http.MethodPut, path: c.object + "/source", json: sent})
 	if err == nil {
 		c.printSourceError()
 	}
 	return err
+}
+
+// modulePath returns the path that a file has as a module: the part of its name from the last folder named lib. If there is no
+// such folder, inLib is false, and the path is that of a module directly in lib.
+func modulePath(file string) (path string, inLib bool) {
+	name := "/" + filepath.ToSlash(filepath.Clean(file))
+	if i := strings.LastIndex(name, "/lib/"); i >= 0 {
+		return name[i+1:], true
+	}
+	return "lib/" + filepath.Base(file), false
 }
 
 // script reads a script and the files that it embeds.

@@ -1,8 +1,8 @@
 // The Code tab: edit, test and save a script. Logged errors appear inline.
 import { html, useEffect, useRef, useState } from '../lib/preact.js';
-import { params, setParams } from './route.js';
+import { pageOf, params, setParams } from './route.js';
 import { Failure, Loading, own, toast, useIsMounted } from './ui.js';
-import { withoutLocation } from './format.js';
+import { idOf, parseError, withoutLocation } from './format.js';
 import { embeddedIn, undo, useSource } from './source.js';
 import { lineIn, useLineErrors } from './lineerrors.js';
 import { movedLines } from './compare.js';
@@ -11,12 +11,12 @@ import { Changes } from './diff.js';
 import { Editor } from './editor.js';
 import { Bar, Conflict, Message } from './codebar.js';
 import { tryNow } from './try.js';
-import { can } from './session.js';
+import { canChange } from './session.js';
 
 export function Code(props) {
   const source = useSource(props);
   if (!source.live) return source.error ? html`<${Failure} error=${source.error} reload=${source.load} />` : html`<${Loading} />`;
-  if (props.path.startsWith('lib/') || !can('deploy')) return html`<${ReadOnly} ...${props} source=${source.live.source} />`;
+  if (!canChange(props.path)) return html`<${ReadOnly} ...${props} source=${source.live.source} />`;
   if (!source.text && !source.isEdited && !source.live.version) return html`<${Loading} />`; // the template is still loading
   return html`<${Script} ...${props} source=${source} />`;
 }
@@ -24,15 +24,11 @@ export function Code(props) {
 const modeOf = name => own({ lua: 'lua', html: 'html' }, /\w+$/.exec(name)) || 'text';
 const lineInURL = () => Number(params.value.get('line')) || undefined;
 
-// ReadOnly shows a shared file, or a script that the login may not change.
+// ReadOnly shows a script or module that the login may not change.
 function ReadOnly({ path, source }) {
   const line = lineInURL();
   return html`<div class="code">
-    ${
-      can('deploy')
-        ? html`<p class="banner">This shared file is read-only here. To change it, edit scripts/${path}.</p>`
-        : html`<div class="bar"><span class="what">scripts/${path}</span><small>read-only</small></div>`
-    }
+    <div class="bar"><span class="what">scripts/${path}</span><small>read-only</small></div>
     <${Editor} text=${source} mode=${modeOf(path)} label=${path} line=${line} marks=${here(line)} readOnly />
   </div>`;
 }
@@ -45,6 +41,7 @@ function Script({ id, path, isNew, meta, source, onSaved }) {
   const check = useCheck(id, isNew ? path : undefined);
   const editor = useRef();
   const isMounted = useIsMounted();
+  const isModule = path.startsWith('lib/');
   const line = lineInURL();
   const loadError = check.loadError || fileLoadError(meta, live);
   const marks = useMarks({ id, path, source, loadError, line });
@@ -113,7 +110,7 @@ function Script({ id, path, isNew, meta, source, onSaved }) {
       html`<${Conflict} version=${live.version} compare=${() => setShowsChanges(true)}
       overwriteLive=${overwriteLive} discard=${discard} />`
     }
-    ${loadError && !placeOf(loadError, path) && html`<div class="failure" role="alert">${loadError.message}</div>`}
+    ${loadError && !placeOf(loadError, path) && html`<${Elsewhere} message=${loadError.message} />`}
     ${
       showsChanges &&
       html`<div class="scroll">
@@ -128,15 +125,22 @@ function Script({ id, path, isNew, meta, source, onSaved }) {
         text=${file ? own(files, file) || '' : text}
         onInput=${write}
         mode=${modeOf(file || path)}
-        label=${file ? `Contents of ${file}` : 'Script'}
+        label=${file ? `Contents of ${file}` : isModule ? 'Module' : 'Script'}
         line=${file ? undefined : line}
         marks=${file ? [] : marks}
         handle=${editor}
-        keys=${[{ key: 'Mod-Enter', run: () => tryNow(id) }]}
+        keys=${isModule ? [] : [{ key: 'Mod-Enter', run: () => tryNow(id) }]}
       />
     </div>
     ${check.tests && html`<${Tests} path=${path} tests=${check.tests} jump=${jump} onClose=${closeTests} />`}
   </div>`;
+}
+
+// Elsewhere shows a load error that has no line in the open file, and links to the script or module that it names.
+function Elsewhere({ message }) {
+  const { path, line, message: text } = parseError(message);
+  const place = path && html`<a href=${pageOf.object(idOf(path), 'code', { line })}>${path}:${line}</a>: `;
+  return html`<div class="failure" role="alert"><span>${place}${text}</span></div>`;
 }
 
 // saveAndTest reports whether the script went live. Errors are shown inline.

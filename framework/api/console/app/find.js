@@ -16,7 +16,7 @@ export const Find = () => open.value && html`<${Dialog} key=${open.value} isNew=
 
 const hints = {
   all: 'Search objects, pages and logs…',
-  new: 'Name or path, such as cart or shop/cart',
+  new: 'Name or path, such as cart, shop/cart or lib/money',
 };
 
 const Keys = () =>

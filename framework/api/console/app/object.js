@@ -3,13 +3,13 @@ import { html, signal, useEffect, useRef } from '../lib/preact.js';
 import { apiFetch, object } from './api.js';
 import { go, pageOf, params } from './route.js';
 import { drafts, saveDraft } from './drafts.js';
-import { byID, errorsOf, isFailing, problemsByID } from './store.js';
+import { errorsOf, isFailing, modules, modulesByID, problemsByID, versionOf } from './store.js';
 import { Name, number } from './format.js';
 import { Empty, Icon, Failure, Menu, Loading, lazy, toast, confirmAction, useIsMounted, useLoad } from './ui.js';
 import { Handle } from './resize.js';
 import { tryOpen } from './try.js';
 import { Usage } from './usage.js';
-import { can, isLocal } from './session.js';
+import { can, canChange, isLocal } from './session.js';
 
 // Tabs, by URL segment.
 const tabs = {
@@ -31,9 +31,12 @@ const isPhone = signal(phone.matches);
 phone.addEventListener('change', () => (isPhone.value = phone.matches));
 const showTabs = () => isPhone.value && (tryOpen.value = false);
 
+// usualPath returns the path of a new object or module. In lib/, a name with a dot is a file for embed.
+const usualPath = id => id.replace(/^lib_/, 'lib/') + (/^lib_.*\./.test(id) ? '' : '.lua');
+
 export function ObjectPage({ id, tab, rest }) {
   const [meta, error, reload] = useLoad(() => apiFetch(object(id)).then(a => a.metadata), [id]);
-  const version = byID.value.get(id)?.version; // a new version may change the metadata
+  const version = versionOf(id); // a new version may change the metadata
   const known = meta?.source_version || 0;
   useEffect(() => {
     if ((meta || error) && version !== known) reload();
@@ -47,18 +50,21 @@ export function ObjectPage({ id, tab, rest }) {
       <p><a href=${pageOf.object(id)}>Create it again</a></p>
     <//></div>`;
 
-  const path = meta?.source_path || params.value.get('path') || drafts.value[id]?.path || id + '.lua';
+  const path = meta?.source_path || params.value.get('path') || drafts.value[id]?.path || usualPath(id);
   const isModule = path.startsWith('lib/');
   const names = isNew ? ['code'] : isModule ? moduleTabs : objectTabs;
   const at = names.includes(tab) ? tab : names[0];
   const [, Part] = tabs[at];
   const migration = problemsByID.value.get(id)?.find(r => r.kind === 'migration');
   const showsTry = tryOpen.value && !isModule;
+  const absent = isModule
+    ? 'This module does not exist yet. Save it to create it.'
+    : 'This object does not exist yet. Save the script to create it.';
   return html`<div class="object ${showsTry ? '' : 'alone'}">
     <header>
       <div class="title">
         <h1><${Name} id=${id} path=${path} /></h1>
-        <p>${isNew ? 'This object does not exist yet. Save the script to create it.' : meta.description}</p>
+        <p>${isNew ? absent : isModule ? html`<${Users} id=${id} />` : meta.description}</p>
       </div>
       <${Actions} id=${id} meta=${isNew ? null : meta} isModule=${isModule} />
       <nav class="tabs" aria-label="Object sections">
@@ -69,6 +75,7 @@ export function ObjectPage({ id, tab, rest }) {
     <div class="part" hidden=${showsTry && isPhone.value}>
       ${meta?.source_error && (can('deploy') || at === 'code') && html`<${SourceError} id=${id} error=${meta.source_error} />`}
       ${migration && html`<div class="banner" role="alert"><b>${migration.message}</b> ${migration.advice}</div>`}
+      ${at === 'code' && html`<${OlderModules} id=${id} />`}
       <${Part} id=${id} rest=${rest} path=${path} isNew=${isNew} meta=${meta} onSaved=${reload} />
     </div>
     ${
@@ -77,6 +84,33 @@ export function ObjectPage({ id, tab, rest }) {
       <div class="beside" onClick=${e => e.target.closest('a') && showTabs()}><${Try} id=${id} meta=${meta} /></div>`
     }
   </div>`;
+}
+
+const maxUsers = 8;
+
+// Users names the objects that use a module.
+function Users({ id }) {
+  const module = modulesByID.value.get(id);
+  if (!module) return null;
+  if (!module.user_count) return 'No object uses this module.';
+  const link = ({ object_id: user, module_version: version }, i) =>
+    html`${i > 0 && ', '}<a href=${pageOf.object(user)}>${user}</a>${version !== module.version && ` (version ${version})`}`;
+  const more = module.user_count - maxUsers;
+  return html`Used by ${module.users.slice(0, maxUsers).map(link)}${more > 0 && ` and ${number(more)} more`}`;
+}
+
+// OlderModules points out the modules that an object does not use in their newest version.
+function OlderModules({ id }) {
+  const older = modules.value.flatMap(m => {
+    const used = m.users.find(user => user.object_id === id)?.module_version;
+    return used < m.version ? [{ ...m, used }] : [];
+  });
+  const link = (m, i) =>
+    html`${i > 0 && ', '}<a href="${pageOf.object(m.object_id, 'versions')}/${m.used}">version ${m.used} of ${m.path}</a>`;
+  return (
+    older.length > 0 &&
+    html`<p class="banner">This object runs with ${older.map(link)}. Saving its script switches it to the newest modules.</p>`
+  );
 }
 
 function Tab({ id, name, isCurrent }) {
@@ -101,7 +135,7 @@ function Actions({ id, meta, isModule }) {
   const isMounted = useIsMounted();
   const remove = async () => {
     const all = isModule
-      ? 'This permanently deletes its file and versions. Scripts that use it will keep running its last version.'
+      ? 'This deletes its file. Scripts that use it will keep running its last version.'
       : 'This permanently deletes its script, state, files, log and versions. Export it first if you may need them.';
     if (!(await confirmAction(`Delete ${id}?`, all, 'Delete'))) return;
     try {
@@ -129,7 +163,7 @@ function Actions({ id, meta, isModule }) {
     }
     ${
       meta &&
-      (!isModule || can('deploy')) &&
+      (!isModule || canChange(meta.source_path)) &&
       html`<${Menu} label="More">
       ${!isModule && html`<a class="button" href=${object(id, '/export')} download="${id}.tar">Export with all data</a>`}
       ${can('deploy') && html`<button class="danger" onClick=${remove}>Delete…</button>`}

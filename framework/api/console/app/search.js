@@ -1,8 +1,8 @@
 // Search results for the Ctrl-K dialog.
 import { pageOf, pages as allPages } from './route.js';
-import { objects, byID, truncated, failing, isFailing, errorsOf } from './store.js';
+import { objects, modules, modulesByID, byID, truncated, failing, isFailing, errorsOf } from './store.js';
 import { count, idOf, isGeneratedID } from './format.js';
-import { can, inScope, me } from './session.js';
+import { can, canChange, inScope, me } from './session.js';
 
 const max = 9; // results shown
 
@@ -56,7 +56,7 @@ function row(one, part) {
 // find returns results as { text, note, to }.
 export function find(text) {
   const wanted = text.trim().toLowerCase();
-  const list = objects.value || [];
+  const list = [...(objects.value || []), ...modules.value];
   if (!wanted)
     return [...failing.value.slice(0, max).map(id => byID.value.get(id) || { object_id: id }), ...pages].map(one => row(one));
   const rows = [];
@@ -80,9 +80,18 @@ export function newObject(text) {
     return { why: 'Use only a–z, 0–9, "_", "." and "-", starting with a letter or digit. Use "/" for folders.' };
   if (!inScope(id)) return { why: `Your login is limited to the objects ${me.only}.` };
   if (byID.value.has(id)) return { why: `An object named ${id} already exists.` };
+  if (modulesByID.value.has(id)) return { why: `A module named ${id} already exists.` };
+  if (id.startsWith('lib_')) return newModule(id, path);
   return {
     text: truncated.value ? `Open or create object ${id}` : `Create object ${id}`, // a truncated list may omit the ID
     note: `scripts/${path}.lua`,
     to: pageOf.object(id, '', path === id ? {} : { path: path + '.lua' }),
   };
+}
+
+// newModule is like newObject, for a name in lib/. A name with a dot is a file for embed.
+function newModule(id, name) {
+  const path = name.replace(/^lib_/, 'lib/') + (name.includes('.') ? '' : '.lua');
+  if (!canChange(path)) return { why: 'A login that is limited to some objects cannot create modules.' };
+  return { text: `Create module ${id}`, note: `scripts/${path}`, to: pageOf.object(id, '', { path }) };
 }

@@ -16,6 +16,9 @@ export const isLocal = () => me.via === 'local';
 export const inScope = id =>
   !me.only || me.only.split(',').some(pattern => RegExp(`^${pattern.replaceAll('.', '\\.').replace(/\*+/g, '.*')}$`).test(id));
 
+// canChange reports whether the login may save the script or module at path. A module can affect any object.
+export const canChange = path => can('deploy') && !(me.only && path.startsWith('lib/'));
+
 async function readIdentity() {
   try {
     return await apiFetch('/api/me');

@@ -1,7 +1,7 @@
 // The sidebar: page links, and objects grouped by folder.
 import { html, signal, computed, effect } from '../lib/preact.js';
 import { path, pageName, pageOf, pages } from './route.js';
-import { objects, truncated, failing, isFailing, errorsOf, station, failure, byID } from './store.js';
+import { objects, modules, modulesByID, truncated, failing, isFailing, errorsOf, station, failure, byID } from './store.js';
 import { number, Key } from './format.js';
 import { Failure, Icon, Loading, own } from './ui.js';
 import { openFind } from './find.js';
@@ -101,12 +101,29 @@ function Folder({ name, list }) {
   </section>`;
 }
 
+// Modules lists the files in lib/.
+function Modules() {
+  const open = !isFolded('lib');
+  const list = modules.value;
+  return html`<section>
+    <h3>
+      <button class="plain" aria-expanded=${open} onClick=${() => fold('lib', open)}>
+        <${Icon} is="fold" /><span>Modules</span>${!open && html`<small>${number(list.length)}</small>`}
+      </button>
+    </h3>
+    ${open && html`<${List} second ids=${list.map(m => m.object_id)} nameOf=${moduleName} />`}
+  </section>`;
+}
+
+const moduleName = id => modulesByID.value.get(id)?.path.replace(/^lib\/|\.lua$/g, '');
+
 function Objects() {
   if (failure.value && !objects.value) return html`<${Failure} error=${failure.value} />`;
   if (!objects.value) return html`<${Loading} />`;
   const wanted = filter.value.trim().toLowerCase();
   if (wanted) {
-    const found = objects.value.filter(o => o.object_id.includes(wanted) || o.path.toLowerCase().includes(wanted));
+    const all = [...objects.value, ...modules.value];
+    const found = all.filter(o => o.object_id.includes(wanted) || o.path.toLowerCase().includes(wanted));
     return found.length ? html`<${List} ids=${found.map(o => o.object_id)} />` : html`<p class="quiet">No matching objects.</p>`;
   }
   return html`
@@ -117,6 +134,7 @@ function Objects() {
     </section>`
     }
     ${folders.value.map(([name, list]) => html`<${Folder} key=${name} name=${name} list=${list} />`)}
+    ${modules.value.length > 0 && html`<${Modules} />`}
     ${
       truncated.value &&
       html`<p class="more">

@@ -3,11 +3,12 @@ import { batch, useEffect, useRef, useState } from '../lib/preact.js';
 import { apiFetch, fetchWithTag, object, jsonOptions } from './api.js';
 import { drafts, saveDraft } from './drafts.js';
 import { useRetry } from './live.js';
-import { byID } from './store.js';
+import { versionOf } from './store.js';
 import { toast } from './ui.js';
 
 const read = async id => ({ files: {}, ...(await apiFetch(object(id, '/source'))) });
 const emptySource = { source: '', files: {}, version: 0 };
+const starterModule = 'local M = {}\n\nreturn M\n';
 
 // embeddedIn returns the names of the files that a script embeds.
 export function embeddedIn(script) {
@@ -34,7 +35,7 @@ const isSame = (draft, live) =>
 //   rebase()           bases the draft on the latest version
 //   save(message)      returns the response, plus the data that undo needs
 export function useSource({ id, path, isNew }) {
-  const version = byID.value.get(id)?.version;
+  const version = versionOf(id);
   const [live, setLive] = useState(isNew ? emptySource : null);
   const [error, setError] = useState(null);
   const [isSaving, setSaving] = useState(false);
@@ -54,7 +55,7 @@ export function useSource({ id, path, isNew }) {
     }
   };
   useEffect(() => {
-    if (isNew || isReading.current || (live && !(version > live.version))) return; // modules are not in byID
+    if (isNew || isReading.current || (live && !(version > live.version))) return;
     isReading.current = true;
     load().finally(() => (isReading.current = false));
   }, [isNew, version, live]);
@@ -138,7 +139,8 @@ function startDraft(id, path) {
     starter = text.replaceAll('OBJECT', id);
     saveDraft(id, { text: starter, files: {}, path });
   };
-  if (!drafts.value[id]) apiFetch('/console/-/starter.lua').then(put, error => toast(error.message, { isError: true }));
+  if (path.startsWith('lib/')) put(path.endsWith('.lua') ? starterModule : '\n');
+  else if (!drafts.value[id]) apiFetch('/console/-/starter.lua').then(put, error => toast(error.message, { isError: true }));
   return () => {
     canceled = true;
     if (starter && drafts.value[id]?.text === starter) saveDraft(id, null);

@@ -5,6 +5,7 @@ import { follow } from './live.js';
 import { me } from './session.js';
 
 export const objects = signal(null); // from /api/objects?details=true, sorted by ID, up to maxObjects
+export const modules = signal([]); // from /api/modules, sorted by ID
 export const truncated = signal(false); // whether the list is incomplete
 export const stations = signal(null); // from /api/cluster/stations
 export const stats = signal(null); // from /api/stats: last-hour totals and the 100 objects with the most errors
@@ -17,6 +18,11 @@ const maxObjects = 10_000; // 2 MB
 const pageSize = 1000;
 
 export const byID = computed(() => new Map(objects.value?.map(o => [o.object_id, o])));
+
+export const modulesByID = computed(() => new Map(modules.value.map(m => [m.object_id, m])));
+
+// versionOf returns the live version of an object or module.
+export const versionOf = id => (byID.value.get(id) || modulesByID.value.get(id))?.version;
 
 // problemsByID maps each object ID to its problems in the health summary.
 export const problemsByID = computed(() => {
@@ -93,11 +99,28 @@ function change(rows) {
   objects.value = [...next.values()].sort((a, b) => (a.object_id < b.object_id ? -1 : 1));
 }
 
+// ---- module list ----
+let moduleLoads = 0;
+let modulesStale = false;
+
+async function loadModules() {
+  const load = ++moduleLoads;
+  modulesStale = false;
+  try {
+    const list = await apiFetch('/api/modules');
+    if (load === moduleLoads) modules.value = list.modules;
+  } catch {
+    modulesStale = true; // retry on the next event; live.js reports an outage
+  }
+}
+
 export function startStore() {
   follow(event => {
     if (event.reset || (stale && !pendingRows)) load();
     if (event.objects && pendingRows) pendingRows.push(...event.objects);
     else if (event.objects && objects.value) change(event.objects);
+    const usersChanged = event.objects && modules.value.length > 0;
+    if (event.reset || event.modules || usersChanged || modulesStale) loadModules();
     if (event.stations) stations.value = event.stations;
     if (event.stats) stats.value = event.stats;
     if (event.summary) summary.value = event.summary;

@@ -2,12 +2,12 @@
 import { html, useEffect, useState } from '../lib/preact.js';
 import { apiFetch, object } from './api.js';
 import { pageOf } from './route.js';
-import { byID } from './store.js';
+import { versionOf } from './store.js';
 import { rollBack } from './source.js';
 import { Changes } from './diff.js';
 import { Failure, Loading, toast, useLoad } from './ui.js';
 import { Time } from './format.js';
-import { can } from './session.js';
+import { canChange } from './session.js';
 
 const page = 50;
 const emptySource = { text: '', files: {} };
@@ -32,7 +32,7 @@ async function textOf(id, number) {
 }
 
 export function Versions({ id, path, rest, meta }) {
-  const live = byID.value.get(id)?.version || meta.source_version;
+  const live = versionOf(id) || meta.source_version;
   const { list, error, reload, more } = useVersions(id, live);
   const [since, setSince] = useState(false); // compare with the live version instead of the previous one
   if (!list) return error ? html`<${Failure} error=${error} reload=${reload} />` : html`<${Loading} />`;
@@ -41,7 +41,7 @@ export function Versions({ id, path, rest, meta }) {
   const before = list.find(v => v.version_id < chosen)?.version_id || 0;
   const pair = since && isOld ? [chosen, live] : [before, chosen];
   const ownTitle = before ? `Changes in version ${chosen}` : `Version ${chosen} (initial version)`;
-  const canRollBack = isOld && can('deploy') && !path.startsWith('lib/');
+  const canRollBack = isOld && canChange(path);
   const loadMore = () => more().catch(e => toast(e.message, { isError: true }));
   return html`<div class="versions">
     <ol aria-label="Versions">
@@ -57,6 +57,7 @@ export function Versions({ id, path, rest, meta }) {
         ${isOld && html`<button class="plain" aria-pressed=${since} onClick=${() => setSince(!since)}>Compare with live</button>`}
         ${canRollBack && html`<button onClick=${() => restore(id, chosen, list[0])}>Roll back to version ${chosen}</button>`}
       </div>
+      <${Modules} used=${list.find(v => v.version_id === chosen)?.modules} />
       <${Between} key=${pair.join()} id=${id} path=${path} pair=${pair} />
     </div>
   </div>`;
@@ -71,6 +72,13 @@ const Row = ({ id, v, isLive, isChosen }) =>
     </a>
   </li>`;
 
+// Modules links to the module versions that a version runs with.
+function Modules({ used }) {
+  const link = ([module, version], i) =>
+    html`${i > 0 && ', '}<a href="${pageOf.object(module, 'versions')}/${version}">${module} version ${version}</a>`;
+  return used && html`<div class="bar"><small>Runs with ${Object.entries(used).map(link)}</small></div>`;
+}
+
 function Between({ id, path, pair: [from, to] }) {
   const [texts, error, reload] = useLoad(() => Promise.all([textOf(id, from), textOf(id, to)]), [id, from, to]);
   if (error) return html`<${Failure} error=${error} reload=${reload} />`;
@@ -81,7 +89,8 @@ function Between({ id, path, pair: [from, to] }) {
 async function restore(id, version, newest) {
   try {
     const done = await rollBack(id, version, `"${newest.hash}"`);
-    toast(done.message, { action: 'Undo', run: async () => toast((await rollBack(id, newest.version_id, done.tag)).message) });
+    const undo = async () => toast((await rollBack(id, newest.version_id, done.tag)).message);
+    toast(done.message, done.unchanged ? {} : { action: 'Undo', run: undo });
   } catch (error) {
     toast(error.message, { isError: true });
   }
