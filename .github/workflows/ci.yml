@@ -27,6 +27,10 @@ jobs:
           version: v2.11.2
           install-only: true
       - run: go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+      - name: Install micromamba, with which .ci/run installs restic and rclone
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: .ci/run
 
   image:

@@ -84,6 +84,10 @@ func (x *exchange) forwardTarget(at placement, readOnly bool, object id.Object, 
 		}
 	case at == home || at == syncedHome:
 		return x.Cluster.Elsewhere(object)
+	case at == backupStation && x.forwarded == nil:
+		if to := x.BackupSchedule.Status(x.r.Context()).Station; to != x.station {
+			return to
+		}
 	}
 	return ""
 }

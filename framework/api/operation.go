@@ -19,7 +19,7 @@ type operation struct {
 	// action names the operation in the audit trail, as "noun.verb". Every operation that can change something is recorded, under
 	// its pattern if action is empty. Any other operation is recorded only if it sets action.
 	action string
-	// at selects the station that serves the request. It is set only for paths under /api/objects/{id}.
+	// at selects the station that serves the request. It is set only for paths under /api/objects/{id} and /api/backups.
 	at placement
 	// needs is the required access right. An operation that does not set this field is refused for every caller.
 	needs right
@@ -54,6 +54,8 @@ const (
 	home       placement = "home"        // the station that runs the object
 	syncedHome placement = "synced home" // the home, once it has caught up with the previous home
 	anyStation placement = "any station" // the station that received the request
+
+	backupStation placement = "backup station" // the station that is in charge of scheduled backups
 )
 
 // args holds the last value of each query parameter.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/backup/schedule"
 	"github.com/dbbasic/station/framework/cluster/membership"
 	deploys "github.com/dbbasic/station/framework/deploy"
 	"github.com/dbbasic/station/framework/events"
@@ -41,8 +42,9 @@ type Parts struct {
 	Plugins observe.Plugins
 	Store   Store
 
-	Migrations *migrate.Runner
-	Listeners  *events.Quota // counts the clients that receive live updates
+	Migrations     *migrate.Runner
+	BackupSchedule *schedule.Scheduler
+	Listeners      *events.Quota // counts the clients that receive live updates
 }
 
 // Store is the part of storage that the handlers use directly.

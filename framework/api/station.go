@@ -65,6 +65,11 @@ func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (*apitypes.
 		Problems: convertAll(s.Reasons, toProblem),
 		Omitted:  s.Others,
 	}
+	if x.scope() == "" {
+		if last := x.BackupSchedule.Status(ctx).Last; last != nil {
+			summary.LastBackup = apitypes.Time(last.Time)
+		}
+	}
 	return &apitypes.HealthSummaryResponse{HealthSummary: summary}, nil
 }
 

@@ -39,6 +39,9 @@ func (v *Views) Metrics(ctx context.Context) ([]byte, error) {
 	}
 	v.addUsageMetrics(&p)
 	v.Cluster.AddMetrics(&p)
+	for _, add := range v.MoreMetrics {
+		add(&p)
+	}
 	health.Measure(ctx, v.Plugins.Reports(ctx), v.Log, &p)
 	return p.Text()
 }

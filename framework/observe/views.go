@@ -19,7 +19,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Options are the dependencies of Views. All fields except Data and Checks are required.
+// Options are the dependencies of Views. All fields except Data, Checks and MoreMetrics are required.
 type Options struct {
 	Station id.Station
 	Version string // version of the station binary
@@ -38,6 +38,8 @@ type Options struct {
 
 	// Checks report health problems in other parts of this station. They must not wait for an object or load one.
 	Checks []func(ctx context.Context) []health.Reason
+	// MoreMetrics adds the metrics of parts in higher layers.
+	MoreMetrics []func(p *metrics.Page)
 }
 
 // Plugins reports on the plugin processes. *pluginhost.Host implements it.

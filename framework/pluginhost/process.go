@@ -12,6 +12,7 @@ import (
 
 	goplugin "github.com/hashicorp/go-plugin"
 
+	"github.com/dbbasic/station/framework/internal/child"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
@@ -41,7 +42,7 @@ func (h *Host) command(s Spec, files map[string]*os.File) *exec.Cmd {
 	// With a separate process group, a terminal's interrupt reaches only the kernel, which stops its plugins
 	// gracefully.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	endWithParent(cmd.SysProcAttr)
+	child.EndWithParent(cmd.SysProcAttr)
 	return cmd
 }
 

@@ -19,7 +19,9 @@ import (
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/logs"
+	"github.com/dbbasic/station/framework/observe/metrics"
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
@@ -50,6 +52,8 @@ type Server struct {
 	tuner     *procTuner
 	scheduler *scheduler.Scheduler
 	member    *membership.Member // the same as Cluster; nil on a standalone station
+
+	scheduleTable *reserved.Table // the backup schedule's state on a standalone station
 
 	// Each of these stops a background task and waits for the task to exit.
 	stopWatching, stopDeploy, stopJobs, stopReplication func()
@@ -101,9 +105,14 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	s.createDeploy()
 	s.createJobAdmin()
 	s.createBackups()
+	s.createBackupSchedule()
 	s.createViews()
 
 	if err := s.openAudit(ctx); err != nil {
+		s.Close()
+		return nil, err
+	}
+	if err := s.openBackupSchedule(ctx); err != nil {
 		s.Close()
 		return nil, err
 	}
@@ -240,21 +249,22 @@ func (s *Server) createJobAdmin() {
 func (s *Server) createViews() {
 	s.Logs = logs.New(s.store, s.Sources)
 	s.Views = observe.NewViews(observe.Options{
-		Station:   s.config.Station,
-		Version:   s.config.Version,
-		Data:      s.config.Data,
-		Log:       s.log,
-		Monitor:   s.Monitor,
-		Kernel:    s.Kernel,
-		Store:     s.store,
-		Budget:    s.budget,
-		Machine:   s.machine,
-		Plugins:   s.Plugins,
-		Sources:   s.Sources,
-		Cluster:   s.Cluster,
-		Listeners: s.Listeners,
+		Station:     s.config.Station,
+		Version:     s.config.Version,
+		Data:        s.config.Data,
+		Log:         s.log,
+		Monitor:     s.Monitor,
+		Kernel:      s.Kernel,
+		Store:       s.store,
+		Budget:      s.budget,
+		Machine:     s.machine,
+		Plugins:     s.Plugins,
+		Sources:     s.Sources,
+		Cluster:     s.Cluster,
+		Listeners:   s.Listeners,
+		MoreMetrics: []func(*metrics.Page){s.BackupSchedule.AddMetrics},
 		Checks: []func(context.Context) []health.Reason{
-			s.checkJobs, s.checkMigrations, s.checkAudit, s.Sources.HealthReasons, s.Deploy.HealthReasons,
+			s.checkJobs, s.checkMigrations, s.checkAudit, s.BackupSchedule.Reasons, s.Sources.HealthReasons, s.Deploy.HealthReasons,
 		},
 	})
 }

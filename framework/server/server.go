@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/api"
+	"github.com/dbbasic/station/framework/backup/schedule"
 	"github.com/dbbasic/station/framework/cluster"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/luahost"
@@ -23,7 +24,7 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// Config configures a station. All fields except Domain, Cluster, Settings, Alerts, AlertDelay, Ready and Syncing are required.
+// Config configures a station. All fields except Domain, Backup, Cluster, Settings, Alerts, AlertDelay, Ready and Syncing are required.
 type Config struct {
 	Station    id.Station
 	Version    string // the binary's version
@@ -33,6 +34,7 @@ type Config struct {
 	Storage    config.Plugin
 	Transports []config.Plugin // at least one
 	Limits     config.Limits
+	Backup     schedule.Settings
 
 	Cluster       cluster.Settings // empty for a standalone station, or for an existing cluster member
 	ClusterPlugin config.Plugin    // runs only on members
@@ -156,6 +158,8 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 			return false, err
 		}
 	}
+	stopBackups := s.startBackupSchedule(ctx)
+	defer stopBackups()
 
 	if c.Ready != nil {
 		c.Ready(c.Station, at)

@@ -77,6 +77,8 @@ type HealthSummary struct {
 	Message  string    `json:"message"`  // one sentence
 	Problems []Problem `json:"problems"` // worst first, at most 100
 	Omitted  int       `json:"omitted"`  // problems that are not listed
+
+	LastBackup Time `json:"last_backup,omitzero"` // when the last good scheduled backup started
 }
 
 // Problem is an item in a HealthSummary.

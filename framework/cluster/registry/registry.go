@@ -32,6 +32,7 @@ const (
 	removedKey = "removed/" // followed by a banned public key in hex; the value is the removed station's ID
 	accessKey  = "access/"  // followed by the name of an access token; see Tokens
 	deployKey  = "deploy/"  // followed by the name of a record; see Deployments
+	backupKey  = "backup/"  // followed by the name of a record; see Backups
 	tokenKey   = "token"    // the join token
 	formatKey  = "format"   // a number; see Registry.Format
 	epochsKey  = "epochs"   // the cluster generation in which the store was last restored; see restore.go

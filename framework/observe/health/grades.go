@@ -60,6 +60,7 @@ const (
 	ReasonCluster   ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate
 	ReasonTLS       ReasonKind = "certificate" // a host name has no TLS certificate, or its renewal is failing
 	ReasonDeploy    ReasonKind = "deployment"  // a station has not been able to finish a deployment
+	ReasonBackup    ReasonKind = "backup"      // scheduled backups fail, are overdue or are damaged
 	ReasonFull      ReasonKind = "full"        // an object's state or files are close to a limit
 	ReasonErrors    ReasonKind = "errors"      // calls to an object are failing
 	ReasonMigration ReasonKind = "migration"   // an object's migration has failed, or has been running for some time

@@ -22,6 +22,7 @@ var phrases = []struct {
 	{ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},
 	{ReasonTLS, "the certificate for %s needs attention", "the certificates for %d host names need attention"},
 	{ReasonDeploy, "a deployment is unfinished on %s", "a deployment is unfinished on %d stations"},
+	{ReasonBackup, "the backups on %s need attention", "the backups on %d stations need attention"},
 	{ReasonFull, "the object %s is running out of space", "%d objects are running out of space"},
 	{ReasonMigration, "the object %s is blocked by a migration", "%d objects are blocked by migrations"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/dbbasic/station/framework/backup/schedule"
 	"github.com/dbbasic/station/framework/cluster"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/pluginhost"
@@ -71,6 +72,7 @@ type Config struct {
 	AlertDelay   time.Duration     // how long a problem must be critical before an alert is sent
 	NoJobs       bool              // disables jobs, outgoing requests and emails
 	Cluster      cluster.Settings  // zero if no cluster setting is given
+	Backup       schedule.Settings // zero if backups are not scheduled
 	Limits       Limits
 	Storage      Plugin
 	Transports   []Plugin  // at least one
@@ -115,6 +117,7 @@ func Load(ctx context.Context, src Sources) (*Config, error) {
 		l.station(body)
 		l.limits(body)
 		l.history(body)
+		l.backup(body)
 		if src.Describe != nil {
 			l.plugins(ctx, body)
 		}

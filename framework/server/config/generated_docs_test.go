@@ -27,6 +27,7 @@ func TestGeneratedDocs(t *testing.T) {
 		{"station", "", forStation, stationSettings},
 		{"limits", "`limits`", forLimits, limitSettings},
 		{"history", "`history`", "", historySettings},
+		{"backup", "`backup`", forBackup, backupSettings},
 		{"storage-tsv", "`storage \"tsv\"`", forStorage, optionsOf(storagetsv.New(log, "").Info())},
 		{"transport", "any `transport`", forHTTP, append(plugin.Schema{listening}, servingSettings...)},
 		{"transport-http", "`transport \"http\"`", "", optionsOf(transporthttp.New(log, "").Info())},

@@ -45,12 +45,12 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 		kind := plugin.Kind(hb.Type)
 		_, setting := stationSettings.Option(hb.Type)
 		switch {
-		case hb.Type == limitsBlock, hb.Type == historyBlock:
+		case hb.Type == limitsBlock, hb.Type == historyBlock, hb.Type == backupBlock:
 		case setting:
 			l.errorAt(hb.TypeRange, "%s is a setting, not a block. Write %[1]s = … instead.", hb.Type)
 		case kind != plugin.Storage && kind != plugin.Transport:
 			l.errorAt(hb.TypeRange, "Unknown block type %q.%s Blocks look like %s.",
-				cut(hb.Type), suggestion(hb.Type, []string{limitsBlock, historyBlock, "storage", "transport"}), blockExamples)
+				cut(hb.Type), suggestion(hb.Type, []string{limitsBlock, historyBlock, backupBlock, "storage", "transport"}), blockExamples)
 		case len(hb.Labels) != 1:
 			l.errorAt(hb.TypeRange, "A block needs exactly one name, as in %s.", pluginExamples)
 		case !pluginName.MatchString(hb.Labels[0]):

@@ -204,6 +204,7 @@ type target string
 const (
 	forStation target = "station"
 	forLimits  target = "limits"
+	forBackup  target = "backup"
 	forStorage target = "storage"
 	forHTTP    target = "http"
 )
@@ -238,6 +239,7 @@ var Overrides = append([]Overridable{
 	{Setting: "join_token", Variable: "STATION_JOIN_TOKEN", Flag: "join-token", target: forStation},
 	{Setting: "takeover_seconds", Variable: "STATION_TAKEOVER_SECONDS", target: forStation},
 	{Setting: "replace", Variable: "STATION_REPLACE", Flag: "replace", target: forStation},
+	{Setting: "to", Variable: "STATION_BACKUP_TO", target: forBackup}, // no flag: a repository's URL may contain a password
 	{Setting: "listen", Variable: "STATION_LISTEN", Flag: "listen", target: forHTTP},
 	{Setting: "fsync", Variable: "STATION_FSYNC", Flag: "fsync", target: forStorage},
 	{Setting: "log_retention", Variable: "STATION_LOG_RETENTION", Flag: "log-retention", target: forStorage},

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
@@ -29,15 +30,36 @@ const (
 
 var backupCommands = []command{
 	{"create", "force", createBackup},
-	{"restore", "as yes", restoreBackup},
+	{"restore", "as at yes", restoreBackup},
+	{"verify", "", verifyScheduled},
+	{"ls", "output", listBackups},
+	{"run", "force", runBackup},
 }
 
 // buildBackup returns the subcommands of "station backup".
 func buildBackup(own Locate) []*cobra.Command {
-	verify := cli.Command("verify", flags(), "", func(cmd *cobra.Command, args []string) error {
-		return verifyBackup(&call{Command: cmd, args: args}) // needs no station
-	})
-	return append(build(own, flags, backupCommands), verify)
+	commands := build(own, backupFlags, backupCommands)
+	for _, cmd := range commands {
+		switch withStation := cmd.RunE; cmd.Name() {
+		case "run":
+			cmd.Flag("force").Usage = "back up even if the newest backup was made from other data"
+		case "verify":
+			cmd.RunE = func(cmd *cobra.Command, args []string) error {
+				if len(args) == 0 {
+					return withStation(cmd, args)
+				}
+				return verifyBackup(&call{Command: cmd, args: args}) // needs no station
+			}
+		}
+	}
+	return commands
+}
+
+func backupFlags() *pflag.FlagSet {
+	f := flags()
+	f.String("at", "", "restore the newest scheduled backup from this `time` or earlier, such as '2026-01-31 14:00' or 2d; "+
+		`also takes "latest" or a backup's ID`)
+	return f
 }
 
 func createBackup(c *call) error {
@@ -142,6 +164,9 @@ func sizeOf(in io.Reader) int64 {
 }
 
 func restoreBackup(c *call) error {
+	if len(c.args) == 0 || c.Flags().Changed("at") {
+		return restoreScheduled(c)
+	}
 	path, err := c.restoreQuery(backupPath, c.args[1:])
 	if err != nil {
 		return err

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/observe/health"
 )
 
 const summaryPath = "/health/summary"
@@ -45,5 +47,8 @@ func (c *call) printSummary(s *apitypes.HealthSummary) {
 	}
 	if s.Omitted > 0 {
 		fmt.Fprintf(out, "and %d more\n", s.Omitted)
+	}
+	if !s.LastBackup.IsZero() {
+		fmt.Fprintf(out, "Last good backup: %s ago.\n", health.Duration(max(0, time.Since(time.Time(s.LastBackup)))))
 	}
 }

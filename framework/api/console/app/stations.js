@@ -44,6 +44,7 @@ const problemLabels = {
   plugin: 'plugin unhealthy',
   disk: 'disk almost full',
   cluster: 'cluster problem',
+  backup: 'backup problem',
   replication: 'lagging',
   cpu: 'high CPU',
 };

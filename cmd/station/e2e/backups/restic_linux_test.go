@@ -1,0 +1,162 @@
+//go:build external || soak
+
+package backups_test
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+const (
+	password  = "correct-horse-battery"
+	secretKey = "secret-key-of-the-bucket"
+)
+
+// s3Server is an S3-compatible server that has no bucket yet.
+type s3Server struct {
+	cmd    *exec.Cmd
+	folder string   // holds the buckets
+	env    []string // makes a station back up to this server
+}
+
+func startS3(t *testing.T) *s3Server {
+	testenv.Program(t, "restic")
+	address, folder := stationtest.FreeAddress(t), t.TempDir()
+	cmd := exec.Command(testenv.Program(t, "rclone"), "serve", "s3", folder, "--addr", address, "--auth-key", "stationkey,"+secretKey,
+		"--config", "", "--cache-dir", t.TempDir())
+	stationtest.RunProxy(t, cmd)
+	stationtest.Until(t, "the S3 server listens", func() bool {
+		conn, err := net.Dial("tcp", address)
+		return err == nil && conn.Close() == nil
+	})
+	return &s3Server{cmd: cmd, folder: folder, env: []string{
+		"STATION_BACKUP_TO=s3:http://" + address + "/bucket",
+		"RESTIC_PASSWORD=" + password,
+		"RESTIC_CACHE_DIR=" + t.TempDir(),
+		"AWS_ACCESS_KEY_ID=stationkey",
+		"AWS_SECRET_ACCESS_KEY=" + secretKey,
+	}}
+}
+
+// documented returns the shell commands on a page, without sudo.
+func documented(t *testing.T, page string) (commands string) {
+	for _, b := range stationtest.CodeBlocks(t, page) {
+		if b.Language == "sh" {
+			commands += strings.ReplaceAll(b.Text, "sudo ", "")
+		}
+	}
+	return commands
+}
+
+// TestDisasterRecovery loses a station's data and follows the guide to bring it back from S3.
+func TestDisasterRecovery(t *testing.T) {
+	t.Parallel()
+	s3, dir := startS3(t), newSite(t)
+	s := serve(t, dir, s3.env...)
+	awaitIdle(t, s, "verified_at")
+	run(t, s, `station run shop POST && station run shop POST
+		echo 'a logo' | station files put shop logo.txt -
+		echo 'function GET() return "news" end' | station save blog -`, "")
+	run(t, s, documented(t, "docs/how-to/scheduled-backups.md"), "no problems found")
+	const everything = `for id in shop blog; do station source $id; station versions $id; station state ls $id; done
+		station history shop -o tsv; station files get shop logo.txt -; station run blog`
+	before := run(t, s, everything, "a logo")
+
+	// The scripts survive, so the new station has objects that it could back up.
+	s.Kill()
+	must(t, os.RemoveAll(filepath.Join(dir, "data")))
+	s = serve(t, dir, s3.env...)
+	awaitIdle(t, s, "backup_error")
+	run(t, s, "! station backup run", "Backups are paused")
+
+	s.Kill()
+	dir = t.TempDir()
+	must(t, os.Mkdir(filepath.Join(dir, "scripts"), 0o700))
+	s = serve(t, dir, s3.env...)
+	run(t, s, documented(t, "docs/how-to/disaster-recovery.md"), "Restored 2 objects")
+	if after := run(t, s, everything, ""); after != before {
+		t.Errorf("after the recovery:\n%s\nbefore:\n%s", after, before)
+	}
+	if jobs := run(t, s, "station jobs ls", "shop"); strings.Contains(jobs, "stopped") {
+		t.Errorf("the jobs are still paused:\n%s", jobs)
+	}
+	awaitIdle(t, s, "verified_at")
+
+	// "restic check" finds a damaged byte only if it is told to read the data.
+	packs, err := filepath.Glob(filepath.Join(s3.folder, "bucket", "data", "*", "*"))
+	must(t, err)
+	for _, pack := range packs {
+		content, err := os.ReadFile(pack)
+		must(t, err)
+		content[20] ^= 1
+		must(t, os.WriteFile(pack, content, 0o600))
+	}
+	run(t, s, "! station backup verify", "failed verification: restic check failed")
+	run(t, s, "! station health", "critical The backups in")
+}
+
+// TestAlerts checks that each way in which backups can fail reaches the operator, without any secret.
+func TestAlerts(t *testing.T) {
+	t.Parallel()
+	wantAlert := func(t *testing.T, dir string, env []string, cause func(*stationtest.Station), want string) {
+		var alerts stationtest.LockedBuffer
+		chat := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(&alerts, r.Body) }))
+		defer chat.Close()
+		s := serve(t, dir, append(env, "STATION_ALERTS="+chat.URL, "STATION_ALERT_DELAY_SECONDS=10")...)
+		cause(s)
+		stationtest.Until(t, "an alert arrives", func() bool { return strings.Contains(alerts.String(), "The backup to") })
+		t.Log(alerts.String())
+		if !strings.Contains(alerts.String(), want) {
+			t.Errorf("the alert does not contain %q", want)
+		}
+		if all := alerts.String() + s.Logs.String(); strings.Contains(all, password) || strings.Contains(all, secretKey) {
+			t.Errorf("a secret was revealed:\n%s", all)
+		}
+	}
+	t.Run("wrong password", func(t *testing.T) {
+		t.Parallel()
+		s3, dir := startS3(t), newSite(t)
+		s := serve(t, dir, s3.env...)
+		awaitIdle(t, s, "verified_at")
+		s.Shutdown()
+		wantAlert(t, dir, append(s3.env, "RESTIC_PASSWORD="+password+"?"), func(*stationtest.Station) {}, "wrong password")
+	})
+	t.Run("dead bucket", func(t *testing.T) {
+		t.Parallel()
+		s3 := startS3(t)
+		wantAlert(t, newSite(t), s3.env, func(s *stationtest.Station) {
+			awaitIdle(t, s, "verified_at")
+			must(t, s3.cmd.Process.Kill())
+			s.Fetch(http.MethodPost, "/api/backups", nil, http.StatusAccepted)
+		}, "connection refused")
+	})
+	t.Run("wrong key", func(t *testing.T) {
+		t.Parallel()
+		env := append(startS3(t).env, "AWS_ACCESS_KEY_ID=revokedkey")
+		wantAlert(t, newSite(t), env, func(*stationtest.Station) {}, "does not exist in our records")
+	})
+	t.Run("full disk", func(t *testing.T) {
+		t.Parallel()
+		disk := t.TempDir()
+		if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4m"); err != nil {
+			t.Skipf("cannot mount a small file system here (requires root): %v", err)
+		}
+		t.Cleanup(func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
+		must(t, os.WriteFile(filepath.Join(disk, "ballast"), make([]byte, 3700<<10), 0o600))
+		wantAlert(t, newSite(t), []string{"STATION_BACKUP_TO=" + disk}, func(*stationtest.Station) {}, "less than 10% of the disk free")
+		if entries, err := os.ReadDir(disk); err != nil || len(entries) != 1 {
+			t.Errorf("the disk holds %v (%v), want only the ballast", entries, err)
+		}
+	})
+}

@@ -1,0 +1,176 @@
+package client
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// This file holds the commands for scheduled backups. The commands for backup files are in backup.go.
+
+const backupsPath = "/api/backups"
+
+func listBackups(c *call) error {
+	if c.text("output") != cli.Table {
+		return c.list(backupsPath, "backups", "time=timestamp size state foreign id=backup_id")
+	}
+	var list apitypes.BackupList
+	if err := c.getJSON(backupsPath, &list); err != nil {
+		return err
+	}
+	rows := cli.NewRows(c.Command, "time", "size", "state", "id")
+	for _, b := range list.Backups {
+		if b.Foreign {
+			b.State += ", foreign"
+		}
+		rows.Add(backupTime(&b), cli.Size(b.Size), b.State, b.BackupID)
+	}
+	return rows.Flush()
+}
+
+func backupTime(b *apitypes.Backup) string { return time.Time(b.Timestamp).UTC().Format(time.RFC3339) }
+
+func runBackup(c *call) error {
+	path := backupsPath
+	if c.is("force") {
+		path = query(path, "force", "true")
+	}
+	before, after, err := c.runBackupTask(path)
+	switch {
+	case err != nil:
+		return err
+	case after.BackupError != "":
+		return errors.New(after.BackupError)
+	case after.LastGood == nil || before.LastGood != nil && before.LastGood.BackupID == after.LastGood.BackupID:
+		return errBackupTaskLost
+	}
+	fmt.Fprintf(c.OutOrStdout(), "Saved the backup of %s (%s) in %s.\n",
+		backupTime(after.LastGood), cli.Size(after.LastGood.Size), cli.Visible(after.Destination, ""))
+	return nil
+}
+
+func verifyScheduled(c *call) error {
+	before, after, err := c.runBackupTask(backupsPath + "/verify")
+	switch {
+	case err != nil:
+		return err
+	case after.VerifyError != "":
+		return errors.New(after.VerifyError)
+	case !time.Time(after.VerifiedAt).After(time.Time(before.VerifiedAt)):
+		return errBackupTaskLost
+	}
+	fmt.Fprintf(c.OutOrStdout(), "Verified the backups in %s: no problems found.\n", cli.Visible(after.Destination, ""))
+	return nil
+}
+
+var errBackupTaskLost = errors.New("the task did not finish, because the station restarted or another station took over; try again")
+
+// runBackupTask starts a backup or a verification, and waits until the station is idle.
+func (c *call) runBackupTask(path string) (before, after apitypes.BackupStatus, err error) {
+	if err := c.do(request{method: http.MethodPost, path: path}, &before); err != nil {
+		return before, after, err
+	}
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		select {
+		case <-c.Context().Done():
+			c.warn("the task continues on the station")
+			return before, after, c.Context().Err()
+		case <-time.After(pause):
+		}
+		after = apitypes.BackupStatus{}
+		if err := c.getJSON(backupsPath+"/status", &after); err != nil || after.Running == "" {
+			return before, after, err
+		}
+	}
+}
+
+// restoreScheduled restores a backup from the station's destination. The only argument, if any, is an object ID.
+func restoreScheduled(c *call) error {
+	if len(c.args) > 1 {
+		return cli.Usage("--at selects a scheduled backup, so it cannot be combined with FILE (see %s --help)", c.CommandPath())
+	}
+	path, err := c.restoreQuery(backupsPath+"/restore", c.args)
+	if err != nil {
+		return err
+	}
+	b, err := c.selectBackup()
+	if err != nil {
+		return err
+	}
+	path = query(path, "backup_id", b.BackupID)
+	fmt.Fprintf(c.ErrOrStderr(), "Selected the backup of %s (%s).\n", backupTime(b), cli.Size(b.Size))
+	replace, err := c.confirmScheduled(b)
+	if err != nil {
+		return err
+	}
+	if replace {
+		path = query(path, "replace", "true")
+	}
+	c.waitForever() // the station responds only after it has fetched and checked the whole backup
+	return c.followRestore(request{method: http.MethodPost, path: path})
+}
+
+// selectBackup returns the backup that --at names: "latest", a time or a backup's ID.
+func (c *call) selectBackup() (*apitypes.Backup, error) {
+	at, path := c.text("at"), backupsPath
+	if at == "" && c.Flags().Changed("at") {
+		return nil, cli.Usage(`--at is empty; use a time, a backup's ID or "latest"`)
+	}
+	t, notTime := parseTime(at, time.Now())
+	if notTime == nil {
+		path = query(path, "at", t.UTC().Format(time.RFC3339Nano))
+	}
+	var list apitypes.BackupList
+	if err := c.getJSON(path, &list); err != nil {
+		return nil, err
+	}
+	const hint = `run "station backup ls" to list the backups`
+	if notTime != nil && at != "" && at != "latest" {
+		i := slices.IndexFunc(list.Backups, func(b apitypes.Backup) bool { return b.BackupID == at })
+		if i < 0 {
+			return nil, cli.Usage("--at %q is neither a backup's ID nor a time: %w", at, notTime)
+		}
+		return &list.Backups[i], nil
+	}
+	switch {
+	case list.Latest != nil:
+		return list.Latest, nil
+	case notTime == nil:
+		return nil, cli.Exit(cli.NotFound, fmt.Errorf("there is no good backup from %s or earlier; %s", t.Format(time.RFC3339), hint))
+	}
+	return nil, cli.Exit(cli.NotFound, errors.New("there is no good backup; "+hint))
+}
+
+// confirmScheduled asks whether a backup may replace existing objects. It returns false if there are none to replace. The question
+// cannot list the backup's objects, because that would mean fetching the backup twice.
+func (c *call) confirmScheduled(b *apitypes.Backup) (replace bool, err error) {
+	var existing apitypes.BackupObjects
+	if err := c.getJSON(backupPath+"/objects", &existing); err != nil {
+		return false, err
+	}
+	if target := cmp.Or(c.text("as"), c.arg(0)); target != "" {
+		if !slices.Contains(existing.Objects, id.Object(target)) {
+			return false, nil
+		}
+		return true, c.confirmReplace([]string{target}, time.Time(b.Timestamp))
+	}
+	if len(existing.Objects) == 0 {
+		return false, nil
+	}
+	return true, c.confirm(fmt.Sprintf("The station has %s. Replace those that are in the backup of %s? All later changes will be lost.",
+		cli.Counted(len(existing.Objects), "object", "objects"), backupTime(b)))
+}
+
+// waitForever removes the time limit for the station's response headers.
+func (c *call) waitForever() {
+	wire := c.http.Transport.(*http.Transport).Clone()
+	wire.ResponseHeaderTimeout = 0
+	c.http.Transport = wire
+}

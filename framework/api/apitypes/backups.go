@@ -1,0 +1,35 @@
+package apitypes
+
+import "github.com/dbbasic/station/sdk/id"
+
+// BackupList lists the scheduled backups at the destination, newest first.
+type BackupList struct {
+	OK
+	Backups []Backup `json:"backups"`
+	Latest  *Backup  `json:"latest,omitzero"` // the newest good backup in the list
+}
+
+// Backup is a scheduled backup.
+type Backup struct {
+	BackupID  string `json:"backup_id"` // a file name, or the ID of a restic snapshot
+	Timestamp Time   `json:"timestamp"` // when the backup started
+	Size      int64  `json:"size"`      // before compression and deduplication
+	State     string `json:"state"`     // good, incomplete or damaged
+	Foreign   bool   `json:"foreign"`   // made by another station, or before this station lost its data
+}
+
+// BackupStatus describes the scheduled backups. Only Scheduled is present if no station has backup settings.
+type BackupStatus struct {
+	OK
+	Scheduled    bool       `json:"scheduled"`           // false without backup settings, and with no_jobs
+	StationID    id.Station `json:"station_id,omitzero"` // the station that makes the backups
+	Destination  string     `json:"destination,omitzero"`
+	EverySeconds int64      `json:"every_seconds,omitzero"`
+	KeepSeconds  int64      `json:"keep_seconds,omitzero"`
+	Running      string     `json:"running,omitzero"` // backup, verify or restore
+
+	LastGood    *Backup `json:"last_good,omitzero"`
+	VerifiedAt  Time    `json:"verified_at,omitzero"`  // absent unless the last verification succeeded
+	BackupError string  `json:"backup_error,omitzero"` // why the last backup failed
+	VerifyError string  `json:"verify_error,omitzero"` // why the last verification failed
+}

@@ -1,0 +1,94 @@
+package api
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/backup/schedule"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// listBackups serves GET /api/backups.
+func (x *exchange) listBackups(ctx context.Context, _ id.Object, p args) (*apitypes.BackupList, error) {
+	at, err := timeParam(p, "at")
+	if err != nil {
+		return nil, err
+	}
+	backups, err := x.BackupSchedule.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !at.IsZero() {
+		backups = slices.DeleteFunc(backups, func(b schedule.Backup) bool { return b.Time.After(at) })
+	}
+	list := &apitypes.BackupList{Backups: convertAll(backups, toBackup)}
+	if latest := schedule.Latest(backups, time.Now()); latest != nil {
+		list.Latest = new(toBackup(latest))
+	}
+	return list, nil
+}
+
+func toBackup(b *schedule.Backup) apitypes.Backup {
+	return apitypes.Backup{BackupID: b.ID, Timestamp: apitypes.Time(b.Time), Size: b.Size, State: string(b.State), Foreign: b.Foreign}
+}
+
+// backupStatus serves GET /api/backups/status.
+func (x *exchange) backupStatus(ctx context.Context, _ id.Object, _ args) (*apitypes.BackupStatus, error) {
+	s := x.BackupSchedule.Status(ctx)
+	status := &apitypes.BackupStatus{
+		Scheduled:    s.Station != "" && !s.ReadOnly,
+		StationID:    s.Station,
+		Destination:  s.Settings.To,
+		EverySeconds: int64(s.Settings.Every / time.Second),
+		KeepSeconds:  int64(s.Settings.Keep / time.Second),
+		Running:      string(s.Running),
+		VerifiedAt:   apitypes.Time(s.Verified),
+		BackupError:  s.BackupError,
+		VerifyError:  s.VerifyError,
+	}
+	if s.Last != nil {
+		status.LastGood = new(toBackup(s.Last))
+	}
+	return status, nil
+}
+
+// runBackup serves POST /api/backups.
+func (x *exchange) runBackup(ctx context.Context, _ id.Object, p args) (*apitypes.BackupStatus, error) {
+	force, err := boolParam(p, "force")
+	if err != nil {
+		return nil, err
+	}
+	if force {
+		x.entry.Detail = "forced"
+	}
+	return x.startBackupTask(ctx, func() error { return x.BackupSchedule.RequestBackup(force) })
+}
+
+// verifyBackups serves POST /api/backups/verify.
+func (x *exchange) verifyBackups(ctx context.Context, _ id.Object, _ args) (*apitypes.BackupStatus, error) {
+	return x.startBackupTask(ctx, x.BackupSchedule.RequestVerification)
+}
+
+// startBackupTask calls start, and responds with the status from before the call, so that the client can recognize the result.
+func (x *exchange) startBackupTask(ctx context.Context, start func() error) (*apitypes.BackupStatus, error) {
+	before, err := x.backupStatus(ctx, "", nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := start(); err != nil {
+		return nil, err
+	}
+	x.statusCode = http.StatusAccepted
+	return before, nil
+}
+
+// restoreScheduled serves POST /api/backups/restore. Like an upload, reading the backup ends if the client disconnects.
+func (x *exchange) restoreScheduled(ctx context.Context, _ id.Object, p args) error {
+	return x.BackupSchedule.Restore(x.r.Context(), p["backup_id"], func(r io.Reader) (all bool, err error) {
+		return p["object"] == "" && p["dry_run"] == "", x.restoreFrom(ctx, r, p)
+	})
+}

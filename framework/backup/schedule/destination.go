@@ -1,0 +1,151 @@
+package schedule
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Settings holds the values of the backup block.
+type Settings struct {
+	To    string        // a folder or a restic repository; empty if backups are not scheduled
+	Every time.Duration // the interval between backups
+	Keep  time.Duration // how long backups are kept
+}
+
+// backends lists the restic backends that a destination can name.
+var backends = []string{"s3", "b2", "azure", "gs", "swift", "sftp", "rest", "rclone"}
+
+// scheme matches a destination that starts like a URL.
+var scheme = regexp.MustCompile(`^[a-zA-Z0-9]+:`)
+
+// IsRestic reports whether a destination is a restic repository rather than a folder.
+func IsRestic(to string) bool { return scheme.MatchString(to) }
+
+// CheckDestination returns an error if to is neither a folder nor a restic repository. The error does not quote any password.
+func CheckDestination(to string) error {
+	backend, location, _ := strings.Cut(to, ":")
+	switch {
+	case !IsRestic(to):
+		return nil
+	case !slices.Contains(backends, backend):
+		return fmt.Errorf("%q is not a supported restic backend. Use a folder, or one of %s, as in \"s3:https://s3.example.com/bucket\"",
+			backend, strings.Join(backends, ", "))
+	case location == "":
+		return errors.New(`the repository's location is missing. Write it after the colon, as in "s3:https://s3.example.com/bucket"`)
+	}
+	return nil
+}
+
+// urlPassword matches the password in a URL.
+var urlPassword = regexp.MustCompile(`://[^:/]*:(.+)@`)
+
+// Redact returns a destination without its password.
+func Redact(to string) string {
+	at := urlPassword.FindStringSubmatchIndex(to)
+	if at == nil {
+		return to
+	}
+	return to[:at[2]] + hidden + to[at[3]:]
+}
+
+// passwordsIn returns the password in a destination, both escaped and unescaped.
+func passwordsIn(to string) []string {
+	match := urlPassword.FindStringSubmatch(to)
+	if match == nil {
+		return nil
+	}
+	plain, err := url.PathUnescape(match[1])
+	if err != nil {
+		return match[1:]
+	}
+	return []string{match[1], plain}
+}
+
+// hidden replaces a secret in a message.
+const hidden = "(hidden)"
+
+// Backup is a backup at the destination.
+type Backup struct {
+	ID     string    `json:"id"`   // the file name, or restic's snapshot ID
+	Time   time.Time `json:"time"` // when the backup started, in whole seconds
+	Size   int64     `json:"size"` // in bytes, before restic compresses and deduplicates it
+	State  State     `json:"state"`
+	Series string    `json:"series"` // see record
+
+	// Foreign is set if the backup was made from other data than this station's.
+	Foreign bool `json:"foreign"`
+}
+
+// State tells whether a backup can be relied on.
+type State string
+
+// The states of a backup.
+const (
+	Good       State = "good"
+	Incomplete State = "incomplete" // valid, but some objects could not be read
+	Damaged    State = "damaged"    // failed a verification
+)
+
+// source writes a backup to w. If it returns an error, the output is unusable.
+type source func(w io.Writer) (size int64, state State, err error)
+
+// destination stores backups. It ignores everything that a station has not written. The methods list and open may be called at
+// any time, and the others one at a time.
+type destination interface {
+	// list returns the backups in any order. It returns none if the destination has not been created yet.
+	list(ctx context.Context) ([]Backup, error)
+	// save creates the destination if necessary, and adds a backup. The backup is listed only if write has succeeded.
+	save(ctx context.Context, series string, write source) error
+	// open returns a backup's content. If the destination fails, Read returns an error other than io.EOF.
+	open(ctx context.Context, id string) (io.ReadCloser, error)
+	// remove deletes backups, and whatever interrupted saves have left behind.
+	remove(ctx context.Context, ids []string) error
+	// verify reads backups, of which there is at least one, newest first. It reads at least the first, and all if all is set. It
+	// returns the IDs of those that it found damaged, along with an error.
+	verify(ctx context.Context, backups []Backup, all bool) (damaged []string, err error)
+}
+
+// maxClockSkew is how far in the future a backup's time may be. A later backup was made while a clock was wrong, and must not
+// postpone the next one.
+const maxClockSkew = time.Hour
+
+// Latest returns the newest good backup, or nil. The backups must be sorted newest first.
+func Latest(backups []Backup, now time.Time) *Backup {
+	for i := range backups {
+		if b := &backups[i]; b.State == Good && b.Time.Sub(now) <= maxClockSkew {
+			return b
+		}
+	}
+	return nil
+}
+
+// expired returns the IDs of the backups to delete. The backups must be sorted newest first.
+//
+// A good backup expires once it is older than Keep and there are Keep/Every newer ones. The count keeps an outage from costing
+// the older backups, and the age keeps manual backups from doing so. An incomplete backup expires as soon as there is a newer one.
+func (s Settings) expired(backups []Backup, now time.Time) (ids []string) {
+	minimum := max(1, int(s.Keep/s.Every))
+	good := 0
+	for i, b := range own(backups) {
+		old := now.Sub(b.Time) >= s.Keep
+		if b.State == Good {
+			good++
+		}
+		if b.State == Good && old && good > minimum || b.State == Damaged && old || b.State == Incomplete && i > 0 {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// own returns the backups that are not foreign.
+func own(backups []Backup) []Backup {
+	return slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return b.Foreign })
+}

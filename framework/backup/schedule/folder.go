@@ -1,0 +1,173 @@
+package schedule
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage/folder"
+)
+
+// localFolder is a destination that stores each backup as a file.
+type localFolder struct {
+	path    string
+	measure func(ctx context.Context, folder string) (health.Disk, error)
+}
+
+const (
+	timeInName = "20060102T150405Z"
+	nameStem   = `station-(\d{8}T\d{6}Z)-([0-9a-f]{12})` // the time and the series
+
+	minFreePercent = 10
+	writeSize      = 256 << 10 // the free space is measured before each write
+)
+
+var (
+	backupName  = regexp.MustCompile(`^` + nameStem + `(-incomplete)?\.tar$`)
+	partialName = regexp.MustCompile(`^\.?` + nameStem + `\.partial(\.\d+\.tmp)?$`) // includes the temporary files of folder.WriteFile
+)
+
+func (f *localFolder) list(context.Context) (backups []Backup, err error) {
+	entries, err := os.ReadDir(f.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, entry := range entries {
+		match := backupName.FindStringSubmatch(entry.Name())
+		if match == nil || !entry.Type().IsRegular() {
+			continue
+		}
+		started, err := time.Parse(timeInName, match[1])
+		if err != nil {
+			continue // not written by a station
+		}
+		info, err := entry.Info()
+		if errors.Is(err, fs.ErrNotExist) { // just expired
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		b := Backup{ID: entry.Name(), Time: started, Size: info.Size(), State: Good, Series: match[2]}
+		if match[3] != "" {
+			b.State = Incomplete
+		}
+		backups = append(backups, b)
+	}
+	return backups, nil
+}
+
+func (f *localFolder) save(ctx context.Context, series string, write source) error {
+	if err := folder.Make(f.path); err != nil {
+		return err
+	}
+	if err := f.remove(ctx, nil); err != nil { // partial files might be what fills the disk
+		return err
+	}
+	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // gives each backup its own name
+	stem := filepath.Join(f.path, "station-"+time.Now().UTC().Format(timeInName)+"-"+series)
+	var state State
+	err := folder.WriteFile(stem+".partial", 0o600, func(file io.Writer) (err error) {
+		w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
+			if err := f.checkSpace(ctx, len(p)); err != nil {
+				return 0, err
+			}
+			return file.Write(p)
+		}), writeSize)
+		if _, state, err = write(w); err != nil {
+			return err
+		}
+		return w.Flush()
+	})
+	if err != nil {
+		return err
+	}
+	if state == Incomplete {
+		return folder.Rename(stem+".partial", stem+"-incomplete.tar")
+	}
+	return folder.Rename(stem+".partial", stem+".tar")
+}
+
+type writerFunc func(p []byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+// checkSpace returns an error if writing n more bytes would leave too little of the disk free.
+func (f *localFolder) checkSpace(ctx context.Context, n int) error {
+	disk, err := f.measure(ctx, f.path)
+	if err != nil {
+		return err
+	}
+	if disk.Free < disk.Total/100*minFreePercent+uint64(n) {
+		return fmt.Errorf("it was skipped because it would leave less than %d%% of the disk free. "+
+			"Free up space, or choose another destination", minFreePercent)
+	}
+	return nil
+}
+
+func (f *localFolder) open(_ context.Context, id string) (io.ReadCloser, error) {
+	return os.Open(filepath.Join(f.path, id))
+}
+
+func (f *localFolder) remove(_ context.Context, ids []string) error {
+	entries, err := os.ReadDir(f.path)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		if partialName.MatchString(entry.Name()) {
+			err = errors.Join(err, os.Remove(filepath.Join(f.path, entry.Name())))
+		}
+	}
+	for _, id := range ids {
+		err = errors.Join(err, os.Remove(filepath.Join(f.path, id)))
+	}
+	return err
+}
+
+func (f *localFolder) verify(ctx context.Context, backups []Backup, all bool) (damaged []string, err error) {
+	if !all {
+		backups = backups[:1]
+	}
+	for _, b := range backups {
+		err := readBack(ctx, f, b.ID)
+		if errs.Is(err, errs.Invalid) {
+			damaged = append(damaged, b.ID)
+		} else if err != nil {
+			return damaged, err
+		}
+	}
+	if len(damaged) > 0 {
+		return damaged, fmt.Errorf("found damage in %s", strings.Join(damaged, ", "))
+	}
+	return nil, nil
+}
+
+// readBack reads a backup and checks its content. It returns errs.Invalid if the backup is damaged.
+func readBack(ctx context.Context, d destination, id string) error {
+	r, err := d.open(ctx, id)
+	if err != nil {
+		return err
+	}
+	defer r.Close()                                      //nolint:errcheck // read-only
+	defer context.AfterFunc(ctx, func() { r.Close() })() //nolint:errcheck // interrupts Verify
+	_, err = backup.Verify(r)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}

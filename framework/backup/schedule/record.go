@@ -1,0 +1,106 @@
+package schedule
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// Table stores the scheduler's record. A standalone station uses a reserved.Table, which documents the methods, and a cluster uses
+// its registry.
+type Table interface {
+	Records() map[string]json.RawMessage
+	Update(ctx context.Context, change func(records map[string]json.RawMessage) (map[string]json.RawMessage, error)) error
+}
+
+const recordKey = "schedule"
+
+// record is the scheduler's durable state. It is stored with the station's data and is not part of a backup, so it is lost exactly
+// when the data is lost.
+type record struct {
+	// Series is a random ID that marks the backups of this data.
+	Series string `json:"series"`
+	// Inherited lists the series that were at the destination when this station was restored from it.
+	Inherited []string `json:"inherited,omitzero"`
+
+	Verified time.Time `json:"verified,omitzero"` // zero unless the last verification succeeded
+	Failed   bool      `json:"failed,omitzero"`   // the last verification failed
+	Damaged  []string  `json:"damaged,omitzero"`  // IDs of backups
+}
+
+// annotate returns the backups newest first, and marks those that are foreign or damaged.
+func (r *record) annotate(backups []Backup) []Backup {
+	backups = slices.Clone(backups)
+	slices.SortStableFunc(backups, func(a, b Backup) int { return b.Time.Compare(a.Time) })
+	for i := range backups {
+		b := &backups[i]
+		b.Time = b.Time.Truncate(time.Second) // so that the time in a listing selects the backup
+		b.Foreign = b.Series != r.Series && !slices.Contains(r.Inherited, b.Series)
+		if slices.Contains(r.Damaged, b.ID) {
+			b.State = Damaged
+		}
+	}
+	return backups
+}
+
+// decode returns the stored record, which is zero if there is none.
+func decode(records map[string]json.RawMessage) (r record, err error) {
+	if text, ok := records[recordKey]; ok {
+		if err := json.Unmarshal(text, &r); err != nil {
+			return r, errs.Wrap(errs.Corrupt, "schedule.decode", err, "The stored state of the backup schedule is damaged.")
+		}
+	}
+	return r, nil
+}
+
+// loadOrCreate returns the stored record. It starts a series if there is none.
+func (s *Scheduler) loadOrCreate(ctx context.Context) (record, error) {
+	r, err := decode(s.Table.Records())
+	if err != nil || r.Series != "" {
+		return r, err
+	}
+	err = s.Table.Update(ctx, func(records map[string]json.RawMessage) (_ map[string]json.RawMessage, err error) {
+		if r, err = decode(records); err != nil {
+			return nil, err
+		}
+		if r.Series == "" { // the cached records may have been outdated
+			r.Series = newSeries()
+		}
+		return r.encode()
+	})
+	return r, err
+}
+
+// inherit makes the given backups this station's own. Further backups get a new series, so that the station that made the old ones
+// pauses and raises an alert if it is still running.
+func (s *Scheduler) inherit(ctx context.Context, backups []Backup) error {
+	r := record{Series: newSeries()}
+	for _, b := range backups {
+		if !slices.Contains(r.Inherited, b.Series) {
+			r.Inherited = append(r.Inherited, b.Series)
+		}
+	}
+	return s.store(ctx, r)
+}
+
+func (s *Scheduler) store(ctx context.Context, r record) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return s.Table.Update(ctx, func(map[string]json.RawMessage) (map[string]json.RawMessage, error) { return r.encode() })
+}
+
+func (r *record) encode() (map[string]json.RawMessage, error) {
+	text, err := json.Marshal(r)
+	return map[string]json.RawMessage{recordKey: text}, err
+}
+
+func newSeries() string {
+	var b [6]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return hex.EncodeToString(b[:])
+}

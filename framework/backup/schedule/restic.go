@@ -1,0 +1,208 @@
+package schedule
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// restic is a destination that stores each backup as a snapshot in a restic repository. It needs restic 0.14 or later.
+//
+// restic cannot tell a stream that broke off from one that ended, and saves a snapshot in both cases. A snapshot is therefore
+// created without a state, and counts as a backup only after a second command has tagged it with one.
+type restic struct {
+	repository string
+}
+
+// Every snapshot that a station writes has the tag stationTag, and further tags of the form NAME=VALUE.
+const (
+	stationTag = "station-backup"
+	seriesTag  = "series="
+	stateTag   = "state="
+	sizeTag    = "size="
+
+	fileInSnapshot = "station.tar"
+)
+
+// listTimeout limits how long restic may take to list the snapshots.
+const listTimeout = 2 * time.Minute
+
+// checkParts is the number of days in which the regular verifications read the whole repository.
+const checkParts = 7
+
+type snapshot struct {
+	ID   string    `json:"short_id"`
+	Time time.Time `json:"time"`
+	Tags []string  `json:"tags"`
+}
+
+// tag returns the value of the tag that starts with prefix, or "".
+func (s *snapshot) tag(prefix string) string {
+	for _, tag := range s.Tags {
+		if value, ok := strings.CutPrefix(tag, prefix); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// snapshots returns the snapshots that stations have written, and whether the repository exists.
+func (r *restic) snapshots(ctx context.Context) (all []snapshot, exists bool, err error) {
+	ctx, cancel := withDeadline(ctx, listTimeout)
+	defer cancel()
+	var out bytes.Buffer
+	p := r.command(ctx, "snapshots", "--no-lock", "--json", "--tag", stationTag)
+	p.Stdout = &out
+	p.stderr.impatient = true
+	if err := p.run(); err != nil {
+		if p.foundNoRepository() {
+			return nil, false, nil
+		}
+		return nil, false, err
+	}
+	if err := json.Unmarshal(out.Bytes(), &all); err != nil {
+		return nil, false, fmt.Errorf("restic returned an invalid list of snapshots: %w", err)
+	}
+	return all, true, nil
+}
+
+func (r *restic) list(ctx context.Context) (backups []Backup, err error) {
+	all, _, err := r.snapshots(ctx)
+	for _, s := range all {
+		if state := s.tag(stateTag); state != "" {
+			size, _ := strconv.ParseInt(s.tag(sizeTag), 10, 64) // only for display
+			backups = append(backups, Backup{ID: s.ID, Time: s.Time, Size: size, State: State(state), Series: s.tag(seriesTag)})
+		}
+	}
+	return backups, err
+}
+
+func (r *restic) save(ctx context.Context, series string, write source) error {
+	_, exists, err := r.snapshots(ctx)
+	if err != nil {
+		return err
+	}
+	if exists {
+		err = r.removeStaleLocks(ctx)
+	} else {
+		err = r.command(ctx, "init").run()
+	}
+	if err != nil {
+		return err
+	}
+	id, size, state, err := r.upload(ctx, series, write)
+	if err != nil {
+		return err
+	}
+	return r.command(ctx, "tag", "--add", fmt.Sprintf("%s%s,%s%d", stateTag, state, sizeTag, size), id).run()
+}
+
+// upload creates a snapshot that has no state, and returns its ID.
+func (r *restic) upload(ctx context.Context, series string, write source) (id string, size int64, state State, err error) {
+	var out bytes.Buffer
+	p := r.command(ctx, "backup", "--json", "--stdin", "--stdin-filename", fileInSnapshot, "--tag", stationTag+","+seriesTag+series)
+	p.Stdout = &out
+	in, err := p.StdinPipe()
+	if err != nil {
+		return "", 0, "", err
+	}
+	if err := p.start(); err != nil {
+		return "", 0, "", err
+	}
+	size, state, err = write(in)
+	if err != nil {
+		p.cancel(err)
+		return "", 0, "", p.wait(err)
+	}
+	if err := p.wait(in.Close()); err != nil {
+		return "", 0, "", err
+	}
+	for line := range bytes.Lines(out.Bytes()) {
+		var summary struct {
+			ID   string `json:"snapshot_id"`
+			Size int64  `json:"total_bytes_processed"`
+		}
+		if json.Unmarshal(line, &summary) == nil && summary.ID != "" && summary.Size == size {
+			return summary.ID, size, state, nil
+		}
+	}
+	return "", 0, "", errors.New("restic did not confirm that it saved the whole backup")
+}
+
+// removeStaleLocks removes the locks of restic processes that were killed. restic keeps the locks that are still in use.
+func (r *restic) removeStaleLocks(ctx context.Context) error { return r.command(ctx, "unlock").run() }
+
+func (r *restic) open(ctx context.Context, id string) (io.ReadCloser, error) {
+	p := r.command(ctx, "dump", "--no-lock", id, "/"+fileInSnapshot)
+	reader, writer := io.Pipe()
+	p.Stdout = writer
+	if err := p.start(); err != nil {
+		return nil, err
+	}
+	d := &dump{PipeReader: reader, process: p, exited: make(chan struct{})}
+	go func() {
+		defer close(d.exited)
+		_ = writer.CloseWithError(p.wait(nil)) // never fails
+	}()
+	return d, nil
+}
+
+// dump is the output of "restic dump".
+type dump struct {
+	*io.PipeReader
+	process *process
+	exited  chan struct{}
+}
+
+// Close stops restic and waits for it to exit.
+func (d *dump) Close() error {
+	d.process.cancel(nil)
+	err := d.PipeReader.Close()
+	<-d.exited
+	return err
+}
+
+func (r *restic) remove(ctx context.Context, ids []string) error {
+	all, _, err := r.snapshots(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range all {
+		if s.tag(stateTag) == "" {
+			ids = append(ids, s.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return r.command(ctx, slices.Concat([]string{"forget", "--prune"}, ids)...).run()
+}
+
+// verify has restic check the stored data, which covers all snapshots. Only the newest backup is also read as a whole.
+func (r *restic) verify(ctx context.Context, backups []Backup, all bool) (damaged []string, err error) {
+	if err := r.removeStaleLocks(ctx); err != nil {
+		return nil, err
+	}
+	read := "--read-data" // without such a flag, restic checks only its index
+	if !all {
+		day := time.Now().Unix() / (24 * 60 * 60)
+		read = fmt.Sprintf("--read-data-subset=%d/%d", day%checkParts+1, checkParts)
+	}
+	if err := r.command(ctx, "check", read).run(); err != nil {
+		return nil, err
+	}
+	err = readBack(ctx, r, backups[0].ID)
+	if errs.Is(err, errs.Invalid) {
+		damaged = []string{backups[0].ID}
+	}
+	return damaged, err
+}

@@ -1,0 +1,68 @@
+//go:build external || soak
+
+package schedule
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// TestResticLeftovers checks what interrupted backups and other programs leave in a real repository.
+func TestResticLeftovers(t *testing.T) {
+	testenv.Program(t, "restic")
+	t.Setenv("RESTIC_PASSWORD", "swordfish")
+	t.Setenv("RESTIC_CACHE_DIR", t.TempDir())
+	ctx, r := t.Context(), &restic{repository: filepath.Join(t.TempDir(), "repository")}
+	whole := func(w io.Writer) (int64, State, error) {
+		n, err := io.WriteString(w, "whole")
+		return int64(n), Good, err
+	}
+	errBroken := errors.New("the stream broke off")
+	err := r.save(ctx, ourSeries, func(w io.Writer) (int64, State, error) {
+		_, err := w.Write(make([]byte, 1<<20))
+		return 1 << 20, Good, errors.Join(err, errBroken)
+	})
+	if !errors.Is(err, errBroken) {
+		t.Fatalf("got %v, want the stream's error", err)
+	}
+	_, _, _, err = r.upload(ctx, ourSeries, whole) // the station is killed before it can tag the snapshot
+	must(t, err)
+	other := r.command(ctx, "backup", "--stdin", "--tag", "not-a-station")
+	other.Stdin = strings.NewReader("other")
+	must(t, other.run())
+
+	killed := r.command(ctx, "backup", "--stdin")
+	_, err = killed.StdinPipe()
+	must(t, err)
+	must(t, killed.start())
+	for locked := false; !locked; time.Sleep(20 * time.Millisecond) {
+		locks, err := os.ReadDir(filepath.Join(r.repository, "locks"))
+		must(t, err)
+		locked = len(locks) > 0 && !strings.Contains(locks[0].Name(), "tmp")
+	}
+	must(t, killed.Process.Kill())
+	_ = killed.wait(nil) // reports the signal
+
+	must(t, r.save(ctx, ourSeries, whole))
+	backups, err := r.list(ctx)
+	must(t, err)
+	if len(backups) != 1 || backups[0].State != Good || backups[0].Size != 5 || backups[0].Series != ourSeries {
+		t.Fatalf("got %+v, want one good backup", backups)
+	}
+	must(t, r.remove(ctx, []string{backups[0].ID}))
+	var out bytes.Buffer
+	remaining := r.command(ctx, "snapshots", "--json")
+	remaining.Stdout = &out
+	must(t, remaining.run())
+	if text := out.String(); strings.Contains(text, stationTag) || !strings.Contains(text, "not-a-station") {
+		t.Errorf("got the snapshots %s, want only the other program's", text)
+	}
+}

@@ -1,0 +1,388 @@
+// Package schedule makes backups at regular intervals, stores them in a folder or a restic repository, verifies them, and deletes
+// the old ones. See DESIGN.md.
+package schedule
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Options configures a Scheduler. All fields except Settings and ReadOnly are required.
+type Options struct {
+	Settings
+	ReadOnly bool // backups can be listed and restored, but the destination is never changed
+
+	Station id.Station
+	Log     *slog.Logger
+	Cluster Cluster
+	Table   Table
+	Create  func(ctx context.Context, w io.Writer) (backup.Manifest, error) // see backup.Manager.Create
+	IsEmpty func() bool                                                     // reports whether the station has no objects
+}
+
+// Cluster is the part of membership.Cluster that a Scheduler uses.
+type Cluster interface {
+	HasLeader() bool
+	ActivePeers() []id.Station
+	Request(ctx context.Context, to id.Station, path string, request, response any) error
+}
+
+const (
+	pollInterval   = 5 * time.Second
+	verifyInterval = 24 * time.Hour
+	// taskTimeout is the deadline for a backup, a verification or a restore.
+	taskTimeout = 6 * time.Hour
+)
+
+// CodeFailed is the error code for a destination that cannot be read or written.
+const CodeFailed = "backup_destination"
+
+// Scheduler runs the scheduled backups. Every station has one, even if it has no backup settings. It is safe for concurrent use.
+type Scheduler struct {
+	Options
+	dest destination   // nil without settings
+	wake chan struct{} // tells Run that a task was requested
+	busy chan struct{} // a semaphore, held during a task or a restore
+
+	mu sync.Mutex
+	progress
+}
+
+// progress is what a Scheduler knows while it is in charge.
+type progress struct {
+	listed  bool
+	found   []Backup // the last listing, not annotated
+	record  record
+	running Task
+	started time.Time // when the running task started
+
+	backup, verify attempts
+	cleanupErr     error
+	force          bool // the requested backup ignores foreign backups
+}
+
+// own returns the last listing without the foreign backups, newest first.
+func (p *progress) own() []Backup { return own(p.record.annotate(p.found)) }
+
+// Task is something that a Scheduler does with the destination.
+type Task string
+
+// The tasks.
+const (
+	TaskBackup  Task = "backup"
+	TaskVerify  Task = "verify"
+	TaskRestore Task = "restore"
+)
+
+// attempts tracks a task that is retried with exponential backoff.
+type attempts struct {
+	requested bool      // an operator has asked for the task
+	err       error     // of the last attempt
+	since     time.Time // when the first of the consecutive failures occurred
+	pause     time.Duration
+	retryAt   time.Time
+}
+
+// New returns a Scheduler. The caller must call Run.
+func New(o Options) *Scheduler {
+	s := &Scheduler{Options: o, wake: make(chan struct{}, 1), busy: make(chan struct{}, 1)}
+	if IsRestic(o.To) {
+		s.dest = &restic{repository: o.To}
+	} else if o.To != "" {
+		s.dest = &localFolder{path: o.To, measure: health.MeasureDisk}
+	}
+	return s
+}
+
+// Run makes and verifies backups until ctx is done.
+func (s *Scheduler) Run(ctx context.Context) {
+	for s.dest != nil && !s.ReadOnly && ctx.Err() == nil {
+		s.step(ctx, time.Now())
+		select {
+		case <-ctx.Done():
+		case <-s.wake:
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// step runs the tasks that are requested or due.
+func (s *Scheduler) step(ctx context.Context, now time.Time) {
+	if !s.Cluster.HasLeader() || s.acquire(ctx) != nil { // without a leader, the other side of a partition may be in charge
+		return
+	}
+	defer s.release()
+	if s.Status(ctx).Station != s.Station {
+		s.update(func() { s.progress = progress{} })
+		return
+	}
+	p := s.snapshot()
+	if p.backup.requested || !now.Before(p.backup.retryAt) && (!p.listed || p.backup.err != nil || s.isDue(p.own(), now)) {
+		s.attempt(ctx, TaskBackup, &s.backup, time.Minute, min(s.Every, time.Hour), func(ctx context.Context, requested bool) error {
+			return s.backUp(ctx, now, requested)
+		})
+	}
+	p = s.snapshot()
+	due := len(p.own()) > 0 && (p.verify.err != nil || now.Sub(p.record.Verified).Abs() >= verifyInterval)
+	if p.verify.requested || due && !now.Before(p.verify.retryAt) {
+		s.attempt(ctx, TaskVerify, &s.verify, time.Hour, verifyInterval, s.verifyBackups)
+	}
+}
+
+// isDue reports whether it is time for a backup, given the station's own backups. A station without objects does not start a series.
+func (s *Scheduler) isDue(backups []Backup, now time.Time) bool {
+	if last := Latest(backups, now); last != nil {
+		return now.Sub(last.Time) >= s.Every
+	}
+	return len(backups) > 0 || !s.IsEmpty()
+}
+
+// attempt runs a task and records the result in a. The pause before a retry doubles from minPause to maxPause.
+func (s *Scheduler) attempt(
+	ctx context.Context, task Task, a *attempts, minPause, maxPause time.Duration, run func(ctx context.Context, requested bool) error,
+) {
+	var requested bool
+	s.update(func() {
+		requested, a.requested = a.requested, false
+		s.running, s.started = task, time.Now()
+	})
+	limited, cancel := withDeadline(ctx, taskTimeout)
+	defer cancel()
+	err := run(limited, requested)
+	if err != nil && ctx.Err() == nil {
+		s.Log.Error("a scheduled backup task failed", "task", task, "destination", Redact(s.To), "error", describe(err))
+	}
+	s.update(func() {
+		s.running = ""
+		if err == nil {
+			*a = attempts{requested: a.requested}
+			return
+		}
+		a.err, a.since = err, cmp.Or(a.since, time.Now())
+		a.pause = min(max(2*a.pause, minPause), maxPause)
+		a.retryAt = time.Now().Add(a.pause)
+	})
+}
+
+// errForeign pauses the schedule. Without it, a station that replaces a lost one would bury the real backups under empty ones.
+var errForeign = errors.New("the newest backup at the destination was made from other data")
+
+// backUp makes a backup if one is requested or due, and deletes the expired ones.
+func (s *Scheduler) backUp(ctx context.Context, now time.Time, requested bool) error {
+	var force bool
+	s.update(func() { force, s.force = s.force, false })
+	r, backups, err := s.refresh(ctx)
+	switch {
+	case err != nil:
+		return err
+	case isPaused(backups) && !force:
+		return errForeign
+	case !requested && !s.isDue(own(backups), now):
+		return nil
+	}
+	var manifest backup.Manifest
+	err = s.dest.save(ctx, r.Series, func(w io.Writer) (_ int64, _ State, err error) {
+		manifest, err = s.Create(ctx, w)
+		if manifest.Err() != nil {
+			return manifest.Size, Incomplete, err
+		}
+		return manifest.Size, Good, err
+	})
+	if err != nil {
+		return err
+	}
+	s.Log.Info("saved a backup", "destination", Redact(s.To), "objects", len(manifest.Objects), "missing", len(manifest.Failed),
+		"bytes", manifest.Size, "took", time.Since(manifest.Time).Round(time.Millisecond))
+	if _, backups, err = s.refresh(ctx); err != nil {
+		return err
+	}
+	err = s.dest.remove(ctx, s.expired(backups, now))
+	s.update(func() { s.cleanupErr = err })
+	return manifest.Err()
+}
+
+// isPaused reports whether the newest backup is foreign.
+func isPaused(backups []Backup) bool { return len(backups) > 0 && backups[0].Foreign }
+
+// verifyBackups reads backups back. A requested verification reads all of them, and so does the one after a failure, because a
+// different sample would prove nothing. Only a requested one reads those that are foreign or known to be damaged.
+func (s *Scheduler) verifyBackups(ctx context.Context, requested bool) error {
+	r, backups, err := s.refresh(ctx)
+	if err != nil {
+		return err
+	}
+	selected := slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return !requested && (b.Foreign || b.State == Damaged) })
+	if len(selected) == 0 {
+		return errors.New("the destination has no usable backups")
+	}
+	damaged, err := s.dest.verify(ctx, selected, requested || r.Failed)
+	if errors.Is(ctx.Err(), context.Canceled) { // the station is stopping
+		return err
+	}
+	r.Damaged = damaged
+	for _, b := range backups {
+		reread := requested && err == nil || slices.Contains(damaged, b.ID)
+		if b.State == Damaged && !reread {
+			r.Damaged = append(r.Damaged, b.ID)
+		}
+	}
+	r.Failed = err != nil
+	r.Verified = time.Now()
+	if r.Failed {
+		r.Verified = time.Time{} // a restart must not clear the problem
+	}
+	s.update(func() { s.record = r })
+	return cmp.Or(err, s.store(context.WithoutCancel(ctx), r))
+}
+
+// refresh lists the backups, newest first, and remembers them.
+func (s *Scheduler) refresh(ctx context.Context) (record, []Backup, error) {
+	r, err := s.loadOrCreate(ctx)
+	if err != nil {
+		return r, nil, err
+	}
+	backups, err := s.dest.list(ctx)
+	if err != nil {
+		return r, nil, err
+	}
+	s.update(func() { s.listed, s.found, s.record = true, backups, r })
+	return r, r.annotate(backups), nil
+}
+
+// List returns the backups at the destination, newest first. Errors: errs.Conflict without settings; errs.Unavailable.
+func (s *Scheduler) List(ctx context.Context) ([]Backup, error) {
+	if s.dest == nil {
+		return nil, errNotScheduled()
+	}
+	r, err := decode(s.Table.Records())
+	if err != nil {
+		return nil, err
+	}
+	backups, err := s.dest.list(ctx)
+	if err != nil {
+		return nil, s.unreadable(err)
+	}
+	return r.annotate(backups), nil
+}
+
+// RequestBackup schedules a backup to start now. With force, the backup is made even if the newest one is foreign. Status reports
+// the result. Errors: errs.Conflict without settings or if ReadOnly is set; errs.Unavailable without a leader.
+func (s *Scheduler) RequestBackup(force bool) error {
+	return s.request(func() { s.backup.requested, s.force = true, s.force || force })
+}
+
+// RequestVerification schedules a verification of all backups to start now. It is otherwise like RequestBackup.
+func (s *Scheduler) RequestVerification() error {
+	return s.request(func() { s.verify.requested = true })
+}
+
+func (s *Scheduler) request(mark func()) error {
+	switch {
+	case s.dest == nil:
+		return errNotScheduled()
+	case s.ReadOnly:
+		return errs.New(errs.Conflict, "backups_off", "Scheduled backups are disabled, because the station runs with no_jobs.")
+	case !s.Cluster.HasLeader():
+		return errs.New(errs.Unavailable, "", "The cluster has no leader, so scheduled backups are on hold. Try again later.")
+	}
+	s.update(mark)
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+// Restore calls restore with the content of a backup. No backup is made in the meantime. If restore reports that it has restored
+// all objects, the station continues the backups at the destination, even if they were foreign.
+// Errors: those of List and restore; errs.NotFound.
+func (s *Scheduler) Restore(ctx context.Context, id string, restore func(r io.Reader) (all bool, err error)) error {
+	ctx, cancel := withDeadline(ctx, taskTimeout)
+	defer cancel()
+	if err := s.acquire(ctx); err != nil {
+		return err
+	}
+	defer s.release()
+	s.update(func() { s.running, s.started = TaskRestore, time.Now() })
+	defer s.update(func() { s.running = "" })
+
+	backups, err := s.List(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(backups, func(b Backup) bool { return b.ID == id }) {
+		return errs.New(errs.NotFound, "no_such_backup", "There is no backup %q. Run \"station backup ls\" to list the backups.", id)
+	}
+	content, err := s.dest.open(ctx, id)
+	if err != nil {
+		return s.unreadable(err)
+	}
+	defer content.Close() //nolint:errcheck // read-only
+	all, err := restore(content)
+	if err != nil || !all || !isPaused(backups) {
+		return err
+	}
+	if err := s.inherit(context.WithoutCancel(ctx), backups); err != nil {
+		s.Log.Error("the backup was restored, but scheduled backups remain paused", "error", err) // Reasons tells what to do
+		return nil
+	}
+	s.update(func() { s.listed, s.backup = false, attempts{requested: s.backup.requested} })
+	return nil
+}
+
+func (s *Scheduler) acquire(ctx context.Context) error {
+	select {
+	case s.busy <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (s *Scheduler) release() { <-s.busy }
+
+// update calls change with s.mu held.
+func (s *Scheduler) update(change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+}
+
+func (s *Scheduler) snapshot() progress {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.progress
+}
+
+func (s *Scheduler) unreadable(err error) error {
+	return errs.New(errs.Unavailable, CodeFailed, "Cannot read the backups in %s: %s", Redact(s.To), describe(err))
+}
+
+func errNotScheduled() error {
+	return errs.New(errs.Conflict, "backups_off",
+		"No backups are scheduled. Add a backup block to the station's settings; see \"station docs scheduled-backups\".")
+}
+
+func withDeadline(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("the time limit of %s was reached", health.Duration(limit)))
+}
+
+// describe returns an error's message for the operator, ending in a period.
+func describe(err error) string {
+	if e, ok := errors.AsType[*errs.Error](err); ok && e.Message != "" {
+		return health.Ended(e.Message)
+	}
+	return health.Ended(err.Error())
+}

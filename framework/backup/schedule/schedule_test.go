@@ -1,0 +1,335 @@
+package schedule
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const (
+	day       = 24 * time.Hour
+	ourSeries = "0123456789ab"
+)
+
+type memoryTable map[string]json.RawMessage
+
+func (m memoryTable) Records() map[string]json.RawMessage { return m }
+
+func (m memoryTable) Update(_ context.Context, change func(map[string]json.RawMessage) (map[string]json.RawMessage, error)) error {
+	changed, err := change(m)
+	maps.Copy(m, changed)
+	return err
+}
+
+type standalone struct{}
+
+func (standalone) HasLeader() bool           { return true }
+func (standalone) ActivePeers() []id.Station { return nil }
+func (standalone) Request(context.Context, id.Station, string, any, any) error {
+	return errors.ErrUnsupported
+}
+
+// fixture is a scheduler with the default settings that backs up to a folder. Its backups are not valid archives, so no
+// verification is due.
+type fixture struct {
+	*Scheduler
+	t    *testing.T
+	free uint64 // of 100 MiB
+}
+
+func newFixture(t *testing.T) *fixture {
+	t.Parallel()
+	table := memoryTable{}
+	f := &fixture{t: t, free: 50 << 20, Scheduler: New(Options{
+		Settings: Settings{To: t.TempDir(), Every: day, Keep: 7 * day},
+		Station:  "station1",
+		Log:      slog.New(slog.DiscardHandler),
+		Cluster:  standalone{},
+		Table:    table,
+		IsEmpty:  func() bool { return false },
+		Create:   writes(backup.Manifest{}, nil),
+	})}
+	f.dest.(*localFolder).measure = func(context.Context, string) (health.Disk, error) {
+		return health.Disk{Free: f.free, Total: 100 << 20}, nil
+	}
+	must(t, f.store(t.Context(), record{Series: ourSeries, Verified: time.Now()}))
+	return f
+}
+
+// writes returns a Create function that writes 1 MiB and then returns the given results.
+func writes(m backup.Manifest, err error) func(context.Context, io.Writer) (backup.Manifest, error) {
+	return func(_ context.Context, w io.Writer) (backup.Manifest, error) {
+		if _, err := w.Write(make([]byte, 1<<20)); err != nil {
+			return m, err
+		}
+		return m, err
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// plant creates a backup file of the given age, and returns its name.
+func (f *fixture) plant(series string, age time.Duration) string {
+	return f.touch("station-" + time.Now().Add(-age).UTC().Format(timeInName) + "-" + series + ".tar")
+}
+
+func (f *fixture) touch(name string) string {
+	must(f.t, os.WriteFile(filepath.Join(f.To, name), nil, 0o600))
+	return name
+}
+
+// wantFiles checks that the folder holds the given files and a number of others, and returns the others.
+func (f *fixture) wantFiles(others int, want ...string) (rest []string) {
+	f.t.Helper()
+	entries, err := os.ReadDir(f.To)
+	must(f.t, err)
+	for _, e := range entries {
+		if !slices.Contains(want, e.Name()) {
+			rest = append(rest, e.Name())
+		}
+	}
+	if len(rest) != others || len(entries) != others+len(want) {
+		f.t.Fatalf("the folder holds %v, want %v and %d more", entries, want, others)
+	}
+	return rest
+}
+
+// wantProblem checks the health problem. An empty string means none.
+func (f *fixture) wantProblem(want string) {
+	f.t.Helper()
+	got := ""
+	for _, r := range f.Reasons(f.t.Context()) {
+		got = fmt.Sprintf("%s: %s", r.Grade, r.Text())
+	}
+	if !strings.Contains(got, want) || want == "" && got != "" {
+		f.t.Fatalf("got the problem %q, want %q", got, want)
+	}
+}
+
+func TestKeepsSevenDailyBackups(t *testing.T) {
+	f := newFixture(t)
+	kept := []string{f.touch("notes.txt"), f.touch("station-old.tar"), f.plant("ffffffffffff", 100*day)}
+	for age := 1; age <= 9; age++ {
+		if name := f.plant(ourSeries, time.Duration(age)*day); age < 7 {
+			kept = append(kept, name)
+		}
+	}
+	f.touch(".station-20260101T000000Z-" + ourSeries + ".partial.123.tmp")
+	f.step(t.Context(), time.Now())
+	info, err := os.Stat(filepath.Join(f.To, f.wantFiles(1, kept...)[0]))
+	must(t, err)
+	if info.Mode() != 0o600 || info.Size() != 1<<20 {
+		t.Errorf("the backup has mode %v and %d bytes", info.Mode(), info.Size())
+	}
+	f.wantProblem("")
+}
+
+func TestRetention(t *testing.T) {
+	now := time.Now()
+	for name, c := range map[string]struct {
+		backups string // newest first, as AGE_IN_DAYS and the first letter of the state
+		want    string
+	}{
+		"after an outage":           {"0g 30g 31g 32g", "32g"},
+		"manual backups":            {"0g 0g 0g 0g 2g 3g", "3g"},
+		"the only good one is kept": {"0i 1i 2d 50d 60g", "1i 50d"},
+		"a good one is newer":       {"0g 1i", "1i"},
+	} {
+		var backups []Backup
+		for word := range strings.FieldsSeq(c.backups) {
+			var age time.Duration
+			var letter rune
+			_, err := fmt.Sscanf(word, "%d%c", &age, &letter)
+			must(t, err)
+			state := map[rune]State{'g': Good, 'i': Incomplete, 'd': Damaged}[letter]
+			backups = append(backups, Backup{ID: word, Time: now.Add(-age * day), State: state})
+		}
+		if got := strings.Join(Settings{Every: day, Keep: 3 * day}.expired(backups, now), " "); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestScheduleContinuesFromTheDestination(t *testing.T) {
+	f := newFixture(t)
+	kept := []string{f.plant(ourSeries, 23*time.Hour), f.plant(ourSeries, -365*day)} // the second was made with a wrong clock
+	f.step(t.Context(), time.Now())
+	f.wantFiles(0, kept...)
+	f.step(t.Context(), time.Now().Add(time.Hour))
+	f.wantFiles(1, kept...)
+}
+
+func TestEmptyStationMakesNoBackup(t *testing.T) {
+	f := newFixture(t)
+	f.IsEmpty = func() bool { return true }
+	f.step(t.Context(), time.Now())
+	f.wantFiles(0)
+	f.wantProblem("")
+	f.IsEmpty = func() bool { return false }
+	f.step(t.Context(), time.Now())
+	f.wantFiles(1)
+}
+
+func TestFailedBackupIsRetried(t *testing.T) {
+	f := newFixture(t)
+	old := f.plant(ourSeries, 30*day)
+	f.Create = writes(backup.Manifest{}, errors.New("storage is down"))
+	start := time.Now()
+	f.step(t.Context(), start)
+	f.wantFiles(0, old)
+	f.wantProblem("critical: The backup to " + f.To + " failed: storage is down. The last good backup is 720 hours old.")
+
+	f.Create = writes(backup.Manifest{}, nil)
+	f.step(t.Context(), start)
+	f.wantFiles(0, old)
+	f.step(t.Context(), time.Now().Add(time.Minute))
+	f.wantFiles(1, old)
+	f.wantProblem("")
+}
+
+func TestIncompleteBackupIsNotGood(t *testing.T) {
+	f := newFixture(t)
+	old := f.plant(ourSeries, 30*day)
+	f.Create = writes(backup.Manifest{Failed: []backup.Failure{{Name: "shop"}}}, nil)
+	for range 2 {
+		f.step(t.Context(), time.Now().Add(time.Hour))
+	}
+	if name := f.wantFiles(1, old)[0]; !strings.HasSuffix(name, "-incomplete.tar") {
+		t.Errorf("the incomplete backup is named %s", name)
+	}
+	f.wantProblem("could not read shop. The last good backup is 720 hours old.")
+}
+
+func TestBackupLeavesTenPercentFree(t *testing.T) {
+	f := newFixture(t)
+	f.free = 10<<20 + 1000
+	f.step(t.Context(), time.Now())
+	f.wantFiles(0)
+	f.wantProblem("less than 10% of the disk free")
+}
+
+func TestOverdueBackup(t *testing.T) {
+	f := newFixture(t)
+	f.plant(ourSeries, 3*day)
+	f.Create = func(context.Context, io.Writer) (backup.Manifest, error) {
+		f.wantProblem("warning: A backup is overdue.")
+		f.started = f.started.Add(-catchUpTime)
+		f.wantProblem("critical: A backup is overdue. The last good backup is 72 hours old.")
+		return backup.Manifest{}, nil
+	}
+	f.step(t.Context(), time.Now())
+	f.wantFiles(2)
+	f.wantProblem("")
+}
+
+func TestForeignBackups(t *testing.T) {
+	start := func(t *testing.T) (f *fixture, names []string) {
+		f = newFixture(t)
+		for age := range time.Duration(7) {
+			names = append(names, f.plant("ffffffffffff", (10+age)*day))
+		}
+		must(t, f.RequestBackup(false))
+		f.step(t.Context(), time.Now())
+		f.wantFiles(0, names...)
+		f.wantProblem("critical: Backups are paused")
+		return f, names
+	}
+	t.Run("force", func(t *testing.T) {
+		f, names := start(t)
+		must(t, f.RequestBackup(true))
+		f.step(t.Context(), time.Now())
+		f.wantFiles(1, names...)
+		f.wantProblem("")
+	})
+	t.Run("restore", func(t *testing.T) {
+		f, names := start(t)
+		for _, all := range []bool{false, true} {
+			f.wantProblem("paused")
+			must(t, f.Restore(t.Context(), names[0], func(io.Reader) (bool, error) { return all, nil }))
+		}
+		f.verify.retryAt = time.Now().Add(day)
+		f.step(t.Context(), time.Now())
+		f.wantFiles(1, names[:6]...)
+		f.wantProblem("")
+	})
+}
+
+func TestDamagedBackupIsReportedAndReplaced(t *testing.T) {
+	f := newFixture(t)
+	name := f.plant(ourSeries, time.Hour)
+	must(t, f.store(t.Context(), record{Series: ourSeries, Verified: time.Now().Add(-day)}))
+	f.step(t.Context(), time.Now())
+	f.wantProblem("critical: The backups in " + f.To + " failed verification: found damage in " + name + ". There is no good backup.")
+	f.step(t.Context(), time.Now())
+	f.wantFiles(1, name)
+
+	f.progress = progress{} // a restart
+	f.step(t.Context(), time.Now())
+	f.wantProblem("failed verification")
+}
+
+func TestFindsNoRepository(t *testing.T) {
+	for message, want := range map[string]bool{
+		"Fatal: unable to open config file: Stat: The specified key does not exist.":                             true,
+		"Stat(<config/>) returned error, retrying after 1s: Stat: The specified bucket does not exist":           true,
+		"Fatal: unable to open config file: Stat: The Access Key Id you provided does not exist in our records.": false,
+		"Fatal: unable to open config file: Stat: dial tcp: lookup s3.example.com: no such host":                 false,
+		"Fatal: open /etc/restic-password: no such file or directory":                                            false,
+		"Fatal: wrong password or no key found":                                                                  false,
+	} {
+		p := new(restic).command(t.Context(), "snapshots")
+		p.stderr.text = []byte(message)
+		if got := p.foundNoRepository(); got != want {
+			t.Errorf("%s: got %v", message, got)
+		}
+	}
+}
+
+// fakeRestic puts a shell script named restic on the PATH.
+func fakeRestic(t *testing.T, script string) {
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "restic"), []byte("#!/bin/sh\n"+script), 0o700))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	t.Setenv("RESTIC_PASSWORD", "swordfish")
+}
+
+func TestResticGetsOnlyItsSecretsAndLeaksNone(t *testing.T) {
+	fakeRestic(t, `echo "[$MAIL_KEY] [$RESTIC_PASSWORD] [$AWS_SECRET_ACCESS_KEY] [$RESTIC_REPOSITORY] [p@ss]" >&2; exit 1`)
+	t.Setenv("MAIL_KEY", "for-scripts")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "opensesame")
+	_, err := New(Options{Settings: Settings{To: "rest:https://ann:p%40ss@example.com/"}, Table: memoryTable{}}).List(t.Context())
+	const repository = "rest:https://ann:(hidden)@example.com/"
+	want := "Cannot read the backups in " + repository + ": restic snapshots failed (exit status 1): " +
+		"[] [(hidden)] [(hidden)] [" + repository + "] [(hidden)]."
+	if err == nil || describe(err) != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+func TestResticHasADeadline(t *testing.T) {
+	fakeRestic(t, "exec sleep 3600")
+	ctx, cancel := withDeadline(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if _, err := new(restic).list(ctx); err == nil {
+		t.Error("got no error")
+	}
+}

@@ -1,0 +1,165 @@
+package schedule
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/observe/metrics"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Status describes the scheduled backups of a station or cluster. It is zero if no station has backup settings.
+type Status struct {
+	Station  id.Station `json:"station"`  // the station that is in charge
+	Settings Settings   `json:"settings"` // without a password
+	ReadOnly bool       `json:"read_only"`
+	Running  Task       `json:"running"` // includes a task that was requested but has not started; empty if idle
+
+	Last        *Backup   `json:"last"`     // the station's last good backup; nil if there is none, or if it is not known yet
+	Verified    time.Time `json:"verified"` // zero unless the last verification succeeded
+	BackupError string    `json:"backup_error"`
+	VerifyError string    `json:"verify_error"`
+}
+
+const (
+	statusPath  = "/backups/status"
+	peerTimeout = time.Second
+)
+
+// Status returns the status of the station that is in charge: the one with the lowest ID among those that have backup settings and
+// respond. Unlike the leader, that is normally always the same station, so a local folder collects all backups.
+func (s *Scheduler) Status(ctx context.Context) Status {
+	local := s.localStatus()
+	peers := slices.Clone(s.Cluster.ActivePeers())
+	if s.dest != nil && !s.ReadOnly {
+		peers = slices.DeleteFunc(peers, func(peer id.Station) bool { return peer > s.Station })
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	candidates := fanout.Gather(peers, func(peer id.Station) (status Status, ok bool) {
+		err := s.Cluster.Request(ctx, peer, statusPath, struct{}{}, &status)
+		return status, err == nil && status.Station != "" && !status.ReadOnly
+	})
+	if len(candidates) == 0 {
+		return local
+	}
+	return candidates[slices.Min(slices.Collect(maps.Keys(candidates)))]
+}
+
+// PeerHandlers returns the handlers for requests from other stations, keyed by path.
+func (s *Scheduler) PeerHandlers() map[string]fanout.Handler {
+	return map[string]fanout.Handler{
+		statusPath: func(context.Context, id.Station, []byte) (any, error) { return s.localStatus(), nil },
+	}
+}
+
+func (s *Scheduler) localStatus() Status {
+	if s.dest == nil {
+		return Status{}
+	}
+	p := s.snapshot()
+	status := Status{
+		Station:  s.Station,
+		Settings: Settings{To: Redact(s.To), Every: s.Every, Keep: s.Keep},
+		ReadOnly: s.ReadOnly,
+		Running:  p.running,
+		Last:     p.last(),
+		Verified: p.record.Verified,
+	}
+	switch {
+	case p.running != "":
+	case p.backup.requested:
+		status.Running = TaskBackup
+	case p.verify.requested:
+		status.Running = TaskVerify
+	}
+	if p.backup.err != nil {
+		r := s.backupReason(&p)
+		status.BackupError = r.Text()
+	}
+	if p.verify.err != nil {
+		status.VerifyError = s.verifyReason(&p).Problem
+	}
+	return status
+}
+
+func (p *progress) last() *Backup { return Latest(p.own(), time.Now()) }
+
+// catchUpTime is how long a running backup keeps an overdue schedule from being critical, as after a long downtime.
+const catchUpTime = time.Hour
+
+// Reasons returns the most important problem with the backups, if there is one and this station is in charge. It does no I/O.
+func (s *Scheduler) Reasons(context.Context) []health.Reason {
+	p := s.snapshot()
+	last := p.last()
+	overdue := last != nil && time.Since(last.Time) > 2*s.Every
+	r := health.Reason{Grade: health.Critical}
+	switch {
+	case p.backup.err != nil:
+		r = s.backupReason(&p)
+	case p.verify.err != nil:
+		r = s.verifyReason(&p)
+	case overdue:
+		r.Problem, r.Since = "A backup is overdue.", last.Time.Add(s.Every)
+		if p.running != "" && time.Since(p.started) < catchUpTime {
+			r.Grade = health.Warning
+		}
+	case p.cleanupErr != nil:
+		r.Grade = health.Warning
+		r.Problem = fmt.Sprintf("Old backups in %s cannot be deleted: %s", Redact(s.To), describe(p.cleanupErr))
+	default:
+		return nil
+	}
+	r.Kind = health.ReasonBackup
+	if last != nil {
+		r.Problem += fmt.Sprintf(" The last good backup is %s old.", health.Duration(max(0, time.Since(last.Time))))
+	} else if p.listed && !errors.Is(p.backup.err, errForeign) {
+		r.Problem += " There is no good backup."
+	}
+	return []health.Reason{r}
+}
+
+func (s *Scheduler) backupReason(p *progress) health.Reason {
+	r := health.Reason{Grade: health.Critical, Since: p.backup.since}
+	if errors.Is(p.backup.err, errForeign) {
+		r.Problem = fmt.Sprintf("Backups are paused, because the newest backup in %s was made by another station, "+
+			"or before this station lost its data.", Redact(s.To))
+		r.Advice = `Run "station backup restore" to recover that data, ` +
+			`or "station backup run --force" to back up this station's data instead.`
+		return r
+	}
+	r.Problem = fmt.Sprintf("The backup to %s failed: %s", Redact(s.To), describe(p.backup.err))
+	r.Advice = `Fix the problem, and run "station backup run".`
+	return r
+}
+
+func (s *Scheduler) verifyReason(p *progress) health.Reason {
+	return health.Reason{
+		Grade:   health.Critical,
+		Since:   p.verify.since,
+		Problem: fmt.Sprintf("The backups in %s failed verification: %s", Redact(s.To), describe(p.verify.err)),
+		Advice:  `See "station docs scheduled-backups" for what to do.`,
+	}
+}
+
+// AddMetrics adds the backup metrics to a page, if this station is in charge.
+func (s *Scheduler) AddMetrics(page *metrics.Page) {
+	p := s.snapshot()
+	failing := 0.0
+	if p.backup.err != nil || p.verify.err != nil {
+		failing = 1
+	} else if !p.listed {
+		return
+	}
+	page.Gauge("station_backup_failing", "Whether the last scheduled backup or the last verification failed.", failing)
+	if last := p.last(); last != nil {
+		page.Gauge("station_backup_age_seconds", "Age of the last good backup in seconds.", time.Since(last.Time).Seconds())
+		page.Gauge("station_backup_size_bytes", "Size of the last good backup in bytes, before compression.", float64(last.Size))
+	}
+}

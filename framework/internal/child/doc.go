@@ -1,0 +1,2 @@
+// Package child ties the lifetime of a child process to that of the station.
+package child

@@ -1,0 +1,103 @@
+package config
+
+import (
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/dbbasic/station/framework/backup/schedule"
+	"github.com/dbbasic/station/sdk/plugin"
+)
+
+// backupBlock is the keyword of the backup block.
+const backupBlock = "backup"
+
+// backupSettings declares the settings of the backup block.
+var backupSettings = plugin.Schema{
+	{
+		Name: "to", Type: plugin.String,
+		Doc: `The destination of scheduled backups: a folder outside the data folder, or a restic repository such as ` +
+			`"s3:https://s3.example.com/my-bucket". restic reads its password and the bucket's keys from the environment.`,
+	},
+	{
+		Name: "every", Type: plugin.Duration, Default: "1d",
+		Doc: "The interval between backups. The minimum is one minute.",
+	},
+	{
+		Name: "keep", Type: plugin.Duration, Default: "7d",
+		Doc: "How long backups are kept. After an outage, older backups stay until enough new ones have replaced them.",
+	},
+}
+
+const minBackupInterval = time.Minute
+
+// backup reads the backup block. Call it after station.
+func (l *loader) backup(file *hclsyntax.Body) {
+	b := &block{loader: l, title: backupBlock, body: l.singleBlock(file, backupBlock), given: map[string]Setting{}}
+	before := len(l.problems)
+	b.resolve(backupSettings, forBackup)
+	b.unknown(backupSettings.Names(), "option %q in "+backupBlock, "")
+	values, err := backupSettings.Parse(map[string]string{"every": b.text("every"), "keep": b.text("keep")})
+	if err != nil {
+		panic(err) // plugin.Option.Check has validated the values
+	}
+	s := schedule.Settings{To: b.destination(), Every: values.Duration("every"), Keep: values.Duration("keep")}
+	at := slices.IndexFunc(file.Blocks, func(b *hclsyntax.Block) bool { return b.Type == backupBlock })
+	switch {
+	case len(l.problems) > before: // more messages would only add noise
+	case s.To == "" && at >= 0 && l.src.Describe != nil: // commands that only locate the station do not have its $STATION_BACKUP_TO
+		l.errorAt(file.Blocks[at].TypeRange, `The backup block needs a destination, such as to = "./backups".`)
+	case s.Every < minBackupInterval:
+		b.invalid(b.given["every"], `The option every is %q; it must be at least "1m".`, cut(b.text("every")))
+	case s.Every > s.Keep:
+		b.conflict("every", "keep", "")
+	}
+	if s.To != "" {
+		l.out.Backup = s
+	}
+	for _, o := range backupSettings {
+		setting := b.given[o.Name]
+		setting.Value = schedule.Redact(setting.Value)
+		l.out.Settings = append(l.out.Settings, setting)
+	}
+}
+
+// destination reads the setting "to".
+func (b *block) destination() string {
+	to := b.text("to")
+	if err := schedule.CheckDestination(to); err != nil {
+		b.invalid(b.given["to"], "The option to is invalid: %v.", err)
+	}
+	if schedule.IsRestic(to) {
+		for _, name := range slices.Concat(b.out.Env, b.out.Secrets) {
+			if schedule.IsCredential(name) {
+				b.invalid(b.given["to"], "%s gives access to the backups, so it must not be listed in env or secrets. "+
+					"Give your scripts their own variable with a different prefix.", name)
+			}
+		}
+		return to
+	}
+	if to == "" {
+		return ""
+	}
+	folder, err := filepath.Abs(b.path("to"))
+	if err != nil {
+		b.invalid(b.given["to"], "The option to is invalid: %v.", err)
+	}
+	if isInside(folder, b.out.Data) {
+		b.invalid(b.given["to"], "The backups would be lost together with the data. Choose a folder outside the data folder.")
+	}
+	return folder
+}
+
+// isInside reports whether an absolute path is in a folder, or is that folder. It does not resolve symbolic links.
+func isInside(path, folder string) bool {
+	folder, err := filepath.Abs(folder)
+	if err != nil {
+		return false
+	}
+	relative, err := filepath.Rel(folder, path)
+	return err == nil && filepath.IsLocal(relative)
+}
