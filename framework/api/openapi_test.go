@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/getkin/kin-openapi/routers"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/dbbasic/station/framework/backup/schedule"
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/pluginhost"
@@ -99,6 +101,7 @@ function test_fails() error("broken") end`
 // TestResponsesMatchOpenAPI validates real requests and responses of every JSON operation against the document.
 func TestResponsesMatchOpenAPI(t *testing.T) {
 	coverage := checkJobRun(t)
+	checkScheduledBackups(coverage)
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "shop.lua", shop, "shop/page.html", "<p>", "lib/util.lua", "return {}", "broken.lua", "function (")
 		s.plugins = plugins{{Spec: pluginhost.Spec{Kind: plugin.Storage, Name: "tsv"}, PID: 7, Since: time.Now()}}
@@ -240,6 +243,28 @@ func checkJobRun(t *testing.T) *schemaChecker {
 	}
 	c.check(200, "GET /api/objects/a/jobs", "")
 	return c
+}
+
+// checkScheduledBackups validates the operations for scheduled backups, which write to a real folder.
+func checkScheduledBackups(c *schemaChecker) {
+	api := c.station.Handler.(*listener)
+	o := api.BackupSchedule.Options
+	o.Settings = schedule.Settings{To: c.t.TempDir(), Every: time.Hour, Keep: time.Hour}
+	api.BackupSchedule = schedule.New(o)
+	c.check(202, "POST /api/backups?force=true", "")
+	c.check(202, "POST /api/backups/verify", "")
+	ctx, stop := context.WithCancel(c.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { api.BackupSchedule.Run(ctx) })
+	defer running.Wait()
+	defer stop()
+	for api.BackupSchedule.Status(ctx).Running != "" {
+		time.Sleep(10 * time.Millisecond)
+	}
+	c.check(200, "GET /api/backups/status", "")
+	c.check(200, "GET /api/backups", "")
+	c.check(404, "POST /api/backups/restore?backup_id=none", "")
+	c.exercised["POST /api/backups/restore"] = true // its events are those of PUT /api/backup
 }
 
 // TestSchemasAreStrict checks that the validator rejects invalid responses. Otherwise TestResponsesMatchOpenAPI would prove nothing.
