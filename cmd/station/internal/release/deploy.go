@@ -75,7 +75,7 @@ func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRe
 	if err != nil {
 		return nil, nil, err
 	}
-	request.Files, request.Pulled = project.sources, project.pulled
+	request.Files, request.Pulled = project.sources, project.pulled.changes()
 	var subject string
 	request.Commit, subject = s.Project.gitCommit(ctx)
 	if request.Message == "" {
@@ -132,7 +132,7 @@ func (s *Session) switchScripts(request *apitypes.DeployRequest, p *plan) error 
 	}
 	var hosts []string
 	for _, c := range p.Changes {
-		if c.Action != apitypes.DeployUnchanged && len(c.Hosts) > 0 {
+		if c.Action != apitypes.DeployUnchanged && !c.Module && len(c.Hosts) > 0 {
 			hosts = append(hosts, c.Hosts[0])
 		}
 	}

@@ -35,7 +35,7 @@ type contents struct {
 	sources map[string]string // scripts, modules and embedded files, by path in the scripts folder
 	objects []id.Object
 	static  map[id.Object][]staticFile // has an entry for each folder, even an empty one
-	pulled  map[string]string
+	pulled  pulled
 }
 
 // read returns the project's contents. It reports all source files that cannot be sent, not only the first.

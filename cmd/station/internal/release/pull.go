@@ -1,7 +1,6 @@
 package release
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -11,7 +10,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -19,51 +17,6 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/sdk/storage"
 )
-
-// pulledFile is the file in a project that records the hashes of the files that Pull fetched. It has one line per file, so that git
-// can merge it.
-const pulledFile = ".station-pulled"
-
-const pulledHeader = "# Written by \"station pull\". Commit this file: \"station deploy\" may overwrite the versions that it lists.\n"
-
-// removedMark stands in for the hash of a file that was removed from the station.
-const removedMark = "removed"
-
-var pulledLine = regexp.MustCompile(`^([0-9a-f]{64}|` + removedMark + `)  (.+)$`)
-
-// readPulled returns the hashes in pulledFile by path. The hash of a removed file is empty.
-func (p Project) readPulled() (map[string]string, error) {
-	name := filepath.Join(p.Dir, pulledFile)
-	text, err := os.ReadFile(name)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	hashes := map[string]string{}
-	for i, line := range strings.Split(string(text), "\n") {
-		line = strings.TrimSuffix(line, "\r")
-		if line == "" || line[0] == '#' {
-			continue
-		}
-		m := pulledLine.FindStringSubmatch(line)
-		if m == nil {
-			return nil, fmt.Errorf(`%s:%d is not a hash and a path; delete the file and run "station pull" again`, name, i+1)
-		}
-		hashes[m[2]] = strings.TrimPrefix(m[1], removedMark)
-	}
-	return hashes, nil
-}
-
-func formatPulled(hashes map[string]string) []byte {
-	b := bytes.NewBufferString(pulledHeader)
-	for _, name := range slices.Sorted(maps.Keys(hashes)) {
-		hash := hashes[name]
-		if hash == "" {
-			hash = removedMark
-		}
-		fmt.Fprintf(b, "%s  %s\n", hash, name)
-	}
-	return b.Bytes()
-}
 
 // fetched is a file on the station, and what Pull does with it.
 type fetched struct {
@@ -95,7 +48,7 @@ func (s *Session) Pull(ctx context.Context) error {
 	}
 	defer scripts.Close() //nolint:errcheck // as above
 	for i := range files {
-		files[i].action, err = s.decide(scripts, &files[i], before[files[i].Path])
+		files[i].action, err = s.decide(scripts, &files[i], before[files[i].Path].hash)
 		if ctx.Err() != nil { // an interrupt declines the whole pull, not only one file
 			return cli.ErrDeclined
 		}
@@ -111,7 +64,7 @@ func (s *Session) Pull(ctx context.Context) error {
 		s.printf("%s is up to date.", pulledFile)
 		return nil
 	}
-	if err := replaceFile(project, pulledFile, formatPulled(after)); err != nil {
+	if err := replaceFile(project, pulledFile, after.format()); err != nil {
 		return err
 	}
 	s.printf("Recorded the station's versions in %s. Commit it together with the scripts.", pulledFile)
@@ -170,7 +123,7 @@ func (p Project) openScripts(project *os.Root) (*os.Root, error) {
 
 // decide returns the action for a file, and asks the user if that action would discard local edits. The local file counts as edited
 // unless it is the version that was last pulled or deployed.
-func (s *Session) decide(scripts *os.Root, f *fetched, pulled string) (action string, err error) {
+func (s *Session) decide(scripts *os.Root, f *fetched, pulledHash string) (action string, err error) {
 	local := s.Project.local(f.Path)
 	text, err := scripts.ReadFile(f.Path)
 	switch missing := errors.Is(err, fs.ErrNotExist); {
@@ -188,10 +141,10 @@ func (s *Session) decide(scripts *os.Root, f *fetched, pulled string) (action st
 		return "", nil
 	case "":
 		action, question = actionDelete, local+" was removed from the station. Delete your copy?"
-	case f.DeployedHash, pulled:
+	case f.DeployedHash, pulledHash:
 		question = local + " differs from the version that was last deployed or pulled. Overwrite your copy?"
 	}
-	if hash == pulled || hash == f.DeployedHash {
+	if hash == pulledHash || hash == f.DeployedHash {
 		return action, nil
 	}
 	err = s.Confirm(question)
@@ -205,17 +158,17 @@ func (s *Session) decide(scripts *os.Root, f *fetched, pulled string) (action st
 }
 
 // store carries out and prints the actions, and returns the hashes to record.
-func (s *Session) store(scripts *os.Root, files []fetched, before map[string]string) (after map[string]string, err error) {
-	after = map[string]string{}
+func (s *Session) store(scripts *os.Root, files []fetched, before pulled) (after pulled, err error) {
+	after = pulled{}
 	var rows []row
 	for _, f := range files {
-		after[f.Path] = f.Hash
+		after[f.Path] = pulledVersion{hash: f.Hash, changed: f.Hash == "" || f.Hash != f.DeployedHash}
 		switch f.action {
 		case "":
 			continue
 		case actionKeep:
-			hash, listed := before[f.Path]
-			after[f.Path] = hash
+			version, listed := before[f.Path]
+			after[f.Path] = version
 			if !listed {
 				delete(after, f.Path)
 			}
