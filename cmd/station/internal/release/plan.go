@@ -178,7 +178,7 @@ func (p *plan) refusal() error {
 	conflicts := cli.Counted(len(p.Conflicts), "file was", "files were") + " changed on the station since the last deployment"
 	switch {
 	case len(p.Problems) > 0:
-		return cli.Exit(cli.Refused, fmt.Errorf("%s, so nothing was changed", cli.Counted(len(p.Problems), "check failed", "checks failed")))
+		return cli.Exit(cli.Refused, errors.New(cli.Counted(len(p.Problems), "check", "checks")+" failed, so nothing was changed"))
 	case len(p.Conflicts) > 0 && p.Undo:
 		return errors.New(conflicts + ", so nothing was undone\nadd --force to overwrite the changes")
 	case len(p.Conflicts) > 0:
