@@ -1,0 +1,80 @@
+//go:build slow || soak
+
+package undo_test
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func TestModelOnBolt(t *testing.T) {
+	t.Parallel()
+	runModel(t, stationtest.BoltFlags(t)...)
+}
+
+// TestModelInCluster moves the object and kills its home. All requests go through a third station, which forwards them.
+func TestModelInCluster(t *testing.T) {
+	t.Parallel()
+	r, c := testenv.Rand(t), stationtest.NewCluster(t, 3)
+	entry, first, second := c.Members[0], c.Members[1], c.Members[2]
+	for i := range testenv.Size(1, 5) {
+		c.AwaitAllVoting(t)
+		m := newModel(t, r, entry.URL, fmt.Sprint("model", i))
+		for _, home := range []*stationtest.Member{first, second} {
+			c.Move(t, m.object, home)
+			c.AwaitServing(t, home, m.object)
+			m.run(modelSteps / 3)
+		}
+		failOver(t, c, second, m.object)
+		m.run(modelSteps / 3)
+		m.finish()
+	}
+}
+
+// failOver kills an object's home once the replicas have caught up, and waits until the first station gets calls through again.
+func failOver(t *testing.T, c *stationtest.Cluster, home *stationtest.Member, object string) {
+	c.AwaitEqual(t, object)
+	home.Kill()
+	stationtest.Until(t, "another station has taken over", func() bool {
+		return c.Request(http.MethodDelete, c.Members[0], "/api/objects/"+object+"/state?key=none", "").Status == http.StatusNotFound
+	})
+	c.Leader(t)
+}
+
+// largeClub returns the number of members and the size of their notes. Both sizes need more than a call's write limit of 8 MiB.
+func largeClub() (members, notes int) { return testenv.Size(3000, 100_000), testenv.Size(3000, 100) }
+
+func TestLargeUndo(t *testing.T) {
+	for name, flags := range map[string][]string{"tsv": nil, "bolt": stationtest.BoltFlags(t)} {
+		t.Run(name, func(t *testing.T) {
+			s := launch(t, t.TempDir(), flags...)
+			members, notes := largeClub()
+			c := newClub(t, s.URL, members, notes)
+			c.damage()
+			c.rollBack()
+			c.undoUnderLoad()
+			s.Shutdown()
+		})
+	}
+}
+
+// TestLargeUndoInCluster checks that the replicas receive a commit that is larger than their queues.
+func TestLargeUndoInCluster(t *testing.T) {
+	cluster := stationtest.NewCluster(t, 3)
+	entry, home := cluster.Members[0], cluster.Members[1]
+	members, notes := largeClub()
+	c := newClub(t, entry.URL, members, notes)
+	cluster.Move(t, "club", home)
+	cluster.AwaitServing(t, home, "club")
+	c.damage()
+	c.rollBack()
+	c.undoUnderLoad()
+	failOver(t, cluster, home, "club")
+	if n := c.damaged(); n != 0 {
+		t.Errorf("%d members are damaged on the new home", n)
+	}
+}

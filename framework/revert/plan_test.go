@@ -1,0 +1,364 @@
+package revert
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/migration"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// object records commits as the kernel does, on a simulated clock.
+type object struct {
+	t       *testing.T
+	state   memtable.State
+	limits  history.Limits
+	now     time.Time
+	version uint64
+	commits int
+}
+
+func newObject(t *testing.T) *object {
+	return &object{t: t, limits: history.DefaultLimits(), now: time.Date(2026, 1, 31, 14, 0, 0, 0, time.UTC), version: 1}
+}
+
+// commit sets keys, given as pairs of name and value, and returns its request ID. An empty value deletes the key.
+func (o *object) commit(pairs ...string) string {
+	return o.transact(func(log *memtable.UndoLog[memtable.Item]) {
+		for pair := range slices.Chunk(pairs, 2) {
+			log.Touch(&o.state, pair[0])
+			if o.state.Remove(pair[0]); pair[1] != "" {
+				o.state.Put(pair[0], memtable.Item{Value: []byte(pair[1])})
+			}
+		}
+	})
+}
+
+func (o *object) transact(change func(*memtable.UndoLog[memtable.Item])) string {
+	o.commits++
+	o.now = o.now.Add(time.Millisecond)
+	c := history.Commit{Time: hlc.At(o.now), RequestID: fmt.Sprint("r", o.commits), Version: o.version}
+	var log memtable.UndoLog[memtable.Item]
+	change(&log)
+	history.Record(&o.state, &log, o.limits, c)
+	for _, was := range log.Changes {
+		if item, exists := o.state.Get(was.Name); item.Stamp.Time == 0 {
+			o.state.Apply(was.Name, memtable.Item{Value: item.Value, Stamp: hlc.Stamp{Time: c.Time}}, !exists)
+		}
+	}
+	return c.RequestID
+}
+
+func (o *object) snapshot() *memtable.State { return new(o.state.Copy()) }
+
+func (o *object) planner(s Selection) (*planner, error) {
+	s.MaxValue = 100
+	p := &planner{Selection: s, object: "o"}
+	if err := p.use(o.snapshot()); err != nil {
+		return nil, err
+	}
+	if err := p.planAll(o.t.Context()); err != nil {
+		return nil, err
+	}
+	return p, p.check()
+}
+
+// want checks the plan for a selection, and returns that plan.
+func (o *object) want(s Selection, want string) *Plan {
+	o.t.Helper()
+	p, err := o.planner(s)
+	if err != nil {
+		if got := errs.From(err).CodeOf(); got != want {
+			o.t.Errorf("got the error %s (%v), want %s", got, err, want)
+		}
+		return nil
+	}
+	plan := p.result(int64(o.limits.Size))
+	if got := describe(plan); got != want {
+		o.t.Errorf("got  %s\nwant %s", got, want)
+	}
+	return plan
+}
+
+// describe lists a plan's changes as key=value, its conflicts as key: reason, and its warnings as !code.
+func describe(plan *Plan) string {
+	var parts []string
+	for _, k := range plan.Changes {
+		parts = append(parts, fmt.Sprintf("%s=%s", k.Name, k.Target))
+	}
+	for _, k := range plan.Conflicts {
+		parts = append(parts, k.Name+": "+k.Conflict)
+	}
+	for _, w := range plan.Warnings {
+		parts = append(parts, "!"+w.Code)
+	}
+	return strings.Join(parts, "; ")
+}
+
+func version(n uint64) Selection  { return Selection{Filter: Filter{Version: n}} }
+func request(id string) Selection { return Selection{Filter: Filter{RequestID: id}} }
+
+func TestUndoPeriod(t *testing.T) {
+	o := newObject(t)
+	o.commit("a", "1")
+	o.commit("b", "1")
+	middle := o.now
+	o.commit("c", "1")
+	o.want(Selection{Filter: Filter{Version: 1, Since: middle}}, "b=; c=")
+	o.want(Selection{Filter: Filter{Version: 1, Until: middle}}, "a=")
+	o.want(Selection{Filter: Filter{Version: 1, Prefix: "d"}}, "no_such_changes")
+}
+
+func TestUndoTwice(t *testing.T) {
+	o := newObject(t)
+	for i, value := range []string{`{"a":0}`, `{"a":1}`, `{"a":1,"b":1}`, `{"a":2,"b":1}`} {
+		o.version = uint64(1 + i%2)
+		o.commit("k", value)
+	}
+	o.want(version(2), `k={"a":0,"b":1}`)
+	o.version = 0
+	o.commit("k", `{"a":0,"b":1}`)
+	o.want(version(2), "")
+}
+
+func TestMergedValueIsTooLarge(t *testing.T) {
+	o, long := newObject(t), strings.Repeat("1", 60)
+	o.commit("k", `{"a":`+long+`}`)
+	bad := o.commit("k", `{}`)
+	o.commit("k", `{"b":`+long+`}`)
+	o.want(request(bad), "k: "+tooLarge)
+}
+
+// TestPreviewIsWhatIsApplied changes keys in every way between a preview and its confirmation.
+func TestPreviewIsWhatIsApplied(t *testing.T) {
+	const good, bad = `{"a":1,"n":0}`, `{"a":2,"n":0}`
+	for name, undo := range map[string]bool{"undo": true, "restore": false} {
+		t.Run(name, func(t *testing.T) {
+			o := newObject(t)
+			o.commit("idle", good, "other", good, "same", good, "deleted", good, "fixed", good, "unseen", good)
+			s := Selection{At: o.now}
+			if undo {
+				s = version(2)
+			}
+			o.version = 2
+			o.commit("idle", bad, "other", bad, "same", bad, "deleted", bad, "fixed", bad)
+			o.version = 0
+			o.commit("fixed", good)
+			s.Preview = o.want(s, fmt.Sprintf("deleted=%[1]s; idle=%[1]s; other=%[1]s; same=%[1]s", good)).Token
+
+			o.commit("other", `{"a":2,"n":1}`, "same", `{"a":3,"n":0}`, "deleted", "", "fixed", bad)
+			o.version = 2
+			o.commit("unseen", bad, "new", bad)
+			want := `idle=` + good + `; other={"a":1,"n":1}; deleted: ` + changedLate + `; same: ` + changedLate
+			if !undo {
+				want += "; !changed_since_preview"
+			}
+			o.want(s, want)
+		})
+	}
+}
+
+// TestPreviewOfHotKey checks that a key whose changes are thinned out can still be repaired, but is never overwritten blindly.
+func TestPreviewOfHotKey(t *testing.T) {
+	o := newObject(t)
+	o.commit("k", `{"a":1,"n":0}`)
+	undo, restore := version(2), Selection{At: o.now}
+	o.version = 2
+	o.commit("k", `{"a":2,"n":0}`)
+	o.version = 3
+	count := func(from, to int) {
+		for n := from; n <= to; n++ {
+			o.commit("k", fmt.Sprintf(`{"a":2,"n":%d}`, n))
+		}
+	}
+	count(1, 20)
+	undo.Preview = o.want(undo, `k={"a":1,"n":20}`).Token
+	restore.Preview = o.want(restore, `k={"a":1,"n":0}`).Token
+	count(21, 30)
+	o.want(undo, `k={"a":1,"n":30}`)
+	o.want(restore, "k: "+changedLate)
+}
+
+// TestCatchUp checks that a plan that has caught up equals one that was made on the later state.
+func TestCatchUp(t *testing.T) {
+	o := newObject(t)
+	o.commit("changed", "1", "deleted", "1", "erased", "1", "expiring", "1", "idle", "1")
+	s := Selection{At: o.now}
+	o.commit("erased", "", "expiring", "2", "idle", "2")
+	p, err := o.planner(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.commit("changed", "2", "deleted", "", "created", "1")
+	o.commit("expiring", "2", keyspace.Expiry+"expiring", string(memtable.ExpiryValue(time.Now().Add(time.Hour))))
+	o.transact(func(log *memtable.UndoLog[memtable.Item]) {
+		if err := history.Erase(&o.state, log, "erased"); err != nil {
+			t.Fatal(err)
+		}
+	})
+	want := "changed=1; created=; deleted=1; idle=1; expiring: " + hasTTL
+	o.want(s, want)
+	if err := p.catchUp(o.snapshot()); err != nil {
+		t.Fatal(err)
+	}
+	if got := describe(p.result(1 << 20)); got != want {
+		t.Errorf("after catching up: got %s, want %s", got, want)
+	}
+}
+
+func TestKeysWithTTLStay(t *testing.T) {
+	o := newObject(t)
+	expiry := string(memtable.ExpiryValue(time.Now().Add(time.Hour)))
+	o.commit("k", "1", "persisted", "1", keyspace.Expiry+"persisted", expiry)
+	at := o.now
+	o.version = 2
+	o.commit("session", "1", keyspace.Expiry+"session", expiry, "persisted", "2", keyspace.Expiry+"persisted", "")
+	o.want(Selection{At: at}, "persisted: "+hadTTL+"; !no_history")
+	o.want(version(2), "persisted: "+hadTTL)
+}
+
+func TestShortHistory(t *testing.T) {
+	o := newObject(t)
+	o.limits.Size = 4000
+	o.commit("first", "0")
+	start := o.now
+	o.version = 2
+	undo := Selection{Filter: Filter{Version: 2, Prefix: "k"}, Published: start}
+	o.commit("k", "1")
+	undo.Preview = o.want(undo, "k=").Token
+	for i := range 100 {
+		o.commit(fmt.Sprint("other", i), "1")
+	}
+	o.commit("k2", "1")
+	o.want(Selection{At: start}, "before_history")
+	o.want(undo, "preview_outdated")
+	undo.Preview = Token{}
+	o.want(undo, "k2=; !history_incomplete; !history_full")
+
+	o.limits.Size = 100
+	if plan := o.want(request(fmt.Sprint("r", o.commits)), "k2=; !irreversible"); plan.Reversible {
+		t.Error("the plan claims to be reversible")
+	}
+}
+
+func TestThinnedRequest(t *testing.T) {
+	o := newObject(t)
+	var requests []string
+	for i := range 12 {
+		requests = append(requests, o.commit("hot", fmt.Sprint(i), fmt.Sprint("k", i), "1"))
+	}
+	o.want(request(requests[9]), "k9=; hot: "+thinned)
+	o.want(request(requests[11]), "k11=; !history_incomplete")
+	o.want(Selection{At: o.now.Add(-time.Millisecond), Filter: Filter{Prefix: "hot"}}, "hot=8; !thinned")
+}
+
+func TestMigrations(t *testing.T) {
+	o := newObject(t)
+	done := string(migration.Marker{Done: true}.Value())
+	o.commit(migration.Key("earlier"), done)
+	o.commit("price", "1")
+	restore := Selection{At: o.now}
+	bad := o.commit("name", "1")
+	o.commit("price", "100", migration.Key("to_cents"), done)
+	later := o.commit("note", "1")
+
+	markers := func(s Selection, want string, migrations ...Migration) {
+		t.Helper()
+		plan := o.want(s, want)
+		p, _ := o.planner(s)
+		written := slices.ContainsFunc(slices.Collect(p.writes), func(k Key) bool { return keyspace.IsMigration(k.Name) })
+		if !slices.Equal(plan.Migrations, migrations) || written != s.restoresMarkers() {
+			t.Errorf("got the migrations %v, want %v; markers are written: %v", plan.Migrations, migrations, written)
+		}
+	}
+	markers(restore, "name=; note=; price=1; !migration", Migration{Name: "to_cents", Restored: true})
+	markers(Selection{At: restore.At, Filter: Filter{Prefix: "price"}}, "price=1; !migration", Migration{Name: "to_cents"})
+	markers(request(bad), "name=; !migration", Migration{Name: "to_cents"})
+	markers(request(later), "note=")
+
+	restore.Preview = o.want(restore, "name=; note=; price=1; !migration").Token
+	o.commit("price2", "200") // in cents, so the migration must not see it
+	o.want(restore, "preview_outdated")
+}
+
+func TestTooLarge(t *testing.T) {
+	p := &planner{keys: map[string]Key{}}
+	large := make([]byte, 1<<20)
+	for i := range MaxBytes >> 20 {
+		if err := p.check(); err != nil {
+			t.Fatal(err)
+		}
+		p.keys[fmt.Sprint(i)] = Key{Target: large}
+	}
+	if err := p.check(); !errs.Is(err, errs.TooLarge) {
+		t.Errorf("got %v, want TooLarge", err)
+	}
+}
+
+// TestThinnedHistoryAgainstModel compares plans with those that a complete record of the changes yields. Thinning may make a restore
+// return an earlier value, but only if the plan says so, and it must not affect the undo of a version.
+func TestThinnedHistoryAgainstModel(t *testing.T) {
+	r, o := testenv.Rand(t), newObject(t)
+	o.limits.Keep *= 100
+	type moment struct {
+		at     time.Time
+		values map[string]string
+	}
+	var moments []moment
+	values, complete := map[string]string{}, map[string][]history.Change{}
+	for i := range testenv.Size(3000, 30_000) {
+		key := fmt.Sprint("k", r.IntN(1+r.IntN(10)))
+		next := []string{"", fmt.Sprint(i), fmt.Sprintf(`{"a":%d,"b":%d}`, r.IntN(2), r.IntN(2))}[min(r.IntN(8), 2)]
+		o.now = o.now.Add([]time.Duration{0, time.Second, 20 * time.Minute}[i/100%3])
+		o.commit(key, next)
+		if next != values[key] {
+			at := hlc.At(o.now)
+			c := history.Change{Time: at, Until: at, Before: value(values[key]), After: value(next), Version: o.version}
+			complete[key] = slices.Insert(complete[key], 0, c)
+		}
+		values[key] = next
+		if r.IntN(30) == 0 {
+			moments = append(moments, moment{o.now, maps.Clone(values)})
+		}
+		if r.IntN(200) == 0 {
+			o.version++
+		}
+	}
+	inexact := 0
+	for _, m := range moments {
+		s := Selection{At: m.at}
+		for key := range values {
+			k := s.planKey(history.Of(&o.state, key), value(values[key]))
+			want := value(m.values[key])
+			if k.Earlier != 0 {
+				inexact++
+				want, _ = history.ValueAt(complete[key], k.Earlier-1)
+			}
+			if !bytes.Equal(k.Target, want) || k.Earlier > s.moment() || k.Conflict != "" {
+				t.Fatalf("restoring %s to %v: got %+v, want %s", key, m.at, k, want)
+			}
+		}
+	}
+	if inexact == 0 {
+		t.Error("nothing was thinned out")
+	}
+	for v := range o.version {
+		s := version(v + 1)
+		for key := range values {
+			got, want := s.planKey(history.Of(&o.state, key), value(values[key])), s.planKey(complete[key], value(values[key]))
+			if !bytes.Equal(got.Target, want.Target) || got.Conflict != want.Conflict {
+				t.Fatalf("undoing version %d in %s: got %+v, want %+v", v+1, key, got, want)
+			}
+		}
+	}
+}
