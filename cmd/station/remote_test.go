@@ -134,5 +134,11 @@ func sampleArgs(cmd *cobra.Command) []string {
 			args = append(args, "--"+flag+"="+value)
 		}
 	}
+	switch cmd.CommandPath() {
+	case "station undo":
+		args = append(args, "--version=1")
+	case "station restore":
+		args = append(args, "--at=1h")
+	}
 	return args
 }

@@ -36,6 +36,10 @@ func (x *exchange) readRevert(ctx context.Context, object id.Object, p args) (*r
 	if err != nil {
 		return nil, err
 	}
+	if x.Migrations.Running(object) { // the kernel refuses the change too, but only after a preview or a rollback
+		return nil, errs.New(errs.Unavailable, "migrating",
+			"A migration of %q is running. Nothing was changed. Try again when it has finished.", object)
+	}
 	r := &revertRequest{Selection: revert.Selection{Field: p["field"]}, object: object, live: served.Version}
 	r.MaxValue = served.Script.Limits.Value
 	r.Filter, err = historyFilter(p)
@@ -92,6 +96,7 @@ func (x *exchange) readRestore(ctx context.Context, r *revertRequest, p args) (e
 
 // codeAt returns the version that was live at the time of a restore, or 0 if the live version has the same code.
 func (x *exchange) codeAt(ctx context.Context, r *revertRequest) (uint64, error) {
+	sameModule := func(a, b storage.Use) bool { return a.Module == b.Module && a.Version == b.Version }
 	var live storage.Version
 	for q := (storage.VersionsQuery{Object: r.object, Limit: storage.MaxPage, Before: r.live + 1}); q.Before > 1; {
 		page, err := x.Sources.Versions(ctx, q)
@@ -106,7 +111,7 @@ func (x *exchange) codeAt(ctx context.Context, r *revertRequest) (uint64, error)
 			q.Before = v.Number
 			switch {
 			case v.Time.UnixMilli() > r.At.UnixMilli():
-			case v.Hash == live.Hash && slices.Equal(v.Uses, live.Uses):
+			case v.Hash == live.Hash && slices.EqualFunc(v.Uses, live.Uses, sameModule):
 				return 0, nil
 			default:
 				return v.Number, nil
@@ -248,7 +253,7 @@ type reverted struct {
 // restoreWithCode restores the state and rolls the script back. These are two commits, ordered so that the live script never misses
 // a migration marker in between, which would start that migration.
 func (x *exchange) restoreWithCode(ctx context.Context, r *revertRequest) (done reverted, err error) {
-	plan, err := x.reverter.Check(ctx, r.object, r.Selection)
+	plan, err := x.reverter.Preview(ctx, r.object, r.Selection)
 	if err != nil {
 		return done, err
 	}
@@ -267,7 +272,9 @@ func (x *exchange) restoreWithCode(ctx context.Context, r *revertRequest) (done 
 	if err != nil && stateFirst {
 		return done, x.halfDone("The state was restored, but rolling the script back failed", err)
 	}
-	done.version = published.Version
+	if published.Created {
+		done.version = published.Version
+	}
 	if err != nil || stateFirst {
 		return done, err
 	}

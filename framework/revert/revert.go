@@ -59,14 +59,6 @@ func (r *Reverter) Preview(ctx context.Context, object id.Object, s Selection) (
 	return p.result(r.historySize()), nil
 }
 
-// Check is like Preview, but also returns an error if the object does not accept changes, for example because a migration is running.
-func (r *Reverter) Check(ctx context.Context, object id.Object, s Selection) (*Plan, error) {
-	if err := r.kernel.Update(ctx, object, "", func(context.Context, kernel.Tx) error { return nil }); err != nil {
-		return nil, err
-	}
-	return r.Preview(ctx, object, s)
-}
-
 func (r *Reverter) historySize() int64 { return int64(r.kernel.Limits.History.Size) }
 
 // plan plans an operation on a snapshot, while the object keeps serving calls.

@@ -5,6 +5,7 @@ package undo_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
@@ -26,7 +27,7 @@ func TestModelInCluster(t *testing.T) {
 		m := newModel(t, r, entry.URL, fmt.Sprint("model", i))
 		for _, home := range []*stationtest.Member{first, second} {
 			c.Move(t, m.object, home)
-			c.AwaitServing(t, home, m.object)
+			awaitHome(t, c, m.object)
 			m.run(modelSteps / 3)
 		}
 		failOver(t, c, second, m.object)
@@ -35,14 +36,19 @@ func TestModelInCluster(t *testing.T) {
 	}
 }
 
-// failOver kills an object's home once the replicas have caught up, and waits until the first station gets calls through again.
+// failOver kills an object's home once the replicas have caught up, and waits for the next home.
 func failOver(t *testing.T, c *stationtest.Cluster, home *stationtest.Member, object string) {
 	c.AwaitEqual(t, object)
 	home.Kill()
-	stationtest.Until(t, "another station has taken over", func() bool {
-		return c.Request(http.MethodDelete, c.Members[0], "/api/objects/"+object+"/state?key=none", "").Status == http.StatusNotFound
-	})
+	awaitHome(t, c, object)
 	c.Leader(t)
+}
+
+// awaitHome waits until a change that is sent to the first station reaches the object.
+func awaitHome(t *testing.T, c *stationtest.Cluster, object string) {
+	stationtest.Until(t, object+" accepts changes", func() bool {
+		return strings.Contains(c.Request(http.MethodDelete, c.Members[0], "/api/objects/"+object+"/state?key=none", "").Body, "no_such_key")
+	})
 }
 
 // largeClub returns the number of members and the size of their notes. Both sizes need more than a call's write limit of 8 MiB.
@@ -69,7 +75,7 @@ func TestLargeUndoInCluster(t *testing.T) {
 	members, notes := largeClub()
 	c := newClub(t, entry.URL, members, notes)
 	cluster.Move(t, "club", home)
-	cluster.AwaitServing(t, home, "club")
+	awaitHome(t, cluster, "club")
 	c.damage()
 	c.rollBack()
 	c.undoUnderLoad()
