@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/revert"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
@@ -36,7 +38,8 @@ func (x *exchange) readRevert(ctx context.Context, object id.Object, p args) (*r
 	if err != nil {
 		return nil, err
 	}
-	if x.Migrations.Running(object) { // the kernel refuses the change too, but only after a preview or a rollback
+	// The kernel refuses the change too, but that would be after a preview or a rollback.
+	if x.Migrations.Running(object) && errors.Is(x.Migrations.Await(ctx, object), migration.ErrPending) {
 		return nil, errs.New(errs.Unavailable, "migrating",
 			"A migration of %q is running. Nothing was changed. Try again when it has finished.", object)
 	}

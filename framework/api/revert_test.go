@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
@@ -130,6 +131,17 @@ func TestRestoreWithCode(t *testing.T) {
 	if done := succeed[apitypes.Reverted](s, "POST", restore); preview.CodeVersion != 1 || done.NewVersionID != 4 {
 		t.Errorf("the preview names version %d, and the restore created version %d", preview.CodeVersion, done.NewVersionID)
 	}
+}
+
+func TestUndoClosesListeners(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "news.lua", newsScript)
+		s.do("POST", "/objects/news", `{"text": "a"}`).want(t, 204, "")
+		stream := s.follow(t, "/objects/news")
+		stream.want(event{name: "start", data: `{"count":1}`})
+		succeed[apitypes.Reverted](s, "POST", "/api/objects/news/history/undo?version=1")
+		stream.want(event{})
+	})
 }
 
 func moment() string { return revert.Moment().UTC().Format(time.RFC3339Nano) }

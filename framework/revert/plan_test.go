@@ -291,6 +291,17 @@ func TestMigrations(t *testing.T) {
 	o.want(restore, "preview_outdated")
 }
 
+// TestThinnedMigration checks that a restore to a time after a migration never returns a value from before that migration.
+func TestThinnedMigration(t *testing.T) {
+	at := time.Date(2026, 1, 31, 14, 0, 0, 0, time.UTC)
+	c := history.Change{Time: hlc.At(at) - 1, Until: hlc.At(at.Add(time.Minute)), RequestID: migration.RequestID("to_cents")}
+	c.Before, c.After = value("3"), value("500")
+	s := Selection{At: at}
+	if k := s.planKey([]history.Change{c}, c.After); k.Conflict != thinned {
+		t.Errorf("got %+v, want a conflict", k)
+	}
+}
+
 func TestTooLarge(t *testing.T) {
 	p := &planner{keys: map[string]Key{}}
 	large := make([]byte, 1<<20)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
@@ -162,6 +163,9 @@ func (s *Selection) restore(changes []history.Change, current []byte) Key {
 	oldest := &changes[n-1]
 	if oldest.Time <= s.moment() {
 		k.Earlier = oldest.Time
+		if _, migrated := migration.OfRequest(oldest.RequestID); migrated { // the earlier value would never be migrated again
+			k.Conflict = thinned
+		}
 	}
 	k.Target, _ = merge(oldest.Before, current, current, s.Field) // nothing conflicts with the current value itself
 	if oldest.BeforeTTL {
