@@ -207,10 +207,13 @@ var controls = []struct {
 	{"overview", "out of stock", map[string]string{"New object": "deploy", "Tokens": "admin", "Audit trail": "admin"}},
 	{"logs", "out of stock", nil},
 	{"o/shop/state?key=price", "1 row", map[string]string{"Add key": "write", "Save Ctrl ↵": "write", "Delete": "write"}},
+	{"o/shop/history", "created", map[string]string{"Undo…": "write", "Restore an earlier state…": "write"}},
+	{"o/shop/history/undo?version=1", "This is a preview", map[string]string{"Change 1 key (1 deleted)": "write"}},
+	{"o/shop/history/restore", "Your local time", map[string]string{"Roll back the script": "deploy"}},
 	{"o/shop/files?file=terms.txt", "No refunds", map[string]string{"Download": "read", "Upload": "write", "Delete": "write"}},
 	{"o/shop/jobs", "call=back", map[string]string{"Run now": "write", "Cancel": "write", "Try": "deploy"}},
 	{"o/shop/calls", "out of stock", map[string]string{"Replay": "deploy", "Try it": "deploy", "Open": "read"}},
-	{"o/shop/versions/1", "function remind", map[string]string{"Roll back to version 1": "deploy"}},
+	{"o/shop/versions/1", "function remind", map[string]string{"Roll back to version 1": "deploy", "Undo its data changes…": "write"}},
 	{"o/shop/code", "scripts/shop.lua", map[string]string{"Run tests": "deploy"}},
 }
 
@@ -273,8 +276,10 @@ func TestConsoleRights(t *testing.T) {
 		}
 		if token.only == "" {
 			show("stations", "Restarts")
+			show("deployments", "No deployments yet")
 		} else {
 			show("stations", noAccess)
+			show("deployments", noAccess)
 			show("o/bank", noAccess)
 		}
 		if token.right != "admin" {

@@ -74,6 +74,8 @@ func TestConsoleShowsMarkup(t *testing.T) {
 		{"logs", "<img src=x"},
 		{"stations", "station1"},
 		{"o/loud/state", "<img src=x"},
+		{"o/loud/history", "<img src=x"},
+		{"o/loud/history/undo?version=2", "<img src=x"},
 		{"o/loud/files", "<img src=x"},
 		{"o/loud/log", "<img src=x"},
 		{"o/loud/calls", "<img src=x"},

@@ -4,7 +4,7 @@ import { apiFetch, object, query } from './api.js';
 import { follow, retryCount } from './live.js';
 import { pageOf, params, setParams } from './route.js';
 import { bytes, clock, count, number, parseError, duration } from './format.js';
-import { Failure, Loading, useLoad } from './ui.js';
+import { Failure, Loading, lazy, useLoad } from './ui.js';
 import { Chart } from './charts.js';
 import { Entry } from './entry.js';
 import { JsonText } from './text.js';
@@ -12,6 +12,8 @@ import { Fault, toneOf } from './response.js';
 import { logOf } from './dryrun.js';
 import { replayCall } from './try.js';
 import { can } from './session.js';
+
+const RecentChanges = lazy(() => import('./history.js'), 'RecentChanges');
 
 const read = id => Promise.all([apiFetch(object(id, '/calls')), apiFetch('/api/stats?' + query({ object: id }))]);
 
@@ -90,7 +92,7 @@ function RecordedRequest({ call }) {
     <${Values} title="Headers" values=${call.headers} />`;
 }
 
-// Details shows the recorded request and the call's log entries.
+// Details shows the recorded request, and the call's state changes and log entries.
 function Details({ id, call }) {
   const [details, error] = useLoad(async () => {
     const one = call.omitted && (await apiFetch(object(id, '/calls', { request_id: idOf(call) }))).calls[0];
@@ -106,6 +108,7 @@ function Details({ id, call }) {
     ${replay_warning && html`<p class="warn">${replay_warning}</p>`}
     ${replay_error && html`<p class="quiet">Cannot replay this call: ${replay_error}</p>`}
     <${RecordedRequest} call=${details.call} />
+    <${RecentChanges} id=${id} title="State changes" filter=${{ request_id: call.request_id }} />
     <h2>Log</h2>
     ${log.length > 0 && html`<ul class="entries">${log.map(entry)}</ul>`}
     ${!log.length && html`<p class="quiet">This call has no log entries.</p>`}

@@ -62,6 +62,7 @@ const signs = { same: ' ', minus: '−', plus: '+' };
 
 function Row({ row }) {
   const { kind, a, b, text, other } = row;
+  if (kind === 'gap') return html`<tr class="gap"><td colspan="4">⋯</td></tr>`;
   const Word = kind === 'plus' ? 'ins' : 'del';
   const pieces = kind === 'same' ? [[text, false]] : changedWords(text, other);
   return html`<tr class=${kind}>
@@ -74,12 +75,15 @@ function Row({ row }) {
 
 export function Diff({ from, to, name }) {
   const rows = useMemo(() => rowsOf(from, to), [from, to]);
+  return from === to ? html`<p class="quiet pad">No differences.</p>` : html`<${Rows} rows=${rows} name=${name} />`;
+}
+
+function Rows({ rows, name }) {
   const [open, setOpen] = useState(new Set());
   const [max, setMax] = useState(step);
   const shown = useMemo(() => folded(rows, open), [rows, open]);
   const [plus, minus] = ['plus', 'minus'].map(kind => rows.filter(r => r.kind === kind).length);
-  if (from === to) return html`<p class="quiet pad">No differences.</p>`;
-  if (!plus && !minus) return html`<p class="quiet pad">Only the final newline differs.</p>`;
+  if (!plus && !minus) return html`<p class="quiet pad">${name && `${name}: `}Only the final newline differs.</p>`;
   const unfold = at => setOpen(new Set([...open, at]));
   return html`<div class="diff">
     <p>${name && html`<b class="file">${name}</b>`}<b class="ok">+${plus}</b> <b class="err">−${minus}</b></p>
@@ -113,4 +117,41 @@ export function Changes({ path, from, to }) {
     ${(isAlone || from.text !== to.text) && html`<${Diff} from=${from.text} to=${to.text} name=${!isAlone && path} />`}
     ${names.map(name => html`<${Diff} key=${name} from=${textOf(from, name)} to=${textOf(to, name)} name=${folder + name} />`)}
   `;
+}
+
+// filesOf parses a unified diff into { name, rows } for each file, and { note } for each sentence between the files.
+function filesOf(patch) {
+  const lines = linesOf(patch);
+  const files = [];
+  for (let i = 0; i < lines.length; i++) {
+    if (lines[i].startsWith('+++ ')) {
+      const header = lines[i] === '+++ /dev/null' ? lines[i - 1] : lines[i];
+      files.push({ name: header.slice(4).split('\t')[0], rows: [] });
+    } else if (/^\w/.test(lines[i])) files.push({ note: lines[i] });
+    const [, startA, lengthA = 1, startB, lengthB = 1] = /^@@ -(\d+)(?:,(\d+))? \+(\d+)(?:,(\d+))? @@/.exec(lines[i]) || [];
+    if (!startA) continue;
+    const [a, b] = [[], []];
+    // A hunk ends after its stated lengths, because its lines can look like headers.
+    while ((a.length < lengthA || b.length < lengthB) && ++i < lines.length) {
+      const [sign, text] = [lines[i][0], lines[i].slice(1) + '\n'];
+      if (sign === ' ' || sign === '-') a.push(text);
+      if (sign === ' ' || sign === '+') b.push(text);
+    }
+    const { rows } = files.at(-1);
+    if (rows.length) rows.push({ kind: 'gap' });
+    for (const row of rowsOf(a.join(''), b.join('')))
+      rows.push({ ...row, a: row.a && row.a + (startA - 1), b: row.b && row.b + (startB - 1) });
+  }
+  return files;
+}
+
+const filesPerStep = 20;
+
+// Patch shows a unified diff.
+export function Patch({ text }) {
+  const files = useMemo(() => filesOf(text), [text]);
+  const [max, setMax] = useState(filesPerStep);
+  const show = file => (file.note ? html`<p class="quiet pad">${file.note}</p>` : html`<${Rows} ...${file} />`);
+  return html`${files.slice(0, max).map(show)}
+    ${files.length > max && html`<p class="pad"><button onClick=${() => setMax(max + filesPerStep)}>Show more files</button></p>`}`;
 }

@@ -19,6 +19,7 @@ const components = {
   overview: Overview,
   objects: () => html`<div class="page"><h1 class="hidden">Objects</h1><${ObjectList} /></div>`,
   logs: lazy(() => import('./log.js'), 'Logs'),
+  deployments: lazy(() => import('./deployments.js'), 'Deployments'),
   stations: lazy(() => import('./stations.js'), 'Stations'),
   tokens: lazy(() => import('./tokens.js'), 'Tokens'),
   audit: lazy(() => import('./audit.js'), 'Audit'),

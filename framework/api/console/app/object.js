@@ -16,13 +16,14 @@ const tabs = {
   code: ['Code', lazy(() => import('./code.js'), 'Code')],
   calls: ['Calls', lazy(() => import('./calls.js'), 'Calls')],
   state: ['State', lazy(() => import('./state.js'), 'State')],
+  history: ['History', lazy(() => import('./history.js'), 'History')],
   files: ['Files', lazy(() => import('./files.js'), 'Files')],
   log: ['Log', lazy(() => import('./log.js'), 'Log')],
   jobs: ['Jobs', lazy(() => import('./jobs.js'), 'Jobs')],
   versions: ['Versions', lazy(() => import('./versions.js'), 'Versions')],
 };
 const Try = lazy(() => import('./panel.js'), 'Try');
-const objectTabs = can('deploy') ? Object.keys(tabs) : ['state', 'files', 'jobs', 'log', 'calls', 'code', 'versions'];
+const objectTabs = can('deploy') ? Object.keys(tabs) : ['state', 'history', 'files', 'jobs', 'log', 'calls', 'code', 'versions'];
 const moduleTabs = ['code', 'log', 'versions']; // modules have no data or calls
 
 // On a phone, the try panel replaces the tab's content.

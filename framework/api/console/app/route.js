@@ -55,6 +55,8 @@ export const pageOf = {
     const segment = !tab || (tab === 'code' && can('deploy')) ? '' : '/' + tab; // the first tab needs no segment
     return withQuery(`/console/o/${encodeURIComponent(id)}${segment}`, fields);
   },
+  // The preview of an undo.
+  undo: (id, fields) => pageOf.object(id, 'history/undo', fields),
   // The object's own site, outside the console.
   site: id => '/console/open?object=' + encodeURIComponent(id),
 };
@@ -65,6 +67,7 @@ export const pages = [
   { name: 'overview', title: 'Overview', to: pageOf.overview },
   can('deploy') && { name: 'objects', title: 'Objects', to: pageOf.objects },
   { name: 'logs', title: 'Logs', to: pageOf.logs() },
+  !me.only && { name: 'deployments', title: 'Deployments', to: '/console/deployments', isExtra: true },
   !me.only && { name: 'stations', title: 'Stations', to: pageOf.stations },
   can('admin') && { name: 'tokens', title: 'Tokens', to: '/console/tokens', isExtra: true },
   can('admin') && { name: 'audit', title: 'Audit trail', to: '/console/audit', isExtra: true },

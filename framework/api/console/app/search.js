@@ -10,7 +10,7 @@ const pages = [
   ...allPages.filter(page => page.name !== 'objects').map(({ title, to }) => ({ text: title, to })),
   { text: 'Error logs', to: pageOf.logs({ level: 'error,critical' }) },
 ].map(page => ({ ...page, note: 'page' }));
-const parts = ['code', 'calls', 'state', 'files', 'log', 'jobs', 'versions'];
+const parts = ['code', 'calls', 'state', 'history', 'files', 'log', 'jobs', 'versions'];
 
 // matchScore returns 0 for no match, less than 1 for a fuzzy match, and more for a substring match.
 function matchScore(text, wanted) {

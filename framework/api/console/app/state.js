@@ -2,7 +2,7 @@
 import { html, useRef, useState } from '../lib/preact.js';
 import { apiFetch, object } from './api.js';
 import { go, pageOf, params, setParams } from './route.js';
-import { Empty, Failure, Loading, own } from './ui.js';
+import { Empty, Failure, Loading, lazy, own } from './ui.js';
 import { count, number } from './format.js';
 import { Pages, useListing } from './listing.js';
 import { QueryBar } from './query.js';
@@ -10,6 +10,8 @@ import { Handle } from './resize.js';
 import { Table, wholeValue } from './table.js';
 import { Value } from './value.js';
 import { can } from './session.js';
+
+const RecentChanges = lazy(() => import('./history.js'), 'RecentChanges');
 
 const fullPage = 100; // rows or groups
 const shortPage = 10; // rows in a group preview
@@ -181,6 +183,7 @@ export function State({ id }) {
         html`<${Handle} panel="value" label="Resize value editor" right />
           <aside class="panel" aria-label="Value">
             <${Value} key=${key || ''} id=${id} name=${key} focus=${!!opener.current} onClose=${close} />
+            ${key && html`<${RecentChanges} key="history ${key}" id=${id} title="History" filter=${{ key }} />`}
           </aside>`
       }
     </div>

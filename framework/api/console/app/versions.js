@@ -7,7 +7,7 @@ import { rollBack } from './source.js';
 import { Changes } from './diff.js';
 import { Failure, Loading, toast, useLoad } from './ui.js';
 import { Time } from './format.js';
-import { canChange } from './session.js';
+import { can, canChange } from './session.js';
 
 const page = 50;
 const emptySource = { text: '', files: {} };
@@ -42,6 +42,7 @@ export function Versions({ id, path, rest, meta }) {
   const pair = since && isOld ? [chosen, live] : [before, chosen];
   const ownTitle = before ? `Changes in version ${chosen}` : `Version ${chosen} (initial version)`;
   const canRollBack = isOld && canChange(path);
+  const canUndo = can('write') && !path.startsWith('lib/');
   const loadMore = () => more().catch(e => toast(e.message, { isError: true }));
   return html`<div class="versions">
     <ol aria-label="Versions">
@@ -55,6 +56,7 @@ export function Versions({ id, path, rest, meta }) {
       <div class="bar">
         <span>${since && isOld ? `Changes since version ${chosen}` : ownTitle}</span><span class="grow" />
         ${isOld && html`<button class="plain" aria-pressed=${since} onClick=${() => setSince(!since)}>Compare with live</button>`}
+        ${canUndo && html`<a class="button" href=${pageOf.undo(id, { version: chosen })}>Undo its data changes…</a>`}
         ${canRollBack && html`<button onClick=${() => restore(id, chosen, list[0])}>Roll back to version ${chosen}</button>`}
       </div>
       <${Modules} used=${list.find(v => v.version_id === chosen)?.modules} />

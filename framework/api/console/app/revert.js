@@ -1,0 +1,147 @@
+// Previews an undo or a restore as a diff, and applies exactly what it has shown. The selection is kept in the URL.
+import { html, useEffect, useRef, useState } from '../lib/preact.js';
+import { apiFetch, object, query, send } from './api.js';
+import { Differences } from './change.js';
+import { count, number } from './format.js';
+import { Pages } from './listing.js';
+import { pageOf, params, setParams } from './route.js';
+import { can } from './session.js';
+import { Empty, Failure, Loading, useLoad } from './ui.js';
+
+// The URL parameters of each kind have the same names and formats as in the API.
+const parameters = {
+  undo: ['request_id', 'version', 'prefix', 'field', 'since', 'until'],
+  restore: ['at', 'prefix', 'field', 'with_code'],
+};
+
+// localTime formats a time for a datetime-local field, which has no time zone.
+function localTime(text) {
+  const t = new Date(text);
+  return isNaN(t) ? '' : new Date(t - t.getTimezoneOffset() * 60e3).toISOString().slice(0, 19);
+}
+
+// Narrow is the form for the selection. A preview scans the whole history, so the form does not submit as the user types.
+function Narrow({ kind, selection, onSubmit }) {
+  const submit = event => {
+    event.preventDefault();
+    const fields = [...event.currentTarget.querySelectorAll('input')].map(({ name, type, value, checked }) => {
+      if (type === 'checkbox') return [name, checked ? 'true' : ''];
+      if (type !== 'datetime-local' || !value) return [name, value];
+      const isUnchanged = +new Date(value) === +new Date(localTime(selection[name])); // the field drops milliseconds
+      return [name, isUnchanged ? selection[name] : new Date(value).toISOString()];
+    });
+    onSubmit(Object.fromEntries(fields));
+  };
+  const text = (name, label) =>
+    html`<label class="field">${label}
+      <input name=${name} defaultValue=${selection[name] || ''} autocapitalize="none" spellcheck="false" />
+    </label>`;
+  const time = (name, label) =>
+    html`<label class="field">${label}
+      <input name=${name} type="datetime-local" step="1" required=${name === 'at'} defaultValue=${localTime(selection[name])} />
+    </label>`;
+  return html`<form onSubmit=${submit}>
+    ${kind === 'restore' && time('at', 'Your local time')} ${text('prefix', 'Key prefix')} ${text('field', 'Field')}
+    ${selection.version && html`${time('since', 'Since')}${time('until', 'Until')}`}
+    ${
+      kind === 'restore' &&
+      can('deploy') &&
+      html`<label class="row">
+        <input name="with_code" type="checkbox" defaultChecked=${!!selection.with_code} />Roll back the script
+      </label>`
+    }
+    <button>Preview</button>
+  </form>`;
+}
+
+const Keys = ({ id, title, keys }) =>
+  keys.length > 0 &&
+  html`<h3>${title}</h3>
+    <ol class="changelist" aria-label=${title}>
+      ${keys.map(
+        k => html`<li class="change" key=${k.key}>
+          <div class="row">
+            <a class="key" href=${pageOf.object(id, 'state', { key: k.key })}>${k.key}</a>
+            <small>${k.note || (k.target === undefined ? 'delete' : k.current === undefined ? 'create' : '')}</small>
+          </div>
+          <${Differences} before=${k.current} after=${k.target} />
+        </li>`,
+      )}
+    </ol>`;
+
+const Warnings = ({ plan }) => plan.warnings.map(w => html`<p class="banner">${w.message}</p>`);
+
+const conflictsTitle = plan => `${count(plan.conflicting, 'conflict')}, left unchanged`;
+
+// Result reports what was done, which can be less than the preview showed.
+function Result({ id, kind, prefix, done }) {
+  const heading = useRef();
+  useEffect(() => heading.current.focus(), []); // the button was removed
+  const isUndoable = done.reverse.length === 1 && done.reverse[0].startsWith('station undo ');
+  const reversal = pageOf.undo(id, { request_id: done.request_id, ...(prefix && { prefix }) });
+  return html`<h2 ref=${heading} tabindex="-1">${done.message}</h2>
+    <${Warnings} plan=${done} />
+    ${done.reverse.length > 0 && html`<p>To reverse this ${kind}, run:</p><pre>${done.reverse.join('\n')}</pre>`}
+    <div class="row">
+      <a class="button" href=${pageOf.object(id, 'history')}>Back to the history</a>
+      ${isUndoable && html`<a class="button" href=${reversal}>Reverse…</a>`}
+    </div>
+    <${Keys} id=${id} title=${conflictsTitle(done)} keys=${done.conflicts} />`;
+}
+
+// Preview shows the plan for one selection.
+function Preview({ id, kind, selection, onDone }) {
+  const url = fields => object(id, '/history/' + kind, { ...selection, ...fields });
+  const [at, setAt] = useState({ cursors: [] }); // all pages adhere to the preview of the first
+  const [plan, error, reload] = useLoad(() => apiFetch(url({ preview: at.preview, cursor: at.cursors.at(-1) })), [at]);
+  const [attempt, setAttempt] = useState({}); // { isRunning, error }
+  if (error?.code === 'no_such_changes') return html`<${Empty} title="Nothing to undo"><p>${error.message}</p><//>`;
+  if (error) return html`<${Failure} error=${error} reload=${error.status === 0 || error.status >= 500 ? reload : null} />`;
+  if (!plan) return html`<${Loading} />`;
+  const apply = () => {
+    if (attempt.isRunning) return;
+    setAttempt({ isRunning: true });
+    send(url({ preview: plan.preview }), 'POST').then(onDone, error => setAttempt({ error }));
+  };
+  const hasWork = plan.changed > 0 || plan.code_version || plan.migrations?.some(m => m.restored);
+  const status = hasWork ? 'This is a preview.' : 'There is nothing to change.';
+  const changes = count(plan.changed, 'key') + (plan.deleted ? ` (${number(plan.deleted)} deleted)` : '');
+  const label = plan.code_version ? `Roll back to version ${plan.code_version} and change ${changes}` : `Change ${changes}`;
+  return html`<${Warnings} plan=${plan} />
+    ${attempt.error && html`<${Failure} error=${attempt.error} />`}
+    <div class="row">
+      ${hasWork && can('write') && html`<button class="main" aria-disabled=${!!attempt.isRunning} onClick=${apply}>${label}</button>`}
+      <span class="quiet" role="status">${attempt.isRunning ? 'Applying…' : status}</span>
+    </div>
+    <${Keys} id=${id} title=${conflictsTitle(plan)} keys=${plan.conflicts} />
+    <${Keys} id=${id} title="${count(plan.changed, 'key')} to change" keys=${plan.changes} />
+    <${Pages} cursors=${at.cursors} next=${plan.next_cursor} onMove=${cursors => setAt({ cursors, preview: plan.preview })} />`;
+}
+
+function titleOf(kind, { version, request_id: request }) {
+  if (kind === 'restore') return 'Restore the state of an earlier time';
+  return version ? `Undo the changes of version ${version}` : `Undo the changes of request ${request}`;
+}
+
+// Revert is the page for an undo or a restore. kind is 'undo' or 'restore'.
+export function Revert({ id, kind }) {
+  const selection = Object.fromEntries(parameters[kind].map(name => [name, params.value.get(name) || undefined]));
+  const wanted = query(selection);
+  const [round, setRound] = useState(0); // submitting the same selection previews it again
+  const [result, setResult] = useState({}); // { wanted, done }
+  const narrow = fields => {
+    setParams(fields);
+    setRound(round + 1);
+  };
+  const onDone = done => setResult({ wanted, done });
+  if (result.wanted === wanted)
+    return html`<div class="revert scroll"><${Result} id=${id} kind=${kind} prefix=${selection.prefix} done=${result.done} /></div>`;
+  return html`<div class="revert scroll">
+    <h2>${titleOf(kind, selection)}</h2>
+    <${Narrow} key=${[selection.request_id, selection.version].join()} kind=${kind} selection=${selection} onSubmit=${narrow} />
+    ${
+      (selection.at || selection.version || selection.request_id) &&
+      html`<${Preview} key="${round} ${wanted}" id=${id} kind=${kind} selection=${selection} onDone=${onDone} />`
+    }
+  </div>`;
+}
