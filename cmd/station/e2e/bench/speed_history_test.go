@@ -38,6 +38,7 @@ function PATCH(request)
   for i = tonumber(request.from), tonumber(request.to) do
     state.set(("user:%06d"):format(i), { name = "Ada Lovelace", email = ("member%d@example.com"):format(i), round = request.round })
   end
+  return { status = "ok" }
 end`
 
 // historyWorkDir returns a working folder with the members script and the given settings.
