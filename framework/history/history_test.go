@@ -142,7 +142,8 @@ func TestChanges(t *testing.T) {
 	if h := history.HorizonOf(&o.state); h.Since != 0 || h.Off {
 		t.Errorf("horizon of a new object = %+v", h)
 	}
-	if want := int64(memtable.KeyBytes(5, 1) + memtable.KeyBytes(len(keyspace.EmailCounts), 2)); o.state.Len() != 2 || o.state.Bytes() != want {
+	want := int64(memtable.KeyBytes(5, 1) + memtable.KeyBytes(len(keyspace.EmailCounts), 2))
+	if o.state.Len() != 2 || o.state.Bytes() != want {
 		t.Errorf("the state counts %d keys and %d bytes, want 2 and %d", o.state.Len(), o.state.Bytes(), want)
 	}
 }
@@ -172,7 +173,8 @@ func TestHotKey(t *testing.T) {
 	for i := range 20 {
 		o.set(time.Second, "edited", fmt.Sprint(i))
 	}
-	if markers, edits := history.Of(&o.state, keyspace.Migration+"m"), history.Of(&o.state, "edited"); len(markers) != 13 || len(edits) != 20 {
+	markers, edits := history.Of(&o.state, keyspace.Migration+"m"), history.Of(&o.state, "edited")
+	if len(markers) != 13 || len(edits) != 20 {
 		t.Errorf("got %d changes to a marker and %d by an operator, want 13 and 20", len(markers), len(edits))
 	}
 }
@@ -323,7 +325,8 @@ func TestSweep(t *testing.T) {
 	}
 	n := history.Sweep(&o.state, &o.log, o.limits, due, 10)
 	o.commit(due.Sub(o.now))
-	if since := history.HorizonOf(&o.state).Since; n != 2 || since != second || o.contains("secret") || !history.Evicted(&o.state).IsZero() {
+	since := history.HorizonOf(&o.state).Since
+	if n != 2 || since != second || o.contains("secret") || !history.Evicted(&o.state).IsZero() {
 		t.Errorf("the sweep removed %d rows and moved the horizon to %v", n, since.Wall())
 	}
 	o.want("k", "2>3")

@@ -178,9 +178,11 @@ func (l *loader) singleBlock(file *hclsyntax.Body, keyword string) *hclsyntax.Bo
 		switch {
 		case b.Type != keyword:
 		case len(b.Labels) > 0:
-			l.errorAt(b.LabelRanges[0], "The %s block has no name, because it applies to all objects. Write %[1]s { … } instead.", keyword)
+			l.errorAt(b.LabelRanges[0],
+				"The %s block has no name, because it applies to all objects. Write %[1]s { … } instead.", keyword)
 		case found != nil:
-			l.errorAt(b.TypeRange, "Only one %s block is allowed, and there is already one on line %d.", keyword, found.TypeRange.Start.Line)
+			l.errorAt(b.TypeRange,
+				"Only one %s block is allowed, and there is already one on line %d.", keyword, found.TypeRange.Start.Line)
 		default:
 			found = b
 		}
