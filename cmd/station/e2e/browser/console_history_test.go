@@ -74,7 +74,9 @@ func TestConsoleUndo(t *testing.T) {
 	o.open("o/club/versions/2")
 	o.press("Undo its data changes…")
 	o.waitForText("1 conflict, left unchanged")
-	o.keysOn(o.write("Field", "name"), "\r")
+	o.write("Field", "name")
+	o.waitForNoText("Change 1 key") // the preview no longer matches the form
+	o.keysOn("Field", "\r")
 	o.waitForText("There is nothing to change.")
 	o.keysOn(o.write("Field", "email"), "\r")
 	o.waitForText("1 key to change")

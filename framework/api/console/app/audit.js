@@ -3,7 +3,7 @@ import { html, useState } from '../lib/preact.js';
 import { apiFetch, query } from './api.js';
 import { Pages } from './listing.js';
 import { params, setParams } from './route.js';
-import { clock } from './format.js';
+import { DayAndTime } from './format.js';
 import { Empty, Failure, Loading, useLoad } from './ui.js';
 
 const outcomes = { ok: '', denied: 'err', failed: 'warn', unknown: 'warn' }; // and their tones
@@ -56,10 +56,8 @@ const Filter = ({ name, value }) =>
   html`<button class="link" title="Filter by this value" onClick=${() => setParams({ [name]: value }, {})}>${value}</button>`;
 
 function Row({ e }) {
-  const time = new Date(e.timestamp);
-  const day = time.toLocaleDateString(undefined, { day: 'numeric', month: 'short' });
   return html`<tr>
-    <td><time datetime=${e.timestamp} title="${time.toLocaleString()} on ${e.station_id}">${day} ${clock(time)}</time></td>
+    <td><${DayAndTime} t=${e.timestamp} note=" on ${e.station_id}" /></td>
     <td><${Filter} name="actor" value=${e.actor} /> <small>${[e.via, e.client].filter(Boolean).join(', ')}</small></td>
     <td><${Filter} name="action" value=${e.action} /></td>
     <td>${e.object_id && html`<${Filter} name="object" value=${e.object_id} />`}</td>

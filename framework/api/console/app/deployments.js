@@ -5,7 +5,7 @@ import { Patch } from './diff.js';
 import { Time, count } from './format.js';
 import { Pages } from './listing.js';
 import { pageOf, params } from './route.js';
-import { modules, objects, summary } from './store.js';
+import { modules, objects, summary, versionOf } from './store.js';
 import { Empty, Failure, Loading, useLoad } from './ui.js';
 
 const pageSize = 50;
@@ -55,7 +55,7 @@ const Row = ({ d, isChosen }) =>
   html`<li>
     <a href=${linkTo(d.deployment_id)} aria-current=${isChosen ? 'true' : null}>
       <b>${d.deployment_id}</b>
-      <span>${d.message || 'No message'}</span>
+      <span>${d.message || (d.undoes ? `Undo of deployment ${d.undoes}` : 'No message')}</span>
       <small>${d.unfinished ? 'unfinished, ' : d.undone_by && 'undone, '}<${Time} t=${d.timestamp} /> by ${d.author}</small>
     </a>
   </li>`;
@@ -90,8 +90,9 @@ function Details({ number, listed }) {
 }
 
 function Change({ c }) {
-  const version = n =>
-    n ? html`<a href="${pageOf.object(c.object_id, 'versions')}/${n}" aria-label="Version ${n} of ${c.path}">${n}</a>` : '–';
+  const link = n =>
+    html`<a href="${pageOf.object(c.object_id, 'versions')}/${n}" aria-label="Version ${n} of ${c.path}">${n}</a>`;
+  const version = n => (n && versionOf(c.object_id) ? link(n) : n || '–'); // a pruned source has no page
   return html`<tr>
     <th scope="row">${c.path}</th><td>${c.action}</td><td>${version(c.version_before)}</td><td>${version(c.version_after)}</td>
   </tr>`;

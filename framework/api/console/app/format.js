@@ -73,6 +73,13 @@ export function Time({ t }) {
   return html`<time datetime=${at.toISOString()} title=${at.toLocaleString()}>${ago(at.getTime())}</time>`;
 }
 
+// DayAndTime shows a time to the second. note is appended to the tooltip.
+export function DayAndTime({ t, note = '' }) {
+  const at = new Date(t);
+  const day = at.toLocaleDateString(undefined, { day: 'numeric', month: 'short' });
+  return html`<time datetime=${at.toISOString()} title=${at.toLocaleString() + note}>${day} ${clock(at)}</time>`;
+}
+
 // Expiry shows when a key expires.
 export const Expiry = ({ at, prefix = 'expires ' }) =>
   html`<time class="quiet" datetime=${at} title=${new Date(at).toLocaleString()}>${prefix}${ahead(at)}</time>`;

@@ -2,7 +2,7 @@
 import { html, useState } from '../lib/preact.js';
 import { apiFetch, object, query } from './api.js';
 import { Differences } from './change.js';
-import { Time } from './format.js';
+import { DayAndTime } from './format.js';
 import { Pages, useListing } from './listing.js';
 import { pageOf, params, setParams } from './route.js';
 import { can } from './session.js';
@@ -32,12 +32,13 @@ function noteOf(c) {
 // Change shows one change. The filter determines which details would only repeat the context.
 function Change({ id, c, filter }) {
   const version = c.version && html`<a href="${pageOf.object(id, 'versions')}/${c.version}">version ${c.version}</a>`;
+  const author = c.actor || version;
   const notes = [noteOf(c), c.thinned && 'includes later changes'].filter(Boolean).join(', ');
   const canUndo = can('write') && c.request_id && !filter.request_id;
   return html`<li class="change">
     <div class="row">
       ${!filter.key && html`<a class="key" href=${pageOf.object(id, 'state', { key: c.key })}>${c.key}</a>`}
-      <small><${Time} t=${c.timestamp} />${(c.actor || version) && html` by ${c.actor || version}`}${notes && ` · ${notes}`}</small>
+      <small><${DayAndTime} t=${c.timestamp} />${author && html` by ${author}`}${notes && ` · ${notes}`}</small>
       <span class="grow" />
       ${c.request_id && html`<a class="wide" href=${pageOf.logs({ request_id: c.request_id })} title="Request ${c.request_id}">Logs</a>`}
       ${canUndo && html`<a href=${pageOf.undo(id, { request_id: c.request_id })} title="Preview an undo of this request">Undo…</a>`}

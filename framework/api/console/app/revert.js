@@ -21,7 +21,7 @@ function localTime(text) {
 }
 
 // Narrow is the form for the selection. A preview scans the whole history, so the form does not submit as the user types.
-function Narrow({ kind, selection, onSubmit }) {
+function Narrow({ kind, selection, onEdit, onSubmit }) {
   const submit = event => {
     event.preventDefault();
     const fields = [...event.currentTarget.querySelectorAll('input')].map(({ name, type, value, checked }) => {
@@ -40,7 +40,7 @@ function Narrow({ kind, selection, onSubmit }) {
     html`<label class="field">${label}
       <input name=${name} type="datetime-local" step="1" required=${name === 'at'} defaultValue=${localTime(selection[name])} />
     </label>`;
-  return html`<form onSubmit=${submit}>
+  return html`<form onInput=${onEdit} onSubmit=${submit}>
     ${kind === 'restore' && time('at', 'Your local time')} ${text('prefix', 'Key prefix')} ${text('field', 'Field')}
     ${selection.version && html`${time('since', 'Since')}${time('until', 'Until')}`}
     ${
@@ -128,18 +128,22 @@ export function Revert({ id, kind }) {
   const selection = Object.fromEntries(parameters[kind].map(name => [name, params.value.get(name) || undefined]));
   const wanted = query(selection);
   const [round, setRound] = useState(0); // submitting the same selection previews it again
+  const [isEdited, setEdited] = useState(false); // hides the preview, which no longer matches the form
   const [result, setResult] = useState({}); // { wanted, done }
   const narrow = fields => {
     setParams(fields);
     setRound(round + 1);
+    setEdited(false);
   };
   const onDone = done => setResult({ wanted, done });
   if (result.wanted === wanted)
     return html`<div class="revert scroll"><${Result} id=${id} kind=${kind} prefix=${selection.prefix} done=${result.done} /></div>`;
   return html`<div class="revert scroll">
     <h2>${titleOf(kind, selection)}</h2>
-    <${Narrow} key=${[selection.request_id, selection.version].join()} kind=${kind} selection=${selection} onSubmit=${narrow} />
+    <${Narrow} key=${[selection.request_id, selection.version].join()} kind=${kind} selection=${selection}
+      onEdit=${() => setEdited(true)} onSubmit=${narrow} />
     ${
+      !isEdited &&
       (selection.at || selection.version || selection.request_id) &&
       html`<${Preview} key="${round} ${wanted}" id=${id} kind=${kind} selection=${selection} onDone=${onDone} />`
     }
