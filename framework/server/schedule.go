@@ -24,7 +24,10 @@ func (s *Server) createBackupSchedule() {
 		Cluster:  s.Cluster,
 		Table:    s.scheduleTable,
 		Create:   s.Backups.Create,
-		IsEmpty:  func() bool { return s.Sources.Count() == 0 },
+		IsEmpty: func(ctx context.Context) bool {
+			all, err := s.Sources.Inventory(ctx)
+			return err == nil && len(all) == 0 // after an error, the backup fails too and reports it
+		},
 	}
 	if s.member != nil {
 		o.Table = s.member.Node.Registry.Backups()

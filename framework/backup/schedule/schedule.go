@@ -29,7 +29,7 @@ type Options struct {
 	Cluster Cluster
 	Table   Table
 	Create  func(ctx context.Context, w io.Writer) (backup.Manifest, error) // see backup.Manager.Create
-	IsEmpty func() bool                                                     // reports whether the station has no objects
+	IsEmpty func(ctx context.Context) bool                                  // reports whether the station has no objects
 }
 
 // Cluster is the part of membership.Cluster that a Scheduler uses.
@@ -129,7 +129,7 @@ func (s *Scheduler) step(ctx context.Context, now time.Time) {
 		return
 	}
 	p := s.snapshot()
-	if p.backup.requested || !now.Before(p.backup.retryAt) && (!p.listed || p.backup.err != nil || s.isDue(p.own(), now)) {
+	if p.backup.requested || !now.Before(p.backup.retryAt) && (!p.listed || p.backup.err != nil || s.isDue(ctx, p.own(), now)) {
 		s.attempt(ctx, TaskBackup, &s.backup, time.Minute, min(s.Every, time.Hour), func(ctx context.Context, requested bool) error {
 			return s.backUp(ctx, now, requested)
 		})
@@ -142,11 +142,11 @@ func (s *Scheduler) step(ctx context.Context, now time.Time) {
 }
 
 // isDue reports whether it is time for a backup, given the station's own backups. A station without objects does not start a series.
-func (s *Scheduler) isDue(backups []Backup, now time.Time) bool {
+func (s *Scheduler) isDue(ctx context.Context, backups []Backup, now time.Time) bool {
 	if last := Latest(backups, now); last != nil {
 		return now.Sub(last.Time) >= s.Every
 	}
-	return len(backups) > 0 || !s.IsEmpty()
+	return len(backups) > 0 || !s.IsEmpty(ctx)
 }
 
 // attempt runs a task and records the result in a. The pause before a retry doubles from minPause to maxPause.
@@ -189,7 +189,7 @@ func (s *Scheduler) backUp(ctx context.Context, now time.Time, requested bool) e
 		return err
 	case isPaused(backups) && !force:
 		return errForeign
-	case !requested && !s.isDue(own(backups), now):
+	case !requested && !s.isDue(ctx, own(backups), now):
 		return nil
 	}
 	var manifest backup.Manifest

@@ -60,7 +60,7 @@ func newFixture(t *testing.T) *fixture {
 		Log:      slog.New(slog.DiscardHandler),
 		Cluster:  standalone{},
 		Table:    table,
-		IsEmpty:  func() bool { return false },
+		IsEmpty:  func(context.Context) bool { return false },
 		Create:   writes(backup.Manifest{}, nil),
 	})}
 	f.dest.(*localFolder).measure = func(context.Context, string) (health.Disk, error) {
@@ -180,11 +180,11 @@ func TestScheduleContinuesFromTheDestination(t *testing.T) {
 
 func TestEmptyStationMakesNoBackup(t *testing.T) {
 	f := newFixture(t)
-	f.IsEmpty = func() bool { return true }
+	f.IsEmpty = func(context.Context) bool { return true }
 	f.step(t.Context(), time.Now())
 	f.wantFiles(0)
 	f.wantProblem("")
-	f.IsEmpty = func() bool { return false }
+	f.IsEmpty = func(context.Context) bool { return false }
 	f.step(t.Context(), time.Now())
 	f.wantFiles(1)
 }

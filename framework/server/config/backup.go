@@ -19,7 +19,8 @@ var backupSettings = plugin.Schema{
 	{
 		Name: "to", Type: plugin.String,
 		Doc: `The destination of scheduled backups: a folder outside the data folder, or a restic repository such as ` +
-			`"s3:https://s3.example.com/my-bucket". restic reads its password and the bucket's keys from the environment.`,
+			`"s3:s3.example.com/my-bucket". restic reads its password and the bucket's keys from the environment. ` +
+			"If empty, no backups are scheduled.",
 	},
 	{
 		Name: "every", Type: plugin.Duration, Default: "1d",
@@ -47,7 +48,7 @@ func (l *loader) backup(file *hclsyntax.Body) {
 	at := slices.IndexFunc(file.Blocks, func(b *hclsyntax.Block) bool { return b.Type == backupBlock })
 	switch {
 	case len(l.problems) > before: // more messages would only add noise
-	case s.To == "" && at >= 0 && l.src.Describe != nil: // commands that only locate the station do not have its $STATION_BACKUP_TO
+	case at >= 0 && b.given["to"].From == Default && l.src.Describe != nil: // commands that only locate the station lack its variables
 		l.errorAt(file.Blocks[at].TypeRange, `The backup block needs a destination, such as to = "./backups".`)
 	case s.Every < minBackupInterval:
 		b.invalid(b.given["every"], `The option every is %q; it must be at least "1m".`, cut(b.text("every")))

@@ -14,8 +14,9 @@ func TestMain(m *testing.M) { stationtest.Main(m) }
 
 // shop is an object with state and a schedule.
 const shop = `
-object.schedules = { tidy = "0 3 * * *" }
-function jobs.tidy() end
+object.schedules = { { cron = "0 3 1 1 *", run = "tidy" } }
+function tidy() end
+function GET() end
 function POST() return state.incr("orders") end
 `
 

@@ -66,7 +66,7 @@ func TestDisasterRecovery(t *testing.T) {
 	s := serve(t, dir, s3.env...)
 	awaitIdle(t, s, "verified_at")
 	run(t, s, `station run shop POST && station run shop POST
-		echo 'a logo' | station files put shop logo.txt -
+		echo 'a logo' | station files put shop - logo.txt
 		echo 'function GET() return "news" end' | station save blog -`, "")
 	run(t, s, documented(t, "docs/how-to/scheduled-backups.md"), "no problems found")
 	const everything = `for id in shop blog; do station source $id; station versions $id; station state ls $id; done
