@@ -29,7 +29,8 @@ func (x *exchange) allowSourceChange(object id.Object) error {
 		return nil
 	}
 	return errs.New(errs.Forbidden, "out_of_scope",
-		"A change to the module %q can affect any object, but the token %q is limited to the objects %q.", object, x.Token.Name, x.Token.Only)
+		"A change to the module %q can affect any object, but the token %q is limited to the objects %q.",
+		object, x.Token.Name, x.Token.Only)
 }
 
 // relinked returns the part of a confirmation that tells how many objects were updated to a module.

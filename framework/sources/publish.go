@@ -60,7 +60,8 @@ func checkVersionTexts(author, message string) error {
 		limit      int
 	}{{"author", author, MaxAuthor}, {"message", message, MaxMessage}} {
 		if len(f.text) > f.limit || !utf8.ValidString(f.text) {
-			return errs.New(errs.Invalid, "bad_version_text", "A version's %s must be valid UTF-8 and at most %d bytes long.", f.name, f.limit)
+			return errs.New(errs.Invalid, "bad_version_text",
+				"A version's %s must be valid UTF-8 and at most %d bytes long.", f.name, f.limit)
 		}
 	}
 	return nil

@@ -112,7 +112,8 @@ func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Publis
 // draftModule is like Draft, but for a module. It returns the same errors as saveModule, and the result of withTests.
 func (o *Manager) draftModule(ctx context.Context, p Publication) (Served, error) {
 	if len(p.Modules) > 0 {
-		return Served{}, errs.New(errs.Invalid, "bad_body", "The draft of a module cannot include other modules. Test one of its scripts instead.")
+		return Served{}, errs.New(errs.Invalid, "bad_body",
+			"The draft of a module cannot include other modules. Test one of its scripts instead.")
 	}
 	f, err := o.moduleFile(p)
 	if err != nil {

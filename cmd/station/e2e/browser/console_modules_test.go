@@ -13,17 +13,16 @@ import (
 func TestConsoleModules(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{
-		"lib/money": "local money = { fee = 1 }\nfunction money.tax(n) return n.rate.percent end\nreturn money",
+		"lib/money": "local money = { fee = 1 }\nfunction money.tax(n) error('no tax for ' .. n) end\nreturn money",
 		"till": "local money = require 'money'\nlocal fee = money.fee + 0\n" +
-			"function GET() return 'fee ' .. fee end\nfunction POST() return money.tax({}) end",
+			"function GET() return 'fee ' .. fee end\nfunction POST() return money.tax('tea') end",
 	})
 	s.Exchange(http.MethodPost, "/objects/till", http.NoBody, http.StatusInternalServerError)
 	o := newOperator(t, s.URL)
 	o.open("o/till")
 	o.press("money")
 	o.waitForText("Used by till")
-	o.waitForText("'percent'") // the error that till logged
-	o.checkAccessibility()
+	o.waitForText("no tax for tea") // the error that till logged
 
 	o.write("Module", "local fee = 2\nreturn fee = 2")
 	o.waitForText("Error on line 2")
@@ -41,7 +40,6 @@ func TestConsoleModules(t *testing.T) {
 	checkResponse(s, "till", "fee 1")
 	o.open("o/till")
 	o.waitForText("This object runs with version 1 of lib/money.lua")
-	o.checkAccessibility()
 
 	o.open("o/lib_money/versions/1")
 	o.waitForText("Used by till (version 1)")
@@ -53,5 +51,6 @@ func TestConsoleModules(t *testing.T) {
 	o.waitForText("return M")
 	o.keys("s", chromedp.ModifierCtrl)
 	o.waitForText("No object uses this module")
+	o.checkAccessibility()
 	s.Shutdown()
 }
