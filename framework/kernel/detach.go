@@ -195,11 +195,7 @@ func (tx *transaction) reattach(due time.Time, writes bool) (err error) {
 		return err
 	}
 	t.writer = t.writer || writes
-	for i := range tx.entries { // keep the log in time order, because it is searched by time
-		if e := &tx.entries[i]; e.Time.Before(o.logged) {
-			e.Time = o.logged
-		}
-	}
+	tx.postdateEntries()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.removeDetached(a)
@@ -215,6 +211,15 @@ func (tx *transaction) reattach(due time.Time, writes bool) (err error) {
 	o.vm = a.vm
 	o.live.adopt(a.snapshot)
 	return nil
+}
+
+// postdateEntries keeps the log in time order after a transaction was detached, because the log is searched by time.
+func (tx *transaction) postdateEntries() {
+	for i := range tx.entries {
+		if e := &tx.entries[i]; e.Time.Before(tx.o.logged) {
+			e.Time = tx.o.logged
+		}
+	}
 }
 
 // occupy queues t, an empty task, and keeps the mailbox occupied with that task until release is called.

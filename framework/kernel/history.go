@@ -12,7 +12,7 @@ func (o *object) recordHistory(tx *transaction, at hlc.Time) {
 		return
 	}
 	limits := o.d.Limits.History
-	if o.d.HistorySupported != nil && !history.Started(&o.live.state) && !o.d.HistorySupported() {
+	if o.d.HistorySupported != nil && !history.Started(&tx.live().state) && !o.d.HistorySupported() {
 		limits.Size = 0
 	}
 	c := history.Commit{Time: at, RequestID: tx.requestID, Version: tx.source, Operator: tx.operator}
@@ -22,7 +22,7 @@ func (o *object) recordHistory(tx *transaction, at hlc.Time) {
 	if program != nil {
 		c.Policy = program.History()
 	}
-	history.Record(&o.live.state, &tx.touched, limits, c)
+	history.Record(&tx.live().state, &tx.touched, limits, c)
 }
 
 // nextDue returns the time of the object's first job or next sweep.

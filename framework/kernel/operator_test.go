@@ -367,7 +367,7 @@ func TestLostUpload(t *testing.T) {
 	}
 }
 
-// TestUpdateLarge checks that a large update is exempt from a call's write limit and time limit, but not from the state limit.
+// TestUpdateLarge checks that a large update is exempt from the write limit but not from the state limit, and lets reads pass.
 func TestUpdateLarge(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Staged, limits.State = 1000, 10_000
@@ -385,13 +385,23 @@ func TestUpdateLarge(t *testing.T) {
 	}
 	wantKind(t, s.Update(t.Context(), "a", "", fill(100)), errs.TooLarge)
 	wantKind(t, s.UpdateLarge(t.Context(), "a", "", fill(1000)), errs.TooLarge)
+	s.mustCount(t, "a", "GET")
+
+	var writer <-chan outcome
 	err := s.UpdateLarge(t.Context(), "a", "", func(ctx context.Context, tx kernel.Tx) error {
-		if deadline, _ := ctx.Deadline(); time.Until(deadline) <= limits.Time {
-			t.Errorf("the update has only %v", time.Until(deadline))
+		if err := tx.Set("count", []byte("41")); err != nil {
+			return err
+		}
+		writer = s.start("a", "GET")
+		if n := s.mustCount(t, "a", "PUT"); n != 1 {
+			t.Errorf("a read during the update returned %d, want 1", n)
 		}
 		return fill(100)(ctx, tx)
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+	if got := await(t, writer); got.err != nil || s.mustCount(t, "a", "PUT") != 42 {
+		t.Errorf("the write during the update did not follow it: %v", got.err)
 	}
 }

@@ -25,7 +25,7 @@ type Publication struct {
 func (d *Dispatcher) Publish(ctx context.Context, p Publication) error {
 	number := p.Version.Number
 	err := d.runInternal(ctx, p.Object, func(_ context.Context, o *object) (*pending, error) {
-		tx := transaction{}
+		tx := transaction{o: o}
 		if number > o.live.info.Head {
 			tx.version = &p.Version
 		}
@@ -53,7 +53,7 @@ func (d *Dispatcher) SetWorking(ctx context.Context, name id.Object, number uint
 		case number == o.live.info.Working:
 			return o.latest, nil
 		}
-		return o.commit(&transaction{working: number}, "", 0)
+		return o.commit(&transaction{o: o, working: number}, "", 0)
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -249,10 +250,7 @@ func (o *object) commit(tx *transaction, requestID string, source uint64) (*pend
 	if !o.d.Store.Up() {
 		return nil, storageDown()
 	}
-	stampTime, _ := o.d.Clock.Next()
-	stampTime = max(stampTime, o.live.highest()+1) // a clock may have run ahead, here or on the station that exported the object
-	o.recordHistory(tx, stampTime)
-	c := o.live.build(o.d.Station, stampTime, o.epoch.Load(), tx)
+	c := o.live.build(o.d.Station, tx.stamp(), o.epoch.Load(), tx)
 	c.Object, c.RequestID, c.Source = o.id, requestID, source
 	if hasData(&c) { // commits without data are not replicated
 		c.Forget = o.live.forget(c.Stamp.Time, o.d.retention)
@@ -261,6 +259,16 @@ func (o *object) commit(tx *transaction, requestID string, source uint64) (*pend
 		}
 	}
 	return o.submit(&pending{o: o, live: o.live, commit: c, size: sizeOf(&c), done: make(chan struct{})}, &c)
+}
+
+// stamp returns the time of the transaction's commit. The first call chooses that time and records the history.
+func (tx *transaction) stamp() hlc.Time {
+	if tx.at == 0 {
+		tx.at, _ = tx.o.d.Clock.Next()
+		tx.at = max(tx.at, tx.live().highest()+1) // a clock may have run ahead, here or on the station that exported the object
+		tx.o.recordHistory(tx, tx.at)
+	}
+	return tx.at
 }
 
 // writeSession identifies the current lineage.WriteSession. A new session starts when any of these fields changes.

@@ -9,6 +9,7 @@ import (
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -25,6 +26,7 @@ type transaction struct {
 	touched   memtable.UndoLog[memtable.Item] // undo log for keys
 	staged    int                             // bytes counted toward Limits.Staged
 	large     bool                            // Limits.Staged does not apply
+	at        hlc.Time                        // see stamp
 	entries   []storage.Entry
 
 	files         memtable.UndoLog[file] // undo log for files

@@ -40,27 +40,14 @@ func (d *Dispatcher) UpdateJobs(ctx context.Context, name id.Object, fn func(con
 	return d.update(ctx, name, updateOptions{jobsOnly: true}, fn)
 }
 
-// largeUpdateTime is the time limit of UpdateLarge.
-const largeUpdateTime = 2 * time.Minute
-
-// UpdateLarge is like Update, but is exempt from Limits.Staged and has a longer time limit. The caller must keep the commit, including
-// its history, within the 128 MiB that a storage plugin accepts. The object's calls wait until the commit is durable.
-func (d *Dispatcher) UpdateLarge(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) error {
-	return d.update(ctx, name, updateOptions{requestID: requestID, timeout: largeUpdateTime}, func(ctx context.Context, t Tx) error {
-		t.tx.large = true
-		return fn(ctx, t)
-	})
-}
-
 type updateOptions struct {
 	requestID string
 	uploads   []string
-	timeout   time.Duration // applies if it is longer than Limits.Time
 	jobsOnly  bool
 }
 
 func (d *Dispatcher) update(ctx context.Context, name id.Object, u updateOptions, fn func(context.Context, Tx) error) error {
-	t, err := d.between(ctx, name, true, max(u.timeout, d.Limits.Time), func(ctx context.Context, o *object) (*pending, error) {
+	t, err := d.between(ctx, name, true, d.Limits.Time, func(ctx context.Context, o *object) (*pending, error) {
 		if !u.jobsOnly && d.Migrator.Running(name) {
 			return o.latest, migration.ErrPending
 		}
@@ -69,18 +56,23 @@ func (d *Dispatcher) update(ctx context.Context, name id.Object, u updateOptions
 			tx.undo()
 			return o.latest, ofRequest(err)
 		}
-		if tx.empty() && !tx.updatesDue {
-			return o.latest, nil
-		}
-		if tx.changesData() {
-			d.Migrator.Edited(name, tx.changesKey(keyspace.IsMigration))
-		}
-		return tx.save()
+		return tx.saveUpdate()
 	})
 	if t == nil || !t.wrote || t.barrier.refused() {
 		d.DiscardUploads(name, u.uploads)
 	}
 	return err
+}
+
+// saveUpdate commits an update's changes, if it has any.
+func (tx *transaction) saveUpdate() (*pending, error) {
+	if tx.empty() && !tx.updatesDue {
+		return tx.o.latest, nil
+	}
+	if tx.changesData() {
+		tx.o.d.Migrator.Edited(tx.o.id, tx.changesKey(keyspace.IsMigration))
+	}
+	return tx.save()
 }
 
 // View is like Update, but discards fn's changes instead of committing them. View does not wait for the write lock, and

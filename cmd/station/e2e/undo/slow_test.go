@@ -30,15 +30,15 @@ func TestModelInCluster(t *testing.T) {
 			awaitHome(t, c, m.object)
 			m.run(modelSteps / 3)
 		}
+		c.AwaitEqual(t, m.object)
 		failOver(t, c, second, m.object)
 		m.run(modelSteps / 3)
 		m.finish()
 	}
 }
 
-// failOver kills an object's home once the replicas have caught up, and waits for the next home.
+// failOver kills an object's home, and waits for the next home.
 func failOver(t *testing.T, c *stationtest.Cluster, home *stationtest.Member, object string) {
-	c.AwaitEqual(t, object)
 	home.Kill()
 	awaitHome(t, c, object)
 	c.Leader(t)
@@ -47,7 +47,8 @@ func failOver(t *testing.T, c *stationtest.Cluster, home *stationtest.Member, ob
 // awaitHome waits until a change that is sent to the first station reaches the object.
 func awaitHome(t *testing.T, c *stationtest.Cluster, object string) {
 	stationtest.Until(t, object+" accepts changes", func() bool {
-		return strings.Contains(c.Request(http.MethodDelete, c.Members[0], "/api/objects/"+object+"/state?key=none", "").Body, "no_such_key")
+		r := c.Request(http.MethodDelete, c.Members[0], "/api/objects/"+object+"/state?key=none", "")
+		return strings.Contains(r.Body, "no_such_key")
 	})
 }
 
@@ -79,6 +80,10 @@ func TestLargeUndoInCluster(t *testing.T) {
 	c.damage()
 	c.rollBack()
 	c.undoUnderLoad()
+	want := cluster.Digest(home, "club")
+	for _, replica := range cluster.Members {
+		stationtest.Until(t, replica.ID+" has caught up", func() bool { return cluster.Digest(replica, "club") == want })
+	}
 	failOver(t, cluster, home, "club")
 	if n := c.damaged(); n != 0 {
 		t.Errorf("%d members are damaged on the new home", n)

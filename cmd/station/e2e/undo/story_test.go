@@ -136,7 +136,8 @@ type traffic struct {
 	slowest time.Duration
 }
 
-// start sends requests until stop is closed. On a machine that is not idle, a request may run out of time without failing the test.
+// start sends requests until stop is closed. A write may run out of time without failing the test, and so may a read unless the machine
+// is idle.
 func (r *traffic) start(t *testing.T, wg *sync.WaitGroup, stop chan struct{}, method, url, body string) {
 	client := stationtest.NewClient(t)
 	wg.Go(func() {
@@ -147,7 +148,7 @@ func (r *traffic) start(t *testing.T, wg *sync.WaitGroup, stop chan struct{}, me
 			timedOut := response.Status == http.StatusServiceUnavailable || response.Status == http.StatusGatewayTimeout
 			if response.Status/100 == 2 {
 				r.count++
-			} else if stationtest.Strict || !timedOut {
+			} else if stationtest.Strict && method == http.MethodGet || !timedOut {
 				t.Errorf("%s %s: %s", method, url, response)
 			}
 			select {

@@ -144,7 +144,8 @@ func eraseHistory(c *call) error {
 	if err != nil {
 		return err
 	}
-	if err := c.confirm(fmt.Sprintf("Permanently erase %s from %s, including the current value and the history?", what, c.arg(0))); err != nil {
+	question := fmt.Sprintf("Permanently erase %s from %s, including the current value and the history?", what, c.arg(0))
+	if err := c.confirm(question); err != nil {
 		return err
 	}
 	return c.change(c.arg(0), request{method: http.MethodDelete, path: path})
