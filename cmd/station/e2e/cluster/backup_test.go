@@ -1,0 +1,103 @@
+//go:build slow || soak
+
+package cluster_test
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+// TestClusterBackup backs up objects with different homes from one station, restores them through another, and then restores them
+// in a new cluster.
+func TestClusterBackup(t *testing.T) {
+	t.Parallel()
+	const script = `local step = require "step" function POST() return { count = state.incr("n", step.size) } end`
+	c, dir := stationtest.NewCluster(t, 3), t.TempDir()
+	run := func(m *stationtest.Member, line string) (string, error) {
+		return stationtest.RunCommands(t, &stationtest.Station{Process: m.Process, T: t}, dir, line)
+	}
+	mustRun := func(m *stationtest.Member, line string) {
+		t.Helper()
+		if out, err := run(m, line); err != nil {
+			t.Fatalf("%s: %v\n%s", line, err, out)
+		}
+	}
+	count := func(object string, want int) {
+		t.Helper()
+		var a stationtest.Result
+		stationtest.Until(t, "a call completes", func() bool {
+			a = c.Request(http.MethodPost, c.Members[0], "/objects/"+object, "")
+			return !a.Retryable()
+		})
+		if a.Count != want {
+			t.Fatalf("%s: got %d %s, want the count %d", object, a.Status, a.Body, want)
+		}
+	}
+	awaitFile := func(name, want string) { // an empty want means that the file does not exist
+		t.Helper()
+		for _, m := range c.Members {
+			stationtest.Until(t, name+" is up to date on "+m.ID, func() bool {
+				text, _ := os.ReadFile(filepath.Join(m.Scripts(), name))
+				return string(text) == want
+			})
+		}
+	}
+	objects := []string{"a", "b", "c"}
+	module := filepath.Join(c.Members[0].Scripts(), "lib", "step.lua")
+	if err := os.MkdirAll(filepath.Dir(module), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := stationtest.WriteNew(module, "return { size = 1 }"); err != nil {
+		t.Fatal(err)
+	}
+	awaitFile("lib/step.lua", "return { size = 1 }")
+	for i, object := range append(objects, "removed") {
+		c.SaveSource(t, c.Members[0], object, script)
+		c.Move(t, object, c.Members[(i+1)%3])
+		count(object, 1)
+	}
+	awaitFile("removed.lua", script)
+	stationtest.Until(t, "the removed script is out of service", func() bool {
+		_ = os.Remove(filepath.Join(c.Members[0].Scripts(), "removed.lua")) // it may be gone already
+		return c.Request(http.MethodGet, c.Members[2], "/api/objects/removed/source", "").Status == http.StatusNotFound
+	})
+	awaitFile("removed.lua", "")
+	mustRun(c.Members[2], "station backup create backup.tar")
+	for _, object := range objects {
+		count(object, 2)
+		c.SaveSource(t, c.Members[0], object, script+" -- later")
+	}
+
+	checkRestored := func() {
+		t.Helper()
+		awaitFile("lib/step.lua", "return { size = 1 }")
+		for i, object := range objects {
+			awaitFile(object+".lua", script)
+			c.AwaitEqual(t, object)
+			c.Move(t, object, c.Members[i%len(c.Members)])
+			count(object, 2)
+		}
+		awaitFile("removed.lua", "")
+		c.SaveSource(t, c.Members[0], "removed", script)
+		count("removed", 2)
+	}
+	mustRun(c.Members[1], "station backup restore backup.tar --yes")
+	checkRestored()
+
+	c.Members[2].Kill()
+	if out, err := run(c.Members[0], "station backup create partial.tar"); err == nil || !strings.Contains(out, "Not in the backup: c:") {
+		t.Errorf("backup without the home of c: got %v and %q, want an error that names c", err, out)
+	}
+	for _, m := range c.Members[:2] {
+		m.Kill()
+	}
+
+	c = stationtest.NewCluster(t, 2)
+	mustRun(c.Members[1], "station backup restore backup.tar")
+	checkRestored()
+}

@@ -1,0 +1,98 @@
+package api
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+)
+
+const backedUpCounter = `function POST() return state.incr("n") end function GET() return state.get("n") end`
+
+// TestInterruptedRestore makes storage fail after a restore has deleted an object, and then crashes the station. The station must
+// finish restoring that object, and must not touch the next one.
+func TestInterruptedRestore(t *testing.T) {
+	s := &station{t: t, id: "here", dir: t.TempDir(), memory: storagetest.NewMemory(), background: true}
+	s.start("a.lua", backedUpCounter, "b.lua", backedUpCounter)
+	t.Cleanup(func() { s.close() })
+	count := func() {
+		s.do("POST", "/objects/a", "").wantStatus(t, 200)
+		s.do("POST", "/objects/b", "").wantStatus(t, 200)
+	}
+	count()
+	file := s.do("GET", "/api/backup", "").body
+	count()
+
+	s.store.failsImports.Store(true)
+	got := s.do("PUT", "/api/backup?replace=true", file, "Content-Type: "+tarType)
+	if !strings.Contains(got.body, `stopped at the object \"a\", after 0 of 2 objects: The disk is full.`) {
+		t.Fatalf("got %d %s, want an event that says where the restore stopped", got.StatusCode, got.body)
+	}
+	s.do("GET", "/objects/a", "").wantStatus(t, 404)
+
+	s.restart("")
+	staged := storage.FilesQuery{Object: s.parts.Backups.Staging.Object(), Limit: 1}
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		files, err := s.store.Files(t.Context(), staged)
+		must(t, err)
+		if len(files) == 0 {
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("the staged file was not discarded:\n%s", &s.log)
+		}
+	}
+	for object, want := range map[string]string{"a": "1", "b": "2"} {
+		if got := s.do("GET", "/objects/"+object, ""); strings.TrimSpace(got.body) != want {
+			t.Errorf("%s: got %d %s, want %s", object, got.StatusCode, got.body, want)
+		}
+	}
+}
+
+// TestBackupIsStable checks that a second backup of the same data differs only in its manifest.
+func TestBackupIsStable(t *testing.T) {
+	s := open(t, "a.lua", `require "m" `+backedUpCounter, "lib/m.lua", "return {}")
+	s.do("POST", "/objects/a", "").wantStatus(t, 200)
+	first, _, found := strings.Cut(s.do("GET", "/api/backup", "").body, "manifest.json")
+	second, _, _ := strings.Cut(s.do("GET", "/api/backup", "").body, "manifest.json")
+	if !found || first != second {
+		t.Errorf("the backups differ before their manifests (manifest found: %v)", found)
+	}
+}
+
+func TestRestoreRefusals(t *testing.T) {
+	s := open(t, "a.lua", backedUpCounter)
+	file := s.do("GET", "/api/backup", "").body
+	s.do("POST", "/objects/a", "").wantStatus(t, 200)
+	restore := func(query string) response { return s.do("PUT", "/api/backup?"+query, file, "Content-Type: "+tarType) }
+	restore("").wantError(t, 409, "object_exists")
+	restore("replace=true&object=").wantError(t, 400, "bad_parameter")
+	restore("as=b").wantError(t, 400, "bad_parameter")
+	restore("object=a&as=lib_a").wantError(t, 400, "bad_object_id")
+	restore("object=a&as=station.internal.tokens").wantError(t, 400, "bad_object_id")
+	if got := restore("replace=true&dry_run=true"); !strings.Contains(got.body, `{"object_id":"a","replaced":true}`) {
+		t.Errorf("dry run: got %d %s, want the object a as replaced", got.StatusCode, got.body)
+	}
+
+	r, w := io.Pipe()
+	ended := make(chan error)
+	go func() {
+		_, err := s.parts.Backups.Restore(t.Context(), r, backup.RestoreOptions{Replace: true})
+		ended <- err
+	}()
+	_, err := io.WriteString(w, file[:len(file)-1])
+	must(t, err)
+	restore("replace=true").wantStatus(t, errs.New(errs.Busy, "", "").HTTPStatus())
+	must(t, w.Close())
+	if err := <-ended; !errs.Is(err, errs.Invalid) {
+		t.Errorf("truncated backup: got %v, want it to be refused", err)
+	}
+	if got := s.do("GET", "/objects/a", ""); strings.TrimSpace(got.body) != "1" {
+		t.Errorf("got %d %s, want the object to be unchanged", got.StatusCode, got.body)
+	}
+}

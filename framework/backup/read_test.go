@@ -1,0 +1,164 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/archive"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// exportOf returns the export of an object with one key and one version.
+func exportOf(t testing.TB, object id.Object) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	w, err := archive.NewWriter(&b, archive.Header{Object: object, Incarnation: 1, Sequence: 1, Head: 1})
+	must(t, err)
+	text := []byte("function GET() end")
+	must(t, w.State([]storage.StateChange{{Key: "k", Value: []byte("1"), Stamp: hlc.Stamp{Time: 1, Station: "s"}}}))
+	must(t, w.Versions([]storage.Version{{Number: 1, Time: time.Unix(1, 0), Hash: storage.Hash(text)}},
+		func(uint64) ([]byte, error) { return text, nil }))
+	must(t, w.Files(nil, nil))
+	must(t, w.Close())
+	return b.Bytes()
+}
+
+// build returns a backup with the given manifest and the sections that write adds.
+func build(t testing.TB, m Manifest, write func(*writer)) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	w, err := newWriter(&b)
+	must(t, err)
+	write(w)
+	must(t, w.jsonEntry(deploymentsEntry, nil))
+	must(t, w.close(&m))
+	return b.Bytes()
+}
+
+var (
+	shop     = section{objectsFolder, "shop"}
+	onlyShop = Manifest{Objects: []Item{{ID: "shop", Path: "shop.lua"}}}
+)
+
+func sample(t testing.TB, m Manifest, sections ...section) []byte {
+	t.Helper()
+	return build(t, m, func(w *writer) {
+		for _, s := range sections {
+			must(t, w.section(s, bytes.NewReader(exportOf(t, s.id))))
+		}
+	})
+}
+
+func verifyBytes(b []byte) error {
+	_, err := Verify(bytes.NewReader(b))
+	return err
+}
+
+func wantRefused(t *testing.T, what string, b []byte) {
+	t.Helper()
+	if err := verifyBytes(b); err == nil || errs.From(err).CodeOf() != "bad_backup" {
+		t.Fatalf("%s: got %v, want bad_backup", what, err)
+	}
+}
+
+func TestEveryByteIsChecked(t *testing.T) {
+	whole := sample(t, onlyShop, shop)
+	must(t, verifyBytes(whole))
+	for i := range whole {
+		wantRefused(t, "truncated", whole[:i])
+		whole[i] ^= 1
+		wantRefused(t, "altered", whole)
+		whole[i] ^= 1
+	}
+	wantRefused(t, "extended", append(whole, 0))
+}
+
+// TestInconsistentBackups checks backups that have a correct checksum.
+func TestInconsistentBackups(t *testing.T) {
+	wantRefused(t, "missing section", sample(t, onlyShop))
+	wantRefused(t, "unlisted section", sample(t, Manifest{}, shop))
+	wantRefused(t, "repeated section", sample(t, onlyShop, shop, section{objectsFolder, "other"}, shop))
+	for _, item := range []Item{
+		{ID: "shop", Path: "../shop.lua"},
+		{ID: "shop", Path: "other.lua"},
+		{ID: "station.internal.tokens", Path: "station.internal.tokens.lua"},
+	} {
+		wantRefused(t, item.Path, sample(t, Manifest{Objects: []Item{item}}, section{objectsFolder, item.ID}))
+	}
+	module := Manifest{Modules: []Item{{ID: "shop", Path: "shop.lua"}}}
+	wantRefused(t, "object as a module", sample(t, module, section{modulesFolder, "shop"}))
+
+	newer := bytes.Replace(sample(t, onlyShop, shop), []byte(formatPrefix+"1"), []byte(formatPrefix+"2"), 1)
+	if err := verifyBytes(newer); err == nil || !strings.Contains(err.Error(), "Upgrade the station") {
+		t.Errorf("newer format: got %v, want advice to upgrade", err)
+	}
+}
+
+// TestAbortedSections interrupts an export at many points. The backup must stay valid, with or without a second attempt.
+func TestAbortedSections(t *testing.T) {
+	export, failure := exportOf(t, "shop"), errs.New(errs.Unavailable, "", "Storage is restarting.")
+	for n := 0; n <= len(export); n += 64 {
+		abort := func(w *writer) {
+			if err := w.section(shop, io.MultiReader(bytes.NewReader(export[:n]), iotest.ErrReader(failure))); !errors.Is(err, failure) {
+				t.Fatalf("after %d bytes: got %v, want %v", n, err, failure)
+			}
+		}
+		must(t, verifyBytes(build(t, Manifest{}, abort)))
+		wantRefused(t, "aborted section in the manifest", build(t, onlyShop, abort))
+		must(t, verifyBytes(build(t, onlyShop, func(w *writer) {
+			abort(w)
+			must(t, w.section(shop, bytes.NewReader(export)))
+		})))
+	}
+}
+
+func TestReadErrorIsNotDamage(t *testing.T) {
+	whole, failure := sample(t, onlyShop, shop), errors.New("input/output error")
+	for n := 0; n <= len(whole); n += 256 {
+		if _, err := Verify(io.MultiReader(bytes.NewReader(whole[:n]), iotest.ErrReader(failure))); !errors.Is(err, failure) {
+			t.Fatalf("after %d bytes: got %v, want %v", n, err, failure)
+		}
+	}
+}
+
+// FuzzVerify appends a correct checksum to its input, so that the fuzzer reaches the checks that follow the checksum.
+func FuzzVerify(f *testing.F) {
+	long := id.Object(strings.Repeat("x", 100)) // needs an extended tar header
+	for _, seed := range [][]byte{
+		sample(f, Manifest{}),
+		sample(f, onlyShop, shop),
+		sample(f, Manifest{Objects: []Item{{ID: long, Path: string(long) + ".lua"}}}, section{objectsFolder, long}),
+		sample(f, Manifest{Modules: []Item{{ID: "lib_a", Path: "lib/a.lua"}}}, section{modulesFolder, "lib_a"}),
+	} {
+		must(f, verifyBytes(seed))
+		f.Add(seed[:len(seed)-len(trailer(make([]byte, sha256.Size)))])
+	}
+	f.Fuzz(func(t *testing.T, body []byte) {
+		sum := sha256.Sum256(body)
+		whole := slices.Concat(body, trailer(sum[:]))
+		m, err := Verify(bytes.NewReader(whole))
+		switch {
+		case err != nil && errs.From(err).CodeOf() != "bad_backup":
+			t.Fatalf("got %v, want bad_backup", err)
+		case err == nil && m.Size != int64(len(whole)):
+			t.Fatalf("accepted %d of %d bytes", m.Size, len(whole))
+		}
+	})
+}
