@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/getkin/kin-openapi/openapi3"
+
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
@@ -95,4 +97,24 @@ func TestRestoreRefusals(t *testing.T) {
 	if got := s.do("GET", "/objects/a", ""); strings.TrimSpace(got.body) != "1" {
 		t.Errorf("got %d %s, want the object to be unchanged", got.StatusCode, got.body)
 	}
+}
+
+// checkRestore validates the events of a restore whose result has an item in every list.
+func (c *schemaChecker) checkRestore(t *testing.T) {
+	const site = `object.host = "a.example" require "m" function GET() end`
+	from := open(t, "a.lua", site, "large.lua", backedUpCounter, "lib/m.lua", "return {}")
+	to := open(t, "b.lua", `object.host = "a.example" function GET() end`)
+	from.do("PUT", "/api/objects/large/files/f", strings.Repeat("x", 2*streamChunkSize)).wantStatus(t, 201)
+	from.store.fail(errs.New(errs.Corrupt, "", "The file is damaged.")) // affects only large exports
+	file := from.do("GET", "/api/backup", "").body
+
+	got := to.do("PUT", "/api/backup", file, "Content-Type: "+tarType)
+	got.wantStatus(t, 200)
+	schema := c.document.Components.Schemas["RestoreEvent"].Value
+	for line := range strings.SplitSeq(strings.TrimSpace(got.body), "\n\n") {
+		event := c.decode(strings.TrimPrefix(line, "data: "))
+		must(t, schema.VisitJSON(event, openapi3.EnableJSONSchema2020()))
+		c.recordLists(schema, event)
+	}
+	c.exercised["PUT /api/backup"] = true
 }

@@ -166,6 +166,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.on(open(t, "lib/util.lua", "return {1}")).check(200, "PUT "+shop+"/import", archive)
 		c.check(200, "DELETE /api/objects/copy", "")
 		c.check(200, "GET /api/backup/objects", "")
+		c.checkRestore(t)
 
 		c.check(200, "POST /api/try", `{"object_id": "shop", "method": "POST", "body": {"dry": true}}`)
 		c.check(200, "POST /api/try", `{"object_id": "shop", "path": "/events"}`)

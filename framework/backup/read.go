@@ -87,7 +87,7 @@ type reader struct {
 // If the section turns out to be aborted, visit's error is ignored, and visit may be called again for the same section. Nothing
 // that visit has seen can be trusted until read has returned nil.
 func read(from io.Reader, visit func(s section, export io.Reader) error) (contents, error) {
-	in := &input{from: bufio.NewReaderSize(from, bufferSize), hash: sha256.New()}
+	in := &input{from: bufio.NewReader(from), hash: sha256.New()}
 	r := &reader{in: in, tar: tar.NewReader(in), complete: map[section]bool{}}
 	c, err := r.readAll(visit)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/archive"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func must(t testing.TB, err error) {
@@ -81,7 +82,7 @@ func wantRefused(t *testing.T, what string, b []byte) {
 func TestEveryByteIsChecked(t *testing.T) {
 	whole := sample(t, onlyShop, shop)
 	must(t, verifyBytes(whole))
-	for i := range whole {
+	for i := 0; i < len(whole); i += testenv.Size(7, 1) {
 		wantRefused(t, "truncated", whole[:i])
 		whole[i] ^= 1
 		wantRefused(t, "altered", whole)

@@ -114,7 +114,8 @@ func (o *RestoreOptions) check() error {
 			return err
 		}
 		if strings.HasPrefix(string(object), "lib_") || !scriptdir.IsPathOf(string(object)+".lua", object) {
-			return errs.New(errs.Invalid, "bad_object_id", "%q cannot be the ID of an object. Modules are restored with their objects.", object)
+			return errs.New(errs.Invalid, "bad_object_id",
+				"%q cannot be the ID of an object. Modules are restored with their objects.", object)
 		}
 	}
 	return nil
@@ -188,7 +189,8 @@ func (r *restore) selectItems() error {
 	}
 	for _, f := range r.backup.Failed {
 		if f.Name == string(r.Object) {
-			return errs.New(errs.NotFound, "", "The backup does not contain %q, because the station could not read it: %s", r.Object, f.Error)
+			return errs.New(errs.NotFound, "",
+				"The backup does not contain %q, because the station could not read it: %s", r.Object, f.Error)
 		}
 	}
 	return errs.New(errs.NotFound, "", "The backup does not contain the object %q.", r.Object)

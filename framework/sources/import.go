@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
@@ -129,6 +130,9 @@ func (o *Manager) reserve(ctx context.Context, object id.Object, replace bool) (
 		return after, err
 	}
 	if replace {
+		if o.frozen.Load() != nil { // the deployment would save its script over the restored one
+			return after, errFrozen
+		}
 		if err := o.deleteLocked(ctx, object, ""); err != nil && !errs.Is(err, errs.NotFound) {
 			return after, err
 		}
@@ -291,7 +295,7 @@ func (o *Manager) serveImported(ctx context.Context, at location, info storage.O
 		}
 	}
 	done.Jobs, done.Schedules, err = scheduler.Queue{Kernel: o.Kernel}.PausedJobs(ctx, at.object)
-	if restore != nil && errs.Is(err, errs.Source) { // the script does not load, so it cannot run jobs either
+	if restore != nil && (errs.Is(err, errs.Source) || errors.Is(err, migration.ErrPending)) { // the jobs stay paused, uncounted
 		return nil
 	}
 	return err
