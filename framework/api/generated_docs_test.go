@@ -68,6 +68,7 @@ type operationTopic struct {
 // operationTopics is searched in order, and the first match wins.
 var operationTopics = []operationTopic{
 	{"cluster", regexp.MustCompile(`/api/cluster/`)},
+	{"deployments", regexp.MustCompile(`/api/(deployments|sources)\b`)},
 	{"backup", regexp.MustCompile(`/api/backups?\b`)},
 	{"tokens", regexp.MustCompile(`/api/(tokens|me|login|logout)\b`)},
 	{"source", regexp.MustCompile(`/(source|modules|versions|diff|rollback|test)\b`)},

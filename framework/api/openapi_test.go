@@ -102,6 +102,7 @@ function test_fails() error("broken") end`
 func TestResponsesMatchOpenAPI(t *testing.T) {
 	coverage := checkJobRun(t)
 	checkScheduledBackups(coverage)
+	checkDeployments(t, coverage)
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "shop.lua", shop, "shop/page.html", "<p>", "lib/util.lua", "return {}", "broken.lua", "function (")
 		s.plugins = plugins{{Spec: pluginhost.Spec{Kind: plugin.Storage, Name: "tsv"}, PID: 7, Since: time.Now()}}
@@ -203,15 +204,6 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "POST /api/cluster/conflicts/c/apply", "")
 		c.check(200, "DELETE /api/cluster/conflicts/c", "")
 
-		const release = `{"files": {"released.lua": "function GET() return require('tax') end", "lib/tax.lua": "return 1"}, "commit": "abc"}`
-		c.check(200, "POST /api/deployments/plan", `{"files": {"shop.lua": "function GET("}}`)
-		c.check(200, "POST /api/deployments/plan", release)
-		c.check(200, "POST /api/deployments", release)
-		c.check(200, "GET /api/deployments", "")
-		c.check(200, "GET /api/deployments/1", "")
-		c.check(200, "GET /api/deployments/1/diff", "")
-		c.check(200, "GET /api/sources", "")
-
 		c.check(201, "POST /api/tokens", `{"name": "ann", "can": ["write"], "only": "shop*", "expires_in_seconds": 60}`)
 		c.check(200, "GET /api/tokens", "")
 		c.check(200, "POST /api/tokens/ann/link", "")
@@ -266,6 +258,25 @@ func checkScheduledBackups(c *schemaChecker) {
 	c.check(200, "GET /api/backups", "")
 	c.check(404, "POST /api/backups/restore?backup_id=none", "")
 	c.exercised["POST /api/backups/restore"] = true // its events are those of PUT /api/backup
+}
+
+// checkDeployments validates the responses about deployments, which need a running file watcher.
+func checkDeployments(t *testing.T, coverage *schemaChecker) {
+	s := &station{t: t, id: "here", dir: t.TempDir(), memory: storagetest.NewMemory(), background: true}
+	s.start()
+	t.Cleanup(func() { s.close() })
+	c := coverage.on(s)
+	c.check(200, "POST /api/deployments", `{"files": {"a.lua": "require 'm'", "b.lua": "--", "c.lua": "--", "lib/m.lua": "return 1"}}`)
+	s.do("DELETE", "/api/objects/c", "").wantStatus(t, 200)
+	c.check(200, "GET /api/sources", "")
+	c.check(200, "POST /api/deployments/plan", `{"files": {"c.lua": "function GET("}}`)
+	const release = `{"commit": "abc", "files": {"lib/m.lua": "return 2",
+		"a.lua": "require 'm' object = { host = 'a.example', access = 'public', migrations = { 'up' } } function up() end"}}`
+	c.check(200, "POST /api/deployments/plan", release)
+	c.check(200, "POST /api/deployments", release)
+	c.check(200, "POST /api/deployments/plan", `{"undo": true}`)
+	c.check(200, "GET /api/deployments?limit=1", "")
+	c.check(200, "GET /api/deployments/1", "")
 }
 
 // TestSchemasAreStrict checks that the validator rejects invalid responses. Otherwise TestResponsesMatchOpenAPI would prove nothing.

@@ -273,7 +273,8 @@ func notApplied(object id.Object) error {
 
 func unfinished(kind errs.Kind, number uint64, why error) error {
 	const maxQuoted = 300
-	return errs.New(kind, "deployment_unfinished", "Deployment %d is recorded but not finished. The station keeps trying to finish it. Error: %s",
+	return errs.New(kind, "deployment_unfinished",
+		"Deployment %d is recorded but not finished. The station keeps trying to finish it. Error: %s",
 		number, health.Ended(textutil.Clip(why.Error(), maxQuoted)))
 }
 
@@ -307,6 +308,9 @@ func (m *Manager) behind(d *Deployment) id.Object {
 func (m *Manager) HealthReasons(context.Context) []health.Reason {
 	reason := health.Reason{Kind: health.ReasonDeploy, Grade: health.Critical}
 	problem := m.checkFinished()
+	if problem == nil && m.Registry == nil {
+		return nil
+	}
 	if h, err := m.history(); err == nil && len(h.Deployments) > 0 {
 		last := &h.Deployments[0]
 		reason.Since = last.Time

@@ -265,3 +265,15 @@ func TestUndoOfFailedMigration(t *testing.T) {
 	s.deploy(deploy.Request{Undo: true})
 	until(t, "the object works again", func() bool { return s.get("a") == "2" })
 }
+
+// TestRedeployAfterUndo checks that an embedded file that an undo leaves in the scripts folder does not get in the way.
+func TestRedeployAfterUndo(t *testing.T) {
+	testenv.Parallel(t)
+	s := newStation(t)
+	s.deploy(deploy.Request{Files: files{"a.lua": returns("no page")}})
+	s.deploy(deploy.Request{Files: files{"a.lua": page, "a/page.html": "wrong"}})
+	s.deploy(deploy.Request{Undo: true})
+	fixed := files{"a.lua": page, "a/page.html": "fixed"}
+	s.deploy(deploy.Request{Files: fixed})
+	want(t, "scripts folder", s.folder(), fixed)
+}

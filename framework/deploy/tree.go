@@ -103,8 +103,8 @@ func writeDiff(w io.Writer, c Change, before, after map[string]string) error {
 			}
 			return fmt.Sprintf("%s\tversion %d", name, version)
 		}
-		edits := udiff.Lines(before[name], after[name])
-		text, err := udiff.ToUnified(label(before[name], c.Before), label(after[name], c.After), before[name], edits, udiff.DefaultContextLines)
+		old, next := before[name], after[name]
+		text, err := udiff.ToUnified(label(old, c.Before), label(next, c.After), old, udiff.Lines(old, next), udiff.DefaultContextLines)
 		if err != nil {
 			return errs.Wrap(errs.Internal, "deploy.Diff", err, "Cannot compare the versions of %s.", name)
 		}

@@ -218,7 +218,8 @@ func (o *Manager) refresh(ctx context.Context, at location, file *scriptdir.Scri
 	if file != nil {
 		old = file.Text
 	}
-	switch err := o.Folder.Replace(at.path, old, head.Text); {
+	isStored := func(f luahost.File) bool { return o.wasEmbedded(ctx, at.object, f) }
+	switch err := o.Folder.Replace(at.path, old, head.Text, isStored); {
 	case errors.Is(err, scriptdir.ErrNotReplaced): // the file has just changed; the watcher will report it
 	case err != nil:
 		if err := o.serveNewest(ctx, at, head.Text, info); err != nil {
@@ -243,6 +244,18 @@ func (o *Manager) refresh(ctx context.Context, at location, file *scriptdir.Scri
 		defer o.sawFile(at.object)
 	}
 	return o.serveNewest(ctx, at, head.Text, info)
+}
+
+// wasEmbedded reports whether one of an object's recent versions has a file. Such a file stays in the scripts folder when the script
+// stops embedding it, as after an undo. The result is false if storage fails, so that the file is kept.
+func (o *Manager) wasEmbedded(ctx context.Context, object id.Object, f luahost.File) bool {
+	const maxSearched = 100
+	recent, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: maxSearched})
+	return err == nil && slices.ContainsFunc(recent, func(v storage.Version) bool {
+		v, err := o.Store.Version(ctx, object, v.Number)
+		_, files := split(v.Text)
+		return err == nil && files[f.Name] == string(f.Text)
+	})
 }
 
 // serveNewest serves the newest version with its pinned modules, and clears the source error.

@@ -20,7 +20,7 @@ func TestReplace(t *testing.T) {
 			t.Errorf("%s = %q, %v; want %q", name, text, err, want)
 		}
 	}
-	if err := f.Replace("a/b/new.lua", nil, []byte("one")); err != nil {
+	if err := f.Replace("a/b/new.lua", nil, []byte("one"), nil); err != nil {
 		t.Fatal(err)
 	}
 	check("a/b/new.lua", "one")
@@ -32,7 +32,7 @@ func TestReplace(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "a/b/.new.lua.station"), []byte("torn"), 0o400); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Replace("a/b/new.lua", []byte("one"), []byte("two")); err != nil {
+	if err := f.Replace("a/b/new.lua", []byte("one"), []byte("two"), nil); err != nil {
 		t.Fatal(err)
 	}
 	check("a/b/new.lua", "two")
@@ -40,16 +40,16 @@ func TestReplace(t *testing.T) {
 		t.Errorf("file mode = %v, %v; want 0600", info.Mode(), err)
 	}
 	for _, old := range [][]byte{[]byte("one"), nil} {
-		if err := f.Replace("a/b/new.lua", old, []byte("three")); !errors.Is(err, ErrNotReplaced) {
+		if err := f.Replace("a/b/new.lua", old, []byte("three"), nil); !errors.Is(err, ErrNotReplaced) {
 			t.Errorf("Replace with the wrong old content %q: got %v, want ErrNotReplaced", old, err)
 		}
 	}
 	check("a/b/new.lua", "two")
-	if err := f.Replace("gone.lua", []byte("one"), []byte("two")); !errors.Is(err, ErrNotReplaced) {
+	if err := f.Replace("gone.lua", []byte("one"), []byte("two"), nil); !errors.Is(err, ErrNotReplaced) {
 		t.Errorf("missing file: got %v, want ErrNotReplaced", err)
 	}
 	for _, bad := range []string{"../x.lua", "/tmp/x.lua", "UPPER.lua"} {
-		if err := f.Replace(bad, nil, []byte("x")); err == nil {
+		if err := f.Replace(bad, nil, []byte("x"), nil); err == nil {
 			t.Errorf("%s was written", bad)
 		}
 	}
@@ -142,7 +142,7 @@ func TestReplaceRacingASave(t *testing.T) {
 			}
 			saved <- os.Rename(staged, path)
 		}()
-		err := f.Replace("a.lua", old, []byte("new"))
+		err := f.Replace("a.lua", old, []byte("new"), nil)
 		if err == nil {
 			replaced++
 		} else if !errors.Is(err, ErrNotReplaced) {

@@ -18,12 +18,13 @@ import (
 // symbolic links are not replaced. Read accepts the new files immediately.
 //
 // old is the expected current source, or nil if the script must not exist. If a file has different content, Replace
-// leaves that file unchanged and returns ErrNotReplaced.
-func (f *Folder) Replace(name string, old, text []byte) error {
+// leaves that file unchanged and returns ErrNotReplaced. An existing file that only the new source embeds is replaced if
+// isStored, which may be nil, reports that its content would not be lost.
+func (f *Folder) Replace(name string, old, text []byte, isStored func(compile.File) bool) error {
 	if _, _, err := Name(name); err != nil {
 		return err
 	}
-	return f.replaceAll(name, old, text)
+	return f.replaceAll(name, old, text, isStored)
 }
 
 // Change is a reversible replacement of a script file. The old file is kept next to the new one until Keep or Undo is called.

@@ -257,7 +257,7 @@ func ownTexts(name string, source []byte) (script []byte, texts []compile.File) 
 }
 
 // replaceAll replaces the script and those embedded files that differ between the old source and the new source (text).
-func (f *Folder) replaceAll(name string, old, text []byte) (err error) {
+func (f *Folder) replaceAll(name string, old, text []byte, isStored func(compile.File) bool) (err error) {
 	was, before := ownTexts(name, old)
 	script, texts := ownTexts(name, text)
 	var done []*Change
@@ -288,6 +288,8 @@ func (f *Folder) replaceAll(name string, old, text []byte) (err error) {
 			err = change(p, before[i].Text, t.Text)
 		case at.info == nil:
 			err = change(p, nil, t.Text)
+		case problem == "" && isStored != nil && isStored(compile.File{Name: t.Name, Text: present}):
+			err = change(p, present, t.Text)
 		default:
 			err = fmt.Errorf("%s has content that is not in any stored version; rename the file", p)
 		}

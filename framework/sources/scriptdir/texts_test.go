@@ -118,7 +118,7 @@ func TestCraftedSource(t *testing.T) {
 	dir := t.TempDir()
 	f := listed(t, dir)
 	for _, name := range []string{"other.lua", "lib/site.lua"} {
-		if err := f.Replace(name, nil, []byte("return 1")); err != nil {
+		if err := f.Replace(name, nil, []byte("return 1"), nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -128,7 +128,7 @@ func TestCraftedSource(t *testing.T) {
 	} {
 		texts = append(texts, compile.File{Name: name, Text: []byte("evil")})
 	}
-	if err := f.Replace("shop.lua", nil, compile.Join([]byte("return embed 'page.html'"), texts)); err != nil {
+	if err := f.Replace("shop.lua", nil, compile.Join([]byte("return embed 'page.html'"), texts), nil); err != nil {
 		t.Fatal(err)
 	}
 	var all []string

@@ -1,0 +1,43 @@
+package sources
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/dbbasic/station/sdk/cluster/clustertest"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// TestFollowerWaitsForModules checks that a station that cannot store a module of a release keeps running the old scripts, and
+// creates no version with the old module in the meantime.
+func TestFollowerWaitsForModules(t *testing.T) {
+	s := stations(t, clustertest.NewMemory(), 2, "lib/m.lua", exports("old"), "a.lua", calls("old"))
+	leader, follower := s[0], s[1]
+	leader.has("lib_m", "a")
+	follower.has("lib_m", "a")
+	follower.before.Store(new(hook(func(batch []storage.Commit) error {
+		if slices.ContainsFunc(batch, func(c storage.Commit) bool { return c.Object == "lib_m" }) {
+			return errs.New(errs.TooLarge, "disk_full", "The disk is full.")
+		}
+		return nil
+	})))
+	plan, err := leader.Check(t.Context(), changeSet("lib/m.lua", exports("new"), "a.lua", calls("new")))
+	leader.must(err)
+	r, err := leader.NewRelease(t.Context(), plan, "ann", "")
+	leader.must(err)
+	leader.must(leader.Registry.Release(t.Context(), r.Sources, nil))
+	leader.expect("a", "new")
+
+	follower.until("the release has arrived", func() bool { return follower.Behind("a") || follower.get("a") != "old" })
+	if err := follower.put("b", callsAny); !errors.Is(err, errBehind) {
+		t.Errorf("saving a script that uses the module: got %v, want %v", err, errBehind)
+	}
+	if got := follower.get("a"); got != "old" {
+		t.Errorf("got %q without the new module, want old", got)
+	}
+	follower.before.Store(nil)
+	follower.expect("a", "new")
+	follower.wantVersions("a", calls("old"), calls("new"))
+}
