@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/deploy"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -47,7 +48,7 @@ func TestDeployAndUndo(t *testing.T) {
 
 	var diff strings.Builder
 	must(t, s.Deploy.Diff(t.Context(), &diff, d))
-	for _, line := range []string{"--- a.lua\tversion 1", "+function GET() return m.two() end", "+++ b/page.html\tversion 1", "+++ /dev/null"} {
+	for _, line := range []string{"--- a.lua\tversion 1", "+b", "+++ b/page.html\tversion 1", "+++ /dev/null"} {
 		if !strings.Contains(diff.String(), line+"\n") {
 			t.Errorf("the diff lacks %q:\n%s", line, &diff)
 		}
@@ -135,6 +136,31 @@ func TestConflicts(t *testing.T) {
 	s.refuse(deploy.Request{Undo: true}, "deployment_conflict")
 	s.deploy(deploy.Request{Files: with(r.Files, "c.lua", returns("hotfix"))}) // changes nothing, but adopts the hotfix
 	s.deploy(deploy.Request{Files: r.Files})
+}
+
+// TestRolledBackObjects checks that a deployment notices a rollback to older modules, and that an undo brings that rollback back.
+func TestRolledBackObjects(t *testing.T) {
+	testenv.Parallel(t)
+	s := newStation(t)
+	release := func(name string) deploy.Request {
+		return deploy.Request{Files: files{"lib/m.lua": module(name), "a.lua": anyCaller, "b.lua": caller(name)}}
+	}
+	s.deploy(release("one"))
+	s.save("bob", "outside", anyCaller, nil)
+	s.deploy(release("two"))
+	for _, object := range []id.Object{"a", "b", "outside"} {
+		_, err := s.Sources.Rollback(t.Context(), sources.Publication{Object: object, Author: "ann"}, 1)
+		must(t, err)
+	}
+	three := release("three")
+	want(t, "conflicts", conflicts(s.plan(three)), "[a.lua by ann in version 3 b.lua by ann in version 3]")
+	three.Force = true
+	s.deploy(three)
+	want(t, "after the deployment", s.get("a", "b", "outside"), "three three three")
+	s.deploy(deploy.Request{Undo: true})
+	s.restart()
+	want(t, "after the undo", s.get("a", "b", "outside"), "one one one")
+	want(t, "prunable", s.plan(three).Prunable, "[]")
 }
 
 func TestOnlyTheConfirmedPlanIsApplied(t *testing.T) {

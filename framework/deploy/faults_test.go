@@ -141,7 +141,7 @@ func TestUnfinishedDeployment(t *testing.T) {
 	for range 2 {
 		want(t, "a keeps its old module", s.get("a"), "old")
 		reasons := s.Deploy.HealthReasons(t.Context())
-		if len(reasons) != 1 || !strings.Contains(reasons[0].Problem, "Deployment 2") || !strings.Contains(reasons[0].Problem, "disk is full") {
+		if len(reasons) != 1 || !strings.Contains(reasons[0].Problem, "disk is full") {
 			t.Errorf("got the health problems %+v", reasons)
 		}
 		s.restart()

@@ -259,21 +259,23 @@ func (m *Manager) reverse(ctx context.Context, p *Plan, h *history) error {
 	d := &h.Deployments[i]
 	p.Undoes = d.Number
 	for _, c := range d.Changes {
-		switch c.Action {
-		case Create:
+		if c.Action == Create {
 			p.set.Remove = append(p.set.Remove, c.Path)
-		case Update, Prune:
-			source, err := m.source(ctx, c.Object, c.Before)
-			if errs.Is(err, errs.NotFound) || err == nil && source == nil {
-				return errs.New(errs.Conflict, "nothing_to_undo",
-					"Deployment %d cannot be undone, because the earlier version of %s is no longer stored. "+
-						"Deploy the earlier release from your project instead.", d.Number, c.Path)
-			}
-			if err != nil {
-				return err
-			}
-			p.set.Files = append(p.set.Files, sources.File{Path: c.Path, Source: source})
-		case Relink, Unchanged: // restoring the modules relinks their users
+			continue
+		}
+		v, err := m.Sources.Stored(ctx, c.Object, c.Before)
+		switch {
+		case errs.Is(err, errs.NotFound) && c.Action == Relink: // the object has been deleted
+		case errs.Is(err, errs.NotFound):
+			return errs.New(errs.Conflict, "nothing_to_undo",
+				"Deployment %d cannot be undone, because the earlier version of %s is no longer stored. "+
+					"Deploy the earlier release from your project instead.", d.Number, c.Path)
+		case err != nil:
+			return err
+		case slices.ContainsFunc(v.Uses, func(u storage.Use) bool { return u.Skips > 0 }): // the object had been rolled back
+			p.set.Files = append(p.set.Files, sources.File{Path: c.Path, Source: v.Text, Holds: v.Uses})
+		case c.Action != Relink: // restoring the modules relinks their users
+			p.set.Files = append(p.set.Files, sources.File{Path: c.Path, Source: v.Text})
 		}
 	}
 	return nil
@@ -380,7 +382,9 @@ func (p *Plan) record(d *Deployment) func(records) (records, error) {
 			delete(h.State.Deployed, object)
 		}
 		for _, s := range p.steps {
-			if mentioned[s.Object] && s.Action != sources.Remove {
+			_, wasDeployed := p.state.Deployed[s.Object]
+			outside := p.Undoes > 0 && !wasDeployed && s.Action != sources.Create // an undo restores the modules of other objects too
+			if mentioned[s.Object] && s.Action != sources.Remove && !outside {
 				h.State.Deployed[s.Object] = deployed{Path: s.Path, Version: s.Version, Hash: s.Hash}
 			}
 		}

@@ -30,6 +30,8 @@ type ChangeSet struct {
 type File struct {
 	Path   string // relative to the scripts folder
 	Source []byte // includes the files that are embedded from the script's own folder; see compile.Join
+	// Holds, if not nil, lists the stored module versions that a script runs with instead of the newest ones, as after a rollback.
+	Holds []storage.Use
 }
 
 // Action is what a ChangeSet does to one object or module.
@@ -57,9 +59,10 @@ type Step struct {
 	Held       bool     // the object was rolled back to older modules, which this step replaces
 	Err        error    // errs.Source if the step is not possible
 
-	outside bool     // the ChangeSet does not mention the object, which uses one of its modules
-	program *Script  // Script, or for a module a stub that requires it
-	hosts   []string // host names that the script declares
+	outside bool          // the ChangeSet does not mention the object, which uses one of its modules
+	holds   []storage.Use // see File.Holds
+	program *Script       // Script, or for a module a stub that requires it
+	hosts   []string      // host names that the script declares
 }
 
 // Hosts returns the host names that the script declares after the step.
@@ -206,7 +209,7 @@ func (c *planner) save(ctx context.Context, f File) (*Step, error) {
 	object, module, _ := scriptdir.Name(f.Path)
 	s := c.step(object)
 	at := location{object, module, cmp.Or(s.Path, f.Path)} // a script that is in service keeps its path
-	s.Served = at.served(s.Before, storage.Hash(f.Source), f.Source)
+	s.Served, s.holds = at.served(s.Before, storage.Hash(f.Source), f.Source), f.Holds
 	if module != "" && at.path != f.Path {
 		s.Err = errs.New(errs.Source, "", "%s: %v", f.Path, scriptdir.Twice{Object: object, Path: f.Path, Other: at.path})
 		return s, nil
@@ -266,9 +269,17 @@ func (c *planner) load(ctx context.Context, s *Step) error {
 	if s.Action == Remove || s.Err != nil {
 		return nil
 	}
-	if at.module != "" {
+	switch {
+	case at.module != "":
 		s.program = c.o.linked(at.path, luahost.Naming(at.module), c.next.newest)
-	} else {
+	case s.holds != nil:
+		held, _, err := c.o.modulesOf(ctx, s.Text, s.holds)
+		if err != nil {
+			return err
+		}
+		s.program = c.o.linked(at.path, s.Text, held)
+		s.Script = s.program
+	default:
 		s.program = c.o.linked(at.path, s.Text, c.next.newest)
 		s.Script = s.program
 	}
@@ -283,6 +294,9 @@ func (c *planner) load(ctx context.Context, s *Step) error {
 	}
 	was := c.all[s.Object]
 	s.uses = c.next.uses(s.program)
+	if s.holds != nil {
+		s.uses = c.next.holding(s.holds)
+	}
 	for _, name := range s.program.names {
 		module := luahost.ModuleID(name)
 		if !slices.Contains(was.uses, storage.Use{Module: module, Version: c.next.versions[module]}) {

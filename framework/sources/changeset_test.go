@@ -28,7 +28,7 @@ const callsAny = "local _, f = next((require 'm'))\nfunction GET() return f() en
 // changeSet builds a ChangeSet. The files argument alternates between paths and contents.
 func changeSet(files ...string) (set ChangeSet) {
 	for i := 0; i < len(files); i += 2 {
-		set.Files = append(set.Files, File{files[i], []byte(files[i+1])})
+		set.Files = append(set.Files, File{Path: files[i], Source: []byte(files[i+1])})
 	}
 	return set
 }

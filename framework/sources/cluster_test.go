@@ -46,6 +46,7 @@ func memberOf(t *testing.T, shared *clustertest.Memory, all *atomic.Pointer[[]*f
 		t: t, dir: t.TempDir(), memory: storagetest.NewMemory(), log: &lockedLog{}, limits: quickLimits(), end: func() {},
 		station: id.Station(fmt.Sprint("s", len(*all.Load())+1)), cluster: shared.Station(), members: all,
 	}
+	b.memory.OnCommit, b.memory.AfterCommit = hooked(&b.before), hooked(&b.after)
 	for i := 0; i < len(files); i += 2 {
 		b.write(files[i], files[i+1])
 	}

@@ -23,7 +23,7 @@ func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (
 	p.Text = v.Text
 	p.Message = cmp.Or(p.Message, fmt.Sprintf("Rolled back to version %d", version))
 	if o.IsModule(p.Object) {
-		done, err := o.saveModule(ctx, p, File{o.PathOf(p.Object), v.Text})
+		done, err := o.saveModule(ctx, p, File{Path: o.PathOf(p.Object), Source: v.Text})
 		return RolledBack{Published: done}, err
 	}
 	var older []string

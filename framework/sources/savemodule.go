@@ -90,7 +90,7 @@ func (o *Manager) moduleFile(p Publication) (File, error) {
 		return File{}, err
 	}
 	source, err := o.withTexts(at, p, storage.ObjectInfo{})
-	return File{at.path, source}, err
+	return File{Path: at.path, Source: source}, err
 }
 
 // saveModule stores f as the newest version of the publication's module, and updates the objects that use the module. It returns

@@ -347,7 +347,7 @@ func TestLinks(t *testing.T) {
 	w.expect("link.lua", ".kept/a.lua")
 	w.write(".kept/a.lua", "changed")
 	w.expect("link.lua", "changed")
-	if err := w.folder.Replace("link.lua", []byte("changed"), []byte("x")); err == nil || !strings.Contains(err.Error(), "link") {
+	if err := w.folder.Replace("link.lua", []byte("changed"), []byte("x"), nil); err == nil || !strings.Contains(err.Error(), "link") {
 		t.Errorf("a link was replaced: %v", err)
 	}
 	for _, text := range w.reported("out.lua") {

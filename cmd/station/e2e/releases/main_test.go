@@ -21,13 +21,16 @@ func TestMain(m *testing.M) { stationtest.Main(m) }
 // callers is the number of scripts in a release that change together with the module.
 const callers = 12
 
+// relinked is a script that is the same in all releases.
+const relinked = "local outer = require 'outer'\nfunction GET() return { outer.number, outer['get' .. outer.number]() } end"
+
 // release returns the files of release n. Its scripts load with any modules, but fail or report different numbers if a script, a
 // module or an embedded file comes from another release. Each release also replaces one object by another.
 func release(n int) map[string]string {
 	files := map[string]string{
 		"lib/inner.lua":                fmt.Sprintf("return { get%d = function() return %[1]d end }", n),
 		"lib/outer.lua":                fmt.Sprintf("local inner = require 'inner'\nreturn { get%d = inner.get%[1]d, number = %[1]d }", n),
-		"relinked.lua":                 "local outer = require 'outer'\nfunction GET() return { outer.number, outer['get' .. outer.number]() } end",
+		"relinked.lua":                 relinked,
 		fmt.Sprintf("only/r%d.lua", n): fmt.Sprintf("function GET() return { %d } end", n),
 	}
 	for i := range callers {
