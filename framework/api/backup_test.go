@@ -102,10 +102,9 @@ func TestRestoreRefusals(t *testing.T) {
 // checkRestore validates the events of a restore whose result has an item in every list.
 func (c *schemaChecker) checkRestore(t *testing.T) {
 	const site = `object.host = "a.example" require "m" function GET() end`
-	from := open(t, "a.lua", site, "large.lua", backedUpCounter, "lib/m.lua", "return {}")
+	from := open(t, "a.lua", site, "lost.lua", `require "m" `+backedUpCounter, "lib/m.lua", "return {}")
 	to := open(t, "b.lua", `object.host = "a.example" function GET() end`)
-	from.do("PUT", "/api/objects/large/files/f", strings.Repeat("x", 2*streamChunkSize)).wantStatus(t, 201)
-	from.store.fail(errs.New(errs.Corrupt, "", "The file is damaged.")) // affects only large exports
+	from.store.damaged = "lost"
 	file := from.do("GET", "/api/backup", "").body
 
 	got := to.do("PUT", "/api/backup", file, "Content-Type: "+tarType)
