@@ -101,9 +101,9 @@ func TestRestoreRefusals(t *testing.T) {
 
 // checkRestore validates the events of a restore whose result has an item in every list.
 func (c *schemaChecker) checkRestore(t *testing.T) {
-	const site = `object.host = "a.example" require "m" function GET() end`
+	const site = `object = { access = "public", host = "a.example" } require "m" function GET() end`
 	from := open(t, "a.lua", site, "lost.lua", `require "m" `+backedUpCounter, "lib/m.lua", "return {}")
-	to := open(t, "b.lua", `object.host = "a.example" function GET() end`)
+	to := open(t, "b.lua", `object = { access = "public", host = "a.example" } function GET() end`)
 	from.store.damaged = "lost"
 	file := from.do("GET", "/api/backup", "").body
 
