@@ -250,6 +250,9 @@ func (f *failure) Error() string {
 	return f.body.Message
 }
 
+// ErrorCode returns the station's error code.
+func (f *failure) ErrorCode() string { return f.body.Code }
+
 // decodeError converts an error response into an error with an exit code.
 func (c *call) decodeError(resp *http.Response, raw []byte) error {
 	if c.token != "" { // a proxy's error may quote the request's headers

@@ -87,8 +87,12 @@ func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRe
 // apply carries out a confirmed plan. It does so even if nothing changes: the station then notes that the project has caught up with
 // it, and the migrations of an earlier deployment may still be running.
 func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p *plan) error {
-	for _, c := range p.static {
-		if err := s.uploadStatic(c.object, c.early); err != nil {
+	for i := range p.static {
+		c := &p.static[i]
+		err := s.uploadStatic(c.object, c.early)
+		if isMigrating(err) { // this release may be the fix for a migration that never finishes
+			c.early, c.late = nil, c.uploads()
+		} else if err != nil {
 			return fmt.Errorf("%w\nno script was changed", err)
 		}
 	}

@@ -71,4 +71,10 @@ func (s *Session) settledMigrations(ctx context.Context, c *apitypes.DeployChang
 	}
 }
 
+// isMigrating reports whether the station rejected a request because a migration is running.
+func isMigrating(err error) bool {
+	var rejected interface{ ErrorCode() string }
+	return errors.As(err, &rejected) && rejected.ErrorCode() == "migrating"
+}
+
 func batches(n int) string { return cli.Counted(n, "batch", "batches") }
