@@ -260,8 +260,10 @@ func (x *exchange) restoreWithCode(ctx context.Context, r *revertRequest) (done 
 	if err != nil {
 		return done, err
 	}
-	unfinished := slices.ContainsFunc(plan.Migrations, func(m revert.Migration) bool { return m.Restored && !m.Done })
-	stateFirst := restoresMarkers(plan) && !unfinished
+	stateFirst, err := x.restoresStateFirst(ctx, r.object, plan)
+	if err != nil {
+		return done, err
+	}
 	if stateFirst {
 		done.plan, done.before, err = x.reverter.Apply(ctx, r.object, r.Selection, x.author())
 		if err != nil {
@@ -286,6 +288,24 @@ func (x *exchange) restoreWithCode(ctx context.Context, r *revertRequest) (done 
 		return done, x.halfDone(fmt.Sprintf("The script was rolled back to version %d, but restoring the state failed", r.code), err)
 	}
 	return done, nil
+}
+
+// restoresStateFirst reports whether a plan changes markers, but none in a way that makes the live script run a migration.
+func (x *exchange) restoresStateFirst(ctx context.Context, object id.Object, plan *revert.Plan) (bool, error) {
+	if !restoresMarkers(plan) {
+		return false, nil
+	}
+	served, err := x.Sources.Find(object)
+	if err != nil {
+		return false, err
+	}
+	live, err := x.Sources.Declared(ctx, served.Script)
+	if err != nil {
+		return false, err
+	}
+	return !slices.ContainsFunc(plan.Migrations, func(m revert.Migration) bool {
+		return !m.Done && (live.Late || slices.Contains(live.Migrations, m.Name))
+	}), nil
 }
 
 // halfDone returns the error for a restore with code whose second step has failed. Repeating the request finishes the restore.

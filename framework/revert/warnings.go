@@ -58,7 +58,12 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 		case m.Done:
 			add("migration", "The migration %q had finished at that time, so it is marked as done again.", m.Name)
 		default:
-			add("migration", "The migration %q had not finished at that time, so it runs again if the live script lists it.", m.Name)
+			twice := ""
+			if p.untracked+t.accounts+p.files+len(plan.Conflicts) > 0 {
+				twice = " Data that is not restored is then converted a second time."
+			}
+			add("migration", "The migration %q had not finished at that time, so it runs again if the live script lists it.%s",
+				m.Name, twice)
 		}
 	}
 	_, used := p.state.HistorySize()
