@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -298,6 +299,62 @@ func TestFailures(t *testing.T) {
 			s.want("n", "1")
 		})
 	}
+}
+
+// A result that is not meant as a cursor must not commit the batch, because the corrected migration would convert the data again.
+func TestAccidentalResults(t *testing.T) {
+	for function, want := range map[string]string{
+		`convert() return state.incr("n")`:                     "which would run it again",
+		`convert(cursor) state.incr("n") return true`:          "returned true, which would run it again",
+		`convert(cursor) state.incr("n") return nil, "failed"`: "a second value",
+	} {
+		t.Run(function, func(t *testing.T) {
+			s := newStation(t)
+			s.serve("object.migrations = { 'convert' } function " + function + " end")
+			s.until("the migration has stopped or repeated", func() bool { return !s.Running("shop") || s.get("n") != "" })
+			if status := s.status("convert"); status.State != Failed || !strings.Contains(errs.From(status.Err).Text(), want) {
+				t.Errorf("the status is %+v, want a failure with %q", status, want)
+			}
+			s.serve(`object.migrations = { "convert" } function convert(...) state.incr("n") return ... == nil and 1 end`)
+			s.settle()
+			s.want("n", "2")
+		})
+	}
+}
+
+func TestSuspensions(t *testing.T) {
+	s := newStation(t)
+	want := func(names ...string) {
+		t.Helper()
+		s.settle()
+		got, err := s.Suspensions(t.Context())
+		s.check(err)
+		if !slices.Equal(got["shop"], names) {
+			t.Errorf("Suspensions returned %v, want %v", got, names)
+		}
+	}
+	s.serve(`object.migrations = { "a", "b" } function a() end function b(cursor) assert(not cursor) return 1 end`)
+	want() // a failed migration is a Blockage
+	s.serve(`function GET() end`)
+	want("b")
+	want("b")
+
+	s.stop()
+	s.start()
+	s.serve(`function GET() end`)
+	want() // the object is cold
+	_, err := s.call("GET")
+	s.check(err)
+	want("b")
+
+	s.check(s.update(func(tx kernel.Tx) error { return tx.Delete(migration.Key("b")) }))
+	want()
+	s.check(s.update(func(tx kernel.Tx) error {
+		return tx.Set(migration.Key("c"), migration.Marker{Cursor: []byte("1")}.Value())
+	}))
+	want("c")
+	s.Kernel.Withdraw("shop")
+	want()
 }
 
 func TestCallsDoNotRetryAFailedMigration(t *testing.T) {

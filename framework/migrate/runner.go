@@ -60,6 +60,7 @@ type Runner struct {
 
 	mu      sync.RWMutex
 	workers map[id.Object]*worker
+	audits  map[id.Object]*audit // objects that may have a suspended migration; see Suspensions
 }
 
 var _ kernel.Migrator = (*Runner)(nil)
@@ -89,7 +90,12 @@ type failure struct {
 
 // New returns a Runner that runs nothing until Start is called. The caller must Close the Runner.
 func New() *Runner {
-	r := &Runner{started: make(chan struct{}), background: make(chan struct{}, maxBackground), workers: map[id.Object]*worker{}}
+	r := &Runner{
+		started:    make(chan struct{}),
+		background: make(chan struct{}, maxBackground),
+		workers:    map[id.Object]*worker{},
+		audits:     map[id.Object]*audit{},
+	}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -114,6 +120,10 @@ func (r *Runner) Wake(object id.Object, p kernel.Program) {
 	mayMigrate := program != nil && program.MayMigrate()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	delete(r.audits, object)
+	if p != nil {
+		r.audits[object] = &audit{}
+	}
 	if mayMigrate || r.workers[object] != nil {
 		w := r.poke(object)
 		w.program, w.failure = program, nil
@@ -124,6 +134,9 @@ func (r *Runner) Wake(object id.Object, p kernel.Program) {
 func (r *Runner) Edited(object id.Object, markers bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if markers {
+		r.audits[object] = &audit{}
+	}
 	if markers || r.workers[object] != nil {
 		r.poke(object)
 	}

@@ -20,13 +20,20 @@ func (s *Server) startMigrations() {
 }
 
 // checkMigrations connects the migrations to the health summary.
-func (s *Server) checkMigrations(context.Context) (all []health.Reason) {
+func (s *Server) checkMigrations(ctx context.Context) (all []health.Reason) {
 	for _, b := range s.Migrations.Blockages() {
 		failure := ""
 		if b.Err != nil {
 			failure = errs.From(b.Err).Text()
 		}
 		all = append(all, health.MigrationReasons(b.Object, b.Migration, b.Since, failure)...)
+	}
+	suspended, err := s.Migrations.Suspensions(ctx)
+	if err != nil { // storage is unhealthy, which is reported separately
+		s.log.Debug("cannot check for suspended migrations", "error", err)
+	}
+	for object, names := range suspended {
+		all = append(all, health.SuspendedReason(object, names[0]))
 	}
 	return all
 }

@@ -63,7 +63,7 @@ const (
 	ReasonBackup    ReasonKind = "backup"      // scheduled backups fail, are overdue or are damaged
 	ReasonFull      ReasonKind = "full"        // an object's state or files are close to a limit
 	ReasonErrors    ReasonKind = "errors"      // calls to an object are failing
-	ReasonMigration ReasonKind = "migration"   // an object's migration has failed, or has been running for some time
+	ReasonMigration ReasonKind = "migration"   // an object's migration has failed, is suspended, or has been running for some time
 	ReasonJobs      ReasonKind = "jobs"        // an object's jobs have failed permanently
 	ReasonEmails    ReasonKind = "email"       // the station refused to send an object's emails
 	ReasonWaiting   ReasonKind = "waiting"     // calls to an object have been waiting for a long time

@@ -184,3 +184,13 @@ func MigrationReasons(object id.Object, name string, since time.Time, failure st
 	}
 	return []Reason{r}
 }
+
+// SuspendedReason reports an object that serves calls although one of its migrations is half finished.
+func SuspendedReason(object id.Object, name string) Reason {
+	return Reason{
+		Kind: ReasonMigration, Grade: Warning, Object: object,
+		Problem: fmt.Sprintf("The migration %s has converted only part of the data of %s, and the live version does not list it.",
+			name, object),
+		Advice: "List it in object.migrations again so that it finishes, or restore the object to a time before it started.",
+	}
+}

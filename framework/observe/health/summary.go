@@ -24,7 +24,7 @@ var phrases = []struct {
 	{ReasonDeploy, "a deployment is unfinished on %s", "a deployment is unfinished on %d stations"},
 	{ReasonBackup, "the backups on %s need attention", "the backups on %d stations need attention"},
 	{ReasonFull, "the object %s is running out of space", "%d objects are running out of space"},
-	{ReasonMigration, "the object %s is blocked by a migration", "%d objects are blocked by migrations"},
+	{ReasonMigration, "the object %s has an unfinished migration", "%d objects have unfinished migrations"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
 	{ReasonJobs, "a job for %s has failed permanently", "jobs for %d objects have failed permanently"},
 	{ReasonEmails, "emails from %s were not sent", "emails from %d objects were not sent"},

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -202,13 +203,14 @@ func rollBack(c *call) error {
 }
 
 func printStatus(c *call) error {
-	path := c.object + "/status"
-	if c.text("output") == cli.JSON {
-		return c.show(path)
-	}
 	var s apitypes.ObjectStatus
-	if err := c.getJSON(path, &s); err != nil {
+	if err := c.getJSON(c.object+"/status", &s); err != nil {
 		return err
+	}
+	var list apitypes.MigrationList
+	listErr := c.getJSON(c.object+"/migrations", &list) // unlike the status, this needs storage
+	if c.text("output") == cli.JSON {
+		return errors.Join(printStatusJSON(c, &s, list.Migrations), listErr)
 	}
 	r := cli.NewRows(c.Command, "field", "value")
 	if s.Home != "" {
@@ -227,12 +229,25 @@ func printStatus(c *call) error {
 	for _, replica := range s.Replicas {
 		r.Add("replica on "+string(replica.StationID), replicaState(replica.MissingCommits))
 	}
-	var list apitypes.MigrationList
-	err := c.getJSON(c.object+"/migrations", &list) // unlike the status, this needs storage
 	for i := range list.Migrations {
 		r.Add("migration "+list.Migrations[i].Name, migrationState(&list.Migrations[i]))
 	}
-	return errors.Join(r.Flush(), err)
+	return errors.Join(r.Flush(), listErr)
+}
+
+// printStatusJSON prints an object's status with the additional field "migrations".
+func printStatusJSON(c *call, s *apitypes.ObjectStatus, migrations []apitypes.Migration) error {
+	var text bytes.Buffer
+	e := json.NewEncoder(&text)
+	e.SetEscapeHTML(false)
+	err := e.Encode(struct {
+		*apitypes.ObjectStatus
+		Migrations []apitypes.Migration `json:"migrations"`
+	}{s, migrations})
+	if err != nil {
+		return err
+	}
+	return cli.PrintJSON(c.OutOrStdout(), &text)
 }
 
 // migrationState describes how far a migration has run.

@@ -19,20 +19,36 @@ func (s *Session) RunMigration(L *lua.LState, m migration.Marker) (_ migration.M
 	if err != nil {
 		return m, errs.Wrap(errs.Corrupt, "stationlib", err, "The migration's cursor cannot be read.")
 	}
-	L.Push(engine.Of(L).Globals.RawGetString(m.Name))
+	fn := engine.Of(L).Globals.RawGetString(m.Name)
+	L.Push(fn)
 	L.Push(cursor)
 	L.Push(s.NewCall(L))
-	L.Call(2, 1)
+	L.Call(2, 2)
 	defer L.SetTop(0)
-	if lua.LVIsFalse(L.Get(-1)) {
+	result, extra := L.Get(-2), L.Get(-1)
+	// A result that was not meant as a cursor must fail this batch. Once the batch is committed, the next one converts its data again.
+	switch {
+	case extra != lua.LNil:
+		return m, errs.New(errs.Script, "",
+			"The migration returned a second value, %s. Return only a cursor, or call error() to fail.", luavalue.Shown(extra))
+	case lua.LVIsFalse(result):
 		return m.Advance(nil)
+	case result == lua.LTrue || !hasParameters(fn):
+		return m, errs.New(errs.Script, "", "The migration returned %s, which would run it again. Return nothing to finish. "+
+			"To continue, give the function a cursor parameter and return the next position.", luavalue.Shown(result))
 	}
-	next := s.encode(L, L.Get(-1), migration.MaxCursor, luavalue.ForState, "the cursor cannot be stored", "cursor")
+	next := s.encode(L, result, migration.MaxCursor, luavalue.ForState, "the cursor cannot be stored", "cursor")
 	if next == nil {
 		return m, errs.New(errs.Limit, "cursor_limit",
 			"The cursor exceeds the size limit of %s. Keep larger data in the state.", textutil.Size(migration.MaxCursor))
 	}
 	return m.Advance(next)
+}
+
+// hasParameters reports whether v is a Lua function that can receive an argument.
+func hasParameters(v lua.LValue) bool {
+	fn, _ := v.(*lua.LFunction)
+	return fn != nil && fn.Proto != nil && (fn.Proto.NumParameters > 0 || fn.Proto.IsVarArg != 0)
 }
 
 // refuseInMigration ends a migration that uses a function which reaches outside the object. A batch may run more than once, and

@@ -1,0 +1,69 @@
+package migrate
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/dbbasic/station/framework/model/migration"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// audit is the check of an object's markers for suspended migrations. A new version or a change to the markers replaces the audit,
+// so that a check that was under way has no effect. Runner.mu guards the field.
+type audit struct {
+	suspended []string // nil until the markers have been read
+}
+
+// Suspensions returns the names of the suspended migrations of each object whose home is this station. It reads an object's markers
+// once per version, and not before the object is in memory, because a starting station should not read every object.
+//
+// After a storage error, Suspensions also returns the migrations that it has found so far.
+func (r *Runner) Suspensions(ctx context.Context) (all map[id.Object][]string, err error) {
+	r.mu.RLock()
+	audits := maps.Clone(r.audits)
+	r.mu.RUnlock()
+	all = map[id.Object][]string{}
+	for object, a := range audits {
+		r.mu.RLock()
+		names, migrating := a.suspended, r.workers[object] != nil
+		r.mu.RUnlock()
+		if migrating || !r.IsHome(object) { // without a worker, no unfinished migration is listed
+			continue
+		}
+		if names == nil && err == nil {
+			names, err = r.runAudit(ctx, object, a)
+		}
+		if names != nil {
+			all[object] = names
+		}
+	}
+	return all, err
+}
+
+// runAudit returns the names of an object's unfinished migrations, and records them. It does nothing if the object is cold.
+func (r *Runner) runAudit(ctx context.Context, object id.Object, a *audit) (names []string, err error) {
+	status, err := r.Kernel.Status(object)
+	if err != nil || !status.Warm {
+		return nil, nil //nolint:nilerr // an object that is out of service serves no data
+	}
+	markers, err := r.stored(ctx, object)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(markers)) {
+		if m, _ := migration.Parse(key, markers[key]); !m.Done { // a damaged marker is not done
+			names = append(names, m.Name)
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.audits[object] != a || r.workers[object] != nil {
+		return nil, nil
+	}
+	a.suspended = names
+	if names == nil {
+		delete(r.audits, object)
+	}
+	return names, nil
+}
