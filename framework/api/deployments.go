@@ -13,7 +13,6 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/storage"
 )
 
 // deployTimeout limits a plan or a deployment, which runs the tests of every script in the release.
@@ -38,9 +37,13 @@ func (x *exchange) readDeployRequest() (deploys.Request, error) {
 		return deploys.Request{}, err
 	}
 	author, _ := x.actor()
+	pulled := map[string]deploys.Pulled{}
+	for path, file := range sent.Pulled {
+		pulled[path] = deploys.Pulled(file)
+	}
 	return deploys.Request{
 		Files:   sent.Files,
-		Pulled:  sent.Pulled,
+		Pulled:  pulled,
 		Undo:    sent.Undo,
 		Prune:   sent.Prune,
 		Force:   sent.Force,
@@ -170,11 +173,13 @@ func (x *exchange) sourceTree(ctx context.Context, _ id.Object, _ args) (*apityp
 }
 
 func toSourceFile(f *deploys.File) apitypes.SourceFile {
-	file := apitypes.SourceFile{Path: f.Path, ObjectID: f.Object, Content: f.Text, Hash: storage.Hash([]byte(f.Text))}
-	if f.Deployed != "" {
-		file.DeployedHash = storage.Hash([]byte(f.Deployed))
+	return apitypes.SourceFile{
+		Path:         f.Path,
+		ObjectID:     f.Object,
+		Content:      f.Text,
+		Hash:         deploys.HashOf(f.Text),
+		DeployedHash: deploys.HashOf(f.Deployed),
 	}
-	return file
 }
 
 func toDeployment(d *deploys.Deployment) apitypes.Deployment {
@@ -213,12 +218,13 @@ func toPlannedChange(item *deploys.Item) apitypes.DeployChange {
 
 func toDeployConflict(c *deploys.Conflict) apitypes.DeployConflict {
 	return apitypes.DeployConflict{
-		ObjectID:  c.Object,
-		Path:      c.Path,
-		Removed:   c.Removed,
-		Author:    c.Author,
-		Timestamp: apitypes.Time(c.Time),
-		VersionID: c.Version,
+		ObjectID:     c.Object,
+		Path:         c.Path,
+		Removed:      c.Removed,
+		Author:       c.Author,
+		Timestamp:    apitypes.Time(c.Time),
+		VersionID:    c.Version,
+		OlderModules: c.OlderModules,
 	}
 }
 

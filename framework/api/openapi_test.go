@@ -277,6 +277,8 @@ func checkDeployments(t *testing.T, coverage *schemaChecker) {
 	c.check(200, "POST /api/deployments/plan", `{"undo": true}`)
 	c.check(200, "GET /api/deployments?limit=1", "")
 	c.check(200, "GET /api/deployments/1", "")
+	s.do("POST", "/api/objects/a/rollback", `{"version_id": 1}`).wantStatus(t, 200)
+	c.check(200, "POST /api/deployments/plan", `{"files": {"a.lua": "require 'm'"}, "pulled": {"c.lua": {}}}`)
 }
 
 // TestSchemasAreStrict checks that the validator rejects invalid responses. Otherwise TestResponsesMatchOpenAPI would prove nothing.

@@ -1,7 +1,9 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/dbbasic/station/framework/sources"
@@ -20,6 +22,37 @@ type Conflict struct {
 	Version uint64
 	Author  string
 	Time    time.Time
+
+	// OlderModules is set if the object was rolled back. It has the paths of the modules whose older code the object would lose.
+	OlderModules []string
+}
+
+func (c *Conflict) err() error {
+	author := cmp.Or(c.Author, "an unknown author")
+	what, remedy := "changed on the server by "+author, "Pull the change"
+	switch {
+	case c.Removed:
+		what = "removed from the server"
+	case len(c.OlderModules) > 0:
+		what, remedy = "rolled back to an older "+c.OlderModules[0]+" by "+author, "Revert the module in the release"
+	}
+	return errs.New(errs.Conflict, "deployment_conflict",
+		"Nothing was deployed, because %s was %s. %s, or force the deployment to overwrite the change.", c.Path, what, remedy)
+}
+
+// Pulled identifies a change on the server that the client has fetched. It names the deployed text too, so that it expires when
+// that text changes: a later rollback to the same text is a new change.
+type Pulled struct {
+	Hash         string // empty if the file was removed
+	DeployedHash string // empty if the file was never deployed, or was removed
+}
+
+// HashOf returns the hash of a file's text, or an empty string if there is no such file.
+func HashOf(text string) string {
+	if text == "" {
+		return ""
+	}
+	return storage.Hash([]byte(text))
 }
 
 // findConflicts makes a three-way comparison of each file of one source: as last deployed, on the server, and in the release. A
@@ -27,7 +60,7 @@ type Conflict struct {
 func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, server sources.Served) ([]Conflict, error) {
 	base, wasDeployed := p.state.Deployed[s.Object]
 	if server.Version == 0 {
-		if hash, seen := p.request.Pulled[s.Path]; !wasDeployed || s.Action == sources.Remove || seen && hash == "" {
+		if pulled, seen := p.request.Pulled[s.Path]; !wasDeployed || s.Action == sources.Remove || seen && pulled.Hash == "" {
 			return nil, nil
 		}
 		if _, err := m.Sources.Lookup(s.Object); err == nil { // the source is broken rather than removed, and the release replaces it
@@ -35,9 +68,11 @@ func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, s
 		}
 		return []Conflict{{Object: s.Object, Path: s.Path, Removed: true}}, nil
 	}
-	if server.Hash == base.Hash && s.Held && server.Version != base.Version { // a rollback has restored only the object's modules
-		v, err := m.Sources.Stored(ctx, s.Object, server.Version)
-		return []Conflict{{Object: s.Object, Path: s.Path, Version: v.Number, Author: v.Author, Time: v.Time}}, err
+	if s.Held && server.Version != base.Version {
+		c, err := m.rollbackConflict(ctx, p, server)
+		if err != nil || len(c.OlderModules) > 0 {
+			return []Conflict{c}, err
+		}
 	}
 	before, err := m.deployedFiles(ctx, server, base)
 	if err != nil {
@@ -47,7 +82,7 @@ func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, s
 	var all []Conflict
 	for _, name := range differing(current, next) {
 		text, exists := current[name]
-		if !exists || text == before[name] || storage.Hash([]byte(text)) == p.request.Pulled[name] {
+		if !exists || text == before[name] || p.request.Pulled[name] == (Pulled{HashOf(text), HashOf(before[name])}) {
 			continue
 		}
 		v, err := m.lastChange(ctx, server, name, text)
@@ -57,6 +92,33 @@ func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, s
 		all = append(all, Conflict{Object: s.Object, Path: name, Version: v.Number, Author: v.Author, Time: v.Time})
 	}
 	return all, nil
+}
+
+// rollbackConflict compares the older modules of an object that was rolled back with the modules after the deployment. Pulling does
+// not resolve this conflict, because a project has only one version of each module.
+func (m *Manager) rollbackConflict(ctx context.Context, p *Plan, server sources.Served) (Conflict, error) {
+	v, err := m.Sources.Stored(ctx, server.Object, server.Version)
+	if err != nil {
+		return Conflict{}, err
+	}
+	c := Conflict{Object: server.Object, Path: server.Path, Version: v.Number, Author: v.Author, Time: v.Time}
+	for _, use := range v.Uses {
+		if use.Skips == 0 {
+			continue
+		}
+		older, err := m.Sources.Stored(ctx, use.Module, use.Version)
+		if err != nil {
+			return Conflict{}, err
+		}
+		next, _ := m.Sources.Lookup(use.Module) // a module that is skipped is in service
+		if i := slices.IndexFunc(p.steps, func(s sources.Step) bool { return s.Object == use.Module }); i >= 0 {
+			next = p.steps[i].Served
+		}
+		if next.Hash != older.Hash {
+			c.OlderModules = append(c.OlderModules, next.Path)
+		}
+	}
+	return c, nil
 }
 
 // deployedFiles returns the files of a source as they were last deployed. It returns nil if the source was never deployed, or has

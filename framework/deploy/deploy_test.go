@@ -10,7 +10,6 @@ import (
 	"github.com/dbbasic/station/framework/deploy"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
@@ -120,9 +119,9 @@ func TestConflicts(t *testing.T) {
 	must(t, err)
 	want(t, "removed", tree.Removed, "[b.lua]")
 	want(t, "pulled file", tree.Files[1], deploy.File{Path: "a/page.html", Object: "a", Text: "hotfix", Deployed: "one"})
-	r.Pulled = files{"b.lua": ""}
+	r.Pulled = map[string]deploy.Pulled{"b.lua": {}}
 	for _, f := range tree.Files {
-		r.Pulled[f.Path] = storage.Hash([]byte(f.Text))
+		r.Pulled[f.Path] = deploy.Pulled{Hash: deploy.HashOf(f.Text), DeployedHash: deploy.HashOf(f.Deployed)}
 	}
 	want(t, "conflicts after a pull", conflicts(s.plan(r)), "[]")
 

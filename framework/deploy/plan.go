@@ -25,7 +25,7 @@ const (
 // Request describes a release. Paths are relative to the scripts folder.
 type Request struct {
 	Files  map[string]string // scripts, modules and embedded files by path; empty for an undo
-	Pulled map[string]string // hashes of the server's files that the client has seen, by path; empty for a removed file
+	Pulled map[string]Pulled // the server's files that the client has seen, by path
 
 	Undo  bool // restore the sources from before the newest deployment that has not been undone
 	Prune bool // take sources out of service that were deployed earlier but are not in Files
@@ -53,6 +53,10 @@ type Plan struct {
 	steps       sources.Plan // in the same order as Items
 	state       state        // the state before the deployment
 	fingerprint string       // the station's sources before the deployment
+
+	// hotfixes holds the sources that an undo returns to a change that was made on the server. They are not noted as deployed, so
+	// that the next deployment has a conflict again.
+	hotfixes map[id.Object]bool
 }
 
 // Item is a planned Change.
@@ -195,11 +199,12 @@ func (m *Manager) addItem(ctx context.Context, p *Plan, s *sources.Step, running
 	case p.request.Undo && running.Script != nil && s.Script != nil:
 		item.PastMigrations, err = m.pastMigrations(ctx, running, s.Served)
 	}
-	p.Items = append(p.Items, item)
-	if err != nil || !mentioned || s.Action == sources.Keep {
-		return err
+	var conflicts []Conflict
+	if err == nil && mentioned && s.Action != sources.Keep {
+		conflicts, err = m.findConflicts(ctx, p, s, running)
 	}
-	conflicts, err := m.findConflicts(ctx, p, s, running)
+	item.Forced = len(conflicts) > 0
+	p.Items = append(p.Items, item)
 	p.Conflicts = append(p.Conflicts, conflicts...)
 	return err
 }
@@ -257,8 +262,9 @@ func (m *Manager) reverse(ctx context.Context, p *Plan, h *history) error {
 		return errs.New(errs.Conflict, "nothing_to_undo", "There is no deployment to undo.")
 	}
 	d := &h.Deployments[i]
-	p.Undoes = d.Number
+	p.Undoes, p.hotfixes = d.Number, map[id.Object]bool{}
 	for _, c := range d.Changes {
+		p.hotfixes[c.Object] = c.Forced
 		if c.Action == Create {
 			p.set.Remove = append(p.set.Remove, c.Path)
 			continue
@@ -274,6 +280,7 @@ func (m *Manager) reverse(ctx context.Context, p *Plan, h *history) error {
 			return err
 		case slices.ContainsFunc(v.Uses, func(u storage.Use) bool { return u.Skips > 0 }): // the object had been rolled back
 			p.set.Files = append(p.set.Files, sources.File{Path: c.Path, Source: v.Text, Holds: v.Uses})
+			p.hotfixes[c.Object] = true
 		case c.Action != Relink: // restoring the modules relinks their users
 			p.set.Files = append(p.set.Files, sources.File{Path: c.Path, Source: v.Text})
 		}
@@ -327,13 +334,7 @@ func (p *Plan) obstacle() error {
 		return nil
 	}
 	if len(p.Conflicts) > 0 {
-		c := &p.Conflicts[0]
-		what := "removed from the server"
-		if !c.Removed {
-			what = "changed on the server by " + cmp.Or(c.Author, "an unknown author")
-		}
-		return errs.New(errs.Conflict, "deployment_conflict",
-			"Nothing was deployed, because %s was %s. Pull the change, or force the deployment to overwrite it.", c.Path, what)
+		return p.Conflicts[0].err()
 	}
 	for _, item := range p.Items {
 		if len(item.PastMigrations) > 0 {
@@ -378,13 +379,12 @@ func (p *Plan) record(d *Deployment) func(records) (records, error) {
 			return nil, errPlanChanged
 		}
 		mentioned := p.mentioned()
+		maps.DeleteFunc(mentioned, func(object id.Object, _ bool) bool { return p.hotfixes[object] })
 		for object := range mentioned {
 			delete(h.State.Deployed, object)
 		}
 		for _, s := range p.steps {
-			_, wasDeployed := p.state.Deployed[s.Object]
-			outside := p.Undoes > 0 && !wasDeployed && s.Action != sources.Create // an undo restores the modules of other objects too
-			if mentioned[s.Object] && s.Action != sources.Remove && !outside {
+			if mentioned[s.Object] && s.Action != sources.Remove {
 				h.State.Deployed[s.Object] = deployed{Path: s.Path, Version: s.Version, Hash: s.Hash}
 			}
 		}

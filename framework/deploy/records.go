@@ -71,6 +71,7 @@ type Change struct {
 	Action Action    `json:"action"`
 	Before uint64    `json:"before,omitzero"` // 0 if the source was not in service
 	After  uint64    `json:"after,omitzero"`  // 0 if the source was pruned
+	Forced bool      `json:"forced,omitzero"` // the change overwrote a conflict
 }
 
 // IsModule reports whether the change concerns a module or an embedded file in lib/.

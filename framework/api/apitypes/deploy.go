@@ -7,9 +7,9 @@ import "github.com/dbbasic/station/sdk/id"
 type DeployRequest struct {
 	// Files holds the contents of the project's scripts, modules and embedded files by path. Omit it for an undo.
 	Files map[string]string `json:"files,omitzero"`
-	// Pulled holds the hashes that the client last fetched with a SourceTree, by path. An empty hash stands for a path in
-	// SourceTree.Removed. A server change that is listed here is not a conflict.
-	Pulled map[string]string `json:"pulled,omitzero"`
+	// Pulled holds the files that the client last fetched with a SourceTree, by path. A server change that is listed here is not a
+	// conflict.
+	Pulled map[string]PulledFile `json:"pulled,omitzero"`
 
 	Undo  bool `json:"undo,omitzero"`  // restore the sources from before the newest deployment that has not been undone
 	Prune bool `json:"prune,omitzero"` // take sources out of service that were deployed earlier but are not in Files
@@ -21,6 +21,12 @@ type DeployRequest struct {
 	// PlanID is the ID of the plan that the user confirmed. The deployment is refused if the plan is no longer the same.
 	// Without it, the station applies whatever plan results from the request.
 	PlanID string `json:"plan_id,omitzero"`
+}
+
+// PulledFile holds the hashes of a SourceFile. Both are omitted for a path in SourceTree.Removed.
+type PulledFile struct {
+	Hash         string `json:"hash,omitzero"`
+	DeployedHash string `json:"deployed_hash,omitzero"`
 }
 
 // DeployPlan reports what a deployment would change, and the results of its checks. The request succeeds even if checks fail.
@@ -85,6 +91,8 @@ type DeployConflict struct {
 	Author    string    `json:"author,omitzero"`  // "station" for an edit in the server's scripts folder
 	Timestamp Time      `json:"timestamp,omitzero"`
 	VersionID uint64    `json:"version_id,omitzero"`
+	// OlderModules is set if the object was rolled back. It has the paths of the modules whose older code the object would lose.
+	OlderModules []string `json:"older_modules,omitzero"`
 }
 
 // The values of DeployProblem.Check.

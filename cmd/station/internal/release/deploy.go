@@ -75,7 +75,7 @@ func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRe
 	if err != nil {
 		return nil, nil, err
 	}
-	request.Files, request.Pulled = project.sources, project.pulled.changes()
+	request.Files, request.Pulled = project.sources, project.pulled
 	var subject string
 	request.Commit, subject = s.Project.gitCommit(ctx)
 	if request.Message == "" {

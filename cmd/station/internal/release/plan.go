@@ -114,11 +114,15 @@ func (s *Session) printConflict(c *apitypes.DeployConflict, force bool) {
 		}
 		what = fmt.Sprintf("was changed on the station %s at %s (version %d)", who, formatTime(c.Timestamp), c.VersionID)
 	}
+	details := ""
+	if len(c.OlderModules) > 0 {
+		details = "It was rolled back, and runs with an older version of " + summarize(c.OlderModules) + "."
+	}
 	if force {
-		s.report(cli.Yellow, "OVERWRITE", s.Project.local(c.Path)+" "+what, "")
+		s.report(cli.Yellow, "OVERWRITE", s.Project.local(c.Path)+" "+what, details)
 		return
 	}
-	s.report(cli.Red, "CONFLICT", s.Project.local(c.Path)+" "+what, "")
+	s.report(cli.Red, "CONFLICT", s.Project.local(c.Path)+" "+what, details)
 }
 
 func formatTime(t apitypes.Time) string { return time.Time(t).UTC().Format("2006-01-02 15:04 UTC") }
@@ -181,6 +185,9 @@ func (p *plan) refusal() error {
 		return cli.Exit(cli.Refused, errors.New(cli.Counted(len(p.Problems), "check", "checks")+" failed, so nothing was changed"))
 	case len(p.Conflicts) > 0 && p.Undo:
 		return errors.New(conflicts + ", so nothing was undone\nadd --force to overwrite the changes")
+	case slices.ContainsFunc(p.Conflicts, func(c apitypes.DeployConflict) bool { return len(c.OlderModules) > 0 }):
+		return errors.New(conflicts + ", so nothing was deployed\n" +
+			`"station pull" cannot fetch older modules; revert them in your project to keep a rollback, or add --force to overwrite it`)
 	case len(p.Conflicts) > 0:
 		return errors.New(conflicts + ", so nothing was deployed\n" +
 			`run "station pull" and commit the result to keep the changes, or add --force to overwrite them`)

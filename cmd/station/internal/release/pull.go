@@ -48,7 +48,7 @@ func (s *Session) Pull(ctx context.Context) error {
 	}
 	defer scripts.Close() //nolint:errcheck // as above
 	for i := range files {
-		files[i].action, err = s.decide(scripts, &files[i], before[files[i].Path].hash)
+		files[i].action, err = s.decide(scripts, &files[i], before[files[i].Path].Hash)
 		if ctx.Err() != nil { // an interrupt declines the whole pull, not only one file
 			return cli.ErrDeclined
 		}
@@ -162,7 +162,7 @@ func (s *Session) store(scripts *os.Root, files []fetched, before pulled) (after
 	after = pulled{}
 	var rows []row
 	for _, f := range files {
-		after[f.Path] = pulledVersion{hash: f.Hash, changed: f.Hash == "" || f.Hash != f.DeployedHash}
+		after[f.Path] = apitypes.PulledFile{Hash: f.Hash, DeployedHash: f.DeployedHash}
 		switch f.action {
 		case "":
 			continue
