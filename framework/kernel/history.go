@@ -1,9 +1,12 @@
 package kernel
 
 import (
+	"context"
+
 	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 // recordHistory adds the history of a transaction's changes to the transaction.
@@ -29,6 +32,20 @@ func (o *object) recordHistory(tx *transaction, at hlc.Time) {
 func (tx *transaction) nextDue() uint64 {
 	state := &tx.live().state
 	return memtable.EarlierDue(state.NextDue(), history.NextSweep(state, tx.o.d.Limits.History))
+}
+
+// Sweep commits a Tx.Sweep, even if the object is out of service. It returns the time of the next sweep, or 0 if nothing expires.
+func (d *Dispatcher) Sweep(ctx context.Context, name id.Object, limit int) (next uint64, err error) {
+	err = d.onMailbox(ctx, name, task{data: true, work: func(_ context.Context, o *object) (*pending, error) {
+		tx := &transaction{o: o}
+		swept := Tx{tx}.Sweep(limit)
+		next = memtable.EarlierDue(o.live.state.NextSweep(), history.NextSweep(&o.live.state, d.Limits.History))
+		if swept == 0 {
+			return o.latest, nil
+		}
+		return tx.save()
+	}})
+	return next, err
 }
 
 // Erase implements model.Object.

@@ -101,8 +101,8 @@ func (s *State) TTL(key string, now time.Time) time.Duration {
 // Expired reports whether a key has reached its expiration time.
 func (s *State) Expired(key string, now time.Time) bool { return s.expiresAt(key) <= now.UnixMicro() }
 
-// nextSweep returns the first whole minute after the earliest expiration time, in Unix microseconds, or 0 if no key expires.
-func (s *State) nextSweep() uint64 {
+// NextSweep returns the first whole minute after the earliest expiration time, in Unix microseconds, or 0 if no key expires.
+func (s *State) NextSweep() uint64 {
 	if s.expiries == nil {
 		return 0
 	}
@@ -114,7 +114,7 @@ func (s *State) nextSweep() uint64 {
 }
 
 // NextDue returns the time of the first job or the next sweep, whichever is earlier, in the format of storage.Commit.Due.
-func (s *State) NextDue() uint64 { return EarlierDue(s.Jobs().FirstDue(), s.nextSweep()) }
+func (s *State) NextDue() uint64 { return EarlierDue(s.Jobs().FirstDue(), s.NextSweep()) }
 
 // EarlierDue returns the earlier of two due times, in which 0 means never.
 func EarlierDue(a, b uint64) uint64 {
@@ -126,7 +126,7 @@ func EarlierDue(a, b uint64) uint64 {
 
 // Sweepable returns up to limit expired keys, or none if the next sweep is not due yet.
 func (s *State) Sweepable(now time.Time, limit int) (keys []string) {
-	if next := s.nextSweep(); next == 0 || int64(next) > now.UnixMicro() {
+	if next := s.NextSweep(); next == 0 || int64(next) > now.UnixMicro() {
 		return nil
 	}
 	s.expiries.Scan(func(e timedKey) bool {

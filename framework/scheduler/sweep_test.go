@@ -2,6 +2,7 @@ package scheduler_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -12,6 +13,8 @@ import (
 	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // expiringProgram is a fake script that writes one permanent key, one that expires in a day, and 3,500 that expire in 90 seconds.
@@ -85,6 +88,53 @@ func TestSweep(t *testing.T) {
 				t.Errorf("the history has %d changes (%v), want %d; the object is due at %d", n, err, step.changes, due)
 			}
 		}
+		r.stop()
+	})
+}
+
+// TestSweepStopped checks that keys and history also expire in an object that is out of service, and in one whose jobs are paused.
+func TestSweepStopped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMachine(t)
+		r := m.start()
+		r.dispatch.Serve("removed", kernel.Source{Version: 1, Program: expiringProgram{program{r}}})
+		r.add("removed", 0, "", "")
+		archive, err := r.Export(t.Context(), "removed")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = r.Import(t.Context(), "paused", archive)
+		if err := errors.Join(err, archive.Close()); err != nil {
+			t.Fatal(err)
+		}
+		r.stop()
+		want := func(after time.Duration, keys, changes int) {
+			t.Helper()
+			time.Sleep(after)
+			synctest.Wait()
+			for _, object := range []id.Object{"removed", "paused"} {
+				stored, err := r.Storage.Load(t.Context(), object)
+				state := memtable.NewState(&stored)
+				if n := len(history.Of(&state, "permanent")); err != nil || state.Len() != keys || n != changes {
+					t.Errorf("%s has %d keys and %d changes (%v), want %d and %d", object, state.Len(), n, err, keys, changes)
+				}
+				if paused := stored.Due == storage.Held; paused != (object == "paused") {
+					t.Errorf("%s is due at %d", object, stored.Due)
+				}
+			}
+		}
+		m.away.Store(true)
+		r = m.start("paused")
+		want(2*time.Hour, 1+2+2*3500, 1)
+		m.away.Store(false)
+		want(time.Hour, 1+2, 1)
+		want(24*time.Hour, 1, 1)
+		homeChecks := m.homeChecks.Load()
+		want(28*24*time.Hour, 1, 1)
+		if m.homeChecks.Load() != homeChecks {
+			t.Error("an object was swept although nothing had expired")
+		}
+		want(23*time.Hour, 1, 0)
 		r.stop()
 	})
 }
