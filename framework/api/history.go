@@ -72,6 +72,7 @@ func (x *exchange) listHistory(ctx context.Context, object id.Object, p args) (_
 	}
 	n := fitPage(len(page.Changes), func(i int) int { return len(page.Changes[i].Before) + len(page.Changes[i].After) })
 	response := &apitypes.HistoryPage{ObjectID: object, Changes: convertAll(page.Changes[:n], toHistoryChange), Count: n}
+	response.Off = page.Off
 	if page.Since != 0 {
 		response.BeginsAt = apitypes.Time(page.Since.Wall())
 	}

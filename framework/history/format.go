@@ -47,7 +47,6 @@ func timeOf(name string) hlc.Time {
 // are strings because they exceed the precision of JSON numbers.
 type row struct {
 	Change
-	written hlc.Time // when Before was written; the previous row ends here
 	deleted hlc.Time // the last deletion that the row covers; it cannot be read from a tombstone, because tombstones are dropped
 }
 
@@ -59,7 +58,7 @@ func (r *row) encode() []byte {
 	b := append(buffer[:0], '[')
 	b = append(strconv.AppendUint(b, r.Version, 10), ',')
 	b = append(strconv.AppendInt(b, int64(r.Keys), 10), ',')
-	b = append(appendTime(b, r.written), ',')
+	b = append(appendTime(b, r.Written), ',')
 	b = append(appendTime(b, r.deleted), ',')
 	b = append(strconv.AppendBool(b, r.BeforeTTL), ',')
 	b = append(appendString(b, r.RequestID), ',')
@@ -79,7 +78,7 @@ func parseRow(name string, value []byte) (r row, ok bool) {
 	r.Time = at
 	r.Version = f.number()
 	r.Keys = int(f.number())
-	r.written = f.time()
+	r.Written = f.time()
 	r.deleted = f.time()
 	r.BeforeTTL = string(f.next()) == "true"
 	r.RequestID = f.string()

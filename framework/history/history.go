@@ -20,6 +20,8 @@ type Change struct {
 	Time  hlc.Time // stamp of the commit that replaced Before
 	Until hlc.Time // stamp of the commit that wrote After; later than Time if changes were merged
 
+	Written hlc.Time // stamp of the commit that wrote Before; 0 if Before is nil
+
 	Before    []byte // nil if the key did not exist or had a ttl; the caller must not modify it
 	After     []byte // likewise
 	BeforeTTL bool   // Before is nil because the key had a ttl
@@ -94,7 +96,7 @@ func current(s *memtable.State, key string) (r row) {
 		r.BeforeTTL = true
 		return r
 	}
-	r.Before, r.written = i.Value, i.Stamp.Time
+	r.Before, r.Written = i.Value, i.Stamp.Time
 	return r
 }
 
@@ -103,7 +105,7 @@ func (r *row) until(next *row) hlc.Time {
 	if next.Before == nil {
 		return max(r.Time, r.deleted)
 	}
-	return max(r.Time, next.written)
+	return max(r.Time, next.Written)
 }
 
 // ValueAt returns a key's value after all commits up to and including t. changes must not be empty, and t must not be

@@ -163,7 +163,7 @@ func (w *writer) changes(rows []row, c *Commit, erased map[string]bool) (_ []row
 		if hadTTL[key] {
 			r.BeforeTTL = was.Existed
 		} else {
-			r.Before, r.written = was.Old.Value, was.Old.Stamp.Time
+			r.Before, r.Written = was.Old.Value, was.Old.Stamp.Time
 		}
 		after := item.Value
 		if !w.s.Expires(key).IsZero() {

@@ -186,8 +186,8 @@ func (w *writer) coveredUntil(name string) hlc.Time {
 		return 0
 	}
 	next := current(w.s, r.Key)
-	if next.written == 0 { // this transaction wrote the value
-		next.written = w.now
+	if next.Written == 0 { // this transaction wrote the value
+		next.Written = w.now
 	}
 	w.s.From(name+"\x00", func(following string, i memtable.Item) bool {
 		if strings.HasPrefix(following, rowPrefix+hashIn(name)) {

@@ -38,6 +38,7 @@ type Page struct {
 	Changes []history.Change
 	More    bool     // older changes follow
 	Since   hlc.Time // earlier changes are not in the history; 0 if none are missing
+	Off     bool     // the object, or the requested key, has no history
 }
 
 func (r *Reverter) snapshot(ctx context.Context, object id.Object) (state *memtable.State, err error) {
@@ -54,10 +55,9 @@ func (r *Reverter) List(ctx context.Context, object id.Object, q Query) (page Pa
 	if err != nil {
 		return page, err
 	}
-	horizon := history.HorizonOf(state)
-	page.Since = horizon.Since
+	since, recorded := history.HorizonOf(state).For(q.Key)
+	page.Since, page.Off = since, !recorded
 	if q.Key != "" {
-		page.Since, _ = horizon.For(q.Key)
 		page.add(&q, history.Of(state, q.Key))
 	} else {
 		err = r.scan(ctx, func() error {

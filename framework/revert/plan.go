@@ -95,7 +95,7 @@ func (p *planner) use(state *memtable.State) error {
 	switch {
 	case p.horizon.Off:
 		return errs.New(errs.Conflict, "before_history",
-			"The history of %q is turned off, by `object.history` or by the setting history.size. Restore a backup instead.", p.object)
+			"The history of %q is turned off, by `object.history` or by the `history` settings. Restore a backup instead.", p.object)
 	case p.restores() && p.moment() < since:
 		return errs.New(errs.Conflict, "before_history",
 			"The history of %q begins at %s, so it does not reach back to %s. Choose a later time, or restore a backup.",

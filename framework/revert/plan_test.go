@@ -131,6 +131,47 @@ func TestUndoTwice(t *testing.T) {
 	o.want(version(2), "")
 }
 
+// TestUndoFieldOfNewKey checks that a field is repaired even if the same version has created the key.
+func TestUndoFieldOfNewKey(t *testing.T) {
+	o := newObject(t)
+	o.commit("damaged", `{"a":1}`, "intact", `{"a":1}`, "hot", `{"a":1}`)
+	o.commit("damaged", `{"a":2,"b":2}`)
+	for i := range 110 {
+		o.now = o.now.Add(10 * time.Second)
+		o.commit("hot", fmt.Sprintf(`{"a":2,"n":%d}`, i), "counter", fmt.Sprint(i))
+	}
+	o.want(Selection{Filter: Filter{Version: 1}, Field: "a"}, `damaged={"a":1,"b":2}; hot: `+thinned)
+}
+
+// TestRestoreAcrossErasure checks that a restore never returns a value from after its time.
+func TestRestoreAcrossErasure(t *testing.T) {
+	o := newObject(t)
+	o.commit("k", "1", "other", "1")
+	before := o.now
+	o.transact(func(log *memtable.UndoLog[memtable.Item]) {
+		if err := history.Erase(&o.state, log, "k"); err != nil {
+			t.Fatal(err)
+		}
+		log.Touch(&o.state, "k")
+		o.state.Put("k", memtable.Item{Value: []byte("2")})
+	})
+	after := o.now
+	o.want(Selection{At: before}, "!no_history")
+	o.commit("k", "3")
+	o.want(Selection{At: before}, "k: "+unrecorded)
+	o.want(Selection{At: after}, "k=2")
+}
+
+func TestRestoreBeforeCreation(t *testing.T) {
+	o := newObject(t)
+	before := o.now
+	o.commit("a", "1")
+	after := o.now
+	o.commit("b", "1")
+	o.want(Selection{At: before}, "a=; b=; !before_creation")
+	o.want(Selection{At: after}, "b=")
+}
+
 func TestMergedValueIsTooLarge(t *testing.T) {
 	o, long := newObject(t), strings.Repeat("1", 60)
 	o.commit("k", `{"a":`+long+`}`)

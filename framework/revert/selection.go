@@ -168,8 +168,11 @@ func (s *Selection) restore(changes []history.Change, current []byte) Key {
 		}
 	}
 	k.Target, _ = merge(oldest.Before, current, current, s.Field) // nothing conflicts with the current value itself
-	if oldest.BeforeTTL {
+	switch {
+	case oldest.BeforeTTL:
 		k.Target, k.Conflict = current, hadTTL
+	case oldest.Written > s.moment(): // an erasure has removed the changes in between
+		k.Target, k.Conflict = current, unrecorded
 	}
 	return k
 }
@@ -190,7 +193,12 @@ func (s *Selection) undo(changes []history.Change, current []byte) Key {
 		if changes[i].BeforeTTL {
 			return Key{Current: current, Target: current, Conflict: hadTTL}
 		}
-		target, clean := merge(changes[i].Before, after, k.Target, s.Field)
+		before := changes[i].Before
+		if s.Field != "" && before == nil { // the key stays, so the field goes back to its first value
+			before = changes[i].After
+			overshoots = overshoots || changes[i].Merged() && fieldsOf(before) != nil
+		}
+		target, clean := merge(before, after, k.Target, s.Field)
 		k.Target = target
 		if overshoots {
 			k.Conflict = thinned

@@ -24,6 +24,11 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 		add("history_incomplete", "The history begins at %s, after version %d was saved. Earlier changes of that version are not undone.",
 			formatTime(p.horizon.Since), p.Version)
 	}
+	_, first, _ := p.state.OldestHistory()
+	if p.restores() && p.horizon.Since == 0 && p.moment() < first && plan.Deleted > 0 {
+		add("before_creation", "The first recorded change is from %s, so the restore only deletes keys. Check the date. "+
+			"If the object was deleted and created again, only a backup has its earlier data.", formatTime(first))
+	}
 	missing := 0
 	for _, n := range p.missing {
 		missing += n

@@ -9,6 +9,7 @@ type HistoryPage struct {
 	Changes    []HistoryChange `json:"changes"`
 	Count      int             `json:"count"`              // changes on this page
 	BeginsAt   Time            `json:"begins_at,omitzero"` // earlier changes are not in the history; omitted if none are missing
+	Off        bool            `json:"off,omitzero"`       // the history is turned off for the object or the requested key
 	NextCursor string          `json:"next_cursor,omitzero"`
 }
 

@@ -141,7 +141,7 @@ func (m *model) revertAny() {
 		if selects == nil {
 			value, _ = revertValue(chosen.state[key], value, value, field)
 		} else {
-			runs := m.runs(key, selects)
+			runs := m.runs(key, field, selects)
 			for _, run := range slices.Backward(runs) {
 				reverted, ok := revertValue(run[0], run[1], value, field)
 				value, clean = reverted, clean && ok
@@ -189,8 +189,9 @@ func (m *model) compare(query string, want values, conflicts []string) {
 	m.record(before, reversal.RequestID, 0)
 }
 
-// runs returns a key's values before and after each run of selected changes that no other change to the key interrupts.
-func (m *model) runs(key string, selects func(commit) bool) (runs [][2]any) {
+// runs returns a key's values before and after each run of selected changes that no other change to the key interrupts. The undo
+// of a field leaves out the change that created the key.
+func (m *model) runs(key, field string, selects func(commit) bool) (runs [][2]any) {
 	inRun := false
 	for i, c := range m.commits[1:] {
 		before, after := m.commits[i].state[key], c.state[key]
@@ -199,6 +200,8 @@ func (m *model) runs(key string, selects func(commit) bool) (runs [][2]any) {
 			continue
 		case selects(c) && inRun:
 			runs[len(runs)-1][1] = after
+		case selects(c) && field != "" && before == nil:
+			runs = append(runs, [2]any{after, after})
 		case selects(c):
 			runs = append(runs, [2]any{before, after})
 		}

@@ -105,6 +105,8 @@ func printHistory(c *call) error {
 		return err
 	}
 	switch {
+	case page.Off:
+		fmt.Fprintln(c.ErrOrStderr(), "These changes are not recorded. See `object.history` in the script, and the `history` settings.")
 	case page.NextCursor != "":
 		fmt.Fprintln(c.ErrOrStderr(), "There are older changes. Use --limit to list more.")
 	case !page.BeginsAt.IsZero():

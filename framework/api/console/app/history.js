@@ -76,6 +76,7 @@ function Changes({ id }) {
   const [at, setAt] = useState({}); // { wanted, cursors }
   const cursors = at.wanted === wanted ? at.cursors : [];
   const page = useChanges(id, { ...filter, limit: fullPage, cursor: cursors.at(-1) });
+  const noChanges = wanted ? 'No matching changes' : 'No changes recorded';
   const chip = ([name, label]) =>
     filter[name] &&
     html`<button aria-label="Remove the filter ${label}: ${filter[name]}" onClick=${() => setParams({ [name]: null }, {})}>
@@ -92,7 +93,7 @@ function Changes({ id }) {
     <div class="scroll">
       ${page.error && html`<${Failure} error=${page.error} reload=${page.reload} />`}
       ${!page.changes && !page.error && html`<${Loading} />`}
-      ${page.changes?.length === 0 && html`<${Empty} title=${wanted ? 'No matching changes' : 'No changes recorded'} />`}
+      ${page.changes?.length === 0 && html`<${Empty} title=${page.off ? 'The history is turned off' : noChanges} />`}
       ${page.changes?.length > 0 && html`<${List} id=${id} changes=${page.changes} filter=${filter} />`}
       ${
         page.begins_at &&
