@@ -29,6 +29,7 @@ func (s *stubObject) SetWithTTL(key string, v []byte, _ time.Duration) error { r
 func (s *stubObject) TTL(string) time.Duration                               { return 0 }
 func (s *stubObject) Rows(string) query.Rows                                 { return query.Rows{} }
 func (s *stubObject) Delete(string) error                                    { s.value = nil; return nil }
+func (s *stubObject) Erase(key string) error                                 { return s.Delete(key) }
 func (s *stubObject) Range(string, string, bool, func(string, []byte) bool)  {}
 func (s *stubObject) EmailRefused(string)                                    {}
 func (s *stubObject) Publish(events.Event) error                             { return nil }
