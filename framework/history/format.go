@@ -96,6 +96,20 @@ func versionOf(value []byte) uint64 {
 	return f.number()
 }
 
+// Renumber applies renumber to the script version in a row, given the key and the value under which the row is stored. It returns the
+// new value, or false if the key is not a row or no script made the change.
+func Renumber(key string, value []byte, renumber func(version uint64) uint64) (renumbered []byte, ok bool) {
+	if !strings.HasPrefix(key, rowPrefix) {
+		return nil, false
+	}
+	r, ok := parseRow(key, value)
+	if !ok || r.Version == 0 {
+		return nil, false
+	}
+	r.Version = renumber(r.Version)
+	return r.encode(), true
+}
+
 func appendTime(b []byte, t hlc.Time) []byte {
 	return append(strconv.AppendUint(append(b, '"'), uint64(t), 16), '"')
 }

@@ -3,6 +3,8 @@ package model
 import (
 	"bytes"
 	"encoding/json"
+	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/dbbasic/station/sdk/errs"
@@ -31,6 +33,23 @@ func WithOrigin(fields []byte, requestID string, version uint64) ([]byte, error)
 		return append(append(b, ','), fields[1:]...), nil
 	}
 	return append(b, '}'), nil
+}
+
+// originVersion matches the fields that WithOrigin writes, and captures the version.
+var originVersion = regexp.MustCompile(`^\{(?:"request_id":"(?:[^"\\]|\\.)*",)?"` + storage.VersionField + `":(\d+)`)
+
+// RenumberOrigin returns the fields of a log entry with renumber applied to the version that WithOrigin has added, if there is one.
+func RenumberOrigin(fields []byte, renumber func(version uint64) uint64) []byte {
+	at := originVersion.FindSubmatchIndex(fields)
+	if at == nil {
+		return fields
+	}
+	start, end := at[2], at[3]
+	version, err := strconv.ParseUint(string(fields[start:end]), 10, 64)
+	if err != nil {
+		return fields
+	}
+	return slices.Concat(fields[:start], strconv.AppendUint(nil, renumber(version), 10), fields[end:])
 }
 
 func withoutOrigin(fields []byte) ([]byte, error) {

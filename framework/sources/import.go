@@ -57,7 +57,7 @@ func (o *Manager) importObject(ctx context.Context, to Importer, e *validator, r
 		o.AwaitPeers(ctx, object, 0)
 	}
 	if e.restore != nil && e.after != (archive.After{}) {
-		// The object's log and history refer to its old version numbers, so no other version may get one of those numbers.
+		// A number that the operator knows from the backup must not come to mean another version.
 		e.after.Head = max(e.after.Head, e.restore.Head)
 	}
 	done, err := o.importReserved(ctx, to, object, r, e)
@@ -183,7 +183,7 @@ func streamArchive(ctx context.Context, to Importer, object id.Object, r io.Read
 	pr, pw := io.Pipe()
 	stored := make(chan error, 1)
 	go func() {
-		edited := editVersions(pr, e.editVersion)
+		edited := (&rewriter{edit: e.editVersion, after: e.after}).rewrite(pr)
 		_, err := to.Import(storing, object, io.MultiReader(&before, edited))
 		_ = edited.CloseWithError(err)
 		_ = pr.CloseWithError(err) // unblocks the writer

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -78,6 +79,26 @@ func (u unpack) File(f storage.File, r io.Reader) error {
 	return err
 }
 
+// writtenBy is an unpack that attributes the history and the log to one version.
+type writtenBy struct {
+	unpack
+	version uint64
+}
+
+func (w writtenBy) renumber(uint64) uint64 { return w.version }
+
+func (w writtenBy) State(c storage.StateChange) error {
+	if value, ok := history.Renumber(c.Key, c.Value, w.renumber); ok {
+		c.Value = value
+	}
+	return w.unpack.State(c)
+}
+
+func (w writtenBy) Entry(e storage.Entry) error {
+	e.Fields = model.RenumberOrigin(e.Fields, w.renumber)
+	return w.unpack.Entry(e)
+}
+
 // TestExportImport checks that an imported object equals the exported object, is live, has a script file and survives a restart.
 func TestExportImport(t *testing.T) {
 	b := newFixture(t, "a.lua", counting)
@@ -140,7 +161,8 @@ func TestImportOfADeletedObject(t *testing.T) {
 		if round == 2 {
 			b.restart()
 		}
-		got, want := unpacked(t, b.export("sub_a")), unpacked(t, whole)
+		got, want := unpacked(t, b.export("sub_a")), map[string][]string{}
+		b.must(archive.Read(bytes.NewReader(whole), writtenBy{unpack{want}, done.Version}))
 		for _, all := range []map[string][]string{got, want} {
 			delete(all, "header")
 			delete(all, "versions") // the version numbers differ

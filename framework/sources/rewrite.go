@@ -2,83 +2,219 @@ package sources
 
 import (
 	"archive/tar"
+	"bufio"
 	"bytes"
 	"io"
+	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/archive"
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// versionList is the part of an archive that lists the versions. See package archive.
-const versionList = "versions/metadata.tsv"
+// The parts of an archive that contain version numbers. See package archive.
+const (
+	statePart   = "state.tsv"
+	versionList = "versions/metadata.tsv"
+	logParts    = "logs/"
+)
 
-// editVersions returns the archive in r with edit applied to the metadata of each version. Closing the result closes r.
-func editVersions(r *io.PipeReader, edit func(*storage.Version)) *io.PipeReader {
-	edited, w := io.Pipe()
-	go func() {
-		err := copyEdited(w, r, edit)
-		_ = w.CloseWithError(err) // never fails
-		_ = r.CloseWithError(err)
-	}()
-	return edited
+// maxLogPart limits the size of a log part that is renumbered, in bytes. An export writes parts of 1 MiB plus one entry.
+const maxLogPart = 128 << 20
+
+// rewriter changes an archive on its way to storage. It edits the metadata of each version. If storage is going to renumber the
+// versions, it also renumbers the references to them in the history and the log. Invalid lines are left for the validator to report.
+type rewriter struct {
+	edit  func(*storage.Version)
+	after archive.After // zero if the versions keep their numbers
+
+	to          *tar.Writer
+	state       [][]byte // held back until the version list has been read
+	first, last uint64   // the numbers of the oldest and the newest version in the archive
 }
 
-func copyEdited(w io.Writer, r io.Reader, edit func(*storage.Version)) error {
-	from, to := tar.NewReader(r), tar.NewWriter(w)
+// rewrite returns the rewritten form of the archive in r. The result does not end before r does. Closing the result closes r.
+func (w *rewriter) rewrite(r *io.PipeReader) *io.PipeReader {
+	rewritten, to := io.Pipe()
+	w.to = tar.NewWriter(to)
+	go func() {
+		err := w.copyParts(r)
+		_ = to.CloseWithError(err) // never fails
+		_ = r.CloseWithError(err)
+	}()
+	return rewritten
+}
+
+func (w *rewriter) copyParts(r io.Reader) error {
+	from := tar.NewReader(r)
 	for {
 		h, err := from.Next()
+		if err == io.EOF {
+			break
+		}
+		if err == nil {
+			err = w.copyPart(h, from)
+		}
 		if err != nil {
 			return err
 		}
-		var content io.Reader = from
-		size := h.Size
-		if h.Name == versionList {
-			list, err := io.ReadAll(from) // the validator limits the size
-			if err != nil {
-				return err
-			}
-			list = editList(list, edit)
-			content, size = bytes.NewReader(list), int64(len(list))
-		}
-		if err := to.WriteHeader(&tar.Header{Name: h.Name, Size: size, Mode: 0o600, ModTime: time.Unix(0, 0)}); err != nil {
-			return err
-		}
-		if _, err := io.Copy(to, content); err != nil {
-			return err
-		}
-		if h.Name == versionList {
-			return copyRest(w, r, to, h.Size)
-		}
 	}
+	if _, err := io.Copy(io.Discard, r); err != nil {
+		return err
+	}
+	return w.to.Close()
 }
 
-// copyRest copies the parts that follow a part of the given size, unchanged.
-func copyRest(w io.Writer, r io.Reader, to *tar.Writer, size int64) error {
-	if err := to.Flush(); err != nil {
+// copyPart copies one part. A part that is edited is held in memory, because a tar header states the part's size. The validator
+// reads the same stream, and limits the size of the state and the version list.
+func (w *rewriter) copyPart(h *tar.Header, content io.Reader) (err error) {
+	renumbers := w.after != (archive.After{})
+	switch {
+	case isSparse(h): // expands without being read from the stream, so the validator could not stop it
+		return badArchive("The archive entry %q is a sparse file.", h.Name)
+	case h.Name == statePart && renumbers:
+		w.state, err = readLines(content)
+		return err
+	case h.Name == versionList:
+		return w.copyVersions(content)
+	case strings.HasPrefix(h.Name, logParts) && renumbers:
+		return w.copyLog(h, content)
+	}
+	if err := w.startPart(h.Name, h.Size); err != nil {
 		return err
 	}
-	if _, err := io.CopyN(io.Discard, r, -size&(tarBlock-1)); err != nil {
-		return err
-	}
-	_, err := io.Copy(w, r)
+	_, err = io.Copy(w.to, content)
 	return err
 }
 
-// editList applies edit to each line of a version list. It keeps the header, and leaves invalid lines for the validator to report.
-func editList(list []byte, edit func(*storage.Version)) (edited []byte) {
-	cols := make([][]byte, text.VersionsColumns)
-	for line := range bytes.Lines(list) {
-		v, ok := storage.Version{}, false
-		if text.Split(bytes.TrimSuffix(line, []byte("\n")), cols) != text.Damaged {
-			v, ok = text.ParseVersion(cols)
+func isSparse(h *tar.Header) bool {
+	for name := range h.PAXRecords {
+		if strings.HasPrefix(name, "GNU.sparse.") {
+			return true
 		}
-		if !ok {
-			edited = append(edited, line...)
+	}
+	return h.Typeflag == tar.TypeGNUSparse
+}
+
+// copyVersions writes the state, if it was held back, and then the version list.
+func (w *rewriter) copyVersions(content io.Reader) error {
+	lines, err := readLines(content)
+	if err != nil {
+		return err
+	}
+	editLines(lines, text.VersionsColumns, w.editVersion)
+	if w.state != nil {
+		editLines(w.state, text.StateColumns, w.editChange)
+		if err := w.writePart(statePart, w.state); err != nil {
+			return err
+		}
+		w.state = nil
+	}
+	return w.writePart(versionList, lines)
+}
+
+func (w *rewriter) copyLog(h *tar.Header, content io.Reader) error {
+	if h.Size > maxLogPart {
+		return badArchive("The archive entry %q is larger than %d MiB.", h.Name, maxLogPart>>20)
+	}
+	lines, err := readLines(content)
+	if err != nil {
+		return err
+	}
+	editLines(lines, text.LogColumns, w.editEntry)
+	return w.writePart(h.Name, lines)
+}
+
+// renumber returns the number that storage gives to a version, or 0 if the version is not in the archive.
+func (w *rewriter) renumber(version uint64) uint64 {
+	if version < w.first || version > w.last {
+		return 0
+	}
+	return w.after.Renumber(version, w.first)
+}
+
+func (w *rewriter) editVersion(cols [][]byte, _ text.Verdict) []byte {
+	v, ok := text.ParseVersion(cols)
+	if !ok {
+		return nil
+	}
+	if w.first == 0 {
+		w.first = v.Number
+	}
+	w.last = v.Number
+	w.edit(&v)
+	return text.AppendVersion(nil, &v)
+}
+
+func (w *rewriter) editChange(cols [][]byte, how text.Verdict) []byte {
+	c, ok := text.ParseChange(cols, how)
+	if ok {
+		c.Value, ok = history.Renumber(c.Key, c.Value, w.renumber)
+	}
+	if !ok {
+		return nil
+	}
+	return text.AppendChange(nil, &c)
+}
+
+func (w *rewriter) editEntry(cols [][]byte, how text.Verdict) []byte {
+	e, ok := text.ParseEntry(cols, how)
+	if !ok {
+		return nil
+	}
+	e.Fields = model.RenumberOrigin(e.Fields, w.renumber)
+	return text.AppendEntry(nil, &e)
+}
+
+// editLines replaces each line with the columns that edit returns. It keeps a line if edit returns nil.
+func editLines(lines [][]byte, columns int, edit func(cols [][]byte, how text.Verdict) []byte) {
+	cols := make([][]byte, columns)
+	for i, line := range lines {
+		how := text.Split(bytes.TrimSuffix(line, []byte("\n")), cols)
+		if how == text.Damaged {
 			continue
 		}
-		edit(&v)
-		edited = text.Seal(text.AppendVersion(edited, &v), len(edited))
+		if edited := edit(cols, how); edited != nil {
+			lines[i] = text.Seal(edited, 0)
+		}
 	}
-	return edited
+}
+
+// readLines returns the lines in r, with their newlines.
+func readLines(r io.Reader) (lines [][]byte, err error) {
+	buffered := bufio.NewReader(r)
+	for {
+		line, err := buffered.ReadBytes('\n')
+		if len(line) > 0 {
+			lines = append(lines, line)
+		}
+		if err == io.EOF {
+			return lines, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (w *rewriter) startPart(name string, size int64) error {
+	return w.to.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: time.Unix(0, 0)})
+}
+
+func (w *rewriter) writePart(name string, lines [][]byte) error {
+	var size int64
+	for _, line := range lines {
+		size += int64(len(line))
+	}
+	if err := w.startPart(name, size); err != nil {
+		return err
+	}
+	buffered := bufio.NewWriterSize(w.to, 64<<10)
+	for _, line := range lines {
+		_, _ = buffered.Write(line) // Flush reports any error
+	}
+	return buffered.Flush()
 }

@@ -352,7 +352,7 @@ func printRestored(w io.Writer, result *apitypes.RestoreResult) {
 	note("Restored modules: %s.", written)
 	note("Kept this station's modules: %s. The restored objects run with the versions from the backup.", kept)
 	note("Restored without a script, as in the backup: %s.", removed)
-	note("Renumbered versions: %s. Logs and history still show the old numbers.", renumbered)
+	note("Renumbered versions: %s.", renumbered)
 	for _, o := range result.Objects {
 		note(cli.Visible(string(o.ObjectID), "")+" does not serve %s, because it is a copy or the name is in use.", o.WithheldHosts)
 	}
