@@ -3,6 +3,7 @@ package api
 import (
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,6 +65,42 @@ func TestBackupIsStable(t *testing.T) {
 	second, _, _ := strings.Cut(s.do("GET", "/api/backup", "").body, "manifest.json")
 	if !found || first != second {
 		t.Errorf("the backups differ before their manifests (manifest found: %v)", found)
+	}
+}
+
+// TestBackupDuringRestore checks that a backup does not succeed without the object that a restore is replacing.
+func TestBackupDuringRestore(t *testing.T) {
+	s := open(t, "a.lua", backedUpCounter)
+	s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 4<<20)).wantStatus(t, 201) // exceeds the backup's buffer
+	file := s.do("GET", "/api/backup", "").body
+
+	r, w := io.Pipe()
+	go func() {
+		_, err := s.parts.Backups.Create(t.Context(), w)
+		w.CloseWithError(err)
+	}()
+	_, err := r.Read(make([]byte, 1))
+	must(t, err)
+	s.do("PUT", "/api/backup?object=a&as=b", file, "Content-Type: "+tarType).wantStatus(t, 200)
+	if _, err := io.Copy(io.Discard, r); !errs.Is(err, errs.Busy) {
+		t.Errorf("a backup that started before the restore: got %v, want it to fail", err)
+	}
+
+	var manifest backup.Manifest
+	var creating sync.WaitGroup
+	var createErr error
+	_, err = s.parts.Backups.Restore(t.Context(), strings.NewReader(file), backup.RestoreOptions{
+		Replace: true,
+		Progress: func(done, _ int) {
+			if done == 0 {
+				creating.Go(func() { manifest, createErr = s.parts.Backups.Create(t.Context(), io.Discard) })
+			}
+		},
+	})
+	must(t, err)
+	creating.Wait()
+	if createErr != nil || len(manifest.Objects) != 2 {
+		t.Errorf("a backup that started during the restore: got %v and %v, want both objects", manifest.Objects, createErr)
 	}
 }
 

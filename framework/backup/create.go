@@ -22,8 +22,12 @@ const (
 //
 // Create skips the objects that it cannot read and lists them in the manifest, so the caller must also check Manifest.Err. If
 // Create itself returns an error, the output is unusable. An error from w is returned unchanged.
+//
+// An object is missing while a restore replaces it. Create therefore waits for a restore on this station, and fails with errs.Busy
+// if one changes objects during the backup.
 func (m *Manager) Create(ctx context.Context, w io.Writer) (Manifest, error) {
-	c := &creation{Manager: m, manifest: Manifest{Time: time.Now().UTC().Truncate(time.Microsecond), Station: m.Station}}
+	c := &creation{Manager: m, changesBefore: m.awaitChanges()}
+	c.manifest = Manifest{Time: time.Now().UTC().Truncate(time.Microsecond), Station: m.Station}
 	if err := c.run(ctx, w); err != nil {
 		return Manifest{}, err
 	}
@@ -36,6 +40,8 @@ type creation struct {
 	w        *writer
 	manifest Manifest
 	paused   time.Duration // total time spent waiting to retry
+
+	changesBefore uint64 // see awaitChanges
 }
 
 // run writes the backup. Records refer to versions of objects, and those refer to versions of modules. They are read in that order,
@@ -58,6 +64,9 @@ func (c *creation) run(ctx context.Context, to io.Writer) (err error) {
 	c.manifest.Modules, err = c.saveAll(ctx, modulesFolder)
 	if err != nil {
 		return err
+	}
+	if c.awaitChanges() != c.changesBefore {
+		return errs.New(errs.Busy, "", "A restore changed objects while the backup was running. Make the backup again.")
 	}
 	if err := c.w.jsonEntry(deploymentsEntry, json.RawMessage(deployments)); err != nil {
 		return err

@@ -85,7 +85,7 @@ func (m *Manager) Restore(ctx context.Context, from io.Reader, o RestoreOptions)
 		return Restored{}, err
 	}
 	r.done.Backup = r.backup.Manifest
-	err := r.apply(ctx)
+	err := m.change(func() error { return r.apply(ctx) })
 	return r.done, err
 }
 

@@ -154,7 +154,7 @@ func (m *Manager) settle(ctx context.Context) error {
 		return err
 	}
 	if record := m.Staging.Records()[intentKey]; record != nil {
-		if err := m.finishReplacing(ctx, record); err != nil {
+		if err := m.change(func() error { return m.finishReplacing(ctx, record) }); err != nil {
 			return err
 		}
 	}
