@@ -88,7 +88,11 @@ func (x *exchange) startBackupTask(ctx context.Context, start func() error) (*ap
 
 // restoreScheduled serves POST /api/backups/restore. Like an upload, reading the backup ends if the client disconnects.
 func (x *exchange) restoreScheduled(ctx context.Context, _ id.Object, p args) error {
+	dryRun, err := boolParam(p, "dry_run")
+	if err != nil {
+		return err
+	}
 	return x.BackupSchedule.Restore(x.r.Context(), p["backup_id"], func(r io.Reader) (all bool, err error) {
-		return p["object"] == "" && p["dry_run"] == "", x.restoreFrom(ctx, r, p)
+		return p["object"] == "" && !dryRun, x.restoreFrom(ctx, r, p)
 	})
 }

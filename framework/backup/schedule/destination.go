@@ -116,10 +116,12 @@ type destination interface {
 // postpone the next one.
 const maxClockSkew = time.Hour
 
+func (b *Backup) isFromFuture(now time.Time) bool { return b.Time.Sub(now) > maxClockSkew }
+
 // Latest returns the newest good backup, or nil. The backups must be sorted newest first.
 func Latest(backups []Backup, now time.Time) *Backup {
 	for i := range backups {
-		if b := &backups[i]; b.State == Good && b.Time.Sub(now) <= maxClockSkew {
+		if b := &backups[i]; b.State == Good && !b.isFromFuture(now) {
 			return b
 		}
 	}

@@ -115,6 +115,11 @@ func (p *process) wait(inputErr error) error {
 	if cause != nil && !errors.Is(cause, syscall.EPIPE) {
 		problem = fmt.Sprintf("was stopped (%v)", cause)
 	}
+	return p.failure(problem)
+}
+
+// failure returns an error that describes a problem and quotes restic's error output.
+func (p *process) failure(problem string) error {
 	if output := p.stderr.summary(p.secrets); output != "" {
 		problem += ": " + output
 	}

@@ -33,10 +33,15 @@ type record struct {
 	Damaged  []string  `json:"damaged,omitzero"`  // IDs of backups
 }
 
-// annotate returns the backups newest first, and marks those that are foreign or damaged.
+// annotate returns the backups newest first, and marks those that are foreign or damaged. Backups from the future come last, because
+// they would otherwise count as the newest until their time has come.
 func (r *record) annotate(backups []Backup) []Backup {
 	backups = slices.Clone(backups)
 	slices.SortStableFunc(backups, func(a, b Backup) int { return b.Time.Compare(a.Time) })
+	now := time.Now()
+	if i := slices.IndexFunc(backups, func(b Backup) bool { return !b.isFromFuture(now) }); i > 0 {
+		backups = slices.Concat(backups[i:], backups[:i])
+	}
 	for i := range backups {
 		b := &backups[i]
 		b.Time = b.Time.Truncate(time.Second) // so that the time in a listing selects the backup

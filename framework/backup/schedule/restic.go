@@ -43,6 +43,8 @@ type snapshot struct {
 	ID   string    `json:"short_id"`
 	Time time.Time `json:"time"`
 	Tags []string  `json:"tags"`
+
+	Original string `json:"original"` // the full ID that the snapshot had before it was tagged
 }
 
 // tag returns the value of the tag that starts with prefix, or "".
@@ -103,7 +105,23 @@ func (r *restic) save(ctx context.Context, series string, write source) error {
 	if err != nil {
 		return err
 	}
-	return r.command(ctx, "tag", "--add", fmt.Sprintf("%s%s,%s%d", stateTag, state, sizeTag, size), id).run()
+	tag := r.command(ctx, "tag", "--add", fmt.Sprintf("%s%s,%s%d", stateTag, state, sizeTag, size), id)
+	if err := tag.run(); err != nil {
+		return err
+	}
+	return r.confirm(ctx, tag, func(all []snapshot) bool { // tagging replaces the snapshot with a copy
+		return slices.ContainsFunc(all, func(s snapshot) bool { return strings.HasPrefix(s.Original, id) })
+	})
+}
+
+// confirm checks the snapshots for the effect of a command that has succeeded. restic exits with 0 even if it could not tag or
+// forget a snapshot.
+func (r *restic) confirm(ctx context.Context, p *process, done func(all []snapshot) bool) error {
+	all, _, err := r.snapshots(ctx)
+	if err != nil || done(all) {
+		return err
+	}
+	return p.failure("could not change the repository")
 }
 
 // upload creates a snapshot that has no state, and returns its ID.
@@ -184,7 +202,13 @@ func (r *restic) remove(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	return r.command(ctx, slices.Concat([]string{"forget", "--prune"}, ids)...).run()
+	forget := r.command(ctx, slices.Concat([]string{"forget", "--prune"}, ids)...)
+	if err := forget.run(); err != nil {
+		return err
+	}
+	return r.confirm(ctx, forget, func(all []snapshot) bool {
+		return !slices.ContainsFunc(all, func(s snapshot) bool { return slices.Contains(ids, s.ID) })
+	})
 }
 
 // verify has restic check the stored data, which covers all snapshots. Only the newest backup is also read as a whole.

@@ -333,3 +333,44 @@ func TestResticHasADeadline(t *testing.T) {
 		t.Error("got no error")
 	}
 }
+
+func TestBackupFromTheFutureIsNotTheNewest(t *testing.T) {
+	t.Run("foreign", func(t *testing.T) {
+		f := newFixture(t)
+		future := f.plant("ffffffffffff", -365*day)
+		f.step(t.Context(), time.Now())
+		f.wantProblem("paused")
+		for _, force := range []bool{true, false} {
+			must(t, f.RequestBackup(force))
+			f.step(t.Context(), time.Now())
+		}
+		f.wantFiles(2, future)
+		f.wantProblem("")
+	})
+	t.Run("verified", func(t *testing.T) {
+		f := newFixture(t)
+		f.plant(ourSeries, -365*day)
+		name := f.plant(ourSeries, time.Hour)
+		must(t, f.store(t.Context(), record{Series: ourSeries}))
+		f.step(t.Context(), time.Now())
+		f.wantProblem("found damage in " + name)
+	})
+}
+
+// restic exits with 0 in these cases, for example if the repository is append-only.
+func TestResticChangesAreConfirmed(t *testing.T) {
+	fakeRestic(t, `case $1 in
+		snapshots) echo '[{"short_id": "1234abcd"}]';;
+		backup) cat >/dev/null; echo '{"snapshot_id": "1234abcd"}';;
+		tag|forget) echo 403 Forbidden >&2;;
+	esac`)
+	r := new(restic)
+	for command, err := range map[string]error{
+		"tag":    r.save(t.Context(), ourSeries, func(io.Writer) (int64, State, error) { return 0, Good, nil }),
+		"forget": r.remove(t.Context(), nil),
+	} {
+		if want := "restic " + command + " could not change the repository: 403 Forbidden."; err == nil || describe(err) != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}

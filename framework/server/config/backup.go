@@ -90,6 +90,9 @@ func (b *block) destination() string {
 	if isInside(folder, b.out.Data) {
 		b.invalid(b.given["to"], "The backups would be lost together with the data. Choose a folder outside the data folder.")
 	}
+	if isInside(folder, b.out.Scripts) {
+		b.invalid(b.given["to"], "Scripts could embed the backups. Choose a folder outside the scripts folder.")
+	}
 	return folder
 }
 

@@ -36,6 +36,7 @@ func TestInvalidBackupSettings(t *testing.T) {
 		`backup {}`:                                                       "needs a destination",
 		`backup { into = "b" }`:                                           `Unknown option "into"`,
 		`backup { to = "data/backups" }`:                                  "outside the data folder",
+		`backup { to = "scripts/backups" }`:                               "outside the scripts folder",
 		`backup { to = "https://example.com/" }`:                          "not a supported restic backend",
 		`backup { to = "s3:" }`:                                           "location is missing",
 		"backup {\nto = \"b\"\nevery = \"10s\"\n}":                        `at least "1m"`,

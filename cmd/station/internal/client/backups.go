@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/backup/schedule"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -141,6 +142,10 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	}
 	switch {
 	case list.Latest != nil:
+		if newest := &list.Backups[0]; newest.State == string(schedule.Incomplete) {
+			c.warn(fmt.Sprintf("the newer backup of %s is incomplete; to restore it instead, pass --at %s",
+				backupTime(newest), newest.BackupID))
+		}
 		return list.Latest, nil
 	case notTime == nil:
 		return nil, cli.Exit(cli.NotFound, fmt.Errorf("there is no good backup from %s or earlier; %s", t.Format(time.RFC3339), hint))
