@@ -67,9 +67,6 @@ func (x *exchange) readRevert(ctx context.Context, object id.Object, p args) (*r
 	}
 	if r.Version != 0 {
 		v, _, err := x.Sources.Version(ctx, object, r.Version)
-		if errs.Is(err, errs.NotFound) { // an import renumbers the versions, but not the history
-			return r, nil
-		}
 		r.Published = v.Time
 		return r, err
 	}
