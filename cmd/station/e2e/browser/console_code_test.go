@@ -196,7 +196,7 @@ func TestConsoleErrorsInCode(t *testing.T) {
 // waitForNoText waits until neither the page nor its editor contains the given text.
 func (o operator) waitForNoText(text string) {
 	o.t.Helper()
-	const pageText = `document.querySelector("main").innerText + document.querySelector(".editor").shadowRoot.textContent`
+	const pageText = `document.querySelector("main").innerText + (document.querySelector(".editor")?.shadowRoot.textContent ?? "")`
 	stationtest.Until(o.t, "the page does not contain "+text, func() bool {
 		content, err := chromedp.Run(o.ctx, chromedp.Evaluate[string](pageText))
 		return err == nil && !strings.Contains(content, text)
