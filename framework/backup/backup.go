@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
@@ -56,24 +57,7 @@ type Manager struct {
 	staging   sync.Mutex    // held while Staging is in use
 	unsettled chan struct{} // tells recoverLoop that Staging may hold an unfinished restore
 	stop      func()        // stops recoverLoop and waits for it
-
-	changing sync.Mutex // held while a restore changes objects; taken after staging
-	changes  uint64     // how often that has happened
-}
-
-// change runs the part of a restore that changes objects.
-func (m *Manager) change(run func() error) error {
-	m.changing.Lock()
-	defer m.changing.Unlock()
-	m.changes++
-	return run()
-}
-
-// awaitChanges waits until no restore is changing objects, and returns a number that grows with each one that has.
-func (m *Manager) awaitChanges() uint64 {
-	m.changing.Lock()
-	defer m.changing.Unlock()
-	return m.changes
+	changes   atomic.Uint64 // see overlap.go
 }
 
 // New returns a Manager. Call Start once the scripts are in service.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 // An export fails temporarily if storage restarts, if the object moves, or if its log is trimmed. Create retries such an export.
@@ -23,10 +24,13 @@ const (
 // Create skips the objects that it cannot read and lists them in the manifest, so the caller must also check Manifest.Err. If
 // Create itself returns an error, the output is unusable. An error from w is returned unchanged.
 //
-// An object is missing while a restore replaces it. Create therefore waits for a restore on this station, and fails with errs.Busy
-// if one changes objects during the backup.
+// Create waits for a running restore, and fails with errs.Busy if a restore changes objects during the backup.
 func (m *Manager) Create(ctx context.Context, w io.Writer) (Manifest, error) {
-	c := &creation{Manager: m, changesBefore: m.awaitChanges()}
+	before, err := m.awaitRestores(ctx)
+	if err != nil {
+		return Manifest{}, err
+	}
+	c := &creation{Manager: m, before: before}
 	c.manifest = Manifest{Time: time.Now().UTC().Truncate(time.Microsecond), Station: m.Station}
 	if err := c.run(ctx, w); err != nil {
 		return Manifest{}, err
@@ -39,9 +43,8 @@ type creation struct {
 	*Manager
 	w        *writer
 	manifest Manifest
-	paused   time.Duration // total time spent waiting to retry
-
-	changesBefore uint64 // see awaitChanges
+	paused   time.Duration         // total time spent waiting to retry
+	before   map[id.Station]uint64 // see awaitRestores
 }
 
 // run writes the backup. Records refer to versions of objects, and those refer to versions of modules. They are read in that order,
@@ -65,8 +68,8 @@ func (c *creation) run(ctx context.Context, to io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.awaitChanges() != c.changesBefore {
-		return errs.New(errs.Busy, "", "A restore changed objects while the backup was running. Make the backup again.")
+	if err := c.checkNoRestore(ctx, c.before); err != nil {
+		return err
 	}
 	if err := c.w.jsonEntry(deploymentsEntry, json.RawMessage(deployments)); err != nil {
 		return err

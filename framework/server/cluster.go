@@ -140,6 +140,7 @@ func (s *Server) servePeers(ctx context.Context, forwarded http.Handler) {
 	handlers := s.member.Replicator.Handlers()
 	maps.Copy(handlers, s.Views.PeerHandlers())
 	maps.Copy(handlers, s.Audit.PeerHandlers())
+	maps.Copy(handlers, s.Backups.PeerHandlers())
 	maps.Copy(handlers, s.BackupSchedule.PeerHandlers())
 	node.Serve(cluster.Service{
 		API:      forwarded,
