@@ -137,14 +137,16 @@ func TestForward(t *testing.T) {
 	a.do("GET", "/api/objects/there/files/f", "").want(t, 200, "text")
 	a.do("PUT", "/api/objects/there/files?prefix=app/", tarOf(t, "index.html=page")).wantFrom(t, "b", "a")
 	a.do("GET", "/api/objects/there/files/app/index.html", "").want(t, 200, "page")
+	a.do("PUT", "/api/objects/there/state?key=k", "1", "X-Request-Id: edit").wantFrom(t, "b", "a")
 
+	required := strings.NewReplacer("/diff", "/diff?from=1", "/undo", "/undo?request_id=edit", "/restore", "/restore?at=1600000000")
 	for _, op := range operations {
 		method, path, _ := strings.Cut(op.pattern, " ")
 		rest, onObject := strings.CutPrefix(path, objectPath)
 		if !onObject || method != http.MethodGet && !op.readOnly {
 			continue
 		}
-		rest = strings.Replace(fillPath(rest), "/diff", "/diff?from=1", 1)
+		rest = required.Replace(fillPath(rest))
 		got := a.do(method, "/api/objects/there"+rest, "")
 		if got.StatusCode != http.StatusOK {
 			t.Errorf("%s: got %d %s", op.pattern, got.StatusCode, got.body)

@@ -78,10 +78,9 @@ func TestNameIsTaken(t *testing.T) {
 	if e == nil || e.Kind != errs.Source || e.Line != 2 || !strings.Contains(e.Message, want) {
 		t.Errorf("save with a taken name: got %+v, want %q at line 2", e, want)
 	}
-	_, err := b.importAs("copy", b.export("shop"))
-	if !errs.Is(err, errs.Source) || !strings.Contains(err.Error(), "delete that object first") {
-		t.Errorf("import with a taken name: unexpected error %v", err)
-	}
+	_, err := b.importAs("copy", b.export("shop")) // a copy does not serve the name
+	b.must(err)
+	b.wantSite("shop.example.com", "shop")
 	b.save("other.lua", taken)
 	b.until("the file is refused", func() bool { return b.storedError("other").Kind == Refused })
 	b.wantSite("other.example.com", "")

@@ -70,7 +70,7 @@ func (k testToken) invalid() bool { return k.secret != "" && k.rights == nil }
 // filtered lists the operations without an object in their path that a token for some objects may use.
 var filtered = []string{
 	"/api/objects", "/api/jobs", "/api/logs", "/api/stats", "/api/changes", "/api/openapi.json", "/api/try", "/health/summary",
-	"/console/open",
+	"/api/modules", "/console/open",
 }
 
 // permits reports whether a valid token may use an operation.
