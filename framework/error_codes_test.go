@@ -61,7 +61,7 @@ var publicCodes = map[string]map[string]string{
 	"scripts": {
 		"bad_release":           "The files or options of a deployment are invalid.",
 		"checks_failed":         "A script of the release does not load, or one of its tests or migrations failed. Nothing was deployed.",
-		"deployment_conflict":   "The release would overwrite a file that was changed on the server. Pull the change, or force it.",
+		"deployment_conflict":   "The release would overwrite a file that was changed on the station. Pull the change, or force it.",
 		"deployment_unfinished": "A deployment is still being applied. The station finishes it as soon as storage allows.",
 		"nothing_to_undo":       "There is no deployment to undo, or its earlier versions are no longer stored.",
 		"past_migration":        "The undo would go back past a migration, which it does not reverse. Force the undo to do it anyway.",

@@ -56,7 +56,7 @@ func (x *exchange) readRevert(ctx context.Context, object id.Object, p args) (*r
 	if text, ok := p["preview"]; ok {
 		r.Preview, ok = revert.ParseToken(text)
 		if !ok {
-			return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "preview" must be the field "preview" of a preview.`)
+			return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "preview" is invalid. Copy it from a preview response.`)
 		}
 	}
 	if strings.HasSuffix(x.r.URL.Path, "/restore") {

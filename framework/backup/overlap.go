@@ -11,9 +11,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// A restore deletes an object before it imports the replacement, and a backup must not take that object for a deleted one. Backups
-// therefore read under a sequence lock: each station has a counter that is odd while a restore changes objects. A backup starts when
-// all counters are even, and is valid if none has changed by its end. A slow backup thus never delays a restore.
+// A restore deletes an object before it imports the replacement, and a backup must not mistake that object for a deleted one.
+// Backups therefore read under a sequence lock: each station has a counter that is odd while a restore changes objects. A backup
+// starts when all counters are even, and is valid if none has changed by its end. A slow backup thus never delays a restore.
 
 const (
 	changesPath = "/backup/changes"

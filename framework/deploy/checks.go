@@ -57,7 +57,7 @@ func (p *Problem) String() string {
 // Migration is the dry run of a pending migration.
 type Migration struct {
 	Name     string
-	Steps    int // transactions that the dry run completed
+	Batches  int // batches that the dry run completed
 	Finished bool
 }
 
@@ -101,7 +101,7 @@ func (m *Manager) check(ctx context.Context, p *Plan) error {
 func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step, item *Item) error {
 	report, err := migrate.DryRun(ctx, m.Sources.Kernel, s.Object, s.Script)
 	for _, status := range report.Migrations {
-		item.Migrations = append(item.Migrations, Migration{Name: status.Name, Steps: status.Batches, Finished: status.Done})
+		item.Migrations = append(item.Migrations, Migration{Name: status.Name, Batches: status.Batches, Finished: status.Done})
 		if status.Err != nil {
 			p.addProblem(MigrationCheck, s, status.Name, errs.From(status.Err).Text(), errs.From(status.Err).Line)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Conflict is a file that was changed on the server since it was last deployed, and that a deployment would overwrite.
+// Conflict is a file that was changed on the station since it was last deployed, and that a deployment would overwrite.
 type Conflict struct {
 	Object  id.Object
 	Path    string
@@ -29,10 +29,10 @@ type Conflict struct {
 
 func (c *Conflict) err() error {
 	author := cmp.Or(c.Author, "an unknown author")
-	what, remedy := "changed on the server by "+author, "Pull the change"
+	what, remedy := "changed on the station by "+author, "Pull the change"
 	switch {
 	case c.Removed:
-		what = "removed from the server"
+		what = "removed from the station"
 	case len(c.OlderModules) > 0:
 		what, remedy = "rolled back to an older "+c.OlderModules[0]+" by "+author, "Revert the module in the release"
 	}
@@ -40,7 +40,7 @@ func (c *Conflict) err() error {
 		"Nothing was deployed, because %s was %s. %s, or force the deployment to overwrite the change.", c.Path, what, remedy)
 }
 
-// Pulled identifies a change on the server that the client has fetched. It names the deployed text too, so that it expires when
+// Pulled identifies a change on the station that the client has fetched. It names the deployed text too, so that it expires when
 // that text changes: a later rollback to the same text is a new change.
 type Pulled struct {
 	Hash         string // empty if the file was removed
@@ -55,7 +55,7 @@ func HashOf(text string) string {
 	return storage.Hash([]byte(text))
 }
 
-// findConflicts makes a three-way comparison of each file of one source: as last deployed, on the server, and in the release. A
+// findConflicts makes a three-way comparison of each file of one source: as last deployed, on the station, and in the release. A
 // source that was never deployed has no files in the first, so overwriting any of its files is a conflict.
 func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, server sources.Served) ([]Conflict, error) {
 	base, wasDeployed := p.state.Deployed[s.Object]

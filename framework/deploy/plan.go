@@ -25,7 +25,7 @@ const (
 // Request describes a release. Paths are relative to the scripts folder.
 type Request struct {
 	Files  map[string]string // scripts, modules and embedded files by path; empty for an undo
-	Pulled map[string]Pulled // the server's files that the client has seen, by path
+	Pulled map[string]Pulled // the station's files that the client has seen, by path
 
 	Undo  bool // restore the sources from before the newest deployment that has not been undone
 	Prune bool // take sources out of service that were deployed earlier but are not in Files
@@ -54,7 +54,7 @@ type Plan struct {
 	state       state        // the state before the deployment
 	fingerprint string       // the station's sources before the deployment
 
-	// hotfixes holds the sources that an undo returns to a change that was made on the server. They are not noted as deployed, so
+	// hotfixes holds the sources that an undo returns to a change that was made on the station. They are not noted as deployed, so
 	// that the next deployment has a conflict again.
 	hotfixes map[id.Object]bool
 }
@@ -109,7 +109,7 @@ func (r *Request) validate() error {
 	case len(r.Commit) > MaxCommit || !utf8.ValidString(r.Commit):
 		return badBundle("The deployment's commit must be valid UTF-8 and at most %d bytes long.", MaxCommit)
 	case r.Undo && (len(r.Files) > 0 || r.Prune):
-		return badBundle("An undo restores the station's earlier sources, so it cannot have files or prune.")
+		return badBundle("An undo restores the station's earlier sources, so it cannot include files or set prune.")
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func (p *planner) use(state *memtable.State) error {
 			p.object, formatTime(since), formatTime(p.moment()))
 	case p.Preview.asOf > state.Highest(), p.Preview.oldest != 0 && p.Preview.oldest <= since:
 		return errs.New(errs.Conflict, "preview_outdated",
-			"The history of %q no longer has all changes that the preview was based on. Nothing was changed. Preview again.", p.object)
+			"The history of %q no longer has all the changes that the preview used. Nothing was changed. Preview again.", p.object)
 	}
 	return nil
 }

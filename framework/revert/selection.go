@@ -41,7 +41,7 @@ type Selection struct {
 	MaxValue int
 	// Published is when Version was saved, so that the plan can tell whether the history covers all of the version's changes.
 	Published time.Time
-	// Preview is the token of the preview to adhere to. The zero value plans on the current state.
+	// Preview is the token of the preview to apply. The zero value plans on the current state.
 	Preview Token
 }
 

@@ -38,7 +38,7 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 			"Those changes are not undone.", textutil.Count(missing, "key"))
 	}
 	if len(t.earlier) > 0 {
-		add("thinned", "The values of that time were thinned out for %s, starting with %q. Earlier values take their place.",
+		add("thinned", "The values at that time were thinned out for %s, starting with %q. Earlier values take their place.",
 			textutil.Count(len(t.earlier), "key"), t.earlier[0])
 	}
 	if p.untracked > 0 {

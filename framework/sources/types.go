@@ -34,7 +34,7 @@ type Published struct {
 // RolledBack is the result of a rollback.
 type RolledBack struct {
 	Published
-	Older []string // paths of the modules that the object now uses in an older version than the newest
+	Older []string // paths of the modules for which the object now uses an older version
 }
 
 // Imported is the result of an import. Modules are identified by their paths relative to the scripts folder.

@@ -26,7 +26,7 @@ type flusher struct {
 	buf     []byte
 	swept   int // position of the log retention sweep in the object list
 
-	purged time.Time // objects whose turn came before this time have been queued for a purge
+	purged time.Time // purges that were due before this time have been queued
 	purges []*object // objects that wait for a purge
 
 	oversized map[*object]struct{} // objects whose logs will be trimmed at the next checkpoint

@@ -8,12 +8,12 @@ import (
 // This file removes deleted and overwritten values from the state files. See "Deleted values leave the files" in DESIGN.md.
 
 const (
-	purgeEvery  = 12 * time.Hour   // time between an object's turns; half a day, so that one turn may be missed
-	purgeStep   = 15 * time.Minute // time between two searches for objects whose turn has come
+	purgeEvery  = 12 * time.Hour   // time between an object's purges; half a day, so that one may be missed
+	purgeStep   = 15 * time.Minute // time between two searches for objects that are due
 	purgeBudget = time.Second      // time that one round spends on purges
 )
 
-// purge merges the state files of the objects whose turn has come into base.tsv. It leaves the rest to the next round once a
+// purge merges the state files of the objects that are due into base.tsv. It leaves the rest to the next round once a
 // segment is full or the budget is used up.
 func (s *Store) purge() {
 	c := &s.flusher
@@ -34,7 +34,7 @@ func (s *Store) purge() {
 	}
 }
 
-// dueForPurge returns the objects that have a turn after from and no later than to.
+// dueForPurge returns the objects whose purge is due after from and no later than to.
 func (s *Store) dueForPurge(from, to time.Time) (due []*object) {
 	const period = int64(purgeEvery / time.Second)
 	for _, name := range s.objects.list() {

@@ -7,7 +7,7 @@ import "github.com/dbbasic/station/sdk/id"
 type DeployRequest struct {
 	// Files holds the contents of the project's scripts, modules and embedded files by path. Omit it for an undo.
 	Files map[string]string `json:"files,omitzero"`
-	// Pulled holds the files that the client last fetched with a SourceTree, by path. A server change that is listed here is not a
+	// Pulled holds the files that the client last fetched with a SourceTree, by path. A change that is listed here is not a
 	// conflict.
 	Pulled map[string]PulledFile `json:"pulled,omitzero"`
 
@@ -16,7 +16,7 @@ type DeployRequest struct {
 	Force bool `json:"force,omitzero"` // overwrite conflicts, and let an undo go back past a migration
 
 	Message string `json:"message,omitzero"` // at most 1,024 bytes
-	Commit  string `json:"commit,omitzero"`  // the git commit; at most 128 bytes
+	Commit  string `json:"commit,omitzero"`  // the Git commit; at most 128 bytes
 
 	// PlanID is the ID of the plan that the user confirmed. The deployment is refused if the plan is no longer the same.
 	// Without it, the station applies whatever plan results from the request.
@@ -79,16 +79,16 @@ type DeployChange struct {
 // DeployMigration is the dry run of a pending migration. If the dry run fails, the error is in DeployPlan.Problems.
 type DeployMigration struct {
 	Name     string `json:"name"`
-	Steps    int    `json:"steps"`    // transactions that the dry run completed
+	Batches  int    `json:"batches"`  // batches that the dry run completed
 	Finished bool   `json:"finished"` // false if the dry run failed, reached a limit, or stopped before this migration
 }
 
-// DeployConflict is a file that was changed on the server since the last deployment, and that the deployment would overwrite.
+// DeployConflict is a file that was changed on the station since the last deployment, and that the deployment would overwrite.
 type DeployConflict struct {
 	ObjectID  id.Object `json:"object_id"`
 	Path      string    `json:"path"`
-	Removed   bool      `json:"removed,omitzero"` // the file was removed from the server; the fields below are omitted
-	Author    string    `json:"author,omitzero"`  // "station" for an edit in the server's scripts folder
+	Removed   bool      `json:"removed,omitzero"` // the file was removed from the station; the fields below are omitted
+	Author    string    `json:"author,omitzero"`  // "station" for an edit in the station's scripts folder
 	Timestamp Time      `json:"timestamp,omitzero"`
 	VersionID uint64    `json:"version_id,omitzero"`
 	// OlderModules is set if the object was rolled back. It has the paths of the modules whose older code the object would lose.
@@ -149,7 +149,7 @@ type DeploymentResponse struct {
 type SourceTree struct {
 	OK
 	Files   []SourceFile `json:"files"`   // sorted by path
-	Removed []string     `json:"removed"` // paths of the scripts and modules that were deployed, and then removed on the server
+	Removed []string     `json:"removed"` // paths of the scripts and modules that were deployed, and then removed on the station
 }
 
 // SourceFile is a file in a SourceTree.

@@ -226,7 +226,7 @@ type RolledBack struct {
 	NewVersionID uint64    `json:"new_version_id"` // the version that is live now
 	ObjectID     id.Object `json:"object_id"`
 	Unchanged    bool      `json:"unchanged,omitzero"`     // the live version already had this code, so no version was created
-	OlderModules []string  `json:"older_modules,omitzero"` // paths of the modules that the object now uses in an older version
+	OlderModules []string  `json:"older_modules,omitzero"` // paths of the modules for which the object now uses an older version
 }
 
 // Imported confirms an import.

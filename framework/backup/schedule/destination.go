@@ -79,7 +79,7 @@ type Backup struct {
 	State  State     `json:"state"`
 	Series string    `json:"series"` // see record
 
-	// Foreign is set if the backup was made from other data than this station's.
+	// Foreign is set if the backup was made by another station, or before this station lost its data.
 	Foreign bool `json:"foreign"`
 }
 
@@ -130,8 +130,8 @@ func Latest(backups []Backup, now time.Time) *Backup {
 
 // expired returns the IDs of the backups to delete. The backups must be sorted newest first.
 //
-// A good backup expires once it is older than Keep and there are Keep/Every newer ones. The count keeps an outage from costing
-// the older backups, and the age keeps manual backups from doing so. An incomplete backup expires as soon as there is a newer one.
+// A good backup expires once it is older than Keep and there are Keep/Every newer ones. The count protects the older backups after
+// an outage, and the age protects them from manual backups. An incomplete backup expires as soon as there is a newer one.
 func (s Settings) expired(backups []Backup, now time.Time) (ids []string) {
 	minimum := max(1, int(s.Keep/s.Every))
 	good := 0

@@ -17,7 +17,7 @@ import (
 
 // restic is a destination that stores each backup as a snapshot in a restic repository. It needs restic 0.14 or later.
 //
-// restic cannot tell a stream that broke off from one that ended, and saves a snapshot in both cases. A snapshot is therefore
+// restic cannot tell a truncated stream from a complete one, and saves a snapshot in both cases. A snapshot is therefore
 // created without a state, and counts as a backup only after a second command has tagged it with one.
 type restic struct {
 	repository string

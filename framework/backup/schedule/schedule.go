@@ -177,7 +177,7 @@ func (s *Scheduler) attempt(
 }
 
 // errForeign pauses the schedule. Without it, a station that replaces a lost one would bury the real backups under empty ones.
-var errForeign = errors.New("the newest backup at the destination was made from other data")
+var errForeign = errors.New("the newest backup was made by another station, or before this station lost its data")
 
 // backUp makes a backup if one is requested or due, and deletes the expired ones.
 func (s *Scheduler) backUp(ctx context.Context, now time.Time, requested bool) error {

@@ -69,7 +69,7 @@ func (l *loader) backup(file *hclsyntax.Body) {
 func (b *block) destination() string {
 	to := b.text("to")
 	if err := schedule.CheckDestination(to); err != nil {
-		b.invalid(b.given["to"], "The option to is invalid: %v.", err)
+		b.invalid(b.given["to"], "The backup destination is invalid: %v.", err)
 	}
 	if schedule.IsRestic(to) {
 		for _, name := range slices.Concat(b.out.Env, b.out.Secrets) {
@@ -85,7 +85,7 @@ func (b *block) destination() string {
 	}
 	folder, err := filepath.Abs(b.path("to"))
 	if err != nil {
-		b.invalid(b.given["to"], "The option to is invalid: %v.", err)
+		b.invalid(b.given["to"], "The backup destination is invalid: %v.", err)
 	}
 	if isInside(folder, b.out.Data) {
 		b.invalid(b.given["to"], "The backups would be lost together with the data. Choose a folder outside the data folder.")

@@ -69,7 +69,7 @@ var stationSettings = plugin.Schema{
 	},
 	{
 		Name: "no_jobs", Type: plugin.Bool, Default: "false",
-		Doc: "Disables jobs, outgoing requests and emails. Use this to inspect a copy of a station's data.",
+		Doc: "Disables jobs, scheduled backups, outgoing requests and emails. Use this to inspect a copy of a station's data.",
 	},
 	{
 		Name: "cluster_listen", Type: plugin.String,

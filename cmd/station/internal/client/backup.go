@@ -42,7 +42,7 @@ func buildBackup(own Locate) []*cobra.Command {
 	for _, cmd := range commands {
 		switch withStation := cmd.RunE; cmd.Name() {
 		case "run":
-			cmd.Flag("force").Usage = "back up even if the newest backup was made from other data"
+			cmd.Flag("force").Usage = "back up even if the newest backup is foreign"
 		case "verify":
 			cmd.RunE = func(cmd *cobra.Command, args []string) error {
 				if len(args) == 0 {

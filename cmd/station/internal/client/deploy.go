@@ -56,8 +56,8 @@ func deployFlags() *pflag.FlagSet {
 	f.BoolP("yes", "y", false, "answer yes instead of asking")
 	f.Bool("prune", false, "remove scripts and static files that were deployed earlier and are no longer in the project")
 	f.Bool("force", false, "overwrite changes that were made on the station, or undo past a migration")
-	f.Bool("undo", false, "restore the scripts and modules from before the last deployment")
-	f.StringP("message", "m", "", "description of the deployment (default: the subject of the git commit)")
+	f.Bool("undo", false, "restore the scripts, modules and embedded files from before the last deployment")
+	f.StringP("message", "m", "", "description of the deployment (default: the subject of the Git commit)")
 	f.Uint16P("limit", "n", 10, "show at most this many of the newest deployments (0 for all)")
 	return f
 }

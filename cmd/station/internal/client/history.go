@@ -167,7 +167,7 @@ func restore(c *call) error {
 	return c.revert("/restore")
 }
 
-// revert previews an undo or a restore, asks for confirmation, and applies it. With --yes there is no preview to adhere to, so it
+// revert previews an undo or a restore, asks for confirmation, and applies it. With --yes there is no preview, so it
 // applies the operation to the current state, and prints what it has done.
 func (c *call) revert(operation string) error {
 	path, err := c.historyPath(operation)

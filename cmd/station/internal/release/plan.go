@@ -168,10 +168,10 @@ func (s *Session) printDryRuns(c *apitypes.DeployChange) {
 		outcome := "succeeded"
 		switch {
 		case m.Finished:
-		case m.Steps == 0:
+		case m.Batches == 0:
 			outcome = "did not complete a batch within its limits"
 		default:
-			outcome = "reached its limits after " + batches(m.Steps) + ", without an error"
+			outcome = "reached its limits after " + batches(m.Batches) + ", without an error"
 		}
 		s.printf("The dry run of the migration %s of %s %s.", m.Name, c.ObjectID, outcome)
 	}

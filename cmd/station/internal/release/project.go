@@ -106,7 +106,7 @@ const maxSubject = 200
 const dirtySuffix = "-dirty"
 
 // gitCommit returns the hash and subject of the checked-out commit. If the scripts or static files have uncommitted changes, the hash
-// ends in dirtySuffix and the subject is empty. Both are empty if the project has no commit, or git is not installed.
+// ends in dirtySuffix and the subject is empty. Both are empty if the project has no commit, or Git is not installed.
 func (p Project) gitCommit(ctx context.Context) (hash, subject string) {
 	git := func(dir string, args ...string) (string, error) {
 		cmd := exec.CommandContext(ctx, "git", append([]string{"--no-optional-locks", "-C", dir}, args...)...)

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// pulledFile is the file in a project that records the hashes of the files that Pull fetched. It has one line per file, so that git
+// pulledFile is the file in a project that records the hashes of the files that Pull fetched. It has one line per file, so that Git
 // can merge it.
 const pulledFile = ".station-pulled"
 

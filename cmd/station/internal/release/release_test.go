@@ -90,7 +90,7 @@ func TestDeployOrder(t *testing.T) {
 		m := apitypes.Migration{Name: "to_cents", State: state, Batches: batches, Error: "shop.lua:3: no price"}
 		return apitypes.MigrationList{Version: version, Migrations: []apitypes.Migration{m}}
 	}
-	change := apitypes.DeployChange{ObjectID: "shop", After: 2, Migrations: []apitypes.DeployMigration{{Name: "to_cents", Steps: 5}}}
+	change := apitypes.DeployChange{ObjectID: "shop", After: 2, Migrations: []apitypes.DeployMigration{{Name: "to_cents", Batches: 5}}}
 	station := &fakeStation{responses: map[string][]any{
 		DeploymentsPath + "/plan": {apitypes.DeployPlan{Ready: true, Changed: true, Changes: []apitypes.DeployChange{change}}},
 		static:                    {apitypes.FileList{Files: []apitypes.File{{Name: "index.html"}, {Name: "old.js"}}}},

@@ -1,4 +1,4 @@
-// The Deployments page: each release with its author, versions and diff.
+// The Deployments page: each deployment with its author, versions and diff.
 import { html, useState } from '../lib/preact.js';
 import { apiFetch, query } from './api.js';
 import { Patch } from './diff.js';

@@ -92,7 +92,7 @@ function Result({ id, kind, prefix, done }) {
 // Preview shows the plan for one selection.
 function Preview({ id, kind, selection, onDone }) {
   const url = fields => object(id, '/history/' + kind, { ...selection, ...fields });
-  const [at, setAt] = useState({ cursors: [] }); // all pages adhere to the preview of the first
+  const [at, setAt] = useState({ cursors: [] }); // all pages use the preview of the first page
   const [plan, error, reload] = useLoad(() => apiFetch(url({ preview: at.preview, cursor: at.cursors.at(-1) })), [at]);
   const [attempt, setAttempt] = useState({}); // { isRunning, error }
   if (error?.code === 'no_such_changes') return html`<${Empty} title="Nothing to undo"><p>${error.message}</p><//>`;
