@@ -134,6 +134,12 @@ func runScripts(t *testing.T, files []string, config string) {
 	testscript.Run(t, testscript.Params{
 		Files:               files,
 		RequireExplicitExec: true,
+		Condition: func(name string) (bool, error) {
+			if name != "room-for-backups" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return stationtest.HasRoomForBackups(os.TempDir()), nil
+		},
 		Setup: func(env *testscript.Env) error {
 			env.Vars = append(env.Vars, "STATION="+path, "PATH="+filepath.Dir(path)+string(os.PathListSeparator)+os.Getenv("PATH"))
 			env.Setenv("TESTDATA", testdata)

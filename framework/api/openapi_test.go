@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -255,6 +257,8 @@ func checkScheduledBackups(c *schemaChecker) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	c.check(200, "GET /api/backups/status", "")
+	// The list needs an item, but the station makes no backup if the machine's disk is almost full.
+	must(c.t, os.WriteFile(filepath.Join(o.To, "station-20260101T000000Z-0123456789ab.tar"), nil, 0o600))
 	c.check(200, "GET /api/backups", "")
 	c.check(404, "POST /api/backups/restore?backup_id=none", "")
 	c.exercised["POST /api/backups/restore"] = true // its events are those of PUT /api/backup

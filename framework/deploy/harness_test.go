@@ -2,6 +2,7 @@ package deploy_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -184,6 +185,9 @@ func (s *station) folder() files {
 			return err
 		}
 		text, err := os.ReadFile(path)
+		if errors.Is(err, os.ErrNotExist) { // the station is still replacing files
+			return nil
+		}
 		all[filepath.ToSlash(strings.TrimPrefix(path, s.scripts)[1:])] = string(text)
 		return err
 	}))

@@ -14,6 +14,9 @@ import (
 func TestClusterBackups(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()
+	if !stationtest.HasRoomForBackups(folder) {
+		t.Skip("the disk is too full for scheduled backups")
+	}
 	c := stationtest.NewCluster(t, 3, "STATION_BACKUP_TO="+folder)
 	third := &stationtest.Station{Process: c.Members[2].Process, T: t}
 	c.CreateCounterAt(t, c.Members[2], "counter")
@@ -24,17 +27,28 @@ func TestClusterBackups(t *testing.T) {
 			return strings.Contains(status, `"station_id":"`+station+`"`) && strings.Contains(status, "last_good")
 		})
 	}
+	// A command fails during an election, and if the station in charge is too slow to report its status.
+	retry := func(command, want string) (out string) {
+		t.Helper()
+		stationtest.Until(t, command+" prints "+want, func() bool {
+			var err error
+			if out, err = stationtest.RunCommands(t, third, folder, command); err != nil {
+				t.Logf("%s: %v\n%s", command, err, out)
+			}
+			return err == nil && strings.Contains(out, want)
+		})
+		return out
+	}
 	inCharge("station1")
-	run(t, third, "station backup run && station health || true", "Last good backup:")
+	retry("station backup run", "Saved the backup")
+	retry("station health || true", "Last good backup:")
 
 	c.Members[0].Kill()
 	inCharge("station2")
-	stationtest.Until(t, "the third station forwards a request for a backup", func() bool {
-		_, err := stationtest.RunCommands(t, third, folder, "station backup run") // fails during an election
-		return err == nil
-	})
-	if list := run(t, third, "station backup ls", "good"); strings.Contains(list, "foreign") {
+	retry("station backup run", "Saved the backup")
+	if list := retry("station backup ls", "good"); strings.Contains(list, "foreign") {
 		t.Errorf("the stations do not share a series:\n%s", list)
 	}
-	run(t, third, "station backup restore --at latest counter --as copy && station ls", "\ncopy")
+	retry("station backup restore --at latest counter --as copy --yes", "Restored 1 object")
+	retry("station ls", "\ncopy")
 }

@@ -32,7 +32,7 @@ func TestClusterBackup(t *testing.T) {
 		var a stationtest.Result
 		stationtest.Until(t, "a call completes", func() bool {
 			a = c.Request(http.MethodPost, c.Members[0], "/objects/"+object, "")
-			return !a.Retryable()
+			return !a.Retryable() && a.Status != http.StatusNotFound // the home may not have the script yet
 		})
 		if a.Count != want {
 			t.Fatalf("%s: got %d %s, want the count %d", object, a.Status, a.Body, want)
@@ -90,8 +90,10 @@ func TestClusterBackup(t *testing.T) {
 	checkRestored()
 
 	c.Members[2].Kill()
-	if out, err := run(c.Members[0], "station backup create partial.tar"); err == nil || !strings.Contains(out, "Not in the backup: c:") {
-		t.Errorf("backup without the home of c: got %v and %q, want an error that names c", err, out)
+	out, err := run(c.Members[0], "station backup create partial.tar")
+	complete := err == nil && strings.Contains(out, "Backed up 4 objects") // c can fail over while the backup retries it
+	if !complete && (err == nil || !strings.Contains(out, "Not in the backup: c:")) {
+		t.Errorf("backup without the home of c: got %v and %q, want all objects or an error that names c", err, out)
 	}
 	for _, m := range c.Members[:2] {
 		m.Kill()

@@ -24,8 +24,10 @@ func deployUnderLoad(t *testing.T, urls ...string) {
 	deployments := testenv.Size(4, 50)
 	must(t, deploy(urls[0], request(0)))
 	objects := lasting()
-	for _, object := range objects {
-		eventually(t, "calling "+object, func() error { _, err := call(client, urls[0], object); return err })
+	for _, url := range urls { // a deployment waits only briefly for the other stations
+		for _, object := range objects {
+			eventually(t, "calling "+object, func() error { _, err := call(client, url, object); return err })
+		}
 	}
 	var calls atomic.Int64
 	var stop atomic.Bool

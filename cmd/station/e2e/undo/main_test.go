@@ -32,6 +32,8 @@ type target struct {
 	client *http.Client
 	url    string // of the station
 	object string
+
+	cluster *stationtest.Cluster // nil for a standalone station
 }
 
 func newTarget(t *testing.T, url, object string) *target {
@@ -72,6 +74,21 @@ func (o *target) api(method, path string, body, result any) {
 func (o *target) save(code string) {
 	o.t.Helper()
 	o.api(http.MethodPut, "/source", apitypes.SourceRequest{Code: &code}, nil)
+	o.awaitLive(code)
+}
+
+// awaitLive waits until all stations run a script. A save waits only briefly for the others, and the home may be one of them.
+func (o *target) awaitLive(code string) {
+	o.t.Helper()
+	if o.cluster == nil {
+		return
+	}
+	for _, m := range o.cluster.Running() {
+		stationtest.Until(o.t, m.ID+" runs the new version", func() bool {
+			live, _ := o.cluster.Source(m, o.object)
+			return live == code
+		})
+	}
 }
 
 // revert previews an undo or a restore, and applies the preview.

@@ -25,6 +25,7 @@ func TestModelInCluster(t *testing.T) {
 	for i := range testenv.Size(1, 5) {
 		c.AwaitAllVoting(t)
 		m := newModel(t, r, entry.URL, fmt.Sprint("model", i))
+		m.cluster = c
 		for _, home := range []*stationtest.Member{first, second} {
 			c.Move(t, m.object, home)
 			awaitHome(t, c, m.object)
@@ -75,6 +76,7 @@ func TestLargeUndoInCluster(t *testing.T) {
 	entry, home := cluster.Members[0], cluster.Members[1]
 	members, notes := largeClub()
 	c := newClub(t, entry.URL, members, notes)
+	c.cluster = cluster
 	cluster.Move(t, "club", home)
 	awaitHome(t, cluster, "club")
 	c.damage()

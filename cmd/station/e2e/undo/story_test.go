@@ -57,9 +57,13 @@ type club struct {
 // newClub saves version 1, and adds the members.
 func newClub(t *testing.T, url string, members, notes int) *club {
 	c := &club{target: newTarget(t, url, "club"), members: members, notes: notes}
-	c.save(fmt.Sprintf(clubScript, notes, "string.lower(member.email)"))
+	c.save(c.goodScript())
 	c.signUp(1, members)
 	return c
+}
+
+func (c *club) goodScript() string {
+	return fmt.Sprintf(clubScript, c.notes, "string.lower(member.email)")
 }
 
 func (c *club) signUp(from, to int) {
@@ -75,7 +79,10 @@ func (c *club) damage() {
 	stationtest.Until(c.t, "the job has finished", func() bool { return c.member(c.members)["email"] == "nil" })
 }
 
-func (c *club) rollBack() { c.api(http.MethodPost, "/rollback", values{"version_id": 1}, nil) }
+func (c *club) rollBack() {
+	c.api(http.MethodPost, "/rollback", values{"version_id": 1}, nil)
+	c.awaitLive(c.goodScript())
+}
 
 func (c *club) member(n int) values {
 	var page struct{ State map[string]values }
