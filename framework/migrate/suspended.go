@@ -45,7 +45,7 @@ func (r *Runner) Suspensions(ctx context.Context) (all map[id.Object][]string, e
 func (r *Runner) runAudit(ctx context.Context, object id.Object, a *audit) (names []string, err error) {
 	status, err := r.Kernel.Status(object)
 	if err != nil || !status.Warm {
-		return nil, nil //nolint:nilerr // an object that is out of service serves no data
+		return nil, nil // an object that is out of service serves no data
 	}
 	markers, err := r.stored(ctx, object)
 	if err != nil {

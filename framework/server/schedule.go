@@ -43,8 +43,11 @@ func (s *Server) openBackupSchedule(ctx context.Context) error {
 	}
 	err := sources.Retry(ctx, func() error { return s.scheduleTable.Load(ctx) })
 	if records := s.scheduleTable.Records(); s.member != nil && len(records) > 0 {
-		copyRecords := func(map[string]json.RawMessage) (map[string]json.RawMessage, error) { return records, nil }
-		err = sources.Retry(ctx, func() error { return s.member.Node.Registry.Backups().Update(ctx, copyRecords) })
+		err = sources.Retry(ctx, func() error {
+			return s.member.Node.Registry.Backups().Update(ctx, func(map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+				return records, nil
+			})
+		})
 	}
 	if errs.Is(err, errs.Corrupt) { // the sites must keep running, and the schedule reports that it fails
 		s.log.Error("the stored state of the backup schedule is damaged", "error", err)

@@ -267,7 +267,7 @@ func (c *planner) users(steps []*Step) (users []*Step) {
 func (c *planner) load(ctx context.Context, s *Step) error {
 	at := locationOf(s.Object, s.Path)
 	if s.Action == Remove || s.Err != nil {
-		return nil
+		return nil //nolint:nilerr // the plan reports s.Err
 	}
 	switch {
 	case at.module != "":

@@ -26,7 +26,9 @@ func (o *Manager) Inventory(ctx context.Context) ([]Listed, error) {
 	}
 	if o.Registry != nil {
 		for _, s := range o.Registry.Sources() {
-			heads[s.Object] = heads[s.Object]
+			if _, stored := heads[s.Object]; !stored {
+				heads[s.Object] = storage.ObjectInfo{}
+			}
 		}
 	}
 	var all []Listed

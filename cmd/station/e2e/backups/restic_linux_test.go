@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -143,7 +144,7 @@ func TestAlerts(t *testing.T) {
 	})
 	t.Run("wrong key", func(t *testing.T) {
 		t.Parallel()
-		env := append(startS3(t).env, "AWS_ACCESS_KEY_ID=revokedkey")
+		env := slices.Concat(startS3(t).env, []string{"AWS_ACCESS_KEY_ID=revokedkey"})
 		wantAlert(t, newSite(t), env, func(*stationtest.Station) {}, "does not exist in our records")
 	})
 	t.Run("full disk", func(t *testing.T) {

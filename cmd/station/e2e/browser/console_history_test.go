@@ -135,7 +135,8 @@ func TestConsoleDeployments(t *testing.T) {
 	deployFiles(t, s, apitypes.DeployRequest{Files: files, Message: markup})
 	o.waitForText("relink")
 	o.waitForText("return { fee = 2 }")
-	const changedLines = `[...document.querySelectorAll(".diff :is(.minus, .plus)")].map(row => [...row.cells].map(c => c.textContent).join("|"))`
+	const changedLines = `[...document.querySelectorAll(".diff :is(.minus, .plus)")]
+		.map(row => [...row.cells].map(c => c.textContent).join("|"))`
 	got := strings.Join(evaluate[[]string](o, changedLines), "\n")
 	if want := "1||−|-- old comment\n22||−|return { fee = 1 }\n|21|+|return { fee = 2 }"; got != want {
 		t.Errorf("the diff shows\n%s\nwant\n%s", got, want)

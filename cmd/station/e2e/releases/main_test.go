@@ -3,6 +3,7 @@ package releases_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -75,7 +76,7 @@ func send(c *http.Client, method, url string, body, response any) error {
 	defer resp.Body.Close() //nolint:errcheck // read-only
 	text, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s %s: %s %s (%v)", method, url, resp.Status, text, err)
+		return errors.Join(fmt.Errorf("%s %s: %s %s", method, url, resp.Status, text), err)
 	}
 	return json.Unmarshal(text, response)
 }
@@ -151,7 +152,7 @@ func liveRelease(t *testing.T, url, scripts string) (n int) {
 	eventually(t, "the scripts folder has the release", func() error {
 		for path, text := range want {
 			if got, err := os.ReadFile(filepath.Join(scripts, path)); string(got) != text {
-				return fmt.Errorf("%s contains %q (%v)", path, got, err)
+				return errors.Join(fmt.Errorf("%s contains %q", path, got), err)
 			}
 		}
 		return nil

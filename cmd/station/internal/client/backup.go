@@ -90,7 +90,7 @@ func createBackup(c *call) error {
 
 // downloadBackup writes a new backup to w, and verifies its checksum on the way.
 func (c *call) downloadBackup(w io.Writer) (backup.Manifest, error) {
-	resp, err := c.open(request{path: backupPath})
+	resp, err := c.open(request{path: backupPath}) //nolint:bodyclose // closed below; the goroutine hides that from the linter
 	if err != nil {
 		return backup.Manifest{}, err
 	}
