@@ -47,7 +47,7 @@ func (w *writer) erase(hash string) {
 // pendingErasure returns the name of an erasure note until Record knows the time of the commit.
 func pendingErasure(hash string) string { return erasurePrefix + hash }
 
-// erasures gives the transaction's erasure notes their final names, and returns the hashes of the erased keys.
+// erasures renames the transaction's erasure notes to their final names, and returns the hashes of the erased keys.
 func (w *writer) erasures(keep bool) (hashes map[string]bool) {
 	for _, was := range w.log.Changes {
 		hash, ok := strings.CutPrefix(was.Name, erasurePrefix)

@@ -24,7 +24,7 @@ const (
 	sweepInterval = time.Hour
 )
 
-// keyRows gives access to the rows of one key.
+// keyRows reads and thins the rows of one key.
 type keyRows struct {
 	*writer
 	prefix string   // of the rows' names

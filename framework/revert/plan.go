@@ -100,12 +100,15 @@ func (p *planner) use(state *memtable.State) error {
 		return errs.New(errs.Conflict, "before_history",
 			"The history of %q begins at %s, so it does not reach back to %s. Choose a later time, or restore a backup.",
 			p.object, formatTime(since), formatTime(p.moment()))
-	case p.Preview.asOf > state.Highest(), p.Preview.oldest != 0 && p.Preview.oldest <= since:
+	case p.Preview.asOf > newest(state), p.Preview.oldest != 0 && p.Preview.oldest <= since:
 		return errs.New(errs.Conflict, "preview_outdated",
 			"The history of %q no longer has all the changes that the preview used. Nothing was changed. Preview again.", p.object)
 	}
 	return nil
 }
+
+// newest returns the time of a state's newest change. It is never 0, which in a Token means that there was no preview.
+func newest(state *memtable.State) hlc.Time { return max(state.Highest(), 1) }
 
 // planAll plans every key that has a history.
 func (p *planner) planAll(ctx context.Context) error {
@@ -271,7 +274,7 @@ func (p *planner) check() error {
 
 // result summarizes the plan. historySize is the size limit of the object's history.
 func (p *planner) result(historySize int64) *Plan {
-	plan := &Plan{Token: Token{asOf: max(p.state.Highest(), 1)}}
+	plan := &Plan{Token: Token{asOf: newest(p.state)}}
 	if p.oldest != 0 {
 		plan.Token.oldest = max(p.oldest, p.horizon.Since+1)
 	}

@@ -172,6 +172,13 @@ func TestRestoreBeforeCreation(t *testing.T) {
 	o.want(Selection{At: after}, "b=")
 }
 
+func TestPreviewOfEmptyObject(t *testing.T) {
+	o := newObject(t)
+	s := Selection{At: o.now}
+	s.Preview = o.want(s, "").Token
+	o.want(s, "")
+}
+
 func TestMergedValueIsTooLarge(t *testing.T) {
 	o, long := newObject(t), strings.Repeat("1", 60)
 	o.commit("k", `{"a":`+long+`}`)

@@ -201,7 +201,7 @@ func (o *Manager) prune(ctx context.Context, at location) error {
 	return nil
 }
 
-// releasedPath returns the path that an unfinished release gives an object, or an empty string.
+// releasedPath returns the path that an unfinished release assigns to an object, or an empty string.
 func (o *Manager) releasedPath(object id.Object) string {
 	if r := o.frozen.Load(); r != nil {
 		if i := slices.IndexFunc(r.Sources, func(s registry.Source) bool { return s.Object == object }); i >= 0 {

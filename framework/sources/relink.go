@@ -110,7 +110,7 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	return o.hold(ctx, at, s.Text, s.uses, "station", "Keeps its modules, because "+s.Path+" does not load")
 }
 
-// useNewestModules gives an object a version with the newest modules. If the script does not load with them, the object keeps its
+// useNewestModules saves a version of an object with the newest modules. If the script does not load with them, the object keeps its
 // version and reports the error. A source error caused by the object's own file is not cleared.
 func (o *Manager) useNewestModules(ctx context.Context, s Served) error {
 	at := location{object: s.Object, path: s.Path}

@@ -129,7 +129,7 @@ func (w *rewriter) copyLog(h *tar.Header, content io.Reader) error {
 	return w.writePart(h.Name, lines)
 }
 
-// renumber returns the number that storage gives to a version, or 0 if the version is not in the archive.
+// renumber returns the number that storage assigns to a version, or 0 if the version is not in the archive.
 func (w *rewriter) renumber(version uint64) uint64 {
 	if version < w.first || version > w.last {
 		return 0
