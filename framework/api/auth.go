@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -130,7 +131,7 @@ func (x *exchange) watchCredential() (stop func()) {
 	}
 	tokens, credential := x.Tokens, x.credential
 	go func() {
-		for pause(ctx, recheckInterval); ctx.Err() == nil; pause(ctx, recheckInterval) {
+		for timeutil.Sleep(ctx, recheckInterval); ctx.Err() == nil; timeutil.Sleep(ctx, recheckInterval) {
 			if err := tokens.Recheck(credential); err != nil {
 				cancel(err)
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -29,7 +30,7 @@ func (x *exchange) changes(ctx context.Context, _ id.Object, p args) error {
 	}
 	var lastEvent, lastBeat time.Time
 	return x.stream(ctx, func(ctx context.Context) (func() error, error) {
-		pause(ctx, changesPause-time.Since(lastEvent))
+		timeutil.Sleep(ctx, changesPause-time.Since(lastEvent))
 		lastEvent = time.Now()
 		q.Wait = max(heartbeatInterval-time.Since(lastBeat), 0)
 		pollCtx, cancel := context.WithTimeout(ctx, q.Wait+x.operationTimeout())

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -67,7 +68,7 @@ func (x *exchange) stream(ctx context.Context, read func(context.Context) (send 
 			return nil
 		}
 		if err != nil {
-			pause(ctx, streamPause)
+			timeutil.Sleep(ctx, streamPause)
 		}
 	}
 }
@@ -80,13 +81,6 @@ func (x *exchange) startEventStream() {
 	header["X-Accel-Buffering"] = []string{"no"}                 // disables buffering in nginx
 	x.headerSent = true
 	x.w.WriteHeader(http.StatusOK)
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 // event writes all or part of an event. A disconnect is detected by the next flush.

@@ -110,13 +110,3 @@ func (m *Manifest) Err() error {
 func transient(err error) bool {
 	return errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Unknown) || errs.Is(err, errs.Busy) || errs.Is(err, errs.Timeout)
 }
-
-// sleep waits for d, and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}

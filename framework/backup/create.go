@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -119,7 +120,7 @@ func (c *creation) saveWithRetries(ctx context.Context, to section, s sources.Li
 	pause := firstPause
 	for attempt := 1; ; attempt++ {
 		item, err := c.save(ctx, to, s)
-		if !transient(err) || c.w.out.err != nil || attempt == maxAttempts || c.paused >= maxPauses || !sleep(ctx, pause) {
+		if !transient(err) || c.w.out.err != nil || attempt == maxAttempts || c.paused >= maxPauses || !timeutil.Sleep(ctx, pause) {
 			return item, err
 		}
 		c.paused += pause

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -54,7 +55,7 @@ func (m *Manager) awaitRestores(ctx context.Context) (map[id.Station]uint64, err
 		if !slices.ContainsFunc(slices.Collect(maps.Values(all)), func(n uint64) bool { return n%2 == 1 }) {
 			return all, nil
 		}
-		if !sleep(ctx, pollPause) {
+		if !timeutil.Sleep(ctx, pollPause) {
 			return nil, errs.Wrap(errs.Unavailable, "backup.Create", context.Cause(ctx), "The backup was canceled during a restore.")
 		}
 	}

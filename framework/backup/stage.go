@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
@@ -135,7 +136,7 @@ func (m *Manager) recoverLoop(ctx context.Context) {
 				m.Log.Warn("cannot clean up after an interrupted restore yet; retrying", "error", err)
 			}
 			logged = true
-			sleep(ctx, retryPause)
+			timeutil.Sleep(ctx, retryPause)
 			continue
 		}
 		logged = false

@@ -14,6 +14,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/reserved"
@@ -98,7 +99,7 @@ func (m *Manager) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
-		for sleep(ctx, time.Second) {
+		for timeutil.Sleep(ctx, time.Second) {
 			_ = m.Resume(ctx) // HealthReasons reports the error
 		}
 	})
@@ -229,7 +230,7 @@ func (m *Manager) finish(ctx context.Context) error {
 			m.Sources.Thaw()
 			return nil
 		}
-		if time.Since(began) > finishTime || !sleep(ctx, retryPause) {
+		if time.Since(began) > finishTime || !timeutil.Sleep(ctx, retryPause) {
 			return err
 		}
 	}
@@ -260,7 +261,7 @@ func (m *Manager) catchUp(ctx context.Context, objects []id.Object) id.Object {
 		switch {
 		case !m.Sources.Behind(objects[0]):
 			objects, began = objects[1:], time.Now()
-		case time.Since(began) > finishTime || !sleep(ctx, pollPause):
+		case time.Since(began) > finishTime || !timeutil.Sleep(ctx, pollPause):
 			return objects[0]
 		}
 	}
@@ -362,15 +363,5 @@ func acquire(ctx context.Context, semaphore chan struct{}) error {
 		return nil
 	case <-ctx.Done():
 		return errs.Wrap(errs.Busy, "deploy", ctx.Err(), "Other deployments are in progress, so nothing was changed. Try again later.")
-	}
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

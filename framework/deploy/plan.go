@@ -172,6 +172,7 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 	if err != nil {
 		return err
 	}
+	p.set.Message = p.request.Message
 	if p.steps, err = m.Sources.Check(ctx, p.set); err != nil {
 		return err
 	}

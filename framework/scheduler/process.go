@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/migration"
@@ -115,7 +116,7 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 			return stuck
 		}
 		if j.Killed > 1 { // give the operator time to diagnose a station that crashes on every startup
-			sleep(ctx, jobs.Wait(min(j.Killed, 4)))
+			timeutil.Sleep(ctx, jobs.Wait(min(j.Killed, 4)))
 		}
 	}
 	if started.IsZero() && !s.IsHome(object) { // once a job has started, moving the object waits for the job
@@ -158,7 +159,7 @@ func (s *Scheduler) record(
 			return found, err
 		}
 		if !errs.Is(err, errs.Timeout) {
-			sleep(ctx, firstPause)
+			timeutil.Sleep(ctx, firstPause)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -26,7 +27,7 @@ func hasPassed(due uint64) bool { return due != 0 && due <= uint64(time.Now().Un
 func (s *Scheduler) sweepStopped(ctx context.Context) {
 	var known map[id.Object]nextSweep
 	for {
-		sleep(ctx, time.Until(time.Now().Truncate(time.Hour).Add(time.Hour+sweepDelay)))
+		timeutil.Sleep(ctx, time.Until(time.Now().Truncate(time.Hour).Add(time.Hour+sweepDelay)))
 		if ctx.Err() != nil {
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -23,7 +24,7 @@ func (o *Manager) Apply(ctx context.Context, set ChangeSet) (Plan, error) {
 	o.Folder.Expect(shared)
 	o.loadSharedTexts(ctx, shared)
 	plan, err := o.applyHere(ctx, set)
-	for began := time.Now(); mustWait(err) && time.Since(began) < aloneTime && sleep(ctx, followPause); {
+	for began := time.Now(); mustWait(err) && time.Since(began) < aloneTime && timeutil.Sleep(ctx, followPause); {
 		plan, err = o.applyHere(ctx, set)
 	}
 	if err == nil {

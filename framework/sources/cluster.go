@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
@@ -67,7 +68,7 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 			}
 			return nil
 		}
-		if head+1 < newest && !sleep(ctx, pause) {
+		if head+1 < newest && !timeutil.Sleep(ctx, pause) {
 			return context.Cause(ctx)
 		}
 	}
@@ -99,7 +100,7 @@ func (o *Manager) VersionsBetween(ctx context.Context, object id.Object, after, 
 func (o *Manager) AwaitVersion(ctx context.Context, object id.Object, version uint64) {
 	for {
 		s, err := o.Lookup(object)
-		if version == 0 && err != nil || version > 0 && err == nil && s.Version >= version || !sleep(ctx, followPause) {
+		if version == 0 && err != nil || version > 0 && err == nil && s.Version >= version || !timeutil.Sleep(ctx, followPause) {
 			return
 		}
 	}
@@ -226,7 +227,7 @@ func (o *Manager) adoptAll(ctx context.Context) {
 			if err != nil && ctx.Err() == nil {
 				o.Log.Warn("cannot register an object with the cluster yet; retrying", "error", err)
 			}
-			if err != nil && !sleep(ctx, retryPause) {
+			if err != nil && !timeutil.Sleep(ctx, retryPause) {
 				return
 			}
 		}

@@ -6,11 +6,13 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model/lineage"
@@ -64,6 +66,10 @@ func checkVersionTexts(author, message string) error {
 				"A version's %s must be valid UTF-8 and at most %d bytes long.", f.name, f.limit)
 		}
 	}
+	if strings.Contains(message, noHostsTag) {
+		return errs.New(errs.Invalid, "bad_version_text",
+			"The message contains %s, which is reserved for imported copies. Remove it.", noHostsTag)
+	}
 	return nil
 }
 
@@ -76,10 +82,10 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 	o.loadSharedTexts(ctx, shared)
 	for began := time.Now(); ; {
 		done, err := o.publish(ctx, p, build)
-		if errors.Is(err, errBehind) && time.Since(began) < missedTime && sleep(ctx, followPause) {
+		if errors.Is(err, errBehind) && time.Since(began) < missedTime && timeutil.Sleep(ctx, followPause) {
 			continue
 		}
-		if errors.Is(err, errFrozen) && time.Since(began) < frozenTime && sleep(ctx, frozenTime/100) {
+		if errors.Is(err, errFrozen) && time.Since(began) < frozenTime && timeutil.Sleep(ctx, frozenTime/100) {
 			continue
 		}
 		if err == nil {

@@ -81,6 +81,9 @@ func TestNameIsTaken(t *testing.T) {
 	_, err := b.importAs("copy", b.export("shop")) // a copy does not serve the name
 	b.must(err)
 	b.wantSite("shop.example.com", "shop")
+	if _, err := b.Check(t.Context(), ChangeSet{Message: "Explain " + noHostsTag}); !errs.Is(err, errs.Invalid) {
+		t.Errorf("a message that would turn off the host names: got %v, want an error", err)
+	}
 	b.save("other.lua", taken)
 	b.until("the file is refused", func() bool { return b.storedError("other").Kind == Refused })
 	b.wantSite("other.example.com", "")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
@@ -29,7 +30,7 @@ func Retry(ctx context.Context, f func() error) error {
 func retryUntil(ctx context.Context, until time.Time, f func() error) error {
 	err := f()
 	for ; transient(err) && time.Now().Before(until); err = f() {
-		if !sleep(ctx, 100*time.Millisecond) {
+		if !timeutil.Sleep(ctx, 100*time.Millisecond) {
 			return context.Cause(ctx)
 		}
 	}
@@ -42,15 +43,6 @@ func transient(err error) bool {
 		return err != nil
 	}
 	return false
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 // Open puts the scripts into service and reconciles every file with its stored versions. An object that is damaged or

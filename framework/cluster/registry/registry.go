@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
@@ -138,7 +139,7 @@ func (r *Registry) Run(ctx context.Context) {
 	for after := uint64(0); ctx.Err() == nil; {
 		n, err := r.store.Watch(ctx, after)
 		if err != nil { // the plugin is restarting
-			sleep(ctx, 100*time.Millisecond)
+			timeutil.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
 		r.apply(n)
@@ -270,22 +271,12 @@ func retry(ctx context.Context, try func() (done bool, err error)) error {
 		if done, err := try(); done || err != nil {
 			return err
 		}
-		if !sleep(ctx, rand.N(time.Duration(n+1)*time.Millisecond)) {
+		if !timeutil.Sleep(ctx, rand.N(time.Duration(n+1)*time.Millisecond)) {
 			return context.Cause(ctx)
 		}
 	}
 	return errs.New(errs.Unavailable, "registry_busy",
 		"The cluster registry did not accept the change after %d attempts, so nothing was changed. Try again.", maxAttempts)
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 // set adds a compare-and-swap to a change: the change fails if the key was modified since it was cached. A nil value

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
@@ -54,7 +55,7 @@ func (r *Registry) awaitRestored(ctx context.Context) error {
 
 // restore writes the cached changes back to the store, retrying until it succeeds or ctx is done.
 func (r *Registry) restore(ctx context.Context) {
-	for logged := ""; !r.isRestored() && ctx.Err() == nil; sleep(ctx, time.Second) {
+	for logged := ""; !r.isRestored() && ctx.Err() == nil; timeutil.Sleep(ctx, time.Second) {
 		err := r.tryToRestore(ctx)
 		if err == nil {
 			return

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -204,7 +205,7 @@ func (c *Replicator) followOne(object id.Object, slots chan struct{}) {
 			return
 		}
 		c.Log.Debug("cannot apply an object's ownership change yet", "object", object, "error", err)
-		pause(c.ctx, tick)
+		timeutil.Sleep(c.ctx, tick)
 		slots <- struct{}{}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -201,7 +202,7 @@ func (c *Replicator) mayResolve(ctx context.Context, object id.Object, theirs in
 		if time.Now().After(deadline) {
 			return false, nil
 		}
-		pause(ctx, batchInterval)
+		timeutil.Sleep(ctx, batchInterval)
 	}
 	return true, nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/kernelside"
@@ -172,7 +173,7 @@ func (c *Replicator) Flush(ctx context.Context) {
 		return false
 	}
 	for waiting() && ctx.Err() == nil {
-		pause(ctx, batchInterval)
+		timeutil.Sleep(ctx, batchInterval)
 	}
 }
 
@@ -197,19 +198,9 @@ func (c *Replicator) send(q *queue) {
 			err := c.Peers.Request(c.ctx, q.to, storePath, bodies(items), &a)
 			c.sent(q, items, a, err)
 			if !more || err != nil {
-				pause(c.ctx, batchInterval-time.Since(start))
+				timeutil.Sleep(c.ctx, batchInterval-time.Since(start))
 			}
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 

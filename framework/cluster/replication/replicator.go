@@ -17,6 +17,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/observe/changefeed"
@@ -201,7 +202,7 @@ func (c *Replicator) sync() {
 	ctx, cancel := context.WithTimeout(c.ctx, syncTimeout)
 	defer cancel()
 	for ctx.Err() == nil && c.Registry.Sync(ctx) != nil {
-		pause(ctx, yieldTimeout)
+		timeutil.Sleep(ctx, yieldTimeout)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -52,7 +53,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 		if c.allResponded(replicas, start) {
 			return replicas, nil
 		}
-		pause(ctx, yieldTimeout/10)
+		timeutil.Sleep(ctx, yieldTimeout/10)
 		switch now, _ := c.Registry.Ownership(object); {
 		case l.IsOpen() && ctx.Err() != nil:
 			return replicas, nil
