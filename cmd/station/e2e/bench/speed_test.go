@@ -67,6 +67,9 @@ func TestSpeed(t *testing.T) {
 	t.Run("forwarded", r.forwarded)
 	t.Run("replicated", r.replicated)
 	t.Run("history", r.history)
+	if *speedBase != "" {
+		t.Run("base", r.base)
+	}
 	t.Run("start", r.start)
 	t.Run("objects", r.objects)
 	t.Run("memory", r.memory)

@@ -1,0 +1,61 @@
+//go:build slow || soak
+
+package bench_test
+
+import (
+	"flag"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+var speedBase = flag.String("speed-base", "", "also compare the CPU time per request with that of this `commit`")
+
+// The most CPU time that a request may take, relative to the commit named by -speed-base.
+const (
+	maxHelloOverBase   = 1.10
+	maxCounterOverBase = 1.20
+)
+
+// base compares the checkout with an earlier commit. Each station runs its own bundled scripts with its own default settings.
+func (r *report) base(t *testing.T) {
+	serve := exec.Command(buildCommit(t, *speedBase), "serve", "--listen", "127.0.0.1:0")
+	serve.Dir = t.TempDir()
+	stations := [2]*stationtest.Station{stationtest.Launch(t, serve), stationtest.LaunchIn(t, t.TempDir())}
+	for _, c := range []struct {
+		what, path string
+		most       float64
+	}{
+		{"the hello object", stationtest.HelloPath, maxHelloOverBase},
+		{"the counter", stationtest.CounterPath, maxCounterOverBase},
+	} {
+		r.comparePairs(t, "CPU time of "+c.what+", relative to commit "+*speedBase, testenv.Size(1, 20), c.most, func(i int) measured {
+			what := c.what + []string{" at " + *speedBase, " in the checkout"}[i]
+			return r.run(t, benchCase{what: what, on: subjectOf(stations[i]), traffic: only(c.path, 64), brief: true})
+		})
+	}
+	for _, s := range stations {
+		s.Shutdown()
+	}
+}
+
+// buildCommit builds the station at a commit of this repository, and returns the path of the binary.
+func buildCommit(t *testing.T, commit string) string {
+	t.Helper()
+	dir := t.TempDir()
+	for _, args := range [][]string{
+		{"git", "clone", "--quiet", "--shared", "--no-checkout", stationtest.Root, "."},
+		{"git", "checkout", "--quiet", "--detach", commit},
+		{"go", "build", "-o", "station", "./cmd/station"},
+	} {
+		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", cmd, err, out)
+		}
+	}
+	return filepath.Join(dir, "station")
+}
