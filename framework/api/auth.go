@@ -34,16 +34,14 @@ func (x *exchange) authenticate() error {
 		session = takeSession(x.r)
 	}
 	switch {
-	case bearer != "" && x.tested != "":
-		return errs.New(errs.Unauthorized, "", "The station's tokens are not valid in a test. Send the request as an operator instead.")
 	case bearer != "":
-		c, err := x.Tokens.Verify(x.r.Context(), token.Bearer, bearer)
+		c, err := x.verifier.Verify(x.r.Context(), token.Bearer, bearer)
 		if err != nil {
 			return err
 		}
 		x.setCredential(c)
 	case session != "":
-		if c, err := x.Tokens.Verify(x.r.Context(), token.Session, session); err == nil {
+		if c, err := x.verifier.Verify(x.r.Context(), token.Session, session); err == nil {
 			x.setCredential(c)
 		}
 	case x.isLocal() && x.Sender == sameOrigin:

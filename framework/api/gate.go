@@ -1,13 +1,12 @@
 package api
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/time/rate"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/lease"
@@ -32,13 +31,7 @@ type activeHandler struct {
 
 // NewGate returns a closed Gate. The domain is the station's own host name.
 func NewGate(log *slog.Logger, station id.Station, domain string, s Serving, c *lease.Candidate) *Gate {
-	a := &shared{
-		Parts:      Parts{Domain: domain},
-		log:        log,
-		station:    station,
-		own:        []string{string(station)},
-		logLimiter: rate.NewLimiter(1, 20),
-	}
+	a := newShared(context.Background(), log, station, Parts{Domain: domain})
 	return &Gate{listener: &listener{shared: a, Serving: s}, candidate: c}
 }
 

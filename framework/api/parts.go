@@ -68,6 +68,11 @@ type runner interface {
 	DropUploads(c *model.Call)
 }
 
+// verifier is the part of token.Manager that identifies callers.
+type verifier interface {
+	Verify(ctx context.Context, kind token.Kind, presented string) (*token.Credential, error)
+}
+
 // callObject runs a call. The returned error contains only information that the caller is allowed to see.
 func (a *shared) callObject(ctx context.Context, c *model.Call) (model.Result, error) {
 	r, err := a.runner.Invoke(ctx, *c)

@@ -1,20 +1,22 @@
 package api
 
 import (
+	"context"
 	"log/slog"
 	"math"
 	"net/http"
 	"net/netip"
 
-	"golang.org/x/time/rate"
-
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scripttest"
+	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/sdk/errs"
 )
 
 // The client addresses of a test's requests. A test can choose another one with X-Forwarded-For.
@@ -26,29 +28,22 @@ var (
 // ServeTest implements scripttest.ServeFunc. It serves the request with the same handler as a real request, but on a listener whose
 // parts know only the tested object. A visitor uses the public listener, and an operator the operator listener.
 func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestResponse {
-	log := slog.New(slog.DiscardHandler)
-	a := &shared{
-		Parts: Parts{
-			Kernel:    &kernel.Dispatcher{Options: kernel.Options{Limits: site.Limits}}, // only the limits are read
-			Sources:   sources.Isolated(site.Object, site.VM),
-			Cluster:   &membership.Standalone{},
-			Listeners: events.NewQuota(events.DefaultLimits()),
-		},
-		runner:     site,
-		files:      site,
-		log:        log,
-		station:    site.Station,
-		stopped:    r.Context(),
-		endless:    r.Context(),
-		own:        []string{string(site.Station)},
-		logLimiter: rate.NewLimiter(0, 0),
-	}
+	scripts := sources.Isolated(site.Object, site.VM)
+	a := newShared(r.Context(), slog.New(slog.DiscardHandler), site.Station, Parts{
+		Kernel:    &kernel.Dispatcher{Options: kernel.Options{Limits: site.Limits}}, // only the limits are read
+		Sources:   scripts,
+		Views:     observe.NewViews(observe.Options{Sources: scripts}),
+		Cluster:   &membership.Standalone{},
+		Listeners: events.NewQuota(events.DefaultLimits()),
+	})
+	a.runner, a.files, a.verifier = site, site, noTokens{}
+	a.endless = r.Context() // a call ends with its test
 	client := testOperator
 	if visitor {
 		client = testVisitor
 	}
 	r.RemoteAddr = client.String()
-	l := &listener{shared: a, tested: site.Object, Serving: Serving{
+	l := &listener{shared: a, onlySite: site.Object, Serving: Serving{
 		ObjectsOnly:    visitor,
 		Proxies:        []netip.Prefix{netip.PrefixFrom(testVisitor.Addr(), 32)},
 		MaxBody:        listen.DefaultMaxBody,
@@ -58,4 +53,12 @@ func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestR
 	w := &responseBuffer{header: http.Header{}, limit: math.MaxInt}
 	l.ServeHTTP(w, r)
 	return model.TestResponse{Status: w.status, Header: w.header, Body: w.body}
+}
+
+// noTokens is the verifier of a test. It rejects every token.
+type noTokens struct{}
+
+// Verify implements verifier.
+func (noTokens) Verify(context.Context, token.Kind, string) (*token.Credential, error) {
+	return nil, errs.New(errs.Unauthorized, "", "The station's tokens are not valid in a test. Send the request as an operator instead.")
 }
