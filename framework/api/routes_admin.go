@@ -1,0 +1,190 @@
+package api
+
+import "github.com/dbbasic/station/framework/api/apitypes"
+
+// backupOperations create, verify and restore backups.
+var backupOperations = []operation{
+	{
+		pattern: "GET /api/backup",
+		summary: "Create a backup of all objects and modules",
+		action:  "backup.create",
+		needs:   admin,
+		serve:   writes((*exchange).createBackup, archiveBody),
+		timeout: endless,
+	},
+	{
+		pattern: "PUT /api/backup",
+		summary: "Restore all objects, or one object, from a backup",
+		action:  "backup.restore",
+		needs:   admin,
+		body:    archiveBody,
+		serve:   writes((*exchange).restoreBackup, restoreStream),
+		params:  backupRestoreParams,
+		timeout: untimed,
+	},
+	{
+		pattern: "GET /api/backup/objects",
+		summary: "List the objects that a backup would contain",
+		needs:   admin,
+		serve:   returns((*exchange).backupObjects),
+	},
+	{
+		pattern: "GET /api/backups",
+		summary: "List the scheduled backups",
+		at:      backupStation,
+		needs:   admin,
+		serve:   returns((*exchange).listBackups),
+		params:  "at",
+		timeout: untimed,
+	},
+	{
+		pattern: "POST /api/backups",
+		summary: "Start a scheduled backup now",
+		action:  "backup.run",
+		at:      backupStation,
+		needs:   admin,
+		body:    noBody,
+		serve:   returns((*exchange).runBackup, 202),
+		params:  "force",
+	},
+	{
+		pattern: "GET /api/backups/status",
+		summary: "Get the backup schedule and its latest results",
+		needs:   admin,
+		serve:   returns((*exchange).backupStatus),
+	},
+	{
+		pattern: "POST /api/backups/verify",
+		summary: "Start verifying all scheduled backups",
+		action:  "backup.verify",
+		at:      backupStation,
+		needs:   admin,
+		body:    noBody,
+		serve:   returns((*exchange).verifyBackups, 202),
+	},
+	{
+		pattern:  "POST /api/backups/restore",
+		summary:  "Restore all objects, or one object, from a scheduled backup",
+		action:   "backup.restore",
+		at:       backupStation,
+		needs:    admin,
+		body:     noBody,
+		serve:    writes((*exchange).restoreScheduled, restoreStream),
+		params:   "backup_id " + backupRestoreParams,
+		required: "backup_id",
+		timeout:  untimed,
+	},
+}
+
+// loginOperations act on the caller's own token or session.
+var loginOperations = []operation{
+	{
+		pattern: "GET /api/me",
+		summary: "Get the caller's name and rights",
+		needs:   identified,
+		serve:   returns((*exchange).me),
+	},
+	{
+		pattern: "DELETE /api/me/token",
+		summary: "Revoke the caller's own token",
+		action:  "token.revoke",
+		needs:   identified,
+		serve:   returns((*exchange).revokeOwnToken),
+	},
+	{
+		pattern: "POST /api/login",
+		summary: "Exchange a login code or a token for the console's cookie",
+		action:  "token.login",
+		needs:   anyone,
+		body:    jsonBody[apitypes.LoginRequest](),
+		serve:   returns((*exchange).login),
+	},
+	{
+		pattern: "POST /api/logout",
+		summary: "End the console's session",
+		action:  "token.logout",
+		needs:   anyone,
+		body:    noBody,
+		serve:   returns((*exchange).logout),
+	},
+}
+
+// deploymentOperations plan, create and list deployments.
+var deploymentOperations = []operation{
+	{
+		pattern:  "POST /api/deployments/plan",
+		summary:  "Plan and check a deployment without changing anything",
+		needs:    deploy,
+		body:     jsonBody[apitypes.DeployRequest](),
+		serve:    returns((*exchange).planDeployment),
+		readOnly: true,
+		timeout:  deployTimeout,
+	},
+	{
+		pattern: "POST /api/deployments",
+		summary: "Deploy a release, or undo a deployment",
+		action:  "deployment.create",
+		needs:   deploy,
+		body:    jsonBody[apitypes.DeployRequest](),
+		serve:   returns((*exchange).createDeployment),
+		timeout: deployTimeout,
+	},
+	{
+		pattern: "GET /api/deployments",
+		summary: "List deployments, newest first",
+		needs:   read,
+		serve:   returns((*exchange).deployments),
+		params:  "limit cursor",
+	},
+	{
+		pattern: "GET /api/deployments/{n}",
+		summary: "Get a deployment",
+		needs:   read,
+		serve:   returns((*exchange).deployment),
+	},
+	{
+		pattern: "GET /api/deployments/{n}/diff",
+		summary: "Get a deployment's changes as a unified diff",
+		needs:   read,
+		serve:   writes((*exchange).deploymentDiff, textBody),
+	},
+	{
+		pattern: "GET /api/sources",
+		summary: "Get all scripts, modules and embedded files",
+		needs:   read,
+		serve:   returns((*exchange).sourceTree),
+	},
+}
+
+// tokenOperations manage access tokens.
+var tokenOperations = []operation{
+	{
+		pattern: "GET /api/tokens",
+		summary: "List tokens",
+		needs:   admin,
+		serve:   returns((*exchange).listTokens),
+	},
+	{
+		pattern: "POST /api/tokens",
+		summary: "Create a token",
+		action:  "token.create",
+		needs:   admin,
+		body:    jsonBody[apitypes.TokenRequest](),
+		serve:   returns((*exchange).createToken, 201),
+	},
+	{
+		pattern: "DELETE /api/tokens/{token}",
+		summary: "Revoke a token and end its console logins",
+		action:  "token.revoke",
+		needs:   admin,
+		serve:   returns((*exchange).revokeToken),
+	},
+	{
+		pattern: "POST /api/tokens/{token}/link",
+		summary: "Create a single-use link that logs in to the console",
+		action:  "token.link",
+		needs:   admin,
+		body:    noBody,
+		serve:   returns((*exchange).linkToken),
+	},
+}

@@ -1,0 +1,207 @@
+package api
+
+import "github.com/dbbasic/station/framework/api/apitypes"
+
+// Query parameter lists for operations that accept many parameters.
+const (
+	stateParams   = "key prefix delimiter order limit cursor"
+	filterParams  = "prefix where search within"
+	undoParams    = "request_id version prefix field since until preview limit"
+	restoreParams = "at with_code prefix field preview limit"
+	filesParams   = "prefix delimiter order limit cursor"
+)
+
+// stateOperations read, query and edit an object's state.
+var stateOperations = []operation{
+	{
+		pattern: "GET /api/objects/{id}/state",
+		summary: "Read an object's state, or a single key",
+		at:      syncedHome,
+		needs:   read,
+		serve:   returns((*exchange).state, 200, 304),
+		params:  stateParams,
+	},
+	{
+		pattern: "GET /api/objects/{id}/state/rows",
+		summary: "Filter, search and sort an object's state",
+		at:      syncedHome,
+		needs:   read,
+		serve:   returns((*exchange).rows),
+		params:  filterParams + " sort order offset limit cursor fields",
+	},
+	{
+		pattern: "GET /api/objects/{id}/state/count",
+		summary: "Count, add up and group the rows in an object's state",
+		at:      syncedHome,
+		needs:   read,
+		serve:   returns((*exchange).count),
+		params:  filterParams + " by sum",
+	},
+	{
+		pattern: "GET /api/objects/{id}/state/csv",
+		summary: "Export the rows in an object's state as CSV",
+		at:      syncedHome,
+		needs:   read,
+		serve:   writes((*exchange).exportCSV, csvBody),
+		params:  filterParams + " sort order offset limit",
+		timeout: untimed,
+	},
+	{
+		pattern:  "PUT /api/objects/{id}/state",
+		summary:  "Set a state key, or one field of its value",
+		action:   "state.set",
+		at:       syncedHome,
+		needs:    write,
+		body:     jsonBody[apitypes.Value](),
+		serve:    returns((*exchange).setState),
+		params:   "key field ttl",
+		required: "key",
+	},
+	{
+		pattern:  "DELETE /api/objects/{id}/state",
+		summary:  "Delete a state key",
+		action:   "state.delete",
+		at:       syncedHome,
+		needs:    write,
+		serve:    returns((*exchange).deleteState),
+		params:   "key",
+		required: "key",
+	},
+}
+
+// historyOperations read, erase and revert the changes to an object's state.
+var historyOperations = []operation{
+	{
+		pattern: "GET /api/objects/{id}/history",
+		summary: "List the changes to an object's state, newest first",
+		at:      syncedHome,
+		needs:   read,
+		serve:   returns((*exchange).listHistory),
+		params:  "key prefix request_id version since until limit cursor",
+	},
+	{
+		pattern: "DELETE /api/objects/{id}/history",
+		summary: "Erase keys together with their history",
+		action:  "state.erase",
+		at:      syncedHome,
+		needs:   write,
+		serve:   returns((*exchange).eraseHistory),
+		params:  "key prefix",
+		timeout: revertTimeout,
+	},
+	{
+		pattern: "GET /api/objects/{id}/history/undo",
+		summary: "Preview an undo",
+		at:      syncedHome,
+		needs:   read,
+		serve:   returns((*exchange).previewRevert),
+		params:  undoParams + " cursor",
+	},
+	{
+		pattern: "POST /api/objects/{id}/history/undo",
+		summary: "Undo the changes of a request or a script version",
+		action:  "state.undo",
+		at:      syncedHome,
+		needs:   write,
+		body:    noBody,
+		serve:   returns((*exchange).applyRevert),
+		params:  undoParams,
+		timeout: revertTimeout,
+	},
+	{
+		pattern:  "GET /api/objects/{id}/history/restore",
+		summary:  "Preview a restore",
+		at:       syncedHome,
+		needs:    read,
+		serve:    returns((*exchange).previewRevert),
+		params:   restoreParams + " cursor",
+		required: "at",
+	},
+	{
+		pattern:  "POST /api/objects/{id}/history/restore",
+		summary:  "Restore an object's state to an earlier time",
+		action:   "state.restore",
+		at:       syncedHome,
+		needs:    write,
+		body:     noBody,
+		serve:    returns((*exchange).applyRevert),
+		params:   restoreParams,
+		required: "at",
+		timeout:  revertTimeout,
+	},
+}
+
+// fileOperations read and change an object's files.
+var fileOperations = []operation{
+	{
+		pattern: "GET /api/objects/{id}/files",
+		summary: "List an object's files",
+		at:      syncedHome,
+		needs:   read,
+		serve:   returns((*exchange).files),
+		params:  filesParams,
+	},
+	{
+		pattern:  "PUT /api/objects/{id}/files",
+		summary:  "Upload a folder from a tar archive, in one commit",
+		action:   "file.put_folder",
+		at:       syncedHome,
+		needs:    write,
+		body:     archiveBody,
+		serve:    returns((*exchange).putFolder),
+		params:   "prefix",
+		required: "prefix",
+		timeout:  untimed,
+	},
+	{
+		pattern: "GET /api/objects/{id}/files/{name}",
+		summary: "Download a file",
+		at:      syncedHome,
+		needs:   read,
+		serve:   writes((*exchange).file, rawBody, 200, 206, 304),
+	},
+	{
+		pattern: "PUT /api/objects/{id}/files/{name}",
+		summary: "Upload or replace a file",
+		action:  "file.put",
+		at:      syncedHome,
+		needs:   write,
+		body:    rawBody,
+		serve:   returns((*exchange).putFile, 200, 201),
+		timeout: untimed,
+	},
+	{
+		pattern: "DELETE /api/objects/{id}/files/{name}",
+		summary: "Delete a file",
+		action:  "file.delete",
+		at:      syncedHome,
+		needs:   write,
+		serve:   returns((*exchange).deleteFile),
+	},
+	{
+		pattern: "GET /api/objects/{id}/static",
+		summary: "List the static files that deployments uploaded",
+		at:      syncedHome,
+		needs:   read,
+		serve:   returns((*exchange).staticFiles),
+	},
+	{
+		pattern: "POST /api/objects/{id}/static",
+		summary: "Upload static files from a tar archive, in one commit",
+		action:  "file.put_static",
+		at:      syncedHome,
+		needs:   deploy,
+		body:    archiveBody,
+		serve:   returns((*exchange).putStatic),
+		timeout: untimed,
+	},
+	{
+		pattern: "POST /api/objects/{id}/static/delete",
+		summary: "Delete static files, in one commit",
+		action:  "file.delete_static",
+		at:      syncedHome,
+		needs:   deploy,
+		body:    jsonBody[apitypes.DeleteStaticRequest](),
+		serve:   returns((*exchange).deleteStatic),
+	},
+}
