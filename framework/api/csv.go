@@ -12,8 +12,8 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/memtable"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/memtable"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/id"
 )
 

@@ -14,8 +14,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/dbbasic/station/framework/events"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/sdk/id"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/revert"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"

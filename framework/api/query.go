@@ -11,8 +11,8 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/memtable"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/memtable"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/dataedit"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/errs"
 )
 

@@ -8,9 +8,9 @@ import (
 	"net/netip"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
-	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/sources"

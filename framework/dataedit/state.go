@@ -7,7 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/errs"
 )
 

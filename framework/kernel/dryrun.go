@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"

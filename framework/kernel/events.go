@@ -3,7 +3,7 @@ package kernel
 import (
 	"context"
 
-	"github.com/dbbasic/station/framework/events"
+	"github.com/dbbasic/station/framework/model/events"
 )
 
 // Publish implements model.Object.

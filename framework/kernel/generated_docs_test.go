@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
-	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/framework/model/migration"
 )
 

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/dataedit"
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/scheduler"

@@ -3,8 +3,8 @@ package kernel
 import (
 	"context"
 
-	"github.com/dbbasic/station/framework/history"
-	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -1,8 +1,8 @@
 package kernel
 
 import (
-	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"

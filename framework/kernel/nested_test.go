@@ -13,9 +13,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"

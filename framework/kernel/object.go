@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"

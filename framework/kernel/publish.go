@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/dbbasic/station/framework/history"
-	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"

@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 
-	"github.com/dbbasic/station/framework/history"
-	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"

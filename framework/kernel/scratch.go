@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/dbbasic/station/framework/events"
-	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/keyspace"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/memtable"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/errs"
 )
 

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"

@@ -10,8 +10,8 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/events"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/events"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/storage"
 )
 

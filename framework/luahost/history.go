@@ -7,11 +7,11 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/luahost/compile"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 	"github.com/dbbasic/station/framework/luahost/internal/stationlib"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/storage"
 )

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"

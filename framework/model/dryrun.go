@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/dbbasic/station/framework/events"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/dbbasic/station/framework/events"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"

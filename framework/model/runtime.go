@@ -5,10 +5,10 @@ import (
 	"io"
 	"time"
 
-	"github.com/dbbasic/station/framework/events"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/framework/outgoing"
-	"github.com/dbbasic/station/framework/query"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"

@@ -14,9 +14,9 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/metrics"
 	"github.com/dbbasic/station/sdk/id"

@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/observe/alert"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/metrics"

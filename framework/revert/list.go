@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/hlc"
 )

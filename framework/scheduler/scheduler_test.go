@@ -15,9 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/archive"
 	"github.com/dbbasic/station/sdk/storage/text"

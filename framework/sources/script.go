@@ -9,11 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/luahost/routes"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/redact"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/errs"

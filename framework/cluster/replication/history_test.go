@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/id"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/replication"
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"

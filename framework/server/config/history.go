@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
-	"github.com/dbbasic/station/framework/history"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
-	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 

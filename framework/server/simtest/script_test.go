@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/storage"
 )

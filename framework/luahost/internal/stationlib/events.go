@@ -7,10 +7,10 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/sdk/errs"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/errs"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/events"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"

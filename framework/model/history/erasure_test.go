@@ -11,10 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/history"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/lineage"
 	storagetsv "github.com/dbbasic/station/plugins/storage-tsv"
 	"github.com/dbbasic/station/sdk/hlc"

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dbbasic/station/framework/memtable"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/hlc"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model/keyspace"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/migration"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
 )

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dbbasic/station/framework/memtable"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/hlc"
 )
 

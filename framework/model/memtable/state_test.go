@@ -12,7 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
-	"github.com/dbbasic/station/framework/query"
+	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
 )
