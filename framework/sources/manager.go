@@ -82,10 +82,11 @@ type Manager struct {
 
 	switching sync.Mutex // held from a change of modules until the objects have switched to them; acquired before linking
 
-	linking sync.RWMutex // held for writing while a module changes; acquired before the locks field
-	locks   locks        // held while an object's source changes
-	modules modules      // guarded by linking
-	sites   sites
+	linking     sync.RWMutex // held for writing while a module changes; acquired before the locks field
+	locks       locks        // held while an object's source changes
+	modules     modules      // guarded by linking
+	moduleTests sync.Map     // *Script by module path; caches withTests until any module changes
+	sites       sites
 
 	frozen atomic.Pointer[Release] // see Freeze; nil while saves are allowed
 

@@ -64,6 +64,7 @@ func (o *Manager) setModule(at location, module luahost.Module, text []byte, ver
 	m.newest, m.versions = maps.Clone(m.newest), maps.Clone(m.versions)
 	m.newest[at.module], m.versions[at.object] = module, version
 	m.changed = true
+	o.moduleTests.Clear()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	was, _ := o.all.Get(at.object)
@@ -79,6 +80,7 @@ func (o *Manager) dropModule(at location) {
 	delete(m.newest, at.module)
 	delete(m.versions, at.object)
 	m.changed = true
+	o.moduleTests.Clear()
 	o.drop(at.object)
 	o.Log.Info("module was removed", "module", at.module, "path", at.path)
 }

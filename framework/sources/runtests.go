@@ -42,12 +42,14 @@ func (o *Manager) Warnings(object id.Object) []model.Warning {
 // lookupWithTests is like Lookup, but returns the result of withTests for a module.
 func (o *Manager) lookupWithTests(object id.Object) (Served, error) {
 	s, err := o.Lookup(object)
-	if err == nil && s.Script == nil {
-		o.linking.RLock()
-		s = o.withTests(s, o.modules.newest)
-		o.linking.RUnlock()
+	if err != nil || s.Script != nil {
+		return s, err
 	}
-	return s, err
+	o.linking.RLock()
+	defer o.linking.RUnlock()
+	script, _ := o.moduleTests.LoadOrStore(s.Path, o.withTests(s, o.modules.newest).Script)
+	s.Script = script.(*Script)
+	return s, nil
 }
 
 // TestDraft is like Test, but for an unsaved source. It can also return any error from Draft.

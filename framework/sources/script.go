@@ -35,6 +35,9 @@ type Script struct {
 	names   []string // names of the linked modules
 	err     error
 
+	lint     sync.Once
+	warnings []model.Warning
+
 	declared atomic.Pointer[Declared]       // cached by Manager.Declared
 	saved    atomic.Pointer[time.Time]      // cached by Manager.Saved
 	recorded atomic.Bool                    // see Recorded
@@ -162,13 +165,15 @@ func (s *Script) check() (names []string, err error) {
 	return vm.Hosts()
 }
 
-// Warnings returns the likely mistakes in the script and its modules, or nil if the script does not compile.
+// Warnings returns the likely mistakes in the script and its modules, or nil if the script does not compile. The result is
+// cached, and the caller must not modify it.
 func (s *Script) Warnings() []model.Warning {
-	p, err := s.compile()
-	if err != nil {
-		return nil
-	}
-	return p.Warnings()
+	s.lint.Do(func() {
+		if p, err := s.compile(); err == nil {
+			s.warnings = p.Warnings()
+		}
+	})
+	return s.warnings
 }
 
 // maxDescription is the size limit of a description, in bytes.
