@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agext/levenshtein"
 	lua "github.com/yuin/gopher-lua"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
@@ -244,19 +243,18 @@ func suggest(tried string) string {
 		return hint
 	}
 	library, field, ok := strings.Cut(tried, ".")
-	if !ok || len(tried) > 64 {
+	if !ok {
 		return ""
 	}
-	best, least := "", min(3, 1+len(field)/3) // names at this edit distance or more are too different to suggest
+	var fields []string
 	for _, f := range described {
-		if strings.HasPrefix(f, library+".") {
-			if d := levenshtein.Distance(tried, f, nil); d < least {
-				best, least = f, d
-			}
+		if name, inLibrary := strings.CutPrefix(f, library+"."); inLibrary {
+			fields = append(fields, name)
 		}
 	}
+	best := textutil.Nearest(field, fields)
 	if best == "" {
 		return ""
 	}
-	return ". Did you mean " + best + "()?"
+	return ". Did you mean " + library + "." + best + "()?"
 }
