@@ -51,7 +51,7 @@ func (d *database) beginWrite(ctx context.Context, pool *pgxpool.Pool) (*transac
 	if err != nil {
 		return nil, err
 	}
-	// The server gives up on a lock before the client gives up on the server, which would leave the outcome unknown.
+	// The server's wait for a lock times out first, because a timeout in the client would leave the outcome unknown.
 	t.batch.Queue(writeSettings, strconv.FormatInt(d.timeout.Milliseconds()/2, 10), strconv.FormatInt(d.timeout.Milliseconds(), 10))
 	return t, nil
 }
