@@ -19,12 +19,12 @@ type File struct {
 	Size int64  `json:"size"`
 }
 
-// Opener opens a file of the sending object, and returns the file's current hash and content. It returns errs.NotFound if
+// FileSource opens a file of the sending object, and returns the file's current hash and content. It returns errs.NotFound if
 // the file does not exist.
-type Opener func(ctx context.Context, name string) (hash string, content io.ReadCloser, err error)
+type FileSource func(ctx context.Context, name string) (hash string, content io.ReadCloser, err error)
 
 // open returns the content of f. The error is a refusal if the file has been changed or deleted.
-func (f *File) open(ctx context.Context, open Opener) (io.ReadCloser, error) {
+func (f *File) open(ctx context.Context, open FileSource) (io.ReadCloser, error) {
 	hash, content, err := open(ctx, f.Name)
 	switch {
 	case errs.Is(err, errs.NotFound):
@@ -60,7 +60,7 @@ func (t Text) length() (n int64) {
 }
 
 // checkFiles returns an error unless all files in t can be opened.
-func (t Text) checkFiles(ctx context.Context, open Opener) error {
+func (t Text) checkFiles(ctx context.Context, open FileSource) error {
 	for _, f := range t.Files() {
 		content, err := f.open(ctx, open)
 		if err != nil {
@@ -72,7 +72,7 @@ func (t Text) checkFiles(ctx context.Context, open Opener) error {
 }
 
 // ReadAll returns t with the content of its files filled in. Secrets appear by name, as in String.
-func (t Text) ReadAll(ctx context.Context, open Opener) (string, error) {
+func (t Text) ReadAll(ctx context.Context, open FileSource) (string, error) {
 	var b strings.Builder
 	b.Grow(int(t.length()))
 	r := &textReader{ctx: ctx, open: open, rest: t}
@@ -83,7 +83,7 @@ func (t Text) ReadAll(ctx context.Context, open Opener) (string, error) {
 // textReader streams a Text, with one file open at a time.
 type textReader struct {
 	ctx  context.Context
-	open Opener
+	open FileSource
 
 	mu      sync.Mutex    // http.Transport may call Close during Read
 	current io.ReadCloser // the piece being read, or nil

@@ -152,7 +152,7 @@ func TestUnreadableFile(t *testing.T) {
 		return "", nil, errors.New("storage is down")
 	}
 	for _, test := range []struct {
-		open  Opener
+		open  FileSource
 		want  string
 		again bool
 	}{

@@ -96,8 +96,8 @@ func (s *Session) storedFile(L *lua.LState, function, name string) (outgoing.Tex
 	return outgoing.Text{{File: &outgoing.File{Name: f.Name, Hash: f.Hash, Size: f.Size}}}, f.Type
 }
 
-// opener returns an Opener for the files in t as the call sees them now, including those that it has not committed.
-func (s *Session) opener(L *lua.LState, t outgoing.Text) outgoing.Opener {
+// opener returns a function that opens the files in t as the call sees them now, including those that it has not committed.
+func (s *Session) opener(L *lua.LState, t outgoing.Text) outgoing.FileSource {
 	hashes, openers := map[string]string{}, map[string]model.Opener{}
 	for _, reference := range t.Files() {
 		if f := s.findFile(L, reference.Name); f != nil {
