@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/hlc"
 )
@@ -32,7 +33,7 @@ type keyRows struct {
 }
 
 func (k keyRows) newestFirst(yield func(name string, value []byte) bool) {
-	k.s.Down(k.prefix+"\xff", func(name string, i memtable.Item) bool {
+	k.s.Down(k.prefix+keyspace.Infinity, func(name string, i memtable.Item) bool {
 		return strings.HasPrefix(name, k.prefix) && timeOf(name) > k.after && yield(name, i.Value)
 	})
 }

@@ -40,6 +40,8 @@ const (
 	Last = Reserved + "\U0010FFFF"
 	// End sorts after all reserved keys, and is the smallest key that a script can use.
 	End = "\x01"
+	// Infinity sorts after every key, because keys are UTF-8. A prefix followed by Infinity sorts after every key with that prefix.
+	Infinity = "\xff"
 )
 
 // Limits of keys that expire.

@@ -68,7 +68,7 @@ func (s *State) expiresAt(key string) int64 {
 
 // nextExpiring returns the first key at or after the given one that has an expiration time, or a string that sorts after all keys.
 func (s *State) nextExpiring(from string) string {
-	next := endOfKeys
+	next := keyspace.Infinity
 	s.rows.Ascend(keyspace.Expiry+from, func(key string, _ Item) bool {
 		if expiring, ok := strings.CutPrefix(key, keyspace.Expiry); ok {
 			next = expiring

@@ -15,9 +15,6 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// endOfKeys sorts after every key, because keys are UTF-8.
-const endOfKeys = "\xff"
-
 // Item is a key's value in its stored encoding, so that a read returns the same result whether the object was warm or cold.
 type Item struct {
 	Value []byte
@@ -180,7 +177,7 @@ func (s *State) Range(prefix, after string, reverse bool, yield func(key string,
 		s.rows.Ascend(max(prefix, after, keyspace.End), step)
 		return
 	}
-	from := prefix + endOfKeys
+	from := prefix + keyspace.Infinity
 	if after != "" {
 		from = min(from, after)
 	}
@@ -190,7 +187,7 @@ func (s *State) Range(prefix, after string, reverse bool, yield func(key string,
 // Page returns a page of the unexpired keys and reports whether more rows follow. q.Object is ignored.
 func (s *State) Page(q model.StateQuery, now time.Time) (page []model.StateRow, more bool) {
 	if group := q.Group(q.After); group != "" && !q.Reverse {
-		q.After = group + endOfKeys
+		q.After = group + keyspace.Infinity
 	}
 	last := ""
 	s.Range(q.Prefix, q.After, q.Reverse, func(key string, value []byte) bool {

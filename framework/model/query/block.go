@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/dbbasic/station/framework/model/keyspace"
 )
 
 const (
@@ -116,7 +118,7 @@ func (b *block) withPrefix(prefix string) rowSet {
 	search := func(key string) int {
 		return sort.Search(len(b.rows), func(i int) bool { return b.rows[i].Key >= key })
 	}
-	s := firstRows(search(prefix + endOfKeys))
+	s := firstRows(search(prefix + keyspace.Infinity))
 	s.subtract(firstRows(search(prefix)))
 	return s
 }

@@ -8,13 +8,12 @@ import (
 	"sync/atomic"
 
 	"github.com/tidwall/btree"
+
+	"github.com/dbbasic/station/framework/model/keyspace"
 )
 
 // Never is the expiration time of a row that does not expire.
 const Never = math.MaxInt64
-
-// endOfKeys sorts after every key, because keys are UTF-8.
-const endOfKeys = "\xff"
 
 // Row is a key and its JSON value. The value must not be modified.
 type Row struct {
@@ -101,7 +100,7 @@ func (c *Cache) Rows(prefix string, now int64, source Source) Rows {
 		c.changes = new(atomic.Uint64)
 	}
 	rows := Rows{prefix: prefix}
-	end := prefix + endOfKeys
+	end := prefix + keyspace.Infinity
 	var added, outdated []*block
 
 	covered := "" // the upper bound of the last usable block
@@ -122,7 +121,7 @@ func (c *Cache) Rows(prefix string, now int64, source Source) Rows {
 		covered = to
 		return false
 	})
-	gapEnd := endOfKeys
+	gapEnd := keyspace.Infinity
 	c.blocks.Ascend(prefix, func(to string, b *block) bool {
 		switch {
 		case to == prefix:

@@ -9,6 +9,8 @@ import (
 	"hash/crc32"
 	"sort"
 	"strings"
+
+	"github.com/dbbasic/station/framework/model/keyspace"
 )
 
 // Budget is called after each block and search word with the work that a query has done since the previous call, in steps of at
@@ -204,7 +206,7 @@ type position struct {
 
 // cursor encodes the position, followed by a checksum that also covers the sort field.
 func (p position) cursor(sortField string) string {
-	text := p.key + endOfKeys + p.cell
+	text := p.key + keyspace.Infinity + p.cell
 	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32([]byte(text), crc32.ChecksumIEEE([]byte(sortField+text))))
 }
 
@@ -217,7 +219,7 @@ func parseCursor(cursor, sortField string) (*position, error) {
 	if err != nil || len(text) < crc32.Size {
 		return nil, ErrCursor
 	}
-	key, cell, _ := strings.Cut(string(text[:len(text)-crc32.Size]), endOfKeys)
+	key, cell, _ := strings.Cut(string(text[:len(text)-crc32.Size]), keyspace.Infinity)
 	p := position{cell, key}
 	if p.cursor(sortField) != cursor {
 		return nil, ErrCursor

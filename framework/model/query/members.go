@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/tidwall/gjson"
+
+	"github.com/dbbasic/station/framework/model/keyspace"
 )
 
 // MaxMembers is the maximum number of names in a Shape.
@@ -44,7 +46,7 @@ func (r Rows) Shape(f Filter, budget Budget) (Shape, error) {
 				continue
 			}
 			seen[names.codes[row]] = true
-			for name := range strings.SplitSeq(names.cellOf(row), endOfKeys) {
+			for name := range strings.SplitSeq(names.cellOf(row), keyspace.Infinity) {
 				m.steps++
 				if name == "" || len(members) == MaxMembers && !members[name] {
 					shape.Other = true
@@ -61,7 +63,7 @@ func (r Rows) Shape(f Filter, budget Budget) (Shape, error) {
 	return shape, nil
 }
 
-// appendMembers appends the names of an object's members, separated by endOfKeys. A name that is too long for a query is left
+// appendMembers appends the names of an object's members, separated by keyspace.Infinity. A name that is too long for a query is left
 // empty. Values other than objects have no members.
 func appendMembers(b []byte, v gjson.Result) []byte {
 	if !v.IsObject() {
@@ -73,7 +75,7 @@ func appendMembers(b []byte, v gjson.Result) []byte {
 		if len(name.Str) <= maxFieldName/2 { // FieldName may double the length
 			b = append(b, name.Str...)
 		}
-		separator = endOfKeys
+		separator = keyspace.Infinity
 		return true
 	})
 	return b
