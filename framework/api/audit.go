@@ -120,11 +120,7 @@ func auditQuery(p args) (q audit.Query, err error) {
 	if err != nil {
 		return q, err
 	}
-	q.Since, err = timeParam(p, "since")
-	if err != nil {
-		return q, err
-	}
-	q.Until, err = timeParam(p, "until")
+	q.Since, q.Until, err = timeRange(p)
 	return q, err
 }
 

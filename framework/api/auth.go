@@ -70,7 +70,7 @@ func (x *exchange) isDomain() bool {
 	if !ok || x.Proxy != "" && !isCanonical(strings.ToLower(name)) || !strings.EqualFold(strings.TrimSuffix(name, "."), x.Domain) {
 		return false
 	}
-	return x.ObjectsOnly || x.Proxy != "" || !isThisMachine(name)
+	return x.ObjectsOnly || x.Proxy != "" || !listen.IsLoopback(name)
 }
 
 // isLocal reports whether the request reached the operator listener directly, and under a local name.

@@ -77,12 +77,9 @@ func (x *exchange) openObject(ctx context.Context, _ id.Object, p args) error {
 	if len(declared.Hosts) == 0 {
 		return errs.New(errs.NotFound, "no_such_path", "The object %q has no public site, because it does not set `object.host`.", object)
 	}
-	site := url.URL{Scheme: "http", Host: declared.Hosts[0], Path: "/"}
+	site := url.URL{Scheme: "http", Host: urlHost(declared.Hosts[0]), Path: "/"}
 	if x.Secure {
 		site.Scheme = "https"
-	}
-	if strings.Contains(site.Host, ":") {
-		site.Host = "[" + site.Host + "]"
 	}
 	if port := portOf(x.r.Host); port != "" && x.ObjectsOnly {
 		site.Host += ":" + port

@@ -40,11 +40,7 @@ func historyFilter(p args) (f revert.Filter, err error) {
 			return f, err
 		}
 	}
-	f.Since, err = timeParam(p, "since")
-	if err != nil {
-		return f, err
-	}
-	f.Until, err = timeParam(p, "until")
+	f.Since, f.Until, err = timeRange(p)
 	if err == nil && !f.Until.IsZero() && !f.Since.Before(f.Until) {
 		err = errs.New(errs.Invalid, "bad_parameter", `The parameter "since" must be earlier than "until".`)
 	}

@@ -72,11 +72,7 @@ func logsQuery(object id.Object, p args, params string) (q storage.LogsQuery, er
 	if err != nil {
 		return q, err
 	}
-	q.Since, err = timeParam(p, "since")
-	if err != nil {
-		return q, err
-	}
-	q.Until, err = timeParam(p, "until")
+	q.Since, q.Until, err = timeRange(p)
 	return q, err
 }
 
@@ -115,6 +111,15 @@ func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
 		fields = append(fields, storage.FieldFilter{Name: name, Value: values[name]})
 	}
 	return fields, nil
+}
+
+// timeRange parses the parameters "since" and "until".
+func timeRange(p args) (since, until time.Time, err error) {
+	since, err = timeParam(p, "since")
+	if err == nil {
+		until, err = timeParam(p, "until")
+	}
+	return since, until, err
 }
 
 // timeParam parses a time from 1970 onward, in RFC 3339 or as Unix seconds. It returns the zero time if the parameter

@@ -136,7 +136,7 @@ func (x *exchange) checkHost() error {
 	ok = ok && (!x.r.URL.IsAbs() || x.r.URL.Host != "")
 	switch {
 	case !ok:
-	case isThisMachine(name) || slices.Contains(x.Hosts, strings.ToLower(name)):
+	case listen.IsLoopback(name) || slices.Contains(x.Hosts, strings.ToLower(name)):
 		return nil
 	default:
 		// An IPv6 zone is meaningful only on the client's machine.

@@ -78,10 +78,12 @@ func first(r *http.Request, name string) string {
 	return ""
 }
 
-// isThisMachine reports whether name is localhost or a loopback address.
-func isThisMachine(name string) bool {
-	a, err := netip.ParseAddr(name)
-	return strings.EqualFold(name, "localhost") || err == nil && a.Unmap().IsLoopback() && a.Zone() == ""
+// urlHost returns a host name or an IP address as it appears in a URL, where an IPv6 address needs brackets.
+func urlHost(name string) string {
+	if strings.Contains(name, ":") {
+		return "[" + name + "]"
+	}
+	return name
 }
 
 // portOf returns the port in a Host header, or "" if the header has no port.

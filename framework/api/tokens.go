@@ -88,11 +88,9 @@ func (x *exchange) linkToken(ctx context.Context, _ id.Object, _ args) (*apitype
 	if err != nil {
 		return nil, err
 	}
-	host := x.Domain
+	host := urlHost(x.Domain)
 	if x.AtDomain {
 		host = x.r.Host // keeps the port
-	} else if strings.Contains(host, ":") {
-		host = "[" + host + "]"
 	}
 	// Browsers do not send the fragment, so neither access logs nor link previews get the code.
 	return &apitypes.LoginLink{URL: "https://" + host + loginPath + "#" + link.Secret, ExpiresAt: apitypes.Time(link.Expires)}, nil

@@ -221,7 +221,7 @@ func noSuchToken(name string) error {
 	if strings.HasPrefix(name, Prefix) { // do not repeat a secret
 		return errs.New(errs.NotFound, "no_such_token", "There is no token with this name. Use the token's name, not its secret.")
 	}
-	return errs.New(errs.NotFound, "no_such_token", "There is no token named %q.", clip(name))
+	return errs.New(errs.NotFound, "no_such_token", "There is no token named %q.", textutil.Clip(name, 64))
 }
 
 // Login is a new link code or session cookie.

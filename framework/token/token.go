@@ -94,14 +94,14 @@ func (t *Token) validate() error {
 	const rights = "Use call, read, write, deploy or admin."
 	for _, r := range t.Can {
 		if includes[r] == nil {
-			return errs.New(errs.Invalid, "bad_token_spec", "%q is not a right. %s", clip(string(r)), rights)
+			return errs.New(errs.Invalid, "bad_token_spec", "%q is not a right. %s", textutil.Clip(string(r), 64), rights)
 		}
 	}
 	switch {
 	case !validName.MatchString(t.Name):
 		return errs.New(errs.Invalid, "bad_token_spec",
 			"%q is not a valid token name. Use 1 to 64 characters from a-z, 0-9, '_', '.', '@' and '-', starting with a letter or digit.",
-			clip(t.Name))
+			textutil.Clip(t.Name, 64))
 	case t.Name == id.RoleOperator:
 		return errs.New(errs.Invalid, "bad_token_spec", "The name %q stands for the local operator. Choose another name.", t.Name)
 	case t.Name == StationName:
@@ -112,7 +112,7 @@ func (t *Token) validate() error {
 	case len(t.Only) > maxScope || !validScope.MatchString(string(t.Only)):
 		return errs.New(errs.Invalid, "bad_token_spec",
 			`%q is not a valid list of objects. Use object IDs or patterns such as "shop*", separated by commas, in at most %d bytes.`,
-			clip(string(t.Only)), maxScope)
+			textutil.Clip(string(t.Only), 64), maxScope)
 	case t.Has(Admin):
 		return errs.New(errs.Invalid, "bad_token_spec",
 			"An admin token cannot be limited to some objects, because it can create other tokens. Grant deploy instead.")
@@ -128,5 +128,3 @@ func hash(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
 	return hex.EncodeToString(sum[:])
 }
-
-func clip(s string) string { return textutil.Clip(s, 64) }

@@ -228,3 +228,9 @@ func (s *Socket) shutdown() error {
 	}
 	return errors.Join(err, os.Remove(s.Addr.String()))
 }
+
+// IsLoopback reports whether host is localhost or a loopback address.
+func IsLoopback(host string) bool {
+	a, err := netip.ParseAddr(host)
+	return strings.EqualFold(host, "localhost") || err == nil && a.Unmap().IsLoopback() && a.Zone() == ""
+}

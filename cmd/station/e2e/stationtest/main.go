@@ -16,19 +16,6 @@ import (
 // Root is the root directory of the checkout. Main sets it.
 var Root string
 
-func findRoot() (string, error) {
-	dir, err := os.Getwd()
-	if err != nil {
-		return "", err
-	}
-	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir, nil
-		}
-	}
-	return "", errors.New("no go.mod above the working directory")
-}
-
 // Helper runs fn and exits if the test binary was started with name as its first argument. Call it from TestMain, before Main.
 func Helper(name string, fn func() error) {
 	if len(os.Args) < 2 || os.Args[1] != name {
@@ -53,7 +40,7 @@ func Main(m *testing.M) {
 		}
 	}
 	var err error
-	Root, err = findRoot()
+	Root, err = testenv.Root()
 	if err != nil {
 		panic(err)
 	}

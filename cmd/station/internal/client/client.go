@@ -94,7 +94,7 @@ func connect(cmd *cobra.Command, args []string, t target) (*call, error) {
 		restrictToPrivate(wire)
 	}
 	c.base, c.at = strings.TrimSuffix(u.String(), "/"), u.Redacted()
-	c.isRemote = t.linked || !isLoopback(u.Hostname())
+	c.isRemote = t.linked || !listen.IsLoopback(u.Hostname())
 	return c, nil
 }
 

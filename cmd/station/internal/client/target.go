@@ -116,11 +116,6 @@ func findLink() (remote.Link, error) {
 	return link, err
 }
 
-// isLoopback reports whether host is localhost or a loopback address.
-func isLoopback(host string) bool {
-	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
-}
-
 // restrictToPrivate makes a transport that sends a token over plain HTTP refuse public addresses. It checks each address as it is
 // dialed, because a name can resolve differently every time. It also disables $HTTP_PROXY, because the proxy would see the token
 // and could forward it anywhere. HTTPS needs neither rule: a proxy only relays the encrypted connection.

@@ -16,6 +16,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var update = flag.Bool("update-docs", false, "rewrite the generated documentation instead of comparing it")
@@ -23,17 +25,11 @@ var update = flag.Bool("update-docs", false, "rewrite the generated documentatio
 // Root returns the module's root folder.
 func Root(t testing.TB) string {
 	t.Helper()
-	dir, err := os.Getwd()
+	dir, err := testenv.Root()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir
-		}
-	}
-	t.Fatal("the working directory is not inside the module")
-	return ""
+	return dir
 }
 
 // Section checks that the generated section called name contains the given Markdown. page is relative to the module's root.
