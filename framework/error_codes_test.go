@@ -73,7 +73,7 @@ var publicCodes = map[string]map[string]string{
 		"migration_failed": "The object rejects calls because a migration has failed. Fix the script or the data.",
 		"bad_path":         "The script path does not correspond to the object's ID.",
 		"bad_version":      "A version number is missing or invalid.",
-		"bad_version_text": "The version's message is too long, is not UTF-8, or contains the reserved tag `[no-hosts]`.",
+		"bad_version_text": "The version's message is too long or is not UTF-8.",
 		"conflict":         "The object was changed by another request in the meantime. Review that change and try again.",
 		"invalid_encoding": "The script is not valid UTF-8, so it cannot be returned as JSON. Convert the script file to UTF-8.",
 		"missing_code":     "The request has no `code` field. Set `code` to the script's source.",

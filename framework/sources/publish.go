@@ -66,10 +66,6 @@ func checkVersionTexts(author, message string) error {
 				"A version's %s must be valid UTF-8 and at most %d bytes long.", f.name, f.limit)
 		}
 	}
-	if strings.Contains(message, noHostsTag) {
-		return errs.New(errs.Invalid, "bad_version_text",
-			"The message contains %s, which is reserved for imported copies. Remove it.", noHostsTag)
-	}
 	return nil
 }
 

@@ -40,7 +40,7 @@ type sites struct {
 type site struct {
 	script *Script   // the script in service
 	names  []string  // host names of the last script that was resolved
-	hidden bool      // that script declares host names, but the object does not serve them; see noHostsTag
+	hidden bool      // that script declares host names, but the object does not serve them; see storage.Version.NoHosts
 	born   time.Time // time of the object's first version; the same on all stations of a cluster
 }
 
@@ -237,7 +237,7 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 }
 
 // namesOf returns the host names that an object serves with a script, and the time when the object's first version was created.
-// hidden reports whether the script declares names that the object does not serve.
+// hidden reports whether the script declares names that the object does not serve: Version.NoHosts applies until the text changes.
 func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, hidden bool, err error) {
 	d, err := o.Declared(ctx, script)
 	switch {
@@ -251,7 +251,7 @@ func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script)
 	hash, unchanged := storage.Hash(script.text), true
 	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
 		unchanged = unchanged && v.Hash == hash
-		hidden = hidden || unchanged && strings.Contains(v.Message, noHostsTag)
+		hidden = hidden || unchanged && v.NoHosts
 		born = v.Time
 		return false
 	})
@@ -260,11 +260,6 @@ func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script)
 	}
 	return d.Hosts, born, false, err
 }
-
-// noHostsTag in a version's message turns off the script's host names until the script's text changes. The tag is part of the stored
-// format. It is in the version because a version is stored atomically with an import, and is all that a station is sure to have
-// when it puts a script into service.
-const noHostsTag = "[no-hosts]"
 
 // MayHaveHosts reports whether an object is in service with a script that might declare host names.
 func (o *Manager) MayHaveHosts(object id.Object) bool {

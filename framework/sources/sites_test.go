@@ -81,9 +81,9 @@ func TestNameIsTaken(t *testing.T) {
 	_, err := b.importAs("copy", b.export("shop")) // a copy does not serve the name
 	b.must(err)
 	b.wantSite("shop.example.com", "shop")
-	if _, err := b.Check(t.Context(), ChangeSet{Message: "Explain " + noHostsTag}); !errs.Is(err, errs.Invalid) {
-		t.Errorf("a message that would turn off the host names: got %v, want an error", err)
-	}
+	_, err = b.Publish(t.Context(), Publication{Object: "blog", Text: []byte(withHost("'blog.example.com'", "")), Message: "[no-hosts]"})
+	b.must(err)
+	b.wantSite("blog.example.com", "blog") // a message cannot turn off the host names
 	b.save("other.lua", taken)
 	b.until("the file is refused", func() bool { return b.storedError("other").Kind == Refused })
 	b.wantSite("other.example.com", "")

@@ -182,8 +182,9 @@ func (e *validator) editVersion(v *storage.Version) {
 	if v.Number != e.header.Head {
 		return
 	}
-	if e.withoutHosts && !strings.Contains(v.Message, noHostsTag) {
-		v.Message = strings.TrimSpace(v.Message + " " + noHostsTag)
+	if e.withoutHosts && !v.NoHosts {
+		v.NoHosts = true
+		v.Message = strings.TrimSpace(v.Message + " [no-hosts]") // only informs the operator
 	}
 	if e.restore != nil {
 		v.Uses = e.newest.holding(v.Uses)

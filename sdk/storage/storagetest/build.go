@@ -73,6 +73,7 @@ func source(number uint64, text string) *storage.Version {
 		Message: "change\tit\n",
 		Hash:    storage.Hash([]byte(text)),
 		Text:    []byte(text),
+		NoHosts: number%2 == 0,
 	}
 	if n := number % 3; n > 0 { // every third version uses no modules
 		v.Uses = []storage.Use{{Module: "lib_dates", Version: number, Skips: number + 1}, {Module: "lib_text", Version: math.MaxUint64}}[:n]

@@ -88,8 +88,11 @@ func ParseEntry(cols [][]byte, how Verdict) (e storage.Entry, ok bool) {
 	return e, true
 }
 
-// AppendVersion appends the columns of a version, without its source code. Module dependencies follow the hash: "<hash>
-// lib_text@3 lib_time@1!2", where "!2" is Use.Skips.
+// noHosts is the encoding of Version.NoHosts.
+const noHosts = " no-hosts"
+
+// AppendVersion appends the columns of a version, without its source code. Module dependencies and Version.NoHosts follow the hash:
+// "<hash> lib_text@3 lib_time@1!2 no-hosts", where "!2" is Use.Skips.
 func AppendVersion(b []byte, v *storage.Version) []byte {
 	b = append(AppendNumber(b, v.Number), '\t')
 	b = append(AppendTime(b, v.Time), '\t')
@@ -103,6 +106,9 @@ func AppendVersion(b []byte, v *storage.Version) []byte {
 			b = AppendNumber(append(b, '!'), u.Skips)
 		}
 	}
+	if v.NoHosts {
+		b = append(b, noHosts...)
+	}
 	return b
 }
 
@@ -112,11 +118,12 @@ func ParseVersion(cols [][]byte) (v storage.Version, ok bool) {
 	t, ok2 := ParseTime(cols[1])
 	author, ok3 := Parse(cols[2])
 	message, ok4 := Parse(cols[3])
-	hash, rest, more := bytes.Cut(cols[4], []byte(" "))
+	last, marked := bytes.CutSuffix(cols[4], []byte(noHosts))
+	hash, rest, more := bytes.Cut(last, []byte(" "))
 	if !ok1 || !ok2 || !ok3 || !ok4 || len(hash) != 64 || n == 0 {
 		return v, false
 	}
-	v = storage.Version{Number: n, Time: t, Author: string(author), Message: string(message), Hash: string(hash)}
+	v = storage.Version{Number: n, Time: t, Author: string(author), Message: string(message), Hash: string(hash), NoHosts: marked}
 	for more {
 		var text []byte
 		text, rest, more = bytes.Cut(rest, []byte(" "))
