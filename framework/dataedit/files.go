@@ -33,7 +33,7 @@ func (e Editor) PutFile(
 		if stored, isNew, err = putFile(ctx, tx, f, u); err != nil {
 			return err
 		}
-		return tx.Audit("file uploaded", map[string]any{"name": f.Name, "type": f.Type, "size": u.Size, "hash": u.Hash})
+		return tx.AnnounceEdit("file uploaded", map[string]any{"name": f.Name, "type": f.Type, "size": u.Size, "hash": u.Hash})
 	})
 	return stored, isNew, err
 }
@@ -78,6 +78,6 @@ func (e Editor) DeleteFile(ctx context.Context, f model.FileChange) error {
 		if err := tx.DeleteFile(ctx, f.Name); err != nil {
 			return err
 		}
-		return tx.Audit("file deleted", map[string]any{"name": f.Name, "size": old.Size, "hash": old.Hash})
+		return tx.AnnounceEdit("file deleted", map[string]any{"name": f.Name, "size": old.Size, "hash": old.Hash})
 	})
 }

@@ -64,7 +64,7 @@ func (e Editor) PutFolder(
 		if err := putFiles(ctx, tx, files); err != nil {
 			return err
 		}
-		return tx.Audit("folder uploaded", map[string]any{"name": f.Folder, "files": len(files), "deleted": deleted})
+		return tx.AnnounceEdit("folder uploaded", map[string]any{"name": f.Folder, "files": len(files), "deleted": deleted})
 	})
 	return deleted, err
 }

@@ -67,7 +67,7 @@ func set(tx kernel.Tx, s model.StateChange, fields map[string]any) (err error) {
 	if err != nil {
 		return err
 	}
-	return tx.Audit("state set", fields)
+	return tx.AnnounceEdit("state set", fields)
 }
 
 func noSuchKey(key string) error {
@@ -87,7 +87,7 @@ func (e Editor) DeleteState(ctx context.Context, s model.StateChange) error {
 		if err := tx.Delete(s.Key); err != nil {
 			return err
 		}
-		return tx.Audit("state deleted", map[string]any{"key": s.Key})
+		return tx.AnnounceEdit("state deleted", map[string]any{"key": s.Key})
 	})
 }
 

@@ -48,7 +48,7 @@ func (e Editor) PutStatic(ctx context.Context, f model.FolderChange, incarnation
 				return err
 			}
 		}
-		return tx.Audit("static files uploaded", map[string]any{"files": len(files)})
+		return tx.AnnounceEdit("static files uploaded", map[string]any{"files": len(files)})
 	})
 }
 
@@ -74,7 +74,7 @@ func (e Editor) DeleteStatic(ctx context.Context, object id.Object, requestID st
 		if deleted == 0 {
 			return nil
 		}
-		return tx.Audit("static files deleted", map[string]any{"files": deleted})
+		return tx.AnnounceEdit("static files deleted", map[string]any{"files": deleted})
 	})
 	return deleted, err
 }

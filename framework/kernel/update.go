@@ -168,14 +168,15 @@ func (t Tx) Log(level storage.Level, message string, fields []byte) error {
 	return t.tx.append(level, message, fields)
 }
 
-// Audit logs a change that an operator has made. It also closes the object's listeners, because no event describes the change.
-func (t Tx) Audit(message string, fields map[string]any) error {
+// AnnounceEdit makes an operator's change known, with an entry in the object's log and by closing the object's listeners. No event
+// describes such a change, so the listeners must reconnect to see it.
+func (t Tx) AnnounceEdit(message string, fields map[string]any) error {
 	t.tx.o.hub.CloseListeners()
 	all := map[string]any{"by": "operator"}
 	maps.Copy(all, fields)
 	encoded, err := json.Marshal(all)
 	if err != nil {
-		return errs.Wrap(errs.Internal, "kernel.Audit", err, "")
+		return errs.Wrap(errs.Internal, "kernel.AnnounceEdit", err, "")
 	}
 	return t.Log(storage.Info, message, encoded)
 }

@@ -58,7 +58,7 @@ func (tx *transaction) finishLarge(failure error) (*pending, error) {
 	tx.postdateEntries()
 	o.live.adopt(a.snapshot)
 	if tx.changesData() {
-		o.hub.CloseListeners() // some may have subscribed to the old state since Audit
+		o.hub.CloseListeners() // some may have subscribed to the old state since AnnounceEdit
 	}
 	return tx.saveUpdate()
 }

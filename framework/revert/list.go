@@ -137,7 +137,7 @@ func (r *Reverter) Erase(ctx context.Context, object id.Object, key, prefix stri
 					return err
 				}
 			}
-			return tx.Audit("keys erased", map[string]any{"keys": len(batch)}) // a key's name can be personal data too
+			return tx.AnnounceEdit("keys erased", map[string]any{"keys": len(batch)}) // a key's name can be personal data too
 		})
 		if err != nil {
 			return erased, err

@@ -143,11 +143,11 @@ func (p *planner) write(tx kernel.Tx) error {
 		}
 	}
 	if p.restores() {
-		return tx.Audit("state restored", map[string]any{"keys": len(writes), "at": formatTime(p.moment())})
+		return tx.AnnounceEdit("state restored", map[string]any{"keys": len(writes), "at": formatTime(p.moment())})
 	}
 	fields := map[string]any{"keys": len(writes), "undone_version": p.Version}
 	if p.RequestID != "" {
 		fields = map[string]any{"keys": len(writes), "undone_request": p.RequestID}
 	}
-	return tx.Audit("changes undone", fields)
+	return tx.AnnounceEdit("changes undone", fields)
 }

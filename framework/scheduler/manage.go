@@ -25,12 +25,12 @@ func (q Queue) ManageJob(ctx context.Context, order JobOrder, sending func(jobs.
 			return errs.New(errs.Conflict, "job_mismatch", "The job %q is sending its request or email. Wait for it to finish.", j.Name)
 		case order.Action == CancelJob:
 			tx.DeleteJob(j.Key())
-			return tx.Audit("job canceled", map[string]any{"job": j.Name})
+			return tx.AnnounceEdit("job canceled", map[string]any{"job": j.Name})
 		case tx.JobsPaused():
 			return errPaused(order.Object)
 		}
 		j = reschedule(tx, j, time.Now())
-		return tx.Audit("job started", map[string]any{"job": j.Name})
+		return tx.AnnounceEdit("job started", map[string]any{"job": j.Name})
 	})
 	return j, err
 }
@@ -170,7 +170,7 @@ func (q Queue) changeJobs(ctx context.Context, object id.Object, requestID strin
 					n++
 				}
 			}
-			return tx.Audit(b.message, map[string]any{"jobs": n})
+			return tx.AnnounceEdit(b.message, map[string]any{"jobs": n})
 		})
 		if err != nil {
 			return total, err
@@ -199,7 +199,7 @@ func (q Queue) ResumeJobs(ctx context.Context, object id.Object, requestID strin
 			return nil
 		}
 		tx.ResumeJobs()
-		return tx.Audit("jobs resumed", nil)
+		return tx.AnnounceEdit("jobs resumed", nil)
 	})
 	if err == nil && resumed {
 		q.Kernel.Jobs.Wake(object)
