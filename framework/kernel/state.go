@@ -93,13 +93,7 @@ func (tx *transaction) write(key string, value []byte) error {
 	return tx.charge(staged)
 }
 
-// writeUnlimited sets a key, or deletes the key if value is nil. It returns the previous value, and reports whether this is
-// the transaction's first change to the key.
+// writeUnlimited changes a key regardless of the limits; see memtable.State.Write.
 func (tx *transaction) writeUnlimited(key string, value []byte) (old []byte, first bool) {
-	state := &tx.live().state
-	first = tx.touched.Touch(state, key)
-	if value == nil {
-		return state.Remove(key).Value, first
-	}
-	return state.Put(key, memtable.Item{Value: value}).Value, first
+	return tx.live().state.Write(&tx.touched, key, value)
 }

@@ -125,12 +125,9 @@ func (t Tx) State() *memtable.State { return new(t.tx.live().state.Copy()) }
 
 // Sweep deletes up to limit expired keys and history rows if a sweep is due, and returns their number. It ignores the size limits.
 func (t Tx) Sweep(limit int) int {
-	keys := t.tx.live().state.Sweepable(t.tx.now(), limit)
-	for _, key := range keys {
-		t.tx.writeUnlimited(key, nil)
-		t.tx.writeUnlimited(keyspace.Expiry+key, nil)
-	}
-	return len(keys) + history.Sweep(&t.tx.live().state, &t.tx.touched, t.tx.o.d.Limits.History, t.tx.now(), limit-len(keys))
+	tx, state := t.tx, &t.tx.live().state
+	n := state.Sweep(&tx.touched, tx.now(), limit)
+	return n + history.Sweep(state, &tx.touched, tx.o.d.Limits.History, tx.now(), limit-n)
 }
 
 // File returns a file's metadata.

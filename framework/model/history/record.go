@@ -92,14 +92,7 @@ type writer struct {
 }
 
 // put sets a key in the history range, or deletes the key if value is nil.
-func (w *writer) put(name string, value []byte) {
-	w.log.Touch(w.s, name)
-	if value == nil {
-		w.s.Remove(name)
-	} else {
-		w.s.Put(name, memtable.Item{Value: value})
-	}
-}
+func (w *writer) put(name string, value []byte) { w.s.Write(w.log, name, value) }
 
 // spend reports whether the commit has room for changing a row, and reserves the room.
 func (w *writer) spend(name string, value []byte) bool {

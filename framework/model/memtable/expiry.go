@@ -124,11 +124,13 @@ func EarlierDue(a, b uint64) uint64 {
 	return min(a, b)
 }
 
-// Sweepable returns up to limit expired keys, or none if the next sweep is not due yet.
-func (s *State) Sweepable(now time.Time, limit int) (keys []string) {
+// Sweep deletes up to limit expired keys as part of a transaction, and returns their number. It deletes none if the next sweep is
+// not due yet.
+func (s *State) Sweep(log *UndoLog[Item], now time.Time, limit int) int {
 	if next := s.NextSweep(); next == 0 || int64(next) > now.UnixMicro() {
-		return nil
+		return 0
 	}
+	var keys []string
 	s.expiries.Scan(func(e timedKey) bool {
 		if e.at > now.UnixMicro() || len(keys) == limit {
 			return false
@@ -136,7 +138,11 @@ func (s *State) Sweepable(now time.Time, limit int) (keys []string) {
 		keys = append(keys, e.key)
 		return true
 	})
-	return keys
+	for _, key := range keys {
+		s.Write(log, key, nil)
+		s.Write(log, keyspace.Expiry+key, nil)
+	}
+	return len(keys)
 }
 
 // WithExpiries completes another replica's changes for a merge. A key that changed without its expiration time is permanent on

@@ -68,3 +68,13 @@ func (u *UndoLog[R]) Undo(t Rows[R]) {
 	}
 	*u = UndoLog[R]{}
 }
+
+// Write sets a key as part of a transaction, or deletes the key if value is nil. It returns the previous value, and reports whether
+// this is the transaction's first change to the key.
+func (s *State) Write(log *UndoLog[Item], key string, value []byte) (old []byte, first bool) {
+	first = log.Touch(s, key)
+	if value == nil {
+		return s.Remove(key).Value, first
+	}
+	return s.Put(key, Item{Value: value}).Value, first
+}
