@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
