@@ -73,7 +73,9 @@ func (p *fakeSMTP) start(t *testing.T, secured bool) *fakeSMTP {
 	ended := make(chan error, 1)
 	go func() { ended <- p.Serve(l) }()
 	t.Cleanup(func() {
-		if err := errors.Join(p.Close(), <-ended); err != nil {
+		closeErr := p.Close()
+		_ = l.Close() // p.Close misses the listener if Serve has not started yet
+		if err := errors.Join(closeErr, <-ended); err != nil {
 			t.Error(err)
 		}
 	})
