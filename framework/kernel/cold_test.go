@@ -219,3 +219,31 @@ func TestImportDiscardsLoad(t *testing.T) {
 		}
 	})
 }
+
+// TestConcurrentLoadsAreLimited checks that a burst of calls to cold objects does not read all of their states at once.
+func TestConcurrentLoadsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStation(t, kernel.DefaultLimits(), nil)
+		s.put(t, "warm", counter)
+		s.mustCount(t, "warm", "GET")
+		s.disk.loads.Store(0)
+		s.disk.slow.Store(int64(9 * time.Second))
+		var calls []<-chan outcome
+		for i := range 3 * model.MaxLoads {
+			name := id.Object(fmt.Sprint("cold", i))
+			s.putTimed(t, name, counter)
+			calls = append(calls, s.start(name, "PUT"))
+		}
+		synctest.Wait()
+		s.mustCount(t, "warm", "GET")
+		if n := s.disk.loads.Load(); n != model.MaxLoads {
+			t.Errorf("%d objects are loading, want %d", n, model.MaxLoads)
+		}
+		time.Sleep(model.MaxLoadWait)
+		for _, c := range calls {
+			if err := await(t, c).err; err != nil {
+				t.Errorf("a call returned %v", err)
+			}
+		}
+	})
+}

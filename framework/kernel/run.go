@@ -96,6 +96,10 @@ func (o *object) read(ctx context.Context) (*live, error) {
 			return nil, ctx.Err()
 		}
 	}
+	if err := o.d.loadSlots.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer o.d.loadSlots.Release(1)
 	stored, err := o.d.Store.Load(ctx, o.id)
 	if err != nil {
 		return nil, err

@@ -109,6 +109,9 @@ type Result struct {
 // MaxLoadWait is how long a call, together with its nested calls, waits for cold objects to load.
 const MaxLoadWait = 30 * time.Second
 
+// MaxLoads is the number of cold objects that a station loads at once. It bounds the memory that loading uses.
+const MaxLoads = 8
+
 // Source is the source code of an object that is in service.
 type Source struct {
 	Object  id.Object
