@@ -87,15 +87,10 @@ func (c *checker) checkWrite(w write) {
 	}
 }
 
-// mayRunAtLoad reports whether an assignment is at the top level, or in a function that appears to be called from there.
+// mayRunAtLoad reports whether an assignment is at the top level, or in a function that may be called from there.
 func (c *checker) mayRunAtLoad(w write) bool {
-	switch {
-	case w.within == nil, w.within.name != "" && c.loadCalls[w.within.name]:
-		return true
-	case isModule(c.file.Path): // a module may export a function that sets up a script's handlers and tests
-		return c.valueOf(c.file.result) == w.within.FunctionExpr || c.isFunction(w.value)
-	}
-	return false
+	// A module may export a function that sets up a script's handlers and tests.
+	return c.atLoad[w.within.node()] || isModule(c.file.Path) && c.isFunction(w.value)
 }
 
 func (c *checker) isFunction(e ast.Expr) bool {

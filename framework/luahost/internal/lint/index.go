@@ -56,6 +56,24 @@ type function struct {
 	name string // the variable or field that it is assigned to, or ""
 }
 
+// node identifies functions in the call graph. All functions with the same name share a node, so the graph can have too many
+// edges but needs no type analysis. The zero node is the top level.
+type node struct {
+	name      string
+	anonymous *ast.FunctionExpr
+}
+
+// node returns the node of f, which is nil at the top level.
+func (f *function) node() node {
+	switch {
+	case f == nil:
+		return node{}
+	case f.name == "":
+		return node{anonymous: f.FunctionExpr}
+	}
+	return node{name: f.name}
+}
+
 // index holds what is known about the names in a script and its modules, which share their globals.
 type index struct {
 	globals    map[string]*variable
@@ -63,7 +81,8 @@ type index struct {
 	params     map[*ast.FunctionExpr][]*variable
 	keys       map[string]bool   // field names that a table constructor or an assignment sets
 	literals   map[string]bool   // string literals, other than field names
-	loadCalls  map[string]bool   // names of the functions and fields that top-level code calls
+	uses       map[node][]node   // the functions that each function may call
+	handlers   map[ast.Expr]bool // arguments of route, which does not call them
 	probed     map[ast.Expr]bool // expressions that are only tested for nil, as in `table.unpack or unpack`
 	fieldsRead map[field]bool
 }
@@ -81,7 +100,8 @@ func newIndex() *index {
 		params:     map[*ast.FunctionExpr][]*variable{},
 		keys:       map[string]bool{},
 		literals:   map[string]bool{},
-		loadCalls:  map[string]bool{},
+		uses:       map[node][]node{},
+		handlers:   map[ast.Expr]bool{},
 		probed:     map[ast.Expr]bool{},
 		fieldsRead: map[field]bool{},
 	}
@@ -104,6 +124,18 @@ func (x *index) add(source Source, stmts []ast.Stmt) *file {
 		}
 	}
 	return w.file
+}
+
+// reachableAtLoad returns the top level and the functions that it may call, directly or indirectly.
+func (x *index) reachableAtLoad() map[node]bool {
+	reached := map[node]bool{}
+	for queue := []node{{}}; len(queue) > 0; queue = queue[1:] {
+		if !reached[queue[0]] {
+			reached[queue[0]] = true
+			queue = append(queue, x.uses[queue[0]]...)
+		}
+	}
+	return reached
 }
 
 // walker adds one file to an index.
@@ -279,6 +311,14 @@ func (w *walker) exprs(exprs ...ast.Expr) {
 
 // value walks an expression that is assigned to the given name, which may be empty.
 func (w *walker) value(name string, e ast.Expr) {
+	literal, isFunction := e.(*ast.FunctionExpr)
+	switch {
+	case w.handlers[e]:
+	case isFunction && name == "":
+		w.use(node{anonymous: literal})
+	case nameOf(e) != "":
+		w.use(node{name: nameOf(e)})
+	}
 	switch e := e.(type) {
 	case *ast.IdentExpr:
 		w.read(e, "")
@@ -309,6 +349,12 @@ func (w *walker) value(name string, e ast.Expr) {
 	}
 }
 
+// use records that the current function may call n. Any mention counts, because a function can also be called through an alias or pcall.
+func (w *walker) use(n node) {
+	from := w.within.node()
+	w.uses[from] = append(w.uses[from], n)
+}
+
 func (w *walker) field(e *ast.AttrGetExpr) {
 	name, isConstant := stringOf(e.Key)
 	if !isConstant {
@@ -336,8 +382,13 @@ func (w *walker) table(e *ast.TableExpr) {
 }
 
 func (w *walker) call(e *ast.FuncCallExpr) {
-	if w.within == nil {
-		w.loadCalls[nameOf(e.Func)+e.Method] = true // only one of the two is set
+	if e.Method != "" {
+		w.use(node{name: e.Method})
+	}
+	if nameOf(e.Func) == "route" {
+		for _, arg := range e.Args {
+			w.handlers[arg] = true
+		}
 	}
 	w.exprs(e.Func, e.Receiver)
 	w.exprs(e.Args...)

@@ -47,6 +47,7 @@ func Check(sources []Source, embedded func(name string) string) []model.Warning 
 		f := c.add(s, stmts)
 		files, c.files[s.Path] = append(files, f), f
 	}
+	c.atLoad = c.reachableAtLoad()
 	g := c.global("_G")
 	for _, f := range files {
 		c.file = f
@@ -74,6 +75,7 @@ type checker struct {
 	// without a script, and for code that uses _G with computed names.
 	complete bool
 
+	atLoad        map[node]bool        // the functions that may run while the script loads
 	templates     map[any]bool         // the string literals and the names of the embedded files that have been checked
 	handlerParams map[*variable]string // "request" or "call"
 	warnings      []model.Warning
