@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/modelcontextprotocol/go-sdk/mcp"
 	"github.com/spf13/cobra"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
@@ -36,7 +35,7 @@ func serveMCP(cmd *cobra.Command, _ []string) error {
 			return checkProject(ctx, cmd, object, out)
 		},
 	})
-	err := server.Run(cmd.Context(), &mcp.StdioTransport{})
+	err := server.Run(cmd.Context(), mcpserver.Stdio())
 	if errors.Is(err, context.Canceled) {
 		return nil
 	}

@@ -1,6 +1,8 @@
 package agents_test
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -47,6 +49,37 @@ func TestSelectsStation(t *testing.T) {
 	server.Stderr = &stderr
 	connectGo(t, server).fails("objects", args{}, "no station is running")
 	stationtest.Until(t, "the notice", func() bool { return strings.Contains(stderr.String(), "ignoring STATION_URL") })
+}
+
+// TestMalformedLines checks that each invalid line gets a JSON-RPC error, and that the session continues.
+func TestMalformedLines(t *testing.T) {
+	const ping = `{"jsonrpc":"2.0","id":1,"method":"ping"}`
+	server := command(t, project(t, map[string]string{"scripts/hello.lua": hello}), "mcp")
+	in, inErr := server.StdinPipe()
+	out, outErr := server.StdoutPipe()
+	if err := cmp.Or(inErr, outErr, server.Start()); err != nil {
+		t.Fatal(err)
+	}
+	responses := bufio.NewScanner(out)
+	for _, c := range []struct{ line, want string }{
+		{`hello`, `"id":null,"error":{"code":-32700`},
+		{`{"jsonrpc":"2.0","id":1,`, `"code":-32700`},
+		{ping + ping, `"code":-32700`},
+		{`{"id":1,"method":"ping"}`, `"code":-32600`},
+		{`[]`, `"code":-32600`},
+		{strings.Repeat("x", mcp.DefaultMaxLineLength+1), "too long"},
+		{"\r\n " + ping + " \r", `"id":1,"result"`},
+	} {
+		if _, err := fmt.Fprintln(in, c.line); err != nil {
+			t.Fatal(err)
+		}
+		if !responses.Scan() || !strings.Contains(responses.Text(), c.want) {
+			t.Fatalf("%.50q: got %q, want %s", c.line, responses.Text(), c.want)
+		}
+	}
+	if err := cmp.Or(in.Close(), server.Wait()); err != nil {
+		t.Errorf("the server did not exit cleanly when its input closed: %v", err)
+	}
 }
 
 // TestCancel checks that canceling a tool call cancels its request to the station.
