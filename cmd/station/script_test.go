@@ -29,10 +29,11 @@ import (
 	"github.com/dbbasic/station/scripts"
 )
 
-// scriptAwait polls until a response matches, because a saved file takes a moment to go live.
+// scriptAwait polls until a response matches, because a saved file takes a moment to go live. If negated, it polls until a response
+// does not match.
 func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 3 {
-		ts.Fatalf("usage: await METHOD PATH PATTERN")
+	if len(args) != 3 {
+		ts.Fatalf("usage: [!] await METHOD PATH PATTERN")
 	}
 	want, err := regexp.Compile("(?m)" + args[2])
 	ts.Check(err)
@@ -40,11 +41,11 @@ func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {
 	for end := time.Now().Add(stationtest.Patience); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		last, err = exchange(args[0], ts.Getenv("URL")+args[1])
 		ts.Check(err)
-		if want.MatchString(last) {
+		if want.MatchString(last) != neg {
 			return
 		}
 	}
-	ts.Fatalf("%s %s never matched %q; last response:\n%s", args[0], args[1], args[2], last)
+	ts.Fatalf("%s %s: want a match for %q to be %t; last response:\n%s", args[0], args[1], args[2], !neg, last)
 }
 
 func scriptWaitFile(ts *testscript.TestScript, neg bool, args []string) {
@@ -149,10 +150,7 @@ func runScriptsOn(t *testing.T, files []string, storage scriptStorage) {
 		Files:               files,
 		RequireExplicitExec: true,
 		Condition: func(name string) (bool, error) {
-			switch name {
-			case "room-for-backups":
-				return stationtest.HasRoomForBackups(os.TempDir()), nil
-			case "tsv", "postgres":
+			if name == "tsv" || name == "postgres" {
 				return name == storage.name, nil
 			}
 			return false, fmt.Errorf("unknown condition %q", name)

@@ -17,6 +17,8 @@ type Settings struct {
 	To    string        // a folder or a restic repository; empty if backups are not scheduled
 	Every time.Duration // the interval between backups
 	Keep  time.Duration // how long backups are kept
+
+	MinFree uint64 // bytes that a backup leaves free on a folder's disk, up to a tenth of the disk
 }
 
 // backends lists the restic backends that a destination can name.

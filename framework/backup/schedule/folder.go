@@ -22,6 +22,7 @@ import (
 // localFolder is a destination that stores each backup as a file.
 type localFolder struct {
 	path    string
+	minFree uint64 // see Settings.MinFree
 	measure func(ctx context.Context, folder string) (health.Disk, error)
 }
 
@@ -29,8 +30,7 @@ const (
 	timeInName = "20060102T150405Z"
 	nameStem   = `station-(\d{8}T\d{6}Z)-([0-9a-f]{12})` // the time and the series
 
-	minFreePercent = 10
-	writeSize      = 256 << 10 // the free space is measured before each write
+	writeSize = 256 << 10 // the free space is measured before each write
 )
 
 var (
@@ -112,9 +112,10 @@ func (f *localFolder) checkSpace(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
-	if disk.Free < disk.Total/100*minFreePercent+uint64(n) {
-		return fmt.Errorf("it was skipped because it would leave less than %d%% of the disk free. "+
-			"Free up space, or choose another destination", minFreePercent)
+	reserve := min(f.minFree, disk.Total/10)
+	if disk.Free < reserve+uint64(n) {
+		return fmt.Errorf("it was skipped because it would leave less than %d MiB of the disk free. "+
+			"Free up space, choose another destination, or lower min_free in the backup block", (reserve+1<<20-1)>>20)
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func New(o Options) *Scheduler {
 	if IsRestic(o.To) {
 		s.dest = &restic{repository: o.To}
 	} else if o.To != "" {
-		s.dest = &localFolder{path: o.To, measure: health.MeasureDisk}
+		s.dest = &localFolder{path: o.To, minFree: o.MinFree, measure: health.MeasureDisk}
 	}
 	return s
 }

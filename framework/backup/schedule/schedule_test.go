@@ -55,7 +55,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Parallel()
 	table := memoryTable{}
 	f := &fixture{t: t, free: 50 << 20, Scheduler: New(Options{
-		Settings: Settings{To: t.TempDir(), Every: day, Keep: 7 * day},
+		Settings: Settings{To: t.TempDir(), Every: day, Keep: 7 * day, MinFree: 5 << 30},
 		Station:  "station1",
 		Log:      slog.New(slog.DiscardHandler),
 		Cluster:  standalone{},
@@ -219,12 +219,16 @@ func TestIncompleteBackupIsNotGood(t *testing.T) {
 	f.wantProblem("could not read shop. The last good backup is 720 hours old.")
 }
 
-func TestBackupLeavesTenPercentFree(t *testing.T) {
+func TestBackupLeavesSpaceFree(t *testing.T) {
 	f := newFixture(t)
 	f.free = 10<<20 + 1000
 	f.step(t.Context(), time.Now())
 	f.wantFiles(0)
-	f.wantProblem("less than 10% of the disk free")
+	f.wantProblem("less than 10 MiB of the disk free") // a tenth of the disk
+
+	f.dest.(*localFolder).minFree = 1 << 20
+	f.step(t.Context(), time.Now().Add(day))
+	f.wantFiles(1)
 }
 
 func TestOverdueBackup(t *testing.T) {

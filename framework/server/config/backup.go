@@ -30,6 +30,10 @@ var backupSettings = plugin.Schema{
 		Name: "keep", Type: plugin.Duration, Default: "7d",
 		Doc: "How long backups are kept. After an outage, older backups stay until enough new ones have replaced them.",
 	},
+	{
+		Name: "min_free", Type: plugin.String, Default: "5GiB",
+		Doc: "The disk space that a backup to a folder must leave free. If 10% of the disk is less, that amount applies instead.",
+	},
 }
 
 const minBackupInterval = time.Minute
@@ -45,6 +49,7 @@ func (l *loader) backup(file *hclsyntax.Body) {
 		panic(err) // plugin.Option.Check has validated the values
 	}
 	s := schedule.Settings{To: b.destination(), Every: values.Duration("every"), Keep: values.Duration("keep")}
+	s.MinFree = uint64(b.size("min_free"))
 	at := slices.IndexFunc(file.Blocks, func(b *hclsyntax.Block) bool { return b.Type == backupBlock })
 	switch {
 	case len(l.problems) > before: // more messages would only add noise

@@ -17,7 +17,7 @@ func TestBackupDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := schedule.Settings{To: folder, Every: 24 * time.Hour, Keep: 7 * 24 * time.Hour}
+	want := schedule.Settings{To: folder, Every: 24 * time.Hour, Keep: 7 * 24 * time.Hour, MinFree: 5 << 30}
 	if got := load(t, sources("station.hcl")).Backup; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -96,6 +96,7 @@ var sizeRanges = map[string]struct{ min, max int64 }{
 	"response_size":   {64 << 10, 32 << 20}, // a response is held in memory, and travels between stations in one message
 	"warm_memory":     {1 << 20, min(1<<40, math.MaxInt)},
 	"size":            {1 << 20, 1 << 30}, // in the history block
+	"min_free":        {1 << 20, 1 << 40}, // in the backup block
 }
 
 // The range of call_time.

@@ -14,10 +14,7 @@ import (
 func TestClusterBackups(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()
-	if !stationtest.HasRoomForBackups(folder) {
-		t.Skip("the disk is too full for scheduled backups")
-	}
-	c := stationtest.NewCluster(t, 3, "STATION_BACKUP_TO="+folder)
+	c := stationtest.NewCluster(t, 3, "STATION_BACKUP_TO="+folder, "STATION_BACKUP_MIN_FREE=1MiB")
 	third := &stationtest.Station{Process: c.Members[2].Process, T: t}
 	c.CreateCounterAt(t, c.Members[2], "counter")
 	inCharge := func(station string) {

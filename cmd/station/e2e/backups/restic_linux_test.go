@@ -155,7 +155,7 @@ func TestAlerts(t *testing.T) {
 		}
 		t.Cleanup(func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
 		must(t, os.WriteFile(filepath.Join(disk, "ballast"), make([]byte, 3700<<10), 0o600))
-		wantAlert(t, newSite(t), []string{"STATION_BACKUP_TO=" + disk}, func(*stationtest.Station) {}, "less than 10% of the disk free")
+		wantAlert(t, newSite(t), []string{"STATION_BACKUP_TO=" + disk}, func(*stationtest.Station) {}, "would leave less than")
 		if entries, err := os.ReadDir(disk); err != nil || len(entries) != 1 {
 			t.Errorf("the disk holds %v (%v), want only the ballast", entries, err)
 		}

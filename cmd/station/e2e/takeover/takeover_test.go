@@ -225,10 +225,7 @@ function GET() return "runs: " .. (state.get("runs") or 0) .. "." end`}, "--no-j
 // TestBackupScheduleAfterTakeover checks that the new station continues the backups, instead of treating them as foreign.
 func TestBackupScheduleAfterTakeover(t *testing.T) {
 	folder := t.TempDir()
-	if !stationtest.HasRoomForBackups(folder) {
-		t.Skip("the disk is too full for scheduled backups")
-	}
-	settings := stationtest.PostgresConfig(pgtest.Database(t)) + fmt.Sprintf("backup {\n  to = %q\n}\n", folder)
+	settings := stationtest.PostgresConfig(pgtest.Database(t)) + fmt.Sprintf("backup {\n  to = %q\n  min_free = \"1MiB\"\n}\n", folder)
 	s := launch(t, settings, scripts)
 	stationtest.Until(t, "the first backup is verified", func() bool {
 		return strings.Contains(string(s.Fetch(http.MethodGet, "/api/backups/status", nil, http.StatusOK)), "verified_at")
