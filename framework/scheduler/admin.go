@@ -28,7 +28,7 @@ type Admin struct {
 	// Disabled is set if the station was started with no_jobs.
 	Disabled bool
 
-	failed failedScan
+	problems problemScan
 }
 
 // Store is the part of storage that Admin uses to list jobs.

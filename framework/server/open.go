@@ -278,12 +278,16 @@ func (s *Server) createViews() {
 
 // checkJobs connects the scheduler to the health summary. The two packages are in the same layer, so neither can import the other.
 func (s *Server) checkJobs(ctx context.Context) (all []health.Reason) {
-	failed, err := s.Jobs.FailedJobs(ctx)
+	problems, err := s.Jobs.Problems(ctx)
 	if err != nil { // storage is unhealthy, which is reported separately
-		s.log.Debug("cannot list all failed jobs", "error", err)
+		s.log.Debug("cannot list all paused and failed jobs", "error", err)
 	}
-	for object, f := range failed {
-		all = append(all, health.JobsReason(object, f.Count, f.Since, f.Title, f.Error))
+	for object, p := range problems {
+		if p.Paused {
+			all = append(all, health.PausedJobsReason(object))
+		} else {
+			all = append(all, health.JobsReason(object, p.Failed, p.Since, p.Title, p.Error))
+		}
 	}
 	return all
 }

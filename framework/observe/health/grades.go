@@ -65,6 +65,7 @@ const (
 	ReasonErrors    ReasonKind = "errors"      // calls to an object are failing
 	ReasonMigration ReasonKind = "migration"   // an object's migration has failed, is suspended, or has been running for some time
 	ReasonJobs      ReasonKind = "jobs"        // an object's jobs have failed permanently
+	ReasonPaused    ReasonKind = "paused_jobs" // a restored or imported object's jobs have not been resumed
 	ReasonEmails    ReasonKind = "email"       // the station refused to send an object's emails
 	ReasonWaiting   ReasonKind = "waiting"     // calls to an object have been waiting for a long time
 	ReasonEarlier   ReasonKind = "past_errors" // calls to an object failed within the last day, but not recently

@@ -166,6 +166,15 @@ func JobsReason(object id.Object, count int, since time.Time, title, failure str
 	}
 }
 
+// PausedJobsReason reports an object whose jobs have not been resumed since the object was restored or imported.
+func PausedJobsReason(object id.Object) Reason {
+	return Reason{
+		Kind: ReasonPaused, Grade: Warning, Object: object,
+		Problem: fmt.Sprintf("Jobs for %s are paused because the object was restored or imported.", object),
+		Advice:  fmt.Sprintf("Run \"station jobs resume %s\", unless the original object still runs them.", object),
+	}
+}
+
 // longMigration is how long a migration can run before it is reported.
 const longMigration = 10 * time.Second
 

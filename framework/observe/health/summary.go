@@ -27,6 +27,7 @@ var phrases = []struct {
 	{ReasonMigration, "the object %s has an unfinished migration", "%d objects have unfinished migrations"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
 	{ReasonJobs, "a job for %s has failed permanently", "jobs for %d objects have failed permanently"},
+	{ReasonPaused, "jobs for %s are paused", "jobs for %d objects are paused"},
 	{ReasonEmails, "emails from %s were not sent", "emails from %d objects were not sent"},
 	{ReasonWaiting, "calls to %s are backing up", "calls to %d objects are backing up"},
 	{ReasonEarlier, "the object %s had errors", "%d objects had errors"},

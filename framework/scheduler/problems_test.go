@@ -21,13 +21,13 @@ func (s *slowStore) Objects(context.Context, storage.ObjectsQuery) ([]storage.Ob
 	return nil, nil
 }
 
-// TestFailedJobsAfterHang checks that one slow scan does not postpone the next one by 15 minutes.
-func TestFailedJobsAfterHang(t *testing.T) {
+// TestProblemsAfterHang checks that one slow scan does not postpone the next one by 15 minutes.
+func TestProblemsAfterHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slowStore{}
 		a := &Admin{Store: s}
 		for range 2 {
-			if _, err := a.FailedJobs(t.Context()); err != nil {
+			if _, err := a.Problems(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)

@@ -1,0 +1,152 @@
+package scheduler
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/redact"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+const (
+	// scanTime limits the duration of one scan for problems. Each scan resumes where the previous scan stopped.
+	scanTime = 300 * time.Millisecond
+	// The pause between scans is scanPause, or scanShare times the duration of the last scan if that is longer.
+	scanPause = time.Second
+	scanShare = 100
+	// maxQuoted is the maximum length of a failed job's title and error message, in bytes.
+	maxQuoted = 300
+)
+
+// problemScan tracks the objects that have paused or permanently failed jobs. It reads the jobs directly from storage without
+// loading the objects, and rescans an object only if the object has changed.
+type problemScan struct {
+	mu     sync.Mutex
+	next   time.Time // when to scan again
+	after  id.Object // where the next scan begins
+	before map[id.Object]Problems
+	now    map[id.Object]Problems // results of the current round, up to the object in the after field
+	found  map[id.Object]Problems // the entries of before and now that have a problem; read-only
+}
+
+// Problems summarizes the jobs of an object that need an operator's attention.
+type Problems struct {
+	Paused bool // jobs are waiting to be resumed; if so, failed jobs are not counted
+
+	Failed int       // number of permanently failed jobs
+	Since  time.Time // when the first job failed
+	Title  string    // title of the last failed job, redacted and shortened
+	Error  string    // error from the last failed job, shortened
+
+	incarnation, sequence uint64 // the commit that was scanned
+}
+
+// Problems returns the objects on this station that have paused or permanently failed jobs. The scan is incremental, so the
+// result can be out of date, and is incomplete after an error. The caller must not modify the result.
+func (a *Admin) Problems(ctx context.Context) (map[id.Object]Problems, error) {
+	return a.problems.list(ctx, a)
+}
+
+// list runs a scan if one is due, and returns the objects with problems found so far.
+func (f *problemScan) list(ctx context.Context, a *Admin) (map[id.Object]Problems, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var err error
+	if began := time.Now(); !began.Before(f.next) {
+		err = f.scan(ctx, a)
+		f.found = map[id.Object]Problems{}
+		for _, seen := range []map[id.Object]Problems{f.before, f.now} {
+			for object, s := range seen {
+				f.found[object] = s
+				if s.Failed == 0 && !s.Paused {
+					delete(f.found, object)
+				}
+			}
+		}
+		f.next = time.Now().Add(max(scanPause, scanShare*min(time.Since(began), scanTime))) // storage may have hung
+	}
+	return f.found, err
+}
+
+// scan visits the objects after f.after, until none are left or scanTime has elapsed.
+func (f *problemScan) scan(ctx context.Context, a *Admin) error {
+	end := time.Now().Add(scanTime)
+	if f.now == nil {
+		f.now = map[id.Object]Problems{}
+	}
+	for {
+		page, err := a.Store.Objects(ctx, storage.ObjectsQuery{After: f.after, Limit: storage.MaxPage})
+		if err != nil {
+			return err
+		}
+		for i := range page {
+			if time.Now().After(end) {
+				return nil
+			}
+			if err := f.scanObject(ctx, a, &page[i]); err != nil {
+				return err
+			}
+			f.after = page[i].Object
+		}
+		if len(page) < storage.MaxPage {
+			f.before, f.now, f.after = f.now, nil, ""
+			return nil
+		}
+	}
+}
+
+// scanObject finds the problems of an object that runs on this station. Objects that have not changed are not read again.
+func (f *problemScan) scanObject(ctx context.Context, a *Admin, o *storage.ObjectInfo) error {
+	if o.Due == 0 || a.Elsewhere(o.Object) != "" || a.InService(o.Object) != nil {
+		return nil //nolint:nilerr // such an object runs no jobs
+	}
+	seen := f.before[o.Object]
+	if seen.incarnation != o.Incarnation || seen.sequence != o.Sequence {
+		var err error
+		seen, err = a.readProblems(ctx, o)
+		if errs.Is(err, errs.Corrupt) { // calls to the object report the damage; keep scanning the other objects
+			err = nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	f.now[o.Object] = seen
+	return nil
+}
+
+// readProblems reads an object's problems from storage.
+func (a *Admin) readProblems(ctx context.Context, o *storage.ObjectInfo) (p Problems, err error) {
+	p = Problems{incarnation: o.Incarnation, sequence: o.Sequence}
+	if o.Due == storage.Held { // an operator may have canceled all jobs instead of resuming them
+		first := storage.StateQuery{Object: o.Object, Prefix: keyspace.Reserved, Limit: 1}
+		_, err = a.eachJob(ctx, first, func(j *jobs.Job) bool {
+			p.Paused = !j.GaveUp // waiting jobs precede failed ones
+			return false
+		})
+		return p, err
+	}
+	err = a.eachFailedJob(ctx, o.Object, func(j *jobs.Job) {
+		p.Failed++
+		if p.Failed == 1 {
+			p.Since = j.Due
+		}
+		p.Title, p.Error = quotedTitle(j), textutil.Clip(j.Error, maxQuoted)
+	})
+	return p, err
+}
+
+// quotedTitle returns a job's title for use in a health message. Alerts send such messages to other machines.
+func quotedTitle(j *jobs.Job) string {
+	text := title(j)
+	if j.Send != nil && j.Name == j.ID { // the title contains the URL
+		text = redact.Names(nil).URL(text)
+	}
+	return textutil.Clip(text, maxQuoted)
+}
