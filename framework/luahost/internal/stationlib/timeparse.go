@@ -30,7 +30,7 @@ var layouts = append([]string{
 
 // zoned matches a time followed by a zone abbreviation or an offset. An offset may itself be followed by an abbreviation.
 // The string may end with a parenthesized comment and a year, as in the output of date(1).
-var zoned = regexp.MustCompile(`^((?:.+:\d\d|\d{8}T\d{6})(?:\.\d+)?) ?` +
+var zoned = regexp.MustCompile(`^((?:.+:\d\d|\d{8}T\d{6})(?:[.,]\d+)?) ?` +
 	`(?:(Z|UT|[A-Z][A-Za-z]{2,4})|(?:GMT|UTC)?([+-](?:[01]\d|2[0-3]))(?::?([0-5]\d))?(?: [A-Z][A-Za-z]{2,4}| [+-]\d\d(?:\d\d)?)?)` +
 	`(?: \(.*\))?( \d{4})?$`)
 
