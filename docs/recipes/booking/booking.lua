@@ -102,11 +102,12 @@ function POST(request, call)
   if not available[at] or not name:find("%S") or not phone:find("%d") then
     return render(request, "Please enter your name and phone number.")
   end
-  if has_reached_limit("ip", call.ip or json.null) or (email and has_reached_limit("email", email)) then
+  local ip = call.ip or "unknown"
+  if has_reached_limit("ip", ip) or (email and has_reached_limit("email", email)) then
     return render(request, "You already have ten upcoming appointments. Please call us to book more.")
   end
 
-  state.set("booking:" .. at, { at = at, name = name, phone = phone, email = email, ip = call.ip })
+  state.set("booking:" .. at, { at = at, name = name, phone = phone, email = email, ip = ip })
   if email then
     schedule.after(0, "notify_customer", { at = at }, { name = "notify " .. at })
   end

@@ -55,6 +55,15 @@ func (g generator) scalar() any {
 	return pick[any](g, nil, true, false, "", "1", "a", "A", "ab", "Ab c", "b\x00", `"\`, "zz top", 1e300, -1e-300)
 }
 
+// operand returns a scalar other than null.
+func (g generator) operand() any {
+	for {
+		if v := g.scalar(); v != nil {
+			return v
+		}
+	}
+}
+
 func (g generator) value() any {
 	if g.IntN(20) == 0 {
 		return pick[any](g, 7.0, "Ab", []any{1.0, "ab"}, strings.Repeat("x", 100<<10))
@@ -77,15 +86,15 @@ func (g generator) field() string {
 }
 
 func (g generator) condition() []any {
-	operator := pick(g, "=", "!=", "!=", "<", "<=", ">", ">=", "in")
-	value := g.scalar()
-	for value == nil && strings.ContainsAny(operator, "<>") {
-		value = g.scalar()
-	}
-	if operator == "in" {
+	operator := pick(g, "=", "!=", "!=", "<", "<=", ">", ">=", "in", "is", "is not")
+	value := g.operand()
+	switch operator {
+	case "is", "is not":
+		value = nil
+	case "in":
 		list := make([]any, pick(g, 0, 2, 100))
 		for i := range list {
-			list[i] = g.scalar()
+			list[i] = g.operand()
 		}
 		value = list
 	}
@@ -128,9 +137,9 @@ func holds(condition []any, value any) bool {
 	equal := func(other any) bool { return reflect.DeepEqual(v, other) }
 	byType, order := compare(v, operand, func(s string) string { return s })
 	switch condition[1] {
-	case "=":
+	case "=", "is":
 		return equal(operand)
-	case "!=":
+	case "!=", "is not":
 		return !equal(operand)
 	case "in":
 		return slices.ContainsFunc(operand.([]any), equal)

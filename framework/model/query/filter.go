@@ -104,7 +104,7 @@ func parseWhere(where string) ([]condition, error) {
 
 func (c *condition) parse(parts []gjson.Result) (err error) {
 	if len(parts) == 2 && slices.Contains(operators, parts[1].Str) {
-		return errors.New("the value is missing; to match a missing field, compare with null (json.null in Lua)")
+		return errors.New(`the value is missing; to match a missing field, use the operator "is" with null (json.null in Lua)`)
 	}
 	if len(parts) != 3 || parts[0].Type != gjson.String {
 		return errors.New("expected a list of three items: a field, an operator and a value")
@@ -116,13 +116,18 @@ func (c *condition) parse(parts []gjson.Result) (err error) {
 	operator, value := parts[1].Str, parts[2]
 	switch {
 	case !slices.Contains(operators, operator):
-		return fmt.Errorf("there is no operator %s; use one of %s", textutil.Clip(parts[1].Raw, 64), strings.Join(operators, " "))
+		return fmt.Errorf("there is no operator %s; use one of %s", textutil.Clip(parts[1].Raw, 64), strings.Join(operators, ", "))
 	case operator == "in":
 		return c.parseList(value)
-	case value.Type == gjson.JSON:
-		return errNotScalar
-	case value.Type == gjson.Null && operator != "=" && operator != "!=":
-		return errors.New(`null can be compared only with "=" and "!="`)
+	case operator == "is", operator == "is not":
+		if value.Type != gjson.Null {
+			return fmt.Errorf(`the operator %q works only with null; to compare with a value, use "=" or "!="`, operator)
+		}
+		c.list, c.negated = []string{""}, operator == "is not"
+		return nil
+	}
+	if err := checkOperand(operator, value); err != nil {
+		return err
 	}
 	cell := string(appendExact(nil, value))
 	next := cell + "\x00" // the smallest string that is greater than cell
@@ -141,9 +146,20 @@ func (c *condition) parse(parts []gjson.Result) (err error) {
 	return nil
 }
 
-var operators = []string{"=", "!=", "<", "<=", ">", ">=", "in"}
+var operators = []string{"=", "!=", "<", "<=", ">", ">=", "in", "is", "is not"}
 
-var errNotScalar = errors.New("a field can be compared only with a string, a number, a boolean or null")
+// checkOperand checks a value that may come from a visitor. Null is refused, because ["token", "=", null] would otherwise select
+// every row that has no token.
+func checkOperand(operator string, value gjson.Result) error {
+	switch value.Type {
+	case gjson.JSON:
+		return errors.New("a field can be compared only with a string, a number or a boolean")
+	case gjson.Null:
+		return fmt.Errorf(`the operator %q does not accept null; to test for a missing field, use "is" or "is not"`, operator)
+	default:
+		return nil
+	}
+}
 
 func (c *condition) parseList(values gjson.Result) error {
 	if !isList(values) {
@@ -151,8 +167,8 @@ func (c *condition) parseList(values gjson.Result) error {
 	}
 	c.list = []string{}
 	for _, v := range items(values) {
-		if v.Type == gjson.JSON {
-			return errNotScalar
+		if err := checkOperand("in", v); err != nil {
+			return err
 		}
 		c.list = append(c.list, string(appendExact(nil, v)))
 	}

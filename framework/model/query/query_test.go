@@ -131,11 +131,18 @@ func TestFilterErrors(t *testing.T) {
 		`["owner","ada"]`:                       "condition 1: expected a list of three items",
 		`[["a","=",1],"b"]`:                     "condition 2: expected a list of three items",
 		`[{}]`:                                  "condition 1: expected a list of three items",
-		`["a","==",1]`:                          `there is no operator "=="; use one of = != < <= > >= in`,
-		`["a","=",{"$ne":1}]`:                   "only with a string, a number, a boolean or null",
-		`["a","in",[[1]]]`:                      "only with a string, a number, a boolean or null",
+		`["a","==",1]`:                          `there is no operator "=="; use one of =, !=, <, <=, >, >=, in, is, is not`,
+		`["a","=",{"$ne":1}]`:                   "only with a string, a number or a boolean",
+		`["a","in",[[1]]]`:                      "only with a string, a number or a boolean",
 		`["a","in","bc"]`:                       "requires a list",
-		`["a","<",null]`:                        "null can be compared only",
+		`["a","<",null]`:                        `"<" does not accept null`,
+		`["a","=",null]`:                        `"=" does not accept null; to test for a missing field, use "is" or "is not"`,
+		`["a","!=",null]`:                       `"!=" does not accept null`,
+		`["a","in",["b",null]]`:                 `"in" does not accept null`,
+		`["a","in",null]`:                       "requires a list",
+		`["a","is","b"]`:                        `"is" works only with null`,
+		`["a","is not",{}]`:                     `"is not" works only with null`,
+		`["a","is"]`:                            "the value is missing",
 		`["a..b","=",1]`:                        `"a..b" is not a field name`,
 		`["","=",1]`:                            `"" is not a field name`,
 		`[` + strings.Repeat(`[],`, 16) + `[]]`: "limited to 16 conditions",
@@ -326,7 +333,7 @@ func FuzzFieldName(f *testing.F) {
 
 // FuzzQuery checks that no query panics, and that Find and Count agree.
 func FuzzQuery(f *testing.F) {
-	f.Add(`[["a","in",[1,"x",null]],["b.c",">=",-0.5]]`, "x", "b.c", "")
+	f.Add(`[["a","in",[1,"x",true]],["d","is",null],["b.c",">=",-0.5]]`, "x", "b.c", "")
 	f.Add(`["a","!=",1e999]`, "\xff", `a\`, "AAAAAAAA")
 	rows := rowsOf(`{"a":1,"b":{"c":"x"}}`, `{"a":"X","b":{"c":0}}`, `[1,2]`, `"x"`, `null`, ` { "a" : true } `)
 	f.Fuzz(func(t *testing.T, where, search, field, cursor string) {

@@ -66,6 +66,12 @@ func TestConsoleQueries(t *testing.T) {
 	o.checkAccessibility()
 	o.press("Remove filter total > 100")
 	o.waitForText("of 251 rows")
+	o.press("Add filter")
+	o.choose("Field", "item")
+	o.choose("Operator", "is")
+	o.press("Apply")
+	o.waitForRow("251 100.5")
+	o.press("Remove filter item is null")
 	s.Shutdown()
 }
 

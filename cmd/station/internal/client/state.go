@@ -90,7 +90,7 @@ func (c *call) queryPath(operation string) (string, error) {
 
 // conditionPattern splits a condition at its first operator. It also matches operators such as ==, so that the station rejects
 // them instead of comparing with a value that starts with "=".
-var conditionPattern = regexp.MustCompile(`(?s)^(.+?)([!~<>=]*[<>=]|\sin\s)(.*)$`)
+var conditionPattern = regexp.MustCompile(`(?s)^(.+?)([!~<>=]*[<>=]|\s(?:in|is not|is)\s)(.*)$`)
 
 // parseWhere converts the value of --where to a list of conditions in the API's format.
 func parseWhere(text string) ([]json.RawMessage, error) {
@@ -107,7 +107,7 @@ func parseWhere(text string) ([]json.RawMessage, error) {
 	}
 	field, operator, value := strings.TrimSpace(parts[1]), strings.TrimSpace(parts[2]), strings.TrimSpace(parts[3])
 	if value == "" { // probably an unset shell variable
-		return nil, cli.Usage(`the condition %q has no value; use "" for an empty string, or null for a missing field`, text)
+		return nil, cli.Usage(`the condition %q has no value; use "" for an empty string, or "is null" for a missing field`, text)
 	}
 	if json.Valid([]byte(value)) {
 		return []json.RawMessage{encoded([]any{field, operator, json.RawMessage(value)})}, nil

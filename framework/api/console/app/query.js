@@ -5,7 +5,8 @@ import { setParams } from './route.js';
 import { toast } from './ui.js';
 import { asJSON, titleOf } from './table.js';
 
-const operators = ['=', '!=', '<', '<=', '>', '>=', 'in'];
+const operators = ['=', '!=', '<', '<=', '>', '>=', 'in', 'is', 'is not'];
+const testsForNull = operator => operator.startsWith('is');
 
 // conditionsOf parses the where parameter. An invalid value becomes one condition, so that the user can remove it.
 function conditionsOf(where = '[]') {
@@ -23,19 +24,22 @@ const describe = ([field, operator, value]) => [titleOf(String(field)), operator
 
 function NewCondition({ fields, onAdd, onClose }) {
   const form = useRef();
+  const [operator, setOperator] = useState(operators[0]);
   useLayoutEffect(() => form.current.elements.field.focus(), []);
   const submit = event => {
     event.preventDefault();
-    const { field, operator, value } = form.current.elements;
-    const text = value.value.trim();
+    const { field, value } = form.current.elements;
+    const text = testsForNull(operator) ? 'null' : value.value.trim();
     const isID = /^-?\d+$/.test(text) && Math.abs(text) > 2 ** 53 - 1; // the station stores such an integer as a string
-    onAdd([field.value, operator.value, isID ? text : JSON.parse(asJSON(text))]);
+    onAdd([field.value, operator, isID ? text : JSON.parse(asJSON(text))]);
   };
   return html`<form ref=${form} class="bar" onSubmit=${submit} onKeyDown=${event => event.key === 'Escape' && onClose()}>
     <select name="field" aria-label="Field">${fields.map(f => html`<option key=${f} value=${f}>${titleOf(f)}</option>`)}</select>
-    <select name="operator" aria-label="Operator">${operators.map(operator => html`<option>${operator}</option>`)}</select>
-    <input name="value" class="grow" aria-label="Compare with" placeholder='open, 12, "12", null or ["a", "b"]' required
-      autocomplete="off" autocapitalize="none" spellcheck="false" />
+    <select name="operator" aria-label="Operator" onChange=${event => setOperator(event.target.value)}>
+      ${operators.map(name => html`<option value=${name}>${testsForNull(name) ? `${name} null` : name}</option>`)}
+    </select>
+    <input name="value" class="grow" aria-label="Compare with" placeholder='open, 12, "12" or ["a", "b"]' required
+      disabled=${testsForNull(operator)} autocomplete="off" autocapitalize="none" spellcheck="false" />
     <button class="main">Apply</button>
   </form>`;
 }
