@@ -314,6 +314,9 @@ func TestImportRefused(t *testing.T) {
 		"max sequence":    {func(c *contents) { c.Sequence = 1<<64 - 1 }, "bad_archive", ""},
 		"max incarnation": {func(c *contents) { c.Incarnation = 1<<64 - 1 }, "bad_archive", ""},
 		"head too high":   {func(c *contents) { c.Head, c.versions[0].Number = 1<<63, 1<<63 }, "bad_archive", ""},
+		"forged history": {func(c *contents) {
+			c.state[0].Key, c.state[0].Value = "\x00past x@0000000000000001", []byte(`[1,1,"0","0",false,"r","","\u0000mails",{}]`)
+		}, "bad_archive", "invalid history entry"},
 		"too many tombstones": {func(c *contents) {
 			c.state = nil
 			for i := range maxTombstoneBytes(l)/(64+storage.MaxKey) + 1 {

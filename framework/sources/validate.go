@@ -121,6 +121,9 @@ func (e *validator) State(c storage.StateChange) error {
 	}
 	size := int64(memtable.KeyBytes(len(c.Key), len(c.Value)))
 	if keyspace.IsHistory(c.Key) {
+		if history.IsForged(c.Key, c.Value) {
+			return badArchive("The archive contains an invalid history entry, %q.", c.Key)
+		}
 		e.past += size
 		if limit := maxHistoryBytes(e.o.Kernel.Limits); e.past > limit {
 			return importTooLarge("The history of %q exceeds %s. Raise history.size to import it.", e.object, textutil.Size(limit))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // The keys in the keyspace.History range. A state key may already have the maximum length, so rows are named after its hash.
@@ -109,6 +110,23 @@ func Renumber(key string, value []byte, renumber func(version uint64) uint64) (r
 	r.Version = renumber(r.Version)
 	return r.encode(), true
 }
+
+// IsForged reports whether a key and its value are a row that readers accept, but that Record could not have written. Undoing such
+// a row could write a reserved key or an invalid value. Readers trust the rows, so call IsForged for data from outside the station.
+func IsForged(key string, value []byte) bool {
+	if !strings.HasPrefix(key, rowPrefix) {
+		return false
+	}
+	r, ok := parseRow(key, value)
+	if !ok {
+		return false
+	}
+	return r.Key == "" || len(r.Key) > storage.MaxKey || !isRecorded(r.Key) || hashIn(key) != hashOf(r.Key) ||
+		r.Before != nil && !storage.ValidJSON(r.Before)
+}
+
+// isRecorded reports whether a key is of a kind that has a history.
+func isRecorded(key string) bool { return !keyspace.IsReserved(key) || keyspace.IsMigration(key) }
 
 func appendTime(b []byte, t hlc.Time) []byte {
 	return append(strconv.AppendUint(append(b, '"'), uint64(t), 16), '"')

@@ -146,7 +146,7 @@ func (w *writer) changes(rows []row, c *Commit, erased map[string]bool) (_ []row
 		key := was.Name
 		item, _ := w.s.Get(key)
 		w.room -= memtable.KeyBytes(len(key), len(item.Value))
-		if keyspace.IsReserved(key) && !keyspace.IsMigration(key) || w.gaps.end(key) == open {
+		if !isRecorded(key) || w.gaps.end(key) == open {
 			continue
 		}
 		r := row{Change: Change{Key: key, Time: c.Time, RequestID: c.RequestID, Version: c.Version, Operator: c.Operator}}
