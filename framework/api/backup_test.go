@@ -136,6 +136,22 @@ func TestRestoreRefusals(t *testing.T) {
 	}
 }
 
+// TestForgedDeploymentRecords checks that a restore validates the deployment records before it replaces any object.
+func TestForgedDeploymentRecords(t *testing.T) {
+	s := open(t, "a.lua", backedUpCounter)
+	file := s.do("GET", "/api/backup", "").body
+	s.do("POST", "/objects/a", "").wantStatus(t, 200)
+	body, trailer := file[:len(file)-2048], file[len(file)-2048:]
+	forged := strings.Replace(body, `"deployments": null`, `"deployments": true`, 1)
+	trailer = strings.Replace(trailer, storage.Hash([]byte(body)), storage.Hash([]byte(forged)), 1)
+	_, err := backup.Verify(strings.NewReader(forged + trailer)) // the checksum is valid
+	must(t, err)
+	s.do("PUT", "/api/backup?replace=true", forged+trailer, "Content-Type: "+tarType).wantError(t, 400, "bad_backup")
+	if got := s.do("GET", "/objects/a", ""); strings.TrimSpace(got.body) != "1" {
+		t.Errorf("got %d %s, want the object to be unchanged", got.StatusCode, got.body)
+	}
+}
+
 // checkRestore validates the events of a restore whose result has an item in every list.
 func (c *schemaChecker) checkRestore(t *testing.T) {
 	const site = `object = { access = "public", host = "a.example" } require "m" function GET() end`

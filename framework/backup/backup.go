@@ -45,6 +45,8 @@ type Store interface {
 type Deployments interface {
 	// Export returns the records as JSON.
 	Export(ctx context.Context) ([]byte, error)
+	// CheckExport returns an error if Import would refuse the records.
+	CheckExport(records []byte) error
 	// Import stores exported records. renumber maps a version of an object or module in the records to its number on this
 	// station, or to 0 if that version was not restored.
 	Import(ctx context.Context, records []byte, renumber func(id.Object, uint64) uint64) error

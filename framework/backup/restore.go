@@ -172,11 +172,18 @@ func (r *restore) prepare(ctx context.Context, from io.Reader, w io.Writer) erro
 	if err := cmp.Or(out.err, err); err != nil {
 		return err
 	}
+	if r.restoresDeployments() {
+		if err := r.Deployments.CheckExport(*r.backup.deployments); err != nil {
+			return err
+		}
+	}
 	if err := r.selectItems(); err != nil {
 		return err
 	}
 	return r.planObjects(ctx)
 }
+
+func (r *restore) restoresDeployments() bool { return r.Object == "" && r.backup.deployments != nil }
 
 func (r *restore) selectItems() error {
 	r.items = r.backup.Objects
@@ -255,7 +262,7 @@ func (r *restore) apply(ctx context.Context) error {
 		}
 		r.report()
 	}
-	if r.Object != "" || r.backup.deployments == nil {
+	if !r.restoresDeployments() {
 		return nil
 	}
 	if err := r.Deployments.Import(ctx, *r.backup.deployments, r.renumbering()); err != nil {

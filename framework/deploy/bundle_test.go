@@ -78,6 +78,49 @@ func FuzzBundle(f *testing.F) {
 	})
 }
 
+// FuzzExport checks that the records in a backup are either refused, or can be stored and used for the next deployment.
+func FuzzExport(f *testing.F) {
+	const valid = `{"state":{"last":2,"deployed":{"a_b":{"path":"a/b.lua"}}},
+		"deployments":[{"number":2,"changes":[{"object":"lib_c.html","path":"lib/c.html"}]}]}`
+	if _, err := parseExport([]byte(valid)); err != nil {
+		f.Fatal(err)
+	}
+	f.Add(valid)
+	f.Add(`[1]`)
+	f.Add(strings.Replace(valid, "a/b.lua", "../station.hcl", 1))
+	f.Add(strings.Replace(valid, "lib/c.html", "/etc/passwd", 1))
+	f.Add(strings.Replace(valid, `"last":2`, `"last":18446744073709551615`, 1))
+	f.Add(strings.Replace(valid, `"last":2`, `"last":1`, 1))
+	f.Fuzz(func(t *testing.T, data string) {
+		imported, err := parseExport([]byte(data))
+		if errs.Is(err, errs.Invalid) {
+			return
+		}
+		imported.sort()
+		h, err := decodeHistory(imported.encode(nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var paths []string
+		for _, d := range h.State.Deployed {
+			paths = append(paths, d.Path)
+		}
+		for _, d := range h.Deployments {
+			if next := h.State.Last + 1; d.Number >= next {
+				t.Errorf("the next deployment has the number %d, but %d exists", next, d.Number)
+			}
+			for _, c := range d.Changes {
+				paths = append(paths, c.Path)
+			}
+		}
+		for _, path := range paths {
+			if !filepath.IsLocal(path) {
+				t.Errorf("%q is outside the scripts folder", path)
+			}
+		}
+	})
+}
+
 func TestRecordsAreBounded(t *testing.T) {
 	stored := records{}
 	add := func(d Deployment) *history {

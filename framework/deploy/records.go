@@ -194,14 +194,48 @@ func (m *Manager) Export(context.Context) ([]byte, error) {
 	return mustMarshal(h), nil
 }
 
+// maxNumber is the highest deployment number in a backup. It leaves room for later numbers that JSON represents exactly.
+const maxNumber = 1 << 52
+
+// CheckExport returns errs.Invalid if Import would refuse the records.
+func (m *Manager) CheckExport(data []byte) error {
+	_, err := parseExport(data)
+	return err
+}
+
+// parseExport decodes and validates the records in a backup. An invalid path or number would be stored permanently, and would
+// break later deployments and pulls.
+func parseExport(data []byte) (h history, err error) {
+	valid := json.Unmarshal(data, &h) == nil && h.State.Last <= maxNumber
+	for object, d := range h.State.Deployed {
+		valid = valid && isSourceOf(d.Path, object)
+	}
+	for _, d := range h.Deployments {
+		valid = valid && d.Number <= h.State.Last
+		for _, c := range d.Changes {
+			valid = valid && isSourceOf(c.Path, c.Object)
+		}
+	}
+	if !valid {
+		return history{}, errs.New(errs.Invalid, "bad_backup",
+			"The deployment records in the backup are damaged. Use another backup, or restore the objects one at a time.")
+	}
+	return h, nil
+}
+
+// isSourceOf reports whether path is a valid path for the given object or module.
+func isSourceOf(path string, object id.Object) bool {
+	return scriptdir.IsPathOf(path, object) || scriptdir.IsModule(path) && objectOf(path) == object
+}
+
 // Import restores the records that Export returned. renumber maps a version in the backup to its number on this station, or to 0 if
 // the version was not restored.
 //
 // The station keeps its own deployments. If it has any, it takes from the backup only those with higher numbers. Import is idempotent.
 func (m *Manager) Import(ctx context.Context, data []byte, renumber func(object id.Object, version uint64) uint64) error {
-	var from history
-	if err := json.Unmarshal(data, &from); err != nil {
-		return errs.Wrap(errs.Invalid, "deploy.Import", err, "The deployment records in the backup are damaged.")
+	from, err := parseExport(data)
+	if err != nil {
+		return err
 	}
 	for _, d := range from.Deployments {
 		for i := range d.Changes {
