@@ -143,9 +143,9 @@ func (c *call) do(r request, result any) error {
 		return err
 	}
 	defer resp.Body.Close() //nolint:errcheck // read-only
-	raw, err := io.ReadAll(resp.Body)
+	raw, err := c.readBody(resp)
 	if err != nil {
-		return c.unreachable(err)
+		return err
 	}
 	if err := json.Unmarshal(raw, result); err != nil {
 		return c.noStation("%w", err)
@@ -161,11 +161,26 @@ func (c *call) open(r request) (*http.Response, error) {
 		return resp, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // read-only
-	raw, err := io.ReadAll(resp.Body)
+	raw, err := c.readBody(resp)
+	if err != nil {
+		return nil, err
+	}
+	return nil, c.decodeError(resp, raw)
+}
+
+// maxResponse is the size limit in bytes for a response that is held in memory. Tests lower it.
+var maxResponse = 512 << 20
+
+// readBody returns a response's body. The limit keeps a faulty or hostile server from using up this machine's memory.
+func (c *call) readBody(resp *http.Response) ([]byte, error) {
+	raw, err := io.ReadAll(io.LimitReader(resp.Body, int64(maxResponse)+1))
 	if err != nil {
 		return nil, c.unreachable(err)
 	}
-	return nil, c.decodeError(resp, raw)
+	if len(raw) > maxResponse {
+		return nil, c.noStation("its response is larger than %s", cli.Size(int64(maxResponse)))
+	}
+	return raw, nil
 }
 
 // send sends a request and returns the response regardless of its status.

@@ -12,6 +12,23 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 )
 
+func TestOversizedResponse(t *testing.T) {
+	defer func(limit int) { maxResponse = limit }(maxResponse)
+	maxResponse = 1 << 10
+	for _, status := range []int{http.StatusOK, http.StatusInternalServerError} {
+		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+			_, _ = w.Write(make([]byte, 1<<20)) // fails if the client stops reading
+		}))
+		var stderr bytes.Buffer
+		code := execute(t, []string{"ls", "--url", srv.URL}, io.Discard, &stderr)
+		if code != cli.Unreachable || !strings.Contains(stderr.String(), "larger than 1.0 KiB") {
+			t.Errorf("status %d: got the exit code %d and the message %q", status, code, &stderr)
+		}
+		srv.Close()
+	}
+}
+
 // TestErrorResponses checks that each kind of failure produces a one-line message and the right exit code.
 func TestErrorResponses(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

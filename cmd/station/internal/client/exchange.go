@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 
 	"github.com/spf13/cobra"
@@ -52,9 +51,9 @@ func Exchange(ctx context.Context, cmd *cobra.Command, own Locate, r Request) (R
 		return Response{}, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // read-only
-	raw, err := io.ReadAll(resp.Body)
+	raw, err := c.readBody(resp)
 	if err != nil {
-		return Response{}, c.unreachable(err)
+		return Response{}, err
 	}
 	if !json.Valid(raw) {
 		return Response{}, c.noStation("its response is not JSON")

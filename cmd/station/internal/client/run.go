@@ -236,10 +236,10 @@ func (c *call) printResult(resp *http.Response) error {
 	if resp.StatusCode < 400 {
 		return c.printBody(resp, resp.Body)
 	}
-	raw, err := io.ReadAll(resp.Body)
+	raw, err := c.readBody(resp)
 	switch {
 	case err != nil:
-		return c.unreachable(err)
+		return err
 	case resp.Request.Method == http.MethodHead: // the response has no body
 		return cli.Exit(exitCode(resp), fmt.Errorf("the response status is %s", cli.Visible(resp.Status, "")))
 	case !fromObject(resp) || isFailure(raw):

@@ -71,7 +71,7 @@ func (s *Session) Pull(ctx context.Context) error {
 	return nil
 }
 
-// fetch returns the station's files, including the removed ones. It refuses any path that cannot be a source file.
+// fetch returns the station's files, including the removed ones. It refuses an invalid hash, and any path that cannot be a source file.
 func (s *Session) fetch() (files []fetched, err error) {
 	var tree apitypes.SourceTree
 	if err := s.Station.Get("/api/sources", &tree); err != nil {
@@ -89,6 +89,9 @@ func (s *Session) fetch() (files []fetched, err error) {
 	for _, f := range files {
 		if !isSourcePath(f.Path, paths) {
 			return nil, fmt.Errorf("the station sent the path %q, which is not that of a source file; nothing was changed", f.Path)
+		}
+		if f.DeployedHash != "" && !validHash.MatchString(f.DeployedHash) {
+			return nil, fmt.Errorf("the station sent an invalid hash for %s; nothing was changed", f.Path)
 		}
 	}
 	slices.SortFunc(files, func(a, b fetched) int { return strings.Compare(a.Path, b.Path) })

@@ -27,6 +27,8 @@ const pulledHeader = `# Written by "station pull". Commit this file, so that "st
 // pulledLine matches a file's hash on the station, its hash when it was last deployed, and its path.
 var pulledLine = regexp.MustCompile(`^(?:([0-9a-f]{64})|-) (?:([0-9a-f]{64})|-) (.+)$`)
 
+var validHash = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
 // pulled is the content of pulledFile, by path.
 type pulled map[string]apitypes.PulledFile
 
