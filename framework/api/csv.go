@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/tidwall/gjson"
 
@@ -179,7 +180,7 @@ func appendCSVValue(b []byte, v *gjson.Result) []byte {
 // appendCSVText appends a cell. Visitors may have written the text, so text that a spreadsheet could run as a formula gets a leading
 // apostrophe (https://owasp.org/www-community/attacks/CSV_Injection).
 func appendCSVText(b []byte, s string) []byte {
-	if strings.IndexAny(strings.TrimSpace(s), "=+-@＝＋－＠") == 0 {
+	if strings.IndexAny(strings.TrimLeftFunc(s, isInvisible), "=+-@＝＋－＠") == 0 {
 		s = "'" + s
 	}
 	if !strings.ContainsAny(s, "\",;\t\r\n") { // some spreadsheets also split at semicolons and tabs
@@ -187,3 +188,6 @@ func appendCSVText(b []byte, s string) []byte {
 	}
 	return append(b, `"`+strings.ReplaceAll(s, `"`, `""`)+`"`...)
 }
+
+// isInvisible reports whether a spreadsheet might skip a character at the start of a cell.
+func isInvisible(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }

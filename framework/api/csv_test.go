@@ -1,0 +1,40 @@
+package api
+
+import (
+	"encoding/csv"
+	"encoding/json"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/dbbasic/station/framework/model/memtable"
+	"github.com/dbbasic/station/framework/model/query"
+)
+
+// FuzzCSVExport checks that package csv reads any key, field name and value as one cell, and that no cell starts like a formula.
+func FuzzCSVExport(f *testing.F) {
+	for _, seed := range []string{"é", "=1+1", "\t@SUM(A1)", "\r\n-1", " ＝1", "\x00=1", "\ufeff+1", `",=1`, "a;b", "key"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if text == "" || !utf8.ValidString(text) {
+			return
+		}
+		value, _ := json.Marshal(map[string]string{text: text})
+		table := csvTable{Shape: query.Shape{Members: []string{text}}, rows: []query.Row{{Key: text, Value: value}}, state: &memtable.State{}}
+		var file strings.Builder
+		if err := table.writeTo(t.Context(), &file); err != nil {
+			t.Fatal(err)
+		}
+		records, err := csv.NewReader(strings.NewReader(file.String())).ReadAll()
+		if err != nil || len(records) != 2 || len(records[0]) != 2 {
+			t.Fatalf("%q is read as %q (%v)", file.String(), records, err)
+		}
+		want := strings.ReplaceAll(text, "\r\n", "\n") // as package csv does
+		for _, cell := range []string{records[0][1], records[1][0], records[1][1]} {
+			if cell != want && cell != "'"+want || strings.IndexAny(strings.TrimLeft(cell, " \t\r\n\x00\ufeff"), "=+-@") == 0 {
+				t.Errorf("%q is exported as %q", text, cell)
+			}
+		}
+	})
+}
