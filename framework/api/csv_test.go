@@ -21,7 +21,8 @@ func FuzzCSVExport(f *testing.F) {
 			return
 		}
 		value, _ := json.Marshal(map[string]string{text: text})
-		table := csvTable{Shape: query.Shape{Members: []string{text}}, rows: []query.Row{{Key: text, Value: value}}, state: &memtable.State{}}
+		table := csvTable{state: &memtable.State{}}
+		table.Members, table.rows = []string{text}, []query.Row{{Key: text, Value: value}}
 		var file strings.Builder
 		if err := table.writeTo(t.Context(), &file); err != nil {
 			t.Fatal(err)

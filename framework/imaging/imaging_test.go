@@ -506,3 +506,20 @@ func FuzzResize(f *testing.F) {
 		}
 	})
 }
+
+// FuzzOrientation checks that the memory for reading EXIF data does not depend on the sizes and offsets that the data claims.
+func FuzzOrientation(f *testing.F) {
+	const header = "MM\x00*\x00\x00\x00\x08"
+	f.Add([]byte(exifWith(6)))
+	// A directory that contains itself.
+	f.Add([]byte(header + "\x00\x01\x87\x69\x00\x04\x00\x00\x00\x01\x00\x00\x00\x08"))
+	// A tag with 2^31 values.
+	f.Add([]byte(header + "\xff\xff\x01\x12\x00\x03\x7f\xff\xff\xff\xff\xff\xff\xff"))
+	// A list of 2,500 directories.
+	f.Add([]byte(header + "\x00\x01\x01\x4a\x00\x04\x00\x00\x09\xc4\x00\x00\x00\x16" + strings.Repeat("\x00\x00\x00\x08", 2500)))
+	f.Fuzz(func(t *testing.T, exif []byte) {
+		if used := allocatedBy(func() { orientationIn(exif[:min(len(exif), maxEXIF)]) }); used > 4<<20 && !testenv.Race {
+			t.Errorf("allocated %d bytes", used)
+		}
+	})
+}
