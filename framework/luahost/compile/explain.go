@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	lua "github.com/yuin/gopher-lua"
 
@@ -196,7 +197,7 @@ func SuggestModule(name string) string {
 		return ". Module names are relative to lib: require '" + module + "'."
 	}
 	library, _, _ := strings.Cut(name, "/")
-	if slices.ContainsFunc(described, func(f string) bool { return strings.HasPrefix(f, library+".") }) {
+	if slices.ContainsFunc(described(), func(f string) bool { return strings.HasPrefix(f, library+".") }) {
 		return ". " + library + " is built in, so you do not need to require it."
 	}
 	return cmp.Or(suggest(library), Library)
@@ -228,13 +229,13 @@ func DidYouMean(written string, names []string) string {
 	return ". Did you mean '" + nearest + "'?"
 }
 
-// described lists the functions declared in Stub.
-var described = func() (names []string) {
+// described returns the names of the functions declared in Stub.
+var described = sync.OnceValue(func() (names []string) {
 	for _, f := range regexp.MustCompile(`(?m)^function ([\w.]+)`).FindAllSubmatch(Stub, -1) {
 		names = append(names, string(f[1]))
 	}
 	return names
-}()
+})
 
 // suggest returns a hint to append to the error for an undefined name: a known replacement, or else the closest name in
 // the same library. It returns "" if neither exists.
@@ -247,7 +248,7 @@ func suggest(tried string) string {
 		return ""
 	}
 	var fields []string
-	for _, f := range described {
+	for _, f := range described() {
 		if name, inLibrary := strings.CutPrefix(f, library+"."); inLibrary {
 			fields = append(fields, name)
 		}

@@ -72,16 +72,27 @@ func Group(name, short string, commands ...*cobra.Command) *cobra.Command {
 
 // Command returns a command that uses a subset of the flag set all. The flags argument lists the flag names, separated by
 // spaces. An entry of the form NAME=VALUE overrides that flag's default.
+//
+// Commands that are built from the same set share the flags' values, so only one of them may be executed. Building a set
+// for each command would slow down every start of the program.
 func Command(name string, all *pflag.FlagSet, flags string, run func(cmd *cobra.Command, args []string) error) *cobra.Command {
 	cmd := &cobra.Command{Use: name, RunE: run}
-	for flag := range strings.FieldsSeq(flags) {
-		flag, absent, other := strings.Cut(flag, "=")
-		f := all.Lookup(flag)
-		if other {
-			f.DefValue = absent
-			_ = f.Value.Set(absent) // the value is a constant in the program
+	var overridden []*pflag.Flag
+	for entry := range strings.FieldsSeq(flags) {
+		flag, value, hasDefault := strings.Cut(entry, "=")
+		f := *all.Lookup(flag) // a copy, so that the command can have its own help text and default
+		if hasDefault {
+			f.DefValue = value
+			overridden = append(overridden, &f)
 		}
-		cmd.Flags().AddFlag(f)
+		cmd.Flags().AddFlag(&f)
+	}
+	cmd.PreRun = func(*cobra.Command, []string) {
+		for _, f := range overridden {
+			if !f.Changed {
+				_ = f.Value.Set(f.DefValue) // the value is a constant in the program
+			}
+		}
 	}
 	return cmd
 }

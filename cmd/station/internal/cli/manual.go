@@ -19,7 +19,7 @@ func Describe(cmd *cobra.Command) {
 		if c.HasSubCommands() || c.Hidden {
 			continue
 		}
-		_, entry, found := strings.Cut("\n"+manual, "\n# "+c.CommandPath())
+		_, entry, found := strings.Cut(manual, "# "+c.CommandPath())
 		if !found {
 			panic("manual.txt has no entry for " + c.CommandPath())
 		}

@@ -38,7 +38,7 @@ var backupCommands = []command{
 
 // buildBackup returns the subcommands of "station backup".
 func buildBackup(own Locate) []*cobra.Command {
-	commands := build(own, backupFlags, backupCommands)
+	commands := build(own, backupFlags(), backupCommands)
 	for _, cmd := range commands {
 		switch withStation := cmd.RunE; cmd.Name() {
 		case "run":

@@ -31,22 +31,23 @@ type command struct {
 // Commands returns the commands that talk to a running station. If no address is given, the commands call own
 // to find the station.
 func Commands(own Locate) []*cobra.Command {
-	return append(slices.Concat(build(own, flags, objectCommands), build(own, historyFlags, historyCommands),
-		build(own, flags, memberCommands), loginCommands()),
-		cli.Group("jobs", "List and manage background jobs", build(own, flags, jobCommands)...),
+	shared := flags()
+	return append(slices.Concat(build(own, shared, objectCommands), build(own, historyFlags(), historyCommands),
+		build(own, shared, memberCommands), loginCommands(shared)),
+		cli.Group("jobs", "List and manage background jobs", build(own, shared, jobCommands)...),
 		cli.Group("state", "Read or change an object's state", buildState(own)...),
-		cli.Group("files", "Manage an object's files", build(own, flags, filesCommands)...),
+		cli.Group("files", "Manage an object's files", build(own, shared, filesCommands)...),
 		cli.Group("backup", "Create, verify and restore backups", buildBackup(own)...),
-		cli.Group("token", "Manage access tokens", build(own, flags, tokenCommands)...),
-		cli.Group("cluster", "Create and manage a cluster", build(own, flags, clusterCommands)...),
-		cli.Group("conflicts", "List and resolve replication conflicts", build(own, flags, conflictCommands)...),
-		cli.Group("plugin", "List or create plugins", build(own, flags, pluginCommands)...),
+		cli.Group("token", "Manage access tokens", build(own, shared, tokenCommands)...),
+		cli.Group("cluster", "Create and manage a cluster", build(own, shared, clusterCommands)...),
+		cli.Group("conflicts", "List and resolve replication conflicts", build(own, shared, conflictCommands)...),
+		cli.Group("plugin", "List or create plugins", build(own, shared, pluginCommands)...),
 	)
 }
 
-func build(own Locate, flags func() *pflag.FlagSet, table []command) (commands []*cobra.Command) {
+func build(own Locate, all *pflag.FlagSet, table []command) (commands []*cobra.Command) {
 	for _, row := range table {
-		cmd := cli.Command(row.name, flags(), row.flags+" url remote config", func(cmd *cobra.Command, args []string) error {
+		cmd := cli.Command(row.name, all, row.flags+" url remote config", func(cmd *cobra.Command, args []string) error {
 			c, err := newCall(cmd, args, own)
 			if err == nil && strings.Contains(cmd.Use, " ID") {
 				c.object, err = objectPath(args[0])

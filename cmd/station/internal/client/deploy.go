@@ -37,7 +37,7 @@ func DeployCommands(find FindProject) []*cobra.Command {
 			return run(c, s)
 		}
 	}
-	return build(nil, deployFlags, []command{
+	return build(nil, deployFlags(), []command{
 		{"deploy", "scripts dry-run yes prune force undo message", inProject(deploy)},
 		{"pull", "scripts yes", inProject(func(c *call, s *release.Session) error { return s.Pull(c.Context()) })},
 		{"deployments", "output limit", printDeployments},

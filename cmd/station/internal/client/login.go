@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
@@ -22,9 +23,9 @@ import (
 
 // loginCommands returns the commands that manage the link and the stored token. They always concern a remote station, so they
 // accept --remote without documenting it.
-func loginCommands() []*cobra.Command {
-	in := cli.Command("login", flags(), "remote", logIn)
-	out := cli.Command("logout", flags(), "remote force", logOut)
+func loginCommands(all *pflag.FlagSet) []*cobra.Command {
+	in := cli.Command("login", all, "remote", logIn)
+	out := cli.Command("logout", all, "remote force", logOut)
 	out.Flag("force").Usage = "remove the token from this machine even if it cannot be revoked"
 	commands := []*cobra.Command{in, out}
 	for _, cmd := range commands {

@@ -31,7 +31,7 @@ var stateCommands = []command{
 
 // buildState returns the state commands. Only ls, which is the first, supports CSV.
 func buildState(own Locate) []*cobra.Command {
-	commands := build(own, stateFlags, stateCommands)
+	commands := build(own, stateFlags(), stateCommands)
 	cli.AllowCSV(commands[0])
 	return commands
 }
