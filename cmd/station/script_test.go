@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"mime/multipart"
 	"net"
@@ -38,7 +39,7 @@ func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {
 	want, err := regexp.Compile("(?m)" + args[2])
 	ts.Check(err)
 	var last string
-	for end := time.Now().Add(stationtest.Patience); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < stationtest.Patience; stationtest.Backoff(began) {
 		last, err = exchange(args[0], ts.Getenv("URL")+args[1])
 		ts.Check(err)
 		if want.MatchString(last) != neg {
@@ -54,12 +55,12 @@ func scriptWaitFile(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	pattern, err := regexp.Compile("(?m)" + strings.Join(args[1:], ""))
 	ts.Check(err)
-	for end := time.Now().Add(stationtest.Patience); ; time.Sleep(5 * time.Millisecond) {
+	for began := time.Now(); ; stationtest.Backoff(began) {
 		text, err := os.ReadFile(ts.MkAbs(args[0]))
 		if err == nil && pattern.Match(text) {
 			return
 		}
-		if time.Now().After(end) {
+		if time.Since(began) > stationtest.Patience {
 			ts.Fatalf("%s does not match %s (%v): %s", args[0], pattern, err, text)
 		}
 	}
@@ -96,6 +97,7 @@ func scriptMailServer(ts *testscript.TestScript, _ bool, args []string) {
 // TestScripts runs each of testdata/script/*.txtar in its own folder. A PATH such as //shop.localhost/cart addresses
 // the site of the object "shop". In addition to testscript's built-in commands, the scripts can use:
 //
+//	bundled [FOLDER...]         copy the bundled scripts, or only these folders, into scripts/
 //	serve [flag...]             start a station on a free port; sets URL, and PUBLIC_URL if there is a public listener
 //	halt                        interrupt the station, which must exit with 0
 //	kill9 kernel|PLUGIN         kill -9
@@ -166,9 +168,10 @@ func runScriptsOn(t *testing.T, files []string, storage scriptStorage) {
 				}
 			}
 			env.Values[sessionKey{}] = &session{storage: storage}
-			return os.CopyFS(filepath.Join(env.WorkDir, "scripts"), scripts.Files) // a copy that the script may modify
+			return os.MkdirAll(filepath.Join(env.WorkDir, "scripts"), 0o755) // without this folder, a station serves the bundled scripts
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
+			"bundled":    scriptBundled,
 			"serve":      scriptServe,
 			"halt":       scriptHalt,
 			"kill9":      scriptKill,
@@ -205,6 +208,19 @@ func sessionOf(ts *testscript.TestScript) *session {
 		ts.Fatalf("the script has no session")
 	}
 	return s
+}
+
+// scriptBundled implements the bundled command. Scripts must ask for the bundled scripts, because loading and storing them
+// doubles the cost of starting a station.
+func scriptBundled(ts *testscript.TestScript, _ bool, folders []string) {
+	if len(folders) == 0 {
+		folders = []string{"."}
+	}
+	for _, folder := range folders {
+		files, err := fs.Sub(scripts.Files, folder)
+		ts.Check(err)
+		ts.Check(os.CopyFS(ts.MkAbs(filepath.Join("scripts", folder)), files))
+	}
 }
 
 func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
@@ -264,8 +280,8 @@ func scriptKill(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Fatalf("plugin %q is not running; running plugins: %v", args[0], slices.Sorted(maps.Keys(stationtest.Plugins(all))))
 	}
 	ts.Check(syscall.Kill(pid, syscall.SIGKILL))
-	for end := time.Now().Add(stationtest.Patience); !stationtest.Exited(pid); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
+	for began := time.Now(); !stationtest.Exited(pid); stationtest.Backoff(began) {
+		if time.Since(began) > stationtest.Patience {
 			ts.Fatalf("process %d is still running", pid)
 		}
 	}
@@ -439,8 +455,8 @@ func scriptLog(ts *testscript.TestScript, neg bool, args []string) {
 			}
 			continue
 		}
-		for end := time.Now().Add(stationtest.Patience); !found(); time.Sleep(5 * time.Millisecond) {
-			if time.Now().After(end) {
+		for began := time.Now(); !found(); stationtest.Backoff(began) {
+			if time.Since(began) > stationtest.Patience {
 				ts.Fatalf("the station's log does not contain %q", want)
 			}
 		}
