@@ -4,6 +4,8 @@ package limits_test
 
 import (
 	"archive/tar"
+	"bufio"
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -39,24 +41,32 @@ func TestBackupUnderLoad(t *testing.T) {
 		scripts[fmt.Sprintf("o%d.lua", i)] = backedUp
 	}
 	s := launchWithOnly(t, work, scripts)
+	client := stationtest.NewClient(t)
+	began := time.Now()
+	uploaded := make([][sha256.Size]byte, objects)
+	content, random := make([]byte, fileSize), rand.NewChaCha8([32]byte{})
 	for i := range objects {
-		content := io.LimitReader(rand.NewChaCha8([32]byte{byte(i), byte(i >> 8)}), fileSize)
-		s.Fetch(http.MethodPut, fmt.Sprintf("/api/objects/o%d/files/data.bin", i), content, http.StatusCreated)
+		_, _ = random.Read(content) // never fails
+		uploaded[i] = sha256.Sum256(content)
+		url := fmt.Sprintf("%s/api/objects/o%d/files/data.bin", s.URL, i)
+		if err := sendOK(t, client, http.MethodPut, url, bytes.Clone(content)); err != nil {
+			t.Fatal(err)
+		}
 	}
+	t.Logf("the uploads took %v", time.Since(began))
 
 	var counts [clients]atomic.Int64
 	var stop atomic.Bool
 	var writers sync.WaitGroup
 	defer writers.Wait()
 	defer stop.Store(true)
-	client := stationtest.NewClient(t)
 	busy := func(i int) string { return fmt.Sprintf("o%d", i*objects/clients) }
 	for i := range clients {
 		s.Fetch(http.MethodPost, "/objects/"+busy(i), nil, http.StatusOK)
 		counts[i].Store(1)
 		writers.Go(func() {
 			for !stop.Load() {
-				if err := postOK(client, s.URL+"/objects/"+busy(i)); err != nil {
+				if err := sendOK(t, client, http.MethodPost, s.URL+"/objects/"+busy(i), nil); err != nil {
 					t.Errorf("a request failed during the backup: %v", err)
 					return
 				}
@@ -85,15 +95,25 @@ func TestBackupUnderLoad(t *testing.T) {
 	}
 	t.Logf("%d requests succeeded during the backup", requests)
 
-	again := filepath.Join(dir, "again.tar")
-	runMeasured(t, s, "backup", "create", again)
-	want, got := entryHashes(t, file), entryHashes(t, again)
+	// The restored station's backup is hashed as it arrives, which saves writing and reading another file.
+	began = time.Now()
+	original, err := os.Open(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer original.Close() //nolint:errcheck // read-only
+	want := entryHashes(t, original)
+	restored, err := client.Get(s.URL + "/api/backup")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer restored.Body.Close() //nolint:errcheck // read-only
+	got := entryHashes(t, restored.Body)
+	t.Logf("the comparison took %v", time.Since(began))
 	if !maps.Equal(got, want) {
 		t.Errorf("the restored station has %d entries that do not match the backup's %d", len(got), len(want))
 	}
-	for i := range objects {
-		content, _ := io.ReadAll(io.LimitReader(rand.NewChaCha8([32]byte{byte(i), byte(i >> 8)}), fileSize)) // never fails
-		sum := sha256.Sum256(content)
+	for i, sum := range uploaded {
 		if got[fmt.Sprintf("objects/o%d/files/000001", i)] != string(sum[:]) {
 			t.Errorf("o%d: the restored file differs from the uploaded one", i)
 		}
@@ -115,13 +135,18 @@ func launchWithOnly(t *testing.T, work string, scripts map[string]string) *stati
 	return stationtest.LaunchIn(t, work)
 }
 
-func postOK(client *http.Client, url string) error {
-	resp, err := client.Post(url, "", nil)
+// sendOK sends a request, and returns an error unless it succeeds. Unlike Station.Fetch, it reuses the client's connections.
+func sendOK(t *testing.T, client *http.Client, method, url string, content []byte) error {
+	req, err := http.NewRequestWithContext(t.Context(), method, url, bytes.NewReader(content))
+	if err != nil {
+		return err
+	}
+	resp, err := client.Do(req)
 	if err != nil {
 		return err
 	}
 	body, err := io.ReadAll(resp.Body)
-	if resp.StatusCode != http.StatusOK {
+	if resp.StatusCode/100 != 2 {
 		err = fmt.Errorf("%d %s", resp.StatusCode, body)
 	}
 	return errors.Join(err, resp.Body.Close())
@@ -171,15 +196,10 @@ func runMeasured(t *testing.T, s *stationtest.Station, args ...string) {
 }
 
 // entryHashes returns the hashes of the state, versions, files and logs in a backup.
-func entryHashes(t *testing.T, file string) map[string]string {
+func entryHashes(t *testing.T, backup io.Reader) map[string]string {
 	t.Helper()
-	f, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close() //nolint:errcheck // read-only
 	hashes := map[string]string{}
-	for entries := tar.NewReader(f); ; {
+	for entries := tar.NewReader(bufio.NewReaderSize(backup, 1<<20)); ; {
 		h, err := entries.Next()
 		if errors.Is(err, io.EOF) {
 			return hashes
