@@ -32,6 +32,8 @@ type Sources struct {
 	// Describe starts an external plugin to get its description. If Describe is nil, Load skips the plugin blocks,
 	// and does not require the smtp setting for alerts.
 	Describe func(context.Context, pluginhost.Spec) (plugin.Info, error)
+	// CheckTransport checks the options of a bundled transport together with the files that they name. It may be nil.
+	CheckTransport func(context.Context, Plugin) error
 }
 
 // Bundled is a plugin that is built into the station binary.

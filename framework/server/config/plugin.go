@@ -123,8 +123,21 @@ func (l *loader) plugin(ctx context.Context, kind plugin.Kind, name string, body
 	}
 	if kind == plugin.Transport && b.bundled {
 		b.checkHTTPS()
+		if len(l.problems) == before {
+			b.checkTransport(ctx)
+		}
 	}
 	return b
+}
+
+// checkTransport records the problem that Sources.CheckTransport finds, if any.
+func (b *pluginBlock) checkTransport(ctx context.Context) {
+	if b.src.CheckTransport == nil {
+		return
+	}
+	if err := b.src.CheckTransport(ctx, b.Plugin); err != nil {
+		b.errorAt(b.at, "%v", err)
+	}
 }
 
 // missing records that a required option is not set.
