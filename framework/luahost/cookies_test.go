@@ -160,3 +160,20 @@ func TestClient(t *testing.T) {
 		}
 	}
 }
+
+// FuzzCookieName checks that a sibling host cannot plant a cookie that a script mistakes for its own. Browsers accept any name from such a
+// host unless it starts with the prefix, and they trim only spaces and tabs from a name.
+func FuzzCookieName(f *testing.F) {
+	for _, name := range []string{"x", "\u2000__Host-x", "\u00a0__Host-x", "\u0085__Host-x", "%5F_Host-x", "a,__Host-x", `"__Host-x"`} {
+		f.Add(name, "a=1, __Host-x=planted")
+	}
+	vm := load(f, "function GET(_, call) return call.cookies.x end")
+	f.Fuzz(func(t *testing.T, name, value string) {
+		if strings.Contains(name+value, ";") || strings.HasPrefix(strings.TrimLeft(name, " \t"), "__Host-") {
+			return
+		}
+		if got, _, err := getWithCookies(t, vm, true, name+"="+value+"; __Host-x=own"); err != nil || got != "own" {
+			t.Errorf("got %q, %v", got, err)
+		}
+	})
+}

@@ -209,7 +209,7 @@ func TestSiblingCookieInBrowser(t *testing.T) {
 
 	const plant = "document.cookie = `${name}=planted; domain=town.example; secure`"
 	do(t, ctx, navigate(named("evil.town.example")),
-		chromedp.Evaluate[chromedp.Void]("for (const name of ['session', '__Host-session']) "+plant))
+		chromedp.Evaluate[chromedp.Void]("for (const name of ['session', '__Host-session', '\\u2000__Host-session']) "+plant))
 	do(t, ctx, navigate(named("shop.town.example")))
 	planted, err := chromedp.Run(ctx, chromedp.Evaluate[string]("document.cookie"))
 	if err != nil || !strings.Contains(planted, "session=planted") {
