@@ -13,7 +13,7 @@ import (
 // TestHost checks that the operator listener accepts only host names that are immune to DNS rebinding.
 func TestHost(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	good := []string{"localhost", "LocalHost", "localhost:1", "127.0.0.1", "127.8.9.10:80", "[::1]", "[::1]:8001", "[::ffff:127.0.0.1]"}
+	good := []string{"localhost", "LocalHost", "localhost:1", "127.0.0.1", "127.8.9.10:80", "[::1]", "[::1]:8001"}
 	for _, name := range good {
 		s.do("GET", "/objects/a", "", "Host: "+name).echoed(t)
 	}
@@ -21,6 +21,7 @@ func TestHost(t *testing.T) {
 		"", "evil.example", "localhost.evil.example", "x.evil.localhost", "127.0.0.1.evil.example", "192.168.1.1",
 		"10.0.0.1:80", "0.0.0.0", "[::2]", "127.1", "2130706433", "0x7f.1", "::1", "[::1", "[::1%25eth0]",
 		"[localhost]", "[127.0.0.1]", "localhost:", "localhost:x", "localhost:1:2", "localhost:99999", "localhost.",
+		"[::ffff:127.0.0.1]", "[::ffff:7f00:1]:8001",
 	} {
 		s.do("GET", "/objects/a", "", "Host: "+name).wantError(t, 403, "unknown_host")
 		s.do("GET", "/health", "", "Host: "+name).wantError(t, 403, "unknown_host")
