@@ -156,6 +156,35 @@ func TestCauseInLog(t *testing.T) {
 	}
 }
 
+// TestStorageErrorsAreHidden checks that only callers who may read the object's data get the text of a storage error.
+func TestStorageErrorsAreHidden(t *testing.T) {
+	const cause = "PostgreSQL rejected the user name or password in the URL."
+	s := open(t, "a.lua", `object.access = "public" function GET() return files.response("f") end`)
+	s.do("PUT", "/api/objects/a/files/f", "content").wantStatus(t, 201)
+	caller, reader := s.newToken("caller", "call", ""), s.createToken(`{"name": "reader", "can": ["call", "read"]}`)
+	public := s.at(Serving{ObjectsOnly: true})
+	s.store.fail(errs.New(errs.Unavailable, "storage_down", cause))
+	for _, c := range []struct {
+		who  string
+		got  response
+		sees bool
+	}{
+		{"a visitor", public.do("GET", "/objects/a", "", "X-Request-Id: mine"), false},
+		{"a visitor behind a proxy", s.do("GET", "/objects/a", "", "Via: 1.1 x"), false},
+		{"a call token", public.do("GET", "/objects/a", "", bearer(caller)), false},
+		{"a read token", public.do("GET", "/objects/a", "", bearer(reader)), true},
+		{"the operator", s.do("GET", "/objects/a", ""), true},
+	} {
+		c.got.wantError(t, 503, "storage_down")
+		if strings.Contains(c.got.body, cause) != c.sees {
+			t.Errorf("%s got %s", c.who, c.got.body)
+		}
+	}
+	if got := s.log.String(); !regexp.MustCompile(`level=INFO msg="request failed" request_id=mine .*` + cause).MatchString(got) {
+		t.Errorf("the log lacks the cause: %s", got)
+	}
+}
+
 // ownPage is a script fragment that sets a custom error page.
 const ownPage = `object.error_page = "<h1>Oh no</h1> {{status}} {{code}} {{message}} {{request_id}}"` + "\n"
 
