@@ -2,6 +2,8 @@ package token_test
 
 import (
 	"fmt"
+	"regexp"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -132,4 +134,28 @@ func TestMove(t *testing.T) {
 	if left := from.Records(); len(left) > 0 {
 		t.Errorf("the source still has %s", left)
 	}
+}
+
+// FuzzScope compares the patterns that a token can be created with to a regular expression, in which only "*" is special.
+func FuzzScope(f *testing.F) {
+	for _, only := range []string{"shop*,blog", "*.log", "s*o**p", "sh?p", "[r-t]hop", `\shop`, "blog,", ",", "shop\n"} {
+		f.Add(only, "shop")
+	}
+	f.Fuzz(func(t *testing.T, only, name string) {
+		object, err := id.ParseObject(name)
+		if err != nil || only == "" {
+			return
+		}
+		limited := reader("t")
+		limited.Only = token.Scope(only)
+		if _, err := token.NewManager(newTable(t)).Create(t.Context(), limited); err != nil {
+			wantKind(t, "Create", err, errs.Invalid)
+			return
+		}
+		pattern := strings.NewReplacer(`\*`, ".*", ",", "|").Replace(regexp.QuoteMeta(only))
+		want := regexp.MustCompile("^(" + pattern + ")$").MatchString(name)
+		if got := limited.Only.Contains(object); got != want {
+			t.Errorf("got %t, want %t", got, want)
+		}
+	})
 }
