@@ -18,9 +18,6 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// maxCSVExports limits concurrent exports, because each holds a snapshot of a state until its download ends.
-const maxCSVExports = 4
-
 // exportCSV serves GET /api/objects/{id}/state/csv. It encodes the rows twice, first only to measure them, so that clients can
 // show their progress although the station never holds the whole file.
 func (x *exchange) exportCSV(ctx context.Context, object id.Object, p args) error {
@@ -32,10 +29,11 @@ func (x *exchange) exportCSV(ctx context.Context, object id.Object, p args) erro
 	if err != nil {
 		return err
 	}
-	defer x.csvExports.Add(-1)
-	if x.csvExports.Add(1) > maxCSVExports {
-		return busy("Too many CSV exports are in progress. Try again later.")
+	release, err := x.acquireSlot(exportSlots, exportsPerToken)
+	if err != nil {
+		return err
 	}
+	defer release()
 	var table *csvTable
 	size := 0
 	err = x.runQuery(ctx, object, p, func(q stateQuery) (err error) {

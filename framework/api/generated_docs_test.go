@@ -50,12 +50,15 @@ func TestGeneratedDocs(t *testing.T) {
 	docstest.Limits(t, "transfers", []docstest.Limit{
 		{"Concurrent uploads", docstest.Count(maxUploads), "`busy` (429)"},
 		{"Concurrent downloads", docstest.Count(maxDownloads), "`busy` (429)"},
-		{"Concurrent CSV exports", docstest.Count(maxCSVExports), "`busy` (429)"},
+		{"Concurrent CSV exports", docstest.Count(maxExports), "`busy` (429)"},
+		{"Concurrent exports of any kind, per token that cannot deploy", docstest.Count(exportsPerToken), "`busy` (429)"},
 		{"Concurrent state queries through the API", docstest.Count(maxQueries), "Queries wait"},
+		{"Concurrent state queries per token, and for the local operator", docstest.Count(queriesPerToken), "Queries wait"},
 		{"Total size of the bodies" + large + " that are still being received", docstest.Size(maxDisk), "`busy` (429)"},
 		{"Total size of the bodies" + large + " whose calls are running or waiting", docstest.Size(maxMemory), "`busy` (429)"},
 		{"Total size of the fields of multipart forms" + large, docstest.Size(maxText), "`busy` (429)"},
 		{"Open change feed streams", docstest.Count(maxStreams), "`busy` (429)"},
+		{"Open change feed streams per token that cannot deploy", docstest.Count(streamsPerToken), "`busy` (429)"},
 	})
 }
 

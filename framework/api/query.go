@@ -9,16 +9,21 @@ import (
 	"strings"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+	"golang.org/x/sync/semaphore"
+
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/framework/model/query"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 const (
 	maxQueries      = 4                // queries that run at the same time; others wait
+	queriesPerToken = 2                // the same for one token, or for the local operator
 	queryTimeout    = 30 * time.Second // includes that wait
 	defaultPageRows = 100              // rows on a page if the request has no limit
 	maxPageBytes    = 4 << 20          // total size of a page's keys and values, unless the page has only one row
@@ -58,13 +63,38 @@ func (x *exchange) runQuery(ctx context.Context, object id.Object, p args, fn fu
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	q.budget = func(int) error { return ctx.Err() }
-	select {
-	case x.queries <- struct{}{}:
-		defer func() { <-x.queries }()
-		return queryError(fn(q))
-	case <-ctx.Done():
-		return queryError(ctx.Err())
+	caller, _ := x.actor()
+	return queryError(x.queries.run(ctx, caller, func() error { return fn(q) }))
+}
+
+// querySlots limits the running queries. A query first waits for one of its caller's slots, so a caller with many queries delays only
+// itself.
+type querySlots struct {
+	all     *semaphore.Weighted
+	callers *lru.Cache[string, *semaphore.Weighted] // by name
+}
+
+func newQuerySlots() *querySlots {
+	callers, err := lru.New[string, *semaphore.Weighted](token.MaxTokens + 1)
+	if err != nil {
+		panic(err) // fails only if the size is not positive
 	}
+	return &querySlots{all: semaphore.NewWeighted(maxQueries), callers: callers}
+}
+
+// run waits for a slot and calls fn. It returns the error from fn, or the context's error if ctx ends first.
+func (s *querySlots) run(ctx context.Context, caller string, fn func() error) error {
+	own := semaphore.NewWeighted(queriesPerToken)
+	if known, found, _ := s.callers.PeekOrAdd(caller, own); found {
+		own = known
+	}
+	for _, slots := range []*semaphore.Weighted{own, s.all} {
+		if err := slots.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer slots.Release(1)
+	}
+	return fn()
 }
 
 // queryError converts an error from package query. It returns nil if err is nil.

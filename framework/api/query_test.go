@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
@@ -114,7 +115,8 @@ func TestQueryResponseIsBounded(t *testing.T) {
 // TestRunningQuery checks that a query holds a slot but not the object, and that it ends with its context.
 func TestRunningQuery(t *testing.T) {
 	s := withRows(t, invoices...)
-	a := &shared{Parts: Parts{Kernel: s.parts.Kernel}, queries: make(chan struct{}, 1)}
+	a := &shared{Parts: Parts{Kernel: s.parts.Kernel}, queries: newQuerySlots()}
+	must(t, a.queries.all.Acquire(t.Context(), maxQueries-1))
 	x := &exchange{listener: &listener{shared: a}, r: httptest.NewRequest("GET", "/", nil)}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -132,9 +134,29 @@ func TestRunningQuery(t *testing.T) {
 		_, err := q.rows.Count(q.filter, "", q.budget)
 		return err
 	})
-	if !errors.Is(err, context.Canceled) || len(a.queries) != 0 {
-		t.Errorf("got %v, with %d slots in use", err, len(a.queries))
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want a canceled query", err)
 	}
+	if !a.queries.all.TryAcquire(1) {
+		t.Error("the query did not release its slot")
+	}
+}
+
+// TestQueriesPerToken checks that a token with many slow queries delays only itself.
+func TestQueriesPerToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := withRows(t, invoices...)
+		greedy, other := bearer(s.newToken("greedy", "read", "")), bearer(s.newToken("other", "read", ""))
+		slots, finish := s.Handler.(*listener).queries, make(chan error)
+		for range 2 * maxQueries {
+			go func() { _ = slots.run(t.Context(), "greedy", func() error { return <-finish }) }()
+		}
+		synctest.Wait()
+		s.do("GET", stateOfA+"/count", "", other).wantStatus(t, 200)
+		s.do("GET", stateOfA+"/count", "", greedy).wantError(t, 504, "timeout")
+		close(finish)
+		s.do("GET", stateOfA+"/count", "", greedy).wantStatus(t, 200)
+	})
 }
 
 func TestQueryCount(t *testing.T) {
@@ -181,11 +203,9 @@ func TestExportCSV(t *testing.T) {
 }
 
 func TestCSVExportsAreLimited(t *testing.T) {
-	x := &exchange{listener: &listener{shared: &shared{}}}
-	x.csvExports.Store(maxCSVExports)
-	if err := x.exportCSV(t.Context(), "a", args{}); !errs.Is(err, errs.Busy) || x.csvExports.Load() != maxCSVExports {
-		t.Errorf("got %v, with %d exports in progress", err, x.csvExports.Load())
-	}
+	s := withRows(t, invoices...)
+	must(t, s.Handler.(*listener).operators.acquire(share{}, exportSlots, maxExports, 0))
+	s.do("GET", stateOfA+"/csv", "").wantError(t, 429, "busy")
 }
 
 func TestSetField(t *testing.T) {

@@ -20,6 +20,8 @@ const (
 	bodyMemory                    // bytes of large request and response bodies in memory
 	formMemory                    // bytes of field data in large multipart forms
 	bodyDisk                      // bytes of large request bodies in temporary files
+	exportSlots                   // exports that are being sent
+	streamSlots                   // open change streams
 	numResources
 )
 
@@ -29,6 +31,11 @@ const (
 	maxMemory    = 256 << 20
 	maxText      = 32 << 20
 	maxDisk      = 1 << 30
+	maxExports   = 4 // each holds a snapshot of an object until its download ends
+	maxStreams   = 256
+
+	exportsPerToken = 2
+	streamsPerToken = 64
 )
 
 // resources lists each resource's capacity per pool and the name that error messages use for the resource.
@@ -41,6 +48,8 @@ var resources = [numResources]struct {
 	bodyMemory:    {maxMemory, "large requests"},
 	formMemory:    {maxText, "large forms"},
 	bodyDisk:      {maxDisk, "large requests"},
+	exportSlots:   {maxExports, "exports"},
+	streamSlots:   {maxStreams, "change streams"},
 }
 
 // usage is an amount of each resource.
@@ -50,13 +59,22 @@ type usage [numResources]int64
 type pool struct {
 	mu      sync.Mutex
 	used    usage
-	clients map[netip.Addr]usage // only clients that currently hold resources
+	clients map[share]usage // only clients that currently hold resources
 }
 
 // share identifies a client in a pool.
 type share struct {
 	client netip.Addr
-	fair   bool // the client must leave capacity for other clients
+	token  string // a token's name, which is set instead of client
+	fair   bool   // the client must leave capacity for other clients
+}
+
+// String describes the client in an error message.
+func (s share) String() string {
+	if s.token != "" {
+		return "with this token"
+	}
+	return "from this address"
 }
 
 // acquire reserves n units of r, or returns errs.Busy. A positive limit caps how much of r the client can hold.
@@ -66,20 +84,20 @@ type share struct {
 func (p *pool) acquire(s share, r resource, n, limit int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	held := p.clients[s.client]
+	held := p.clients[s]
 	free := resources[r].capacity - p.used[r]
 	switch {
 	case s.fair && (held[r] > free || limit > 0 && held[r]+n > limit):
-		return busy("Too many " + resources[r].name + " from this address are in progress. Try again later.")
+		return busy("Too many " + resources[r].name + " " + s.String() + " are in progress. Try again later.")
 	case n > free:
 		return busy("Too many " + resources[r].name + " are in progress. Try again later.")
 	}
 	if p.clients == nil {
-		p.clients = map[netip.Addr]usage{}
+		p.clients = map[share]usage{}
 	}
 	held[r] += n
 	p.used[r] += n
-	p.clients[s.client] = held
+	p.clients[s] = held
 	return nil
 }
 
@@ -87,15 +105,15 @@ func (p *pool) acquire(s share, r resource, n, limit int64) error {
 func (p *pool) release(s share, u usage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	held := p.clients[s.client]
+	held := p.clients[s]
 	for r, n := range u {
 		held[r] -= n
 		p.used[r] -= n
 	}
 	if held == (usage{}) {
-		delete(p.clients, s.client)
+		delete(p.clients, s)
 	} else {
-		p.clients[s.client] = held
+		p.clients[s] = held
 	}
 }
 
@@ -126,6 +144,22 @@ func (x *exchange) acquire(r resource, n int64) error {
 	}
 	x.held[r] += n
 	return nil
+}
+
+// acquireSlot reserves one unit of r for an API operation, until the caller calls release. A token that cannot deploy can hold
+// perToken units, whichever addresses it is used from. It returns errs.Busy if no unit is available.
+func (x *exchange) acquireSlot(r resource, perToken int64) (release func(), err error) {
+	p, s := x.account()
+	if s.fair {
+		name, _ := x.actor()
+		s = share{token: name, fair: true}
+	}
+	if err := p.acquire(s, r, 1, perToken); err != nil {
+		return nil, err
+	}
+	var held usage
+	held[r] = 1
+	return func() { p.release(s, held) }, nil
 }
 
 // release frees everything that the request holds.

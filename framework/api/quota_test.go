@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -97,6 +99,40 @@ func TestTransfersPerClient(t *testing.T) {
 	}
 }
 
+// TestSlotsPerToken stalls as many requests as a read token can start from different addresses. Another token and the operator
+// must not notice.
+func TestSlotsPerToken(t *testing.T) {
+	for path, attempts := range map[string]int{
+		"/api/objects/a/export":    sources.MaxExports,
+		"/api/objects/a/state/csv": maxExports,
+		"/api/changes":             maxStreams,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := open(t, "a.lua", transfers)
+			greedy, other := s.newToken("greedy", "read", ""), s.newToken("other", "read", "")
+			resume := make(chan struct{})
+			ctx, disconnect := context.WithCancel(t.Context())
+			address := netip.MustParseAddr("192.0.2.1")
+			for range attempts {
+				client := stalledClient{httptest.NewRecorder(), resume}
+				r := httptest.NewRequestWithContext(ctx, "GET", "http://"+TestDomain+path, nil)
+				r.Header.Set("Authorization", "Bearer "+greedy)
+				r.RemoteAddr = address.String() + ":9"
+				address = address.Next()
+				go s.sendThrough(client, client.ResponseRecorder, r)
+			}
+			synctest.Wait()
+			s.do("HEAD", path, "", bearer(greedy)).wantStatus(t, 429)
+			s.do("HEAD", path, "", bearer(other)).wantStatus(t, 200)
+			s.do("HEAD", path, "").wantStatus(t, 200)
+			disconnect()
+			close(resume)
+			synctest.Wait()
+			s.do("HEAD", path, "", bearer(greedy)).wantStatus(t, 200)
+		})
+	}
+}
+
 // TestRefusedResponseOfWrite checks that a client is not told to repeat a POST that has already run.
 func TestRefusedResponseOfWrite(t *testing.T) {
 	s := open(t, "a.lua", transfers)
@@ -107,6 +143,9 @@ func TestRefusedResponseOfWrite(t *testing.T) {
 func TestGreedyClientsLeaveRoom(t *testing.T) {
 	for r := range numResources {
 		var p pool
+		if r == exportSlots || r == streamSlots { // see TestSlotsPerToken
+			continue
+		}
 		unit := resources[r].capacity / 1024
 		address := netip.MustParseAddr("192.0.2.1")
 		for range 8 {

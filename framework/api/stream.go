@@ -12,10 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-const (
-	maxStreams  = 256         // concurrent streams
-	streamPause = time.Second // delay before retrying a failed read; also EventSource's reconnection delay
-)
+// streamPause is the delay before retrying a failed read, and also EventSource's reconnection delay.
+const streamPause = time.Second
 
 // transientKinds lists the transient error kinds, which do not end a stream.
 var transientKinds = []errs.Kind{errs.Unavailable, errs.Busy, errs.Timeout, errs.Unknown}
@@ -23,14 +21,11 @@ var transientKinds = []errs.Kind{errs.Unavailable, errs.Busy, errs.Timeout, errs
 // stream sends Server-Sent Events until the client disconnects, the station stops or a permanent error occurs. read
 // waits for the next events and returns a function that sends them.
 func (x *exchange) stream(ctx context.Context, read func(context.Context) (send func() error, err error)) error {
-	limit := int64(maxStreams)
-	if x.isVisitors() { // a token that cannot deploy must not lock the operators out
-		limit /= 2
+	release, err := x.acquireSlot(streamSlots, streamsPerToken)
+	if err != nil {
+		return err
 	}
-	defer x.streams.Add(-1)
-	if x.streams.Add(1) > limit {
-		return &errs.Error{Kind: errs.Busy, Message: "Too many change streams are open. Try again later.", RetryAfter: 5 * time.Second}
-	}
+	defer release()
 	send, err := read(ctx)
 	if err != nil {
 		return err

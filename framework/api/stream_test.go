@@ -109,17 +109,10 @@ func TestStreamBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", logScript)
 		a := s.Handler.(*listener).shared
-		a.streams.Store(maxStreams)
-		got := s.do("HEAD", "/api/changes", "")
-		got.wantError(t, 429, "")
-		if got.Header.Get("Retry-After") != "5" {
-			t.Errorf("Retry-After is %q", got.Header.Get("Retry-After"))
-		}
-		a.streams.Store(maxStreams - 1)
-		if got := s.do("HEAD", "/api/changes", ""); got.StatusCode != 200 || a.streams.Load() != maxStreams-1 {
-			t.Errorf("the last stream got %d, and %d are counted after it", got.StatusCode, a.streams.Load())
-		}
+		must(t, a.operators.acquire(share{}, streamSlots, maxStreams-1, 0))
+		s.do("HEAD", "/api/changes", "").wantStatus(t, 200)
 		changes := s.follow(t, "/api/changes?logs=true")
+		s.do("HEAD", "/api/changes", "").wantError(t, 429, "")
 		for name, want := range map[string]string{"Content-Type": "text/event-stream", "Cache-Control": "no-store, no-transform",
 			"X-Station-Id": "here", "Access-Control-Allow-Origin": "", "Content-Length": ""} {
 			if got := changes.header.Get(name); got != want {
