@@ -153,7 +153,7 @@ func FuzzOperatorHost(f *testing.F) {
 	})
 }
 
-// FuzzLastEventID checks that any cursor either resumes the change feed or is rejected, and that the client's text never reaches the stream.
+// FuzzLastEventID checks that a cursor either resumes the change feed or is rejected, and that its text never reaches the stream.
 func FuzzLastEventID(f *testing.F) {
 	for _, cursor := range []string{
 		"$START.0.0", "$START.18446744073709551615.-1", "$START.1.9223372036854775807", "x\rdata: 1.0.0.1", "here.+1.0.0", "...",
