@@ -62,9 +62,9 @@ var (
 	// contentsEntry matches a line of the table of contents: "- [Title](file.md): Summary".
 	contentsEntry = regexp.MustCompile(`^- \[(.+)\]\((.+\.md)\): (.+)$`)
 	// include matches a line that consists of a link to a source file. The line is replaced by the file's contents.
-	include = regexp.MustCompile(`(?m)^\[[^]\n]+\]\(([\w/.-]+\.(lua|html|css|js))\)$`)
+	include = regexp.MustCompile(`^\[[^]]+\]\(([\w/.-]+\.(lua|html|css|js))\)$`)
 	// marker matches the lines that enclose a generated section.
-	marker = regexp.MustCompile(`(?m)^<!-- (generated: .*|end generated) -->\n\n?`)
+	marker = regexp.MustCompile(`<!-- (generated: .*|end generated) -->\n\n?`)
 )
 
 // Load reads the table of contents in files and every page that it lists.
@@ -101,7 +101,11 @@ func loadPage(files fs.FS, file string) (*Page, error) {
 		return nil, err
 	}
 	markdown := marker.ReplaceAllString(string(text), "")
-	for _, link := range include.FindAllStringSubmatch(markdown, -1) {
+	for line := range strings.SplitSeq(markdown, "\n") { // matching each line is much faster than searching the page
+		link := include.FindStringSubmatch(line)
+		if link == nil {
+			continue
+		}
 		code, err := fs.ReadFile(files, path.Join(path.Dir(file), link[1]))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
