@@ -233,11 +233,11 @@ func checkObject(t testing.TB, name id.Object, s *Store, got storage.Object, com
 	diff(t, "state of "+string(name), got, want)
 	live := slices.DeleteFunc(slices.Clone(want.State), func(c storage.StateChange) bool { return c.Deleted })
 	diff(t, "keys of "+string(name), readKeys(t, s, storage.StateQuery{Object: name, Limit: 2}), live)
-	page, err := s.Logs(context.Background(), storage.LogsQuery{Object: name, Limit: 1000, Oldest: true})
+	entries, err := readLog(s, storage.LogsQuery{Object: name, Limit: 1000, Oldest: true})
 	if err != nil {
 		t.Fatalf("Logs: %v", err)
 	}
-	diff(t, "log of "+string(name), page.Entries, log)
+	diff(t, "log of "+string(name), entries, log)
 	checkRanges(t, s, name, log)
 	list, err := s.Versions(context.Background(), storage.VersionsQuery{Object: name, Limit: 1000})
 	if err != nil {

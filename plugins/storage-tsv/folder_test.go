@@ -146,12 +146,12 @@ func wantCommits(t testing.TB, s *Store, name id.Object, sequences ...uint64) {
 	if len(keys) != len(sequences)+1 {
 		t.Errorf("%s: %d keys, want %d", name, len(keys), len(sequences)+1)
 	}
-	p, err := s.Logs(t.Context(), storage.LogsQuery{Object: name, Oldest: true, Limit: 1000})
+	entries, err := readLog(s, storage.LogsQuery{Object: name, Oldest: true, Limit: 1000}) // a page ends early on a busy machine
 	if err != nil {
 		t.Fatal(err)
 	}
 	var got []uint64
-	for _, e := range p.Entries {
+	for _, e := range entries {
 		got = append(got, e.ID.Sequence)
 	}
 	if !slices.Equal(got, sequences) {
