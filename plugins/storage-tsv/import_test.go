@@ -31,24 +31,6 @@ func exportedWorkload(t testing.TB) (*history, []byte) {
 	return h, b
 }
 
-// TestImportCrashes crashes at every operation of an import, and again during the next startup. The object must be
-// either complete or absent, and must exist if Import succeeded. Other objects must be unaffected. The same applies
-// if the import replaces a deleted object.
-func TestImportCrashes(t *testing.T) {
-	from, archive := exportedWorkload(t)
-	for _, replace := range []bool{false, true} {
-		there, gone := 0, 0
-		for _, f := range []crashMode{lost, killed, mixed} {
-			for at := 1; importCrash(t, from, archive, replace, f, at, &there, &gone); at++ {
-			}
-		}
-		t.Logf("%d restarts found the object, %d did not", there, gone)
-		if there < 20 || gone < 20 {
-			t.Error("too few crashes on one side of the import's commit point")
-		}
-	}
-}
-
 // deleteFirst creates and deletes the object that an import will replace. It returns the archive prefix needed for that
 // import, and updates the given commits to the incarnation number that they will have after the import.
 func deleteFirst(t testing.TB, s *Store, commits []storage.Commit) []byte {

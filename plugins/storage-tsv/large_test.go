@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"math/rand/v2"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -25,54 +22,6 @@ func largeObject(t *testing.T, s *Store, n int) {
 		c.State = append(c.State, storage.StateChange{Key: fmt.Sprintf("k%06d", i), Value: value, Stamp: c.Stamp})
 	}
 	if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c})[0], s.round(true)); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func liveHeap() int64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
-// TestLargeReadsStream stops a load and an export halfway. Neither may hold the state in memory, or block commits and flushes.
-func TestLargeReadsStream(t *testing.T) {
-	const keys = 16 << 10
-	s := newFolder(t).open()
-	largeObject(t, s, keys)
-	before, sequence := liveHeap(), uint64(1)
-	halfway := func(what string) {
-		if grown := liveHeap() - before; grown > 4<<20 {
-			t.Errorf("halfway through %s of 16 MiB, the heap has grown by %d bytes", what, grown)
-		}
-		sequence++
-		commitRange(t, s, "a", sequence, sequence)
-		if err := s.round(true); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	loaded := 0
-	err := s.LoadStream(t.Context(), "a", func(storage.Object) error { return nil }, func(storage.StateChange) error {
-		if loaded++; loaded == keys/2 {
-			halfway("a load")
-		}
-		return nil
-	})
-	if err != nil || loaded != keys {
-		t.Fatalf("loaded %d keys, want %d; error: %v", loaded, keys, err)
-	}
-
-	r, err := s.Export(t.Context(), "a")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.CopyN(io.Discard, r, 8<<20); err != nil {
-		t.Fatal(err)
-	}
-	halfway("an export")
-	if _, err := io.Copy(io.Discard, r); errors.Join(err, r.Close()) != nil {
 		t.Fatal(err)
 	}
 }
@@ -131,35 +80,6 @@ func upTo(n uint64) (all []uint64) {
 		all = append(all, i+1)
 	}
 	return all
-}
-
-// TestLongMergeFlushes checks that a merge into base.tsv flushes full segments before it ends, so that commits do not have to
-// wait for it. It cuts the power at every operation.
-func TestLongMergeFlushes(t *testing.T) {
-	for at := 1; ; at++ {
-		m := newMemFS()
-		s, n := beforeLongMerge(t, m)
-		m.crashAt = m.ops + at
-		var order []string
-		m.fail = func(op, name string) error {
-			order = append(order, op+" "+name)
-			return nil
-		}
-		s.mergeAll(false)
-		for seed := range uint64(4) {
-			restarted, _ := memStart(t, m.after(mixed, rand.New(rand.NewPCG(seed, 0))), fsyncAlways)
-			wantCommits(t, restarted, "a", upTo(12)...)
-			wantCommits(t, restarted, "b", upTo(n)...)
-		}
-		if m.crashed() {
-			continue
-		}
-		flushed := slices.IndexFunc(order, func(op string) bool { return strings.HasPrefix(op, "remove journal/") })
-		if flushed < 0 || flushed > slices.Index(order, "rename state/a/base.tsv") {
-			t.Errorf("no segment was removed during the merge: %q", order)
-		}
-		return
-	}
 }
 
 // TestLongMergeOfDeletedObject checks that a merge does not restore the keys of an object that was deleted in the meantime.

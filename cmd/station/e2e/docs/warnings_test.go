@@ -1,6 +1,7 @@
 package docs_test
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/sources/scripttest"
+	"github.com/dbbasic/station/scripts"
 )
 
 var (
@@ -37,7 +39,14 @@ func TestExamplesHaveNoWarnings(t *testing.T) {
 }
 
 func expectNoWarnings(t *testing.T, blocks []stationtest.CodeBlock) {
-	_, folder := stationtest.WorkDir(t)
+	folder := t.TempDir()
+	lib, err := fs.Sub(scripts.Files, "lib")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.CopyFS(filepath.Join(folder, "lib"), lib); err != nil {
+		t.Fatal(err)
+	}
 	script := ""
 	for i, b := range blocks {
 		if b.Language != "lua" {

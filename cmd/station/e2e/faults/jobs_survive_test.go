@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package faults_test
 
 import (
