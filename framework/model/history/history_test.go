@@ -159,6 +159,16 @@ func TestKeysWithTTL(t *testing.T) {
 	}
 }
 
+// TestExpiredKeyIsNew checks that the history does not depend on whether the sweep has deleted an expired key.
+func TestExpiredKeyIsNew(t *testing.T) {
+	o := newObject(t)
+	o.set(time.Second, "k", "1~", "erased", "1~")
+	o.erase("erased")
+	o.set(1001*day, "k", "2", "erased", "2")
+	o.want("k", ">2")
+	o.want("erased", ">2")
+}
+
 func TestHotKey(t *testing.T) {
 	o := newObject(t)
 	for i := range 13 {

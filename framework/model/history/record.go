@@ -141,7 +141,7 @@ func (w *writer) restart() {
 // changes appends a row for each recorded key that the transaction has changed, and returns an upper bound on their size.
 // It subtracts the transaction's own size from w.room.
 func (w *writer) changes(rows []row, c *Commit, erased map[string]bool) (_ []row, size int) {
-	hadTTL := keysThatHadTTL(w.log)
+	expiries := earlierExpiries(w.log)
 	for _, was := range w.log.Changes {
 		key := was.Name
 		item, _ := w.s.Get(key)
@@ -150,11 +150,13 @@ func (w *writer) changes(rows []row, c *Commit, erased map[string]bool) (_ []row
 			continue
 		}
 		r := row{Change: Change{Key: key, Time: c.Time, RequestID: c.RequestID, Version: c.Version, Operator: c.Operator}}
-		if was.Existed && erased != nil && erased[hashOf(key)] {
+		expiry, hadTTL := expiries[key]
+		existed := was.Existed && (!hadTTL || !memtable.HasExpired(expiry, c.Time.Wall())) // an expired key may still await its sweep
+		if existed && erased != nil && erased[hashOf(key)] {
 			continue // even if the key has a new value: a row would say that the key was created, and a restore would delete it
 		}
-		if hadTTL[key] {
-			r.BeforeTTL = was.Existed
+		if hadTTL {
+			r.BeforeTTL = existed
 		} else {
 			r.Before, r.Written = was.Old.Value, was.Old.Stamp.Time
 		}
@@ -177,15 +179,15 @@ func (w *writer) changes(rows []row, c *Commit, erased map[string]bool) (_ []row
 	return rows, size
 }
 
-// keysThatHadTTL returns the changed keys that had a ttl before the transaction. Every change to such a key also writes its
-// expiration time.
-func keysThatHadTTL(log *memtable.UndoLog[memtable.Item]) (keys map[string]bool) {
+// earlierExpiries returns the stored expiration times that the changed keys had before the transaction. Every change to a key with a
+// ttl also writes its expiration time.
+func earlierExpiries(log *memtable.UndoLog[memtable.Item]) (keys map[string][]byte) {
 	for _, was := range log.Changes {
 		if key, ok := strings.CutPrefix(was.Name, keyspace.Expiry); ok && was.Existed {
 			if keys == nil {
-				keys = map[string]bool{}
+				keys = map[string][]byte{}
 			}
-			keys[key] = true
+			keys[key] = was.Old.Value
 		}
 	}
 	return keys

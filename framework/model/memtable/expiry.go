@@ -46,6 +46,9 @@ func parseExpiry(value []byte) int64 {
 	return at.UnixMicro()
 }
 
+// HasExpired reports whether the time in an ExpiryValue has been reached.
+func HasExpired(value []byte, now time.Time) bool { return parseExpiry(value) <= now.UnixMicro() }
+
 func (s *State) moveExpiry(key string, from, to int64) {
 	if s.expiries == nil {
 		s.expiries = btree.NewBTreeGOptions(timedKey.before, btree.Options{NoLocks: true})
