@@ -125,15 +125,16 @@ func (p *planner) planAll(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return tooSlow(ctx)
 		}
-		if p.restores() && p.isRecent(key) {
-			p.untracked--
-		}
 		for i := range changes {
 			if c := &changes[i]; p.RequestID != "" && p.matches(c) {
 				p.missing[c.Time] = cmp.Or(p.missing[c.Time], c.Keys) - 1
 			}
 		}
 		p.plan(key, changes)
+		// The history of a key with a ttl lacks the key's latest changes, so the key stays untracked unless it is listed as a conflict.
+		if p.restores() && p.isRecent(key) && (p.state.TTL(key, p.now) == 0 || p.keys[key].Conflict != "") {
+			p.untracked--
+		}
 	}
 	if p.oldest == 0 && !p.restores() {
 		return p.noChanges()

@@ -275,6 +275,22 @@ func TestKeysWithTTLStay(t *testing.T) {
 	o.want(version(2), "persisted: "+hadTTL)
 }
 
+// TestKeyWithTTLAndHistory checks that a restore warns about a key with a ttl even if the key was once permanent.
+func TestKeyWithTTLAndHistory(t *testing.T) {
+	o := newObject(t)
+	expiry := string(memtable.ExpiryValue(time.Now().Add(time.Hour)))
+	o.commit("cart", "1")
+	permanent := o.now
+	o.commit("cart", "2", keyspace.Expiry+"cart", expiry)
+	at := o.now
+	o.commit("cart", "200", keyspace.Expiry+"cart", expiry, migration.Key("to_cents"), string(migration.Marker{Done: true}.Value()))
+	plan := o.want(Selection{At: at}, "!no_history; !migration")
+	if warnings := fmt.Sprint(plan.Warnings); !strings.Contains(warnings, "converted a second time") {
+		t.Errorf("the warnings do not mention the second conversion: %s", warnings)
+	}
+	o.want(Selection{At: permanent}, "cart: "+hasTTL+"; !migration")
+}
+
 func TestShortHistory(t *testing.T) {
 	o := newObject(t)
 	o.limits.Size = 4000
