@@ -247,6 +247,7 @@ func (x *exchange) dryRunResult(ctx context.Context, run *model.DryRunResult) *a
 		State: convertAll(run.State, func(k *model.KeyDiff) apitypes.KeyDiff {
 			return apitypes.KeyDiff{
 				ObjectID: k.Object, Key: k.Key, Before: orNil(k.Before), After: orNil(k.After), ExpiresAt: apitypes.Time(k.Expires),
+				Erased: k.Erased,
 			}
 		}),
 		Files: convertAll(run.Files, func(f *model.FileDiff) apitypes.FileDiff {

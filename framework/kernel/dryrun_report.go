@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/outgoing"
@@ -85,9 +86,9 @@ func (r *report) isNew(c change) bool {
 func (r *report) key(object id.Object, key string, was, is *live) {
 	before, had := was.state.Value(key, r.now)
 	after, has := is.state.Value(key, r.now)
-	expires := is.state.Expires(key)
+	expires, erased := is.state.Expires(key), history.Erasing(&is.state, key)
 	unchanged := had == has && bytes.Equal(before, after) && (!has || expires.Equal(was.state.Expires(key)))
-	if unchanged || !r.isNew(change{object: object, name: key}) {
+	if unchanged && !erased || !r.isNew(change{object: object, name: key}) {
 		return
 	}
 	value, canceled := after, !has
@@ -99,7 +100,7 @@ func (r *report) key(object id.Object, key string, was, is *live) {
 			r.Jobs = append(r.Jobs, jobDiff(object, &j, canceled))
 		}
 	} else if key >= keyspace.End && r.room(len(before)+len(after)) {
-		r.State = append(r.State, model.KeyDiff{Object: object, Key: key, Before: before, After: after, Expires: expires})
+		r.State = append(r.State, model.KeyDiff{Object: object, Key: key, Before: before, After: after, Expires: expires, Erased: erased})
 	}
 }
 

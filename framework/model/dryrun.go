@@ -43,12 +43,13 @@ type DryRunEntry struct {
 	storage.Entry
 }
 
-// KeyDiff describes a key whose value would have changed. Values are JSON, or nil if the key does not exist.
+// KeyDiff describes a key that would have been changed or erased. Values are JSON, or nil if the key does not exist.
 type KeyDiff struct {
 	Object        id.Object
 	Key           string
 	Before, After json.RawMessage
 	Expires       time.Time // when the new value would expire; zero if it is permanent
+	Erased        bool      // the key's history would have been erased
 }
 
 // FileDiff describes a file that would have changed.

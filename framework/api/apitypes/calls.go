@@ -146,6 +146,7 @@ type KeyDiff struct {
 	Before    Value     `json:"before,omitzero"`     // omitted for a new key
 	After     Value     `json:"after,omitzero"`      // omitted for a deleted key
 	ExpiresAt Time      `json:"expires_at,omitzero"` // when the new value would expire
+	Erased    bool      `json:"erased,omitzero"`     // the key's history would be erased
 }
 
 // FileDiff is a change that a dry run made to a file.

@@ -47,6 +47,12 @@ func (w *writer) erase(hash string) {
 // pendingErasure returns the name of an erasure note until Record knows the time of the commit.
 func pendingErasure(hash string) string { return erasurePrefix + hash }
 
+// Erasing reports whether Erase has been called for a key since the last Record. A dry run never calls Record.
+func Erasing(s *memtable.State, key string) bool {
+	_, ok := s.Get(pendingErasure(hashOf(key)))
+	return ok
+}
+
 // erasures renames the transaction's erasure notes to their final names, and returns the hashes of the erased keys.
 func (w *writer) erasures(keep bool) (hashes map[string]bool) {
 	for _, was := range w.log.Changes {

@@ -223,6 +223,9 @@ func changesOf(t *apitypes.DryRunResult) (rows []changeRow) {
 		if !k.ExpiresAt.IsZero() {
 			after += " (expires at " + k.ExpiresAt.String() + ")"
 		}
+		if k.Erased {
+			after = strings.TrimSpace(after + " (history erased)")
+		}
 		rows = append(rows, changeRow{k.ObjectID, "state", k.Key, string(k.Before), after})
 	}
 	for _, f := range t.Files {

@@ -90,7 +90,7 @@ const isTable = v => typeof v === 'object' && v !== null;
 
 function Key({ id, row }) {
   const { key, before, after } = row;
-  const mark = before === undefined ? 'new' : after === undefined ? 'deleted' : '';
+  const mark = row.erased ? 'history erased' : before === undefined ? 'new' : after === undefined ? 'deleted' : '';
   return html`<li class="change">
     <b>${key}</b><${Of} id=${id} row=${row} />${mark && html`<small>${mark}</small>`}
     ${row.expires_at && html`<small>expires ${ahead(row.expires_at)}</small>`}
