@@ -1,4 +1,5 @@
-// Package undo_test tests undo and restore: against a model, on large objects, and in a cluster.
+// Package undo_test tests undo and restore on large objects and in a cluster, and checks random combinations of features against a
+// model (model_test.go).
 package undo_test
 
 import (
@@ -32,6 +33,8 @@ type target struct {
 	client *http.Client
 	url    string // of the station
 	object string
+	secret string   // of the token that requests use; empty for the local operator
+	trace  []string // the requests that can change something
 
 	cluster *stationtest.Cluster // nil for a standalone station
 }
@@ -40,17 +43,61 @@ func newTarget(t *testing.T, url, object string) *target {
 	return &target{t: t, client: stationtest.NewClient(t), url: url, object: object}
 }
 
+// request sends a request, and repeats it while the object is migrating. A string body is an archive; any other is sent as JSON.
+func (o *target) request(method, path string, body any) (r stationtest.Response) {
+	o.t.Helper()
+	text, raw := body.(string)
+	shown, header := "", map[string]string{"Content-Type": "application/x-tar"}
+	if !raw && body != nil {
+		text = encode(body)
+		shown, header["Content-Type"] = text, "application/json"
+	}
+	if o.secret != "" {
+		header["Authorization"] = "Bearer " + o.secret
+	}
+	stationtest.Until(o.t, "the migration has stopped", func() bool {
+		r = stationtest.Send(o.t, o.client, method, o.url+path, text, header)
+		return errorCode(r) != "migrating"
+	})
+	if method != http.MethodGet {
+		o.note("%s %s %.300s: %d %s", method, path, shown, r.Status, r.Header.Get("X-Request-Id"))
+	}
+	return r
+}
+
+// note adds a line to the trace.
+func (o *target) note(format string, args ...any) {
+	o.trace = append(o.trace, fmt.Sprintf(format, args...))
+}
+
+func encode(v any) string {
+	text, _ := json.Marshal(v) // the tests use only types that can be encoded
+	return string(text)
+}
+
+// errorCode returns the code of an error response, or an empty string if the request succeeded.
+func errorCode(r stationtest.Response) string {
+	var e struct{ Code string }
+	if r.Status/100 != 2 && json.Unmarshal([]byte(r.Body), &e) != nil {
+		return r.String()
+	}
+	return e.Code
+}
+
+// wantCode sends a request, and checks the response's error code. An empty code stands for success.
+func (o *target) wantCode(code, method, path string, body any) stationtest.Response {
+	o.t.Helper()
+	r := o.request(method, path, body)
+	if errorCode(r) != code {
+		o.t.Fatalf("%s %s: got %.500s, want the error code %q", method, path, r, code)
+	}
+	return r
+}
+
 // send sends a request, and decodes its successful response into result unless that is nil.
 func (o *target) send(method, path string, body, result any) stationtest.Response {
 	o.t.Helper()
-	var text []byte
-	if body != nil {
-		text, _ = json.Marshal(body)
-	}
-	r := stationtest.Send(o.t, o.client, method, o.url+path, string(text), map[string]string{"Content-Type": "application/json"})
-	if r.Status/100 != 2 {
-		o.t.Fatalf("%s %s: %.500s", method, path, r)
-	}
+	r := o.wantCode("", method, path, body)
 	if result != nil {
 		if err := json.Unmarshal([]byte(r.Body), result); err != nil {
 			o.t.Fatalf("%s %s: %v", method, path, err)
@@ -68,8 +115,11 @@ func (o *target) call(method string, body, result any) string {
 // api requests one of the object's operations.
 func (o *target) api(method, path string, body, result any) {
 	o.t.Helper()
-	o.send(method, "/api/objects/"+o.object+path, body, result)
+	o.send(method, o.path(path), body, result)
 }
+
+// path returns the path of one of the object's operations.
+func (o *target) path(operation string) string { return "/api/objects/" + o.object + operation }
 
 func (o *target) save(code string) {
 	o.t.Helper()

@@ -14,7 +14,7 @@ import (
 
 func TestModelOnBolt(t *testing.T) {
 	t.Parallel()
-	runModel(t, stationtest.BoltFlags(t)...)
+	runModel(t, testenv.Size(1, 20), func(t *testing.T) storage { return storage{flags: stationtest.BoltFlags(t)} })
 }
 
 // TestModelInCluster moves the object and kills its home. All requests go through a third station, which forwards them.
@@ -26,15 +26,15 @@ func TestModelInCluster(t *testing.T) {
 		c.AwaitAllVoting(t)
 		m := newModel(t, r, entry.URL, fmt.Sprint("model", i))
 		m.cluster = c
+		m.release(script{})
 		for _, home := range []*stationtest.Member{first, second} {
 			c.Move(t, m.object, home)
 			awaitHome(t, c, m.object)
-			m.run(modelSteps / 3)
+			m.run(dataOperations)
 		}
 		c.AwaitEqual(t, m.object)
 		failOver(t, c, second, m.object)
-		m.run(modelSteps / 3)
-		m.finish()
+		m.run(dataOperations)
 	}
 }
 

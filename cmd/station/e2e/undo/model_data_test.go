@@ -1,0 +1,299 @@
+package undo_test
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// This file has the rules for an object's data. Nothing in it sends a request.
+
+var modelKeys = strings.Fields("a:1 a:2 a:3 a:4 a:5 b:1 b:2 b:3 b:4 b:5")
+
+// values is an object's state, or a value with fields. A value is a number or has fields, and is never modified.
+type values = map[string]any
+
+// data is everything that an export of an object contains.
+type data struct {
+	values  values
+	expires map[string]time.Time // an upper bound for each key with a ttl
+	batches map[string]int       // the committed batches of each migration
+	history []change             // oldest first
+	erased  map[string]int       // the commit that last erased each key
+	commits int
+	moments []moment
+
+	script  script
+	version uint64
+}
+
+// author is the origin of a commit.
+type author struct {
+	RequestID string `json:"request_id"`
+	Version   uint64
+	Actor     string
+}
+
+// change is a history entry. The history treats a key with a ttl as missing.
+type change struct {
+	author
+	Key           string
+	Before, After any
+	BeforeTTL     bool `json:"before_ttl"`
+	commit        int
+}
+
+// moment is a time between two steps, to which a restore can go back.
+type moment struct {
+	at      time.Time
+	commits int
+	values  values
+	batches map[string]int
+	script  script
+}
+
+// edit is a write to one key. A nil value deletes the key.
+type edit struct {
+	Key     string  `json:"key"`
+	Value   any     `json:"value,omitzero"`
+	TTL     float64 `json:"ttl,omitzero"`
+	KeepTTL bool    `json:"keep_ttl,omitzero"`
+	Erase   bool    `json:"erase,omitzero"` // the key is erased before it is written
+}
+
+// longTTL outlasts the test. The test waits for any shorter ttl to pass before it looks at the key, so the model deletes such a key.
+const longTTL = 24 * time.Hour
+
+func newData() data {
+	return data{values: values{}, expires: map[string]time.Time{}, batches: map[string]int{}, erased: map[string]int{}}
+}
+
+func (d data) clone() data {
+	d.values, d.expires, d.batches, d.erased = maps.Clone(d.values), maps.Clone(d.expires), maps.Clone(d.batches), maps.Clone(d.erased)
+	d.history, d.moments = slices.Clone(d.history), slices.Clone(d.moments)
+	return d
+}
+
+func (d *data) hasTTL(key string) bool { return !d.expires[key].IsZero() }
+
+// permanent returns a key's value, or nil if the key has a ttl.
+func (d *data) permanent(key string) any {
+	if d.hasTTL(key) {
+		return nil
+	}
+	return d.values[key]
+}
+
+// commit applies edits to different keys.
+func (d *data) commit(by author, edits ...edit) {
+	d.commits++
+	for _, e := range edits {
+		c := change{author: by, Key: e.Key, Before: d.permanent(e.Key), BeforeTTL: d.hasTTL(e.Key), commit: d.commits}
+		replacesErased := e.Erase && d.values[e.Key] != nil
+		if e.Erase {
+			d.history = slices.DeleteFunc(d.history, func(c change) bool { return c.Key == e.Key })
+			d.erased[e.Key] = d.commits
+		}
+		d.values[e.Key] = e.Value
+		switch {
+		case e.Value == nil, e.TTL > 0 && e.TTL < longTTL.Seconds():
+			delete(d.values, e.Key)
+			delete(d.expires, e.Key)
+		case e.TTL > 0:
+			d.expires[e.Key] = time.Now().Add(longTTL)
+		case !e.KeepTTL, e.Erase:
+			delete(d.expires, e.Key)
+		}
+		c.After = d.permanent(e.Key)
+		if !replacesErased && !reflect.DeepEqual(c.Before, c.After) {
+			d.history = append(d.history, c)
+		}
+	}
+}
+
+// changes returns a key's history, oldest first.
+func (d *data) changes(key string) (list []change) {
+	for _, c := range d.history {
+		if c.Key == key {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// isHot reports whether the next step could give a key more than ten changes in a row by the live version. The history would thin them
+// out, which the unit tests of package revert cover.
+func (d *data) isHot() bool {
+	const margin = 10 - maxMigrations - 1
+	return slices.ContainsFunc(modelKeys, func(key string) bool {
+		all := d.changes(key)
+		return len(all) >= margin && !slices.ContainsFunc(all[len(all)-margin:], func(c change) bool { return c.Version != d.version })
+	})
+}
+
+// script identifies a version of the object's script.
+type script struct {
+	release    int
+	migrations int  // lists the migrations m1, m2 and so on
+	broken     bool // the last migration fails in its second batch
+}
+
+const maxMigrations = 4
+
+// batchPrefixes has the keys that each batch of a migration converts.
+var batchPrefixes = []string{"a:", "b:"}
+
+// scriptText is the part that all scripts share. A migration adds its name to the field m, so a value shows how often it was converted.
+const scriptText = `
+function convert(name, prefix, broken)
+  assert(not (prefix and broken), "this migration is broken")
+  for _, key in ipairs(state.keys(prefix or "a:")) do
+    state.update(key, function(value)
+      if type(value) == "table" then value.m = (value.m or "") .. name end
+      return value
+    end)
+  end
+  if not prefix then return "b:" end
+end
+
+function GET() return events.subscribe("calls", state.all()) end
+
+function POST(request)
+  for _, e in ipairs(request.edits or {}) do
+    if e.erase then state.erase(e.key) end
+    if e.keep_ttl and e.value then
+      state.update(e.key, function() return e.value end)
+    else
+      state.set(e.key, e.value, e.ttl and { ttl = e.ttl })
+    end
+  end
+  events.publish("calls", request.event)
+  assert(request.fail_in ~= release, "this call fails")
+  local count, sum = state.count{ where = { "x", ">=", 1 }, sum = "x" }
+  return { count = count, sum = sum }
+end
+`
+
+func (s script) names() (names []string) {
+	for i := range s.migrations {
+		names = append(names, fmt.Sprint("m", i+1))
+	}
+	return names
+}
+
+func (s script) text() string {
+	lines := []string{fmt.Sprintf("local release = %d", s.release), "object.migrations = {}"}
+	for i, name := range s.names() {
+		lines = append(lines,
+			fmt.Sprintf("object.migrations[%d] = '%s'", i+1, name),
+			fmt.Sprintf("function %s(cursor) return convert('%[1]s', cursor, %t) end", name, s.broken && i+1 == s.migrations))
+	}
+	return strings.Join(lines, "\n") + scriptText
+}
+
+// migrate runs the live script's pending migrations, and reports whether all of them have finished.
+func (d *data) migrate() bool {
+	for i, name := range d.script.names() {
+		for ; d.batches[name] < len(batchPrefixes); d.batches[name]++ {
+			if d.batches[name] > 0 && d.script.broken && i+1 == d.script.migrations {
+				return false
+			}
+			var edits []edit
+			for _, key := range modelKeys {
+				if fields, ok := d.values[key].(values); ok && strings.HasPrefix(key, batchPrefixes[d.batches[name]]) {
+					earlier, _ := fields["m"].(string)
+					edits = append(edits, edit{Key: key, Value: withField(fields, "m", earlier+name), KeepTTL: true})
+				}
+			}
+			d.commit(author{RequestID: "migration." + name, Version: d.version}, edits...)
+		}
+	}
+	return true
+}
+
+// canRun reports whether a script's migrations succeed on the data.
+func (d *data) canRun(s script) bool {
+	trial := d.clone()
+	trial.script = s
+	return trial.migrate()
+}
+
+// restoredValue returns the value to which a restore sets a key, and whether the key is a conflict instead.
+func (d *data) restoredValue(key, field string, to moment) (value any, conflict bool) {
+	current, all := d.permanent(key), d.changes(key)
+	first := slices.IndexFunc(all, func(c change) bool { return c.commit > to.commits })
+	switch {
+	case first < 0:
+		return current, false
+	case all[first].BeforeTTL:
+		return current, !d.hasTTL(key)
+	case all[first].Before != nil && d.erased[key] > to.commits:
+		return current, true
+	}
+	value, _ = revertValue(all[first].Before, current, current, field)
+	return value, false
+}
+
+// undoneValue is like restoredValue for an undo, which reverts each run of selected changes that no other change to the key
+// interrupts. The undo of a field leaves out the change that created the key.
+func (d *data) undoneValue(key, field string, selects func(change) bool) (value any, conflict bool) {
+	var runs []change
+	all := d.changes(key)
+	for i, c := range all {
+		switch {
+		case !selects(c):
+		case i > 0 && selects(all[i-1]):
+			runs[len(runs)-1].After = c.After
+		case field != "" && c.Before == nil:
+			c.Before = c.After
+			fallthrough
+		default:
+			runs = append(runs, c)
+		}
+	}
+	value, clean := d.permanent(key), true
+	for _, run := range slices.Backward(runs) {
+		if run.BeforeTTL {
+			return d.permanent(key), !d.hasTTL(key)
+		}
+		reverted, ok := revertValue(run.Before, run.After, value, field)
+		value, clean = reverted, clean && ok
+	}
+	return value, !clean && !reflect.DeepEqual(value, d.permanent(key))
+}
+
+// revertValue returns current without the change from before to after. ok is false if that overwrites a later change.
+func revertValue(before, after, current any, only string) (result any, ok bool) {
+	b, isObject := before.(values)
+	a, staysObject := after.(values)
+	c, stillObject := current.(values)
+	switch {
+	case reflect.DeepEqual(before, after), only != "" && (!isObject || !staysObject || b[only] == a[only]):
+		return current, true
+	case !isObject || !staysObject || !stillObject:
+		return before, reflect.DeepEqual(current, after) || reflect.DeepEqual(current, before)
+	}
+	ok = true
+	for _, name := range []string{"x", "y", "z", "m"} {
+		if b[name] != a[name] && (only == "" || only == name) {
+			ok = ok && (c[name] == a[name] || c[name] == b[name])
+			c = withField(c, name, b[name])
+		}
+	}
+	return c, ok
+}
+
+// withField returns a copy of an object with one field set, or removed if the value is nil.
+func withField(object any, name string, value any) values {
+	result := values{}
+	fields, _ := object.(values)
+	maps.Copy(result, fields)
+	result[name] = value
+	if value == nil {
+		delete(result, name)
+	}
+	return result
+}

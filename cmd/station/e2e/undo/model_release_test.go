@@ -1,0 +1,153 @@
+package undo_test
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+)
+
+// This file has the operations on an object's script.
+
+// project is everything that a backup contains.
+type project struct {
+	data
+	deployed script       // differs from the live script after a hotfix
+	undoable []deployment // oldest first
+}
+
+type deployment struct {
+	before script
+	forced bool // it overwrote a hotfix
+}
+
+func (p project) cloneProject() project {
+	return project{p.clone(), p.deployed, slices.Clone(p.undoable)}
+}
+
+// sameMigrations returns a new script that behaves like the live one.
+func (m *model) sameMigrations() script {
+	m.releases++
+	return script{m.releases, m.script.migrations, m.script.broken}
+}
+
+// workingScript returns a new script that may add a migration.
+func (m *model) workingScript() script {
+	s := m.sameMigrations()
+	s.broken = false
+	if s.migrations < maxMigrations && m.oneIn(3) {
+		s.migrations++
+	}
+	return s
+}
+
+// randomScript is like workingScript, but an added migration may be broken.
+func (m *model) randomScript() script {
+	s := m.workingScript()
+	s.broken = s.migrations > m.script.migrations && m.oneIn(3)
+	return s
+}
+
+func (m *model) saveScript() { m.release(m.randomScript()) }
+
+func (m *model) release(s script) {
+	m.save(s.text())
+	m.wentLive(s)
+}
+
+// wentLive adds a change of the script to the model.
+func (m *model) wentLive(s script) {
+	if s != m.script || m.version == 0 {
+		m.script = s
+		m.newVersion()
+	}
+}
+
+// newVersion checks that the model's script is live under a version number that was never used before.
+func (m *model) newVersion() {
+	m.awaitLive(m.script.text())
+	var source apitypes.Source
+	m.api(http.MethodGet, "/source", nil, &source)
+	if source.Version <= m.highest {
+		m.t.Fatalf("version %d is live, but the station has already had version %d", source.Version, m.highest)
+	}
+	m.version, m.highest = source.Version, source.Version
+	m.note("version %d is %+v", m.version, m.script)
+	m.endStream()
+}
+
+func (m *model) files(s script) map[string]string {
+	return map[string]string{m.object + ".lua": s.text()}
+}
+
+func (m *model) deployFirst() {
+	m.deployed = m.sameMigrations()
+	m.send(http.MethodPost, "/api/deployments", apitypes.DeployRequest{Files: m.files(m.deployed)}, nil)
+	m.wentLive(m.deployed)
+}
+
+// deploy sends a request that would make a script live. It checks that the station refuses if it has to, and reports whether the
+// deployment took place.
+func (m *model) deploy(r apitypes.DeployRequest, s script) bool {
+	code := ""
+	switch {
+	case !r.Force && m.script != m.deployed && m.script != s:
+		code = "deployment_conflict"
+	case !r.Force && r.Undo && s.migrations < m.script.migrations:
+		code = "past_migration"
+	case !m.canRun(s):
+		code = "checks_failed"
+	}
+	m.note("deploy %+v", s)
+	m.wantCode(code, http.MethodPost, "/api/deployments", r)
+	if code == "" {
+		m.wentLive(s)
+	}
+	return code == ""
+}
+
+func (m *model) deployScript() {
+	s, d := m.randomScript(), deployment{before: m.script, forced: m.script != m.deployed}
+	if m.deploy(apitypes.DeployRequest{Files: m.files(s), Force: !m.oneIn(4)}, s) {
+		m.deployed, m.undoable = s, append(m.undoable, d)
+	}
+}
+
+func (m *model) undoDeployment() {
+	if len(m.undoable) == 0 {
+		return
+	}
+	last := len(m.undoable) - 1
+	d := m.undoable[last]
+	r := apitypes.DeployRequest{Undo: true, Force: m.oneIn(2)}
+	if d.before == (script{}) { // the version was deleted with the object
+		m.wantCode("nothing_to_undo", http.MethodPost, "/api/deployments", r)
+		return
+	}
+	if !m.deploy(r, d.before) {
+		return
+	}
+	m.undoable = m.undoable[:last]
+	if !d.forced {
+		m.deployed = d.before
+	}
+}
+
+// pruneScript takes the object out of service, and then undoes that deployment.
+func (m *model) pruneScript() {
+	if !m.canRun(m.script) { // the undo would fail its checks
+		return
+	}
+	if m.script != m.deployed {
+		m.send(http.MethodPost, "/api/deployments", apitypes.DeployRequest{Files: m.files(m.script)}, nil)
+		m.deployed = m.script
+	}
+	other := map[string]string{"other.lua": "function GET() end"}
+	m.send(http.MethodPost, "/api/deployments", apitypes.DeployRequest{Files: other, Prune: true}, nil)
+	if m.oneIn(3) {
+		m.restart()
+	}
+	m.wantCode("not_found", http.MethodPost, "/objects/"+m.object, m.randomInput())
+	m.send(http.MethodPost, "/api/deployments", apitypes.DeployRequest{Undo: true}, nil)
+	m.newVersion()
+}

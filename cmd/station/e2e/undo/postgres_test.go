@@ -1,0 +1,62 @@
+//go:build external
+
+package undo_test
+
+import (
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// onPostgres returns the storage for a database. The lease is so long that a slow machine does not lose it.
+func onPostgres(t *testing.T, url string) storage {
+	config := filepath.Join(t.TempDir(), "station.hcl")
+	if err := stationtest.WriteNew(config, "lease_seconds = 3600\n"+stationtest.PostgresConfig(url)); err != nil {
+		t.Fatal(err)
+	}
+	return storage{flags: []string{"--config", config}, freeLease: func() { pgtest.ExpireLease(t, url) }}
+}
+
+// TestStandbyFinishesRestore checks that a station with an empty disk brings back an object that a killed station's restore had deleted.
+func TestStandbyFinishesRestore(t *testing.T) {
+	t.Parallel()
+	url := pgtest.Database(t)
+	shared := onPostgres(t, url)
+	s := launch(t, t.TempDir(), shared.flags...)
+	o := newTarget(t, s.URL, "club")
+	o.save(`function POST() state.incr("members") end`)
+	o.call(http.MethodPost, nil, nil)
+	backup := o.send(http.MethodGet, "/api/backup", nil, nil).Body
+	o.call(http.MethodPost, nil, nil)
+
+	// The database rejects the object's key, so the restore stops between the deletion and the import.
+	pgtest.Exec(t, url,
+		`CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''rejected''; END'`,
+		`CREATE TRIGGER reject BEFORE INSERT ON station.kv FOR EACH ROW WHEN (NEW.key LIKE '%members') EXECUTE FUNCTION reject()`)
+	if events := o.send(http.MethodPut, "/api/backup?replace=true", backup, nil).Body; !strings.Contains(events, "restore_stopped") {
+		t.Fatalf("the restore did not stop: %s", events)
+	}
+	o.wantCode("not_found", http.MethodPost, "/objects/club", nil)
+	s.Kill()
+	shared.freeLease()
+	pgtest.Exec(t, url, `DROP TRIGGER reject ON station.kv`)
+
+	s = launch(t, t.TempDir(), shared.flags...)
+	o.url = s.URL
+	stationtest.Until(t, "the object is back", func() bool { return o.request(http.MethodGet, o.path(""), nil).Status == http.StatusOK })
+	o.call(http.MethodPost, nil, nil)
+	if got := o.state()["members"]; got != 2.0 {
+		t.Errorf("got %v members, want the one in the backup and a new one", got)
+	}
+	s.Shutdown()
+}
+
+func TestModelOnPostgres(t *testing.T) {
+	t.Parallel()
+	runModel(t, testenv.Size(2, 40), func(t *testing.T) storage { return onPostgres(t, pgtest.Database(t)) })
+}
