@@ -54,6 +54,9 @@ func Erasing(s *memtable.State, key string) bool {
 }
 
 // erasures renames the transaction's erasure notes to their final names, and returns the hashes of the erased keys.
+//
+// An erasure counts as a change of the key even if the key was already deleted. Otherwise it could be merged with a diverged
+// replica on which an undo has brought the value back.
 func (w *writer) erasures(keep bool) (hashes map[string]bool) {
 	for _, was := range w.log.Changes {
 		hash, ok := strings.CutPrefix(was.Name, erasurePrefix)
@@ -67,6 +70,11 @@ func (w *writer) erasures(keep bool) (hashes map[string]bool) {
 		w.put(was.Name, nil)
 		if keep {
 			w.put(keyspace.HistoryKey(was.Name, w.now), []byte("true"))
+		}
+	}
+	for i := 0; hashes != nil && i < len(w.log.Changes); i++ {
+		if was := &w.log.Changes[i]; !was.Existed && !keyspace.IsReserved(was.Name) {
+			was.Erased = hashes[hashOf(was.Name)]
 		}
 	}
 	return hashes

@@ -22,6 +22,9 @@ type Change[R Row] struct {
 	Name    string
 	Existed bool
 	Old     R
+
+	// Erased makes the commit delete a row that is missing both before and after the transaction, which leaves a tombstone.
+	Erased bool
 }
 
 // Touch saves a row's value before the transaction modifies the row, and reports whether this is the row's first change.
@@ -37,7 +40,7 @@ func (u *UndoLog[R]) Touch(t Rows[R], name string) bool {
 	}
 	u.bytes, u.rows = u.Before(t)
 	old, had := t.Get(name)
-	u.Changes = append(u.Changes, Change[R]{name, had, old})
+	u.Changes = append(u.Changes, Change[R]{Name: name, Existed: had, Old: old})
 	if len(u.Changes) == 16 {
 		u.index = map[string]bool{}
 		for _, c := range u.Changes {
