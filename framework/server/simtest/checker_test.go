@@ -12,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -30,6 +31,12 @@ type checker struct {
 	discarded  map[string]bool              // keys in conflicts that an operator discarded
 	resolved   map[string]bool              // conflicts that were applied or discarded since the last data loss
 	conflicted chan *station                // see awaitConflict
+
+	migrations map[uint64][]string // the migrations that each version lists
+	imaginary  map[string]bool     // the writes of dry runs and of calls that fail, see writeKey
+	reapplied  map[string]bool     // values that an operator has brought back by applying a conflict
+	listeners  map[*listener]bool  // true while the stream is open
+	tokens     []*issued
 }
 
 // commit records the object's content after a commit.
@@ -37,6 +44,11 @@ type commit struct {
 	before lineage.CommitID
 	has    content
 	stored map[id.Station]bool // the stations that have stored the commit
+
+	stamp   hlc.Time
+	request string   // the request ID
+	applies bool     // the commit applies a conflict
+	erased  []string // the values that this commit and its ancestors have erased
 }
 
 // content is a replica's data: its keys and files with their values, and its log entries.
@@ -53,7 +65,7 @@ func (j *checker) fail(format string, args ...any) {
 
 // stored checks the commits that a station has stored on top of the commit named by "before".
 func (j *checker) stored(r *run, before lineage.CommitID, commits []storage.Commit) {
-	if *endOnly || r.plant == plantRuns { // the checker identifies commits by their write sessions
+	if !r.tracksCommits() {
 		return
 	}
 	now := r.content()
@@ -73,8 +85,10 @@ func (j *checker) stored(r *run, before lineage.CommitID, commits []storage.Comm
 				return
 			}
 			j.commits[next] = &commit{before: at, has: j.after(at, c), stored: map[id.Station]bool{}}
+			j.commits[next].stamp, j.commits[next].request = c.Stamp.Time, c.RequestID
 			j.named(c.Entries)
 			j.joined(r.station, next, c)
+			j.checkCommit(r.world, next, c)
 		}
 		at = next
 	}
@@ -91,6 +105,9 @@ func (j *checker) stored(r *run, before lineage.CommitID, commits []storage.Comm
 }
 
 var none lineage.CommitID
+
+// tracksCommits reports whether the checker records commits, which it identifies by their write sessions.
+func (w *world) tracksCommits() bool { return !*endOnly && w.plant != plantRuns }
 
 // differ describes the differences between two replicas. It returns "" if the replicas are equal.
 func differ(has, other content) string {
@@ -156,15 +173,21 @@ func (j *checker) named(entries []storage.Entry) {
 // content reads this station's replica.
 func (r *run) content() content { return contentOf(r.storage) }
 
-func contentOf(from storage.Storage) content {
-	ctx := context.Background()
-	has := content{state: map[string]string{}}
-	o, _ := from.Load(ctx, object) // fails only after a crash, and the result is unused then
+// stateOf reads a replica's keys.
+func stateOf(from storage.Storage) map[string]string {
+	o, _ := from.Load(context.Background(), object) // fails only after a crash, and the result is unused then
+	state := make(map[string]string, len(o.State))
 	for _, c := range o.State {
 		if !c.Deleted {
-			has.state[c.Key] = string(c.Value)
+			state[c.Key] = string(c.Value)
 		}
 	}
+	return state
+}
+
+func contentOf(from storage.Storage) content {
+	ctx := context.Background()
+	has := content{state: stateOf(from)}
 	files, _ := from.Files(ctx, storage.FilesQuery{Object: object, Limit: storage.MaxPage})
 	for _, f := range files {
 		has.state["file "+f.Name] = f.Hash
@@ -340,6 +363,8 @@ func (j *checker) end(w *world, gentle bool) {
 	}
 	j.checkJobs(ran, diverged, conflicted)
 	j.checkConflicts(w, want)
+	j.checkListeners(want)
+	j.checkFinal(first, want)
 	for _, c := range j.acknowledged {
 		if n := logged[c]; n != 1 && !(n == 0 && j.gone[c]) {
 			j.fail("call %d was acknowledged, but appears %d times in the log", c, n)

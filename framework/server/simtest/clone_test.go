@@ -64,7 +64,7 @@ func (w *world) runClone(s step, number time.Duration) {
 	c.machine.start()
 	for range w.random(4, "calls of the clone") {
 		w.awaitFaultEnd(time.Duration(w.random(int(3*time.Second), "until a call of the clone")), number)
-		w.client(step{b: s.b}, 20_000+int(w.calls.Add(1)), 3, c.machine)
+		w.client(step{change: plainChanges[s.b]}, 20_000+int(w.calls.Add(1)), 3, c.machine)
 	}
 	w.awaitFaultEnd(s.long/5, number)
 	if s.b%3 == 0 && at.lost.CompareAndSwap(false, true) {

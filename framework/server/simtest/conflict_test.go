@@ -19,13 +19,14 @@ func TestDiskLostAfterConflict(t *testing.T) {
 	useOneCPU(t)
 	for _, delay := range []time.Duration{0, 10 * time.Millisecond, 25 * time.Millisecond, 3 * time.Second} {
 		const replicated = 2 // the call whose write must survive
+		setA := step{change: change{Set: []string{"a"}}}
 		o := runHistory(t, 0, "", 3, false, func(w *world) {
 			home := w.stations[0]
-			w.client(step{}, 1, 20, w.stations...)
+			w.client(setA, 1, 20, w.stations...)
 			w.fault(step{what: "move"}, 0)
 			time.Sleep(3 * time.Second)
 			older, _ := home.backup()
-			w.client(step{}, replicated, 20, home)
+			w.client(setA, replicated, 20, home)
 			time.Sleep(time.Second)
 			for _, s := range w.stations {
 				s.crash()
@@ -33,7 +34,7 @@ func TestDiskLostAfterConflict(t *testing.T) {
 			home.restore(older)
 			w.checker.forgot(w, nil)
 			home.start()
-			w.client(step{}, 3, 20, home)
+			w.client(setA, 3, 20, home)
 			w.stations[1].start()
 			time.Sleep(time.Millisecond)
 			w.stations[2].start()
@@ -84,6 +85,11 @@ func (j *checker) rewind(s *station, left content) {
 	defer j.mu.Unlock()
 	j.held[s] = writesOf(left)
 	clear(j.resolved)
+	for _, t := range j.tokens {
+		if t.revokedOn == s {
+			t.revokedOn = nil
+		}
+	}
 }
 
 // awaitConflict waits until a home records the next conflict, and returns that station. It returns nil when the faults end.
@@ -168,6 +174,38 @@ func (j *checker) checkConflicts(w *world, final content) {
 		pending, _ := filepath.Glob(filepath.Join(s.conflictDir(), "*.open")) // the pattern is valid
 		if len(pending) > 0 {
 			j.fail("%s never settles %s", s.name, filepath.Base(pending[0]))
+		}
+	}
+}
+
+// TestErasureMeetsUndo erases a deleted key on one side of a partition, and undoes the deletion on the other. The sides must not
+// be merged, although the erasure has removed only the key's history.
+func TestErasureMeetsUndo(t *testing.T) {
+	useOneCPU(t)
+	const deletion = 2
+	requests := []revertRequest{{What: "erase"}, {What: "undo", Target: deletion}}
+	for first := range requests {
+		o := runHistory(t, 0, "", 3, false, func(w *world) {
+			w.client(step{change: change{Set: []string{secretKey}}}, 1, 20, w.stations...)
+			w.client(step{change: change{Delete: []string{secretKey}}}, deletion, 20, w.stations...)
+			w.fault(step{what: "move"}, 0)
+			time.Sleep(3 * time.Second)
+			w.set(true, w.linksToCut(step{long: 2})...)
+			time.Sleep(15 * time.Second)
+			for i, s := range w.stations[:2] {
+				if err := s.sendToHome("revert", requests[(first+i)%2]); err != nil {
+					w.checker.fail("%s: %v", s.name, err)
+				}
+			}
+			w.heal()
+			if w.awaitConflict() == nil {
+				w.checker.fail("the sides were merged")
+			}
+			time.Sleep(time.Second)
+			w.resolveConflict(step{b: 1})
+		})
+		if o.failure != "" {
+			t.Errorf("%s on the isolated station: %s\n%s", requests[first].What, o.failure, o.trace)
 		}
 	}
 }

@@ -31,9 +31,11 @@ const (
 // step is one event in a history.
 type step struct {
 	at   time.Duration
-	what string // call, move, crash, cut, link, clock or wipe
+	what string // a fault (see world.fault) or an operation (see world.operate)
 	a, b int
 	long time.Duration
+
+	change change // of a call
 }
 
 // kind selects the faults in a history.
@@ -81,7 +83,7 @@ func plan(seed int64) (stations int, k kind, steps []step) {
 	stations, k = []int{3, 3, 2, 5, 3}[r.Intn(5)], kind(seed%int64(kinds))
 	within := func(d time.Duration) time.Duration { return time.Duration(r.Int63n(int64(d))) }
 	callAt := func(at time.Duration) step {
-		return step{at: at, what: "call", a: r.Intn(stations), b: r.Intn(len(changes))}
+		return step{at: at, what: "call", a: r.Intn(stations)}
 	}
 	free := 2 * time.Second
 	var first time.Duration // the earliest time of a call
@@ -135,13 +137,8 @@ func plan(seed int64) (stations int, k kind, steps []step) {
 		}
 	}
 	slices.SortStableFunc(steps, func(a, b step) int { return int(a.at - b.at) })
+	addWorkload(r, steps)
 	return stations, k, steps
-}
-
-// changes lists what calls can do. The keys b and c are always set together, to the same value.
-var changes = []change{
-	{Set: []string{"a"}}, {Set: []string{"b", "c"}}, {Set: []string{"d"}}, {Set: []string{"e"}},
-	{Delete: []string{"e"}, Set: []string{"b", "c"}}, {Set: []string{"a", "e"}}, {Files: []string{"f"}, Set: []string{"d"}}, {},
 }
 
 // outcome is the result of a history.
@@ -181,6 +178,10 @@ func runHistory(t *testing.T, seed int64, planted string, stations int, gentle b
 			discarded:  map[string]bool{},
 			resolved:   map[string]bool{},
 			conflicted: make(chan *station),
+			migrations: map[uint64][]string{},
+			imaginary:  map[string]bool{},
+			reapplied:  map[string]bool{},
+			listeners:  map[*listener]bool{},
 		}
 		w.loss = []int{0, 0, 10, 50}[seed/int64(kinds)%4]
 		w.silent = k >= forgetful && seed/int64(kinds)%2 == 0
@@ -190,9 +191,12 @@ func runHistory(t *testing.T, seed int64, planted string, stations int, gentle b
 		w.heal()
 		time.Sleep(settled)
 		w.checker.end(w, gentle)
-		for i := range stations {
+		for i, s := range w.stations {
 			if !w.client(step{a: i}, 10_000+i, 3, w.stations...) {
-				w.checker.fail("a call through %s still fails after %v without a fault", w.stations[i].name, settled)
+				w.checker.fail("a call through %s still fails after %v without a fault", s.name, settled)
+			}
+			if err := retry(s.now().verifyTokens); err != nil {
+				w.checker.fail("%s cannot verify the tokens after %v without a fault: %v", s.name, settled, err)
 			}
 		}
 		o = outcome{w.checker.failure, w.trace.String()}
@@ -240,15 +244,14 @@ func (w *world) begin(stations int) {
 		}
 	}
 	for _, s := range w.stations {
+		member := registry.Station{ID: s.name, VoterID: string(s.name), Key: []byte(s.name), Format: registry.Format}
+		must(retry(func() error { return r.Bootstrap(ctx, member, "token") }))
 		must(retry(func() error {
-			return r.Bootstrap(ctx, registry.Station{ID: s.name, VoterID: string(s.name), Key: []byte(s.name)}, "token")
-		}))
-		must(retry(func() error {
-			_, err := r.AddStation(ctx, registry.Station{ID: s.name, Key: []byte(s.name)}, "")
+			_, err := r.AddStation(ctx, member, "")
 			return err
 		}))
 	}
-	source := []byte("x")
+	source := releases()[0].text
 	must(retry(func() error {
 		version := storage.Version{Hash: storage.Hash(source), Text: source}
 		_, err := r.Publish(ctx, registry.Edit{Object: object, Path: "o.lua", Version: version})
@@ -278,11 +281,9 @@ func (w *world) play(steps []step) {
 			}
 		}
 		all.Go(func() {
-			if s.what == "call" {
-				w.client(s, i, 20, w.stations...)
-				return
+			if !w.operate(s, i) {
+				w.fault(s, time.Duration(i))
 			}
-			w.fault(s, time.Duration(i))
 		})
 	}
 	time.Sleep(time.Until(w.began.Add(faultsEnd)))
@@ -367,7 +368,7 @@ func (s *station) join(number time.Duration) cluster.Delta {
 			if r == nil || r.registry.Sync(r.ctx) != nil || r.registry.Home(object) == s.name {
 				continue
 			}
-			if _, err := r.registry.AddStation(r.ctx, registry.Station{Key: key}, s.name); err == nil {
+			if _, err := r.registry.AddStation(r.ctx, registry.Station{Key: key, Format: registry.Format}, s.name); err == nil {
 				return r.registry.Snapshot()
 			}
 		}
@@ -418,14 +419,18 @@ func (w *world) heal() {
 // client calls the object through each of the given stations in turn, until the call starts on one of them. It reports
 // whether the call succeeded.
 func (w *world) client(s step, number, tries int, through ...*station) bool {
-	c := changes[s.b]
+	c := s.change
 	c.Call = number
 	w.checker.mu.Lock()
 	w.checker.tried[number] = true
 	w.checker.mu.Unlock()
+	if c.Fail {
+		w.checker.neverCommits(number)
+	}
 	for i := range tries {
 		at := through[(s.a+i)%len(through)]
-		err := at.serveClient(c)
+		err := at.sendToHome("call", c)
+		w.checker.responded(err)
 		time.Sleep(time.Duration(number)) // stagger clients that receive their responses at the same instant
 		switch {
 		case err == nil:

@@ -3,10 +3,13 @@ package simtest_test
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/kernelside"
 	"github.com/dbbasic/station/sdk/storage"
@@ -21,6 +24,39 @@ const (
 	plantRuns    = "replicas are compared by position only"
 	plantAlone   = "conflicts are not replicated"
 )
+
+// Planted faults in the features. Each breaks one promise.
+const (
+	plantNoExpiry    = "a merge drops expiration times"
+	plantNoErasure   = "an erasure only deletes the key"
+	plantLocalErase  = "a merge does not repeat erasures"
+	plantNoMarker    = "a migration starts over after a move"
+	plantNoMigration = "a version runs without its migrations"
+	plantLateRestore = "a restore goes back to a later time"
+	plantRealTry     = "a try commits"
+	plantLostEvent   = "an event is lost"
+	plantNoRevoke    = "a revocation is not stored"
+)
+
+// droppedByPlant maps a planted fault to the prefix of the keys that it removes from a branch.
+var droppedByPlant = map[string]string{
+	plantNoExpiry:   keyspace.Expiry,
+	plantLocalErase: keyspace.History,
+}
+
+func (d tracingDispatcher) Join(ctx context.Context, object id.Object, b kernel.Branch) (bool, error) {
+	if prefix, planted := droppedByPlant[d.plant]; planted {
+		b.State = slices.DeleteFunc(slices.Clone(b.State), func(c storage.StateChange) bool { return strings.HasPrefix(c.Key, prefix) })
+	}
+	return d.Dispatcher.Join(ctx, object, b)
+}
+
+// dropMarkers deletes the migration markers of an object that has just opened.
+func (r *run) dropMarkers() {
+	_ = r.dispatch.Update(r.ctx, object, "", func(_ context.Context, tx kernel.Tx) error { // another history will detect the fault
+		return tx.Delete(migration.Key("first"))
+	})
+}
 
 // oneRun replaces the write sessions of every object under plantRuns.
 const oneRun = "1/0/0/"

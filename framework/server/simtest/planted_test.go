@@ -4,6 +4,7 @@ package simtest_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/dbbasic/station/sdk/testenv"
@@ -14,19 +15,41 @@ func TestPlantedFaults(t *testing.T) {
 	testenv.SkipIfRace(t)
 	useOneCPU(t)
 	for _, fault := range []string{plantGap, plantNoYield, plantShort, plantDrop} {
-		t.Run(fault, func(t *testing.T) { wantDetected(t, fault, 0, 1) })
+		t.Run(fault, func(t *testing.T) { wantDetected(t, fault, "", 0, 1) })
 	}
-	t.Run(plantAlone, func(t *testing.T) { wantDetected(t, plantAlone, int64(conflicts), int64(kinds)) })
+	t.Run(plantAlone, func(t *testing.T) { wantDetected(t, plantAlone, "", int64(conflicts), int64(kinds)) })
 	for _, k := range []kind{forgetful, restored, powerless, cloned} {
-		t.Run(fmt.Sprint(plantRuns, ", ", k), func(t *testing.T) { wantDetected(t, plantRuns, int64(k), int64(kinds)) })
+		t.Run(fmt.Sprint(plantRuns, ", ", k), func(t *testing.T) { wantDetected(t, plantRuns, "", int64(k), int64(kinds)) })
 	}
 }
 
-// wantDetected runs histories with a planted fault until a history fails.
-func wantDetected(t *testing.T, fault string, first, every int64) {
+// TestPlantedFeatureFaults checks that each fault in a feature is detected by the invariant that is meant to detect it.
+func TestPlantedFeatureFaults(t *testing.T) {
+	testenv.SkipIfRace(t)
+	useOneCPU(t)
+	for _, c := range []struct {
+		fault, want string
+		kind        kind // faults in a merge need a history with partitions
+	}{
+		{plantNoExpiry, "wrong expiration time", conflicts},
+		{plantNoErasure, "which was erased", calm},
+		{plantLocalErase, "which was erased", conflicts},
+		{plantNoMarker, "twice", calm},
+		{plantNoMigration, "has not finished", calm},
+		{plantLateRestore, "its value at that time", calm},
+		{plantRealTry, "belongs to a dry run", calm},
+		{plantLostEvent, "has a gap", calm},
+		{plantNoRevoke, "still has it", calm},
+	} {
+		t.Run(c.fault, func(t *testing.T) { wantDetected(t, c.fault, c.want, int64(c.kind), int64(kinds)) })
+	}
+}
+
+// wantDetected runs histories with a planted fault until a history fails with a message that contains want.
+func wantDetected(t *testing.T, fault, want string, first, every int64) {
 	for n := range int64(200) {
-		if o := simulate(t, first+n*every, fault); o.failure != "" {
-			t.Logf("seed %d: %s", first+n*every, o.failure)
+		if o := simulate(t, first+n*every, fault); o.failure != "" && strings.Contains(o.failure, want) {
+			t.Logf("seed %d: %.200s", first+n*every, o.failure)
 			return
 		}
 	}

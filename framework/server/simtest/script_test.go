@@ -1,67 +1,95 @@
 package simtest_test
 
 import (
-	"context"
-	"encoding/json"
+	_ "embed"
 	"fmt"
-	"time"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
-	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// change describes a call, which writes its number to these keys and files and to the log.
+//go:embed testdata/object.lua
+var script string
+
+// change describes a call. The script writes the call's number to these keys and files and to the log, publishes an event, and
+// schedules a job.
 type change struct {
 	Call   int      `json:"call"`
 	Set    []string `json:"set,omitempty"`
+	TTL    int      `json:"ttl,omitempty"` // of the keys in Set, in seconds
 	Delete []string `json:"delete,omitempty"`
 	Files  []string `json:"files,omitempty"`
+	Erase  bool     `json:"erase,omitempty"` // erase the secret first
+	Fail   bool     `json:"fail,omitempty"`  // fail after making the changes
 }
 
-// program is a fake script that applies a change.
-type program struct{}
+// Keys that the script and the checker treat specially.
+const (
+	secretKey  = "secret" // the only key that is erased
+	itemPrefix = "item "  // keys that the migrations convert
+)
 
-func (p program) NewVM(func()) (kernel.VM, error) { return p, nil }
-func (program) Size() int                         { return 1 }
-func (program) Spent() bool                       { return false }
-func (program) Close()                            {}
-
-func (program) Call(ctx context.Context, o model.Object, r model.Request) (model.Result, error) {
-	if r.Call.Job != nil {
-		return model.Result{}, o.Log(storage.Info, "job of "+r.Call.Job.Name, nil)
+// modelCall returns the call for the kernel. Its request ID tells the checker what the commit is meant to do.
+func (c change) modelCall() model.Call {
+	what := "call"
+	if c.Erase {
+		what = "erase"
 	}
-	var c change
-	err := json.Unmarshal(r.Call.Body, &c)
-	for _, key := range append(c.Set, writeKey(c.Call)) {
-		if err == nil {
-			err = o.Set(key, fmt.Append(nil, c.Call))
-		}
-	}
-	for _, key := range c.Delete {
-		if err == nil {
-			err = o.Delete(key)
-		}
-	}
-	for _, name := range c.Files {
-		if err == nil {
-			_, err = o.PutFile(ctx, name, "text/plain", fmt.Sprint(c.Call))
-		}
-	}
-	if err == nil {
-		err = o.Log(storage.Info, fmt.Sprint("call ", c.Call), nil)
-	}
-	if err == nil { // due within six seconds, at a unique instant
-		name := fmt.Sprint("call ", c.Call)
-		due := time.Now().Add(time.Duration(c.Call%6)*time.Second + time.Duration(c.Call*137)*time.Microsecond)
-		err = o.Schedule(jobs.Job{Name: name, ID: name, Run: "job", Due: due})
-	}
-	return model.Result{Status: 200}, err
+	return model.Call{Object: object, Method: "POST", RequestID: requestID(what, c.Call), Type: "application/json", Body: text(c)}
 }
 
-func (program) HasSchedules() bool                  { return false }
-func (program) History() *history.Policy            { return &history.Policy{} }
-func (program) Recorded() bool                      { return true }
-func (program) Schedules() ([]jobs.Schedule, error) { return nil, nil }
+func requestID(what string, number int) string { return fmt.Sprint(what, " ", number) }
+
+// release is one of the scripts that can be deployed. Releases differ only in their migrations.
+type release struct {
+	migrations []string
+	text       []byte
+	compiled   *luahost.Program
+}
+
+// releases returns all releases, oldest first. Deploying an older one is what undoing a deployment does.
+var releases = sync.OnceValue(func() (all []release) {
+	for _, migrations := range [][]string{nil, {"first"}, {"first", "second"}} {
+		list := strings.Trim(string(text(append([]string{}, migrations...))), "[]")
+		source := []byte(script + "object.migrations = {" + list + "}\n")
+		compiled, err := luahost.Compile(source)
+		if err != nil {
+			panic(err)
+		}
+		all = append(all, release{migrations, source, compiled})
+	}
+	return all
+})
+
+// releaseOf returns the release with the given hash, or the first release if there is no hash yet.
+func releaseOf(hash string) release {
+	return releases()[max(0, slices.IndexFunc(releases(), func(r release) bool { return storage.Hash(r.text) == hash }))]
+}
+
+// program is a release that is in service on one station. It stands in for sources.Script.
+type program struct {
+	release
+	policy atomic.Pointer[history.Policy] // nil until the script has been loaded
+}
+
+func (p *program) NewVM(yield func()) (kernel.VM, error) {
+	vm, err := p.compiled.NewVM(luahost.DefaultLimits(), yield)
+	if err != nil {
+		return nil, err
+	}
+	policy, err := vm.History()
+	p.policy.Store(policy)
+	return vm, err
+}
+
+func (p *program) History() *history.Policy { return p.policy.Load() }
+func (p *program) MayMigrate() bool         { return len(p.migrations) > 0 }
+func (*program) HasSchedules() bool         { return false }
+func (*program) Recorded() bool             { return true }

@@ -1,19 +1,28 @@
 // Package simtest_test is a deterministic simulation test. It runs the real cluster logic of several stations in one
 // process, on a network, clocks and disks whose failures are derived from a seed. Start with history_test.go.
+//
+// A history is a plan of faults (history_test.go) and of operations (operations_test.go) on one Lua object. The checker records every
+// commit. checker_test.go has the invariants of replication, and promises_test.go has those of the features. To add an
+// operation, list it in features, perform it in world.operate, and prove its invariant with a planted fault (plant_test.go).
 package simtest_test
 
 import (
 	"flag"
 	"runtime"
+	"runtime/debug"
 	"testing"
 )
 
 var onlyHistory = flag.Int64("history", -1, "make TestHistories run only the history with this seed and print its trace")
 
-// useOneCPU sets GOMAXPROCS to 1, so that goroutines run in the same order and a history replays exactly.
+// useOneCPU sets GOMAXPROCS to 1, so that goroutines run in the same order and a history replays exactly. It also makes
+// garbage collection less frequent, because the live heap is tiny.
 func useOneCPU(t *testing.T) {
-	before := runtime.GOMAXPROCS(1)
-	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
+	procs, percent := runtime.GOMAXPROCS(1), debug.SetGCPercent(1000)
+	t.Cleanup(func() {
+		runtime.GOMAXPROCS(procs)
+		debug.SetGCPercent(percent)
+	})
 }
 
 // TestHistories checks that no commit is torn, no acknowledged call is lost, and all replicas converge.

@@ -3,16 +3,23 @@
 package simtest_test
 
 import (
+	"flag"
 	"testing"
 
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestMoreHistories runs more seeds, starting where TestHistories stops.
+var histories = flag.Int64("histories", testenv.Size(2*int64(kinds), 1500), "the number of histories that TestMoreHistories runs")
+
+// TestMoreHistories runs more seeds. It starts where TestHistories stops or, in a soak test, at a fresh seed.
 func TestMoreHistories(t *testing.T) {
 	testenv.SkipIfRace(t)
 	useOneCPU(t)
-	for seed := int64(kinds); seed < testenv.Size(3*int64(kinds), 10_000); seed++ {
-		checkHistory(t, seed)
+	first := int64(kinds)
+	if testenv.Soak {
+		first = int64(testenv.Seed(t))
+	}
+	for n := range *histories {
+		checkHistory(t, first+n)
 	}
 }

@@ -18,9 +18,12 @@ import (
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/model/migration"
+	"github.com/dbbasic/station/framework/revert"
 	"github.com/dbbasic/station/framework/scheduler"
+	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
@@ -81,6 +84,9 @@ type run struct {
 	registry   *registry.Registry
 	dispatch   *kernel.Dispatcher
 	replicator *replication.Replicator
+	migrations *migrate.Runner
+	reverter   *revert.Reverter
+	tokens     *token.Manager
 	handlers   map[string]func(context.Context, id.Station, []byte) (any, error)
 
 	mu    sync.Mutex
@@ -120,11 +126,13 @@ func (s *station) start() {
 	}
 	r.queued = &storagetest.Queued{Storage: disk{r.storage, r}}
 	sched := scheduler.New()
+	r.migrations = migrate.New()
 	r.dispatch = kernel.New(kernel.Options{
 		Station: s.name, Store: disk{r.storage, r}, Log: log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
 		Clock:      hlc.NewClock(func() time.Time { return time.Now().Add(time.Duration(s.clock.Load())) }, boot.High),
 		StartEpoch: r.begin,
 		Jobs:       sched,
+		Migrator:   r.migrations,
 		Rand:       func() uint64 { return uint64(s.random(1<<30, "run %s", s.name)) << 34 },
 		Replicate: func(all []storage.Commit) {
 			for i := range all {
@@ -138,9 +146,16 @@ func (s *station) start() {
 		Dispatch: tracingDispatcher{r.dispatch, r}, Store: disk{r.storage, r}, Peers: r, Log: log,
 	})
 	r.handlers = r.replicator.Handlers()
-	r.dispatch.Serve(object, kernel.Source{Version: 1, Program: program{}})
+	r.reverter = revert.New(r.dispatch)
+	r.tokens = token.NewManager(r.registry.Tokens())
+	r.checkOwnRevocations()
+	version := r.serveNewest(0)
 	s.running.Store(r)
 	s.connect()
+	r.migrations.Start(migrate.Options{
+		Kernel: r.dispatch, Store: r.storage, Log: log, IsHome: func(object id.Object) bool { return r.registry.Home(object) == s.name },
+	})
+	r.tasks.Go(func() { r.followSource(version) })
 	r.tasks.Go(func() { r.registry.Run(r.ctx) })
 	r.tasks.Go(func() {
 		queue := scheduler.Queue{Kernel: r.dispatch}
@@ -190,6 +205,7 @@ func (s *station) crash() {
 	r.cancel()
 	s.connect()
 	_ = r.dispatch.Close(r.ctx) // the station's storage is gone
+	r.migrations.Close()
 	r.tasks.Wait()
 	if kept != nil {
 		if err := os.WriteFile(s.registryFile(), kept, 0o600); err != nil {
@@ -229,6 +245,9 @@ func (d tracingDispatcher) Open(object id.Object, epoch uint64) {
 	d.tracef("%s opens epoch %d", d.name, epoch)
 	d.Dispatcher.Open(object, epoch)
 	d.opened.Store(true)
+	if d.plant == plantNoMarker {
+		d.tasks.Go(d.dropMarkers)
+	}
 }
 
 func (d tracingDispatcher) Yield(ctx context.Context, object id.Object) (lineage.Tip, error) {
@@ -264,14 +283,16 @@ func (d disk) Begin(commits []storage.Commit, done func([]error)) { d.queued.Beg
 
 func (d disk) Commit(ctx context.Context, commits []storage.Commit) []error {
 	pause(d.run.ctx, time.Duration(1+d.random(3*int(time.Millisecond), "disk %s", d.name)))
-	before := make([]storage.ObjectInfo, len(commits))
-	for i := range commits {
-		o, _ := d.Load(ctx, commits[i].Object)
-		before[i] = o.ObjectInfo
+	if _, isBatch := migration.OfRequest(commits[0].RequestID); isBatch && d.opened.Load() { // lets faults interrupt a migration
+		pause(d.run.ctx, time.Duration(d.random(int(time.Second), "batch %s", d.name)))
+	}
+	var before storage.ObjectInfo
+	if all, _ := d.Storage.Objects(ctx, storage.ObjectsQuery{Limit: 1}); len(all) > 0 { // fails only if the commit fails too
+		before = all[0]
 	}
 	results := d.Storage.Commit(ctx, commits)
 	if results[len(results)-1] == nil {
-		d.world.checker.stored(d.run, lineage.CommitIDOf(before[0]), commits)
+		d.world.checker.stored(d.run, lineage.CommitIDOf(before), commits)
 		if d.silent && d.random(40, "unacknowledged %s", d.name) == 0 {
 			d.tracef("%s loses the acknowledgment of a stored commit", d.name)
 			d.restarts.Add(1)
@@ -389,7 +410,11 @@ func (r *run) handle(ctx context.Context, from id.Station, path string, request 
 	case "hello":
 		return r.Active(), nil
 	case "call":
-		return nil, r.call(ctx, request)
+		return nil, decodeAndRun(ctx, request, r.call)
+	case "try":
+		return nil, decodeAndRun(ctx, request, r.try)
+	case "revert":
+		return nil, decodeAndRun(ctx, request, r.revert)
 	case "file":
 		var q [2]string
 		if err := json.Unmarshal(request, &q); err != nil {
@@ -407,18 +432,30 @@ func (r *run) handle(ctx context.Context, from id.Station, path string, request 
 	return r.handlers[path](ctx, from, request)
 }
 
+func decodeAndRun[T any](ctx context.Context, request []byte, run func(context.Context, T) error) error {
+	var q T
+	if err := json.Unmarshal(request, &q); err != nil {
+		return err
+	}
+	return run(ctx, q)
+}
+
 // call runs a call on this station.
-func (r *run) call(ctx context.Context, body []byte) error {
-	_, err := r.dispatch.Invoke(ctx, model.Call{Object: object, Method: "POST", RequestID: "r", Body: body})
+func (r *run) call(ctx context.Context, c change) error {
+	call := c.modelCall()
+	if r.plant == plantNoErasure && c.Erase {
+		call.Body = text(change{Call: c.Call, Delete: []string{secretKey}})
+	}
+	_, err := r.dispatch.Invoke(ctx, call)
 	return err
 }
 
-// serveClient runs a client's call, or forwards it to the object's home. It returns errs.Unavailable if the call has not
+// sendToHome serves a client's request, or forwards it to the object's home. It returns errs.Unavailable if the request has not
 // started.
-func (s *station) serveClient(c change) error {
+func (s *station) sendToHome(path string, request any) error {
 	r := s.now()
 	if r == nil {
-		return errs.New(errs.Unavailable, "", "The station is down.")
+		return errDown
 	}
 	home := r.registry.Home(object)
 	if home == "" {
@@ -426,9 +463,9 @@ func (s *station) serveClient(c change) error {
 	}
 	begun, err := true, error(nil)
 	if home == s.name {
-		err = r.call(r.ctx, text(c))
+		_, err = r.handle(r.ctx, s.name, path, text(request))
 	} else {
-		begun, err = r.request(r.ctx, r, home, "call", c, nil)
+		begun, err = r.request(r.ctx, r, home, path, request, nil)
 	}
 	if broken := r.ctx.Err() != nil || err != nil && errs.From(err).Code == "home_down"; begun && broken {
 		return errs.New(errs.Unknown, "outcome_unknown", "The call may have run.")

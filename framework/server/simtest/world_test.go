@@ -100,7 +100,7 @@ func (w *world) request(ctx context.Context, from *run, name id.Station, path st
 		q = text(request)
 	}
 	what := path
-	if path == "call" {
+	if path == "call" || path == "try" || path == "revert" {
 		what = string(q) // simultaneous calls get independent random choices
 	}
 	broken := func() error {

@@ -1,0 +1,282 @@
+package simtest_test
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/model/migration"
+	"github.com/dbbasic/station/framework/revert"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// This file checks what docs/concepts promises about expiration, erasure, migrations and the history. Replication is asynchronous,
+// so the promises hold for each commit together with its ancestors, not for the order in which clients received their responses.
+
+// neverCommits records that a call is a dry run, or is going to fail.
+func (j *checker) neverCommits(call int) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.imaginary[writeKey(call)] = true
+}
+
+// responded checks a response. The script reports a violation by raising an error.
+func (j *checker) responded(err error) {
+	if errs.Is(err, errs.Script) || errs.Is(err, errs.Source) || errs.Is(err, errs.Corrupt) {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.fail("a request fails: %v", err)
+	}
+}
+
+// checkCommit checks a commit that a home has just made. The caller holds j.mu.
+func (j *checker) checkCommit(w *world, at lineage.CommitID, c *storage.Commit) {
+	for _, change := range c.State {
+		if j.imaginary[change.Key] {
+			j.fail("commit %v stores %q, which belongs to a dry run or to a call that failed", at, change.Key)
+		}
+		j.checkExpiry(at, strings.TrimPrefix(change.Key, keyspace.Expiry))
+		if strings.HasPrefix(change.Key, itemPrefix) {
+			j.checkMigratedOnce(at, change.Key)
+		}
+	}
+	j.checkErasure(at, c)
+	var what string
+	var number int
+	_, _ = fmt.Sscan(c.RequestID, &what, &number) // other request IDs match no case
+	switch {
+	case what == "undo":
+		j.checkUndo(at, number)
+	case what == "restore":
+		j.checkRestore(at, hlc.At(w.restoreTime(number).Add(time.Millisecond)))
+	case j.value(at, writeKey(number)) != "" && what == "call":
+		j.checkMigrated(j.commits[at].has, c.Source, "a call runs")
+	}
+}
+
+// expiresPrefix starts each value that the script stores with a ttl. The expiration time follows, in Unix milliseconds.
+const expiresPrefix = `"expires `
+
+// checkExpiry checks that a key expires exactly when the call that wrote its value asked for, and that such a value has no history.
+func (j *checker) checkExpiry(at lineage.CommitID, key string) {
+	value, stored := j.value(at, key), j.value(at, keyspace.Expiry+key)
+	if keyspace.IsHistory(key) && strings.Contains(value, expiresPrefix) {
+		j.fail("commit %v adds a value with a ttl to the history: %s", at, value)
+	}
+	want, expires := expiryOf(value)
+	got, _ := time.Parse(time.RFC3339, strings.Trim(stored, `"`))
+	if expires != (stored != "") || got.Sub(want).Abs() > 2*time.Millisecond {
+		j.fail("after commit %v, %q has the value %s and the wrong expiration time %s", at, key, value, stored)
+	}
+}
+
+func expiryOf(value string) (at time.Time, expires bool) {
+	var milliseconds int64
+	if _, err := fmt.Sscanf(value, expiresPrefix+"%d", &milliseconds); err != nil {
+		return at, false
+	}
+	return time.UnixMilli(milliseconds), true
+}
+
+var secretValue = regexp.MustCompile(`"secret \d+"`)
+
+// secretsAt returns the values of the secret that a commit holds, in the key itself or in the history.
+func (j *checker) secretsAt(at lineage.CommitID) (all []string) {
+	if at == none {
+		return nil
+	}
+	for _, value := range j.commits[at].has.state {
+		if strings.Contains(value, `"secret `) {
+			all = append(all, secretValue.FindAllString(value, -1)...)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// checkErasure checks that an erased value is gone, and never comes back. Merging a branch or applying it as a conflict must repeat
+// the branch's erasures. The documented exception is an operator who applies a conflict that holds a copy of the value.
+func (j *checker) checkErasure(at lineage.CommitID, c *storage.Commit) {
+	made := j.commits[at]
+	if made.before != none {
+		made.erased = slices.Clip(j.commits[made.before].erased)
+	}
+	if strings.HasPrefix(c.RequestID, "erase ") && len(c.State) > 0 {
+		made.erased = append(made.erased, j.secretsAt(made.before)...)
+	}
+	if len(c.Entries) > 0 {
+		last := &c.Entries[len(c.Entries)-1]
+		r, isRecord := recordOf(formatEntry(last))
+		if branch := j.commits[r.position()]; isRecord && r.Joined && branch != nil {
+			made.erased = append(made.erased, branch.erased...)
+			made.applies = strings.Contains(last.Message, "applied")
+			if made.applies {
+				j.reapplied[branch.has.state[secretKey]] = true
+			}
+		}
+	}
+	for _, value := range j.secretsAt(at) {
+		if slices.Contains(made.erased, value) && !j.reapplied[value] {
+			j.fail("commit %v contains %s, which was erased", at, value)
+		}
+	}
+}
+
+// checkMigratedOnce checks that no migration has converted an item twice. The documented exception is an operator who restores an
+// earlier time, and then applies a conflict that holds converted values.
+func (j *checker) checkMigratedOnce(at lineage.CommitID, key string) {
+	words := strings.Fields(strings.Trim(j.value(at, key), `"`))
+	if len(slices.Compact(slices.Sorted(slices.Values(words)))) == len(words) {
+		return
+	}
+	applied := false
+	for _, p := range j.ancestors(at) {
+		applied = applied || j.commits[p].applies
+		if applied && strings.HasPrefix(j.commits[p].request, "restore ") {
+			return
+		}
+	}
+	j.fail("commit %v migrates %q twice: %s", at, key, j.value(at, key))
+}
+
+// checkMigrated checks that the migrations of a version have finished.
+func (j *checker) checkMigrated(has content, version uint64, event string) {
+	pending, err := migration.Pending(j.migrations[version], func(key string) ([]byte, bool) {
+		value, found := has.state[key]
+		return []byte(value), found
+	})
+	if err != nil {
+		j.fail("%v", err)
+	}
+	if len(pending) > 0 {
+		j.fail("%s in version %d, whose migration %q has not finished", event, version, pending[0].Name)
+	}
+}
+
+// ancestors returns a commit and its ancestors, newest first.
+func (j *checker) ancestors(at lineage.CommitID) (all []lineage.CommitID) {
+	for ; at != none; at = j.commits[at].before {
+		all = append(all, at)
+	}
+	return all
+}
+
+// permanent returns a key's value as the history sees it: a value with a ttl counts as missing.
+func (j *checker) permanent(at lineage.CommitID, key string) string {
+	if value := j.value(at, key); !strings.HasPrefix(value, expiresPrefix) {
+		return value
+	}
+	return ""
+}
+
+// checkUndo checks that an undo replaces only values that the call wrote, with the values from before the call.
+func (j *checker) checkUndo(at lineage.CommitID, call int) {
+	before := j.commits[at].before
+	all := j.ancestors(before)
+	undone := slices.IndexFunc(all, func(p lineage.CommitID) bool { return j.commits[p].request == requestID("call", call) })
+	if undone < 0 {
+		j.fail("commit %v undoes call %d, which is not among its ancestors", at, call)
+		return
+	}
+	for key := range j.changed(before, at) {
+		wrote, replaced := j.permanent(all[undone], key), j.permanent(j.commits[all[undone]].before, key)
+		if j.permanent(before, key) != wrote || j.value(at, key) != replaced {
+			j.fail("undoing call %d changes %q from %s to %s, but the call changed it from %s to %s",
+				call, key, j.value(before, key), j.value(at, key), replaced, wrote)
+		}
+	}
+}
+
+// thinnedAfter is the number of changes to a key after which the history may merge them.
+const thinnedAfter = 10
+
+// checkRestore checks that a restore gives each key its last value from before the stamp "end". A key that has changed often
+// may get an earlier value.
+func (j *checker) checkRestore(at lineage.CommitID, end hlc.Time) {
+	before := j.commits[at].before
+	all := j.ancestors(before)
+	earlier := append(slices.DeleteFunc(slices.Clone(all), func(p lineage.CommitID) bool { return j.commits[p].stamp >= end }), none)
+	for key := range j.changed(before, at) {
+		allowed := earlier[:1]
+		if len(j.changesOf(all, key)) > thinnedAfter {
+			allowed = earlier
+		}
+		got := j.value(at, key)
+		matches := slices.ContainsFunc(allowed, func(p lineage.CommitID) bool { return j.permanent(p, key) == got })
+		if !matches && !(key == secretKey && got == "") { // the secret's earlier value may have been erased
+			j.fail("commit %v restores %q to %s, but its value at that time was %s", at, key, got, j.value(earlier[0], key))
+		}
+	}
+}
+
+// changesOf returns those of the given commits that change a key's permanent value.
+func (j *checker) changesOf(all []lineage.CommitID, key string) []lineage.CommitID {
+	return slices.DeleteFunc(slices.Clone(all), func(p lineage.CommitID) bool {
+		return j.permanent(p, key) == j.permanent(j.commits[p].before, key)
+	})
+}
+
+// checkFinal checks the settled object: its migrations have finished without a call, expired keys have been deleted, and its history
+// is accurate.
+func (j *checker) checkFinal(r *run, final content) {
+	head, _ := r.registry.Source(object)
+	j.checkMigrated(final, head.Version.Number, "the object ends")
+	for key, value := range final.state {
+		if at, expires := expiryOf(value); expires && at.Before(time.Now().Truncate(time.Minute)) {
+			j.fail("%q expired at %v, but was never deleted", key, at)
+		}
+	}
+	o, err := r.storage.Load(r.ctx, object)
+	if err != nil {
+		j.fail("%s cannot load the object: %v", r.name, err)
+	} else if r.tracksCommits() && j.failure == "" {
+		j.checkHistory(r, j.ancestors(lineage.CommitIDOf(o.ObjectInfo)))
+	}
+}
+
+// checkHistory checks that a station lists every change that the given commits have made, with the right values.
+func (j *checker) checkHistory(r *run, all []lineage.CommitID) {
+	page, err := r.reverter.List(r.ctx, object, revert.Query{Limit: 10_000})
+	if err != nil {
+		j.fail("%s cannot list the history: %v", r.name, err)
+	}
+	byStamp := map[hlc.Time]lineage.CommitID{}
+	for _, p := range slices.Backward(all) { // a commit that changes no key may have the same stamp as the next one
+		byStamp[j.commits[p].stamp] = p
+	}
+	type keyChange struct {
+		key string
+		at  lineage.CommitID
+	}
+	listed := map[keyChange]bool{}
+	for _, c := range page.Changes {
+		first, last := byStamp[c.Time], byStamp[c.Until]
+		if first == none || last == none {
+			j.fail("the history lists a change to %q that belongs to no commit", c.Key)
+			return
+		}
+		before, after := j.permanent(j.commits[first].before, c.Key), j.permanent(last, c.Key)
+		if string(c.Before) != before || string(c.After) != after {
+			j.fail("the history says that commit %v changed %q from %s to %s, not from %s to %s",
+				first, c.Key, c.Before, c.After, before, after)
+		}
+		for _, p := range all[slices.Index(all, last) : slices.Index(all, first)+1] {
+			listed[keyChange{c.Key, p}] = true
+		}
+	}
+	for _, p := range all {
+		before := j.commits[p].before
+		for key := range j.changed(before, p) {
+			excluded := key == secretKey || strings.HasPrefix(key, writePrefix) || strings.HasPrefix(key, "file ")
+			if !excluded && j.permanent(before, key) != j.permanent(p, key) && !listed[keyChange{key, p}] {
+				j.fail("the history lacks the change that commit %v made to %q", p, key)
+			}
+		}
+	}
+}

@@ -1,0 +1,131 @@
+package simtest_test
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/dbbasic/station/framework/token"
+)
+
+// issued is a token that a station has created. checker.mu guards its fields.
+type issued struct {
+	name     string
+	secret   string
+	sessions []string
+	doomed   bool // a revocation has begun, and may have taken effect
+	revoked  bool // a revocation has succeeded
+
+	revokedOn *station // nil again once that station has lost data
+}
+
+// useTokens performs an operation on one of the two newest tokens, so that operations compete.
+func (s *station) useTokens(op step, number int) error {
+	r, j := s.now(), &s.checker
+	if r == nil {
+		return errDown
+	}
+	j.mu.Lock()
+	all := slices.Clone(j.tokens)
+	j.mu.Unlock()
+	if op.what == "create token" || len(all) == 0 {
+		return r.createToken(fmt.Sprint("token", number))
+	}
+	t := all[max(0, len(all)-1-op.b%2)]
+	switch op.what {
+	case "log in":
+		return r.logIn(t)
+	case "revoke token":
+		return r.revoke(t)
+	}
+	return r.verifyTokens()
+}
+
+func (r *run) createToken(name string) error {
+	secret, err := r.tokens.Create(r.ctx, &token.Token{Name: name, Can: []token.Right{token.Admin}})
+	if err != nil {
+		return err
+	}
+	r.checker.mu.Lock()
+	defer r.checker.mu.Unlock()
+	r.checker.tokens = append(r.checker.tokens, &issued{name: name, secret: secret})
+	return nil
+}
+
+// logIn starts a session. That rewrites the token's record, which must not bring back a token that another station has revoked.
+func (r *run) logIn(t *issued) error {
+	credential, err := r.tokens.Verify(r.ctx, token.Bearer, t.secret)
+	if err != nil {
+		return err
+	}
+	session, err := r.tokens.LogIn(r.ctx, credential)
+	if err != nil {
+		return err
+	}
+	r.checker.mu.Lock()
+	defer r.checker.mu.Unlock()
+	t.sessions = append(t.sessions, session.Secret)
+	return nil
+}
+
+// revoke revokes a token, and checks that this station rejects the token at once.
+func (r *run) revoke(t *issued) error {
+	j := &r.checker
+	j.mu.Lock()
+	t.doomed = true
+	j.mu.Unlock()
+	if r.plant != plantNoRevoke {
+		if err := r.tokens.Revoke(r.ctx, t.name); err != nil {
+			return err
+		}
+	}
+	j.mu.Lock()
+	t.revoked, t.revokedOn = true, r.station
+	j.mu.Unlock()
+	r.checkOwnRevocations()
+	return nil
+}
+
+// checkOwnRevocations checks that a station has none of the tokens that it has revoked, even after a crash and without a leader.
+func (r *run) checkOwnRevocations() {
+	j := &r.checker
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, t := range j.tokens {
+		if t.revokedOn == r.station && slices.ContainsFunc(r.tokens.List(), func(has token.Token) bool { return has.Name == t.name }) {
+			j.fail("%s has revoked %s, but still has it", r.name, t.name)
+		}
+	}
+}
+
+// verifyTokens contacts the leader, and then checks that the station accepts exactly the tokens and sessions that were not revoked.
+// Until that contact, a station may accept a revoked token.
+func (r *run) verifyTokens() error {
+	j := &r.checker
+	j.mu.Lock()
+	var before []issued
+	for _, t := range j.tokens {
+		before = append(before, *t)
+	}
+	j.mu.Unlock()
+	if err := r.registry.Sync(r.ctx); err != nil {
+		return err
+	}
+	for i, t := range before {
+		for n, secret := range append([]string{t.secret}, t.sessions...) {
+			kind := token.Session
+			if n == 0 {
+				kind = token.Bearer
+			}
+			_, err := r.tokens.Verify(r.ctx, kind, secret)
+			j.mu.Lock()
+			if err == nil && t.revoked {
+				j.fail("%s accepts a %s secret of %s, which was revoked", r.name, kind, t.name)
+			}
+			if err != nil && !j.tokens[i].doomed {
+				j.fail("%s rejects a %s secret of %s: %v", r.name, kind, t.name, err)
+			}
+			j.mu.Unlock()
+		}
+	}
+	return nil
+}
