@@ -92,6 +92,30 @@ func archiveOldData(c *Config) error {
 	return nil
 }
 
+// foundingFile returns the path of a file that exists until a cluster's first station has moved its own records, such as its
+// tokens, into the registry. The station's identity cannot record this, because it changes as soon as Raft has started.
+func foundingFile(data string) string { return filepath.Join(clusterFolder(data), "founding") }
+
+// beginFounding reports whether the station is creating a cluster, or was interrupted while it did so.
+func beginFounding(data string, me *cluster.Identity) (bool, error) {
+	if me.Bootstraps() {
+		return true, folder.ReplaceFile(foundingFile(data), nil)
+	}
+	_, err := os.Stat(foundingFile(data))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// endFounding records that the registry has the founder's records.
+func endFounding(data string) error {
+	if err := os.Remove(foundingFile(data)); err != nil {
+		return err
+	}
+	return folder.Sync(clusterFolder(data))
+}
+
 // httpURL returns the URL of the operator's HTTP listener, or "" if no such listener uses TCP.
 func httpURL(ctx context.Context, transports []config.Plugin, at []net.Addr) string {
 	for i, t := range transports {
@@ -106,6 +130,10 @@ func httpURL(ctx context.Context, transports []config.Plugin, at []net.Addr) str
 func startNode(
 	ctx context.Context, c *Config, me *cluster.Identity, plugins *pluginhost.Host, data *pluginhost.Storage,
 ) (stop func(), err error) {
+	c.founder, err = beginFounding(c.Data, me)
+	if err != nil {
+		return nil, err
+	}
 	var store pluginhost.Cluster
 	folder := clusterFolder(c.Data)
 	spec := pluginhost.Spec{Kind: plugin.Cluster, Name: c.ClusterPlugin.Name, Command: c.ClusterPlugin.Command}
@@ -114,7 +142,6 @@ func startNode(
 	if err != nil {
 		return nil, err
 	}
-	c.founder = me.Bootstraps()
 	c.node, err = cluster.Start(ctx, cluster.Options{
 		Folder: folder, Identity: me, Settings: c.Cluster, Version: c.Version, Log: c.Log, Plugin: &store, Source: data.Version,
 	})

@@ -57,7 +57,7 @@ type Config struct {
 
 	// The run function sets the following fields for Open.
 	node    *cluster.Node           // nil on a standalone station
-	founder bool                    // this is the founding station's first start
+	founder bool                    // the station is creating a cluster; see foundingFile
 	url     string                  // the operator API's URL; empty if other machines cannot reach it
 	stop    context.CancelCauseFunc // ends the current run
 
@@ -147,6 +147,11 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 		return false, err
 	}
 	defer s.Close()
+	if c.founder {
+		if err := endFounding(c.Data); err != nil {
+			return false, err
+		}
+	}
 	stopAlerts := s.Views.Watch(ctx, c.Alerts, c.AlertDelay, s.outgoing.Settings)
 	defer stopAlerts()
 	handlerFor := api.New(ctx, c.Log, c.Station, s.Parts)

@@ -120,3 +120,42 @@ func TestTokensInCluster(t *testing.T) {
 		open(m, http.MethodGet, "/api/me", "", session, http.StatusUnauthorized)
 	}
 }
+
+// TestFounderKilledAtFirstStart kills a station that is creating a cluster, as soon as it has started Raft. Its tokens must still
+// become the cluster's.
+func TestFounderKilledAtFirstStart(t *testing.T) {
+	t.Parallel()
+	founder := &stationtest.Member{ID: "station1", Dir: t.TempDir(), Address: stationtest.FreeAddress(t)}
+	founder.Advertised = founder.Address
+	if err := os.Mkdir(founder.Scripts(), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	data := filepath.Join(founder.Dir, "data")
+	alone := stationtest.Launch(t, stationtest.ServeCommand(t, founder.Scripts(), data))
+	alone.Fetch(http.MethodPost, "/api/tokens", strings.NewReader(`{"name": "ann", "can": ["admin"]}`), http.StatusCreated)
+	alone.Shutdown()
+
+	cmd := stationtest.ServeCommand(t, founder.Scripts(), data)
+	cmd.Args = append(cmd.Args, "--cluster-listen", founder.Address, "--join-token", "the-token-of-these-tests")
+	first, _, err := stationtest.Spawn(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(first.Kill)
+	stationtest.Until(t, "the station has started Raft", func() bool {
+		identity, err := os.ReadFile(filepath.Join(data, "cluster", "station.json"))
+		return err == nil && !strings.Contains(string(identity), `"next"`)
+	})
+	first.Kill()
+
+	c := &stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Members: []*stationtest.Member{founder}}
+	c.Start(t, founder)
+	var listed stationtest.Result
+	stationtest.Until(t, "the tokens are listed", func() bool {
+		listed = c.Request(http.MethodGet, founder, "/api/tokens", "")
+		return !listed.Retryable()
+	})
+	if !strings.Contains(listed.Body, `"ann"`) {
+		t.Errorf("got the tokens %s, want the founder's token", listed.Body)
+	}
+}
