@@ -73,7 +73,7 @@ function Row({ row }) {
   </tr>`;
 }
 
-export function Diff({ from, to, name }) {
+function Diff({ from, to, name }) {
   const rows = useMemo(() => rowsOf(from, to), [from, to]);
   return from === to ? html`<p class="quiet pad">No differences.</p>` : html`<${Rows} rows=${rows} name=${name} />`;
 }

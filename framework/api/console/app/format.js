@@ -91,5 +91,5 @@ export function Name({ id, path }) {
   return html`<span class="name"><i>${folder}</i><wbr />${id.slice(folder.length)}</span>`;
 }
 
-export const isMac = /Mac|iPhone|iPad/.test(navigator.platform);
+const isMac = /Mac|iPhone|iPad/.test(navigator.platform);
 export const Key = ({ k }) => html`<kbd>${isMac ? '⌘' : 'Ctrl '}${k}</kbd>`;

@@ -39,7 +39,7 @@ function redact(value, hidden = false) {
 const inPairs = (text, pair) =>
   text.replace(pair, (all, begin, field, between) => (isSecret(field) ? begin + field + between : all));
 
-export function withoutSecrets({ path, headers, type, body, ...others }) {
+function withoutSecrets({ path, headers, type, body, ...others }) {
   return {
     ...others,
     type,
