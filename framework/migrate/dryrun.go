@@ -22,16 +22,6 @@ type Report struct {
 	Stopped string
 }
 
-// Err returns the error of the migration that failed, or nil.
-func (r *Report) Err() error {
-	for i := range r.Migrations {
-		if err := r.Migrations[i].Err; err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // DryRun runs a draft's pending migrations on a snapshot of this station's replica, and changes nothing. The object need not
 // exist. The dry run stops after migration.DryRunTime or at the limits of a try.
 //

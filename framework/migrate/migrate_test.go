@@ -414,14 +414,17 @@ func TestDryRun(t *testing.T) {
 			report, err := dryRun(t.Context(), s.Kernel, "shop", &script{text: c.draft}, c.limit)
 			s.check(err)
 			var got []string
+			var failures []error
 			for _, m := range report.Migrations {
 				got = append(got, m.Name, string(m.State))
+				failures = append(failures, m.Err)
 			}
 			stoppedAsExpected := strings.Contains(report.Stopped, c.stopped) && (c.stopped == "") == (report.Stopped == "")
 			if strings.Join(got, " ") != c.want || !stoppedAsExpected {
 				t.Errorf("got %v, stopped by %q; want %s, stopped by %q", got, report.Stopped, c.want, c.stopped)
 			}
-			if err := report.Err(); (err != nil) != (c.name == "failed") || err != nil && !strings.Contains(err.Error(), "a<b>") {
+			err = errors.Join(failures...)
+			if (err != nil) != (c.name == "failed") || err != nil && !strings.Contains(err.Error(), "a<b>") {
 				t.Errorf("the report's error is %v", err)
 			}
 			s.want("steps", `"a<b>"`)
