@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -109,5 +110,21 @@ func TestConcurrentRunsAreBounded(t *testing.T) {
 	}
 	if _, err := h.Test(ctx, "../a", ""); !errs.Is(err, errs.Invalid) {
 		t.Errorf("invalid ID: got %v, want Invalid", err)
+	}
+}
+
+// TestWarningsAreCached checks that the warnings of a script and of a module are computed once, and again after a module changes.
+func TestWarningsAreCached(t *testing.T) {
+	b := newFixture(t, "lib/m.lua", "return { f = function() return state.lst{} end }", "a.lua", "local m = require('m')\nGET = m.f")
+	objects := []id.Object{"a", "lib_m"}
+	for _, object := range objects {
+		first, again := b.Warnings(object), b.Warnings(object)
+		if len(first) == 0 || &first[0] != &again[0] {
+			t.Errorf("%s: got %v and %v, want the same slice of warnings twice", object, first, again)
+		}
+	}
+	b.must(b.put("lib_m", "return { f = function() return 1 end }"))
+	for _, object := range objects {
+		b.until(string(object)+" has no warnings", func() bool { return len(b.Warnings(object)) == 0 })
 	}
 }
