@@ -13,6 +13,7 @@ import (
 type Test struct {
 	Station TestStation
 	Ahead   time.Duration // how far test.advance has moved the clock
+	JobTime time.Time     // while test.advance runs a job, the time at which the clock is stopped; otherwise zero
 
 	// Answer passes a request that an object sends to the test's mock function. The script runtime sets Answer when the test
 	// function starts. An error aborts the call, and the test has already failed.

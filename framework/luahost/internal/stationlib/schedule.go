@@ -27,10 +27,13 @@ const (
 )
 
 func (s *Session) now() time.Time {
-	if s.Request != nil && s.Request.Test != nil {
-		return time.Now().Add(s.Request.Test.Ahead)
+	switch {
+	case s.Request == nil || s.Request.Test == nil:
+		return time.Now()
+	case !s.Request.Test.JobTime.IsZero():
+		return s.Request.Test.JobTime
 	}
-	return time.Now()
+	return time.Now().Add(s.Request.Test.Ahead)
 }
 
 // scheduleAfter implements schedule.after(seconds, function, payload, options).

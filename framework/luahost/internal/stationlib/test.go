@@ -102,14 +102,18 @@ func testAdvance(L *lua.LState) int {
 	schedules, err := s.Schedules()
 	engine.Check(L, err)
 	object.Plan(schedules, now)
+	// Jobs take no time. Otherwise the machine's speed would decide whether the jobs that they schedule are due before until.
+	test := s.Request.Test
+	defer func(outer time.Time) { test.JobTime = outer }(test.JobTime)
+	test.JobTime = now
 	for {
 		j, ok := station.NextJob(until)
 		if !ok {
 			break
 		}
 		engine.Charge(L, 1000)
-		if j.Due.After(s.now()) {
-			s.Request.Test.Ahead = time.Until(j.Due)
+		if j.Due.After(test.JobTime) {
+			test.JobTime = j.Due
 		}
 		if j.Due.After(station.Now()) {
 			station.SetNow(slices.MinFunc([]time.Time{j.Due, keysUntil}, time.Time.Compare))
@@ -117,7 +121,7 @@ func testAdvance(L *lua.LState) int {
 		s.runTestJob(L, &j)
 	}
 	station.SetNow(keysUntil)
-	s.Request.Test.Ahead = time.Until(until)
+	test.Ahead = time.Until(until)
 	return 0
 }
 
