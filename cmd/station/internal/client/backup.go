@@ -356,5 +356,5 @@ func printRestored(w io.Writer, result *apitypes.RestoreResult) {
 	for _, o := range result.Objects {
 		note(cli.Visible(string(o.ObjectID), "")+" does not serve %s, because it is a copy or the name is in use.", o.WithheldHosts)
 	}
-	note(`Jobs are paused until you run "station jobs resume ID": %s.`, paused)
+	note(`Jobs are paused until you run "station jobs resume ID" or "station jobs resume --all": %s.`, paused)
 }

@@ -74,6 +74,7 @@ func flags() *pflag.FlagSet {
 	f.String("config", "", "path to the settings file, used to find the station's data folder")
 	f.BoolP("yes", "y", false, "skip the confirmation prompt")
 	f.Bool("force", false, "overwrite existing files")
+	f.Bool("all", false, "resume the jobs of all objects")
 	f.Uint16P("limit", "n", 0, "show at most this many of the newest entries (0 for all)")
 	f.Bool("text", false, "treat the value as a plain string instead of JSON")
 	f.String("as", "", "restore the object under this `ID`, next to the original")

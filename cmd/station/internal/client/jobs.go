@@ -19,44 +19,86 @@ var jobCommands = []command{
 	{"run", "", manageJob},
 	{"retry", "", manageJob},
 	{"cancel", "", manageJob},
-	{"resume", "", manageJob},
+	{"resume", "all", resumeJobs},
 }
 
-// manageJob runs, retries, cancels or resumes a job, depending on the command name.
-func manageJob(c *call) error {
+const jobsPath = "/api/jobs"
+
+// maxCounted is the number at which the station stops counting an object's waiting jobs.
+const maxCounted = 1000
+
+// manageJob runs, retries or cancels a job, depending on the command name.
+func manageJob(c *call) error { return manageJobOf(c, c.arg(0)) }
+
+// resumeJobs resumes the jobs of one object, or of all objects whose jobs are stopped. One object's error does not affect the others.
+func resumeJobs(c *call) error {
+	if c.is("all") == (len(c.args) > 0) {
+		return cli.Usage("specify either ID or --all")
+	}
+	if !c.is("all") {
+		return manageJob(c)
+	}
+	stopped, err := jobSummaries(c)
+	if err != nil {
+		return err
+	}
+	stopped = slices.DeleteFunc(stopped, func(o apitypes.JobSummary) bool { return o.State != "stopped" })
+	if len(stopped) == 0 {
+		fmt.Fprintln(c.OutOrStdout(), "No jobs are paused.")
+	}
+	for _, o := range stopped {
+		err = errors.Join(err, manageJobOf(c, string(o.ObjectID)))
+	}
+	return err
+}
+
+func manageJobOf(c *call, object string) error {
+	path, err := objectPath(object)
+	if err != nil {
+		return err
+	}
 	var done apitypes.JobResult
 	body := apitypes.JobRequest{Action: c.Name(), Name: c.arg(1)}
-	if err := c.do(request{method: http.MethodPost, path: c.object + "/jobs", json: body}, &done); err != nil {
+	if err := c.do(request{method: http.MethodPost, path: path + "/jobs", json: body}, &done); err != nil {
 		return err
 	}
 	if done.Run != nil && done.Run.Error != "" {
 		return cli.Exit(cli.Refused, errors.New(done.Message))
 	}
-	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(strings.Join(c.args, " "), ""), cli.Visible(done.Message, ""))
+	subject := strings.TrimSpace(object + " " + c.arg(1))
+	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(subject, ""), cli.Visible(done.Message, ""))
 	return nil
+}
+
+// jobSummaries returns the objects that have jobs. It prints a warning if the station runs no jobs at all.
+func jobSummaries(c *call) ([]apitypes.JobSummary, error) {
+	var all []apitypes.JobSummary
+	for p, err := range c.pages(jobsPath, "objects") {
+		if err != nil {
+			return nil, err
+		}
+		var list apitypes.JobSummaryList
+		if err := json.Unmarshal(p.response, &list); err != nil {
+			return nil, c.noStation("%w", err)
+		}
+		if len(all) == 0 {
+			c.warn(list.DisabledReason)
+		}
+		all = append(all, list.Objects...)
+	}
+	return all, nil
 }
 
 func listJobs(c *call) error {
 	if len(c.args) > 0 {
 		return listObjectJobs(c)
 	}
-	const path = "/api/jobs"
 	if c.text("output") == cli.JSON {
-		return c.list(path, "objects", "")
+		return c.list(jobsPath, "objects", "")
 	}
-	var all []apitypes.JobSummary
-	for p, err := range c.pages(path, "objects") {
-		if err != nil {
-			return err
-		}
-		var list apitypes.JobSummaryList
-		if err := json.Unmarshal(p.response, &list); err != nil {
-			return c.noStation("%w", err)
-		}
-		if len(all) == 0 {
-			c.warn(list.DisabledReason)
-		}
-		all = append(all, list.Objects...)
+	all, err := jobSummaries(c)
+	if err != nil {
+		return err
 	}
 	rank := func(o apitypes.JobSummary) int {
 		return slices.Index([]string{"failing", "stopped", "waiting"}, o.State)
@@ -66,6 +108,9 @@ func listJobs(c *call) error {
 	for _, o := range all {
 		r.Add(string(o.ObjectID), o.State, o.NextRunAt.String(),
 			fmt.Sprint(o.Waiting), fmt.Sprint(o.Retrying), fmt.Sprint(o.Failed), o.Error)
+	}
+	if slices.ContainsFunc(all, func(o apitypes.JobSummary) bool { return o.Waiting >= maxCounted }) {
+		c.warn("WAITING and RETRYING count only the first 1,000 jobs of each object")
 	}
 	return r.Flush()
 }
