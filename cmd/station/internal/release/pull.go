@@ -15,13 +15,17 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/luahost/compile"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
 // fetched is a file on the station, and what Pull does with it.
 type fetched struct {
-	apitypes.SourceFile // only Path is set if the file was removed from the station
+	apitypes.SourceFile // only Path and ObjectID are set if the file was removed from the station
 
+	local  string // the path in the project, which differs from Path if the script has been moved there
 	action string // empty if the local file already matches
 }
 
@@ -47,6 +51,9 @@ func (s *Session) Pull(ctx context.Context) error {
 		return err
 	}
 	defer scripts.Close() //nolint:errcheck // as above
+	if err := s.Project.locate(files); err != nil {
+		return err
+	}
 	for i := range files {
 		files[i].action, err = s.decide(scripts, &files[i], before[files[i].Path].Hash)
 		if ctx.Err() != nil { // an interrupt declines the whole pull, not only one file
@@ -84,7 +91,8 @@ func (s *Session) fetch() (files []fetched, err error) {
 		paths[f.Path] = true
 	}
 	for _, name := range tree.Removed {
-		files = append(files, fetched{SourceFile: apitypes.SourceFile{Path: name}})
+		object, _, _ := scriptdir.Name(name) // an invalid name matches no local script
+		files = append(files, fetched{SourceFile: apitypes.SourceFile{Path: name, ObjectID: object}})
 	}
 	for _, f := range files {
 		if !isSourcePath(f.Path, paths) {
@@ -96,6 +104,33 @@ func (s *Session) fetch() (files []fetched, err error) {
 	}
 	slices.SortFunc(files, func(a, b fetched) int { return strings.Compare(a.Path, b.Path) })
 	return files, nil
+}
+
+// locate sets the local path of each file. A station keeps the path at which it first received a script, so the project may have the
+// same object at another path, such as shop/cart.lua instead of shop_cart.lua. The script's embedded files move with it.
+func (p Project) locate(files []fetched) error {
+	listing, err := scriptdir.List(p.Scripts)
+	if err != nil {
+		return err
+	}
+	here, there := map[id.Object]string{}, map[id.Object]string{}
+	for _, script := range listing.Scripts {
+		here[script.Object] = script.Path
+	}
+	for _, f := range files {
+		if scriptdir.IsPathOf(f.Path, f.ObjectID) {
+			there[f.ObjectID] = f.Path
+		}
+	}
+	for i := range files {
+		f := &files[i]
+		f.local = f.Path
+		from, to := there[f.ObjectID], here[f.ObjectID]
+		if rest, ok := strings.CutPrefix(f.Path, compile.FolderOf(from)); ok && from != "" && to != "" {
+			f.local = compile.FolderOf(to) + rest
+		}
+	}
+	return nil
 }
 
 // isSourcePath reports whether name is a script, a file in lib/, or a file in the folder of one of the given scripts.
@@ -127,8 +162,8 @@ func (p Project) openScripts(project *os.Root) (*os.Root, error) {
 // decide returns the action for a file, and asks the user if that action would discard local edits. The local file counts as edited
 // unless it is the version that was last pulled or deployed.
 func (s *Session) decide(scripts *os.Root, f *fetched, pulledHash string) (action string, err error) {
-	local := s.Project.local(f.Path)
-	text, err := scripts.ReadFile(f.Path)
+	local := s.Project.local(f.local)
+	text, err := scripts.ReadFile(f.local)
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && f.Hash == "":
 		return "", nil
@@ -176,15 +211,15 @@ func (s *Session) store(scripts *os.Root, files []fetched, before pulled) (after
 				delete(after, f.Path)
 			}
 		case actionDelete:
-			err = scripts.Remove(f.Path)
+			err = scripts.Remove(f.local)
 		default:
-			err = replaceFile(scripts, f.Path, []byte(f.Content))
+			err = replaceFile(scripts, f.local, []byte(f.Content))
 		}
 		if err != nil {
 			s.printRows(rows)
-			return nil, fmt.Errorf("cannot %s %s: %w", f.action, s.Project.local(f.Path), err)
+			return nil, fmt.Errorf("cannot %s %s: %w", f.action, s.Project.local(f.local), err)
 		}
-		rows = append(rows, row{action: f.action, path: s.Project.local(f.Path)})
+		rows = append(rows, row{action: f.action, path: s.Project.local(f.local)})
 	}
 	s.printRows(rows)
 	if len(rows) == 0 {
