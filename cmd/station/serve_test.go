@@ -31,7 +31,7 @@ func TestReadiness(t *testing.T) {
 		{
 			transports: []config.Plugin{at("jsonl", "unix"), at("http", "tcp"), at("other", "tcp"), at("http", "unix")},
 			at:         []net.Addr{socket, tcp, tcp, socket},
-			want: "station s is ready at http://127.0.0.1:8001, jsonl at unix:/run/s, other at 127.0.0.1:8001, http at unix:/run/s; " +
+			want: "station s is ready at http://127.0.0.1:8001, jsonl at unix:/run/s, other at 127.0.0.1:8001, unix:/run/s; " +
 				"its console is at http://127.0.0.1:8001/console/",
 		},
 		{
@@ -44,7 +44,7 @@ func TestReadiness(t *testing.T) {
 				"visitors reach public objects at http://192.168.1.20:8080",
 		},
 		{[]config.Plugin{at("mqtt", "")}, []net.Addr{nil}, "", false, "station s is ready"},
-		{[]config.Plugin{at("http", "unix")}, []net.Addr{socket}, "", false, "station s is ready at http at unix:/run/s"},
+		{[]config.Plugin{at("http", "unix")}, []net.Addr{socket}, "", false, "station s is ready at unix:/run/s"},
 	} {
 		settings := &config.Config{Station: "s", Transports: c.transports, NoJobs: c.noJobs}
 		if got := readiness(settings, c.at, "192.168.1.20", c.served); got != c.want {

@@ -5,6 +5,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -242,6 +243,9 @@ func (c *call) unreachable(err error) error {
 	advice := "check that the station is running, or set --url"
 	if c.linked {
 		advice = "check the URL, and that the station is running"
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		advice = "to trust a private certificate authority, add it to the system's certificates or, on Linux, set SSL_CERT_FILE"
 	}
 	return cli.Exit(cli.Unreachable, fmt.Errorf("cannot reach a station at %s (from %s): %w; %s", c.at, c.from, err, advice))
 }

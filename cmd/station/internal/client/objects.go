@@ -218,7 +218,7 @@ func printStatus(c *call) error {
 	if !s.HomeSince.IsZero() {
 		r.Add("since", s.HomeSince.String())
 	}
-	r.Add("running", yesNo(s.Running))
+	r.Add("call running", yesNo(s.Running))
 	r.Add("queued calls", fmt.Sprint(s.Queued))
 	r.Add("in memory", yesNo(s.Warm))
 	r.Add("retried calls", fmt.Sprint(s.Retries))
