@@ -15,7 +15,7 @@ import (
 // TestEmbeddedFiles checks that the binary embeds exactly the scripts and assets that are in the repository.
 // It gets the list from git, because developers also save their own scripts in this folder.
 func TestEmbeddedFiles(t *testing.T) {
-	out, err := exec.Command("git", "ls-files", "--", ":!*.go", ":!*.md").Output()
+	out, err := exec.Command("git", "ls-files", "--", ":!*.go", ":!*.md", ":!*_test.lua").Output()
 	if err != nil {
 		t.Fatalf("this test needs git and a git checkout: %v", err)
 	}

@@ -5,9 +5,10 @@ package scripts
 import "embed"
 
 // Files holds the scripts and their embedded files, by path. Each file is listed explicitly, so that scripts that a
-// developer saves in this folder while experimenting do not end up in the binary.
+// developer saves in this folder while experimenting do not end up in the binary. The tests of the login module
+// are left out, because they hash passwords for seconds and would slow down "station test" in every project.
 //
-//go:embed lib/error.html lib/site.css lib/login.lua lib/login_test.lua
+//go:embed lib/error.html lib/site.css lib/login.lua
 //go:embed lib/login/accounts.html lib/login/change.html lib/login/form.html lib/login/layout.html lib/login/password.html
 //go:embed advanced/blog.lua advanced/blog/edit.html advanced/blog/layout.html advanced/blog/list.html advanced/blog/post.html
 //go:embed basics/counter.lua basics/counter_demo.lua basics/counter_image.lua basics/image_gallery.lua basics/user_profile.lua

@@ -45,10 +45,6 @@ func TestInstructionsWork(t *testing.T) {
 	for recipe := range strings.SplitSeq(recipes, ", ") {
 		commands += "station docs recipes/" + recipe + "\n"
 	}
-	// Each deployment would spend seconds hashing passwords in these tests, which new.txtar already runs.
-	if err := os.Remove(filepath.Join(dir, "scripts/lib/login_test.lua")); err != nil {
-		t.Fatal(err)
-	}
 	if err := os.WriteFile(filepath.Join(dir, "station.hcl"), []byte(`limits { call_time = "1m" }`), 0o600); err != nil {
 		t.Fatal(err)
 	}
