@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"net"
 	"os"
 	"testing"
 	"time"
@@ -27,6 +28,11 @@ func WriteCertificate(t testing.TB, certFile, keyFile string, names ...string) *
 		DNSNames:  names,
 		NotBefore: time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC),
 		NotAfter:  time.Date(2100, time.January, 1, 0, 0, 0, 0, time.UTC),
+	}
+	for _, name := range names {
+		if ip := net.ParseIP(name); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		}
 	}
 	template.Subject.CommonName = "test"
 	certDER, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)

@@ -1,0 +1,236 @@
+-- scripts/club.lua
+object.access = { GET = "public", POST = "public" } -- each handler checks the user's role; PUT is only for the operator
+object.migrations = { "add_last_names" }
+
+local login = require "login"
+login.address = "http://club.localhost:8001"
+login.send_emails = true
+
+local page = embed "page.html"
+route("GET /site.css", embed "lib/site.css")
+
+local IMPORT_BATCH = 500 -- members per job
+local INVOICE_BATCH, INVOICE_PAUSE = 50, 60 -- 50 emails every 60 seconds
+
+-- Wraps a handler so that only logged-in users can call it. The handler receives the user as its third argument.
+local function for_members(handler)
+  return function(request, call)
+    local email, role = login.user(call)
+    if not email then
+      return login.page(call)
+    end
+    return handler(request, call, { email = email:lower(), is_treasurer = role == "treasurer" })
+  end
+end
+
+local function for_treasurers(handler)
+  return for_members(function(request, call, user)
+    if not user.is_treasurer then
+      fail(403, "treasurers_only", "Only the treasurer can do this.")
+    end
+    return handler(request, call, user)
+  end)
+end
+
+local function text(value)
+  return utf8.sub(tostring(value or ""), 1, 80)
+end
+
+local function euros(cents)
+  return string.format("%.2f", cents / 100)
+end
+
+local function last_name(name)
+  return name:match("(%S+)%s*$")
+end
+
+-- Makes an account a treasurer, and returns a link for choosing its password.
+function PUT(request, call)
+  local email = text(request.email)
+  if not email:find("@") then
+    fail(422, "email_required", "Pass the treasurer's address as the field email.")
+  end
+  login.add(email) -- does nothing if the account exists
+  login.set_role(email, "treasurer")
+  local link = login.link(call, email)
+  return link
+end
+
+GET = for_members(function(request, _, user)
+  local q = text(request.q)
+  local values = {
+    user = user,
+    q = q,
+    profile = state.get("member:" .. user.email),
+    invoices = state.list{ prefix = "invoice:" .. user.email .. ":" },
+    members = state.find{ prefix = "member:", search = q, within = "name", sort = "last_name", limit = 50 },
+    count = state.count{ prefix = "member:", search = q, within = "name" },
+    totals = user.is_treasurer and state.group{ prefix = "invoice:", by = "year", sum = "cents" } or {},
+  }
+  for _, invoice in ipairs(values.invoices) do
+    invoice.amount = euros(invoice.value.cents)
+  end
+  for _, total in ipairs(values.totals) do
+    total.amount = euros(total.sum)
+  end
+  return html.render(page, values), 200, "text/html"
+end)
+
+route("GET /events", for_members(function()
+  return events.subscribe("members")
+end))
+
+route("GET /photos/{name}", for_members(function(request)
+  return files.response("photos/" .. request.name)
+end))
+
+route("POST /profile", for_members(function(request, call, user)
+  local key = "member:" .. user.email
+  local member = state.get(key) or fail(404, "not_a_member", "You are not on the member list.")
+  member.city = text(request.city)
+  if call.files.photo then
+    member.photo = member.photo or crypto.uuid()
+    local name = "photos/" .. member.photo
+    image.resize(call.files.photo, name .. ".jpg", { width = 800, height = 800 })
+    image.resize(name .. ".jpg", name .. "-small.jpg", { width = 96, height = 96, fit = "cover" })
+  end
+  state.set(key, member)
+  events.publish("members")
+  return nil, 303, { Location = "/" }
+end))
+
+-- Validates the whole file, and then stores its rows in jobs, because one call cannot write 30,000 keys.
+route("POST /import", for_treasurers(function(_, call)
+  local upload = call.files.file or fail(422, "file_required", "Please choose a CSV file.")
+  files.put("import.csv", upload)
+  local rows, problem = csv.parse(files.get("import.csv"))
+  files.delete("import.csv")
+  if not rows then
+    fail(422, "bad_csv", "The file isn't valid CSV: " .. problem .. ".")
+  end
+
+  local batch = {}
+  for i, row in ipairs(rows) do
+    local name, email, fee = text(row.name), text(row.email):lower(), text(row.fee)
+    if not (name:find("%S") and email:find("^[%w.'+_-]+@[%w.-]+$") and fee:find("^%d+%.?%d?%d?$")) then
+      fail(422, "bad_row", "Row " .. i + 1 .. " needs a name, an email address and a fee such as 24.50.")
+    end
+    table.insert(batch, { name = name, email = email, cents = math.floor(tonumber(fee) * 100 + 0.5) })
+    if #batch == IMPORT_BATCH or i == #rows then
+      schedule.after(0, "import_members", { rows = batch })
+      batch = {}
+    end
+  end
+  return nil, 303, { Location = "/" }
+end))
+
+function import_members(job)
+  for _, row in ipairs(job.rows) do
+    local key = "member:" .. row.email
+    local member = state.get(key, {}) -- an existing member keeps the city and the photo
+    member.name = row.name
+    member.last_name = last_name(row.name)
+    member.cents = row.cents
+    state.set(key, member)
+    login.add(row.email, nil, "member")
+  end
+  events.publish("members")
+end
+
+route("POST /invoices", for_treasurers(function()
+  schedule.after(0, "send_invoices", { year = time.parts().year }, { name = "invoices" })
+  return nil, 303, { Location = "/" }
+end))
+
+-- Stores the invoice only if its email was queued. The station commits both together.
+local function send_invoice(email, member, year)
+  local key = "invoice:" .. email .. ":" .. year
+  local number = state.get("last_invoice", 0) + 1
+  local body = string.format("Dear %s,\n\nYour membership fee for %d is €%s.\n", member.name, year, euros(member.cents))
+  if not state.get(key) and mail.send{ to = email, subject = "Invoice " .. number, text = body } then
+    state.set(key, { number = number, year = year, cents = member.cents })
+    state.set("last_invoice", number)
+  end
+end
+
+function send_invoices(job)
+  local rows, cursor = state.list{ prefix = "member:", after = job.after, limit = INVOICE_BATCH }
+  for _, row in ipairs(rows) do
+    send_invoice(row.key:sub(#"member:" + 1), row.value, job.year)
+  end
+  if cursor then
+    schedule.after(INVOICE_PAUSE, "send_invoices", { year = job.year, after = cursor }, { name = "invoices" })
+  end
+end
+
+-- Converts the members from an earlier version of this script, which did not store last names.
+function add_last_names(after)
+  local rows, cursor = state.list{ prefix = "member:", after = after, limit = 1000 }
+  for _, row in ipairs(rows) do
+    row.value.last_name = last_name(row.value.name)
+    state.set(row.key, row.value)
+  end
+  return cursor
+end
+
+-- Returns a function that sends requests as a logged-in user with the given role.
+local function log_in(email, role)
+  local call = { cookies = {} }
+  login.add(email, nil, role)
+  login.enter(call, email)
+  return function(line, uploads)
+    return test.request(line, { files = uploads, cookies = call.cookies, visitor = true })
+  end
+end
+
+local function import(lines)
+  local treasurer = log_in("tess@example.org", "treasurer")
+  local response = treasurer("POST /import", { file = { filename = "members.csv", content = "name,email,fee\n" .. lines } })
+  test.advance(0)
+  return response
+end
+
+function test_imports_all_rows_or_none()
+  assert(import("Ada Byron,ada@example.org,24.50\nBob Adams,bob,48\n").json.code == "bad_row")
+  assert(state.count{ prefix = "member:" } == 0)
+  assert(import("Ada Byron,Ada@example.org,24.50\n").status == 303)
+  assert(state.get("member:ada@example.org").cents == 2450)
+end
+
+function test_sends_each_invoice_once()
+  for i = 1, INVOICE_BATCH + 1 do
+    state.set("member:" .. i .. "@example.org", { name = "Ada Byron", cents = 2450 })
+  end
+  local sent = {}
+  test.answer(function(email) table.insert(sent, email) end)
+  for _ = 1, 2 do
+    log_in("tess@example.org", "treasurer")("POST /invoices")
+    test.advance(INVOICE_PAUSE)
+  end
+  assert(#sent == INVOICE_BATCH + 1 and sent[1].text:find("€24.50", 1, true))
+end
+
+function test_checks_roles()
+  local member = log_in("ada@example.org", "member")
+  assert(member("GET /").status == 200)
+  assert(member("POST /import").status == 403 and member("POST /invoices").status == 403)
+  assert(member("PUT /?email=ada@example.org").status == 405)
+  assert(test.request("GET /events", { visitor = true }).status == 401)
+end
+
+function test_shows_photos_only_to_members()
+  import("Ada Byron,ada@example.org,24.50\n")
+  local member = log_in("ada@example.org", "member")
+  local dot = crypto.base64_decode("R0lGODlhAQABAIAAAP///wAAACwAAAAAAQABAAACAkQBADs=") -- a GIF with one pixel
+  assert(member("POST /profile", { photo = { filename = "me.gif", content = dot } }).status == 303)
+  assert(#test.events() == 2) -- one for the import, and one for the photo
+  local thumbnail = member("GET /").body:match('<img src="(.-)"')
+  assert(member("GET " .. thumbnail).status == 200)
+  assert(test.request("GET " .. thumbnail, { visitor = true }).status == 401)
+end
+
+function test_adds_last_names()
+  state.set("member:ada@example.org", { name = "Ada King Byron" })
+  add_last_names()
+  assert(state.get("member:ada@example.org").last_name == "Byron")
+end
