@@ -5,6 +5,7 @@ package cluster_test
 import (
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -44,10 +45,7 @@ func TestClusterRandomFaults(t *testing.T) {
 	defer end()
 	r := testenv.Rand(t)
 	for range clusterFaultCount {
-		fault := clusterFaults[r.IntN(len(clusterFaults))]
-		m := c.Members[r.IntN(len(c.Members))]
-		t.Logf("%v %s: %s", time.Now().UTC().Format("15:04:05.000"), m.ID, fault.name)
-		fault.run(t, c, m, time.Duration(r.Int64N(int64(5*time.Second))))
+		injectFault(t, c, r)
 		if r.IntN(2) == 0 {
 			c.AwaitAllVoting(t)
 		}
@@ -57,6 +55,15 @@ func TestClusterRandomFaults(t *testing.T) {
 	for _, y := range tallies {
 		y.check()
 	}
+}
+
+// injectFault injects a random fault into a random station.
+func injectFault(t *testing.T, c *stationtest.Cluster, r *rand.Rand) {
+	t.Helper()
+	fault := clusterFaults[r.IntN(len(clusterFaults))]
+	m := c.Members[r.IntN(len(c.Members))]
+	t.Logf("%v %s: %s", time.Now().UTC().Format("15:04:05.000"), m.ID, fault.name)
+	fault.run(t, c, m, time.Duration(r.Int64N(int64(5*time.Second))))
 }
 
 // clusterFaults lists the faults to inject. Each fault function accepts a duration, and the station is running again when it returns.
