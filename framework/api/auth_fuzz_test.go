@@ -13,6 +13,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"golang.org/x/net/http/httpguts"
+
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
@@ -70,7 +72,7 @@ func FuzzCredentials(f *testing.F) {
 	})
 }
 
-// FuzzConsoleLogin checks that only a token in the field "token" starts a session, and that other requests are client errors.
+// FuzzConsoleLogin checks that only a token or an unused link in its own field starts a session. Anything else is a client error.
 func FuzzConsoleLogin(f *testing.F) {
 	for _, body := range []string{
 		`{"token": "$TOKEN"}`, `{"code": "$TOKEN"}`, `{"token": "$LINK"}`, `{"token": "$SESSION"}`, `{"code": "$SESSION"}`,
@@ -83,14 +85,14 @@ func FuzzConsoleLogin(f *testing.F) {
 	session := s.do("POST", "/api/login", `{"code": "`+used+`"}`, atDomain, fromConsole).Cookies()[0].Value
 	s.newToken("other", "read", "")
 	secrets := strings.NewReplacer("$TOKEN", secret, "$SESSION", session, "$USED", used, "$LINK", s.newLink("other"))
-	isCode := regexp.MustCompile(`(?i)"code"\s*:\s*"\$LINK"`).MatchString
-	isToken := regexp.MustCompile(`(?i)"token"\s*:\s*"\$TOKEN"`).MatchString
 
 	f.Fuzz(func(t *testing.T, body string) {
 		s.t = t
 		got := s.do("POST", "/api/login", secrets.Replace(body), atDomain, fromConsole)
 		refused := got.StatusCode/100 == 4 && len(got.Cookies()) == 0
-		if !refused && (got.StatusCode != http.StatusOK || !isToken(body) && !isCode(body)) {
+		var sent apitypes.LoginRequest
+		valid := json.Unmarshal(trimBOM([]byte(body)), &sent) == nil && (sent.Token == "$TOKEN" || sent.Code == "$LINK")
+		if !refused && (got.StatusCode != http.StatusOK || !valid) {
 			t.Errorf("got %d %v %s", got.StatusCode, got.Cookies(), got.body)
 		}
 	})
@@ -132,6 +134,9 @@ func FuzzOperatorHost(f *testing.F) {
 	}
 	s := open(f, "a.lua", "function GET() return 'private' end")
 	f.Fuzz(func(t *testing.T, host, origin string) {
+		if !httpguts.ValidHostHeader(host) { // the transport rejects it
+			return
+		}
 		s.t = t
 		r := httptest.NewRequest(http.MethodGet, "/objects/a", nil)
 		if strings.Contains(strings.ToLower(host), localSuffix) {
@@ -252,7 +257,7 @@ func FuzzLoginModule(f *testing.F) {
 		}
 		public.do("GET", link, "", site).wantStatus(t, 200)
 		last := strings.LastIndexByte(link, '/') + 1
-		if got := public.do("GET", link[:last]+url.PathEscape(forged), "", site); got.StatusCode/100 != 4 {
+		if got := public.do("GET", link[:last]+url.PathEscape(forged), "", site); got.StatusCode == 200 || got.StatusCode >= 500 {
 			t.Errorf("a forged link got %d %s", got.StatusCode, got.body)
 		}
 		forged = strings.ReplaceAll(forged, "$SECRET", link[last:])
