@@ -90,8 +90,10 @@ func TestContents(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, link := range include.FindAllStringSubmatch(string(text), -1) {
-			shown[path.Join(path.Dir(page.File), link[1])]++
+		for line := range strings.SplitSeq(string(text), "\n") {
+			if link := include.FindStringSubmatch(line); link != nil {
+				shown[path.Join(path.Dir(page.File), link[1])]++
+			}
 		}
 	}
 	eachFile(t, files, []string{"."}, ".md .lua .html .css .js", func(name, _ string) {
