@@ -99,7 +99,7 @@ func TestTransfersPerClient(t *testing.T) {
 	}
 }
 
-// TestSlotsPerToken stalls as many requests as a read token can start from different addresses. Another token and the operator
+// TestSlotsPerToken stalls as many requests as a write token can start from different addresses. Another token and the operator
 // must not notice.
 func TestSlotsPerToken(t *testing.T) {
 	for path, attempts := range map[string]int{
@@ -109,7 +109,7 @@ func TestSlotsPerToken(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := open(t, "a.lua", transfers)
-			greedy, other := s.newToken("greedy", "read", ""), s.newToken("other", "read", "")
+			greedy, other := s.newToken("greedy", "write", ""), s.newToken("other", "write", "")
 			resume := make(chan struct{})
 			ctx, disconnect := context.WithCancel(t.Context())
 			address := netip.MustParseAddr("192.0.2.1")

@@ -155,7 +155,7 @@ var objectOperations = []operation{
 		pattern: "GET /api/objects/{id}/export",
 		summary: "Export an object as a tar archive",
 		at:      syncedHome,
-		needs:   read,
+		needs:   write, // the archive contains queued emails, whose links can log in to an account
 		serve:   writes((*exchange).exportObject, archiveBody),
 		timeout: untimed,
 	},

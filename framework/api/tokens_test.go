@@ -107,6 +107,7 @@ func TestNarrowRights(t *testing.T) {
 		s.requestOperation(alias, writer).wantError(t, 403, "missing_right")
 	}
 	s.do("GET", "/api/cluster/token", "", writer).wantError(t, 403, "missing_right")
+	s.do("GET", "/api/objects/a/export", "", bearer(s.newToken("reader", "read", ""))).wantError(t, 403, "missing_right")
 	caller := bearer(s.newToken("caller", "call", ""))
 	if seen := s.requestOperation("POST /objects/{id} action=rollback", caller).echoed(t); seen.Request["action"] != rollbackAction {
 		t.Errorf("a call token's rollback action did not reach the script: %+v", seen)
