@@ -34,7 +34,7 @@ func (t *dryRun) report(result *model.DryRunResult) {
 			}
 		}
 		for _, s := range c.State {
-			r.key(c.Object, s.Key, was, is)
+			r.key(c.Object, history.AffectedKey(&s), was, is)
 		}
 		for _, f := range c.Files {
 			if r.isNew(change{c.Object, f.Name, true}) && r.room(0) {

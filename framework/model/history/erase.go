@@ -1,6 +1,7 @@
 package history
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -17,7 +18,7 @@ const maxErased = 400_000
 // deletes the key itself. Erase changes the state through the undo log. It returns errs.Limit if the commit would be too large.
 func Erase(s *memtable.State, log *memtable.UndoLog[memtable.Item], key string) error {
 	w := writer{s: s, log: log}
-	w.erase(hashOf(key))
+	w.erase(hashOf(key), appendString(nil, key))
 	if len(log.Changes) > maxErased {
 		return errs.New(errs.Limit, "staged_limit",
 			"The call would erase more than %d history entries. Split the work into several calls.", maxErased)
@@ -25,9 +26,9 @@ func Erase(s *memtable.State, log *memtable.UndoLog[memtable.Item], key string) 
 	return nil
 }
 
-// erase replaces the rows of a key with a note of the erasure. The note contains neither the key nor a value, and expires
-// like a row.
-func (w *writer) erase(hash string) {
+// erase replaces the rows of a key with a note of the erasure. The note has the given value until Record replaces it with one
+// that contains neither the key nor a value, and expires like a row.
+func (w *writer) erase(hash string, note []byte) {
 	var names []string
 	for _, prefix := range []string{rowPrefix + hash, erasurePrefix + hash} {
 		w.s.From(prefix, func(name string, _ memtable.Item) bool {
@@ -41,7 +42,7 @@ func (w *writer) erase(hash string) {
 	for _, name := range names {
 		w.put(name, nil)
 	}
-	w.put(pendingErasure(hash), []byte("true"))
+	w.put(pendingErasure(hash), note)
 }
 
 // pendingErasure returns the name of an erasure note until Record knows the time of the commit.
@@ -51,6 +52,16 @@ func pendingErasure(hash string) string { return erasurePrefix + hash }
 func Erasing(s *memtable.State, key string) bool {
 	_, ok := s.Get(pendingErasure(hashOf(key)))
 	return ok
+}
+
+// AffectedKey returns the key that a change in a dry run concerns. For the note that Erase leaves, that is the erased key, which has no
+// change of its own if it was deleted earlier.
+func AffectedKey(c *storage.StateChange) string {
+	var key string
+	if strings.HasPrefix(c.Key, erasurePrefix) && json.Unmarshal(c.Value, &key) == nil {
+		return key
+	}
+	return c.Key
 }
 
 // erasures renames the transaction's erasure notes to their final names, and returns the hashes of the erased keys.
@@ -97,7 +108,7 @@ func Merge(s *memtable.State, log *memtable.UndoLog[memtable.Item], changes []st
 	w := writer{s: s, log: log}
 	for i := range changes {
 		if c := &changes[i]; isErasure(c) {
-			w.erase(hashIn(c.Key))
+			w.erase(hashIn(c.Key), []byte("true"))
 		} else if !keyspace.IsHistory(c.Key) {
 			data = append(data, *c)
 		}
