@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TestAnonymousRequestsAreCheap checks that the station's own host name does no expensive work for a client without a token.
+// TestAnonymousRequestsAreCheap checks that a request to the station's own host name causes no expensive work if it has no token.
 func TestAnonymousRequestsAreCheap(t *testing.T) {
 	s := open(t)
 	s.newToken("ann", "read", "")
@@ -23,7 +23,8 @@ func TestAnonymousRequestsAreCheap(t *testing.T) {
 	public.do("POST", "/api/login", large, atDomain, fromConsole).wantStatus(t, 413)
 }
 
-// TestDelayedRequestEndsWithItsToken checks that a client cannot keep a right by waiting in the rate limiter.
+// TestDelayedRequestEndsWithItsToken checks that a client cannot retain access after its token becomes invalid by waiting in the rate
+// limiter.
 func TestDelayedRequestEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", echo)
@@ -45,7 +46,7 @@ func (w slowReader) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// TestCSVExportEndsWithItsToken checks that a client cannot keep a right by reading its response slowly.
+// TestCSVExportEndsWithItsToken checks that a client cannot retain access after its token becomes invalid by reading the response slowly.
 func TestCSVExportEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", `function POST() for i = 1, 500 do state.set("k" .. i, string.rep("x", 1000)) end end`)

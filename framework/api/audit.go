@@ -23,7 +23,7 @@ func (op *operation) auditAction() string {
 	return cmp.Or(op.action, op.pattern)
 }
 
-// auditTarget returns the part of a request's address that names what the operation changes, apart from the object. That is the
+// auditTarget returns the part of a request's URL, other than the object ID, that identifies what the operation changes. This is either the
 // required query parameter or the last path parameter.
 func (x *exchange) auditTarget(op *operation, query []model.Field) string {
 	if op.required != "" {
@@ -50,8 +50,8 @@ func (x *exchange) actor() (name, via string) {
 
 // audited calls serve and records the result in the audit trail, even if serve panics. While serve runs, it can add to x.entry.
 //
-// Anonymous requests are not recorded, because they change nothing and anyone can send them. A forwarded request is recorded by the
-// station that produces the response.
+// Anonymous requests are not recorded because they change nothing and anyone can send them. A forwarded request is recorded by the station
+// that produces the response.
 func (x *exchange) audited(e audit.Entry, serve func() (apitypes.Response, error)) (apitypes.Response, error) {
 	e.Actor, e.Via = x.actor()
 	e.RequestID = x.id

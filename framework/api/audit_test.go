@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// silentPeer is an audit.Cluster with one other station, which does not respond.
+// silentPeer is an audit.Cluster whose only peer does not respond.
 type silentPeer struct{ local id.Station }
 
 func (c silentPeer) Stations() []id.Station { return []id.Station{c.local, "silent"} }
@@ -32,7 +32,7 @@ func (s *station) auditEntries(query string) []apitypes.AuditEntry {
 	return page.Entries
 }
 
-// wantAudit checks the entries that match a query. Each wanted line lists an entry's fields, without the empty ones.
+// wantAudit checks the entries that match a query. Each line in want lists the non-empty fields of one entry.
 func (s *station) wantAudit(query string, want ...string) {
 	s.t.Helper()
 	var got []string
@@ -45,8 +45,7 @@ func (s *station) wantAudit(query string, want ...string) {
 	}
 }
 
-// TestAuditCoversOperations checks that every operation in the table that can change something leaves exactly one entry, and that
-// reads leave none.
+// TestAuditCoversOperations checks that every mutating operation in the table records exactly one entry and that reads record none.
 func TestAuditCoversOperations(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for i, op := range operations {
@@ -66,7 +65,7 @@ func TestAuditCoversOperations(t *testing.T) {
 	}
 }
 
-// TestAuditNewOperation checks that an operation is recorded without any code of its own, even if it panics.
+// TestAuditNewOperation checks that a new operation is recorded without needing any audit code, even if its handler panics.
 func TestAuditNewOperation(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	const path = objectPath + "/things/{thing}"
@@ -84,7 +83,8 @@ func TestAuditNewOperation(t *testing.T) {
 	s.wantAudit("", "operator local "+op.pattern+" a red ok", "operator local "+op.pattern+" a bug unknown internal")
 }
 
-// TestAuditEntries checks who and what is recorded, and that the entries outlive their object, their token and a crash.
+// TestAuditEntries checks the recorded actors and actions. It also checks that entries survive a crash and the deletion of their object or
+// token.
 func TestAuditEntries(t *testing.T) {
 	s := open(t, "a.lua", echo, "b.lua", echo)
 	secret := s.newToken("ann", "deploy", "a")
@@ -144,7 +144,7 @@ func TestVersionAuthor(t *testing.T) {
 	}
 }
 
-// TestAuditFileEditedWhileStopped checks that an edit is recorded once, although every startup reads the file.
+// TestAuditFileEditedWhileStopped checks that an edit is recorded only once, even though the file is read at every startup.
 func TestAuditFileEditedWhileStopped(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	s.restart("", "a.lua", "function GET() end")
@@ -152,7 +152,7 @@ func TestAuditFileEditedWhileStopped(t *testing.T) {
 	s.wantAudit("", "station file source.save a a.lua version 2 ok")
 }
 
-// TestAuditForwarded checks that only the station that produces the response records a request.
+// TestAuditForwarded checks that a forwarded request is recorded only by the station that produces the response.
 func TestAuditForwarded(t *testing.T) {
 	c := newFakeCluster(t, []id.Station{"a", "b"}, "there.lua", echo)
 	c.move("there", "b")

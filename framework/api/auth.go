@@ -17,17 +17,17 @@ import (
 
 // This file determines who the caller is. rights.go determines what the caller may do.
 
-// sessionCookie is the name of the console's cookie. Because of the prefix, browsers do not let other hosts set it.
+// sessionCookie is the name of the console's cookie. The __Host- prefix tells browsers not to let other hosts set the cookie.
 const sessionCookie = "__Host-station"
 
 // recheckInterval is how often a running request checks that its token is still valid.
 const recheckInterval = 500 * time.Millisecond
 
-// operator is the caller of direct requests to the operator listener.
+// operator is the identity assigned to requests that reach the operator listener directly.
 var operator = id.Caller{Roles: []string{id.RoleOperator}}
 
-// authenticate identifies the caller, and removes the station's credentials from the request. It returns errs.Unauthorized for an
-// invalid token. An invalid cookie leaves the caller anonymous, so that the login page still loads.
+// authenticate identifies the caller and removes the station's credentials from the request. It returns errs.Unauthorized for an invalid
+// token. An invalid cookie leaves the caller anonymous so that the login page still loads.
 func (x *exchange) authenticate() error {
 	x.AtDomain = x.isDomain()
 	bearer, session := takeBearer(x.r.Header), ""
@@ -51,8 +51,8 @@ func (x *exchange) authenticate() error {
 	return nil
 }
 
-// setCredential makes a token the caller. The operator role discloses script errors and is passed on to nested calls, so only a
-// token that could deploy such a script gets it.
+// setCredential sets the caller's identity from a token. The operator role reveals script errors and is inherited by nested calls, so it is
+// granted only to tokens that could deploy scripts anyway.
 func (x *exchange) setCredential(c *token.Credential) {
 	x.credential, x.Token, x.Session = c, c.Token, c.Kind == token.Session
 	x.Caller = id.Caller{User: c.Token.Name}
@@ -61,8 +61,8 @@ func (x *exchange) setCredential(c *token.Credential) {
 	}
 }
 
-// isDomain reports whether the request is for the station's own host name. A direct request to the operator listener under a
-// loopback name never is, so that no value of the setting can lock the local operator out.
+// isDomain reports whether the request is for the station's own host name. It always returns false for a direct request to the operator
+// listener under a loopback name, so that the domain setting can never lock out the local operator.
 func (x *exchange) isDomain() bool {
 	if x.Domain == "" {
 		return false
@@ -74,10 +74,10 @@ func (x *exchange) isDomain() bool {
 	return x.ObjectsOnly || x.Proxy != "" || !listen.IsLoopback(name)
 }
 
-// isLocal reports whether the request reached the operator listener directly, and under a local name.
+// isLocal reports whether the request reached the operator listener directly, using a local host name.
 func (x *exchange) isLocal() bool { return !x.ObjectsOnly && x.Proxy == "" && !x.AtDomain }
 
-// isVisitors reports whether the caller is treated as a visitor, who does not see the details of errors.
+// isVisitors reports whether the caller is treated as a visitor. Visitors do not see error details.
 func (x *exchange) isVisitors() bool {
 	if x.Token != nil {
 		return !x.Caller.Has(id.RoleOperator)
@@ -85,8 +85,7 @@ func (x *exchange) isVisitors() bool {
 	return !x.isLocal()
 }
 
-// takeBearer removes the Authorization headers that contain a token, and returns the first token. Other credentials are left for
-// the script.
+// takeBearer removes the Authorization headers that contain a token and returns the first token. Other credentials are left for the script.
 func takeBearer(header http.Header) (bearer string) {
 	values := header["Authorization"]
 	if len(values) == 0 {
@@ -107,7 +106,8 @@ func takeBearer(header http.Header) (bearer string) {
 	return bearer
 }
 
-// takeSession removes all cookies from a request to the station's own host name, and returns the session cookie if it counts.
+// takeSession removes all cookies from a request to the station's own host name. It returns the value of the session cookie, but only for a
+// same-origin request.
 func takeSession(r *http.Request) string {
 	cookie, err := r.Cookie(sessionCookie)
 	delete(r.Header, "Cookie")
@@ -117,12 +117,12 @@ func takeSession(r *http.Request) string {
 	return cookie.Value
 }
 
-// isFromOwnPage reports whether a browser says that a page of the requested origin made the request. SameSite=Strict is not
-// enough, because browsers also send such a cookie from sibling subdomains, and with links that other programs open.
+// isFromOwnPage reports whether the browser marked the request as same-origin. SameSite=Strict is not enough because browsers also send
+// such cookies with requests from sibling subdomains and for links opened by other programs.
 func isFromOwnPage(r *http.Request) bool { return first(r, "Sec-Fetch-Site") == "same-origin" }
 
-// watchCredential cancels the request's context, and fails further reads of its body, once its token has expired or has been
-// revoked. This ends every kind of stream, including forwarded ones. The caller must call stop when the request ends.
+// watchCredential watches the request's token. When the token expires or is revoked, it cancels the request's context and makes further
+// reads of the body fail. This ends every kind of stream, including forwarded ones. The caller must call stop when the request ends.
 func (x *exchange) watchCredential() (stop func()) {
 	ctx, cancel := context.WithCancelCause(x.r.Context())
 	original := x.r

@@ -18,9 +18,10 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// The fuzzer cannot guess a secret, so the inputs in this file name valid ones with placeholders such as $TOKEN.
+// The fuzzer cannot guess a secret, so the inputs in this file use placeholders such as $TOKEN to stand for valid secrets.
 
-// FuzzCredentials checks that each secret counts only where it belongs, and that a script never receives the token of its caller.
+// FuzzCredentials checks that each kind of secret is accepted only where it is meant to be used, and that a script never receives its
+// caller's token.
 func FuzzCredentials(f *testing.F) {
 	for _, authorization := range []string{
 		"", "Bearer $TOKEN", "bEARER \t $TOKEN ", "Bearer $TOKEN x", "Basic $TOKEN", "Bearer $SESSION", "Bearer station_$LINK",
@@ -72,7 +73,8 @@ func FuzzCredentials(f *testing.F) {
 	})
 }
 
-// FuzzConsoleLogin checks that only a token or an unused link in its own field starts a session. Anything else is a client error.
+// FuzzConsoleLogin checks that a session starts only for a token or an unused login link, each sent in the correct field. Any other input
+// is a client error.
 func FuzzConsoleLogin(f *testing.F) {
 	for _, body := range []string{
 		`{"token": "$TOKEN"}`, `{"code": "$TOKEN"}`, `{"token": "$LINK"}`, `{"token": "$SESSION"}`, `{"code": "$SESSION"}`,
@@ -98,7 +100,8 @@ func FuzzConsoleLogin(f *testing.F) {
 	})
 }
 
-// FuzzForwardedFor checks that a client cannot choose its address or claim HTTPS, whether or not a trusted proxy appends to its headers.
+// FuzzForwardedFor checks that a client cannot spoof its address or claim to use HTTPS, whether or not a trusted proxy appends to the
+// client's headers.
 func FuzzForwardedFor(f *testing.F) {
 	f.Add("127.0.0.1", "https", true)
 	f.Add("10.0.0.1, [::1]:80,", "https,https, https", false)
@@ -124,8 +127,8 @@ func FuzzForwardedFor(f *testing.F) {
 	})
 }
 
-// FuzzOperatorHost checks that a request has operator rights only under host names for which browsers send Fetch Metadata, and only
-// from the same origin. See https://www.w3.org/TR/secure-contexts/#is-origin-trustworthy.
+// FuzzOperatorHost checks that a request gets operator rights only if it is same-origin and uses a host name for which browsers send Fetch
+// Metadata. See https://www.w3.org/TR/secure-contexts/#is-origin-trustworthy.
 func FuzzOperatorHost(f *testing.F) {
 	for _, host := range []string{"localhost:1", "127.0.0.2", "[::1]", "[::ffff:7f00:1]", "A.localhost", "0.0.0.0", TestDomain} {
 		f.Add(host, "")
@@ -185,7 +188,7 @@ func FuzzLastEventID(f *testing.F) {
 	})
 }
 
-// FuzzEventData checks that a visitor's text arrives as the data of exactly one event, and so cannot add fields or events to a stream.
+// FuzzEventData checks that a visitor's text arrives as the data of exactly one event and cannot inject fields or events into a stream.
 func FuzzEventData(f *testing.F) {
 	for _, text := range []string{"", "a\n\ndata: 1", "a\revent: start\r\nid: 1", "\u2028\x00\ufeff", `"}`} {
 		f.Add(text)
@@ -204,7 +207,7 @@ func FuzzEventData(f *testing.F) {
 			got, _ := stream.next()
 			var data map[string]string
 			err := json.Unmarshal([]byte(got.data), &data)
-			// Browsers also end a line at a carriage return.
+			// Browsers also treat a carriage return as a line ending.
 			if err != nil || data[text] != text || got.name != name || got.id != "" || strings.Contains(got.data, "\r") {
 				t.Fatalf("got the event %+v, %v", got, err)
 			}
@@ -213,8 +216,8 @@ func FuzzEventData(f *testing.F) {
 	})
 }
 
-// FuzzLoginModule checks the parsers of the bundled login module. A password link works for any name, but not with another secret. A
-// made-up cookie logs nobody in, and a login never redirects to another site.
+// FuzzLoginModule checks the parsers in the bundled login module. A password link works for any name but fails with a different secret. A
+// forged cookie never logs a user in, and a login never redirects to another site.
 func FuzzLoginModule(f *testing.F) {
 	f.Add("ada", "x ada", "/page?a=1")
 	f.Add("..", "$SECRET", "//evil.example")

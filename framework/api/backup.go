@@ -19,7 +19,7 @@ const backupRestoreParams = "object as replace dry_run"
 
 var restoreStream = &content{mediaType: "text/event-stream", schema: reflect.TypeFor[apitypes.RestoreEvent]()}
 
-// createBackup serves GET /api/backup. A failure after the first bytes aborts the connection.
+// createBackup serves GET /api/backup. If the backup fails after the response has started, the connection is aborted.
 func (x *exchange) createBackup(ctx context.Context, _ id.Object, _ args) error {
 	header := x.w.Header()
 	header["Content-Type"] = []string{tarType}
@@ -68,8 +68,8 @@ func (x *exchange) restoreBackup(ctx context.Context, _ id.Object, p args) error
 	return x.restoreFrom(ctx, x.body(), p)
 }
 
-// restoreFrom restores the backup in r. The response starts once the backup has been checked, and reports the progress as
-// Server-Sent Events. From then on, the restore continues even if the client disconnects.
+// restoreFrom restores the backup in r. Once the backup has been checked, it starts the response and reports progress as Server-Sent
+// Events. From then on, the restore continues even if the client disconnects.
 func (x *exchange) restoreFrom(ctx context.Context, r io.Reader, p args) (err error) {
 	o := backup.RestoreOptions{Object: id.Object(p["object"]), As: id.Object(p["as"])}
 	for _, name := range []string{"object", "as"} {

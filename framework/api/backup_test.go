@@ -57,7 +57,7 @@ func TestInterruptedRestore(t *testing.T) {
 	}
 }
 
-// TestBackupIsStable checks that a second backup of the same data differs only in its manifest.
+// TestBackupIsStable checks that two backups of the same data differ only in their manifests.
 func TestBackupIsStable(t *testing.T) {
 	s := open(t, "a.lua", `require "m" `+backedUpCounter, "lib/m.lua", "return {}")
 	s.do("POST", "/objects/a", "").wantStatus(t, 200)
@@ -68,7 +68,7 @@ func TestBackupIsStable(t *testing.T) {
 	}
 }
 
-// TestBackupDuringRestore checks that a backup does not succeed without the object that a restore is replacing.
+// TestBackupDuringRestore checks that a backup never silently omits an object that a concurrent restore is replacing.
 func TestBackupDuringRestore(t *testing.T) {
 	s := open(t, "a.lua", backedUpCounter)
 	s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 4<<20)).wantStatus(t, 201) // exceeds the backup's buffer
@@ -152,7 +152,7 @@ func TestForgedDeploymentRecords(t *testing.T) {
 	}
 }
 
-// checkRestore validates the events of a restore whose result has an item in every list.
+// checkRestore validates the events of a restore in which every list in the result is non-empty.
 func (c *schemaChecker) checkRestore(t *testing.T) {
 	const site = `object = { access = "public", host = "a.example" } require "m" function GET() end`
 	from := open(t, "a.lua", site, "lost.lua", `require "m" `+backedUpCounter, "lib/m.lua", "return {}")

@@ -73,7 +73,8 @@ func (x *exchange) verifyBackups(ctx context.Context, _ id.Object, _ args) (*api
 	return x.startBackupTask(ctx, x.BackupSchedule.RequestVerification)
 }
 
-// startBackupTask calls start, and responds with the status from before the call, so that the client can recognize the result.
+// startBackupTask calls start and responds with the status as it was before the call, so that the client can tell when a new result
+// appears.
 func (x *exchange) startBackupTask(ctx context.Context, start func() error) (*apitypes.BackupStatus, error) {
 	before, err := x.backupStatus(ctx, "", nil)
 	if err != nil {
@@ -86,7 +87,7 @@ func (x *exchange) startBackupTask(ctx context.Context, start func() error) (*ap
 	return before, nil
 }
 
-// restoreScheduled serves POST /api/backups/restore. Like an upload, reading the backup ends if the client disconnects.
+// restoreScheduled serves POST /api/backups/restore. As with an uploaded backup, reading stops if the client disconnects.
 func (x *exchange) restoreScheduled(ctx context.Context, _ id.Object, p args) error {
 	dryRun, err := boolParam(p, "dry_run")
 	if err != nil {

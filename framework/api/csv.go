@@ -18,8 +18,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// exportCSV serves GET /api/objects/{id}/state/csv. It encodes the rows twice, first only to measure them, so that clients can
-// show their progress although the station never holds the whole file.
+// exportCSV serves GET /api/objects/{id}/state/csv. It encodes the rows twice. The first pass only measures the size, so that clients can
+// show download progress even though the station never holds the whole file.
 func (x *exchange) exportCSV(ctx context.Context, object id.Object, p args) error {
 	page, err := pageOf(p)
 	if err != nil {
@@ -62,8 +62,8 @@ func (x *exchange) exportCSV(ctx context.Context, object id.Object, p args) erro
 	return nil
 }
 
-// csvTable is the result of a query. Its columns are the key, the members, the whole value if the members do not cover every
-// row, and the expiration time if any row has one.
+// csvTable is the result of a query. It has a column for the key and one for each JSON member. It also has a column for the whole value if
+// the members cannot represent every row, and a column for the expiration time if any row has one.
 type csvTable struct {
 	query.Shape
 	rows     []query.Row
@@ -92,7 +92,7 @@ func (t *csvTable) writeTo(ctx context.Context, w io.Writer) error {
 	})
 }
 
-// encode passes the file to write in chunks, until write returns an error. The format is RFC 4180.
+// encode encodes the table as RFC 4180 CSV and passes it to write in chunks. It stops if write returns an error.
 func (t *csvTable) encode(write func(chunk []byte) error) error {
 	b := t.appendHeader([]byte("\ufeff")) // without a byte order mark, Excel assumes a legacy encoding
 	cells := make([]gjson.Result, len(t.Members))
@@ -175,8 +175,8 @@ func appendCSVValue(b []byte, v *gjson.Result) []byte {
 	}
 }
 
-// appendCSVText appends a cell. Visitors may have written the text, so text that a spreadsheet could run as a formula gets a leading
-// apostrophe (https://owasp.org/www-community/attacks/CSV_Injection).
+// appendCSVText appends a cell. The text may come from visitors, so it is prefixed with an apostrophe if a spreadsheet could run it as a
+// formula (https://owasp.org/www-community/attacks/CSV_Injection).
 func appendCSVText(b []byte, s string) []byte {
 	if strings.IndexAny(strings.TrimLeftFunc(s, isInvisible), "=+-@＝＋－＠") == 0 {
 		s = "'" + s

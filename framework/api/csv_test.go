@@ -11,7 +11,8 @@ import (
 	"github.com/dbbasic/station/framework/model/query"
 )
 
-// FuzzCSVExport checks that package csv reads any key, field name and value as one cell, and that no cell starts like a formula.
+// FuzzCSVExport checks that package csv reads each key, field name and value as a single cell, and that no cell could be taken for a
+// formula.
 func FuzzCSVExport(f *testing.F) {
 	for _, seed := range []string{"é", "=1+1", "\t@SUM(A1)", "\r\n-1", " ＝1", "\x00=1", "\ufeff+1", `",=1`, "a;b", "key"} {
 		f.Add(seed)

@@ -15,11 +15,11 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// deployTimeout limits a plan or a deployment, which runs the tests of every script in the release.
+// deployTimeout is the time limit for planning or applying a deployment, including the tests of every script in the release.
 const deployTimeout = 10 * time.Minute
 
-// readDeployRequest decodes a release from the request body. It rejects unknown fields, because a misspelled "plan_id" would
-// apply a plan that the user has not seen.
+// readDeployRequest decodes a release from the request body. It rejects unknown fields because a misspelled "plan_id" would otherwise apply
+// a plan that the user has not seen.
 func (x *exchange) readDeployRequest() (deploys.Request, error) {
 	media, _, err := contentType(x.r.Header.Get("Content-Type"))
 	var c model.Call
@@ -105,7 +105,7 @@ func (x *exchange) createDeployment(ctx context.Context, _ id.Object, _ args) (*
 	return &apitypes.Deployed{Confirmation: confirm(fmt.Sprintf("Deployment %d is live", d.Number)), Deployment: new(toDeployment(d))}, nil
 }
 
-// deployments serves GET /api/deployments. The cursor is the last deployment's number.
+// deployments serves GET /api/deployments. The cursor is the number of the last deployment on the previous page.
 func (x *exchange) deployments(_ context.Context, _ id.Object, p args) (*apitypes.DeploymentList, error) {
 	n, err := limit(p, 20)
 	if err != nil {
@@ -131,7 +131,7 @@ func (x *exchange) deployments(_ context.Context, _ id.Object, p args) (*apitype
 	return page, nil
 }
 
-// findDeployment returns the deployment that the path names.
+// findDeployment returns the deployment specified in the request path.
 func (x *exchange) findDeployment() (*deploys.Deployment, error) {
 	number, err := strconv.ParseUint(x.r.PathValue("n"), 10, 64)
 	if err != nil {

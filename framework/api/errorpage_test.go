@@ -156,7 +156,7 @@ func TestCauseInLog(t *testing.T) {
 	}
 }
 
-// TestStorageErrorsAreHidden checks that only callers who may read the object's data get the text of a storage error.
+// TestStorageErrorsAreHidden checks that the text of a storage error is shown only to callers who may read the object's data.
 func TestStorageErrorsAreHidden(t *testing.T) {
 	const cause = "PostgreSQL rejected the user name or password in the URL."
 	s := open(t, "a.lua", `object.access = "public" function GET() return files.response("f") end`)

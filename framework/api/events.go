@@ -45,8 +45,8 @@ func (x *exchange) acquireListener() (release func(), err error) {
 	return x.Listeners.Acquire(transport.ClientKey(x.Client), !x.Caller.Has(id.RoleOperator))
 }
 
-// sendEvents responds to a call that has subscribed to events, and returns when the stream ends. It calls started once the start
-// event, which is the result's body, has been sent. An error means that nothing was sent.
+// sendEvents responds to a call that subscribed to events. It sends the result's body as the start event, calls started, and returns when
+// the stream ends. If it returns an error, nothing was sent.
 func (x *exchange) sendEvents(res model.Result, l *events.Listener, started func()) error {
 	release, err := x.acquireListener()
 	if err != nil {
@@ -82,8 +82,8 @@ func (x *exchange) sendEvents(res model.Result, l *events.Listener, started func
 	return nil
 }
 
-// forwardCall forwards a call to the object's home. If the response is an event stream, it also counts as a listener on this
-// station, where it occupies connections too, and it ends when this station stops.
+// forwardCall forwards a call to the object's home. A forwarded event stream occupies connections on this station too, so it counts toward
+// this station's listener limits and ends when this station stops.
 func (x *exchange) forwardCall(home id.Station, object id.Object) (err error) {
 	ctx, cancel := context.WithCancel(x.r.Context())
 	defer cancel()
@@ -144,8 +144,8 @@ func (w *forwardedResponse) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// Unwrap lets an http.ResponseController reach the connection. It returns nil for a discarded response, whose connection must
-// remain usable for the error response.
+// Unwrap gives an http.ResponseController access to the connection. It returns nil if the response was discarded, because the connection
+// must remain usable for sending the error response.
 func (w *forwardedResponse) Unwrap() http.ResponseWriter {
 	if w.refusal != nil {
 		return nil

@@ -53,7 +53,7 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 	}, nil
 }
 
-// tarOverhead is the number of bytes that a folder's archive may use for headers, padding and skipped files.
+// tarOverhead is the number of extra bytes allowed in a folder's archive for headers, padding and skipped files.
 const tarOverhead = 64 << 20
 
 // folderTar reads a folder from a tar archive. Unlike package tar, it treats a truncated archive as an error even if the archive
@@ -66,7 +66,7 @@ type folderTar struct {
 	firstSkipped string
 }
 
-// openFolderTar takes an upload slot, and returns a reader for the request's body.
+// openFolderTar acquires an upload slot and returns a reader for the request body.
 func (x *exchange) openFolderTar() (*folderTar, error) {
 	if err := x.acquire(uploadSlots, 1); err != nil {
 		return nil, err

@@ -16,8 +16,8 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// Gate is the handler for one listener of a station on shared storage. While the station holds the lease, the Gate passes
-// requests on. Otherwise it serves the health checks, and responds to everything else with 503.
+// Gate is the handler for one listener of a station on shared storage. While the station holds the lease, the Gate passes requests through.
+// Otherwise, it serves only health checks and responds to everything else with 503.
 type Gate struct {
 	listener  *listener // has no Parts except Domain
 	candidate *lease.Candidate
@@ -29,7 +29,7 @@ type activeHandler struct {
 	valid func() bool
 }
 
-// NewGate returns a closed Gate. The domain is the station's own host name.
+// NewGate returns a closed Gate. The domain argument is the station's own host name.
 func NewGate(log *slog.Logger, station id.Station, domain string, s Serving, c *lease.Candidate) *Gate {
 	a := newShared(context.Background(), log, station, Parts{Domain: domain})
 	return &Gate{listener: &listener{shared: a, Serving: s}, candidate: c}
@@ -58,7 +58,8 @@ func (g *Gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// exchange prepares a response from the Gate itself. Tokens are in storage, so only a local client counts as the operator.
+// exchange prepares a response that the Gate sends itself. Tokens are kept in storage and cannot be verified here, so only a local client
+// is treated as the operator.
 func (g *Gate) exchange(w http.ResponseWriter, r *http.Request, requestID string) *exchange {
 	x := &exchange{listener: g.listener, w: w, r: r, id: requestID}
 	x.Proxy, _ = transport.ProxyMark(r)
@@ -69,7 +70,7 @@ func (g *Gate) exchange(w http.ResponseWriter, r *http.Request, requestID string
 
 // serveClosed serves a request to a station that is not active.
 func (g *Gate) serveClosed(x *exchange) error {
-	// Any other host name may belong to a site, which owns all of its paths.
+	// Any other host name may belong to a site, in which case every path belongs to that site.
 	ownHost := x.AtDomain || x.checkHost() == nil && !isSiteOnLocalhost(x.r.Host)
 	operator := ownHost && x.isLocal()
 	path := x.path()
@@ -99,8 +100,8 @@ func (g *Gate) serveClosed(x *exchange) error {
 	return e
 }
 
-// leasedWriter withholds a response that is not complete when the lease ends, because another station may have made the
-// response obsolete. Server errors still pass, since they tell the client whether it is safe to retry.
+// leasedWriter withholds a response that is still incomplete when the lease ends, because another station may have made the response
+// obsolete. Server errors are still sent, since they tell the client whether it is safe to retry.
 type leasedWriter struct {
 	http.ResponseWriter
 	gate    *Gate
@@ -131,7 +132,7 @@ func (w *leasedWriter) WriteHeader(status int) {
 	w.gate.exchange(w.ResponseWriter, w.request, requestID).fail(errLeaseEnded)
 }
 
-// check sends the header if necessary, and returns an error if the body must not continue.
+// check sends the header if necessary. It returns an error if no more of the body may be written.
 func (w *leasedWriter) check() error {
 	w.WriteHeader(http.StatusOK)
 	if w.replaced {

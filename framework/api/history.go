@@ -16,10 +16,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// historyPage is the default page size of the history and of previews.
+// historyPage is the default page size for history listings and previews.
 const historyPage = 100
 
-// historyFilter parses the parameters that select changes. It rejects empty values, which would silently select too much.
+// historyFilter parses the parameters that select changes. It rejects empty values, which would silently match more changes than intended.
 func historyFilter(p args) (f revert.Filter, err error) {
 	for _, name := range []string{"key", "prefix", "field", "request_id"} {
 		if value, ok := p[name]; ok && value == "" {
@@ -79,7 +79,7 @@ func (x *exchange) listHistory(ctx context.Context, object id.Object, p args) (_
 	return response, nil
 }
 
-// fitPage returns how many of n items fit in maxPageBytes. The first item always fits.
+// fitPage returns how many of n items fit in maxPageBytes. The first item is always included, whatever its size.
 func fitPage(n int, size func(i int) int) int {
 	total := 0
 	for i := range n {
@@ -119,13 +119,13 @@ func toHistoryChange(c *history.Change) apitypes.HistoryChange {
 	}
 }
 
-// author identifies the request in the history.
+// author returns the identity under which the history records the request's changes.
 func (x *exchange) author() revert.Author {
 	name, _ := x.actor()
 	return revert.Author{RequestID: x.id, Operator: name}
 }
 
-// eraseHistory serves DELETE /api/objects/{id}/history. The audit trail does not name the key, which can be personal data.
+// eraseHistory serves DELETE /api/objects/{id}/history. The key is omitted from the audit trail because it may contain personal data.
 func (x *exchange) eraseHistory(ctx context.Context, object id.Object, p args) (*apitypes.HistoryErased, error) {
 	if _, err := historyFilter(p); err != nil {
 		return nil, err

@@ -113,7 +113,7 @@ func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
 	return fields, nil
 }
 
-// timeRange parses the parameters "since" and "until".
+// timeRange parses the "since" and "until" parameters.
 func timeRange(p args) (since, until time.Time, err error) {
 	since, err = timeParam(p, "since")
 	if err == nil {

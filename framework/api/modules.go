@@ -23,7 +23,7 @@ func toModule(m *sources.Module) apitypes.Module {
 	return apitypes.Module{ObjectID: m.Object, Script: toScript(&m.Source), UserCount: len(m.Users), Users: users}
 }
 
-// allowSourceChange refuses to let a token that is limited to some objects change a module, because any object may use the module.
+// allowSourceChange prevents a token that is limited to specific objects from changing a module, because any object may use the module.
 func (x *exchange) allowSourceChange(object id.Object) error {
 	if x.scope() == "" || !x.Sources.IsModule(object) {
 		return nil
@@ -33,7 +33,7 @@ func (x *exchange) allowSourceChange(object id.Object) error {
 		object, x.Token.Name, x.Token.Only)
 }
 
-// relinked returns the part of a confirmation that tells how many objects were updated to a module.
+// relinked returns the part of a confirmation message that says how many objects were relinked to the new version of a module.
 func relinked(done sources.Published) string {
 	switch done.Relinked {
 	case 0:

@@ -132,8 +132,7 @@ type filePart struct {
 	part *multipart.Part
 }
 
-// Read implements io.Reader. It returns any error from formBody, or errs.TooLarge if the form's files are too large
-// in total.
+// Read implements io.Reader. It returns any error from formBody, or errs.TooLarge if the total size of the form's files exceeds the limit.
 func (f *filePart) Read(b []byte) (int, error) {
 	n, err := f.part.Read(b)
 	f.body.files += int64(n)

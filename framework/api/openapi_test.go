@@ -257,14 +257,14 @@ func checkScheduledBackups(c *schemaChecker) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	c.check(200, "GET /api/backups/status", "")
-	// The list needs an item, but the station makes no backup if the machine's disk is almost full.
+	// The list must not be empty, but the station makes no backup if the machine's disk is almost full, so create a backup file directly.
 	must(c.t, os.WriteFile(filepath.Join(o.To, "station-20260101T000000Z-0123456789ab.tar"), nil, 0o600))
 	c.check(200, "GET /api/backups", "")
 	c.check(404, "POST /api/backups/restore?backup_id=none", "")
 	c.exercised["POST /api/backups/restore"] = true // its events are those of PUT /api/backup
 }
 
-// checkDeployments validates the responses about deployments, which need a running file watcher.
+// checkDeployments validates the responses of the deployment operations. These operations need a running file watcher.
 func checkDeployments(t *testing.T, coverage *schemaChecker) {
 	s := &station{t: t, id: "here", dir: t.TempDir(), memory: storagetest.NewMemory(), background: true}
 	s.start()

@@ -16,15 +16,15 @@ type operation struct {
 	pattern string
 	// summary describes the operation in the OpenAPI document. It is an imperative phrase without a final period.
 	summary string
-	// action names the operation in the audit trail, as "noun.verb". Every operation that can change something is recorded, under
-	// its pattern if action is empty. Any other operation is recorded only if it sets action.
+	// action names the operation in the audit trail, in the form "noun.verb". Mutating operations are always recorded, using the pattern as
+	// the name if action is empty. Other operations are recorded only if they set action.
 	action string
 	// at selects the station that serves the request. It is set only for paths under /api/objects/{id} and /api/backups.
 	at placement
 	// needs is the required access right. An operation that does not set this field is refused for every caller.
 	needs right
-	// scoped marks an operation without an object in its path whose handler restricts itself to x.scope(). Any other such operation
-	// is refused for a token that is limited to some objects.
+	// scoped indicates that the handler restricts itself to x.scope(). It applies to operations that have no object in their path. If
+	// scoped is not set, such an operation is refused for a token that is limited to specific objects.
 	scoped bool
 	// body describes the request body. Every POST and PUT must set this field, to noBody if the operation takes no body.
 	body *content

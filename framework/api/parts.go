@@ -55,14 +55,14 @@ type Store interface {
 	Sizes(ctx context.Context, objects []id.Object) ([]int64, error)
 }
 
-// fileStore is the part of storage that receives uploads and supplies downloads.
+// fileStore is the part of storage that handles uploads and downloads.
 type fileStore interface {
 	Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error)
 	ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error)
 	WriteFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error)
 }
 
-// runner is the part of the kernel that runs the calls of HTTP requests.
+// runner is the part of the kernel that runs calls on behalf of HTTP requests.
 type runner interface {
 	Invoke(ctx context.Context, c model.Call) (model.Result, error)
 	DropUploads(c *model.Call)

@@ -15,8 +15,9 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// servePublic serves a request to the public listener, the one with serves = "objects". It offers only /health, /health/ready
-// and calls to public objects. The API and its aliases do not exist there, so ?state=true is an ordinary parameter for the script.
+// servePublic serves a request to the public listener (configured with serves = "objects"). This listener offers only /health,
+// /health/ready and calls to public objects. The API and its aliases are not available, so ?state=true is passed to the script as an
+// ordinary parameter.
 func (x *exchange) servePublic() error {
 	if path := x.path(); path == "/health" || path == "/health/ready" {
 		return x.run(x.routes.byPattern(path), "", "", nil)

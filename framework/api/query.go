@@ -37,8 +37,8 @@ type stateQuery struct {
 	budget query.Budget // ends the query when its context ends
 }
 
-// runQuery takes a snapshot of the keys that the request selects, and calls fn with it. The object keeps serving calls while fn
-// runs. fn returns errors from package query, which runQuery converts.
+// runQuery takes a snapshot of the keys that the request selects and passes it to fn. The object keeps serving calls while fn runs. If fn
+// returns an error from package query, runQuery converts it.
 func (x *exchange) runQuery(ctx context.Context, object id.Object, p args, fn func(stateQuery) error) (err error) {
 	if len(x.r.URL.Query()["where"]) > 1 { // using only the last one would silently select too many rows
 		return errs.New(errs.Invalid, "bad_parameter", `The parameter "where" cannot be repeated. Send a list of conditions instead.`)
@@ -67,8 +67,8 @@ func (x *exchange) runQuery(ctx context.Context, object id.Object, p args, fn fu
 	return queryError(x.queries.run(ctx, caller, func() error { return fn(q) }))
 }
 
-// querySlots limits the running queries. A query first waits for one of its caller's slots, so a caller with many queries delays only
-// itself.
+// querySlots limits the number of concurrent queries. Each query first waits for a per-caller slot, so a caller with many queries does not
+// delay other callers.
 type querySlots struct {
 	all     *semaphore.Weighted
 	callers *lru.Cache[string, *semaphore.Weighted] // by name
@@ -120,7 +120,7 @@ func pageOf(p args) (page query.Page, err error) {
 	return page, err
 }
 
-// atLeast parses a whole number that has no upper limit. It returns absent if the parameter is missing.
+// atLeast parses an integer parameter that has a minimum but no maximum. It returns absent if the parameter is missing.
 func atLeast(p args, name string, least, absent int) (int, error) {
 	s, ok := p[name]
 	if !ok {
@@ -166,7 +166,7 @@ func (x *exchange) rows(ctx context.Context, object id.Object, p args) (*apitype
 	})
 }
 
-// find returns a page and the cursor for the next one. It shortens the page to maxPageBytes.
+// find returns a page and the cursor for the next one. It truncates the page to fit in maxPageBytes.
 func (q stateQuery) find(page query.Page) ([]query.Row, string, error) {
 	rows, next, err := q.rows.Find(q.filter, page, q.budget)
 	size := 0
@@ -180,7 +180,7 @@ func (q stateQuery) find(page query.Page) ([]query.Row, string, error) {
 	return rows, next, err
 }
 
-// fields returns the names of the fields that a table needs to show all matching rows.
+// fields returns the field names to use as columns in a table of all matching rows.
 func (q stateQuery) fields() ([]string, error) {
 	shape, err := q.rows.Shape(q.filter, q.budget)
 	names := convertAll(shape.Members, func(member *string) string { return query.FieldName(*member) })

@@ -22,7 +22,7 @@ import (
 
 const stateOfA = "/api/objects/a/state"
 
-// withRows returns a station whose object "a" has the given keys and values, which alternate.
+// withRows returns a station whose object "a" contains the given rows, which are passed as alternating keys and values.
 func withRows(t *testing.T, rows ...string) *station {
 	s := open(t, "a.lua", echo)
 	s.Handler = s.at(Serving{MaxBody: 2 << 20}).Handler
@@ -112,7 +112,7 @@ func TestQueryResponseIsBounded(t *testing.T) {
 	}
 }
 
-// TestRunningQuery checks that a query holds a slot but not the object, and that it ends with its context.
+// TestRunningQuery checks that a query occupies a slot without blocking the object, and that it stops when its context is done.
 func TestRunningQuery(t *testing.T) {
 	s := withRows(t, invoices...)
 	a := &shared{Parts: Parts{Kernel: s.parts.Kernel}, queries: newQuerySlots()}
@@ -142,7 +142,7 @@ func TestRunningQuery(t *testing.T) {
 	}
 }
 
-// TestQueriesPerToken checks that a token with many slow queries delays only itself.
+// TestQueriesPerToken checks that many slow queries from one token do not delay other callers.
 func TestQueriesPerToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := withRows(t, invoices...)

@@ -146,8 +146,8 @@ func (x *exchange) acquire(r resource, n int64) error {
 	return nil
 }
 
-// acquireSlot reserves one unit of r for an API operation, until the caller calls release. A token that cannot deploy can hold
-// perToken units, whichever addresses it is used from. It returns errs.Busy if no unit is available.
+// acquireSlot reserves one unit of r for an API operation until release is called. A token without the deploy right can hold at most
+// perToken units in total, across all client addresses. acquireSlot returns errs.Busy if no unit is available.
 func (x *exchange) acquireSlot(r resource, perToken int64) (release func(), err error) {
 	p, s := x.account()
 	if s.fair {

@@ -99,8 +99,8 @@ func TestTransfersPerClient(t *testing.T) {
 	}
 }
 
-// TestSlotsPerToken stalls as many requests as a write token can start from different addresses. Another token and the operator
-// must not notice.
+// TestSlotsPerToken uses one write token to start as many stalled requests as it can from different addresses. Other tokens and the
+// operator must not be affected.
 func TestSlotsPerToken(t *testing.T) {
 	for path, attempts := range map[string]int{
 		"/api/objects/a/export":    sources.MaxExports,

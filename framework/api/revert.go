@@ -20,7 +20,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// revertTimeout outlasts loading an object, planning, and the largest commit.
+// revertTimeout allows enough time to load an object, plan the changes and write the largest possible commit.
 const revertTimeout = 5 * time.Minute
 
 // revertRequest is a parsed request for an undo, a restore or the preview of either.
@@ -32,13 +32,13 @@ type revertRequest struct {
 	code   uint64 // the version to roll back to, or 0
 }
 
-// readRevert parses a request for any of the four operations.
+// readRevert parses a request to preview or apply an undo or a restore.
 func (x *exchange) readRevert(ctx context.Context, object id.Object, p args) (*revertRequest, error) {
 	served, err := x.Sources.Find(object)
 	if err != nil {
 		return nil, err
 	}
-	// The kernel refuses the change too, but that would be after a preview or a rollback.
+	// The kernel would also refuse the change, but only after a preview had been shown or the script had been rolled back.
 	if x.Migrations.Running(object) && errors.Is(x.Migrations.Await(ctx, object), migration.ErrPending) {
 		return nil, errs.New(errs.Unavailable, "migrating",
 			"A migration of %q is running. Nothing was changed. Try again when it has finished.", object)
@@ -73,7 +73,7 @@ func (x *exchange) readRevert(ctx context.Context, object id.Object, p args) (*r
 	return r, nil
 }
 
-// readRestore parses the parameters that only a restore has.
+// readRestore parses the parameters that are specific to a restore.
 func (x *exchange) readRestore(ctx context.Context, r *revertRequest, p args) (err error) {
 	r.At, err = timeParam(p, "at")
 	switch {
@@ -97,7 +97,7 @@ func (x *exchange) readRestore(ctx context.Context, r *revertRequest, p args) (e
 	return err
 }
 
-// codeAt returns the version that was live at the time of a restore, or 0 if the live version has the same code.
+// codeAt returns the version that was live at the restore's target time, or 0 if the current version has the same code.
 func (x *exchange) codeAt(ctx context.Context, r *revertRequest) (uint64, error) {
 	sameModule := func(a, b storage.Use) bool { return a.Module == b.Module && a.Version == b.Version }
 	var live storage.Version
@@ -155,10 +155,11 @@ func (x *exchange) previewRevert(ctx context.Context, object id.Object, p args) 
 	return response, nil
 }
 
-// previewCursor holds the last key that each list of a preview has shown.
+// previewCursor holds the last key returned so far from each of a preview's two lists.
 type previewCursor struct{ Change, Conflict string }
 
-// page converts a plan, with the changes and the conflicts that follow a cursor. It reports whether more of either follow.
+// page converts a plan to its API form, including only the changes and conflicts after the cursor. It also reports whether more changes or
+// conflicts remain.
 func (r *revertRequest) page(plan *revert.Plan, after previewCursor) (page apitypes.RevertPlan, more bool) {
 	following := func(list []revert.Key, last string) []revert.Key {
 		return list[sort.Search(len(list), func(i int) bool { return list[i].Name > last }):]
@@ -235,7 +236,7 @@ func (x *exchange) applyRevert(ctx context.Context, object id.Object, p args) (*
 	}, nil
 }
 
-// revertTarget describes a request's selection for the audit trail.
+// revertTarget describes which changes a request selects, for use in the audit trail.
 func revertTarget(p args) string {
 	var parts []string
 	for _, name := range []string{"request_id", "version", "at", "prefix", "field", "since", "until"} {
@@ -253,8 +254,8 @@ type reverted struct {
 	version uint64    // the version that the rollback created, or 0
 }
 
-// restoreWithCode restores the state and rolls the script back. These are two commits, ordered so that the live script never misses
-// a migration marker in between, which would start that migration.
+// restoreWithCode restores the state and rolls back the script. This takes two commits, which are ordered so that the live script's
+// migration markers are all present between them. A missing marker would start its migration.
 func (x *exchange) restoreWithCode(ctx context.Context, r *revertRequest) (done reverted, err error) {
 	plan, err := x.reverter.Preview(ctx, r.object, r.Selection)
 	if err != nil {
@@ -290,7 +291,7 @@ func (x *exchange) restoreWithCode(ctx context.Context, r *revertRequest) (done 
 	return done, nil
 }
 
-// restoresStateFirst reports whether a plan changes markers, but none in a way that makes the live script run a migration.
+// restoresStateFirst reports whether a plan changes migration markers without causing the live script to run a migration.
 func (x *exchange) restoresStateFirst(ctx context.Context, object id.Object, plan *revert.Plan) (bool, error) {
 	if !restoresMarkers(plan) {
 		return false, nil
@@ -308,7 +309,7 @@ func (x *exchange) restoresStateFirst(ctx context.Context, object id.Object, pla
 	}), nil
 }
 
-// halfDone returns the error for a restore with code whose second step has failed. Repeating the request finishes the restore.
+// halfDone returns the error to report when the second step of restoreWithCode fails. Repeating the request finishes the restore.
 func (x *exchange) halfDone(what string, cause error) error {
 	x.entry.Detail = what
 	e := *errs.From(cause)

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// setMarker marks a migration as done, without running it.
+// setMarker marks a migration as done without running it.
 func (s *station) setMarker(object id.Object, name string) {
 	s.t.Helper()
 	must(s.t, s.Handler.(*listener).Kernel.Update(context.Background(), object, "", func(_ context.Context, tx kernel.Tx) error {
@@ -40,7 +40,7 @@ const fillScript = `function POST(request)
   for i = 1, tonumber(request.keys) do state.set("k" .. i, string.rep("x", tonumber(request.size or 1))) end
 end`
 
-// TestHistoryPages checks that the pages of the history and of a preview list everything once, also if values shorten a page.
+// TestHistoryPages checks that paging through the history or a preview returns each item exactly once, even if large values shorten a page.
 func TestHistoryPages(t *testing.T) {
 	s := open(t, "a.lua", fillScript)
 	s.do("POST", "/objects/a?keys=25", "").want(t, 204, "")
@@ -113,7 +113,7 @@ func TestRevertRejectsBadRequests(t *testing.T) {
 	}
 }
 
-// TestRestoreWithCode checks that rolling back needs the right to deploy, and does not overwrite a version that the preview has not seen.
+// TestRestoreWithCode checks that rolling back requires the deploy right and does not overwrite a version that was saved after the preview.
 func TestRestoreWithCode(t *testing.T) {
 	s := open(t, "a.lua", fillScript)
 	s.do("POST", "/objects/a?keys=1", "").want(t, 204, "")

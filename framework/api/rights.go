@@ -46,9 +46,9 @@ func (x *exchange) scope() token.Scope {
 	return x.Token.Only
 }
 
-// allow returns an error unless the caller has a right for an object or, if object is empty, for the whole station. A caller with
-// a token has exactly that token's rights. Without a token, a local operator has all rights, and the object's script decides whether
-// other callers may call the object. The error is errs.Unauthorized or errs.Forbidden, or comes from sources.Manager.Admit.
+// allow returns an error unless the caller has the needed right for an object or, if object is empty, for the whole station. A caller with
+// a token has exactly that token's rights. Without a token, a local operator has all rights, and the object's script decides whether other
+// callers may call the object. The error is errs.Unauthorized, errs.Forbidden or an error from sources.Manager.Admit.
 func (x *exchange) allow(need right, object id.Object) error {
 	switch {
 	case !slices.Contains(rights, need):

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// sender classifies the page that made a browser send a request. The station identifies a local operator only by the
-// address that the client uses, so any page that the operator opens could otherwise act with operator rights. Browsers report
-// where a request comes from, and pages cannot forge this information.
+// sender classifies the page that caused a browser to send a request. The station identifies a local operator only by the address that the
+// client uses, so without this check, any page that the operator opens could act with operator rights. Browsers report where a request
+// comes from, and pages cannot forge this information.
 type sender string
 
 const (
@@ -77,7 +77,7 @@ func first(r *http.Request, name string) string {
 	return ""
 }
 
-// urlHost returns a host name or an IP address as it appears in a URL, where an IPv6 address needs brackets.
+// urlHost formats a host name or IP address for use in a URL. It encloses an IPv6 address in brackets.
 func urlHost(name string) string {
 	if strings.Contains(name, ":") {
 		return "[" + name + "]"

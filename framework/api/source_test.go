@@ -52,7 +52,7 @@ func TestPutSource(t *testing.T) {
 	}
 }
 
-// TestPutSourceIfAbsent checks that "If-None-Match: *" creates an object or module, but never replaces one.
+// TestPutSourceIfAbsent checks that a request with "If-None-Match: *" can create an object or module but never replaces one.
 func TestPutSourceIfAbsent(t *testing.T) {
 	s := withSource(t)
 	for _, object := range []string{"fresh", "lib_fresh"} {

@@ -24,7 +24,7 @@ func (x *exchange) staticFiles(ctx context.Context, object id.Object, _ args) (*
 	return list, nil
 }
 
-// putStatic serves POST /api/objects/{id}/static. The body is a tar archive, whose files are streamed to storage.
+// putStatic serves POST /api/objects/{id}/static. The body is a tar archive whose files are streamed to storage.
 func (x *exchange) putStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticChanged, error) {
 	if err := x.tarBody(); err != nil {
 		return nil, err

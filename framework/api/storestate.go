@@ -15,8 +15,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// storeValue sets a state key, or only the given field of its value, in its own commit. It returns the hash of the key's new
-// value. If the error is errs.Unknown, the value might have been stored anyway.
+// storeValue sets a state key, or only the given field of its value, in a separate commit. It returns the hash of the key's new value. If
+// the error is errs.Unknown, the value might have been stored anyway.
 func (a *shared) storeValue(ctx context.Context, s model.StateChange, field string) (hash string, err error) {
 	served, err := a.Sources.Find(s.Object)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// streamPause is the delay before retrying a failed read, and also EventSource's reconnection delay.
+// streamPause is the delay before retrying a failed read. It is also used as the reconnection delay for EventSource clients.
 const streamPause = time.Second
 
 // transientKinds lists the transient error kinds, which do not end a stream.

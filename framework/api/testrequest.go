@@ -19,14 +19,14 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// The client addresses of a test's requests. A test can choose another one with X-Forwarded-For.
+// The default client addresses for requests made by a test. A test can override the address with X-Forwarded-For.
 var (
 	testOperator = netip.MustParseAddrPort("127.0.0.1:50000")
 	testVisitor  = netip.MustParseAddrPort("192.0.2.1:50000") // reserved for documentation by RFC 5737
 )
 
-// ServeTest implements scripttest.ServeFunc. It serves the request with the same handler as a real request, but on a listener whose
-// parts know only the tested object. A visitor uses the public listener, and an operator the operator listener.
+// ServeTest implements scripttest.ServeFunc. It uses the same handler as for real requests, but with components that can access only the
+// object under test. Visitor requests go through the public listener, and operator requests go through the operator listener.
 func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestResponse {
 	scripts := sources.Isolated(site.Object, site.VM)
 	a := newShared(r.Context(), slog.New(slog.DiscardHandler), site.Station, Parts{
@@ -49,13 +49,13 @@ func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestR
 		MaxBody:        listen.DefaultMaxBody,
 		MaxVisitorBody: listen.DefaultMaxVisitorBody,
 	}}
-	// The buffer cannot be flushed, so an event stream ends after its start event. The test's file limit bounds the body.
+	// The buffer cannot be flushed, so an event stream ends after its start event. The body size is bounded by the test's file limit.
 	w := &responseBuffer{header: http.Header{}, limit: math.MaxInt}
 	l.ServeHTTP(w, r)
 	return model.TestResponse{Status: w.status, Header: w.header, Body: w.body}
 }
 
-// noTokens is the verifier of a test. It rejects every token.
+// noTokens is the verifier used for script tests. It rejects every token.
 type noTokens struct{}
 
 // Verify implements verifier.

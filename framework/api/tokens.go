@@ -92,7 +92,7 @@ func (x *exchange) linkToken(ctx context.Context, _ id.Object, _ args) (*apitype
 	if x.AtDomain {
 		host = x.r.Host // keeps the port
 	}
-	// Browsers do not send the fragment, so neither access logs nor link previews get the code.
+	// Browsers do not send the fragment, so the code is not exposed to access logs or link previews.
 	return &apitypes.LoginLink{URL: "https://" + host + loginPath + "#" + link.Secret, ExpiresAt: apitypes.Time(link.Expires)}, nil
 }
 
@@ -161,8 +161,8 @@ func (x *exchange) logout(ctx context.Context, _ id.Object, _ args) (*apitypes.C
 	return new(confirm("Logged out")), nil
 }
 
-// requireConsole returns an error unless the console made the request at the station's own host name. Otherwise another site could
-// log the user out, or log the user in with a token of its choice.
+// requireConsole returns an error unless the request came from the console at the station's own host name. Without this check, another site
+// could log the user out or log the user in with a token that the site chose.
 func (x *exchange) requireConsole() error {
 	if !x.AtDomain {
 		return errs.New(errs.Forbidden, "no_domain", `Logins work only at the station's own host name, which is the setting "domain".`)
@@ -174,7 +174,7 @@ func (x *exchange) requireConsole() error {
 	return nil
 }
 
-// setSessionCookie sets the console's cookie. A negative maxAge, in seconds, deletes it.
+// setSessionCookie sets the console's cookie. maxAge is in seconds, and a negative value deletes the cookie.
 func (x *exchange) setSessionCookie(value string, maxAge int) {
 	http.SetCookie(x.w, &http.Cookie{
 		Name:     sessionCookie,

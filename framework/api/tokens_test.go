@@ -28,7 +28,7 @@ const (
 
 func bearer(secret string) string { return "Authorization: Bearer " + secret }
 
-// newToken creates a token as the local operator, and returns its secret.
+// newToken creates a token as the local operator and returns its secret.
 func (s *station) newToken(name, can, only string) string {
 	s.t.Helper()
 	return s.createToken(fmt.Sprintf(`{"name": %q, "can": [%q], "only": %q}`, name, can, only))
@@ -56,7 +56,7 @@ func (s *station) newLink(name string) string {
 	return code
 }
 
-// logIn logs in with a link, and returns the Cookie header.
+// logIn logs in with a link and returns the Cookie header.
 func (s *station) logIn(name string) string {
 	s.t.Helper()
 	got := s.do("POST", "/api/login", `{"code": "`+s.newLink(name)+`"}`, atDomain, fromConsole)
@@ -73,8 +73,8 @@ func (a response) wantStatus(t testing.TB, status int) {
 	}
 }
 
-// TestNarrowRights pins the operations with which a token that cannot deploy can change something. None of them runs code of the
-// caller's choice or grants a right.
+// TestNarrowRights pins the list of mutating operations that are available to tokens without the deploy right. None of these operations
+// runs code supplied by the caller or grants a right.
 func TestNarrowRights(t *testing.T) {
 	var got []string
 	for _, op := range operations {
@@ -193,7 +193,7 @@ function GET() error("failed") end`
 	})
 }
 
-// TestScriptsAndTokens checks what a script learns about its caller, also if another station forwarded the call.
+// TestScriptsAndTokens checks what a script learns about its caller, including when another station forwarded the call.
 func TestScriptsAndTokens(t *testing.T) {
 	c := newFakeCluster(t, []id.Station{"a", "b"}, "who.lua", `function GET(request, call)
   if request.fail then error("the cause") end
@@ -270,7 +270,7 @@ func TestConsoleLogin(t *testing.T) {
 	})
 }
 
-// TestStreamsEndWithTheirToken checks that every kind of stream ends within two seconds of a revocation or an expiration.
+// TestStreamsEndWithTheirToken checks that every kind of stream ends within two seconds after its token is revoked or expires.
 func TestStreamsEndWithTheirToken(t *testing.T) {
 	const lifetime = 3 * time.Second
 	for _, ending := range []string{"revoked", "expired"} {
@@ -308,7 +308,7 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 	}
 }
 
-// TestUploadEndsWithItsToken checks that a client cannot keep a right by sending its body slowly.
+// TestUploadEndsWithItsToken checks that a client cannot retain access after its token becomes invalid by sending the request body slowly.
 func TestUploadEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", echo)
@@ -360,7 +360,8 @@ func TestOwnHostName(t *testing.T) {
 	}
 }
 
-// TestStoredTokens checks that tokens survive a crash, that only hashes are stored, and that nothing can address them.
+// TestStoredTokens checks that tokens survive a crash, that only their hashes are stored, and that no request or script can access the
+// object that holds them.
 func TestStoredTokens(t *testing.T) {
 	const stored = reserved.Prefix + "tokens"
 	s := open(t, "spy.lua", `function GET() local _, status = objects.call("`+stored+`", "GET"); return status end`)
@@ -394,7 +395,7 @@ func TestStoredTokens(t *testing.T) {
 	}
 }
 
-// TestCallTokenSeesNoCode checks that a token that can only call learns the methods of an object, but not why its script is broken.
+// TestCallTokenSeesNoCode checks that a token with only the call right can see an object's methods but not the errors in its script.
 func TestCallTokenSeesNoCode(t *testing.T) {
 	s := open(t, "a.lua", `object.access = { GET = "public" }`+echo, "broken.lua", `error("`+secret+`")`)
 	caller := bearer(s.newToken("caller", "call", ""))
@@ -412,7 +413,7 @@ func TestCallTokenSeesNoCode(t *testing.T) {
 	}
 }
 
-// TestSecretAsName checks that the access log does not get a secret that was sent in place of a token's name.
+// TestSecretAsName checks that a secret sent in place of a token's name does not appear in the access log.
 func TestSecretAsName(t *testing.T) {
 	s := open(t)
 	got := s.do("DELETE", "/api/tokens/"+s.newToken("t", "read", ""), "")

@@ -20,7 +20,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// table is a Table in memory whose commits can fail or be slow.
+// table is an in-memory Table whose commits can be made to fail or run slowly.
 type table struct {
 	mu      sync.Mutex
 	records map[string]json.RawMessage
@@ -87,7 +87,8 @@ func edit(target string) Entry {
 	return Entry{Actor: "ann", Action: "state.set", Target: target, Outcome: OK}
 }
 
-// TestFlood checks that a flood displaces neither other actors' entries nor the flooding actor's rare ones.
+// TestFlood checks that a flood of entries from one actor evicts neither other actors' entries nor that actor's entries for infrequent
+// actions.
 func TestFlood(t *testing.T) {
 	m := newTable()
 	trail, _ := open(t, m, "a")
@@ -106,7 +107,8 @@ func TestFlood(t *testing.T) {
 	}
 }
 
-// TestStorageFails checks that entries are logged, stay readable and bounded, and are stored once storage recovers.
+// TestStorageFails checks that during a storage failure, entries are logged, remain readable and use bounded memory. They must be stored
+// once storage recovers.
 func TestStorageFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newTable()
@@ -182,7 +184,7 @@ func TestDamagedEntry(t *testing.T) {
 	}
 }
 
-// cluster connects trails through their peer handlers. A nil trail is a station that is down.
+// cluster connects trails through their peer handlers. A nil trail represents a station that is down.
 type cluster map[id.Station]*Trail
 
 func (c cluster) Stations() []id.Station { return slices.Sorted(maps.Keys(c)) }
@@ -200,7 +202,8 @@ func (c cluster) Request(ctx context.Context, to id.Station, path string, reques
 	return json.Unmarshal(text, response)
 }
 
-// TestReadCluster checks paging in both orders, and that following misses no entry that arrives out of order.
+// TestReadCluster checks paging in both directions. It also checks that a client following the trail does not miss entries that arrive out
+// of order.
 func TestReadCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _ := open(t, newTable(), "a")

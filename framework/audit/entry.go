@@ -29,7 +29,7 @@ type Entry struct {
 	RequestID string    `json:"request_id,omitzero"`
 }
 
-// Outcome says how an attempt to make a change ended.
+// Outcome is the result of an attempted change.
 type Outcome string
 
 // The outcomes.

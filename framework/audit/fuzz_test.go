@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// FuzzCursor checks that a cursor is either refused as invalid, or survives being sent to the client and back.
+// FuzzCursor checks that a cursor is either rejected as invalid or survives a round trip to the client.
 func FuzzCursor(f *testing.F) {
 	for _, seed := range []string{"a:1,b:20", "a:1,a:2", ":0", "a:-1", "a:9223372036854775807", ""} {
 		f.Add(seed)

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Query selects a page of entries. A filter with the zero value matches every entry.
+// Query selects a page of entries. A filter field that is left at its zero value matches every entry.
 type Query struct {
 	Actor     string
 	Client    string
@@ -49,17 +49,17 @@ func (q *Query) matches(e *Entry) bool {
 		(q.Text == "" || e.contains(strings.ToLower(q.Text)))
 }
 
-// contains reports whether one of the entry's text fields contains a lowercase string.
+// contains reports whether any of the entry's text fields contains text, which must be lowercase.
 func (e *Entry) contains(text string) bool {
 	fields := []string{e.Actor, e.Client, e.Action, string(e.Object), e.Target, e.Detail, string(e.Outcome), e.Code, e.RequestID}
 	return slices.ContainsFunc(fields, func(field string) bool { return strings.Contains(strings.ToLower(field), text) })
 }
 
-// Cursor holds, for each station, the Seq of the last entry that a reader has passed. Because each station has its own position,
-// paging skips no entry even if the stations' clocks differ.
+// Cursor holds, for each station, the Seq of the last entry that a reader has seen or skipped. Because each station has its own position,
+// paging never misses an entry, even if the stations' clocks differ.
 type Cursor map[id.Station]int64
 
-// String returns the form that ParseCursor accepts.
+// String encodes the cursor in the form that ParseCursor accepts.
 func (c Cursor) String() string {
 	var parts []string
 	for _, station := range slices.Sorted(maps.Keys(c)) {

@@ -37,7 +37,7 @@ type Table interface {
 	Update(ctx context.Context, change func(map[string]json.RawMessage) (map[string]json.RawMessage, error)) error
 }
 
-// Trail holds one station's entries in memory, and stores them in the background with group commit. It is safe for concurrent use.
+// Trail holds one station's entries in memory and stores them in the background using group commit. It is safe for concurrent use.
 type Trail struct {
 	table   Table
 	station id.Station
@@ -56,14 +56,14 @@ type Trail struct {
 	failure error              // why the last commit failed, or nil
 }
 
-// group identifies the entries that displace each other when the trail is full.
+// group identifies a set of entries that compete for space when the trail is full.
 type group struct {
 	actor   string
 	action  string
 	outcome Outcome
 }
 
-// batch is the content of one commit.
+// batch holds the changes for one commit.
 type batch struct {
 	changes map[int64]*Entry // by Seq; nil deletes a stored entry
 	done    chan struct{}    // closed once err is set
@@ -72,7 +72,7 @@ type batch struct {
 
 func newBatch() *batch { return &batch{changes: map[int64]*Entry{}, done: make(chan struct{})} }
 
-// put adds a change. Adding an entry and deleting it cancel out, which keeps a batch bounded while storage is down.
+// put adds a change to the batch. Deleting an entry cancels its pending addition, which keeps the batch size bounded while storage is down.
 func (b *batch) put(seq int64, e *Entry) {
 	if _, present := b.changes[seq]; present {
 		delete(b.changes, seq)
@@ -121,8 +121,8 @@ func (t *Trail) Load(ctx context.Context) (err error) {
 // keyOf returns the storage key of an entry. Keys sort in the same order as sequence numbers.
 func keyOf(seq int64) string { return fmt.Sprintf("%019d", seq) }
 
-// Record adds an entry, which readers see at once. For a successful change, it waits until the entry is durable. If storage fails
-// or is slow, it writes the entry to the station's log instead, and the trail keeps trying to store the entry.
+// Record adds an entry, which is visible to readers immediately. If the entry describes a successful change, Record waits until it is
+// durable. If storage fails or is slow, Record writes the entry to the station's log instead, and the trail keeps trying to store it.
 func (t *Trail) Record(e Entry) {
 	b := t.add(&e)
 	if e.Outcome != OK {
@@ -147,12 +147,12 @@ func (t *Trail) RecordAsync(e Entry) { t.add(&e) }
 // secret matches the secret of a token, which an operator might pass by mistake instead of the token's name.
 var secret = regexp.MustCompile(token.Prefix + `[a-z2-7]{26}`)
 
-// sanitize returns a copy of s without secrets, shortened to MaxText.
+// sanitize returns a copy of s with secrets removed, truncated to MaxText.
 func sanitize(s string) string {
 	return strings.Clone(textutil.Clip(secret.ReplaceAllLiteralString(s, token.Prefix+"…"), MaxText))
 }
 
-// add completes and inserts an entry, and returns the batch that will store it.
+// add fills in an entry's remaining fields and inserts it. It returns the batch that will store the entry.
 func (t *Trail) add(e *Entry) *batch {
 	e.Station, e.Target, e.Detail = t.station, sanitize(e.Target), sanitize(e.Detail)
 	t.mu.Lock()
@@ -176,7 +176,7 @@ func (t *Trail) newest() int64 {
 	return t.entries[len(t.entries)-1].Seq
 }
 
-// insert appends an entry in memory, and enforces the size limit. The caller holds t.mu.
+// insert appends an entry in memory and enforces the size limit. The caller holds t.mu.
 func (t *Trail) insert(e *Entry) {
 	g := group{actor: e.Actor, action: e.Action, outcome: e.Outcome}
 	t.entries = append(t.entries, e)
@@ -187,8 +187,8 @@ func (t *Trail) insert(e *Entry) {
 	}
 }
 
-// evict removes the oldest entry in the largest group of the actor with the most entries, so that a flood of requests displaces its
-// own entries first. In a tie, it removes the older entry. The caller holds t.mu.
+// evict finds the actor with the most entries and removes the oldest entry from that actor's largest group, so that a flood of requests
+// displaces its own entries first. Ties are broken by removing the older entry. The caller holds t.mu.
 func (t *Trail) evict() {
 	var largest group
 	var members []*Entry
@@ -239,7 +239,7 @@ func (t *Trail) write() {
 	}
 }
 
-// commit stores the next batch. If that fails, the changes move to the following batch.
+// commit stores the next batch. If the commit fails, its changes are carried over to the following batch.
 func (t *Trail) commit() error {
 	t.mu.Lock()
 	b := t.next
@@ -277,14 +277,14 @@ func (b *batch) encode(map[string]json.RawMessage) (map[string]json.RawMessage, 
 	return records, nil
 }
 
-// Err returns the reason why some entries are only in memory, or nil if the last commit succeeded.
+// Err returns the error that prevented some entries from being stored, or nil if the last commit succeeded.
 func (t *Trail) Err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.failure
 }
 
-// Close stores the remaining entries, and waits a limited time for that. It must be called only once.
+// Close waits a limited time for the remaining entries to be stored. It must be called only once.
 func (t *Trail) Close() {
 	close(t.closing)
 	select {

@@ -47,8 +47,8 @@ type Deployments interface {
 	Export(ctx context.Context) ([]byte, error)
 	// CheckExport returns an error if Import would refuse the records.
 	CheckExport(records []byte) error
-	// Import stores exported records. renumber maps a version of an object or module in the records to its number on this
-	// station, or to 0 if that version was not restored.
+	// Import stores exported records. renumber maps an object or module version in the records to its version number on this station, or to
+	// 0 if that version was not restored.
 	Import(ctx context.Context, records []byte, renumber func(id.Object, uint64) uint64) error
 }
 
@@ -85,13 +85,13 @@ type Item struct {
 	Removed bool      `json:"removed,omitzero"` // the file had been removed from the scripts folder
 }
 
-// Failure is an object or module that could not be read, and is therefore missing from a backup.
+// Failure is an object or module that is missing from a backup because it could not be read.
 type Failure struct {
 	Name  string `json:"name"`
 	Error string `json:"error"`
 }
 
-// Err returns an error that names the missing objects and modules if the backup is incomplete, and nil otherwise.
+// Err returns nil if the backup is complete. Otherwise, it returns an error that names the missing objects and modules.
 func (m *Manifest) Err() error {
 	const maxNames = 10
 	if len(m.Failed) == 0 {

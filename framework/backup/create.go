@@ -12,20 +12,21 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// An export fails temporarily if storage restarts, if the object moves, or if its log is trimmed. Create retries such an export.
+// An export can fail temporarily if storage restarts, the object moves or the object's log is trimmed. Create retries the export in these
+// cases.
 const (
 	maxAttempts = 6                      // for each object
 	firstPause  = 100 * time.Millisecond // doubles with each attempt
 	maxPauses   = 30 * time.Second       // for the whole backup, so that an outage does not cost time for every object
 )
 
-// Create writes a backup of all objects and modules to w, while they keep serving calls. In a cluster, each object is read from
-// its home. ctx need not have a deadline.
+// Create writes a backup of all objects and modules to w. The objects keep serving calls during the backup. In a cluster, each object is
+// read from its home. ctx need not have a deadline.
 //
 // Create skips the objects that it cannot read and lists them in the manifest, so the caller must also check Manifest.Err. If
 // Create itself returns an error, the output is unusable. An error from w is returned unchanged.
 //
-// Create waits for a running restore, and fails with errs.Busy if a restore changes objects during the backup.
+// Create first waits for any running restore to finish. It fails with errs.Busy if a restore changes objects during the backup.
 func (m *Manager) Create(ctx context.Context, w io.Writer) (Manifest, error) {
 	before, err := m.awaitRestores(ctx)
 	if err != nil {
@@ -48,8 +49,8 @@ type creation struct {
 	before   map[id.Station]uint64 // see awaitRestores
 }
 
-// run writes the backup. Records refer to versions of objects, and those refer to versions of modules. They are read in that order,
-// so that everything that is referred to is in the backup.
+// run writes the backup. Deployment records refer to object versions, which in turn refer to module versions. run therefore reads records,
+// objects and modules in that order, so that every referenced version is in the backup.
 func (c *creation) run(ctx context.Context, to io.Writer) (err error) {
 	c.w, err = newWriter(to)
 	if err != nil {
@@ -78,7 +79,7 @@ func (c *creation) run(ctx context.Context, to io.Writer) (err error) {
 	return c.w.close(&c.manifest)
 }
 
-// saveAll writes all objects or all modules, and returns those that it could read.
+// saveAll writes either all objects or all modules. It returns the items that it was able to read.
 func (c *creation) saveAll(ctx context.Context, folder string) ([]Item, error) {
 	all, err := c.Sources.Inventory(ctx)
 	if err != nil {

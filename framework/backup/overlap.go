@@ -12,9 +12,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// A restore deletes an object before it imports the replacement, and a backup must not mistake that object for a deleted one.
-// Backups therefore read under a sequence lock: each station has a counter that is odd while a restore changes objects. A backup
-// starts when all counters are even, and is valid if none has changed by its end. A slow backup thus never delays a restore.
+// A restore deletes an object before importing the replacement, and a backup must not mistake that object for one that was really deleted.
+// Backups therefore read under a sequence lock: each station has a counter that is odd while a restore is changing objects. A backup starts
+// when all counters are even and is valid if no counter has changed by the time it ends. As a result, a slow backup never delays a restore.
 
 const (
 	changesPath = "/backup/changes"
@@ -48,7 +48,7 @@ func (m *Manager) counters(ctx context.Context) map[id.Station]uint64 {
 	return all
 }
 
-// awaitRestores waits until no restore is changing objects, and returns the counters for checkNoRestore.
+// awaitRestores waits until no restore is changing objects. It returns the counters to pass to checkNoRestore.
 func (m *Manager) awaitRestores(ctx context.Context) (map[id.Station]uint64, error) {
 	for {
 		all := m.counters(ctx)

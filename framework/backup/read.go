@@ -21,22 +21,22 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Limits that bound the memory of a reader.
+// Limits that bound a reader's memory use.
 const (
 	maxJSON     = 256 << 20 // size of the manifest and of the deployment records, in bytes
 	maxSections = 1_000_000
 )
 
-// Verify reads a backup to its end, and checks the backup's checksum and the contents of every object and module. It needs no
-// station. An incomplete backup is valid; see Manifest.Err. Verify returns errs.Invalid if r is not a backup, or if it was
-// truncated or altered. An error from r is returned unchanged.
+// Verify reads an entire backup and checks its checksum and the contents of every object and module. It does not need a running station. An
+// incomplete backup is still valid; see Manifest.Err. Verify returns errs.Invalid if r is not a backup or was truncated or altered. An
+// error from r is returned unchanged.
 func Verify(r io.Reader) (Manifest, error) {
 	c, err := read(r, func(_ section, export io.Reader) error { return sources.VerifyArchive(export) })
 	return c.Manifest, err
 }
 
-// ReadManifest is like Verify, but does not parse the objects and modules, which makes it faster. It still detects every
-// truncation and every accidental change.
+// ReadManifest is like Verify, but is faster because it does not parse the objects and modules. It still detects any truncation or
+// accidental change.
 func ReadManifest(r io.Reader) (Manifest, error) {
 	c, err := read(r, func(section, io.Reader) error { return nil })
 	return c.Manifest, err
@@ -57,7 +57,7 @@ type contents struct {
 	deployments *json.RawMessage // nil if the records could not be read
 }
 
-// input hashes and counts the bytes of a backup, and records a read error, which would otherwise look like damage.
+// input hashes and counts the bytes of a backup. It also records any read error so that the error is not mistaken for a damaged backup.
 type input struct {
 	from io.Reader
 	hash hash.Hash
@@ -83,9 +83,9 @@ type reader struct {
 	complete map[section]bool // the sections that have been read, except for aborted ones
 }
 
-// read parses a backup and calls visit with each section, in the format of an export. visit need not read the export to its end.
-// If the section turns out to be aborted, visit's error is ignored, and visit may be called again for the same section. Nothing
-// that visit has seen can be trusted until read has returned nil.
+// read parses a backup and calls visit with each section, converted to the export format. visit need not read the entire export. If the
+// section turns out to have been aborted, visit's error is ignored, and visit may be called again for the same section. The data passed to
+// visit must not be trusted until read returns nil.
 func read(from io.Reader, visit func(s section, export io.Reader) error) (contents, error) {
 	in := &input{from: bufio.NewReader(from), hash: sha256.New()}
 	r := &reader{in: in, tar: tar.NewReader(in), complete: map[section]bool{}}
@@ -168,7 +168,7 @@ func (r *reader) readFormat() error {
 	return r.next()
 }
 
-// readSection reads the section that starts at the current entry, and advances to the entry that follows the section.
+// readSection reads the section that starts at the current entry and advances to the first entry after that section.
 func (r *reader) readSection(visit func(section, io.Reader) error) error {
 	folder, rest, _ := strings.Cut(r.entry.Name, "/")
 	name, _, inFolder := strings.Cut(rest, "/")
@@ -260,7 +260,7 @@ func (r *reader) readJSON(name string, value any) error {
 	return nil
 }
 
-// readTrailer compares everything after the manifest with the expected bytes, so that no byte of a backup can change unnoticed.
+// readTrailer compares everything after the manifest with the expected bytes, so that a change to any byte of a backup is detected.
 func (r *reader) readTrailer() error {
 	if _, err := io.CopyN(io.Discard, r.in, padding(r.entry.Size)); err != nil {
 		return r.broken(err)

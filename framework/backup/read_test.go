@@ -41,7 +41,7 @@ func exportOf(t testing.TB, object id.Object) []byte {
 	return b.Bytes()
 }
 
-// build returns a backup with the given manifest and the sections that write adds.
+// build returns a backup that contains the given manifest and the sections added by write.
 func build(t testing.TB, m Manifest, write func(*writer)) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -91,7 +91,7 @@ func TestEveryByteIsChecked(t *testing.T) {
 	wantRefused(t, "extended", append(whole, 0))
 }
 
-// TestInconsistentBackups checks backups that have a correct checksum.
+// TestInconsistentBackups checks that a backup with inconsistent contents is rejected even if its checksum is correct.
 func TestInconsistentBackups(t *testing.T) {
 	wantRefused(t, "missing section", sample(t, onlyShop))
 	wantRefused(t, "unlisted section", sample(t, Manifest{}, shop))
@@ -112,7 +112,7 @@ func TestInconsistentBackups(t *testing.T) {
 	}
 }
 
-// TestAbortedSections interrupts an export at many points. The backup must stay valid, with or without a second attempt.
+// TestAbortedSections interrupts an export at many points. The backup must stay valid whether or not the export is retried.
 func TestAbortedSections(t *testing.T) {
 	export, failure := exportOf(t, "shop"), errs.New(errs.Unavailable, "", "Storage is restarting.")
 	for n := 0; n <= len(export); n += 64 {

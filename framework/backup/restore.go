@@ -17,14 +17,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// RestoreOptions selects what to restore. The zero value restores everything, provided that none of the objects exists.
+// RestoreOptions selects what to restore. The zero value restores everything, provided that none of the objects already exists.
 type RestoreOptions struct {
 	Object  id.Object // restores only this object, with its modules
 	As      id.Object // restores Object under this ID
 	Replace bool      // allows existing objects to be replaced
 	DryRun  bool      // only checks the backup and reports the objects
 
-	// Progress, if not nil, is called once the backup has been checked, and then after each object.
+	// Progress, if not nil, is called after the backup has been checked and again after each object is restored.
 	Progress func(done, total int)
 }
 
@@ -45,19 +45,19 @@ type RestoredObject struct {
 	PausedJobs int      // waiting jobs and schedules
 }
 
-// RestoredModule is a module whose file differed from the backup, or was missing.
+// RestoredModule is a module whose file was missing or differed from the one in the backup.
 type RestoredModule struct {
 	Path string
 	Kept bool // the file was left as it is, because other objects use the module
 }
 
-// Restore reads a backup once and checks all of it. Only then does it restore the selected objects, one after another. It leaves
-// other objects alone. Restoring an incomplete backup is not an error; see Restored.Backup. ctx need not have a deadline, and
-// canceling it stops the restore after the current object.
+// Restore reads and checks the entire backup in a single pass, and only then restores the selected objects one at a time. Other objects are
+// not affected. Restoring an incomplete backup is not an error; see Restored.Backup. ctx need not have a deadline. Canceling it stops the
+// restore after the current object.
 //
-// Before anything has changed, Restore can fail with the errors of Verify; with errs.NotFound if the backup lacks o.Object; with
-// errs.Conflict if an object exists and o.Replace is not set; with errs.TooLarge if an object exceeds this station's limits; and
-// with errs.Busy during another restore. Later errors say how far the restore got.
+// Before it changes anything, Restore can fail with any error from Verify; with errs.NotFound if the backup lacks o.Object; with
+// errs.Conflict if an object exists and o.Replace is not set; with errs.TooLarge if an object exceeds this station's limits; or with
+// errs.Busy if another restore is running. Any later error reports how far the restore got.
 func (m *Manager) Restore(ctx context.Context, from io.Reader, o RestoreOptions) (Restored, error) {
 	if err := o.check(); err != nil {
 		return Restored{}, err
@@ -89,7 +89,7 @@ func (m *Manager) Restore(ctx context.Context, from io.Reader, o RestoreOptions)
 	return r.done, err
 }
 
-// cleanUp settles a restore that has ended. If that fails, recoverLoop keeps trying.
+// cleanUp calls settle after a restore ends. If settle fails, recoverLoop retries it.
 func (m *Manager) cleanUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
 	defer cancel()
@@ -228,7 +228,8 @@ func (r *restore) planObjects(ctx context.Context) (err error) {
 	return nil
 }
 
-// withheld returns an object's host names if the object must not serve them.
+// withheld returns an object's host names if the restored object must not serve them because they belong to another object. Otherwise, it
+// returns nil.
 func (r *restore) withheld(ctx context.Context, item Item, target id.Object) ([]string, error) {
 	names := r.exports[section{objectsFolder, item.ID}].Hosts
 	if target != item.ID && r.Sources.MayHaveHosts(item.ID) {
@@ -277,7 +278,7 @@ func (r *restore) report() {
 	}
 }
 
-// stopped returns the error for a restore that has already changed something.
+// stopped returns the error for a restore that failed after it had already made changes.
 func (r *restore) stopped(at string, err error) error {
 	e := errs.New(errs.Unavailable, "restore_stopped",
 		"The restore stopped at %s, after %d of %d objects: %s Run the restore again to finish it.",
@@ -337,7 +338,7 @@ func (r *restore) renumbering() func(id.Object, uint64) uint64 {
 	}
 }
 
-// restoreModules restores all modules or, for a single object, those that one of the object's versions uses.
+// restoreModules restores all modules. When a single object is being restored, it restores only the modules used by that object's versions.
 func (r *restore) restoreModules(ctx context.Context) error {
 	used := map[storage.Use]bool{}
 	for _, item := range r.items {
@@ -374,7 +375,8 @@ func (r *restore) restoreModules(ctx context.Context) error {
 	return nil
 }
 
-// moduleVersions returns the versions of a module that are in the backup, oldest first. saved reports whether the module has a section.
+// moduleVersions returns the versions of a module that are in the backup, oldest first. saved indicates whether the backup has a section
+// for the module.
 func (r *restore) moduleVersions(ctx context.Context, module id.Object, saved bool) (versions []storage.Version, err error) {
 	if saved {
 		err = r.readStaged(ctx, r.exports[section{modulesFolder, module}].span, func(export io.Reader) (err error) {
@@ -393,7 +395,8 @@ func (r *restore) moduleVersions(ctx context.Context, module id.Object, saved bo
 	return versions, err
 }
 
-// restoreModule stores a module's versions. It also restores the module's file, unless that could affect an object that is left alone.
+// restoreModule stores a module's versions. It also restores the module's file, unless doing so could affect an object that is not being
+// restored.
 func (r *restore) restoreModule(ctx context.Context, item Item, versions []storage.Version) (err error) {
 	here, missing := r.Sources.Lookup(item.ID)
 	differs := !item.Removed && here.Hash != versions[len(versions)-1].Hash

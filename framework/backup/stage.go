@@ -15,8 +15,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Storage cannot replace an object atomically, so a restore deletes the object and then imports it. To survive a crash between the
-// two steps, the restore keeps its exports in a file in storage, and records which object it is about to replace.
+// Storage cannot replace an object atomically, so a restore deletes the object and then imports it. To survive a crash between the two
+// steps, the restore stages its exports in a file in storage and records which object it is about to replace.
 const (
 	stagedFile = "exports"
 	intentKey  = "replacing"
@@ -32,7 +32,7 @@ type span struct {
 	Offset, Size int64
 }
 
-// intent is everything that is needed to import one staged object.
+// intent holds the information needed to import one staged object.
 type intent struct {
 	sources.Restoration
 	Export span
@@ -52,7 +52,7 @@ func (c *counter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// stage stores what write produces as the staged file. If write fails, nothing is stored.
+// stage stores the output of write as the staged file. If write fails, nothing is stored.
 func (m *Manager) stage(ctx context.Context, write func(io.Writer) error) error {
 	r, w := io.Pipe()
 	var upload storage.Upload
@@ -123,7 +123,7 @@ func (m *Manager) Start(ctx context.Context) {
 	}
 }
 
-// Close stops the background task and waits for it.
+// Close stops the background task and waits for it to exit.
 func (m *Manager) Close() { m.stop() }
 
 func (m *Manager) recoverLoop(ctx context.Context) {
@@ -147,8 +147,8 @@ func (m *Manager) recoverLoop(ctx context.Context) {
 	}
 }
 
-// settle imports the object that an interrupted restore has deleted, if there is one, and then discards the staged file. It never
-// deletes an object, because the object may have changed in the meantime. The caller holds m.staging.
+// settle imports the object, if any, that an interrupted restore deleted, and then discards the staged file. It never deletes an object
+// because the object may have changed in the meantime. The caller holds m.staging.
 func (m *Manager) settle(ctx context.Context) error {
 	err := m.Staging.Load(ctx)
 	if err != nil {
@@ -166,7 +166,8 @@ func (m *Manager) settle(ctx context.Context) error {
 	return m.Staging.SetFile(ctx, stagedFile, nil)
 }
 
-// finishReplacing returns an error only if a later attempt may succeed.
+// finishReplacing imports the object named in an intent record. It returns an error only if a later attempt may succeed, and logs any other
+// failure.
 func (m *Manager) finishReplacing(ctx context.Context, record json.RawMessage) error {
 	const advice = `run "station backup restore" again to restore the remaining objects`
 	var in intent

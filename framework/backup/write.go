@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Format is the format version that this package writes, and the only one that it reads.
+// Format is the version of the backup format. This package reads and writes only this version.
 const Format = 1
 
 // Entry names, in the order in which they appear in a backup. DESIGN.md describes the entries.
@@ -37,7 +37,7 @@ const (
 	bufferSize   = 256 << 10
 )
 
-// section identifies the entries of one object or module. They are the entries of its export, moved into a folder.
+// section identifies the tar entries of one object or module. A section contains the same entries as an export, placed under a folder.
 type section struct {
 	folder string // objectsFolder or modulesFolder
 	id     id.Object
@@ -45,7 +45,7 @@ type section struct {
 
 func (s section) prefix() string { return s.folder + "/" + string(s.id) + "/" }
 
-// header returns the header of an entry. It has a constant timestamp, so that unchanged data produces the same bytes.
+// header returns the tar header for an entry. The timestamp is constant so that unchanged data produces the same bytes.
 func header(name string, size int64) *tar.Header {
 	return &tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: time.Unix(0, 0), Format: tar.FormatPAX}
 }
@@ -53,12 +53,12 @@ func header(name string, size int64) *tar.Header {
 // padding returns the number of zero bytes that follow an entry's content.
 func padding(size int64) int64 { return -size & (blockSize - 1) }
 
-// trailer returns the last 2,048 bytes of a backup whose other bytes have the given SHA-256 hash.
+// trailer returns the last 2,048 bytes of a backup, given the SHA-256 hash of the preceding bytes.
 func trailer(sum []byte) []byte {
 	var b bytes.Buffer
 	text := fmt.Appendf(nil, "%x  -\n", sum) // as sha256sum prints it
 	w := tar.NewWriter(&b)
-	// None of these can fail: the header is valid, and a Buffer accepts every write.
+	// None of these calls can fail: the header is valid, and writes to a Buffer always succeed.
 	_ = w.WriteHeader(header(checksumEntry, int64(len(text))))
 	_, _ = w.Write(text)
 	_ = w.Close()
@@ -111,8 +111,8 @@ func (w *writer) jsonEntry(name string, value any) error {
 	return w.entry(name, append(text, '\n'))
 }
 
-// section copies an export. If the export fails, section marks what it has written as aborted and returns the error. The backup
-// remains valid, and the section may be written again.
+// section copies an export into the backup. If the export fails, section marks the partial copy as aborted and returns the error. The
+// backup remains valid, and the section may be written again.
 func (w *writer) section(s section, export io.Reader) error {
 	err := w.copyEntries(s, export)
 	if err == nil || w.out.err != nil {
@@ -153,7 +153,7 @@ func (zeros) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// close writes the manifest and the checksum, and sets m.Size.
+// close writes the manifest and the checksum, then sets m.Size.
 func (w *writer) close(m *Manifest) error {
 	if err := w.jsonEntry(manifestEntry, m); err != nil {
 		return err

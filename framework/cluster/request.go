@@ -88,7 +88,7 @@ func (n *Node) Export(ctx context.Context, home id.Station, object id.Object) (i
 	return nil, errs.New(errs.Unavailable, "", "Station %q cannot export the object: %s", home, response.Message)
 }
 
-// get sends a GET request to a peer's API. Unless it returns an error, the caller must close the body.
+// get sends a GET request to a peer's API. If the error is nil, the caller must close the body.
 func (n *Node) get(ctx context.Context, to id.Station, path string) (status int, body io.ReadCloser, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, path, nil)

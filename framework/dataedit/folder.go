@@ -79,7 +79,7 @@ func putFiles(ctx context.Context, tx kernel.Tx, files []storage.FileChange) err
 	return nil
 }
 
-// DiscardFiles removes the uploads of files that will not be passed to PutFolder or PutStatic.
+// DiscardFiles removes uploaded files that will not be passed to PutFolder or PutStatic.
 func (e Editor) DiscardFiles(object id.Object, files []storage.FileChange) {
 	e.Kernel.DiscardUploads(object, uploadsOf(files))
 }

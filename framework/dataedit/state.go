@@ -28,8 +28,8 @@ func (e Editor) SetState(ctx context.Context, s model.StateChange) error {
 	})
 }
 
-// SetField is like SetState, but replaces only one field of an existing key's value, and returns the whole new value. It stores
-// that value only if validate accepts it. SetField returns errs.NotFound if the key does not exist.
+// SetField is like SetState, but replaces only one field of an existing key's value. It returns the complete new value, which is stored
+// only if validate accepts it. SetField returns errs.NotFound if the key does not exist.
 func (e Editor) SetField(ctx context.Context, s model.StateChange, field string, validate func(value []byte) error) ([]byte, error) {
 	err := e.Kernel.Update(ctx, s.Object, s.RequestID, func(_ context.Context, tx kernel.Tx) (err error) {
 		old, exists := tx.Get(s.Key)
@@ -54,7 +54,7 @@ func (e Editor) SetField(ctx context.Context, s model.StateChange, field string,
 	return s.Value, nil
 }
 
-// set stores a value, and logs the change with the given additional fields.
+// set stores a value and logs the change with the given additional fields.
 func set(tx kernel.Tx, s model.StateChange, fields map[string]any) (err error) {
 	tx.SetOperator(s.Operator)
 	fields["key"], fields["size"] = s.Key, len(s.Value)

@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// A static file is a file that "station deploy" uploaded. Its hash is stored under a keyspace.Static key, in the same commit as the
-// file. A file that a script or an operator replaces no longer matches that hash, and is then an ordinary file.
+// A static file is a file uploaded by "station deploy". Its hash is stored under a keyspace.Static key in the same commit as the file. If a
+// script or an operator replaces the file, the hash no longer matches and the file becomes an ordinary file.
 
 // staticMark returns the value of the key that marks a file with the given hash as static.
 func staticMark(hash string) string { return `"` + hash + `"` }
@@ -52,7 +52,7 @@ func (e Editor) PutStatic(ctx context.Context, f model.FolderChange, incarnation
 	})
 }
 
-// DeleteStatic deletes those of the named files that are static, and returns their number.
+// DeleteStatic deletes the named files, skipping any that are not static. It returns the number of files deleted.
 func (e Editor) DeleteStatic(ctx context.Context, object id.Object, requestID string, names []string) (deleted int, err error) {
 	err = e.Kernel.Update(ctx, object, requestID, func(ctx context.Context, tx kernel.Tx) error {
 		for _, name := range names {

@@ -29,9 +29,8 @@ func badBundle(format string, args ...any) error {
 	return errs.New(errs.Invalid, "bad_release", format, args...)
 }
 
-// parseBundle converts a project's files to sources, sorted by path. It joins each script with the files that the script embeds
-// from its own folder. A missing embedded file is not an error here: the script then fails to load. parseBundle returns
-// errs.TooLarge or errs.Invalid.
+// parseBundle converts a project's files to sources, sorted by path. It combines each script with the files that the script embeds from its
+// own folder. A missing embedded file is not reported here; instead, the script fails to load later. Errors: errs.TooLarge, errs.Invalid.
 func parseBundle(files map[string]string) ([]sources.File, error) {
 	names := slices.Sorted(maps.Keys(files))
 	if err := checkBundle(names, files); err != nil {
@@ -73,7 +72,7 @@ func parseBundle(files map[string]string) ([]sources.File, error) {
 	return all, nil
 }
 
-// checkBundle checks the limits, and that the files could exist together in a scripts folder. names lists the paths in order.
+// checkBundle checks that the files are within the limits and could coexist in a scripts folder. names lists their paths in sorted order.
 func checkBundle(names []string, files map[string]string) error {
 	if len(names) == 0 {
 		return badBundle("The release has no files. Deploy a scripts folder that contains at least one script.")
@@ -164,7 +163,7 @@ func filesOf(name string, source []byte) map[string]string {
 	return files
 }
 
-// differing returns the sorted paths of the files that differ between a and b, or that only one of them has.
+// differing returns the sorted paths of the files that differ between a and b or exist in only one of the two.
 func differing(a, b map[string]string) (names []string) {
 	for name, text := range a {
 		if b[name] != text {

@@ -48,7 +48,8 @@ func TestBadBundles(t *testing.T) {
 	}
 }
 
-// FuzzBundle checks that an accepted bundle stays inside the scripts folder, and that its sources contain exactly its files.
+// FuzzBundle checks that no path in an accepted bundle escapes the scripts folder, and that the resulting sources contain exactly the
+// bundle's files.
 func FuzzBundle(f *testing.F) {
 	f.Add("a.lua", "return embed 'p.html'", "a/p.html", "<p>")
 	f.Add("in/a.lua", "return embed 'lib/p.html', embed '../x'", "lib/p.html", "\n--embedded []")
@@ -78,7 +79,7 @@ func FuzzBundle(f *testing.F) {
 	})
 }
 
-// FuzzExport checks that the records in a backup are either refused, or can be stored and used for the next deployment.
+// FuzzExport checks that the records in a backup either are rejected or can be stored and used for the next deployment.
 func FuzzExport(f *testing.F) {
 	const valid = `{"state":{"last":2,"deployed":{"a_b":{"path":"a/b.lua"}}},
 		"deployments":[{"number":2,"changes":[{"object":"lib_c.html","path":"lib/c.html"}]}]}`

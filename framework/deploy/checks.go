@@ -19,7 +19,7 @@ import (
 // Check is a kind of check.
 type Check string
 
-// The checks. They appear in the API.
+// The kinds of checks. These values appear in the API.
 const (
 	LoadCheck      Check = "load"
 	TestCheck      Check = "test"
@@ -61,7 +61,8 @@ type Migration struct {
 	Finished bool
 }
 
-// addProblem adds a failed check. If the message starts with a file and a line, they replace the step's path and the given line.
+// addProblem records a failed check. If the message starts with a file name and line number, that location is used instead of the step's
+// path and the line argument.
 func (p *Plan) addProblem(check Check, s *sources.Step, name, message string, line int) {
 	if len(p.Problems) == maxProblems {
 		return
@@ -77,8 +78,8 @@ func (p *Plan) addProblem(check Check, s *sources.Step, name, message string, li
 	})
 }
 
-// check runs the tests and dry-runs the migrations of a plan whose scripts all load. An undo runs no tests: its scripts have been in
-// service before, and an operator needs it most when something is broken.
+// check runs a plan's tests and performs dry runs of its migrations. All of the plan's scripts must have loaded. An undo skips the tests
+// because its scripts have been in service before and because an operator needs undo most when something is broken.
 func (m *Manager) check(ctx context.Context, p *Plan) error {
 	objects := m.Sources.TestObjects("", p.steps) // a deployment needs a token for the whole station
 	for i := range p.steps {
@@ -110,7 +111,7 @@ func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step, i
 	return err
 }
 
-// pastMigrations returns the migrations that the running script lists and the next one does not, and that might have changed data.
+// pastMigrations returns the migrations that might have changed data and are listed in the running script but not in the next one.
 func (m *Manager) pastMigrations(ctx context.Context, running, next sources.Served) (past []string, err error) {
 	var names [2][]string
 	for i, script := range []*sources.Script{running.Script, next.Script} {
@@ -155,7 +156,7 @@ func (m *Manager) runTests(ctx context.Context, p *Plan, s *sources.Step, object
 	return nil
 }
 
-// passedTime is how long the checks of a plan remain valid. The data on which the migrations were tried keeps changing.
+// passedTime is how long a plan's check results remain valid. They expire because the data used for the migration dry runs keeps changing.
 const passedTime = 5 * time.Minute
 
 // passed identifies the last plan that passed its checks on this station.

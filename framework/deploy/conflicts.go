@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Conflict is a file that was changed on the station since it was last deployed, and that a deployment would overwrite.
+// Conflict is a file that has changed on the station since it was last deployed and would be overwritten by a deployment.
 type Conflict struct {
 	Object  id.Object
 	Path    string
@@ -23,7 +23,8 @@ type Conflict struct {
 	Author  string
 	Time    time.Time
 
-	// OlderModules is set if the object was rolled back. It has the paths of the modules whose older code the object would lose.
+	// OlderModules is set if the object was rolled back. It lists the paths of the modules for which the object uses an older version that
+	// the deployment would replace.
 	OlderModules []string
 }
 
@@ -40,8 +41,8 @@ func (c *Conflict) err() error {
 		"Nothing was deployed, because %s was %s. %s, or force the deployment to overwrite the change.", c.Path, what, remedy)
 }
 
-// Pulled identifies a change on the station that the client has fetched. It names the deployed text too, so that it expires when
-// that text changes: a later rollback to the same text is a new change.
+// Pulled identifies a change that the client has fetched from the station. It includes the hash of the deployed text, so it stops matching
+// when that text changes. A later rollback to the pulled text therefore counts as a new change.
 type Pulled struct {
 	Hash         string // empty if the file was removed
 	DeployedHash string // empty if the file was never deployed, or was removed
@@ -55,8 +56,8 @@ func HashOf(text string) string {
 	return storage.Hash([]byte(text))
 }
 
-// findConflicts makes a three-way comparison of each file of one source: as last deployed, on the station, and in the release. A
-// source that was never deployed has no files in the first, so overwriting any of its files is a conflict.
+// findConflicts performs a three-way comparison of each file in a source: the last deployed text, the text on the station and the text in
+// the release. A source that was never deployed has no deployed text, so overwriting any of its files is a conflict.
 func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, server sources.Served) ([]Conflict, error) {
 	base, wasDeployed := p.state.Deployed[s.Object]
 	if server.Version == 0 {
@@ -94,8 +95,8 @@ func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, s
 	return all, nil
 }
 
-// rollbackConflict compares the older modules of an object that was rolled back with the modules after the deployment. Pulling does
-// not resolve this conflict, because a project has only one version of each module.
+// rollbackConflict compares the older module versions that a rolled-back object uses with the versions that the deployment would leave in
+// service. Pulling does not resolve this conflict because a project has only one version of each module.
 func (m *Manager) rollbackConflict(ctx context.Context, p *Plan, server sources.Served) (Conflict, error) {
 	v, err := m.Sources.Stored(ctx, server.Object, server.Version)
 	if err != nil {
@@ -121,8 +122,8 @@ func (m *Manager) rollbackConflict(ctx context.Context, p *Plan, server sources.
 	return c, nil
 }
 
-// deployedFiles returns the files of a source as they were last deployed. It returns nil if the source was never deployed, or has
-// been deleted and created again.
+// deployedFiles returns the files of a source as they were last deployed. It returns nil if the source was never deployed or has since been
+// deleted and recreated.
 func (m *Manager) deployedFiles(ctx context.Context, server sources.Served, base deployed) (map[string]string, error) {
 	if server.Hash == base.Hash {
 		return filesOf(server.Path, server.Text), nil
@@ -151,8 +152,8 @@ func (m *Manager) source(ctx context.Context, object id.Object, number uint64) (
 	return v.Text, err
 }
 
-// lastChange returns the version that gave a file its current text. That is not always the newest version, which might have changed
-// another file or only the modules.
+// lastChange returns the version that introduced a file's current text. This is not always the newest version, since later versions might
+// have changed only other files or modules.
 func (m *Manager) lastChange(ctx context.Context, s sources.Served, name, text string) (found storage.Version, err error) {
 	const maxSearched = 100
 	list, err := m.Sources.Versions(ctx, storage.VersionsQuery{Object: s.Object, Before: s.Version + 1, Limit: maxSearched})

@@ -115,10 +115,11 @@ func (m *Manager) setStuck(why error) {
 	m.stuck = why
 }
 
-// Deploy plans and checks a release like Plan, and then puts it into service. The result is nil if no source changes.
+// Deploy plans and checks a release as Plan does, and then puts the release into service. The result is nil if no sources change.
 //
-// After errs.Unknown, the deployment might have been recorded, in which case it will be finished. After any other error, nothing has
-// changed. Deploy returns errs.Conflict if the plan is not ready or differs from r.PlanID, and any error from Plan.
+// If the error is errs.Unknown, the deployment might have been recorded, in which case the station will finish it. Any other error means
+// that nothing changed. Deploy returns errs.Conflict if the plan is not ready or does not match r.PlanID. It also returns any error from
+// Plan.
 func (m *Manager) Deploy(ctx context.Context, r Request) (*Deployment, error) {
 	p, err := m.plan(ctx, r, m.hasPassed(r.PlanID))
 	if err != nil {
@@ -167,7 +168,7 @@ func (m *Manager) apply(ctx context.Context, p *Plan) (*Deployment, error) {
 var errPlanChanged = errs.New(errs.Conflict, "plan_changed",
 	"The station's sources or the release have changed since the plan was made, so nothing was deployed. Deploy again.")
 
-// freeze blocks saves, provided that the sources are still those that the plan is based on.
+// freeze blocks saves, provided that the sources have not changed since the plan was made.
 func (m *Manager) freeze(ctx context.Context, p *Plan, release *sources.Release) error {
 	m.Sources.Freeze(release)
 	available, err := m.Sources.CanRelease(ctx, release)
@@ -197,7 +198,7 @@ func (m *Manager) applyStandalone(ctx context.Context, p *Plan, d *Deployment, r
 		return err
 	}
 	m.release = release
-	// If the outcome of the commit is unknown, finish finds out whether there is a journal.
+	// If the outcome of the commit is unknown, finish determines whether the journal was stored.
 	if failed := m.finish(ctx); failed != nil {
 		if err != nil {
 			return errs.Wrap(errs.Unknown, "deploy", err, "Storage failed while deployment %d was being recorded. "+
@@ -211,7 +212,7 @@ func (m *Manager) applyStandalone(ctx context.Context, p *Plan, d *Deployment, r
 	return nil
 }
 
-// finish applies the journal, deletes it, and thaws the sources. It retries for finishTime. The caller holds m.applying.
+// finish applies the journal, deletes it, and unfreezes the sources. It retries for up to finishTime. The caller holds m.applying.
 func (m *Manager) finish(ctx context.Context) error {
 	for began := time.Now(); ; {
 		err := m.Local.Update(ctx, func(all records) (records, error) {
@@ -236,8 +237,8 @@ func (m *Manager) finish(ctx context.Context) error {
 	}
 }
 
-// applyInCluster commits the record and all sources in one registry change. Every station applies that change by following the
-// registry, and retries on its own.
+// applyInCluster commits the record and all sources in one registry change. Each station applies the change when it arrives from the
+// registry, and retries independently if that fails.
 func (m *Manager) applyInCluster(ctx context.Context, p *Plan, d *Deployment, release *sources.Release) error {
 	defer m.Sources.Thaw()
 	err := m.Registry.Release(ctx, release.Sources, p.record(d))
@@ -254,8 +255,8 @@ func (m *Manager) applyInCluster(ctx context.Context, p *Plan, d *Deployment, re
 	return nil
 }
 
-// catchUp waits up to finishTime until this station has applied the registry's changes to the objects. It returns an object that
-// is still behind, or an empty ID.
+// catchUp waits up to finishTime for this station to apply the registry's changes to the given objects. It returns an object that is still
+// out of date, or an empty ID if there is none.
 func (m *Manager) catchUp(ctx context.Context, objects []id.Object) id.Object {
 	for began := time.Now(); len(objects) > 0; {
 		switch {
@@ -279,7 +280,7 @@ func unfinished(kind errs.Kind, number uint64, why error) error {
 		number, health.Ended(textutil.Clip(why.Error(), maxQuoted)))
 }
 
-// checkFinished returns an error if the journal is waiting for another attempt.
+// checkFinished returns an error if a deployment's journal has not been fully applied and is awaiting a retry.
 func (m *Manager) checkFinished() error {
 	m.mu.Lock()
 	stuck := m.stuck
@@ -294,7 +295,7 @@ func (m *Manager) checkFinished() error {
 	return unfinished(errs.Unavailable, h.State.Last, stuck)
 }
 
-// behind returns an object of a deployment that this station has not switched yet, or an empty ID.
+// behind returns an object that this station has not yet switched to its version in d, or an empty ID if there is none.
 func (m *Manager) behind(d *Deployment) id.Object {
 	for _, c := range d.Changes {
 		served, _ := m.Sources.Lookup(c.Object)
@@ -326,7 +327,7 @@ func (m *Manager) HealthReasons(context.Context) []health.Reason {
 	return []health.Reason{reason}
 }
 
-// List returns the deployments that are kept, newest first.
+// List returns the retained deployment records, newest first.
 func (m *Manager) List() ([]Deployment, error) {
 	all := m.table.Records()
 	h, err := decodeHistory(all)
@@ -338,7 +339,7 @@ func (m *Manager) List() ([]Deployment, error) {
 	return h.Deployments, nil
 }
 
-// Get returns a deployment. It returns errs.NotFound if the deployment does not exist or is no longer kept.
+// Get returns a deployment. It returns errs.NotFound if the deployment does not exist or its record is no longer retained.
 func (m *Manager) Get(number uint64) (*Deployment, error) {
 	all, err := m.List()
 	if err != nil {

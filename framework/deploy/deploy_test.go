@@ -137,7 +137,8 @@ func TestConflicts(t *testing.T) {
 	s.deploy(deploy.Request{Files: r.Files})
 }
 
-// TestRolledBackObjects checks that a deployment notices a rollback to older modules, and that an undo brings that rollback back.
+// TestRolledBackObjects checks that a deployment detects an object that was rolled back to older modules, and that an undo reinstates the
+// rollback.
 func TestRolledBackObjects(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)
@@ -172,7 +173,7 @@ func TestOnlyTheConfirmedPlanIsApplied(t *testing.T) {
 	s.refuse(r, "plan_changed")
 }
 
-// TestSaveDuringChecks checks that a deployment blocks no saves until its checks are over, and then notices such a save.
+// TestSaveDuringChecks checks that a deployment allows saves while its checks are running and detects those saves afterward.
 func TestSaveDuringChecks(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)
@@ -275,7 +276,7 @@ func TestMigrations(t *testing.T) {
 	want(t, "price after the undo", s.get("a"), 202)
 }
 
-// TestUndoOfFailedMigration checks that an undo needs no force if the migration has not changed anything.
+// TestUndoOfFailedMigration checks that an undo does not need to be forced if the migration changed nothing.
 func TestUndoOfFailedMigration(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)
@@ -291,7 +292,7 @@ func TestUndoOfFailedMigration(t *testing.T) {
 	until(t, "the object works again", func() bool { return s.get("a") == "2" })
 }
 
-// TestRedeployAfterUndo checks that an embedded file that an undo leaves in the scripts folder does not get in the way.
+// TestRedeployAfterUndo checks that an embedded file left in the scripts folder by an undo does not interfere with the next deployment.
 func TestRedeployAfterUndo(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)

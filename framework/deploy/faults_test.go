@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// The step from oldRelease to newRelease has every kind of change.
+// Going from oldRelease to newRelease involves every kind of change.
 var (
 	oldRelease = files{
 		"lib/m.lua": module("old"), "lib/gone.lua": "return 1", "a.lua": caller("old"), "relinked.lua": anyCaller,
@@ -29,8 +29,8 @@ var (
 	upgrade = deploy.Request{Files: newRelease, Prune: true}
 )
 
-// wantOneRelease checks that the objects, versions, files and records all belong to the same release, and reports whether that is
-// the new one.
+// wantOneRelease checks that the objects, versions, files and records all belong to the same release. It reports whether they belong to the
+// new release.
 func (s *station) wantOneRelease() (isNew bool) {
 	t := s.t
 	t.Helper()
@@ -53,7 +53,8 @@ func (s *station) wantOneRelease() (isNew bool) {
 	return isNew
 }
 
-// TestStorageErrorAtEveryStep fails each commit of a deployment in turn, either without storing it or without acknowledging it.
+// TestStorageErrorAtEveryStep makes each commit of a deployment fail in turn. The commit is either not stored, or stored but not
+// acknowledged.
 func TestStorageErrorAtEveryStep(t *testing.T) {
 	for _, fault := range []string{"refused", "unacknowledged", "lost"} {
 		t.Run(fault, func(t *testing.T) {
@@ -92,7 +93,7 @@ func TestStorageErrorAtEveryStep(t *testing.T) {
 	}
 }
 
-// TestCrashAtEveryStep starts a station on a copy of the disk and of the scripts folder from before and after each commit.
+// TestCrashAtEveryStep copies the disk and the scripts folder before and after each commit, and starts a station on each copy.
 func TestCrashAtEveryStep(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)
@@ -123,7 +124,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 	}
 }
 
-// TestUnfinishedDeployment checks a station whose storage keeps refusing one object.
+// TestUnfinishedDeployment checks how a station behaves when storage keeps rejecting writes to one object.
 func TestUnfinishedDeployment(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)

@@ -138,7 +138,7 @@ func (s *station) deploy(r deploy.Request) *deploy.Deployment {
 	return d
 }
 
-// refuse checks that a deployment fails with an error code, and changes nothing.
+// refuse checks that a deployment fails with the given error code and changes nothing.
 func (s *station) refuse(r deploy.Request, code string) {
 	s.t.Helper()
 	sourcesBefore, recordsBefore := s.Sources.Fingerprint(), s.export()
@@ -163,7 +163,7 @@ func (s *station) save(author string, object id.Object, text string, embedded fi
 	must(s.t, err)
 }
 
-// get calls each object, and returns the responses or error codes, separated by spaces.
+// get calls each object and returns the responses or error codes, separated by spaces.
 func (s *station) get(objects ...id.Object) string {
 	var all []string
 	for _, object := range objects {
@@ -215,12 +215,12 @@ func conflicts(p *deploy.Plan) (all []string) {
 
 func returns(text string) string { return fmt.Sprintf("function GET() return %q end\n", text) }
 
-// module returns a module with a function that no other release has.
+// module returns a module that defines a function unique to the given release.
 func module(release string) string {
 	return fmt.Sprintf("return { name = %q, %s = function() return %[1]q end }\n", release, release)
 }
 
-// caller returns a script that loads with any module, but works only with the module of the same release.
+// caller returns a script that loads with any version of the module but works only with the version from the same release.
 func caller(release string) string {
 	return fmt.Sprintf("local m = require 'm'\nfunction GET() return m.%s() end\n", release)
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Size limits, in bytes, for the texts in a Request.
+// Size limits, in bytes, for the strings in a Request.
 const (
 	MaxMessage = 1024
 	MaxCommit  = 128
@@ -38,7 +38,7 @@ type Request struct {
 	PlanID  string // if not empty, the ID that the plan must have
 }
 
-// Plan is what a Request would change, along with the results of the checks.
+// Plan describes what a Request would change, along with the results of the checks.
 type Plan struct {
 	ID        string // identifies the changes and the state of the station that they are based on
 	Undoes    uint64 // the deployment that an undo reverses
@@ -56,8 +56,8 @@ type Plan struct {
 	state       state        // the state before the deployment
 	fingerprint string       // the station's sources before the deployment
 
-	// hotfixes holds the sources that an undo returns to a change that was made on the station. They are not noted as deployed, so
-	// that the next deployment has a conflict again.
+	// hotfixes holds the sources that an undo reverts to a version edited directly on the station. These sources are not recorded as
+	// deployed, so the next deployment reports the conflict again.
 	hotfixes map[id.Object]bool
 }
 
@@ -76,7 +76,7 @@ type Item struct {
 // errs.Unavailable while an earlier deployment is unfinished or the cluster has no leader.
 func (m *Manager) Plan(ctx context.Context, r Request) (*Plan, error) { return m.plan(ctx, r, false) }
 
-// plan implements Plan. If passed is set, the plan r.PlanID has just passed its tests and dry runs, so they are not repeated.
+// plan implements Plan. If passed is set, the plan identified by r.PlanID recently passed its tests and dry runs, so they are skipped.
 func (m *Manager) plan(ctx context.Context, r Request, passed bool) (*Plan, error) {
 	if err := r.validate(); err != nil {
 		return nil, err
@@ -121,8 +121,8 @@ func (r *Request) validate() error {
 	return nil
 }
 
-// current returns the newest records. In a cluster, it first waits until this station runs the sources that are in the registry
-// for the last deployment, for all modules, and for the given files.
+// current returns the newest records. In a cluster, it first waits for this station to catch up with the registry for the deployed sources,
+// all modules and the given files.
 func (m *Manager) current(ctx context.Context, files []sources.File) (*history, error) {
 	if m.Registry == nil {
 		if err := m.checkFinished(); err != nil {
@@ -160,7 +160,7 @@ func objectOf(path string) id.Object {
 	return object
 }
 
-// compare fills in the parts of a plan that follow from the sources alone: the changes, the conflicts and the load errors.
+// compare fills in the parts of a plan that depend only on the sources: the changes, the conflicts and the load errors.
 func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 	if !p.request.Undo {
 		if p.set.Files, err = parseBundle(p.request.Files); err != nil {
@@ -217,8 +217,8 @@ func (m *Manager) addItem(ctx context.Context, p *Plan, s *sources.Step, running
 	return err
 }
 
-// snapshot returns the sources in service and the records, and notes them as the basis of a plan. It waits for a deployment that is
-// being applied.
+// snapshot returns the sources in service and the records, and saves them as the basis of a plan. If a deployment is being applied,
+// snapshot waits for it to finish.
 func (m *Manager) snapshot(ctx context.Context, p *Plan) (map[id.Object]sources.Served, *history, error) {
 	if err := acquire(ctx, m.applying); err != nil {
 		return nil, nil, err
@@ -248,7 +248,7 @@ func (p *Plan) mentioned() map[id.Object]bool {
 	return all
 }
 
-// findPrunable finds the deployed sources that the release no longer has.
+// findPrunable finds the deployed sources that are no longer part of the release.
 func (p *Plan) findPrunable(server map[id.Object]sources.Served) {
 	inRelease := p.mentioned()
 	for _, object := range slices.Sorted(maps.Keys(p.state.Deployed)) {
@@ -263,7 +263,7 @@ func (p *Plan) findPrunable(server map[id.Object]sources.Served) {
 	}
 }
 
-// reverse sets the plan's sources to those from before the newest deployment that has not been undone.
+// reverse finds the newest deployment that has not been undone and sets the plan's sources to the versions that preceded it.
 func (m *Manager) reverse(ctx context.Context, p *Plan, h *history) error {
 	i := slices.IndexFunc(h.Deployments, func(d Deployment) bool { return d.Undoes == 0 && d.UndoneBy == 0 })
 	if i < 0 {
@@ -316,7 +316,7 @@ func newItem(s *sources.Step) Item {
 	return item
 }
 
-// hash returns the plan's ID. Any save on the station changes the ID, because it could affect the checks.
+// hash returns the plan's ID. Any save on the station changes the ID because the save could affect the results of the checks.
 func (p *Plan) hash() string {
 	parts := []any{p.fingerprint, p.state.Last, p.Undoes}
 	for i := range p.steps {
@@ -375,8 +375,8 @@ func (p *Plan) deployment() *Deployment {
 	return d
 }
 
-// record returns the table update that notes the release's sources as deployed, and adds d unless it is nil. The update fails if
-// another deployment was recorded after the plan was made.
+// record returns a table update that marks the release's sources as deployed and adds d if it is not nil. The update fails if another
+// deployment was recorded after the plan was made.
 func (p *Plan) record(d *Deployment) func(records) (records, error) {
 	return func(old records) (records, error) {
 		h, err := decodeHistory(old)

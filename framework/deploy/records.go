@@ -52,10 +52,10 @@ type Deployment struct {
 	Unfinished bool   `json:"-"` // this station does not run all of the new versions yet
 }
 
-// Action is what a deployment does with a source.
+// Action is the kind of change that a deployment makes to a source.
 type Action string
 
-// The actions. They are stored, and appear in the API.
+// The possible actions. These values are stored in records and appear in the API.
 const (
 	Create    Action = "create"
 	Update    Action = "update"
@@ -77,13 +77,13 @@ type Change struct {
 // IsModule reports whether the change concerns a module or an embedded file in lib/.
 func (c *Change) IsModule() bool { return scriptdir.IsModule(c.Path) }
 
-// state is the result of all deployments so far. Every deployment replaces it, which orders deployments across a cluster.
+// state is the cumulative result of all deployments. Every deployment replaces this record, which serializes deployments across a cluster.
 type state struct {
 	Last     uint64                 `json:"last"`     // the number of the newest deployment
 	Deployed map[id.Object]deployed `json:"deployed"` // the sources that were deployed and not pruned
 }
 
-// deployed identifies a source as it was last deployed. Conflicts are changes from that version.
+// deployed identifies the last deployed version of a source. Conflicts are detected by comparing with that version.
 type deployed struct {
 	Path    string `json:"path"`
 	Version uint64 `json:"version"`
@@ -120,7 +120,7 @@ func damaged(key string, err error) error {
 	return errs.Wrap(errs.Corrupt, "deploy", err, "The deployment record %q is damaged. Restore the station from a backup.", key)
 }
 
-// sort orders the deployments, and sets their UndoneBy fields.
+// sort orders the deployments and sets their UndoneBy fields.
 func (h *history) sort() {
 	slices.SortFunc(h.Deployments, func(a, b Deployment) int { return cmp.Compare(b.Number, a.Number) })
 	for _, d := range h.Deployments {
@@ -185,7 +185,7 @@ func mustMarshal(v any) json.RawMessage {
 	return b
 }
 
-// Export returns the deployment records, for a backup.
+// Export returns the deployment records to include in a backup.
 func (m *Manager) Export(context.Context) ([]byte, error) {
 	h, err := m.history()
 	if err != nil {
@@ -194,7 +194,8 @@ func (m *Manager) Export(context.Context) ([]byte, error) {
 	return mustMarshal(h), nil
 }
 
-// maxNumber is the highest deployment number in a backup. It leaves room for later numbers that JSON represents exactly.
+// maxNumber is the highest deployment number allowed in a backup. It is low enough that later numbers can still be represented exactly in
+// JSON.
 const maxNumber = 1 << 52
 
 // CheckExport returns errs.Invalid if Import would refuse the records.
@@ -203,8 +204,8 @@ func (m *Manager) CheckExport(data []byte) error {
 	return err
 }
 
-// parseExport decodes and validates the records in a backup. An invalid path or number would be stored permanently, and would
-// break later deployments and pulls.
+// parseExport decodes and validates the records in a backup. Without validation, an invalid path or number would be stored permanently and
+// would break later deployments and pulls.
 func parseExport(data []byte) (h history, err error) {
 	valid := json.Unmarshal(data, &h) == nil && h.State.Last <= maxNumber
 	for object, d := range h.State.Deployed {
@@ -231,7 +232,8 @@ func isSourceOf(path string, object id.Object) bool {
 // Import restores the records that Export returned. renumber maps a version in the backup to its number on this station, or to 0 if
 // the version was not restored.
 //
-// The station keeps its own deployments. If it has any, it takes from the backup only those with higher numbers. Import is idempotent.
+// The station's existing deployment records are kept. If there are any, Import adds only the deployments with higher numbers from the
+// backup. Import is idempotent.
 func (m *Manager) Import(ctx context.Context, data []byte, renumber func(object id.Object, version uint64) uint64) error {
 	from, err := parseExport(data)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // maxTree is the size limit of a Tree, in bytes.
 const maxTree = 4 * MaxSize
 
-// Tree holds the sources that are in service, as the files of a project.
+// Tree holds the sources that are in service, laid out as the files of a project.
 type Tree struct {
 	Files   []File   // sorted by path
 	Removed []string // sorted paths of the sources that were deployed, and then removed other than by a deployment
@@ -31,8 +31,8 @@ type File struct {
 	Deployed string // the text as it was last deployed; empty if the file was never deployed
 }
 
-// Tree returns the sources that are in service. It returns errs.Conflict if a source is not valid UTF-8, errs.TooLarge, or
-// errs.Unavailable while a deployment is unfinished.
+// Tree returns the sources that are in service. It returns errs.Conflict if a source is not valid UTF-8, errs.TooLarge if the sources
+// exceed the size limit, and errs.Unavailable while a deployment is unfinished.
 func (m *Manager) Tree(ctx context.Context) (*Tree, error) {
 	if err := acquire(ctx, m.applying); err != nil { // do not return half of a release
 		return nil, err
@@ -70,8 +70,7 @@ func (m *Manager) Tree(ctx context.Context) (*Tree, error) {
 	return t, nil
 }
 
-// Diff writes the changes of a deployment as a unified diff. It replaces the changes to an object that has since been deleted with
-// a note.
+// Diff writes a deployment's changes as a unified diff. If an object has since been deleted, Diff writes a note in place of its changes.
 func (m *Manager) Diff(ctx context.Context, w io.Writer, d *Deployment) error {
 	for _, c := range d.Changes {
 		if c.Action == Relink {

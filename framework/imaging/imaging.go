@@ -19,7 +19,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Limits on images and on the work in progress in the process.
+// Limits on individual images and on concurrent work across the process.
 const (
 	MaxPixels  = 70_000_000 // pixels in a source image
 	MaxSide    = 30_000     // width or height of a source image or a result
@@ -31,7 +31,7 @@ const (
 )
 
 var (
-	// Inspecting has its own queue, so that an image is refused without waiting for other images to be resized.
+	// Inspection has its own queue so that an image can be rejected without waiting for other images to be resized.
 	inspecting = fairqueue.New(MaxWorkers, MaxWaiters)
 	resizing   = fairqueue.New(max(1, min(MaxWorkers, runtime.GOMAXPROCS(0)/2)), MaxWaiters)
 	memory     = semaphore.NewWeighted(MaxMemory)
@@ -40,7 +40,8 @@ var (
 // Source opens an encoded image. It must provide the same content each time.
 type Source = func(ctx context.Context) (io.ReadCloser, error)
 
-// Task is an operation on one image. Call Admit and then Run, and call Close in any case. A Task is not safe for concurrent use.
+// Task is an operation on one image. Call Admit and then Run. Always call Close, even after an error. A Task is not safe for concurrent
+// use.
 type Task[T any] struct {
 	source   Source
 	queue    *fairqueue.Queue
@@ -49,13 +50,13 @@ type Task[T any] struct {
 	admitted bool // the task holds a slot and its memory, and has not started
 }
 
-// Admit waits until the task can run. Waiting is fair between objects, and then between clients. Admit returns errs.Busy if
-// the queue is full or ctx is done first.
+// Admit waits until the task can run. Waiting tasks are scheduled fairly, first across objects and then across clients. Admit returns
+// errs.Busy if the queue is full or if ctx is done before the task is admitted.
 func (t *Task[T]) Admit(ctx context.Context, object string, client netip.Addr) error {
 	if t.queue.Acquire(ctx, object, client) != nil {
 		return busy()
 	}
-	// TryAcquire admits a task that needs no wait even if ctx is already done.
+	// Use TryAcquire first so that a task that does not have to wait is admitted even if ctx is already done.
 	if t.memory > 0 && !memory.TryAcquire(t.memory) && memory.Acquire(ctx, t.memory) != nil {
 		t.queue.Release()
 		return busy()
@@ -77,9 +78,9 @@ func (t *Task[T]) release() {
 	t.queue.Release()
 }
 
-// Run performs an admitted task. It returns errs.Refused if the image is invalid or too large. Any other error comes from the
-// source or from ctx. Run returns as soon as ctx is done; the work stops at its next read, write or strip of pixels, and keeps its
-// resources until then.
+// Run performs an admitted task. It returns errs.Refused if the image is invalid or too large. Any other error comes from the source or
+// from ctx. Run returns as soon as ctx is done, but the task keeps running and holds its resources until it reaches its next read, write or
+// strip of pixels.
 func (t *Task[T]) Run(ctx context.Context) (T, error) {
 	var result T
 	done := make(chan error, 1)
@@ -100,8 +101,9 @@ func (t *Task[T]) Run(ctx context.Context) (T, error) {
 	}
 }
 
-// collectGarbage frees the memory of a large task before that memory is granted to the next task. The collector would otherwise
-// let the heap grow by twice MaxMemory. The cost of a collection grows with the heap, so the task must be a large part of it.
+// collectGarbage frees the memory of a large task before that memory is granted to the next task. The collector would otherwise let the
+// heap grow by twice MaxMemory. The cost of a collection grows with the heap size, so collectGarbage forces one only if the task used a
+// large share of the heap.
 func collectGarbage(used int64) {
 	if used < 48<<20 {
 		return
@@ -140,7 +142,8 @@ func (t *Task[T]) perform(ctx context.Context) (result T, err error) {
 	return t.work(ctx, bufio.NewReaderSize(r, 32<<10))
 }
 
-// sourceReader stops reading when its context is done. It records a read error, which a decoder might report as invalid data.
+// sourceReader stops reading when its context is done. It records any read error because a decoder might misreport the error as invalid
+// data.
 type sourceReader struct {
 	ctx context.Context
 	r   io.Reader
@@ -178,7 +181,7 @@ func tooLarge(format string, args ...any) *errs.Error {
 	return e
 }
 
-// checkMemory returns an error if a task on the image could never be admitted.
+// checkMemory returns an error if a task on the image needs so much memory that it could never be admitted.
 func checkMemory(info Info, need int64) error {
 	if need <= MaxMemory {
 		return nil

@@ -59,8 +59,8 @@ func TestEncoding(t *testing.T) {
 	}
 }
 
-// TestLargeStateAllocations checks that encoding an object's state, which can be very large, does not allocate many times
-// that amount of memory.
+// TestLargeStateAllocations checks that encoding an object's state, which can be very large, does not allocate many times the size of the
+// state.
 func TestLargeStateAllocations(t *testing.T) {
 	const keys, valueSize = 256, 16 << 10
 	var page StatePage

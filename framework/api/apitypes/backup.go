@@ -2,7 +2,7 @@ package apitypes
 
 import "github.com/dbbasic/station/sdk/id"
 
-// BackupObjects lists the objects that a backup would contain, and that a restore can therefore replace.
+// BackupObjects lists the objects that a backup would contain. These are the objects that a restore can replace.
 type BackupObjects struct {
 	OK
 	Objects []id.Object `json:"objects"` // sorted; includes objects whose script was removed
@@ -16,7 +16,7 @@ type RestoreEvent struct {
 	Error  *Error         `json:"error,omitzero"`
 }
 
-// RestoreResult reports what a restore has changed or, for a dry run, which objects it would restore.
+// RestoreResult reports what a restore changed or, for a dry run, which objects would be restored.
 type RestoreResult struct {
 	BackupTime Time             `json:"backup_time"`
 	Objects    []RestoredObject `json:"objects"`

@@ -111,7 +111,7 @@ type RowGroup struct {
 	Total
 }
 
-// Total is a number of rows, and the sum of one of their fields.
+// Total holds a row count and the sum of one field over those rows.
 type Total struct {
 	Count int   `json:"count"`
 	Sum   Value `json:"sum,omitzero"` // only if requested; a number, or null if the sum overflows

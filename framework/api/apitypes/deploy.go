@@ -2,12 +2,12 @@ package apitypes
 
 import "github.com/dbbasic/station/sdk/id"
 
-// DeployRequest describes a release. A client sends it twice: first to get a DeployPlan, and then, with PlanID, to apply that plan.
-// Paths are slash-separated and relative to the scripts folder.
+// DeployRequest describes a release. A client sends it twice: first to get a DeployPlan, and then with PlanID set to apply that plan. Paths
+// are slash-separated and relative to the scripts folder.
 type DeployRequest struct {
 	// Files holds the contents of the project's scripts, modules and embedded files by path. Omit it for an undo.
 	Files map[string]string `json:"files,omitzero"`
-	// Pulled holds the files that the client last fetched with a SourceTree, by path. A change that is listed here is not a
+	// Pulled identifies, by path, the files that the client last fetched in a SourceTree. A change that is listed here does not count as a
 	// conflict.
 	Pulled map[string]PulledFile `json:"pulled,omitzero"`
 
@@ -18,8 +18,8 @@ type DeployRequest struct {
 	Message string `json:"message,omitzero"` // at most 1,024 bytes
 	Commit  string `json:"commit,omitzero"`  // the Git commit; at most 128 bytes
 
-	// PlanID is the ID of the plan that the user confirmed. The deployment is refused if the plan is no longer the same.
-	// Without it, the station applies whatever plan results from the request.
+	// PlanID is the ID of the plan that the user confirmed. The deployment is refused if the plan has changed since then. If PlanID is
+	// omitted, the station applies whatever plan results from the request.
 	PlanID string `json:"plan_id,omitzero"`
 }
 
@@ -29,11 +29,11 @@ type PulledFile struct {
 	DeployedHash string `json:"deployed_hash,omitzero"`
 }
 
-// DeployPlan reports what a deployment would change, and the results of its checks. The request succeeds even if checks fail.
+// DeployPlan reports what a deployment would change, along with the results of its checks. The request succeeds even if checks fail.
 type DeployPlan struct {
 	OK
 	PlanID string `json:"plan_id"`
-	// Ready reports whether the plan can be applied: it has no problems, and Force is set or not needed.
+	// Ready reports whether the plan can be applied: it has no problems, and Force is either set or not needed.
 	Ready   bool   `json:"ready"`
 	Changed bool   `json:"changed"`         // false if every source is unchanged; always true for an undo
 	Undoes  uint64 `json:"undoes,omitzero"` // the deployment that an undo reverses
@@ -73,7 +73,8 @@ type DeployChange struct {
 	Uses       []string          `json:"uses,omitzero"`       // paths of the changed modules that the object uses
 	Hosts      []string          `json:"hosts,omitzero"`      // the host names that the new version declares
 	Migrations []DeployMigration `json:"migrations,omitzero"` // pending migrations, in order; also for an unchanged object
-	// PastMigrations names the migrations that an undo goes back past. They are not reversed, so the undo needs Force.
+	// PastMigrations names the migrations that an undo would remove from the script. Their changes to the data are not reversed, so the
+	// undo requires Force.
 	PastMigrations []string `json:"past_migrations,omitzero"`
 }
 
@@ -84,7 +85,7 @@ type DeployMigration struct {
 	Finished bool   `json:"finished"` // false if the dry run failed, reached a limit, or stopped before this migration
 }
 
-// DeployConflict is a file that was changed on the station since the last deployment, and that the deployment would overwrite.
+// DeployConflict is a file that has changed on the station since the last deployment and would be overwritten by this one.
 type DeployConflict struct {
 	ObjectID  id.Object `json:"object_id"`
 	Path      string    `json:"path"`
@@ -92,7 +93,8 @@ type DeployConflict struct {
 	Author    string    `json:"author,omitzero"`  // "station" for an edit in the station's scripts folder
 	Timestamp Time      `json:"timestamp,omitzero"`
 	VersionID uint64    `json:"version_id,omitzero"`
-	// OlderModules is set if the object was rolled back. It has the paths of the modules whose older code the object would lose.
+	// OlderModules is set if the object was rolled back. It lists the paths of the modules for which the object uses an older version that
+	// the deployment would replace.
 	OlderModules []string `json:"older_modules,omitzero"`
 }
 

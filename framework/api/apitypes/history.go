@@ -33,7 +33,7 @@ type HistoryErased struct {
 	Erased int `json:"erased"` // number of keys
 }
 
-// RevertPlan describes what an undo or a restore changes. The counts cover all keys, and the two lists hold one page of them.
+// RevertPlan describes what an undo or a restore changes. The counts cover all keys, but the two lists hold only one page of keys.
 type RevertPlan struct {
 	Changed     int `json:"changed"`     // keys that change, including those that are deleted
 	Deleted     int `json:"deleted"`     // keys that are deleted
@@ -47,7 +47,7 @@ type RevertPlan struct {
 	Warnings    []RevertWarning    `json:"warnings"`              // show all of them before asking for confirmation
 }
 
-// RevertedKey is a key that an undo or a restore changes, or cannot change.
+// RevertedKey is a key that an undo or a restore either changes or is unable to change.
 type RevertedKey struct {
 	Key     string `json:"key"`
 	Current Value  `json:"current,omitzero"` // omitted if the key does not exist
@@ -61,7 +61,7 @@ type CrossedMigration struct {
 	Restored bool   `json:"restored"` // its marker is restored together with the data
 }
 
-// RevertWarning describes a way in which an undo or a restore falls short of what the user might expect.
+// RevertWarning describes how the result of an undo or a restore might differ from what the user expects.
 type RevertWarning struct {
 	Code    string `json:"code"`    // machine-readable
 	Message string `json:"message"` // human-readable

@@ -6,8 +6,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// MigrationList holds an object's migrations: first those in `object.migrations`, in order, and then those that only an earlier
-// version listed.
+// MigrationList holds an object's migrations: first those in `object.migrations`, in order, and then those that were listed only in an
+// earlier version.
 type MigrationList struct {
 	OK
 	ObjectID   id.Object   `json:"object_id"`

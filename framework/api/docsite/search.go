@@ -58,7 +58,7 @@ func (s *Site) Search(query string) []Result {
 	return ranked(results)
 }
 
-// SearchAny is like Search, but returns pages that contain at least one of the words, and splits names such as "os.time" into words.
+// SearchAny is like Search, but splits names such as "os.time" into words and returns the pages that contain at least one of the words.
 // Pages that contain more of the words rank higher.
 func (s *Site) SearchAny(query string) []Result {
 	terms := searchTerms(strings.NewReplacer(".", " ", "_", " ").Replace(query))

@@ -30,7 +30,7 @@ var scheme = regexp.MustCompile(`^[a-zA-Z0-9]+:`)
 // IsRestic reports whether a destination is a restic repository rather than a folder.
 func IsRestic(to string) bool { return scheme.MatchString(to) }
 
-// CheckDestination returns an error if to is neither a folder nor a restic repository. The error does not quote any password.
+// CheckDestination returns an error if to is neither a folder nor a restic repository. The error message never includes a password.
 func CheckDestination(to string) error {
 	backend, location, _ := strings.Cut(to, ":")
 	switch {
@@ -57,7 +57,7 @@ func Redact(to string) string {
 	return to[:at[2]] + hidden + to[at[3]:]
 }
 
-// passwordsIn returns the password in a destination, both escaped and unescaped.
+// passwordsIn returns the escaped and unescaped forms of the password in a destination.
 func passwordsIn(to string) []string {
 	match := urlPassword.FindStringSubmatch(to)
 	if match == nil {
@@ -70,7 +70,7 @@ func passwordsIn(to string) []string {
 	return []string{match[1], plain}
 }
 
-// hidden replaces a secret in a message.
+// hidden is the placeholder for a secret in a message.
 const hidden = "(hidden)"
 
 // Backup is a backup at the destination.
@@ -81,11 +81,11 @@ type Backup struct {
 	State  State     `json:"state"`
 	Series string    `json:"series"` // see record
 
-	// Foreign is set if the backup was made by another station, or before this station lost its data.
+	// Foreign is set if the backup was made by another station or was made before this station lost its data.
 	Foreign bool `json:"foreign"`
 }
 
-// State tells whether a backup can be relied on.
+// State indicates whether a backup can be relied on.
 type State string
 
 // The states of a backup.
@@ -98,24 +98,24 @@ const (
 // source writes a backup to w. If it returns an error, the output is unusable.
 type source func(w io.Writer) (size int64, state State, err error)
 
-// destination stores backups. It ignores everything that a station has not written. The methods list and open may be called at
-// any time, and the others one at a time.
+// destination stores backups. It ignores any data that was not written by a station. The list and open methods may be called at any time,
+// but calls to the other methods must not overlap.
 type destination interface {
-	// list returns the backups in any order. It returns none if the destination has not been created yet.
+	// list returns the backups in no particular order. The result is empty if the destination has not been created yet.
 	list(ctx context.Context) ([]Backup, error)
-	// save creates the destination if necessary, and adds a backup. The backup is listed only if write has succeeded.
+	// save adds a backup, creating the destination if necessary. The backup appears in the list only if write succeeds.
 	save(ctx context.Context, series string, write source) error
 	// open returns a backup's content. If the destination fails, Read returns an error other than io.EOF.
 	open(ctx context.Context, id string) (io.ReadCloser, error)
-	// remove deletes backups, and whatever interrupted saves have left behind.
+	// remove deletes the given backups and any data left behind by interrupted saves.
 	remove(ctx context.Context, ids []string) error
-	// verify reads backups, of which there is at least one, newest first. It reads at least the first, and all if all is set. It
-	// returns the IDs of those that it found damaged, along with an error.
+	// verify checks backups, which must be non-empty and sorted newest first. It always reads the first backup, and reads every backup if
+	// all is set. If any are damaged, it returns their IDs along with an error.
 	verify(ctx context.Context, backups []Backup, all bool) (damaged []string, err error)
 }
 
-// maxClockSkew is how far in the future a backup's time may be. A later backup was made while a clock was wrong, and must not
-// postpone the next one.
+// maxClockSkew is how far in the future a backup's timestamp may be. A timestamp beyond this limit comes from an incorrect clock and must
+// not postpone the next backup.
 const maxClockSkew = time.Hour
 
 func (b *Backup) isFromFuture(now time.Time) bool { return b.Time.Sub(now) > maxClockSkew }
@@ -132,8 +132,8 @@ func Latest(backups []Backup, now time.Time) *Backup {
 
 // expired returns the IDs of the backups to delete. The backups must be sorted newest first.
 //
-// A good backup expires once it is older than Keep and there are Keep/Every newer ones. The count protects the older backups after
-// an outage, and the age protects them from manual backups. An incomplete backup expires as soon as there is a newer one.
+// A good backup expires once it is older than Keep and there are Keep/Every newer ones. The count condition preserves older backups after
+// an outage, and the age condition keeps manual backups from displacing them. An incomplete backup expires as soon as there is a newer one.
 func (s Settings) expired(backups []Backup, now time.Time) (ids []string) {
 	minimum := max(1, int(s.Keep/s.Every))
 	good := 0

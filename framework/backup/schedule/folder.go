@@ -106,7 +106,7 @@ type writerFunc func(p []byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// checkSpace returns an error if writing n more bytes would leave too little of the disk free.
+// checkSpace returns an error if writing n more bytes would leave too little free disk space.
 func (f *localFolder) checkSpace(ctx context.Context, n int) error {
 	disk, err := f.measure(ctx, f.path)
 	if err != nil {

@@ -37,7 +37,7 @@ func configuresRestic(name string) bool {
 	return slices.ContainsFunc(resticPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// stopTime is how long an interrupted restic may take to remove its lock before it is killed.
+// stopTime is how long an interrupted restic process has to remove its lock before the process is killed.
 const stopTime = 5 * time.Second
 
 // process is one run of restic.
@@ -49,7 +49,7 @@ type process struct {
 	cancel  context.CancelCauseFunc
 }
 
-// command returns a restic process that ends when ctx does, or when the station is killed. The caller must run it.
+// command returns a restic process that is terminated when ctx is done or the station is killed. The caller must start the process.
 func (r *restic) command(ctx context.Context, args ...string) *process {
 	ctx, cancel := context.WithCancelCause(ctx)
 	p := &process{
@@ -100,7 +100,7 @@ func (p *process) start() error {
 	return err
 }
 
-// wait waits for restic to exit. inputErr is the error, if any, from writing restic's input. The returned error has no secrets.
+// wait waits for restic to exit. inputErr is the error, if any, from writing restic's input. Secrets are removed from the returned error.
 func (p *process) wait(inputErr error) error {
 	defer p.cancel(nil)
 	err := p.Wait()
@@ -126,8 +126,8 @@ func (p *process) failure(problem string) error {
 	return errs.New(errs.Unavailable, CodeFailed, "restic %s %s", p.Args[1], problem)
 }
 
-// noConfig matches the messages with which the backends report that a repository's config file or bucket does not exist. restic 0.14
-// has no exit code for that, and later versions treat a missing bucket as a temporary error.
+// noConfig matches the messages that backends print when a repository's config file or bucket does not exist. restic 0.14 has no exit code
+// for this condition, and later versions treat a missing bucket as a temporary error.
 var noConfig = regexp.MustCompile(`(?i)(unable to open config file|Stat\(<config/>\)).*` +
 	`((specified (key|bucket|blob|container)|file|<config/>) does not exist|(object|bucket) doesn't exist|no such file or directory)`)
 
@@ -141,8 +141,8 @@ func (p *process) foundNoRepository() bool {
 type errorLog struct {
 	text []byte
 
-	// restic retries a failed request for 15 minutes, even if the bucket has refused its key. If impatient is set, the log calls
-	// giveUp after a few retries.
+	// restic retries a failed request for 15 minutes, even if the bucket rejected the access key. If impatient is set, the log calls giveUp
+	// after a few retries.
 	impatient bool
 	giveUp    context.CancelCauseFunc
 }
@@ -165,7 +165,7 @@ func (l *errorLog) Write(p []byte) (int, error) {
 
 var retrying = regexp.MustCompile(`, retrying after \S+`)
 
-// summary returns the distinct messages in the log as one line, without the given secrets.
+// summary joins the distinct messages in the log into one line, with the given secrets removed.
 func (l *errorLog) summary(secrets []string) string {
 	text := string(l.text)
 	slices.SortFunc(secrets, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // one secret may contain another

@@ -11,8 +11,8 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Table stores the scheduler's record. A standalone station uses a reserved.Table, which documents the methods, and a cluster uses
-// its registry.
+// Table stores the scheduler's record. A standalone station uses a reserved.Table, and a cluster uses its registry. See reserved.Table for
+// a description of the methods.
 type Table interface {
 	Records() map[string]json.RawMessage
 	Update(ctx context.Context, change func(records map[string]json.RawMessage) (map[string]json.RawMessage, error)) error
@@ -20,12 +20,12 @@ type Table interface {
 
 const recordKey = "schedule"
 
-// record is the scheduler's durable state. It is stored with the station's data and is not part of a backup, so it is lost exactly
-// when the data is lost.
+// record is the scheduler's durable state. It is stored with the station's data and is not included in backups, so it is lost if and only
+// if that data is lost.
 type record struct {
-	// Series is a random ID that marks the backups of this data.
+	// Series is a random ID that identifies the backups made from this station's data.
 	Series string `json:"series"`
-	// Inherited lists the series that were at the destination when this station was restored from it.
+	// Inherited lists the series that existed at the destination when this station was restored from a backup there.
 	Inherited []string `json:"inherited,omitzero"`
 
 	Verified time.Time `json:"verified,omitzero"` // zero unless the last verification succeeded
@@ -33,8 +33,8 @@ type record struct {
 	Damaged  []string  `json:"damaged,omitzero"`  // IDs of backups
 }
 
-// annotate returns the backups newest first, and marks those that are foreign or damaged. Backups from the future come last, because
-// they would otherwise count as the newest until their time has come.
+// annotate sorts the backups newest first and marks those that are foreign or damaged. Backups with a future timestamp are placed last
+// because they would otherwise be treated as the newest until that time.
 func (r *record) annotate(backups []Backup) []Backup {
 	backups = slices.Clone(backups)
 	slices.SortStableFunc(backups, func(a, b Backup) int { return b.Time.Compare(a.Time) })
@@ -53,7 +53,7 @@ func (r *record) annotate(backups []Backup) []Backup {
 	return backups
 }
 
-// decode returns the stored record, which is zero if there is none.
+// decode returns the stored record, or the zero value if there is none.
 func decode(records map[string]json.RawMessage) (r record, err error) {
 	if text, ok := records[recordKey]; ok {
 		if err := json.Unmarshal(text, &r); err != nil {
@@ -63,7 +63,7 @@ func decode(records map[string]json.RawMessage) (r record, err error) {
 	return r, nil
 }
 
-// loadOrCreate returns the stored record. It starts a series if there is none.
+// loadOrCreate returns the stored record. If the record has no series yet, loadOrCreate starts one.
 func (s *Scheduler) loadOrCreate(ctx context.Context) (record, error) {
 	r, err := decode(s.Table.Records())
 	if err != nil || r.Series != "" {
@@ -81,8 +81,8 @@ func (s *Scheduler) loadOrCreate(ctx context.Context) (record, error) {
 	return r, err
 }
 
-// inherit makes the given backups this station's own. Further backups get a new series, so that the station that made the old ones
-// pauses and raises an alert if it is still running.
+// inherit adopts the given backups as this station's own. Later backups use a new series, so that if the original station is still running,
+// it pauses its schedule and raises an alert.
 func (s *Scheduler) inherit(ctx context.Context, backups []Backup) error {
 	r := record{Series: newSeries()}
 	for _, b := range backups {

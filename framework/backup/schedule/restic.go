@@ -17,13 +17,13 @@ import (
 
 // restic is a destination that stores each backup as a snapshot in a restic repository. It needs restic 0.14 or later.
 //
-// restic cannot tell a truncated stream from a complete one, and saves a snapshot in both cases. A snapshot is therefore
-// created without a state, and counts as a backup only after a second command has tagged it with one.
+// restic cannot tell a truncated stream from a complete one and saves a snapshot either way. Each snapshot is therefore created without a
+// state tag and counts as a backup only after a second command adds that tag.
 type restic struct {
 	repository string
 }
 
-// Every snapshot that a station writes has the tag stationTag, and further tags of the form NAME=VALUE.
+// Every snapshot that a station writes is tagged with stationTag and with additional tags of the form NAME=VALUE.
 const (
 	stationTag = "station-backup"
 	seriesTag  = "series="
@@ -36,7 +36,7 @@ const (
 // listTimeout limits how long restic may take to list the snapshots.
 const listTimeout = 2 * time.Minute
 
-// checkParts is the number of days in which the regular verifications read the whole repository.
+// checkParts is the number of days that the regular verifications take to cover the whole repository.
 const checkParts = 7
 
 type snapshot struct {
@@ -57,7 +57,7 @@ func (s *snapshot) tag(prefix string) string {
 	return ""
 }
 
-// snapshots returns the snapshots that stations have written, and whether the repository exists.
+// snapshots returns the snapshots written by stations and reports whether the repository exists.
 func (r *restic) snapshots(ctx context.Context) (all []snapshot, exists bool, err error) {
 	ctx, cancel := withDeadline(ctx, listTimeout)
 	defer cancel()
@@ -114,8 +114,8 @@ func (r *restic) save(ctx context.Context, series string, write source) error {
 	})
 }
 
-// confirm checks the snapshots for the effect of a command that has succeeded. restic exits with 0 even if it could not tag or
-// forget a snapshot.
+// confirm lists the snapshots to check that a successful command took effect. restic exits with status 0 even if it could not tag or forget
+// a snapshot.
 func (r *restic) confirm(ctx context.Context, p *process, done func(all []snapshot) bool) error {
 	all, _, err := r.snapshots(ctx)
 	if err != nil || done(all) {
@@ -124,7 +124,7 @@ func (r *restic) confirm(ctx context.Context, p *process, done func(all []snapsh
 	return p.failure("could not change the repository")
 }
 
-// upload creates a snapshot that has no state, and returns its ID.
+// upload creates a snapshot without a state tag and returns its ID.
 func (r *restic) upload(ctx context.Context, series string, write source) (id string, size int64, state State, err error) {
 	var out bytes.Buffer
 	p := r.command(ctx, "backup", "--json", "--stdin", "--stdin-filename", fileInSnapshot, "--tag", stationTag+","+seriesTag+series)
@@ -211,7 +211,7 @@ func (r *restic) remove(ctx context.Context, ids []string) error {
 	})
 }
 
-// verify has restic check the stored data, which covers all snapshots. Only the newest backup is also read as a whole.
+// verify runs restic's check of the stored data, which covers all snapshots. It also reads the newest backup in full, but not the others.
 func (r *restic) verify(ctx context.Context, backups []Backup, all bool) (damaged []string, err error) {
 	if err := r.removeStaleLocks(ctx); err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestResticLeftovers checks what interrupted backups and other programs leave in a real repository.
+// TestResticLeftovers uses a real repository to check how leftovers from interrupted backups and other programs are handled.
 func TestResticLeftovers(t *testing.T) {
 	testenv.Program(t, "restic")
 	t.Setenv("RESTIC_PASSWORD", "swordfish")

@@ -46,7 +46,7 @@ const (
 	taskTimeout = 6 * time.Hour
 )
 
-// CodeFailed is the error code for a destination that cannot be read or written.
+// CodeFailed is the error code reported when the destination cannot be read or written.
 const CodeFailed = "backup_destination"
 
 // Scheduler runs the scheduled backups. Every station has one, even if it has no backup settings. It is safe for concurrent use.
@@ -60,7 +60,7 @@ type Scheduler struct {
 	progress
 }
 
-// progress is what a Scheduler knows while it is in charge.
+// progress is the state that a Scheduler keeps while its station is in charge of backups.
 type progress struct {
 	listed  bool
 	found   []Backup // the last listing, not annotated
@@ -73,10 +73,10 @@ type progress struct {
 	force          bool // the requested backup ignores foreign backups
 }
 
-// own returns the last listing without the foreign backups, newest first.
+// own returns the backups from the most recent listing, newest first, excluding foreign ones.
 func (p *progress) own() []Backup { return own(p.record.annotate(p.found)) }
 
-// Task is something that a Scheduler does with the destination.
+// Task is an operation that a Scheduler performs on the destination.
 type Task string
 
 // The tasks.
@@ -141,7 +141,7 @@ func (s *Scheduler) step(ctx context.Context, now time.Time) {
 	}
 }
 
-// isDue reports whether it is time for a backup, given the station's own backups. A station without objects does not start a series.
+// isDue reports whether a backup is due, given the station's own backups. The first backup is not due until the station has objects.
 func (s *Scheduler) isDue(ctx context.Context, backups []Backup, now time.Time) bool {
 	if last := Latest(backups, now); last != nil {
 		return now.Sub(last.Time) >= s.Every
@@ -149,7 +149,7 @@ func (s *Scheduler) isDue(ctx context.Context, backups []Backup, now time.Time) 
 	return len(backups) > 0 || !s.IsEmpty(ctx)
 }
 
-// attempt runs a task and records the result in a. The pause before a retry doubles from minPause to maxPause.
+// attempt runs a task and records the result in a. The delay between retries starts at minPause and doubles up to maxPause.
 func (s *Scheduler) attempt(
 	ctx context.Context, task Task, a *attempts, minPause, maxPause time.Duration, run func(ctx context.Context, requested bool) error,
 ) {
@@ -176,10 +176,11 @@ func (s *Scheduler) attempt(
 	})
 }
 
-// errForeign pauses the schedule. Without it, a station that replaces a lost one would bury the real backups under empty ones.
+// errForeign pauses the schedule. Without the pause, a new station that replaces a lost one would displace the real backups with empty
+// ones.
 var errForeign = errors.New("the newest backup was made by another station, or before this station lost its data")
 
-// backUp makes a backup if one is requested or due, and deletes the expired ones.
+// backUp makes a backup if one is requested or due, and deletes expired backups.
 func (s *Scheduler) backUp(ctx context.Context, now time.Time, requested bool) error {
 	var force bool
 	s.update(func() { force, s.force = s.force, false })
@@ -216,8 +217,9 @@ func (s *Scheduler) backUp(ctx context.Context, now time.Time, requested bool) e
 // isPaused reports whether the newest backup is foreign.
 func isPaused(backups []Backup) bool { return len(backups) > 0 && backups[0].Foreign }
 
-// verifyBackups reads backups back. A requested verification reads all of them, and so does the one after a failure, because a
-// different sample would prove nothing. Only a requested one reads those that are foreign or known to be damaged.
+// verifyBackups verifies backups by reading them back. It reads all of them if the verification was requested. It also does so after a
+// failure, because checking a different sample would prove nothing. Backups that are foreign or known to be damaged are read only in a
+// requested verification.
 func (s *Scheduler) verifyBackups(ctx context.Context, requested bool) error {
 	r, backups, err := s.refresh(ctx)
 	if err != nil {
@@ -247,7 +249,7 @@ func (s *Scheduler) verifyBackups(ctx context.Context, requested bool) error {
 	return cmp.Or(err, s.store(context.WithoutCancel(ctx), r))
 }
 
-// refresh lists the backups, newest first, and remembers them.
+// refresh lists the backups, newest first, and caches the list.
 func (s *Scheduler) refresh(ctx context.Context) (record, []Backup, error) {
 	r, err := s.loadOrCreate(ctx)
 	if err != nil {
@@ -261,7 +263,7 @@ func (s *Scheduler) refresh(ctx context.Context) (record, []Backup, error) {
 	return r, r.annotate(backups), nil
 }
 
-// List returns the backups at the destination, newest first. Errors: errs.Conflict without settings; errs.Unavailable.
+// List returns the backups at the destination, newest first. Errors: errs.Conflict if there are no backup settings; errs.Unavailable.
 func (s *Scheduler) List(ctx context.Context) ([]Backup, error) {
 	if s.dest == nil {
 		return nil, errNotScheduled()
@@ -277,8 +279,8 @@ func (s *Scheduler) List(ctx context.Context) ([]Backup, error) {
 	return r.annotate(backups), nil
 }
 
-// RequestBackup schedules a backup to start now. With force, the backup is made even if the newest one is foreign. Status reports
-// the result. Errors: errs.Conflict without settings or if ReadOnly is set; errs.Unavailable without a leader.
+// RequestBackup schedules a backup to start now. If force is set, the backup is made even if the newest one is foreign. Status reports the
+// result. Errors: errs.Conflict if there are no backup settings or ReadOnly is set; errs.Unavailable if there is no leader.
 func (s *Scheduler) RequestBackup(force bool) error {
 	return s.request(func() { s.backup.requested, s.force = true, s.force || force })
 }
@@ -305,9 +307,8 @@ func (s *Scheduler) request(mark func()) error {
 	return nil
 }
 
-// Restore calls restore with the content of a backup. No backup is made in the meantime. If restore reports that it has restored
-// all objects, the station continues the backups at the destination, even if they were foreign.
-// Errors: those of List and restore; errs.NotFound.
+// Restore calls restore with the content of a backup. No backups are made in the meantime. If restore reports that it restored all objects,
+// the station adopts the backups at the destination, even if they were foreign. Errors: errs.NotFound, or any error from List or restore.
 func (s *Scheduler) Restore(ctx context.Context, id string, restore func(r io.Reader) (all bool, err error)) error {
 	ctx, cancel := withDeadline(ctx, taskTimeout)
 	defer cancel()
@@ -379,7 +380,7 @@ func withDeadline(ctx context.Context, limit time.Duration) (context.Context, co
 	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("the time limit of %s was reached", health.Duration(limit)))
 }
 
-// describe returns an error's message for the operator, ending in a period.
+// describe formats an error as a message for the operator. The message ends in a period.
 func describe(err error) string {
 	if e, ok := errors.AsType[*errs.Error](err); ok && e.Message != "" {
 		return health.Ended(e.Message)

@@ -43,8 +43,8 @@ func (standalone) Request(context.Context, id.Station, string, any, any) error {
 	return errors.ErrUnsupported
 }
 
-// fixture is a scheduler with the default settings that backs up to a folder. Its backups are not valid archives, so no
-// verification is due.
+// fixture is a scheduler that uses the default settings and backs up to a folder. Its backups are not valid archives, so it is set up with
+// no verification due.
 type fixture struct {
 	*Scheduler
 	t    *testing.T
@@ -97,7 +97,7 @@ func (f *fixture) touch(name string) string {
 	return name
 }
 
-// wantFiles checks that the folder holds the given files and a number of others, and returns the others.
+// wantFiles checks that the folder holds the wanted files plus the given number of other files. It returns those other files.
 func (f *fixture) wantFiles(others int, want ...string) (rest []string) {
 	f.t.Helper()
 	entries, err := os.ReadDir(f.To)
@@ -113,7 +113,7 @@ func (f *fixture) wantFiles(others int, want ...string) (rest []string) {
 	return rest
 }
 
-// wantProblem checks the health problem. An empty string means none.
+// wantProblem checks the reported health problem. An empty string means that no problem is expected.
 func (f *fixture) wantProblem(want string) {
 	f.t.Helper()
 	got := ""
@@ -361,7 +361,8 @@ func TestBackupFromTheFutureIsNotTheNewest(t *testing.T) {
 	})
 }
 
-// restic exits with 0 in these cases, for example if the repository is append-only.
+// TestResticChangesAreConfirmed checks that a failure to tag or forget a snapshot is detected. restic exits with status 0 in these cases,
+// which occur, for example, if the repository is append-only.
 func TestResticChangesAreConfirmed(t *testing.T) {
 	fakeRestic(t, `case $1 in
 		snapshots) echo '[{"short_id": "1234abcd"}]';;

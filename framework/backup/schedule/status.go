@@ -32,8 +32,8 @@ const (
 	peerTimeout = time.Second
 )
 
-// Status returns the status of the station that is in charge: the one with the lowest ID among those that have backup settings and
-// respond. Unlike the leader, that is normally always the same station, so a local folder collects all backups.
+// Status returns the status from the station in charge of backups. Of the stations that respond and have backup settings, the one with the
+// lowest ID is in charge. Unlike the leader, this station rarely changes, so all backups normally end up in the same local folder.
 func (s *Scheduler) Status(ctx context.Context) Status {
 	local := s.localStatus()
 	peers := slices.Clone(s.Cluster.ActivePeers())
@@ -91,10 +91,12 @@ func (s *Scheduler) localStatus() Status {
 
 func (p *progress) last() *Backup { return Latest(p.own(), time.Now()) }
 
-// catchUpTime is how long a running backup keeps an overdue schedule from being critical, as after a long downtime.
+// catchUpTime is how long a backup may run before an overdue schedule is reported as critical. This lets a station catch up after a long
+// downtime, for example.
 const catchUpTime = time.Hour
 
-// Reasons returns the most important problem with the backups, if there is one and this station is in charge. It does no I/O.
+// Reasons returns the most important backup problem, if any. It returns nothing unless this station is in charge of backups. It does no
+// I/O.
 func (s *Scheduler) Reasons(context.Context) []health.Reason {
 	p := s.snapshot()
 	last := p.last()
@@ -148,7 +150,7 @@ func (s *Scheduler) verifyReason(p *progress) health.Reason {
 	}
 }
 
-// AddMetrics adds the backup metrics to a page, if this station is in charge.
+// AddMetrics adds the backup metrics to a page if this station is in charge of backups.
 func (s *Scheduler) AddMetrics(page *metrics.Page) {
 	p := s.snapshot()
 	failing := 0.0

@@ -63,7 +63,7 @@ func (s *Standalone) ForwardHTTP(_ http.ResponseWriter, _ *http.Request, to id.S
 	return errNoSuchPeer(to)
 }
 
-// Export fails, because there is no other station.
+// Export always fails because there is no other station.
 func (s *Standalone) Export(_ context.Context, home id.Station, _ id.Object) (io.ReadCloser, error) {
 	return nil, errNoSuchPeer(home)
 }

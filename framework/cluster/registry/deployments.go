@@ -15,19 +15,19 @@ type Deployments struct{ Table }
 // Deployments returns the table of deployment records.
 func (r *Registry) Deployments() Deployments { return Deployments{Table{r, deployKey}} }
 
-// Update is like Registry.Release, but changes no source.
+// Update is like Registry.Release, but does not change any sources.
 func (d Deployments) Update(ctx context.Context, change changeFunc) error {
 	return d.r.Release(ctx, nil, change)
 }
 
-// Release publishes sources and stores deployment records in one atomic change. Each source must have its final version number, and
-// Release sets its incarnation.
+// Release publishes sources and stores deployment records in one atomic change. Each source must already have its final version number.
+// Release sets the incarnation of each source.
 //
-// Release calls change, which may be nil, with the current records, and stores the records that change returns. A nil value deletes
-// a record. Release calls change again if another station has changed one of the returned records in the meantime.
+// If change is not nil, Release calls it with the current records and stores the records that it returns. A nil value deletes a record.
+// Release calls change again if another station modified one of the returned records in the meantime.
 //
-// Errors: errs.Conflict if a source does not follow from the newest version, errs.Unavailable without a leader, errs.Unknown, or an
-// error from change.
+// Errors: errs.Conflict if a source cannot replace the newest version (see Source.Follows); errs.Unavailable if there is no leader;
+// errs.Unknown; or an error from change.
 func (r *Registry) Release(ctx context.Context, all []Source, change changeFunc) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		if change != nil {
@@ -55,12 +55,12 @@ func (r *Registry) Release(ctx context.Context, all []Source, change changeFunc)
 	})
 }
 
-// Follows reports whether s can replace an object's newest version: s is either that version or a later one.
+// Follows reports whether s can replace an object's newest version. It can if s is either that version or a later one.
 func (s *Source) Follows(number uint64, hash string) bool {
 	return s.Version.Number > number || s.Version.Number == number && s.Version.Hash == hash
 }
 
-// place assigns an object to the least loaded station, and adds the object to counts. The caller holds r.mu.
+// place assigns an object to the least loaded station and updates counts. The caller holds r.mu.
 func (r *Registry) place(c cluster.Change, object id.Object, counts map[id.Station]int) {
 	home := r.leastLoaded(counts)
 	counts[home]++

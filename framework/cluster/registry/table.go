@@ -14,7 +14,7 @@ type Table struct {
 	prefix string
 }
 
-// changeFunc receives a table's current records, and returns the records to store. A nil value deletes a record.
+// changeFunc receives a table's current records and returns the records to store. A nil value deletes a record.
 type changeFunc = func(records map[string]json.RawMessage) (map[string]json.RawMessage, error)
 
 // Backups returns the table that holds the state of scheduled backups.
@@ -27,9 +27,9 @@ func (t Table) Records() map[string]json.RawMessage {
 	return t.records()
 }
 
-// Update calls change with the current records, and stores the records that it returns. A nil value deletes a record. Update calls
-// change again if another station has changed one of the returned records in the meantime. Errors: errs.Unavailable without a
-// leader, or an error from change.
+// Update calls change with the current records and stores the records that change returns. A nil value deletes a record. Update calls
+// change again if another station modified one of the returned records in the meantime. Errors: errs.Unavailable if there is no leader, or
+// an error from change.
 func (t Table) Update(ctx context.Context, change changeFunc) error {
 	if err := t.r.Sync(ctx); err != nil { // change must not base an error on an outdated cache
 		return err
@@ -48,7 +48,7 @@ func (t Table) records() map[string]json.RawMessage {
 	return records
 }
 
-// stage adds the records that change returns to c. The caller holds the registry's lock.
+// stage calls change and adds the resulting records to c. The caller holds the registry's lock.
 func (t Table) stage(c cluster.Change, change changeFunc) error {
 	changed, err := change(t.records())
 	for name, record := range changed {

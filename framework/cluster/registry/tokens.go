@@ -7,10 +7,10 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// tokensFormat is the format that introduced access tokens. An older station would ignore the token of a forwarded request.
+// tokensFormat is the format that introduced access tokens. A station with an older format would ignore the token in a forwarded request.
 const tokensFormat = 2
 
-// Tokens is the table of access tokens in the registry. It implements token.Table, and does not interpret the records.
+// Tokens is the table of access tokens in the registry. It implements token.Table and does not interpret the records.
 type Tokens struct{ Table }
 
 // Tokens returns the table of access tokens.

@@ -8,7 +8,8 @@ import (
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 )
 
-// TestTokensSurviveCrash checks that a station that crashes right after changing a token knows the change before it has a leader.
+// TestTokensSurviveCrash crashes a station right after it changes a token. After a restart, the change must be in effect even before there
+// is a leader.
 func TestTokensSurviveCrash(t *testing.T) {
 	o := options(t, clustertest.NewMemory(), "s1")
 	r := openWith(t, o)

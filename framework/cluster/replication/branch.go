@@ -316,7 +316,7 @@ func (r *record) covers(at, other lineage.CommitID) bool {
 	return lineage.Replica{Position: at.Position, Sessions: lineage.ParseSessions(r.Sessions, at.Position)}.Contains(other)
 }
 
-// keys returns the number of changed keys, not counting the history's notes of erasures.
+// keys returns the number of changed keys, excluding the history keys that record erasures.
 func (t Content) keys() (n int) {
 	for i := range t.State {
 		if !keyspace.IsHistory(t.State[i].Key) {

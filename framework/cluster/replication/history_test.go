@@ -29,7 +29,7 @@ func (s *station) storedHistory(object id.Object, key string) []history.Change {
 	return history.Of(new(memtable.NewState(&stored)), key)
 }
 
-// TestErasureInABranch checks that a merge repeats the erasures of a station that was cut off, and records the other changes once.
+// TestErasureInABranch checks that a merge reapplies the erasures made on a partitioned station and records the other changes exactly once.
 func TestErasureInABranch(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	diverge(n, "notes", func() {
@@ -48,7 +48,7 @@ func TestErasureInABranch(t *testing.T) {
 	}
 }
 
-// TestLargeHistoryIsReplicated deletes more data in one commit than a send queue or a part can hold.
+// TestLargeHistoryIsReplicated deletes more data in one commit than fits in a send queue or in one part of a transfer.
 func TestLargeHistoryIsReplicated(t *testing.T) {
 	const keys = 17 // of 1 MiB each
 	n := newNetwork(t, "s1", "s2")
