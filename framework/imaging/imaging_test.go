@@ -33,7 +33,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// colors names the colors of the test images. "-" is transparent.
+// colors maps the one-character color codes in the tests to their colors. "-" means transparent.
 var colors = map[byte]color.RGBA{
 	'R': {255, 0, 0, 255}, 'G': {0, 255, 0, 255}, 'B': {0, 0, 255, 255}, 'W': {255, 255, 255, 255}, '-': {},
 }
@@ -95,7 +95,7 @@ func readFile(t testing.TB, name string) []byte {
 	return data
 }
 
-// samples returns images of every variant by name, from a folder in testdata and from Go's encoders.
+// samples returns an image of every format variant, keyed by name. The images come from a folder in testdata and from Go's encoders.
 func samples(t testing.TB, folder string, width, height int) map[string][]byte {
 	t.Helper()
 	m := quadrants(width, height)
@@ -146,7 +146,7 @@ func wantResult(t *testing.T, data []byte, o Options, want string) string {
 	return result
 }
 
-// exifWith returns EXIF data with an orientation, followed by a word that must not reach the result.
+// exifWith returns EXIF data with the given orientation, followed by the word "private", which must not appear in the resized image.
 func exifWith(orientation byte) string {
 	return "MM\x00*\x00\x00\x00\x08\x00\x01\x01\x12\x00\x03\x00\x00\x00\x01\x00" + string(orientation) + "\x00\x00\x00\x00\x00\x00private"
 }
@@ -203,7 +203,7 @@ func TestFit(t *testing.T) {
 	wantResult(t, encode(t, PNG, wide), Options{Type: PNG, Width: 20, Height: 20, Cover: true}, "png 20x20 RGBW")
 }
 
-// TestStripsLeaveNoSeams compares the result with that of scaling the whole image at once.
+// TestStripsLeaveNoSeams checks that scaling an image in strips matches scaling the whole image at once.
 func TestStripsLeaveNoSeams(t *testing.T) {
 	source, random := image.NewGray(image.Rect(0, 0, 150, 100)), testenv.Rand(t)
 	for i := range source.Pix {
@@ -235,7 +235,7 @@ func TestGIFUsesFirstFrame(t *testing.T) {
 	wantResult(t, b.Bytes(), Options{Type: PNG}, "png 32x24 -W--")
 }
 
-// TestJPEGWithoutEndMarker covers the panoramas of Samsung phones, in which other data follows the scan directly.
+// TestJPEGWithoutEndMarker covers panoramas from Samsung phones, in which other data directly follows the scan.
 func TestJPEGWithoutEndMarker(t *testing.T) {
 	jpg := encode(t, JPEG, quadrants(32, 24))
 	want := wantResult(t, jpg, Options{Type: PNG}, "png 32x24 RGBW")
@@ -341,7 +341,7 @@ func allocatedBy(work func()) int64 {
 	return int64(after.TotalAlloc - before.TotalAlloc)
 }
 
-// TestMemoryEstimates checks the estimates against the real decoders, whose needs can change with a new release.
+// TestMemoryEstimates checks the estimates against the real decoders, whose memory usage can change from one release to the next.
 func TestMemoryEstimates(t *testing.T) {
 	testenv.SkipIfRace(t) // the race detector makes sync.Pool drop the scalers' buffers
 	// A pool keeps one buffer for each processor, so a goroutine that moves to another processor would allocate again.
@@ -410,7 +410,7 @@ func awaitIdle(t *testing.T) {
 	memory.Release(MaxMemory)
 }
 
-// TestCancellation checks that the decoder stops within a few bytes, although the rest of the file is already buffered.
+// TestCancellation checks that a canceled decoder stops within a few bytes, even though the rest of the file is already buffered.
 func TestCancellation(t *testing.T) {
 	data := readFile(t, "large/progressive.jpg")
 	info, err := run(t.Context(), Inspect(sourceOf(data)))
@@ -469,7 +469,7 @@ func TestSourceError(t *testing.T) {
 	}
 }
 
-// FuzzResize checks that any input is either refused or resized, without a panic and within the estimated memory.
+// FuzzResize checks that every input is either rejected or resized without panicking or exceeding the memory estimate.
 func FuzzResize(f *testing.F) {
 	for _, data := range samples(f, "small", 32, 24) {
 		f.Add(data, uint8(10), uint8(0), false)
@@ -507,7 +507,7 @@ func FuzzResize(f *testing.F) {
 	})
 }
 
-// FuzzOrientation checks that the memory for reading EXIF data does not depend on the sizes and offsets that the data claims.
+// FuzzOrientation checks that the memory used to read EXIF data does not depend on the sizes and offsets declared in the data.
 func FuzzOrientation(f *testing.F) {
 	const header = "MM\x00*\x00\x00\x00\x08"
 	f.Add([]byte(exifWith(6)))

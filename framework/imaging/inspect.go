@@ -39,7 +39,7 @@ type Info struct {
 	end         int64 // offset at which the image data of a single-scan JPEG file ends; 0 for other files
 }
 
-// header holds what a file's structure reveals without decoding any pixels.
+// header holds the information that can be read from a file's structure without decoding any pixels.
 type header struct {
 	width, height int64 // as stored
 	memory        int64 // see Info; meaningless if the size exceeds the limits
@@ -99,7 +99,7 @@ const (
 	markerAdobe       = 0xee
 )
 
-// readJPEG reads all segments that the decoder will see, because the last one can still change the decoder's work.
+// readJPEG reads every segment that the decoder will see, because even the last segment can affect how much work the decoder does.
 //
 // An image that consists of a single scan ends with that scan. Some phones omit the end marker and append other data.
 func (h *header) readJPEG(r *bufio.Reader) error {
@@ -185,7 +185,7 @@ func (h *header) parseFrame(frame []byte, progressive, adobe bool) error {
 		return errors.New("no supported frame")
 	}
 	h.height, h.width = int64(binary.BigEndian.Uint16(frame[1:])), int64(binary.BigEndian.Uint16(frame[3:]))
-	// The first component has the full resolution. The others have a fraction of it, given by their sampling factors.
+	// The first component has full resolution. The resolution of the other components is reduced according to their sampling factors.
 	var factors []int64
 	for i := 7; i < len(frame); i += 3 {
 		factors = append(factors, max(1, int64(frame[i]>>4)*int64(frame[i]&0x0f)))
@@ -254,7 +254,7 @@ func (h *header) readGIF(r *bufio.Reader) error {
 	return err
 }
 
-// readWebP reads all chunks. The EXIF data comes last, and the decoder allocates as much memory as a chunk claims to need.
+// readWebP reads every chunk, because the EXIF data comes last and because the decoder allocates as much memory as a chunk declares.
 func (h *header) readWebP(r *bufio.Reader) error {
 	start, _ := r.Peek(64) // DecodeConfig fails if too little was read
 	config, err := webp.DecodeConfig(bytes.NewReader(start))

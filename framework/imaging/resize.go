@@ -27,7 +27,7 @@ type Options struct {
 	Quality int    // for JPEG, from 1 to 100
 }
 
-// Size returns the size of the result for a source image.
+// Size returns the dimensions that the given source image will have after it is resized.
 func (o Options) Size(info Info) (width, height int) {
 	if o.Cover {
 		return o.Width, o.Height
@@ -78,7 +78,7 @@ func Resize(source Source, info Info, o Options) (*Task[string], error) {
 func (p *plan) memory() int64 {
 	width, height := int64(p.size.X), int64(p.size.Y)
 	narrow, result := 4*width*int64(p.crop.Dy()), 4*width*height
-	// A scaler has 32 bytes for each pixel of a strip, and its weights take less than that.
+	// A scaler allocates 32 bytes for each pixel of a strip, plus a smaller amount for its weights.
 	strips := 2 * 32 * strip * (int64(p.crop.Dx()+p.crop.Dy()) + width + height)
 	encoded := 3 * min(result, MaxResult) // the buffer grows by doubling, and is copied to a string
 	return p.info.memory + narrow + result + strips + encoded + 1<<20
@@ -86,8 +86,8 @@ func (p *plan) memory() int64 {
 
 var decoders = map[string]func(io.Reader) (image.Image, error){JPEG: jpeg.Decode, PNG: png.Decode, GIF: gif.Decode, WebP: decodeWebP}
 
-// decodeWebP decodes a WebP image. A lossy image has the limited range of video (BT.601), but package webp returns its samples in
-// an image.YCbCr, which has the full range. Without the conversion, black and white would become gray.
+// decodeWebP decodes a WebP image. Lossy images use the limited video range (BT.601), but package webp returns their samples in an
+// image.YCbCr, which assumes the full range. Unless the samples are converted, black and white appear gray.
 func decodeWebP(r io.Reader) (image.Image, error) {
 	m, err := webp.Decode(r)
 	planes, _ := m.(*image.YCbCr)
@@ -102,7 +102,7 @@ func decodeWebP(r io.Reader) (image.Image, error) {
 	return m, err
 }
 
-// expandRange maps the samples from low to high onto 0 to 255.
+// expandRange rescales the samples from the range [low, high] to the range [0, 255].
 func expandRange(samples []byte, low, high int) {
 	var table [256]byte
 	for v := range table {
@@ -141,8 +141,8 @@ func (p *plan) run(ctx context.Context, r *bufio.Reader) (string, error) {
 
 // scaleRows crops the source and scales it to the result's width.
 //
-// Scaling the image in one call would allocate 32 bytes for each pixel of this intermediate image, and could not be interrupted.
-// Strips leave no seams, because each pass scales only along its strips.
+// Scaling the image in one call would allocate 32 bytes for each pixel of this intermediate image and could not be interrupted. The strips
+// leave no seams because each pass scales only along the length of its strips.
 func (p *plan) scaleRows(ctx context.Context, source image.Image) (*image.RGBA, error) {
 	background := image.Transparent
 	if p.Type == JPEG {
@@ -160,7 +160,7 @@ func (p *plan) scaleRows(ctx context.Context, source image.Image) (*image.RGBA, 
 	return narrow, ctx.Err()
 }
 
-// scaleColumns scales the result of scaleRows to the result's height, and applies the orientation.
+// scaleColumns scales the output of scaleRows to the final height and applies the orientation.
 func (p *plan) scaleColumns(ctx context.Context, narrow *image.RGBA) (*image.RGBA, error) {
 	result := image.NewRGBA(image.Rectangle{Max: image.Pt(p.Size(p.info))})
 	columns := image.NewRGBA(image.Rect(0, 0, strip, p.size.Y))
@@ -173,10 +173,10 @@ func (p *plan) scaleColumns(ctx context.Context, narrow *image.RGBA) (*image.RGB
 	return result, ctx.Err()
 }
 
-// orientation describes how to display a stored image: first mirror it, then exchange its axes.
+// orientation describes how to display a stored image: first mirror it, then swap its axes.
 type orientation struct{ mirrorX, mirrorY, transpose bool }
 
-// orientations maps the values of the EXIF tag. The value 1 means that the image is stored upright.
+// orientations maps EXIF tag values to orientations. The value 1 means that the image is stored upright.
 var orientations = map[uint16]orientation{
 	2: {mirrorX: true},
 	3: {mirrorX: true, mirrorY: true},
@@ -195,8 +195,8 @@ func (o orientation) size(width, height int) (int, int) {
 	return width, height
 }
 
-// matrix returns the transformation to displayed coordinates for a strip that starts at column left of an image with the given
-// stored size.
+// matrix returns the transformation from a strip's coordinates to display coordinates. The strip starts at column left of an image with the
+// given stored size.
 func (o orientation) matrix(size image.Point, left int) f64.Aff3 {
 	x, y := [3]float64{1, 0, float64(left)}, [3]float64{0, 1, 0}
 	if o.mirrorX {
@@ -211,8 +211,8 @@ func (o orientation) matrix(size image.Point, left int) f64.Aff3 {
 	return f64.Aff3{x[0], x[1], x[2], y[0], y[1], y[2]}
 }
 
-// shortReader returns a few bytes at a time, and fails once its context is done. The decoders take no context and read ahead by
-// 4 KiB, which is enough for a hundred JPEG scans or megabytes of compressed pixels.
+// shortReader returns a few bytes at a time and fails once its context is done. It is needed because the decoders accept no context and
+// read ahead by 4 KiB, which is enough to hold a hundred JPEG scans or megabytes of pixels in compressed form.
 type shortReader struct {
 	ctx context.Context
 	r   io.Reader
@@ -225,7 +225,7 @@ func (s shortReader) Read(p []byte) (int, error) {
 	return s.r.Read(p[:min(len(p), 32)])
 }
 
-// resultWriter collects up to MaxResult bytes, and fails once its context is done.
+// resultWriter collects up to MaxResult bytes. Writes fail once its context is done.
 type resultWriter struct {
 	ctx  context.Context
 	data bytes.Buffer

@@ -25,8 +25,8 @@ func (s *station) putTimed(t *testing.T, name id.Object, source string) {
 	s.Serve(name, kernel.Source{Version: 1, Program: program{p, luahost.DefaultLimits()}})
 }
 
-// putLarge serves the object "large", which takes the given time to load, and two objects that pass calls on to it:
-// "outer" calls "inner", which calls "large".
+// putLarge serves the object "large", which takes the given time to load, and two objects that forward calls to it: "outer" calls "inner",
+// which calls "large".
 func (s *station) putLarge(t *testing.T, load time.Duration) {
 	t.Helper()
 	s.disk.only = "large"
@@ -108,7 +108,7 @@ func coldRequest(request func(*station) error) func(*testing.T, time.Duration) (
 	}
 }
 
-// TestLoadIsOutsideTheTimeLimit checks that a request succeeds although the load takes much longer than its time limit.
+// TestLoadIsOutsideTheTimeLimit checks that a request succeeds even if loading the object takes much longer than the request's time limit.
 func TestLoadIsOutsideTheTimeLimit(t *testing.T) {
 	for name, setUp := range coldRequests {
 		t.Run(name, func(t *testing.T) {
@@ -122,7 +122,7 @@ func TestLoadIsOutsideTheTimeLimit(t *testing.T) {
 	}
 }
 
-// TestLoadOutlastsRequests checks that each request gives up after 30 s, and that the one load continues.
+// TestLoadOutlastsRequests checks that each request gives up after 30 s while a single load continues in the background.
 func TestLoadOutlastsRequests(t *testing.T) {
 	for name, setUp := range coldRequests {
 		t.Run(name, func(t *testing.T) {
@@ -144,7 +144,8 @@ func TestLoadOutlastsRequests(t *testing.T) {
 	}
 }
 
-// TestCallsQueueForALoad checks that each call has its own 30 s, that the queue is bounded, and that other objects keep working.
+// TestCallsQueueForALoad checks that each call can wait a full 30 s for a load, that the queue is bounded, and that other objects keep
+// working.
 func TestCallsQueueForALoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := kernel.DefaultLimits()
@@ -174,7 +175,7 @@ func TestCallsQueueForALoad(t *testing.T) {
 	})
 }
 
-// TestNestedCallsShareTheLoadWait checks that a script cannot run forever by repeating a call to an object that is loading.
+// TestNestedCallsShareTheLoadWait checks that a script cannot run forever by repeatedly calling an object that is still loading.
 func TestNestedCallsShareTheLoadWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t, kernel.DefaultLimits(), nil)
@@ -204,7 +205,7 @@ func TestCloseCancelsLoads(t *testing.T) {
 	})
 }
 
-// TestImportDiscardsLoad checks that a load that began before an import is not used.
+// TestImportDiscardsLoad checks that an import discards the result of a load that was already in progress.
 func TestImportDiscardsLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t, kernel.DefaultLimits(), nil)

@@ -121,7 +121,7 @@ func (t *task) releaseMailbox() {
 	}
 }
 
-// tryDetach registers a call that may detach, or returns nil if the call must stay in the mailbox.
+// tryDetach registers the call as detached if it is allowed to detach. It returns nil if the call must stay in the mailbox.
 //
 // A CPU-bound call detaches only if another task is waiting, and at most Limits.VMs such calls detach. Further calls stay in the
 // mailbox, which preserves data cached in their local variables, unless a resumed call or an internal task is waiting. Waiting
@@ -213,7 +213,8 @@ func (tx *transaction) reattach(due time.Time, writes bool) (err error) {
 	return nil
 }
 
-// postdateEntries keeps the log in time order after a transaction was detached, because the log is searched by time.
+// postdateEntries keeps the log in chronological order after a transaction has been detached. The order matters because the log is searched
+// by time.
 func (tx *transaction) postdateEntries() {
 	for i := range tx.entries {
 		if e := &tx.entries[i]; e.Time.Before(tx.o.logged) {
@@ -272,8 +273,8 @@ func (tx *transaction) needsRetry() bool {
 	return tx.mustRetry || tx.lost || tx.stale && (tx.changes() || tx.needsCurrentState())
 }
 
-// needsCurrentState reports whether a call cannot take effect on an old snapshot, even if it changes nothing. Storage keeps only a
-// file's newest content, and events and subscriptions take effect when the call ends.
+// needsCurrentState reports whether a call requires the current state rather than an old snapshot, even if it changes nothing. This can
+// happen because storage keeps only a file's newest content, and because events and subscriptions take effect when the call ends.
 func (tx *transaction) needsCurrentState() bool {
 	return tx.task.result.File != nil || len(tx.events) > 0 || tx.task.result.Topics != nil
 }

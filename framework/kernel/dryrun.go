@@ -190,8 +190,8 @@ func (t *dryRun) copy(name id.Object) (*live, error) {
 	return l, nil
 }
 
-// snapshot copies an object's state between two calls, loading the object if it is cold. An object without a mailbox, which
-// only a draft can run on, is read from storage.
+// snapshot copies an object's state between two calls, loading the object if it is cold. If the object has no mailbox, its state is read
+// from storage. Only a draft can run on such an object.
 func (t *dryRun) snapshot(name id.Object) (l *live, err error) {
 	o, _ := t.station.lookUp(name)
 	if o == nil {

@@ -12,8 +12,8 @@ func (tx *transaction) Publish(e events.Event) error {
 	return tx.charge(len(e.Topic) + len(e.Data) + ChangeOverhead)
 }
 
-// announce passes a successful call's events and subscription to the hub. The call still holds the mailbox, so the hub sees
-// them in the order of the calls.
+// announce passes a successful call's events and subscription to the hub. The call still holds the mailbox, so the hub receives events and
+// subscriptions in call order.
 func (tx *transaction) announce() {
 	o, t, barrier := tx.o, tx.task, tx.task.barrier
 	if t.err == nil && len(tx.events) > 0 {

@@ -21,7 +21,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// ticker is a script that publishes its count. A request with a "how" that starts with "slow" detaches for a password hash.
+// ticker is a script that publishes its count. If a request's "how" field starts with "slow", the call detaches to hash a password.
 const ticker = `
 local cheap = "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA"
 local function dawdle(request)
@@ -47,7 +47,7 @@ function PATCH(request)
   state.incr("nested")
 end`
 
-// subscriber is a client of a listener.
+// subscriber is a test client that reads a listener's event stream.
 type subscriber struct {
 	start  string
 	events chan string // the data of each event; closed when the stream ends
@@ -88,7 +88,7 @@ func (s subscriber) want(t *testing.T, next ...string) {
 	}
 }
 
-// TestEventsWaitForStorage checks that events wait for the commits that they depend on, and are lost with those commits.
+// TestEventsWaitForStorage checks that events wait for the commits that they depend on and are discarded if those commits are lost.
 func TestEventsWaitForStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
@@ -118,7 +118,7 @@ func TestEventsWaitForStorage(t *testing.T) {
 	})
 }
 
-// TestEventsOfDetachedCalls checks that a call that has missed a change is rerun, and that only its last run has an effect.
+// TestEventsOfDetachedCalls checks that a call is rerun if it missed a change while detached, and that only its last run takes effect.
 func TestEventsOfDetachedCalls(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "a", ticker)
@@ -140,7 +140,7 @@ func TestEventsOfDetachedCalls(t *testing.T) {
 	early.want(t, "1", `"still 1"`, "2")
 }
 
-// TestNestedEventsAreNotRepeated checks that a call is not rerun after another object has published an event for it.
+// TestNestedEventsAreNotRepeated checks that a call is not rerun once one of its nested calls has published an event.
 func TestNestedEventsAreNotRepeated(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	s.put(t, "inner", ticker)
@@ -161,7 +161,8 @@ func TestNestedEventsAreNotRepeated(t *testing.T) {
 	sub.want(t, `"still 0"`, "1")
 }
 
-// TestEventsHaveNoGaps checks that each listener receives exactly the counts after its start, among slow and failing publishers.
+// TestEventsHaveNoGaps checks that each listener receives exactly the counts that follow its start value, even when some publishers are
+// slow or fail.
 func TestEventsHaveNoGaps(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	s.put(t, "a", ticker)
@@ -195,7 +196,7 @@ func TestEventsHaveNoGaps(t *testing.T) {
 	}
 }
 
-// TestListenersAreClosed checks each change that no event describes.
+// TestListenersAreClosed checks that listeners are closed whenever the object changes in a way that no event describes.
 func TestListenersAreClosed(t *testing.T) {
 	for name, change := range map[string]func(*testing.T, *station) error{
 		"new version": func(t *testing.T, s *station) error {

@@ -35,7 +35,7 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response
 	return response, errors.Join(late, err)
 }
 
-// seen returns the newest commit whose changes the call can read.
+// seen returns the newest commit that is visible to the call.
 func (tx *transaction) seen() *pending {
 	if tx.detached != nil {
 		return tx.detached.seen

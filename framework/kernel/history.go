@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// recordHistory adds the history of a transaction's changes to the transaction.
+// recordHistory adds the history rows for a transaction's changes to that transaction.
 func (o *object) recordHistory(tx *transaction, at hlc.Time) {
 	if len(tx.touched.Changes) == 0 || o.d.dryRun != nil {
 		return
@@ -28,13 +28,14 @@ func (o *object) recordHistory(tx *transaction, at hlc.Time) {
 	history.Record(&tx.live().state, &tx.touched, limits, c)
 }
 
-// nextDue returns the time of the object's first job or next sweep.
+// nextDue returns the time at which the object's next job or sweep is due.
 func (tx *transaction) nextDue() uint64 {
 	state := &tx.live().state
 	return memtable.EarlierDue(state.NextDue(), history.NextSweep(state, tx.o.d.Limits.History))
 }
 
-// Sweep commits a Tx.Sweep, even if the object is out of service. It returns the time of the next sweep, or 0 if nothing expires.
+// Sweep runs Tx.Sweep and commits the result, even if the object is out of service. It returns the time of the next sweep, or 0 if nothing
+// is set to expire.
 func (d *Dispatcher) Sweep(ctx context.Context, name id.Object, limit int) (next uint64, err error) {
 	err = d.onMailbox(ctx, name, task{data: true, work: func(_ context.Context, o *object) (*pending, error) {
 		tx := &transaction{o: o}

@@ -29,7 +29,7 @@ func (s *station) snapshot(t *testing.T, object id.Object) (state *memtable.Stat
 	return state
 }
 
-// TestHistoryIsStored checks the authors of changes, and that failed calls leave no trace, after the object is loaded again.
+// TestHistoryIsStored reloads an object and checks that its history shows the author of each change and no trace of failed calls.
 func TestHistoryIsStored(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "c", counter+` function PATCH() state.erase("count") error("broken") end`)
@@ -54,7 +54,8 @@ func TestHistoryIsStored(t *testing.T) {
 	}
 }
 
-// TestHistoryIsExemptFromLimits replaces and deletes more data than the state limit and the write limit would allow for the history.
+// TestHistoryIsExemptFromLimits replaces and deletes enough data to exceed the state limit and the write limit if the history counted
+// toward them.
 func TestHistoryIsExemptFromLimits(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.State, limits.Staged = 12_000, 11_000
@@ -116,7 +117,8 @@ function DELETE() for _, key in ipairs(state.keys()) do state.delete(key) end en
 	}
 }
 
-// TestHistoryWaitsForTheCluster checks that an object begins its history only once all stations support it, and then keeps it.
+// TestHistoryWaitsForTheCluster checks that an object starts recording history only once all stations support it, and keeps recording from
+// then on.
 func TestHistoryWaitsForTheCluster(t *testing.T) {
 	var supported atomic.Bool
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{
@@ -132,7 +134,7 @@ func TestHistoryWaitsForTheCluster(t *testing.T) {
 	}
 }
 
-// TestHistoryKeepsTombstones checks that the rows that leave the history do not make the object drop the tombstones that a merge needs.
+// TestHistoryKeepsTombstones checks that deleting history rows does not cause the object to drop the tombstones that a merge needs.
 func TestHistoryKeepsTombstones(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.SetRetention(5, 0)

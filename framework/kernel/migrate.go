@@ -14,7 +14,8 @@ import (
 
 // Migrator is the kernel's view of package migrate. Only Await may block.
 type Migrator interface {
-	// Wake is called when a version goes live or an object starts running on this station, and with nil when the object stops.
+	// Wake is called when a version goes live or an object starts running on this station. When the object stops, Wake is called with a nil
+	// Program.
 	Wake(object id.Object, p Program)
 	// Edited is called when Update has changed an object's data. markers reports whether a migration marker was among the changes.
 	Edited(object id.Object, markers bool)
@@ -24,7 +25,7 @@ type Migrator interface {
 	Await(ctx context.Context, object id.Object) error
 }
 
-// inlineMigrator runs migrations on the goroutine of the call that needs them. It is the default, which dry runs use.
+// inlineMigrator runs migrations on the goroutine of the call that needs them. It is the default Migrator and is used in dry runs.
 type inlineMigrator struct{ d *Dispatcher }
 
 func (inlineMigrator) Wake(id.Object, Program) {}
@@ -56,7 +57,8 @@ func (d *Dispatcher) Migrate(ctx context.Context, object id.Object, name string)
 	return c.Batch.Pending, err
 }
 
-// afterMigrations queues a task again if migration.ErrPending rejected it. Like a load, the wait is outside the time limit.
+// afterMigrations requeues a task that was rejected with migration.ErrPending. As with a load, the time spent waiting does not count toward
+// the time limit.
 func (o *object) afterMigrations(t *task, err error) error {
 	for tries := 0; tries < 3 && errors.Is(err, migration.ErrPending); tries++ { // another version may go live meanwhile
 		began := time.Now()
@@ -71,8 +73,8 @@ func (o *object) afterMigrations(t *task, err error) error {
 	return err
 }
 
-// Sandbox calls fn with a Dispatcher like the one that Try uses, in which an object runs a draft. It returns fn's error, unless
-// the dry run itself has failed.
+// Sandbox calls fn with a dry-run Dispatcher, like the one that Try uses, in which the given object runs a draft. It returns fn's error
+// unless the dry run itself failed.
 func (d *Dispatcher) Sandbox(ctx context.Context, object id.Object, draft Program, fn func(*Dispatcher) error) error {
 	p := newDryRun(ctx, d, nil)
 	p.files = true

@@ -65,7 +65,7 @@ func (tx *transaction) invoke(c model.Call) (r model.Result, err error) {
 	if err := tx.o.latest.acknowledged(ctx); err != nil {
 		return model.Result{}, err
 	}
-	// The callee enforces c.Deadline. This context leaves room for a load.
+	// The callee enforces c.Deadline. This context allows extra time in case the callee has to be loaded.
 	ctx, stop := context.WithDeadline(context.Background(), due.Add(model.MaxLoadWait-spent))
 	defer stop()
 	if to != d.Station {

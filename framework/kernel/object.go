@@ -94,8 +94,8 @@ func (o *object) serving() bool {
 	return o.source.Program != nil
 }
 
-// do runs a task in the mailbox, waits until the commits that the task depends on are durable, and returns the task's
-// error. A task that finds the object cold leaves the mailbox, waits for the load and queues again.
+// do runs a task in the mailbox, waits until the commits that the task depends on are durable, and returns the task's error. If the object
+// is cold, the task leaves the mailbox, waits for the object to load and is then requeued.
 func (o *object) do(t *task) error {
 	err := o.attempt(t, false)
 	for t.load != nil {
@@ -172,7 +172,7 @@ func (o *object) enqueue(t *task) (source Source, free bool, err error) {
 	return Source{}, false, nil
 }
 
-// queued returns the number of tasks that wait in the mailbox or for a load. The caller holds o.mu.
+// queued returns the number of tasks that are waiting in the mailbox or waiting for a load. The caller holds o.mu.
 func (o *object) queued() int {
 	if o.loading == nil {
 		return len(o.queue)
@@ -208,7 +208,7 @@ func (o *object) withdraw(t *task) bool {
 	return i >= 0
 }
 
-// isBusy reports whether the object has a worker, a detached call or a load.
+// isBusy reports whether the object has a worker, a detached call or a load in progress.
 func (o *object) isBusy() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -367,7 +367,7 @@ func TestLostUpload(t *testing.T) {
 	}
 }
 
-// TestUpdateLarge checks that a large update is exempt from the write limit but not from the state limit, and lets reads pass.
+// TestUpdateLarge checks that a large update is exempt from the write limit but not from the state limit, and that it does not block reads.
 func TestUpdateLarge(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Staged, limits.State = 1000, 10_000

@@ -27,10 +27,10 @@ type Branch struct {
 	Forgotten hlc.Time // the other replica has dropped its tombstones up to this stamp
 }
 
-// Join merges a branch into an open object as one commit, and reports whether the branch was merged. The merge succeeds
-// if the two sides changed different keys and files, have the same migration markers, and have kept their tombstones since they diverged.
-// Otherwise Join commits only the log entries. The branch's jobs are added to the home's jobs, but the branch's
-// schedules are ignored, because the home has kept running the schedules. Join returns the same errors as a call.
+// Join merges a branch into an open object as one commit and reports whether the branch was merged. The merge succeeds if the two sides
+// changed different keys and files, have the same migration markers, and have kept their tombstones since they diverged. Otherwise Join
+// commits only the log entries. The branch's jobs are added to the home's jobs, but the branch's schedules are ignored because the home
+// kept running the schedules in the meantime. Join returns the same errors as a call.
 func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined bool, err error) {
 	b.State = slices.DeleteFunc(slices.Clone(b.State), func(c storage.StateChange) bool { return jobs.IsSchedule(c.Key) })
 	err = d.onMailbox(ctx, name, task{rank: rankInternal, data: true, work: func(ctx context.Context, o *object) (*pending, error) {

@@ -53,7 +53,7 @@ func (o *object) joinLoad() *stateLoad {
 	return o.loading
 }
 
-// leaveLoad undoes joinLoad. Until then the object is not evicted, so each task that has waited gets to run.
+// leaveLoad undoes joinLoad. The object is not evicted until leaveLoad is called, so every task that waited for the load gets to run.
 func (o *object) leaveLoad() {
 	o.mu.Lock()
 	o.loadWaiters--
@@ -64,7 +64,7 @@ func (o *object) leaveLoad() {
 	o.d.warm.trim()
 }
 
-// runLoad reads the state, and then installs it from the mailbox.
+// runLoad reads the state and then installs it by running a task in the mailbox.
 func (o *object) runLoad(load *stateLoad) {
 	defer close(load.done)
 	l, err := o.read(o.d.loads)
@@ -265,7 +265,7 @@ func (o *object) commit(tx *transaction, requestID string, source uint64) (*pend
 	return o.submit(&pending{o: o, live: o.live, commit: c, size: sizeOf(&c), done: make(chan struct{})}, &c)
 }
 
-// stamp returns the time of the transaction's commit. The first call chooses that time and records the history.
+// stamp returns the time of the transaction's commit. The first time it is called, stamp chooses that time and records the history.
 func (tx *transaction) stamp() hlc.Time {
 	if tx.at == 0 {
 		tx.at, _ = tx.o.d.Clock.Next()

@@ -18,9 +18,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Scratch is an in-memory object on which script tests run. It starts empty, enforces the same limits as a real call,
-// and needs no cleanup. There is no store, so Scratch overrides the methods that depend on one. Package scripttest
-// overrides those that reach other objects. Fetch is never called, because test.answer supplies the responses.
+// Scratch is an in-memory object on which script tests run. It starts empty, enforces the same limits as a real call, and needs no cleanup.
+// There is no store, so Scratch overrides the methods that depend on one. Package scripttest overrides the methods that access other
+// objects. Fetch is never called because test.answer supplies the responses.
 type Scratch struct {
 	*transaction
 	data map[string]string // file contents by hash
@@ -40,11 +40,11 @@ func NewScratch(name id.Object, l Limits) *Scratch {
 	return &Scratch{transaction: &transaction{o: o, simulated: true}, data: map[string]string{}}
 }
 
-// SetNow sets the time that decides which keys have expired. That time stands still otherwise.
+// SetNow sets the clock that determines which keys have expired. The clock does not advance on its own.
 func (s *Scratch) SetNow(t time.Time) { s.clock = t }
 
-// Transact runs a call's script in a new transaction, and returns the number of bytes written. As in a real call, a failure
-// rolls the changes back and is logged.
+// Transact runs a call's script in a new transaction and returns the number of bytes written. As in a real call, if the script fails, its
+// changes are rolled back and the failure is logged.
 func (s *Scratch) Transact(c *model.Call, version uint64, script func() error) (written int64, err error) {
 	if err := checkChain(c, s.o.d.Limits.Depth); err != nil {
 		return 0, err
@@ -104,7 +104,7 @@ func (s *Scratch) PutFile(_ context.Context, name, media, data string) (storage.
 	return s.stage(t, name, media, s.AddUpload(data)), nil
 }
 
-// AddUpload keeps data in memory as an upload, whose ID is its hash.
+// AddUpload stores data in memory as an upload. The upload's ID is the hash of the data.
 func (s *Scratch) AddUpload(data string) storage.Upload {
 	hash := storage.Hash([]byte(data))
 	s.data[hash] = data

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// now returns the time that decides which keys have expired. It is fixed on first use, so that no key expires during a call.
+// now returns the time used to determine which keys have expired. The time is fixed on first use so that no key expires during a call.
 func (tx *transaction) now() time.Time {
 	if tx.clock.IsZero() {
 		tx.clock = time.Now().Truncate(time.Microsecond) // the precision of stored times
@@ -61,8 +61,8 @@ func (tx *transaction) SetWithTTL(key string, value []byte, ttl time.Duration) e
 // Delete implements model.Object.
 func (tx *transaction) Delete(key string) error { return tx.writeWithExpiry(key, nil, time.Time{}) }
 
-// writeWithExpiry is like write, but also writes the key's expiration time. The zero time makes the key permanent.
-// The write must not grow the state beyond Limits.State or, if it was larger, beyond its size when the transaction began.
+// writeWithExpiry is like write, but also writes the key's expiration time. The zero time makes the key permanent. The write must not grow
+// the state beyond Limits.State or the state's size at the start of the transaction, whichever is larger.
 func (tx *transaction) writeWithExpiry(key string, value []byte, expires time.Time) (err error) {
 	state := &tx.live().state
 	size := state.Bytes()

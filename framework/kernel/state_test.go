@@ -15,7 +15,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// auditor makes random changes, and compares a random query with a loop before and after each wait. A wait detaches the call.
+// auditor is a script that makes random changes. Before and after each wait, it compares the result of a random query with that of an
+// equivalent loop. Each wait detaches the call.
 const auditor = `
 local cheap = "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA"
 local seed
@@ -109,7 +110,7 @@ function POST()
   return seen()
 end`
 
-// wantVisible checks whether the key of the script "expiring" is visible to its five reads and to operators.
+// wantVisible checks whether the key that the "expiring" script sets is visible to the script's five reads and to operators.
 func (s *station) wantVisible(t *testing.T, when string, want bool) {
 	t.Helper()
 	rows, _, err := s.State(t.Context(), model.StateQuery{Object: "a"})
@@ -160,7 +161,7 @@ func TestNoKeyExpiresDuringCall(t *testing.T) {
 	s.wantVisible(t, "in the next call", false)
 }
 
-// TestTTLStartsAtWrite checks that a call that looks up a key, waits and then writes the key does not shorten the key's life.
+// TestTTLStartsAtWrite checks that a key gets its full TTL even if the call looks the key up and then waits before writing it.
 func TestTTLStartsAtWrite(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "a", strings.Replace(expiring, `cheap)`, `cheap) state.set("k", 1, { ttl = 3600 })`, 1))

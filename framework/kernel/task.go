@@ -68,7 +68,7 @@ func (o *object) between(ctx context.Context, timeout time.Duration, t *task) er
 
 func noWork(context.Context, *object) (*pending, error) { return nil, nil }
 
-// awaitLoad waits for t.load, outside the task's time limit.
+// awaitLoad waits for t.load. The wait does not count toward the task's time limit.
 func (t *task) awaitLoad() error {
 	load, began := t.load, time.Now()
 	t.load = nil
@@ -84,7 +84,7 @@ func (t *task) awaitLoad() error {
 
 const codeLoading = "object_loading"
 
-// excludeLoad extends the task's deadlines by time spent waiting for a load.
+// excludeLoad extends the task's deadlines by the time spent waiting for a load.
 func (t *task) excludeLoad(waited time.Duration) {
 	t.loadWait, t.deadline = t.loadWait+waited, t.deadline.Add(waited)
 	if t.call != nil && !t.call.Deadline.IsZero() {

@@ -11,8 +11,8 @@ import (
 const (
 	// maxTombstones is how many tombstones an object can keep, on top of an allowance of one per key.
 	maxTombstones = 1000
-	// historyTombstones multiplies maxTombstones for the history's separate allowance. Thinning leaves tombstones all the time,
-	// and dropping them too often would turn merges into conflicts.
+	// historyTombstones is the factor by which the history's separate allowance exceeds maxTombstones. Thinning constantly creates
+	// tombstones, and dropping tombstones too often would turn merges into conflicts.
 	historyTombstones = 10
 	// tombstoneTime is the minimum time that a cluster keeps tombstones. A replica that lags further behind is reset.
 	tombstoneTime = hlc.Time(time.Minute/time.Millisecond) << 16

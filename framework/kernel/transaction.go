@@ -135,7 +135,7 @@ func (tx *transaction) save() (*pending, error) {
 	return p, nil
 }
 
-// undo reverts the changes to state and files, and discards the events. It keeps the log entries.
+// undo reverts the changes to state and files and discards the events. It keeps the log entries.
 func (tx *transaction) undo() {
 	tx.events = nil
 	tx.touched.Undo(&tx.live().state)

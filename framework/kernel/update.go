@@ -35,7 +35,7 @@ func (d *Dispatcher) UpdateWithUploads(
 	return d.update(ctx, name, updateOptions{requestID: requestID, uploads: uploads}, fn)
 }
 
-// UpdateJobs is like Update for a function that changes only jobs, and therefore need not wait for a migration.
+// UpdateJobs is like Update, but for a function that changes only jobs. It therefore does not need to wait for a migration.
 func (d *Dispatcher) UpdateJobs(ctx context.Context, name id.Object, fn func(context.Context, Tx) error) error {
 	return d.update(ctx, name, updateOptions{jobsOnly: true}, fn)
 }
@@ -113,8 +113,8 @@ func (t Tx) SetWithTTL(key string, value []byte, ttl time.Duration) error {
 // Delete removes a key, which need not exist. It returns an error if the commit would be too large.
 func (t Tx) Delete(key string) error { return t.tx.Delete(key) }
 
-// Snapshot returns the unexpired keys with a prefix, for queries, and a copy of the whole state. Both remain valid after the
-// transaction ends, so that a long read does not delay calls.
+// Snapshot returns two things: the unexpired keys that have the given prefix, for use in queries, and a copy of the whole state. Both
+// remain valid after the transaction ends, so a long read does not have to delay calls.
 func (t Tx) Snapshot(prefix string) (query.Rows, *memtable.State) {
 	rows := t.tx.Rows(prefix)
 	return rows, t.State()
@@ -123,7 +123,7 @@ func (t Tx) Snapshot(prefix string) (query.Rows, *memtable.State) {
 // State is like Snapshot, but returns only the copy of the state.
 func (t Tx) State() *memtable.State { return new(t.tx.live().state.Copy()) }
 
-// Sweep deletes up to limit expired keys and history rows if a sweep is due, and returns their number. It ignores the size limits.
+// Sweep deletes up to limit expired keys and history rows if a sweep is due, and returns the number deleted. It ignores the size limits.
 func (t Tx) Sweep(limit int) int {
 	tx, state := t.tx, &t.tx.live().state
 	n := state.Sweep(&tx.touched, tx.now(), limit)
@@ -165,8 +165,8 @@ func (t Tx) Log(level storage.Level, message string, fields []byte) error {
 	return t.tx.append(level, message, fields)
 }
 
-// AnnounceEdit makes an operator's change known, with an entry in the object's log and by closing the object's listeners. No event
-// describes such a change, so the listeners must reconnect to see it.
+// AnnounceEdit announces an operator's change by adding an entry to the object's log and closing the object's listeners. No event describes
+// such a change, so the listeners must reconnect to see it.
 func (t Tx) AnnounceEdit(message string, fields map[string]any) error {
 	t.tx.o.hub.CloseListeners()
 	all := map[string]any{"by": "operator"}
@@ -193,7 +193,7 @@ func (t Tx) DeleteJob(key string) { t.tx.deleteJob(key) }
 // JobsPaused reports whether the object's jobs are paused, which is the case after an import until they are resumed.
 func (t Tx) JobsPaused() bool { return t.tx.live().info.Due == storage.Held }
 
-// ResumeJobs sets the object's stored due time to that of the first job or sweep, if the two differ. This resumes paused jobs.
+// ResumeJobs sets the object's stored due time to the time of the next job or sweep if the two times differ. Doing so resumes paused jobs.
 func (t Tx) ResumeJobs() { t.tx.updatesDue = t.tx.live().info.Due != t.tx.nextDue() }
 
 // PlanSchedules updates the object's schedules to match the script's declarations, loading the script if necessary. It

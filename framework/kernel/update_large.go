@@ -8,8 +8,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// UpdateLarge is like Update for changes to keys that exceed the limits of a call. fn runs on a snapshot and holds only the write
-// lock, so reads continue until the commit is submitted. The commit, with its history, must fit in a message to storage (128 MiB).
+// UpdateLarge is like Update, but for state changes that are too large for a call's limits. fn runs on a snapshot and holds only the write
+// lock, so reads continue until the commit is submitted. The commit, including its history, must fit in one message to storage (128 MiB).
 func (d *Dispatcher) UpdateLarge(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) (err error) {
 	tx := &transaction{requestID: requestID, large: true}
 	_, err = d.between(ctx, name, true, 2*d.Limits.MaxTime, func(_ context.Context, o *object) (*pending, error) {
@@ -39,7 +39,7 @@ func (d *Dispatcher) UpdateLarge(ctx context.Context, name id.Object, requestID 
 	return nil
 }
 
-// finishLarge releases the write lock, and commits the snapshot unless the update has failed.
+// finishLarge releases the write lock and, unless the update failed, commits the snapshot.
 func (tx *transaction) finishLarge(failure error) (*pending, error) {
 	o, a := tx.o, tx.detached
 	o.mu.Lock()

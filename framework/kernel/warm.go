@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// warmOverhead approximates the bytes of memory that a warm object with an empty state uses.
+// warmOverhead is the approximate memory usage, in bytes, of a warm object with an empty state.
 const warmOverhead = 1 << 10
 
 // warmCache is an LRU cache of warm objects. While their total memory exceeds the budget, the cache evicts idle objects,
@@ -61,7 +61,7 @@ func (w *warmCache) count(o *object) {
 	w.compare(o)
 }
 
-// compare records o as the largest object unless another one is heavier. The caller holds w.mu.
+// compare records o as the largest object unless another object uses more memory. The caller holds w.mu.
 func (w *warmCache) compare(o *object) {
 	if w.largest == nil || o.weight >= w.largest.weight {
 		w.largest = o

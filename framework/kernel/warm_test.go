@@ -71,8 +71,8 @@ func TestLRUEviction(t *testing.T) {
 	}
 }
 
-// TestLargestObjectStaysWarm checks that an object that exceeds the budget stays warm while small objects are called, until
-// another such object needs the room.
+// TestLargestObjectStaysWarm checks that an object that exceeds the budget stays warm while small objects are called, and is evicted only
+// when another oversized object needs the memory.
 func TestLargestObjectStaysWarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := kernel.DefaultLimits()

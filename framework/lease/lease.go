@@ -23,21 +23,22 @@ import (
 // pollInterval is how often a standby reads the lease, and how soon the active station retries a failed renewal.
 const pollInterval = 200 * time.Millisecond
 
-// errEmptied keeps a running station from starting over without its data, which would look healthy and get in the way of a restore.
+// errEmptied prevents a running station from starting over with an empty database. Such a station would appear healthy and would interfere
+// with a restore.
 var errEmptied = errs.New(errs.Unavailable, "",
 	"The database no longer contains this station's data. Restore the database, or restart the station to start with no data.")
 
-// A station that starts more than termBurst terms in quick succession leaves the lease free for offerTime. The allowance grows
-// back by one term per termInterval.
+// A station that starts more than termBurst terms in quick succession leaves the lease free for offerTime. Its allowance refills at a rate
+// of one term per termInterval.
 const (
 	termBurst    = 3
 	termInterval = time.Minute
 	offerTime    = 5 * pollInterval
 )
 
-// Candidate represents one station process for all of its terms. Acquire must not be called concurrently.
+// Candidate represents one station process across all of its terms. Acquire must not be called concurrently.
 type Candidate struct {
-	// OnWait, if not nil, is called when the station starts to wait, and whenever the reason changes.
+	// OnWait, if not nil, is called when the station starts waiting and whenever the reason for waiting changes.
 	OnWait func(Status)
 
 	claim     storage.Claim
@@ -77,14 +78,14 @@ func NewCandidate(station id.Station, duration time.Duration, log *slog.Logger) 
 	return c
 }
 
-// Acquire waits until this station holds the lease. It returns an error if ctx ends, or if storage has settings or data that
-// this station cannot use. The caller must release the Term, which outlasts ctx.
+// Acquire waits until this station holds the lease. It returns an error if ctx is done or if storage has settings or data that this station
+// cannot use. The Term does not end when ctx does, so the caller must release it.
 func (c *Candidate) Acquire(ctx context.Context, store storage.Leaser) (*Term, error) {
 	term, err := c.acquire(ctx, store)
 	if err != nil || c.terms.Allow() {
 		return term, err
 	}
-	// The fault may be on this machine. A standby would never get a turn, because each new term changes the lease.
+	// The fault may be on this machine. Without a pause, a standby could never take over, because each new term changes the lease.
 	c.log.Warn("station keeps losing the lease, and offers it to a standby")
 	term.Release()
 	timeutil.Sleep(ctx, offerTime)
@@ -110,17 +111,17 @@ func (c *Candidate) acquire(ctx context.Context, store storage.Leaser) (*Term, e
 	}
 }
 
-// sighting is a lease and the time at which it was first read. The holder sent its last renewal before that time.
+// sighting records a lease and the time at which this station first read it. The holder sent its last renewal before that time.
 type sighting struct {
 	storage.Lease
 	since time.Time
 }
 
-// expired reports whether the holder has stopped serving, unless it has renewed the lease. The margin allows for clocks that
-// run at different speeds.
+// expired reports whether enough time has passed that the holder must have either renewed the lease or stopped serving. The margin allows
+// for clocks that run at different speeds.
 func (s *sighting) expired() bool { return time.Since(s.since) >= s.Duration+s.Duration/10 }
 
-// try reads the lease, and acquires it if it is free. The Term is nil if the station must keep waiting.
+// try reads the lease and acquires it if it is free. The returned Term is nil if the station must keep waiting.
 func (c *Candidate) try(ctx context.Context, store storage.Leaser, seen *sighting) (*Term, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.claim.Duration)
 	defer cancel()
@@ -156,7 +157,7 @@ func (c *Candidate) try(ctx context.Context, store storage.Leaser, seen *sightin
 	return c.startTerm(store, sent), nil
 }
 
-// report records why the station is waiting, and announces a change.
+// report records why the station is waiting and announces the reason if it has changed.
 func (c *Candidate) report(s Status, cause error) {
 	c.status.Store(&s)
 	if c.announced == s {
@@ -179,7 +180,7 @@ func describe(err error) string {
 	return errs.From(err).Text()
 }
 
-// Status returns the reason why the station is not serving. It is meaningless during a term.
+// Status returns the reason why the station is not serving. The result is meaningless during a term.
 func (c *Candidate) Status() Status { return *c.status.Load() }
 
 // Health returns the readiness checks of a station that is not serving.
@@ -192,7 +193,7 @@ func (c *Candidate) Health() health.Health {
 	return health.Health{Checks: []health.Check{failed}}
 }
 
-// Summary returns the health summary of a station that is not serving. Being a standby is not a problem.
+// Summary returns the health summary of a station that is not serving. Standby mode is not reported as a problem.
 func (c *Candidate) Summary() health.Summary {
 	s := c.Status()
 	if s.Problem == "" {

@@ -151,7 +151,7 @@ func TestEmptiedStorageIsNotAcquired(t *testing.T) {
 	})
 }
 
-// TestTermsNeverOverlap cuts the active station off at different moments, with responses that are slow by different amounts.
+// TestTermsNeverOverlap disconnects the active station at various times and with various response delays.
 func TestTermsNeverOverlap(t *testing.T) {
 	for delay := time.Duration(0); delay < 2*time.Second; delay += 450 * time.Millisecond {
 		for cut := 3 * time.Second; cut < 6*time.Second; cut += 130 * time.Millisecond {

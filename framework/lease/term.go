@@ -32,7 +32,7 @@ type Term struct {
 	stopped   chan struct{} // closed when the renewals have stopped
 }
 
-// startTerm starts to renew a lease whose Acquire was sent at the given time.
+// startTerm starts renewing a lease. sent is the time at which the Acquire request was sent.
 func (c *Candidate) startTerm(store storage.Leaser, sent time.Time) *Term {
 	t := &Term{candidate: c, store: store, stopped: make(chan struct{})}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
@@ -41,8 +41,8 @@ func (c *Candidate) startTerm(store storage.Leaser, sent time.Time) *Term {
 	return t
 }
 
-// extend sets the deadline. It measures from before the request was sent, because a standby may have started its timer at any
-// time after that.
+// extend sets the deadline. The lease duration is measured from just before the request was sent, because a standby may have started its
+// timer at any later time.
 func (t *Term) extend(sent time.Time) { t.deadline.Store(new(sent.Add(t.candidate.claim.Duration))) }
 
 // Context returns a context that is canceled when the term ends.
@@ -52,7 +52,7 @@ func (t *Term) Context() context.Context { return t.ctx }
 // been resumed and Context has not been canceled yet.
 func (t *Term) Valid() bool {
 	now, deadline := time.Now(), *t.deadline.Load()
-	// The monotonic clock stops while the machine is suspended, so the wall clock must agree.
+	// The monotonic clock stops while the machine is suspended, so check the wall clock as well.
 	if !now.Before(deadline) || !now.Round(0).Before(deadline) {
 		t.cancel(errExpired)
 	}
@@ -97,8 +97,8 @@ func (t *Term) renew() error {
 	return err
 }
 
-// Release ends the term, and lets a standby take over without waiting. It reports whether storage confirmed the release, which
-// is not attempted if the term has already ended.
+// Release ends the term and lets a standby take over without waiting. It reports whether storage confirmed the release. If the term has
+// already ended, Release does not contact storage and returns false.
 func (t *Term) Release() bool {
 	valid := t.Valid()
 	t.cancel(errReleased)

@@ -161,8 +161,8 @@ func TestClient(t *testing.T) {
 	}
 }
 
-// FuzzCookieName checks that a sibling host cannot plant a cookie that a script mistakes for its own. Browsers accept any name from such a
-// host unless it starts with the prefix, and they trim only spaces and tabs from a name.
+// FuzzCookieName checks that a sibling host cannot plant a cookie that a script mistakes for its own. Browsers let such a host set any
+// cookie whose name does not start with "__Host-", and they trim only spaces and tabs from the name.
 func FuzzCookieName(f *testing.F) {
 	for _, name := range []string{"x", "\u2000__Host-x", "\u00a0__Host-x", "\u0085__Host-x", "%5F_Host-x", "a,__Host-x", `"__Host-x"`} {
 		f.Add(name, "a=1, __Host-x=planted")

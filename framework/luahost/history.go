@@ -16,12 +16,12 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// maxExcepted limits the prefixes in `object.history.except`, because every write is compared with each of them.
+// maxExcepted limits the number of prefixes in `object.history.except` because every write is compared with each prefix.
 const maxExcepted = 32
 
 var setsHistory = regexp.MustCompile(`(?m)(\bobject\.|[{,]\s*|^\s*)history\b[^=\n]*=[^=]`)
 
-// History returns the policy that `object.history` declares. Errors: errs.Source.
+// History returns the policy that `object.history` declares. It returns errs.Source if the declaration is invalid.
 func (vm *VM) History() (*history.Policy, error) {
 	wrong := func(format string, args ...any) (*history.Policy, error) {
 		return nil, compile.Error(vm.program.file, vm.program.lastLine(setsHistory), fmt.Sprintf(format, args...))

@@ -70,7 +70,7 @@ func TestImageInvalidArguments(t *testing.T) {
 	}
 }
 
-// observedImages counts how often the content of a file is read, and can make reading fail as if the file had been replaced.
+// observedImages counts how often a file's content is read. It can also make reads fail as if the file had been replaced.
 type observedImages struct {
 	*fakeObject
 	opened   int
@@ -116,7 +116,7 @@ func TestImageAndRetries(t *testing.T) {
 	}
 }
 
-// TestImageQueueTime checks that waiting in the queue ends with errs.Busy, and never with a timeout.
+// TestImageQueueTime checks that a call that waits too long in the queue fails with errs.Busy rather than a timeout.
 func TestImageQueueTime(t *testing.T) {
 	const never = 24 * time.Hour
 	for _, c := range []struct {

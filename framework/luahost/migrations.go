@@ -21,7 +21,7 @@ import (
 
 var (
 	setsMigrations = regexp.MustCompile(`(?im)(\bobject\.|[{,]\s*|^\s*)migrations?\b[^=\n]*=[^=]`)
-	// migrationName is restricted because the name becomes part of a request ID.
+	// migrationName restricts migration names because each name becomes part of a request ID.
 	migrationName = regexp.MustCompile(fmt.Sprintf(`^\w{1,%d}$`, migration.MaxName))
 )
 
@@ -43,8 +43,8 @@ func mentionsMigrations(source []byte) bool { return bytes.Contains(source, []by
 // Migrations returns the names in `object.migrations`, in order. The caller must not modify the result.
 func (vm *VM) Migrations() []string { return vm.migrations }
 
-// collectMigrations validates `object.migrations`. An invalid list fails the load, because the script must not run on data that
-// it may have meant to convert.
+// collectMigrations validates `object.migrations`. An invalid list causes the load to fail, because the script must not run on data that
+// may still need to be converted.
 func (vm *VM) collectMigrations() error {
 	wrong := func(format string, args ...any) error {
 		return compile.Error(vm.program.file, vm.program.lastLine(setsMigrations), fmt.Sprintf(format, args...))
@@ -95,7 +95,7 @@ func (vm *VM) checkMigrated(o model.Object) error {
 	return nil
 }
 
-// runBatch runs r.Call.Batch, and stages the migration's new marker with the function's changes.
+// runBatch runs r.Call.Batch and stages the migration's new marker along with the changes made by the migration function.
 func (vm *VM) runBatch(ctx context.Context, o model.Object, r *model.Request) (err error) {
 	b := r.Call.Batch
 	b.Pending, err = migration.Pending(vm.migrations, o.Get)
@@ -122,8 +122,8 @@ func (vm *VM) runBatch(ctx context.Context, o model.Object, r *model.Request) (e
 	return nil
 }
 
-// migrationError adds the migration's name to a failure that the script has caused. A message without a position gets the position
-// of the migration's function.
+// migrationError adds the migration's name to an error caused by the script. If the message has no source position, migrationError adds the
+// position of the migration function.
 func (vm *VM) migrationError(name string, err error) error {
 	e := *errs.From(err)
 	switch e.Kind {

@@ -47,8 +47,8 @@ func tableWith(t *stub.Type, extra string) string {
 	return "{ " + fields.String() + extra + " }"
 }
 
-// withUnknownOption returns, for each table of options that t is or contains, a value in which that table has an unknown option. It maps
-// each value to the table's valid options.
+// withUnknownOption returns one Lua value for each options table in t, including t itself. In each value, that table has an unknown option.
+// The result maps each value to the table's valid options.
 func withUnknownOption(t *stub.Type) map[string][]string {
 	all := map[string][]string{}
 	nest := func(outer, inner *stub.Type, key string) {
@@ -75,7 +75,7 @@ func withUnknownOption(t *stub.Type) map[string][]string {
 
 var refusesOption = regexp.MustCompile(`there is no option 'no_such_option': use ([\w, ]+)`)
 
-// expectOptions checks that err refuses the unknown option, and lists the same valid options as station.lua.
+// expectOptions checks that err rejects the unknown option and lists the same valid options as station.lua.
 func expectOptions(t *testing.T, code string, err error, want []string) {
 	t.Helper()
 	m := refusesOption.FindStringSubmatch(fmt.Sprint(err))
@@ -96,8 +96,8 @@ func callAsTest(t *testing.T, code string) error {
 	return err
 }
 
-// TestUnknownOptions passes an unknown option in every table of options that station.lua describes. It keeps the functions strict, and
-// the checker's warnings true.
+// TestUnknownOptions passes an unknown option in every options table that station.lua describes. It ensures that the functions reject
+// unknown options and that the checker's warnings are accurate.
 func TestUnknownOptions(t *testing.T) {
 	tables := 0
 	for name, f := range stub.Station().Functions {
@@ -127,7 +127,7 @@ func TestUnknownOptions(t *testing.T) {
 	}
 }
 
-// TestRequiredArguments checks that a function fails without an argument that station.lua requires, as the checker claims.
+// TestRequiredArguments checks that omitting an argument that station.lua requires makes the function fail, as the checker predicts.
 func TestRequiredArguments(t *testing.T) {
 	for name, f := range stub.Station().Functions {
 		if f.Required() == 0 || name == "require" || name == "embed" { // the compiler checks these two
@@ -144,7 +144,7 @@ func TestRequiredArguments(t *testing.T) {
 	}
 }
 
-// TestExtraOptions passes a table of options after the last parameter of each of the station's functions.
+// TestExtraOptions calls each of the station's functions with an options table after the last parameter.
 func TestExtraOptions(t *testing.T) {
 	for _, library := range stationlib.Libraries() {
 		for member := range library.Functions {
@@ -165,7 +165,7 @@ func TestExtraOptions(t *testing.T) {
 	}
 }
 
-// TestStringArguments checks that a function refuses a table where station.lua requires a string, as the checker claims.
+// TestStringArguments checks that passing a table where station.lua requires a string makes the function fail, as the checker predicts.
 func TestStringArguments(t *testing.T) {
 	for name, f := range stub.Station().Functions {
 		for i, p := range f.Params {

@@ -15,15 +15,16 @@ import (
 
 // Report is the result of a dry run.
 type Report struct {
-	// Migrations lists the migrations that would run, in order, as far as the dry run got: Done, Failed, Running if the dry run
-	// stopped during the migration, or Pending if it stopped earlier. Batches includes those that were committed before the dry run.
+	// Migrations lists the migrations that would run, in order. Each state shows how far the dry run got: Done, Failed, Running if the dry
+	// run stopped during the migration, or Pending if it stopped before the migration. The Batches count includes batches that were
+	// committed before the dry run.
 	Migrations []Status
-	// Stopped is a sentence that explains why the dry run ended early, or is empty. Ending early is not a failure.
+	// Stopped is a sentence that explains why the dry run ended early, or "" if it did not. Ending early is not considered a failure.
 	Stopped string
 }
 
-// DryRun runs a draft's pending migrations on a snapshot of this station's replica, and changes nothing. The object need not
-// exist. The dry run stops after migration.DryRunTime or at the limits of a try.
+// DryRun runs a draft's pending migrations on a snapshot of this station's replica without changing anything. The object does not need to
+// exist. The dry run stops after migration.DryRunTime or when it reaches the limits that apply to `station try`.
 //
 // A migration's failure is part of the report. DryRun returns an error only if the script does not load, the data cannot be read,
 // or ctx is done.
@@ -67,7 +68,7 @@ func dryRun(ctx context.Context, k *kernel.Dispatcher, object id.Object, draft P
 	return report, nil
 }
 
-// run runs the pending migrations and records their progress. After an error, the unfinished migration is Running.
+// run runs the pending migrations and records their progress. If an error occurs, the unfinished migration is left in the Running state.
 func (r *Report) run(pending []migration.Marker, batch func(name string) ([]migration.Marker, error)) error {
 	for _, m := range pending {
 		r.Migrations = append(r.Migrations, Status{Marker: m, State: Pending})

@@ -255,7 +255,7 @@ func TestRunningMigrationRejectsCallsAndEdits(t *testing.T) {
 	s.want("missed", "0")
 }
 
-// A call that began on the old version and is rerun on the new one must wait like any other.
+// A call that began on the old version and is rerun on the new one must wait for migrations like any other call.
 func TestRerunCallWaits(t *testing.T) {
 	s := newStation(t)
 	s.serve(`function POST() http.fetch{ url = "http://example.com/" } state.set("old", true) end`)
@@ -301,7 +301,7 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// A result that is not meant as a cursor must not commit the batch, because the corrected migration would convert the data again.
+// A batch that returns a value not meant as a cursor must not be committed, because the corrected migration would convert the data again.
 func TestAccidentalResults(t *testing.T) {
 	for function, want := range map[string]string{
 		`convert() return state.incr("n")`:                     "which would run it again",
@@ -442,7 +442,7 @@ func TestDryRunOfANewObject(t *testing.T) {
 	}
 }
 
-// TestMerging joins a branch that changed its own key and ended with another marker, or the same one.
+// TestMerging merges a branch that changed a key of its own. The branch's migration marker either matches the home's or differs from it.
 func TestMerging(t *testing.T) {
 	const none, early, late, done = "", `{"batches":1,"cursor":1}`, `{"batches":2,"cursor":2}`, `{"batches":3,"done":true}`
 	for _, c := range []struct {

@@ -19,19 +19,20 @@ import (
 )
 
 const (
-	// maxBackground limits the concurrent batches that no call is waiting for, so that a release for many objects leaves CPU
-	// time and memory for the others.
+	// maxBackground limits the number of concurrent batches that no call is waiting for, so that a release that migrates many objects
+	// leaves CPU time and memory for other objects.
 	maxBackground = 4
-	// maxWaiting limits the calls that wait for an object's migrations. Further calls are rejected immediately.
+	// maxWaiting limits the number of calls that can wait for an object's migrations. Further calls are rejected immediately.
 	maxWaiting = 1024
-	// A failed migration is retried with exponential backoff, because a busy machine can cause a timeout.
+	// A failed migration is retried with exponential backoff because the failure may be a timeout caused by a busy machine.
 	firstRetry = 10 * time.Second
 	lastRetry  = 10 * time.Minute
 	// outagePause is the delay after an error that is not the migration's fault, such as a storage restart.
 	outagePause = 500 * time.Millisecond
 )
 
-// Program is a kernel.Program that can tell whether it has migrations. Other programs are migrated on their first call.
+// Program is a kernel.Program that can report whether it has migrations. Programs that do not implement this interface are migrated on
+// their first call.
 type Program interface {
 	kernel.Program
 	// MayMigrate reports whether the script may declare migrations. It does not load the script.
@@ -65,8 +66,8 @@ type Runner struct {
 
 var _ kernel.Migrator = (*Runner)(nil)
 
-// worker is the goroutine of an object whose migrations are being checked, are running, or have failed. Runner.mu guards the
-// fields that change.
+// worker holds the state of the goroutine for an object whose migrations are being checked, are running, or have failed. Runner.mu guards
+// the mutable fields.
 type worker struct {
 	object  id.Object
 	poked   chan struct{} // holds a value if the script or the data has changed since the last batch began
@@ -80,7 +81,7 @@ type worker struct {
 	failure *failure      // the last failure, until a batch succeeds or another version goes live
 }
 
-// failure is the error of a migration's batch.
+// failure records the error from a failed migration batch.
 type failure struct {
 	name  string // empty if the markers cannot be read
 	err   error
@@ -100,13 +101,13 @@ func New() *Runner {
 	return r
 }
 
-// Start lets migrations run. It is separate from New because the kernel needs the Runner first.
+// Start allows migrations to run. It is separate from New because the Runner must exist before the kernel is created.
 func (r *Runner) Start(o Options) {
 	r.Options = o
 	close(r.started)
 }
 
-// Close waits for the running batches and starts no more. Unfinished migrations resume at the next startup.
+// Close waits for running batches to finish and prevents new ones from starting. Unfinished migrations resume at the next startup.
 func (r *Runner) Close() {
 	r.mu.Lock()
 	r.cancel()
@@ -150,8 +151,8 @@ func (r *Runner) Running(object id.Object) bool {
 	return w != nil && w.settled != nil
 }
 
-// Await implements kernel.Migrator. It returns migration.ErrPending after migration.MaxWait, and migration.ErrFailed
-// without waiting if a migration has failed.
+// Await implements kernel.Migrator. It returns migration.ErrPending if the migrations do not finish within migration.MaxWait. If a
+// migration has failed, Await immediately returns migration.ErrFailed.
 func (r *Runner) Await(ctx context.Context, object id.Object) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -198,7 +199,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// poke makes an object's worker check the markers again, and starts the worker if necessary. The caller holds r.mu.
+// poke tells an object's worker to check the markers again, starting the worker if necessary. The caller holds r.mu.
 func (r *Runner) poke(object id.Object) *worker {
 	w := r.workers[object]
 	if w == nil {
@@ -250,7 +251,7 @@ func (r *Runner) work(w *worker) {
 	}
 }
 
-// attempt runs the pending migrations. After an error, it also returns the name of the migration that was next.
+// attempt runs the pending migrations. If an error occurs, it also returns the name of the migration that was next to run.
 func (r *Runner) attempt(w *worker) (name string, err error) {
 	r.mu.Lock()
 	w.setRunning(true)
@@ -289,8 +290,8 @@ func (r *Runner) batch(w *worker, name string) ([]migration.Marker, error) {
 	return pending, err
 }
 
-// begin records that a batch starts, and returns the version that last went live. The batch sees all earlier changes, so begin
-// discards their notification.
+// begin records that a batch is starting and returns the version that most recently went live. The batch will see all earlier changes, so
+// begin discards any pending notification about them.
 func (r *Runner) begin(w *worker, name string) Program {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -305,8 +306,8 @@ func (r *Runner) begin(w *worker, name string) Program {
 	return w.program
 }
 
-// storedPending returns a cold object's pending migrations without loading its state. Usually there are none, and a starting
-// station should not load every object that has ever been migrated.
+// storedPending returns a cold object's pending migrations without loading its state. Usually there are none, and a station should not have
+// to load every previously migrated object at startup.
 func (r *Runner) storedPending(object id.Object, p Program) ([]migration.Marker, error) {
 	var names []string
 	var err error
@@ -362,15 +363,15 @@ func (r *Runner) settle(w *worker, name string, err error) (pause time.Duration,
 	return f.pause, false
 }
 
-// cannotRunHere reports whether err means that the object does not run on this station, or that its script does not load. The
-// kernel calls Wake or Await when that changes.
+// cannotRunHere reports whether err means that the object does not run on this station or that its script does not load. The kernel calls
+// Wake or Await when either condition changes.
 func cannotRunHere(err error) bool {
 	e := errs.From(err)
 	return e.Kind == errs.NotFound || e.Kind == errs.Source || e.Code == "object_moving" || e.Code == model.OutOfService
 }
 
-// isFailure reports whether a batch's error is unlikely to go away by itself. A batch whose outcome is unknown can be repeated,
-// because the marker shows whether the batch was stored.
+// isFailure reports whether a batch's error is unlikely to be transient. A batch whose outcome is unknown is safe to retry because the
+// marker shows whether the batch was stored.
 func isFailure(err error) bool {
 	switch errs.KindOf(err) {
 	case errs.Busy, errs.Unavailable, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:

@@ -9,16 +9,16 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// audit is the check of an object's markers for suspended migrations. A new version or a change to the markers replaces the audit,
-// so that a check that was under way has no effect. Runner.mu guards the field.
+// audit represents a search of an object's markers for suspended migrations. A new version or a change to the markers replaces the audit,
+// so a search that was already in progress has no effect. Runner.mu guards the suspended field.
 type audit struct {
 	suspended []string // nil until the markers have been read
 }
 
-// Suspensions returns the names of the suspended migrations of each object whose home is this station. It reads an object's markers
-// once per version, and not before the object is in memory, because a starting station should not read every object.
+// Suspensions returns the names of the suspended migrations for each object whose home is this station. It reads an object's markers once
+// per version, and only after the object is in memory, so that a station does not have to read every object at startup.
 //
-// After a storage error, Suspensions also returns the migrations that it has found so far.
+// If a storage error occurs, Suspensions returns the error along with the migrations found so far.
 func (r *Runner) Suspensions(ctx context.Context) (all map[id.Object][]string, err error) {
 	r.mu.RLock()
 	audits := maps.Clone(r.audits)
@@ -41,7 +41,7 @@ func (r *Runner) Suspensions(ctx context.Context) (all map[id.Object][]string, e
 	return all, err
 }
 
-// runAudit returns the names of an object's unfinished migrations, and records them. It does nothing if the object is cold.
+// runAudit records and returns the names of an object's unfinished migrations. It does nothing if the object is cold.
 func (r *Runner) runAudit(ctx context.Context, object id.Object, a *audit) (names []string, err error) {
 	status, err := r.Kernel.Status(object)
 	if err != nil || !status.Warm {

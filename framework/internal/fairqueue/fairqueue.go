@@ -13,8 +13,8 @@ import (
 // ErrFull is returned to a waiter that is removed from a full queue.
 var ErrFull = errors.New("fairqueue: too many waiters")
 
-// Queue is a semaphore with a LIFO wait queue. Under overload, a FIFO queue would reach each waiter only after that waiter's
-// deadline had passed. Groups with fewer waiters have priority, and then clients with fewer waiters, so a group or client that
+// Queue is a semaphore with a LIFO wait queue. Under overload, a FIFO queue would reach each waiter only after that waiter's deadline had
+// passed. Priority goes to the groups with the fewest waiters and then to the clients with the fewest waiters, so a group or client that
 // sends a lot of work at once delays only itself.
 type Queue struct {
 	maxWaiters int
@@ -33,7 +33,7 @@ type waiter struct {
 // New returns a queue with the given number of slots.
 func New(slots, maxWaiters int) *Queue { return &Queue{free: slots, maxWaiters: maxWaiters} }
 
-// Acquire waits for a free slot. It returns ErrFull or the context's error if the caller does not get one.
+// Acquire waits for a free slot. If the caller does not get a slot, Acquire returns ErrFull or the context's error.
 func (q *Queue) Acquire(ctx context.Context, group string, client netip.Addr) error {
 	q.mu.Lock()
 	if q.free > 0 {
@@ -105,7 +105,7 @@ func (q *Queue) last() (last int) {
 	return last
 }
 
-// byDemand returns a function that orders waiters by the number of waiters in their group, and then from their client.
+// byDemand returns a function that orders waiters first by how many waiters their group has and then by how many their client has.
 func (q *Queue) byDemand() func(a, b *waiter) int {
 	groups, clients := map[string]int{}, map[netip.Prefix]int{}
 	for _, w := range q.waiting {

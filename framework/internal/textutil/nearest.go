@@ -7,8 +7,8 @@ import (
 	"github.com/agext/levenshtein"
 )
 
-// Nearest returns the name that written is most likely a misspelling of, or "" if no name is similar. It ignores case, and prefers the
-// first of equally similar names.
+// Nearest returns the name that is the most likely correct spelling of written, or "" if no name is similar. It ignores case. If several
+// names are equally similar, it returns the first.
 func Nearest(written string, names []string) string {
 	if len(written) > 64 { // bounds the work; no valid name is this long
 		return ""

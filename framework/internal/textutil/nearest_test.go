@@ -17,7 +17,7 @@ func TestNearest(t *testing.T) {
 	}
 }
 
-// TestNearestSkipsLongNames checks that a script cannot slow down its own check by declaring a huge name.
+// TestNearestSkipsLongNames checks that a script cannot slow down the checker by declaring a very long name.
 func TestNearestSkipsLongNames(t *testing.T) {
 	names := []string{strings.Repeat("a", 100_000)}
 	if allocs := testing.AllocsPerRun(1, func() { Nearest("prefx", names) }); allocs > 0 {

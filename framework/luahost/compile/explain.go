@@ -203,12 +203,12 @@ func SuggestModule(name string) string {
 	return cmp.Or(suggest(library), Library)
 }
 
-// NoOption returns the message for an option that is not among the valid names, which must not be empty.
+// NoOption returns the error message for an option that is not one of the valid names. The list of valid names must not be empty.
 func NoOption(name string, valid []string) string {
 	return "there is no option '" + textutil.Clip(name, 64) + "': " + Alternatives(name, valid)
 }
 
-// Alternatives returns a phrase that suggests the valid name that is nearest to name, or that lists all valid names if none is similar.
+// Alternatives returns a phrase that suggests the closest valid name. If no valid name is similar to name, the phrase lists them all.
 func Alternatives(name string, valid []string) string {
 	if nearest := textutil.Nearest(name, valid); nearest != "" {
 		return "did you mean '" + nearest + "'?"
@@ -220,7 +220,7 @@ func Alternatives(name string, valid []string) string {
 	return "use " + strings.Join(valid[:last], ", ") + " or " + valid[last]
 }
 
-// DidYouMean returns a sentence to append to a message, or "" if no name is similar.
+// DidYouMean returns a sentence that suggests a similar name and can be appended to a message. It returns "" if no name is similar.
 func DidYouMean(written string, names []string) string {
 	nearest := textutil.Nearest(written, names)
 	if nearest == "" {

@@ -35,7 +35,8 @@ func want(t *testing.T, l *Listener, text string, closed bool) {
 	}
 }
 
-// TestDelivery checks that listeners receive their own topics in order, but no event that was pending when they subscribed.
+// TestDelivery checks that listeners receive the events for their topics in order, except for events that were already pending when they
+// subscribed.
 func TestDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var h Hub

@@ -5,17 +5,18 @@ package events
 import "sync"
 
 const (
-	// MaxBehind is the number of bytes of events that can wait for one listener. The hub closes a listener that is further behind.
+	// MaxBehind is the maximum size, in bytes, of the events queued for one listener. The hub closes a listener that falls further behind.
 	MaxBehind = 1 << 20
-	// maxPending is the number of bytes of one object's events that can wait for storage. Above it, the hub closes all listeners.
+	// maxPending is the maximum size, in bytes, of an object's events that are waiting for storage. If this limit is exceeded, the hub
+	// closes all listeners.
 	maxPending = 16 << 20
 	// eventOverhead approximates the bytes of memory that a pending event uses in addition to its topic and data.
 	eventOverhead = 128
 )
 
 // Hub delivers one object's events to that object's listeners. A listener receives exactly the events that are published after it
-// has subscribed, in order, until it is closed. The zero value is ready for use. The methods are safe for concurrent use, and never
-// wait for storage or for a client.
+// subscribes, in order, until it is closed. The zero value is ready for use. The methods are safe for concurrent use and never wait for
+// storage or for a client.
 type Hub struct {
 	mu           sync.Mutex // also guards the fields of the hub's listeners
 	topics       map[string]map[*Listener]struct{}

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// PingInterval is the time between two ping events. Pings keep proxies from closing an idle connection, and let a client detect a
-	// dead one. events.js depends on this value.
+	// PingInterval is the time between ping events. Pings keep proxies from closing an idle connection and let a client detect a dead
+	// connection. events.js depends on this value.
 	PingInterval = 25 * time.Second
-	// MinLifetime is the shortest time after which a stream ends, so that the handler checks the client's access again. The actual
-	// time is random and up to twice as long, which spreads out the reconnections.
+	// MinLifetime is the minimum time before a stream expires. Streams expire so that the handler rechecks the client's access. The actual
+	// lifetime is random and up to twice as long, which spreads out the reconnections.
 	MinLifetime = 10 * time.Minute
 )
 
@@ -39,8 +39,8 @@ type Listener struct {
 	closed bool
 }
 
-// Stream writes the listener's events and pings to w, and calls flush after each group of writes. It returns when the listener
-// is closed, its lifetime is over, a write fails or ctx is done. In every case, the client recovers by subscribing again.
+// Stream writes the listener's events and pings to w, calling flush after each group of writes. It returns when the listener is closed, the
+// stream's lifetime expires, a write fails or ctx is done. In every case, the client recovers by subscribing again.
 func (l *Listener) Stream(ctx context.Context, w io.Writer, flush func() error) {
 	lifetime := time.NewTimer(MinLifetime + rand.N(MinLifetime))
 	defer lifetime.Stop()

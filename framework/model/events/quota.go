@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Limits bounds the number of a station's open listeners.
+// Limits bounds the number of open listeners on a station.
 type Limits struct {
 	Total     int
 	PerClient int // listeners of one visitor address
@@ -18,8 +18,8 @@ type Limits struct {
 // DefaultLimits returns the limits that apply unless the station is configured otherwise.
 func DefaultLimits() Limits { return Limits{Total: 10_000, PerClient: 256} }
 
-// filesPerListener is the share of a process's open file limit that one listener needs. A listener uses up to two file descriptors
-// in a process, and half of the descriptors are reserved for everything else.
+// filesPerListener is the number of file descriptors that each listener counts for against the process's open file limit. A listener uses
+// up to two descriptors in a process, and half of all descriptors are reserved for other uses.
 const filesPerListener = 4
 
 // Quota counts a station's open listeners and enforces the Limits. It is safe for concurrent use.
@@ -43,7 +43,8 @@ func NewQuota(l Limits) *Quota {
 	return q
 }
 
-// Acquire counts a listener until release is called, or returns errs.Busy. The per-client limit applies only to visitors.
+// Acquire counts a listener toward the limits until release is called. It returns errs.Busy if a limit has been reached. The per-client
+// limit applies only to visitors.
 func (q *Quota) Acquire(client netip.Addr, visitor bool) (release func(), err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -11,11 +11,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// maxErased bounds the changes in a transaction that erases keys, so that its commit fits into a message to storage.
+// maxErased limits the number of changes in a transaction that erases keys, so that the commit fits in one message to storage.
 const maxErased = 400_000
 
-// Erase removes a key's history, and keeps Record from adding the value that the key had before the transaction. The caller
-// deletes the key itself. Erase changes the state through the undo log. It returns errs.Limit if the commit would be too large.
+// Erase removes a key's history and prevents Record from adding the value that the key had before the transaction. The caller must delete
+// the key itself. Erase changes the state through the undo log. It returns errs.Limit if the commit would be too large.
 func Erase(s *memtable.State, log *memtable.UndoLog[memtable.Item], key string) error {
 	w := writer{s: s, log: log}
 	w.erase(hashOf(key), appendString(nil, key))
@@ -26,8 +26,8 @@ func Erase(s *memtable.State, log *memtable.UndoLog[memtable.Item], key string) 
 	return nil
 }
 
-// erase replaces the rows of a key with a note of the erasure. The note has the given value until Record replaces it with one
-// that contains neither the key nor a value, and expires like a row.
+// erase replaces a key's rows with an erasure note that has the given value. Record later replaces this note with a final one, which
+// contains neither the key nor a value and expires like a row.
 func (w *writer) erase(hash string, note []byte) {
 	var names []string
 	for _, prefix := range []string{rowPrefix + hash, erasurePrefix + hash} {
@@ -45,7 +45,7 @@ func (w *writer) erase(hash string, note []byte) {
 	w.put(pendingErasure(hash), note)
 }
 
-// pendingErasure returns the name of an erasure note until Record knows the time of the commit.
+// pendingErasure returns the temporary name that an erasure note has until Record knows the commit time.
 func pendingErasure(hash string) string { return erasurePrefix + hash }
 
 // Erasing reports whether Erase has been called for a key since the last Record. A dry run never calls Record.
@@ -54,8 +54,8 @@ func Erasing(s *memtable.State, key string) bool {
 	return ok
 }
 
-// AffectedKey returns the key that a change in a dry run concerns. For the note that Erase leaves, that is the erased key, which has no
-// change of its own if it was deleted earlier.
+// AffectedKey returns the key affected by a change in a dry run. If the change is an erasure note, AffectedKey returns the erased key,
+// because a key that was already deleted has no change of its own.
 func AffectedKey(c *storage.StateChange) string {
 	var key string
 	if strings.HasPrefix(c.Key, erasurePrefix) && json.Unmarshal(c.Value, &key) == nil {
@@ -64,10 +64,10 @@ func AffectedKey(c *storage.StateChange) string {
 	return c.Key
 }
 
-// erasures renames the transaction's erasure notes to their final names, and returns the hashes of the erased keys.
+// erasures gives the transaction's erasure notes their final names and returns the hashes of the erased keys.
 //
-// An erasure counts as a change of the key even if the key was already deleted. Otherwise it could be merged with a diverged
-// replica on which an undo has brought the value back.
+// An erasure counts as a change to the key even if the key was already deleted. Otherwise the erasure could be merged with a diverged
+// replica on which an undo had restored the value.
 func (w *writer) erasures(keep bool) (hashes map[string]bool) {
 	for _, was := range w.log.Changes {
 		hash, ok := strings.CutPrefix(was.Name, erasurePrefix)
@@ -96,14 +96,14 @@ func isErasure(c *storage.StateChange) bool {
 	return timed && !c.Deleted && strings.HasPrefix(c.Key, erasurePrefix)
 }
 
-// WithoutRows returns a diverged replica's changes without their history, except for the notes of erasures. It reuses the
-// memory of changes.
+// WithoutRows removes the history from a diverged replica's changes, except for the erasure notes. The result reuses the backing array of
+// the changes slice.
 func WithoutRows(changes []storage.StateChange) []storage.StateChange {
 	return slices.DeleteFunc(changes, func(c storage.StateChange) bool { return keyspace.IsHistory(c.Key) && !isErasure(&c) })
 }
 
-// Merge repeats the erasures of a diverged replica, and returns that replica's changes without their history. Applying those
-// changes then records them like any others.
+// Merge reapplies a diverged replica's erasures and returns that replica's changes without their history. When the caller applies those
+// changes, they are recorded like any others.
 func Merge(s *memtable.State, log *memtable.UndoLog[memtable.Item], changes []storage.StateChange) (data []storage.StateChange) {
 	w := writer{s: s, log: log}
 	for i := range changes {

@@ -78,7 +78,8 @@ func folderContains(t *testing.T, folder, text string) (found bool) {
 	return found
 }
 
-// TestErasureLeavesTheDataFolder searches the files of a home and of its replica a day after a script has erased a key.
+// TestErasureLeavesTheDataFolder checks that a day after a script erases a key, its values are gone from the files of the home or the
+// replica.
 func TestErasureLeavesTheDataFolder(t *testing.T) {
 	script, err := luahost.Compile([]byte(`
 function PUT() state.set("ada", "first secret") state.set("bob", "only deleted") end

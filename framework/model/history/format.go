@@ -13,7 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// The keys in the keyspace.History range. A state key may already have the maximum length, so rows are named after its hash.
+// The keys in the keyspace.History range. A state key may already be of the maximum length, so row names contain the key's hash instead of
+// the key.
 const (
 	rowPrefix     = keyspace.History + " "     // + hash + time: one change
 	erasurePrefix = keyspace.History + "-"     // + hash + time: the key was erased, see Erase
@@ -51,7 +52,7 @@ type row struct {
 	deleted hlc.Time // the last deletion that the row covers; it cannot be read from a tombstone, because tombstones are dropped
 }
 
-// rowOverhead is an upper bound on the size of a row, apart from its three strings and the value.
+// rowOverhead is an upper bound on the size of a row, excluding its three strings and the value.
 const rowOverhead = len(rowPrefix) + hashLength + keyspace.HistoryTimeLength + 96
 
 func (r *row) encode() []byte {
@@ -72,7 +73,7 @@ func (r *row) encode() []byte {
 	return append(append(append(value, b...), r.Before...), ']')
 }
 
-// parseRow decodes a row, and reports whether it is well formed. Before refers to the memory of value.
+// parseRow decodes a row and reports whether it is well formed. The row's Before field shares memory with value.
 func parseRow(name string, value []byte) (r row, ok bool) {
 	at, named := keyspace.HistoryTime(name)
 	f := fieldsOf(value)
@@ -97,8 +98,8 @@ func versionOf(value []byte) uint64 {
 	return f.number()
 }
 
-// Renumber applies renumber to the script version in a row, given the key and the value under which the row is stored. It returns the
-// new value, or false if the key is not a row or no script made the change.
+// Renumber applies renumber to the script version in the row that is stored as key and value. It returns the new value. ok is false if the
+// key does not name a row or if the change was not made by a script.
 func Renumber(key string, value []byte, renumber func(version uint64) uint64) (renumbered []byte, ok bool) {
 	if !strings.HasPrefix(key, rowPrefix) {
 		return nil, false
@@ -111,8 +112,8 @@ func Renumber(key string, value []byte, renumber func(version uint64) uint64) (r
 	return r.encode(), true
 }
 
-// IsForged reports whether a key and its value are a row that readers accept, but that Record could not have written. Undoing such
-// a row could write a reserved key or an invalid value. Readers trust the rows, so call IsForged for data from outside the station.
+// IsForged reports whether a key and its value form a row that readers would accept but that Record could not have written. Undoing such a
+// row could write a reserved key or an invalid value. Readers trust the rows, so call IsForged on data from outside the station.
 func IsForged(key string, value []byte) bool {
 	if !strings.HasPrefix(key, rowPrefix) {
 		return false
@@ -125,7 +126,7 @@ func IsForged(key string, value []byte) bool {
 		r.Before != nil && !storage.ValidJSON(r.Before)
 }
 
-// isRecorded reports whether a key is of a kind that has a history.
+// isRecorded reports whether the history records this kind of key.
 func isRecorded(key string) bool { return !keyspace.IsReserved(key) || keyspace.IsMigration(key) }
 
 func appendTime(b []byte, t hlc.Time) []byte {

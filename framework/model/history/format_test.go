@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// FuzzRow checks that a row is stored as valid JSON, and is read back unchanged.
+// FuzzRow checks that a row is stored as valid JSON and is read back unchanged.
 func FuzzRow(f *testing.F) {
 	f.Add("key", "r1", "ann", []byte(`{"a":[1,"]"]}`), uint64(7))
 	f.Add(`a\",`, "", "é\n\u2028", []byte(nil), uint64(1<<63))
@@ -35,8 +35,8 @@ func FuzzRow(f *testing.F) {
 	})
 }
 
-// FuzzForgedHistory stores any JSON value under any key in the history's range, as an imported archive can. Unless IsForged
-// detects the value, it must be safe to undo, and later commits must be valid.
+// FuzzForgedHistory stores an arbitrary JSON value under an arbitrary key in the history range, as an imported archive could. Unless
+// IsForged flags the value, undoing it must be safe and later commits must be valid.
 func FuzzForgedHistory(f *testing.F) {
 	rowName := keyspace.HistoryKey(rowPrefix+hashOf("k"), 5)[len(keyspace.History):]
 	f.Add(rowName, `[1,1,"1","0",false,"r1","","k",1]`)

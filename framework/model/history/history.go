@@ -14,7 +14,7 @@ import (
 
 // Change is one change to a key, or several consecutive changes by one script version that thinning has merged.
 //
-// The history sees only permanent keys. A key that gains a ttl counts as deleted, and a key that loses its ttl as created.
+// The history tracks only permanent keys. A key that gains a ttl counts as deleted, and a key that loses its ttl counts as created.
 type Change struct {
 	Key   string
 	Time  hlc.Time // stamp of the commit that replaced Before
@@ -36,7 +36,7 @@ type Change struct {
 // Merged reports whether the Change also covers later changes, possibly by other requests.
 func (c *Change) Merged() bool { return c.Until != c.Time }
 
-// Of returns the changes of a key, newest first.
+// Of returns the changes to a key, newest first.
 func Of(s *memtable.State, key string) []Change {
 	for _, changes := range withPrefix(s, rowPrefix+hashOf(key)) {
 		return changes
@@ -44,8 +44,8 @@ func Of(s *memtable.State, key string) []Change {
 	return nil
 }
 
-// All yields each key that has a history, with its changes, newest first. The keys come in no useful order, and include
-// migration markers. The state must not change during the iteration.
+// All yields each key that has a history, with its changes, newest first. The keys are in no particular order and include migration
+// markers. The state must not change during the iteration.
 func All(s *memtable.State) iter.Seq2[string, []Change] { return withPrefix(s, rowPrefix) }
 
 func withPrefix(s *memtable.State, prefix string) iter.Seq2[string, []Change] {
@@ -89,7 +89,7 @@ func link(s *memtable.State, rows []row) []Change {
 	return changes
 }
 
-// current returns a key's present value as the row that its next change would add.
+// current returns a key's current value in the form of the row that the next change to the key would add.
 func current(s *memtable.State, key string) (r row) {
 	i, exists := s.Get(key)
 	if exists && !s.Expires(key).IsZero() {
@@ -108,8 +108,8 @@ func (r *row) until(next *row) hlc.Time {
 	return max(r.Time, next.Written)
 }
 
-// ValueAt returns a key's value after all commits up to and including t. changes must not be empty, and t must not be
-// before the key's horizon. If thinning has removed that value, ValueAt returns an earlier one and exact is false.
+// ValueAt returns a key's value after all commits up to and including t. changes must not be empty, and t must not be before the key's
+// horizon. If thinning has removed the value at t, ValueAt returns an earlier value and exact is false.
 func ValueAt(changes []Change, t hlc.Time) (value []byte, exact bool) {
 	for i := range changes {
 		switch c := &changes[i]; {

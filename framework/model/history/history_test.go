@@ -47,7 +47,7 @@ func (o *object) stage(key, value string) {
 	}
 }
 
-// set commits pairs of key and value after some time has passed. A value that ends in "~" gets a ttl.
+// set advances the clock and then commits the given key-value pairs. A value that ends in "~" gets a ttl.
 func (o *object) set(after time.Duration, pairs ...string) hlc.Time {
 	for pair := range slices.Chunk(pairs, 2) {
 		key := pair[0]
@@ -189,7 +189,7 @@ func TestHotKey(t *testing.T) {
 	}
 }
 
-// TestHotKeyStaysSmall checks that thinning lets 30 days of a busy key fit into a fraction of the size limit.
+// TestHotKeyStaysSmall checks that thinning keeps 30 days of history for a frequently written key within a fraction of the size limit.
 func TestHotKeyStaysSmall(t *testing.T) {
 	for _, c := range []struct{ size, most int }{{1, 40 << 10}, {200_000, 13 << 20}} {
 		o := newObject(t)
@@ -206,8 +206,9 @@ func TestHotKeyStaysSmall(t *testing.T) {
 	}
 }
 
-// TestValueAt compares the history with a model, with and without pressure from the size limit. After the horizon, a value is either
-// exact, or earlier and marked as such. The values from just before a new version are always exact.
+// TestValueAt compares the history with a model, with and without pressure from the size limit. For any time after the horizon, ValueAt
+// must return either the exact value or an earlier value that is marked as inexact. The values from just before a new version must always
+// be exact.
 func TestValueAt(t *testing.T) {
 	type moment struct {
 		at      hlc.Time
@@ -295,7 +296,7 @@ func TestSizeLimit(t *testing.T) {
 	}
 }
 
-// TestLargeCommit checks that the history begins again after a commit whose before-images would not fit into a message to storage.
+// TestLargeCommit checks that the history restarts after a commit whose before-images would not fit in one message to storage.
 func TestLargeCommit(t *testing.T) {
 	o := newObject(t)
 	o.limits.Size = 1 << 30
@@ -376,7 +377,7 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
-// TestExistingObject checks that the history of an object from an earlier release is complete from its last change on.
+// TestExistingObject checks that an object created by an earlier release has a complete history from its last change onward.
 func TestExistingObject(t *testing.T) {
 	o := newObject(t)
 	o.limits.Size = 0
@@ -406,7 +407,7 @@ func TestErase(t *testing.T) {
 	o.want("kept", ">1 1>2")
 }
 
-// TestDamagedRows checks that rows from a manual edit or a crafted archive are ignored, and expire like others.
+// TestDamagedRows checks that rows damaged by a manual edit or a crafted archive are ignored and expire like other rows.
 func TestDamagedRows(t *testing.T) {
 	o := newObject(t)
 	at := o.set(time.Second, "k", "1")

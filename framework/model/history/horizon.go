@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// Horizon says how far back an object's history is complete. Some older changes may still be listed.
+// Horizon describes how far back an object's history is complete. Some changes from before the horizon may still be listed.
 type Horizon struct {
 	// Since is a time after which every change is recorded, except for the keys that the script excludes.
 	// It is 0 if the history reaches back to the object's creation.
@@ -33,7 +33,8 @@ func HorizonOf(s *memtable.State) Horizon {
 	return h
 }
 
-// For is like Since for one key, which the script may have excluded until recently. recorded is false if the key is excluded now.
+// For returns the equivalent of Since for a single key. The result can be later than Since if the script excluded the key until recently.
+// recorded is false if the key is currently excluded.
 func (h Horizon) For(key string) (since hlc.Time, recorded bool) {
 	end := h.gaps.end(key)
 	if end == open {
@@ -50,7 +51,7 @@ func Evicted(s *memtable.State) time.Time {
 	return time.Time{}
 }
 
-// start is the value of startKey, which exists once an object records its history.
+// start is the value stored under startKey. That key exists once an object has started recording its history.
 type start struct {
 	since   hlc.Time // changes up to this time may be missing
 	evicted hlc.Time // see Evicted
@@ -69,14 +70,14 @@ func (st start) encode() []byte {
 	return append(appendTime(b, st.evicted), ']')
 }
 
-// gap says that changes to the keys with a prefix were not recorded until some time. Rows from before the end of a gap are
-// ignored, because the values that followed them are unknown.
+// gap records that changes to keys with a given prefix were not tracked until a certain time. Rows from before the end of a gap are ignored
+// because the values that followed them are unknown.
 type gap struct {
 	prefix string
 	end    hlc.Time
 }
 
-// open is the end of a gap for a prefix that is still excluded.
+// open is the end time of a gap whose prefix is still excluded.
 const open = hlc.Time(math.MaxUint64)
 
 // gaps is the value of gapsKey, stored as ["prefix", "end", "prefix", "end", ...]. Each prefix occurs once.
@@ -90,7 +91,7 @@ func gapsOf(s *memtable.State) (list gaps) {
 	return list
 }
 
-// encode returns nil if there are no gaps.
+// encode returns the stored form of the list, or nil if there are no gaps.
 func (list gaps) encode() []byte {
 	if len(list) == 0 {
 		return nil
@@ -104,7 +105,7 @@ func (list gaps) encode() []byte {
 	return b
 }
 
-// end returns the latest end of the gaps that affect a key, or 0 if none does.
+// end returns the latest end time among the gaps that affect a key, or 0 if no gap affects it.
 func (list gaps) end(key string) (end hlc.Time) {
 	for _, g := range list {
 		if strings.HasPrefix(key, g.prefix) {
@@ -114,7 +115,7 @@ func (list gaps) end(key string) (end hlc.Time) {
 	return end
 }
 
-// with returns the gaps with that of a prefix added or replaced.
+// with returns the list after adding or replacing the gap for the given prefix.
 func (list gaps) with(prefix string, end hlc.Time) gaps {
 	others := slices.DeleteFunc(slices.Clone(list), func(g gap) bool { return g.prefix == prefix })
 	return append(others, gap{prefix, end})

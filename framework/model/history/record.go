@@ -34,8 +34,8 @@ type Commit struct {
 	Policy    *Policy // nil if the script is not loaded; the policy of the previous commit then applies
 }
 
-// maxCommitBytes bounds the state changes in a commit, including its history. It leaves room for log entries and files in a
-// message to the storage plugin, which is limited to 128 MiB.
+// maxCommitBytes limits the size of a commit's state changes, including the history. It leaves room for log entries and files in a message
+// to the storage plugin, which cannot exceed 128 MiB.
 const maxCommitBytes = 96 << 20
 
 // Started reports whether an object has begun to record its history.
@@ -44,9 +44,9 @@ func Started(s *memtable.State) bool {
 	return ok
 }
 
-// Record adds history rows for the changes in a transaction's undo log, and removes rows that exceed the limits. It changes the
-// state through the log, so the rows are committed or undone with the transaction. A recorded key whose value has not changed
-// gets its stamp back, and must be left out of the commit.
+// Record adds history rows for the changes in a transaction's undo log and removes rows that exceed the limits. It changes the state
+// through the log, so the rows are committed or undone with the transaction. If a recorded key's value has not changed, Record restores the
+// key's previous stamp, and the key must be left out of the commit.
 func Record(s *memtable.State, log *memtable.UndoLog[memtable.Item], limits Limits, c Commit) {
 	start, started := startOf(s)
 	w := writer{s: s, log: log, limits: limits, now: c.Time, start: start, gaps: gapsOf(s), room: maxCommitBytes}
@@ -94,7 +94,7 @@ type writer struct {
 // put sets a key in the history range, or deletes the key if value is nil.
 func (w *writer) put(name string, value []byte) { w.s.Write(w.log, name, value) }
 
-// spend reports whether the commit has room for changing a row, and reserves the room.
+// spend reports whether the commit has room for a change to a row and, if so, reserves that room.
 func (w *writer) spend(name string, value []byte) bool {
 	size := memtable.KeyBytes(len(name), len(value))
 	if size > w.room {
@@ -104,8 +104,8 @@ func (w *writer) spend(name string, value []byte) bool {
 	return true
 }
 
-// applyPolicy opens a gap for each newly excluded prefix, and ends the gaps of prefixes that are no longer excluded.
-// It reports whether a gap was opened.
+// applyPolicy opens a gap for each newly excluded prefix and closes the gaps for prefixes that are no longer excluded. It reports whether a
+// gap was opened.
 func (w *writer) applyPolicy(p *Policy) (opened bool) {
 	next, ended := w.gaps, false
 	for _, g := range w.gaps {
@@ -124,22 +124,22 @@ func (w *writer) applyPolicy(p *Policy) (opened bool) {
 	return opened
 }
 
-// setGaps stores the gaps, without those that ended before both the horizon and the oldest row.
+// setGaps stores the gaps, omitting any that ended before both the horizon and the oldest row.
 func (w *writer) setGaps(list gaps) {
 	_, oldest, some := w.s.OldestHistory()
 	w.gaps = slices.DeleteFunc(list, func(g gap) bool { return g.end <= w.start.since && (!some || g.end < oldest) })
 	w.put(gapsKey, w.gaps.encode())
 }
 
-// restart makes the history begin after this commit, whose before-images are too large to record.
+// restart makes the history start over after this commit. It is used when the commit's before-images are too large to record.
 func (w *writer) restart() {
 	w.start.evicted = w.now
 	w.put(startKey, w.start.encode())
 	w.setGaps(w.gaps.with("", w.now))
 }
 
-// changes appends a row for each recorded key that the transaction has changed, and returns an upper bound on their size.
-// It subtracts the transaction's own size from w.room.
+// changes appends a row for each recorded key that the transaction changed and returns an upper bound on the size of those rows. It
+// subtracts the transaction's own size from w.room.
 func (w *writer) changes(rows []row, c *Commit, erased map[string]bool) (_ []row, size int) {
 	expiries := earlierExpiries(w.log)
 	for _, was := range w.log.Changes {
@@ -196,7 +196,7 @@ func earlierExpiries(log *memtable.UndoLog[memtable.Item]) (keys map[string][]by
 // record adds a row, or merges the change into the key's newest row if the key is hot.
 func (w *writer) record(r *row) {
 	k := keyRows{writer: w, prefix: rowPrefix + hashOf(r.Key), after: w.gaps.end(r.Key)}
-	// A restore must pair a migration's cursor with the data of the same moment, so markers are never thinned.
+	// A restore must pair a migration's cursor with the data from the same point in time, so markers are never thinned.
 	thinned := !keyspace.IsMigration(r.Key)
 	newest, recent := k.recent(r.Version)
 	if thinned && r.Version != 0 && recent == perMinute && w.extend(newest, r.deleted) {

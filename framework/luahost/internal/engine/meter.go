@@ -203,8 +203,8 @@ func Charge(L *lua.LState, n int) {
 	}
 }
 
-// Wait runs work, which may block and may call no VM method except Exclude. work must return soon after ctx is done, which
-// happens at the call's deadline or when the kernel cancels the call. Wait does not return if the call has ended meanwhile.
+// Wait runs work, which may block but must not call any VM method except Exclude. work must return soon after ctx is done, which happens at
+// the call's deadline or when the kernel cancels the call. Wait does not return if the call ended in the meantime.
 func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, error) {
 	vm := Of(L)
 	ctx, cancel := context.WithDeadline(vm.meter.ctx, vm.meter.deadline)
@@ -218,8 +218,7 @@ func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, e
 	return v, err
 }
 
-// Exclude removes part of the current Wait from the time that counts toward the call's limit. It must be called from
-// Wait's work function.
+// Exclude exempts part of the current Wait from the call's time limit. It must be called from Wait's work function.
 func (vm *VM) Exclude(waited time.Duration) {
 	m := &vm.meter
 	m.start, m.deadline, m.idle = m.start.Add(waited), m.deadline.Add(waited), m.idle-waited

@@ -77,7 +77,8 @@ func (k Keys) Verify(token string, expect Expect) ([]byte, error) {
 	if len(token) > MaxToken {
 		return nil, fmt.Errorf("the token exceeds the limit of %s", textutil.Size(MaxToken))
 	}
-	// Base64 decoders skip line breaks. Rejecting them, and nonzero padding bits, leaves one spelling for each signature.
+	// Base64 decoders skip line breaks. Rejecting line breaks and nonzero padding bits ensures that each signature has only one valid
+	// encoding.
 	parser := gojwt.NewParser(gojwt.WithStrictDecoding(), gojwt.WithJSONNumber())
 	claims := gojwt.MapClaims{}
 	parsed, parts, err := parser.ParseUnverified(token, claims)
@@ -136,8 +137,8 @@ func (e Expect) check(claims gojwt.MapClaims) error {
 	return nil
 }
 
-// validity returns the "nbf" and "exp" claims in Unix seconds, or nil for a claim that is absent. The values stay floating-point
-// numbers, because converting a huge value to a time.Time would overflow.
+// validity returns the "nbf" and "exp" claims in Unix seconds, or nil for a claim that is absent. The values are kept as floating-point
+// numbers because converting a huge value to a time.Time would overflow.
 func validity(claims Object) (notBefore, expires *float64, err error) {
 	seconds := func(name string) *float64 {
 		v, present := claims[name]

@@ -234,7 +234,7 @@ func TestKeySet(t *testing.T) {
 	}
 }
 
-// FuzzVerify checks that no input causes a panic, and that the RFC's keys accept only the claims that they signed.
+// FuzzVerify checks that no input causes a panic and that the RFC's keys verify only the claims that were signed with them.
 func FuzzVerify(f *testing.F) {
 	vectors := rfcVectors()
 	for token := range vectors {

@@ -24,7 +24,7 @@ const (
 	maxKeys    = 100     // in a key set
 )
 
-// Keys holds the keys that may verify a token, all for one algorithm.
+// Keys holds the keys that can be used to verify a token. All of the keys are for the same algorithm.
 type Keys struct {
 	algorithm Algorithm
 	keys      []namedKey
@@ -38,7 +38,8 @@ type namedKey struct {
 // Len returns the number of keys.
 func (k Keys) Len() int { return len(k.keys) }
 
-// matching returns the keys to try for a token with the given key ID. A missing ID on either side matches.
+// matching returns the keys to try for a token with the given key ID. If either the token or a key has no ID, the two are considered a
+// match.
 func (k Keys) matching(id string) (keys []any) {
 	for _, named := range k.keys {
 		if id == "" || named.id == "" || named.id == id {
@@ -88,8 +89,8 @@ func (a Algorithm) parse(text string) (any, error) {
 	return key, nil
 }
 
-// parsePEM returns the first private key in text, or else the key in the first block. OpenSSL can write curve parameters or certificates
-// before a private key. Line breaks may be written as \n, as they are in JSON files and in many environment variables.
+// parsePEM returns the first private key in text or, if there is none, the key in the first block. OpenSSL can write curve parameters or
+// certificates before a private key. Line breaks may be written as \n, as they are in JSON files and in many environment variables.
 func parsePEM(text string) (key any, err error) {
 	block, rest := pem.Decode([]byte(strings.ReplaceAll(strings.TrimSpace(text), `\n`, "\n")))
 	if block == nil {
@@ -133,7 +134,7 @@ func parsePEM(text string) (key any, err error) {
 	return key, nil
 }
 
-// publicPart returns the public half of a private key, and any other key unchanged.
+// publicPart returns the public half of a private key. It returns any other key unchanged.
 func publicPart(key any) any {
 	switch private := key.(type) {
 	case *rsa.PrivateKey:
@@ -144,7 +145,7 @@ func publicPart(key any) any {
 	return key
 }
 
-// checkPublic returns an error unless the public key suits RS256 or ES256, whichever a is.
+// checkPublic returns an error unless the public key is suitable for algorithm a, which is RS256 or ES256.
 func (a Algorithm) checkPublic(key any) error {
 	if a == ES256 {
 		if public, ok := key.(*ecdsa.PublicKey); !ok || public.Curve != elliptic.P256() {
@@ -175,8 +176,8 @@ type webKey struct {
 	Y         string    `json:"y"`
 }
 
-// ParseKeySet parses a JSON Web Key Set or a single JSON Web Key. It ignores keys that are invalid or have another purpose, as RFC 7517,
-// section 5, recommends, and returns an error if no key remains.
+// ParseKeySet parses a JSON Web Key Set or a single JSON Web Key. As recommended in RFC 7517, section 5, it ignores keys that are invalid
+// or intended for another purpose. It returns an error if no usable key remains.
 func (a Algorithm) ParseKeySet(data []byte) (Keys, error) {
 	if a == HS256 {
 		return Keys{}, errors.New("key must be a string or a secret for HS256")

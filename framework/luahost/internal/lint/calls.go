@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/stub"
 )
 
-// checkCall checks a call against the description of the function.
+// checkCall checks a call against the function's description.
 func (c *checker) checkCall(e *ast.FuncCallExpr) {
 	if e.Receiver != nil {
 		c.checkMethod(e)
@@ -56,7 +56,7 @@ func (c *checker) checkNumber(name string, f *stub.Function, i int, arg ast.Expr
 	}
 }
 
-// checkSearch reports a query that has the option search, but not the option within.
+// checkSearch reports a query that has the "search" option but not the "within" option.
 func (c *checker) checkSearch(name string, arg ast.Expr, t *stub.Type) {
 	query, ok := arg.(*ast.TableExpr)
 	if !ok || t.Field("within") == nil {
@@ -95,8 +95,8 @@ func requiredNames(f *stub.Function) (names []string) {
 	return names
 }
 
-// checkMethod checks a call such as text:trim(). The receiver's type is usually unknown, so only well-known names are reported, and only
-// if no table has a field of that name.
+// checkMethod checks a call such as text:trim(). The receiver's type is usually unknown, so checkMethod reports only well-known method
+// names, and only if no table has a field with that name.
 func (c *checker) checkMethod(e *ast.FuncCallExpr) {
 	library := c.builtinGlobal(e.Receiver)
 	switch members := c.api.Libraries[library]; {
@@ -111,7 +111,7 @@ func (c *checker) checkMethod(e *ast.FuncCallExpr) {
 	}
 }
 
-// checkField reports a read of a field that a library, a module or `call` does not have.
+// checkField reports an attempt to read a nonexistent field of a library, a module or `call`.
 func (c *checker) checkField(e *ast.AttrGetExpr) {
 	name := nameOf(e)
 	if library := c.builtinGlobal(e.Object); c.api.Libraries[library] != nil {
@@ -151,8 +151,9 @@ func (c *checker) noteHandler(handler ast.Expr) {
 	}
 }
 
-// checkRequestField checks an expression that is indexed with a constant, as in request.headers["Accept"], which is how most other web
-// frameworks provide these tables. A JSON body could have such a field, so the message also names a way to read that field.
+// checkRequestField checks an expression that is indexed with a constant, as in request.headers["Accept"]. Most other web frameworks
+// provide tables such as headers on the request. A JSON body could have a field with the same name, so the message also explains how to
+// read that field.
 func (c *checker) checkRequestField(e ast.Expr) {
 	member, ok := e.(*ast.AttrGetExpr)
 	if !ok || c.handlerParams[c.variableOf(member.Object)] != "request" {
@@ -172,8 +173,8 @@ func (c *checker) checkRequestField(e ast.Expr) {
 		request, advice, name)
 }
 
-// checkExport reports a field that a module does not have, given that no code sets a field of that name. It understands only the usual
-// form of a module, which starts with `local M = {}`, ends with `return M`, and otherwise uses M only as in M.name.
+// checkExport reports a field that a module does not have. It assumes that no code sets a field with that name. It recognizes only modules
+// in the usual form, which start with `local M = {}`, end with `return M`, and otherwise use M only in expressions such as M.name.
 func (c *checker) checkExport(line int, module, name string) {
 	canonical, _ := compile.ModuleName(module)
 	f := c.files[compile.ModulePath(canonical)]

@@ -13,10 +13,10 @@ import (
 	"github.com/dbbasic/station/framework/luahost/routes"
 )
 
-// maxCandidates limits the number of locals, and of globals, that are searched for a suggestion.
+// maxCandidates limits how many locals and how many globals are searched for a suggestion.
 const maxCandidates = 500
 
-// checkRead reports a global that nothing defines.
+// checkRead reports a read of an undefined global.
 func (c *checker) checkRead(r read) {
 	name := r.Value
 	if c.global(name).writes > 0 || name == "object" || slices.Contains(c.api.Globals, name) {
@@ -32,7 +32,7 @@ func (c *checker) checkRead(r read) {
 	}
 }
 
-// declaredLater returns a sentence to append to a message if a later line declares the global as a local, and otherwise "".
+// declaredLater returns a sentence to append to a message if a later line declares a local with the global's name. Otherwise it returns "".
 func (c *checker) declaredLater(r read) string {
 	for _, v := range c.file.topLevel {
 		if v.name == r.Value && v.line > r.Line() {
@@ -42,7 +42,7 @@ func (c *checker) declaredLater(r read) string {
 	return ""
 }
 
-// visibleNames returns the names that are defined where r is, innermost first.
+// visibleNames returns the names that are in scope at r, innermost first.
 func (c *checker) visibleNames(r read) (names []string) {
 	for v := r.visible; v != nil && len(names) < maxCandidates; v = v.outer {
 		names = append(names, v.name)
@@ -87,7 +87,7 @@ func (c *checker) checkWrite(w write) {
 	}
 }
 
-// mayRunAtLoad reports whether an assignment is at the top level, or in a function that may be called from there.
+// mayRunAtLoad reports whether an assignment is at the top level or in a function that may be called from the top level.
 func (c *checker) mayRunAtLoad(w write) bool {
 	// A module may export a function that sets up a script's handlers and tests.
 	return c.atLoad[w.within.node()] || isModule(c.file.Path) && c.isFunction(w.value)

@@ -25,7 +25,7 @@ type located struct {
 	file *file
 }
 
-// file is a parsed source, with the nodes that the rules examine in source order.
+// file is a parsed source file. It lists the nodes that the rules examine, in source order.
 type file struct {
 	Source
 	reads    []read
@@ -56,14 +56,14 @@ type function struct {
 	name string // the variable or field that it is assigned to, or ""
 }
 
-// node identifies functions in the call graph. All functions with the same name share a node, so the graph can have too many
-// edges but needs no type analysis. The zero node is the top level.
+// node identifies functions in the call graph. All functions with the same name share a node, so the graph may have spurious edges but
+// needs no type analysis. The zero node represents the top level.
 type node struct {
 	name      string
 	anonymous *ast.FunctionExpr
 }
 
-// node returns the node of f, which is nil at the top level.
+// node returns the call graph node for f. A nil f represents the top level.
 func (f *function) node() node {
 	switch {
 	case f == nil:
@@ -87,7 +87,7 @@ type index struct {
 	fieldsRead map[field]bool
 }
 
-// field is a constant field of a variable.
+// field identifies a variable's field that is accessed by a constant name.
 type field struct {
 	of   *variable
 	name string
@@ -126,7 +126,7 @@ func (x *index) add(source Source, stmts []ast.Stmt) *file {
 	return w.file
 }
 
-// reachableAtLoad returns the top level and the functions that it may call, directly or indirectly.
+// reachableAtLoad returns the nodes for the top level and for all functions that the top level may call, directly or indirectly.
 func (x *index) reachableAtLoad() map[node]bool {
 	reached := map[node]bool{}
 	for queue := []node{{}}; len(queue) > 0; queue = queue[1:] {
@@ -147,7 +147,7 @@ type walker struct {
 	within    *function
 }
 
-// declare declares a local. value is nil if it is unknown.
+// declare declares a local. The value argument is nil if the local's value is unknown.
 func (w *walker) declare(name string, line int, value ast.Expr) *variable {
 	v := &variable{name: name, line: line, outer: w.innermost, hidden: w.locals[name], isLocal: true}
 	v.assign(located{value, w.file})
@@ -439,10 +439,10 @@ func nameOf(e ast.Expr) string {
 	return ""
 }
 
-// maxAliases limits the chain of variables that constant follows, because globals can form a cycle.
+// maxAliases limits the length of the variable chain that index.constant follows. The limit is needed because globals can form a cycle.
 const maxAliases = 8
 
-// constant replaces a variable that is assigned exactly once with its value. It returns any other expression unchanged.
+// constant returns the value of e if e is a variable that is assigned exactly once. It returns any other expression unchanged.
 func (x *index) constant(e located) located {
 	for range maxAliases {
 		v := x.variableOf(e.Expr)

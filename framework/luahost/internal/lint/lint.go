@@ -1,8 +1,7 @@
 // Package lint finds likely mistakes in a script without running it.
 //
-// It first resolves every name in the script and its modules (index.go), and then applies the rules for globals (globals.go) and for
-// uses of the script API (calls.go, values.go). Everything that it knows about that API comes from package stub. A rule stays silent
-// if it cannot be sure.
+// It first resolves every name in the script and its modules (index.go) and then applies the rules for globals (globals.go) and for uses of
+// the script API (calls.go, values.go). All information about that API comes from package stub. A rule reports nothing when in doubt.
 package lint
 
 import (
@@ -18,7 +17,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// maxMessage limits a warning's length in bytes, because a message quotes names of any length.
+// maxMessage limits a warning's length in bytes because a message can quote arbitrarily long names.
 const maxMessage = 1024
 
 // Source is a script or a module that compiles.
@@ -27,8 +26,8 @@ type Source struct {
 	Text []byte
 }
 
-// Check returns the warnings for a script or module, which is the first source, and for the modules that it requires. embedded returns
-// the contents of a file by the name that compile.TextName returns.
+// Check returns the warnings for a script or module and for the modules that it requires. The script or module must be the first source.
+// embedded returns the contents of an embedded file, given a name returned by compile.TextName.
 func Check(sources []Source, embedded func(name string) string) []model.Warning {
 	c := &checker{
 		index:         newIndex(),
@@ -81,7 +80,7 @@ type checker struct {
 	warnings      []model.Warning
 }
 
-// each applies a rule to nodes. It stops when there are enough warnings, which bounds the time spent on suggestions.
+// each applies a rule to each of the nodes. It stops when the warning limit is reached, which bounds the time spent on suggestions.
 func each[T any](c *checker, nodes []T, rule func(T)) {
 	for _, n := range nodes {
 		if len(c.warnings) >= model.MaxWarnings {
@@ -100,10 +99,11 @@ func (c *checker) warnIn(path string, line int, message string) {
 	c.warnings = append(c.warnings, model.Warning{File: path, Line: line, Message: message})
 }
 
-// valueOf returns the value of e if e is a constant variable, and otherwise e.
+// valueOf returns the value of e if e is a variable that is assigned exactly once. Otherwise it returns e.
 func (c *checker) valueOf(e ast.Expr) ast.Expr { return c.constant(located{e, c.file}).Expr }
 
-// builtin returns the name of the built-in global or library member that e refers to, such as "state" or "state.get", or "".
+// builtin returns the name of the built-in global or library member that e refers to, such as "state" or "state.get". It returns "" if e
+// refers to neither.
 func (c *checker) builtin(e ast.Expr) string {
 	member, ok := c.valueOf(e).(*ast.AttrGetExpr)
 	if !ok {
@@ -116,7 +116,7 @@ func (c *checker) builtin(e ast.Expr) string {
 	return library + "." + nameOf(member)
 }
 
-// builtinGlobal is like builtin, but ignores library members. A global that the script assigns is no longer built in.
+// builtinGlobal is like builtin, but ignores library members. A global that the script assigns to is not considered built in.
 func (c *checker) builtinGlobal(e ast.Expr) string {
 	v := c.variableOf(c.valueOf(e))
 	if v == nil || v.isLocal || v.writes > 0 || !slices.Contains(c.api.Globals, v.name) {

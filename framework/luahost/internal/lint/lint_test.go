@@ -54,7 +54,7 @@ func checkFolder(t *testing.T, files []txtar.File) (warnings []model.Warning) {
 	return warnings
 }
 
-// expectMarked checks that the files get exactly the warnings that they mark with "--> TEXT".
+// expectMarked checks that the files produce exactly the warnings that are marked in them with "--> TEXT".
 func expectMarked(t *testing.T, files []txtar.File) {
 	t.Helper()
 	warnings := checkFolder(t, files)
@@ -111,7 +111,7 @@ func TestWarningsAreLimited(t *testing.T) {
 	}
 }
 
-// FuzzCheck checks that any script that compiles can be checked, and that every warning refers to one of its lines.
+// FuzzCheck checks that any script that compiles can be checked, and that every warning refers to a line in the script.
 func FuzzCheck(f *testing.F) {
 	for _, name := range []string{"drafts", "heldout", "invented", "correct"} {
 		for _, file := range readCorpus(f, name) {

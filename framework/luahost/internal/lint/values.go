@@ -118,10 +118,10 @@ func (c *checker) checkTemplate(e located) {
 	}
 }
 
-// foreignTag matches tags of Jinja, Liquid and Handlebars that html.render would silently copy or drop.
+// foreignTag matches Jinja, Liquid and Handlebars tags that html.render would silently copy or drop.
 var foreignTag = regexp.MustCompile(`\{%-? *(for|if|block|extends|include) |\{\{ *else *\}\}`)
 
-// templateProblem returns the first problem in a template and its line, or an empty problem.
+// templateProblem returns the first problem in a template and its line number. problem is empty if there is none.
 func templateProblem(template string) (line int, problem string) {
 	if at := foreignTag.FindStringIndex(template); at != nil {
 		return 1 + strings.Count(template[:at[0]], "\n"), "template: '" + strings.TrimSpace(template[at[0]:at[1]]) +
@@ -133,8 +133,8 @@ func templateProblem(template string) (line int, problem string) {
 	return 0, ""
 }
 
-// sourceLine returns the line of the source that holds a line of a string literal. The syntax tree does not say whether the literal is
-// quoted, or whether it begins with a line break that Lua drops, so sourceLine looks for the text.
+// sourceLine converts a line number within a string literal to a line number in the source. The syntax tree does not record whether the
+// literal is quoted or whether it begins with a line break that Lua drops, so sourceLine searches the source for the text.
 func sourceLine(source []byte, literal *ast.StringExpr, line int) int {
 	text := strings.TrimSpace(item(strings.Split(literal.Value, "\n"), line-1))
 	lines := bytes.Split(source, []byte("\n"))

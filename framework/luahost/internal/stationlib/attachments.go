@@ -43,8 +43,8 @@ func listOption(L *lua.LState, function, option string, v lua.LValue) []lua.LVal
 	return items
 }
 
-// attachments returns the files in the attachments option of an email or the files option of a request. The more parameter lists
-// additional valid keys of an item.
+// attachments returns the files in an email's attachments option or a request's files option. The more parameter lists additional keys that
+// an item may have.
 func (s *Session) attachments(L *lua.LState, function, option string, v lua.LValue, more ...string) (all []outgoing.Attachment) {
 	items := listOption(L, function, option, v)
 	if len(items) > outgoing.MaxAttachments {
@@ -96,7 +96,7 @@ func (s *Session) storedFile(L *lua.LState, function, name string) (outgoing.Tex
 	return outgoing.Text{{File: &outgoing.File{Name: f.Name, Hash: f.Hash, Size: f.Size}}}, f.Type
 }
 
-// opener returns a function that opens the files in t as the call sees them now, including those that it has not committed.
+// opener returns a function that opens the files in t as the call currently sees them, including files that the call has not yet committed.
 func (s *Session) opener(L *lua.LState, t outgoing.Text) outgoing.FileSource {
 	hashes, openers := map[string]string{}, map[string]model.Opener{}
 	for _, reference := range t.Files() {
@@ -113,7 +113,7 @@ func (s *Session) opener(L *lua.LState, t outgoing.Text) outgoing.FileSource {
 	}
 }
 
-// readInTest returns t with the content of its files. The test fails if a file has been changed or deleted.
+// readInTest returns t as a string, with the content of its files filled in. The test fails if a file has been changed or deleted.
 func (s *Session) readInTest(L *lua.LState, t outgoing.Text) string {
 	for _, f := range t.Files() {
 		engine.Reserve(L, int(f.Size))

@@ -36,7 +36,7 @@ func eventsPublish(L *lua.LState) int {
 // the engine can measure it.
 var subscriptionMeta = luavalue.Protected(nil)
 
-// eventsSubscribe implements events.subscribe(topics, start), which creates a value for a handler to return.
+// eventsSubscribe implements events.subscribe(topics, start), which creates a subscription that a handler can return.
 func eventsSubscribe(L *lua.LState) int {
 	during(L, "events")
 	topics, err := topicsOf(L.Get(1))
@@ -54,8 +54,8 @@ func eventsSubscribe(L *lua.LState) int {
 	return engine.Return(L, t)
 }
 
-// Subscription returns the topics and the start value of a result of events.subscribe. The topics are nil for any other value.
-// It returns errs.Script if the script has replaced the topics with invalid ones.
+// Subscription returns the topics and the start value from a result of events.subscribe. If v is any other value, topics is nil.
+// Subscription returns errs.Script if the script has replaced the topics with invalid ones.
 func Subscription(v lua.LValue) (topics []string, start lua.LValue, err error) {
 	t, ok := v.(*lua.LTable)
 	if !ok || t.Metatable != subscriptionMeta {

@@ -106,13 +106,14 @@ func htmlRender(L *lua.LState) int {
 	return engine.Return(L, r.out.Value())
 }
 
-// templateError is the panic value by which the renderer reports a problem to CheckTemplate.
+// templateError is the panic value that the renderer uses to report a problem to CheckTemplate.
 type templateError struct {
 	line    int
 	problem string
 }
 
-// CheckTemplate parses a template without rendering it. It returns the first syntax error and its line, or an empty problem.
+// CheckTemplate parses a template without rendering it. It returns the first syntax error and its line number. problem is empty if the
+// template is valid.
 func CheckTemplate(template string) (line int, problem string) {
 	defer func() {
 		switch e := recover().(type) {

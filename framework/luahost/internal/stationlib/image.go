@@ -20,7 +20,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// MaxImageWait is the total time that a call may wait in the queues for image processing.
+// MaxImageWait is the total time that a call may spend waiting in the image processing queues.
 const MaxImageWait = 30 * time.Second
 
 const defaultQuality = 85
@@ -121,7 +121,7 @@ func resizeOptions(L *lua.LState, target string) imaging.Options {
 	return o
 }
 
-// imageArg returns the source in the first argument. It returns an error if there is no such file.
+// imageArg returns the image source that the first argument specifies. It returns an error if there is no such file.
 func (s *Session) imageArg(L *lua.LState, function string) (imageSource, error) {
 	engine.Charge(L, 1000)
 	switch v := L.Get(1).(type) {
@@ -136,7 +136,7 @@ func (s *Session) imageArg(L *lua.LState, function string) (imageSource, error) 
 		if u == nil {
 			L.RaiseError("%s: the table is not an upload from this call; use a file name, or an upload from call.files", function)
 		}
-		// Load the object's file table now. Loading it after the call has detached could cost an additional run.
+		// Load the object's file table now. Loading it after the call has detached could force a rerun.
 		storageOp(L, func(ctx context.Context) (any, error) {
 			_, _, err := s.Object.File(ctx, "")
 			return nil, err
@@ -147,7 +147,7 @@ func (s *Session) imageArg(L *lua.LState, function string) (imageSource, error) 
 	return imageSource{}, nil
 }
 
-// inspect returns the source's description, or errs.Refused.
+// inspect returns a description of the source image, or errs.Refused if the image is rejected.
 func (s *Session) inspect(L *lua.LState, source imageSource) (imaging.Info, error) {
 	type outcome struct {
 		info imaging.Info
@@ -160,7 +160,8 @@ func (s *Session) inspect(L *lua.LState, source imageSource) (imaging.Info, erro
 	return o.info, o.err
 }
 
-// runImageTask runs a task while the object serves other calls. It returns errs.Refused; any other error ends the call.
+// runImageTask runs a task while the object serves other calls. The only error that it returns is errs.Refused. Any other error ends the
+// call.
 func runImageTask[T any](L *lua.LState, source imageSource, task *imaging.Task[T]) (T, error) {
 	s := of(L)
 	defer task.Close()
@@ -175,8 +176,8 @@ func runImageTask[T any](L *lua.LState, source imageSource, task *imaging.Task[T
 	return result, err
 }
 
-// admit waits for an image task's turn. The wait does not count toward the call's time limit, so that overload results in
-// errs.Busy and not in a timeout halfway through the work. A call with a fixed deadline keeps half of its time for the work.
+// admit waits until an image task is allowed to run. The wait does not count toward the call's time limit, so overload results in errs.Busy
+// rather than a timeout halfway through the work. A call with a fixed deadline reserves half of its remaining time for the work.
 func (s *Session) admit(L *lua.LState, admit func(ctx context.Context, object string, client netip.Addr) error) error {
 	if s.Request.Memo == nil {
 		s.Request.Memo = &model.Memo{}

@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// Step costs of the public-key algorithms: roughly the number of VM instructions that take as long as an RSA operation.
+// Step costs of the public-key algorithms. Each is roughly the number of VM instructions that could run in the time of one RSA operation.
 const (
 	jwtSignSteps   = 100_000
 	jwtVerifySteps = 5000 // per key
@@ -88,8 +88,8 @@ func jwtVerify(L *lua.LState) int {
 	return engine.Return(L, claims)
 }
 
-// jwtExpected returns the issuer or audience option, or "" if it is omitted. An empty or null value raises an error, because a gap in
-// the script's configuration must not disable the check.
+// jwtExpected returns the issuer or audience option, or "" if it is omitted. An empty or null value raises an error because a missing
+// configuration value must not disable the check.
 func jwtExpected(L *lua.LState, options *lua.LTable, name string) string {
 	v := options.RawGetString(name)
 	text := textOption(L, "jwt.verify", name, v)

@@ -17,9 +17,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// mailSend implements mail.send. It schedules a job to send the email, and returns the job's name. If the email is rejected,
-// mailSend returns nil and the reason, and writes the reason to the object's log. A rejected email does not fail the call,
-// because addresses often come from visitors.
+// mailSend implements mail.send. It schedules a job to send the email and returns the job's name. If the email is rejected, mailSend logs
+// the reason in the object's log and returns nil and the reason. A rejected email does not fail the call, because addresses often come from
+// visitors.
 func mailSend(L *lua.LState) int {
 	const function = "mail.send"
 	s := during(L, "mail")

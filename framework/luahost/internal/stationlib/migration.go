@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// RunMigration calls a migration's function with the marker's cursor, and returns the next marker.
+// RunMigration calls a migration's function with the marker's cursor and returns the next marker.
 func (s *Session) RunMigration(L *lua.LState, m migration.Marker) (_ migration.Marker, err error) {
 	cursor := lua.LNil
 	if m.Cursor != nil {
@@ -26,7 +26,8 @@ func (s *Session) RunMigration(L *lua.LState, m migration.Marker) (_ migration.M
 	L.Call(2, 2)
 	defer L.SetTop(0)
 	result, extra := L.Get(-2), L.Get(-1)
-	// A result that was not meant as a cursor must fail this batch. Once the batch is committed, the next one converts its data again.
+	// A result that was not meant as a cursor must fail this batch. If the batch were committed, the next batch would convert the same data
+	// again.
 	switch {
 	case extra != lua.LNil:
 		return m, errs.New(errs.Script, "",
@@ -51,8 +52,9 @@ func hasParameters(v lua.LValue) bool {
 	return fn != nil && fn.Proto != nil && (fn.Proto.NumParameters > 0 || fn.Proto.IsVarArg != 0)
 }
 
-// refuseInMigration ends a migration that uses a function which reaches outside the object. A batch may run more than once, and
-// every other call waits for it. The script cannot catch the error, so a migration cannot finish with part of its work skipped.
+// refuseInMigration aborts a migration that calls a function that reaches outside the object. Such functions are forbidden because a batch
+// may run more than once and blocks every other call. The script cannot catch the error, so a migration cannot finish with part of its work
+// skipped.
 func (s *Session) refuseInMigration(L *lua.LState, function string) {
 	if s.Request.Call.Batch != nil {
 		engine.Abort(L, errs.New(errs.Script, "", "A migration cannot use %s. Schedule a job for that work.", function))

@@ -53,7 +53,7 @@ func startQuery(L *lua.LState, function string, more ...string) *queryCall {
 	return q
 }
 
-// option returns an option's value. json.null counts as nil, because a request may contain either.
+// option returns an option's value. It treats json.null as nil because a value taken from a request may be either one.
 func (q *queryCall) option(name string) lua.LValue {
 	if v := q.options.RawGetString(name); v != luavalue.Null {
 		return v

@@ -144,8 +144,8 @@ func textOption(L *lua.LState, function, name string, v lua.LValue) string {
 	return textOf(L, function, name, v)
 }
 
-// onlyOptions raises an error if options has a key that is not in names, such as a misspelled option. Every function that takes a table
-// of options must call it, also for nested tables. TestUnknownOptions compares names with the fields in station.lua.
+// onlyOptions raises an error if options has a key that is not in names, such as a misspelled option. Every function that takes an options
+// table must call onlyOptions for that table and for any nested tables. TestUnknownOptions compares names with the fields in station.lua.
 func onlyOptions(L *lua.LState, function string, options *lua.LTable, names ...string) {
 	if problem := UnknownOption(options, names...); problem != "" {
 		L.RaiseError("%s: %s", function, problem)

@@ -58,7 +58,7 @@ func (s *Session) read(L *lua.LState, key string) lua.LValue {
 	return lua.LNil
 }
 
-// write stages a new value for key, which keeps its expiration time. A nil value deletes the key.
+// write stages a new value for key without changing the key's expiration time. A nil value deletes the key.
 func (s *Session) write(L *lua.LState, key string, v lua.LValue, function string) {
 	if v == lua.LNil {
 		engine.Check(L, s.Object.Delete(key))
@@ -77,8 +77,8 @@ func (s *Session) encodeValue(L *lua.LState, v lua.LValue, function string) []by
 	return data
 }
 
-// ttlArg returns the time to live from the options in the third argument, or 0 if there are no options. Options without a ttl are
-// an error, because a nil that results from a mistake would make a session permanent.
+// ttlArg returns the time to live from the options in the third argument, or 0 if there are no options. An options table without a ttl is
+// an error because an accidental nil would otherwise make a session permanent.
 func ttlArg(L *lua.LState, function, key string) time.Duration {
 	if L.Get(3) == lua.LNil {
 		return 0
@@ -110,7 +110,7 @@ func (s *Session) eachKey(L *lua.LState, prefix, after string, reverse bool, yie
 	})
 }
 
-// keyRow returns the table by which state.list and state.find represent a key.
+// keyRow returns the table that represents a key in the results of state.list and state.find.
 func keyRow(L *lua.LState, key string, data []byte) *lua.LTable {
 	return engine.Record(L, map[string]lua.LValue{"key": lua.LString(key), "value": value(L, key, data)})
 }

@@ -30,8 +30,8 @@ func Libraries() []engine.Library {
 	return all
 }
 
-// refuseExtraOptions makes a function raise an error if a table of options follows its last parameter. Other extra arguments are ignored,
-// as usual in Lua, because a call such as html.escape(s:gsub(…)) passes them by accident.
+// refuseExtraOptions makes a function raise an error if an options table is passed after its last parameter. Other extra arguments are
+// ignored, as is usual in Lua, because calls such as html.escape(s:gsub(…)) pass extra arguments unintentionally.
 func refuseExtraOptions(name string, fn lua.LGFunction) lua.LGFunction {
 	f := stub.Station().Functions[name]
 	if f.Variadic() {

@@ -25,7 +25,7 @@ type testObject interface {
 	Events() []events.Event
 }
 
-// testRun is the state of a test function. The calls that the test causes run in other VMs, which have no testRun.
+// testRun is the state of a test function. Calls triggered by the test run in other VMs, which have no testRun.
 type testRun struct {
 	object    model.Object   // the tested object
 	responder *lua.LFunction // function set by test.answer, or nil
@@ -52,7 +52,7 @@ func (s *Session) StartTest(vm *engine.VM) {
 	}
 }
 
-// useObject makes the libraries work on another object of the test until restore is called.
+// useObject makes the libraries operate on a different object in the test until restore is called.
 func (s *Session) useObject(o model.Object) (restore func()) {
 	previous := s.Object
 	s.Object = o
@@ -68,7 +68,7 @@ func (s *Session) requireTest(L *lua.LState, function string) testObject {
 	return object
 }
 
-// respond calls the test.answer function with a request or an email, and returns the function's result.
+// respond calls the test.answer function with a request or an email and returns the function's result.
 func (s *Session) respond(L *lua.LState, sent *lua.LTable) lua.LValue {
 	if s.test.answering {
 		L.RaiseError("the function that was passed to test.answer cannot cause another request or email")
@@ -86,7 +86,7 @@ func (s *Session) respond(L *lua.LState, sent *lua.LTable) lua.LValue {
 // maxAdvance is the largest number of seconds that test.advance accepts.
 const maxAdvance = 400 * 24 * 3600
 
-// testAdvance implements test.advance(seconds), which moves the test's clock forward. Keys expire, and jobs that become due run.
+// testAdvance implements test.advance(seconds), which moves the test's clock forward, expiring keys and running any jobs that become due.
 func testAdvance(L *lua.LState) int {
 	s := during(L, "test")
 	object := s.requireTest(L, "test.advance")
@@ -96,13 +96,14 @@ func testAdvance(L *lua.LState) int {
 	}
 	now, duration := s.now(), time.Duration(math.Round(seconds*1e6))*time.Microsecond
 	until := now.Add(duration)
-	// The clock for key expiration ignores the real time that the test takes, so that the result does not depend on the machine.
+	// The clock used for key expiration ignores how long the test really takes, so the result does not depend on the machine's speed.
 	station := s.Request.Test.Station
 	keysUntil := station.Now().Add(duration)
 	schedules, err := s.Schedules()
 	engine.Check(L, err)
 	object.Plan(schedules, now)
-	// Jobs take no time. Otherwise the machine's speed would decide whether the jobs that they schedule are due before until.
+	// The clock does not advance while a job runs. Otherwise the machine's speed would determine whether a job scheduled by another job is
+	// due before the target time.
 	test := s.Request.Test
 	defer func(outer time.Time) { test.JobTime = outer }(test.JobTime)
 	test.JobTime = now

@@ -29,8 +29,8 @@ import (
 
 const testRequestName = "test.request"
 
-// testRequest implements test.request("METHOD /path", options). It sends an HTTP request to the tested object's site, and returns
-// the response.
+// testRequest implements test.request("METHOD /path", options). It sends an HTTP request to the tested object's site and returns the
+// response.
 func testRequest(L *lua.LState) int {
 	s := during(L, "test")
 	options := L.OptTable(2, L.NewTable())
@@ -123,7 +123,7 @@ func (s *Session) testBody(L *lua.LState, options *lua.LTable) (body, media stri
 	return "", ""
 }
 
-// testMultipart returns a multipart form with the given fields and the files option, and the form's media type.
+// testMultipart builds a multipart form from the given fields and the files option. It returns the form and its media type.
 func testMultipart(L *lua.LState, fields []outgoing.Field, files lua.LValue) (body, media string) {
 	byField, ok := files.(*lua.LTable)
 	if !ok {
@@ -154,7 +154,7 @@ func testMultipart(L *lua.LState, fields []outgoing.Field, files lua.LValue) (bo
 	return b.String(), w.FormDataContentType()
 }
 
-// writeTestFile adds a table with the fields filename, content and type to a multipart form.
+// writeTestFile adds a file to a multipart form. v is a table with the fields filename, content and type.
 func writeTestFile(L *lua.LState, w *multipart.Writer, field string, v lua.LValue) {
 	const function = testRequestName + ": files"
 	file, ok := v.(*lua.LTable)
@@ -205,7 +205,7 @@ const (
 // jarKey identifies a cookie in one of a test's browsers.
 type jarKey struct{ browser, name string }
 
-// jarCookie is a cookie in a test's browser. Package cookiejar is not used, because its cookies cannot expire by the test's clock.
+// jarCookie is a cookie in a test's browser. Package cookiejar is not used because it cannot expire cookies according to the test's clock.
 type jarCookie struct {
 	value   string    // as sent in the header
 	expires time.Time // zero if the cookie lasts until the browser closes

@@ -12,7 +12,8 @@ import (
 	"github.com/dbbasic/station/framework/internal/rfc3339"
 )
 
-// emailLayouts lists the date formats of RFC 5322 and RSS, without the time zone part. Feeds also use two-digit years and full names.
+// emailLayouts lists the date formats of RFC 5322 and RSS, without the time zone part. It includes variants with two-digit years and with
+// full day and month names, which feeds also use.
 var emailLayouts = func() (all []string) {
 	for _, weekday := range []string{"Mon, ", "", "Monday, "} {
 		for _, date := range []string{"2 Jan 2006", "2 Jan 06", "2 January 2006", "2 January 06"} {

@@ -26,7 +26,7 @@ type Function struct {
 	Overloaded bool // the function also accepts other parameters
 }
 
-// Field is a parameter of a function, or a field of a table.
+// Field is a function parameter or a table field.
 type Field struct {
 	Name     string
 	Optional bool
@@ -78,7 +78,7 @@ func (t *Type) Field(name string) *Type {
 	return t.Fields[i].Type
 }
 
-// Required returns the number of arguments without which the function raises an error.
+// Required returns the number of required arguments. The function raises an error if it is called with fewer.
 func (f *Function) Required() (n int) {
 	for i, p := range f.Params {
 		if !f.Overloaded && !p.Optional && p.Name != "..." && p.Type.Name != "any" {
@@ -102,7 +102,7 @@ func (f *Function) Signature(name string) string {
 	return name + "(" + strings.Join(params, ", ") + ")"
 }
 
-// ExtraOption returns the message for an option in a table that follows the last parameter. name is the function's full name.
+// ExtraOption returns the error message for an option in a table that is passed after the last parameter. name is the function's full name.
 func (f *Function) ExtraOption(name, option string) string {
 	return fmt.Sprintf("%s: the table with '%s' is an extra argument: use %s", name, textutil.Clip(option, 64), f.Signature(name))
 }
