@@ -38,7 +38,7 @@ type Call struct {
 	Deadline  time.Time   // if zero, the object's own time limit applies
 	Job       *Job        // the job being run, or nil; for a job, Method is JobMethod and Body is the payload
 
-	// Batch, if not nil, makes the call run a batch of a migration. See MigrationCall.
+	// Batch, if not nil, makes the call run one migration batch. See MigrationCall.
 	Batch *migration.Batch `json:"-"`
 	// Listener, if not nil, is subscribed if the script returns a subscription. The caller must close it, even after an error.
 	Listener *events.Listener `json:"-"`
@@ -95,8 +95,8 @@ type Result struct {
 	File   *storage.File // if not nil, this file is sent instead of Body
 	Unsaid bool          // the script returned no value, so a "return" may be missing
 
-	// Topics is not nil if the script returned a subscription to these topics. Body is then the data of the start event, as JSON,
-	// so a caller that cannot receive events gets an ordinary response.
+	// Topics lists the topics of the subscription that the script returned, or is nil if there is no subscription. For a subscription, Body
+	// holds the start event's data as JSON, so a caller that cannot receive events gets an ordinary response.
 	Topics []string
 
 	// Changed reports that the call changed data or sent a request with side effects, so a client must not simply retry the call.
@@ -106,10 +106,10 @@ type Result struct {
 	LoadWait time.Duration
 }
 
-// MaxLoadWait is how long a call, together with its nested calls, waits for cold objects to load.
+// MaxLoadWait is the maximum total time that a call and its nested calls wait for cold objects to load.
 const MaxLoadWait = 30 * time.Second
 
-// MaxLoads is the number of cold objects that a station loads at once. It bounds the memory that loading uses.
+// MaxLoads is the maximum number of cold objects that a station loads concurrently. It bounds the memory used for loading.
 const MaxLoads = 8
 
 // Source is the source code of an object that is in service.

@@ -16,7 +16,7 @@ type Memo struct {
 	// FetchTime is the total time spent waiting for HTTP responses, across all runs of the call.
 	FetchTime time.Duration
 
-	// ImageWait is the total time spent in the queues for image processing, across all runs of the call.
+	// ImageWait is the total time spent waiting in the image processing queues, across all runs of the call.
 	ImageWait time.Duration
 }
 

@@ -38,7 +38,7 @@ func WithOrigin(fields []byte, requestID string, version uint64) ([]byte, error)
 // originVersion matches the fields that WithOrigin writes, and captures the version.
 var originVersion = regexp.MustCompile(`^\{(?:"request_id":"(?:[^"\\]|\\.)*",)?"` + storage.VersionField + `":(\d+)`)
 
-// RenumberOrigin returns the fields of a log entry with renumber applied to the version that WithOrigin has added, if there is one.
+// RenumberOrigin returns the fields of a log entry with renumber applied to the version that WithOrigin added, if any.
 func RenumberOrigin(fields []byte, renumber func(version uint64) uint64) []byte {
 	at := originVersion.FindSubmatchIndex(fields)
 	if at == nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzOrigin checks that renumbering changes only the version that WithOrigin has added, whatever fields a script logs.
+// FuzzOrigin checks that renumbering changes only the version that WithOrigin added, regardless of which fields a script logs.
 func FuzzOrigin(f *testing.F) {
 	f.Add([]byte(`{"a":{"version":1}}`), "r1", uint32(7))
 	f.Add([]byte(`{"request_id":"x","version":"forged"}`), "", uint32(1))

@@ -20,15 +20,15 @@ import (
 // Unless a method is documented otherwise, an error aborts the call and the script cannot catch the error. Methods that take a
 // context may wait for storage until the context is done. A yield function can abort the call by panicking.
 type Object interface {
-	// Get returns the value of a key as canonical JSON. The caller must not modify the value. An expired key does not exist, and
-	// no key expires during a call.
+	// Get returns the value of a key as canonical JSON. The caller must not modify the value. An expired key is treated as missing. Keys
+	// never expire in the middle of a call.
 	Get(key string) (value []byte, ok bool)
 
 	// Set stages a value, which must be canonical JSON, and takes ownership of it. An existing key keeps its expiration time. Set
 	// returns errs.Limit if the staged writes or the state would exceed their limits.
 	Set(key string, value []byte) error
 
-	// SetWithTTL is like Set, but the key expires after ttl. A ttl of 0 makes the key permanent. A key that expires must not be
+	// SetWithTTL is like Set, but the key expires after ttl. A ttl of 0 makes the key permanent. The name of an expiring key must not be
 	// longer than keyspace.MaxExpiring.
 	SetWithTTL(key string, value []byte, ttl time.Duration) error
 
@@ -46,7 +46,7 @@ type Object interface {
 	// An expired key is yielded with a nil value, so that the caller can meter the work of skipping it.
 	Range(prefix, after string, reverse bool, yield func(key string, value []byte) bool)
 
-	// Rows returns the keys with the given prefix, including staged ones, for queries.
+	// Rows returns the keys with the given prefix, including staged ones, in a form that can be queried.
 	Rows(prefix string) query.Rows
 
 	// Log stages a log entry and takes ownership of fields, which is a JSON object or nil.
@@ -84,8 +84,8 @@ type Object interface {
 	// ReadFile returns the content of an existing file.
 	ReadFile(ctx context.Context, name string) ([]byte, error)
 
-	// Opener returns a function that opens one of the call's uploads or, if upload is empty, a file that File has found. The
-	// function can be used from any goroutine, and while other calls run. It fails if another call has replaced the file.
+	// Opener returns a function that opens one of the call's uploads or, if upload is empty, a file previously returned by File. The
+	// function can be called from any goroutine, even while other calls are running. It fails if another call has replaced the file.
 	Opener(name, upload string) Opener
 
 	// PutFile stages a file. It returns errs.Limit if the file, the object's files or the staged writes would exceed

@@ -12,10 +12,10 @@ type Warning struct {
 	Message string
 }
 
-// MaxWarnings limits the warnings for a script, and for a deployment.
+// MaxWarnings is the maximum number of warnings reported for a script or a deployment.
 const MaxWarnings = 100
 
-// MergeWarnings returns the first MaxWarnings distinct warnings of the lists, ordered by file and line.
+// MergeWarnings merges the lists and returns the first MaxWarnings distinct warnings, ordered by file and line.
 func MergeWarnings(lists ...[]Warning) []Warning {
 	all := slices.Concat(lists...)
 	slices.SortFunc(all, func(a, b Warning) int {

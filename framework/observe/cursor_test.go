@@ -6,7 +6,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// FuzzCursor checks that a change feed cursor is read back unchanged, and that any other text is refused as invalid.
+// FuzzCursor checks that a change feed cursor survives a round trip and that any other string is rejected as invalid.
 func FuzzCursor(f *testing.F) {
 	f.Add("a.1.2.3", int64(1), uint64(1<<63))
 	f.Add("a.+1.0x2.3.", int64(-1), uint64(0))

@@ -36,8 +36,8 @@ func (v *Views) Disk(ctx context.Context) (*health.Disk, error) {
 	return &disk, err
 }
 
-// Summary returns the health of all stations in the cluster.
-// A scope that is not empty selects only the problems of its objects.
+// Summary returns the health of all stations in the cluster. If scope is not empty, the summary includes only problems with the objects in
+// that scope.
 func (v *Views) Summary(ctx context.Context, scope token.Scope) health.Summary {
 	reasons, _ := v.gatherReasons(ctx)
 	if scope != "" {

@@ -24,16 +24,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// This file reports how full objects are. The kernel knows the usage of the objects that it has loaded since it started. For the
-// other objects, the views fall back on the usage that the previous process saved, or that Usage has measured in storage.
+// This file reports how close objects are to their limits. The kernel knows the usage of every object that it has loaded since startup. For
+// other objects, the views fall back on the values that the previous process saved or that Usage measured in storage.
 
 const (
-	// measureTime limits how long Usage reads from storage.
+	// measureTime limits how long Usage spends reading from storage.
 	measureTime = 5 * time.Second
-	// fullestInMetrics is the number of objects that the metrics list.
+	// fullestInMetrics is the maximum number of objects whose usage is included in the metrics.
 	fullestInMetrics = 10
 
-	// The file usageFile in the data folder holds the usage of the fullest objects, if they have reached minSavedRatio of a limit.
+	// usageFile is the file in the data folder that holds the usage of the objects closest to their limits. An object is included only if
+	// it has reached minSavedRatio of a limit.
 	usageFile     = "usage"
 	maxSaved      = 1000
 	minSavedRatio = 0.01
@@ -144,7 +145,8 @@ type objectUsage struct {
 	ratio  float64 // the highest ratio of usage to limit
 }
 
-// fullest returns the objects that run here and are known to hold data, fullest first. It does no I/O.
+// fullest returns the objects that run on this station and are known to hold data, starting with the one closest to its limits. It does no
+// I/O.
 func (v *Views) fullest() (all []objectUsage) {
 	v.Monitor.mu.RLock()
 	objects := maps.Clone(v.Monitor.objects)
@@ -168,7 +170,7 @@ func (v *Views) fullest() (all []objectUsage) {
 	return all
 }
 
-// usageReasons reports the objects that are close to a limit, or whose history is too small.
+// usageReasons reports the objects that are close to a limit or whose history size limit is too low.
 func (v *Views) usageReasons() (all []health.Reason) {
 	for _, o := range v.fullest() {
 		if o.ratio >= health.AlmostFull {
@@ -181,7 +183,7 @@ func (v *Views) usageReasons() (all []health.Reason) {
 	return all
 }
 
-// addUsageMetrics adds the usage of the fullest objects. Listing every object would create an unbounded number of series.
+// addUsageMetrics adds the usage of the objects closest to their limits. Listing every object would create an unbounded number of series.
 func (v *Views) addUsageMetrics(p *metrics.Page) {
 	all, almostFull := v.fullest(), 0
 	for i, o := range all {
@@ -199,7 +201,7 @@ func (v *Views) addUsageMetrics(p *metrics.Page) {
 	p.Gauge("station_objects_almost_full", "Number of objects that use at least 80% of a limit.", float64(almostFull))
 }
 
-// restoreUsage reads the usage that the previous process saved, and returns the file's contents.
+// restoreUsage loads the usage that the previous process saved and returns the contents of usageFile.
 func (v *Views) restoreUsage() []byte {
 	var saved map[id.Object]*model.Usage
 	text, err := os.ReadFile(filepath.Join(v.Data, usageFile))
@@ -220,7 +222,8 @@ func (v *Views) restoreUsage() []byte {
 	return text
 }
 
-// saveUsage saves the usage of the fullest objects regularly, and once more when ctx is done. saved is the file's current contents.
+// saveUsage saves the usage of the objects closest to their limits, periodically and once more when ctx is done. saved is the current
+// contents of usageFile.
 func (v *Views) saveUsage(ctx context.Context, saved []byte) {
 	for ctx.Err() == nil {
 		select {

@@ -39,7 +39,7 @@ type Options struct {
 
 	// Checks report health problems in other parts of this station. They must not wait for an object or load one.
 	Checks []func(ctx context.Context) []health.Reason
-	// MoreMetrics adds the metrics of parts in higher layers.
+	// MoreMetrics holds functions that add metrics from components in higher layers.
 	MoreMetrics []func(p *metrics.Page)
 }
 

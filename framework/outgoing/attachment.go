@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// MaxAttachments is the maximum number of attachments in an email, and of files in a multipart form.
+	// MaxAttachments is the maximum number of attachments in an email or files in a multipart form.
 	MaxAttachments = 20
 
 	maxAttached = 10 << 20  // total size of an email's attachments in bytes
@@ -95,8 +95,8 @@ func (m *Mail) attach(ctx context.Context, message *gomail.Msg) error {
 		}
 		switch {
 		case media == "text/calendar" && parameters["method"] != "" && utf8.ValidString(content):
-			// Calendar programs look for an invitation among the versions of the body. The attachment is for other programs,
-			// and has a different type so that the invitation does not appear twice.
+			// Calendar programs look for an invitation among the body's alternative parts. The attachment is for other programs. It has a
+			// different media type so that the invitation does not appear twice.
 			delete(parameters, "charset") // the library adds it
 			invitation := gomail.ContentType(mime.FormatMediaType(media, parameters))
 			message.AddAlternativeString(invitation, content, gomail.WithPartEncoding(gomail.EncodingB64))
@@ -119,8 +119,8 @@ func (m *Mail) attach(ctx context.Context, message *gomail.Msg) error {
 	return nil
 }
 
-// contentDisposition returns the Content-Disposition header of an attachment. An ASCII name is always quoted, because some
-// parsers take the apostrophe in an unquoted O'Brien.pdf for RFC 2231 syntax and lose the name.
+// contentDisposition returns the Content-Disposition header of an attachment. An ASCII name is always quoted because some parsers mistake
+// the apostrophe in an unquoted O'Brien.pdf for RFC 2231 syntax and discard the name.
 func contentDisposition(filename string) string {
 	if isASCII(filename) {
 		return "attachment; filename=" + strconv.Quote(filename) // the same as MIME quoting for printable ASCII
@@ -128,13 +128,13 @@ func contentDisposition(filename string) string {
 	return mime.FormatMediaType("attachment", map[string]string{"filename": filename})
 }
 
-// formEscaper escapes a name in a multipart form as browsers do. It also escapes backslashes, on which parsers disagree.
+// formEscaper escapes a name in a multipart form as browsers do. It also escapes backslashes because parsers handle them inconsistently.
 var formEscaper = strings.NewReplacer(`"`, "%22", "\r", "%0D", "\n", "%0A", `\`, "%5C")
 
 // Multipart returns the body and the media type of a multipart form. The fields precede the files, as some servers require.
 //
-// The boundary is a hash of the parts, so it does not occur in them, and a call that is rerun builds an identical request.
-// The body cannot be built with mime/multipart, because its secrets and files are filled in later.
+// The boundary is a hash of the parts. This ensures that it does not occur in any part and that a rerun of the call builds an identical
+// request. The body cannot be built with mime/multipart because its secrets and files are filled in later.
 func Multipart(fields []Field, files []Attachment) (body Text, media string, err error) {
 	var parts []Text
 	const disposition = "\r\nContent-Disposition: form-data; name=\"%s\""

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// TestEnvironment checks that SSL_CERT_FILE is honored and that proxies are ignored. The client runs in a new process, because Go
-// reads these variables only once.
+// TestEnvironment checks that SSL_CERT_FILE is honored and that the proxy variables are ignored. The client runs in a new process because
+// Go reads these variables only once.
 func TestEnvironment(t *testing.T) {
 	if url := os.Getenv("TEST_ENVIRONMENT_URL"); url != "" {
 		c, err := New(Settings{Allow: []string{"127.0.0.0/8"}})

@@ -19,11 +19,11 @@ type File struct {
 	Size int64  `json:"size"`
 }
 
-// FileSource opens a file of the sending object, and returns the file's current hash and content. It returns errs.NotFound if
-// the file does not exist.
+// FileSource opens one of the sending object's files and returns its current hash and content. It returns errs.NotFound if the file does
+// not exist.
 type FileSource func(ctx context.Context, name string) (hash string, content io.ReadCloser, err error)
 
-// open returns the content of f. The error is a refusal if the file has been changed or deleted.
+// open returns the content of f. If the file has been changed or deleted, the error is of type refusal.
 func (f *File) open(ctx context.Context, open FileSource) (io.ReadCloser, error) {
 	hash, content, err := open(ctx, f.Name)
 	switch {

@@ -61,7 +61,7 @@ func throughJSON[T any](t *testing.T, v T) (stored T) {
 	return stored
 }
 
-// describeParts describes a MIME entity and, indented, its parts. Long content is replaced by its hash.
+// describeParts describes a MIME entity, with its parts indented below it. Long content is replaced by its hash.
 func describeParts(t *testing.T, header textproto.MIMEHeader, body io.Reader) []string {
 	t.Helper()
 	media, parameters, err := mime.ParseMediaType(header.Get("Content-Type"))
@@ -99,7 +99,7 @@ func startMail(t *testing.T) (*fakeSMTP, Settings) {
 	return p, Settings{SMTP: "smtp://" + p.address, MailFrom: "Shop <shop@example.com>"}
 }
 
-// TestAttachments reads attachments of almost the maximum size back from an SMTP server.
+// TestAttachments sends attachments close to the maximum size and reads them back from an SMTP server.
 func TestAttachments(t *testing.T) {
 	p, settings := startMail(t)
 	files := fakeFiles{"invoices/7.pdf": randomBytes(maxAttached - 100)}
@@ -142,7 +142,7 @@ func TestAttachments(t *testing.T) {
 	}
 }
 
-// TestUnreadableFile checks that nothing is sent without its file, and that only a storage failure is retried.
+// TestUnreadableFile checks that nothing is sent if a file cannot be read and that only storage failures are retried.
 func TestUnreadableFile(t *testing.T) {
 	p, settings := startMail(t)
 	var requests atomic.Int32
@@ -251,7 +251,7 @@ func TestHeloName(t *testing.T) {
 	}
 }
 
-// startClient returns a client that has a secret named KEY, and the URL of a server that the client may reach.
+// startClient returns a client that has a secret named KEY, and the URL of a server that the client is allowed to contact.
 func startClient(t *testing.T, handler http.HandlerFunc) (*Client, string) {
 	t.Helper()
 	s := httptest.NewServer(handler)
@@ -296,8 +296,8 @@ func TestMultipart(t *testing.T) {
 	}
 }
 
-// TestFileIsStreamed checks that the server receives the start of a file before the rest has been read, and that a failure of
-// storage aborts the request.
+// TestFileIsStreamed checks that the server receives the start of a file before the rest has been read, and that a storage failure aborts
+// the request.
 func TestFileIsStreamed(t *testing.T) {
 	rest, storageSide := io.Pipe()
 	c, url := startClient(t, func(_ http.ResponseWriter, r *http.Request) {

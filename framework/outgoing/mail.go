@@ -32,7 +32,7 @@ const (
 	longestWait = time.Minute // time limit for waiting for a free connection
 	longestMail = time.Minute // time limit for the delivery itself
 
-	// MaxMailTime is the maximum duration of Settings.Mail.
+	// MaxMailTime is the longest that a call to Settings.Mail can take.
 	MaxMailTime = longestWait + longestMail
 )
 
@@ -147,8 +147,8 @@ func (m *Mail) setHeaders(message *gomail.Msg) error {
 	return nil
 }
 
-// Sender returns the entry of MailFrom or MailSenders that from selects. from is an entry or only its address, or is empty
-// for MailFrom.
+// Sender returns the entry of MailFrom or MailSenders that matches from, which may be either a complete entry or just its address. An empty
+// from selects MailFrom.
 func (s Settings) Sender(from string) (string, error) {
 	if from == "" {
 		return s.MailFrom, nil
@@ -183,7 +183,7 @@ func CheckSender(text string) error {
 	return err
 }
 
-// ParseSenders validates and normalizes Settings.MailSenders. It parses the items as one list, because the value of an environment
+// ParseSenders validates and normalizes Settings.MailSenders. It parses the items together as one list because the value of an environment
 // variable is split at every comma, even within a quoted name. The error text is meant to follow the name of the setting.
 func ParseSenders(items []string) (senders []string, err error) {
 	text := strings.Join(items, ",")
@@ -233,13 +233,13 @@ func isASCII(s string) bool {
 // connections is a semaphore for connections to the mail server. Providers allow only a few at a time.
 var connections = make(chan struct{}, 4)
 
-// Mail sends an email. id determines the Message-ID, so that duplicates can be recognized. Mail gives up when ctx is
-// done, or after MaxMailTime.
+// Mail sends an email. id determines the Message-ID so that duplicates can be recognized. Mail gives up when ctx is done or after
+// MaxMailTime.
 //
-// Mail returns errs.Invalid if the email is invalid, an attached file has changed, or the server rejects the email permanently.
-// It returns errs.Unavailable if sending can be retried. In that case, the server might already have the email if the connection
-// broke at the very end. Each recipient succeeds or fails separately. The error is errs.Unavailable as long as any recipient can
-// be retried, and is a *RecipientError if the attempt has changed m's progress.
+// Mail returns errs.Invalid if the email is invalid, an attached file has changed, or the server rejects the email permanently. It returns
+// errs.Unavailable if sending can be retried. In that case, the server might already have the email if the connection broke at the very
+// end. Delivery succeeds or fails separately for each recipient. The error is errs.Unavailable as long as delivery to any recipient can be
+// retried, and it is a *RecipientError if the attempt changed m's progress.
 func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
 	if s.SMTP == "" {
 		return errs.New(errs.Unavailable, "",
@@ -261,7 +261,8 @@ func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
 	case <-waiting.Done():
 		return errs.New(errs.Unavailable, "", "The mail server %s is busy with other emails.", to.host)
 	}
-	// The wait does not shorten the delivery, because an email that is interrupted at the very end arrives twice.
+	// Time spent waiting does not count toward the delivery timeout because an email that is interrupted at the very end would be delivered
+	// twice.
 	ctx, cancel := context.WithTimeout(ctx, longestMail)
 	defer cancel()
 	return to.deliver(ctx, m, from, id)

@@ -372,7 +372,8 @@ func TestMailConnections(t *testing.T) {
 	}
 }
 
-// TestMailWaitDoesNotShortenDelivery checks that an email at the end of a long queue is not interrupted, and then sent twice.
+// TestMailWaitDoesNotShortenDelivery checks that an email at the end of a long queue is not interrupted, which could cause it to be sent
+// twice.
 func TestMailWaitDoesNotShortenDelivery(t *testing.T) {
 	_, s := startMail(t)
 	files := fakeFiles{"a.txt": "a"}

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Progress records which recipients the next delivery attempt skips.
+// Progress records which recipients the next delivery attempt should skip.
 type Progress struct {
 	Delivered []string          `json:"delivered,omitempty"`
 	Rejected  map[string]string `json:"rejected,omitempty"` // the server's reply for each recipient that it refused permanently
@@ -36,7 +36,7 @@ func (m *Mail) undelivered() []string {
 	return slices.DeleteFunc(m.Recipients(), func(to string) bool { return slices.Contains(m.Progress.Delivered, to) })
 }
 
-// Summary returns the recipients that have not received the email, and the names of the attachments.
+// Summary returns a description that lists the recipients that have not yet received the email, followed by the attachment names.
 func (m *Mail) Summary() string {
 	recipients := m.undelivered()
 	for i, to := range recipients {

@@ -114,7 +114,7 @@ func (p Place) write(v string) string {
 	return v
 }
 
-// piece is the JSON form of a Piece that is a secret or a file, or is not valid UTF-8.
+// piece is the JSON form of a Piece that holds a secret, a file or invalid UTF-8.
 type piece struct {
 	Secret string `json:"secret,omitempty"`
 	Inside Place  `json:"inside,omitempty"`

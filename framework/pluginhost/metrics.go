@@ -20,8 +20,8 @@ type Report struct {
 	Err     error // why there are no metrics: the plugin is down, did not respond, or sent invalid metrics
 }
 
-// Reports requests the metrics of all plugins concurrently, and returns them in the order of Plugins. If a plugin does not
-// respond within two seconds, only that plugin's report contains an error.
+// Reports requests the metrics of all plugins concurrently and returns them in the same order as Plugins. If a plugin does not respond
+// within two seconds, its report contains an error. The other reports are unaffected.
 func (h *Host) Reports(ctx context.Context) []Report {
 	h.mu.Lock()
 	list := append([]*Supervisor(nil), h.supervisors...)

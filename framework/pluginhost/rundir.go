@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// runDir is a private folder for the sockets between a kernel and its plugins. The folder is in the system's temporary
-// folder because Unix socket paths are limited to about 100 bytes. The owning kernel holds a lock on a file inside it,
-// which distinguishes a folder in use from one that a killed kernel left behind. It also locks the folder itself,
-// because systemd-tmpfiles would otherwise delete the sockets after some days, even with PrivateTmp.
+// runDir is a private folder for the sockets between a kernel and its plugins. The folder is in the system's temporary folder because Unix
+// socket paths are limited to about 100 bytes. The owning kernel holds a lock on a file inside it, which distinguishes a folder in use from
+// one that a killed kernel left behind. The kernel also locks the folder itself because systemd-tmpfiles would otherwise delete the sockets
+// after several days, even with PrivateTmp.
 type runDir struct {
 	path   string
 	folder *os.File

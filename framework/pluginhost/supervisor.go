@@ -268,8 +268,8 @@ func (s *Supervisor) serve(ctx context.Context, p *Plugin) error {
 	return fmt.Errorf("it stopped serving: %w", err)
 }
 
-// finish stops a plugin when the kernel shuts down. err is the result of Use.Serve. The plugin is closed gracefully if
-// err is nil, and killed otherwise or after Kill.
+// finish stops a plugin when the kernel shuts down. err is the result of Use.Serve. The plugin is killed if err is not nil or Kill was
+// called. Otherwise, it is closed gracefully.
 func (s *Supervisor) finish(ctx context.Context, p *Plugin, err error) {
 	if err == nil && !errors.Is(context.Cause(ctx), errKilled) {
 		err = p.close(context.WithoutCancel(ctx))

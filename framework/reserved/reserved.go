@@ -21,7 +21,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Prefix starts the ID of every reserved object.
+// Prefix is the prefix of every reserved object's ID.
 const Prefix = "station.internal."
 
 // Is reports whether an object ID is reserved.
@@ -42,8 +42,7 @@ type Store interface {
 	Load(ctx context.Context, object id.Object) (storage.Object, error)
 }
 
-// Table is a durable set of JSON records, which it also keeps in memory. It is safe for concurrent use. Create only one Table for
-// each name.
+// Table is a durable set of JSON records that is also cached in memory. It is safe for concurrent use. Create only one Table for each name.
 type Table struct {
 	store   Store
 	clock   *hlc.Clock
@@ -106,9 +105,9 @@ func (t *Table) Record(key string) json.RawMessage {
 	return t.records[key]
 }
 
-// Update calls change with the current records, which change must not modify, and stores the records that it returns in one
-// commit. A nil value deletes a record. The commit is durable when Update returns nil. An error from change is returned as is.
-// After errs.Unknown the commit might have been stored, which the next Update finds out.
+// Update calls change with the current records and stores the records that change returns, all in one commit. change must not modify its
+// argument. A nil value deletes a record. The commit is durable when Update returns nil. An error from change is returned as is. If Update
+// returns errs.Unknown, the commit may or may not have been stored, and the next Update determines which.
 func (t *Table) Update(ctx context.Context, change func(records map[string]json.RawMessage) (map[string]json.RawMessage, error)) error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
@@ -141,8 +140,8 @@ func (t *Table) Update(ctx context.Context, change func(records map[string]json.
 // Object returns the ID of the object that holds the table, for reading and uploading its files.
 func (t *Table) Object() id.Object { return t.object }
 
-// SetFile turns an upload into one of the table's files, or deletes the file if u is nil. In the same commit, it deletes all
-// records, because the records of a table with files describe those files.
+// SetFile stores an upload as one of the table's files, or deletes the file if u is nil. The same commit deletes all of the table's records
+// because, in a table that has files, the records describe those files.
 func (t *Table) SetFile(ctx context.Context, name string, u *storage.Upload) error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
@@ -200,7 +199,8 @@ type Updater interface {
 	Update(ctx context.Context, change func(records map[string]json.RawMessage) (map[string]json.RawMessage, error)) error
 }
 
-// Move moves all records to another table, which keeps its own record if both have the same key. After an error, call Move again.
+// Move moves all records to another table. If both tables have the same key, the destination keeps its own record. After an error, call
+// Move again.
 func Move(ctx context.Context, from, to Updater) error {
 	return from.Update(ctx, func(moving map[string]json.RawMessage) (map[string]json.RawMessage, error) {
 		if len(moving) == 0 {

@@ -6,7 +6,7 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// FuzzToken checks that a token is read back unchanged, and that it has only one valid text.
+// FuzzToken checks that a token survives a round trip and that it has only one valid string form.
 func FuzzToken(f *testing.F) {
 	f.Add("1a.0.7", uint64(1<<63), uint64(0))
 	f.Add("0x1A.+0.7 x", uint64(1), uint64(1))

@@ -74,7 +74,7 @@ func (r *Reverter) List(ctx context.Context, object id.Object, q Query) (page Pa
 	return page, err
 }
 
-// add adds the changes that the query selects. The page never holds much more than twice its limit.
+// add adds the changes that the query selects. While it is being built, the page holds at most about twice as many changes as its limit.
 func (page *Page) add(q *Query, changes []history.Change) {
 	after := history.Change{Time: q.After.Time, Key: q.After.Key}
 	for _, c := range changes {
@@ -94,7 +94,7 @@ func (page *Page) trim(limit int) {
 	}
 }
 
-// hasPrefix is like strings.HasPrefix, but is false for the station's own keys.
+// hasPrefix is like strings.HasPrefix, but returns false for the station's reserved keys.
 func hasPrefix(key, prefix string) bool {
 	return strings.HasPrefix(key, prefix) && !keyspace.IsReserved(key)
 }
@@ -102,8 +102,8 @@ func hasPrefix(key, prefix string) bool {
 // eraseBatch is the number of keys that one transaction erases.
 const eraseBatch = 1000
 
-// Erase deletes a key together with its history or, if key is empty, all keys with a prefix. It returns the number of keys that had a
-// value or a history. A large erasure takes several transactions, and can be repeated after an error.
+// Erase deletes a key together with its history. If key is empty, it does so for all keys with the given prefix. It returns the number of
+// keys that had a value or a history. A large erasure spans several transactions and can be retried after an error.
 func (r *Reverter) Erase(ctx context.Context, object id.Object, key, prefix string, by Author) (erased int, err error) {
 	state, err := r.snapshot(ctx, object)
 	if err != nil {

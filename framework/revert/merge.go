@@ -8,11 +8,11 @@ import (
 	"github.com/tidwall/gjson"
 )
 
-// merge is a three-way merge: it returns current without the change from before to after. All values are canonical JSON, and nil
-// is a missing key. Objects are merged by their top-level fields, and any other value is indivisible. If only is not empty, merge
-// reverts just that field, and ignores changes that created or deleted the key.
+// merge performs a three-way merge: it returns current with the change from before to after reverted. All values are canonical JSON, and
+// nil represents a missing key. Objects are merged by their top-level fields, and any other value is indivisible. If only is not empty,
+// merge reverts just the field with that name and ignores changes that created or deleted the key.
 //
-// clean is false if the same value or field has changed again. The result then overwrites that later change.
+// clean is false if the same value or field was changed again later. In that case, the result overwrites the later change.
 func merge(before, after, current []byte, only string) (result []byte, clean bool) {
 	if only == "" {
 		result, clean = mergeValue(before, after, current)
@@ -56,7 +56,7 @@ func mergeValue(before, after, current []byte) (result []byte, clean bool) {
 // fields holds the top-level fields of a JSON object by name.
 type fields map[string]field
 
-// field keeps its original encoding, so that a merged value is canonical and its numbers keep all their digits.
+// field holds a JSON field in its original encoding so that a merged value is canonical and its numbers lose no digits.
 type field struct {
 	quotedName string
 	value      []byte

@@ -39,7 +39,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// value returns nil, a missing key, for the empty string.
+// value converts text to a stored value. The empty string becomes nil, which represents a missing key.
 func value(text string) []byte {
 	if text == "" {
 		return nil

@@ -20,10 +20,11 @@ import (
 )
 
 const (
-	// MaxBytes limits the size of an operation: the current and the new value of each changed key, plus twice its name and
-	// keyOverhead. The commit also deletes expired history, and must still fit in a message to the storage plugin.
+	// MaxBytes limits the size of an operation. Each changed key counts as the size of its current and new values, plus twice the length of
+	// its name, plus keyOverhead. The limit leaves room for the commit to also delete expired history and still fit in one message to the
+	// storage plugin.
 	MaxBytes = 96 << 20
-	// keyOverhead is an upper bound on the size of a key change and its history entry, without the key and the values.
+	// keyOverhead is an upper bound on the size of a key change and its history entry, excluding the key and the values.
 	keyOverhead = 400
 )
 
@@ -51,12 +52,12 @@ type Warning struct {
 	Message string
 }
 
-// Token identifies the state that a preview was planned on. The station keeps nothing between a preview and its confirmation,
-// because the history can reproduce that state.
+// Token identifies the state that a preview was based on. The station stores nothing between a preview and its confirmation because it can
+// reconstruct that state from the history.
 type Token struct {
 	asOf   hlc.Time // the newest change that the preview saw
 	oldest hlc.Time // the oldest history entry that the preview needed; 0 if there is none
-	// Version is the script version that was live. The caller sets and checks this field.
+	// Version is the script version that was live at the time of the preview. The caller sets and checks this field.
 	Version uint64
 }
 
@@ -88,7 +89,7 @@ type planner struct {
 	untracked int // keys without history that have changed since At
 }
 
-// use makes the planner continue on another snapshot. It returns an error if that snapshot's history cannot serve the selection.
+// use switches the planner to another snapshot. It returns an error if that snapshot's history is not sufficient for the selection.
 func (p *planner) use(state *memtable.State) error {
 	p.state, p.horizon, p.now = state, history.HorizonOf(state), time.Now()
 	since := p.horizon.Since
@@ -107,7 +108,7 @@ func (p *planner) use(state *memtable.State) error {
 	return nil
 }
 
-// newest returns the time of a state's newest change. It is never 0, which in a Token means that there was no preview.
+// newest returns the time of a state's newest change. It never returns 0 because 0 in a Token means that there was no preview.
 func newest(state *memtable.State) hlc.Time { return max(state.Highest(), 1) }
 
 // planAll plans every key that has a history.
@@ -131,7 +132,8 @@ func (p *planner) planAll(ctx context.Context) error {
 			}
 		}
 		p.plan(key, changes)
-		// The history of a key with a ttl lacks the key's latest changes, so the key stays untracked unless it is listed as a conflict.
+		// The history does not include the latest changes to a key with a TTL, so such a key still counts as untracked unless it is listed
+		// as a conflict.
 		if p.restores() && p.isRecent(key) && (p.state.TTL(key, p.now) == 0 || p.keys[key].Conflict != "") {
 			p.untracked--
 		}
@@ -157,7 +159,7 @@ func (p *planner) noChanges() error {
 	return errs.New(errs.NotFound, "no_such_changes", "The history of %q has no changes that match. %s", p.object, hint)
 }
 
-// plan plans one key from its changes, replacing any earlier plan for the key.
+// plan computes the plan for one key from its changes, replacing any earlier plan for the key.
 func (p *planner) plan(key string, changes []history.Change) {
 	delete(p.keys, key)
 	if len(changes) == 0 {
@@ -203,7 +205,7 @@ func (p *planner) plan(key string, changes []history.Change) {
 	}
 }
 
-// catchUp moves the plan to a later snapshot, by planning the keys that have changed in between again.
+// catchUp updates the plan for a later snapshot by replanning the keys that changed between the two snapshots.
 func (p *planner) catchUp(state *memtable.State) error {
 	old := p.state
 	if err := p.use(state); err != nil || state.Highest() == old.Highest() {
@@ -316,7 +318,7 @@ func (p *planner) result(historySize int64) *Plan {
 	return plan
 }
 
-// migrations returns the migrations that the operation crosses.
+// migrations returns the migrations that ran during or after the changes that the operation reverts.
 func (p *planner) migrations() (all []Migration) {
 	after := p.oldest - 1
 	if p.restores() {

@@ -32,7 +32,7 @@ func newObject(t *testing.T) *object {
 	return &object{t: t, limits: history.DefaultLimits(), now: time.Date(2026, 1, 31, 14, 0, 0, 0, time.UTC), version: 1}
 }
 
-// commit sets keys, given as pairs of name and value, and returns its request ID. An empty value deletes the key.
+// commit sets keys, given as name-value pairs, and returns the commit's request ID. An empty value deletes the key.
 func (o *object) commit(pairs ...string) string {
 	return o.transact(func(log *memtable.UndoLog[memtable.Item]) {
 		for pair := range slices.Chunk(pairs, 2) {
@@ -131,7 +131,7 @@ func TestUndoTwice(t *testing.T) {
 	o.want(version(2), "")
 }
 
-// TestUndoFieldOfNewKey checks that a field is repaired even if the same version has created the key.
+// TestUndoFieldOfNewKey checks that a field is repaired even if the version being undone also created the key.
 func TestUndoFieldOfNewKey(t *testing.T) {
 	o := newObject(t)
 	o.commit("damaged", `{"a":1}`, "intact", `{"a":1}`, "hot", `{"a":1}`)
@@ -143,7 +143,7 @@ func TestUndoFieldOfNewKey(t *testing.T) {
 	o.want(Selection{Filter: Filter{Version: 1}, Field: "a"}, `damaged={"a":1,"b":2}; hot: `+thinned)
 }
 
-// TestRestoreAcrossErasure checks that a restore never returns a value from after its time.
+// TestRestoreAcrossErasure checks that a restore never produces a value that was written after the target time.
 func TestRestoreAcrossErasure(t *testing.T) {
 	o := newObject(t)
 	o.commit("k", "1", "other", "1")
@@ -187,7 +187,8 @@ func TestMergedValueIsTooLarge(t *testing.T) {
 	o.want(request(bad), "k: "+tooLarge)
 }
 
-// TestPreviewIsWhatIsApplied changes keys in every way between a preview and its confirmation.
+// TestPreviewIsWhatIsApplied checks that confirming a preview applies the previewed plan, despite various kinds of changes to the keys in
+// between.
 func TestPreviewIsWhatIsApplied(t *testing.T) {
 	const good, bad = `{"a":1,"n":0}`, `{"a":2,"n":0}`
 	for name, undo := range map[string]bool{"undo": true, "restore": false} {
@@ -216,7 +217,7 @@ func TestPreviewIsWhatIsApplied(t *testing.T) {
 	}
 }
 
-// TestPreviewOfHotKey checks that a key whose changes are thinned out can still be repaired, but is never overwritten blindly.
+// TestPreviewOfHotKey checks that a key whose history has been thinned can still be repaired but is never overwritten blindly.
 func TestPreviewOfHotKey(t *testing.T) {
 	o := newObject(t)
 	o.commit("k", `{"a":1,"n":0}`)
@@ -237,7 +238,7 @@ func TestPreviewOfHotKey(t *testing.T) {
 	o.want(restore, "k: "+changedLate)
 }
 
-// TestCatchUp checks that a plan that has caught up equals one that was made on the later state.
+// TestCatchUp checks that a plan updated by catchUp equals a new plan for the later state.
 func TestCatchUp(t *testing.T) {
 	o := newObject(t)
 	o.commit("changed", "1", "deleted", "1", "erased", "1", "expiring", "1", "idle", "1")
@@ -275,7 +276,7 @@ func TestKeysWithTTLStay(t *testing.T) {
 	o.want(version(2), "persisted: "+hadTTL)
 }
 
-// TestKeyWithTTLAndHistory checks that a restore warns about a key with a ttl even if the key was once permanent.
+// TestKeyWithTTLAndHistory checks that a restore warns about a key with a TTL even if the key was once permanent.
 func TestKeyWithTTLAndHistory(t *testing.T) {
 	o := newObject(t)
 	expiry := string(memtable.ExpiryValue(time.Now().Add(time.Hour)))
@@ -380,8 +381,8 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// TestThinnedHistoryAgainstModel compares plans with those that a complete record of the changes yields. Thinning may make a restore
-// return an earlier value, but only if the plan says so, and it must not affect the undo of a version.
+// TestThinnedHistoryAgainstModel compares plans based on a thinned history with plans based on a complete record of the changes. Thinning
+// may cause a restore to return an earlier value, but only if the plan says so. Thinning must not affect the undo of a version.
 func TestThinnedHistoryAgainstModel(t *testing.T) {
 	r, o := testenv.Rand(t), newObject(t)
 	o.limits.Keep *= 100

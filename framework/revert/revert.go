@@ -16,10 +16,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// maxScans is the number of operations that scan a whole history at the same time. Others wait.
+// maxScans is the maximum number of operations that can scan an entire history concurrently. Additional operations wait.
 const maxScans = 2
 
-// Reverter runs the operations. Its methods return any error from kernel.View and kernel.Update.
+// Reverter runs operations on the history of objects. Its methods return any error from kernel.View and kernel.Update.
 type Reverter struct {
 	kernel *kernel.Dispatcher
 	scans  chan struct{} // a semaphore
@@ -30,7 +30,7 @@ func New(k *kernel.Dispatcher) *Reverter {
 	return &Reverter{kernel: k, scans: make(chan struct{}, maxScans)}
 }
 
-// scan runs fn once fewer than maxScans other scans are running.
+// scan waits until fewer than maxScans other scans are running and then runs fn.
 func (r *Reverter) scan(ctx context.Context, fn func() error) error {
 	select {
 	case r.scans <- struct{}{}:
@@ -61,7 +61,7 @@ func (r *Reverter) Preview(ctx context.Context, object id.Object, s Selection) (
 
 func (r *Reverter) historySize() int64 { return int64(r.kernel.Limits.History.Size) }
 
-// plan plans an operation on a snapshot, while the object keeps serving calls.
+// plan plans an operation on a snapshot while the object continues to serve calls.
 func (r *Reverter) plan(ctx context.Context, object id.Object, s Selection) (*planner, error) {
 	p := &planner{Selection: s, object: object}
 	err := r.kernel.View(ctx, object, func(ctx context.Context, tx kernel.Tx) error {
@@ -90,8 +90,8 @@ type Author struct {
 	Operator  string
 }
 
-// Apply is like Preview, but also applies the plan in one transaction. If the plan restores migration markers, before is a time
-// that a restore can go back to in order to reverse the operation.
+// Apply is like Preview, but also applies the plan in one transaction. If the plan restores migration markers, the operation can be
+// reversed by restoring the object to the time returned in before.
 func (r *Reverter) Apply(ctx context.Context, object id.Object, s Selection, by Author) (plan *Plan, before time.Time, err error) {
 	p, err := r.plan(ctx, object, s)
 	if err != nil {
@@ -114,8 +114,8 @@ func (r *Reverter) Apply(ctx context.Context, object id.Object, s Selection, by 
 	return p.result(r.historySize()), before, nil
 }
 
-// Moment returns the current time in milliseconds, and waits until that millisecond is over. A restore to the result therefore
-// keeps all earlier changes, and reverts all later ones.
+// Moment returns the current time, truncated to a millisecond, and waits until that millisecond is over. A restore to the returned time
+// therefore keeps all earlier changes and reverts all later ones.
 func Moment() time.Time {
 	now := time.Now().Truncate(time.Millisecond)
 	time.Sleep(time.Millisecond)
@@ -128,7 +128,7 @@ func (p *planner) write(tx kernel.Tx) error {
 	if len(writes) == 0 {
 		return nil
 	}
-	// Values that shrink go first, so that the state exceeds its limit only if the final state does.
+	// Write the values that shrink first so that the state exceeds its limit only if the final state does.
 	growth := func(k Key) int { return cmp.Compare(len(k.Target), len(k.Current)) }
 	slices.SortFunc(writes, func(a, b Key) int { return cmp.Or(growth(a)-growth(b), strings.Compare(a.Name, b.Name)) })
 	for _, k := range writes {

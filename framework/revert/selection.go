@@ -37,17 +37,18 @@ type Selection struct {
 	At     time.Time // the time that a restore goes back to; zero for an undo
 	Field  string    // if not empty, only this top-level field is reverted
 
-	// MaxValue is the size limit of a value, which merging two values can exceed.
+	// MaxValue is the size limit for a value. Merging two values can produce a result that exceeds it.
 	MaxValue int
 	// Published is when Version was saved, so that the plan can tell whether the history covers all of the version's changes.
 	Published time.Time
-	// Preview is the token of the preview to apply. The zero value plans on the current state.
+	// Preview is the token of the preview to apply. If it is the zero value, the plan is based on the current state.
 	Preview Token
 }
 
 func (s *Selection) restores() bool { return !s.At.IsZero() }
 
-// restoresMarkers reports whether the selection covers all keys, so that the migration markers have to follow the data.
+// restoresMarkers reports whether the selection restores all keys, in which case the migration markers must be restored along with the
+// data.
 func (s *Selection) restoresMarkers() bool { return s.restores() && s.Prefix == "" && s.Field == "" }
 
 // moment returns the last stamp in the millisecond of At.
@@ -61,11 +62,11 @@ func (s *Selection) selects(c *history.Change) bool {
 	return s.matches(c)
 }
 
-// Accounts is the key prefix of the login module. These keys are reverted only on request, so that no old password or deleted
-// account comes back by accident.
+// Accounts is the key prefix used by the login module. Keys with this prefix are reverted only when explicitly requested, so that an old
+// password or a deleted account is not restored by accident.
 const Accounts = "login:"
 
-// spares reports whether the key belongs to an account that the selection does not ask for.
+// spares reports whether the key holds account data that the selection does not explicitly include.
 func (s *Selection) spares(key string) bool {
 	return strings.HasPrefix(key, Accounts) && !strings.HasPrefix(s.Prefix, Accounts)
 }
@@ -81,7 +82,7 @@ const (
 	unrecorded   = "its history does not reach back that far"
 )
 
-// Key is the plan for one key. A nil value is a missing key.
+// Key is the plan for one key. A nil value means that the key does not exist.
 type Key struct {
 	Name     string
 	Current  []byte
@@ -95,7 +96,7 @@ type Key struct {
 // changes reports whether the plan writes the key.
 func (k *Key) changes() bool { return k.Conflict == "" && !bytes.Equal(k.Current, k.Target) }
 
-// Note returns the reason for a conflict, or for a target that is not exact.
+// Note returns an explanation of why the key has a conflict or why its target value is not exact.
 func (k *Key) Note() string {
 	if k.Conflict == "" && k.Earlier != 0 {
 		return fmt.Sprintf("thinned out; this is the value from before %s", formatTime(k.Earlier))
@@ -105,9 +106,9 @@ func (k *Key) Note() string {
 
 func formatTime(t hlc.Time) string { return t.Wall().Format("2006-01-02T15:04:05.000Z") }
 
-// planKey plans a key from its changes, which are ordered newest first.
+// planKey computes the plan for a key from its changes, which are ordered newest first.
 //
-// With a preview, it plans the key as the preview did, and then merges the result with any later changes.
+// If the selection has a preview, planKey reproduces the preview's plan for the key and then merges the result with any later changes.
 func (s *Selection) planKey(changes []history.Change, current []byte) Key {
 	asOf := s.Preview.asOf
 	if asOf == 0 || changes[0].Until <= asOf {
@@ -142,7 +143,7 @@ func (s *Selection) planKey(changes []history.Change, current []byte) Key {
 	return k
 }
 
-// revert plans a key whose value after the given changes is current.
+// revert computes the plan for a key. current is the key's value after the given changes.
 func (s *Selection) revert(changes []history.Change, current []byte) Key {
 	if s.restores() {
 		return s.restore(changes, current)
@@ -150,7 +151,7 @@ func (s *Selection) revert(changes []history.Change, current []byte) Key {
 	return s.undo(changes, current)
 }
 
-// restore goes back to the value from before the oldest change after At.
+// restore plans a return to the value that the key had just before its first change after At.
 func (s *Selection) restore(changes []history.Change, current []byte) Key {
 	k := Key{Current: current, Target: current}
 	n := 0

@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// tally holds the facts about a plan's keys that only the warnings need.
+// tally holds information about a plan's keys that is needed only for warnings.
 type tally struct {
 	accounts int      // account keys that are spared
 	late     int      // keys that have changed since the preview of a restore

@@ -161,7 +161,7 @@ func title(j *jobs.Job) string {
 
 // eachJob yields up to q.Limit jobs, and reports whether there are more.
 func (a *Admin) eachJob(ctx context.Context, q storage.StateQuery, yield func(*jobs.Job) bool) (more bool, err error) {
-	// Pages start small, because most objects have no jobs, and the history that follows them can be large.
+	// Start with a small page because most objects have no jobs, and the history keys that follow the job keys can be large.
 	for left, size := q.Limit, 2; left > 0; size = min(16*size, storage.MaxPage) {
 		q.Limit = min(left, size)
 		page, err := a.Store.State(ctx, q)

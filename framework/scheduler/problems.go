@@ -47,13 +47,13 @@ type Problems struct {
 	incarnation, sequence uint64 // the commit that was scanned
 }
 
-// Problems returns the objects on this station that have paused or permanently failed jobs. The scan is incremental, so the
-// result can be out of date, and is incomplete after an error. The caller must not modify the result.
+// Problems returns the objects on this station that have paused or permanently failed jobs. The scan is incremental, so the result can be
+// out of date. After an error, the result is incomplete. The caller must not modify the result.
 func (a *Admin) Problems(ctx context.Context) (map[id.Object]Problems, error) {
 	return a.problems.list(ctx, a)
 }
 
-// list runs a scan if one is due, and returns the objects with problems found so far.
+// list runs a scan if one is due and returns the objects in which problems have been found so far.
 func (f *problemScan) list(ctx context.Context, a *Admin) (map[id.Object]Problems, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -9,11 +9,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// sweepDelay is how long after each full hour sweepStopped runs. The history expires at the full hour, so by then DueJobs has
-// swept the objects that can run jobs.
+// sweepDelay is how long after the start of each hour sweepStopped runs. History expires on the hour, so the delay gives DueJobs time to
+// sweep the objects that can run jobs.
 const sweepDelay = time.Minute
 
-// nextSweep records when an object needs to be swept, so that an unchanged object is not loaded every hour.
+// nextSweep records when an object needs to be swept so that an unchanged object is not loaded every hour.
 type nextSweep struct {
 	incarnation uint64
 	sequence    uint64
@@ -22,8 +22,8 @@ type nextSweep struct {
 
 func hasPassed(due uint64) bool { return due != 0 && due <= uint64(time.Now().UnixMicro()) }
 
-// sweepStopped deletes the expired keys and history of the objects that DueJobs does not reach, once an hour until ctx ends. Such an
-// object has paused jobs or is out of service, for example, and in each case its stored due time has passed.
+// sweepStopped deletes expired keys and history from the objects that DueJobs does not handle, such as those that have paused jobs or are
+// out of service. All such objects have a stored due time in the past. It runs once an hour until ctx ends.
 func (s *Scheduler) sweepStopped(ctx context.Context) {
 	var known map[id.Object]nextSweep
 	for {
@@ -35,7 +35,8 @@ func (s *Scheduler) sweepStopped(ctx context.Context) {
 	}
 }
 
-// sweepOverdue sweeps the objects whose stored due time has passed. It takes and returns their next sweeps.
+// sweepOverdue sweeps the objects whose stored due time has passed. It returns the next sweep for each of those objects. known is the
+// result of the previous call.
 func (s *Scheduler) sweepOverdue(ctx context.Context, known map[id.Object]nextSweep) map[id.Object]nextSweep {
 	overdue := map[id.Object]nextSweep{}
 	err := s.eachObject(ctx, func(o *storage.ObjectInfo) {

@@ -35,7 +35,7 @@ func (expiringProgram) Call(_ context.Context, o model.Object, _ model.Request) 
 	return model.Result{}, nil
 }
 
-// TestSweep checks that expired keys are deleted from storage within a minute, also after a restart and without any call, and that
+// TestSweep checks that expired keys are deleted from storage within a minute, even after a restart with no calls to the object, and that
 // the station leaves the object cold until then.
 func TestSweep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// openAudit sets s.Audit. The trail must be closed even if openAudit fails.
+// openAudit sets s.Audit. The caller must close the audit trail even if openAudit fails.
 func (s *Server) openAudit(ctx context.Context) error {
 	table := reserved.NewTable(s.store, s.Kernel.Clock, s.config.Station, "audit")
 	trail := audit.New(table, s.config.Station, s.log)

@@ -92,11 +92,11 @@ func archiveOldData(c *Config) error {
 	return nil
 }
 
-// foundingFile returns the path of a file that exists until a cluster's first station has moved its own records, such as its
-// tokens, into the registry. The station's identity cannot record this, because it changes as soon as Raft has started.
+// foundingFile returns the path of a file that exists until a cluster's first station has moved its own records, such as its tokens, into
+// the registry. The station's identity cannot be used to track this step because the identity changes as soon as Raft starts.
 func foundingFile(data string) string { return filepath.Join(clusterFolder(data), "founding") }
 
-// beginFounding reports whether the station is creating a cluster, or was interrupted while it did so.
+// beginFounding reports whether the station is creating a cluster or was interrupted while doing so.
 func beginFounding(data string, me *cluster.Identity) (bool, error) {
 	if me.Bootstraps() {
 		return true, folder.ReplaceFile(foundingFile(data), nil)
@@ -108,7 +108,7 @@ func beginFounding(data string, me *cluster.Identity) (bool, error) {
 	return err == nil, err
 }
 
-// endFounding records that the registry has the founder's records.
+// endFounding records that the founding station's records have been moved into the registry.
 func endFounding(data string) error {
 	if err := os.Remove(foundingFile(data)); err != nil {
 		return err

@@ -20,8 +20,8 @@ func (s *Server) createDeploy() {
 	})
 }
 
-// openSources puts the scripts into service and finishes an interrupted deployment. Like the tokens, the founder's deployment
-// records become the cluster's.
+// openSources puts the scripts into service and finishes any interrupted deployment. On a station that is creating a cluster, it also moves
+// the deployment records into the registry, as is done for tokens.
 func (s *Server) openSources(ctx context.Context) error {
 	err := sources.Retry(ctx, func() error { return s.Deploy.Load(ctx) })
 	if errs.Is(err, errs.Corrupt) { // the sites must keep running

@@ -9,7 +9,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// startMigrations lets migrations run. Unlike jobs, they do not need a leader, because calls wait for them.
+// startMigrations allows migrations to run. Unlike jobs, migrations do not wait for the cluster to have a leader because they block calls
+// until they finish.
 func (s *Server) startMigrations() {
 	s.Migrations.Start(migrate.Options{
 		Kernel: s.Kernel,
@@ -19,7 +20,7 @@ func (s *Server) startMigrations() {
 	})
 }
 
-// checkMigrations connects the migrations to the health summary.
+// checkMigrations reports migration problems for the health summary.
 func (s *Server) checkMigrations(ctx context.Context) (all []health.Reason) {
 	for _, b := range s.Migrations.Blockages() {
 		failure := ""

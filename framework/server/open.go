@@ -335,7 +335,7 @@ func (s *Server) startReplication(ctx context.Context) {
 	}
 }
 
-// flush stops the jobs and migrations, and sends the last commits to the peers, which may take over the objects.
+// flush stops the jobs and migrations and then sends the final commits to the peers, which may take over this station's objects.
 func (s *Server) flush() {
 	s.stopJobs()
 	s.Migrations.Close()

@@ -35,8 +35,8 @@ func (s *Server) createBackupSchedule() {
 	s.BackupSchedule = schedule.New(o)
 }
 
-// openBackupSchedule loads the schedule's state. The founder's state becomes the cluster's, so that the cluster continues the
-// founder's backups.
+// openBackupSchedule loads the schedule's state. A station that is creating a cluster copies its state to the registry so that the cluster
+// continues that station's series of backups.
 func (s *Server) openBackupSchedule(ctx context.Context) error {
 	if s.member != nil && !s.config.founder {
 		return nil

@@ -49,8 +49,8 @@ type Config struct {
 	// Ready is called once the station is serving requests. It receives the station's ID, which can change on joining a
 	// cluster, and each transport's address (nil for a transport that does not listen).
 	Ready func(station id.Station, addrs []net.Addr)
-	// Waiting is called when a station on shared storage starts to wait, and whenever the reason changes. Ready is called at each
-	// takeover.
+	// Waiting is called when a station on shared storage starts waiting for the lease and whenever the reason for waiting changes. Ready is
+	// called at each takeover.
 	Waiting func(reason lease.Status, addrs []net.Addr)
 	// Syncing is called repeatedly while the station catches up with its peers.
 	Syncing func(replication.SyncProgress)

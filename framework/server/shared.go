@@ -87,7 +87,7 @@ func runShared(ctx context.Context, c Config, plugins *pluginhost.Host, sockets 
 	return st.drain()
 }
 
-// lockData locks the data folder. Other storage plugins do so themselves, but one for shared storage does not use the folder.
+// lockData locks the data folder. The storage plugin normally does this, but a plugin for shared storage does not use the folder.
 func lockData(ctx context.Context, dir string) (*os.File, error) {
 	if err := folder.Make(dir); err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
@@ -105,7 +105,7 @@ func errSharedCluster(plugin string) error {
 			"For failover, start a second station on the same database, without cluster settings (see \"station docs standby\").", plugin)
 }
 
-// runTerm waits for the lease, and then serves until the lease is lost or ctx ends.
+// runTerm waits for the lease and then serves until the lease is lost or ctx ends.
 func (st *sharedStation) runTerm(ctx context.Context) error {
 	var store pluginhost.Storage
 	storageRun, err := startStorage(ctx, &st.config, st.plugins, &store)
@@ -119,7 +119,8 @@ func (st *sharedStation) runTerm(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the storage plugin %q failed to start: %w", st.config.Storage.Name, err)
 	}
-	// Waiting calls would delay the next term. Storage stops first, so that a canceled request is not stored as a failure.
+	// Abort waiting calls when the term ends, or they would delay the next term. Stop storage first so that a canceled request is not
+	// recorded as a failure.
 	aborted, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	keepStorage := context.AfterFunc(term.Context(), func() {
@@ -144,7 +145,7 @@ func (st *sharedStation) runTerm(ctx context.Context) error {
 	return err
 }
 
-// serve opens the station's parts, and serves until the term or ctx ends.
+// serve opens the station's components and serves until the term ends or ctx is done.
 func (st *sharedStation) serve(ctx context.Context, guard *leaseGuard, term *lease.Term, store *pluginhost.Storage) error {
 	c := st.config
 	c.guard = guard
@@ -194,8 +195,8 @@ func (st *sharedStation) hostNames(ctx context.Context) ([]string, error) {
 	return s.hostNames(ctx)
 }
 
-// alertWhileWaiting sends alerts about unreachable storage. It shares its state with the alerts of a term, which report when the
-// problem is resolved.
+// alertWhileWaiting sends alerts about unreachable storage while the station waits for the lease. It shares its state with the alerting
+// that runs during a term, which reports when the problem is resolved.
 func (st *sharedStation) alertWhileWaiting(ctx context.Context) (stop func()) {
 	c := &st.config
 	if len(c.Alerts) == 0 || c.Settings.Outgoing.Off {
@@ -221,19 +222,20 @@ func (st *sharedStation) alertWhileWaiting(ctx context.Context) (stop func()) {
 	}
 }
 
-// leaseGuard restricts work with effects outside storage to one term, because fencing cannot reject those effects.
+// leaseGuard ensures that work with effects outside storage runs only during its term, since fencing cannot reject those effects.
 type leaseGuard struct {
 	valid   func() bool     // see lease.Term.Valid
 	aborted context.Context // canceled once the term has ended and nothing more can be stored
 }
 
-// isActive reports whether the station may start such work.
+// isActive reports whether the station may start work that has effects outside storage.
 func (s *Server) isActive() bool { return s.config.guard == nil || s.config.guard.valid() }
 
 // runsJobs reports whether the station may start an object's jobs, including its queued requests and emails.
 func (s *Server) runsJobs(object id.Object) bool { return s.isActive() && s.Cluster.IsHome(object) }
 
-// createScheduledBackup writes a backup. A backup that outlasts the lease fails, so the schedule deletes no older backups.
+// createScheduledBackup writes a backup. If the lease is lost before the backup completes, it returns an error so that the schedule does
+// not delete any earlier backups.
 func (s *Server) createScheduledBackup(ctx context.Context, w io.Writer) (backup.Manifest, error) {
 	if !s.isActive() {
 		return backup.Manifest{}, errNotActive
@@ -245,7 +247,7 @@ func (s *Server) createScheduledBackup(ctx context.Context, w io.Writer) (backup
 	return manifest, err
 }
 
-// sender returns the client for the requests and emails of scripts.
+// sender returns the client that sends HTTP requests and emails on behalf of scripts.
 func (s *Server) sender() scheduler.Sender {
 	if s.config.guard == nil {
 		return s.outgoing
@@ -253,7 +255,7 @@ func (s *Server) sender() scheduler.Sender {
 	return guardedSender{s.config.guard, s.outgoing}
 }
 
-// guardedSender sends only during a term, and cancels what is in progress when the term ends.
+// guardedSender sends requests and emails only during a term. It cancels any that are in progress when the term ends.
 type guardedSender struct {
 	guard  *leaseGuard
 	client *outgoing.Client
@@ -275,8 +277,8 @@ func (g guardedSender) Mail(ctx context.Context, m *outgoing.Mail, id string) (e
 	return err
 }
 
-// run calls f with a context that ends with the term. If the term has already ended, run returns false. It first waits until
-// the caller can no longer store that result as a failed attempt.
+// run calls f with a context that is canceled when the term ends. If the term has already ended, run waits until storage has stopped and
+// then returns false. The wait prevents the caller from recording the result as a failed attempt.
 func (g *leaseGuard) run(ctx context.Context, f func(context.Context)) bool {
 	if !g.valid() {
 		<-g.aborted.Done()

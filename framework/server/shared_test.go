@@ -36,7 +36,7 @@ type noPlugins struct{}
 func (noPlugins) Plugins() []pluginhost.Status                { return nil }
 func (noPlugins) Reports(context.Context) []pluginhost.Report { return nil }
 
-// TestNoEffectsWithoutLease simulates the moment after a freeze, when the lease has expired but the parts are still running.
+// TestNoEffectsWithoutLease simulates the moment after a freeze, when the lease has expired but the station's components are still running.
 func TestNoEffectsWithoutLease(t *testing.T) {
 	must := func(err error) {
 		t.Helper()

@@ -38,7 +38,8 @@ func (k keyRows) newestFirst(yield func(name string, value []byte) bool) {
 	})
 }
 
-// recent returns the name of the newest row, and how many of the last rows a version has added in the current minute.
+// recent returns the name of the newest row and the number of rows at the end of the key's history that the given version added in the
+// current minute.
 func (k keyRows) recent(version uint64) (newest string, n int) {
 	for name, value := range k.newestFirst {
 		if newest == "" {
@@ -56,8 +57,8 @@ func samePeriod(a, b hlc.Time, period time.Duration) bool {
 	return a.Milli()/period.Milliseconds() == b.Milli()/period.Milliseconds()
 }
 
-// extend prepares a row for covering later changes, of which the last deletion was at the given time, or 0 if there was none.
-// It reports whether the row can cover them.
+// extend prepares a row to cover later changes and reports whether it succeeded. deleted is the time of the last deletion among those
+// changes, or 0 if there was none.
 func (w *writer) extend(name string, deleted hlc.Time) bool {
 	if deleted == 0 {
 		return true
@@ -72,8 +73,8 @@ func (w *writer) extend(name string, deleted hlc.Time) bool {
 	return true
 }
 
-// thin merges a key's older rows into their predecessors. It keeps the first row of each hour, or of each day for rows that
-// are older than a day, and always the first row of a script version.
+// thin merges a key's older rows into their predecessors. It keeps the first row of each hour, or of each day for rows that are more than a
+// day old. It always keeps the first row written by each script version.
 func (k keyRows) thin() {
 	type pair struct{ older, newer string }
 	var merges []pair
@@ -105,7 +106,8 @@ func (k keyRows) thin() {
 	}
 }
 
-// removeExcluded removes the rows of keys that are in a gap. Rows that do not fit into the commit expire like any others.
+// removeExcluded removes the rows that fall within a gap in their key's history. Rows whose removal does not fit in the commit are left to
+// expire normally.
 func (w *writer) removeExcluded() {
 	var names []string
 	w.s.From(rowPrefix, func(name string, i memtable.Item) bool {
@@ -122,7 +124,7 @@ func (w *writer) removeExcluded() {
 	}
 }
 
-// NextSweep returns when Sweep has work to do, in the format of storage.Commit.Due, or 0 if the history is empty.
+// NextSweep returns the next time that Sweep will have work to do, in the format of storage.Commit.Due, or 0 if the history is empty.
 func NextSweep(s *memtable.State, limits Limits) uint64 {
 	_, oldest, ok := s.OldestHistory()
 	if !ok {
@@ -135,7 +137,7 @@ func NextSweep(s *memtable.State, limits Limits) uint64 {
 	return uint64(due.UnixMicro())
 }
 
-// Sweep removes up to limit rows that exceed the limits, and returns their number. It changes the state through the undo log.
+// Sweep removes up to limit rows that exceed the history limits and returns the number removed. It records its changes in the undo log.
 func Sweep(s *memtable.State, log *memtable.UndoLog[memtable.Item], limits Limits, now time.Time, limit int) int {
 	start, _ := startOf(s)
 	at := max(hlc.At(now), s.Highest()+1)
@@ -143,7 +145,8 @@ func Sweep(s *memtable.State, log *memtable.UndoLog[memtable.Item], limits Limit
 	return w.trim(limit)
 }
 
-// trim removes up to limit of the oldest rows if they exceed the limits, moves the horizon, and returns the number of rows.
+// trim removes up to limit of the oldest rows while the history exceeds its limits, and advances the history's start time to match. It
+// returns the number of rows removed.
 func (w *writer) trim(limit int) (removed int) {
 	if due := NextSweep(w.s, w.limits); due == 0 || due > uint64(w.now.Wall().UnixMicro()) {
 		return 0
@@ -173,7 +176,7 @@ func (w *writer) trim(limit int) (removed int) {
 	return removed
 }
 
-// coveredUntil returns the time of the last change that is lost with a row, or 0 if readers do not use the row.
+// coveredUntil returns the time of the last change that would be lost if the row were removed, or 0 if readers ignore the row.
 func (w *writer) coveredUntil(name string) hlc.Time {
 	if !strings.HasPrefix(name, rowPrefix) {
 		return 0

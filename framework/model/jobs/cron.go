@@ -14,7 +14,7 @@ type expression struct {
 	bothDays                          bool // both day and weekday must match, rather than either
 }
 
-// The bit sets of the two day fields have extra bits for days that depend on the month.
+// The bit sets for the day-of-month and day-of-week fields have extra bits for days whose date varies from month to month.
 const (
 	lastDay  = 0 // the bit in expression.day for "L"
 	lastWeek = 6 // the occurrence that stands for "the last one", as in "FRIL"
@@ -112,8 +112,8 @@ func parseItem(position int, item string) (set uint64, ok bool) {
 	return f.parse(item)
 }
 
-// parse parses a value, a range such as 9-17, or *. Each may have a step: */15, or 5/15 for every 15th value from 5 on. A range may
-// wrap around, as in the hours 22-6.
+// parse parses a value, a range such as 9-17, or *. Each may have a step, as in */15 or 5/15 (every 15th value, starting at 5). A range may
+// wrap around, as in 22-6 for hours.
 func (f *field) parse(item string) (set uint64, ok bool) {
 	values, every, hasStep := strings.Cut(item, "/")
 	from, to, isRange := strings.Cut(values, "-")

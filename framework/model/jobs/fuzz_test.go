@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// FuzzParse checks that a stored job, which may come from an imported archive, is either refused or can be stored again.
+// FuzzParse checks that a stored job, which may come from an imported archive, either is rejected or can be stored again.
 func FuzzParse(f *testing.F) {
 	due := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	file := outgoing.Attachment{Filename: "a", Content: outgoing.Text{{Bytes: "\xff"}, {Secret: "KEY"}, {File: &outgoing.File{}}}}

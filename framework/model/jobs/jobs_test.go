@@ -93,7 +93,7 @@ func TestLostRequest(t *testing.T) {
 	}
 }
 
-// TestStoredEmail checks that an email job from before cc, bcc and attachments existed is read and written unchanged.
+// TestStoredEmail checks that an email job stored before cc, bcc and attachments were supported is read and written unchanged.
 func TestStoredEmail(t *testing.T) {
 	const value = `{"mail":{"to":["a@example.com","b@example.com"],"subject":"Hi","progress":{"delivered":["a@example.com"]}},"id":"1"}`
 	key := (&Job{Due: time.Unix(1e9, 0), Name: "1", Mail: &outgoing.Mail{}}).Key()

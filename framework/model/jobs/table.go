@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// Table yields an object's job keys and their values, in key order. That puts waiting jobs first, in the order
-// in which they are due, and failed jobs after them.
+// Table yields an object's job keys and their values in key order. Waiting jobs come first, sorted by due time, followed by failed jobs.
 type Table iter.Seq2[string, []byte]
 
 // All yields the jobs in the table. It skips keys that are damaged or do not belong to a job.

@@ -28,19 +28,19 @@ const (
 	JobsEnd = Reserved + "g"
 	// EmailCounts is the key that holds an object's recipient counts, one per minute, keyed by Unix time in minutes.
 	EmailCounts = Reserved + "mails"
-	// Migration is the prefix of the migration markers. The rest of such a key is the migration's name.
+	// Migration is the key prefix for migration markers. The prefix is followed by the migration's name.
 	Migration = Reserved + "migration "
-	// Static is the prefix of the keys that mark static files (see package dataedit). The rest of such a key is the file's name.
+	// Static is the prefix of the keys that mark static files (see package dataedit). The prefix is followed by the file's name.
 	Static = Reserved + "static "
 	// History is the prefix of the keys that hold the history.
 	History = Reserved + "past"
-	// Expiry is the prefix of the keys that hold expiration times. The rest of such a key is the key that expires.
+	// Expiry is the prefix of the keys that hold expiration times. The prefix is followed by the key that expires.
 	Expiry = Reserved + "~"
 	// Last is a valid key that sorts after the reserved keys in use, so a storage.StateQuery that starts after Last skips them.
 	Last = Reserved + "\U0010FFFF"
-	// End sorts after all reserved keys, and is the smallest key that a script can use.
+	// End sorts after all reserved keys and is the smallest key that a script can use.
 	End = "\x01"
-	// Infinity sorts after every key, because keys are UTF-8. A prefix followed by Infinity sorts after every key with that prefix.
+	// Infinity sorts after every key because keys are valid UTF-8. A prefix followed by Infinity sorts after every key with that prefix.
 	Infinity = "\xff"
 )
 
@@ -54,13 +54,13 @@ const (
 // IsReserved reports whether a key belongs to the station.
 func IsReserved(key string) bool { return strings.HasPrefix(key, Reserved) }
 
-// IsJob reports whether a key is in the range of the jobs.
+// IsJob reports whether a key is in the range reserved for jobs.
 func IsJob(key string) bool { return IsReserved(key) && key < JobsEnd }
 
-// IsMigration reports whether a key is in the range of the migration markers.
+// IsMigration reports whether a key is in the range reserved for migration markers.
 func IsMigration(key string) bool { return strings.HasPrefix(key, Migration) }
 
-// IsHistory reports whether a key is in the range of the history.
+// IsHistory reports whether a key is in the range reserved for the history.
 func IsHistory(key string) bool { return strings.HasPrefix(key, History) }
 
 // HistoryTimeLength is the length of the suffix that HistoryKey adds.
@@ -74,7 +74,7 @@ func HistoryKey(prefix string, at hlc.Time) string {
 	return prefix + zeroTime[:len(zeroTime)-len(digits)] + digits
 }
 
-// HistoryTime returns the time that HistoryKey has added to a key, and reports whether there is one.
+// HistoryTime returns the time that HistoryKey appended to a key. ok is false if the key has no such time.
 func HistoryTime(key string) (at hlc.Time, ok bool) {
 	suffix := len(key) - HistoryTimeLength
 	if suffix < len(History) || key[suffix] != zeroTime[0] {

@@ -8,10 +8,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ChangedSince returns the earliest changes after a tip, sorted by stamp and key, and reports whether more changes follow. The
-// result ends with the change that uses up room, as measured by size, and always has at least one change if there is any.
+// ChangedSince returns the earliest changes after a tip, sorted by stamp and key, and reports whether more changes follow. It stops after
+// the change that brings the total size to room or more, as measured by the size function. If there are any changes, it returns at least
+// one.
 //
-// ChangedSince scans all keys, but holds and sorts only a few times as many changes as it returns.
+// ChangedSince scans all keys, but the number of changes that it buffers and sorts is only a small multiple of the number it returns.
 func (s *State) ChangedSince(t lineage.Tip, room int, size func(*storage.StateChange) int) (changes []storage.StateChange, more bool) {
 	compare := func(a, b storage.StateChange) int {
 		return cmp.Or(cmp.Compare(a.Stamp.Time, b.Stamp.Time), cmp.Compare(a.Key, b.Key))

@@ -13,11 +13,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// A key's expiration time is stored under a second, reserved key (keyspace.Expiry), so storage, exports and replication need no
-// knowledge of it. Every commit that changes an expiring key also writes that second key. Reads skip expired keys, so the
-// sweep that deletes them does not have to be punctual.
+// A key's expiration time is stored under a second, reserved key (keyspace.Expiry), so storage, exports and replication need no knowledge
+// of expiration. Every commit that changes an expiring key also writes that second key. Reads skip expired keys, so it does not matter if
+// the sweep that deletes them runs late.
 
-// sweepInterval is the minimum time between two sweeps, unless a sweep has left expired keys behind.
+// sweepInterval is the minimum time between sweeps. It does not apply if the previous sweep left expired keys behind.
 const sweepInterval = time.Minute
 
 // timedKey is an entry in an index of keys by time.
@@ -33,8 +33,8 @@ func (e timedKey) before(other timedKey) bool {
 // ExpiryValue returns the value to store under the keyspace.Expiry key for the given time.
 func ExpiryValue(at time.Time) []byte { return append(text.AppendTime([]byte{'"'}, at), '"') }
 
-// parseExpiry returns the time in a stored value. It returns query.Never if the value is nil or damaged, because damage must not
-// delete data.
+// parseExpiry returns the time in a stored value. It returns query.Never if the value is nil or damaged, so that a damaged value never
+// causes data to be deleted.
 func parseExpiry(value []byte) int64 {
 	if value == nil {
 		return query.Never
@@ -69,7 +69,8 @@ func (s *State) expiresAt(key string) int64 {
 	return parseExpiry(i.Value)
 }
 
-// nextExpiring returns the first key at or after the given one that has an expiration time, or a string that sorts after all keys.
+// nextExpiring returns the first key at or after from that has an expiration time. If there is none, it returns a string that sorts after
+// all keys.
 func (s *State) nextExpiring(from string) string {
 	next := keyspace.Infinity
 	s.rows.Ascend(keyspace.Expiry+from, func(key string, _ Item) bool {
@@ -116,10 +117,10 @@ func (s *State) NextSweep() uint64 {
 	return uint64(time.UnixMicro(max(first.at, 0)).Truncate(sweepInterval).Add(sweepInterval).UnixMicro())
 }
 
-// NextDue returns the time of the first job or the next sweep, whichever is earlier, in the format of storage.Commit.Due.
+// NextDue returns the time at which the first job or the next sweep is due, whichever is earlier, in the format of storage.Commit.Due.
 func (s *State) NextDue() uint64 { return EarlierDue(s.Jobs().FirstDue(), s.NextSweep()) }
 
-// EarlierDue returns the earlier of two due times, in which 0 means never.
+// EarlierDue returns the earlier of two due times. A due time of 0 means never.
 func EarlierDue(a, b uint64) uint64 {
 	if a == 0 || b == 0 {
 		return max(a, b)
@@ -127,8 +128,8 @@ func EarlierDue(a, b uint64) uint64 {
 	return min(a, b)
 }
 
-// Sweep deletes up to limit expired keys as part of a transaction, and returns their number. It deletes none if the next sweep is
-// not due yet.
+// Sweep deletes up to limit expired keys as part of a transaction and returns the number deleted. It does nothing if the next sweep is not
+// yet due.
 func (s *State) Sweep(log *UndoLog[Item], now time.Time, limit int) int {
 	if next := s.NextSweep(); next == 0 || int64(next) > now.UnixMicro() {
 		return 0
@@ -148,8 +149,8 @@ func (s *State) Sweep(log *UndoLog[Item], now time.Time, limit int) int {
 	return len(keys)
 }
 
-// WithExpiries completes another replica's changes for a merge. A key that changed without its expiration time is permanent on
-// that replica, so the result also deletes any expiration time that the key has here.
+// WithExpiries prepares another replica's changes for a merge. If a key changed but its expiration time is not among the changes, the key
+// is permanent on that replica, so WithExpiries adds a change that deletes any local expiration time for the key.
 func WithExpiries(changes []storage.StateChange) []storage.StateChange {
 	var all []storage.StateChange
 	for i := range changes {

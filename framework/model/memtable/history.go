@@ -10,15 +10,15 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// historyIndex accounts for the keys in the keyspace.History range, which package history reads and writes. Those keys are
-// stored with all others, but count toward a size limit of their own.
+// historyIndex tracks the keys in the keyspace.History range, which package history reads and writes. History keys are stored with all
+// other keys but count toward a separate size limit.
 type historyIndex struct {
 	byTime *btree.BTreeG[timedKey] // the keys that end in a time; nil until there is one
 	keys   int
 	bytes  int64
 }
 
-// update accounts for a change to a history key. A nil value means that the key does not exist.
+// update adjusts the index for a change to a history key. A nil value means that the key does not exist.
 func (h *historyIndex) update(key string, before, after []byte) {
 	h.count(key, before, -1)
 	h.count(key, after, +1)
@@ -46,7 +46,7 @@ func (h *historyIndex) tree() *btree.BTreeG[timedKey] {
 	return h.byTime
 }
 
-// indexHistory builds the index for a state that was just loaded. Sorting first is faster than inserting in key order.
+// indexHistory builds the index for a newly loaded state. Sorting the entries by time first is faster than inserting them in key order.
 func (s *State) indexHistory() {
 	var timed []timedKey
 	s.From(keyspace.History, func(key string, i Item) bool {
@@ -76,7 +76,7 @@ func (s *State) Len() int { return s.Table.Len() - s.history.keys }
 // Bytes returns the size that counts toward the state limit, which excludes the history.
 func (s *State) Bytes() int64 { return s.Table.Bytes() - s.history.bytes }
 
-// HistorySize returns the number of keys in the history and their size, counted like Bytes.
+// HistorySize returns the number of keys in the history and their total size, measured in the same way as in Bytes.
 func (s *State) HistorySize() (keys int, bytes int64) { return s.history.keys, s.history.bytes }
 
 // HistoryTombstones returns how many of the tombstones belong to history keys.

@@ -15,7 +15,7 @@ func liveHeap() int {
 	return int(m.HeapAlloc)
 }
 
-// TestLoadedStateIsCompact checks the memory that a loaded state needs in addition to its keys and values.
+// TestLoadedStateIsCompact checks the memory overhead of a loaded state beyond its keys and values.
 func TestLoadedStateIsCompact(t *testing.T) {
 	const rows = 100_000
 	var stored storage.Object

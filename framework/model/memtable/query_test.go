@@ -112,7 +112,7 @@ func get(value any, field string) any {
 	return value
 }
 
-// compare orders values by type, and then by value. Strings are transformed first.
+// compare orders values by type and then by value. It applies transform to strings before comparing them.
 func compare(a, b any, transform func(string) string) (byType, byValue int) {
 	split := func(v any) (rank int, number float64, text string) {
 		switch v := v.(type) {
@@ -176,7 +176,8 @@ func encode(v any) []byte {
 	return text
 }
 
-// TestQueriesMatchLoop runs random queries on states that are written, rolled back, copied and adopted, and whose keys expire.
+// TestQueriesMatchLoop compares the results of random queries with those of a plain loop. Between queries, the states are written to,
+// rolled back, copied and adopted, and their keys expire.
 func TestQueriesMatchLoop(t *testing.T) {
 	g := generator{testenv.Rand(t)}
 	branches := []*branch{{entries: map[string]entry{}, saved: map[string]entry{}, now: time.Unix(1e9, 0)}}

@@ -15,16 +15,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Item is a key's value in its stored encoding, so that a read returns the same result whether the object was warm or cold.
+// Item is a key's value. The value is kept in its stored encoding so that a read returns the same result whether the object was warm or
+// cold.
 type Item struct {
 	Value []byte
 	Stamp hlc.Stamp
 }
 
-// keyOverhead is the number of bytes that a key counts toward the state limit in addition to its name and value.
+// keyOverhead is the number of bytes charged against the state limit for each key, in addition to its name and value.
 const keyOverhead = 64
 
-// KeyBytes returns the number of bytes that a key counts toward the state limit, given the lengths of the key and its value.
+// KeyBytes returns the number of bytes charged against the state limit for a key, given the lengths of its name and value.
 func KeyBytes(key, value int) int { return key + value + keyOverhead }
 
 // Bytes implements Row.
@@ -33,10 +34,10 @@ func (i Item) Bytes(key string) int64 { return int64(KeyBytes(len(key), len(i.Va
 // Changed implements Row.
 func (i Item) Changed() hlc.Stamp { return i.Stamp }
 
-// State is an object's keys. It extends a Table with structures that are derived from the rows and kept up to date on every
-// change: indexes of expiration times and of the history, and the query cache. The zero value is an empty state.
+// State holds an object's keys. It extends a Table with structures that are derived from the rows and kept up to date on every change: the
+// expiration index, the history index and the query cache. The zero value is an empty state.
 //
-// The Table's methods include reserved and expired keys. Methods that take the current time omit the expired keys.
+// The methods promoted from Table see all keys, including reserved and expired ones. Methods that take the current time omit expired keys.
 type State struct {
 	Table[Item]
 	expiries *btree.BTreeG[timedKey] // nil if no key has ever had an expiration time
@@ -50,8 +51,8 @@ type State struct {
 func NewState(stored *storage.Object) State {
 	var s State
 	s.highest = stored.Forgotten
-	// Appending sorted keys leaves every B-tree node half empty. A second pass over the odd keys fills the nodes, which
-	// halves the tree's memory.
+	// Appending keys in sorted order leaves every B-tree node half empty. Inserting every other key in a second pass fills the nodes, which
+	// halves the tree's memory use.
 	for first := range 2 {
 		for n := first; n < len(stored.State); n += 2 {
 			c := &stored.State[n]
@@ -108,8 +109,8 @@ func (s *State) reindex(key string, before, after []byte) {
 	s.cache.Invalidate(key)
 }
 
-// Copy is like Table.Copy, but first fills any gaps in the query cache that the last query ran into. Blocks that a snapshot adds are
-// discarded with it, so a script that queries only after it has detached would otherwise never benefit from the cache.
+// Copy is like Table.Copy, but first fills any gaps that the last query found in the query cache. Blocks that are cached in a snapshot are
+// discarded with the snapshot, so without this step, a script that queries only after detaching would never benefit from the cache.
 func (s *State) Copy() State {
 	if prefix := s.cache.Missed(); prefix != nil {
 		s.Rows(*prefix, time.Now())
@@ -141,7 +142,7 @@ func (s *State) Memory() int {
 	return int(s.bytes) + itemOverhead*s.Table.Len() + tombstoneOverhead*len(s.tombstones) + s.cache.Size()
 }
 
-// Value returns a key's value, unless the key has expired. Reserved keys are allowed.
+// Value returns a key's value unless the key has expired. It also accepts reserved keys.
 func (s *State) Value(key string, now time.Time) ([]byte, bool) {
 	i, ok := s.Get(key)
 	if !ok || s.Expired(key, now) {
@@ -214,7 +215,7 @@ func (s *State) Page(q model.StateQuery, now time.Time) (page []model.StateRow, 
 	return page, more
 }
 
-// Rows returns the unexpired keys with the given prefix, for queries. Later changes to the state do not affect the result.
+// Rows returns the unexpired keys with the given prefix in a form that can be queried. Later changes to the state do not affect the result.
 func (s *State) Rows(prefix string, now time.Time) query.Rows {
 	return s.cache.Rows(prefix, now.UnixMicro(), func(from, to string, yield func(query.Row, int64)) {
 		expiring := "" // avoids a lookup for each permanent key

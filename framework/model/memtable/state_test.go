@@ -108,7 +108,7 @@ func TestGroups(t *testing.T) {
 	})
 }
 
-// TestSnapshotsWarmCache checks that the cache also serves a script that always detaches before its first query.
+// TestSnapshotsWarmCache checks that a script benefits from the cache even if it always detaches before its first query.
 func TestSnapshotsWarmCache(t *testing.T) {
 	var s State
 	for i := range 5000 {
@@ -127,7 +127,7 @@ func TestSnapshotsWarmCache(t *testing.T) {
 	}
 }
 
-// TestChangedSince checks that following the parts yields every change exactly once and in order, in parts of the requested size.
+// TestChangedSince checks that paging through the changes yields each one exactly once, in order, and in pages of the requested size.
 func TestChangedSince(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var s State

@@ -8,7 +8,7 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// Row is a key's value or a file. A row has no stamp until the call that wrote the row commits.
+// Row is a key's value or a file. A row has no stamp until the call that wrote it commits.
 type Row interface {
 	// Bytes returns the row's size as counted toward the limits.
 	Bytes(name string) int64
@@ -33,7 +33,7 @@ func (t *Table[R]) All(yield func(name string, r R) bool) { t.rows.Scan(yield) }
 // From is like All, but starts at the given name.
 func (t *Table[R]) From(name string, yield func(name string, r R) bool) { t.rows.Ascend(name, yield) }
 
-// Down is like From, but in descending order.
+// Down is like From, but iterates in descending order.
 func (t *Table[R]) Down(name string, yield func(name string, r R) bool) { t.rows.Descend(name, yield) }
 
 // Len returns the number of rows.
@@ -42,7 +42,7 @@ func (t *Table[R]) Len() int { return t.rows.Len() }
 // Bytes returns the total size of the rows.
 func (t *Table[R]) Bytes() int64 { return t.bytes }
 
-// Highest returns the highest stamp of any committed change, including dropped tombstones.
+// Highest returns the highest stamp of any committed change, including deletions whose tombstones have been dropped.
 func (t *Table[R]) Highest() hlc.Time { return t.highest }
 
 // Tombstones returns the stamps of the deleted rows. The caller must not modify the map.
@@ -97,7 +97,7 @@ func (t *Table[R]) recordStamp(name string, stamp hlc.Stamp, deleted bool) {
 	t.tombstones[name] = stamp
 }
 
-// Forget drops the tombstones up to the given stamp. The map is rebuilt, because Go maps do not shrink.
+// Forget drops the tombstones up to the given stamp. It rebuilds the map because Go maps do not shrink.
 func (t *Table[R]) Forget(until hlc.Time) {
 	kept := map[string]hlc.Stamp{}
 	for name, stamp := range t.tombstones {
@@ -128,5 +128,5 @@ func (t *Table[R]) Copy() Table[R] {
 	return Table[R]{rows: *t.rows.Copy(), bytes: t.bytes, highest: t.highest}
 }
 
-// Adopt replaces the rows with those of a snapshot, and keeps the tombstones. The snapshot must not be used afterward.
+// Adopt replaces the table's rows with those of a snapshot but keeps the table's tombstones. The snapshot must not be used afterward.
 func (t *Table[R]) Adopt(snapshot *Table[R]) { t.rows, t.bytes = snapshot.rows, snapshot.bytes }

@@ -17,13 +17,14 @@ type UndoLog[R Row] struct {
 	rows    int             // length of the table before the first change
 }
 
-// Change is a row's condition before a transaction.
+// Change records what a row was before the transaction changed it.
 type Change[R Row] struct {
 	Name    string
 	Existed bool
 	Old     R
 
-	// Erased makes the commit delete a row that is missing both before and after the transaction, which leaves a tombstone.
+	// Erased makes the commit record a deletion, and so leave a tombstone, even if the row existed neither before nor after the
+	// transaction.
 	Erased bool
 }
 
@@ -52,7 +53,7 @@ func (u *UndoLog[R]) Touch(t Rows[R], name string) bool {
 	return true
 }
 
-// Before returns the size and length that the table had before the transaction.
+// Before returns the table's size in bytes and its row count as they were before the transaction.
 func (u *UndoLog[R]) Before(t Rows[R]) (bytes int64, rows int) {
 	if len(u.Changes) == 0 {
 		return t.Bytes(), t.Len()
@@ -72,8 +73,8 @@ func (u *UndoLog[R]) Undo(t Rows[R]) {
 	*u = UndoLog[R]{}
 }
 
-// Write sets a key as part of a transaction, or deletes the key if value is nil. It returns the previous value, and reports whether
-// this is the transaction's first change to the key.
+// Write sets a key as part of a transaction, or deletes the key if value is nil. It returns the previous value and reports whether this is
+// the transaction's first change to the key.
 func (s *State) Write(log *UndoLog[Item], key string, value []byte) (old []byte, first bool) {
 	first = log.Touch(s, key)
 	if value == nil {

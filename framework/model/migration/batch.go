@@ -18,12 +18,12 @@ const (
 	DryRunTime = 10 * time.Second // how long a dry run spends on an object's migrations
 )
 
-// ErrPending rejects a call, before the script runs, because a migration has not finished. The kernel then waits for the
-// migration and queues the call again.
+// ErrPending is returned, before the script runs, for a call to an object with an unfinished migration. The kernel then waits for the
+// migration and requeues the call.
 var ErrPending = retryAfter(MaxWait,
 	errs.New(errs.Unavailable, "migrating", "The object is migrating its data. Nothing was changed. Try again shortly."))
 
-// ErrFailed rejects a call because a migration has failed. It has no details, because visitors receive it.
+// ErrFailed is returned for a call to an object whose migration failed. It omits the details because visitors can see it.
 var ErrFailed = retryAfter(10*time.Second, errs.New(errs.Unavailable, "migration_failed",
 	"The object is unavailable because a migration of its data has failed. Nothing was changed. See its log for details."))
 
@@ -37,8 +37,8 @@ func Blocked(err error) bool { return errors.Is(err, ErrPending) || errors.Is(er
 
 // Batch is a request to call a migration's function once, in its own transaction.
 type Batch struct {
-	// Name is the migration to run. Nothing runs unless it is the script's first unfinished migration, so an empty name only
-	// sets Pending.
+	// Name is the migration to run. Nothing runs unless it is the script's first unfinished migration, so a batch with an empty name does
+	// nothing but set Pending.
 	Name string
 	// Pending receives the migrations that are unfinished after the batch, in the script's order.
 	Pending []Marker
@@ -59,8 +59,8 @@ func Pending(names []string, get func(key string) ([]byte, bool)) (pending []Mar
 	return pending, nil
 }
 
-// Advance returns the marker after a batch that returned cursor. A nil cursor finishes the migration. Advance returns errs.Script
-// if the cursor has not changed, because the migration would convert the same data forever.
+// Advance returns the updated marker for a batch that returned the given cursor. A nil cursor finishes the migration. Advance returns
+// errs.Script if the cursor is unchanged, since the migration would otherwise convert the same data forever.
 func (m Marker) Advance(cursor []byte) (Marker, error) {
 	if cursor != nil && bytes.Equal(cursor, m.Cursor) {
 		return m, errs.New(errs.Script, "cursor_unchanged",
@@ -70,8 +70,8 @@ func (m Marker) Advance(cursor []byte) (Marker, error) {
 	return Marker{Name: m.Name, Done: cursor == nil, Cursor: cursor, Batches: m.Batches + 1}, nil
 }
 
-// Run runs batches until no migration is pending or a batch fails. The batch function receives Batch.Name and returns
-// Batch.Pending. Run returns the migrations that are still pending, so the first one is the migration that failed.
+// Run runs batches until no migration is pending or a batch fails. The batch function receives Batch.Name and returns Batch.Pending. Run
+// returns the migrations that are still pending. After an error, the first of these is the one that failed.
 func Run(batch func(name string) ([]Marker, error)) (pending []Marker, err error) {
 	pending, err = batch("")
 	for err == nil && len(pending) > 0 {

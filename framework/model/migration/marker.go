@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Marker records how far a migration has run. It is stored under a reserved state key, and each batch of the migration commits
-// together with the new marker. A migration that has committed nothing has no marker.
+// Marker records a migration's progress. It is stored under a reserved state key and is updated in the same commit as each batch. A
+// migration that has not committed anything yet has no marker.
 type Marker struct {
 	Name    string          `json:"-"`
 	Done    bool            `json:"done,omitzero"`
@@ -47,8 +47,8 @@ func Parse(key string, value []byte) (Marker, error) {
 	return m, nil
 }
 
-// Lookup returns a migration's marker, which has only a name if the migration has committed nothing. get returns the value of a
-// state key. Lookup returns the same errors as Parse.
+// Lookup returns a migration's marker. If the migration has not committed anything yet, only the marker's name is set. get returns the
+// value of a state key. Lookup returns the same errors as Parse.
 func Lookup(name string, get func(key string) ([]byte, bool)) (Marker, error) {
 	value, found := get(Key(name))
 	if !found {
@@ -72,7 +72,7 @@ func (t Table) All() (all []Marker, err error) {
 	return all, nil
 }
 
-// requestPrefix is reserved: the API replaces a client's request ID that starts with it.
+// requestPrefix is reserved for migrations. If a client sends a request ID with this prefix, the API replaces the ID.
 const requestPrefix = "migration."
 
 // RequestID returns the request ID of a migration's commits and log entries. All batches have the same ID.

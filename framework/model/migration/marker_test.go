@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// FuzzMarker checks that a stored value is either reported as damaged, or survives being stored again.
+// FuzzMarker checks that a stored value either is reported as damaged or survives a round trip.
 func FuzzMarker(f *testing.F) {
 	for _, seed := range []string{`{"batches":2,"done":true}`, `{"batches":1,"cursor":"<\u003c"}`, `{"cursor":null}`, `{}`, `[1]`} {
 		f.Add([]byte(seed))

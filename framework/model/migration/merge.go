@@ -16,7 +16,7 @@ type Divergence struct {
 	Branch  []storage.StateChange           // changes that the other replica has made
 }
 
-// Agrees reports whether both replicas have the same markers and cursors, so that their values have the same format.
+// Agrees reports whether both replicas have the same markers and cursors, which means that their values are in the same format.
 func (d Divergence) Agrees() bool {
 	agreed := map[string]bool{}
 	for i := range d.Branch {
@@ -30,8 +30,8 @@ func (d Divergence) Agrees() bool {
 	return !slices.ContainsFunc(d.Changed, func(key string) bool { return keyspace.IsMigration(key) && !agreed[key] })
 }
 
-// CheckApply returns errs.Conflict if the branch has run a migration that the home has yet to finish. The home would convert
-// the branch's values a second time.
+// CheckApply returns errs.Conflict if the branch has run a migration that the home has yet to finish. Applying such a branch would cause
+// the home to convert the branch's values a second time.
 func (d Divergence) CheckApply() error {
 	for i := range d.Branch {
 		c := &d.Branch[i]
@@ -48,8 +48,8 @@ func (d Divergence) CheckApply() error {
 	return nil
 }
 
-// compare returns the home's version of a marker that the branch has changed, and reports whether both are at the same point.
-// A damaged marker is never at the same point.
+// compare returns the home's version of a marker that the branch changed, and reports whether the two versions record the same progress. It
+// reports false if either one is damaged.
 func (d Divergence) compare(c *storage.StateChange) (home Marker, same bool) {
 	value, found := d.Home(c.Key)
 	if !found {

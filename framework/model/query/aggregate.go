@@ -26,8 +26,8 @@ type Group struct {
 	Total
 }
 
-// Count counts the rows that pass the filter. If sum is not empty, Count also adds up that field. It returns an error for an
-// invalid field name, or the budget's error.
+// Count counts the rows that pass the filter. If sum is not empty, Count also totals the field with that name. It returns an error if the
+// field name is invalid or if budget returns an error.
 func (r Rows) Count(f Filter, sum string, budget Budget) (Total, error) {
 	groups, err := r.aggregate(f, nil, sum, budget)
 	if err != nil || len(groups) == 0 {
@@ -36,8 +36,8 @@ func (r Rows) Count(f Filter, sum string, budget Budget) (Total, error) {
 	return *groups[""], nil
 }
 
-// Group is like Count, but returns a Total for each value of the field by. Values are compared exactly, and the groups are in
-// ascending order. Group also returns an error if there are more than MaxGroups groups.
+// Group is like Count, but returns a Total for each distinct value of the field named in the by argument. Values are compared exactly, and
+// the groups are in ascending order. Group also returns an error if there are more than MaxGroups groups.
 func (r Rows) Group(f Filter, by, sum string, budget Budget) ([]Group, error) {
 	field, err := newProjection(forComparing, by)
 	if err != nil {
@@ -58,7 +58,7 @@ func (r Rows) Group(f Filter, by, sum string, budget Budget) ([]Group, error) {
 	return groups, nil
 }
 
-// aggregate returns the totals by cell. If by is nil, all rows have the empty cell.
+// aggregate returns the totals, keyed by each group's cell. If by is nil, all rows form one group whose cell is empty.
 func (r Rows) aggregate(f Filter, by *projection, sum string, budget Budget) (_ map[string]*Total, err error) {
 	var addends *projection
 	if sum != "" {

@@ -48,7 +48,8 @@ type storedRow struct {
 
 func (r *storedRow) size() int { return len(r.Key) + len(r.Value) }
 
-// readBlocks returns blocks that cover a key range, and the number of rows read. A range without rows has no blocks.
+// readBlocks returns the blocks that cover a key range, along with the number of rows read. It returns no blocks for a range that has no
+// rows.
 func readBlocks(from, to string, now int64, source Source, changes *atomic.Uint64) (blocks []*block, read int) {
 	pending := make([]storedRow, 0, maxBlockRows+1)
 	bytes := 0
@@ -89,7 +90,7 @@ func newBlock(from, to string, rows []storedRow, now int64, changes *atomic.Uint
 	return b
 }
 
-// column returns a column, extracting it if necessary, and adds the work to steps.
+// column returns the column for p, extracting it if necessary. It adds the cost of any extraction to steps.
 func (b *block) column(p *projection, steps *int) *column {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -126,7 +127,7 @@ func (b *block) withPrefix(prefix string) rowSet {
 // rowSet is a bitmap of a block's row numbers.
 type rowSet [maxBlockRows / 64]uint64
 
-// firstRows returns the set of the rows 0 to n-1.
+// firstRows returns the set containing rows 0 through n-1.
 func firstRows(n int) (s rowSet) {
 	for i := range s {
 		s[i] = 1<<min(max(n-64*i, 0), 64) - 1

@@ -1,6 +1,6 @@
-// Package query filters, sorts, counts and groups the JSON values in an object's state. There are no indexes to declare and
-// no planner: a query visits every block of its key prefix, and reads only the columns that it needs. Columns are extracted
-// on first use and cached. See DESIGN.md.
+// Package query filters, sorts, counts and groups the JSON values in an object's state. There are no indexes to declare and no planner: a
+// query visits every block under its key prefix and reads only the columns that it needs. Columns are extracted on first use and cached.
+// See DESIGN.md.
 package query
 
 import (
@@ -37,7 +37,8 @@ type Cache struct {
 	missed *atomic.Pointer[string] // see Missed; shared with copies, and nil until the first copy
 }
 
-// Copy returns a copy-on-write snapshot. The copies share their blocks, so a column that one extracts also serves the other.
+// Copy returns a copy-on-write snapshot. The snapshot shares its blocks with the original, so a column extracted through either one is
+// available to both.
 func (c *Cache) Copy() Cache {
 	if c.missed == nil {
 		c.missed = new(atomic.Pointer[string])
@@ -47,8 +48,8 @@ func (c *Cache) Copy() Cache {
 	return snapshot
 }
 
-// Missed returns the last prefix for which the cache or one of its copies had to read from a Source. It returns nil if that has
-// not happened since the previous call to Missed.
+// Missed returns the last prefix for which the cache or one of its copies had to read from a Source. It returns nil if there has been no
+// such read since the previous call to Missed.
 func (c *Cache) Missed() (prefix *string) {
 	if c.missed == nil {
 		return nil
@@ -93,8 +94,8 @@ type Rows struct {
 	read   int      // number of rows that were read from the Source
 }
 
-// Rows returns the rows with the given prefix that have not expired at the given time, in Unix microseconds. It reads from the
-// source only to fill the gaps that overlap the prefix, and does not parse any value.
+// Rows returns the rows with the given prefix that have not expired as of now, which is in Unix microseconds. It reads from the source only
+// to fill the gaps that overlap the prefix, and it does not parse any values.
 func (c *Cache) Rows(prefix string, now int64, source Source) Rows {
 	if c.changes == nil {
 		c.changes = new(atomic.Uint64)

@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 )
 
-// A cell encodes a JSON value as bytes that sort in the same order as the values. The first byte is the value's type. The cell of
-// null and of a missing field is empty.
+// A cell encodes a JSON value as bytes that sort in the same order as the values. The first byte is the value's type. Null and missing
+// fields are encoded as an empty cell.
 const (
 	boolCell   = 1
 	numberCell = 2
@@ -35,8 +35,8 @@ const WholeValue = "."
 // field is a path through nested JSON objects. Each element is a member name, escaped for gjson. An empty path is the whole value.
 type field []string
 
-// parseField parses a field name such as "address.city". A backslash makes the next character literal, so that a member name can
-// contain a dot. A visitor may have chosen the name, so gjson's own path syntax is disabled.
+// parseField parses a field name such as "address.city". A backslash escapes the next character so that a member name can contain a dot.
+// gjson's own path syntax is disabled because the name may come from a visitor.
 func parseField(name string) (field, error) {
 	members, err := splitField(name)
 	for i := range members {
@@ -80,7 +80,7 @@ func FieldName(member string) string {
 	return strings.NewReplacer(`\`, `\\`, ".", `\.`).Replace(member)
 }
 
-// get returns the field's value in a JSON document. The result refers to the document's memory.
+// get returns the field's value in a JSON document. The result shares memory with the document.
 func (f field) get(document []byte) gjson.Result {
 	v := gjson.Parse(unsafe.String(unsafe.SliceData(document), len(document))) // avoids a copy; stored values never change
 	for _, member := range f {
@@ -178,7 +178,7 @@ func appendWords(b []byte, v gjson.Result) []byte {
 
 const signBit = 1 << 63
 
-// sortableBits maps numbers to unsigned integers of the same order. Both zeros map to the same integer.
+// sortableBits maps numbers to unsigned integers that sort in the same order. Positive and negative zero map to the same integer.
 func sortableBits(f float64) uint64 {
 	if f < 0 {
 		return ^math.Float64bits(f)
@@ -198,7 +198,7 @@ func numberOf(cell string) float64 {
 	return math.Float64frombits(bits &^ signBit)
 }
 
-// jsonOf returns the value in an exact cell as JSON.
+// jsonOf converts a cell back to JSON. The cell must hold an exact encoding of its value.
 func jsonOf(cell string) ([]byte, error) {
 	switch {
 	case cell == "":

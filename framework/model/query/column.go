@@ -23,7 +23,7 @@ type column struct {
 	starts  []uint16 // by code: where the cell's rows start in order; one more element marks the end
 }
 
-// keyOrder is a column whose cells are all empty, so that its rows are sorted by key. It fits any block.
+// keyOrder is a column whose cells are all empty, so its rows are sorted by key. It can be used with any block.
 var keyOrder = func() *column {
 	c := &column{offsets: []uint32{0, 0}, codes: make([]uint8, maxBlockRows), starts: []uint16{0, maxBlockRows}}
 	for row := range maxBlockRows {
@@ -32,7 +32,7 @@ var keyOrder = func() *column {
 	return c
 }()
 
-// newColumn extracts a column from a block's rows, and adds the work to steps.
+// newColumn extracts a column from a block's rows and adds the cost of doing so to steps.
 func newColumn(p *projection, rows []Row, steps *int) *column {
 	text := make([]byte, 0, 16*len(rows))
 	var ends [maxBlockRows + 1]int
@@ -99,7 +99,8 @@ func (c *column) between(from, to string) (s rowSet) {
 	return s
 }
 
-// among returns the rows whose cell is in a sorted list. It searches the longer of the two lists for each cell of the shorter.
+// among returns the rows whose cell is in a sorted list. It iterates over either the list or the column's cells, whichever is shorter, and
+// looks up each item in the other.
 func (c *column) among(list []string) (s rowSet) {
 	if len(list) < c.distinct() {
 		for _, cell := range list {
@@ -117,8 +118,8 @@ func (c *column) among(list []string) (s rowSet) {
 	return s
 }
 
-// containing returns the rows whose cell contains a word. A match cannot span two cells, because every nonempty cell of a search
-// column ends with a space, and a word contains none.
+// containing returns the rows whose cell contains a word. A match cannot span two cells because every nonempty cell in a search column ends
+// with a space and words contain no spaces.
 func (c *column) containing(word string) (s rowSet) {
 	for code := 0; code < c.distinct(); code++ {
 		i := strings.Index(c.cells[c.offsets[code]:], word)

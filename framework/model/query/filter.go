@@ -18,7 +18,7 @@ const (
 	MaxSearchFields = 16
 )
 
-// AllFields is the field name that searches a row's whole value.
+// AllFields is the field name that makes a search cover a row's whole value.
 const AllFields = "*"
 
 // Filter selects the rows that satisfy all of its conditions and contain all of its search words. The zero value selects every row.
@@ -36,8 +36,9 @@ type condition struct {
 	negated  bool
 }
 
-// NewFilter parses a filter. where is empty or JSON: one condition, such as ["total", ">=", 100], or an array of conditions. The
-// words in search are looked for in the fields that within names. Error messages are suitable for the author of the query.
+// NewFilter parses a filter. where is either empty or JSON that holds one condition, such as ["total", ">=", 100], or an array of
+// conditions. search holds the words to search for, and within lists the fields to search. Error messages are suitable for display to the
+// author of the query.
 func NewFilter(where, search string, within []string) (f Filter, err error) {
 	f.conditions, err = parseWhere(where)
 	if err != nil {
@@ -65,7 +66,7 @@ func NewFilter(where, search string, within []string) (f Filter, err error) {
 // ErrNoSearchFields is returned for a search that does not name its fields.
 var ErrNoSearchFields = errors.New(`search requires within, which is a list of fields, or "*" for all fields`)
 
-// isList reports whether v is an array. An empty object also counts, because that is how an empty Lua table is encoded.
+// isList reports whether v is an array. An empty object also counts because that is how an empty Lua table is encoded.
 func isList(v gjson.Result) bool { return v.IsArray() || v.Raw == "{}" }
 
 func items(list gjson.Result) []gjson.Result {
@@ -148,8 +149,8 @@ func (c *condition) parse(parts []gjson.Result) (err error) {
 
 var operators = []string{"=", "!=", "<", "<=", ">", ">=", "in", "is", "is not"}
 
-// checkOperand checks a value that may come from a visitor. Null is refused, because ["token", "=", null] would otherwise select
-// every row that has no token.
+// checkOperand validates a value that may come from a visitor. It rejects null because ["token", "=", null] would otherwise select every
+// row that has no token.
 func checkOperand(operator string, value gjson.Result) error {
 	switch value.Type {
 	case gjson.JSON:
@@ -176,7 +177,7 @@ func (c *condition) parseList(values gjson.Result) error {
 	return nil
 }
 
-// match returns the rows of a block that have the prefix and pass the filter. It returns the budget's error.
+// match returns the rows of a block that have the prefix and pass the filter. It fails only if the Budget returns an error.
 func (f *Filter) match(b *block, prefix string, m *meter) (rowSet, error) {
 	rows := b.withPrefix(prefix)
 	m.steps += 2

@@ -13,11 +13,12 @@ import (
 	"github.com/dbbasic/station/framework/model/keyspace"
 )
 
-// Budget is called after each block and search word with the work that a query has done since the previous call, in steps of at
-// most about 50 ns. An error ends the query. No lock is held during the call, so a Budget may also block or panic.
+// Budget is called after each block and each search word. It receives the work that the query has done since the previous call, measured in
+// steps that each take up to about 50 ns. Returning an error ends the query. No lock is held during the call, so a Budget may also block or
+// panic.
 type Budget func(steps int) error
 
-// meter collects work until it is reported to the Budget.
+// meter accumulates the work that has not yet been reported to the Budget.
 type meter struct {
 	budget Budget
 	steps  int
@@ -43,8 +44,8 @@ type Page struct {
 // ErrCursor is returned for a cursor that is malformed or belongs to a query with a different sort field.
 var ErrCursor = errors.New("the cursor does not belong to this query")
 
-// Find returns a page of the rows that pass the filter, and the cursor for the next page. The cursor is empty on the last page.
-// Find returns ErrCursor, an error for an invalid sort field, or the budget's error.
+// Find returns a page of the rows that pass the filter, along with the cursor for the next page. The cursor is empty on the last page.
+// Possible errors are ErrCursor, an error for an invalid sort field, and any error from budget.
 //
 // Each block's sort column is already sorted, so Find is a k-way merge. A block is filtered only when the merge reaches it.
 func (r Rows) Find(f Filter, p Page, budget Budget) (page []Row, next string, err error) {
@@ -93,7 +94,7 @@ type run struct {
 	matches  rowSet
 }
 
-// moveTo makes the row at the given index of the sort order current, and reports whether there is such a row.
+// moveTo moves to the row at the given index in the sort order and reports whether that row exists.
 func (r *run) moveTo(at int) bool {
 	if at < 0 || at >= len(r.block.rows) {
 		return false
@@ -210,7 +211,7 @@ func (p position) cursor(sortField string) string {
 	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32([]byte(text), crc32.ChecksumIEEE([]byte(sortField+text))))
 }
 
-// parseCursor returns nil for an empty cursor.
+// parseCursor decodes a cursor. It returns nil if the cursor is empty.
 func parseCursor(cursor, sortField string) (*position, error) {
 	if cursor == "" {
 		return nil, nil

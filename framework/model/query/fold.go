@@ -30,11 +30,11 @@ var ignored = &unicode.RangeTable{LatinOffset: 1, R16: []unicode.Range16{
 	{Lo: 0x1d165, Hi: 0x1d172, Stride: 1}, // the stems of musical notes, which NFC would split off
 }}
 
-// appendFolded appends s in lowercase and without accents, and spells out ligatures and width variants. The result is composed
-// (NFC), so that a search cannot match part of a Japanese or Korean character.
+// appendFolded appends s in lowercase and without accents, replacing ligatures and width variants with their ordinary forms. The result is
+// composed (NFC) so that a search cannot match part of a Japanese or Korean character.
 //
-// The result is at most twice as long as s, so that a column always fits in the cache. A character that stands for a whole phrase,
-// such as U+FDFA, is therefore not spelled out.
+// The result is at most twice as long as s, which ensures that a column always fits in the cache. A character that stands for a whole
+// phrase, such as U+FDFA, is therefore not expanded.
 func appendFolded(b []byte, s string) []byte {
 	start := len(b)
 	for i, r := range s {

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzOperand checks that no value can make an equality match a row that lacks the field.
+// FuzzOperand checks that an equality condition never matches a row that lacks the field, regardless of the operand.
 func FuzzOperand(f *testing.F) {
 	for _, value := range []string{`"a"`, `null`, `""`, `0`, `false`, `[]`, `[null]`, `["",0,false]`, `{}`, `{"$ne":1}`} {
 		f.Add(value)
@@ -31,7 +31,7 @@ func FuzzOperand(f *testing.F) {
 	})
 }
 
-// FuzzCursor checks that a cursor preserves its position, and that each position has only one valid cursor.
+// FuzzCursor checks that a position survives a round trip through a cursor and that each position has only one valid cursor.
 func FuzzCursor(f *testing.F) {
 	f.Add("total", "invoice:1", "\x02\xff\x00", position{"\x03a", "k"}.cursor("total"))
 	f.Add("", "k", "", "AAAAAAAA")
@@ -49,7 +49,7 @@ func FuzzCursor(f *testing.F) {
 	})
 }
 
-// FuzzSetField compares SetField with the same change to a decoded document.
+// FuzzSetField checks that SetField has the same effect as making the change in a decoded document.
 func FuzzSetField(f *testing.F) {
 	f.Add(`{"a":{"b":1},"c":[1e400]}`, "a.b", `"x"`)
 	f.Add(`{"a.b":1,"\u00e9":2}`, `a\.b`, `{}`)

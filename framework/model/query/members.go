@@ -16,13 +16,13 @@ import (
 // MaxMembers is the maximum number of names in a Shape.
 const MaxMembers = 100
 
-// Shape describes the columns of a table that shows a set of rows.
+// Shape describes the columns needed to display a set of rows as a table.
 type Shape struct {
 	Members []string // the names of the rows' top-level members, sorted
 	Other   bool     // some value is not an object, is an empty object, or has a member that is not listed
 }
 
-// Shape returns the shape of the rows that pass the filter. It returns only the budget's error.
+// Shape returns the shape of the rows that pass the filter. It fails only if budget returns an error.
 func (r Rows) Shape(f Filter, budget Budget) (Shape, error) {
 	p, err := newProjection(forListing, WholeValue)
 	if err != nil {
@@ -63,8 +63,8 @@ func (r Rows) Shape(f Filter, budget Budget) (Shape, error) {
 	return shape, nil
 }
 
-// appendMembers appends the names of an object's members, separated by keyspace.Infinity. A name that is too long for a query is left
-// empty. Values other than objects have no members.
+// appendMembers appends the names of an object's members, separated by keyspace.Infinity. A name that is too long to use in a query is
+// replaced with an empty string. Values other than objects have no members.
 func appendMembers(b []byte, v gjson.Result) []byte {
 	if !v.IsObject() {
 		return b

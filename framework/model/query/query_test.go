@@ -179,7 +179,7 @@ func TestGroupLimit(t *testing.T) {
 	}
 }
 
-// TestCacheSavesWork checks that a repeated query extracts nothing, and that a write causes only its own block to be read again.
+// TestCacheSavesWork checks that a repeated query extracts no columns and that a write causes only the affected block to be reread.
 func TestCacheSavesWork(t *testing.T) {
 	all := invoices(20_000)
 	var cache Cache
@@ -198,7 +198,7 @@ func TestCacheSavesWork(t *testing.T) {
 	}
 }
 
-// TestLongTextIsCached checks that there is room for the other columns of a query that searches almost all of each row.
+// TestLongTextIsCached checks that the cache has room for a query's other columns even if the search column holds almost all of each row.
 func TestLongTextIsCached(t *testing.T) {
 	for _, word := range []string{"text ", "한국어 ", "データ ", "\ufdfa", "\u0958\u0958"} {
 		value := fmt.Sprintf(`{"body":"%s%%d","title":"%s%%[1]d"}`, strings.Repeat(word, 400), strings.Repeat(word, 20))
@@ -220,7 +220,7 @@ func TestLongTextIsCached(t *testing.T) {
 	}
 }
 
-// TestLongSearchReportsWork checks that a search for many words, all of which one row contains, can be interrupted.
+// TestLongSearchReportsWork checks that a search for many words can be interrupted when a single row contains them all.
 func TestLongSearchReportsWork(t *testing.T) {
 	var text strings.Builder
 	for i := range 5000 {
@@ -236,7 +236,7 @@ func TestLongSearchReportsWork(t *testing.T) {
 	}
 }
 
-// TestInsertsDoNotFragment checks that alternating inserts and queries leave blocks of a useful size.
+// TestInsertsDoNotFragment checks that alternating inserts and queries do not fragment the cache into tiny blocks.
 func TestInsertsDoNotFragment(t *testing.T) {
 	var cache Cache
 	var stored []Row
@@ -295,7 +295,7 @@ func TestSizeIsBounded(t *testing.T) {
 	}
 }
 
-// TestSnapshotsShareBlocks runs queries on copies of a cache concurrently, for the race detector.
+// TestSnapshotsShareBlocks runs concurrent queries on copies of a cache so that the race detector can find any unsafe sharing.
 func TestSnapshotsShareBlocks(t *testing.T) {
 	source := sourceOf(invoices(3000))
 	var cache Cache

@@ -229,7 +229,8 @@ func TestAlerts(t *testing.T) {
 	})
 }
 
-// TestFullObject checks that an almost full object is reported while it is only a warning, and again when it becomes critical.
+// TestFullObject checks that an almost full object triggers one alert while the problem is only a warning and another when it becomes
+// critical.
 func TestFullObject(t *testing.T) {
 	withFixture(t, func(w *fixture) {
 		fill := func(percent int64) {

@@ -45,8 +45,8 @@ func (r *Reason) Text() string {
 	return r.Problem + " " + r.Advice
 }
 
-// Alerts reports whether the problem triggers an alert. An almost full object does so before the problem is critical, because the
-// operator needs time to make room.
+// Alerts reports whether the problem triggers an alert. An almost full object triggers one before the problem becomes critical because the
+// operator needs time to free up space.
 func (r *Reason) Alerts() bool { return r.Grade == Critical || r.Kind == ReasonFull }
 
 // ReasonKind classifies a health problem.

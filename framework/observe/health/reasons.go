@@ -47,8 +47,8 @@ const (
 	veryLowPart, veryLowBytes = 20, 5 << 30
 )
 
-// DiskReasons reports a problem if the data folder's disk is almost full. shared means that the objects are stored elsewhere. err is
-// any error from measuring the disk.
+// DiskReasons reports a problem if the data folder's disk is almost full. shared means that the objects are stored elsewhere. err is the
+// error, if any, from measuring the disk space.
 func DiskReasons(d Disk, shared bool, err error) []Reason {
 	r := Reason{Kind: ReasonDisk, Grade: Warning}
 	switch {
@@ -197,7 +197,7 @@ func MigrationReasons(object id.Object, name string, since time.Time, failure st
 	return []Reason{r}
 }
 
-// SuspendedReason reports an object that serves calls although one of its migrations is half finished.
+// SuspendedReason reports an object that is serving calls even though one of its migrations is only partly complete.
 func SuspendedReason(object id.Object, name string) Reason {
 	return Reason{
 		Kind: ReasonMigration, Grade: Warning, Object: object,

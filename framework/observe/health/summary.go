@@ -62,7 +62,7 @@ func Summarize(reasons []Reason) Summary {
 	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed}
 }
 
-// Subject returns the object or host name that a reason concerns, or else the reason's station.
+// Subject returns the object or host name that a reason refers to. If there is none, it returns the reason's station.
 func Subject(r *Reason) string {
 	return cmp.Or(string(r.Object), r.Host, string(r.Station))
 }

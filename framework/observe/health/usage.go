@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// The settings in the limits block that bound an object's data.
+// These constants name the settings in the limits block that restrict the size of an object's data.
 const (
 	LimitState     = "state"
 	LimitFileCount = "file_count"
@@ -17,13 +17,13 @@ const (
 )
 
 const (
-	// AlmostFull is the fraction of a limit at which an object is reported.
+	// AlmostFull is the fraction of a limit at which an object is reported as almost full.
 	AlmostFull = 0.8
 	// criticallyFull is the fraction of a limit at which the problem becomes critical.
 	criticallyFull = 0.95
 )
 
-// Usage is how much of one limit an object uses, in bytes or files. Used can exceed Limit.
+// Usage describes an object's usage against one limit, in bytes or files. Used can exceed Limit.
 type Usage struct {
 	Setting string
 	Used    int64
@@ -56,10 +56,10 @@ func FullReason(object id.Object, usage []Usage) Reason {
 	return r
 }
 
-// MinHistory is how far back an object's history should reach before the size limit drops changes.
+// MinHistory is the minimum period that an object's history is expected to cover before its size limit causes changes to be dropped.
 const MinHistory = 24 * time.Hour
 
-// ShortHistoryReason reports an object whose history has dropped changes that are younger than MinHistory.
+// ShortHistoryReason reports an object whose history has dropped changes that are less than MinHistory old.
 func ShortHistoryReason(object id.Object, limit int64) Reason {
 	return Reason{
 		Kind: ReasonHistory, Grade: Warning, Object: object,

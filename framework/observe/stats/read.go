@@ -85,7 +85,7 @@ func compare(by Order, a, b named) int {
 	return cmp.Compare(a.object, b.object)
 }
 
-// View reads the part of a Collector that concerns the objects in a scope.
+// View provides read access to a Collector's stats for the objects in a scope.
 type View struct {
 	*Collector
 	scope token.Scope

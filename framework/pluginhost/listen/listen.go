@@ -229,8 +229,8 @@ func (s *Socket) shutdown() error {
 	return errors.Join(err, os.Remove(s.Addr.String()))
 }
 
-// IsLoopback reports whether host is localhost or a loopback address. It excludes IPv4-mapped addresses such as ::ffff:127.0.0.1:
-// browsers connect to them without the Fetch Metadata headers, so a GET from another site would look like the operator's own.
+// IsLoopback reports whether host is localhost or a loopback address. It excludes IPv4-mapped addresses such as ::ffff:127.0.0.1. Browsers
+// omit the Fetch Metadata headers for those addresses, so a cross-site GET would look like a request from the operator.
 func IsLoopback(host string) bool {
 	a, err := netip.ParseAddr(host)
 	return strings.EqualFold(host, "localhost") || err == nil && a.IsLoopback() && !a.Is4In6() && a.Zone() == ""

@@ -2,7 +2,7 @@ package listen
 
 import "net/netip"
 
-// The request body limits, in bytes, that apply unless max_body is set.
+// These request body limits, in bytes, apply unless max_body is set.
 const (
 	DefaultMaxBody        = 8 << 20
 	DefaultMaxVisitorBody = 1 << 20

@@ -38,7 +38,7 @@ var backupSettings = plugin.Schema{
 
 const minBackupInterval = time.Minute
 
-// backup reads the backup block. Call it after station.
+// backup reads the backup block. It must be called after l.station.
 func (l *loader) backup(file *hclsyntax.Body) {
 	b := &block{loader: l, title: backupBlock, body: l.singleBlock(file, backupBlock), given: map[string]Setting{}}
 	before := len(l.problems)
@@ -101,7 +101,7 @@ func (b *block) destination() string {
 	return folder
 }
 
-// isInside reports whether an absolute path is in a folder, or is that folder. It does not resolve symbolic links.
+// isInside reports whether an absolute path is equal to or inside a folder. It does not resolve symbolic links.
 func isInside(path, folder string) bool {
 	folder, err := filepath.Abs(folder)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// block is a section of the settings file whose settings are declared by a schema: the top level, the limits or a plugin's block.
+// block is a section of the settings file whose settings are declared by a schema: the top level, the limits block or a plugin block.
 type block struct {
 	*loader
 	title string // the name in messages and in Config.Settings; empty for the top level

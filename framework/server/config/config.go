@@ -29,8 +29,8 @@ type Sources struct {
 	File    string              // path of the file; empty for none
 	Over    map[string]Override // by setting name; see Overrides
 	Bundled map[plugin.Kind]map[string]Bundled
-	// Describe starts an external plugin to get its description. If Describe is nil, Load skips the plugin blocks,
-	// and does not require the smtp setting for alerts.
+	// Describe starts an external plugin to get its description. If Describe is nil, Load skips the plugin blocks and does not require the
+	// smtp setting for alerts.
 	Describe func(context.Context, pluginhost.Spec) (plugin.Info, error)
 	// CheckTransport checks the options of a bundled transport together with the files that they name. It may be nil.
 	CheckTransport func(context.Context, Plugin) error

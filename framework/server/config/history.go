@@ -29,7 +29,7 @@ var historySettings = plugin.Schema{
 // minHistoryKeep matches the interval at which expired changes are removed.
 const minHistoryKeep = time.Hour
 
-// history reads the history block. Call it after limits.
+// history reads the history block. It must be called after l.limits.
 func (l *loader) history(file *hclsyntax.Body) {
 	b := &block{loader: l, title: historyBlock, body: l.singleBlock(file, historyBlock), given: map[string]Setting{}}
 	b.resolve(historySettings, "")

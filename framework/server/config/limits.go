@@ -87,7 +87,7 @@ var limitSettings = plugin.Schema{
 	},
 }
 
-// sizeRanges holds the smallest and largest value in bytes of each size setting.
+// sizeRanges holds the minimum and maximum values, in bytes, for each size setting.
 var sizeRanges = map[string]struct{ min, max int64 }{
 	"state":           {1 << 10, min(64<<30, math.MaxInt)},
 	"file_size":       {1 << 10, 1 << 40},
@@ -144,7 +144,7 @@ func (l *loader) limits(file *hclsyntax.Body) {
 	limits.Listeners.Total = b.count("listeners")
 	limits.Listeners.PerClient = b.count("listeners_per_client")
 
-	// The shared budgets must have room for more than one call that is at its own limit.
+	// The shared budgets must have room for more than one call that uses its full per-call limit.
 	limits.Budget = max(limits.Budget, 2*int64(script.Memory))
 	k.Responses = max(k.Responses, 4*script.Response)
 
@@ -163,7 +163,7 @@ func (l *loader) limits(file *hclsyntax.Body) {
 	}
 }
 
-// setCallTime changes the time limit of a call. A longer time also extends the limits that would otherwise end the call first.
+// setCallTime changes the time limit for a call. Raising it also raises any other limits that would otherwise end the call sooner.
 func (l *Limits) setCallTime(d time.Duration) {
 	if d > l.Kernel.Time {
 		l.Kernel.MaxTime += d - l.Kernel.Time
@@ -223,7 +223,8 @@ func (b *block) callTime() time.Duration {
 	return d
 }
 
-// conflict records that the setting named small exceeds the given part of the setting named large.
+// conflict records an error because the setting named by small exceeds the allowed fraction of the setting named by large. part describes
+// that fraction in the message.
 func (b *block) conflict(small, large, part string) {
 	at := b.given[small]
 	if at.From == Default {
@@ -233,7 +234,7 @@ func (b *block) conflict(small, large, part string) {
 		small, b.text(small), part, large, b.text(large))
 }
 
-// sizeUnits lists the units of a size. Each is 1,024 times as large as the one before.
+// sizeUnits lists the size units in ascending order. Each is 1,024 times as large as the previous one.
 var sizeUnits = []string{"KiB", "MiB", "GiB", "TiB"}
 
 // parseSize parses a size such as "256MiB" or "256 MiB".

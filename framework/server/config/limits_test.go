@@ -41,7 +41,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// TestShortCallTime checks that lowering call_time leaves the step limit, and the time that a job may wait, unchanged.
+// TestShortCallTime checks that lowering call_time changes neither the step limit nor the time that a job may wait.
 func TestShortCallTime(t *testing.T) {
 	inFolder(t, `limits { call_time = "1s" }`)
 	want := config.DefaultLimits()

@@ -28,7 +28,7 @@ type pluginBlock struct {
 	broken  bool // the plugin cannot be queried for its options
 }
 
-// These examples show the block types in error messages.
+// Error messages use these examples to illustrate the block types.
 const (
 	pluginExamples = `storage "tsv" { … } and transport "http" { … }`
 	blockExamples  = "limits { … }, " + pluginExamples

@@ -226,7 +226,7 @@ type Overridable struct {
 	target   target
 }
 
-// storageURLVariable holds the address and password of the storage plugin's database.
+// storageURLVariable names the environment variable that holds the address and password of the storage plugin's database.
 const storageURLVariable = "STATION_STORAGE_URL"
 
 // Overrides lists the settings that can be overridden.

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// FuzzSize compares parseSize with arithmetic that cannot overflow.
+// FuzzSize compares parseSize with a reference calculation that cannot overflow.
 func FuzzSize(f *testing.F) {
 	for _, seed := range []string{"256MiB", "1 KiB", "8388607TiB", "8388608TiB", "-1GiB", "1_0KiB", "MiB", "1"} {
 		f.Add(seed)

@@ -84,7 +84,7 @@ func (l *loader) station(body *hclsyntax.Body) {
 	}
 }
 
-// domain reads the station's own host name, and returns it in the form in which browsers send it.
+// domain reads the station's own host name and returns it in the form that browsers send.
 func (b *block) domain() string {
 	text := b.text("domain")
 	if text == "" {

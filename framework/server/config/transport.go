@@ -45,7 +45,7 @@ func (b *pluginBlock) serving() {
 	}
 }
 
-// Scheme returns the URL scheme with which clients reach an "http" transport.
+// Scheme returns the URL scheme that clients use to connect to an "http" transport.
 func (p *Plugin) Scheme() string {
 	if mode := p.Options["https"]; mode == "auto" || mode == "files" {
 		return "https"
@@ -53,7 +53,8 @@ func (p *Plugin) Scheme() string {
 	return "http"
 }
 
-// checkHTTPS records a problem if the https option does not suit the listener. Commands reach the operator listener over plain HTTP.
+// checkHTTPS records a problem if the https option is not valid for the listener. The operator listener cannot use HTTPS because commands
+// connect to it over plain HTTP.
 func (b *pluginBlock) checkHTTPS() {
 	switch mode := b.Options["https"]; {
 	case mode == "auto" && b.Listen.Network == "unix":

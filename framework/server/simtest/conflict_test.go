@@ -178,8 +178,8 @@ func (j *checker) checkConflicts(w *world, final content) {
 	}
 }
 
-// TestErasureMeetsUndo erases a deleted key on one side of a partition, and undoes the deletion on the other. The sides must not
-// be merged, although the erasure has removed only the key's history.
+// TestErasureMeetsUndo erases a deleted key on one side of a partition and undoes the deletion on the other. The two sides must not be
+// merged, even though the erasure removed only the key's history.
 func TestErasureMeetsUndo(t *testing.T) {
 	useOneCPU(t)
 	const deletion = 2

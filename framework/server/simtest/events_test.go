@@ -23,8 +23,8 @@ type listener struct {
 	view string // guarded by checker.mu
 }
 
-// listen subscribes at the object's home, and subscribes again whenever the stream ends, as a page does. The last stream stays
-// open after the faults have ended.
+// listen subscribes at the object's home and resubscribes whenever the stream ends, as a web page would. The last stream stays open after
+// fault injection ends.
 func (s *station) listen(number int) {
 	end := s.began.Add(faultsEnd)
 	for ; time.Now().Before(end); time.Sleep(3*time.Second + time.Duration(number)) {
@@ -48,7 +48,7 @@ func (s *station) listen(number int) {
 	}
 }
 
-// stream subscribes to the object's events, and returns when the stream ends.
+// stream subscribes to the object's events and returns when the stream ends.
 func (r *run) stream(number int) {
 	subscription := new(events.Listener)
 	defer subscription.Close()

@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// feature is a part of the workload. Each history uses a random subset of the features (swarm testing), because with all of them
-// at once, both sides of a partition would always change the same key, and no branch would ever be merged.
+// feature is a part of the workload. Each history uses a random subset of the features (swarm testing). If all features were enabled at
+// once, both sides of a partition would always change the same key, and no branch would ever be merged.
 type feature struct {
 	changes    []change
 	operations []string // see world.operate
@@ -67,8 +67,7 @@ func addWorkload(r *rand.Rand, steps []step) {
 	}
 }
 
-// operate performs a step through the step's station, and reports whether the step is an operation rather than a fault.
-// Only calls are retried.
+// operate performs a step on the step's station and reports whether the step is an operation rather than a fault. Only calls are retried.
 func (w *world) operate(s step, number int) bool {
 	at := w.stations[s.a]
 	var err error
@@ -148,8 +147,9 @@ func (w *world) restoreTime(target int) time.Time {
 	return w.began.Add(time.Duration(target) * time.Millisecond)
 }
 
-// deploy commits a release to the registry, as framework/deploy does. That package cannot run here: it watches the file system and
-// holds mutexes while it waits, which stops the simulated clock. TestClusterProjectRandomFaults covers it, and backups.
+// deploy commits a release to the registry, as framework/deploy does. That package cannot run in the simulation because it watches the file
+// system and holds mutexes while it waits, which stops the simulated clock. TestClusterProjectRandomFaults covers both that package and
+// backups.
 func (s *station) deploy(next release) error {
 	r := s.now()
 	if r == nil {

@@ -25,7 +25,7 @@ const (
 	plantAlone   = "conflicts are not replicated"
 )
 
-// Planted faults in the features. Each breaks one promise.
+// These faults can be planted in the features. Each one violates a single guarantee.
 const (
 	plantNoExpiry    = "a merge drops expiration times"
 	plantNoErasure   = "an erasure only deletes the key"

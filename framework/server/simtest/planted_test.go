@@ -23,7 +23,7 @@ func TestPlantedFaults(t *testing.T) {
 	}
 }
 
-// TestPlantedFeatureFaults checks that each fault in a feature is detected by the invariant that is meant to detect it.
+// TestPlantedFeatureFaults checks that each fault planted in a feature is detected by the intended invariant.
 func TestPlantedFeatureFaults(t *testing.T) {
 	testenv.SkipIfRace(t)
 	useOneCPU(t)

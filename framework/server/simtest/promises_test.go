@@ -16,10 +16,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// This file checks what docs/concepts promises about expiration, erasure, migrations and the history. Replication is asynchronous,
-// so the promises hold for each commit together with its ancestors, not for the order in which clients received their responses.
+// This file checks the guarantees that docs/concepts makes about expiration, erasure, migrations and the history. Replication is
+// asynchronous, so the guarantees apply to each commit and its ancestors, not to the order in which clients received their responses.
 
-// neverCommits records that a call is a dry run, or is going to fail.
+// neverCommits records that a call must not commit because it is a dry run or is going to fail.
 func (j *checker) neverCommits(call int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -60,10 +60,11 @@ func (j *checker) checkCommit(w *world, at lineage.CommitID, c *storage.Commit) 
 	}
 }
 
-// expiresPrefix starts each value that the script stores with a ttl. The expiration time follows, in Unix milliseconds.
+// expiresPrefix is the prefix of each value that the script stores with a TTL. It is followed by the expiration time in Unix milliseconds.
 const expiresPrefix = `"expires `
 
-// checkExpiry checks that a key expires exactly when the call that wrote its value asked for, and that such a value has no history.
+// checkExpiry checks that a key expires at exactly the time requested by the call that wrote its value, and that an expiring value has no
+// history.
 func (j *checker) checkExpiry(at lineage.CommitID, key string) {
 	value, stored := j.value(at, key), j.value(at, keyspace.Expiry+key)
 	if keyspace.IsHistory(key) && strings.Contains(value, expiresPrefix) {
@@ -86,7 +87,7 @@ func expiryOf(value string) (at time.Time, expires bool) {
 
 var secretValue = regexp.MustCompile(`"secret \d+"`)
 
-// secretsAt returns the values of the secret that a commit holds, in the key itself or in the history.
+// secretsAt returns the secret values that exist as of a commit, either in the secret's key or in the history.
 func (j *checker) secretsAt(at lineage.CommitID) (all []string) {
 	if at == none {
 		return nil
@@ -100,8 +101,8 @@ func (j *checker) secretsAt(at lineage.CommitID) (all []string) {
 	return all
 }
 
-// checkErasure checks that an erased value is gone, and never comes back. Merging a branch or applying it as a conflict must repeat
-// the branch's erasures. The documented exception is an operator who applies a conflict that holds a copy of the value.
+// checkErasure checks that an erased value is gone and never reappears. Merging a branch or applying it as a conflict must repeat the
+// branch's erasures. The documented exception is when an operator applies a conflict that holds a copy of the value.
 func (j *checker) checkErasure(at lineage.CommitID, c *storage.Commit) {
 	made := j.commits[at]
 	if made.before != none {
@@ -128,8 +129,8 @@ func (j *checker) checkErasure(at lineage.CommitID, c *storage.Commit) {
 	}
 }
 
-// checkMigratedOnce checks that no migration has converted an item twice. The documented exception is an operator who restores an
-// earlier time, and then applies a conflict that holds converted values.
+// checkMigratedOnce checks that no migration has converted an item twice. The documented exception is when an operator restores an earlier
+// time and then applies a conflict that holds converted values.
 func (j *checker) checkMigratedOnce(at lineage.CommitID, key string) {
 	words := strings.Fields(strings.Trim(j.value(at, key), `"`))
 	if len(slices.Compact(slices.Sorted(slices.Values(words)))) == len(words) {
@@ -167,7 +168,7 @@ func (j *checker) ancestors(at lineage.CommitID) (all []lineage.CommitID) {
 	return all
 }
 
-// permanent returns a key's value as the history sees it: a value with a ttl counts as missing.
+// permanent returns a key's value as the history sees it: a value with a TTL counts as missing.
 func (j *checker) permanent(at lineage.CommitID, key string) string {
 	if value := j.value(at, key); !strings.HasPrefix(value, expiresPrefix) {
 		return value
@@ -175,7 +176,7 @@ func (j *checker) permanent(at lineage.CommitID, key string) string {
 	return ""
 }
 
-// checkUndo checks that an undo replaces only values that the call wrote, with the values from before the call.
+// checkUndo checks that an undo changes only values that the call wrote and that it restores their values from before the call.
 func (j *checker) checkUndo(at lineage.CommitID, call int) {
 	before := j.commits[at].before
 	all := j.ancestors(before)
@@ -193,11 +194,11 @@ func (j *checker) checkUndo(at lineage.CommitID, call int) {
 	}
 }
 
-// thinnedAfter is the number of changes to a key after which the history may merge them.
+// thinnedAfter is the number of changes that a key can have before the history may start merging them.
 const thinnedAfter = 10
 
-// checkRestore checks that a restore gives each key its last value from before the stamp "end". A key that has changed often
-// may get an earlier value.
+// checkRestore checks that a restore sets each key to the last value that it had before the stamp end. A frequently changed key may be set
+// to an earlier value.
 func (j *checker) checkRestore(at lineage.CommitID, end hlc.Time) {
 	before := j.commits[at].before
 	all := j.ancestors(before)
@@ -215,15 +216,15 @@ func (j *checker) checkRestore(at lineage.CommitID, end hlc.Time) {
 	}
 }
 
-// changesOf returns those of the given commits that change a key's permanent value.
+// changesOf filters the given commits to those that change a key's permanent value.
 func (j *checker) changesOf(all []lineage.CommitID, key string) []lineage.CommitID {
 	return slices.DeleteFunc(slices.Clone(all), func(p lineage.CommitID) bool {
 		return j.permanent(p, key) == j.permanent(j.commits[p].before, key)
 	})
 }
 
-// checkFinal checks the settled object: its migrations have finished without a call, expired keys have been deleted, and its history
-// is accurate.
+// checkFinal checks the object after it has settled: its migrations must have finished without being triggered by a call, its expired keys
+// must have been deleted, and its history must be accurate.
 func (j *checker) checkFinal(r *run, final content) {
 	head, _ := r.registry.Source(object)
 	j.checkMigrated(final, head.Version.Number, "the object ends")
@@ -240,7 +241,7 @@ func (j *checker) checkFinal(r *run, final content) {
 	}
 }
 
-// checkHistory checks that a station lists every change that the given commits have made, with the right values.
+// checkHistory checks that a station lists every change made by the given commits, with the correct values.
 func (j *checker) checkHistory(r *run, all []lineage.CommitID) {
 	page, err := r.reverter.List(r.ctx, object, revert.Query{Limit: 10_000})
 	if err != nil {

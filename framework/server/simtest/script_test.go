@@ -30,7 +30,7 @@ type change struct {
 	Fail   bool     `json:"fail,omitempty"`  // fail after making the changes
 }
 
-// Keys that the script and the checker treat specially.
+// The script and the checker treat these keys specially.
 const (
 	secretKey  = "secret" // the only key that is erased
 	itemPrefix = "item "  // keys that the migrations convert
@@ -54,7 +54,7 @@ type release struct {
 	compiled   *luahost.Program
 }
 
-// releases returns all releases, oldest first. Deploying an older one is what undoing a deployment does.
+// releases returns all releases, oldest first. Deploying an earlier release simulates undoing a deployment.
 var releases = sync.OnceValue(func() (all []release) {
 	for _, migrations := range [][]string{nil, {"first"}, {"first", "second"}} {
 		list := strings.Trim(string(text(append([]string{}, migrations...))), "[]")

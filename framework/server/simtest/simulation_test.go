@@ -1,9 +1,9 @@
 // Package simtest_test is a deterministic simulation test. It runs the real cluster logic of several stations in one
 // process, on a network, clocks and disks whose failures are derived from a seed. Start with history_test.go.
 //
-// A history is a plan of faults (history_test.go) and of operations (operations_test.go) on one Lua object. The checker records every
-// commit. checker_test.go has the invariants of replication, and promises_test.go has those of the features. To add an
-// operation, list it in features, perform it in world.operate, and prove its invariant with a planted fault (plant_test.go).
+// A history is a plan of faults (history_test.go) and operations (operations_test.go) on one Lua object. The checker records every commit.
+// The replication invariants are in checker_test.go, and the feature invariants are in promises_test.go. To add an operation, list it in
+// features, perform it in world.operate, and verify its invariant with a planted fault (plant_test.go).
 package simtest_test
 
 import (
@@ -15,8 +15,8 @@ import (
 
 var onlyHistory = flag.Int64("history", -1, "make TestHistories run only the history with this seed and print its trace")
 
-// useOneCPU sets GOMAXPROCS to 1, so that goroutines run in the same order and a history replays exactly. It also makes
-// garbage collection less frequent, because the live heap is tiny.
+// useOneCPU sets GOMAXPROCS to 1 so that goroutines always run in the same order and a history replays exactly. Because the live heap is
+// tiny, it also makes garbage collection less frequent.
 func useOneCPU(t *testing.T) {
 	procs, percent := runtime.GOMAXPROCS(1), debug.SetGCPercent(1000)
 	t.Cleanup(func() {
