@@ -78,7 +78,7 @@ func folderContains(t *testing.T, folder, text string) (found bool) {
 	return found
 }
 
-// TestErasureLeavesTheDataFolder checks that a day after a script erases a key, its values are gone from the files of the home or the
+// TestErasureLeavesTheDataFolder checks that a day after a script erases a key, its values are gone from the files of the home and its
 // replica.
 func TestErasureLeavesTheDataFolder(t *testing.T) {
 	script, err := luahost.Compile([]byte(`
