@@ -61,6 +61,7 @@ type Registry struct {
 	generation uint64        // the cluster's generation
 	restored   chan struct{} // closed once the store contains everything in the cache; see restore.go
 	version    func(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
+	jitter     func(limit time.Duration) time.Duration
 
 	writing sync.Mutex // held while the cache file is written
 	written uint64     // the revision in the cache file
@@ -82,7 +83,7 @@ type Registry struct {
 	wake       chan struct{}                   // signaled while fresh is not empty
 }
 
-// Options configures a Registry. All fields except Generation and Version are required.
+// Options configures a Registry. All fields except Generation, Version and Jitter are required.
 type Options struct {
 	Store   cluster.Store
 	Station id.Station // the local station
@@ -94,6 +95,8 @@ type Options struct {
 	// Version to read source texts from this station's storage. Version returns errs.NotFound if the requested version is missing.
 	Generation uint64
 	Version    func(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
+
+	Jitter func(limit time.Duration) time.Duration // overrides rand.N in tests
 }
 
 // Open reads the cache, so that the station knows its peers without contacting them. Run brings the cache up to date.
@@ -108,7 +111,10 @@ func Open(o Options) (*Registry, error) {
 		items:    map[string]cluster.Item{},
 		stations: map[id.Station]Station{}, sources: map[id.Object]Source{}, fresh: map[id.Object]Source{}, wake: make(chan struct{}, 1),
 		ownerships: map[id.Object]lineage.Ownership{}, moved: map[id.Object]bool{}, wakeMoved: make(chan struct{}, 1),
-		generation: o.Generation, restored: make(chan struct{}), version: o.Version,
+		generation: o.Generation, restored: make(chan struct{}), version: o.Version, jitter: o.Jitter,
+	}
+	if r.jitter == nil {
+		r.jitter = rand.N[time.Duration]
 	}
 	n, err := readCache(o.File)
 	if err != nil {
@@ -249,7 +255,7 @@ func (r *Registry) propose(ctx context.Context, next func(cluster.Change) error)
 	if err := r.awaitRestored(ctx); err != nil {
 		return err
 	}
-	return retry(ctx, func() (done bool, err error) {
+	return r.retry(ctx, func() (done bool, err error) {
 		c := cluster.Change{If: map[string]uint64{}, Put: map[string]json.RawMessage{}}
 		r.mu.RLock()
 		err = next(c)
@@ -266,12 +272,12 @@ const maxAttempts = 100
 
 // retry calls try until try reports done or fails. It uses randomized backoff, so that stations that change the same key
 // do not keep blocking each other. Errors: errs.Unavailable after maxAttempts.
-func retry(ctx context.Context, try func() (done bool, err error)) error {
+func (r *Registry) retry(ctx context.Context, try func() (done bool, err error)) error {
 	for n := range maxAttempts {
 		if done, err := try(); done || err != nil {
 			return err
 		}
-		if !timeutil.Sleep(ctx, rand.N(time.Duration(n+1)*time.Millisecond)) {
+		if !timeutil.Sleep(ctx, r.jitter(time.Duration(n+1)*time.Millisecond)) {
 			return context.Cause(ctx)
 		}
 	}

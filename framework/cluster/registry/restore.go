@@ -68,7 +68,7 @@ func (r *Registry) restore(ctx context.Context) {
 }
 
 func (r *Registry) tryToRestore(ctx context.Context) error {
-	return retry(ctx, func() (done bool, err error) {
+	return r.retry(ctx, func() (done bool, err error) {
 		now, err := r.readStore(ctx)
 		if err != nil {
 			return false, err

@@ -119,6 +119,9 @@ func (s *station) start() {
 	if err == nil {
 		r.registry, err = registry.Open(registry.Options{
 			Store: (*store)(r), Station: s.name, File: s.registryFile(), Log: log, Active: func(id.Station) bool { return true },
+			Jitter: func(limit time.Duration) time.Duration {
+				return time.Duration(s.random(int(limit), "backoff %s", s.name))
+			},
 		})
 	}
 	if err != nil {
