@@ -4,9 +4,9 @@ package scripts
 
 import "embed"
 
-// Files holds the scripts and their embedded files, by path. Each file is listed explicitly, so that scripts that a
-// developer saves in this folder while experimenting do not end up in the binary. The tests of the login module
-// are left out, because they hash passwords for seconds and would slow down "station test" in every project.
+// Files holds the scripts and their embedded files, by path. Each file is listed explicitly so that a developer's experiments in this
+// folder do not end up in the binary. The login module's tests are left out because they spend several seconds hashing passwords and
+// would slow down "station test" in every project.
 //
 //go:embed lib/error.html lib/site.css lib/login.lua
 //go:embed lib/login/accounts.html lib/login/change.html lib/login/form.html lib/login/layout.html lib/login/password.html

@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// openTokens sets s.Tokens. A standalone station keeps its tokens in storage, and a cluster keeps them in the registry. The
-// founder's tokens become the cluster's. The tokens of a station that joins do not, because they would grant access to the
+// openTokens sets s.Tokens. A standalone station keeps its tokens in storage, and a cluster keeps them in the registry. A new cluster
+// inherits the tokens of the station that founds it. It does not inherit those of a joining station because they would grant access to the
 // cluster's objects.
 func (s *Server) openTokens(ctx context.Context) error {
 	local := reserved.NewTable(s.store, s.Kernel.Clock, s.config.Station, "tokens")

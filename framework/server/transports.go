@@ -53,7 +53,7 @@ func addresses(sockets []*listen.Socket) []net.Addr {
 	return out
 }
 
-// transportsFolder is the folder in the data folder in which transports keep their files, such as certificates.
+// transportsFolder is the subfolder of the data folder where transports keep their files, such as certificates.
 const transportsFolder = "transports"
 
 // hostNames returns the names for which a transport may obtain certificates.

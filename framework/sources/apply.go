@@ -10,12 +10,12 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Apply saves a ChangeSet and returns the steps with the resulting versions. Each object switches its script, modules and embedded
-// files in one version, but objects switch one after another.
+// Apply saves a ChangeSet and returns the steps with the resulting versions. An object's script, modules and embedded files change
+// together in a single version, but the objects are updated one at a time.
 //
-// Apply blocks all other source changes, and checks the set as Check does. If a step is not possible, nothing changes, and Apply
-// returns the plan with that error. After a storage error, some steps might have been applied. To be able to finish them, store a
-// Release first, as package deploy does.
+// Apply blocks all other source changes and validates the set as Check does. If any step is not possible, Apply changes nothing and returns
+// the plan with that step's error. After a storage error, the set might be partially applied. A caller that needs to finish the remaining
+// steps should store a Release first, as package deploy does.
 func (o *Manager) Apply(ctx context.Context, set ChangeSet) (Plan, error) {
 	if err := set.validate(); err != nil {
 		return nil, err
@@ -37,7 +37,7 @@ func mustWait(err error) bool {
 	return errors.Is(err, errBehind) || errors.Is(err, errFrozen) || err != nil && errs.From(err).Code == registry.CodeStaleBase
 }
 
-// AwaitPlan waits briefly until the other stations have applied the steps of a plan. A slow peer catches up later.
+// AwaitPlan waits briefly for the other stations to apply the steps of a plan. A peer that is too slow catches up later.
 func (o *Manager) AwaitPlan(ctx context.Context, plan Plan) {
 	ctx, cancel := context.WithTimeout(ctx, aloneTime)
 	defer cancel()
@@ -89,7 +89,7 @@ func (o *Manager) lockAll() (unlock func()) {
 	}
 }
 
-// lagsBehind reports whether the cluster has a change to a module or to a script of the set that this station has not applied yet.
+// lagsBehind reports whether this station has yet to apply a change that the cluster made to any module or to a script in the set.
 func (o *Manager) lagsBehind(set ChangeSet) bool {
 	if o.Registry == nil || !o.watching {
 		return false

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ChangeSet is a group of scripts and modules that are checked and saved together. Sources that it does not mention stay as they are.
+// ChangeSet is a group of scripts and modules that are checked and saved together. Sources outside the set are left unchanged.
 type ChangeSet struct {
 	Files   []File
 	Remove  []string // paths of the scripts and modules to take out of service; their data and versions are kept
@@ -32,7 +32,7 @@ type ChangeSet struct {
 type File struct {
 	Path   string // relative to the scripts folder
 	Source []byte // includes the files that are embedded from the script's own folder; see compile.Join
-	// Holds, if not nil, lists the stored module versions that a script runs with instead of the newest ones, as after a rollback.
+	// Holds, if not nil, pins a script to the listed stored module versions instead of the newest ones, for example after a rollback.
 	Holds []storage.Use
 }
 
@@ -50,8 +50,8 @@ const (
 
 // Step is the effect of a ChangeSet on one object or module.
 type Step struct {
-	// Served is the source after the step. Its Script is linked with the next modules; it is nil for a module and for a removal.
-	// In the result of Check, Version is the expected number.
+	// Served is the source after the step. Its Script is linked with the modules as they will be after the plan, and is nil for a module or
+	// a removal. In a plan returned by Check, Version is the number that the source is expected to get.
 	Served
 	Action     Action
 	Before     uint64 // version in service before the step; 0 if there is none
@@ -91,9 +91,9 @@ func (p Plan) Err() error {
 	return nil
 }
 
-// Check returns what Apply would do, without changing anything or blocking saves. It loads every script of the set, and every other
-// script that uses a changed module, with the next modules. A script that could not be saved has an error in its Step. Check itself
-// returns errs.Invalid for a malformed set, or an error from storage.
+// Check reports what Apply would do, without changing anything or blocking saves. Using the modules as they will be after the change, it
+// loads every script in the set and every other script that uses a changed module. If a script cannot be saved, the error is recorded in
+// its Step. Check itself fails only with errs.Invalid for a malformed set or with an error from storage.
 func (o *Manager) Check(ctx context.Context, set ChangeSet) (Plan, error) {
 	if err := set.validate(); err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (set *ChangeSet) paths() (paths []string) {
 	return paths
 }
 
-// embedded returns the paths of the files in lib/ that the sources of the set embed.
+// embedded returns the paths of the files in lib/ that are embedded by sources in the set.
 func (set *ChangeSet) embedded() (paths []string) {
 	for _, f := range set.Files {
 		_, shared := luahost.Embeds(f.Source)
@@ -189,7 +189,7 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 	}
 	var plan Plan
 	for _, s := range steps {
-		// An object that already fails to load with the newest modules must not block every later change to them.
+		// An object that already fails to load with the newest modules must not block all later changes to those modules.
 		stuck := s.Err != nil && c.o.storedError(s.Object).Kind == Refused
 		if !s.outside || !stuck {
 			plan = append(plan, *s)
@@ -217,7 +217,7 @@ func (c *planner) step(object id.Object) *Step {
 	return s
 }
 
-// save returns the step for a file of the set. A module is added to the next modules.
+// save returns the step for a file in the set. If the file is a module, save also adds it to c.next.
 func (c *planner) save(ctx context.Context, f File) (*Step, error) {
 	object, module, _ := scriptdir.Name(f.Path)
 	s := c.step(object)
@@ -259,7 +259,7 @@ func (c *planner) remove(path string) *Step {
 	return s
 }
 
-// users returns the steps for the other objects that use a module that the given steps change.
+// users returns additional steps for the objects that are not among the given steps but use a changed module.
 func (c *planner) users(steps []*Step) (users []*Step) {
 	mentioned := map[id.Object]bool{}
 	for _, s := range steps {
@@ -276,7 +276,7 @@ func (c *planner) users(steps []*Step) (users []*Step) {
 	return users
 }
 
-// load loads the source of a step with the next modules, and completes the step.
+// load loads a step's source with the modules in c.next and fills in the rest of the step.
 func (c *planner) load(ctx context.Context, s *Step) error {
 	at := locationOf(s.Object, s.Path)
 	if s.Action == Remove || s.Err != nil {
@@ -323,7 +323,7 @@ func (c *planner) load(ctx context.Context, s *Step) error {
 	return nil
 }
 
-// checkHosts sets the error of each step whose script declares a host name that another object would have after the plan.
+// checkHosts sets an error on each step whose script declares a host name that would belong to another object after the plan.
 func (o *Manager) checkHosts(ctx context.Context, plan Plan) error {
 	if !o.watching { // see claimNames
 		return nil
@@ -356,10 +356,10 @@ func (o *Manager) checkHosts(ctx context.Context, plan Plan) error {
 	return nil
 }
 
-// maxNamed is the number of objects that an error message lists.
+// maxNamed is the maximum number of objects that an error message lists.
 const maxNamed = 5
 
-// explain returns the error of a plan that changes one module, and names the scripts that the change would break.
+// explain returns the error for a plan that changes one module. The message names the scripts that the change would break.
 func (p Plan) explain() error {
 	if len(p) == 0 || p[0].Err != nil || p.Err() == nil {
 		return p.Err()

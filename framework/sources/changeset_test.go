@@ -12,17 +12,17 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// exports builds a module with one function, which returns its own name.
+// exports builds a module that exports a single function. The function returns its own name.
 func exports(name string) string {
 	return fmt.Sprintf("return { %s = function() return %q end }", name, name)
 }
 
-// calls builds a script that calls a function of the module m. It loads even if the function does not exist.
+// calls builds a script that calls a function in module m. The script loads even if the function does not exist.
 func calls(name string) string {
 	return "local m = require 'm'\nfunction GET() return m." + name + "() end"
 }
 
-// callsAny is a script that works with every module that exports builds.
+// callsAny is a script that works with any module built by the exports helper.
 const callsAny = "local _, f = next((require 'm'))\nfunction GET() return f() end"
 
 // changeSet builds a ChangeSet. The files argument alternates between paths and contents.

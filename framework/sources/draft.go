@@ -10,9 +10,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Draft returns what the object would run if p were saved now: the next version, with the current modules and the newest version's
-// embedded files, unless p replaces them. Nothing is saved, served or watched. Draft returns the same errors as Publish, including
-// errs.Source if the script would be refused, but it does not accept a module.
+// Draft returns the source that the object would run if p were saved now. It has the next version number and uses the current modules and
+// the newest version's embedded files, unless p replaces them. Nothing is saved, served or watched. Draft returns the same errors as
+// Publish, including errs.Source if the script would be refused. Unlike Publish, it does not accept a module.
 func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
 	at, err := o.locate(ctx, p)
 	if err != nil {
@@ -65,7 +65,7 @@ func (o *Manager) drafted(path string, source []byte) *Script {
 	return s
 }
 
-// peekShared reads those of the given embedded files in lib/ that are not in service yet.
+// peekShared reads the given embedded files from lib/, skipping any that are already in service.
 func (o *Manager) peekShared(paths []string) luahost.Modules {
 	all := luahost.Modules{}
 	for _, path := range o.lacking(paths) {

@@ -165,7 +165,7 @@ func TestScriptAndPageChangeTogether(t *testing.T) {
 	}
 }
 
-// TestRollbackOfEmbeddedFiles checks that a rollback restores the object's embedded files, and leaves the shared ones unchanged on disk.
+// TestRollbackOfEmbeddedFiles checks that a rollback restores the object's own embedded files but leaves shared files unchanged on disk.
 func TestRollbackOfEmbeddedFiles(t *testing.T) {
 	script := `local a, b = embed "page.html", embed "lib/site.css" function GET() return a .. b end`
 	b := newFixture(t, "shop.lua", script, "shop/page.html", "one ", "lib/site.css", "old")

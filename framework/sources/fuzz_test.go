@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// FuzzRewrite replaces the first row of one table in an export, with a valid checksum. The export must either be refused, or still
-// be valid after its versions have been renumbered.
+// FuzzRewrite replaces the first row of one table in an export, keeping the checksum valid. The export must either be refused or remain
+// valid after its versions are renumbered.
 func FuzzRewrite(f *testing.F) {
 	var export bytes.Buffer
 	at, stamp, source := time.Unix(1, 0), hlc.Stamp{Time: 1, Station: "s"}, []byte("return 1")

@@ -57,7 +57,7 @@ func (o *Manager) importObject(ctx context.Context, to Importer, e *validator, r
 		o.AwaitPeers(ctx, object, 0)
 	}
 	if e.restore != nil && e.after != (archive.After{}) {
-		// A number that the operator knows from the backup must not come to mean another version.
+		// A version number that the operator saw in the backup must not be reused for a different version.
 		e.after.Head = max(e.after.Head, e.restore.Head)
 	}
 	done, err := o.importReserved(ctx, to, object, r, e)
@@ -111,9 +111,8 @@ func (o *Manager) registered(object id.Object) (s registry.Source) {
 	return s
 }
 
-// reserve reserves the ID of an object that does not exist, so that nothing else can create the object. If replace is set, it
-// deletes an existing object first. If the ID was used before, the "after" result is the position from which the imported
-// object continues.
+// reserve reserves the ID of an object that does not exist, so that nothing else can create the object. If replace is set, it deletes any
+// existing object first. If the ID was used before, reserve returns the position from which the imported object continues.
 func (o *Manager) reserve(ctx context.Context, object id.Object, replace bool) (after archive.After, err error) {
 	known := o.registered(object)
 	if known.Deleted { // this station may not have applied the deletion yet

@@ -17,7 +17,7 @@ type Listed struct {
 	Module bool
 }
 
-// Inventory returns all objects and modules that have stored data, sorted by ID. Unlike Page, it includes those whose file was
+// Inventory returns all objects and modules that have stored data, sorted by ID. Unlike Page, it includes those whose files have been
 // removed. In a cluster, it also includes those that this station has not received yet.
 func (o *Manager) Inventory(ctx context.Context) ([]Listed, error) {
 	var heads map[id.Object]storage.ObjectInfo
@@ -60,7 +60,7 @@ func (o *Manager) hasData(object id.Object, info storage.ObjectInfo) bool {
 	return info.Hash != "" || s.Version > 0 || s.OutOfService() != nil
 }
 
-// FileOf returns the path of a stored object's or module's file, and reports whether that file was removed.
+// FileOf returns the file path of a stored object or module and reports whether the file has been removed.
 func (o *Manager) FileOf(ctx context.Context, object id.Object) (file string, removed bool, err error) {
 	defer o.lock(location{object: object})() // waits for a change in progress
 	if s, err := o.Lookup(object); err == nil {

@@ -45,8 +45,8 @@ type Options struct {
 	// RecordedCall returns a failed call for a dry run to replay.
 	RecordedCall func(object id.Object, requestID string) (model.Call, model.Memo, error)
 
-	// Catalog holds the paths of the scripts, and which of them were removed. It is set if other stations can take over this
-	// station's storage, and is nil in a cluster.
+	// Catalog records each script's path and whether the script has been removed. It is set if other stations can take over this station's
+	// storage. It is nil in a cluster.
 	Catalog *reserved.Table
 
 	Registry *registry.Registry // the cluster's source registry
@@ -57,8 +57,8 @@ type Options struct {
 
 	// Changes, if not nil, is notified when an object is saved or deleted.
 	Changes *changefeed.Feed
-	// FileChanged, if not nil, is called when a change to a script file has put a version into service. Version 0 means that the
-	// file was removed, which took the object out of service. It is not called for a new station's initial scripts.
+	// FileChanged, if not nil, is called after a change to a script file puts a version into service. A version of 0 means that the file
+	// was removed and the object is now out of service. FileChanged is not called for a new station's initial scripts.
 	FileChanged func(object id.Object, path string, version uint64)
 }
 

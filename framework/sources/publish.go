@@ -46,13 +46,14 @@ func (o *Manager) Publish(ctx context.Context, p Publication) (Published, error)
 	return o.save(ctx, p, o.buildEdit)
 }
 
-// buildEdit is the buildFunc for a new script.
+// buildEdit is the buildFunc for publishing new script text.
 func (o *Manager) buildEdit(at location, p Publication, newest storage.ObjectInfo) (storage.Version, error) {
 	source, err := o.withTexts(at, p, newest)
 	return storage.Version{Text: source}, err
 }
 
-// buildFunc returns the text of the version to store and, unless they are the newest, its modules. The caller holds the object's lock.
+// buildFunc returns the version to store. The version includes its text, and lists its modules only if they are not the newest ones. The
+// caller holds the object's lock.
 type buildFunc func(at location, p Publication, newest storage.ObjectInfo) (storage.Version, error)
 
 func checkVersionTexts(author, message string) error {
@@ -224,9 +225,9 @@ func (at location) edit(base uint64, v storage.Version) registry.Edit {
 	return registry.Edit{Object: at.object, Path: at.path, Base: base, Version: v}
 }
 
-// install validates an edit, stores it as the newest version and serves it. p is the edited script or, for a module, a stub that
-// requires the module. Unless the edit lists its modules, p must use the newest ones. install returns errs.Source if p does not
-// load, errs.Conflict if the base is not the newest version, or an error from storage or the registry.
+// install validates an edit, stores it as the newest version and serves it. p is the edited script or, for a module, a stub that requires
+// the module. Unless the edit lists its modules, p must be linked with the newest modules. install returns errs.Source if p does not load
+// and errs.Conflict if the edit is not based on the newest version. It can also return an error from storage or the registry.
 func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
 	if o.frozen.Load() != nil {
 		return registry.Published{}, errFrozen

@@ -16,14 +16,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Release is a Plan in a form that can be stored and applied later. Each source has its final version number and pins its
-// modules, so applying a Release decides nothing and loads no script. See package deploy.
+// Release is a Plan in a form that can be stored and applied later. Each source already has its final version number and pins its modules,
+// so a Release can be applied without making decisions or loading scripts. See package deploy.
 type Release struct {
 	Sources []registry.Source
 	gainers map[id.Object]bool // objects that gain a host name; they switch first, so that the name is served without a gap
 }
 
-// NewRelease returns the versions that a plan without errors stores, and the sources that it removes.
+// NewRelease returns a Release with the versions that a plan stores and the sources that it removes. The plan must have no errors.
 func (o *Manager) NewRelease(ctx context.Context, plan Plan, author, message string) (r *Release, err error) {
 	r = &Release{gainers: map[id.Object]bool{}}
 	now := time.Now().UTC().Truncate(time.Microsecond)
@@ -54,7 +54,7 @@ func (o *Manager) NewRelease(ctx context.Context, plan Plan, author, message str
 	return r, nil
 }
 
-// newestVersion returns an object's newest stored version. The version has only a number if none of the object's scripts has loaded.
+// newestVersion returns an object's newest stored version. If the object has never had a script that loads, only Number is set.
 func (o *Manager) newestVersion(ctx context.Context, object id.Object) (storage.Version, error) {
 	info, err := o.Kernel.Info(ctx, object)
 	if err != nil || info.Hash == "" {
@@ -83,7 +83,7 @@ func (o *Manager) Fingerprint() string {
 // frozenTime is how long a save waits for a release to finish.
 const frozenTime = 5 * time.Second
 
-// errFrozen means that a save must wait for a release. It is not transient, because startup must not wait for it.
+// errFrozen means that a save must wait for a release to finish. The error is not marked as transient because startup must not block on it.
 var errFrozen = &errs.Error{
 	Kind:       errs.Busy,
 	Code:       "deployment_unfinished",
@@ -91,8 +91,8 @@ var errFrozen = &errs.Error{
 	RetryAfter: time.Second,
 }
 
-// Freeze waits for the saves in progress, and then keeps this station from creating versions until Thaw is called. That reserves
-// the version numbers of r, and prevents old scripts from being linked with its modules. Freeze may be called before Open.
+// Freeze waits for the saves in progress and then keeps this station from creating versions until Thaw is called. This reserves the version
+// numbers in r and prevents old scripts from being linked with the modules in r. Freeze may be called before Open.
 func (o *Manager) Freeze(r *Release) {
 	defer o.lockAll()()
 	o.frozen.Store(r)
@@ -112,9 +112,9 @@ func (o *Manager) CanRelease(ctx context.Context, r *Release) (bool, error) {
 	return true, nil
 }
 
-// ApplyRelease puts a release into service on this station: first the modules, then the objects, then the removals. The station
-// must be frozen, and in a cluster the registry must have the release. ApplyRelease is idempotent, so after an error or a crash the
-// caller can call it again.
+// ApplyRelease puts a release into service on this station: first the modules, then the objects, then the removals. The station must be
+// frozen and, in a cluster, the release must already be in the registry. ApplyRelease is idempotent, so it is safe to call again after an
+// error or a crash.
 func (o *Manager) ApplyRelease(ctx context.Context, r *Release) error {
 	defer o.lockAll()()
 	return o.applyRelease(ctx, r)
@@ -183,7 +183,8 @@ func (o *Manager) releaseOne(ctx context.Context, s registry.Source) error {
 	return nil
 }
 
-// fileHolds reports whether an object's file was last seen with the text of a new version, so that only the modules change.
+// fileHolds reports whether an object's file already contained the new version's text when it was last read. If so, the new version changes
+// only the modules.
 func (o *Manager) fileHolds(at location, info storage.ObjectInfo, hash string) bool {
 	return info.Working > 0 && info.Working == info.Head && info.Hash == hash && o.Folder.Has(at.path)
 }
@@ -234,8 +235,8 @@ func (o *Manager) checkModulesStored(uses []storage.Use) error {
 	return nil
 }
 
-// checkModulesCurrent returns errBehind if the cluster has changed one of the modules, and this station has not applied that change
-// yet. A version that is created then could combine the modules of two releases.
+// checkModulesCurrent returns errBehind if this station has yet to apply a change that the cluster made to one of the modules. A version
+// created in that state could mix modules from two releases.
 func (o *Manager) checkModulesCurrent(uses []storage.Use) error {
 	if slices.ContainsFunc(uses, func(u storage.Use) bool { return o.Behind(u.Module) }) {
 		return errBehind

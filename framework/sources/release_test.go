@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestFollowerWaitsForModules checks that a station that cannot store a module of a release keeps running the old scripts, and
-// creates no version with the old module in the meantime.
+// TestFollowerWaitsForModules checks that a station keeps running the old scripts while it cannot store one of a release's modules. In the
+// meantime, it must not create a version that uses the old module.
 func TestFollowerWaitsForModules(t *testing.T) {
 	s := stations(t, clustertest.NewMemory(), 2, "lib/m.lua", exports("old"), "a.lua", calls("old"))
 	leader, follower := s[0], s[1]

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// relink updates objects after modules have changed. It retries the refused files, which might load now, and then calls
+// relink updates objects after modules have changed. It first retries the refused files, which might load now, and then calls
 // relinkObjects. The caller holds o.switching.
 func (o *Manager) relink(ctx context.Context) {
 	for ctx.Err() == nil && o.modulesChanged() {
@@ -84,7 +84,7 @@ func (o *Manager) relinkObjects(ctx context.Context) error {
 	return nil
 }
 
-// relinkLater schedules a relink by having the watcher report one module file again. The caller holds o.linking.
+// relinkLater schedules a relink by making the watcher report one of the module files again. The caller holds o.linking.
 func (o *Manager) relinkLater() {
 	for module := range o.modules.versions {
 		o.Folder.Again(o.PathOf(module), retryPause)
@@ -92,8 +92,8 @@ func (o *Manager) relinkLater() {
 	}
 }
 
-// relinkOne updates an object to the newest modules. The object keeps its modules if it is held, or if its script file does not
-// load: that file was probably written for the new modules, and the running script was not.
+// relinkOne updates an object to the newest modules. The object keeps its current modules if it is held or if its script file does not
+// load. In the latter case, the file was probably written for the new modules, whereas the running script was not.
 func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	at := location{object: s.Object, path: s.Path}
 	switch t := o.storedError(s.Object); {
@@ -106,7 +106,7 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	case !o.hasReplicaFolder():
 		return nil
 	}
-	// The other stations cannot see this station's file, and would relink the object when they restart or take over.
+	// The other stations cannot see this station's file. Without a hold, they would relink the object when they restart or take over.
 	return o.hold(ctx, at, s.Text, s.uses, "station", "Keeps its modules, because "+s.Path+" does not load")
 }
 
@@ -165,7 +165,7 @@ func (o *Manager) checkModuleFiles(p *Script) error {
 	return nil
 }
 
-// holding returns a copy of uses that skips the newest version of each module that it does not use.
+// holding returns a copy of uses in which each outdated entry is marked as skipping the newest version of its module.
 func (m *modules) holding(uses []storage.Use) []storage.Use {
 	uses = slices.Clone(uses)
 	for i, u := range uses {
@@ -177,8 +177,8 @@ func (m *modules) holding(uses []storage.Use) []storage.Use {
 	return uses
 }
 
-// holds reports whether an object with the given uses is held: it skips some module versions on purpose, as after a rollback, and
-// those versions are still the newest. A held object is not relinked.
+// holds reports whether an object with the given uses is held. An object is held if it deliberately skips some module versions, for example
+// after a rollback, and those versions are still the newest. A held object is not relinked.
 func (m *modules) holds(uses []storage.Use) (held bool) {
 	for _, u := range uses {
 		if u.Skips > 0 && u.Skips != m.versions[u.Module] {
@@ -189,7 +189,7 @@ func (m *modules) holds(uses []storage.Use) (held bool) {
 	return held
 }
 
-// hold saves a version of an object that runs with the given module versions, and keeps them. The caller holds the object's lock.
+// hold saves a new version of an object that is pinned to the given module versions. The caller holds the object's lock.
 func (o *Manager) hold(ctx context.Context, at location, text []byte, uses []storage.Use, author, message string) error {
 	info, err := o.Kernel.Info(ctx, at.object)
 	if err != nil {
@@ -205,8 +205,8 @@ func (o *Manager) hold(ctx context.Context, at location, text []byte, uses []sto
 	return err
 }
 
-// fileRestored updates an object whose refused file has been changed back to the running script, so that the object gets the
-// modules that it missed in the meantime. The caller holds the object's lock.
+// fileRestored updates an object whose refused file has been reverted to match the running script, so that the object picks up the module
+// changes that it missed. The caller holds the object's lock.
 func (o *Manager) fileRestored(ctx context.Context, object id.Object) error {
 	s, _ := o.Lookup(object) // zero if it is not in service
 	if o.modules.have(s.uses) {

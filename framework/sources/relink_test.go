@@ -8,7 +8,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// aloneAndInCluster runs a test on a standalone station and on a cluster of two, once all stations serve a and other.
+// aloneAndInCluster runs a test on a standalone station and then on a cluster of two stations. The test starts once every station is
+// serving the objects "a" and "other".
 func aloneAndInCluster(t *testing.T, test func(s []*fixture)) {
 	files := []string{"lib/m.lua", exports("old"), "a.lua", calls("old"), "other.lua", callsAny}
 	for _, s := range [][]*fixture{{newFixture(t, files...)}, stations(t, clustertest.NewMemory(), 2, files...)} {
@@ -49,7 +50,7 @@ func TestBrokenScriptKeepsItsModules(t *testing.T) {
 	})
 }
 
-// TestRestoredFileGetsTheNewestModules checks that an object catches up when a broken edit of its file is reverted.
+// TestRestoredFileGetsTheNewestModules checks that an object picks up the newest modules when a broken edit to its file is reverted.
 func TestRestoredFileGetsTheNewestModules(t *testing.T) {
 	aloneAndInCluster(t, func(s []*fixture) {
 		b := s[0]
@@ -64,7 +65,7 @@ func TestRestoredFileGetsTheNewestModules(t *testing.T) {
 	})
 }
 
-// TestBrokenModuleHoldsBackItsScripts checks that a new script does not run with an old module because the new module does not load.
+// TestBrokenModuleHoldsBackItsScripts checks that when a new module fails to load, a new script does not fall back to the old module.
 func TestBrokenModuleHoldsBackItsScripts(t *testing.T) {
 	aloneAndInCluster(t, func(s []*fixture) {
 		b := s[0]
@@ -110,7 +111,7 @@ func TestRollbackRestoresModules(t *testing.T) {
 	})
 }
 
-// TestRollbackKeepsAHostNameFromAModule checks that the station reads the declarations in the module version that an object runs with.
+// TestRollbackKeepsAHostNameFromAModule checks that the station reads declarations from the module version that an object actually uses.
 func TestRollbackKeepsAHostNameFromAModule(t *testing.T) {
 	b := newFixture(t, "lib/m.lua", "object = { host = 'a.example', access = 'public' }", "a.lua", "require 'm'\n"+returns("a"))
 	b.must(b.put("lib_m", "return 1"))
@@ -134,7 +135,7 @@ func TestSavingAModuleReplacesABrokenFile(t *testing.T) {
 	}
 }
 
-// TestImportOfAHeldObject checks that the module versions that an object skipped on another station mean nothing here.
+// TestImportOfAHeldObject checks that an import ignores which module versions the object skipped on its original station.
 func TestImportOfAHeldObject(t *testing.T) {
 	b := newFixture(t, "lib/m.lua", exports("old"), "other.lua", callsAny)
 	b.must(b.put("lib_m", exports("new")))

@@ -15,15 +15,15 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// A restore is an import that reproduces an object exactly. It can replace an existing object, does not require a script that
-// loads, and keeps the object on the modules that it ran with. Package backup drives it.
+// A restore is an import that reproduces an object exactly. It can replace an existing object, accepts a script that does not load, and
+// pins the object to the module versions that it was using. Package backup coordinates restores.
 
 // VerifyArchive checks the format and the checksums of an export. It returns errs.Invalid or errs.Corrupt.
 func VerifyArchive(r io.Reader) error {
 	return readArchive(r, &versionSink{})
 }
 
-// ReadVersions is like VerifyArchive, and returns the versions, oldest first.
+// ReadVersions is like VerifyArchive, but also returns the versions, oldest first.
 func ReadVersions(r io.Reader) ([]storage.Version, error) {
 	sink := &versionSink{collect: true}
 	err := readArchive(r, sink)
@@ -38,7 +38,7 @@ func readArchive(r io.Reader, to archive.Sink) error {
 	return archive.Read(rest, to)
 }
 
-// versionSink is an archive.Sink that can collect the versions and discards everything else.
+// versionSink is an archive.Sink that optionally collects the versions and discards everything else.
 type versionSink struct {
 	collect  bool
 	versions []storage.Version
@@ -81,8 +81,8 @@ type inspector struct {
 	Inspection
 }
 
-// Inspect checks that Restore would accept an export, and changes nothing. boot is the boot number of this station's storage.
-// Inspect returns errs.Invalid or errs.Corrupt for a malformed export, and errs.TooLarge if the object exceeds a limit.
+// Inspect checks that Restore would accept an export, without changing anything. boot is the boot number of this station's storage. Inspect
+// returns errs.Invalid or errs.Corrupt for a malformed export, and errs.TooLarge if the object exceeds a limit.
 func (o *Manager) Inspect(object id.Object, boot uint64, r io.Reader) (Inspection, error) {
 	modules, rest, err := readModules(r)
 	if err != nil {
@@ -152,8 +152,8 @@ type Restoration struct {
 	Modules      ModuleNumbers
 }
 
-// Restore creates an object from an export that Inspect has accepted. RestoreModule must have stored the object's modules.
-// Restore returns the same errors as Import. If how.Replace is set, the existing object may be gone even after an error.
+// Restore creates an object from an export that Inspect has accepted. The caller must first store the object's modules with RestoreModule.
+// Restore returns the same errors as Import. If how.Replace is set, the existing object may have been deleted even if Restore fails.
 func (o *Manager) Restore(ctx context.Context, to Importer, how Restoration, r io.Reader) (Imported, error) {
 	e := &validator{o: o, object: how.Object, restore: &how, withoutHosts: how.WithoutHosts}
 	o.linking.RLock()
@@ -162,7 +162,7 @@ func (o *Manager) Restore(ctx context.Context, to Importer, how Restoration, r i
 	return o.importObject(ctx, to, e, r)
 }
 
-// Users returns the objects in service that run with a module.
+// Users returns the objects in service that use a module.
 func (o *Manager) Users(module id.Object) (users []id.Object) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -175,9 +175,9 @@ func (o *Manager) Users(module id.Object) (users []id.Object) {
 	return users
 }
 
-// RestoreModule adds versions of a module from a backup to the module's versions on this station, unless their text is already
-// there. It returns the number that each version has on this station. If serve is set, the last of the versions becomes the
-// module's current text. Otherwise the module's file stays as it is. Objects keep running the module versions that they have.
+// RestoreModule adds a module's versions from a backup to this station, skipping any whose text is already stored. It returns the number
+// that each version has on this station. If serve is set, the last version becomes the module's current text; otherwise, the module's file
+// is left unchanged. Objects keep running their current module versions.
 func (o *Manager) RestoreModule(ctx context.Context, path string, versions []storage.Version, serve bool) (map[uint64]uint64, error) {
 	at := locationOf("", path)
 	at.object = luahost.ModuleID(at.module)
@@ -228,7 +228,7 @@ func (o *Manager) restoreModule(
 	return numbers, now.Version, err
 }
 
-// heldUsers returns the objects that use a module and hold their modules. The caller holds o.linking.
+// heldUsers returns the held objects that use a module. The caller holds o.linking.
 func (o *Manager) heldUsers(module id.Object) (held []Served) {
 	for _, user := range o.Users(module) {
 		if s, _ := o.Lookup(user); o.modules.holds(s.uses) {
@@ -238,8 +238,8 @@ func (o *Manager) heldUsers(module id.Object) (held []Served) {
 	return held
 }
 
-// addVersions stores the versions that a module lacks, without serving them. hasFile marks each of them as the working version,
-// so that after a crash the module's file counts as an edit and becomes the newest version again.
+// addVersions stores the versions that a module is missing, without serving them. If hasFile is set, each one is marked as the working
+// version, so that after a crash the module's file is treated as an edit and becomes the newest version again.
 func (o *Manager) addVersions(
 	ctx context.Context, at location, versions []storage.Version, hasFile bool,
 ) (numbers map[uint64]uint64, added bool, err error) {

@@ -23,7 +23,7 @@ const (
 	logParts    = "logs/"
 )
 
-// maxLogPart limits the size of a log part that is renumbered, in bytes. An export writes parts of 1 MiB plus one entry.
+// maxLogPart is the maximum size in bytes of a log part that is renumbered. An export writes parts of up to 1 MiB plus one entry.
 const maxLogPart = 128 << 20
 
 // rewriter changes an archive on its way to storage. It edits the metadata of each version. If storage is going to renumber the
@@ -37,7 +37,8 @@ type rewriter struct {
 	first, last uint64   // the numbers of the oldest and the newest version in the archive
 }
 
-// rewrite returns the rewritten form of the archive in r. The result does not end before r does. Closing the result closes r.
+// rewrite returns a reader for the rewritten form of the archive in r. That reader does not reach EOF before r does, and closing it also
+// closes r.
 func (w *rewriter) rewrite(r *io.PipeReader) *io.PipeReader {
 	rewritten, to := io.Pipe()
 	w.to = tar.NewWriter(to)
@@ -69,8 +70,8 @@ func (w *rewriter) copyParts(r io.Reader) error {
 	return w.to.Close()
 }
 
-// copyPart copies one part. A part that is edited is held in memory, because a tar header states the part's size. The validator
-// reads the same stream, and limits the size of the state and the version list.
+// copyPart copies one part. An edited part is buffered in memory because the tar header, which comes first, contains the part's size. The
+// validator reads the same stream and limits the size of the state and of the version list.
 func (w *rewriter) copyPart(h *tar.Header, content io.Reader) (err error) {
 	renumbers := w.after != (archive.After{})
 	switch {
@@ -170,7 +171,7 @@ func (w *rewriter) editEntry(cols [][]byte, how text.Verdict) []byte {
 	return text.AppendEntry(nil, &e)
 }
 
-// editLines replaces each line with the columns that edit returns. It keeps a line if edit returns nil.
+// editLines replaces each line with the columns that edit returns. If edit returns nil, the line is left unchanged.
 func editLines(lines [][]byte, columns int, edit func(cols [][]byte, how text.Verdict) []byte) {
 	cols := make([][]byte, columns)
 	for i, line := range lines {

@@ -12,9 +12,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Rollback publishes an older version again, even if the source is not valid UTF-8. An object gets back the modules that it ran
-// with, and is then held; see modules.holds. If the object or module already runs that code, no version is created. Rollback
-// ignores p.Text and p.Files.
+// Rollback publishes an older version again, even if the source is not valid UTF-8. An object also reverts to the module versions that it
+// used at the time, and is then held (see modules.holds). If the object or module is already running that code, no version is created.
+// Rollback ignores p.Text and p.Files.
 func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (RolledBack, error) {
 	v, err := o.sourceVersion(ctx, p.Object, version)
 	if err != nil {
@@ -43,9 +43,9 @@ func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (
 // errUnchanged is returned by a buildFunc if there is nothing to save.
 var errUnchanged = errors.New("the object already runs this code")
 
-// restoredUses returns the module versions with which an object runs an earlier version again, and the paths of the modules that
-// are not the newest. The newest version of a module replaces one that has the same text, or that this station does not have, as
-// after an import. The caller holds the object's lock.
+// restoredUses returns the module versions that an object needs to run an earlier version again, along with the paths of the modules that
+// are not at their newest version. It substitutes a module's newest version if the original version has the same text or is missing from
+// this station, as can happen after an import. The caller holds the object's lock.
 func (o *Manager) restoredUses(ctx context.Context, at location, v storage.Version) (uses []storage.Use, older []string, err error) {
 	pinned, texts, err := o.modulesOf(ctx, v.Text, v.Uses)
 	if err != nil {

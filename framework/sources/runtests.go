@@ -71,7 +71,7 @@ func (o *Manager) loadDraft(ctx context.Context, p Publication) (s Served, err e
 	return s, cmp.Or(waited, err)
 }
 
-// TestObjects returns the scripts of the objects in scope, as they will be after the plan, which may be nil.
+// TestObjects returns the scripts of the objects in scope as they will be after the plan is applied. The plan may be nil.
 func (o *Manager) TestObjects(scope token.Scope, plan Plan) scripttest.Objects {
 	next := o.All()
 	for i := range plan {
@@ -98,7 +98,7 @@ func Isolated(object id.Object, vm *luahost.VM) *Manager {
 	return o
 }
 
-// TestScript is like Test, but for any script, such as that of a Step. The tests can call the given objects.
+// TestScript is like Test, but accepts any script, such as the script of a Step. The tests can call the given objects.
 func (o *Manager) TestScript(ctx context.Context, s Served, others scripttest.Objects) (scripttest.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(TestTime, s.Script.Limits.Time))
 	defer cancel()

@@ -113,7 +113,7 @@ func TestConcurrentRunsAreBounded(t *testing.T) {
 	}
 }
 
-// TestWarningsAreCached checks that the warnings of a script and of a module are computed once, and again after a module changes.
+// TestWarningsAreCached checks that the warnings for scripts and modules are computed once and recomputed after a module changes.
 func TestWarningsAreCached(t *testing.T) {
 	b := newFixture(t, "lib/m.lua", "return { f = function() return state.lst{} end }", "a.lua", "local m = require('m')\nGET = m.f")
 	objects := []id.Object{"a", "lib_m"}

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// IsModule reports whether an ID belongs to a module or to an embedded file in lib/, which need not exist yet.
+// IsModule reports whether an ID refers to a module or to an embedded file in lib/. The module or file need not exist yet.
 func (o *Manager) IsModule(object id.Object) bool {
 	if s, err := o.Lookup(object); err == nil {
 		return s.Script == nil
@@ -93,8 +93,8 @@ func (o *Manager) moduleFile(p Publication) (File, error) {
 	return File{Path: at.path, Source: source}, err
 }
 
-// saveModule stores f as the newest version of the publication's module, and updates the objects that use the module. It returns
-// errs.Source if the module or one of those objects would not load.
+// saveModule stores f as the newest version of the publication's module and updates the objects that use the module. It returns errs.Source
+// if the module or one of those objects would not load.
 func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Published, error) {
 	set := ChangeSet{Files: []File{f}, Author: p.Author, Message: p.Message, ifMatch: p.IfMatch, ifAbsent: p.IfAbsent}
 	if !strings.HasSuffix(f.Path, ".lua") { // a file that no script embeds yet must not be mistaken for an edit of the new version
@@ -109,7 +109,7 @@ func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Publis
 	return Published{Version: module.Version, Hash: module.Hash, Created: module.Action != Keep, Relinked: len(plan) - 1}, nil
 }
 
-// draftModule is like Draft, but for a module. It returns the same errors as saveModule, and the result of withTests.
+// draftModule is like Draft, but for a module. It returns the result of withTests, and fails with the same errors as saveModule.
 func (o *Manager) draftModule(ctx context.Context, p Publication) (Served, error) {
 	if len(p.Modules) > 0 {
 		return Served{}, errs.New(errs.Invalid, "bad_body",
@@ -129,7 +129,7 @@ func (o *Manager) draftModule(ctx context.Context, p Publication) (Served, error
 	return o.withTests(plan[0].Served, plan[0].program.modules), nil
 }
 
-// withTests returns a module with a Script that requires the module's test file or, if there is none, the module itself.
+// withTests returns a copy of the module s whose Script requires the module's test file or, if there is none, the module itself.
 func (o *Manager) withTests(s Served, all luahost.Modules) Served {
 	name := locationOf(s.Object, s.Path).module
 	if _, has := all[name+"_test"]; has {

@@ -16,24 +16,26 @@ import (
 // placement is the catalog's record of an object or module. It holds the facts that a standalone station reads from its folder.
 type placement struct {
 	Path string `json:"path"`
-	// Removed is the version that was taken out of service, or 0. The commit that stores a newer version therefore also ends the removal.
+	// Removed is the version that was taken out of service, or 0. Because it names a version, the commit that stores a newer version also
+	// cancels the removal.
 	Removed uint64 `json:"removed,omitzero"`
 }
 
-// firstStartKey is in the catalog until the first start has read the whole scripts folder. It is not a valid object ID.
+// firstStartKey stays in the catalog until the station has read the whole scripts folder on its first start. It is not a valid object ID.
 const firstStartKey = "(first start)"
 
-// hasReplicaFolder reports whether other stations have their own scripts folders, so that this one may be incomplete or outdated.
+// hasReplicaFolder reports whether other stations have their own scripts folders, in which case this station's folder may be incomplete or
+// outdated.
 func (o *Manager) hasReplicaFolder() bool { return o.Registry != nil || o.Catalog != nil }
 
-// isUntouched reports whether a file in such a folder has not been edited. On shared storage, this includes all files during startup,
-// even if the station has just restored an embedded file that two scripts share.
+// isUntouched reports whether a file in a replica folder (see hasReplicaFolder) is unedited. On shared storage, every file counts as
+// unedited during startup, even if the station has just restored an embedded file that two scripts share.
 func (o *Manager) isUntouched(at location) bool {
 	return o.hasReplicaFolder() && o.Folder.Untouched(at.path) || o.Catalog != nil && !o.watching
 }
 
-// openCatalog loads the catalog and decides whether this start publishes the scripts folder. It returns paths without the files that
-// are in the wrong place for their objects.
+// openCatalog loads the catalog and decides whether to publish the scripts folder during this startup. It returns the given paths, omitting
+// misplaced files (see isMisplaced).
 func (o *Manager) openCatalog(ctx context.Context, paths []string) ([]string, error) {
 	if err := Retry(ctx, func() error { return o.Catalog.Load(ctx) }); err != nil {
 		return nil, fmt.Errorf("loading the list of scripts: %w", err)
@@ -53,14 +55,14 @@ func (o *Manager) openCatalog(ctx context.Context, paths []string) ([]string, er
 	return paths, o.storeRecords(ctx, records)
 }
 
-// isMisplaced reports whether a file maps to an object whose script has another path.
+// isMisplaced reports whether a file maps to an object whose script is recorded at a different path.
 func (o *Manager) isMisplaced(path string) bool {
 	object, _, _ := scriptdir.Name(path) // an invalid path has no placement
 	stored := o.placementOf(object).Path
 	return o.heads[object].Hash != "" && stored != "" && stored != path
 }
 
-// endFirstStart keeps later starts from publishing their folders.
+// endFirstStart marks the first start as complete, so that stations no longer publish their scripts folders at startup.
 func (o *Manager) endFirstStart(ctx context.Context) error {
 	if o.Catalog == nil || o.joined {
 		return nil
@@ -125,8 +127,8 @@ func decodePlacement(record json.RawMessage) (p placement) {
 	return p
 }
 
-// setForeign records whether an object's file is foreign: the station found the file on shared storage, and the file differs from the
-// newest version. The stored working version then describes another station's file.
+// setForeign records whether an object's file is foreign. A file is foreign if a station on shared storage found it in its folder and it
+// differs from the newest version. In that case, the stored working version describes another station's file.
 func (o *Manager) setForeign(object id.Object, foreign bool) {
 	if o.Catalog == nil {
 		return

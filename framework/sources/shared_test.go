@@ -24,7 +24,7 @@ func newShared(t *testing.T, files ...string) *fixture {
 	return b
 }
 
-// takeOver replaces the station by one whose scripts folder has only the given files.
+// takeOver replaces the station with one whose scripts folder contains only the given files.
 func (b *fixture) takeOver(files ...string) {
 	b.t.Helper()
 	b.end()
@@ -50,7 +50,8 @@ func (b *fixture) wantFile(path, want string) {
 	}
 }
 
-// blockWrites makes the station's writes to some files fail, as in a read-only folder. File modes would not stop root.
+// blockWrites makes the station's writes to the given files fail, as they would in a read-only folder. It does not use file modes because
+// they do not apply to root.
 func (b *fixture) blockWrites(paths ...string) {
 	for _, path := range paths {
 		b.must(os.MkdirAll(b.path(filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".station", "in the way")), 0o755))
@@ -179,7 +180,7 @@ func TestSharedConflict(t *testing.T) {
 	}
 }
 
-// TestSharedTakeBack checks that a station's own folder is outdated too after another station has been active.
+// TestSharedTakeBack checks that a station treats even its own folder as outdated after another station has been active.
 func TestSharedTakeBack(t *testing.T) {
 	b := newShared(t, "a.lua", returns("one"), "b.lua", returns("one"))
 	first := b.dir
@@ -200,7 +201,7 @@ func TestSharedTakeBack(t *testing.T) {
 	b.wantServed("c", "c")
 }
 
-// TestSharedRevivesNothing checks that old files do not bring back what was removed or deleted, or create what never existed.
+// TestSharedRevivesNothing checks that stale files neither bring back removed or deleted objects nor create new ones.
 func TestSharedRevivesNothing(t *testing.T) {
 	files := []string{"lib/m.lua", "return 1"}
 	gone := []id.Object{"removed", "pruned", "deleted", "emptied", "unknown"}

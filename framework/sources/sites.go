@@ -236,8 +236,9 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 	return true
 }
 
-// namesOf returns the host names that an object serves with a script, and the time when the object's first version was created.
-// hidden reports whether the script declares names that the object does not serve: Version.NoHosts applies until the text changes.
+// namesOf returns the host names that an object serves with the given script, and the creation time of the object's first version. hidden
+// is true if the script declares names that the object does not serve. This happens when Version.NoHosts is set, which applies until the
+// text changes.
 func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, hidden bool, err error) {
 	d, err := o.Declared(ctx, script)
 	switch {
@@ -268,7 +269,8 @@ func (o *Manager) MayHaveHosts(object id.Object) bool {
 	return o.sites.all[object] != nil
 }
 
-// hidesNames reports whether an object would not serve the host names of p, because p has the text that was imported without them.
+// hidesNames reports whether an object would not serve the host names that p declares. This is the case if the object was imported without
+// its host names and p still has the imported text.
 func (s *sites) hidesNames(object id.Object, p *Script) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

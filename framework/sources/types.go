@@ -28,7 +28,7 @@ type Published struct {
 	Version uint64
 	Hash    string // SHA-256 of the text, 64 hex digits
 	Created bool   // a version was created; false if the newest version already had this text
-	// Relinked is, for a module, the number of objects that were updated to it.
+	// Relinked is set only for a module. It is the number of objects that were updated to use the new version.
 	Relinked int
 }
 

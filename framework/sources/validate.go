@@ -30,13 +30,13 @@ const maxBootAhead = 1 << 48
 // clock could have written any date, but it must still be possible to create a later timestamp.
 const maxYear = 9999
 
-// maxTombstoneBytes returns the limit on the size of an archive's tombstones. An object that is within its limits must be able to
-// import its own export. The kernel keeps one tombstone per live key, which can be nine times as large as that key, plus a
-// fixed number of tombstones and those of the last commit.
+// maxTombstoneBytes returns the size limit for an archive's tombstones. An object that is within its limits must be able to import its own
+// export. The kernel keeps one tombstone per live key, and a tombstone can be nine times as large as that key. It also keeps a fixed number
+// of additional tombstones, plus those from the last commit.
 func maxTombstoneBytes(l kernel.Limits) int64 { return 9*int64(l.State) + 2*int64(l.Staged) }
 
-// maxHistoryBytes returns the limit on the size of an archive's history, including its tombstones. A history that exceeds
-// history.size is accepted, and is trimmed later.
+// maxHistoryBytes returns the size limit for an archive's history, including its tombstones. A history that exceeds the history.size
+// setting is accepted and trimmed later.
 func maxHistoryBytes(l kernel.Limits) int64 {
 	return 4 * int64(max(l.History.Size, history.DefaultLimits().Size))
 }

@@ -47,8 +47,8 @@ func (o *Manager) Watch(ctx context.Context) (end func()) {
 	}
 }
 
-// syncGroup handles files that changed together. Like Apply, it saves the modules, then the scripts, and then relinks the remaining
-// objects. No other relink may come in between, because that would run the old scripts with the new modules.
+// syncGroup handles files that changed together. Like Apply, it saves the modules, saves the scripts, and then relinks the remaining
+// objects. No other relink may run between these steps, or the old scripts would run with the new modules.
 func (o *Manager) syncGroup(ctx context.Context, paths []string) {
 	if !slices.ContainsFunc(paths, scriptdir.IsModule) {
 		o.syncChanges(ctx, paths)

@@ -25,8 +25,8 @@ const (
 	SessionLifetime = 30 * 24 * time.Hour
 )
 
-// Table stores one JSON record per token. A standalone station uses a reserved.Table, which documents the methods, and a cluster
-// uses its registry.
+// Table stores one JSON record per token. A standalone station uses a reserved.Table, and a cluster uses its registry. See reserved.Table
+// for documentation of the methods.
 type Table interface {
 	Revision() uint64
 	Records() map[string]json.RawMessage
@@ -34,7 +34,7 @@ type Table interface {
 	Update(ctx context.Context, change func(records map[string]json.RawMessage) (map[string]json.RawMessage, error)) error
 }
 
-// Kind is a kind of secret. A secret is accepted only as the kind that it was issued as.
+// Kind identifies a type of secret. A secret issued as one kind is never accepted as another.
 type Kind string
 
 // The kinds of secrets.
@@ -44,7 +44,7 @@ const (
 	Session Kind = "session" // the cookie of a console login
 )
 
-// record is the stored form of a token. It holds the token's logins too, so that revoking the token ends them in the same write.
+// record is the stored form of a token. It also holds the token's logins, so that a single write revokes the token and ends its logins.
 type record struct {
 	Token
 	Secrets []secret `json:"secrets"` // oldest first
@@ -146,8 +146,8 @@ func (m *Manager) Verify(ctx context.Context, kind Kind, presented string) (*Cre
 	return c, nil
 }
 
-// catchUp brings a replicated table up to date, and reports whether it did. Behind a load balancer, a client may present a secret
-// that another station issued a moment ago.
+// catchUp brings a replicated table up to date and reports whether it did so. This is needed behind a load balancer, where a client may
+// present a secret that another station issued a moment ago.
 func (m *Manager) catchUp(ctx context.Context) bool {
 	table, lags := m.table.(replicated)
 	if !lags || !m.syncs.Allow() {
@@ -177,8 +177,8 @@ func invalid(kind Kind) error {
 	return errs.New(errs.Unauthorized, "invalid_token", "The token is unknown, has expired or was revoked.")
 }
 
-// Create stores a token, and returns its secret, which cannot be retrieved later. It sets t.Created. A new token replaces an
-// expired one with the same name. Errors: errs.Invalid, errs.Conflict, or an error from the table.
+// Create stores a token and returns its secret, which cannot be retrieved later. It sets t.Created. A new token replaces an expired one
+// with the same name. Errors: errs.Invalid, errs.Conflict, or an error from the table.
 func (m *Manager) Create(ctx context.Context, t *Token) (string, error) {
 	if err := t.validate(); err != nil {
 		return "", err
@@ -231,8 +231,7 @@ type Login struct {
 	Expires time.Time
 }
 
-// NewLink returns a code that LogIn accepts once. Errors: errs.NotFound, errs.Conflict if the token has expired, or an error from
-// the table.
+// NewLink returns a single-use code for LogIn. Errors: errs.NotFound, errs.Conflict if the token has expired, or an error from the table.
 func (m *Manager) NewLink(ctx context.Context, name string) (link Login, err error) {
 	err = m.table.Update(ctx, func(records map[string]json.RawMessage) (map[string]json.RawMessage, error) {
 		if records[name] == nil {
@@ -248,8 +247,8 @@ func (m *Manager) NewLink(ctx context.Context, name string) (link Login, err err
 	return link, err
 }
 
-// LogIn starts a session for a verified token or link code, and uses up the code. Errors: errs.Unauthorized, errs.Busy, or an
-// error from the table.
+// LogIn starts a session for a verified token or link code. A link code is consumed in the process. Errors: errs.Unauthorized, errs.Busy,
+// or an error from the table.
 func (m *Manager) LogIn(ctx context.Context, c *Credential) (session Login, err error) {
 	m.logins.ContainsOrAdd(c.Token.Name, rate.NewLimiter(1, 2*MaxLogins))
 	if limiter, known := m.logins.Get(c.Token.Name); known && !limiter.Allow() {
@@ -285,7 +284,7 @@ func (r *record) remove(hashed string) {
 	r.Secrets = slices.DeleteFunc(r.Secrets, func(s secret) bool { return s.Hash == hashed })
 }
 
-// addLogin adds a link or a session. It drops expired secrets, and the oldest login of the same kind if there are too many.
+// addLogin adds a link or a session and drops expired secrets. If there are too many logins of that kind, it also drops the oldest one.
 func (r *record) addLogin(kind Kind, lifetime time.Duration) Login {
 	now := time.Now().UTC()
 	r.Secrets = slices.DeleteFunc(r.Secrets, func(s secret) bool { return s.expired(now) })

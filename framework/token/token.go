@@ -1,5 +1,5 @@
-// Package token implements access tokens: their rights, their secrets, and the console logins that are derived from them.
-// It knows nothing about HTTP. Start with Manager.
+// Package token implements access tokens, including their rights, their secrets, and the console logins derived from them. It is
+// independent of HTTP. The main type is Manager.
 package token
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Prefix starts the secret of every token. It distinguishes tokens from the credentials that scripts define.
+// Prefix is the prefix of every token's secret. It distinguishes tokens from the credentials that scripts define.
 const Prefix = "station_"
 
 // StationName is the author of the changes that the station makes itself or reads from script files. No token can have this name.
@@ -89,7 +89,7 @@ var (
 	validScope = regexp.MustCompile(`^[a-z0-9_.*-]+(,[a-z0-9_.*-]+)*$`)
 )
 
-// validate returns errs.Invalid unless a token can be created as described.
+// validate returns errs.Invalid if t does not describe a token that can be created.
 func (t *Token) validate() error {
 	const rights = "Use call, read, write, deploy or admin."
 	for _, r := range t.Can {

@@ -85,7 +85,7 @@ func TestExpiration(t *testing.T) {
 	})
 }
 
-// TestLinkRace checks that only one of two clients who have verified the same code can log in.
+// TestLinkRace checks that if two clients have verified the same code, only one of them can log in.
 func TestLinkRace(t *testing.T) {
 	ctx, m := t.Context(), token.NewManager(newTable(t))
 	_, err := m.Create(ctx, reader("a"))
@@ -136,7 +136,8 @@ func TestMove(t *testing.T) {
 	}
 }
 
-// FuzzScope compares the patterns that a token can be created with to a regular expression, in which only "*" is special.
+// FuzzScope checks that every scope that Create accepts matches the same objects as an equivalent regular expression. Only "*" is special
+// in a pattern.
 func FuzzScope(f *testing.F) {
 	for _, only := range []string{"shop*,blog", "*.log", "s*o**p", "sh?p", "[r-t]hop", `\shop`, "blog,", ",", "shop\n"} {
 		f.Add(only, "shop")

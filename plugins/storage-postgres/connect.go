@@ -14,11 +14,11 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// misplacedAt matches a URL with an @ that cannot be the end of the user name and password. Part of the password would then be
-// taken for a host or database name, and be sent to a DNS server or written to the server's log.
+// misplacedAt matches a URL that contains an @ that cannot mark the end of the user name and password. In such a URL, part of the password
+// would be mistaken for a host or database name and sent to a DNS server or written to the server's log.
 var misplacedAt = regexp.MustCompile(`://.*[@/?].*@`)
 
-// parseURL returns the connection settings. Its errors never quote the URL, as those of pgx do.
+// parseURL returns the connection settings. Unlike errors from pgx, its errors never quote the URL.
 func parseURL(url string, timeout time.Duration) (*pgxpool.Config, error) {
 	url = strings.TrimSpace(url) // a secret that was read from a file often ends with a newline
 	if !strings.HasPrefix(url, "postgres://") && !strings.HasPrefix(url, "postgresql://") {
@@ -37,7 +37,7 @@ func parseURL(url string, timeout time.Duration) (*pgxpool.Config, error) {
 	config.PingTimeout = timeout / 4 // leaves time to replace a connection that died while it was idle
 	c := config.ConnConfig
 	if c.ConnectTimeout == 0 {
-		// A host that does not respond must leave time for the others.
+		// Divide the timeout among the hosts so that an unresponsive host leaves time to try the others.
 		c.ConnectTimeout = timeout / time.Duration(countHosts(&c.Config))
 	}
 	// This overrides target_session_attrs, because a station always needs a server that accepts writes.
@@ -67,7 +67,7 @@ func countHosts(c *pgconn.Config) int {
 	return len(hosts)
 }
 
-// warningKey is the key of a connection's latest warning in its CustomData.
+// warningKey is the CustomData key under which a connection stores its latest warning.
 const warningKey = "warning"
 
 func recordWarning(c *pgconn.PgConn, n *pgconn.Notice) {

@@ -23,7 +23,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// shortTimeout is for tests that wait for the timeout. It still leaves a loaded machine time for the requests that must succeed.
+// shortTimeout is for tests that wait for the timeout to expire. It is still long enough for the other requests to succeed on a heavily
+// loaded machine.
 const shortTimeout = "8s"
 
 func must(t *testing.T, err error) {
@@ -40,7 +41,7 @@ func sharedServer(t *testing.T) *pgtest.Server {
 	return s
 }
 
-// standby opens a database for the rest of the test. The options are pairs of name and value.
+// standby opens a database that stays open until the test ends. The options are name-value pairs.
 func standby(t *testing.T, url string, options ...string) kv.SharedDB {
 	t.Helper()
 	db, err := open(values(t, url, options...))
@@ -61,7 +62,7 @@ func put(db kv.DB, key, value string) error {
 	return db.Update(func(w kv.Writer) error { return w.Put([]byte(key), []byte(value)) })
 }
 
-// stored returns a key's value without using the plugin, or "" if there is none.
+// stored reads a key's value directly, bypassing the plugin. It returns "" if the key does not exist.
 func stored(t *testing.T, url, key string) string {
 	t.Helper()
 	return string(pgtest.Query[[]byte](t, url, `SELECT (SELECT value FROM station.kv WHERE key = $1)`, []byte(key)))
@@ -88,7 +89,7 @@ func as(url, login string) string {
 	return strings.Replace(url, pgtest.User+":"+pgtest.Password, login, 1)
 }
 
-// newRole creates a role without privileges whose password is "hush".
+// newRole creates an unprivileged role with the password "hush".
 func newRole(t *testing.T, url string) string {
 	t.Helper()
 	role := "hush" + strings.ToLower(rand.Text())
@@ -199,7 +200,8 @@ func TestTLS(t *testing.T) {
 	must(t, put(connect(t, byName+trust), "a", "1"))
 }
 
-// TestSeveralHosts lists a silent host, a read-only server and the primary, and then swaps the roles of the servers.
+// TestSeveralHosts uses a URL that lists an unresponsive host, a read-only server and the primary. It then swaps the roles of the two
+// servers.
 func TestSeveralHosts(t *testing.T) {
 	t.Parallel()
 	first, second := pgtest.New(t, "fsync = off"), pgtest.New(t, "fsync = off")
@@ -405,7 +407,7 @@ func TestPrefetchSeesWrites(t *testing.T) {
 	}))
 }
 
-// TestRangeOfLargeValues reads a range whose pages end because of their size.
+// TestRangeOfLargeValues reads a range whose pages are cut short by the size limit.
 func TestRangeOfLargeValues(t *testing.T) {
 	t.Parallel()
 	db := connect(t, pgtest.Database(t))

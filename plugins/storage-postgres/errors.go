@@ -15,9 +15,10 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// The errors of pgx quote the user, database and host, which are parts of the URL. They are therefore described, never wrapped.
+// Errors from pgx quote the user, database and host, all of which come from the URL. This file therefore describes those errors instead of
+// wrapping them.
 
-// unavailable describes a failure after which it is certain that nothing was committed.
+// unavailable returns the error for a failure that definitely committed nothing.
 func unavailable(err error) error {
 	if server, ok := errors.AsType[*pgconn.PgError](err); ok && strings.Contains(server.Message, leaseLost) {
 		return errLeaseLost()
@@ -29,7 +30,7 @@ func unavailable(err error) error {
 	return described
 }
 
-// settingsError marks a failure that waiting does not resolve.
+// settingsError marks a failure that is caused by the settings, so waiting will not resolve it.
 type settingsError struct{ error }
 
 func (e settingsError) Unwrap() error { return e.error }
@@ -50,7 +51,7 @@ func unknown(reason string) error {
 	return errs.New(errs.Unknown, "", "A commit was not confirmed. %s", reason)
 }
 
-// SQLSTATE codes that affect more than the message.
+// SQLSTATE codes that affect how an error is handled, not just its message.
 const (
 	readOnlyTransaction  = "25006"
 	serializationFailure = "40001"
@@ -116,8 +117,8 @@ func is[E error](err error) bool {
 	return ok
 }
 
-// rootCause returns the text of the innermost error, such as "connection refused". The errors that wrap it add addresses. If
-// several connection attempts failed, rootCause describes the last.
+// rootCause returns the text of the innermost error, such as "connection refused", without the addresses that the outer errors add. If
+// several connection attempts failed, it describes the last one.
 func rootCause(err error) string {
 	var joined interface{ Unwrap() []error }
 	if errors.As(err, &joined) {
@@ -130,8 +131,8 @@ func rootCause(err error) string {
 	return strings.TrimSuffix(err.Error(), ".")
 }
 
-// isStatementError reports whether the server rejected a statement. A fatal error or a connection exception (class 08) does not count:
-// a pooler sends those when it loses the server, which may already have run the whole batch.
+// isStatementError reports whether the server rejected a statement. Fatal errors and connection exceptions (class 08) do not count because
+// a pooler sends them when it loses its connection to the server, and the server may already have run the whole batch.
 func isStatementError(err error) bool {
 	server, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && server.SeverityUnlocalized == "ERROR" && !strings.HasPrefix(server.Code, "08")

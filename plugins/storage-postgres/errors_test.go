@@ -8,7 +8,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// values returns the plugin's options for a URL. The other options are given as pairs of name and value.
+// values returns the plugin's options for a URL. Any other options are passed as name-value pairs.
 func values(t *testing.T, url string, pairs ...string) plugin.Values {
 	t.Helper()
 	settings := map[string]string{"url": url}
@@ -22,7 +22,8 @@ func values(t *testing.T, url string, pairs ...string) plugin.Values {
 	return v
 }
 
-// wantError checks an error's kind and message. The error must not contain "hush", which marks the parts of a URL.
+// wantError checks an error's kind and message. It also checks that the error does not contain "hush", which tests put in URLs to detect
+// leaks.
 func wantError(t *testing.T, err error, kind errs.Kind, message string) {
 	t.Helper()
 	if !errs.Is(err, kind) || !strings.Contains(errs.From(err).Text(), message) {

@@ -10,10 +10,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// The lease and the fence are two tables with one row each. Every write transaction locks the fence. Renewals lock only the lease,
-// so they never wait for a write. Each transaction on the lease is sent in one piece, so a frozen station cannot hold that lock.
+// The lease and the fence are two tables with one row each. Every write transaction locks the fence. Renewals lock only the lease, so they
+// never wait for a write. Each transaction on the lease is sent as a single batch, so a station cannot freeze while holding the lock on the
+// lease.
 
-// fencingToken identifies this process's epoch, and counts its writes.
+// fencingToken identifies this process's epoch and counts the writes made in it.
 type fencingToken struct {
 	epoch  uint64
 	holder string // a database that has lost data may assign the same epoch twice
@@ -31,8 +32,8 @@ type leaseStatements struct {
 // leaseLost appears in the error that mustMatch raises.
 const leaseLost = "this station does not hold the lease"
 
-// mustMatch makes a statement fail unless it returns one row. The server must raise the error, because COMMIT may be in the same
-// batch. Plain SQL can only do so with an invalid cast.
+// mustMatch makes a statement fail unless it returns one row. The error must be raised by the server because COMMIT may be in the same
+// batch. In plain SQL, the only way to raise an error is an invalid cast.
 func mustMatch(statement string) string {
 	return `WITH matched AS (` + statement + `)
 		SELECT (CASE WHEN count(*) = 1 THEN '1' ELSE '` + leaseLost + `' END)::int FROM matched`
@@ -51,7 +52,7 @@ func newLeaseStatements(lease, fence string) leaseStatements {
 		read: `SELECT epoch, renewals, holder, station, duration_ns FROM ` + lease + ` WHERE id = 1`,
 		claim: mustMatch(`UPDATE ` + lease + ` SET epoch = epoch + 1, renewals = 0, holder = $4, station = $5, duration_ns = $6
 			WHERE id = 1 AND epoch = $1 AND renewals = $2 AND holder = $3 RETURNING 1`),
-		// A role may end only its own sessions. Those of other roles end after idle_in_transaction_session_timeout.
+		// A role may terminate only its own sessions. Sessions of other roles end after idle_in_transaction_session_timeout.
 		evict: `SELECT pg_terminate_backend(pid) FROM pg_locks JOIN pg_stat_activity USING (pid)
 			WHERE relation = $1::text::regclass AND mode = 'RowExclusiveLock' AND datname = current_database() AND usename = current_user`,
 		moveFence:  `UPDATE ` + fence + ` SET epoch = $1, holder = $2, writes = 0 WHERE id = 1`,
@@ -67,7 +68,7 @@ func errLeaseLost() error {
 	return errs.New(errs.StaleEpoch, "", "Another station has taken over, or PostgreSQL has gone back to an earlier state.")
 }
 
-// Lease implements storage.Leaser. A database without the tables has a lease that has never been acquired.
+// Lease implements storage.Leaser. If the tables do not exist yet, it returns a lease that has never been acquired.
 func (d *database) Lease(ctx context.Context) (storage.Lease, error) {
 	lease, err := d.readLease(ctx)
 	return lease, blameSettings(err)
@@ -91,8 +92,8 @@ func (d *database) readLease(ctx context.Context) (l storage.Lease, err error) {
 	return l, nil
 }
 
-// Acquire implements storage.Leaser. The first epoch creates the tables. Moving the fence takes its row lock, so a write of the
-// previous holder has either been committed by then, or never will be.
+// Acquire implements storage.Leaser. It creates the tables when it starts the first epoch. Updating the fence takes the fence's row lock,
+// so any write by the previous holder either has already been committed or never will be.
 func (d *database) Acquire(ctx context.Context, seen storage.Lease, c storage.Claim) error {
 	if seen.Epoch == 0 {
 		if err := d.createTables(ctx); err != nil {

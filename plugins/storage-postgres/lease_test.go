@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/kv"
 )
 
-// TestStationsStartTogether races to create the tables, and then for the lease.
+// TestStationsStartTogether makes several stations race to create the tables and then to acquire the lease.
 func TestStationsStartTogether(t *testing.T) {
 	t.Parallel()
 	url := pgtest.Database(t)
@@ -40,7 +40,8 @@ func TestStationsStartTogether(t *testing.T) {
 	}
 }
 
-// TestFrozenWriterOfAnotherRole checks the server-side timeout, which applies if the standby may not end the writer's session.
+// TestFrozenWriterOfAnotherRole checks the server-side timeout, which applies if the standby is not allowed to terminate the writer's
+// session.
 func TestFrozenWriterOfAnotherRole(t *testing.T) {
 	t.Parallel()
 	url := pgtest.Database(t)

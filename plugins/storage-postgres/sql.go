@@ -11,29 +11,29 @@ const (
 	beginRead  = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY`
 	beginWrite = `BEGIN ISOLATION LEVEL READ COMMITTED`
 
-	// Each statement is planned once per connection, possibly while the table is still empty, so the planner must have no choice
-	// but the index. A plan that needs a disabled scan anyway looks expensive enough to trigger JIT compilation.
+	// Each statement is planned once per connection, possibly while the table is still empty, so the planner must be forced to use the
+	// index. JIT is off because a plan that still needs a disabled scan type looks expensive enough to trigger compilation.
 	readSettings = `SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('jit', 'off', true),
 		set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true)`
 
-	// The only synchronous_commit level above "on" is remote_apply. See transaction.commit for why warnings matter. A client that is
-	// frozen or cut off must not keep its locks.
+	// synchronous_commit is set to "on" unless it is remote_apply, the only stronger level. See transaction.commit for why warnings matter.
+	// The idle timeout keeps a frozen or disconnected client from holding its locks.
 	writeSettings = readSettings + `, set_config('lock_timeout', $1, true), set_config('client_min_messages', 'warning', true),
 		set_config('idle_in_transaction_session_timeout', $2, true),
 		CASE WHEN current_setting('synchronous_commit') <> 'remote_apply' THEN set_config('synchronous_commit', 'on', true) END`
 )
 
-// tableOptions leaves room in each page, so that most updates need no new index entry. It also starts autovacuum when 2% of the rows
-// are dead, instead of 20%: most rows are log entries that never change, and would hide the churn of the others.
+// tableOptions leaves room in each page so that most updates need no new index entry. It also starts autovacuum when 2% of the rows are
+// dead, instead of 20%, because most rows are log entries that never change and would mask the churn in the other rows.
 const tableOptions = `fillfactor = 80, autovacuum_vacuum_scale_factor = 0.02, toast.autovacuum_vacuum_scale_factor = 0.02`
 
-// statements holds the SQL that names the table.
+// statements holds the SQL statements that contain the table's name.
 type statements struct {
 	get, getAll, put, delete, up, down string
 }
 
 func newStatements(table string) statements {
-	// A page has at most $3 rows. Once it holds $4 bytes, the remaining values are NULL.
+	// A page has at most $3 rows. Once its values add up to $4 bytes, the remaining values are returned as NULL.
 	page := func(order string) string {
 		return `SELECT key, CASE WHEN sum(octet_length(value)) OVER earlier - octet_length(value) < $4 THEN value END
 			FROM ` + table + ` WHERE key >= $1 AND key < $2
@@ -51,8 +51,8 @@ func newStatements(table string) statements {
 	}
 }
 
-// createTables creates the schema and the tables that do not exist. It looks first, because CREATE … IF NOT EXISTS
-// requires the right to create even if there is nothing to do.
+// createTables creates the schema and any missing tables. It checks whether they exist first because CREATE … IF NOT EXISTS requires the
+// CREATE privilege even if there is nothing to create.
 func (d *database) createTables(ctx context.Context) error {
 	t, err := d.beginWrite(ctx, d.leases)
 	if err != nil {

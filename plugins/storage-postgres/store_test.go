@@ -42,7 +42,7 @@ func commitTo(object id.Object, sequence uint64) storage.Commit {
 	}
 }
 
-// TestRoundTrips commits to 50 objects, and changes 50 files in one of them.
+// TestRoundTrips counts the round trips needed to commit to 50 objects and change 50 files in one of them.
 func TestRoundTrips(t *testing.T) {
 	t.Parallel()
 	server := sharedServer(t)
@@ -82,7 +82,7 @@ auth_file = users.txt
 pool_mode = transaction
 default_pool_size = 1
 `, s.Port, port)))
-	// The shell stops PgBouncer when its input closes, which also happens if the test binary is killed.
+	// The shell stops PgBouncer when the shell's standard input closes, which happens even if the test binary is killed.
 	cmd := s.Command("/bin/sh", "-c", `"$0" pgbouncer.ini & read -r _; kill -KILL $!`, testenv.Program(t, "pgbouncer"))
 	cmd.Stderr = t.Output()
 	input, err := cmd.StdinPipe()
@@ -116,7 +116,8 @@ func TestPgBouncer(t *testing.T) {
 	}
 	wg.Wait()
 
-	// Without the parameter, the second client finds the first one's prepared statements, unless PgBouncer tracks them.
+	// Without default_query_exec_mode, the second client collides with the first client's prepared statements, unless PgBouncer tracks
+	// them.
 	_, _ = standby(t, url, "schema", "other").Lease(t.Context()) // prepares the statements
 	if _, err := standby(t, url, "schema", "other").Lease(t.Context()); err != nil {
 		wantError(t, err, errs.Unavailable, "Add default_query_exec_mode=cache_describe")

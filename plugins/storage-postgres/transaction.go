@@ -51,7 +51,7 @@ func (d *database) beginWrite(ctx context.Context, pool *pgxpool.Pool) (*transac
 	if err != nil {
 		return nil, err
 	}
-	// The server's wait for a lock times out first, because a timeout in the client would leave the outcome unknown.
+	// The server's lock timeout must expire first because a client-side timeout would leave the outcome unknown.
 	t.batch.Queue(writeSettings, strconv.FormatInt(d.timeout.Milliseconds()/2, 10), strconv.FormatInt(d.timeout.Milliseconds(), 10))
 	return t, nil
 }
@@ -119,8 +119,8 @@ func (t *transaction) commit() error {
 	warning, warned := connData[warningKey].(*pgconn.Notice)
 	switch {
 	case err == nil && warned:
-		// If the wait for a synchronous replica is canceled, COMMIT succeeds with a warning, but a failover could lose the
-		// transaction. The warning has no code of its own and its text is localized, so every warning counts.
+		// If the wait for a synchronous replica is canceled, COMMIT succeeds with a warning, but a failover could lose the transaction.
+		// That warning has no code of its own and its text is localized, so any warning is treated as an unknown outcome.
 		return unknown("PostgreSQL warned: " + warning.Message + ".")
 	case err == nil:
 		return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// maxCachedIndexes is the total size in bytes of the index.tsv files whose parsed form is kept in memory.
+// maxCachedIndexes limits the total size in bytes of the index.tsv files whose parsed form is kept in memory.
 const maxCachedIndexes = 64 << 20
 
 // fileTree holds the last line of index.tsv for each name, including tombstones.
@@ -31,7 +31,7 @@ type cachedIndex struct {
 	files  *fileTree // guarded by object.files
 }
 
-// get returns the object's cached index, or nil if there is none for an index.tsv of the given size.
+// get returns the object's cached index, or nil if no index is cached for an index.tsv of the given size.
 func (c *indexCache) get(o *object, size int64) *fileTree {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,8 +107,8 @@ func (s *Store) fileIndex(o *object) (*fileTree, error) {
 	return files, nil
 }
 
-// currentFiles returns a private copy of the object's files, including the pending changes and all tombstones, and the view
-// that the copy belongs to.
+// currentFiles returns a private copy of the object's file index, including the pending changes and all tombstones. It also returns the
+// view that the copy was built from.
 func (s *Store) currentFiles(o *object) (*fileTree, view, error) {
 	o.files.Lock() // excludes a concurrent flush
 	defer o.files.Unlock()

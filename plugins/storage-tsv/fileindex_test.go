@@ -8,7 +8,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestLargeFileIndex checks that a large index is parsed only once, and that the cached index follows every kind of change.
+// TestLargeFileIndex checks that a large index is parsed only once and that the cached index reflects every kind of change.
 func TestLargeFileIndex(t *testing.T) {
 	const index = "files/a/" + indexFile
 	f := newFolder(t)
@@ -43,7 +43,7 @@ func TestLargeFileIndex(t *testing.T) {
 	f.write(index, bytes.ReplaceAll(intact, []byte("file-1"), []byte("fail-1")))
 	wantFiles(t, s, contents)
 
-	// An edit that changes the size is noticed.
+	// The store detects an edit that changes the file's size.
 	last := bytes.LastIndex(intact, []byte("\nfile-499")) + 1
 	f.write(index, append(intact[:last:last], intact[last+bytes.IndexByte(intact[last:], '\n')+1:]...))
 	delete(contents, "file-499")

@@ -26,7 +26,7 @@ func largeObject(t *testing.T, s *Store, n int) {
 	}
 }
 
-// TestLargeReadsStartOver swaps the last two keys of base.tsv, so that a read notices only after it has sent most of the state.
+// TestLargeReadsStartOver swaps the last two keys in base.tsv, so that a read detects the wrong order only after sending most of the state.
 func TestLargeReadsStartOver(t *testing.T) {
 	const keys = 3000
 	for _, export := range []bool{false, true} {

@@ -13,8 +13,8 @@ const (
 	purgeBudget = time.Second      // time that one round spends on purges
 )
 
-// purge merges the state files of the objects that are due into base.tsv. It leaves the rest to the next round once a
-// segment is full or the budget is used up.
+// purge merges the state files into base.tsv for each object that is due for a purge. Once a segment is full or the budget is used up, it
+// leaves the remaining objects for the next round.
 func (s *Store) purge() {
 	c := &s.flusher
 	if now := s.now().Round(0); len(c.purges) == 0 && now.Sub(c.purged).Abs() >= purgeStep {

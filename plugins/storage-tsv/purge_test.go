@@ -32,7 +32,7 @@ func (f *folder) filesWith(text string) (names []string) {
 	return names
 }
 
-// TestPurge checks that deleted values leave the folder within a day, although the objects are idle and the store restarts.
+// TestPurge checks that deleted values are removed from the data folder within a day, even if the objects are idle and the store restarts.
 func TestPurge(t *testing.T) {
 	f := newFolder(t)
 	now := time.Date(2026, 3, 1, 9, 0, 0, 0, time.UTC)

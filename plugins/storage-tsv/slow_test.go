@@ -66,7 +66,8 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestLargeReadsStream stops a load and an export halfway. Neither may hold the state in memory, or block commits and flushes.
+// TestLargeReadsStream pauses a load and an export halfway through and checks that neither holds the state in memory or blocks commits and
+// flushes.
 func TestLargeReadsStream(t *testing.T) {
 	const keys = 16 << 10
 	s := newFolder(t).open()
@@ -107,8 +108,8 @@ func TestLargeReadsStream(t *testing.T) {
 	}
 }
 
-// TestLongMergeFlushes checks that a merge into base.tsv flushes full segments before it ends, so that commits do not have to
-// wait for it. It cuts the power at every operation.
+// TestLongMergeFlushes checks that a merge into base.tsv flushes full segments as it runs, so that commits do not have to wait for the
+// merge. The test simulates a power failure at every operation.
 func TestLongMergeFlushes(t *testing.T) {
 	for at := 1; ; at++ {
 		m := newMemFS()

@@ -30,8 +30,8 @@ func (s *Store) Load(ctx context.Context, name id.Object) (out storage.Object, e
 	return out, nil
 }
 
-// LoadStream implements storage.StreamLoader. It merges the state files with the pending commits, and holds no lock on the
-// object while it does so. It starts over if a file turns out to be unsorted.
+// LoadStream implements storage.StreamLoader. It merges the state files with the pending commits without holding a lock on the object. It
+// starts over if a file turns out to be unsorted.
 func (s *Store) LoadStream(_ context.Context, name id.Object, begin func(storage.Object) error, add func(storage.StateChange) error) error {
 	_, err := reading(s, "storage.Load", name, nil, func(o *object) (struct{}, error) {
 		return struct{}{}, s.readState(o, func(v *stateView) error {

@@ -30,8 +30,8 @@ const (
 	addressProfile = "shortlived"           // the only profile under which Let's Encrypt certifies IP addresses
 
 	orderWait = 20 * time.Second // how long a handshake waits for a certificate; the order continues afterward
-	// After a failed order, the delay before the next one doubles from minBackoff to maxBackoff. Certificate authorities limit
-	// failed orders, and any client can trigger one.
+	// The delay after a failed order starts at minBackoff and doubles up to maxBackoff. It is needed because certificate authorities limit
+	// the number of failed orders, and any client can trigger an order.
 	minBackoff = time.Minute
 	maxBackoff = 30 * time.Minute
 )
@@ -49,7 +49,7 @@ type acmeSource struct {
 	publicIPs []string           // the IP addresses among the station's host names
 }
 
-// failure describes the last of a series of failed orders for a name.
+// failure describes the most recent of a name's consecutive failed orders.
 type failure struct {
 	reason  string
 	expires time.Time // when the current certificate expires; zero if there is none
@@ -113,7 +113,7 @@ func (a *acmeSource) configFor(name string) *certmagic.Config {
 	return a.names
 }
 
-// abandonKey is the context key for the function that ends the order that a handshake has started.
+// abandonKey is the context key for a function that cancels the order started by a handshake.
 type abandonKey struct{}
 
 func (a *acmeSource) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -151,8 +151,8 @@ func (a *acmeSource) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, 
 	}
 }
 
-// publicAddress returns the IP address that a client used to reach the local address. Behind NAT, the two differ, so if the
-// local address is not one of the station's host names, publicAddress returns the first such address of the same family.
+// publicAddress returns the IP address that a client used to reach the local address. The two differ behind NAT. If the local address is
+// not among the station's host names, publicAddress returns the first IP address of the same family from that list.
 func (a *acmeSource) publicAddress(addr net.Addr) *net.TCPAddr {
 	local := addr.(*net.TCPAddr) // startTLS checked the listener
 	a.mu.Lock()
@@ -168,7 +168,7 @@ func (a *acmeSource) publicAddress(addr net.Addr) *net.TCPAddr {
 	return local
 }
 
-// natConn replaces a connection's local address, from which certmagic derives the name if the client sent none.
+// natConn overrides a connection's local address, which certmagic uses as the server name if the client did not send one.
 type natConn struct {
 	net.Conn
 	local net.Addr
@@ -185,14 +185,14 @@ func (a *acmeSource) permit(_ context.Context, name string) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	// A refusal would also discard the current certificate, so onEvent applies the backoff while there is a valid one.
+	// Refusing here would also discard the current certificate. While that certificate is valid, onEvent applies the backoff instead.
 	if f, now := a.failures[name], time.Now(); now.Before(f.retryAt) && now.After(f.expires) {
 		return fmt.Errorf("%w: the previous order failed", errRefused)
 	}
 	return nil
 }
 
-// onEvent delays a renewal that has recently failed, and records the outcome of an order.
+// onEvent records the outcome of an order, and delays a renewal if the previous attempt failed recently.
 func (a *acmeSource) onEvent(ctx context.Context, event string, data map[string]any) error {
 	name, _ := data["identifier"].(string)
 	switch event {
@@ -224,7 +224,7 @@ func (a *acmeSource) onEvent(ctx context.Context, event string, data map[string]
 	return nil
 }
 
-// recordHandshake records the outcomes for which certmagic emits no event, such as an unreadable data folder and its repair.
+// recordHandshake records the outcomes for which certmagic emits no event, such as the data folder becoming unreadable or readable again.
 func (a *acmeSource) recordHandshake(name string, err error) {
 	switch {
 	case err == nil:

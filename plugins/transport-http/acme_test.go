@@ -55,7 +55,7 @@ func TestFailedRenewal(t *testing.T) {
 	}
 }
 
-// TestRenewalBackoff checks that visitors cannot make the station repeat a failed renewal before the delay is over.
+// TestRenewalBackoff checks that visitors cannot make the station retry a failed renewal before the delay has passed.
 func TestRenewalBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newTestSource(t, t.TempDir(), "a.example")
@@ -69,7 +69,7 @@ func TestRenewalBackoff(t *testing.T) {
 	})
 }
 
-// TestUnwritableDataFolder checks that health reports an error that occurs before the order.
+// TestUnwritableDataFolder checks that the health report includes an error that occurs before a certificate is ordered.
 func TestUnwritableDataFolder(t *testing.T) {
 	a := newTestSource(t, os.DevNull, "a.example")
 	client, server := net.Pipe()

@@ -55,7 +55,7 @@ func newConn(c net.Conn, of *limited) *conn {
 		reads: deadline{move: c.SetReadDeadline}, writes: deadline{move: c.SetWriteDeadline}}
 }
 
-// unwrap returns the conn that c is or wraps, or nil if there is none.
+// unwrap returns the *conn underlying c, which may be c itself, or nil if there is none.
 func unwrap(c net.Conn) *conn {
 	if encrypted, ok := c.(*tls.Conn); ok {
 		c = encrypted.NetConn()

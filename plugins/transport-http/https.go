@@ -41,7 +41,7 @@ type httpsSettings struct {
 	files     *certificateFiles // nil unless mode is httpsFiles
 }
 
-// modeOptions lists the options that apply to only one value of the https option.
+// modeOptions lists the options that apply only when the https option has a particular value.
 var modeOptions = []struct{ name, mode string }{
 	{"acme_email", httpsAuto}, {"acme_directory", httpsAuto}, {"acme_ca_file", httpsAuto},
 	{"certificate_file", httpsFiles}, {"key_file", httpsFiles},
@@ -98,7 +98,7 @@ type certificateSource interface {
 	check(ctx context.Context, names []string) []plugin.CertificateProblem
 }
 
-// startTLS returns the TLS configuration for the listener at addr, and checks its certificates until stop is called.
+// startTLS returns the TLS configuration for the listener at addr and monitors the listener's certificates until stop is called.
 func (t *Transport) startTLS(
 	ctx context.Context, s *httpsSettings, addr net.Addr, station http.Handler,
 ) (config *tls.Config, stop func(), err error) {
@@ -123,7 +123,7 @@ func (t *Transport) startTLS(
 	}, nil
 }
 
-// watchCertificates collects the certificate problems for Health, which must not access the disk, until ctx is done.
+// watchCertificates collects certificate problems until ctx is done, so that Health can report them without accessing the disk.
 func (t *Transport) watchCertificates(ctx context.Context, source certificateSource, names *hostNames) {
 	for {
 		list, err := names.refresh(ctx)
@@ -141,8 +141,8 @@ func (t *Transport) watchCertificates(ctx context.Context, source certificateSou
 	}
 }
 
-// hostNames queries the station for its host names. Concurrent callers share a query, so a flood of handshakes for unknown names
-// keeps at most one in flight.
+// hostNames queries the station for its host names. Concurrent callers share a query, so even during a flood of handshakes for unknown
+// names, at most one query is in flight.
 type hostNames struct {
 	station http.Handler
 

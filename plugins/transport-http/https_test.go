@@ -36,7 +36,8 @@ type tlsTransport struct {
 	end               func() time.Duration // stops the transport, and returns how long that took
 }
 
-// withTLS is like withTransport. The station has the names a.example and b.example, and the certificate covers the first.
+// withTLS is like withTransport, but uses TLS. The station has the host names a.example and b.example, and the certificate covers only
+// a.example.
 func withTLS(t *testing.T, options map[string]string, station http.HandlerFunc, f func(t *testing.T, s *tlsTransport)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -107,7 +108,7 @@ func complete(c *http.ClientConn, path string, body io.Reader) error {
 	return err
 }
 
-// slowStation reads the body, then takes a minute for /slow and opens an event stream for /events.
+// slowStation reads the request body. It then takes a minute to respond to /slow, or opens an event stream for /events.
 func slowStation(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body) // the client notices a failure
 	switch r.URL.Path {
@@ -121,7 +122,8 @@ func slowStation(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// TestTLSEviction checks that a full listener evicts a TLS connection that waits for its client, but not one that waits for the station.
+// TestTLSEviction checks that a full listener evicts a TLS connection that is waiting for its client, but not one that is waiting for the
+// station.
 func TestTLSEviction(t *testing.T) {
 	for _, version := range []int{1, 2} {
 		withTLS(t, map[string]string{"max_connections": "1"}, slowStation, func(t *testing.T, s *tlsTransport) {
@@ -146,7 +148,8 @@ func TestTLSEviction(t *testing.T) {
 	}
 }
 
-// TestHTTP2RequestLimit checks that concurrent requests on one connection count toward max_connections, and wait instead of failing.
+// TestHTTP2RequestLimit checks that concurrent requests on one connection count toward max_connections, and that excess requests wait
+// instead of failing.
 func TestHTTP2RequestLimit(t *testing.T) {
 	var running atomic.Int64
 	station := func(http.ResponseWriter, *http.Request) {
@@ -174,7 +177,7 @@ func TestHTTP2RequestLimit(t *testing.T) {
 	})
 }
 
-// TestHTTP2EventStreams checks that a connection is exempt from the limits exactly as long as it has an event stream.
+// TestHTTP2EventStreams checks that a connection is exempt from the limits while it has an open event stream, and only then.
 func TestHTTP2EventStreams(t *testing.T) {
 	withTLS(t, map[string]string{"max_connections": "1"}, slowStation, func(t *testing.T, s *tlsTransport) {
 		listen := func(c *http.ClientConn) io.Closer {

@@ -67,7 +67,7 @@ func TestConnectionsPerClient(t *testing.T) {
 	})
 }
 
-// TestEventStreamsAreExempt checks that event streams count toward neither connection limit, and that their handlers still notice a
+// TestEventStreamsAreExempt checks that event streams do not count toward either connection limit and that their handlers still detect a
 // disconnect.
 func TestEventStreamsAreExempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

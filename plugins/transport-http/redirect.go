@@ -16,8 +16,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// redirectHandler returns the handler for port 80. It responds to ACME HTTP-01 challenges, and redirects all other requests to
-// port 443 of the same host. No request reaches the station.
+// redirectHandler returns the handler for port 80. The handler responds to ACME HTTP-01 challenges and redirects all other requests to port
+// 443 on the same host. No request reaches the station.
 func redirectHandler(log *slog.Logger, dataDir string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Pattern = "/…" // the access log omits the path, because only the station can redact its secrets
@@ -42,8 +42,8 @@ func redirectHandler(log *slog.Logger, dataDir string) http.Handler {
 	})
 }
 
-// pendingChallenges returns the challenges for host that the process on port 443 has stored in the shared data folder. It looks in the
-// folders of all certificate authorities, so that the block for port 80 does not have to repeat the ACME options.
+// pendingChallenges returns the challenges for host that the process on port 443 has stored in the shared data folder. It searches the
+// folders of all certificate authorities so that the settings block for port 80 does not have to repeat the ACME options.
 func pendingChallenges(dataDir, host string) ([]acme.Challenge, error) {
 	const maxFileName = 255
 	file := certmagic.StorageKeys.Safe(host) + ".json"

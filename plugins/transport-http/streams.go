@@ -10,8 +10,8 @@ import (
 
 // admit waits until an HTTP/2 request may run, and returns the function that frees its slot. It returns nil if ctx is done first.
 //
-// One request at a time uses the connection's own slot, as in HTTP/1. Concurrent requests take extra slots, which have the same
-// limits as connections. If none is free, they wait for the connection's own slot.
+// One request at a time uses the connection's own slot, as in HTTP/1. Concurrent requests take extra slots, which are subject to the same
+// limits as connections. If no extra slot is free, a request waits for the connection's own slot.
 func (c *conn) admit(ctx context.Context) (release func()) {
 	releaseOwn := func() { <-c.ownSlot }
 	select {
@@ -53,8 +53,8 @@ func (c *conn) releaseExtraSlot() {
 	}
 }
 
-// endEventStream records the end of an event stream on an HTTP/2 connection. After its last stream, the connection counts
-// toward the limits again, and is closed if they leave no room for it.
+// endEventStream records the end of an event stream on an HTTP/2 connection. When its last stream ends, the connection counts toward the
+// limits again and is closed if no slot is available.
 func (c *conn) endEventStream() {
 	if !c.regainSlot() {
 		_ = c.Close() // the client reconnects
@@ -85,7 +85,8 @@ func (c *conn) regainSlot() bool {
 
 // stalledSince returns when the connection began to wait for its client, according to limited.clock, or 0 if it is not waiting.
 //
-// A blocked read is not proof on a TLS connection, where the server also reads while the station works on a request.
+// On a TLS connection, a blocked read does not prove that the client has stalled, because the server also reads while the station is
+// working on a request.
 func (c *conn) stalledSince() int64 {
 	since := c.readingSince.Load()
 	if since == 0 || c.working.Load() > 0 {
@@ -94,8 +95,8 @@ func (c *conn) stalledSince() int64 {
 	return max(since, c.workedAt.Load())
 }
 
-// startWork counts r in c.working, except while r waits for its body. It returns the request to pass to the station. The caller
-// calls pauseWork when the request is complete.
+// startWork counts r in c.working, except while r is waiting for its body. It returns the request to pass to the station. The caller must
+// call pauseWork when the request is complete.
 func (c *conn) startWork(r *http.Request) *http.Request {
 	c.working.Add(1)
 	if r.ContentLength == 0 {

@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// newZapLogger returns a logger for certmagic that writes to log. It writes each message at most three times a minute, because
-// clients can trigger some messages with every handshake.
+// newZapLogger returns a certmagic logger that writes to log. It writes each message at most three times a minute because clients can
+// trigger some messages with every handshake.
 func newZapLogger(log *slog.Logger) *zap.Logger {
 	return zap.New(zapcore.NewSamplerWithOptions(&slogCore{LevelEnabler: zap.InfoLevel, log: log}, time.Minute, 3, 0))
 }
@@ -33,8 +33,8 @@ func (c *slogCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *za
 	return checked.AddCore(entry, c)
 }
 
-// Write implements zapcore.Core. It lowers each entry by one level, because acmeSource logs the outcome of each order, and
-// certmagic also logs errors from which it recovers.
+// Write implements zapcore.Core. It lowers each entry's severity by one level because acmeSource already logs the outcome of each order,
+// and certmagic's errors include ones that it recovers from.
 func (c *slogCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 	level := slog.LevelDebug
 	switch {

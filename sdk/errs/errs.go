@@ -70,7 +70,7 @@ const (
 	StaleEpoch
 	// Corrupt means that stored data does not match its checksum.
 	Corrupt
-	// Unauthorized means that a request needs a token and has no valid one.
+	// Unauthorized means that a request requires a token but did not include a valid one.
 	Unauthorized
 
 	kinds // the number of kinds; keep last

@@ -43,12 +43,12 @@ type Health struct {
 	OK      bool
 	Problem string // one sentence that describes the problem if OK is false
 
-	// Certificates lists the host names whose TLS certificates need attention; only a transport sets it. These problems do
-	// not affect OK, because the transport still serves its other names.
+	// Certificates lists the host names whose TLS certificates need attention. Only a transport sets it. These problems do not affect the
+	// OK field because the transport still serves its other names.
 	Certificates []CertificateProblem
 }
 
-// CertificateProblem describes why a host name has no valid TLS certificate, or soon will have none.
+// CertificateProblem describes why a host name has no valid TLS certificate or will soon be without one.
 type CertificateProblem struct {
 	Host     string // empty if the problem affects all host names
 	Problem  string // one or more sentences that name the host, the cause and the remedy

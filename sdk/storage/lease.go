@@ -14,16 +14,16 @@ type Claim struct {
 	Duration time.Duration // how long the holder serves after it has sent a successful Acquire or Renew
 }
 
-// Lease is the stored record of which station is active. It contains no timestamps, because the stations and the database do
-// not share a clock. Instead, a station measures how long the record stays the same.
+// Lease is the stored record of which station is active. It contains no timestamps because the stations and the database do not share a
+// clock. Instead, a station measures how long the record has remained unchanged.
 type Lease struct {
 	Claim           // zero if the lease was released or has never been acquired
 	Epoch    uint64 // number of acquisitions
 	Renewals uint64 // number of renewals in this epoch
 }
 
-// Leaser is implemented by a Storage whose data several stations share (see plugin.Info.Shared). The station decides when
-// to acquire, renew and release the lease. The store never does so by itself, and the lease outlasts Close.
+// Leaser is implemented by a Storage whose data is shared by several stations (see plugin.Info.Shared). The station decides when to
+// acquire, renew and release the lease. The store never does so on its own, and the lease stays held after Close.
 //
 // A shared store differs from other stores in these ways:
 //
@@ -31,8 +31,8 @@ type Lease struct {
 //   - While the store does not hold the lease, the methods of Storage that access data return errs.Unavailable.
 //   - A store that has lost the lease stores nothing, even if it has not noticed the loss. This rule is called fencing.
 //
-// Any method of Leaser may return errs.Unavailable or errs.Unknown if the database is unreachable, and errs.Invalid if the
-// plugin's options are wrong, such as its password. The methods return soon after ctx is done.
+// Any method of Leaser may return errs.Unavailable or errs.Unknown if the database is unreachable, and errs.Invalid if one of the plugin's
+// options, such as the password, is wrong. The methods return promptly once ctx is done.
 type Leaser interface {
 	// Lease returns the current lease.
 	Lease(ctx context.Context) (Lease, error)

@@ -6,8 +6,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// LogLimits determines when a store removes the oldest entries of an object's log. A plugin that enforces the limits declares
-// LogOptions, so that operators configure every storage in the same way.
+// LogLimits determines when a store removes the oldest entries of an object's log. A plugin that enforces the limits declares LogOptions so
+// that operators can configure all storage plugins in the same way.
 type LogLimits struct {
 	Retention time.Duration // 0 keeps entries forever
 	MaxSize   int64         // bytes per object

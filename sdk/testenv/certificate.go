@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// WriteCertificate writes a self-signed certificate for the given DNS names and its private key as PEM files, and returns a pool that
-// trusts the certificate. The certificate is valid for all of this century, which includes the start of a synctest clock.
+// WriteCertificate creates a self-signed certificate for the given DNS names and writes the certificate and its private key as PEM files.
+// It returns a pool that trusts the certificate. The certificate is valid for this entire century, so it is also valid at the start time of
+// a synctest clock.
 func WriteCertificate(t testing.TB, certFile, keyFile string, names ...string) *x509.CertPool {
 	t.Helper()
 	must := func(err error) {

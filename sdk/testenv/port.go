@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// The ports of FreePort are below the ephemeral range, from which the system picks the ports of clients and of listeners on port 0.
+// FreePort picks ports below the ephemeral range, which the system uses for clients and for listeners that bind to port 0.
 const firstPort, portCount = 10_000, 22_000
 
 var (
@@ -16,8 +16,8 @@ var (
 	portsTried atomic.Int64
 )
 
-// FreePort returns an unused loopback port for a server that starts later, or that must keep its port across restarts. Each call
-// returns a different port.
+// FreePort returns an unused loopback port for a server that starts later or must keep its port across restarts. Each call returns a
+// different port.
 func FreePort() (port int, err error) {
 	for range 100 {
 		port = firstPort + int((portOffset+portsTried.Add(1))%portCount)

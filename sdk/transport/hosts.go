@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// hostNamesAddr is the RemoteAddr that identifies the request from HostNames. A client can choose any other part of a request,
-// but not this one.
+// hostNamesAddr is the RemoteAddr that identifies a request sent by HostNames. RemoteAddr is the only part of a request that a client
+// cannot choose.
 const hostNamesAddr = "transport:host-names"
 
 // maxHostNamesBytes limits the total size of the names.
@@ -31,8 +31,8 @@ func HostNames(ctx context.Context, station http.Handler) ([]string, error) {
 	return strings.Fields(string(res.Body)), nil
 }
 
-// WithHostNames returns a handler that responds to HostNames with the result of list, and passes all other requests to station. The
-// kernel uses it, and so can a transport's tests.
+// WithHostNames returns a handler that responds to HostNames with the result of list and passes all other requests to station. It is used
+// by the kernel and is also available for testing transports.
 func WithHostNames(station http.Handler, list func(context.Context) ([]string, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.RemoteAddr != hostNamesAddr {

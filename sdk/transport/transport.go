@@ -32,8 +32,8 @@ type Transport interface {
 	// no host names, use localhost, as in http://localhost/objects/counter. The configuration, not the transport,
 	// determines what clients are allowed to do.
 	//
-	// A request's TLS field must be non-nil if and only if the client's connection is encrypted. The station then marks
-	// cookies as Secure. It does not receive the contents of the field.
+	// A request's TLS field must be non-nil if and only if the client's connection is encrypted. If the field is set, the station marks
+	// cookies as Secure. The contents of the field are not sent to the station.
 	//
 	// If the handler cannot complete a response, it panics with http.ErrAbortHandler, as net/http handlers do. The client
 	// must then see a failure rather than a truncated response. The Do function handles this case for protocols that cannot stream.

@@ -11,7 +11,7 @@ import (
 
 var histories = flag.Int64("histories", testenv.Size(2*int64(kinds), 1500), "the number of histories that TestMoreHistories runs")
 
-// TestMoreHistories runs more seeds. It starts where TestHistories stops or, in a soak test, at a fresh seed.
+// TestMoreHistories runs additional seeds. It continues from the last seed of TestHistories or, in a soak test, starts at a fresh seed.
 func TestMoreHistories(t *testing.T) {
 	testenv.SkipIfRace(t)
 	useOneCPU(t)

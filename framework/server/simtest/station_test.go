@@ -453,8 +453,7 @@ func (r *run) call(ctx context.Context, c change) error {
 	return err
 }
 
-// sendToHome serves a client's request, or forwards it to the object's home. It returns errs.Unavailable if the request has not
-// started.
+// sendToHome serves a client's request or forwards it to the object's home. It returns errs.Unavailable if the request never started.
 func (s *station) sendToHome(path string, request any) error {
 	r := s.now()
 	if r == nil {

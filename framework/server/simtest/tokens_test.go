@@ -18,7 +18,7 @@ type issued struct {
 	revokedOn *station // nil again once that station has lost data
 }
 
-// useTokens performs an operation on one of the two newest tokens, so that operations compete.
+// useTokens performs an operation on one of the two newest tokens, so that concurrent operations often contend for the same token.
 func (s *station) useTokens(op step, number int) error {
 	r, j := s.now(), &s.checker
 	if r == nil {
@@ -51,7 +51,7 @@ func (r *run) createToken(name string) error {
 	return nil
 }
 
-// logIn starts a session. That rewrites the token's record, which must not bring back a token that another station has revoked.
+// logIn starts a session. Logging in rewrites the token's record, and that write must not restore a token that another station has revoked.
 func (r *run) logIn(t *issued) error {
 	credential, err := r.tokens.Verify(r.ctx, token.Bearer, t.secret)
 	if err != nil {
@@ -67,7 +67,7 @@ func (r *run) logIn(t *issued) error {
 	return nil
 }
 
-// revoke revokes a token, and checks that this station rejects the token at once.
+// revoke revokes a token and checks that this station rejects it immediately.
 func (r *run) revoke(t *issued) error {
 	j := &r.checker
 	j.mu.Lock()
@@ -85,7 +85,7 @@ func (r *run) revoke(t *issued) error {
 	return nil
 }
 
-// checkOwnRevocations checks that a station has none of the tokens that it has revoked, even after a crash and without a leader.
+// checkOwnRevocations checks that the tokens that a station revoked stay revoked on that station, even after a crash and without a leader.
 func (r *run) checkOwnRevocations() {
 	j := &r.checker
 	j.mu.Lock()
@@ -97,8 +97,8 @@ func (r *run) checkOwnRevocations() {
 	}
 }
 
-// verifyTokens contacts the leader, and then checks that the station accepts exactly the tokens and sessions that were not revoked.
-// Until that contact, a station may accept a revoked token.
+// verifyTokens contacts the leader and then checks that the station accepts a token or session if and only if it has not been revoked.
+// Until the station has reached the leader, it may still accept a revoked token.
 func (r *run) verifyTokens() error {
 	j := &r.checker
 	j.mu.Lock()

@@ -17,9 +17,9 @@ import (
 // rename, so a file has either its old or its new content, even after a power failure. File modes are preserved, and
 // symbolic links are not replaced. Read accepts the new files immediately.
 //
-// old is the expected current source, or nil if the script must not exist. If a file has different content, Replace
-// leaves that file unchanged and returns ErrNotReplaced. An existing file that only the new source embeds is replaced if
-// isStored, which may be nil, reports that its content would not be lost.
+// old is the expected current source, or nil if the script must not exist. If a file's content differs from what is expected, Replace
+// leaves that file unchanged and returns ErrNotReplaced. An existing file that is embedded only by the new source is replaced if isStored
+// reports that the file's content would not be lost. isStored may be nil.
 func (f *Folder) Replace(name string, old, text []byte, isStored func(compile.File) bool) error {
 	if _, _, err := Name(name); err != nil {
 		return err

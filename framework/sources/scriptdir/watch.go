@@ -154,7 +154,8 @@ func (f *Folder) fallBackToPolling(why error) {
 		"folder", f.path, "error", why, "what_to_do", remedy)
 }
 
-// Again makes Watch report a script after a delay, even if the script has not changed. It does not postpone an earlier report.
+// Again makes Watch report a script after a delay, even if the script has not changed. If a report is already due sooner, Again does not
+// postpone it.
 func (f *Folder) Again(name string, after time.Duration) {
 	f.mu.Lock()
 	s, at := f.file(name), time.Now().Add(after)

@@ -29,7 +29,7 @@ type Scripts struct {
 	Serve    ServeFunc // required by Test
 }
 
-// Problem describes why a script on disk would be refused, why one of its tests failed, or a likely mistake.
+// Problem describes an error that would cause a script on disk to be refused, a failed test, or a likely mistake.
 type Problem struct {
 	Path      string // script path, relative to the working directory
 	Line      int    // 0 if none
@@ -75,7 +75,7 @@ func (s Scripts) Check(ctx context.Context) (problems []Problem, count int, err 
 	return problems, len(found.Scripts) + len(found.Skipped), nil
 }
 
-// check returns a script's load error, if any, and its warnings. A line that has the error gets no warnings.
+// check returns a script's load error, if any, and its warnings. It omits warnings for the line that has the error.
 func (f *folder) check(c scriptdir.Script) (problems []Problem) {
 	err := luahost.CheckText(c.Path, c.Text)
 	if err == nil {
@@ -132,7 +132,7 @@ func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 	return found, f, nil
 }
 
-// link compiles a script under the given file name, which may be empty, and links its modules.
+// link compiles a script under the given file name and links its modules. The file name may be empty.
 func (f *folder) link(c scriptdir.Script, file string) (*luahost.Program, error) {
 	m, isModule := f.modules[c.Module]
 	if !isModule {

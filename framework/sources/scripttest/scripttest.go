@@ -128,7 +128,7 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 	return result, nil
 }
 
-// migrate runs a script's migrations, as on a new object. Together they have the time limit of one call.
+// migrate runs a script's migrations as if the object were new. The migrations share the time limit of a single call.
 func (s *station) migrate(ctx context.Context, vm *luahost.VM, object id.Object) error {
 	ctx, cancel := context.WithTimeout(ctx, s.Limits.Time)
 	defer cancel()

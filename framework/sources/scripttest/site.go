@@ -14,10 +14,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ServeFunc returns the response to a test's HTTP request. Package api, which this package cannot import, implements it.
+// ServeFunc returns the response to a test's HTTP request. It is implemented by package api, which this package cannot import.
 type ServeFunc func(site *Site, r *http.Request, visitor bool) model.TestResponse
 
-// Site is the tested object during one HTTP request. Its methods stand in for those of the kernel and of storage.
+// Site represents the object under test during one HTTP request. Its methods stand in for the kernel and storage.
 type Site struct {
 	Object  id.Object
 	Station id.Station
@@ -47,7 +47,7 @@ func (s *Site) WriteFile(_ context.Context, _ id.Object, r io.Reader) (storage.U
 	return s.scratch().AddUpload(string(data)), nil
 }
 
-// ReadFile returns a file's metadata, and its content from the given offset.
+// ReadFile returns a file's metadata and its content, starting at the given offset.
 func (s *Site) ReadFile(ctx context.Context, _ id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
 	data, err := s.scratch().ReadFile(ctx, name)
 	if err != nil {

@@ -16,13 +16,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// MaxWritten limits the bytes that the calls of one test write and upload in total, because everything is kept in memory.
+// MaxWritten is the maximum total number of bytes that one test's calls may write and upload. The limit is needed because everything is
+// kept in memory.
 const MaxWritten = 64 << 20
 
 var errWritten = errs.New(errs.Limit, "staged_limit", "The requests and calls of one test can write at most %d MiB.", MaxWritten>>20)
 
-// station simulates a station for one test. An object is created, with empty state, when it is first called. It implements
-// model.TestStation.
+// station implements model.TestStation by simulating a station for one test. Each object is created with empty state when it is first
+// called.
 type station struct {
 	Options
 	load    func() (*luahost.VM, error) // loads the tested script
@@ -143,8 +144,8 @@ func (s *station) begin(ctx context.Context, c model.Call) (*object, model.Reque
 	return &object{Scratch: s.objects[c.Object], station: s, ctx: ctx, call: &c}, r
 }
 
-// entries returns the log entries of all objects, oldest first, without the first skip entries of the tested object. The
-// messages of other objects start with the object's ID.
+// entries returns the log entries of all objects, oldest first, omitting the first skip entries of the object under test. Messages from
+// other objects are prefixed with their object ID.
 func (s *station) entries(skip int) []storage.Entry {
 	all := s.objects[s.Object].Entries()[skip:]
 	for _, name := range slices.Sorted(maps.Keys(s.objects)) {
@@ -160,7 +161,7 @@ func (s *station) entries(skip int) []storage.Entry {
 	return all
 }
 
-// object is the model.Object of one call. It adds access to the other objects to a kernel.Scratch.
+// object is the model.Object for one call. It extends a kernel.Scratch with access to the other objects.
 type object struct {
 	*kernel.Scratch
 	station *station

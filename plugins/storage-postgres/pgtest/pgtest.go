@@ -29,7 +29,7 @@ const (
 	Password = "pgtest-Secret-7Qx"
 )
 
-// Server is a PostgreSQL server that listens on a loopback port, and keeps that port across restarts.
+// Server is a PostgreSQL server that listens on a loopback port and keeps that port across restarts.
 type Server struct {
 	Dir  string // private directory that holds the data directory and the log
 	Port int
@@ -52,8 +52,8 @@ func New(t testing.TB, settings ...string) *Server {
 
 var shared = sync.OnceValues(func() (*Server, error) { return Launch("fsync = off", "max_connections = 300") })
 
-// Shared returns a server that all tests in the process share, and that is removed when the process exits. Tests must not
-// stop it. It does not sync to disk.
+// Shared returns a server that is shared by all tests in the process and removed when the process exits. The server does not sync to disk,
+// and tests must not stop it.
 func Shared() (*Server, error) { return shared() }
 
 // Database creates an empty database on the shared server and returns its URL.
@@ -84,7 +84,7 @@ func Launch(settings ...string) (*Server, error) {
 	return s, nil
 }
 
-// watchdogScript waits for its input to close, which also happens if the test binary is killed.
+// watchdogScript stops and removes the server when the script's standard input closes, which happens even if the test binary is killed.
 const watchdogScript = `read -r _; "$1/pg_ctl" stop -D "$2/data" -m immediate; rm -rf "$2"`
 
 // prepare returns a server that has a directory, a port and a watchdog, but no data directory.
@@ -154,8 +154,8 @@ func (s *Server) own(path string) error {
 	return os.Chown(path, int(s.owner.Uid), int(s.owner.Gid))
 }
 
-// Command returns a command that runs in s.Dir as the server's user. It has its own process group, so that Ctrl-C does not
-// reach it. A relative name refers to a PostgreSQL program.
+// Command returns a command that runs in s.Dir as the server's user. The command has its own process group so that Ctrl-C does not reach
+// it. A relative name refers to a PostgreSQL program.
 func (s *Server) Command(name string, args ...string) *exec.Cmd {
 	if !filepath.IsAbs(name) {
 		name = filepath.Join(s.bin, name)
@@ -236,7 +236,7 @@ func (s *Server) Log() string {
 // Address returns the server's host and port.
 func (s *Server) Address() string { return "127.0.0.1:" + strconv.Itoa(s.Port) }
 
-// URL returns the superuser's URL for a database. The URL has a query, so callers can append "&name=value".
+// URL returns the superuser's URL for a database. The URL already has a query string, so callers can append "&name=value".
 func (s *Server) URL(database string) string {
 	return "postgres://" + User + ":" + Password + "@" + s.Address() + "/" + database + "?sslmode=disable"
 }
@@ -258,8 +258,8 @@ func (s *Server) Database(t testing.TB) string {
 	return url
 }
 
-// ExpireLease frees the lease of a killed station. A test can then use a long lease, which a slow machine does not lose, and still
-// take over at once.
+// ExpireLease frees the lease of a killed station. This lets a test take over immediately while still using a lease that is long enough not
+// to expire on a slow machine.
 func ExpireLease(t testing.TB, url string) {
 	t.Helper()
 	Exec(t, url, `UPDATE station.lease SET holder = '', station = '', duration_ns = 0`)
@@ -278,7 +278,7 @@ func Exec(t testing.TB, url string, statements ...string) {
 	}))
 }
 
-// Query runs a query that returns one value on a new connection.
+// Query opens a new connection and runs a query that returns a single value.
 func Query[T any](t testing.TB, url, query string, args ...any) (value T) {
 	t.Helper()
 	must(t, connected(url, func(ctx context.Context, c *pgx.Conn) error {

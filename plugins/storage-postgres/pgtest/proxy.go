@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Proxy relays TCP connections to a server, and simulates network failures.
+// Proxy relays TCP connections to a server and simulates network failures.
 type Proxy struct {
 	server     *Server
 	listener   net.Listener
@@ -40,7 +40,7 @@ func NewProxy(t testing.TB, s *Server) *Proxy {
 // Address returns the proxy's host and port.
 func (p *Proxy) Address() string { return p.listener.Addr().String() }
 
-// Redirect rewrites one of the server's URLs so that it leads through the proxy.
+// Redirect rewrites one of the server's URLs so that connections go through the proxy.
 func (p *Proxy) Redirect(url string) string {
 	return strings.Replace(url, p.server.Address(), p.Address(), 1)
 }
@@ -52,7 +52,7 @@ func (p *Proxy) Drop(requests, replies bool) {
 	p.noReplies.Store(replies)
 }
 
-// RoundTrips returns how often the server has replied to a client so far.
+// RoundTrips returns the number of times that the server has replied to a client so far.
 func (p *Proxy) RoundTrips() int { return int(p.roundTrips.Load()) }
 
 func (p *Proxy) relay(ctx context.Context, client net.Conn) {

@@ -30,7 +30,7 @@ func (s *Server) Replica(t testing.TB, port int) *Server {
 	return r
 }
 
-// Promote turns a replica into a primary, and waits until it accepts writes.
+// Promote turns a replica into a primary and waits until it accepts writes.
 func (s *Server) Promote(t testing.TB) {
 	t.Helper()
 	must(t, s.run("pg_ctl", "promote", "-D", "data"))

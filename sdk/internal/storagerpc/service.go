@@ -72,7 +72,7 @@ var service = &grpc.ServiceDesc{
 	},
 }
 
-// loadPart is one message in the response to Load. Only the first part, and a part that restarts, has the object's metadata.
+// loadPart is one message in the response to Load. The object's metadata appears only in the first part and in parts with Restart set.
 type loadPart struct {
 	storage.Object
 	Restart bool // the receiver discards the earlier parts
@@ -107,7 +107,7 @@ func load(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
 	return stream.SendMsg(&part)
 }
 
-// wholeLoader implements storage.StreamLoader for a store that can only load an object at once.
+// wholeLoader implements storage.StreamLoader for a store that can load an object only in its entirety.
 type wholeLoader struct{ storage.Storage }
 
 func (w wholeLoader) LoadStream(

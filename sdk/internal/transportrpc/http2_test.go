@@ -94,7 +94,7 @@ func (w *writeDeadlineRecorder) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// TestIdleStreamHasNoDeadline checks that no write deadline runs between writes, because HTTP/2 would abort an idle event stream.
+// TestIdleStreamHasNoDeadline checks that no write deadline is set between writes. Otherwise, HTTP/2 would abort an idle event stream.
 func TestIdleStreamHasNoDeadline(t *testing.T) {
 	w := &writeDeadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
 	out := &paced{w: w, client: http.NewResponseController(w), flush: true}

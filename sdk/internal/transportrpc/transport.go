@@ -244,10 +244,9 @@ func (x *forwarding) upload() error {
 	return nil
 }
 
-// stopUpload ends the upload after the response has arrived. If unread is set, the client may still be sending, so its
-// connection is not reused, and a full-duplex transport sends the response before reading the rest of the request body
-// (see drain). HTTP/2 needs neither, because it can end one upload without closing the connection. If more is set, the
-// response body follows on the stream.
+// stopUpload ends the upload after the response has arrived. If unread is set, the client may still be sending, so its connection is not
+// reused, and a full-duplex transport sends the response before reading the rest of the request body (see drain). Neither measure is needed
+// for HTTP/2, which can end one upload without closing the connection. If more is set, the response body follows on the stream.
 func (x *forwarding) stopUpload(unread, more bool) {
 	if more {
 		defer x.closeEarly()()
@@ -293,7 +292,7 @@ func (x *forwarding) drain() {
 // pieces pools the buffers for copying bodies.
 var pieces = sync.Pool{New: func() any { b := make([]byte, inFrame); return &b }}
 
-// smallPieces pools the buffers for event streams, of which thousands can be idle at once.
+// smallPieces pools the buffers for event streams. The buffers are small because thousands of streams can be idle at once.
 var smallPieces = sync.Pool{New: func() any { b := make([]byte, 2<<10); return &b }}
 
 // rest writes a response whose body arrives over the stream.
@@ -350,7 +349,7 @@ func (p *paced) write(b []byte) bool {
 	return err == nil
 }
 
-// setDeadline limits a write that starts at the given time to the rest of the client's allowance.
+// setDeadline sets the deadline for a write that begins at start, based on the client's remaining time allowance.
 func (p *paced) setDeadline(start time.Time) {
 	_ = p.client.SetWriteDeadline(start.Add(allowance(p.sent) - p.took)) // deadline support is optional
 }

@@ -72,9 +72,9 @@ func ReplaceFile(name string, b []byte) error {
 	return Rename(f.Name(), name)
 }
 
-// WriteFile is like ReplaceFile, but streams the content from write and sets the file's permissions to mode. It is safe in a folder
-// that other processes write to, because its temporary file, ".NAME.RANDOM.tmp", has a unique name. If write returns an error, the
-// existing file is unchanged and the temporary file is removed. A process that is killed leaves the temporary file behind.
+// WriteFile is like ReplaceFile, but streams the content from write and sets the file's permissions to mode. Its temporary file,
+// ".NAME.RANDOM.tmp", has a unique name, so WriteFile is safe to use in a folder that other processes write to. If write returns an error,
+// the existing file is unchanged and the temporary file is removed. If the process is killed, the temporary file is left behind.
 func WriteFile(name string, mode fs.FileMode, write func(io.Writer) error) error {
 	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*.tmp") // has mode 0600
 	if err != nil {

@@ -102,8 +102,8 @@ type Options struct {
 	// the Store syncs the directory.
 	Open func(dir string, v plugin.Values) (DB, error)
 
-	// External indicates that the database is outside the data folder, for example on a server. The Store then does
-	// not touch the folder, and Open must lock out other stations unless Info.Shared is set (see SharedDB).
+	// External indicates that the database is outside the data folder, for example on a server. In that case, the Store does not touch the
+	// folder, and Open must lock out other stations unless Info.Shared is set (see SharedDB).
 	External bool
 
 	// Log receives reports about damaged data and cleanup. The default is slog.Default, which writes to the station's

@@ -9,9 +9,9 @@ import (
 
 // SharedDB is a database that several stations open at the same time. Options.Open must return one if Info.Shared is set.
 //
-// The database stores the lease, and follows the rules of storage.Leaser. Update must check the lease atomically with its
-// writes. Whenever Renew would return errs.StaleEpoch, Update or its Writer returns that error too, and nothing is written. View
-// may do the same. The methods of storage.Leaser are called concurrently with View and Update.
+// The database stores the lease and follows the rules of storage.Leaser. Update must check the lease atomically with its writes. Whenever
+// Renew would return errs.StaleEpoch, Update or its Writer returns that error too, and nothing is written. View may also return that error.
+// The methods of storage.Leaser are called concurrently with View and Update.
 type SharedDB interface {
 	DB
 	storage.Leaser
@@ -23,7 +23,7 @@ func errNoLease() error {
 	return errs.New(errs.Unavailable, "standby", "This station is not the active station, so nothing was changed. Try again.")
 }
 
-// lostLease reports whether a transaction failed because the lease is lost. If so, the store stops accessing data.
+// lostLease reports whether a transaction failed because the store lost the lease. If so, the store stops accessing data.
 func (s *Store) lostLease(err error) bool {
 	if !s.o.Info.Shared || !errs.Is(err, errs.StaleEpoch) {
 		return false
@@ -34,7 +34,7 @@ func (s *Store) lostLease(err error) bool {
 	return true
 }
 
-// withLeaser calls f with the database, and records for Health whether the database responded.
+// withLeaser calls f with the database and records whether the database responded, so that Health can report it.
 func (s *Store) withLeaser(f func(storage.Leaser) error) error {
 	s.lifecycle.RLock()
 	defer s.lifecycle.RUnlock()
@@ -63,7 +63,7 @@ func (s *Store) Lease(ctx context.Context) (lease storage.Lease, err error) {
 	return lease, err
 }
 
-// Acquire implements storage.Leaser. It does the work that Configure does for a database that is not shared.
+// Acquire implements storage.Leaser. It also performs the startup work that Configure performs for an unshared database.
 func (s *Store) Acquire(ctx context.Context, seen storage.Lease, c storage.Claim) error {
 	return s.withLeaser(func(db storage.Leaser) error {
 		s.write.Lock()

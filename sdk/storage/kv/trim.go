@@ -30,7 +30,7 @@ type trimmer struct {
 	due    time.Time          // when to search all objects again; zero at startup
 }
 
-// queue adds a log to the sweeper's next run.
+// queue schedules a log to be checked in the sweeper's next run.
 func (t *trimmer) queue(object id.Object) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -114,8 +114,8 @@ type trim struct {
 	maxSize uint64 // entries are removed while the log is larger than this
 }
 
-// planTrim applies the limits to a log. An oversized log shrinks to seven eighths of the limit, so that the next entry does not cause
-// another trim.
+// planTrim determines how a log must be trimmed to meet the limits. An oversized log shrinks to seven eighths of the size limit so that the
+// next entry does not trigger another trim.
 func (s *Store) planTrim(rec *record) trim {
 	limits := s.logs.limits
 	t := trim{space: rec.space, end: rec.entries, cutoff: math.MinInt64, maxSize: math.MaxUint64}

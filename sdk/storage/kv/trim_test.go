@@ -27,7 +27,8 @@ func withLimit(t *testing.T, option, value string, test func(t *testing.T, f *fi
 	})
 }
 
-// write commits the entries [from, to] of about 1 KiB each, stamped with the current time, and waits for the sweeper.
+// write commits the entries in the range [from, to] and waits for the sweeper. Each entry is about 1 KiB and is stamped with the current
+// time.
 func (f *fixture) write(object id.Object, from, to uint64) {
 	f.t.Helper()
 	var batch []storage.Commit

@@ -51,7 +51,7 @@ func leaser(t testing.TB, s storage.Storage) storage.Leaser {
 	return l
 }
 
-// standby returns a second store on the same data, which belongs to another station and does not hold the lease.
+// standby returns a second store for the same data. That store belongs to another station and does not hold the lease.
 func (s *subject) standby() (storage.Storage, storage.Leaser) {
 	s.Helper()
 	c := s.config

@@ -127,7 +127,7 @@ func checkRequests(s *station) {
 	}
 }
 
-// checkTLS checks that a request is marked as encrypted only if the protocol is.
+// checkTLS checks that a request is marked as encrypted only if it was sent over an encrypted protocol.
 func checkTLS(s *station) {
 	var encrypted atomic.Bool
 	s.serve(func(_ http.ResponseWriter, r *http.Request) { encrypted.Store(r.TLS != nil) })

@@ -9,7 +9,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// checkFrozenWriter checks that an open write transaction blocks neither a renewal nor a takeover, and cannot commit afterward.
+// checkFrozenWriter checks that an open write transaction does not block a renewal or a takeover, and that it cannot commit after the
+// takeover.
 func checkFrozenWriter(s *subject) {
 	active, ok := s.DB.(kv.SharedDB)
 	if !ok {
@@ -22,7 +23,7 @@ func checkFrozenWriter(s *subject) {
 		if err := w.Put([]byte("late"), []byte("1")); err != nil {
 			return err
 		}
-		// Reading makes a database that buffers writes start the transaction.
+		// A database that buffers writes might not start the transaction until the first read.
 		if err := w.Range([]byte("a"), []byte("z"), false, func(_, _ []byte) bool { return true }); err != nil {
 			return err
 		}
@@ -56,7 +57,7 @@ func checkFrozenWriter(s *subject) {
 	}
 }
 
-// openActive opens the database, and takes its lease if it is shared.
+// openActive opens the database and, if the database is shared, acquires its lease.
 func (s *subject) openActive(ctx context.Context) kv.DB {
 	s.Helper()
 	db, err := s.open(s.dir)
