@@ -69,8 +69,8 @@ func ownStation(cmd *cobra.Command) (at, from string, err error) {
 	return stationOn(c.Data, `start one with "station serve", or set --url (for example, http://`+config.DefaultListen+")")
 }
 
-// stationOn returns the address of the station that uses a data folder, and the path of the address file. If no station is
-// running, the error ends with advice.
+// stationOn returns the address of the station that is using the data folder, along with the path of the address file. If no station is
+// running, advice is appended to the error message.
 func stationOn(data, advice string) (at, from string, err error) {
 	from = filepath.Join(data, addressFile)
 	f, err := os.Open(from)

@@ -26,7 +26,7 @@ const agentsFile = "AGENTS.md"
 //go:embed agents.md.txt
 var agentsText []byte
 
-// writeInit writes the settings file, agentsFile and the bundled scripts if they are missing, and prints the outcome.
+// writeInit writes the settings file, agentsFile and the bundled scripts if they are missing, and prints what it did.
 func writeInit(cmd *cobra.Command, args []string) error {
 	stdout, dir := cmd.OutOrStdout(), folderOf(args)
 	folder := filepath.Join(dir, scriptsFolder)
@@ -52,7 +52,7 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	return errors.Join(left, changed, err, writeAgentsFile(stdout, dir))
 }
 
-// writeAgentsFile writes agentsFile if it is missing. An existing file is not an error, because users add their own rules to it.
+// writeAgentsFile writes agentsFile if it is missing. An existing file is not an error because users add their own rules to it.
 func writeAgentsFile(stdout io.Writer, dir string) error {
 	path := filepath.Join(dir, agentsFile)
 	if _, err := os.Lstat(path); err == nil { // it is often a link to another agent's file

@@ -41,8 +41,8 @@ func localStation(cmd *cobra.Command) (at, from string, err error) {
 	return "", "", serviceErr
 }
 
-// inProject reports whether a flag, a variable or the working directory selects a station's folder. A command in a project
-// must never reach the installed service, even if the project's own station is stopped.
+// inProject reports whether a flag, an environment variable or the working directory selects a station's folder. A command that is run in a
+// project must never reach the installed service, even if the project's own station is stopped.
 func inProject(cmd *cobra.Command) bool {
 	if file, err := configFile(cmd); file != "" || err != nil || os.Getenv("STATION_DATA") != "" {
 		return true

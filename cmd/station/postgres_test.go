@@ -22,8 +22,8 @@ import (
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
 )
 
-// TestScriptsOnPostgres runs every test script that starts a station, with PostgreSQL as the storage. A script marks the lines that
-// apply only to the default storage with [tsv], or ends early with [postgres] skip or stop.
+// TestScriptsOnPostgres runs every test script that starts a station, using PostgreSQL for storage. A script can mark lines that apply only
+// to the default storage with [tsv], or exit early with "[postgres] skip" or "[postgres] stop".
 func TestScriptsOnPostgres(t *testing.T) {
 	files, err := filepath.Glob("testdata/script/*.txtar")
 	if err != nil {
@@ -41,7 +41,7 @@ func TestScriptsOnPostgres(t *testing.T) {
 
 var serveLine = regexp.MustCompile(`(?m)^serve\b`)
 
-// addPostgres copies the settings file that the flags of a serve command select, adds a storage block, and returns the copy's name.
+// addPostgres copies the settings file selected by a serve command's flags, adds a storage block to the copy, and returns the copy's name.
 func addPostgres(ts *testscript.TestScript, args []string, url string) string {
 	flag := func(name, otherwise string) string {
 		if i := slices.Index(args, name); i >= 0 {
@@ -66,8 +66,8 @@ func addPostgres(ts *testscript.TestScript, args []string, url string) string {
 	return name
 }
 
-// releaseLease frees the lease of a station that the script has killed. The scripts can therefore use a lease that does not expire on a
-// busy machine. The tests in e2e/standby cover the wait for a lease.
+// releaseLease releases the lease of a station that the script has killed. This lets scripts use a lease that is long enough not to expire
+// on a busy machine. The tests in e2e/standby cover waiting for a lease to expire.
 func releaseLease(ts *testscript.TestScript, url, schema string) {
 	ctx := context.Background()
 	conn, err := pgx.Connect(ctx, url)
@@ -79,8 +79,8 @@ func releaseLease(ts *testscript.TestScript, url, schema string) {
 	ts.Check(errors.Join(err, conn.Close(ctx)))
 }
 
-// schemaOf returns the schema that stands in for a data folder. The name is kept in the folder, so a script that removes the folder
-// starts without data.
+// schemaOf returns the schema that stands in for a data folder. The schema name is stored in the folder, so a script that removes the
+// folder starts over with no data.
 func schemaOf(ts *testscript.TestScript, folder string) string {
 	file := filepath.Join(folder, "test-schema")
 	if _, err := os.Stat(file); err != nil {
@@ -90,7 +90,7 @@ func schemaOf(ts *testscript.TestScript, folder string) string {
 	return ts.ReadFile(file)
 }
 
-// TestScriptWithPostgres checks how a station is connected to PostgreSQL.
+// TestScriptWithPostgres tests connecting a station to PostgreSQL.
 func TestScriptWithPostgres(t *testing.T) {
 	url := pgtest.Database(t)
 	runScriptsOn(t, []string{"testdata/external/postgres.txtar"}, scriptStorage{name: "postgres", env: []string{

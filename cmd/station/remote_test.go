@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/remote"
 )
 
-// denyingStation rejects every request with an error that quotes the Authorization header, and records that header.
+// denyingStation records each request's Authorization header and rejects the request with an error that quotes the header.
 type denyingStation struct {
 	mu       sync.Mutex
 	received []string
@@ -30,7 +30,7 @@ func (s *denyingStation) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"status":"error","code":"missing_right","error":"Rejected %s."}`, r.Header.Get("Authorization"))
 }
 
-// take returns the recorded headers and forgets them.
+// take returns the recorded headers and clears them.
 func (s *denyingStation) take() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -42,7 +42,7 @@ func (s *denyingStation) take() string {
 	return all
 }
 
-// TestRemoteFlag checks that every command either rejects --remote, or sends the right token to the right station.
+// TestRemoteFlag checks that every command either rejects --remote or sends the correct token to the correct station.
 func TestRemoteFlag(t *testing.T) {
 	const stored, fromEnv = "station_stored", "station_fromenv"
 	var station denyingStation

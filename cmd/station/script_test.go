@@ -30,8 +30,8 @@ import (
 	"github.com/dbbasic/station/scripts"
 )
 
-// scriptAwait polls until a response matches, because a saved file takes a moment to go live. If negated, it polls until a response
-// does not match.
+// scriptAwait polls until a response matches. Polling is necessary because a saved file takes a moment to go live. If negated, it polls
+// until a response does not match.
 func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 3 {
 		ts.Fatalf("usage: [!] await METHOD PATH PATTERN")
@@ -210,7 +210,7 @@ func sessionOf(ts *testscript.TestScript) *session {
 	return s
 }
 
-// scriptBundled implements the bundled command. Scripts must ask for the bundled scripts, because loading and storing them
+// scriptBundled implements the bundled command. Test scripts must request the bundled scripts explicitly because loading and storing them
 // doubles the cost of starting a station.
 func scriptBundled(ts *testscript.TestScript, _ bool, folders []string) {
 	if len(folders) == 0 {

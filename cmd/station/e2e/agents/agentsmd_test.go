@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// initProject runs "station init", and returns the folder and the text of its AGENTS.md.
+// initProject runs "station init" and returns the project folder and the contents of its AGENTS.md.
 func initProject(t *testing.T) (dir, text string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -64,12 +64,12 @@ func TestInstructionsWork(t *testing.T) {
 	s.Shutdown()
 }
 
-// TestInstructionsAreTrue checks the limits, names and traps in AGENTS.md.
+// TestInstructionsAreTrue checks that the limits, names and pitfalls described in AGENTS.md are accurate.
 func TestInstructionsAreTrue(t *testing.T) {
 	dir, text := initProject(t)
 	_, limits, _ := strings.Cut(text, "## Limits")
 
-	// Other tests generate the reference from the constants that the station uses.
+	// The reference page is reliable because other tests generate it from the station's own constants.
 	reference := stationtest.Pages(t, "docs/reference/limits.md")[0].Markdown
 	stated := regexp.MustCompile(`([A-Z][a-z ]+): (\d+ \w+)`)
 	for _, limit := range stated.FindAllStringSubmatch(limits, -1) {

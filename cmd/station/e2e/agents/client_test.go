@@ -22,7 +22,7 @@ type agent struct {
 	call  func(*mcp.CallToolParams) (*mcp.CallToolResult, error)
 }
 
-// connectFunc starts a server, and connects a client to it for the rest of the test.
+// connectFunc starts a server and connects a client to it for the rest of the test.
 type connectFunc func(t *testing.T, server *exec.Cmd) *agent
 
 // connectGo is the connectFunc for the Go client.
@@ -45,7 +45,7 @@ func connectGo(t *testing.T, server *exec.Cmd) *agent {
 	return &agent{t, list.Tools, func(p *mcp.CallToolParams) (*mcp.CallToolResult, error) { return session.CallTool(t.Context(), p) }}
 }
 
-// ok calls a tool that must succeed with a result that contains all of want. It returns the result's text blocks.
+// ok calls a tool and checks that it succeeds and that its result contains every string in want. It returns the result's text blocks.
 func (a *agent) ok(tool string, in args, want ...string) []string {
 	a.t.Helper()
 	return a.expect(false, tool, in, want)
@@ -106,7 +106,7 @@ func project(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// run runs shell commands in dir against a station, and returns their output.
+// run runs shell commands in dir against a station and returns their output.
 func run(t *testing.T, s *stationtest.Station, dir, lines string) string {
 	t.Helper()
 	out, err := stationtest.RunCommands(t, s, dir, "set -e\n"+lines)

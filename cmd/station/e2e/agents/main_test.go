@@ -1,4 +1,4 @@
-// Package agents_test tests the support for coding agents: "station mcp", and the AGENTS.md that "station init" writes.
+// Package agents_test tests the features for coding agents: "station mcp" and the AGENTS.md file that "station init" writes.
 package agents_test
 
 import (

@@ -36,7 +36,7 @@ const (
 // TestMCP drives every tool with the Go client.
 func TestMCP(t *testing.T) { testTools(t, connectGo) }
 
-// shop is a project with a station whose requests and emails go to local servers.
+// shop is a project together with a station that sends its outgoing requests and emails to local servers.
 type shop struct {
 	*stationtest.Station
 	dir      string
@@ -115,7 +115,7 @@ func testTools(t *testing.T, connect connectFunc) {
 	if after := s.snapshot(); after != before {
 		t.Errorf("the tools changed the station from\n%s\nto\n%s", before, after)
 	}
-	// A real call does change and send things. Its email and request must be the first ones.
+	// A real call does have side effects. Its email and request must be the first ones that the station sends.
 	run(t, s.Station, s.dir, "station run shop POST /effects")
 	stationtest.Until(t, "the request and the email", func() bool {
 		requests, emails := s.sent(t)
@@ -237,7 +237,7 @@ func checkTry(a *agent) {
 	a.ok("try", args{"object": "shop", "code": migrating})
 }
 
-// checkLongOutput checks that the parts of a long output add up to the whole, and that no character is split.
+// checkLongOutput checks that the parts of a long output join to form the complete output and that no character is split between parts.
 func checkLongOutput(a *agent) {
 	for _, padding := range []string{"", "a", "aa"} {
 		code := fmt.Sprintf(`function GET() return "%s" .. ("€"):rep(30000) end`, padding)
@@ -266,7 +266,7 @@ func checkLongOutput(a *agent) {
 	a.fails("docs", args{"topic": "state", "start_byte": -1}, "but the output has")
 }
 
-// checkLocalFiles checks that no argument leads to a file outside the scripts folder, or to another API operation.
+// checkLocalFiles checks that no tool argument can be used to reach a file outside the scripts folder or a different API operation.
 func checkLocalFiles(a *agent) {
 	for _, c := range []struct {
 		tool string
@@ -313,7 +313,7 @@ func checkSave(a *agent, s *shop) {
 	}
 }
 
-// checkReadToken checks that an agent with the right "read" cannot run code, even with --allow-save.
+// checkReadToken checks that an agent whose token has only the read right cannot run code, even with --allow-save.
 func checkReadToken(a *agent) {
 	checkReading(a)
 	a.fails("try", args{"object": "shop"}, "deploy")

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/remote"
 )
 
-// TestSelectsStation checks that only a flag makes "station mcp" use another station, and which token that station receives.
+// TestSelectsStation checks that "station mcp" uses a remote station only when a flag selects one, and that it sends the correct token.
 func TestSelectsStation(t *testing.T) {
 	production := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"received": %q}`, r.Header.Get("Authorization"))
@@ -51,7 +51,7 @@ func TestSelectsStation(t *testing.T) {
 	stationtest.Until(t, "the notice", func() bool { return strings.Contains(stderr.String(), "ignoring STATION_URL") })
 }
 
-// TestMalformedLines checks that each invalid line gets a JSON-RPC error, and that the session continues.
+// TestMalformedLines checks that each invalid line gets a JSON-RPC error and that the session continues.
 func TestMalformedLines(t *testing.T) {
 	const ping = `{"jsonrpc":"2.0","id":1,"method":"ping"}`
 	server := command(t, project(t, map[string]string{"scripts/hello.lua": hello}), "mcp")

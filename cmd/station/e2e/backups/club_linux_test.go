@@ -28,7 +28,7 @@ const (
 	clubSite   = "https://club.example.com"
 )
 
-// TestClub follows the club recipe through its life on a server, with the commands on the recipe's page.
+// TestClub runs the club recipe through its whole life cycle on a server, using the commands on the recipe's page.
 func TestClub(t *testing.T) {
 	members := testenv.Size(60, 30_000)
 	c := &club{t: t, project: t.TempDir(), backups: t.TempDir(), home: t.TempDir()}
@@ -142,7 +142,7 @@ limits { call_time = "1m" } # for slow machines
 	c.output(login)
 }
 
-// writeProject copies the recipe into the project. The invoices are sent without pauses.
+// writeProject copies the recipe into the project and removes the pause between batches of invoices.
 func (c *club) writeProject() {
 	scripts := filepath.Join(c.project, "scripts")
 	for _, b := range stationtest.CodeBlocks(c.t, clubRecipe) {
@@ -154,7 +154,7 @@ func (c *club) writeProject() {
 	c.script = c.edit(string(script), "http://club.localhost:8001", clubSite, "= 50, 60", "= 50, 0") + `object.host = "club.example.com"`
 }
 
-// edit replaces the first occurrence of each old string in a list of old and new strings.
+// edit applies replacements to script. The pairs alternate between old and new strings, and only the first match of each is replaced.
 func (c *club) edit(script string, pairs ...string) string {
 	for pair := range slices.Chunk(pairs, 2) {
 		if !strings.Contains(script, pair[0]) {
@@ -165,7 +165,7 @@ func (c *club) edit(script string, pairs ...string) string {
 	return script
 }
 
-// release lets CI test and deploy the script with the given edits, and returns the deployment's output.
+// release applies the edits to the script, tests and deploys it as CI would, and returns the deployment's output.
 func (c *club) release(edits ...string) string {
 	must(c.t, os.WriteFile(filepath.Join(c.project, "scripts", "club.lua"), []byte(c.edit(c.script, edits...)), 0o600))
 	c.documented(c.ci, "station test", "--timeout", "5m")
@@ -197,7 +197,7 @@ func (c *club) operator(args ...string) string {
 	return c.output(c.command(c.server.Cmd.Dir, args...))
 }
 
-// developer runs a command in the project, with the token that "station login" has stored.
+// developer runs a command in the project, using the token stored by "station login".
 func (c *club) developer(args ...string) string {
 	cmd := c.command(c.project, args...)
 	cmd.Env = append(cmd.Env, "HOME="+c.home)
@@ -211,7 +211,7 @@ func (c *club) ci(args ...string) string {
 	return c.output(cmd)
 }
 
-// documented runs a command line that must be on the recipe's page, with additional flags.
+// documented checks that a command line appears on the recipe's page and runs it with the additional flags.
 func (c *club) documented(run func(...string) string, line string, flags ...string) string {
 	if !strings.Contains(stationtest.Pages(c.t, clubRecipe)[0].Markdown, "\n"+line+"\n") {
 		c.t.Fatalf("the recipe's page does not contain the command %q", line)
@@ -248,7 +248,7 @@ func (c *club) awaitEmail(n int) string {
 	return header + "\r\n\r\n" + string(body)
 }
 
-// send sends a visitor's request, such as "POST /profile", and checks the status. headers lists names and values.
+// send sends a visitor's request, such as "POST /profile", and checks the status. The headers are alternating names and values.
 func (c *club) send(cookie, line, body string, want int, headers ...string) stationtest.Response {
 	c.t.Helper()
 	header := map[string]string{"Cookie": cookie}
@@ -271,14 +271,14 @@ func (c *club) upload(cookie, path, field, content string) {
 
 const memberPassword = "tea-at-five"
 
-// choosePassword follows a password link, and returns the login cookie.
+// choosePassword follows a password link and returns the login cookie.
 func (c *club) choosePassword(link string) string {
 	r := c.send("", "POST "+strings.TrimPrefix(link, clubSite), "password="+memberPassword, http.StatusSeeOther)
 	cookie, _, _ := strings.Cut(r.Header.Get("Set-Cookie"), ";")
 	return cookie
 }
 
-// checkMemberPage checks that the first member sees their invoice and their thumbnail, and that a change reaches the live list.
+// checkMemberPage checks that the first member can see their invoice and thumbnail, and that a change appears in the live list.
 func (c *club) checkMemberPage(cookie string) {
 	t := c.t
 	page := c.send(cookie, "GET /", "", http.StatusOK).Body

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterBackups checks that one station makes the backups, and that the next one continues them when it fails.
+// TestClusterBackups checks that only one station makes the backups and that another station takes over if the first one fails.
 func TestClusterBackups(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()
@@ -24,7 +24,7 @@ func TestClusterBackups(t *testing.T) {
 			return strings.Contains(status, `"station_id":"`+station+`"`) && strings.Contains(status, "last_good")
 		})
 	}
-	// A command fails during an election, and if the station in charge is too slow to report its status.
+	// A command can fail during an election, or if the station in charge is too slow to report its status.
 	retry := func(command, want string) (out string) {
 		t.Helper()
 		stationtest.Until(t, command+" prints "+want, func() bool {

@@ -20,7 +20,7 @@ function GET() end
 function POST() return state.incr("orders") end
 `
 
-// newSite returns a folder whose scripts folder holds the object shop.
+// newSite returns a new folder whose scripts folder contains the shop script.
 func newSite(t *testing.T) string {
 	dir := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(dir, "scripts"), 0o700))
@@ -36,7 +36,7 @@ func serve(t *testing.T, dir string, env ...string) *stationtest.Station {
 	return stationtest.Launch(t, cmd)
 }
 
-// run runs shell commands against a station. They must succeed and print want.
+// run runs shell commands against a station and checks that they succeed and print want.
 func run(t *testing.T, s *stationtest.Station, commands, want string) string {
 	t.Helper()
 	out, err := stationtest.RunCommands(t, s, t.TempDir(), "set -e\n"+commands)
@@ -46,7 +46,7 @@ func run(t *testing.T, s *stationtest.Station, commands, want string) string {
 	return out
 }
 
-// awaitIdle waits until the status contains a field and no task is running.
+// awaitIdle waits until the backup status contains the given field and no task is running.
 func awaitIdle(t *testing.T, s *stationtest.Station, field string) {
 	t.Helper()
 	stationtest.Until(t, "the backup status has "+field, func() bool {

@@ -60,7 +60,7 @@ func documented(t *testing.T, page string) (commands string) {
 	return commands
 }
 
-// TestDisasterRecovery loses a station's data and follows the guide to bring it back from S3.
+// TestDisasterRecovery deletes a station's data and follows the guide to restore the data from S3.
 func TestDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	s3, dir := startS3(t), newSite(t)
@@ -94,7 +94,7 @@ func TestDisasterRecovery(t *testing.T) {
 	}
 	awaitIdle(t, s, "verified_at")
 
-	// "restic check" finds a damaged byte only if it is told to read the data.
+	// "restic check" detects a corrupted byte only if it is told to read the data.
 	packs, err := filepath.Glob(filepath.Join(s3.folder, "bucket", "data", "*", "*"))
 	must(t, err)
 	for _, pack := range packs {
@@ -107,7 +107,7 @@ func TestDisasterRecovery(t *testing.T) {
 	run(t, s, "! station health", "critical The backups in")
 }
 
-// TestAlerts checks that each way in which backups can fail reaches the operator, without any secret.
+// TestAlerts checks that every kind of backup failure is reported to the operator without revealing any secrets.
 func TestAlerts(t *testing.T) {
 	t.Parallel()
 	wantAlert := func(t *testing.T, dir string, env []string, cause func(*stationtest.Station), want string) {

@@ -14,7 +14,7 @@ import (
 
 var speedBase = flag.String("speed-base", "", "also compare the CPU time per request with that of this `commit`")
 
-// The most CPU time that a request may take, relative to the commit named by -speed-base.
+// The maximum CPU time per request, relative to the commit named by -speed-base.
 const (
 	maxHelloOverBase   = 1.10
 	maxCounterOverBase = 1.20
@@ -42,7 +42,7 @@ func (r *report) base(t *testing.T) {
 	}
 }
 
-// buildCommit builds the station at a commit of this repository, and returns the path of the binary.
+// buildCommit builds the station at a commit of this repository and returns the path of the binary.
 func buildCommit(t *testing.T, commit string) string {
 	t.Helper()
 	dir := t.TempDir()

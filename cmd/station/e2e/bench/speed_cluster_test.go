@@ -74,7 +74,7 @@ func (r *report) compareCPU(t *testing.T, what string, cases [2]benchCase, most 
 	})
 }
 
-// comparePairs is like compareCPU, but calls run with 0 or 1 to measure a case.
+// comparePairs is like compareCPU, but measures each of the two cases by calling run with its index (0 or 1).
 func (r *report) comparePairs(t *testing.T, what string, pairs int, most float64, run func(i int) measured) {
 	t.Helper()
 	var ratios []float64

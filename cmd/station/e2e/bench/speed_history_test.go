@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// The most CPU time that a request may take with the history, relative to a station that keeps none.
+// The maximum CPU time per request with history enabled, relative to a station with history disabled.
 const (
 	maxCounterWithHistory = 1.10
 	maxInsertWithHistory  = 1.35
@@ -27,7 +27,7 @@ const (
 	smallHistory   = `history { size = "1MiB" }` // is full after the warm-up, so each new change also removes one
 )
 
-// members inserts a key with each GET request. PATCH writes a range of records.
+// members is a script that inserts a key on each GET request and writes a range of records on each PATCH request.
 const members = `
 function GET()
   state.set("user:" .. crypto.random_token(), { name = "Ada", visits = 1 })
@@ -51,7 +51,7 @@ func historyWorkDir(t *testing.T, settings string) string {
 	return work
 }
 
-// history measures what the history costs. Each run has a new station, so that all runs begin with the same data.
+// history measures the overhead of recording history. Each run uses a new station so that all runs start with the same data.
 func (r *report) history(t *testing.T) {
 	for _, c := range []struct {
 		name, what, path, settings string
@@ -73,7 +73,7 @@ func (r *report) history(t *testing.T) {
 	t.Run("cold", r.coldHistory)
 }
 
-// coldHistory measures the load time and the memory of an object whose records were rewritten until its history was full.
+// coldHistory measures the load time and memory use of an object whose records were rewritten until its history was full.
 func (r *report) coldHistory(t *testing.T) {
 	records := testenv.Size(1000, 100_000)
 	for i, settings := range []string{noHistory, defaultHistory} {

@@ -11,12 +11,13 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// minPostgresRate is the lowest acceptable rate of the counter on PostgreSQL with 64 connections, relative to storage-tsv.
+// minPostgresRate is the minimum throughput of the counter on PostgreSQL with 64 connections, relative to storage-tsv.
 const minPostgresRate = 0.5
 
 func init() { postgresCases = comparePostgres }
 
-// comparePostgres measures the counter on both storages. The server has its default settings, so both sync every commit to the same disk.
+// comparePostgres benchmarks the counter on both storage plugins. PostgreSQL runs with its default settings, so both plugins sync every
+// commit to the same disk.
 func comparePostgres(t *testing.T, r *report) {
 	for _, n := range []int{1, 64} {
 		t.Run(fmt.Sprintf("postgres-%d", n), func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// clubScript stores a club's members and invoices, and serves three typical queries.
+// clubScript stores a club's members and invoices and serves three typical queries.
 const clubScript = `
 function POST(request)
   for i = request.from, request.to do
@@ -68,7 +68,7 @@ func (r *report) queries(t *testing.T) {
 	s.Shutdown()
 }
 
-// queryGrowth measures how much longer a filtered and sorted page takes with ten times as many rows.
+// queryGrowth measures how much longer it takes to fetch a filtered and sorted page when there are ten times as many rows.
 func (r *report) queryGrowth(t *testing.T) {
 	n := testenv.Size(500, 100_000)
 	s := stationtest.StartWithScripts(t, "small", clubScript, "large", clubScript)

@@ -51,7 +51,8 @@ func deployFiles(t *testing.T, s *stationtest.Station, release apitypes.DeployRe
 	s.Fetch(http.MethodPost, "/api/deployments", bytes.NewReader(body), http.StatusOK)
 }
 
-// TestConsoleUndo finds a bad version's changes in a key's history, undoes them, reverses that, undoes a call, and restores a time.
+// TestConsoleUndo finds a bad version's changes in a key's history, undoes them, and reverses the undo. It then undoes a single call and
+// restores the state to an earlier time.
 func TestConsoleUndo(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"club": clubScript})
@@ -113,7 +114,7 @@ func TestConsoleUndo(t *testing.T) {
 	s.Shutdown()
 }
 
-// TestConsoleDeployments watches deployments arrive, and reads their diffs.
+// TestConsoleDeployments checks that new deployments appear in the console and that their diffs can be viewed.
 func TestConsoleDeployments(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"other": "function GET() end"})

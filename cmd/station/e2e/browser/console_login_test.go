@@ -22,7 +22,7 @@ import (
 
 const ownName = "https://station.example.test"
 
-// loginScripts are a client's site, another client's private object, and a hostile site on a sibling subdomain.
+// loginScripts holds the scripts for a client's site, another client's private object, and a hostile site on a sibling subdomain.
 var loginScripts = map[string]string{
 	"shop": `object = { description = "Orders and prices", host = "shop.example.test", access = "public" }
 function GET() return "<h1>Shop</h1>", 200, "text/html" end
@@ -38,7 +38,7 @@ function remind() end`,
 function GET() return "<!doctype html><h1>Evil</h1>", 200, "text/html" end`,
 }
 
-// launchOwnName starts a station that serves its own host name over HTTPS, and a browser that reaches it under any name.
+// launchOwnName starts a station that serves its own host name over HTTPS, and a browser that resolves every host name to that station.
 func launchOwnName(t *testing.T) (*stationtest.HTTPSStation, operator) {
 	t.Helper()
 	work := t.TempDir()
@@ -56,7 +56,7 @@ func launchOwnName(t *testing.T) (*stationtest.HTTPSStation, operator) {
 	return s, newOperator(t, ownName, chromedp.IgnoreCertErrors, chromedp.Flag("host-resolver-rules", "MAP * "+s.Addr))
 }
 
-// createToken creates a token as the local operator, and returns its secret.
+// createToken creates a token as the local operator and returns its secret.
 func createToken(t *testing.T, s *stationtest.HTTPSStation, name, right, only string) string {
 	t.Helper()
 	request := strings.NewReader(fmt.Sprintf(`{"name":%q,"can":[%q],"only":%q}`, name, right, only))
@@ -67,7 +67,7 @@ func createToken(t *testing.T, s *stationtest.HTTPSStation, name, right, only st
 	return token.Secret
 }
 
-// logIn pastes a token into the login page, and waits for the console.
+// logIn pastes a token into the login page and waits for the console.
 func (o operator) logIn(name, secret string) {
 	o.t.Helper()
 	o.write("Token", secret)
@@ -85,7 +85,7 @@ func evaluate[T any](o operator, expression string) T {
 	return result
 }
 
-// checkPage checks accessibility at both widths, and then returns to the desktop.
+// checkPage checks accessibility at both window widths and then switches back to the desktop width.
 func (o operator) checkPage() {
 	o.t.Helper()
 	o.checkAccessibility()
@@ -94,12 +94,12 @@ func (o operator) checkPage() {
 
 const storedText = "JSON.stringify([localStorage, sessionStorage])"
 
-// TestConsoleLogin follows a freelancer and a client who share a browser.
+// TestConsoleLogin tests a scenario in which a freelancer and a client share a browser.
 func TestConsoleLogin(t *testing.T) {
 	t.Parallel()
 	s, o := launchOwnName(t)
 
-	// A wrong token is rejected. The right one leads to the page that was requested.
+	// An invalid token is rejected. A valid one opens the page that was originally requested.
 	secret := createToken(t, s, "ada", "admin", "")
 	o.open("o/shop")
 	o.waitForURL("/console/login")
@@ -110,7 +110,7 @@ func TestConsoleLogin(t *testing.T) {
 	o.logIn("ada", secret)
 	o.waitForURL("/console/o/shop")
 
-	// Revoking the token ends the login. The draft and the page are still there after the next one.
+	// Revoking the token logs the user out. The draft and the current page are still there after the next login.
 	o.write("Script", "-- ada's draft")
 	o.waitForText("edited since version 1")
 	s.Fetch(http.MethodDelete, "/api/tokens/ada", nil, http.StatusOK)
@@ -120,7 +120,7 @@ func TestConsoleLogin(t *testing.T) {
 	o.logIn("ada", createToken(t, s, "ada", "admin", ""))
 	o.waitForText("-- ada's draft")
 
-	// Ada creates a token and a login link for the client, and revokes another token.
+	// Ada creates a token and a login link for the client and revokes another token.
 	createToken(t, s, "old", "read", "")
 	o.press("Tokens")
 	o.press("New token")
@@ -151,7 +151,7 @@ func TestConsoleLogin(t *testing.T) {
 	o.waitForText("token.link")
 	o.checkPage()
 
-	// Opening the link removes the code from the address, and does not use it up.
+	// Opening the link removes the code from the URL but does not consume the code.
 	for range 2 {
 		o.visitor.open("about:blank")
 		o.visitor.open(link)
@@ -166,7 +166,7 @@ func TestConsoleLogin(t *testing.T) {
 		t.Errorf("the client's browser storage contains %s", got)
 	}
 
-	// The client starts with the site's data, and can edit it, download it and open the site.
+	// The client lands on the site's data and can edit the data, download it, and open the site.
 	o.waitForText("Orders and prices")
 	o.checkPage()
 	o.press("shop Orders and prices")
@@ -182,7 +182,7 @@ func TestConsoleLogin(t *testing.T) {
 	waitForElementText(t, o.pressForNewTab("Open"), "h1", "Shop")
 	closeTabs(t, o.ctx)
 
-	// Logging out deletes the client's edits. The link does not work again.
+	// Logging out discards the client's edits. The link cannot be used a second time.
 	o.press("State")
 	o.press("price")
 	o.write("Value as JSON", "14")
@@ -199,7 +199,8 @@ func TestConsoleLogin(t *testing.T) {
 	s.Shutdown()
 }
 
-// controls lists the console's pages. Each has a text that appears once it has loaded, and controls with the right that they need.
+// controls lists the console's pages. Each entry has a string that appears once the page has loaded, and maps each of the page's controls
+// to the right that it requires.
 var controls = []struct {
 	page, shows string
 	needs       map[string]string
@@ -217,7 +218,7 @@ var controls = []struct {
 	{"o/shop/code", "scripts/shop.lua", map[string]string{"Run tests": "deploy"}},
 }
 
-// TestConsoleRights checks that each kind of token gets exactly the controls that it may use, and that no request is refused.
+// TestConsoleRights checks that the console shows exactly the controls that each kind of token may use and that no request is denied.
 func TestConsoleRights(t *testing.T) {
 	t.Parallel()
 	s, o := launchOwnName(t)
@@ -244,7 +245,7 @@ func TestConsoleRights(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	// show opens a page without reloading the console, after removing the previous page so that its text cannot match.
+	// show opens a page without reloading the console. It first removes the previous page so that the old text cannot match.
 	show := func(page, text string) {
 		t.Helper()
 		const script = `history.pushState(null, "", "/console/%s"), dispatchEvent(new PopStateEvent("popstate"))`
@@ -356,7 +357,7 @@ func TestConsoleSiblingSubdomain(t *testing.T) {
 	if reached := evaluate[[]string](evil, attack); len(reached) > 0 {
 		t.Errorf("the page succeeded with %q", reached)
 	}
-	// Neither a link from the sibling nor a typed URL carries the login.
+	// Neither following a link from the sibling subdomain nor typing the URL makes an authenticated request.
 	const state = "/api/objects/bank/state"
 	evaluate[string](evil, fmt.Sprintf("location.href = %q", ownName+state))
 	evil.waitForText("You need to log in")
@@ -376,7 +377,7 @@ func TestConsoleSiblingSubdomain(t *testing.T) {
 		t.Errorf("the jobs are now %s", got)
 	}
 
-	// The user's own logout works, and ends the login in every tab.
+	// Logging out from the console itself works and ends the session in every tab.
 	evil.open("")
 	evil.press("Log out")
 	o.waitForURL("/console/login")

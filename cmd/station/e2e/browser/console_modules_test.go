@@ -9,7 +9,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// TestConsoleModules finds a module in the sidebar, sees its errors, edits it, rolls it back, and creates another one.
+// TestConsoleModules finds a module in the sidebar, views its errors, edits it, rolls it back, and creates another module.
 func TestConsoleModules(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{

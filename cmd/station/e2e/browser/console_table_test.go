@@ -11,14 +11,14 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// waitForRow waits until a table row has the given cells, which are separated by spaces.
+// waitForRow waits for a table row that matches cells, a space-separated list of cell values.
 func (o operator) waitForRow(cells string) {
 	o.t.Helper()
 	waitForCondition(o.t, o.ctx, "the table has the row "+cells, `[...document.querySelectorAll("tr")].some(
 		row => [...row.cells].map(cell => cell.textContent).join(" ").trim() == `+"`"+cells+"`)")
 }
 
-// TestConsoleQueries searches, sorts, filters, pages and exports a table that has more than one page.
+// TestConsoleQueries searches, sorts, filters, pages through and exports a table that spans several pages.
 func TestConsoleQueries(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function POST()

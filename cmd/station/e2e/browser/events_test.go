@@ -97,7 +97,7 @@ func openChat(t *testing.T, station string) chatRoom {
 	return room
 }
 
-// talk sends a message from each browser, and checks that both pages then show exactly the stored messages.
+// talk sends a message from each browser and checks that both pages then show exactly the stored messages.
 func (c chatRoom) talk(text string) {
 	c.t.Helper()
 	for i, v := range c.pages {
@@ -126,7 +126,7 @@ func (c chatRoom) checkPages() {
 	}
 }
 
-// interrupt runs a function that must end the streams, and stores a message before the pages can reconnect.
+// interrupt calls run, which must close the event streams, and stores a message before the pages can reconnect.
 func (c chatRoom) interrupt(what string, run func()) {
 	c.t.Helper()
 	c.proxy.refuseEvents(http.StatusServiceUnavailable)
@@ -176,7 +176,7 @@ func TestChatInTwoBrowsers(t *testing.T) {
 	s.Shutdown()
 }
 
-// TestChatSurvivesFailover checks the chat through a station that forwards to the object's home, while that home changes.
+// TestChatSurvivesFailover checks that the chat keeps working through a forwarding station while the object's home changes.
 func TestChatSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
@@ -204,7 +204,8 @@ func bundledScripts(t *testing.T) string {
 	return folder
 }
 
-// probeScript serves a page that records the client's callbacks under a strict policy. Its timers run only when the test fires them.
+// probeScript serves a page that records the client's callbacks under a strict content security policy. The page's timers run only when the
+// test fires them.
 const probeScript = `
 route("GET /{$}", function()
   return '<script type="module" src="/probe.js"></script>', 200,

@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// TestAuditInCluster checks that every station lists the whole cluster's changes, with one entry for a forwarded request, and none
-// for the copies of a script that the other stations write to their folders.
+// TestAuditInCluster checks that every station lists the changes made anywhere in the cluster. A forwarded request must produce one entry,
+// and the copies of a script that other stations write to their folders must produce none.
 func TestAuditInCluster(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)

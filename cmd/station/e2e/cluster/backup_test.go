@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterBackup backs up objects with different homes from one station, restores them through another, and then restores them
-// in a new cluster.
+// TestClusterBackup uses one station to back up objects that have different homes. It restores them through another station and then into a
+// new cluster.
 func TestClusterBackup(t *testing.T) {
 	t.Parallel()
 	const script = `local step = require "step" function POST() return { count = state.incr("n", step.size) } end`

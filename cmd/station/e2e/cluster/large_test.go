@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestClusterLargeObject checks that a replica catches up with an object that needs several parts, and can then run it.
+// TestClusterLargeObject checks that a replica catches up with an object that must be sent in several parts and can then run the object.
 func TestClusterLargeObject(t *testing.T) {
 	rows := testenv.Size(50_000, 1_000_000)
 	c := stationtest.NewCluster(t, 2)

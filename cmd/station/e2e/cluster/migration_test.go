@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestMigrationInAPartition stops a migration halfway, moves the object, and cuts off its home. Both sides then finish the migration.
-// The object receives no call until the end, so only the move and the failover can start the migration on a new home.
+// TestMigrationInAPartition stops a migration halfway, moves the object, and isolates its home. Both sides of the partition then finish the
+// migration. The object is not called until the end, so only the move and the failover can start the migration on a new home.
 func TestMigrationInAPartition(t *testing.T) {
 	t.Parallel()
 	stationtest.CanPartition(t)

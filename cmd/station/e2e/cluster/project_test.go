@@ -18,8 +18,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// shopScript is the script of a release, which adds a migration to the previous release. A call fails if the module belongs to
-// another release, or if a migration has not run exactly once.
+// shopScript is the script for a release. Each release adds one migration to the previous one. A call fails if the module belongs to a
+// different release or if any migration has not run exactly once.
 const shopScript = `
 local number, release = %d, require "release"
 object.migrations = {}
@@ -63,7 +63,7 @@ func TestClusterProjectRandomFaults(t *testing.T) {
 	c.AwaitEqual(t, "shop")
 }
 
-// project sends each request through the next station.
+// project sends its requests to each of the cluster's stations in turn.
 type project struct {
 	t       *testing.T
 	cluster *stationtest.Cluster
@@ -85,7 +85,7 @@ func (p *project) sleep(d time.Duration) (stopped bool) {
 	}
 }
 
-// request sends a request, which may fail because of a fault or a concurrent operation, but never with an internal or script error.
+// request sends a request. The request may fail because of a fault or a concurrent operation, but never with an internal or script error.
 func (p *project) request(method, path, body string) stationtest.Result {
 	m := p.cluster.Members[p.requests.Add(1)%int64(len(p.cluster.Members))]
 	a := p.cluster.Request(method, m, path, body)
@@ -146,7 +146,7 @@ func (p *project) deploy(r apitypes.DeployRequest) stationtest.Result {
 	return p.request(http.MethodPost, "/api/deployments", string(body))
 }
 
-// deployEverywhere deploys the next release, and waits until every station serves it.
+// deployEverywhere deploys the next release and waits until every station serves it.
 func (p *project) deployEverywhere() {
 	p.t.Helper()
 	p.newest++

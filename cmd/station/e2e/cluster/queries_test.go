@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestQueriesAfterFailover checks that a station that ran queries, and then followed another home as a replica, returns the current
-// data when it takes over again.
+// TestQueriesAfterFailover checks that a station that ran queries as the home and then became a replica returns current data when it
+// becomes the home again.
 func TestQueriesAfterFailover(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)

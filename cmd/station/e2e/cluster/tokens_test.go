@@ -15,8 +15,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestTokensInCluster checks that a token and its console login work at once on every station, and that revoking the token ends
-// them and their streams on every station.
+// TestTokensInCluster checks that a token and its console login work immediately on every station, and that revoking the token invalidates
+// both and closes their streams on every station.
 //
 //nolint:bodyclose // open registers a cleanup for each response
 func TestTokensInCluster(t *testing.T) {
@@ -25,7 +25,7 @@ func TestTokensInCluster(t *testing.T) {
 	c := stationtest.NewCluster(t, 2, "STATION_DOMAIN="+domain)
 	home := c.Members[0]
 
-	// The third station has an admin token from before it joins.
+	// The third station has an admin token that was created before it joined the cluster.
 	third := &stationtest.Member{ID: "station3", Dir: t.TempDir(), Address: stationtest.FreeAddress(t), Join: home.Advertised}
 	third.Advertised = third.Address
 	if err := os.Mkdir(third.Scripts(), 0o755); err != nil {
@@ -64,7 +64,7 @@ func TestTokensInCluster(t *testing.T) {
 			}
 			stream := response.Body
 			t.Cleanup(func() { _ = stream.Close() }) // nothing to do if closing fails
-			// A station waits only one second for a new token to arrive.
+			// A station waits at most one second for a new token to reach it.
 			gaveUp := response.StatusCode == http.StatusUnauthorized && time.Since(began) >= time.Second
 			return response.StatusCode == want || !gaveUp && response.StatusCode < http.StatusBadGateway
 		})
@@ -74,7 +74,7 @@ func TestTokensInCluster(t *testing.T) {
 		return response
 	}
 
-	// revoke succeeds also if an earlier attempt with an unknown outcome has removed the token.
+	// revoke also succeeds if an earlier attempt with an unknown outcome already removed the token.
 	revoke := func() bool {
 		status := c.Request(http.MethodDelete, c.Members[1], "/api/tokens/ann", "").Status
 		return status == http.StatusOK || status == http.StatusNotFound
@@ -121,8 +121,8 @@ func TestTokensInCluster(t *testing.T) {
 	}
 }
 
-// TestFounderKilledAtFirstStart kills a station that is creating a cluster, as soon as it has started Raft. Its tokens must still
-// become the cluster's.
+// TestFounderKilledAtFirstStart kills the founder of a new cluster as soon as the founder has started Raft. Its tokens must still
+// become the cluster's tokens.
 func TestFounderKilledAtFirstStart(t *testing.T) {
 	t.Parallel()
 	founder := &stationtest.Member{ID: "station1", Dir: t.TempDir(), Address: stationtest.FreeAddress(t)}

@@ -162,8 +162,7 @@ func testCertificate(t *testing.T, folder string) (file string, trusted *tls.Con
 	return file, &tls.Config{RootCAs: roots, ServerName: "example.com"} // the name in httptest's certificate
 }
 
-// TestDeployHealthCheck checks that the health check in the Dockerfile succeeds only if a station is listening, and
-// ignores an HTTP proxy.
+// TestDeployHealthCheck checks that the Dockerfile's health check ignores any HTTP proxy and succeeds only if a station is listening.
 func TestDeployHealthCheck(t *testing.T) {
 	testenv.Program(t, "wget")
 	s := launchDeployed(t, "127.0.0.1:8080")

@@ -105,7 +105,7 @@ func (v inventory) list(query string) (numbers []string, page string) {
 	return numbers, r.Body
 }
 
-// checkInventory imports 2,000 items in Excel's CSV format, and then exports, lists and edits them.
+// checkInventory imports 2,000 items in Excel's CSV format and then exports, lists and edits them.
 func checkInventory(t *testing.T, s *stationtest.Station) {
 	cookie := stationtest.AddMember(t, stationtest.LoopbackClient(), s, "inventory", "ada")
 	v := inventory{t, stationtest.SiteURL("inventory", s.PublicURL), cookie}

@@ -26,7 +26,7 @@ func TestWorkflows(t *testing.T) {
 	mustRun(t, exec.Command(testenv.Program(t, "actionlint"), workflows...))
 }
 
-// TestRelease builds a release, checks its files, and takes the tour with the unpacked archive and without Go.
+// TestRelease builds a release, checks its files, and runs the tour from the unpacked archive without a Go toolchain.
 func TestRelease(t *testing.T) {
 	if binary := os.Getenv(stationtest.BinaryVariable); binary != "" { // the child process
 		work := filepath.Join(t.TempDir(), "tour")
@@ -76,8 +76,8 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// buildRelease runs goreleaser and returns the output folder. Except in a soak run, it builds only the host's target, with the
-// host's cgo setting, so that all packages are already in the build cache.
+// buildRelease runs goreleaser and returns the output folder. Outside soak runs, it builds only for the host platform and uses the host's
+// cgo setting so that all packages are already in the build cache.
 func buildRelease(t *testing.T, host string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -96,7 +96,7 @@ func buildRelease(t *testing.T, host string) string {
 	return dist
 }
 
-// checkPackage checks that a .deb package has the binary and the unit where "station install" expects them.
+// checkPackage checks that a .deb package puts the binary and the systemd unit where "station install" expects them.
 func checkPackage(t *testing.T, deb, binary string) {
 	t.Helper()
 	root := t.TempDir()

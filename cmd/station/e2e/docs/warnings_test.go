@@ -20,7 +20,7 @@ var (
 	assertion   = regexp.MustCompile(`(?m)^(.*) --> (.*)$`)
 )
 
-// TestExamplesHaveNoWarnings runs "station check" on the Lua code of the README and of every page, including the recipes.
+// TestExamplesHaveNoWarnings runs "station check" on the Lua code in the README and on every documentation page, including the recipes.
 func TestExamplesHaveNoWarnings(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join(stationtest.Root, "README.md"))
 	if err != nil {

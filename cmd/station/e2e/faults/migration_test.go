@@ -21,8 +21,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestMigrationOutlivesKills kills a station repeatedly during a migration, while 16 clients write. Each row must be converted
-// exactly once, no call may see a row in the wrong format, and no confirmed write may be lost.
+// TestMigrationOutlivesKills repeatedly kills a station during a migration while 16 clients are writing. Each row must be converted exactly
+// once, no call may see a row in the wrong format, and no confirmed write may be lost.
 func TestMigrationOutlivesKills(t *testing.T) {
 	t.Parallel()
 	const batch = 20
@@ -52,7 +52,7 @@ func TestMigrationOutlivesKills(t *testing.T) {
 	stop := w.start(t, 16)
 	w.awaitWrites(t, 100)
 
-	// This version never finishes, so every kill interrupts the migration, however fast the machine is.
+	// This version's migration never finishes, so every kill interrupts it no matter how fast the machine is.
 	save(stationtest.RowsMigration(batch, `if #rows == 0 then return { batch = cursor.batch + 1, after = after } end`))
 	share := rows / batch / (kills + 1)
 	for i := range kills {
@@ -87,7 +87,7 @@ func TestMigrationOutlivesKills(t *testing.T) {
 	}
 }
 
-// rowWriters write to the rows of stationtest.RowsScript.
+// rowWriters is a group of clients that write to the rows of stationtest.RowsScript.
 type rowWriters struct {
 	rows            int
 	url             atomic.Pointer[string]

@@ -127,8 +127,8 @@ func everything(s *stationtest.Station) map[string]string {
 	return all
 }
 
-// digests returns the SHA-256 hash of every script and of every object's files in the data folder. It skips the journal,
-// and the audit trail, which records failed requests.
+// digests returns the SHA-256 hashes of all scripts and of all object files in the data folder. It skips the journal. It also skips the
+// audit trail, which records failed requests.
 func digests(t *testing.T, work string) map[string]string {
 	t.Helper()
 	all := map[string]string{}

@@ -16,7 +16,7 @@ func TestPublicListenerThroughNginx(t *testing.T) {
 	})
 }
 
-// TestTokensThroughNginx repeats TestTokens through nginx in front of the public listener, with and without the Host header.
+// TestTokensThroughNginx repeats TestTokens with nginx in front of the public listener, both with and without the Host header.
 func TestTokensThroughNginx(t *testing.T) {
 	m := newTokenMatrix(t)
 	client := stationtest.ThroughNginx(t, `

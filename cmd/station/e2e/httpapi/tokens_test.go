@@ -36,7 +36,7 @@ func TestTokens(t *testing.T) {
 	m.Shutdown()
 }
 
-// tokenMatrix is a station with the object "shop", and a token of every kind.
+// tokenMatrix is a station that has the "shop" object and one token of each kind.
 type tokenMatrix struct {
 	*stationtest.Station
 	socket     *http.Client
@@ -52,8 +52,8 @@ type securedOperation struct {
 
 func (op securedOperation) isCall() bool { return op.needs == "call" }
 
-// target returns a URL path that has no effect: operations reject the unknown parameter, but only after they have checked the
-// caller's rights.
+// target returns a URL path that is harmless to request. The path includes an unknown parameter, which operations reject only after
+// checking the caller's rights.
 func (op securedOperation) target() string {
 	return strings.NewReplacer("{id}", "shop", "{n}", "1", "{name}", "f", "{token}", "t").Replace(op.path) + "?unknown=1"
 }
@@ -67,7 +67,7 @@ type testToken struct {
 
 func (k testToken) invalid() bool { return k.secret != "" && k.rights == nil }
 
-// filtered lists the operations without an object in their path that a token for some objects may use.
+// filtered lists the operations that have no object in their path but still accept a token that is restricted to certain objects.
 var filtered = []string{
 	"/api/objects", "/api/jobs", "/api/logs", "/api/stats", "/api/changes", "/api/openapi.json", "/api/try", "/health/summary",
 	"/api/modules", "/console/open",
@@ -100,7 +100,7 @@ func (m *tokenMatrix) atOwnName(op securedOperation, k testToken) int {
 	return m.atSocket(op, k)
 }
 
-// atSite expects every request to be a call to the object, whose page at "/" is private.
+// atSite returns the expected status on a site's host name, where every request is a call to the object. The page at "/" is private.
 func (m *tokenMatrix) atSite(op securedOperation, k testToken) int {
 	switch {
 	case k.secret != "" && !k.permits(securedOperation{path: "/objects/{id}", needs: "call"}):
@@ -121,7 +121,7 @@ func (m *tokenMatrix) atPublicAddress(op securedOperation, k testToken) int {
 	return http.StatusNotFound
 }
 
-// check sends all requests to a host. An invalid token must get a 401, and expect returns the status for all other requests.
+// check sends all requests to a host. Requests with an invalid token must get a 401. For all others, expect returns the expected status.
 func (m *tokenMatrix) check(c *http.Client, host string, expect func(securedOperation, testToken) int) {
 	for _, op := range m.operations {
 		for _, k := range m.tokens {

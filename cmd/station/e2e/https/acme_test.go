@@ -22,7 +22,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// closedPort makes one type of challenge fail, so that the other type must succeed.
+// closedPort makes one type of challenge fail so that the other type must succeed.
 const closedPort = 1
 
 // autoStation is a station that obtains its certificates from Pebble.
@@ -76,14 +76,14 @@ func (s *autoStation) launch(t *testing.T) {
 
 func (s *autoStation) tlsAddr() string { return fmt.Sprint("127.0.0.1:", s.tlsPort) }
 
-// save saves the object shop with the given host name.
+// save saves the shop object with the given host name.
 func (s *autoStation) save(host string) {
 	s.T.Helper()
 	body := fmt.Sprintf(`{"code": %q}`, site(host))
 	s.Exchange(http.MethodPut, "/api/objects/shop/source", strings.NewReader(body), 0, "Content-Type", "application/json")
 }
 
-// visit requests a site over a new connection, and returns the serial number of its certificate.
+// visit requests a site over a new connection and returns the serial number of its certificate.
 func (s *autoStation) visit(host, path string) (serial string, err error) {
 	c := stationtest.TLSClient(s.T, s.tlsAddr(), s.pebble.roots)
 	defer c.CloseIdleConnections()
@@ -98,8 +98,8 @@ func (s *autoStation) visit(host, path string) (serial string, err error) {
 	return res.TLS.PeerCertificates[0].SerialNumber.String(), nil
 }
 
-// mustVisit is like visit, but fails the test on error. It retries after a slow failure, because a handshake
-// gives up on an order that an overloaded machine has slowed down.
+// mustVisit is like visit, but fails the test on error. It retries if the attempt was slow to fail, because on an overloaded machine the
+// handshake can time out while waiting for the certificate order.
 func (s *autoStation) mustVisit(host, path string) (serial string) {
 	s.T.Helper()
 	var err error
@@ -114,7 +114,7 @@ func (s *autoStation) mustVisit(host, path string) (serial string) {
 	return serial
 }
 
-// awaitHealth waits until the output of "station health" contains text, or until it no longer does.
+// awaitHealth waits until the output of "station health" contains text or, if contains is false, until it no longer does.
 func (s *autoStation) awaitHealth(text string, contains bool) {
 	s.T.Helper()
 	stationtest.Until(s.T, fmt.Sprintf("health mentions %q: %t", text, contains), func() bool {
@@ -123,8 +123,8 @@ func (s *autoStation) awaitHealth(text string, contains bool) {
 	})
 }
 
-// TestAutomaticCertificate checks that saving a script is enough to serve it over HTTPS with either type of challenge, and that
-// neither a restart nor unknown names cause an order.
+// TestAutomaticCertificate checks that saving a script is enough to serve it over HTTPS with either type of challenge, and that neither a
+// restart nor a request for an unknown name triggers a certificate order.
 func TestAutomaticCertificate(t *testing.T) {
 	s := startAuto(t, "")
 	s.pebble.validateAt(closedPort, s.tlsPort)
@@ -227,7 +227,8 @@ func TestOwnName(t *testing.T) {
 	}
 }
 
-// TestFailedOrder checks that health explains a missing certificate, and that clients cannot make the station repeat a failed order.
+// TestFailedOrder checks that the health report explains why a certificate is missing and that clients cannot make the station retry a
+// failed order.
 func TestFailedOrder(t *testing.T) {
 	s := startAuto(t, "")
 	s.save("nodns.example.com")

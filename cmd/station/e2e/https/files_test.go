@@ -22,7 +22,7 @@ function POST(request) return { length = #request.text } end
 `, host)
 }
 
-// TestCertificateFiles checks that a site works over HTTP/2 with the operator's certificate, and that its cookies are Secure.
+// TestCertificateFiles checks that a site works over HTTP/2 with the operator's certificate and that its cookies are Secure.
 func TestCertificateFiles(t *testing.T) {
 	s := stationtest.LaunchHTTPS(t, stationtest.WorkDirWith(t, "shop", site("shop.example.com")), "", "*.example.com")
 	res := stationtest.Send(t, s.Client, http.MethodGet, "https://shop.example.com/", "", nil)

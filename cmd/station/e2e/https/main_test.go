@@ -1,4 +1,4 @@
-// Package https_test tests HTTPS, with the operator's certificate files and with certificates from an ACME server.
+// Package https_test tests HTTPS with both operator-supplied certificate files and certificates from an ACME server.
 package https_test
 
 import (

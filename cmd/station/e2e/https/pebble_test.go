@@ -28,7 +28,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// pebble is Let's Encrypt's ACME server for tests, running in this process. It validates challenges over the network.
+// pebble is an in-process instance of Let's Encrypt's ACME test server. It validates challenges over the network.
 type pebble struct {
 	directory string         // the ACME directory URL
 	caFile    string         // the certificate of the directory's HTTPS server
@@ -39,7 +39,7 @@ type pebble struct {
 	resolver string
 	api      atomic.Pointer[http.Handler]
 
-	// While renewEarly is set, Pebble tells clients that their certificates are due, and delays all orders but the first.
+	// While renewEarly is set, Pebble tells clients that their certificates are due for renewal and delays every order except the first.
 	renewEarly atomic.Bool
 
 	mu     sync.Mutex
@@ -72,7 +72,7 @@ func startPebble(t *testing.T) *pebble {
 	return p
 }
 
-// validateAt sets the ports that stand for 80 and 443.
+// validateAt sets the ports that Pebble uses in place of 80 and 443.
 func (p *pebble) validateAt(httpPort, tlsPort int) {
 	validator := va.New(discard, httpPort, tlsPort, false, p.resolver, p.store)
 	frontEnd := wfe.New(discard, p.store, validator, p.ca, []string{"pebble.letsencrypt.org"}, false, false, 0, 0)

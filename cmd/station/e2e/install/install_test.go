@@ -16,11 +16,11 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// sandboxVariable is set by testdata/sandbox, once the machine's real folders are hidden.
+// sandboxVariable is the environment variable that testdata/sandbox sets once it has hidden the machine's real folders.
 const sandboxVariable = "TEST_INSTALL_SANDBOX"
 
-// TestInstall runs each script in testdata as root, in its own mount, network and process namespaces. Everything in them is real
-// except for systemctl; see testdata/sandbox and testdata/systemctl.
+// TestInstall runs each script in testdata as root in its own mount, network and process namespaces. Only systemctl is faked; see
+// testdata/sandbox and testdata/systemctl.
 func TestInstall(t *testing.T) {
 	if script := os.Getenv(sandboxVariable); script != "" {
 		testscript.Run(t, testscript.Params{
@@ -31,7 +31,7 @@ func TestInstall(t *testing.T) {
 				return nil
 			},
 			Cmds: map[string]func(*testscript.TestScript, bool, []string){
-				// postgres starts a server in the sandbox, and sets $DATABASE to the URL of an empty database.
+				// postgres starts a server in the sandbox and sets $DATABASE to the URL of an empty database.
 				"postgres": func(ts *testscript.TestScript, _ bool, _ []string) { ts.Setenv("DATABASE", pgtest.Database(t)) },
 			},
 		})

@@ -1,4 +1,4 @@
-// Package install_test tests "station install" on a throwaway view of the machine.
+// Package install_test tests "station install" in a disposable sandbox that mirrors the machine.
 package install_test
 
 import (

@@ -26,7 +26,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// backedUp changes two keys in each call, so a backup that splits a commit has different counts.
+// backedUp is a script that updates two keys in each call, so their counts differ in a backup that contains only part of a commit.
 const backedUp = `
 function POST() state.incr("a") log.info("counted") return { count = state.incr("b") } end
 function GET() return { count = state.get("a", 0) == state.get("b", 0) and state.get("a", 0) or -1 } end`
@@ -95,7 +95,7 @@ func TestBackupUnderLoad(t *testing.T) {
 	}
 	t.Logf("%d requests succeeded during the backup", requests)
 
-	// The restored station's backup is hashed as it arrives, which saves writing and reading another file.
+	// Hash the restored station's backup as it arrives to avoid writing and reading another file.
 	began = time.Now()
 	original, err := os.Open(file)
 	if err != nil {
@@ -135,7 +135,7 @@ func launchWithOnly(t *testing.T, work string, scripts map[string]string) *stati
 	return stationtest.LaunchIn(t, work)
 }
 
-// sendOK sends a request, and returns an error unless it succeeds. Unlike Station.Fetch, it reuses the client's connections.
+// sendOK sends a request and returns an error if it fails. Unlike Station.Fetch, it reuses the client's connections.
 func sendOK(t *testing.T, client *http.Client, method, url string, content []byte) error {
 	req, err := http.NewRequestWithContext(t.Context(), method, url, bytes.NewReader(content))
 	if err != nil {
@@ -152,7 +152,7 @@ func sendOK(t *testing.T, client *http.Client, method, url string, content []byt
 	return errors.Join(err, resp.Body.Close())
 }
 
-// runMeasured runs a command against a station, and checks how much the memory of the command and the station grows meanwhile.
+// runMeasured runs a command against a station and checks how much the memory use of both processes grows while it runs.
 func runMeasured(t *testing.T, s *stationtest.Station, args ...string) {
 	t.Helper()
 	const maxGrowth = 256 << 20

@@ -27,7 +27,7 @@ function PUT() state.incr("writes") end
 function GET() return state.get("total", 0) .. " photos in " .. #files.list() .. " files" end
 `
 
-// startImageStation starts a station with one object. Unless the test is strict, calls get enough time for a busy machine.
+// startImageStation starts a station with one object. Unless the test is strict, the call time limit is raised to allow for a busy machine.
 func startImageStation(t *testing.T, object, source string) *stationtest.Station {
 	t.Helper()
 	work := stationtest.WorkDirWith(t, object, source)
@@ -39,7 +39,7 @@ func startImageStation(t *testing.T, object, source string) *stationtest.Station
 	return stationtest.LaunchIn(t, work)
 }
 
-// noisyPhoto returns a JPEG file that is about as large as a camera's.
+// noisyPhoto returns a JPEG file that is about as large as a photo from a camera.
 func noisyPhoto(t *testing.T, width, height int) string {
 	t.Helper()
 	m, random := image.NewYCbCr(image.Rect(0, 0, width, height), image.YCbCrSubsampleRatio420), testenv.Rand(t)
@@ -55,7 +55,7 @@ func noisyPhoto(t *testing.T, width, height int) string {
 	return file.String()
 }
 
-// uploadPhoto sends a form, and returns whether the station accepted it. The only acceptable refusal is a request to retry.
+// uploadPhoto submits a form and reports whether the station accepted it. The only acceptable error is one that asks the client to retry.
 func uploadPhoto(t *testing.T, c *http.Client, url, contentType, body string) bool {
 	response, err := c.Post(url, contentType, strings.NewReader(body))
 	if err != nil {

@@ -37,7 +37,7 @@ transport "http" {
 	return stationtest.LaunchIn(t, work)
 }
 
-// listen opens n streams, and returns them once each has received its start event.
+// listen opens n streams and returns them once each has received its start event.
 func listen(t *testing.T, s *stationtest.Station, n int) (streams []*bufio.Reader) {
 	t.Helper()
 	for range n {
@@ -74,8 +74,8 @@ func awaitLine(t *testing.T, stream *bufio.Reader, want string) {
 	}
 }
 
-// TestListenersDoNotLockOutOthers opens more listeners than max_connections allows, and checks that other requests are served. A soak
-// run also compares their latency with that of a station without listeners.
+// TestListenersDoNotLockOutOthers opens more listeners than max_connections allows and checks that other requests are still served. A soak
+// run also compares the latency of those requests with the latency on a station without listeners.
 func TestListenersDoNotLockOutOthers(t *testing.T) {
 	n := testenv.Size(50, 5000)
 	s := startLive(t, n)
@@ -101,7 +101,7 @@ func TestListenersDoNotLockOutOthers(t *testing.T) {
 	}
 }
 
-// TestJobPublishes checks that jobs can publish events, and that the scheduler's own commits leave a stream open.
+// TestJobPublishes checks that jobs can publish events and that the scheduler's own commits do not close an event stream.
 func TestJobPublishes(t *testing.T) {
 	s := startLive(t, 1)
 	stream := listen(t, s, 1)[0]
@@ -119,8 +119,8 @@ func residentBytes(s *stationtest.Station) (sum int64) {
 	return sum
 }
 
-// compareLatency times rounds of requests alternately on both stations, so that other load on the machine affects both alike. The
-// rounds last longer than the interval between pings.
+// compareLatency times rounds of requests, alternating between the two stations so that other load on the machine affects both equally. The
+// rounds last longer than the ping interval.
 func compareLatency(t *testing.T, loaded, idle *stationtest.Station) {
 	t.Helper()
 	client := stationtest.NewClient(t)

@@ -15,8 +15,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestLargeObjectLoads imports a large object, loads it after a restart, exports it and rewrites part of it. Another object
-// must be served throughout. At full size, the test also checks how much memory the processes keep.
+// TestLargeObjectLoads imports a large object, loads it after a restart, exports it and rewrites part of it. Another object must remain
+// available throughout. At full size, the test also checks how much memory the processes retain.
 func TestLargeObjectLoads(t *testing.T) {
 	rows := testenv.Size(20_000, 1_000_000)
 	work, _ := stationtest.WorkDir(t)
@@ -70,7 +70,8 @@ func TestLargeObjectLoads(t *testing.T) {
 	s.Shutdown()
 }
 
-// smallStorage is less than half of the full-size object, so a storage process of this size holds no copy of the state.
+// smallStorage is less than half the size of the full-size object, so a storage process that stays within this much memory cannot be
+// holding a copy of the state.
 const smallStorage = 100 << 20
 
 func wantSmallStorage(t *testing.T, peaks memoryUsage) {
@@ -80,7 +81,7 @@ func wantSmallStorage(t *testing.T, peaks memoryUsage) {
 	}
 }
 
-// wantRow reads a row of the large object, and repeats the request while the object is loading.
+// wantRow reads a row of the large object, retrying while the object is loading.
 func wantRow(s *stationtest.Station, n int, want string) {
 	s.T.Helper()
 	var got stationtest.Result

@@ -18,7 +18,7 @@ func TestClusterDeploymentsUnderLoad(t *testing.T) {
 	deployUnderLoad(t, c.Members[0].URL, c.Members[1].URL, c.Members[2].URL)
 }
 
-// TestClusterKilledDuringDeployment kills, in turn, the station that deploys, another station, and all three.
+// TestClusterKilledDuringDeployment kills first the deploying station, then another station, and finally all three.
 func TestClusterKilledDuringDeployment(t *testing.T) {
 	random := testenv.Rand(t)
 	c := stationtest.NewCluster(t, 3)
@@ -50,8 +50,8 @@ func TestClusterKilledDuringDeployment(t *testing.T) {
 	t.Logf("%d kills within %v: the old release stayed %d times", kills, took, kept)
 }
 
-// TestClusterSerializesDeployments applies three plans at once on three stations. It also checks that the founder's deployments
-// become the cluster's, and that a station that was down catches up.
+// TestClusterSerializesDeployments applies three plans concurrently on three stations. It also checks that the cluster adopts the founding
+// station's deployments and that a station that was down catches up.
 func TestClusterSerializesDeployments(t *testing.T) {
 	c := &stationtest.Cluster{T: t, Client: client}
 	founder := &stationtest.Member{ID: "station1", Address: stationtest.FreeAddress(t)}

@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterCommands runs deploy, pull and deployments through each station in turn. The object's home stays the same, so most
-// requests for static files are forwarded.
+// TestClusterCommands runs the deploy, pull and deployments commands through each station in turn. The object's home does not change, so
+// most requests for static files are forwarded.
 func TestClusterCommands(t *testing.T) {
 	c := stationtest.NewCluster(t, 3)
 	project := t.TempDir()

@@ -1,4 +1,4 @@
-// Package releases_test tests that a deployment is one unit, under load and when stations are killed.
+// Package releases_test tests that a deployment is atomic, even under load or when stations are killed.
 package releases_test
 
 import (
@@ -25,8 +25,8 @@ const callers = 12
 // relinked is a script that is the same in all releases.
 const relinked = "local outer = require 'outer'\nfunction GET() return { outer.number, outer['get' .. outer.number]() } end"
 
-// release returns the files of release n. Its scripts load with any modules, but fail or report different numbers if a script, a
-// module or an embedded file comes from another release. Each release also replaces one object by another.
+// release returns the files of release n. Its scripts load with the modules of any release, but they fail or report mismatched numbers if a
+// script, module or embedded file comes from a different release. Each release also replaces one object with another.
 func release(n int) map[string]string {
 	files := map[string]string{
 		"lib/inner.lua":                fmt.Sprintf("return { get%d = function() return %[1]d end }", n),
@@ -42,7 +42,7 @@ func release(n int) map[string]string {
 	return files
 }
 
-// lasting returns the objects that every release has.
+// lasting returns the objects that are present in every release.
 func lasting() []string {
 	objects := []string{"relinked"}
 	for i := range callers {
@@ -55,7 +55,7 @@ func request(n int) apitypes.DeployRequest {
 	return apitypes.DeployRequest{Files: release(n), Prune: true, Message: fmt.Sprint(n)}
 }
 
-// send sends a request with an optional JSON body, and decodes the response. Any status but 200 is an error.
+// send sends a request with an optional JSON body and decodes the response. Any status but 200 is an error.
 func send(c *http.Client, method, url string, body, response any) error {
 	var in io.Reader
 	if body != nil {
@@ -101,7 +101,8 @@ func eventually(t *testing.T, what string, try func() error) {
 	})
 }
 
-// call returns the release that an object runs. It returns an error if the call fails or the response mixes releases.
+// call calls an object and returns the number of the release that it is running. It returns an error if the call fails or the response
+// mixes releases.
 func call(c *http.Client, url, object string) (int, error) {
 	var numbers []int
 	if err := send(c, http.MethodGet, url+"/objects/"+object, nil, &numbers); err != nil {
@@ -115,8 +116,8 @@ func call(c *http.Client, url, object string) (int, error) {
 	return numbers[0], nil
 }
 
-// liveRelease returns the release that a station runs. It fails the test unless all sources belong to the newest deployment, and
-// waits until the scripts folder and the responses do too.
+// liveRelease returns the release that a station is running. It fails the test unless all sources belong to the newest deployment. It then
+// waits until the scripts folder and the responses also match that deployment.
 func liveRelease(t *testing.T, url, scripts string) (n int) {
 	t.Helper()
 	var tree apitypes.SourceTree

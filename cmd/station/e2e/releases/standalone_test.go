@@ -20,8 +20,8 @@ func TestDeploymentsUnderLoad(t *testing.T) {
 	deployUnderLoad(t, stationtest.LaunchIn(t, work).URL)
 }
 
-// deployUnderLoad deploys incompatible releases to each station in turn, while 16 clients call the objects. No call may fail, mix
-// releases, or return an older release than the client has already seen from that object.
+// deployUnderLoad deploys incompatible releases to each station in turn while 16 clients call the objects. No call may fail, mix releases,
+// or return a release older than one that the client has already seen from that object.
 func deployUnderLoad(t *testing.T, urls ...string) {
 	deployments := testenv.Size(4, 50)
 	must(t, deploy(urls[0], request(0)))
@@ -61,7 +61,7 @@ func deployUnderLoad(t *testing.T, urls ...string) {
 	t.Logf("%d deployments and %d calls in %v", deployments, calls.Load(), time.Since(began).Round(time.Millisecond))
 }
 
-// interrupt deploys release n, and calls kill after a delay. It returns the deployment's error.
+// interrupt deploys release n and calls kill after a delay. It returns the deployment's error.
 func interrupt(t *testing.T, url string, n int, delay time.Duration, kill func()) error {
 	r := request(n)
 	var plan apitypes.DeployPlan
@@ -74,7 +74,7 @@ func interrupt(t *testing.T, url string, n int, delay time.Duration, kill func()
 	return <-result
 }
 
-// timeDeployment deploys two releases, and returns how long the second one took.
+// timeDeployment deploys two releases and returns how long the second one took.
 func timeDeployment(t *testing.T, url string) time.Duration {
 	must(t, deploy(url, request(0)))
 	began := time.Now()
@@ -82,7 +82,7 @@ func timeDeployment(t *testing.T, url string) time.Duration {
 	return time.Since(began)
 }
 
-// wantOldOrNew checks the release that is live after an interrupted deployment, which failed with err.
+// wantOldOrNew checks which release is live after an interrupted deployment that returned err.
 func wantOldOrNew(t *testing.T, got, old, next int, err error) {
 	t.Helper()
 	if got != next && (got != old || err == nil) {

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { stationtest.Main(m) }
 
-// ledgerScript counts how often each write was applied. PUT reports those counts for a range of writes, as one digit each.
+// ledgerScript counts how many times each write was applied. PUT returns the counts for a range of writes, one digit per write.
 const ledgerScript = `object = { access = "public" }
 
 function POST(request)
@@ -39,7 +39,7 @@ end
 
 const ledgerPath = "/objects/ledger"
 
-// machine runs one station after another on the same addresses.
+// machine runs a succession of stations, all on the same addresses.
 type machine struct {
 	t        *testing.T
 	id       string
@@ -59,7 +59,7 @@ func newMachine(t *testing.T, id, database, settings string) *machine {
 	}
 }
 
-// start starts a station on an empty disk, without waiting. The scripts are pairs of file name and source.
+// start starts a station on an empty disk without waiting for it to be ready. The scripts are alternating file names and sources.
 func (m *machine) start(scripts ...string) *machine {
 	m.t.Helper()
 	if m.Process != nil {
@@ -107,7 +107,7 @@ func (m *machine) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// wantOutput runs a command and checks whether it succeeds, and that its output contains text.
+// wantOutput runs a command and checks that it succeeds or fails as expected and that its output contains text.
 func (m *machine) wantOutput(succeeds bool, text string, args ...string) {
 	m.t.Helper()
 	out, err := m.command(args...).CombinedOutput()

@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
 )
 
-// longLease is a setting under which no lease expires during a test, so only a release or an error can end a term.
+// longLease is a setting that keeps the lease from expiring during a test, so a term ends only on an error or when the lease is released.
 const longLease = "lease_seconds = 3600\n"
 
 // reminderScript schedules a job that postpones itself until a PUT request arrives.
@@ -78,7 +78,7 @@ func TestWrongSettingsStopTheStation(t *testing.T) {
 	}
 }
 
-// TestOutage checks a station whose lease outlasts an outage.
+// TestOutage checks how a station handles a database outage that is shorter than its lease.
 func TestOutage(t *testing.T) {
 	t.Parallel()
 	server := pgtest.New(t, "fsync = off")
@@ -134,7 +134,7 @@ func TestStartDuringOutage(t *testing.T) {
 	m.await("POST", ledgerPath+"?id=1", 200, `"count":1`)
 }
 
-// TestUnknownCommit holds a commit inside PostgreSQL until the station has given up on it.
+// TestUnknownCommit blocks a commit inside PostgreSQL until the station has stopped waiting for it.
 func TestUnknownCommit(t *testing.T) {
 	t.Parallel()
 	server := pgtest.New(t, "fsync = off")
@@ -142,7 +142,7 @@ func TestUnknownCommit(t *testing.T) {
 	m := newMachine(t, "a", database, "").start("ledger.lua", ledgerScript)
 	m.await("POST", ledgerPath+"?id=1", 200, "")
 
-	// Commits now wait for a synchronous replica that does not exist. They have been written, but are not visible yet.
+	// Commits now wait for a synchronous replica that does not exist, so they are written but do not become visible.
 	synchronize := func(replica string) {
 		pgtest.Exec(t, database, "ALTER SYSTEM SET synchronous_standby_names = '"+replica+"'", "SELECT pg_reload_conf()")
 	}
@@ -169,7 +169,7 @@ func TestUnknownCommit(t *testing.T) {
 	m.await("GET", ledgerPath, 200, fmt.Sprintf(`"count":%d`, acknowledged))
 }
 
-// TestDroppedSchema checks that the station leaves an emptied database alone, so that it can be restored.
+// TestDroppedSchema checks that the station does not write to a database that has been emptied, so that the database can be restored.
 func TestDroppedSchema(t *testing.T) {
 	t.Parallel()
 	database := pgtest.Database(t)
@@ -181,7 +181,7 @@ func TestDroppedSchema(t *testing.T) {
 	m.awaitActive()
 }
 
-// TestOlderData puts an earlier state of the tables back, without disturbing the station's connections.
+// TestOlderData reverts the tables to an earlier state without interrupting the station's connections.
 func TestOlderData(t *testing.T) {
 	t.Parallel()
 	database := pgtest.Database(t)

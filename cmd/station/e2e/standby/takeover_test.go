@@ -22,7 +22,7 @@ import (
 
 const writers = 16
 
-// ledger sends numbered writes to two stations, and remembers what the stations promised.
+// ledger sends numbered writes to two stations and records what the stations acknowledged.
 type ledger struct {
 	t        *testing.T
 	machines [2]*machine
@@ -74,8 +74,8 @@ func newLedger(t *testing.T, database string) *ledger {
 	return l
 }
 
-// count returns the count in a successful response, and fails the test if it is below the count that had been acknowledged before
-// the request was sent.
+// count returns the count from a successful response. It fails the test if that count is lower than one that was acknowledged before the
+// request was sent.
 func (l *ledger) count(m *machine, method, query string) (count, status int) {
 	l.mu.Lock()
 	floor := l.highest
@@ -97,7 +97,7 @@ func (l *ledger) count(m *machine, method, query string) (count, status int) {
 
 func (l *ledger) read(m *machine) { l.count(m, "GET", "") }
 
-// write sends a new write, and reports whether it was acknowledged.
+// write sends a new write and reports whether it was acknowledged.
 func (l *ledger) write(m *machine) bool {
 	id := l.lastID.Add(1)
 	count, status := l.count(m, "POST", fmt.Sprint("?id=", id))
@@ -114,7 +114,7 @@ func (l *ledger) write(m *machine) bool {
 	return true
 }
 
-// awaitWrite waits until one of the stations acknowledges a write, and returns that station.
+// awaitWrite waits until one of the stations acknowledges a write and returns that station.
 func (l *ledger) awaitWrite(among ...*machine) (active *machine) {
 	l.t.Helper()
 	stationtest.Until(l.t, "a write is acknowledged", func() bool {
@@ -140,7 +140,7 @@ func (l *ledger) awaitPair() (active, standby *machine) {
 	return active, standby
 }
 
-// awaitLoad waits until the writers are busy again, so that the next fault interrupts them.
+// awaitLoad waits until the writers are busy again so that the next fault interrupts them.
 func (l *ledger) awaitLoad() {
 	l.t.Helper()
 	acknowledged := func() int {
@@ -152,8 +152,8 @@ func (l *ledger) awaitLoad() {
 	stationtest.Until(l.t, "the writers make progress", func() bool { return acknowledged() >= goal })
 }
 
-// verify stops the clients, and compares the stored writes with the responses. A third station reads them, so that they come from
-// the database.
+// verify stops the clients and compares the stored writes with the responses. It reads the writes through a third station to ensure that
+// they come from the database.
 func (l *ledger) verify() {
 	l.t.Helper()
 	l.stop()
@@ -183,7 +183,7 @@ func (l *ledger) verify() {
 	l.t.Logf("writes by status (0 is no response): %v", totals)
 }
 
-// TestFaults checks that no fault of a station or of the database loses or repeats a write, or causes a stale read.
+// TestFaults checks that no station or database fault causes a lost write, a duplicate write or a stale read.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	server := pgtest.New(t)
@@ -259,7 +259,8 @@ func TestFaults(t *testing.T) {
 	l.verify()
 }
 
-// TestFailover makes the same checks while the database fails over to a synchronous replica. Two ports take turns as the primary's.
+// TestFailover performs the same checks as TestFaults while the database fails over to a synchronous replica. The primary alternates
+// between two ports.
 func TestFailover(t *testing.T) {
 	t.Parallel()
 	primary := pgtest.New(t)

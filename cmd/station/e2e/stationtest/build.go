@@ -12,8 +12,8 @@ import (
 // buildDir holds the programs that this process builds. Main creates and removes it.
 var buildDir string
 
-// BinaryVariable is the environment variable that names a station program to test. A test sets it to run itself in a child
-// process that cannot build the program.
+// BinaryVariable is the environment variable that names the station binary to test. A test sets it when it reruns itself in a child process
+// that cannot build the binary.
 const BinaryVariable = "TEST_STATION_BINARY"
 
 // Binary returns the path of the station program, which it builds on first use unless BinaryVariable is set.

@@ -51,7 +51,7 @@ transport "http" {
 	return &HTTPSStation{Station: s, Addr: addr, Client: TLSClient(t, addr, roots)}
 }
 
-// TLSClient returns a client that trusts roots, and sends the requests for all hosts to addr over HTTP/2.
+// TLSClient returns a client that trusts roots and sends every request to addr over HTTP/2, regardless of the host name.
 func TLSClient(t *testing.T, addr string, roots *x509.CertPool) *http.Client {
 	tr := &http.Transport{
 		ForceAttemptHTTP2: true,

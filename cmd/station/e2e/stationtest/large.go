@@ -23,8 +23,8 @@ function POST(request)
   end
 end`
 
-// LargeArchive streams the archive of an object whose rows, numbered from 0, take 216 bytes each on disk. A GET with the
-// parameter n returns that row, and a POST marks 1,000 rows as paid, starting there.
+// LargeArchive streams the archive of an object whose rows are numbered from 0 and take up 216 bytes each on disk. A GET request with the
+// parameter n returns row n, and a POST request marks 1,000 rows as paid, starting at row n.
 func LargeArchive(rows int) io.Reader {
 	r, w := io.Pipe()
 	go func() { w.CloseWithError(writeLarge(w, rows)) }()

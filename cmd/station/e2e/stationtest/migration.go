@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// RowsScript stores numbered rows. PUT creates rows, POST writes to one, and GET summarizes 1,000 of them. The script expects each
-// row to have been converted once for each of its migrations, so any other number makes POST fail.
+// RowsScript stores numbered rows. PUT creates rows, POST writes to one row, and GET summarizes 1,000 rows. POST fails unless the row has
+// been converted exactly once by each of the script's migrations.
 const RowsScript = `local function key(i) return string.format("row:%06d", i) end
 local function expected() return object and #object.migrations or 0 end
 

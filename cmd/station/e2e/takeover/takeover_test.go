@@ -1,6 +1,7 @@
 //go:build external
 
-// Package takeover_test tests that everything a station needs is in PostgreSQL, and that a backup moves a station between storages.
+// Package takeover_test tests that everything a station needs is stored in PostgreSQL and that a backup can be used to move a station from
+// one storage plugin to another.
 package takeover_test
 
 import (
@@ -47,7 +48,7 @@ transport "http" {
 }
 `
 
-// stations counts the stations that have started, so that each has its own ID.
+// stations counts the stations started so far and is used to give each one a unique ID.
 var stations atomic.Int64
 
 // station is a running station with a working directory of its own.
@@ -56,7 +57,8 @@ type station struct {
 	dir string
 }
 
-// launch starts a station with the given settings and scripts, and waits until it is active. Without scripts, there is no scripts folder.
+// launch starts a station with the given settings and scripts and waits until it is active. If there are no scripts, it does not create a
+// scripts folder.
 func launch(t *testing.T, settings string, scripts map[string]string, flags ...string) station {
 	t.Helper()
 	dir := t.TempDir()
@@ -98,7 +100,7 @@ func (s station) want(lines, text string) {
 	}
 }
 
-// await repeats commands until their output contains text.
+// await reruns shell commands until their output contains text.
 func (s station) await(lines, text string) {
 	s.T.Helper()
 	stationtest.Until(s.T, lines+" prints "+text, func() bool { return strings.Contains(s.run(lines+" || true"), text) })
@@ -118,7 +120,7 @@ func (s station) statusWith(header, value string) int {
 	return s.visit(http.MethodGet, "station.example.com", "/api/objects", "", headers).Status
 }
 
-// newToken creates a token and returns its Authorization header.
+// newToken creates a token and returns the Authorization header value for it.
 func (s station) newToken() string {
 	return "Bearer " + s.run("station token create ci --can read 2>/dev/null")
 }
@@ -183,7 +185,7 @@ func TestTakeover(t *testing.T) {
 	s.Kill()
 	pgtest.ExpireLease(t, url)
 
-	// The first station's original files are now an outdated image.
+	// The first station's original script files are now out of date.
 	for _, folder := range []map[string]string{scripts, nil} {
 		s = launch(t, settings, folder)
 		s.wantData(want)
@@ -206,7 +208,7 @@ func TestTakeover(t *testing.T) {
 	}
 }
 
-// TestJobAfterTakeover checks that a job that was due while no station was active runs once.
+// TestJobAfterTakeover checks that a job runs exactly once if it became due while no station was active.
 func TestJobAfterTakeover(t *testing.T) {
 	url := pgtest.Database(t)
 	settings := stationtest.PostgresConfig(url)
@@ -222,7 +224,7 @@ function GET() return "runs: " .. (state.get("runs") or 0) .. "." end`}, "--no-j
 	s.await("station run work", "runs: 1.")
 }
 
-// TestBackupScheduleAfterTakeover checks that the new station continues the backups, instead of treating them as foreign.
+// TestBackupScheduleAfterTakeover checks that the new station continues the existing backups instead of treating them as foreign.
 func TestBackupScheduleAfterTakeover(t *testing.T) {
 	folder := t.TempDir()
 	settings := stationtest.PostgresConfig(pgtest.Database(t)) + fmt.Sprintf("backup {\n  to = %q\n  min_free = \"1MiB\"\n}\n", folder)
@@ -238,7 +240,7 @@ func TestBackupScheduleAfterTakeover(t *testing.T) {
 	}
 }
 
-// TestErasure checks that erased values, deleted objects and expired log entries leave the database's rows.
+// TestErasure checks that erased values, deleted objects and expired log entries are removed from the database tables.
 func TestErasure(t *testing.T) {
 	url := pgtest.Database(t)
 	rowsWith := func(text string) int {

@@ -1,5 +1,5 @@
-// Package undo_test tests undo and restore on large objects and in a cluster, and checks random combinations of features against a
-// model (model_test.go).
+// Package undo_test tests undo and restore on large objects and in a cluster. It also checks random combinations of features against a
+// model (see model_test.go).
 package undo_test
 
 import (
@@ -43,7 +43,7 @@ func newTarget(t *testing.T, url, object string) *target {
 	return &target{t: t, client: stationtest.NewClient(t), url: url, object: object}
 }
 
-// request sends a request, and repeats it while the object is migrating. A string body is an archive; any other is sent as JSON.
+// request sends a request, retrying while the object is migrating. A string body is sent as an archive, and any other body as JSON.
 func (o *target) request(method, path string, body any) (r stationtest.Response) {
 	o.t.Helper()
 	text, raw := body.(string)
@@ -84,7 +84,7 @@ func errorCode(r stationtest.Response) string {
 	return e.Code
 }
 
-// wantCode sends a request, and checks the response's error code. An empty code stands for success.
+// wantCode sends a request and checks the response's error code. An empty code means that the request must succeed.
 func (o *target) wantCode(code, method, path string, body any) stationtest.Response {
 	o.t.Helper()
 	r := o.request(method, path, body)
@@ -94,7 +94,7 @@ func (o *target) wantCode(code, method, path string, body any) stationtest.Respo
 	return r
 }
 
-// send sends a request, and decodes its successful response into result unless that is nil.
+// send sends a request that must succeed. If result is not nil, the response is decoded into it.
 func (o *target) send(method, path string, body, result any) stationtest.Response {
 	o.t.Helper()
 	r := o.wantCode("", method, path, body)
@@ -106,13 +106,13 @@ func (o *target) send(method, path string, body, result any) stationtest.Respons
 	return r
 }
 
-// call calls the object, and returns the request ID.
+// call calls the object and returns the request ID.
 func (o *target) call(method string, body, result any) string {
 	o.t.Helper()
 	return o.send(method, "/objects/"+o.object, body, result).Header.Get("X-Request-Id")
 }
 
-// api requests one of the object's operations.
+// api sends a request to one of the object's API operations.
 func (o *target) api(method, path string, body, result any) {
 	o.t.Helper()
 	o.send(method, o.path(path), body, result)
@@ -127,7 +127,8 @@ func (o *target) save(code string) {
 	o.awaitLive(code)
 }
 
-// awaitLive waits until all stations run a script. A save waits only briefly for the others, and the home may be one of them.
+// awaitLive waits until all stations are running the given code. A save waits only briefly for the other stations, and one of them may be
+// the object's home.
 func (o *target) awaitLive(code string) {
 	o.t.Helper()
 	if o.cluster == nil {
@@ -141,7 +142,7 @@ func (o *target) awaitLive(code string) {
 	}
 }
 
-// revert previews an undo or a restore, and applies the preview.
+// revert previews an undo or a restore and applies the preview.
 func (o *target) revert(format string, args ...any) (done apitypes.Reverted) {
 	o.t.Helper()
 	path := "/history/" + fmt.Sprintf(format, args...)

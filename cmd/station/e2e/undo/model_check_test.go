@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// check compares the station with the model, and adds a moment to which a restore can go back.
+// check compares the station with the model and records the current moment as a possible restore point.
 func (m *model) check() {
 	m.settle()
 	m.checkState()
@@ -36,7 +36,7 @@ func (m *model) check() {
 	time.Sleep(time.Millisecond) // the resolution of a restore
 }
 
-// settle waits until the keys with a short ttl have expired, and the migrations have finished or failed without the help of a call.
+// settle waits until the keys with a short TTL have expired and the migrations have finished or failed without being triggered by a call.
 func (m *model) settle() {
 	time.Sleep(time.Until(m.expired))
 	m.migrate()
@@ -74,7 +74,7 @@ type row struct {
 	Value values
 }
 
-// matching returns the rows whose field x is at least 1, sorted by that field, and the field's sum.
+// matching returns the rows in which field x is at least 1, sorted by x, along with the sum of x.
 func (m *model) matching() (rows []row, sum float64) {
 	rows = []row{}
 	for _, key := range modelKeys {
@@ -138,14 +138,15 @@ func (l *listener) next(data any) bool {
 	return false
 }
 
-// endStream adds to the model that the station closes the object's event streams.
+// endStream records in the model that the station has closed the object's event streams.
 func (m *model) endStream() {
 	if m.listener != nil {
 		m.listener.ended = true
 	}
 }
 
-// checkEvents publishes an event. The listener must receive exactly the committed events up to that one, unless its stream had to end.
+// checkEvents publishes an event and checks that the listener receives exactly the committed events up to that one, unless its stream was
+// expected to close.
 func (m *model) checkEvents() {
 	working := m.canRun(m.script)
 	if working {

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// This file has the rules for an object's data. Nothing in it sends a request.
+// This file models the rules for an object's data. Nothing in it sends a request.
 
 var modelKeys = strings.Fields("a:1 a:2 a:3 a:4 a:5 b:1 b:2 b:3 b:4 b:5")
 
-// values is an object's state, or a value with fields. A value is a number or has fields, and is never modified.
+// values is either an object's state or a single value that has fields. Each value is a number or a map of fields and is never modified.
 type values = map[string]any
 
 // data is everything that an export of an object contains.
@@ -37,7 +37,7 @@ type author struct {
 	Actor     string
 }
 
-// change is a history entry. The history treats a key with a ttl as missing.
+// change is a history entry. The history treats a key that has a TTL as missing.
 type change struct {
 	author
 	Key           string
@@ -46,7 +46,7 @@ type change struct {
 	commit        int
 }
 
-// moment is a time between two steps, to which a restore can go back.
+// moment is a point in time between two steps that can be used as a restore point.
 type moment struct {
 	at      time.Time
 	commits int
@@ -64,7 +64,8 @@ type edit struct {
 	Erase   bool    `json:"erase,omitzero"` // the key is erased before it is written
 }
 
-// longTTL outlasts the test. The test waits for any shorter ttl to pass before it looks at the key, so the model deletes such a key.
+// longTTL is longer than any test run. The test waits for any shorter TTL to expire before it reads the key, so the model simply deletes
+// keys with a shorter TTL.
 const longTTL = 24 * time.Hour
 
 func newData() data {
@@ -79,7 +80,7 @@ func (d data) clone() data {
 
 func (d *data) hasTTL(key string) bool { return !d.expires[key].IsZero() }
 
-// permanent returns a key's value, or nil if the key has a ttl.
+// permanent returns a key's value, or nil if the key has a TTL.
 func (d *data) permanent(key string) any {
 	if d.hasTTL(key) {
 		return nil
@@ -124,8 +125,8 @@ func (d *data) changes(key string) (list []change) {
 	return list
 }
 
-// isHot reports whether the next step could give a key more than ten changes in a row by the live version. The history would thin them
-// out, which the unit tests of package revert cover.
+// isHot reports whether the next step could leave a key with more than ten consecutive changes made by the live version. The history would
+// then thin those changes. Thinning is covered by the unit tests in package revert.
 func (d *data) isHot() bool {
 	const margin = 10 - maxMigrations - 1
 	return slices.ContainsFunc(modelKeys, func(key string) bool {
@@ -143,10 +144,11 @@ type script struct {
 
 const maxMigrations = 4
 
-// batchPrefixes has the keys that each batch of a migration converts.
+// batchPrefixes holds the key prefix that each batch of a migration converts.
 var batchPrefixes = []string{"a:", "b:"}
 
-// scriptText is the part that all scripts share. A migration adds its name to the field m, so a value shows how often it was converted.
+// scriptText is the code that all scripts share. Each migration appends its name to field m, so a value shows how many times it was
+// converted.
 const scriptText = `
 function convert(name, prefix, broken)
   assert(not (prefix and broken), "this migration is broken")
@@ -194,7 +196,7 @@ func (s script) text() string {
 	return strings.Join(lines, "\n") + scriptText
 }
 
-// migrate runs the live script's pending migrations, and reports whether all of them have finished.
+// migrate runs the live script's pending migrations and reports whether all of them have finished.
 func (d *data) migrate() bool {
 	for i, name := range d.script.names() {
 		for ; d.batches[name] < len(batchPrefixes); d.batches[name]++ {
@@ -221,7 +223,7 @@ func (d *data) canRun(s script) bool {
 	return trial.migrate()
 }
 
-// restoredValue returns the value to which a restore sets a key, and whether the key is a conflict instead.
+// restoredValue returns the value that a restore assigns to a key and reports whether the key is in conflict instead.
 func (d *data) restoredValue(key, field string, to moment) (value any, conflict bool) {
 	current, all := d.permanent(key), d.changes(key)
 	first := slices.IndexFunc(all, func(c change) bool { return c.commit > to.commits })
@@ -237,8 +239,8 @@ func (d *data) restoredValue(key, field string, to moment) (value any, conflict 
 	return value, false
 }
 
-// undoneValue is like restoredValue for an undo, which reverts each run of selected changes that no other change to the key
-// interrupts. The undo of a field leaves out the change that created the key.
+// undoneValue is like restoredValue, but for an undo. An undo reverts each run of consecutive selected changes to the key. Undoing a single
+// field skips the change that created the key.
 func (d *data) undoneValue(key, field string, selects func(change) bool) (value any, conflict bool) {
 	var runs []change
 	all := d.changes(key)
@@ -265,7 +267,7 @@ func (d *data) undoneValue(key, field string, selects func(change) bool) (value 
 	return value, !clean && !reflect.DeepEqual(value, d.permanent(key))
 }
 
-// revertValue returns current without the change from before to after. ok is false if that overwrites a later change.
+// revertValue returns current with the change from before to after reverted. ok is false if reverting would overwrite a later change.
 func revertValue(before, after, current any, only string) (result any, ok bool) {
 	b, isObject := before.(values)
 	a, staysObject := after.(values)

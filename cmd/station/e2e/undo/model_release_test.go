@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// This file has the operations on an object's script.
+// This file contains the operations on an object's script.
 
 // project is everything that a backup contains.
 type project struct {
@@ -55,7 +55,7 @@ func (m *model) release(s script) {
 	m.wentLive(s)
 }
 
-// wentLive adds a change of the script to the model.
+// wentLive records in the model that a new script went live.
 func (m *model) wentLive(s script) {
 	if s != m.script || m.version == 0 {
 		m.script = s
@@ -86,8 +86,8 @@ func (m *model) deployFirst() {
 	m.wentLive(m.deployed)
 }
 
-// deploy sends a request that would make a script live. It checks that the station refuses if it has to, and reports whether the
-// deployment took place.
+// deploy sends a request to make a script live and reports whether the deployment took place. It checks that the station rejects the
+// request when it should.
 func (m *model) deploy(r apitypes.DeployRequest, s script) bool {
 	code := ""
 	switch {
@@ -133,7 +133,7 @@ func (m *model) undoDeployment() {
 	}
 }
 
-// pruneScript takes the object out of service, and then undoes that deployment.
+// pruneScript takes the object out of service and then undoes that deployment.
 func (m *model) pruneScript() {
 	if !m.canRun(m.script) { // the undo would fail its checks
 		return

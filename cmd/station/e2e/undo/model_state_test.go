@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// This file has the operations on an object's state.
+// This file contains the operations on an object's state.
 
 // input is the body of a call.
 type input struct {
@@ -47,7 +47,7 @@ func (m *model) randomInput() input {
 	return in
 }
 
-// callScript writes a few keys, and sometimes lets one of them expire.
+// callScript writes a few keys and sometimes lets one of them expire.
 func (m *model) callScript() {
 	if !m.canRun(m.script) && m.oneIn(2) {
 		m.release(m.workingScript())
@@ -70,7 +70,7 @@ func (m *model) write(ttl time.Duration) {
 	m.expired = time.Now().Add(ttl)
 }
 
-// called adds a successful call to the model.
+// called records a successful call in the model.
 func (m *model) called(requestID string, in input) {
 	m.commit(author{RequestID: requestID, Version: m.version}, in.Edits...)
 	if m.listener != nil {
@@ -78,7 +78,7 @@ func (m *model) called(requestID string, in input) {
 	}
 }
 
-// operate sends an operator's change, sometimes with a token, and adds the change to the model.
+// operate makes a change as an operator, sometimes using a token, and records the change in the model.
 func (m *model) operate(method, operation string, body any, edits ...edit) {
 	by := m.randomToken()
 	m.secret = by.secret
@@ -128,7 +128,7 @@ func (m *model) tryCall() {
 	m.try(apitypes.DryRunRequest{ObjectRequest: apitypes.ObjectRequest{Method: "POST", Body: []byte(encode(in))}}, draft, in)
 }
 
-// try checks that a dry run reports what the script's migrations and the call would do.
+// try checks that a dry run correctly reports the effects of the script's migrations and of the call.
 func (m *model) try(r apitypes.DryRunRequest, draft script, in input) {
 	type diff struct {
 		Key           string
@@ -219,7 +219,7 @@ func (m *model) undoChanges() {
 	}
 }
 
-// reverse checks that the printed undo command brings back the values from before an operation.
+// reverse checks that the undo command printed by an operation restores the previous values.
 func (m *model) reverse(done apitypes.Reverted, before values) {
 	m.equal("reversal", done.Reverse, []string{"station undo " + m.object + " --request " + done.RequestID})
 	m.revertKeys("undo?request_id="+done.RequestID, scope{}, func(key string) (any, bool) {
@@ -230,7 +230,7 @@ func (m *model) reverse(done apitypes.Reverted, before values) {
 	})
 }
 
-// restoreState goes back to a recent moment, and sometimes forward again with the printed command.
+// restoreState restores the state to a recent moment and sometimes reverses the restore with the printed command.
 func (m *model) restoreState() {
 	now, s := m.moments[len(m.moments)-1], m.randomScope()
 	withCode := s == scope{} && m.oneIn(2)
@@ -269,7 +269,7 @@ func (m *model) restoreTo(to moment, s scope, withCode bool) apitypes.Reverted {
 		m.wentLive(to.script)
 	}
 
-	// The operator must learn of each value that stays as it is, especially if a migration converts it again.
+	// The operator must be told about every value that was not restored, especially if a migration will convert it again.
 	warnings := fmt.Sprint(done.Warnings)
 	for key, value := range m.values {
 		if s.field != "" || !strings.HasPrefix(key, s.prefix) || reflect.DeepEqual(value, to.values[key]) {
@@ -283,7 +283,7 @@ func (m *model) restoreTo(to moment, s scope, withCode bool) apitypes.Reverted {
 	return done
 }
 
-// revertKeys applies an undo or a restore, and checks that it changes each key as outcome says. A key with a ttl never changes.
+// revertKeys applies an undo or a restore and checks each key against the result of outcome. A key that has a TTL never changes.
 func (m *model) revertKeys(query string, s scope, outcome func(key string) (value any, conflict bool)) apitypes.Reverted {
 	var edits []edit
 	var got, want []string

@@ -13,9 +13,9 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// This file has the operations on the whole station.
+// This file contains the operations on the whole station.
 
-// storage is an empty storage for one station.
+// storage is an empty storage backend for one station.
 type storage struct {
 	flags []string
 	// freeLease lets the next station take over without waiting. It is nil unless the storage is shared.
@@ -32,7 +32,7 @@ func (m *model) start() {
 	m.url = m.station.URL
 }
 
-// restart stops or kills the station, and starts it again.
+// restart stops or kills the station and starts it again.
 func (m *model) restart() {
 	if m.listener != nil && !m.listener.ended {
 		m.receiveEvents() // a station that stops may drop them
@@ -60,19 +60,19 @@ func (m *model) startAgain() {
 	m.start()
 }
 
-// token is a token that the station has or once had.
+// token is a current or revoked token.
 type token struct {
 	name, secret string
 	revoked      bool
 }
 
-// randomToken returns a valid token, or the local operator, who needs no secret.
+// randomToken returns either a valid token or the identity of the local operator, which needs no secret.
 func (m *model) randomToken() token {
 	valid := slices.DeleteFunc(slices.Clone(m.tokens), func(t token) bool { return t.revoked })
 	return pick(m, append(valid, token{name: "operator"})...)
 }
 
-// toggleToken revokes a token, or creates one, possibly with the name of a revoked token.
+// toggleToken revokes a token or creates a new one, possibly reusing the name of a revoked token.
 func (m *model) toggleToken() {
 	name := pick(m, "ann", "ann", "bob")
 	i := slices.IndexFunc(m.tokens, func(t token) bool { return t.name == name && !t.revoked })
@@ -90,13 +90,13 @@ func (m *model) toggleToken() {
 	}
 }
 
-// backup holds a backup and an export from the same time.
+// backup holds a backup and an export that were taken at the same time.
 type backup struct {
 	project
 	backup, export string
 }
 
-// backUp saves the station and the object, usually with a key that is about to expire.
+// backUp backs up the station and exports the object, usually while one key is about to expire.
 func (m *model) backUp() {
 	m.write(50 * time.Millisecond)
 	m.backups = append(m.backups, backup{
@@ -117,7 +117,7 @@ func (m *model) randomBackup() backup {
 	return b
 }
 
-// replaced adds to the model that the object was deleted, and created again from a backup or an export.
+// replaced records in the model that the object was deleted and then recreated from a backup or an export.
 func (m *model) replaced(b backup) {
 	m.data = b.clone()
 	m.newVersion()
@@ -137,7 +137,7 @@ func (m *model) importObject() {
 	m.replaced(b)
 }
 
-// restoreBackup restores the whole backup or only the object, which leaves the deployment records alone.
+// restoreBackup restores either the whole backup or only the object. Restoring only the object leaves the deployment records unchanged.
 func (m *model) restoreBackup() {
 	b := m.randomBackup()
 	if m.oneIn(2) {
@@ -160,7 +160,7 @@ func (m *model) restore(b backup, query string) {
 	m.replaced(b)
 }
 
-// interruptRestore kills the station during a restore. The object must then be the old or the restored one, and a second restore
+// interruptRestore kills the station during a restore. The object must then be either unchanged or fully restored, and a second restore
 // must succeed.
 func (m *model) interruptRestore() {
 	b := m.randomBackup()
@@ -187,7 +187,7 @@ func (m *model) interruptRestore() {
 	m.restoreAll(b)
 }
 
-// rebuildStation loses the station, and restores a backup on a new one, which has no tokens.
+// rebuildStation discards the station and restores a backup on a new one, which has no tokens.
 func (m *model) rebuildStation() {
 	b := m.randomBackup()
 	m.station.Kill()

@@ -20,7 +20,7 @@ type operation struct {
 	run   func(*model)
 }
 
-// dataOperations concern a single object, and also work in a cluster.
+// dataOperations lists the operations that affect a single object. They also work in a cluster.
 var dataOperations = []operation{
 	{"call", 22, (*model).callScript},
 	{"edit", 5, (*model).editKey},
@@ -46,7 +46,7 @@ var stationOperations = []operation{
 	{"restart", 2, (*model).restart},
 }
 
-// model is what a station must contain after a sequence of random operations.
+// model describes the expected contents of a station after a sequence of random operations.
 type model struct {
 	*target
 	project
@@ -65,7 +65,7 @@ type model struct {
 	expired  time.Time // when all keys with a short ttl have expired
 }
 
-// newModel returns the model of an object that does not exist yet. If the test fails, it logs the steps so far.
+// newModel returns the model of an object that does not exist yet. If the test fails, the steps taken so far are logged.
 func newModel(t *testing.T, r *rand.Rand, url, name string) *model {
 	m := &model{target: newTarget(t, url, name), rand: r, project: project{data: newData()}}
 	t.Cleanup(func() {
@@ -76,7 +76,7 @@ func newModel(t *testing.T, r *rand.Rand, url, name string) *model {
 	return m
 }
 
-// run runs operations in random order, and compares the station with the model after each.
+// run runs operations in random order and compares the station with the model after each one.
 func (m *model) run(operations []operation) {
 	var steps []operation
 	for _, o := range operations {
@@ -105,7 +105,7 @@ func (m *model) oneIn(n int) bool { return m.rand.IntN(n) == 0 }
 
 func pick[T any](m *model, choices ...T) T { return choices[m.rand.IntN(len(choices))] }
 
-// pickRecent returns one of the last elements of a list.
+// pickRecent returns a random element from near the end of a list.
 func pickRecent[T any](m *model, list []T) T { return pick(m, list[max(0, len(list)-20):]...) }
 
 func (m *model) equal(what string, got, want any) {
@@ -115,7 +115,8 @@ func (m *model) equal(what string, got, want any) {
 	}
 }
 
-// runModel checks random sequences, each on a new station. To repeat one, pass its subtest to -run and the logged seed to -seed.
+// runModel checks random sequences of operations, each on a new station. To reproduce a sequence, pass its subtest name to -run and the
+// logged seed to -seed.
 func runModel(t *testing.T, sequences int, newStorage func(*testing.T) storage) {
 	seed := testenv.Seed(t)
 	for i := range sequences {
@@ -130,8 +131,8 @@ func runModel(t *testing.T, sequences int, newStorage func(*testing.T) storage) 
 	}
 }
 
-// TestModel checks that history, expiration, migrations, deployments, undo, backups, tokens, events, dry runs and restarts keep their
-// documented promises in any combination.
+// TestModel checks that history, expiration, migrations, deployments, undo, backups, tokens, events, dry runs and restarts behave as
+// documented in any combination.
 func TestModel(t *testing.T) {
 	t.Parallel()
 	runModel(t, testenv.Size(1, 60), func(*testing.T) storage { return storage{} })

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// onPostgres returns the storage for a database. The lease is so long that a slow machine does not lose it.
+// onPostgres returns a storage that uses the database at url. The lease is long enough that it does not expire on a slow machine.
 func onPostgres(t *testing.T, url string) storage {
 	config := filepath.Join(t.TempDir(), "station.hcl")
 	if err := stationtest.WriteNew(config, "lease_seconds = 3600\n"+stationtest.PostgresConfig(url)); err != nil {
@@ -22,7 +22,8 @@ func onPostgres(t *testing.T, url string) storage {
 	return storage{flags: []string{"--config", config}, freeLease: func() { pgtest.ExpireLease(t, url) }}
 }
 
-// TestStandbyFinishesRestore checks that a station with an empty disk brings back an object that a killed station's restore had deleted.
+// TestStandbyFinishesRestore kills a station after a restore has deleted an object, and checks that a station with an empty disk finishes
+// restoring that object.
 func TestStandbyFinishesRestore(t *testing.T) {
 	t.Parallel()
 	url := pgtest.Database(t)

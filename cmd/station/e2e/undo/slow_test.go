@@ -38,7 +38,7 @@ func TestModelInCluster(t *testing.T) {
 	}
 }
 
-// failOver kills an object's home, and waits for the next home.
+// failOver kills an object's home and waits for another station to take over.
 func failOver(t *testing.T, c *stationtest.Cluster, home *stationtest.Member, object string) {
 	home.Kill()
 	awaitHome(t, c, object)
@@ -53,7 +53,7 @@ func awaitHome(t *testing.T, c *stationtest.Cluster, object string) {
 	})
 }
 
-// largeClub returns the number of members and the size of their notes. Both sizes need more than a call's write limit of 8 MiB.
+// largeClub returns the number of members and the size of their notes. At either test size, the data exceeds a call's write limit of 8 MiB.
 func largeClub() (members, notes int) { return testenv.Size(3000, 100_000), testenv.Size(3000, 100) }
 
 func TestLargeUndo(t *testing.T) {

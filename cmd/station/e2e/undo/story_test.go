@@ -13,7 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// clubScript is formatted with the size of a member's notes, and with the expression that the cleanup job stores as an email address.
+// clubScript is a format string. Its arguments are the size of a member's notes and the expression that the cleanup job stores as the email
+// address.
 const clubScript = `
 local function key(n) return string.format("member:%%06d", n) end
 local function update(n, change)
@@ -47,14 +48,14 @@ function cleanup(job)
   if last < job.to then schedule.after(0, "cleanup", { from = last + 1, to = job.to }) end
 end`
 
-// club is an object whose members a bad release damages.
+// club is an object whose member records are corrupted by a bad release.
 type club struct {
 	*target
 	members int
 	notes   int // bytes
 }
 
-// newClub saves version 1, and adds the members.
+// newClub saves version 1 and adds the members.
 func newClub(t *testing.T, url string, members, notes int) *club {
 	c := &club{target: newTarget(t, url, "club"), members: members, notes: notes}
 	c.save(c.goodScript())
@@ -72,7 +73,7 @@ func (c *club) signUp(from, to int) {
 	}
 }
 
-// damage saves version 2, and waits until its job has overwritten every member's address.
+// damage saves version 2 and waits until its job has overwritten every member's address.
 func (c *club) damage() {
 	c.save(fmt.Sprintf(clubScript, c.notes, "tostring(member.mail)"))
 	c.call(http.MethodPut, values{"members": c.members}, nil)
@@ -97,7 +98,8 @@ func (c *club) damaged() int {
 	return count.Count
 }
 
-// TestBadRelease is the story that history was built for: a release overwrites every member's address at 14:05, and is noticed at 15:30.
+// TestBadRelease tests the scenario that history was designed for: a release overwrites every member's address at 14:05, and the damage is
+// noticed at 15:30.
 func TestBadRelease(t *testing.T) {
 	t.Parallel()
 	s := launch(t, t.TempDir())
@@ -137,14 +139,14 @@ func TestBadRelease(t *testing.T) {
 	s.Shutdown()
 }
 
-// traffic sends a request over and over, and measures the slowest.
+// traffic sends a request repeatedly and records the slowest response time.
 type traffic struct {
 	count   int // successful requests
 	slowest time.Duration
 }
 
-// start sends requests until stop is closed. A write may run out of time without failing the test, and so may a read unless the machine
-// is idle.
+// start sends requests until stop is closed. A write that times out does not fail the test. A read that times out fails the test only if
+// the machine is idle.
 func (r *traffic) start(t *testing.T, wg *sync.WaitGroup, stop chan struct{}, method, url, body string) {
 	client := stationtest.NewClient(t)
 	wg.Go(func() {

@@ -73,8 +73,8 @@ func Group(name, short string, commands ...*cobra.Command) *cobra.Command {
 // Command returns a command that uses a subset of the flag set all. The flags argument lists the flag names, separated by
 // spaces. An entry of the form NAME=VALUE overrides that flag's default.
 //
-// Commands that are built from the same set share the flags' values, so only one of them may be executed. Building a set
-// for each command would slow down every start of the program.
+// Commands built from the same flag set share their flag values, so only one of them may be executed. Building a separate set for each
+// command would slow down program startup.
 func Command(name string, all *pflag.FlagSet, flags string, run func(cmd *cobra.Command, args []string) error) *cobra.Command {
 	cmd := &cobra.Command{Use: name, RunE: run}
 	var overridden []*pflag.Flag

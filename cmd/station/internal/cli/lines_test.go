@@ -8,7 +8,7 @@ import (
 	"testing/iotest"
 )
 
-// TestPrintLines checks that lines are printed before the stream ends, and without control characters.
+// TestPrintLines checks that lines are printed before the stream ends and that they contain no control characters.
 func TestPrintLines(t *testing.T) {
 	broken := errors.New("connection lost")
 	var out strings.Builder

@@ -30,7 +30,7 @@ const (
 	CSV   = "csv"  // only for commands that call AllowCSV
 )
 
-// Formats lists the output formats that every list supports.
+// Formats lists the output formats that all list commands support.
 var Formats = []string{Table, JSON, TSV}
 
 // OutputFlag adds -o to the flags of a command that prints a list.
@@ -150,7 +150,7 @@ func PrintText(w io.Writer, r io.Reader) error {
 	return err
 }
 
-// PrintLines is like PrintText on a terminal, but prints each line as soon as the line arrives.
+// PrintLines is like PrintText on a terminal, but prints each line as soon as it arrives.
 func PrintLines(w io.Writer, r io.Reader) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, math.MaxInt)

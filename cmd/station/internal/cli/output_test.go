@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzVisible checks that no control character reaches a terminal, and that all other text is left unchanged.
+// FuzzVisible checks that no control character reaches a terminal and that all other text is left unchanged.
 func FuzzVisible(f *testing.F) {
 	for _, seed := range []string{"José \ufffd", "\x1b]52;c;eA==\a", "\u009b2J", "\x9b2J", "a\rb\x7f", "\u202egpj.exe"} {
 		f.Add(seed)

@@ -11,7 +11,7 @@ import (
 // barWidth is the width of a progress bar in characters.
 const barWidth = 20
 
-// Progress shows a progress line on a terminal, with a bar if the total is known. It prints nothing to other writers.
+// Progress shows a progress line on a terminal, with a bar if the total is known. It prints nothing if the writer is not a terminal.
 type Progress struct {
 	label string
 	total int64 // 0 if unknown

@@ -14,7 +14,7 @@ import (
 
 const auditPath = "/api/audit"
 
-// auditFilters lists the names that a FIELD=VALUE argument can have.
+// auditFilters lists the fields that are allowed in a FIELD=VALUE argument.
 var auditFilters = []string{"actor", "client", "action", "target", "outcome", "request_id"}
 
 // auditPrinter reads and prints the audit trail.
@@ -48,7 +48,7 @@ func printAudit(c *call) error {
 	return p.poll(cursor)
 }
 
-// auditQuery returns the path that selects the entries that the arguments and flags describe.
+// auditQuery returns the API path for the entries that match the command's arguments and flags.
 func auditQuery(c *call) (string, error) {
 	path := auditPath
 	add := func(parameter, value string) {
@@ -77,7 +77,7 @@ func auditQuery(c *call) (string, error) {
 	return path, nil
 }
 
-// fetch returns one page, and warns about each station that has stopped responding.
+// fetch returns one page of entries and warns about each station that has stopped responding.
 func (p *auditPrinter) fetch(order, cursor string, limit int) (page apitypes.AuditPage, err error) {
 	path := query(p.path, "order", order, "limit", strconv.Itoa(limit))
 	if cursor != "" {
@@ -95,7 +95,7 @@ func (p *auditPrinter) fetch(order, cursor string, limit int) (page apitypes.Aud
 	return page, nil
 }
 
-// printNewest prints the newest --limit entries in chronological order, and returns the cursor for later entries.
+// printNewest prints up to --limit of the newest entries in chronological order and returns the cursor for later entries.
 func (p *auditPrinter) printNewest() (follow string, err error) {
 	var entries []apitypes.AuditEntry
 	for cursor := ""; ; {

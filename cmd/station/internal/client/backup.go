@@ -88,7 +88,7 @@ func createBackup(c *call) error {
 	return c.reportIncomplete(m)
 }
 
-// downloadBackup writes a new backup to w, and verifies its checksum on the way.
+// downloadBackup writes a new backup to w, verifying its checksum during the download.
 func (c *call) downloadBackup(w io.Writer) (backup.Manifest, error) {
 	resp, err := c.open(request{path: backupPath}) //nolint:bodyclose // closed below; the goroutine hides that from the linter
 	if err != nil {
@@ -111,7 +111,7 @@ func describeBackup(m backup.Manifest) string {
 		cli.Counted(len(m.Objects), "object", "objects"), cli.Counted(len(m.Modules), "module", "modules"), cli.Size(m.Size))
 }
 
-// reportIncomplete lists what a backup lacks, and returns an error if it lacks anything.
+// reportIncomplete lists anything that is missing from a backup and returns an error if the backup is incomplete.
 func (c *call) reportIncomplete(m backup.Manifest) error {
 	for _, f := range m.Failed {
 		fmt.Fprintf(c.ErrOrStderr(), "Not in the backup: %s: %s\n", cli.Visible(f.Name, ""), cli.Visible(f.Error, ""))
@@ -133,7 +133,7 @@ func verifyBackup(c *call) error {
 	return c.reportIncomplete(m)
 }
 
-// readBackup reads a backup with the given function, and shows the progress.
+// readBackup reads a backup with the given function and shows the progress.
 func (c *call) readBackup(in io.Reader, read func(io.Reader) (backup.Manifest, error)) (backup.Manifest, error) {
 	checked := cli.NewProgress(c.ErrOrStderr(), "Checking", sizeOf(in))
 	defer checked.Clear()
@@ -201,7 +201,7 @@ func restoreBackup(c *call) error {
 	return err
 }
 
-// restoreQuery adds the parameters that select an object to a path. object is empty or holds the ID argument.
+// restoreQuery returns path with the query parameters that select an object. The object slice is empty or holds the ID argument.
 func (c *call) restoreQuery(path string, object []string) (string, error) {
 	var params []string
 	if len(object) > 0 {
@@ -221,7 +221,8 @@ func (c *call) restoreQuery(path string, object []string) (string, error) {
 	return query(path, params...), nil
 }
 
-// confirmFile asks whether the objects in a backup file may replace existing ones. It returns false if there are none to replace.
+// confirmFile asks the user whether the objects in a backup file may replace existing objects. It returns false if nothing would be
+// replaced.
 func (c *call) confirmFile(file *os.File, only id.Object) (replace bool, err error) {
 	var existing apitypes.BackupObjects
 	if err := c.getJSON(backupPath+"/objects", &existing); err != nil || len(existing.Objects) == 0 {
@@ -247,7 +248,7 @@ func (c *call) confirmFile(file *os.File, only id.Object) (replace bool, err err
 	return true, c.confirmReplace(replaced, m.Time)
 }
 
-// confirmReplace asks whether existing objects may be replaced by their state at the time of a backup.
+// confirmReplace asks the user whether to overwrite existing objects with their state at the time of a backup.
 func (c *call) confirmReplace(objects []string, at time.Time) error {
 	return c.confirm(fmt.Sprintf("Replace %s (%s) with the backup of %s? All later changes will be lost.",
 		cli.Counted(len(objects), "existing object", "existing objects"), someOf(objects), at.Format(time.RFC3339)))

@@ -73,7 +73,7 @@ func verifyScheduled(c *call) error {
 
 var errBackupTaskLost = errors.New("the task did not finish, because the station restarted or another station took over; try again")
 
-// runBackupTask starts a backup or a verification, and waits until the station is idle.
+// runBackupTask starts a backup or a verification and waits until the station is idle.
 func (c *call) runBackupTask(path string) (before, after apitypes.BackupStatus, err error) {
 	if err := c.do(request{method: http.MethodPost, path: path}, &before); err != nil {
 		return before, after, err
@@ -92,7 +92,7 @@ func (c *call) runBackupTask(path string) (before, after apitypes.BackupStatus, 
 	}
 }
 
-// restoreScheduled restores a backup from the station's destination. The only argument, if any, is an object ID.
+// restoreScheduled restores a backup from the station's backup destination. The optional argument is an object ID.
 func restoreScheduled(c *call) error {
 	if len(c.args) > 1 {
 		return cli.Usage("--at selects a scheduled backup, so it cannot be combined with FILE (see %s --help)", c.CommandPath())
@@ -118,7 +118,7 @@ func restoreScheduled(c *call) error {
 	return c.followRestore(request{method: http.MethodPost, path: path})
 }
 
-// selectBackup returns the backup that --at names: "latest", a time or a backup's ID.
+// selectBackup returns the backup selected by --at, which can be "latest", a time or a backup ID.
 func (c *call) selectBackup() (*apitypes.Backup, error) {
 	at, path := c.text("at"), backupsPath
 	if at == "" && c.Flags().Changed("at") {
@@ -153,8 +153,8 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	return nil, cli.Exit(cli.NotFound, errors.New("there is no good backup; "+hint))
 }
 
-// confirmScheduled asks whether a backup may replace existing objects. It returns false if there are none to replace. The question
-// cannot list the backup's objects, because that would mean fetching the backup twice.
+// confirmScheduled asks the user whether a backup may replace existing objects. It returns false if nothing would be replaced. The prompt
+// does not list the backup's objects because that would require fetching the backup twice.
 func (c *call) confirmScheduled(b *apitypes.Backup) (replace bool, err error) {
 	var existing apitypes.BackupObjects
 	if err := c.getJSON(backupPath+"/objects", &existing); err != nil {
@@ -173,7 +173,7 @@ func (c *call) confirmScheduled(b *apitypes.Backup) (replace bool, err error) {
 		cli.Counted(len(existing.Objects), "object", "objects"), backupTime(b)))
 }
 
-// waitForever removes the time limit for the station's response headers.
+// waitForever disables the timeout for the station's response headers.
 func (c *call) waitForever() {
 	wire := c.http.Transport.(*http.Transport).Clone()
 	wire.ResponseHeaderTimeout = 0

@@ -26,7 +26,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// responseTimeout is the timeout for a station's response headers. It exceeds the longest call that limits.call_time allows.
+// responseTimeout is how long to wait for a station's response headers. It exceeds the longest call that limits.call_time allows.
 const responseTimeout = 7 * time.Minute
 
 // Locate returns the address of the station that uses the configured data folder, as http://HOST:PORT or unix:PATH. It
@@ -61,7 +61,7 @@ func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 	return connect(cmd, args, t)
 }
 
-// connect returns a call to a station. The call never follows redirects, so its token reaches no other origin.
+// connect returns a call to a station. The call never follows redirects, so its token is never sent to another origin.
 func connect(cmd *cobra.Command, args []string, t target) (*call, error) {
 	at, from := t.at, t.from
 	wire := http.DefaultTransport.(*http.Transport).Clone()

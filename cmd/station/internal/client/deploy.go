@@ -22,7 +22,7 @@ import (
 // FindProject returns the project that the flags and the working directory select.
 type FindProject func(cmd *cobra.Command) (release.Project, error)
 
-// DeployCommands returns deploy, pull and deployments. They use the linked station even without --remote.
+// DeployCommands returns the deploy, pull and deployments commands. They use the linked station even without --remote.
 func DeployCommands(find FindProject) []*cobra.Command {
 	inProject := func(run func(*call, *release.Session) error) func(*call) error {
 		return func(c *call) (err error) {

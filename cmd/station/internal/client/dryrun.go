@@ -90,7 +90,7 @@ func (c *call) try(sent *apitypes.DryRunRequest) (err error) {
 	return c.printChanges(&t)
 }
 
-// draft reads the files that --draft and --module name. It returns nil if there are none.
+// draft reads the files named by --draft and --module. It returns nil if neither flag names a file.
 func (c *call) draft() (draft *apitypes.SourceRequest, err error) {
 	if file := c.text("draft"); file != "" {
 		draft, err = c.script(file)

@@ -25,9 +25,9 @@ type Response struct {
 	JSON   json.RawMessage
 }
 
-// Exchange finds the station and sends it one request. It is for commands that outlive a station's restart, and is safe for
-// concurrent use. Unlike other commands, it uses the station that own returns unless cmd has --remote or --url: a variable that
-// the process inherited never selects the station.
+// Exchange finds the station and sends it one request. It is intended for commands that keep running while a station restarts, and it is
+// safe for concurrent use. Unless cmd has --remote or --url, Exchange uses the station that own returns. Unlike in other commands, an
+// inherited environment variable never selects the station.
 func Exchange(ctx context.Context, cmd *cobra.Command, own Locate, r Request) (Response, error) {
 	var t target
 	var err error

@@ -30,7 +30,7 @@ type follower struct {
 	startedAt string  // the station's time when the stream first started; empty until then
 }
 
-// checkFollowFlags rejects flags that conflict with --follow, and removes the default limit if --since is set.
+// checkFollowFlags rejects flags that conflict with --follow and removes the default limit if --since is set.
 func (c *call) checkFollowFlags() error {
 	switch {
 	case c.text("until") != "":

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzWhere checks that --where always results in valid JSON, and that a value can never change the field or the operator.
+// FuzzWhere checks that --where always produces valid JSON and that a value can never change the field or the operator.
 func FuzzWhere(f *testing.F) {
 	for _, seed := range []string{`open`, `a is null`, `x in [1]`, `"a"],["b","=",1`, `[["a","=",1],2]`, `[]`, "é\n= 1", `1e999`} {
 		f.Add(seed)
@@ -36,7 +36,7 @@ func FuzzWhere(f *testing.F) {
 	})
 }
 
-// FuzzTime checks that an age is never in the future, and that a time means the same once the command line has printed it.
+// FuzzTime checks that an age never resolves to a future time and that printing a time and parsing it again yields the same instant.
 func FuzzTime(f *testing.F) {
 	for _, seed := range []string{"90m", "7d", "99999d", "-1h", "14:04", "2026-03-29 02:30", "2026-10-25T02:30:00+01:00", "2:30:01.5Z"} {
 		f.Add(seed)

@@ -42,8 +42,8 @@ func historyFlags() *pflag.FlagSet {
 	return f
 }
 
-// historyPath returns the API path of a history operation, with the parameters that select changes. It reports how it has
-// interpreted each time, because the user and the station might be in different time zones.
+// historyPath returns the API path of a history operation, including the parameters that select changes. It prints how it interpreted each
+// time value because the user and the station might be in different time zones.
 func (c *call) historyPath(operation string) (string, error) {
 	path := c.withFlags(c.object+"/history"+operation, "prefix", "field", "version")
 	if len(c.args) > 1 {
@@ -167,8 +167,8 @@ func restore(c *call) error {
 	return c.revert("/restore")
 }
 
-// revert previews an undo or a restore, asks for confirmation, and applies it. With --yes there is no preview, so it
-// applies the operation to the current state, and prints what it has done.
+// revert previews an undo or a restore, asks for confirmation, and applies it. With --yes, it skips the preview, applies the operation to
+// the current state, and prints what it did.
 func (c *call) revert(operation string) error {
 	path, err := c.historyPath(operation)
 	if err != nil {
@@ -252,7 +252,7 @@ func (c *call) revertPageSize() string {
 	return strconv.Itoa(min(c.limit(), pageSize))
 }
 
-// previewRevert returns a preview with up to --limit changes and as many conflicts.
+// previewRevert returns a preview with up to --limit changes and up to --limit conflicts.
 func (c *call) previewRevert(path string) (all apitypes.RevertPreview, err error) {
 	path = query(path, "limit", c.revertPageSize())
 	err = c.getJSON(path, &all)
@@ -315,10 +315,10 @@ func summarizeRevert(plan *apitypes.RevertPlan) string {
 	return text
 }
 
-// maxValueWidth is the number of characters of a value that a table shows.
+// maxValueWidth is the maximum width of a value in a table, in characters.
 const maxValueWidth = 60
 
-// contrast formats two values for a table. If both are objects, it omits the fields that are equal, so that the difference is visible.
+// contrast formats two values for a table. If both are JSON objects, it omits the fields that are equal so that the difference is visible.
 func contrast(a, b json.RawMessage) (string, string) {
 	var first, second object
 	if json.Unmarshal(a, &first) != nil || json.Unmarshal(b, &second) != nil || first == nil || second == nil {
@@ -335,7 +335,7 @@ func contrast(a, b json.RawMessage) (string, string) {
 	return abbreviate(encoded(first), len(first) < fields), abbreviate(encoded(second), len(first) < fields)
 }
 
-// abbreviate shortens a value to maxValueWidth. partial marks an object from which fields were omitted.
+// abbreviate shortens a value to maxValueWidth. partial indicates that the value is a JSON object from which fields were omitted.
 func abbreviate(value json.RawMessage, partial bool) string {
 	text := string(value)
 	switch {

@@ -30,7 +30,7 @@ const maxCounted = 1000
 // manageJob runs, retries or cancels a job, depending on the command name.
 func manageJob(c *call) error { return manageJobOf(c, c.arg(0)) }
 
-// resumeJobs resumes the jobs of one object, or of all objects whose jobs are stopped. One object's error does not affect the others.
+// resumeJobs resumes the jobs of one object or of all objects whose jobs are stopped. An error for one object does not affect the others.
 func resumeJobs(c *call) error {
 	if c.is("all") == (len(c.args) > 0) {
 		return cli.Usage("specify either ID or --all")
@@ -70,7 +70,7 @@ func manageJobOf(c *call, object string) error {
 	return nil
 }
 
-// jobSummaries returns the objects that have jobs. It prints a warning if the station runs no jobs at all.
+// jobSummaries returns the objects that have jobs. It prints a warning if the station is not running jobs at all.
 func jobSummaries(c *call) ([]apitypes.JobSummary, error) {
 	var all []apitypes.JobSummary
 	for p, err := range c.pages(jobsPath, "objects") {

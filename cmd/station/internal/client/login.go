@@ -21,8 +21,8 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// loginCommands returns the commands that manage the link and the stored token. They always concern a remote station, so they
-// accept --remote without documenting it.
+// loginCommands returns the commands that manage the project's link and the stored token. These commands always use a remote station, so
+// they accept --remote but do not document it.
 func loginCommands(all *pflag.FlagSet) []*cobra.Command {
 	in := cli.Command("login", all, "remote", logIn)
 	out := cli.Command("logout", all, "remote force", logOut)
@@ -35,7 +35,7 @@ func loginCommands(all *pflag.FlagSet) []*cobra.Command {
 	return commands
 }
 
-// logIn changes nothing until the station has accepted the token.
+// logIn implements "station login". It changes nothing until the station has accepted the token.
 func logIn(cmd *cobra.Command, args []string) error {
 	address := args[0]
 	if !strings.Contains(address, "://") {
@@ -116,7 +116,7 @@ func readToken(cmd *cobra.Command, origin remote.Origin) (string, error) {
 	in := cmd.InOrStdin()
 	read := func() (string, error) { return bufio.NewReader(io.LimitReader(in, maxLine)).ReadString('\n') }
 	if f, ok := in.(*os.File); ok && cli.IsTerminal(f) {
-		// Unlike term.ReadPassword, this turns off the echo before the prompt appears, and restores it after a signal.
+		// Unlike term.ReadPassword, this turns off echo before the prompt appears and restores it if a signal arrives.
 		state, err := term.MakeRaw(int(f.Fd()))
 		if err != nil {
 			return "", err
@@ -160,8 +160,8 @@ func interruptible(ctx context.Context, f func() (string, error)) (string, error
 	}
 }
 
-// logOut revokes and removes the stored token, never $STATION_TOKEN. It keeps a token that it could not revoke, because the user
-// needs that token to try again.
+// logOut revokes and removes the stored token. It never affects $STATION_TOKEN. If revoking fails, it keeps the token so that the user can
+// try again.
 func logOut(cmd *cobra.Command, _ []string) error {
 	link, err := findLink()
 	if err != nil {
@@ -200,8 +200,7 @@ func logOut(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-// openConsole opens the station's console in a browser. The URL contains no credentials, because other users can see the
-// arguments of a process.
+// openConsole opens the station's console in a browser. The URL contains no credentials because other users can see a process's arguments.
 func openConsole(c *call) error {
 	if strings.HasPrefix(c.at, "unix:") {
 		return cli.Usage(`a browser cannot connect to %s; get a login link with "station token link NAME"`, c.at)

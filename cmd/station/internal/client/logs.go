@@ -62,7 +62,7 @@ func resolveAge(ago string) string {
 	return time.Now().Add(-d).UTC().Format(time.RFC3339Nano)
 }
 
-// parseDuration parses a duration that has a unit and is not negative, such as 90m or 7d.
+// parseDuration parses a non-negative duration with a unit, such as 90m or 7d.
 func parseDuration(text string) (d time.Duration, ok bool) {
 	if days, ok := strings.CutSuffix(text, "d"); ok {
 		if n, err := strconv.Atoi(days); err == nil && n >= 0 && n < 1e5 {

@@ -137,8 +137,8 @@ func saveSource(c *call) error {
 	return err
 }
 
-// modulePath returns the path that a file has as a module: the part of its name from the last folder named lib. If there is no
-// such folder, inLib is false, and the path is that of a module directly in lib.
+// modulePath returns a file's module path, which is the part of its name that starts at the last folder named lib. If there is no such
+// folder, inLib is false and the file is treated as if it were directly in lib.
 func modulePath(file string) (path string, inLib bool) {
 	name := "/" + filepath.ToSlash(filepath.Clean(file))
 	if i := strings.LastIndex(name, "/lib/"); i >= 0 {
@@ -249,7 +249,7 @@ func printStatusJSON(c *call, s *apitypes.ObjectStatus, migrations []apitypes.Mi
 	return cli.PrintJSON(c.OutOrStdout(), &text)
 }
 
-// migrationState describes how far a migration has run.
+// migrationState describes a migration's progress.
 func migrationState(m *apitypes.Migration) string {
 	text := m.State
 	if m.Cursor != nil {

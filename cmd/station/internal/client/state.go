@@ -29,7 +29,7 @@ var stateCommands = []command{
 	}},
 }
 
-// buildState returns the state commands. Only ls, which is the first, supports CSV.
+// buildState returns the state commands. Only the first one, ls, supports CSV.
 func buildState(own Locate) []*cobra.Command {
 	commands := build(own, stateFlags(), stateCommands)
 	cli.AllowCSV(commands[0])
@@ -57,7 +57,7 @@ func stateFlags() *pflag.FlagSet {
 // key returns the API path of the state key in the second argument.
 func (c *call) key() string { return query(c.object+"/state", "key", c.arg(1)) }
 
-// withFlags adds each of the named flags that the user has set to a path, as a query parameter of the same name.
+// withFlags returns path with a query parameter for each of the named flags that the user set. Each parameter has its flag's name.
 func (c *call) withFlags(path string, names ...string) string {
 	for _, name := range names {
 		if c.Flags().Changed(name) {
@@ -88,8 +88,8 @@ func (c *call) queryPath(operation string) (string, error) {
 	return path, nil
 }
 
-// conditionPattern splits a condition at its first operator. It also matches operators such as ==, so that the station rejects
-// them instead of comparing with a value that starts with "=".
+// conditionPattern splits a condition at its first operator. It also matches unsupported operators such as ==, so that the station rejects
+// them instead of comparing against a value that starts with "=".
 var conditionPattern = regexp.MustCompile(`(?s)^(.+?)([!~<>=]*[<>=]|\s(?:in|is not|is)\s)(.*)$`)
 
 // parseWhere converts the value of --where to a list of conditions in the API's format.

@@ -19,13 +19,13 @@ import (
 	"github.com/dbbasic/station/framework/token"
 )
 
-// This file decides which station a command talks to, and which token that station may receive.
+// This file determines which station a command talks to and which token may be sent to that station.
 
 const (
 	// URLVariable is the environment variable that holds the station's address.
 	URLVariable = "STATION_URL"
 
-	// tokenVariable is the environment variable that holds the token for the station that --url or URLVariable names.
+	// tokenVariable is the environment variable that holds the token for the station selected by --url or URLVariable.
 	tokenVariable = "STATION_TOKEN"
 )
 
@@ -43,7 +43,7 @@ func IsSelected(cmd *cobra.Command) bool {
 	return IsSelectedByFlag(cmd) || os.Getenv(URLVariable) != ""
 }
 
-// findTarget returns the station that --remote, --url or $STATION_URL selects, in that order. Otherwise it calls own, or
+// findTarget returns the station selected by --remote, --url or $STATION_URL, in that order of precedence. If none is set, it calls own, or
 // returns the linked station if own is nil.
 func findTarget(cmd *cobra.Command, own Locate) (target, error) {
 	switch {
@@ -79,7 +79,7 @@ func (t target) withEnvToken() (target, error) {
 	return t, nil
 }
 
-// validToken matches a token's secret. The station would pass a value without the prefix on to scripts.
+// validToken matches a token's secret. The prefix is required because the station would pass any other value on to scripts.
 var validToken = regexp.MustCompile(`^` + token.Prefix + `[a-z0-9]+$`)
 
 const tokenAdvice = `a token starts with "` + token.Prefix + `", and "station token create" prints one`
@@ -116,9 +116,9 @@ func findLink() (remote.Link, error) {
 	return link, err
 }
 
-// restrictToPrivate makes a transport that sends a token over plain HTTP refuse public addresses. It checks each address as it is
-// dialed, because a name can resolve differently every time. It also disables $HTTP_PROXY, because the proxy would see the token
-// and could forward it anywhere. HTTPS needs neither rule: a proxy only relays the encrypted connection.
+// restrictToPrivate prevents a transport from connecting to public addresses. It is used when a token is sent over plain HTTP. It checks
+// each address as it is dialed because a name can resolve differently every time. It also disables $HTTP_PROXY because the proxy would see
+// the token and could forward it anywhere. HTTPS needs neither rule: a proxy only relays the encrypted connection.
 func restrictToPrivate(wire *http.Transport) {
 	wire.Proxy = nil
 	dialer := &net.Dialer{Timeout: 30 * time.Second, Control: func(_, address string, _ syscall.RawConn) error {
@@ -131,7 +131,7 @@ func restrictToPrivate(wire *http.Transport) {
 	wire.DialContext = dialer.DialContext
 }
 
-// sharedAddresses is the range of RFC 6598. It is not routed on the internet, and VPNs such as Tailscale use it.
+// sharedAddresses is the shared address space defined in RFC 6598. It is not routed on the internet and is used by VPNs such as Tailscale.
 var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
 
 // isPrivate reports whether an address belongs to this machine or to a private network.
@@ -159,7 +159,7 @@ func (c *call) denied(f *failure) error {
 	return cli.Exit(cli.Denied, fmt.Errorf("%w\n%s", f, advice))
 }
 
-// isDenial reports whether a station's error code means that the caller needs a token, or a different token.
+// isDenial reports whether a station's error code means that the caller's token is missing or not accepted for the request.
 func isDenial(code string) bool {
 	switch code {
 	case "unauthorized", "invalid_token", "missing_right", "out_of_scope", "operators_only":

@@ -9,8 +9,8 @@ import (
 // localLayout formats a time with its UTC offset, in a form that parseTime accepts.
 const localLayout = "2006-01-02T15:04:05.000Z07:00"
 
-// parseTime parses an age such as 90m, or a time of day with an optional date and an optional UTC offset. The defaults are the date
-// and the time zone of now. It rejects a local time that a daylight saving change has skipped or repeated.
+// parseTime parses an age such as 90m, or a time of day with an optional date and an optional UTC offset. A missing date or time zone is
+// taken from now. It rejects a local time that is skipped or repeated by a daylight saving time change.
 func parseTime(text string, now time.Time) (time.Time, error) {
 	if age, ok := parseDuration(text); ok {
 		return now.Add(-age), nil
@@ -29,7 +29,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	return time.Time{}, errors.New("use a time such as 14:04, '2026-01-31 14:04' or 2026-01-31T13:04:00Z, or an age such as 90m or 7d")
 }
 
-// withDate moves t to the date of today if the date is missing.
+// withDate returns t with its date replaced by that of today if missing is true.
 func withDate(t time.Time, missing bool, today time.Time) time.Time {
 	if !missing {
 		return t

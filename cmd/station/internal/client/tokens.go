@@ -21,12 +21,12 @@ var tokenCommands = []command{
 	{"link", "", linkToken},
 }
 
-// createToken prints only the secret to standard output, so that a shell script can capture it.
+// createToken prints only the secret to standard output so that a shell script can capture it.
 func createToken(c *call) error {
 	if c.text("can") == "" {
 		return cli.Usage("--can is required; use call, read, write, deploy or admin (see %s --help)", c.CommandPath())
 	}
-	// An unset shell variable must not result in a token without limits.
+	// An unset shell variable must not produce an unrestricted token.
 	if c.Flags().Changed("only") && c.text("only") == "" {
 		return cli.Usage("--only is empty; use a pattern such as 'shop*', or omit the flag to allow all objects")
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/api/docsite"
 )
 
-// maxPartialMatches limits the results of a search that matches only some of the words.
+// maxPartialMatches is the maximum number of results for a search that matches only some of the words.
 const maxPartialMatches = 8
 
 // Query selects what Print prints. The zero value selects the list of topics.
@@ -23,7 +23,7 @@ type Query struct {
 	Sections bool   // list the page's sections instead of printing the page
 }
 
-// Print writes the documentation that q selects to out, and remarks about it to notes.
+// Print writes the documentation that q selects to out and writes any accompanying remarks to notes.
 func Print(out, notes io.Writer, q Query) error {
 	site, err := docsite.Bundled()
 	if err != nil {
@@ -94,7 +94,7 @@ func (p printer) sections(page *docsite.Page) error {
 	return w.Flush()
 }
 
-// section prints the section from the first of the pages that has it. A space in the anchor can replace a hyphen.
+// section prints the section with the given anchor from the first page that has one. The anchor may use spaces in place of hyphens.
 func (p printer) section(pages []*docsite.Page, anchor string) error {
 	anchor = strings.Join(strings.Fields(strings.ToLower(anchor)), "-")
 	for _, page := range pages {

@@ -42,8 +42,8 @@ type installation struct {
 	link string // the login link, set by the last step
 }
 
-// inspect examines the machine without changing it. It returns an error if name is invalid or the inspection fails. Unmet
-// requirements are in the result's problems.
+// inspect examines the machine without changing it. It returns an error if name is invalid or the inspection fails. Unmet requirements are
+// recorded in the result's problems field.
 func inspect(ctx context.Context, name string) (*installation, error) {
 	domain, err := parseName(ctx, name)
 	if err != nil {
@@ -92,7 +92,7 @@ func (in *installation) problemf(format string, args ...any) {
 	in.problems = append(in.problems, fmt.Errorf(format, args...))
 }
 
-// parseName returns the canonical form of a host name or IP address, as the domain setting defines it.
+// parseName returns a host name or IP address in the canonical form that the domain setting uses.
 func parseName(ctx context.Context, name string) (string, error) {
 	c, err := config.Load(ctx, config.Sources{Over: map[string]config.Override{"domain": {Value: name, From: config.Flag, At: "NAME"}}})
 	if ctx.Err() != nil {
@@ -104,7 +104,7 @@ func parseName(ctx context.Context, name string) (string, error) {
 	return c.Domain, nil
 }
 
-// isPublic reports whether a public certificate authority might certify a host name or IP address.
+// isPublic reports whether a public certificate authority might issue a certificate for a host name or IP address.
 func isPublic(domain string) bool {
 	if address, err := netip.ParseAddr(domain); err == nil {
 		return address.IsGlobalUnicast() && !address.IsPrivate()
@@ -130,7 +130,8 @@ func (in *installation) checkPackage() {
 	}
 }
 
-// chooseSettings returns the settings that the service will use: those in the existing file, or else new ones for the domain.
+// chooseSettings returns the settings that the service will use: the existing settings file if there is one, or new settings for the
+// domain.
 func (in *installation) chooseSettings(ctx context.Context, domain string) ([]byte, error) {
 	settings, err := os.ReadFile(SettingsFile)
 	switch {
@@ -214,8 +215,8 @@ func servicePorts() ([]string, error) {
 	return ports, nil
 }
 
-// tcpAddresses returns the TCP addresses of the transports in a settings file. It skips anything invalid, which a later step
-// reports. It does not use config.Load, which would start the external plugins named in the file as root.
+// tcpAddresses returns the TCP addresses of the transports in a settings file. It skips invalid settings because a later step reports them.
+// It avoids config.Load, which would start the file's external plugins as root.
 func tcpAddresses(settings []byte) []listen.Address {
 	file, _ := hclsyntax.ParseConfig(settings, SettingsFile, hcl.InitialPos)
 	var addresses []listen.Address

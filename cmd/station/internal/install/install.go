@@ -1,7 +1,7 @@
 // Package install implements "station install", which sets up a station as a systemd service.
 //
-// The command first inspects the machine without changing it (inspect.go), and then runs a list of steps (steps.go). A dry run
-// prints the same steps. Every step can be repeated, so running the command again completes an interrupted installation.
+// The command first inspects the machine without changing it (inspect.go) and then runs a list of steps (steps.go). A dry run prints those
+// steps instead. Every step is idempotent, so running the command again completes an interrupted installation.
 package install
 
 import (
@@ -24,7 +24,7 @@ const (
 	// SettingsFile is the path of the service's settings file.
 	SettingsFile = folder + "/station.hcl"
 
-	// The unit is not in /etc/systemd/system, so that an update never overwrites the operator's overrides.
+	// The unit is kept out of /etc/systemd/system so that an update never overwrites the operator's overrides.
 	localUnit      = "/usr/local/lib/systemd/system/" + service
 	localBinary    = "/usr/local/bin/station"
 	packagedUnit   = "/usr/lib/systemd/system/" + service
@@ -35,8 +35,8 @@ const (
 const termsNotice = "The station obtains its certificates from Let's Encrypt and accepts the terms of service on your behalf:\n" +
 	"https://letsencrypt.org/repository/"
 
-// Run installs or updates the service for the given host name or IP address, and prints a login link. It changes nothing if
-// the machine does not meet the requirements.
+// Run installs or updates the service for the given host name or IP address and prints a login link. It changes nothing if the machine does
+// not meet the requirements.
 func Run(ctx context.Context, stdout io.Writer, name string) error {
 	in, err := inspect(ctx, name)
 	if err != nil {
@@ -61,7 +61,7 @@ func Run(ctx context.Context, stdout io.Writer, name string) error {
 	return nil
 }
 
-// DryRun prints the steps that Run would take, and reports on stderr the problems that would stop it. It does not need root.
+// DryRun prints the steps that Run would take and writes any problems that would stop Run to stderr. It does not need root.
 func DryRun(ctx context.Context, stdout, stderr io.Writer, name string) error {
 	in, err := inspect(ctx, name)
 	if err != nil {

@@ -91,8 +91,8 @@ func serviceUser() (uid, gid int, err error) {
 	return uid, gid, errors.Join(uidErr, gidErr)
 }
 
-// claimFolder makes the service's user the owner of the folder and its content, unless that user already owns the folder.
-// This is the rule of systemd's StateDirectory, but the settings are checked before systemd applies it.
+// claimFolder makes the service's user the owner of the folder and its contents, unless that user already owns the folder. systemd does the
+// same for a StateDirectory, but the settings must be checked before systemd starts the service.
 func claimFolder(context.Context) error {
 	uid, gid, err := serviceUser()
 	if err != nil {
@@ -130,7 +130,7 @@ func (in *installation) createFolder(ctx context.Context) error {
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return err
 	}
-	// Without a scripts folder, a station serves data/scripts. It fills a new one with the demo objects.
+	// Without a scripts folder, a station would create data/scripts, fill it with the demo objects, and serve those.
 	scripts := filepath.Join(folder, "scripts")
 	if !exists(scripts) && !exists(filepath.Join(folder, "data", "scripts")) {
 		if err := errors.Join(os.Mkdir(scripts, 0o700), os.Lchown(scripts, uid, gid)); err != nil {
@@ -144,7 +144,7 @@ func (in *installation) createFolder(ctx context.Context) error {
 	return claimFolder(ctx)
 }
 
-// installBinary replaces the installed binary with the running one, unless the latter rejects the settings.
+// installBinary replaces the installed binary with the running one, unless the running binary rejects the settings.
 func (in *installation) installBinary(ctx context.Context) error {
 	binary, err := os.ReadFile(in.self)
 	if err != nil {
@@ -228,8 +228,8 @@ func isActive(ctx context.Context) bool {
 	return exec.CommandContext(ctx, "systemctl", "is-active", "--quiet", service).Run() == nil
 }
 
-// loginLink waits for the station, creates the admin token if it is missing, and returns a login link for the token. The link
-// is empty if the station is a standby, which cannot access the tokens.
+// loginLink waits for the station, creates the admin token if it is missing, and returns a login link for the token. The link is empty if
+// the station is a standby because a standby cannot access the tokens.
 func loginLink(ctx context.Context, binary string) (string, error) {
 	tokens, err := awaitTokens(ctx, binary)
 	if errors.Is(err, errStandby) {
@@ -239,7 +239,7 @@ func loginLink(ctx context.Context, binary string) (string, error) {
 		return "", err
 	}
 	if !slices.ContainsFunc(tokens, func(t apitypes.Token) bool { return t.Name == tokenName }) {
-		// The secret is discarded, so that it does not end up in a terminal's history or a provisioning log.
+		// Discard the secret so that it does not end up in a terminal's history or a provisioning log.
 		if _, err := runStation(ctx, binary, "token", "create", tokenName, "--can", "admin"); err != nil {
 			return "", err
 		}
@@ -283,8 +283,8 @@ func runStation(ctx context.Context, binary string, args ...string) ([]byte, err
 	return output(cmd)
 }
 
-// stationCommand returns a station command that runs in the service's folder. It runs as the service's user, because that user
-// can edit the settings, which name programs to start. The environment is reset, so that the caller's STATION_URL has no effect.
+// stationCommand returns a station command that runs in the service's folder. The command runs as the service's user because that user can
+// edit the settings, which can name programs to start. The environment is reset so that the caller's STATION_URL has no effect.
 func stationCommand(ctx context.Context, binary string, args ...string) (*exec.Cmd, error) {
 	uid, gid, err := serviceUser()
 	if err != nil {
@@ -294,7 +294,7 @@ func stationCommand(ctx context.Context, binary string, args ...string) (*exec.C
 	cmd.Args[0] = "station"
 	cmd.Dir = folder
 	cmd.Env = []string{"HOME=" + folder, "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
-	// A new session keeps the process away from root's terminal.
+	// Starting a new session denies the process access to root's terminal.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
 	return cmd, nil
 }

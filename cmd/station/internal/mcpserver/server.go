@@ -29,7 +29,7 @@ type Options struct {
 	AllowSave bool   // adds the tool save
 	Remote    bool   // the station is not the one that runs on the project's folder
 
-	// Send finds the station and sends it a request. It is not called before a tool needs the station.
+	// Send finds the station and sends it a request. It is not called until a tool needs the station.
 	Send func(ctx context.Context, r client.Request) (client.Response, error)
 
 	// CheckProject checks and tests an object's script in the project's folder, or all scripts if object is empty. It writes a
@@ -60,7 +60,7 @@ func New(o Options) *mcp.Server {
 	return server
 }
 
-// dropNullArguments treats an argument that is null as omitted, because some clients send null for every optional argument.
+// dropNullArguments treats null arguments as omitted because some clients send null for every optional argument.
 func dropNullArguments(next mcp.MethodHandler) mcp.MethodHandler {
 	return func(ctx context.Context, method string, r mcp.Request) (mcp.Result, error) {
 		call, ok := r.(*mcp.CallToolRequest)
@@ -92,7 +92,7 @@ type output struct {
 	notes string // remarks for the agent, sent separately from the text
 }
 
-// window is the argument of every read-only tool that selects a part of a long output.
+// window selects part of a long output. Every read-only tool accepts it as an argument.
 type window struct {
 	StartByte int `json:"start_byte,omitempty" jsonschema:"Continue an output that was cut, at this offset."`
 }
@@ -139,7 +139,8 @@ func schemaFor[In any]() *jsonschema.Schema {
 	return schema
 }
 
-// result returns up to two text blocks: the output or error, cut to MaxOutput bytes from start, and any notes.
+// result returns up to two text blocks. The first holds the output or error, truncated to MaxOutput bytes from offset start. The second
+// holds any notes.
 func result(out output, err error, start int) *mcp.CallToolResult {
 	switch {
 	case err == nil:

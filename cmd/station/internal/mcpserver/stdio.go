@@ -26,8 +26,8 @@ type nopCloser struct{ io.Writer }
 
 func (nopCloser) Close() error { return nil }
 
-// filterLines copies each line that is a JSON-RPC message to valid, and writes an error response to out for any other line that is not
-// blank. It returns the first I/O error, which is io.EOF at the end of the input.
+// filterLines copies each line that is a JSON-RPC message to valid. For every other non-blank line, it writes an error response to out. It
+// returns the first I/O error, which is io.EOF at the end of the input.
 func filterLines(in io.Reader, valid, out io.Writer) error {
 	lines := bufio.NewReaderSize(in, mcp.DefaultMaxLineLength)
 	for {
@@ -63,7 +63,7 @@ func isMessage(line []byte) bool {
 	return err == nil
 }
 
-// reject writes the response to a line whose request ID is unknown. message must be printable ASCII.
+// reject writes an error response for a line whose request ID is unknown. message must be printable ASCII.
 func reject(out io.Writer, code int, message string) error {
 	_, err := fmt.Fprintf(out, `{"jsonrpc":"2.0","id":null,"error":{"code":%d,"message":%q}}`+"\n", code, message)
 	return err

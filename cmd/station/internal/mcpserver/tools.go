@@ -22,7 +22,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// defaultLimit is the page size for rows and log entries. It is smaller than the API's, to spare the agent's context.
+// defaultLimit is the page size for rows and log entries. It is smaller than the API's default to save space in the agent's context window.
 const defaultLimit = 20
 
 // tools implements the tools. Most of them return the station's JSON response unchanged.
@@ -138,7 +138,7 @@ type sourceArgs struct {
 	window
 }
 
-// source returns plain text, because an agent copies code more reliably from there than from a JSON string.
+// source returns the source as plain text because an agent copies code more reliably from plain text than from a JSON string.
 func (t tools) source(ctx context.Context, in sourceArgs) (output, error) {
 	out, err := t.getObject(ctx, in.Object, "/source")
 	if err != nil {
@@ -176,7 +176,7 @@ type queryArgs struct {
 	window
 }
 
-// query passes on all arguments, so that the station rejects the combinations that make no sense.
+// query forwards all arguments and leaves it to the station to reject invalid combinations.
 func (t tools) query(ctx context.Context, in queryArgs) (output, error) {
 	p := params{
 		"key": in.Key, "delimiter": in.Delimiter, "prefix": in.Prefix, "where": in.Where, "search": in.Search,
@@ -236,7 +236,7 @@ type draft struct {
 	Modules map[string]string `json:"modules,omitempty" jsonschema:"Unsaved modules: sources by path, such as lib/money.lua."`
 }
 
-// request returns the draft for the API, or nil if there is none.
+// request returns the draft in the API's format, or nil if there is no draft.
 func (d draft) request() *apitypes.SourceRequest {
 	if d.Code == "" && len(d.Files)+len(d.Modules) == 0 {
 		return nil
@@ -329,7 +329,7 @@ func (t tools) try(ctx context.Context, in tryArgs) (output, error) {
 	return out, nil
 }
 
-// content returns the request's body, and its default media type if it is a form, a JSON object or a JSON array.
+// content returns the request body. If the body is a form, a JSON object or a JSON array, it also returns the default media type.
 func (in tryArgs) content() (body, media string, err error) {
 	if len(in.Form) == 0 {
 		trimmed := strings.TrimSpace(in.Body)
@@ -348,7 +348,7 @@ func (in tryArgs) content() (body, media string, err error) {
 	return form.Encode(), "application/x-www-form-urlencoded", nil
 }
 
-// bodyValue encodes a body as a JSON string, which the API passes on byte for byte, so that a signature of the body stays valid.
+// bodyValue encodes a body as a JSON string. The API passes such a string on byte for byte, so any signature over the body stays valid.
 func bodyValue(body string) apitypes.Value {
 	if body == "" {
 		return nil
@@ -365,7 +365,7 @@ type saveArgs struct {
 	Message  string            `json:"message,omitempty" jsonschema:"A description of the change."`
 }
 
-// save always sends a condition, so that the agent cannot overwrite a version that it has not read.
+// save saves a script. The request is always conditional so that the agent cannot overwrite a version that it has not read.
 func (t tools) save(ctx context.Context, in saveArgs) (output, error) {
 	path, err := objectPath(in.Object)
 	if err != nil {
@@ -389,7 +389,7 @@ func (t tools) save(ctx context.Context, in saveArgs) (output, error) {
 // params holds query parameters.
 type params map[string]string
 
-// appendTo returns path with a query string of the parameters that are not empty.
+// appendTo returns path with the non-empty parameters appended as a query string.
 func (p params) appendTo(path string) string {
 	query := url.Values{}
 	for name, value := range p {
@@ -403,7 +403,7 @@ func (p params) appendTo(path string) string {
 	return path + "?" + query.Encode()
 }
 
-// objectPath returns an object's API path. It validates the ID, so that the agent cannot reach other operations through it.
+// objectPath returns an object's API path. It validates the ID so that the agent cannot use a crafted ID to reach other operations.
 func objectPath(object string) (string, error) {
 	if object == "" {
 		return "", errors.New("set object to the ID of an object; the objects tool lists them")
@@ -426,7 +426,7 @@ func (t tools) getObject(ctx context.Context, object, below string) (output, err
 	return t.get(ctx, path+below)
 }
 
-// post sends a body, and both returns the response and decodes it into result.
+// post sends body to path and returns the response. It also decodes the response into result.
 func (t tools) post(ctx context.Context, path string, body, result any) (output, error) {
 	resp, err := t.Send(ctx, client.Request{Method: http.MethodPost, Path: path, Body: body})
 	if err != nil {

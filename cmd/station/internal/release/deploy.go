@@ -23,8 +23,8 @@ type Options struct {
 	Message string
 }
 
-// Deploy shows the plan for deploying the project, or for an undo. If the checks pass and the user agrees, it applies the plan and
-// waits for the migrations.
+// Deploy shows the plan for deploying the project or undoing a deployment. If the checks pass and the user confirms, it applies the plan
+// and waits for the migrations to finish.
 func (s *Session) Deploy(ctx context.Context, o Options) error {
 	request, project, err := s.newRequest(ctx, o)
 	if err != nil {
@@ -84,8 +84,8 @@ func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRe
 	return request, project, nil
 }
 
-// apply carries out a confirmed plan. It does so even if nothing changes: the station then notes that the project has caught up with
-// it, and the migrations of an earlier deployment may still be running.
+// apply carries out a confirmed plan, even if the plan has no changes. In that case, the station still records that the project is up to
+// date, and there may be migrations from an earlier deployment to wait for.
 func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p *plan) error {
 	for i := range p.static {
 		c := &p.static[i]
@@ -99,7 +99,7 @@ func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p 
 	if err := s.switchScripts(request, p); err != nil {
 		return err
 	}
-	// The remaining files wait for the migrations, because an object accepts no other changes while it migrates.
+	// The remaining files are uploaded after the migrations because an object accepts no other changes while it is migrating.
 	migrationErr := s.awaitMigrations(ctx, p.Changes)
 	uploaded, deleted := 0, 0
 	for _, c := range p.static {
@@ -146,10 +146,10 @@ func (s *Session) switchScripts(request *apitypes.DeployRequest, p *plan) error 
 	return nil
 }
 
-// maxNamed is the number of items that a summary names.
+// maxNamed is the maximum number of items that a summary lists by name.
 const maxNamed = 5
 
-// summarize joins items with commas, and abbreviates a long list.
+// summarize joins items with commas, abbreviating the list if it is long.
 func summarize(items []string) string {
 	if len(items) > maxNamed {
 		items = append(slices.Clone(items[:maxNamed]), fmt.Sprintf("and %d more", len(items)-maxNamed))

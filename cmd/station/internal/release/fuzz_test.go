@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// FuzzPull checks that a hostile station can write only visible files in the scripts folder, and cannot damage pulledFile.
+// FuzzPull checks that a hostile station can write only non-hidden files in the scripts folder and cannot corrupt pulledFile.
 func FuzzPull(f *testing.F) {
 	hash := strings.Repeat("a", 64)
 	f.Add("shop.lua", "shop/a b.html", hash, "old.lua")

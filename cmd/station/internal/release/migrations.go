@@ -46,7 +46,7 @@ func (s *Session) awaitMigrations(ctx context.Context, changes []apitypes.Deploy
 	return nil
 }
 
-// settledMigrations polls an object's migrations until one has failed or none is left to run, and reports the progress meanwhile.
+// settledMigrations polls an object's migrations until one has failed or none is left to run, reporting progress as it goes.
 func (s *Session) settledMigrations(ctx context.Context, c *apitypes.DeployChange) ([]apitypes.Migration, error) {
 	var reported time.Time
 	for {

@@ -140,7 +140,7 @@ func (s *Session) printProblem(p *apitypes.DeployProblem) {
 	s.report(cli.Red, "FAIL", what, s.locate(p.Path, p.Line, p.Message))
 }
 
-// locate prefixes a message with the local path and line of its source, in place of the station's own prefix.
+// locate replaces the station's prefix in a message with the source file's local path and line number.
 func (s *Session) locate(path string, line int, message string) string {
 	if line == 0 {
 		return s.Project.local(path) + ": " + message
@@ -165,7 +165,7 @@ func (s *Session) printTests(p *plan) {
 	}
 }
 
-// printDryRuns reports how far the dry runs of an object's migrations got.
+// printDryRuns reports how far each dry run of an object's migrations progressed.
 func (s *Session) printDryRuns(c *apitypes.DeployChange) {
 	for _, m := range c.Migrations {
 		outcome := "succeeded"

@@ -21,16 +21,16 @@ import (
 // staticFolder is the folder in a project that holds the static files, with a subfolder for each object.
 const staticFolder = "files"
 
-// Project locates a project on this machine.
+// Project describes where a project is located on this machine.
 type Project struct {
 	Dir     string // contains staticFolder and pulledFile
 	Scripts string // the scripts folder
 }
 
-// local returns the path on this machine of a file in the scripts folder.
+// local returns the local path of a file in the scripts folder.
 func (p Project) local(name string) string { return filepath.Join(p.Scripts, filepath.FromSlash(name)) }
 
-// contents is what a deployment reads from a project.
+// contents holds the files that a deployment reads from a project.
 type contents struct {
 	sources map[string]string // scripts, modules and embedded files, by path in the scripts folder
 	objects []id.Object
@@ -99,14 +99,14 @@ func (c *contents) add(script scriptdir.Script) error {
 	return nil
 }
 
-// maxSubject is the number of characters of a commit's subject that are used as a deployment's message.
+// maxSubject is the maximum length, in characters, of a deployment message that is taken from a commit subject.
 const maxSubject = 200
 
-// dirtySuffix follows the hash of a commit if the deployed files differ from that commit.
+// dirtySuffix is appended to the commit hash if the deployed files differ from that commit.
 const dirtySuffix = "-dirty"
 
-// gitCommit returns the hash and subject of the checked-out commit. If the scripts or static files have uncommitted changes, the hash
-// ends in dirtySuffix and the subject is empty. Both are empty if the project has no commit, or Git is not installed.
+// gitCommit returns the hash and subject of the checked-out commit. If the scripts or static files have uncommitted changes, the hash ends
+// in dirtySuffix and the subject is empty. Both are empty if the project has no commits or Git is not installed.
 func (p Project) gitCommit(ctx context.Context) (hash, subject string) {
 	git := func(dir string, args ...string) (string, error) {
 		cmd := exec.CommandContext(ctx, "git", append([]string{"--no-optional-locks", "-C", dir}, args...)...)

@@ -21,7 +21,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// fetched is a file on the station, and what Pull does with it.
+// fetched is a file from the station, together with the action that Pull takes for it.
 type fetched struct {
 	apitypes.SourceFile // only Path and ObjectID are set if the file was removed from the station
 
@@ -29,8 +29,8 @@ type fetched struct {
 	action string // empty if the local file already matches
 }
 
-// Pull copies the station's sources into the project, and records their hashes. It asks about each file with local edits before it
-// writes anything. If the user keeps such a file, the station's version is not recorded, so it remains a conflict.
+// Pull copies the station's sources into the project and records their hashes. Before writing anything, it asks the user about each file
+// that has local edits. If the user keeps such a file, the station's version is not recorded, so the file remains in conflict.
 func (s *Session) Pull(ctx context.Context) error {
 	before, err := s.Project.readPulled()
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *Session) Pull(ctx context.Context) error {
 	return nil
 }
 
-// fetch returns the station's files, including the removed ones. It refuses an invalid hash, and any path that cannot be a source file.
+// fetch returns the station's files, including removed ones. It rejects invalid hashes and any path that cannot belong to a source file.
 func (s *Session) fetch() (files []fetched, err error) {
 	var tree apitypes.SourceTree
 	if err := s.Station.Get("/api/sources", &tree); err != nil {
@@ -106,8 +106,8 @@ func (s *Session) fetch() (files []fetched, err error) {
 	return files, nil
 }
 
-// locate sets the local path of each file. A station keeps the path at which it first received a script, so the project may have the
-// same object at another path, such as shop/cart.lua instead of shop_cart.lua. The script's embedded files move with it.
+// locate sets the local path of each file. A station keeps the path at which it first received a script, so the project may have the same
+// object at another path, such as shop/cart.lua instead of shop_cart.lua. The paths of the script's embedded files are adjusted to match.
 func (p Project) locate(files []fetched) error {
 	listing, err := scriptdir.List(p.Scripts)
 	if err != nil {
@@ -146,8 +146,8 @@ func isSourcePath(name string, scripts map[string]bool) bool {
 	return path.Ext(name) == ".lua"
 }
 
-// openScripts opens the scripts folder, and creates it if necessary. If the folder's path is inside the project, no symbolic link can
-// lead out of the project.
+// openScripts opens the scripts folder, creating it if necessary. If the folder's path is inside the project, symbolic links cannot escape
+// the project.
 func (p Project) openScripts(project *os.Root) (*os.Root, error) {
 	inside, err := filepath.Rel(p.Dir, p.Scripts)
 	if err != nil || !filepath.IsLocal(inside) { // the user named a folder elsewhere
@@ -159,8 +159,8 @@ func (p Project) openScripts(project *os.Root) (*os.Root, error) {
 	return project.OpenRoot(inside)
 }
 
-// decide returns the action for a file, and asks the user if that action would discard local edits. The local file counts as edited
-// unless it is the version that was last pulled or deployed.
+// decide returns the action to take for a file. It asks the user first if that action would discard local edits. The local file counts as
+// edited unless it matches the version that was last pulled or deployed.
 func (s *Session) decide(scripts *os.Root, f *fetched, pulledHash string) (action string, err error) {
 	local := s.Project.local(f.local)
 	text, err := scripts.ReadFile(f.local)
@@ -195,7 +195,7 @@ func (s *Session) decide(scripts *os.Root, f *fetched, pulledHash string) (actio
 	return action, err
 }
 
-// store carries out and prints the actions, and returns the hashes to record.
+// store performs and prints each file's action and returns the hashes to record.
 func (s *Session) store(scripts *os.Root, files []fetched, before pulled) (after pulled, err error) {
 	after = pulled{}
 	var rows []row
@@ -228,7 +228,7 @@ func (s *Session) store(scripts *os.Root, files []fetched, before pulled) (after
 	return after, nil
 }
 
-// replaceFile writes a file atomically, so that a station that watches the folder never loads part of it.
+// replaceFile writes a file atomically so that a station that is watching the folder never loads a partial file.
 func replaceFile(root *os.Root, name string, text []byte) error {
 	if err := root.MkdirAll(path.Dir(name), 0o755); err != nil {
 		return err

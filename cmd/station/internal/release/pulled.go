@@ -16,20 +16,20 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// pulledFile is the file in a project that records the hashes of the files that Pull fetched. It has one line per file, so that Git
-// can merge it.
+// pulledFile is the file in a project that records the hashes of the files that Pull fetched. It has one line per file so that Git can
+// merge it.
 const pulledFile = ".station-pulled"
 
 const pulledHeader = `# Written by "station pull". Commit this file, so that "station deploy" knows which changes you have fetched.
 # Each line has a file's hash on the station, its hash when it was last deployed, and its path.
 `
 
-// pulledLine matches a file's hash on the station, its hash when it was last deployed, and its path.
+// pulledLine matches a line of pulledFile, which holds a file's hash on the station, its hash when it was last deployed, and its path.
 var pulledLine = regexp.MustCompile(`^(?:([0-9a-f]{64})|-) (?:([0-9a-f]{64})|-) (.+)$`)
 
 var validHash = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-// pulled is the content of pulledFile, by path.
+// pulled holds the entries in pulledFile, keyed by path.
 type pulled map[string]apitypes.PulledFile
 
 func (p pulled) format() []byte {

@@ -16,7 +16,7 @@ func Cells(d *apitypes.Deployment) []string {
 	}
 }
 
-// status describes what is special about a deployment, if anything.
+// status describes a deployment that is unfinished, was undone, or undoes another. It returns "" for any other deployment.
 func status(d *apitypes.Deployment) string {
 	switch {
 	case d.Unfinished:
@@ -29,7 +29,7 @@ func status(d *apitypes.Deployment) string {
 	return ""
 }
 
-// PrintRecord prints a deployment's details, and the versions before and after it.
+// PrintRecord prints a deployment's details, including the versions before and after the deployment.
 func (s *Session) PrintRecord(d *apitypes.Deployment) {
 	s.printf("Deployment %d on %s", d.DeploymentID, s.Address)
 	fields := [][2]string{

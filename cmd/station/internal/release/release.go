@@ -1,8 +1,8 @@
 // Package release implements "station deploy", "station pull" and "station deployments".
 //
-// The station plans, checks and applies a release (see framework/deploy). This package reads the project, shows the plan, uploads
-// static files and follows migrations. It treats the station's responses as untrusted: it escapes what it prints, and validates
-// the paths that it writes.
+// The station plans, checks and applies a release (see framework/deploy). This package reads the project, shows the plan, uploads static
+// files and monitors migrations. It treats the station's responses as untrusted: it escapes the text that it prints and validates the paths
+// that it writes to.
 package release
 
 import (
@@ -15,14 +15,14 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// Station sends requests to a station's API, and decodes each JSON response into result. Its errors carry exit codes.
+// Station sends requests to a station's API and decodes each JSON response into result. Its errors carry exit codes.
 type Station interface {
 	Get(path string, result any) error
 	Post(path string, body, result any) error
 	PostTar(path string, archive io.Reader, result any) error
 }
 
-// Session is one command's connection to a station and to the user.
+// Session connects a single command to a station and to the user.
 type Session struct {
 	Station Station
 	Address string // the station's address, for messages
@@ -31,11 +31,11 @@ type Session struct {
 	Out io.Writer
 	Err io.Writer // receives progress bars
 
-	// Confirm asks a question. It returns cli.ErrDeclined if the answer is no, and another error if it cannot ask.
+	// Confirm asks the user a question. It returns cli.ErrDeclined if the answer is no, or another error if it cannot prompt the user.
 	Confirm func(question string) error
 }
 
-// printf prints a line, and escapes any control characters in it.
+// printf prints a line, escaping any control characters in it.
 func (s *Session) printf(format string, args ...any) {
 	fmt.Fprintln(s.Out, cli.Visible(fmt.Sprintf(format, args...), "\n"))
 }
@@ -63,7 +63,7 @@ var actionColors = map[string]string{
 	actionDelete:          cli.Red,
 }
 
-// printRows prints rows as an indented table between empty lines.
+// printRows prints rows as an indented table with a blank line before and after it.
 func (s *Session) printRows(rows []row) {
 	if len(rows) == 0 {
 		return

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// fakeStation records requests, and responds to each with the next response for its path, or else with an empty object.
+// fakeStation records requests and replies to each with the next response for its path, or with an empty JSON object if there is none.
 type fakeStation struct {
 	responses map[string][]any
 	requests  []string
@@ -46,7 +46,7 @@ func (f *fakeStation) PostTar(path string, archive io.Reader, result any) error 
 	return f.respond("POST", path, result)
 }
 
-// newSession returns a session for a project with the given files, whose user agrees to everything.
+// newSession returns a session for a project that has the given files. The session answers yes to every prompt.
 func newSession(t *testing.T, station Station, files ...string) (*Session, *bytes.Buffer) {
 	t.Helper()
 	dir := t.TempDir()
@@ -83,7 +83,8 @@ func TestPullRefusesPaths(t *testing.T) {
 	}
 }
 
-// TestDeployOrder checks that new static files precede the switch, and that replacements and deletions follow the migrations.
+// TestDeployOrder checks that new static files are uploaded before the new scripts go live and that existing files are replaced or deleted
+// after the migrations.
 func TestDeployOrder(t *testing.T) {
 	const static, migrations = "/api/objects/shop/static", "/api/objects/shop/migrations"
 	progress := func(version uint64, state string, batches int) any {

@@ -65,8 +65,8 @@ func readStatic(folder string, objects []id.Object) (map[id.Object][]staticFile,
 	return found, nil
 }
 
-// linkError refuses a symbolic link. Following it could publish any file that the user or the CI job can read, and skipping it would
-// deploy an incomplete site.
+// linkError returns the error for a symbolic link. Following the link could publish any file that the user or the CI job can read, and
+// skipping it would deploy an incomplete site.
 func linkError(path string) error {
 	return fmt.Errorf("%s is a symbolic link, which deploy does not follow; copy the files there instead", path)
 }
@@ -122,8 +122,8 @@ type staticChange struct {
 	remove []string     // deleted last
 }
 
-// compareStatic returns the changes that turn the station's static files into the local ones. A file with a new name is uploaded
-// early, so that a new page never refers to a missing file. That is impossible if the object does not exist yet.
+// compareStatic returns the changes that make the station's static files match the local ones. A file with a new name is uploaded early so
+// that a new page never refers to a missing file. An early upload is not possible if the object does not exist yet.
 func compareStatic(object id.Object, exists bool, local []staticFile, live []apitypes.File) staticChange {
 	hashes := map[string]string{}
 	for _, f := range live {
@@ -155,8 +155,8 @@ func sizeOf(files []staticFile) (size int64) {
 
 func staticPath(object id.Object) string { return "/api/objects/" + string(object) + "/static" }
 
-// planStatic returns the changes to the static files of the project's objects. An object without a folder keeps its files unless
-// prune is true, because the folder is often a build result that a fresh checkout lacks.
+// planStatic returns the changes to the static files of the project's objects. An object that has no local folder keeps its files unless
+// prune is true, because the folder often holds build output that is missing from a fresh checkout.
 func (s *Session) planStatic(p *contents, prune bool) (changes []staticChange, err error) {
 	for _, object := range p.objects {
 		local, hasFolder := p.static[object]
@@ -176,7 +176,7 @@ func (s *Session) planStatic(p *contents, prune bool) (changes []staticChange, e
 	return changes, nil
 }
 
-// uploadStatic uploads files to an object, and shows a progress bar meanwhile.
+// uploadStatic uploads files to an object while showing a progress bar.
 func (s *Session) uploadStatic(object id.Object, files []staticFile) error {
 	progress := cli.NewProgress(s.Err, "uploading "+staticFolder+"/"+string(object), sizeOf(files))
 	defer progress.Clear()
@@ -216,7 +216,7 @@ func writeTar(w io.Writer, files []staticFile, progress io.Writer) error {
 	return archive.Close()
 }
 
-// finishStatic makes the changes that follow the switch of the scripts.
+// finishStatic makes the static file changes that must wait until the new scripts are live.
 func (s *Session) finishStatic(c *staticChange) error {
 	if err := s.uploadStatic(c.object, c.late); err != nil {
 		return err

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzOrigin checks that an Origin is canonical, and that net/http would connect to the host that the user wrote.
+// FuzzOrigin checks that an Origin is canonical and that net/http would connect to the host that the user wrote.
 func FuzzOrigin(f *testing.F) {
 	for _, seed := range []string{"https://Station.example.com:443/", "http://[::1]:8001", "https://a@b", `https://a\@b`, "http://a:80:80"} {
 		f.Add(seed)

@@ -1,7 +1,7 @@
-// Package remote stores the link from a project folder to a station, and the user's tokens.
+// Package remote stores the user's tokens and the link from a project folder to a station.
 //
-// A link is committed with the project, so it is untrusted input. A token is therefore stored outside the project, under the
-// Origin that it was entered for. Changing a link selects a different token or none, and never redirects a token.
+// A link is committed with the project, so it is untrusted input. Tokens are therefore stored outside the project, keyed by the Origin that
+// they were entered for. Changing a link selects a different token or none at all, so it can never send a token to the wrong station.
 package remote
 
 import (
@@ -22,10 +22,10 @@ import (
 // Origin is the scheme, host and port of a station in canonical form, such as "https://station.example.com".
 type Origin string
 
-// validOrigin excludes user names, paths and queries. It also excludes underscores, so that a token is never mistaken for a host.
+// validOrigin rejects user names, paths and queries. It also rejects underscores so that a token is never mistaken for a host name.
 var validOrigin = regexp.MustCompile(`^https?://([a-zA-Z0-9.-]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?/?$`)
 
-// ParseOrigin converts a URL to an Origin. The error does not quote the text, which may contain a secret.
+// ParseOrigin converts a URL to an Origin. The error does not quote the input because it may contain a secret.
 func ParseOrigin(text string) (Origin, error) {
 	if !validOrigin.MatchString(text) {
 		return "", errors.New("a station's URL must have the form https://station.example.com, without a path")
@@ -53,8 +53,8 @@ type Link struct {
 	Origin Origin
 }
 
-// FindLink returns the link in the current folder or its nearest parent, or ErrNotLinked. The search ends at the root of a project
-// or repository, so that a project never inherits the station of a project that contains it.
+// FindLink returns the link in the current folder or in the nearest parent folder that has one. It returns ErrNotLinked if there is none.
+// The search stops at the root of a project or repository so that a project never inherits the link of an enclosing project.
 func FindLink() (Link, error) {
 	dir, err := os.Getwd()
 	if err == nil {

@@ -30,7 +30,7 @@ func TestParseOrigin(t *testing.T) {
 	}
 }
 
-// TestTokens checks that a token is private, and is found only under its own origin.
+// TestTokens checks that a stored token is readable only by its owner and is found only under its own origin.
 func TestTokens(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("XDG_CONFIG_HOME", "")
