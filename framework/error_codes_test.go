@@ -121,7 +121,7 @@ var publicCodes = map[string]map[string]string{
 		"file_too_large":    "An uploaded file exceeds `limits.file_size`.",
 		"files_limit":       "The object's files, or the files written by one call, would exceed `limits.total_file_size`.",
 		"image_too_large":   "The image has too many pixels or needs too much memory, or the result of `image.resize` is too large.",
-		"revert_limit":      "An undo or a restore is too large for one transaction. Use a prefix to revert the keys in parts.",
+		"revert_limit":      "An undo or a restore is too large for one transaction. Use a prefix to revert fewer keys at a time.",
 		"key_limit":         "A state key is too long.",
 		"listener_limit":    "The station or the visitor's address has too many listeners for live updates. Try again later.",
 		"log_entry_limit":   "A log entry is too large. Log fewer or smaller fields.",

@@ -34,7 +34,7 @@ func localStation(cmd *cobra.Command) (at, from string, err error) {
 	_, statErr := os.Stat(install.SettingsFile)
 	switch {
 	case errors.Is(statErr, fs.ErrPermission):
-		return "", "", fmt.Errorf("%w\nto use the station that is installed as a service, run the command with sudo", err)
+		return "", "", fmt.Errorf("%w\nto connect to the station that is installed as a service, run the command with sudo", err)
 	case statErr != nil:
 		return "", "", err
 	}

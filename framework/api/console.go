@@ -75,7 +75,7 @@ func (x *exchange) openObject(ctx context.Context, _ id.Object, p args) error {
 		return err
 	}
 	if len(declared.Hosts) == 0 {
-		return errs.New(errs.NotFound, "no_such_path", "The object %q has no public site, because it does not set `object.host`.", object)
+		return errs.New(errs.NotFound, "no_such_path", "The object %q has no public site because it does not set `object.host`.", object)
 	}
 	site := url.URL{Scheme: "http", Host: urlHost(declared.Hosts[0]), Path: "/"}
 	if x.Secure {

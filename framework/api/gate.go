@@ -114,7 +114,7 @@ type leasedWriter struct {
 }
 
 var errLeaseEnded = errs.New(errs.Unknown, "",
-	"The station stopped being active while it handled the request, which may or may not have taken effect.")
+	"The station became inactive while handling the request. The request may or may not have taken effect.")
 
 // WriteHeader implements http.ResponseWriter.
 func (w *leasedWriter) WriteHeader(status int) {

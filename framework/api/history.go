@@ -139,7 +139,7 @@ func (x *exchange) eraseHistory(ctx context.Context, object id.Object, p args) (
 		return nil, err
 	}
 	if n == 0 {
-		return nil, errs.New(errs.NotFound, "no_such_key", "No such key has a value or a history in %q. Nothing was erased.", object)
+		return nil, errs.New(errs.NotFound, "no_such_key", "No matching key has a value or any history in %q. Nothing was erased.", object)
 	}
 	message := fmt.Sprintf("Erased %s, including the history", textutil.Count(n, "key"))
 	return &apitypes.HistoryErased{ObjectConfirmation: confirmObject(object, message), Erased: n}, nil

@@ -82,7 +82,8 @@ func (x *exchange) readRestore(ctx context.Context, r *revertRequest, p args) (e
 	case r.At.IsZero():
 		return errs.New(errs.Invalid, "bad_parameter", `The parameter "at" is missing. Set it to the time to go back to.`)
 	case r.At.After(time.Now()):
-		return errs.New(errs.Invalid, "bad_parameter", "Cannot go back to %s, because the station's time is only %s. Check the time zone.",
+		return errs.New(errs.Invalid, "bad_parameter",
+			"Cannot restore to %s because that is in the future. The station's current time is %s. Check the time zone.",
 			r.At.UTC().Format(time.RFC3339), time.Now().UTC().Format(time.RFC3339))
 	}
 	withCode, err := boolParam(p, "with_code")
@@ -191,7 +192,7 @@ func (r *revertRequest) page(plan *revert.Plan, after previewCursor) (page apity
 	if r.Version == r.live {
 		page.Warnings = append(page.Warnings, apitypes.RevertWarning{
 			Code:    "version_is_live",
-			Message: fmt.Sprintf("Version %d is still live and can repeat its changes. Roll back or fix the script first.", r.live),
+			Message: fmt.Sprintf("Version %d is still live and could repeat these changes. Roll back or fix the script first.", r.live),
 		})
 	}
 	return page, n < max(len(changes), len(conflicts))
@@ -223,7 +224,7 @@ func (x *exchange) applyRevert(ctx context.Context, object id.Object, p args) (*
 		message += fmt.Sprintf(", and left %s unchanged", textutil.Count(n, "conflict"))
 	}
 	if done.version != 0 {
-		message += fmt.Sprintf(". Rolled back to version %d, as version %d", r.code, done.version)
+		message += fmt.Sprintf(". Rolled back to version %d (saved as version %d)", r.code, done.version)
 	}
 	x.entry.Detail = message
 	page, _ := r.page(done.plan, previewCursor{})
@@ -313,7 +314,7 @@ func (x *exchange) restoresStateFirst(ctx context.Context, object id.Object, pla
 func (x *exchange) halfDone(what string, cause error) error {
 	x.entry.Detail = what
 	e := *errs.From(cause)
-	e.Message = fmt.Sprintf("%s; repeat the restore to finish it. The cause was: %s", what, e.Text())
+	e.Message = fmt.Sprintf("%s; run the restore again to finish it. The cause was: %s", what, e.Text())
 	return &e
 }
 

@@ -85,12 +85,12 @@ func (x *exchange) allowToken(need right, object id.Object) error {
 	case need == call && x.Session: // a script's page or redirect must never get the console's origin
 		return errs.New(errs.Unauthorized, "", "A console login cannot call objects. Send a token in the Authorization header.")
 	case !t.Has(token.Right(need)):
-		return errs.New(errs.Forbidden, "missing_right", "This request needs the right %q, which the token %q does not have.", need, t.Name)
+		return errs.New(errs.Forbidden, "missing_right", "This request needs the %q right, which the token %q does not have.", need, t.Name)
 	case t.Only == "":
 		return nil
 	case object == "":
 		return errs.New(errs.Forbidden, "out_of_scope",
-			"This request concerns the whole station, but the token %q is limited to the objects %q.", t.Name, t.Only)
+			"This request applies to the whole station, but the token %q is limited to the objects %q.", t.Name, t.Only)
 	case !t.Only.Contains(object):
 		return errs.New(errs.Forbidden, "out_of_scope",
 			"The token %q is limited to the objects %q, which do not include %q.", t.Name, t.Only, object)

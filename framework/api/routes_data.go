@@ -31,7 +31,7 @@ var stateOperations = []operation{
 	},
 	{
 		pattern: "GET /api/objects/{id}/state/count",
-		summary: "Count, add up and group the rows in an object's state",
+		summary: "Count, sum and group the rows in an object's state",
 		at:      syncedHome,
 		needs:   read,
 		serve:   returns((*exchange).count),
@@ -99,7 +99,7 @@ var historyOperations = []operation{
 	},
 	{
 		pattern: "POST /api/objects/{id}/history/undo",
-		summary: "Undo the changes of a request or a script version",
+		summary: "Undo the changes made by a request or a script version",
 		action:  "state.undo",
 		at:      syncedHome,
 		needs:   write,
@@ -143,7 +143,7 @@ var fileOperations = []operation{
 	},
 	{
 		pattern:  "PUT /api/objects/{id}/files",
-		summary:  "Upload a folder from a tar archive, in one commit",
+		summary:  "Upload a folder from a tar archive in a single commit",
 		action:   "file.put_folder",
 		at:       syncedHome,
 		needs:    write,
@@ -180,14 +180,14 @@ var fileOperations = []operation{
 	},
 	{
 		pattern: "GET /api/objects/{id}/static",
-		summary: "List the static files that deployments uploaded",
+		summary: "List the static files uploaded by deployments",
 		at:      syncedHome,
 		needs:   read,
 		serve:   returns((*exchange).staticFiles),
 	},
 	{
 		pattern: "POST /api/objects/{id}/static",
-		summary: "Upload static files from a tar archive, in one commit",
+		summary: "Upload static files from a tar archive in a single commit",
 		action:  "file.put_static",
 		at:      syncedHome,
 		needs:   deploy,
@@ -197,7 +197,7 @@ var fileOperations = []operation{
 	},
 	{
 		pattern: "POST /api/objects/{id}/static/delete",
-		summary: "Delete static files, in one commit",
+		summary: "Delete static files in a single commit",
 		action:  "file.delete_static",
 		at:      syncedHome,
 		needs:   deploy,

@@ -169,7 +169,7 @@ func (x *exchange) requireConsole() error {
 	}
 	if !isFromOwnPage(x.r) {
 		return errs.New(errs.Forbidden, "cross_origin",
-			"Only the console can log in and out, and only over HTTPS. Programs send their token in the Authorization header.")
+			"Login and logout are available only to the console over HTTPS. Other clients must send a token in the Authorization header.")
 	}
 	return nil
 }

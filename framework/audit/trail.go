@@ -137,7 +137,7 @@ func (t *Trail) Record(e Entry) {
 		}
 	case <-timeout.C:
 	}
-	t.log.Warn("a change was made, but its audit entry is not stored yet", "actor", e.Actor, "client", e.Client,
+	t.log.Warn("a change was made, but its audit entry has not been stored yet", "actor", e.Actor, "client", e.Client,
 		"action", e.Action, "object", e.Object, "target", e.Target, "detail", e.Detail, "request_id", e.RequestID)
 }
 
@@ -228,7 +228,7 @@ func (t *Trail) write() {
 		case <-retry:
 		case <-t.closing:
 			if err := t.commit(); err != nil {
-				t.log.Error("the newest audit entries are lost, because they could not be stored", "error", err)
+				t.log.Error("the newest audit entries could not be stored and were lost", "error", err)
 			}
 			return
 		}
@@ -290,6 +290,6 @@ func (t *Trail) Close() {
 	select {
 	case <-t.closed:
 	case <-time.After(maxWait):
-		t.log.Error("the newest audit entries might be lost, because storage did not respond")
+		t.log.Error("the newest audit entries may have been lost because storage did not respond")
 	}
 }

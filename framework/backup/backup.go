@@ -105,7 +105,7 @@ func (m *Manifest) Err() error {
 	if more := len(m.Failed) - len(names); more > 0 {
 		list += fmt.Sprintf(" and %d more", more)
 	}
-	return errs.New(errs.Unavailable, "incomplete_backup", "The backup is incomplete, because the station could not read %s.", list)
+	return errs.New(errs.Unavailable, "incomplete_backup", "The backup is incomplete because the station could not read %s.", list)
 }
 
 // transient reports whether an operation that failed with err may succeed when it is retried.

@@ -65,7 +65,7 @@ func (m *Manager) awaitRestores(ctx context.Context) (map[id.Station]uint64, err
 func (m *Manager) checkNoRestore(ctx context.Context, before map[id.Station]uint64) error {
 	for station, n := range m.counters(ctx) {
 		if n != before[station] && n > 0 { // 0 means that the station has restarted
-			return errs.New(errs.Busy, "", "A restore changed objects while the backup was running. Make the backup again.")
+			return errs.New(errs.Busy, "", "A restore changed objects while the backup was running. Run the backup again.")
 		}
 	}
 	return nil

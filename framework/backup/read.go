@@ -144,7 +144,7 @@ func (r *reader) broken(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return damaged("it is truncated after %d bytes", r.in.size)
 	}
-	return damaged("it has an invalid tar header before byte %d", r.in.size)
+	return damaged("it contains an invalid tar header within the first %d bytes", r.in.size)
 }
 
 func clip(s string) string { return textutil.Clip(s, 100) }
@@ -179,7 +179,7 @@ func (r *reader) readSection(visit func(section, io.Reader) error) error {
 	case r.complete[s]:
 		return damaged("it contains %q twice", s.id)
 	case len(r.complete) == maxSections:
-		return badBackup("The backup contains more than %d objects, which is the limit.", maxSections)
+		return badBackup("The backup exceeds the limit of %d objects.", maxSections)
 	}
 	export := &sectionReader{r: r, prefix: s.prefix()}
 	export.err = export.startEntry()
@@ -246,7 +246,7 @@ func (s *sectionReader) startEntry() error {
 func (r *reader) readJSON(name string, value any) error {
 	switch {
 	case r.entry.Name != name:
-		return damaged("it has the entry %q instead of %s", clip(r.entry.Name), name)
+		return damaged("it contains the entry %q instead of %s", clip(r.entry.Name), name)
 	case r.entry.Size > maxJSON:
 		return damaged("%s is larger than %s", name, textutil.Size(maxJSON))
 	}
@@ -273,7 +273,7 @@ func (r *reader) readTrailer() error {
 	case len(got) < len(want):
 		return r.broken(io.ErrUnexpectedEOF)
 	case len(got) > len(want):
-		return damaged("it has unexpected data after its end")
+		return damaged("it contains unexpected data after the end of the archive")
 	case !bytes.Equal(got, want):
 		return damaged("its checksum does not match")
 	}

@@ -104,7 +104,8 @@ func (m *Manager) cleanUp(ctx context.Context) {
 
 func (o *RestoreOptions) check() error {
 	if o.As != "" && o.Object == "" {
-		return errs.New(errs.Invalid, "bad_parameter", "A new ID applies to a single object. Also specify the object to restore.")
+		return errs.New(errs.Invalid, "bad_parameter",
+			"A new ID can be used only when restoring a single object. Specify the object to restore.")
 	}
 	for _, object := range []id.Object{o.Object, o.As} {
 		if object == "" {
@@ -115,7 +116,7 @@ func (o *RestoreOptions) check() error {
 		}
 		if strings.HasPrefix(string(object), "lib_") || !scriptdir.IsPathOf(string(object)+".lua", object) {
 			return errs.New(errs.Invalid, "bad_object_id",
-				"%q cannot be the ID of an object. Modules are restored with their objects.", object)
+				"%q cannot be used as an object ID. Modules are restored together with the objects that use them.", object)
 		}
 	}
 	return nil
@@ -197,7 +198,7 @@ func (r *restore) selectItems() error {
 	for _, f := range r.backup.Failed {
 		if f.Name == string(r.Object) {
 			return errs.New(errs.NotFound, "",
-				"The backup does not contain %q, because the station could not read it: %s", r.Object, f.Error)
+				"The backup does not contain %q because the station could not read it: %s", r.Object, f.Error)
 		}
 	}
 	return errs.New(errs.NotFound, "", "The backup does not contain the object %q.", r.Object)

@@ -41,7 +41,7 @@ func (e Editor) SetField(ctx context.Context, s model.StateChange, field string,
 		}
 		s.Value, err = query.SetField(old, field, s.Value)
 		if err != nil {
-			return errs.New(errs.Invalid, "bad_parameter", "The field of the key %q cannot be set: %s.", s.Key, err)
+			return errs.New(errs.Invalid, "bad_parameter", "Cannot set the field in the key %q: %s.", s.Key, err)
 		}
 		if err := validate(s.Value); err != nil {
 			return err

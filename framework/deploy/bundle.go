@@ -66,7 +66,7 @@ func parseBundle(files map[string]string) ([]sources.File, error) {
 		case path.Ext(name) == ".lua" && err != nil:
 			return nil, badBundle("%s is not a valid name for a script: %s", name, errs.From(err).Text())
 		default:
-			return nil, badBundle("%s is not a script or a module, and no script embeds it. Remove it from the release.", name)
+			return nil, badBundle("%s is not a script, a module or a file embedded by a script. Remove it from the release.", name)
 		}
 	}
 	return all, nil
@@ -83,7 +83,7 @@ func checkBundle(names []string, files map[string]string) error {
 	size := 0
 	for _, name := range names {
 		if !isPath(name) {
-			return badBundle("%q is not a valid path. Paths are relative to the scripts folder, and use / as the separator.",
+			return badBundle("%q is not a valid path. Paths are relative to the scripts folder and use / as the separator.",
 				textutil.Clip(name, 64))
 		}
 		for folder := path.Dir(name); folder != "."; folder = path.Dir(folder) {

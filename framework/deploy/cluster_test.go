@@ -54,7 +54,7 @@ func TestRegistry(t *testing.T) {
 	if all, err := m.List(); err != nil || len(all) != 1 || !all[0].Unfinished {
 		t.Errorf("got the deployments %+v (%v), want one that is unfinished", all, err)
 	}
-	if got := m.HealthReasons(ctx); len(got) != 1 || !strings.Contains(got[0].Problem, "Deployment 1 is recorded but not finished") {
+	if got := m.HealthReasons(ctx); len(got) != 1 || !strings.Contains(got[0].Problem, "Deployment 1 was recorded but has not finished") {
 		t.Errorf("got the health problems %+v", got)
 	}
 }

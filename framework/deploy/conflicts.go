@@ -38,7 +38,7 @@ func (c *Conflict) err() error {
 		what, remedy = "rolled back to an older "+c.OlderModules[0]+" by "+author, "Revert the module in the release"
 	}
 	return errs.New(errs.Conflict, "deployment_conflict",
-		"Nothing was deployed, because %s was %s. %s, or force the deployment to overwrite the change.", c.Path, what, remedy)
+		"Nothing was deployed because %s was %s. %s, or force the deployment to overwrite the change.", c.Path, what, remedy)
 }
 
 // Pulled identifies a change that the client has fetched from the station. It includes the hash of the deployed text, so it stops matching

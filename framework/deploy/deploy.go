@@ -276,7 +276,7 @@ func notApplied(object id.Object) error {
 func unfinished(kind errs.Kind, number uint64, why error) error {
 	const maxQuoted = 300
 	return errs.New(kind, "deployment_unfinished",
-		"Deployment %d is recorded but not finished. The station keeps trying to finish it. Error: %s",
+		"Deployment %d was recorded but has not finished. The station will keep trying to finish it. Error: %s",
 		number, health.Ended(textutil.Clip(why.Error(), maxQuoted)))
 }
 
@@ -348,7 +348,8 @@ func (m *Manager) Get(number uint64) (*Deployment, error) {
 	if d := (&history{Deployments: all}).find(number); d != nil {
 		return d, nil
 	}
-	return nil, errs.New(errs.NotFound, "no_such_deployment", "There is no deployment %d. The station keeps up to %d.", number, MaxKept)
+	return nil, errs.New(errs.NotFound, "no_such_deployment",
+		"There is no deployment %d. The station keeps records of up to %d deployments.", number, MaxKept)
 }
 
 func (d *Deployment) objects() (all []id.Object) {

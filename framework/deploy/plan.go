@@ -282,7 +282,7 @@ func (m *Manager) reverse(ctx context.Context, p *Plan, h *history) error {
 		case errs.Is(err, errs.NotFound) && c.Action == Relink: // the object has been deleted
 		case errs.Is(err, errs.NotFound):
 			return errs.New(errs.Conflict, "nothing_to_undo",
-				"Deployment %d cannot be undone, because the earlier version of %s is no longer stored. "+
+				"Deployment %d cannot be undone because the earlier version of %s is no longer stored. "+
 					"Deploy the earlier release from your project instead.", d.Number, c.Path)
 		case err != nil:
 			return err
@@ -347,7 +347,7 @@ func (p *Plan) obstacle() error {
 	for _, item := range p.Items {
 		if len(item.PastMigrations) > 0 {
 			return errs.New(errs.Conflict, "past_migration",
-				"Nothing was undone, because the earlier version of %s would run on data that the migration %s has converted. "+
+				"Nothing was undone because the earlier version of %s would run on data that the migration %s has converted. "+
 					"Force the undo if that version can handle the data.", item.Path, strings.Join(item.PastMigrations, ", "))
 		}
 	}

@@ -77,7 +77,7 @@ func inspect(_ context.Context, r *bufio.Reader) (Info, error) {
 	case h.width == 0 || h.height == 0:
 		return Info{}, errors.New("the image has no pixels")
 	case max(h.width, h.height) > MaxSide || h.width*h.height > MaxPixels:
-		return Info{}, tooLarge("The image has %d × %d pixels. The limits are %d megapixels, and %d pixels per side. Use a smaller image.",
+		return Info{}, tooLarge("The image is %d × %d pixels. The limits are %d megapixels and %d pixels per side. Use a smaller image.",
 			h.width, h.height, MaxPixels/1_000_000, MaxSide)
 	}
 	info.orientation, info.end = orientationIn(h.exif), h.end

@@ -36,7 +36,7 @@ func (m inlineMigrator) Await(ctx context.Context, object id.Object) error {
 	began := time.Now()
 	_, err := migration.Run(func(name string) ([]migration.Marker, error) {
 		if time.Since(began) > migration.DryRunTime {
-			return nil, errs.New(errs.Limit, "dry_run_limit", "The migrations of %q take too long for a dry run.", object)
+			return nil, errs.New(errs.Limit, "dry_run_limit", "The migrations of %q took too long for a dry run.", object)
 		}
 		return m.d.Migrate(ctx, object, name)
 	})

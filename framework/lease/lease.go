@@ -86,7 +86,7 @@ func (c *Candidate) Acquire(ctx context.Context, store storage.Leaser) (*Term, e
 		return term, err
 	}
 	// The fault may be on this machine. Without a pause, a standby could never take over, because each new term changes the lease.
-	c.log.Warn("station keeps losing the lease, and offers it to a standby")
+	c.log.Warn("station keeps losing the lease; releasing it so that a standby can take over")
 	term.Release()
 	timeutil.Sleep(ctx, offerTime)
 	return c.acquire(ctx, store)
@@ -153,7 +153,7 @@ func (c *Candidate) try(ctx context.Context, store storage.Leaser, seen *sightin
 	if current.Epoch == 0 {
 		level = slog.LevelDebug
 	}
-	c.log.Log(ctx, level, "station has acquired the lease and is now active", "epoch", current.Epoch+1)
+	c.log.Log(ctx, level, "station acquired the lease and is now active", "epoch", current.Epoch+1)
 	return c.startTerm(store, sent), nil
 }
 
@@ -204,6 +204,6 @@ func (c *Candidate) Summary() health.Summary {
 		Grade:   health.Critical,
 		Station: c.claim.Station,
 		Problem: s.String(),
-		Advice:  "Check that the database is running and reachable. The station resumes by itself.",
+		Advice:  "Check that the database is running and reachable. The station will resume automatically.",
 	}})
 }

@@ -50,7 +50,7 @@ func TestSourceErrors(t *testing.T) {
 		{"print('x')", "script.lua:1: print is not available while the script loads", 1},
 		{"log.info('x')", "script.lua:1: log is not available while the script loads", 1},
 		{"fail(404, 'x', 'y')", "script.lua:1: fail is not available while the script loads", 1},
-		{"\nwhile true do end", "Loading failed. The script exceeded its limit of 100000 steps, which grows with limits.call_time.", 2},
+		{"\nwhile true do end", "Loading failed. The script exceeded its limit of 100000 steps, which scales with limits.call_time.", 2},
 		{"\n\nerror('boom')", "script.lua:3: boom", 3},
 		{"object = 5", "script.lua: `object` must be a table, not a number", 0},
 		{"object = { name = {} }", "script.lua: `object.name` must be a string, not a table", 0},

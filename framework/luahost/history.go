@@ -53,7 +53,7 @@ func (vm *VM) History() (*history.Policy, error) {
 		text, _ := item.(lua.LString)
 		prefix := string(text)
 		if prefix < keyspace.End || len(prefix) > storage.MaxKey || !utf8.ValidString(prefix) {
-			return wrong("`object.history.except` contains %s; use the beginning of a key, such as \"token:\"", luavalue.Shown(item))
+			return wrong("`object.history.except` contains %s; use a key prefix, such as \"token:\"", luavalue.Shown(item))
 		}
 		policy.Except = append(policy.Except, prefix)
 	}

@@ -44,7 +44,7 @@ func TestJWT(t *testing.T) {
 		`jwt.verify("", with{ aud = "a" })`:                     "no option 'aud'",
 		`jwt.sign({ 1, 2 }, with{})`:                            "claims must be a table with named fields",
 		`jwt.sign({ exp = "1h" }, with{})`:                      "the claim exp must be a number",
-		`jwt.sign({ exp = 1 }, with{ ttl = 1 })`:                "either the ttl option or the claim exp",
+		`jwt.sign({ exp = 1 }, with{ ttl = 1 })`:                "either the ttl option or the exp claim",
 		`jwt.sign({}, with{ ttl = 0 / 0 })`:                     "ttl must be a whole number of seconds from 1",
 		`jwt.sign({}, with{ header = { alg = "none" } })`:       "header must not contain alg",
 		`jwt.sign({ text = ("a"):rep(13000) }, with{})`:         "the token would exceed the limit of 16 KiB",

@@ -74,7 +74,7 @@ func (vm *VM) collectMigrations() error {
 		case !isFunction:
 			return wrong("`object.migrations` lists `%s`, which is not a global function%s", name, vm.suggestFunction(string(name)))
 		case slices.Contains(vm.migrations, string(name)):
-			return wrong("`object.migrations` lists `%s` twice; a migration runs only once, so give the second one its own name", name)
+			return wrong("`object.migrations` lists `%s` twice; a migration runs only once, so give the second one a different name", name)
 		}
 		vm.migrations = append(vm.migrations, string(name))
 	}

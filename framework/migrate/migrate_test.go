@@ -278,7 +278,7 @@ func TestFailures(t *testing.T) {
 	for body, want := range map[string]string{
 		`error("broken")`:                                  "shop.lua:4: broken (in the migration convert)",
 		`fail(409, "no", "Not today.")`:                    "Not today. (in the migration convert)",
-		`return cursor`:                                    "shop.lua:2: The migration returned the cursor that it was called with, 1.",
+		`return cursor`:                                    "shop.lua:2: The migration returned the same cursor that it received (1).",
 		`return string.rep("x", 5000)`:                     "The cursor exceeds the size limit",
 		`return print`:                                     "the cursor cannot be stored",
 		`pcall(objects.call, "other", "GET")`:              "A migration cannot use objects.call.",
@@ -304,8 +304,8 @@ func TestFailures(t *testing.T) {
 // A batch that returns a value not meant as a cursor must not be committed, because the corrected migration would convert the data again.
 func TestAccidentalResults(t *testing.T) {
 	for function, want := range map[string]string{
-		`convert() return state.incr("n")`:                     "which would run it again",
-		`convert(cursor) state.incr("n") return true`:          "returned true, which would run it again",
+		`convert() return state.incr("n")`:                     "which would cause it to run again",
+		`convert(cursor) state.incr("n") return true`:          "returned true, which would cause it to run again",
 		`convert(cursor) state.incr("n") return nil, "failed"`: "a second value",
 	} {
 		t.Run(function, func(t *testing.T) {

@@ -65,7 +65,7 @@ func (v *Views) Usage(ctx context.Context, object id.Object) []health.Usage {
 		err = measureState(ctx, v.Store, object, &u)
 	}
 	if err != nil {
-		v.Log.Warn("cannot measure how full an object is", "object", object, "error", err)
+		v.Log.Warn("cannot measure an object's usage", "object", object, "error", err)
 	}
 	o.fallback.Store(&u)
 	return v.againstLimits(u)
@@ -194,7 +194,8 @@ func (v *Views) addUsageMetrics(p *metrics.Page) {
 			continue
 		}
 		for _, u := range v.againstLimits(o.usage) {
-			p.Gauge("station_object_usage_ratio", "Fraction of a limit that an object uses, for the fullest objects only.", u.Ratio(),
+			p.Gauge("station_object_usage_ratio",
+				"Fraction of a limit that an object uses. Reported only for the objects closest to their limits.", u.Ratio(),
 				"object", string(o.object), "limit", u.Setting)
 		}
 	}
@@ -212,7 +213,7 @@ func (v *Views) restoreUsage() []byte {
 		err = json.Unmarshal(text, &saved)
 	}
 	if err != nil {
-		v.Log.Warn("cannot read the saved usage; full objects are not reported until they are loaded", "error", err)
+		v.Log.Warn("cannot read the saved usage; objects near their limits will not be reported until they are loaded", "error", err)
 	}
 	for name, u := range saved {
 		if o := v.Monitor.object(name); o != nil {
@@ -242,7 +243,7 @@ func (v *Views) saveUsage(ctx context.Context, saved []byte) {
 			err = folder.ReplaceFile(filepath.Join(v.Data, usageFile), text)
 		}
 		if err != nil {
-			v.Log.Warn("cannot save the objects' usage; it will be outdated after a restart", "error", err)
+			v.Log.Warn("cannot save the objects' usage; the reported values will be out of date after a restart", "error", err)
 			continue
 		}
 		saved = text

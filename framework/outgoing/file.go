@@ -28,7 +28,7 @@ func (f *File) open(ctx context.Context, open FileSource) (io.ReadCloser, error)
 	hash, content, err := open(ctx, f.Name)
 	switch {
 	case errs.Is(err, errs.NotFound):
-		return nil, refusal(fmt.Sprintf("the file %q was deleted before it could be sent; keep a file until it has been sent", f.Name))
+		return nil, refusal(fmt.Sprintf("the file %q was deleted before it could be sent; keep files until they have been sent", f.Name))
 	case err != nil:
 		return nil, fmt.Errorf("cannot read the file %q: %w", f.Name, err)
 	case hash != f.Hash:

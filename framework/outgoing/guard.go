@@ -47,7 +47,7 @@ func newGuard(allow []string) (*guard, error) {
 		name, port, err := net.SplitHostPort(a)
 		if n, e := strconv.ParseUint(port, 10, 16); err != nil || e != nil || n == 0 || name == "" || strings.ContainsAny(name, "/:@ ") {
 			return nil, fmt.Errorf(
-				`outgoing has the invalid entry %q; use an address with a port, such as "10.0.0.5:8123" or "db.example:8123", `+
+				`outgoing option has the invalid entry %q; use an address with a port, such as "10.0.0.5:8123" or "db.example:8123", `+
 					`or a network, such as "10.1.0.0/16"`, a)
 		}
 		g.names = append(g.names, strings.ToLower(a))

@@ -159,7 +159,7 @@ func TestAllowed(t *testing.T) {
 		}
 	}
 	for _, bad := range []string{"", "10.0.0.5", "example.com", "http://10.0.0.5:80", "10.0.0.5:99999", ":80", "db:0", "10.0.0.0/33"} {
-		if _, err := New(Settings{Allow: []string{bad}}); err == nil || !strings.Contains(err.Error(), "outgoing has") {
+		if _, err := New(Settings{Allow: []string{bad}}); err == nil || !strings.Contains(err.Error(), "outgoing option has") {
 			t.Errorf("%q: got %v, want an error about the entry", bad, err)
 		}
 	}

@@ -96,14 +96,15 @@ func (p *planner) use(state *memtable.State) error {
 	switch {
 	case p.horizon.Off:
 		return errs.New(errs.Conflict, "before_history",
-			"The history of %q is turned off, by `object.history` or by the `history` settings. Restore a backup instead.", p.object)
+			"The history of %q is turned off by `object.history` or by the `history` settings. Restore a backup instead.", p.object)
 	case p.restores() && p.moment() < since:
 		return errs.New(errs.Conflict, "before_history",
 			"The history of %q begins at %s, so it does not reach back to %s. Choose a later time, or restore a backup.",
 			p.object, formatTime(since), formatTime(p.moment()))
 	case p.Preview.asOf > newest(state), p.Preview.oldest != 0 && p.Preview.oldest <= since:
 		return errs.New(errs.Conflict, "preview_outdated",
-			"The history of %q no longer has all the changes that the preview used. Nothing was changed. Preview again.", p.object)
+			"The history of %q no longer contains all the changes that the preview was based on. "+
+				"Nothing was changed. Preview again.", p.object)
 	}
 	return nil
 }
@@ -156,7 +157,7 @@ func (p *planner) noChanges() error {
 	if p.horizon.Since != 0 {
 		hint = fmt.Sprintf("The history begins at %s. %s", formatTime(p.horizon.Since), hint)
 	}
-	return errs.New(errs.NotFound, "no_such_changes", "The history of %q has no changes that match. %s", p.object, hint)
+	return errs.New(errs.NotFound, "no_such_changes", "The history of %q has no matching changes. %s", p.object, hint)
 }
 
 // plan computes the plan for one key from its changes, replacing any earlier plan for the key.
@@ -262,7 +263,7 @@ func (p *planner) check() error {
 	}
 	if size > MaxBytes {
 		return errs.New(errs.TooLarge, "revert_limit",
-			"Changing %d keys needs a transaction of %s, but the limit is %s. Use a prefix to revert the keys in parts.",
+			"Changing %d keys needs a transaction of %s, but the limit is %s. Use a prefix to revert fewer keys at a time.",
 			count, textutil.Size(int64(size)), textutil.Size(MaxBytes))
 	}
 	for _, k := range p.keys {

@@ -75,7 +75,7 @@ func (s *Selection) spares(key string) bool {
 const (
 	changedAgain = "it was changed again later"
 	changedLate  = "it was changed after the preview"
-	thinned      = "it changed too often to tell the changes apart"
+	thinned      = "it changed so often that its changes were merged"
 	hasTTL       = "it has a ttl"
 	hadTTL       = "it had a ttl, so its earlier value was not recorded"
 	tooLarge     = "the merged value would be too large"
@@ -99,7 +99,7 @@ func (k *Key) changes() bool { return k.Conflict == "" && !bytes.Equal(k.Current
 // Note returns an explanation of why the key has a conflict or why its target value is not exact.
 func (k *Key) Note() string {
 	if k.Conflict == "" && k.Earlier != 0 {
-		return fmt.Sprintf("thinned out; this is the value from before %s", formatTime(k.Earlier))
+		return fmt.Sprintf("history was thinned; this is the value from before %s", formatTime(k.Earlier))
 	}
 	return k.Conflict
 }

@@ -21,12 +21,13 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 		plan.Warnings = append(plan.Warnings, Warning{code, fmt.Sprintf(format, args...)})
 	}
 	if p.Version != 0 && p.horizon.Since >= max(hlc.At(p.Published), hlc.At(p.Since), 1) {
-		add("history_incomplete", "The history begins at %s, after version %d was saved. Earlier changes of that version are not undone.",
+		add("history_incomplete",
+			"The history begins at %s, after version %d was saved. Any earlier changes made by that version are not undone.",
 			formatTime(p.horizon.Since), p.Version)
 	}
 	_, first, _ := p.state.OldestHistory()
 	if p.restores() && p.horizon.Since == 0 && p.moment() < first && plan.Deleted > 0 {
-		add("before_creation", "The first recorded change is from %s, so the restore only deletes keys. Check the date. "+
+		add("before_creation", "The first recorded change is from %s, so this restore would only delete keys. Check the date. "+
 			"If the object was deleted and created again, only a backup has its earlier data.", formatTime(first))
 	}
 	missing := 0
@@ -34,11 +35,11 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 		missing += n
 	}
 	if missing > 0 {
-		add("history_incomplete", "The history lacks the request's changes to %s, because they were thinned out, erased or have expired. "+
+		add("history_incomplete", "The request's changes to %s are no longer in the history because of thinning, erasure or expiration. "+
 			"Those changes are not undone.", textutil.Count(missing, "key"))
 	}
 	if len(t.earlier) > 0 {
-		add("thinned", "The values at that time were thinned out for %s, starting with %q. Earlier values take their place.",
+		add("thinned", "Thinning removed the values from that time for %s, starting with %q. Earlier values are used instead.",
 			textutil.Count(len(t.earlier), "key"), t.earlier[0])
 	}
 	if p.untracked > 0 {
@@ -49,25 +50,26 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 		add("changed_since_preview", "Changes that were made to %s after the preview are kept.", textutil.Count(t.late, "key"))
 	}
 	if t.accounts > 0 {
-		add("accounts", "Accounts are left alone, so that no old password comes back. To include their %s, use the prefix %q.",
+		add("accounts", "Accounts are skipped to avoid restoring old passwords. To include them (%s), use the prefix %q.",
 			textutil.Count(t.accounts, "key"), Accounts)
 	}
 	if p.files > 0 {
-		add("files", "Not restored: %s added or changed after that time. Files have no history; a backup has the old ones.",
+		add("files", "Not restored: %s added or changed after that time. Files have no history; use a backup to recover earlier files.",
 			textutil.Count(p.files, "file"))
 	}
 	for _, m := range plan.Migrations {
 		switch {
 		case !m.Restored:
-			add("migration", "This crosses the migration %q, which does not run again. Reverted values may be in the old format.", m.Name)
+			add("migration", "This operation goes back past the migration %q, which will not run again. "+
+				"Reverted values may be in the old format.", m.Name)
 		case m.Done:
 			add("migration", "The migration %q had finished at that time, so it is marked as done again.", m.Name)
 		default:
 			twice := ""
 			if p.untracked+t.accounts+p.files+len(plan.Conflicts) > 0 {
-				twice = " Data that is not restored is then converted a second time."
+				twice = " Data that is not restored will then be converted a second time."
 			}
-			add("migration", "The migration %q had not finished at that time, so it runs again if the live script lists it.%s",
+			add("migration", "The migration %q had not finished at that time, so it will run again if the live script lists it.%s",
 				m.Name, twice)
 		}
 	}
@@ -78,7 +80,7 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 		add("irreversible", "The overwritten values may exceed history.size (%s). In that case, this operation discards the history "+
 			"and cannot be reversed. Create a backup first.", textutil.Size(historySize))
 	case used+t.recorded > historySize:
-		add("history_full", "The history is nearly full (%s), so recording this operation discards the oldest changes.",
+		add("history_full", "The history is nearly full (%s), so recording this operation will discard the oldest changes.",
 			textutil.Size(historySize))
 	}
 }

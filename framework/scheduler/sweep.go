@@ -58,7 +58,7 @@ func (s *Scheduler) sweepOverdue(ctx context.Context, known map[id.Object]nextSw
 		overdue[o.Object] = next
 	})
 	if err != nil && ctx.Err() == nil {
-		s.Log.Warn("cannot list the objects to delete their expired history; retrying in an hour", "error", err)
+		s.Log.Warn("cannot list objects for history cleanup; retrying in an hour", "error", err)
 	}
 	return overdue
 }

@@ -47,6 +47,6 @@ func (s *Server) checkAudit(context.Context) []health.Reason {
 	return []health.Reason{{
 		Kind:    health.ReasonAudit,
 		Grade:   health.Warning,
-		Problem: "The newest entries of the audit trail cannot be stored, and will be lost if the station stops. " + errs.From(err).Text(),
+		Problem: "The newest entries in the audit trail cannot be stored and will be lost if the station stops. " + errs.From(err).Text(),
 	}}
 }

@@ -101,8 +101,8 @@ func lockData(ctx context.Context, dir string) (*os.File, error) {
 
 func errSharedCluster(plugin string) error {
 	return errs.New(errs.Invalid, "shared_storage",
-		"A station on the shared storage %q cannot be in a cluster, because each member needs its own storage. "+
-			"For failover, start a second station on the same database, without cluster settings (see \"station docs standby\").", plugin)
+		"A station on the shared storage %q cannot be in a cluster because each member needs its own storage. "+
+			"For failover, start a second station on the same database without cluster settings (see \"station docs standby\").", plugin)
 }
 
 // runTerm waits for the lease and then serves until the lease is lost or ctx ends.
@@ -138,7 +138,7 @@ func (st *sharedStation) runTerm(ctx context.Context) error {
 	case lost:
 		return nil
 	case errs.Is(err, errs.Unavailable), errs.Is(err, errs.Unknown):
-		st.config.Log.Error("station could not take over, and will try again", "error", err)
+		st.config.Log.Error("station could not take over and will try again", "error", err)
 		timeutil.Sleep(ctx, time.Second)
 		return nil
 	}

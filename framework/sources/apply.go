@@ -72,7 +72,8 @@ func (o *Manager) applyHere(ctx context.Context, set ChangeSet) (Plan, error) {
 		return plan, err
 	}
 	if err := o.applyRelease(ctx, r); err != nil && o.Registry != nil {
-		return plan, errs.Wrap(errs.Unknown, "sources", err, "The cluster has the new versions, but this station could not store them yet.")
+		return plan, errs.Wrap(errs.Unknown, "sources", err,
+			"The cluster has the new versions, but this station has not been able to store them yet.")
 	} else if err != nil {
 		return plan, err
 	}

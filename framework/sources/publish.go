@@ -163,7 +163,8 @@ func notNewest(object id.Object, newest uint64) error {
 }
 
 func alreadyExists(object id.Object) error {
-	return errs.New(errs.Precondition, "", "%q already exists. Base your change on its source, or choose another ID.", object)
+	return errs.New(errs.Precondition, "",
+		"%q already exists. To update it, fetch its current source and edit that. Otherwise, choose another ID.", object)
 }
 
 // newest returns an object's storage info, updated from the registry if another station has just saved a newer version.

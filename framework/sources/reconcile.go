@@ -178,7 +178,7 @@ func (o *Manager) leftover(ctx context.Context, at location, file *scriptdir.Scr
 		return true, nil
 	case o.Catalog != nil:
 		if o.joined {
-			o.skipFile(at, "the database already had scripts when the station found it")
+			o.skipFile(at, "the database already had scripts when this station first connected to it")
 		}
 		return o.joined, nil
 	default:

@@ -100,7 +100,7 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	case o.modules.holds(s.uses):
 		return nil
 	case t.Kind == Pending && t.Hash != s.Hash && t.Hash != "":
-		return errs.New(errs.Unavailable, "", "The edit of %s has not been stored yet.", s.Path)
+		return errs.New(errs.Unavailable, "", "The edit to %s has not been stored yet.", s.Path)
 	case !o.fileIsRefused(s):
 		return o.useNewestModules(ctx, s)
 	case !o.hasReplicaFolder():
@@ -159,7 +159,7 @@ func (o *Manager) checkModuleFiles(p *Script) error {
 			e.Line = t.Line
 			return e
 		case t.Kind == Pending:
-			return errs.New(errs.Unavailable, "", "The edit of %s has not been stored yet.", t.File)
+			return errs.New(errs.Unavailable, "", "The edit to %s has not been stored yet.", t.File)
 		}
 	}
 	return nil

@@ -227,7 +227,7 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 	}
 	if slices.Contains(names, o.Domain) { // the script is older than the setting, or comes from another station
 		o.Log.Error("an object declares the station's own host name in object.host; the object is not served under that name",
-			"host", o.Domain, "object", object, "what_to_do", "remove the name from the script, or change the setting domain")
+			"host", o.Domain, "object", object, "what_to_do", "remove the name from the script, or change the domain setting")
 		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == o.Domain })
 	}
 	s.all[object].born, s.all[object].hidden = born, hidden

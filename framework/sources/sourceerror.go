@@ -48,7 +48,7 @@ func (o *Manager) reportConflict(ctx context.Context, at location, file scriptdi
 	}
 	base := fmt.Sprintf("the file is based on version %d, but the newest version is %d", info.Working, info.Head)
 	if info.Working == 0 {
-		base = fmt.Sprintf("the file differs from the newest version (%d), and may be older", info.Head)
+		base = fmt.Sprintf("the file differs from the newest version (%d) and may be out of date", info.Head)
 	}
 	message := fmt.Sprintf("%s; merge that version's changes into the file and "+
 		"run \"station save %s %s\" from the station's working directory, or delete the file to restore the newest version",

@@ -171,7 +171,7 @@ func invalid(kind Kind) error {
 	case Link:
 		return errs.New(errs.Unauthorized, "invalid_link", "This login link has expired or was already used. Please request a new one.")
 	case Session:
-		return errs.New(errs.Unauthorized, "invalid_token", "Your login has ended. Please log in again.")
+		return errs.New(errs.Unauthorized, "invalid_token", "Your session has ended. Please log in again.")
 	case Bearer:
 	}
 	return errs.New(errs.Unauthorized, "invalid_token", "The token is unknown, has expired or was revoked.")
@@ -193,7 +193,8 @@ func (m *Manager) Create(ctx context.Context, t *Token) (string, error) {
 				"A token named %q already exists. Revoke it first, or choose another name.", t.Name)
 		}
 		if !exists && len(records) >= MaxTokens {
-			return nil, errs.New(errs.Conflict, "too_many_tokens", "There are already %d tokens. Revoke those that are unused.", MaxTokens)
+			return nil, errs.New(errs.Conflict, "too_many_tokens",
+				"There are already %d tokens. Revoke any that you no longer use.", MaxTokens)
 		}
 		return encode(&record{Token: *t, Secrets: []secret{{Kind: Bearer, Hash: hash(bearer), Expires: t.Expires}}})
 	})

@@ -103,9 +103,9 @@ func (t *Token) validate() error {
 			"%q is not a valid token name. Use 1 to 64 characters from a-z, 0-9, '_', '.', '@' and '-', starting with a letter or digit.",
 			textutil.Clip(t.Name, 64))
 	case t.Name == id.RoleOperator:
-		return errs.New(errs.Invalid, "bad_token_spec", "The name %q stands for the local operator. Choose another name.", t.Name)
+		return errs.New(errs.Invalid, "bad_token_spec", "The name %q is reserved for the local operator. Choose another name.", t.Name)
 	case t.Name == StationName:
-		return errs.New(errs.Invalid, "bad_token_spec", "The name %q stands for the station itself. Choose another name.", t.Name)
+		return errs.New(errs.Invalid, "bad_token_spec", "The name %q is reserved for the station itself. Choose another name.", t.Name)
 	case len(t.Can) == 0:
 		return errs.New(errs.Invalid, "bad_token_spec", "A token needs at least one right. %s", rights)
 	case t.Only == "":
@@ -115,7 +115,7 @@ func (t *Token) validate() error {
 			textutil.Clip(string(t.Only), 64), maxScope)
 	case t.Has(Admin):
 		return errs.New(errs.Invalid, "bad_token_spec",
-			"An admin token cannot be limited to some objects, because it can create other tokens. Grant deploy instead.")
+			"An admin token cannot be limited to specific objects because it can create other tokens. Grant the deploy right instead.")
 	}
 	return nil
 }

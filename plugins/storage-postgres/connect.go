@@ -29,7 +29,7 @@ func parseURL(url string, timeout time.Duration) (*pgxpool.Config, error) {
 	}
 	config, err := pgxpool.ParseConfig(url)
 	if file, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, invalidURL("A certificate, key or service file that it names cannot be read: " + file.Err.Error() + ".")
+		return nil, invalidURL("A certificate, key or service file named in the URL cannot be read: " + file.Err.Error() + ".")
 	}
 	if err != nil {
 		return nil, invalidURL("Check the port and the parameters, and percent-encode special characters in the password.")

@@ -274,7 +274,7 @@ func TestServerErrors(t *testing.T) {
 		kind      errs.Kind
 		message   string
 	}{
-		{"disk_full", false, errs.Unavailable, "disk of the PostgreSQL server is full"},
+		{"disk_full", false, errs.Unavailable, "PostgreSQL server's disk is full"},
 		{"deadlock_detected", false, errs.Unavailable, "40P01"},
 		{"serialization_failure", true, errs.Unavailable, "40001"},
 		{"connection_failure", false, errs.Unknown, "08006"},

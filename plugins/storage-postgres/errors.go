@@ -60,7 +60,7 @@ const (
 )
 
 const (
-	readOnlyAdvice = "PostgreSQL is read-only. The URL must point to the primary server, and a failover must have finished."
+	readOnlyAdvice = "PostgreSQL is read-only. The URL must point to the primary server, and any failover must be complete."
 	poolerAdvice   = "A connection pooler in front of PostgreSQL does not support prepared statements. " +
 		"Add default_query_exec_mode=cache_describe to the URL's parameters."
 )
@@ -74,11 +74,11 @@ var advice = map[string]string{
 	"28000": "PostgreSQL does not allow this connection. Check the role and sslmode in the URL, and the server's pg_hba.conf.",
 	"28P01": "PostgreSQL rejected the user name or password in the URL.",
 	"3D000": "The PostgreSQL database in the URL does not exist. Create it, or correct its name.",
-	"42501": "The PostgreSQL role lacks a privilege. It needs CONNECT on the database, and must own the station's schema " +
+	"42501": "The PostgreSQL role lacks a privilege. It needs CONNECT on the database and must either own the station's schema " +
 		"or have CREATE on the database.",
 	"42704": "PostgreSQL does not recognize a parameter in the URL.",
 	"42P05": poolerAdvice,
-	"53100": "The disk of the PostgreSQL server is full.",
+	"53100": "The PostgreSQL server's disk is full.",
 	"53300": "PostgreSQL has too many connections. Raise its max_connections, or lower the station's connections option.",
 	"55P03": "Another PostgreSQL session has locked the station's tables.",
 	"57P01": "PostgreSQL is shutting down, or an administrator ended the connection.",
@@ -99,9 +99,9 @@ func describe(err error) string {
 	case errors.Is(err, pgconn.ErrReadOnlyConnection):
 		return readOnlyAdvice
 	case is[*tls.CertificateVerificationError](err):
-		return "The TLS certificate of PostgreSQL is expired, is for another host, or is not signed by the authority in sslrootcert."
+		return "The PostgreSQL server's TLS certificate has expired, is for another host, or is not signed by the authority in sslrootcert."
 	case is[*net.DNSError](err):
-		return "The host name of PostgreSQL cannot be resolved."
+		return "The PostgreSQL server's host name cannot be resolved."
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return "PostgreSQL did not respond in time."
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):

@@ -56,6 +56,6 @@ func TestInvalidURL(t *testing.T) {
 func TestInvalidOptions(t *testing.T) {
 	for _, c := range [][2]string{{"schema", ""}, {"schema", "Shop"}, {"schema", strings.Repeat("s", 64)}, {"timeout", "0"}} {
 		_, err := open(values(t, "postgres://hush/hush", c[0], c[1]))
-		wantError(t, err, errs.Invalid, "The option "+c[0])
+		wantError(t, err, errs.Invalid, "The "+c[0]+" option")
 	}
 }

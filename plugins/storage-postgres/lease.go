@@ -65,7 +65,7 @@ func newLeaseStatements(lease, fence string) leaseStatements {
 }
 
 func errLeaseLost() error {
-	return errs.New(errs.StaleEpoch, "", "Another station has taken over, or PostgreSQL has gone back to an earlier state.")
+	return errs.New(errs.StaleEpoch, "", "Another station has taken over, or the PostgreSQL database has reverted to an earlier state.")
 }
 
 // Lease implements storage.Leaser. If the tables do not exist yet, it returns a lease that has never been acquired.

@@ -15,13 +15,13 @@ import (
 var schema = plugin.Schema{
 	{Name: "url", Type: plugin.String, Required: true, Secret: true,
 		Doc: "The URL of the database, such as postgres://user:password@db.example.com/shop?sslmode=verify-full. " +
-			"The URL contains a password, so prefer the environment variable STATION_STORAGE_URL."},
+			"The URL contains a password, so prefer the STATION_STORAGE_URL environment variable."},
 	{Name: "schema", Type: plugin.String, Default: "station",
 		Doc: "The PostgreSQL schema that holds the station's tables. It is created if it does not exist."},
 	{Name: "connections", Type: plugin.Integer, Default: "8", Min: 1, Max: 100,
 		Doc: "The maximum number of connections for reading. Writing uses separate connections."},
 	{Name: "timeout", Type: plugin.Duration, Default: "10s",
-		Doc: "The time limit for connecting to the database, and for each request to it. The minimum is one second."},
+		Doc: "The time limit for connecting to the database and for each request to it. The minimum is one second."},
 }
 
 // schemaName matches the names that PostgreSQL neither truncates nor folds to lowercase.
@@ -31,10 +31,10 @@ var schemaName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
 func checkOptions(v plugin.Values) error {
 	if name := v.String("schema"); !schemaName.MatchString(name) {
 		return errs.New(errs.Invalid, "",
-			"The option schema is %q; it must have 1 to 63 characters from a-z, 0-9 and _, and not start with a digit.", name)
+			"The schema option is %q; it must have 1 to 63 characters from a-z, 0-9 and _, and not start with a digit.", name)
 	}
 	if timeout := v.Duration("timeout"); timeout < time.Second {
-		return errs.New(errs.Invalid, "", `The option timeout is %q; it must be at least "1s".`, timeout)
+		return errs.New(errs.Invalid, "", `The timeout option is %q; it must be at least "1s".`, timeout)
 	}
 	return nil
 }

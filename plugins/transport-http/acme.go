@@ -65,7 +65,7 @@ func newACMESource(ctx context.Context, log *slog.Logger, s *httpsSettings, addr
 	a := &acmeSource{serving: ctx, log: log, hosts: hosts, failures: map[string]failure{}}
 	// A power failure can leave a damaged lock file, which certmagic never removes.
 	if err := os.RemoveAll(filepath.Join(s.dataDir, "locks")); err != nil {
-		log.Warn("cannot remove the locks of earlier certificate orders", "error", err)
+		log.Warn("cannot remove the locks left by earlier certificate orders", "error", err)
 	}
 	logger := newZapLogger(log)
 	cache := certmagic.NewCache(certmagic.CacheOptions{
@@ -271,7 +271,7 @@ func (a *acmeSource) check(ctx context.Context, names []string) []plugin.Certifi
 		if f, ok := failures[name]; ok {
 			failed = append(failed, plugin.CertificateProblem{Host: name, Problem: f.describe(name), Critical: true})
 		} else if !a.names.Storage.Exists(ctx, certmagic.StorageKeys.SiteCert(issuer, name)) {
-			const format = "%s has no certificate yet; the station orders one at the first HTTPS request. Open https://%s/. " +
+			const format = "%s has no certificate yet; the station orders one on the first HTTPS request. Open https://%s/. " +
 				"If the request does not arrive, check that the name points to this server and that port 443 is open."
 			pending = append(pending, plugin.CertificateProblem{Host: name, Problem: fmt.Sprintf(format, name, urlHost(name))})
 		}

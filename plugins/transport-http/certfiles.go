@@ -64,7 +64,7 @@ func (f *certificateFiles) check(_ context.Context, names []string) (problems []
 	f.failing = err != nil
 	for _, name := range names {
 		if leaf.VerifyHostname(name) != nil {
-			report(name, "%s has no certificate, because the certificate in %s does not cover that name.", name, f.certPath)
+			report(name, "%s has no certificate because the certificate in %s does not cover that name.", name, f.certPath)
 		}
 	}
 	return problems

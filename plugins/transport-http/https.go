@@ -52,19 +52,19 @@ func parseHTTPS(v plugin.Values, c plugin.Config) (httpsSettings, error) {
 	s := httpsSettings{mode: v.String("https"), dataDir: c.DataDir, email: v.String("acme_email"), directory: v.String("acme_directory")}
 	for _, o := range modeOptions {
 		if declared, _ := schema.Option(o.name); v.String(o.name) != declared.Default && s.mode != o.mode {
-			return s, invalid("The option %s applies only to a block with https = %q.", o.name, o.mode)
+			return s, invalid("The %s option applies only to a block with https = %q.", o.name, o.mode)
 		}
 	}
 	for _, name := range []string{"acme_ca_file", "certificate_file", "key_file"} {
 		if path := v.String(name); path != "" && !filepath.IsAbs(path) {
-			return s, invalid("The option %s is %q; it must be an absolute path.", name, path)
+			return s, invalid("The %s option is %q; it must be an absolute path.", name, path)
 		}
 	}
 	if u, err := url.Parse(s.directory); err != nil || u.Scheme != "https" || u.Host == "" {
-		return s, invalid("The option acme_directory is %q; it must be a URL that starts with https://.", s.directory)
+		return s, invalid("The acme_directory option is %q; it must be a URL that starts with https://.", s.directory)
 	}
 	if address, err := mail.ParseAddress(s.email); s.email != "" && (err != nil || address.Address != s.email) {
-		return s, invalid("The option acme_email is %q; it must be an email address, such as \"admin@example.com\".", s.email)
+		return s, invalid("The acme_email option is %q; it must be an email address, such as \"admin@example.com\".", s.email)
 	}
 	if path := v.String("acme_ca_file"); path != "" {
 		text, err := os.ReadFile(path)
@@ -73,13 +73,13 @@ func parseHTTPS(v plugin.Values, c plugin.Config) (httpsSettings, error) {
 		}
 		s.roots = x509.NewCertPool()
 		if !s.roots.AppendCertsFromPEM(text) {
-			return s, invalid("The option acme_ca_file names %s, which contains no certificate in PEM format.", path)
+			return s, invalid("The acme_ca_file option names %s, which contains no certificate in PEM format.", path)
 		}
 	}
 	if s.mode == httpsFiles {
 		s.files = &certificateFiles{certPath: v.String("certificate_file"), keyPath: v.String("key_file")}
 		if s.files.certPath == "" || s.files.keyPath == "" {
-			return s, invalid("A block with https = %q needs the options certificate_file and key_file.", httpsFiles)
+			return s, invalid("A block with https = %q needs the certificate_file and key_file options.", httpsFiles)
 		}
 		if err := s.files.reload(); err != nil {
 			return s, invalid("Cannot load certificate_file and key_file: %v.", err)
@@ -128,7 +128,7 @@ func (t *Transport) watchCertificates(ctx context.Context, source certificateSou
 	for {
 		list, err := names.refresh(ctx)
 		if err != nil {
-			t.log.Debug("checking certificates against the previous host names", "error", err)
+			t.log.Debug("cannot refresh the host names; checking certificates against the previous list", "error", err)
 		}
 		problems := source.check(ctx, list)
 		problems = problems[:min(len(problems), maxProblems)]

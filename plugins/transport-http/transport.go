@@ -41,7 +41,7 @@ const (
 // schema declares the plugin's settings.
 var schema = plugin.Schema{{
 	Name: "max_connections", Type: plugin.Integer, Default: strconv.Itoa(maxConns), Min: 1, Max: 1 << 20,
-	Doc: "Maximum number of open connections, not counting event streams. At the limit, a new connection replaces a stalled one, " +
+	Doc: "Maximum number of open connections, not counting event streams. At the limit, a new connection replaces a stalled one " +
 		"or waits if none is stalled.",
 }, {
 	Name: "max_connections_per_client", Type: plugin.Integer, Default: strconv.Itoa(clientConns), Min: 1, Max: 1 << 20,
@@ -64,7 +64,7 @@ var schema = plugin.Schema{{
 	Doc: `ACME directory URL of the certificate authority, with https = "auto".`,
 }, {
 	Name: "acme_ca_file", Type: plugin.String,
-	Doc: "Absolute path of a PEM file with the root certificates to trust when connecting to acme_directory, instead of the system's.",
+	Doc: "Absolute path of a PEM file with the root certificates to trust when connecting to acme_directory, instead of the system roots.",
 }, {
 	Name: "certificate_file", Type: plugin.String,
 	Doc: `Absolute path of a PEM file with the certificate chain, with https = "files". It is reloaded when it changes.`,

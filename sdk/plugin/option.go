@@ -46,14 +46,14 @@ func (s Schema) Check() error {
 	seen := map[string]bool{}
 	for _, o := range s {
 		if seen[o.Name] {
-			return errs.New(errs.Invalid, "", "The option %q is declared twice.", o.Name)
+			return errs.New(errs.Invalid, "", "The %q option is declared twice.", o.Name)
 		}
 		seen[o.Name] = true
 		if problem := o.problem(); problem != "" {
 			return errs.New(errs.Invalid, "", "The declaration of the option %q is invalid: %s.", o.Name, problem)
 		}
 		if err := o.Check(o.Default); err != nil && !o.Required {
-			return errs.New(errs.Invalid, "", "The option %q has an invalid default. %s", o.Name, errs.From(err).Text())
+			return errs.New(errs.Invalid, "", "The %q option has an invalid default. %s", o.Name, errs.From(err).Text())
 		}
 	}
 	return nil
@@ -137,13 +137,13 @@ func (o Option) parse(text string) (any, error) {
 	}
 	switch {
 	case o.Required && text == "":
-		return nil, errs.New(errs.Invalid, "", "The option %s is required.", o.Name)
+		return nil, errs.New(errs.Invalid, "", "The %s option is required.", o.Name)
 	case ok && (len(o.OneOf) == 0 || slices.Contains(o.OneOf, text)):
 		return value, nil
 	case o.Secret:
-		return nil, errs.New(errs.Invalid, "", "The option %s is invalid; it must be %s.", o.Name, o.Allowed())
+		return nil, errs.New(errs.Invalid, "", "The %s option is invalid; it must be %s.", o.Name, o.Allowed())
 	}
-	return nil, errs.New(errs.Invalid, "", "The option %s is %q; it must be %s.", o.Name, text, o.Allowed())
+	return nil, errs.New(errs.Invalid, "", "The %s option is %q; it must be %s.", o.Name, text, o.Allowed())
 }
 
 // Allowed describes the allowed values in a phrase that can end a sentence, such as "true or false".

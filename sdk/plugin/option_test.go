@@ -68,15 +68,15 @@ func TestParse(t *testing.T) {
 
 func TestParseErrors(t *testing.T) {
 	for _, c := range []struct{ name, value, message string }{
-		{"color", "Red", `The option color is "Red"; it must be red, green or blue.`},
+		{"color", "Red", `The color option is "Red"; it must be red, green or blue.`},
 		{"color", "", `it must be red, green or blue.`},
-		{"title", "\xff", `The option title is "\xff"; it must be a string.`},
+		{"title", "\xff", `The title option is "\xff"; it must be a string.`},
 		{"loud", "yes", `it must be true or false.`},
 		{"offset", "1.0", `it must be a whole number.`},
 		{"offset", "9223372036854775808", `it must be a whole number.`},
-		{"workers", "0", `The option workers is "0"; it must be a whole number from 1 to 64.`},
+		{"workers", "0", `The workers option is "0"; it must be a whole number from 1 to 64.`},
 		{"workers", "65", `a whole number from 1 to 64.`},
-		{"keep", "soon", `The option keep is "soon"; it must be a duration such as 90s, 720h or 30d, or 0.`},
+		{"keep", "soon", `The keep option is "soon"; it must be a duration such as 90s, 720h or 30d, or 0.`},
 		{"keep", "", `it must be a duration`}, {"keep", "-1h", `it must be a duration`},
 		{"keep", "d", `it must be a duration`}, {"keep", "106752d", `it must be a duration`},
 		{"keep", "18446744073709551615d", `it must be a duration`},
@@ -150,7 +150,7 @@ func TestRequiredSecret(t *testing.T) {
 	if err := (plugin.Schema{url}).Check(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := (plugin.Schema{url}).Parse(nil); err == nil || err.Error() != "The option url is required." {
+	if _, err := (plugin.Schema{url}).Parse(nil); err == nil || err.Error() != "The url option is required." {
 		t.Errorf("without a value: got %v", err)
 	}
 	if err := url.Check("hunter2\xff"); err == nil || strings.Contains(err.Error(), "hunter2") {

@@ -15,7 +15,7 @@ type Backup struct {
 	Timestamp Time   `json:"timestamp"` // when the backup started
 	Size      int64  `json:"size"`      // before compression and deduplication
 	State     string `json:"state"`     // good, incomplete or damaged
-	Foreign   bool   `json:"foreign"`   // made by another station, or before this station lost its data
+	Foreign   bool   `json:"foreign"`   // made by another station or before this station lost its data
 }
 
 // BackupStatus describes the scheduled backups. Only Scheduled is present if no station has backup settings.

@@ -114,7 +114,7 @@ func (f *localFolder) checkSpace(ctx context.Context, n int) error {
 	}
 	reserve := min(f.minFree, disk.Total/10)
 	if disk.Free < reserve+uint64(n) {
-		return fmt.Errorf("it was skipped because it would leave less than %d MiB of the disk free. "+
+		return fmt.Errorf("it was skipped because it would leave less than %d MiB of free disk space. "+
 			"Free up space, choose another destination, or lower min_free in the backup block", (reserve+1<<20-1)>>20)
 	}
 	return nil

@@ -88,9 +88,9 @@ func (p *process) start() error {
 	var err error
 	switch {
 	case errors.Is(p.Err, exec.ErrNotFound):
-		err = errors.New("restic is not installed, or is not on the station's PATH. Install restic 0.14 or later")
+		err = errors.New("restic is not installed or is not on the station's PATH. Install restic 0.14 or later")
 	case os.Getenv("RESTIC_PASSWORD")+os.Getenv("RESTIC_PASSWORD_FILE")+os.Getenv("RESTIC_PASSWORD_COMMAND") == "":
-		err = errors.New("the repository's password is missing. Set the environment variable RESTIC_PASSWORD, and restart the station")
+		err = errors.New("the repository's password is missing. Set the RESTIC_PASSWORD environment variable and restart the station")
 	default:
 		err = p.Start()
 	}

@@ -178,7 +178,7 @@ func (s *Scheduler) attempt(
 
 // errForeign pauses the schedule. Without the pause, a new station that replaces a lost one would displace the real backups with empty
 // ones.
-var errForeign = errors.New("the newest backup was made by another station, or before this station lost its data")
+var errForeign = errors.New("the newest backup was made by another station or before this station lost its data")
 
 // backUp makes a backup if one is requested or due, and deletes expired backups.
 func (s *Scheduler) backUp(ctx context.Context, now time.Time, requested bool) error {
@@ -295,7 +295,7 @@ func (s *Scheduler) request(mark func()) error {
 	case s.dest == nil:
 		return errNotScheduled()
 	case s.ReadOnly:
-		return errs.New(errs.Conflict, "backups_off", "Scheduled backups are disabled, because the station runs with no_jobs.")
+		return errs.New(errs.Conflict, "backups_off", "Scheduled backups are disabled because the station is running with no_jobs.")
 	case !s.Cluster.HasLeader():
 		return errs.New(errs.Unavailable, "", "The cluster has no leader, so scheduled backups are on hold. Try again later.")
 	}

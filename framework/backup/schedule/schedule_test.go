@@ -224,7 +224,7 @@ func TestBackupLeavesSpaceFree(t *testing.T) {
 	f.free = 10<<20 + 1000
 	f.step(t.Context(), time.Now())
 	f.wantFiles(0)
-	f.wantProblem("less than 10 MiB of the disk free") // a tenth of the disk
+	f.wantProblem("less than 10 MiB of free disk space") // a tenth of the disk
 
 	f.dest.(*localFolder).minFree = 1 << 20
 	f.step(t.Context(), time.Now().Add(day))

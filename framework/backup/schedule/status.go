@@ -130,7 +130,7 @@ func (s *Scheduler) Reasons(context.Context) []health.Reason {
 func (s *Scheduler) backupReason(p *progress) health.Reason {
 	r := health.Reason{Grade: health.Critical, Since: p.backup.since}
 	if errors.Is(p.backup.err, errForeign) {
-		r.Problem = fmt.Sprintf("Backups are paused, because the newest backup in %s was made by another station, "+
+		r.Problem = fmt.Sprintf("Backups are paused because the newest backup in %s was made by another station "+
 			"or before this station lost its data.", Redact(s.To))
 		r.Advice = `Run "station backup restore" to recover that data, ` +
 			`or "station backup run --force" to back up this station's data instead.`

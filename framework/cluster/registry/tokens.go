@@ -43,7 +43,7 @@ func (t Tokens) Update(ctx context.Context, change changeFunc) error {
 	}
 	// A restarted station verifies tokens against its cache file until it has a leader, so a revocation must be in that file.
 	if err := r.write(r.Revision()); err != nil {
-		r.log.Error("cannot write the registry cache; after a crash, this station would use outdated tokens until it has a leader",
+		r.log.Error("cannot write the registry cache; after a crash, this station would use outdated tokens until the cluster has a leader",
 			"file", r.file, "error", err)
 	}
 	return nil

@@ -360,8 +360,8 @@ func (r record) entry(applied bool) storage.Entry {
 		e.Message = "a station's divergent changes were merged"
 	default:
 		e.Level = storage.Warning
-		e.Message = "a station's divergent changes were stored as a conflict, because the home may have changed the same keys or files, " +
-			"or is at another point of a migration"
+		e.Message = "a station's divergent changes were stored as a conflict because the home may have changed the same keys or files " +
+			"or is at a different stage of a migration"
 	}
 	return e
 }

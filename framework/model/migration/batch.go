@@ -64,7 +64,7 @@ func Pending(names []string, get func(key string) ([]byte, bool)) (pending []Mar
 func (m Marker) Advance(cursor []byte) (Marker, error) {
 	if cursor != nil && bytes.Equal(cursor, m.Cursor) {
 		return m, errs.New(errs.Script, "cursor_unchanged",
-			"The migration returned the cursor that it was called with, %s. Return a new cursor to continue, or nothing to finish.",
+			"The migration returned the same cursor that it received (%s). Return a new cursor to continue, or nothing to finish.",
 			textutil.Clip(string(cursor), 64))
 	}
 	return Marker{Name: m.Name, Done: cursor == nil, Cursor: cursor, Batches: m.Batches + 1}, nil

@@ -41,7 +41,7 @@ func (d Divergence) CheckApply() error {
 		}
 		if home, same := d.compare(c); !same && !home.Done {
 			return errs.New(errs.Conflict, "migration_unfinished",
-				"The conflict contains values that the migration %q has converted, and that migration has not finished on the "+
+				"The conflict contains values that the migration %q has converted, but that migration has not finished on the "+
 					"object's home. Apply the conflict after the migration has finished, or discard it.", name)
 		}
 	}

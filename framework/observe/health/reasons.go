@@ -63,7 +63,7 @@ func DiskReasons(d Disk, shared bool, err error) []Reason {
 	effect := "When the disk is full, changes cannot be saved and calls fail. " +
 		"Run \"station ls -l\" to find large objects, or set log_retention to remove old log entries."
 	if shared {
-		effect = "The objects are not on this disk, but jobs cannot start when it is full. Free some space on the station's machine."
+		effect = "Objects are not stored on this disk, but jobs cannot start if the disk is full. Free some space on the station's machine."
 	}
 	r.Problem = fmt.Sprintf("The disk that holds the data folder has %d MiB free out of %d MiB. %s", d.Free>>20, d.Total>>20, effect)
 	return []Reason{r}
@@ -171,7 +171,7 @@ func PausedJobsReason(object id.Object) Reason {
 	return Reason{
 		Kind: ReasonPaused, Grade: Warning, Object: object,
 		Problem: fmt.Sprintf("Jobs for %s are paused because the object was restored or imported.", object),
-		Advice:  fmt.Sprintf("Run \"station jobs resume %s\", unless the original object still runs them.", object),
+		Advice:  fmt.Sprintf("Run \"station jobs resume %s\", unless the original object is still running the same jobs.", object),
 	}
 }
 
@@ -186,11 +186,11 @@ func MigrationReasons(object id.Object, name string, since time.Time, failure st
 	case failure != "":
 		r.Grade = Critical
 		r.Problem = fmt.Sprintf("Calls to %s are rejected because a migration failed: %s", object, Ended(failure))
-		r.Advice = "Fix the script or the data. The migration then resumes at its cursor."
+		r.Advice = "Fix the script or the data. The migration will then resume where it stopped."
 	case time.Since(since) < longMigration:
 		return nil
 	default:
-		r.Problem = fmt.Sprintf("Calls to %s are rejected while the migration %s runs. It started %s ago.",
+		r.Problem = fmt.Sprintf("Calls to %s are rejected while the migration %s is running. The migration started %s ago.",
 			object, name, Duration(time.Since(since)))
 		r.Advice = fmt.Sprintf("Run \"station status %s\" to see the progress.", object)
 	}
@@ -201,8 +201,8 @@ func MigrationReasons(object id.Object, name string, since time.Time, failure st
 func SuspendedReason(object id.Object, name string) Reason {
 	return Reason{
 		Kind: ReasonMigration, Grade: Warning, Object: object,
-		Problem: fmt.Sprintf("The migration %s has converted only part of the data of %s, and the live version does not list it.",
+		Problem: fmt.Sprintf("The migration %s has converted only part of the data in %s, but the live version no longer lists it.",
 			name, object),
-		Advice: "List it in object.migrations again so that it finishes, or restore the object to a time before it started.",
+		Advice: "Add the migration back to object.migrations so that it can finish, or restore the object to a time before it started.",
 	}
 }

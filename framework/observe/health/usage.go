@@ -63,8 +63,9 @@ const MinHistory = 24 * time.Hour
 func ShortHistoryReason(object id.Object, limit int64) Reason {
 	return Reason{
 		Kind: ReasonHistory, Grade: Warning, Object: object,
-		Problem: fmt.Sprintf("Less than a day of changes to the object %s fits into its history of %s.", object, textutil.Size(limit)),
-		Advice:  "Raise history.size, or use object.history to leave out keys that you would never restore.",
+		Problem: fmt.Sprintf("The history of the object %s holds less than a day of changes because it is limited to %s.",
+			object, textutil.Size(limit)),
+		Advice: "Raise history.size, or use object.history to exclude keys that you would never restore.",
 	}
 }
 

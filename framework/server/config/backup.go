@@ -28,11 +28,12 @@ var backupSettings = plugin.Schema{
 	},
 	{
 		Name: "keep", Type: plugin.Duration, Default: "7d",
-		Doc: "How long backups are kept. After an outage, older backups stay until enough new ones have replaced them.",
+		Doc: "How long backups are kept. After an outage, older backups are kept until there are enough new ones to replace them.",
 	},
 	{
 		Name: "min_free", Type: plugin.String, Default: "5GiB",
-		Doc: "The disk space that a backup to a folder must leave free. If 10% of the disk is less, that amount applies instead.",
+		Doc: "The disk space that a backup to a folder must leave free. " +
+			"The station uses this value or 10% of the disk, whichever is smaller.",
 	},
 }
 
@@ -56,7 +57,7 @@ func (l *loader) backup(file *hclsyntax.Body) {
 	case at >= 0 && b.given["to"].From == Default && l.src.Describe != nil: // commands that only locate the station lack its variables
 		l.errorAt(file.Blocks[at].TypeRange, `The backup block needs a destination, such as to = "./backups".`)
 	case s.Every < minBackupInterval:
-		b.invalid(b.given["every"], `The option every is %q; it must be at least "1m".`, cut(b.text("every")))
+		b.invalid(b.given["every"], `The every option is %q; it must be at least "1m".`, cut(b.text("every")))
 	case s.Every > s.Keep:
 		b.conflict("every", "keep", "")
 	}
@@ -96,7 +97,7 @@ func (b *block) destination() string {
 		b.invalid(b.given["to"], "The backups would be lost together with the data. Choose a folder outside the data folder.")
 	}
 	if isInside(folder, b.out.Scripts) {
-		b.invalid(b.given["to"], "Scripts could embed the backups. Choose a folder outside the scripts folder.")
+		b.invalid(b.given["to"], "Scripts would be able to read the backups by embedding them. Choose a folder outside the scripts folder.")
 	}
 	return folder
 }

@@ -267,14 +267,14 @@ func TestInvalidOverrides(t *testing.T) {
 	}{
 		{
 			`storage "bolt" { program = "b" }`, flagged("fsync", "never"),
-			`--fsync: storage "bolt" does not support the option "fsync". Available options: file.`,
+			`--fsync: storage "bolt" does not support the "fsync" option. Available options: file.`,
 		},
 		{
 			"transport \"custom\" {\n program = \"t\"\n listen = \"127.0.0.1:1\"\n}", flagged("listen", "127.0.0.1:0"),
 			`--listen: This setting applies to the "http" transport, which is not configured.`,
 		},
-		{"", flagged("fsync", "sometimes"), `--fsync: The option fsync is "sometimes"; it must be always or never.`},
-		{"", flagged("data", ""), `--data: The option data is empty; it must be the path of a folder.`},
+		{"", flagged("fsync", "sometimes"), `--fsync: The fsync option is "sometimes"; it must be always or never.`},
+		{"", flagged("data", ""), `--data: The data option is empty; it must be the path of a folder.`},
 		{"", flagged("station_id", "A B"), `--station-id: "A B" is not a valid station ID`},
 		{"", flagged("env", `["A=secret"]`), `--env: List only the names of environment variables`},
 	} {

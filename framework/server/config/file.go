@@ -66,7 +66,7 @@ func (l *loader) value(a *hclsyntax.Attribute, o plugin.Option) (text string, ok
 	}
 	text, t, kind := textOf(v)
 	if t != o.Type && (o.Type != plugin.Duration || t != plugin.String && text != "0") {
-		l.errorAt(a.Expr.Range(), "The option %s is %s; it must be %s.", o.Name, kind, o.Allowed())
+		l.errorAt(a.Expr.Range(), "The %s option is %s; it must be %s.", o.Name, kind, o.Allowed())
 		return "", false
 	}
 	if t == plugin.List {
@@ -75,7 +75,7 @@ func (l *loader) value(a *hclsyntax.Attribute, o plugin.Option) (text string, ok
 			list[i], t, kind = textOf(e)
 			if t != plugin.String {
 				l.errorAt(a.Expr.(*hclsyntax.TupleConsExpr).Exprs[i].Range(),
-					"The option %s contains %s; it must be %s.", o.Name, kind, o.Allowed())
+					"The %s option contains %s; it must be %s.", o.Name, kind, o.Allowed())
 				ok = false
 			}
 		}

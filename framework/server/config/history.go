@@ -42,7 +42,7 @@ func (l *loader) history(file *hclsyntax.Body) {
 	if limits.Keep == 0 {
 		limits.Size = 0
 	} else if limits.Keep < minHistoryKeep {
-		b.invalid(b.given["keep"], `The option keep is %q; it must be at least "1h", or 0 to turn the history off.`, cut(b.text("keep")))
+		b.invalid(b.given["keep"], `The keep option is %q; it must be at least "1h", or 0 to turn the history off.`, cut(b.text("keep")))
 	}
 	l.out.Limits.Kernel.History = limits
 	for _, o := range historySettings {

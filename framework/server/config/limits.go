@@ -64,17 +64,17 @@ var limitSettings = plugin.Schema{
 	},
 	{
 		Name: "response_size", Type: plugin.String, Default: sizeText(luahost.DefaultLimits().Response),
-		Doc: "The maximum size of a response body that a script returns. It must not exceed half of script_memory. " +
+		Doc: "The maximum size of a response body that a script returns. The value must not exceed half of script_memory. " +
 			"This limit does not apply to files that a script serves.",
 	},
 	{
 		Name: "call_time", Type: plugin.Duration, Default: kernel.DefaultLimits().Time.String(),
-		Doc: "The time limit of a call or a job. A value above the default raises the step limit in proportion.",
+		Doc: "The time limit for a call or a job. A value above the default raises the step limit proportionally.",
 	},
 	{
 		Name: "warm_memory", Type: plugin.String, Default: sizeText(kernel.DefaultLimits().Warm),
 		Doc: "The memory budget for warm objects, not counting the largest one. " +
-			"Above the budget, the station evicts the objects that were used least recently.",
+			"When the budget is exceeded, the station evicts the least recently used objects.",
 	},
 	{
 		Name: "listeners", Type: plugin.Integer, Default: strconv.Itoa(events.DefaultLimits().Total), Min: 1, Max: 500_000,
@@ -83,7 +83,7 @@ var limitSettings = plugin.Schema{
 	},
 	{
 		Name: "listeners_per_client", Type: plugin.Integer, Default: strconv.Itoa(events.DefaultLimits().PerClient), Min: 1, Max: 500_000,
-		Doc: "The maximum number of listeners from one visitor's address.",
+		Doc: "The maximum number of live-update listeners from a single visitor address.",
 	},
 }
 
@@ -180,7 +180,7 @@ func (l *loader) singleBlock(file *hclsyntax.Body, keyword string) *hclsyntax.Bo
 		case b.Type != keyword:
 		case len(b.Labels) > 0:
 			l.errorAt(b.LabelRanges[0],
-				"The %s block has no name, because it applies to all objects. Write %[1]s { … } instead.", keyword)
+				"The %s block does not take a name because it applies to all objects. Write %[1]s { … } instead.", keyword)
 		case found != nil:
 			l.errorAt(b.TypeRange,
 				"Only one %s block is allowed, and there is already one on line %d.", keyword, found.TypeRange.Start.Line)
@@ -207,7 +207,7 @@ func (b *block) count(name string) int {
 func (b *block) size(name string) int64 {
 	n, ok := parseSize(b.text(name))
 	if r := sizeRanges[name]; !ok || n < r.min || n > r.max {
-		b.invalid(b.given[name], "The option %s is %q; it must be a whole number of KiB, MiB, GiB or TiB, from %q to %q.",
+		b.invalid(b.given[name], "The %s option is %q; it must be a whole number of KiB, MiB, GiB or TiB, from %q to %q.",
 			name, cut(b.text(name)), sizeText(r.min), sizeText(r.max))
 	}
 	return n
@@ -217,7 +217,7 @@ func (b *block) size(name string) int64 {
 func (b *block) callTime() time.Duration {
 	d, err := time.ParseDuration(b.text("call_time")) // fails for a number of days, which is out of range anyway
 	if err != nil || d < minCallTime || d > maxCallTime {
-		b.invalid(b.given["call_time"], "The option call_time is %q; it must be a duration from %q to %q.",
+		b.invalid(b.given["call_time"], "The call_time option is %q; it must be a duration from %q to %q.",
 			cut(b.text("call_time")), minCallTime, strings.TrimSuffix(maxCallTime.String(), "0s"))
 	}
 	return d
@@ -230,7 +230,7 @@ func (b *block) conflict(small, large, part string) {
 	if at.From == Default {
 		at = b.given[large]
 	}
-	b.invalid(at, "The option %s (%s) must not exceed %s%s (%s). Lower %[1]s or raise %[4]s.",
+	b.invalid(at, "The %s option (%s) must not exceed %s%s (%s). Lower %[1]s or raise %[4]s.",
 		small, b.text(small), part, large, b.text(large))
 }
 

@@ -148,7 +148,7 @@ func (b *pluginBlock) missing(option string, t target) {
 			alternative = ", or set the environment variable " + o.Variable
 		}
 	}
-	b.errorAt(b.at, "%s needs the option %s. Add it to the block%s.", b.title, option, alternative)
+	b.errorAt(b.at, "%s needs the %s option. Add it to the block%s.", b.title, option, alternative)
 }
 
 // command determines the command that starts the plugin.
@@ -174,7 +174,7 @@ func (b *pluginBlock) command() {
 	}
 	b.Command.Env, b.Command.SHA256 = env, b.text("sha256")
 	if raw, err := hex.DecodeString(b.Command.SHA256); err != nil || len(raw) != 32 && len(raw) != 0 {
-		b.invalid(b.given["sha256"], "The option sha256 is %q; it must be 64 hexadecimal digits.", cut(b.Command.SHA256))
+		b.invalid(b.given["sha256"], "The sha256 option is %q; it must be 64 hexadecimal digits.", cut(b.Command.SHA256))
 	}
 }
 
@@ -219,7 +219,7 @@ func (l *loader) unused(storage *pluginBlock) {
 			if len(storage.info.Options) > 0 {
 				hint = "Available options: " + listed(storage.info.Options.Names()) + "."
 			}
-			l.invalid(s, "%s does not support the option %q. %s", storage.title, known.Setting, hint)
+			l.invalid(s, "%s does not support the %q option. %s", storage.title, known.Setting, hint)
 		}
 	}
 }

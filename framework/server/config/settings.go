@@ -29,7 +29,7 @@ var stationSettings = plugin.Schema{
 	{
 		Name: "domain", Type: plugin.String,
 		Doc: `The station's own host name, such as "station.example.com", or its IP address. ` +
-			"Under this name, every listener serves the API and the console to clients that have a token.",
+			"For requests to this host, every listener serves the API and the console to clients that have a token.",
 	},
 	{
 		Name: "env", Type: plugin.List, Default: "[]",
@@ -80,7 +80,7 @@ var stationSettings = plugin.Schema{
 	{
 		Name: "lease_seconds", Type: plugin.Integer, Default: "5", Min: 2, Max: 3600,
 		Doc: "On shared storage such as PostgreSQL, how long the active station keeps serving without renewing its lease. " +
-			"A standby takes over slightly later.",
+			"A standby takes over shortly after this time has passed.",
 	},
 	{
 		Name: "cluster_listen", Type: plugin.String,

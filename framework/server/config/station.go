@@ -34,7 +34,7 @@ func (l *loader) station(body *hclsyntax.Body) {
 	c := &l.out
 	for _, name := range []string{"data", "scripts"} {
 		if b.path(name) == "" {
-			l.invalid(b.given[name], "The option %s is empty; it must be the path of a folder.", name)
+			l.invalid(b.given[name], "The %s option is empty; it must be the path of a folder.", name)
 		}
 	}
 	c.Station = b.stationID("station_id")
@@ -69,7 +69,7 @@ func (l *loader) station(body *hclsyntax.Body) {
 	if b.text("replace") != "" {
 		c.Cluster.Replace = b.stationID("replace")
 		if c.Cluster.Join == "" {
-			l.invalid(b.given["replace"], "The option \"replace\" applies only when a station joins a cluster. Set \"join\" as well.")
+			l.invalid(b.given["replace"], "The \"replace\" option applies only when a station joins a cluster. Set \"join\" as well.")
 		}
 	}
 	for _, o := range stationSettings {
@@ -96,7 +96,7 @@ func (b *block) domain() string {
 	name, err := domainNames.ToASCII(strings.TrimSuffix(text, "."))
 	if err != nil {
 		b.invalid(b.given["domain"],
-			"The option domain is %q; it must be a host name such as station.example.com or an IP address, without a scheme or port.",
+			"The domain option is %q; it must be a host name such as station.example.com or an IP address, without a scheme or port.",
 			cut(text))
 	}
 	return name
@@ -115,23 +115,23 @@ func (b *block) outgoing() outgoing.Settings {
 	s := outgoing.Settings{Allow: b.list("outgoing"), SMTP: b.text("smtp"), MailFrom: b.text("mail_from")}
 	s.MailRate, _ = strconv.Atoi(b.text("emails_per_hour")) // validated by plugin.Option.Check
 	if _, err := outgoing.New(s); err != nil {
-		b.invalid(b.given["outgoing"], "The option %v.", err)
+		b.invalid(b.given["outgoing"], "The %v.", err)
 	}
 	if s.SMTP != "" {
 		if err := outgoing.CheckServer(s.SMTP); err != nil {
-			b.invalid(b.given["smtp"], "The option smtp %v.", err)
+			b.invalid(b.given["smtp"], "The smtp option %v.", err)
 		} else if s.MailFrom == "" {
-			b.invalid(b.given["smtp"], "The option smtp requires a sender address in mail_from, such as \"Shop <shop@example.com>\".")
+			b.invalid(b.given["smtp"], "The smtp option requires a sender address in mail_from, such as \"Shop <shop@example.com>\".")
 		}
 	}
 	if s.MailFrom != "" {
 		if err := outgoing.CheckSender(s.MailFrom); err != nil {
-			b.invalid(b.given["mail_from"], "The option mail_from is %v.", err)
+			b.invalid(b.given["mail_from"], "The mail_from option is %v.", err)
 		}
 	}
 	senders, err := outgoing.ParseSenders(b.list("mail_senders"))
 	if err != nil {
-		b.invalid(b.given["mail_senders"], "The option mail_senders %v.", err)
+		b.invalid(b.given["mail_senders"], "The mail_senders option %v.", err)
 	}
 	s.MailSenders = senders
 	return s
@@ -145,15 +145,15 @@ func (b *block) alerts() []string {
 			at, err := url.Parse(to)
 			if err != nil || at.Hostname() == "" || at.Scheme != "http" && at.Scheme != "https" {
 				b.invalid(b.given["alerts"],
-					"Item %d of the option alerts is not a valid URL. Use a URL such as https://hooks.example.com/path.", i+1)
+					"Item %d of the alerts option is not a valid URL. Use a URL such as https://hooks.example.com/path.", i+1)
 			}
 			continue
 		}
 		if outgoing.CheckSender(to) != nil {
 			b.invalid(b.given["alerts"],
-				"Item %d of the option alerts is neither an email address, such as ann@example.com, nor a URL.", i+1)
+				"Item %d of the alerts option is neither an email address, such as ann@example.com, nor a URL.", i+1)
 		} else if b.text("smtp") == "" && b.src.Describe != nil { // commands that only locate the station do not have its $STATION_SMTP
-			b.invalid(b.given["alerts"], "The option alerts contains the email address %s, so smtp and mail_from must be set.", cut(to))
+			b.invalid(b.given["alerts"], "The alerts option contains the email address %s, so smtp and mail_from must be set.", cut(to))
 		}
 	}
 	return list
@@ -192,9 +192,9 @@ func (b *block) hostPort(name string, reachable bool) string {
 	ip, _ := netip.ParseAddr(host) // a host name yields the zero Addr, which is not unspecified
 	switch {
 	case err != nil:
-		b.invalid(b.given[name], "The option %s is %q; it must be HOST:PORT, such as %s.", name, cut(text), example)
+		b.invalid(b.given[name], "The %s option is %q; it must be HOST:PORT, such as %s.", name, cut(text), example)
 	case reachable && (host == "" || port == "0" || ip.IsUnspecified()):
-		b.invalid(b.given[name], "The option %s is %q, which other stations cannot connect to. Use a specific host and port, such as %s.",
+		b.invalid(b.given[name], "The %s option is %q, which other stations cannot connect to. Use a specific host and port, such as %s.",
 			name, cut(text), example)
 	}
 	return text

@@ -40,7 +40,7 @@ func (b *pluginBlock) serving() {
 	}
 	for _, name := range forVisitors {
 		if o, _ := servingSettings.Option(name); b.text(name) != o.Default {
-			b.invalid(b.given[name], "The option %s applies only to a public listener. Add serves = \"objects\" to this block.", name)
+			b.invalid(b.given[name], "The %s option applies only to a public listener. Add serves = \"objects\" to this block.", name)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func (b *pluginBlock) checkHTTPS() {
 	case mode == "auto" && b.Listen.Network == "unix":
 		b.invalid(b.given["https"], "A block with https = \"auto\" must listen on a TCP address, such as listen = \":443\".")
 	case mode != "" && mode != "off" && !b.Serving.ObjectsOnly:
-		b.invalid(b.given["https"], "The option https applies only to a public listener. Add serves = \"objects\" to this block.")
+		b.invalid(b.given["https"], "The https option applies only to a public listener. Add serves = \"objects\" to this block.")
 	}
 }
 
@@ -74,7 +74,7 @@ func (b *pluginBlock) hosts() []string {
 		host := strings.ToLower(name)
 		if len(host) > 253 || !hostName.MatchString(host) {
 			b.invalid(b.given["hosts"],
-				"The option hosts contains %q. List only host names, such as \"app.example.com\", without a scheme or port.",
+				"The hosts option contains %q. List only host names, such as \"app.example.com\", without a scheme or port.",
 				cut(name))
 		}
 		if !slices.Contains(all, host) {
@@ -93,7 +93,7 @@ func (b *pluginBlock) proxies() (all []netip.Prefix) {
 		}
 		if err != nil {
 			b.invalid(b.given["proxies"],
-				"The option proxies contains %q. List only IP addresses or networks, such as \"10.0.0.2\" or \"172.16.0.0/12\".", cut(text))
+				"The proxies option contains %q. List only IP addresses or networks, such as \"10.0.0.2\" or \"172.16.0.0/12\".", cut(text))
 		}
 		all = append(all, p)
 	}

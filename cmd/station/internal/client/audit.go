@@ -88,7 +88,7 @@ func (p *auditPrinter) fetch(order, cursor string, limit int) (page apitypes.Aud
 	}
 	for _, station := range page.MissingStations {
 		if !slices.Contains(p.missing, station) {
-			p.warn(fmt.Sprintf("the station %q is not responding, so its entries are missing", station))
+			p.warn(fmt.Sprintf("the station %q is not responding, so its audit entries are not listed", station))
 		}
 	}
 	p.missing = page.MissingStations

@@ -42,7 +42,7 @@ func buildBackup(own Locate) []*cobra.Command {
 	for _, cmd := range commands {
 		switch withStation := cmd.RunE; cmd.Name() {
 		case "run":
-			cmd.Flag("force").Usage = "back up even if the newest backup is foreign"
+			cmd.Flag("force").Usage = "back up even if the newest backup is from another station or predates a data loss"
 		case "verify":
 			cmd.RunE = func(cmd *cobra.Command, args []string) error {
 				if len(args) == 0 {
@@ -351,11 +351,12 @@ func printRestored(w io.Writer, result *apitypes.RestoreResult) {
 		}
 	}
 	note("Restored modules: %s.", written)
-	note("Kept this station's modules: %s. The restored objects run with the versions from the backup.", kept)
+	note("Kept this station's modules: %s. The restored objects use the module versions from the backup.", kept)
 	note("Restored without a script, as in the backup: %s.", removed)
 	note("Renumbered versions: %s.", renumbered)
 	for _, o := range result.Objects {
-		note(cli.Visible(string(o.ObjectID), "")+" does not serve %s, because it is a copy or the name is in use.", o.WithheldHosts)
+		note(cli.Visible(string(o.ObjectID), "")+" does not serve %s because the object is a copy or the host name is already in use.",
+			o.WithheldHosts)
 	}
 	note(`Jobs are paused until you run "station jobs resume ID" or "station jobs resume --all": %s.`, paused)
 }

@@ -71,7 +71,7 @@ func verifyScheduled(c *call) error {
 	return nil
 }
 
-var errBackupTaskLost = errors.New("the task did not finish, because the station restarted or another station took over; try again")
+var errBackupTaskLost = errors.New("the task did not finish because the station restarted or another station took over; try again")
 
 // runBackupTask starts a backup or a verification and waits until the station is idle.
 func (c *call) runBackupTask(path string) (before, after apitypes.BackupStatus, err error) {
@@ -169,7 +169,8 @@ func (c *call) confirmScheduled(b *apitypes.Backup) (replace bool, err error) {
 	if len(existing.Objects) == 0 {
 		return false, nil
 	}
-	return true, c.confirm(fmt.Sprintf("The station has %s. Replace those that are in the backup of %s? All later changes will be lost.",
+	return true, c.confirm(fmt.Sprintf("The station has %s. Replace the ones that are also in the backup of %s? "+
+		"All later changes will be lost.",
 		cli.Counted(len(existing.Objects), "object", "objects"), backupTime(b)))
 }
 

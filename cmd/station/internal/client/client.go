@@ -36,8 +36,8 @@ type Locate func(cmd *cobra.Command) (at, from string, err error)
 // Flags adds the flags --url and --remote, which select the station.
 func Flags(f *pflag.FlagSet) {
 	f.String("url", "",
-		"station address, as http://HOST:PORT or unix:PATH (default $"+URLVariable+", or the station running on your data folder)")
-	f.Bool("remote", false, "use the station that this folder is linked to (see \"station login\")")
+		"station address: http://HOST:PORT or unix:PATH (default $"+URLVariable+", or the station that uses your data folder)")
+	f.Bool("remote", false, "connect to the station linked to the current folder (see \"station login\")")
 }
 
 // call is one invocation of a command, together with the command's connection to the station.
@@ -242,7 +242,7 @@ func (c *call) unreachable(err error) error {
 	}
 	advice := "check that the station is running, or set --url"
 	if c.linked {
-		advice = "check the URL, and that the station is running"
+		advice = "check that the URL is correct and that the station is running"
 	}
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		advice = "to trust a private certificate authority, add it to the system's certificates or, on Linux, set SSL_CERT_FILE"

@@ -77,7 +77,7 @@ func flags() *pflag.FlagSet {
 	f.Bool("all", false, "resume the jobs of all objects")
 	f.Uint16P("limit", "n", 0, "show at most this many of the newest entries (0 for all)")
 	f.Bool("text", false, "treat the value as a plain string instead of JSON")
-	f.String("as", "", "restore the object under this `ID`, next to the original")
+	f.String("as", "", "restore the object as a copy with this `ID`, leaving the original unchanged")
 	f.String("type", "", "content `type` of the file, such as text/plain")
 
 	f.Bool("modules", false, "list modules instead of objects")
@@ -106,7 +106,7 @@ func flags() *pflag.FlagSet {
 	f.String("level", "", "show only these levels, separated by commas: DEBUG, INFO, WARNING, ERROR, CRITICAL")
 
 	f.String("can", "", "the token's `rights`, separated by commas: call, read, write, deploy or admin")
-	f.String("only", "", "limit the token to the objects that match these `patterns`, separated by commas, such as 'shop*'")
+	f.String("only", "", "limit the token to objects that match these comma-separated `patterns`, such as 'shop*'")
 	f.String("expires", "", "the token's `lifetime`, such as 12h or 90d (default: no expiration)")
 
 	f.String("cluster-listen", "", "`HOST:PORT` to listen on for cluster traffic (default 0.0.0.0:8002)")

@@ -106,7 +106,8 @@ func printHistory(c *call) error {
 	}
 	switch {
 	case page.Off:
-		fmt.Fprintln(c.ErrOrStderr(), "These changes are not recorded. See `object.history` in the script, and the `history` settings.")
+		fmt.Fprintln(c.ErrOrStderr(),
+			"These changes are not recorded. See `object.history` in the script and the station's `history` settings.")
 	case page.NextCursor != "":
 		fmt.Fprintln(c.ErrOrStderr(), "There are older changes. Use --limit to list more.")
 	case !page.BeginsAt.IsZero():
@@ -162,7 +163,7 @@ func undo(c *call) error {
 
 func restore(c *call) error {
 	if !c.Flags().Changed("at") {
-		return cli.Usage("specify the time to go back to, as in --at 14:04")
+		return cli.Usage("specify the time to restore to, such as --at 14:04")
 	}
 	return c.revert("/restore")
 }
@@ -310,7 +311,7 @@ func summarizeRevert(plan *apitypes.RevertPlan) string {
 	}
 	text += "; " + cli.Counted(plan.Conflicting, "conflict", "conflicts") + "."
 	if plan.CodeVersion > 0 {
-		text += fmt.Sprintf(" The script is rolled back to version %d.", plan.CodeVersion)
+		text += fmt.Sprintf(" The script will be rolled back to version %d.", plan.CodeVersion)
 	}
 	return text
 }

@@ -80,7 +80,7 @@ func logIn(cmd *cobra.Command, args []string) error {
 		if err := remote.WriteLink(origin); err != nil {
 			return fmt.Errorf("cannot link this folder: %w", err)
 		}
-		fmt.Fprintf(c.OutOrStdout(), "Linked this folder in %s, which is safe to commit.\n", remote.LinkFile)
+		fmt.Fprintf(c.OutOrStdout(), "Linked this folder to the station. The link is in %s, which is safe to commit.\n", remote.LinkFile)
 	}
 	fmt.Fprintln(c.OutOrStdout(), `Run "station deploy" to deploy to this station, or add --remote to any other command.`)
 	return nil
@@ -190,8 +190,8 @@ func logOut(cmd *cobra.Command, _ []string) error {
 		c.warn(err.Error())
 		outcome = `The token was not revoked, and stays valid until an administrator runs "station token revoke".`
 	default:
-		return fmt.Errorf("%w\nthe token was not revoked, and you are still logged in; "+
-			"try again later, or pass --force to only remove the token from this machine", err)
+		return fmt.Errorf("%w\nthe token was not revoked and you are still logged in; "+
+			"try again later, or pass --force to remove the token from this machine without revoking it", err)
 	}
 	if err := remote.RemoveToken(link.Origin); err != nil {
 		return err

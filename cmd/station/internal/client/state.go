@@ -41,7 +41,7 @@ func stateFlags() *pflag.FlagSet {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.StringArray("where", nil, "select only rows that meet this `condition`, such as 'total >= 100'; repeat to add conditions")
 	f.String("search", "", "select only rows whose values contain all of these `words`")
-	f.String("within", "", "search only these `fields`, separated by commas (default: all fields)")
+	f.String("within", "", "search only these comma-separated `fields` (default: all fields)")
 	f.String("sort", "", "sort by this `field` instead of by key")
 	f.Bool("reverse", false, "sort in descending order")
 	f.Uint("offset", 0, "skip the first `n` rows")

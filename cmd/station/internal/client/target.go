@@ -61,7 +61,8 @@ func findTarget(cmd *cobra.Command, own Locate) (target, error) {
 	case own == nil:
 		linked, err := linkedTarget()
 		if errors.Is(err, remote.ErrNotLinked) {
-			err = fmt.Errorf("%w\nor name the station with --url, or with %s and %s as in CI", err, URLVariable, tokenVariable)
+			err = fmt.Errorf("%w\nalternatively, specify the station with --url, or set %s and %s (for example, in CI)",
+				err, URLVariable, tokenVariable)
 		}
 		return linked, err
 	}

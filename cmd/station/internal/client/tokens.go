@@ -45,7 +45,7 @@ func createToken(c *call) error {
 	fmt.Fprintln(c.OutOrStdout(), cli.Visible(created.Secret, ""))
 	c.warn("copy the token now; it cannot be shown again")
 	if strings.Contains(c.text("can"), "deploy") && created.Only != "" {
-		c.warn("--only prevents mistakes, but a deployed script can still reach the data of every object")
+		c.warn("--only guards against mistakes, but a deployed script can still access any object's data")
 	}
 	return nil
 }

@@ -71,7 +71,7 @@ func inspect(ctx context.Context, name string) (*installation, error) {
 		in.checkPackage()
 	}
 	if exists(operatorUnit) {
-		in.notes = append(in.notes, operatorUnit+" takes precedence over the bundled unit. Delete it to use the bundled one.")
+		in.notes = append(in.notes, operatorUnit+" takes precedence over the bundled unit. Delete the file to use the bundled unit.")
 	}
 	settings, err := in.chooseSettings(ctx, domain)
 	if err != nil {
@@ -154,7 +154,7 @@ func (in *installation) chooseSettings(ctx context.Context, domain string) ([]by
 	case err != nil:
 		in.problems = append(in.problems, err)
 	case c.Domain == "":
-		in.problemf("%s has no domain setting; add the line domain = %q to it", SettingsFile, domain)
+		in.problemf("%s does not set a domain; add the line domain = %q to the file", SettingsFile, domain)
 	case c.Domain != domain:
 		in.problemf("this station is installed as %s; use that name, or set domain = %q in %s to rename the station",
 			c.Domain, domain, SettingsFile)

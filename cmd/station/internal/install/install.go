@@ -50,7 +50,7 @@ func Run(ctx context.Context, stdout io.Writer, name string) error {
 	for _, s := range in.steps() {
 		fmt.Fprintln(stdout, "-", s.description)
 		if err := s.run(ctx); err != nil {
-			return fmt.Errorf("%w\nfix the problem, and run this command again to continue", err)
+			return fmt.Errorf("%w\nfix the problem and run this command again to continue", err)
 		}
 	}
 	if in.link == "" {

@@ -66,7 +66,7 @@ func (in *installation) steps() []step {
 	}
 	return append(steps,
 		step{"Enable and start (or restart) " + service, restart},
-		step{fmt.Sprintf("Wait for the station, and create a login link for the token %q", tokenName), createLink})
+		step{fmt.Sprintf("Wait for the station to start and create a login link for the token %q", tokenName), createLink})
 }
 
 func createUser(ctx context.Context) error {

@@ -158,7 +158,8 @@ func result(out output, err error, start int) *mcp.CallToolResult {
 	}
 	if end < len(out.text) {
 		out.notes += fmt.Sprintf(`The output was cut after byte %d of %d. For the rest, repeat the call with "start_byte": %[1]d. `+
-			"That runs the tool again, so if the data can change, request less instead, such as a smaller limit.", end, len(out.text))
+			"Doing so reruns the tool. If the data might change, narrow the request instead, for example with a smaller limit.",
+			end, len(out.text))
 	}
 	r := &mcp.CallToolResult{IsError: err != nil, Content: []mcp.Content{&mcp.TextContent{Text: out.text[start:end]}}}
 	if out.notes != "" {

@@ -39,7 +39,7 @@ func addTools(server *mcp.Server, t tools) {
 		name:  "objects",
 		title: "List objects",
 		description: "List the station's objects or modules, or describe one object: its settings, routes and state keys, " +
-			"and the reason why its script file is not live, if any.",
+			"and, if its script file is not live, the reason.",
 		untrusted: true,
 	}, t.objects)
 	add(server, tool{
@@ -70,7 +70,7 @@ func addTools(server *mcp.Server, t tools) {
 		name:  "check",
 		title: "Check and test scripts",
 		description: "Check scripts for mistakes and run their test_* functions, which start with an empty state. " +
-			"Without code, checks the files in the project's scripts folder, and needs no running station. " +
+			"Without code, checks the files in the project's scripts folder and does not need a running station. " +
 			"With code, the station checks that draft without saving it. Fix the warnings too.",
 	}, t.check)
 	add(server, tool{
@@ -85,7 +85,7 @@ func addTools(server *mcp.Server, t tools) {
 		add(server, tool{
 			name:  "save",
 			title: "Save a script",
-			description: "Save a new version of an object or module. The version is live immediately, so check and try it first. " +
+			description: "Save a new version of an object or module. The version goes live immediately, so check and try it first. " +
 				"Fails if the script does not load, or if the object has changed since you read it with source.",
 			writes: true,
 		}, t.save)

@@ -121,7 +121,8 @@ func (s *Session) switchScripts(request *apitypes.DeployRequest, p *plan) error 
 	var done apitypes.Deployed
 	err := s.Station.Post(DeploymentsPath, request, &done)
 	if cli.ExitCode(err) == cli.Unreachable || errors.Is(err, context.Canceled) {
-		return fmt.Errorf("%w\nthe station applies either all of the release or none of it; run \"station deployments\" to see which", err)
+		return fmt.Errorf("%w\nthe station applies either all of the release or none of it; "+
+			"run \"station deployments\" to see whether it was applied", err)
 	}
 	if err != nil {
 		return err

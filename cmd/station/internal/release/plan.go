@@ -33,7 +33,7 @@ func (s *Session) printPlan(p *plan) {
 	}
 	s.printRows(rows)
 	if len(p.Prunable) > 0 {
-		s.printf("No longer in the project, but still in service: %s. Add --prune to remove such files.", summarize(p.Prunable))
+		s.printf("No longer in the project, but still in service: %s. Add --prune to remove these files.", summarize(p.Prunable))
 	}
 	for _, c := range p.Conflicts {
 		s.printConflict(&c, p.Force)
@@ -71,7 +71,7 @@ func (s *Session) changeRow(c *apitypes.DeployChange) row {
 		r.notes = append(r.notes, "uses "+summarize(c.Uses))
 	}
 	if c.Action == apitypes.DeployPrune && !c.Module {
-		r.notes = append(r.notes, "goes out of service, but keeps its data")
+		r.notes = append(r.notes, "is taken out of service but keeps its data")
 	}
 	for _, m := range c.Migrations {
 		r.notes = append(r.notes, "runs the migration "+m.Name)
@@ -119,7 +119,7 @@ func (s *Session) printConflict(c *apitypes.DeployConflict, force bool) {
 	}
 	details := ""
 	if len(c.OlderModules) > 0 {
-		details = "It was rolled back, and runs with an older version of " + summarize(c.OlderModules) + "."
+		details = "It was rolled back and now uses an older version of " + summarize(c.OlderModules) + "."
 	}
 	if force {
 		s.report(cli.Yellow, "OVERWRITE", s.Project.local(c.Path)+" "+what, details)
@@ -195,6 +195,6 @@ func (p *plan) refusal() error {
 		return errors.New(conflicts + ", so nothing was deployed\n" +
 			`run "station pull" and commit the result to keep the changes, or add --force to overwrite them`)
 	}
-	return errors.New("the undo goes back past a migration, so nothing was undone\n" +
+	return errors.New("the deployment ran a migration that an undo does not reverse, so nothing was undone\n" +
 		"add --force if the older script works with the migrated data")
 }

@@ -74,7 +74,7 @@ func (s *Session) Pull(ctx context.Context) error {
 	if err := replaceFile(project, pulledFile, after.format()); err != nil {
 		return err
 	}
-	s.printf("Recorded the station's versions in %s. Commit it together with the scripts.", pulledFile)
+	s.printf("Recorded the station's versions in %s. Commit this file together with the scripts.", pulledFile)
 	return nil
 }
 
@@ -96,7 +96,7 @@ func (s *Session) fetch() (files []fetched, err error) {
 	}
 	for _, f := range files {
 		if !isSourcePath(f.Path, paths) {
-			return nil, fmt.Errorf("the station sent the path %q, which is not that of a source file; nothing was changed", f.Path)
+			return nil, fmt.Errorf("the station sent the path %q, which is not a valid source file path; nothing was changed", f.Path)
 		}
 		if f.DeployedHash != "" && !validHash.MatchString(f.DeployedHash) {
 			return nil, fmt.Errorf("the station sent an invalid hash for %s; nothing was changed", f.Path)

@@ -76,7 +76,7 @@ func TestPullRefusesPaths(t *testing.T) {
 			s, _ := newSession(t, &fakeStation{responses: map[string][]any{"/api/sources": {tree}}})
 			err := s.Pull(t.Context())
 			written, _ := os.ReadDir(s.Project.Dir)
-			if err == nil || !strings.Contains(err.Error(), "not that of a source file") || len(written) > 0 {
+			if err == nil || !strings.Contains(err.Error(), "not a valid source file path") || len(written) > 0 {
 				t.Errorf("%q: got error %v and files %v, want a refusal and no files", path, err, written)
 			}
 		}

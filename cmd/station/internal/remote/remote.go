@@ -87,7 +87,7 @@ func readLink(path string) (Link, error) {
 		return Link{}, err
 	}
 	if !info.Mode().IsRegular() || info.Size() > maxLinkSize {
-		return Link{}, fmt.Errorf("%s must be a regular file that contains only a station's URL", path)
+		return Link{}, fmt.Errorf("%s must be a regular file that contains only a station URL", path)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -198,7 +198,7 @@ func (b *Budget) charge(m *memory, already bool) error {
 			continue
 		}
 		e := errs.New(errs.Busy, "station_memory",
-			"The station's scripts have reached their shared memory limit of %s, which grows with limits.script_memory. Try again later.",
+			"The station's scripts have reached their shared memory limit of %s, which scales with limits.script_memory. Try again later.",
 			textutil.Size(b.limit))
 		e.RetryAfter = time.Second
 		return e

@@ -86,7 +86,7 @@ func (vm *VM) check() {
 	m.due = min(m.steps+m.every, m.limit+1)
 	if m.steps > m.limit {
 		vm.Stop(errs.New(errs.Limit, "step_limit",
-			"The script exceeded its limit of %d steps, which grows with limits.call_time.", m.limit))
+			"The script exceeded its limit of %d steps, which scales with limits.call_time.", m.limit))
 		return
 	}
 	vm.noteSteps()

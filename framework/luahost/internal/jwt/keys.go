@@ -75,7 +75,7 @@ func (a Algorithm) parse(text string) (any, error) {
 			return nil, errors.New("key is in PEM format, but HS256 requires a shared secret; use RS256 or ES256")
 		}
 		if len(text) < minSecret {
-			return nil, fmt.Errorf("key must be at least %d bytes for HS256; generate one with `openssl rand -hex 32`", minSecret)
+			return nil, fmt.Errorf("key must be at least %d bytes for HS256; generate a key with `openssl rand -hex 32`", minSecret)
 		}
 		return []byte(text), nil
 	}
@@ -189,7 +189,7 @@ func (a Algorithm) ParseKeySet(data []byte) (Keys, error) {
 		set.Keys = []json.RawMessage{data}
 	}
 	if len(set.Keys) > maxKeys {
-		return Keys{}, fmt.Errorf("key is a set of %d keys, but the limit is %d", len(set.Keys), maxKeys)
+		return Keys{}, fmt.Errorf("the key set contains %d keys, but the limit is %d", len(set.Keys), maxKeys)
 	}
 	usable := Keys{algorithm: a}
 	for _, raw := range set.Keys {

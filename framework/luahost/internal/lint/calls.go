@@ -169,7 +169,7 @@ func (c *checker) checkRequestField(e ast.Expr) {
 	default:
 		return
 	}
-	c.warn(e.Line(), "%s holds only the fields of the query and the body. %s. For a field of a JSON body, use call.json.%s",
+	c.warn(e.Line(), "%s holds only query parameters and body fields. %s. For a field of a JSON body, use call.json.%s",
 		request, advice, name)
 }
 

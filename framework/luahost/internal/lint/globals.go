@@ -72,7 +72,7 @@ func (c *checker) checkWrite(w write) {
 	}
 	switch {
 	case !c.mayRunAtLoad(w):
-		c.warn(line, "'%s' is a global, and a call cannot assign globals. Add `local`, or use state to keep the value", name)
+		c.warn(line, "'%s' is a global, and a call cannot assign to globals. Add `local`, or use state to keep the value", name)
 	case name == "object":
 		c.checkDeclarations(w.value)
 	case slices.Contains(routes.Methods, name):

@@ -25,7 +25,7 @@ func eventsPublish(L *lua.LState) int {
 	data := s.encode(L, orNull(L.Get(2)), events.MaxData, luavalue.ForOthers, "events.publish", "data")
 	if data == nil {
 		engine.Abort(L, errs.New(errs.Limit, "event_limit",
-			"The data of an event exceeds the size limit of %s. Publish an ID, and let the page fetch the rest.",
+			"The event data exceeds the size limit of %s. Publish an ID and let the page fetch the rest.",
 			textutil.Size(events.MaxData)))
 	}
 	engine.Check(L, s.Object.Publish(events.Event{Topic: topic, Data: data}))

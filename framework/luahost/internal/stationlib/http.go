@@ -150,10 +150,10 @@ func (s *Session) outgoing(L *lua.LState, function string, maxTimeout time.Durat
 	}
 	r.BasicAuth = basicAuth(L, function, t.RawGetString("basic_auth"))
 	if len(r.BasicAuth) > 0 && has("Authorization") {
-		L.RaiseError("%s: use only one of basic_auth and the Authorization header", function)
+		L.RaiseError("%s: use either basic_auth or the Authorization header, not both", function)
 	}
 	if t.RawGetString("files") != lua.LNil && has("Content-Type") {
-		L.RaiseError("%s: remove the Content-Type header: the station sets it for a multipart form", function)
+		L.RaiseError("%s: remove the Content-Type header; the station sets it for a multipart form", function)
 	}
 	if media != "" && !has("Content-Type") {
 		r.Header = append(r.Header, outgoing.Field{Name: "Content-Type", Value: outgoing.Plain(media)})
@@ -243,7 +243,7 @@ func (s *Session) multipart(L *lua.LState, function string, form, files lua.LVal
 	attachments := s.attachments(L, function, "files", files, "field")
 	for _, a := range attachments {
 		if a.Field == "" {
-			L.RaiseError("%s: each item of files needs the name of its form field, as in { field = \"photo\", file = name }", function)
+			L.RaiseError("%s: each item in files needs the name of its form field, as in { field = \"photo\", file = name }", function)
 		}
 	}
 	body, media, err := outgoing.Multipart(fields, attachments)

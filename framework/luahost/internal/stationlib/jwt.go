@@ -38,7 +38,7 @@ func jwtSign(L *lua.LState) int {
 	}
 	if v := options.RawGetString("ttl"); v != lua.LNil {
 		if _, ok := claims["exp"]; ok {
-			L.RaiseError("jwt.sign: use either the ttl option or the claim exp, not both")
+			L.RaiseError("jwt.sign: use either the ttl option or the exp claim, not both")
 		}
 		now := of(L).now().Unix()
 		claims["exp"] = json.Number(strconv.FormatInt(now+jwtSeconds(L, function, "ttl", v, 1), 10))

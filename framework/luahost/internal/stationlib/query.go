@@ -89,7 +89,7 @@ func (q *queryCall) offset() int {
 	}
 	n, ok := engine.Number(q.L, v)
 	if !ok || n < 0 || !luavalue.IsWhole(n) {
-		q.L.RaiseError("%s: offset must be a whole number that is not negative, not %s", q.function, luavalue.Shown(v))
+		q.L.RaiseError("%s: offset must be a non-negative whole number, not %s", q.function, luavalue.Shown(v))
 	}
 	return int(min(n, math.MaxInt32))
 }
@@ -164,7 +164,7 @@ func stateGroup(L *lua.LState) int {
 	q := startQuery(L, "state.group", "by", "sum")
 	by, sum := q.text("by"), q.text("sum")
 	if by == "" {
-		L.RaiseError("state.group: the option by is missing; set it to the field to group by")
+		L.RaiseError("state.group: the 'by' option is missing; set it to the field to group by")
 	}
 	groups, err := q.rows.Group(q.filter, by, sum, q.charge)
 	q.check(err)

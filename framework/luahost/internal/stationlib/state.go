@@ -86,7 +86,8 @@ func ttlArg(L *lua.LState, function, key string) time.Duration {
 	options, ok := L.Get(3).(*lua.LTable)
 	if !ok {
 		L.RaiseError("%s: the third argument must be a table such as { ttl = 60 }, not %s; "+
-			"if the value is a call with several results, such as gsub, put that call in parentheses", function, luavalue.Shown(L.Get(3)))
+			"if the value comes from a function that returns multiple values, such as gsub, wrap the call in parentheses",
+			function, luavalue.Shown(L.Get(3)))
 	}
 	onlyOptions(L, function, options, "ttl")
 	seconds, ok := options.RawGetString("ttl").(lua.LNumber)
@@ -184,7 +185,7 @@ func stateUpdate(L *lua.LState) int {
 	s := during(L, "state")
 	key, fn := s.keyArg(L, "state.update"), L.CheckFunction(2)
 	if L.Get(3) != lua.LNil {
-		L.RaiseError("state.update: there are no options; to set a ttl, use state.set")
+		L.RaiseError("state.update: this function takes no options; to set a ttl, use state.set")
 	}
 	L.Push(fn)
 	L.Push(s.read(L, key))
