@@ -26,7 +26,10 @@ const agentsFile = "AGENTS.md"
 //go:embed agents.md.txt
 var agentsText []byte
 
-// writeInit writes the settings file, agentsFile and the bundled scripts if they are missing, and prints what it did.
+// gitignore keeps the data folder, which can contain personal data, out of a project's repository.
+const gitignore = "/data/\n"
+
+// writeInit writes the missing files of a new project and prints the outcome.
 func writeInit(cmd *cobra.Command, args []string) error {
 	stdout, dir := cmd.OutOrStdout(), folderOf(args)
 	folder := filepath.Join(dir, scriptsFolder)
@@ -49,17 +52,18 @@ func writeInit(cmd *cobra.Command, args []string) error {
 		files = os.DirFS(served)
 	}
 	changed, err := writeBundled(stdout, files, ".", folder)
-	return errors.Join(left, changed, err, writeAgentsFile(stdout, dir))
+	agents := writeIfMissing(stdout, dir, agentsFile, agentsText)
+	return errors.Join(left, changed, err, agents, writeIfMissing(stdout, dir, ".gitignore", []byte(gitignore)))
 }
 
-// writeAgentsFile writes agentsFile if it is missing. An existing file is not an error because users add their own rules to it.
-func writeAgentsFile(stdout io.Writer, dir string) error {
-	path := filepath.Join(dir, agentsFile)
-	if _, err := os.Lstat(path); err == nil { // it is often a link to another agent's file
+// writeIfMissing writes a file that users add their own rules to, so an existing file is not an error.
+func writeIfMissing(stdout io.Writer, dir, name string, text []byte) error {
+	path := filepath.Join(dir, name)
+	if _, err := os.Lstat(path); err == nil { // it may be a link to a shared file
 		fmt.Fprintln(stdout, "kept", path)
 		return nil
 	}
-	return writeOwn(stdout, dir, agentsFile, agentsText, never)
+	return writeOwn(stdout, dir, name, text, never)
 }
 
 // writeBundled copies the missing files under root into folder, and prints how many it wrote. Existing files with

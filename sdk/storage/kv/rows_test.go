@@ -16,8 +16,8 @@ func FuzzRecord(f *testing.F) {
 		if !ok {
 			return
 		}
-		if again, ok := parseRecord(r.append(nil)); !ok || !reflect.DeepEqual(again, r) {
-			t.Errorf("%q is stored again as %q", columns, r.append(nil))
+		if again, ok := parseRecord(r.encode()); !ok || !reflect.DeepEqual(again, r) {
+			t.Errorf("%q is stored again as %q", columns, r.encode())
 		}
 	})
 }

@@ -181,7 +181,7 @@ func (s *Store) trimPiece(object id.Object, t trim) error {
 		if err != nil {
 			return err
 		}
-		return w.Put(objectKey(object), rec.append(nil))
+		return w.Put(objectKey(object), rec.encode())
 	})
 }
 

@@ -8,7 +8,8 @@ import (
 
 // FuzzOrigin checks that an Origin is canonical and that net/http would connect to the host that the user wrote.
 func FuzzOrigin(f *testing.F) {
-	for _, seed := range []string{"https://Station.example.com:443/", "http://[::1]:8001", "https://a@b", `https://a\@b`, "http://a:80:80"} {
+	seeds := []string{"https://Station.example.com:443/", "http://[::1]:8001", "https://a@b", `https://a\@b`, "http://a:80:80"}
+	for _, seed := range seeds {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
