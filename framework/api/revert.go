@@ -92,7 +92,7 @@ func (x *exchange) readRestore(ctx context.Context, r *revertRequest, p args) (e
 	}
 	if r.Preview.Version != 0 && r.Preview.Version != r.live {
 		return errs.New(errs.Conflict, "preview_outdated",
-			"The script of %q has changed since the preview. Nothing was changed. Preview again.", r.object)
+			"The operation was not applied because the script of %q has changed since the preview. Preview again.", r.object)
 	}
 	r.code, err = x.codeAt(ctx, r)
 	return err

@@ -83,7 +83,8 @@ func (x *exchange) allowToken(need right, object id.Object) error {
 	case need == show, need == identified:
 		return nil
 	case need == call && x.Session: // a script's page or redirect must never get the console's origin
-		return errs.New(errs.Unauthorized, "", "A console login cannot call objects. Send a token in the Authorization header.")
+		return errs.New(errs.Unauthorized, "",
+			"Objects cannot be called with a console login. Send a token in the Authorization header.")
 	case !t.Has(token.Right(need)):
 		return errs.New(errs.Forbidden, "missing_right", "This request needs the %q right, which the token %q does not have.", need, t.Name)
 	case t.Only == "":

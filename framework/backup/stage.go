@@ -133,7 +133,7 @@ func (m *Manager) recoverLoop(ctx context.Context) {
 		m.staging.Unlock()
 		if err != nil {
 			if !logged && ctx.Err() == nil {
-				m.Log.Warn("cannot clean up after an interrupted restore yet; retrying", "error", err)
+				m.Log.Warn("cleanup after an interrupted restore failed; retrying", "error", err)
 			}
 			logged = true
 			timeutil.Sleep(ctx, retryPause)

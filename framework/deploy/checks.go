@@ -120,7 +120,7 @@ func (m *Manager) pastMigrations(ctx context.Context, running, next sources.Serv
 			return nil, err
 		}
 		if declared.Late {
-			return nil, errs.New(errs.Busy, "", "%s did not load in time, so its migrations are unknown. Try again.", next.Path)
+			return nil, errs.New(errs.Busy, "", "%s took too long to load, so its migrations could not be checked. Try again.", next.Path)
 		}
 		names[i] = declared.Migrations
 	}

@@ -207,7 +207,8 @@ func (m *Manager) applyStandalone(ctx context.Context, p *Plan, d *Deployment, r
 		return unfinished(errs.Unknown, d.Number, failed)
 	}
 	if h, _ := m.history(); err != nil && (h == nil || h.State.Last != d.Number) {
-		return errs.Wrap(errs.Unavailable, "deploy", err, "Storage did not record the deployment, so nothing was changed. Try again.")
+		return errs.Wrap(errs.Unavailable, "deploy", err,
+			"The deployment could not be written to storage, so nothing was changed. Try again.")
 	}
 	return nil
 }

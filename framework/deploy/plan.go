@@ -116,7 +116,7 @@ func (r *Request) validate() error {
 	case len(r.Commit) > MaxCommit || !utf8.ValidString(r.Commit):
 		return badBundle("The deployment's commit must be valid UTF-8 and at most %d bytes long.", MaxCommit)
 	case r.Undo && (len(r.Files) > 0 || r.Prune):
-		return badBundle("An undo restores the station's earlier sources, so it cannot include files or set prune.")
+		return badBundle("An undo request cannot include files or set prune. It only restores sources that are already on the station.")
 	}
 	return nil
 }

@@ -110,7 +110,7 @@ func (t *Term) Release() bool {
 	defer cancel()
 	err := t.store.Release(ctx)
 	if err != nil {
-		t.candidate.log.Warn("cannot release the lease; the next station will wait until it expires", "error", err)
+		t.candidate.log.Warn("cannot release the lease; no other station can take over until it expires", "error", err)
 	}
 	return err == nil
 }

@@ -143,7 +143,7 @@ func TestInvalidRoutes(t *testing.T) {
 		"\nroute('FETCH /a', 'x')":                 `script.lua:2: route: "FETCH /a": a pattern must be a method and a path`,
 		"\nroute('GET example.com/', 'x')":         `script.lua:2: route: "GET example.com/": the path must begin`,
 		"\nroute(function() end)":                  `script.lua:2: route: the pattern must be a string, not a function`,
-		"\nroute('GET /a', ('x'):rep(2 ^ 20 + 1))": `script.lua:2: route: "GET /a": the string exceeds limits.response_size`,
+		"\nroute('GET /a', ('x'):rep(2 ^ 20 + 1))": `script.lua:2: route: "GET /a": the response string exceeds limits.response_size`,
 		"route('GET /{$}', 'x')\n\nfunction GET() end": `script.lua:3: ` +
 			`the function GET handles "/" like the route "GET /{$}", but it conflicts with "GET /{$}"`,
 

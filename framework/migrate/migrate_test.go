@@ -304,8 +304,8 @@ func TestFailures(t *testing.T) {
 // A batch that returns a value not meant as a cursor must not be committed, because the corrected migration would convert the data again.
 func TestAccidentalResults(t *testing.T) {
 	for function, want := range map[string]string{
-		`convert() return state.incr("n")`:                     "which would cause it to run again",
-		`convert(cursor) state.incr("n") return true`:          "returned true, which would cause it to run again",
+		`convert() return state.incr("n")`:                     "which would be treated as a cursor",
+		`convert(cursor) state.incr("n") return true`:          "returned true, which would be treated as a cursor",
 		`convert(cursor) state.incr("n") return nil, "failed"`: "a second value",
 	} {
 		t.Run(function, func(t *testing.T) {

@@ -213,7 +213,8 @@ func (v *Views) restoreUsage() []byte {
 		err = json.Unmarshal(text, &saved)
 	}
 	if err != nil {
-		v.Log.Warn("cannot read the saved usage; objects near their limits will not be reported until they are loaded", "error", err)
+		v.Log.Warn("cannot read the saved usage statistics; objects near their limits will not be reported until they are loaded",
+			"error", err)
 	}
 	for name, u := range saved {
 		if o := v.Monitor.object(name); o != nil {
@@ -243,7 +244,7 @@ func (v *Views) saveUsage(ctx context.Context, saved []byte) {
 			err = folder.ReplaceFile(filepath.Join(v.Data, usageFile), text)
 		}
 		if err != nil {
-			v.Log.Warn("cannot save the objects' usage; the reported values will be out of date after a restart", "error", err)
+			v.Log.Warn("cannot save the usage statistics; the reported values will be out of date after a restart", "error", err)
 			continue
 		}
 		saved = text

@@ -153,7 +153,7 @@ func (p *planner) isRecent(key string) bool {
 }
 
 func (p *planner) noChanges() error {
-	hint := "Keys with a ttl have no history, and frequent changes to a key are merged."
+	hint := "Keys with a ttl have no history, and frequent changes to a key are merged into one entry."
 	if p.horizon.Since != 0 {
 		hint = fmt.Sprintf("The history begins at %s. %s", formatTime(p.horizon.Since), hint)
 	}
@@ -263,7 +263,7 @@ func (p *planner) check() error {
 	}
 	if size > MaxBytes {
 		return errs.New(errs.TooLarge, "revert_limit",
-			"Changing %d keys needs a transaction of %s, but the limit is %s. Use a prefix to revert fewer keys at a time.",
+			"Changing %d keys would require a transaction of %s, but the limit is %s. Use a prefix to revert fewer keys at a time.",
 			count, textutil.Size(int64(size)), textutil.Size(MaxBytes))
 	}
 	for _, k := range p.keys {

@@ -75,7 +75,7 @@ func (s *Selection) spares(key string) bool {
 const (
 	changedAgain = "it was changed again later"
 	changedLate  = "it was changed after the preview"
-	thinned      = "it changed so often that its changes were merged"
+	thinned      = "it changed so often that the history did not keep each change"
 	hasTTL       = "it has a ttl"
 	hadTTL       = "it had a ttl, so its earlier value was not recorded"
 	tooLarge     = "the merged value would be too large"

@@ -27,8 +27,8 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 	}
 	_, first, _ := p.state.OldestHistory()
 	if p.restores() && p.horizon.Since == 0 && p.moment() < first && plan.Deleted > 0 {
-		add("before_creation", "The first recorded change is from %s, so this restore would only delete keys. Check the date. "+
-			"If the object was deleted and created again, only a backup has its earlier data.", formatTime(first))
+		add("before_creation", "The restore time is before the first recorded change (%s), so this restore would only delete keys. "+
+			"Check the date. If the object was deleted and created again, only a backup has its earlier data.", formatTime(first))
 	}
 	missing := 0
 	for _, n := range p.missing {
@@ -39,8 +39,8 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 			"Those changes are not undone.", textutil.Count(missing, "key"))
 	}
 	if len(t.earlier) > 0 {
-		add("thinned", "Thinning removed the values from that time for %s, starting with %q. Earlier values are used instead.",
-			textutil.Count(len(t.earlier), "key"), t.earlier[0])
+		add("thinned", "The history was thinned and no longer has exact values at the restore time for %s, starting with %q. "+
+			"Earlier values are used instead.", textutil.Count(len(t.earlier), "key"), t.earlier[0])
 	}
 	if p.untracked > 0 {
 		add("no_history", "Not restored: %s without history, such as keys with a ttl, that changed after that time.",
@@ -60,16 +60,16 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 	for _, m := range plan.Migrations {
 		switch {
 		case !m.Restored:
-			add("migration", "This operation goes back past the migration %q, which will not run again. "+
+			add("migration", "This operation reverts changes from before the migration %q finished, and the migration will not run again. "+
 				"Reverted values may be in the old format.", m.Name)
 		case m.Done:
-			add("migration", "The migration %q had finished at that time, so it is marked as done again.", m.Name)
+			add("migration", "The migration %q had already finished at the restore time, so it will be marked as done.", m.Name)
 		default:
 			twice := ""
 			if p.untracked+t.accounts+p.files+len(plan.Conflicts) > 0 {
 				twice = " Data that is not restored will then be converted a second time."
 			}
-			add("migration", "The migration %q had not finished at that time, so it will run again if the live script lists it.%s",
+			add("migration", "The migration %q had not finished at the restore time, so it will run again if the live script lists it.%s",
 				m.Name, twice)
 		}
 	}

@@ -73,7 +73,7 @@ func (o *Manager) applyHere(ctx context.Context, set ChangeSet) (Plan, error) {
 	}
 	if err := o.applyRelease(ctx, r); err != nil && o.Registry != nil {
 		return plan, errs.Wrap(errs.Unknown, "sources", err,
-			"The cluster has the new versions, but this station has not been able to store them yet.")
+			"The new versions were saved to the cluster, but this station has not been able to store its own copy yet.")
 	} else if err != nil {
 		return plan, err
 	}

@@ -196,7 +196,7 @@ func (o *Manager) prune(ctx context.Context, at location) error {
 	if err == nil || errs.From(err).Code != "file_not_removable" {
 		return err
 	}
-	o.Log.Error("cannot remove a pruned script; remove the file, or it will be back in service after a restart",
+	o.Log.Error("cannot remove a pruned script's file; delete it manually, or the script will be back in service after a restart",
 		"path", at.path, "error", errors.Unwrap(err))
 	o.remove(at)
 	return nil

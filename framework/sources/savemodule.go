@@ -113,7 +113,7 @@ func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Publis
 func (o *Manager) draftModule(ctx context.Context, p Publication) (Served, error) {
 	if len(p.Modules) > 0 {
 		return Served{}, errs.New(errs.Invalid, "bad_body",
-			"A module draft cannot include other modules. Test a script that uses the module instead.")
+			"A module draft cannot be combined with drafts of other modules. Test a script that uses the module instead.")
 	}
 	f, err := o.moduleFile(p)
 	if err != nil {

@@ -60,7 +60,7 @@ const (
 )
 
 const (
-	readOnlyAdvice = "PostgreSQL is read-only. The URL must point to the primary server, and any failover must be complete."
+	readOnlyAdvice = "The PostgreSQL server is read-only. The URL must point to the primary server, and any failover must be complete."
 	poolerAdvice   = "A connection pooler in front of PostgreSQL does not support prepared statements. " +
 		"Add default_query_exec_mode=cache_describe to the URL's parameters."
 )

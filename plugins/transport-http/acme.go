@@ -272,7 +272,7 @@ func (a *acmeSource) check(ctx context.Context, names []string) []plugin.Certifi
 			failed = append(failed, plugin.CertificateProblem{Host: name, Problem: f.describe(name), Critical: true})
 		} else if !a.names.Storage.Exists(ctx, certmagic.StorageKeys.SiteCert(issuer, name)) {
 			const format = "%s has no certificate yet; the station orders one on the first HTTPS request. Open https://%s/. " +
-				"If the request does not arrive, check that the name points to this server and that port 443 is open."
+				"If the request does not reach the station, check that the name points to this server and that port 443 is open."
 			pending = append(pending, plugin.CertificateProblem{Host: name, Problem: fmt.Sprintf(format, name, urlHost(name))})
 		}
 	}

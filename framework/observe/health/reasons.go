@@ -63,7 +63,8 @@ func DiskReasons(d Disk, shared bool, err error) []Reason {
 	effect := "When the disk is full, changes cannot be saved and calls fail. " +
 		"Run \"station ls -l\" to find large objects, or set log_retention to remove old log entries."
 	if shared {
-		effect = "Objects are not stored on this disk, but jobs cannot start if the disk is full. Free some space on the station's machine."
+		effect = "If this disk fills up, jobs cannot start, even though objects are stored elsewhere. " +
+			"Free some space on the station's machine."
 	}
 	r.Problem = fmt.Sprintf("The disk that holds the data folder has %d MiB free out of %d MiB. %s", d.Free>>20, d.Total>>20, effect)
 	return []Reason{r}

@@ -94,7 +94,7 @@ func (b *block) destination() string {
 		b.invalid(b.given["to"], "The backup destination is invalid: %v.", err)
 	}
 	if isInside(folder, b.out.Data) {
-		b.invalid(b.given["to"], "The backups would be lost together with the data. Choose a folder outside the data folder.")
+		b.invalid(b.given["to"], "Losing the data folder would also destroy the backups. Choose a folder outside the data folder.")
 	}
 	if isInside(folder, b.out.Scripts) {
 		b.invalid(b.given["to"], "Scripts would be able to read the backups by embedding them. Choose a folder outside the scripts folder.")

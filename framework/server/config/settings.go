@@ -29,7 +29,7 @@ var stationSettings = plugin.Schema{
 	{
 		Name: "domain", Type: plugin.String,
 		Doc: `The station's own host name, such as "station.example.com", or its IP address. ` +
-			"For requests to this host, every listener serves the API and the console to clients that have a token.",
+			"Clients that have a token can reach the API and the console at this host name on any listener.",
 	},
 	{
 		Name: "env", Type: plugin.List, Default: "[]",

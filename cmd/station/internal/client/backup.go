@@ -42,7 +42,7 @@ func buildBackup(own Locate) []*cobra.Command {
 	for _, cmd := range commands {
 		switch withStation := cmd.RunE; cmd.Name() {
 		case "run":
-			cmd.Flag("force").Usage = "back up even if the newest backup is from another station or predates a data loss"
+			cmd.Flag("force").Usage = "back up even if the newest backup was made by another station or before this station lost its data"
 		case "verify":
 			cmd.RunE = func(cmd *cobra.Command, args []string) error {
 				if len(args) == 0 {

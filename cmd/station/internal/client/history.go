@@ -107,7 +107,7 @@ func printHistory(c *call) error {
 	switch {
 	case page.Off:
 		fmt.Fprintln(c.ErrOrStderr(),
-			"These changes are not recorded. See `object.history` in the script and the station's `history` settings.")
+			"History is turned off for this data. Check `object.history` in the script and the station's `history` settings.")
 	case page.NextCursor != "":
 		fmt.Fprintln(c.ErrOrStderr(), "There are older changes. Use --limit to list more.")
 	case !page.BeginsAt.IsZero():
@@ -206,7 +206,7 @@ func (c *call) revert(operation string) error {
 	}
 	if c.is("yes") || done.Changed != preview.Changed || done.Conflicting != preview.Conflicting {
 		if !c.is("yes") {
-			fmt.Fprintln(out, "Some keys have changed since the preview. The result is:")
+			fmt.Fprintln(out, "The result differs from the preview because some keys changed in the meantime:")
 		}
 		if err := c.printRevertPlan(&done.RevertPlan, "before", "after"); err != nil {
 			return err

@@ -45,7 +45,7 @@ func createToken(c *call) error {
 	fmt.Fprintln(c.OutOrStdout(), cli.Visible(created.Secret, ""))
 	c.warn("copy the token now; it cannot be shown again")
 	if strings.Contains(c.text("can"), "deploy") && created.Only != "" {
-		c.warn("--only guards against mistakes, but a deployed script can still access any object's data")
+		c.warn("--only is not a security boundary for this token: a script that it deploys can access any object's data")
 	}
 	return nil
 }

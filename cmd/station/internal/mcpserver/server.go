@@ -158,7 +158,7 @@ func result(out output, err error, start int) *mcp.CallToolResult {
 	}
 	if end < len(out.text) {
 		out.notes += fmt.Sprintf(`The output was cut after byte %d of %d. For the rest, repeat the call with "start_byte": %[1]d. `+
-			"Doing so reruns the tool. If the data might change, narrow the request instead, for example with a smaller limit.",
+			"Each call reruns the tool. If the data might change between calls, narrow the request instead, such as with a smaller limit.",
 			end, len(out.text))
 	}
 	r := &mcp.CallToolResult{IsError: err != nil, Content: []mcp.Content{&mcp.TextContent{Text: out.text[start:end]}}}

@@ -119,7 +119,7 @@ func (s *Session) printConflict(c *apitypes.DeployConflict, force bool) {
 	}
 	details := ""
 	if len(c.OlderModules) > 0 {
-		details = "It was rolled back and now uses an older version of " + summarize(c.OlderModules) + "."
+		details = "The script was rolled back and now uses an older version of " + summarize(c.OlderModules) + "."
 	}
 	if force {
 		s.report(cli.Yellow, "OVERWRITE", s.Project.local(c.Path)+" "+what, details)

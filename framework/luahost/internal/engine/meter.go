@@ -132,7 +132,7 @@ func (vm *VM) timeoutMessage(now time.Time, allowed time.Duration) string {
 		return fmt.Sprintf("The script timed out after spending %s waiting. Its time limit is %s (limits.call_time).", idle, left)
 	case maxTime-left > ran:
 		return fmt.Sprintf(
-			"The script timed out. The call had waited for other calls, "+
+			"The script timed out. The call was queued behind other calls, "+
 				"so only %s of its %s time limit remained when the script started (limits.call_time).",
 			left, maxTime)
 	}

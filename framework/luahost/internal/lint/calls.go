@@ -101,7 +101,8 @@ func (c *checker) checkMethod(e *ast.FuncCallExpr) {
 	library := c.builtinGlobal(e.Receiver)
 	switch members := c.api.Libraries[library]; {
 	case slices.Contains(members, e.Method):
-		c.warn(e.Line(), "%s:%s passes the library as an argument. Did you mean %[1]s.%[2]s()?", library, e.Method)
+		c.warn(e.Line(), "%s:%s uses a colon, which passes the library itself as the first argument. Did you mean %[1]s.%[2]s()?",
+			library, e.Method)
 	case members != nil:
 		c.checkMember(e.Line(), library, e.Method)
 	case c.complete && !c.keys[e.Method] && !c.literals[e.Method]:

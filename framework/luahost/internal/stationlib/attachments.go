@@ -35,7 +35,7 @@ func listOption(L *lua.LState, function, option string, v lua.LValue) []lua.LVal
 	for key, _ := engine.Next(L, t, lua.LNil); key != lua.LNil; key, _ = engine.Next(L, t, key) {
 		item := t.RawGetInt(len(items) + 1)
 		if item == lua.LNil {
-			L.RaiseError("%s: %s must be a list, not a table with names or gaps", function, option)
+			L.RaiseError("%s: %s must be a list, not a table with named keys or gaps", function, option)
 		}
 		engine.ReserveMemory(L, engine.ItemBytes)
 		items = append(items, item)

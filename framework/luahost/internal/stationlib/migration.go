@@ -35,8 +35,9 @@ func (s *Session) RunMigration(L *lua.LState, m migration.Marker) (_ migration.M
 	case lua.LVIsFalse(result):
 		return m.Advance(nil)
 	case result == lua.LTrue || !hasParameters(fn):
-		return m, errs.New(errs.Script, "", "The migration returned %s, which would cause it to run again. Return nothing to finish. "+
-			"To continue, give the function a cursor parameter and return the next position.", luavalue.Shown(result))
+		return m, errs.New(errs.Script, "", "The migration returned %s, which would be treated as a cursor and make it run again. "+
+			"Return nothing to finish. To continue, give the function a cursor parameter and return the next position.",
+			luavalue.Shown(result))
 	}
 	next := s.encode(L, result, migration.MaxCursor, luavalue.ForState, "the cursor cannot be stored", "cursor")
 	if next == nil {

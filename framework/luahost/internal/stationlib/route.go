@@ -33,7 +33,7 @@ func route(L *lua.LState) int {
 	case handler == lua.LNil:
 		wrong("the handler is nil; define the function above this line")
 	case isText && len(text) > s.Limits.Response:
-		wrong("the string exceeds limits.response_size; store it as a file")
+		wrong("the response string exceeds limits.response_size; store it as a file")
 	case !isText && handler.Type() != lua.LTFunction:
 		wrong("the handler must be a function or a string, not a " + luavalue.TypeName(handler))
 	}
