@@ -56,7 +56,8 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	return errors.Join(left, changed, err, agents, writeIfMissing(stdout, dir, ".gitignore", []byte(gitignore)))
 }
 
-// writeIfMissing writes a file that users add their own rules to, so an existing file is not an error.
+// writeIfMissing creates a file unless it already exists. It is used for files that users extend with their own rules, so an existing file
+// is left alone and is not an error.
 func writeIfMissing(stdout io.Writer, dir, name string, text []byte) error {
 	path := filepath.Join(dir, name)
 	if _, err := os.Lstat(path); err == nil { // it may be a link to a shared file

@@ -21,7 +21,8 @@ func runInstall(cmd *cobra.Command, args []string) error {
 	return install.Run(cmd.Context(), cmd.OutOrStdout(), args[0])
 }
 
-// localStation is like ownStation, but outside a project it returns the address of the service that "station install" set up.
+// localStation is like ownStation, except that outside a project it returns the address of the systemd service created by "station
+// install".
 func localStation(cmd *cobra.Command) (at, from string, err error) {
 	at, from, err = ownStation(cmd)
 	if cli.ExitCode(err) != cli.Unreachable || inProject(cmd) {

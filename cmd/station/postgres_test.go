@@ -66,8 +66,9 @@ func addPostgres(ts *testscript.TestScript, args []string, url string) string {
 	return name
 }
 
-// releaseLease releases the lease of a station that the script has killed. This lets scripts use a lease that is long enough not to expire
-// on a busy machine. The tests in e2e/standby cover waiting for a lease to expire.
+// releaseLease releases the lease of a station that the test script has killed, so that the next station need not wait for it to expire.
+// Scripts can therefore use a long lease, which does not expire by accident on a busy machine. The tests in e2e/standby cover waiting for a
+// lease to expire.
 func releaseLease(ts *testscript.TestScript, url, schema string) {
 	ctx := context.Background()
 	conn, err := pgx.Connect(ctx, url)
@@ -79,8 +80,8 @@ func releaseLease(ts *testscript.TestScript, url, schema string) {
 	ts.Check(errors.Join(err, conn.Close(ctx)))
 }
 
-// schemaOf returns the schema that stands in for a data folder. The schema name is stored in the folder, so a script that removes the
-// folder starts over with no data.
+// schemaOf returns the PostgreSQL schema that takes the place of a data folder. The schema's name is stored in the folder, so a test script
+// that removes the folder gets a new, empty schema.
 func schemaOf(ts *testscript.TestScript, folder string) string {
 	file := filepath.Join(folder, "test-schema")
 	if _, err := os.Stat(file); err != nil {

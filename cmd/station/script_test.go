@@ -210,8 +210,8 @@ func sessionOf(ts *testscript.TestScript) *session {
 	return s
 }
 
-// scriptBundled implements the bundled command. Test scripts must request the bundled scripts explicitly because loading and storing them
-// doubles the cost of starting a station.
+// scriptBundled implements the "bundled" command for test scripts. A test gets the bundled Lua scripts only if it requests them with this
+// command, because loading and storing them doubles the cost of starting a station.
 func scriptBundled(ts *testscript.TestScript, _ bool, folders []string) {
 	if len(folders) == 0 {
 		folders = []string{"."}

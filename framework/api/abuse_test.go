@@ -23,8 +23,8 @@ func TestAnonymousRequestsAreCheap(t *testing.T) {
 	public.do("POST", "/api/login", large, atDomain, fromConsole).wantStatus(t, 413)
 }
 
-// TestDelayedRequestEndsWithItsToken checks that a client cannot retain access after its token becomes invalid by waiting in the rate
-// limiter.
+// TestDelayedRequestEndsWithItsToken checks that a request is rejected if its token becomes invalid while the rate limiter is delaying the
+// request.
 func TestDelayedRequestEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", echo)
@@ -46,7 +46,8 @@ func (w slowReader) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// TestCSVExportEndsWithItsToken checks that a client cannot retain access after its token becomes invalid by reading the response slowly.
+// TestCSVExportEndsWithItsToken checks that a CSV export stops when its token becomes invalid, so a client cannot keep its access by
+// reading the response slowly.
 func TestCSVExportEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", `function POST() for i = 1, 500 do state.set("k" .. i, string.rep("x", 1000)) end end`)

@@ -48,7 +48,7 @@ func (x *exchange) actor() (name, via string) {
 	return "", ""
 }
 
-// audited calls serve and records the result in the audit trail, even if serve panics. While serve runs, it can add to x.entry.
+// audited calls serve and records the result in the audit trail, even if serve panics. serve can add details to the entry through x.entry.
 //
 // Anonymous requests are not recorded because they change nothing and anyone can send them. A forwarded request is recorded by the station
 // that produces the response.

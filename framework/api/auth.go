@@ -51,8 +51,8 @@ func (x *exchange) authenticate() error {
 	return nil
 }
 
-// setCredential sets the caller's identity from a token. The operator role reveals script errors and is inherited by nested calls, so it is
-// granted only to tokens that could deploy scripts anyway.
+// setCredential sets the caller's identity from a token. Only tokens that can deploy get the operator role. That role reveals script errors
+// and is inherited by nested calls, but such a token could gain the same access by deploying a script.
 func (x *exchange) setCredential(c *token.Credential) {
 	x.credential, x.Token, x.Session = c, c.Token, c.Kind == token.Session
 	x.Caller = id.Caller{User: c.Token.Name}
@@ -117,8 +117,8 @@ func takeSession(r *http.Request) string {
 	return cookie.Value
 }
 
-// isFromOwnPage reports whether the browser marked the request as same-origin. SameSite=Strict is not enough because browsers also send
-// such cookies with requests from sibling subdomains and for links opened by other programs.
+// isFromOwnPage reports whether the browser marked the request as same-origin. The session cookie's SameSite=Strict attribute does not
+// guarantee this, because browsers also send such cookies with requests from sibling subdomains and for links opened by other programs.
 func isFromOwnPage(r *http.Request) bool { return first(r, "Sec-Fetch-Site") == "same-origin" }
 
 // watchCredential watches the request's token. When the token expires or is revoked, it cancels the request's context and makes further
@@ -144,7 +144,7 @@ func (x *exchange) watchCredential() (stop func()) {
 	}
 }
 
-// revocation returns the error with which watchCredential canceled ctx, or nil.
+// revocation returns the reason that watchCredential canceled ctx, or nil if watchCredential did not cancel it.
 func revocation(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil && errs.Is(err, errs.Unauthorized) {
 		return err

@@ -161,7 +161,8 @@ func FuzzOperatorHost(f *testing.F) {
 	})
 }
 
-// FuzzLastEventID checks that a cursor either resumes the change feed or is rejected, and that its text never reaches the stream.
+// FuzzLastEventID checks that a Last-Event-ID value either resumes the change feed or is rejected, and that the value is never echoed in
+// the stream.
 func FuzzLastEventID(f *testing.F) {
 	for _, cursor := range []string{
 		"$START.0.0", "$START.18446744073709551615.-1", "$START.1.9223372036854775807", "x\rdata: 1.0.0.1", "here.+1.0.0", "...",
@@ -216,8 +217,8 @@ func FuzzEventData(f *testing.F) {
 	})
 }
 
-// FuzzLoginModule checks the parsers in the bundled login module. A password link works for any name but fails with a different secret. A
-// forged cookie never logs a user in, and a login never redirects to another site.
+// FuzzLoginModule checks the parsers in the bundled login module. A password link must work for any user name, but not if its secret is
+// changed. A forged cookie must never log a user in, and a login must never redirect to another site.
 func FuzzLoginModule(f *testing.F) {
 	f.Add("ada", "x ada", "/page?a=1")
 	f.Add("..", "$SECRET", "//evil.example")

@@ -152,7 +152,7 @@ func TestForgedDeploymentRecords(t *testing.T) {
 	}
 }
 
-// checkRestore validates the events of a restore in which every list in the result is non-empty.
+// checkRestore validates the events of a restore against the schema. The restore is set up so that every list in its result is non-empty.
 func (c *schemaChecker) checkRestore(t *testing.T) {
 	const site = `object = { access = "public", host = "a.example" } require "m" function GET() end`
 	from := open(t, "a.lua", site, "lost.lua", `require "m" `+backedUpCounter, "lib/m.lua", "return {}")

@@ -73,8 +73,8 @@ func (x *exchange) verifyBackups(ctx context.Context, _ id.Object, _ args) (*api
 	return x.startBackupTask(ctx, x.BackupSchedule.RequestVerification)
 }
 
-// startBackupTask calls start and responds with the status as it was before the call, so that the client can tell when a new result
-// appears.
+// startBackupTask starts a background task by calling start. It responds with the backup status from before the task started, which the
+// client compares with later statuses to detect the task's result.
 func (x *exchange) startBackupTask(ctx context.Context, start func() error) (*apitypes.BackupStatus, error) {
 	before, err := x.backupStatus(ctx, "", nil)
 	if err != nil {

@@ -56,8 +56,8 @@ func (x *exchange) console(_ context.Context, _ id.Object, p args) error {
 	return nil
 }
 
-// openObject redirects from the console to an object's page, preserving a local operator's access rights. Other callers are sent to the
-// object's public site because a login is valid only at the station's own host name.
+// openObject redirects from the console to an object's page. A local operator is sent to an address at which operator rights still apply.
+// Other callers are sent to the object's public site because a console login is valid only at the station's own host name.
 func (x *exchange) openObject(ctx context.Context, _ id.Object, p args) error {
 	object, err := id.ParseObject(p["object"])
 	if err != nil {

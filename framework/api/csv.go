@@ -62,8 +62,9 @@ func (x *exchange) exportCSV(ctx context.Context, object id.Object, p args) erro
 	return nil
 }
 
-// csvTable is the result of a query. It has a column for the key and one for each JSON member. It also has a column for the whole value if
-// the members cannot represent every row, and a column for the expiration time if any row has one.
+// csvTable is the result of a query, arranged for CSV export. It has a column for the key and one for each field of the JSON values. It
+// also has a column for the whole value if some row cannot be represented by its fields, and a column for the expiration time if any row
+// has one.
 type csvTable struct {
 	query.Shape
 	rows     []query.Row

@@ -18,8 +18,8 @@ import (
 // deployTimeout is the time limit for planning or applying a deployment, including the tests of every script in the release.
 const deployTimeout = 10 * time.Minute
 
-// readDeployRequest decodes a release from the request body. It rejects unknown fields because a misspelled "plan_id" would otherwise apply
-// a plan that the user has not seen.
+// readDeployRequest decodes a release from the request body. It rejects unknown fields. If a misspelled "plan_id" were ignored, the station
+// could apply a plan that the user has not confirmed.
 func (x *exchange) readDeployRequest() (deploys.Request, error) {
 	media, _, err := contentType(x.r.Header.Get("Content-Type"))
 	var c model.Call

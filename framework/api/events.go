@@ -97,7 +97,8 @@ func (x *exchange) forwardCall(home id.Station, object id.Object) (err error) {
 		if w.refusal == nil {
 			return
 		}
-		// Canceling the request aborts the response, but nothing has reached the client yet.
+		// Canceling the forwarded request causes a panic with http.ErrAbortHandler. Nothing has reached the client yet, so recover and send
+		// an error response instead.
 		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint // a sentinel panic value
 			panic(p)
 		}

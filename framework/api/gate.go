@@ -58,8 +58,8 @@ func (g *Gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// exchange prepares a response that the Gate sends itself. Tokens are kept in storage and cannot be verified here, so only a local client
-// is treated as the operator.
+// exchange returns the exchange for a request that the Gate answers itself. The Gate cannot verify tokens because they are kept in storage,
+// so it treats only a local client as the operator.
 func (g *Gate) exchange(w http.ResponseWriter, r *http.Request, requestID string) *exchange {
 	x := &exchange{listener: g.listener, w: w, r: r, id: requestID}
 	x.Proxy, _ = transport.ProxyMark(r)
@@ -70,7 +70,7 @@ func (g *Gate) exchange(w http.ResponseWriter, r *http.Request, requestID string
 
 // serveClosed serves a request to a station that is not active.
 func (g *Gate) serveClosed(x *exchange) error {
-	// Any other host name may belong to a site, in which case every path belongs to that site.
+	// A host name other than the station's own may belong to a site. Every path on such a host, including /health, belongs to the site.
 	ownHost := x.AtDomain || x.checkHost() == nil && !isSiteOnLocalhost(x.r.Host)
 	operator := ownHost && x.isLocal()
 	path := x.path()
@@ -100,8 +100,8 @@ func (g *Gate) serveClosed(x *exchange) error {
 	return e
 }
 
-// leasedWriter withholds a response that is still incomplete when the lease ends, because another station may have made the response
-// obsolete. Server errors are still sent, since they tell the client whether it is safe to retry.
+// leasedWriter is a response writer that stops sending a response if the lease ends before the response is complete, because another
+// station may have changed the data by then. Server errors are still sent, since they tell the client whether it is safe to retry.
 type leasedWriter struct {
 	http.ResponseWriter
 	gate    *Gate

@@ -257,7 +257,8 @@ func checkScheduledBackups(c *schemaChecker) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	c.check(200, "GET /api/backups/status", "")
-	// The list must not be empty, but the station makes no backup if the machine's disk is almost full, so create a backup file directly.
+	// Validating the list requires at least one backup. Create the backup file directly, because the station would refuse to make a backup
+	// if the test machine's disk were almost full.
 	must(c.t, os.WriteFile(filepath.Join(o.To, "station-20260101T000000Z-0123456789ab.tar"), nil, 0o600))
 	c.check(200, "GET /api/backups", "")
 	c.check(404, "POST /api/backups/restore?backup_id=none", "")

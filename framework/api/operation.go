@@ -23,8 +23,8 @@ type operation struct {
 	at placement
 	// needs is the required access right. An operation that does not set this field is refused for every caller.
 	needs right
-	// scoped indicates that the handler restricts itself to x.scope(). It applies to operations that have no object in their path. If
-	// scoped is not set, such an operation is refused for a token that is limited to specific objects.
+	// scoped indicates that the handler itself limits its work to the objects in x.scope(). It is relevant only to operations that have no
+	// object in their path. If scoped is not set, such an operation is refused for a token that is limited to specific objects.
 	scoped bool
 	// body describes the request body. Every POST and PUT must set this field, to noBody if the operation takes no body.
 	body *content

@@ -52,7 +52,8 @@ func (x *exchange) runQuery(ctx context.Context, object id.Object, p args, fn fu
 	if err != nil {
 		return queryError(err)
 	}
-	// Wait for the object first, so that an object that is busy or loading does not hold up queries on other objects.
+	// Take the snapshot before acquiring a query slot. Otherwise, a query that is waiting for a busy or loading object would occupy a slot
+	// and hold up queries on other objects.
 	err = x.Kernel.View(ctx, object, func(_ context.Context, tx kernel.Tx) error {
 		q.rows, q.state = tx.Snapshot(p["prefix"])
 		return nil
@@ -67,8 +68,8 @@ func (x *exchange) runQuery(ctx context.Context, object id.Object, p args, fn fu
 	return queryError(x.queries.run(ctx, caller, func() error { return fn(q) }))
 }
 
-// querySlots limits the number of concurrent queries. Each query first waits for a per-caller slot, so a caller with many queries does not
-// delay other callers.
+// querySlots limits the number of concurrent queries. Each query must get one of its caller's slots before it waits for a shared slot, so a
+// caller with many queries does not delay other callers.
 type querySlots struct {
 	all     *semaphore.Weighted
 	callers *lru.Cache[string, *semaphore.Weighted] // by name
@@ -97,7 +98,7 @@ func (s *querySlots) run(ctx context.Context, caller string, fn func() error) er
 	return fn()
 }
 
-// queryError converts an error from package query. It returns nil if err is nil.
+// queryError converts an error from package query to an API error. It returns nil if err is nil.
 func queryError(err error) error {
 	switch {
 	case err == nil, errors.Is(err, context.Canceled):
@@ -120,7 +121,8 @@ func pageOf(p args) (page query.Page, err error) {
 	return page, err
 }
 
-// atLeast parses an integer parameter that has a minimum but no maximum. It returns absent if the parameter is missing.
+// atLeast parses an integer parameter that must not be less than least and has no maximum. If the parameter is missing, it returns the
+// default value, absent.
 func atLeast(p args, name string, least, absent int) (int, error) {
 	s, ok := p[name]
 	if !ok {

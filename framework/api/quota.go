@@ -69,7 +69,7 @@ type share struct {
 	fair   bool   // the client must leave capacity for other clients
 }
 
-// String describes the client in an error message.
+// String returns a description of the client for use in an error message.
 func (s share) String() string {
 	if s.token != "" {
 		return "with this token"

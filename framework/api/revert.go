@@ -38,7 +38,8 @@ func (x *exchange) readRevert(ctx context.Context, object id.Object, p args) (*r
 	if err != nil {
 		return nil, err
 	}
-	// The kernel would also refuse the change, but only after a preview had been shown or the script had been rolled back.
+	// Fail early if a migration is running. The kernel would refuse the change too, but by then the user would have seen a preview or the
+	// script would have been rolled back.
 	if x.Migrations.Running(object) && errors.Is(x.Migrations.Await(ctx, object), migration.ErrPending) {
 		return nil, errs.New(errs.Unavailable, "migrating",
 			"A migration of %q is running. Nothing was changed. Try again when it has finished.", object)
@@ -255,8 +256,8 @@ type reverted struct {
 	version uint64    // the version that the rollback created, or 0
 }
 
-// restoreWithCode restores the state and rolls back the script. This takes two commits, which are ordered so that the live script's
-// migration markers are all present between them. A missing marker would start its migration.
+// restoreWithCode restores the state and rolls back the script, in two separate commits. If the script that is live between those commits
+// found one of its migration markers missing, it would start that migration. The order of the commits is chosen to prevent this.
 func (x *exchange) restoreWithCode(ctx context.Context, r *revertRequest) (done reverted, err error) {
 	plan, err := x.reverter.Preview(ctx, r.object, r.Selection)
 	if err != nil {
@@ -292,7 +293,8 @@ func (x *exchange) restoreWithCode(ctx context.Context, r *revertRequest) (done 
 	return done, nil
 }
 
-// restoresStateFirst reports whether a plan changes migration markers without causing the live script to run a migration.
+// restoresStateFirst reports whether restoreWithCode should restore the state before rolling back the script. This is the case if the plan
+// changes migration markers, but not in a way that would make the live script run a migration.
 func (x *exchange) restoresStateFirst(ctx context.Context, object id.Object, plan *revert.Plan) (bool, error) {
 	if !restoresMarkers(plan) {
 		return false, nil
@@ -322,7 +324,7 @@ func restoresMarkers(plan *revert.Plan) bool {
 	return slices.ContainsFunc(plan.Migrations, func(m revert.Migration) bool { return m.Restored })
 }
 
-// reverse returns the commands that reverse an operation.
+// reverse returns the commands that the user can run to reverse a completed undo or restore.
 func (r *revertRequest) reverse(done reverted, requestID string) []string {
 	commands := []string{}
 	if restoresMarkers(done.plan) && done.plan.Reversible { // an undo would leave the markers alone

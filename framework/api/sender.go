@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// sender classifies the page that caused a browser to send a request. The station identifies a local operator only by the address that the
-// client uses, so without this check, any page that the operator opens could act with operator rights. Browsers report where a request
-// comes from, and pages cannot forge this information.
+// sender classifies the web page that caused a browser to send a request. The station identifies a local operator only by the address that
+// the client connects to. Unless it also checked the sender, any page that the operator opens could act with operator rights. Browsers
+// report where a request comes from, and pages cannot forge this information.
 type sender string
 
 const (

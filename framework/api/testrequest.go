@@ -49,7 +49,8 @@ func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestR
 		MaxBody:        listen.DefaultMaxBody,
 		MaxVisitorBody: listen.DefaultMaxVisitorBody,
 	}}
-	// The buffer cannot be flushed, so an event stream ends after its start event. The body size is bounded by the test's file limit.
+	// The buffer does not support flushing, which makes an event stream end after its start event. It needs no size limit of its own
+	// because the test's file size limit already bounds the body.
 	w := &responseBuffer{header: http.Header{}, limit: math.MaxInt}
 	l.ServeHTTP(w, r)
 	return model.TestResponse{Status: w.status, Header: w.header, Body: w.body}

@@ -92,7 +92,7 @@ func (x *exchange) linkToken(ctx context.Context, _ id.Object, _ args) (*apitype
 	if x.AtDomain {
 		host = x.r.Host // keeps the port
 	}
-	// Browsers do not send the fragment, so the code is not exposed to access logs or link previews.
+	// The login code goes in the URL fragment, which browsers do not send, so it is not exposed to access logs or link previews.
 	return &apitypes.LoginLink{URL: "https://" + host + loginPath + "#" + link.Secret, ExpiresAt: apitypes.Time(link.Expires)}, nil
 }
 

@@ -308,7 +308,8 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 	}
 }
 
-// TestUploadEndsWithItsToken checks that a client cannot retain access after its token becomes invalid by sending the request body slowly.
+// TestUploadEndsWithItsToken checks that an upload stops when its token becomes invalid, so a client cannot keep its access by sending the
+// request body slowly.
 func TestUploadEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", echo)

@@ -56,7 +56,8 @@ type Trail struct {
 	failure error              // why the last commit failed, or nil
 }
 
-// group identifies a set of entries that compete for space when the trail is full.
+// group identifies the entries that have the same actor, action and outcome. When the trail is full, evict uses groups to choose an entry
+// to remove.
 type group struct {
 	actor   string
 	action  string
@@ -72,7 +73,8 @@ type batch struct {
 
 func newBatch() *batch { return &batch{changes: map[int64]*Entry{}, done: make(chan struct{})} }
 
-// put adds a change to the batch. Deleting an entry cancels its pending addition, which keeps the batch size bounded while storage is down.
+// put adds a change to the batch. If an entry is deleted before it has been stored, the addition and the deletion cancel out, which keeps
+// the batch from growing without bound while storage is down.
 func (b *batch) put(seq int64, e *Entry) {
 	if _, present := b.changes[seq]; present {
 		delete(b.changes, seq)
@@ -187,8 +189,8 @@ func (t *Trail) insert(e *Entry) {
 	}
 }
 
-// evict finds the actor with the most entries and removes the oldest entry from that actor's largest group, so that a flood of requests
-// displaces its own entries first. Ties are broken by removing the older entry. The caller holds t.mu.
+// evict removes one entry. It finds the actor with the most entries and removes the oldest entry from that actor's largest group, so a
+// flood of requests displaces its own entries before any others. Ties are broken by removing the older entry. The caller holds t.mu.
 func (t *Trail) evict() {
 	var largest group
 	var members []*Entry

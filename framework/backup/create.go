@@ -49,8 +49,9 @@ type creation struct {
 	before   map[id.Station]uint64 // see awaitRestores
 }
 
-// run writes the backup. Deployment records refer to object versions, which in turn refer to module versions. run therefore reads records,
-// objects and modules in that order, so that every referenced version is in the backup.
+// run writes the backup. Deployment records refer to object versions, which in turn refer to module versions. Reading the records first,
+// then the objects, and then the modules ensures that every referenced version is in the backup, even if new versions are saved in the
+// meantime.
 func (c *creation) run(ctx context.Context, to io.Writer) (err error) {
 	c.w, err = newWriter(to)
 	if err != nil {

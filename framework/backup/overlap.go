@@ -12,9 +12,10 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// A restore deletes an object before importing the replacement, and a backup must not mistake that object for one that was really deleted.
+// A restore deletes an object before importing the replacement, and a concurrent backup must not conclude that the object no longer exists.
 // Backups therefore read under a sequence lock: each station has a counter that is odd while a restore is changing objects. A backup starts
-// when all counters are even and is valid if no counter has changed by the time it ends. As a result, a slow backup never delays a restore.
+// when all counters are even and is valid if no counter has changed by the time it ends. Unlike a mutex, this scheme never makes a restore
+// wait for a slow backup.
 
 const (
 	changesPath = "/backup/changes"
@@ -36,7 +37,7 @@ func (m *Manager) PeerHandlers() map[string]fanout.Handler {
 	}
 }
 
-// counters returns the counters of this station and of the peers that respond.
+// counters returns the sequence lock counters of this station and of the peers that respond.
 func (m *Manager) counters(ctx context.Context) map[id.Station]uint64 {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()

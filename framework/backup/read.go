@@ -51,13 +51,14 @@ func damaged(format string, args ...any) error {
 	return badBackup("The backup is damaged: "+format+". Use another copy or an earlier backup.", args...)
 }
 
-// contents holds the parts of a backup that are not in a section.
+// contents holds the parts of a backup that do not belong to any one object or module.
 type contents struct {
 	Manifest
 	deployments *json.RawMessage // nil if the records could not be read
 }
 
-// input hashes and counts the bytes of a backup. It also records any read error so that the error is not mistaken for a damaged backup.
+// input is a reader that hashes and counts the bytes of a backup. It also records any error from the underlying reader, so that an I/O
+// error is not reported as a damaged backup.
 type input struct {
 	from io.Reader
 	hash hash.Hash
@@ -139,7 +140,7 @@ func (r *reader) next() error {
 	return nil
 }
 
-// broken converts an error from the tar reader.
+// broken converts an error from the tar reader to one that reports a truncated or corrupted backup.
 func (r *reader) broken(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return damaged("it is truncated after %d bytes", r.in.size)
@@ -199,7 +200,7 @@ func (r *reader) readSection(visit func(section, io.Reader) error) error {
 
 var errAborted = errors.New("the section was aborted")
 
-// sectionReader turns a section back into an export.
+// sectionReader reads one section of a backup and returns it in the export format.
 type sectionReader struct {
 	r       *reader
 	prefix  string

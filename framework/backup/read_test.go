@@ -139,7 +139,8 @@ func TestReadErrorIsNotDamage(t *testing.T) {
 	}
 }
 
-// FuzzVerify appends a correct checksum to its input, so that the fuzzer reaches the checks that follow the checksum.
+// FuzzVerify fuzzes Verify. It appends a correct checksum to each input, since otherwise the fuzzer would never get past the checksum to
+// the later checks.
 func FuzzVerify(f *testing.F) {
 	long := id.Object(strings.Repeat("x", 100)) // needs an extended tar header
 	for _, seed := range [][]byte{

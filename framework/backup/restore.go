@@ -89,7 +89,8 @@ func (m *Manager) Restore(ctx context.Context, from io.Reader, o RestoreOptions)
 	return r.done, err
 }
 
-// cleanUp calls settle after a restore ends. If settle fails, recoverLoop retries it.
+// cleanUp runs after a restore ends. It calls settle to finish any interrupted import and discard the staged file. If settle fails,
+// recoverLoop retries it.
 func (m *Manager) cleanUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
 	defer cancel()
@@ -138,7 +139,7 @@ type restore struct {
 	done    Restored
 }
 
-// staged is an export in the staged file.
+// staged describes one export that has been copied from the backup to the staged file.
 type staged struct {
 	span
 	sources.Inspection // zero for a module
@@ -229,7 +230,7 @@ func (r *restore) planObjects(ctx context.Context) (err error) {
 	return nil
 }
 
-// withheld returns an object's host names if the restored object must not serve them because they belong to another object. Otherwise, it
+// withheld returns the restored object's host names if it must not serve them because another object is already using them. Otherwise, it
 // returns nil.
 func (r *restore) withheld(ctx context.Context, item Item, target id.Object) ([]string, error) {
 	names := r.exports[section{objectsFolder, item.ID}].Hosts
@@ -322,7 +323,7 @@ func (r *restore) restoreObject(ctx context.Context, item Item, p RestoredObject
 	return nil
 }
 
-// renumbering returns the function that Deployments.Import needs.
+// renumbering returns the function that Deployments.Import uses to map version numbers in the backup to those on this station.
 func (r *restore) renumbering() func(id.Object, uint64) uint64 {
 	added := map[id.Object]uint64{}
 	for _, p := range r.done.Objects {

@@ -7,8 +7,8 @@ import "github.com/dbbasic/station/sdk/id"
 type DeployRequest struct {
 	// Files holds the contents of the project's scripts, modules and embedded files by path. Omit it for an undo.
 	Files map[string]string `json:"files,omitzero"`
-	// Pulled identifies, by path, the files that the client last fetched in a SourceTree. A change that is listed here does not count as a
-	// conflict.
+	// Pulled identifies, by path, the files that the client last fetched in a SourceTree. The client has already seen these versions, so
+	// overwriting them does not count as a conflict.
 	Pulled map[string]PulledFile `json:"pulled,omitzero"`
 
 	Undo  bool `json:"undo,omitzero"`  // restore the sources from before the newest deployment that has not been undone
@@ -19,7 +19,7 @@ type DeployRequest struct {
 	Commit  string `json:"commit,omitzero"`  // the Git commit; at most 128 bytes
 
 	// PlanID is the ID of the plan that the user confirmed. The deployment is refused if the plan has changed since then. If PlanID is
-	// omitted, the station applies whatever plan results from the request.
+	// omitted, the station plans the request and applies the result without this check.
 	PlanID string `json:"plan_id,omitzero"`
 }
 
@@ -93,8 +93,8 @@ type DeployConflict struct {
 	Author    string    `json:"author,omitzero"`  // "station" for an edit in the station's scripts folder
 	Timestamp Time      `json:"timestamp,omitzero"`
 	VersionID uint64    `json:"version_id,omitzero"`
-	// OlderModules is set if the object was rolled back. It lists the paths of the modules for which the object uses an older version that
-	// the deployment would replace.
+	// OlderModules is set if the object was rolled back and therefore uses older versions of some modules. It lists the paths of the
+	// modules whose older versions the deployment would replace.
 	OlderModules []string `json:"older_modules,omitzero"`
 }
 

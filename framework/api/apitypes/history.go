@@ -33,7 +33,8 @@ type HistoryErased struct {
 	Erased int `json:"erased"` // number of keys
 }
 
-// RevertPlan describes what an undo or a restore changes. The counts cover all keys, but the two lists hold only one page of keys.
+// RevertPlan describes what an undo or a restore changes. The counts cover all keys, but the lists of changes and conflicts hold only one
+// page.
 type RevertPlan struct {
 	Changed     int `json:"changed"`     // keys that change, including those that are deleted
 	Deleted     int `json:"deleted"`     // keys that are deleted

@@ -181,8 +181,8 @@ type SourceSaved struct {
 	Warnings  []ScriptWarning `json:"warnings,omitzero"`
 }
 
-// ScriptWarning is a likely mistake that does not prevent a script from loading. A response lists at most 100 warnings, sorted by file and
-// line.
+// ScriptWarning describes a likely mistake that does not prevent a script from loading. A response lists at most 100 warnings, sorted by
+// file and line.
 type ScriptWarning struct {
 	File    string `json:"file"` // the script, or one of its modules or embedded files; relative to the scripts folder
 	Line    int    `json:"line"`

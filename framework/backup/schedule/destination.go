@@ -114,7 +114,7 @@ type destination interface {
 	verify(ctx context.Context, backups []Backup, all bool) (damaged []string, err error)
 }
 
-// maxClockSkew is how far in the future a backup's timestamp may be. A timestamp beyond this limit comes from an incorrect clock and must
+// maxClockSkew is how far in the future a backup's timestamp may be. A later timestamp is assumed to come from an incorrect clock, and must
 // not postpone the next backup.
 const maxClockSkew = time.Hour
 
@@ -132,8 +132,9 @@ func Latest(backups []Backup, now time.Time) *Backup {
 
 // expired returns the IDs of the backups to delete. The backups must be sorted newest first.
 //
-// A good backup expires once it is older than Keep and there are Keep/Every newer ones. The count condition preserves older backups after
-// an outage, and the age condition keeps manual backups from displacing them. An incomplete backup expires as soon as there is a newer one.
+// A good backup expires once it is older than Keep and there are at least Keep/Every newer ones. Requiring newer backups preserves the old
+// ones after a period in which no backups were made. Requiring the age keeps a burst of manual backups from displacing them. An incomplete
+// backup expires as soon as there is a newer one.
 func (s Settings) expired(backups []Backup, now time.Time) (ids []string) {
 	minimum := max(1, int(s.Keep/s.Every))
 	good := 0

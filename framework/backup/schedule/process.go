@@ -141,8 +141,8 @@ func (p *process) foundNoRepository() bool {
 type errorLog struct {
 	text []byte
 
-	// restic retries a failed request for 15 minutes, even if the bucket rejected the access key. If impatient is set, the log calls giveUp
-	// after a few retries.
+	// If impatient is set, the log calls giveUp after restic has reported a few retries. Left alone, restic retries a failed request for 15
+	// minutes, even if the bucket rejected the access key.
 	impatient bool
 	giveUp    context.CancelCauseFunc
 }

@@ -25,7 +25,8 @@ const recordKey = "schedule"
 type record struct {
 	// Series is a random ID that identifies the backups made from this station's data.
 	Series string `json:"series"`
-	// Inherited lists the series that existed at the destination when this station was restored from a backup there.
+	// Inherited lists the backup series that the station adopted when it was restored from a backup. These are the series that existed at
+	// the destination at that time.
 	Inherited []string `json:"inherited,omitzero"`
 
 	Verified time.Time `json:"verified,omitzero"` // zero unless the last verification succeeded
@@ -33,8 +34,8 @@ type record struct {
 	Damaged  []string  `json:"damaged,omitzero"`  // IDs of backups
 }
 
-// annotate sorts the backups newest first and marks those that are foreign or damaged. Backups with a future timestamp are placed last
-// because they would otherwise be treated as the newest until that time.
+// annotate sorts the backups newest first and marks those that are foreign or damaged. Backups with a future timestamp are placed last.
+// Otherwise, they would count as the newest until the clock caught up with them.
 func (r *record) annotate(backups []Backup) []Backup {
 	backups = slices.Clone(backups)
 	slices.SortStableFunc(backups, func(a, b Backup) int { return b.Time.Compare(a.Time) })
@@ -81,8 +82,8 @@ func (s *Scheduler) loadOrCreate(ctx context.Context) (record, error) {
 	return r, err
 }
 
-// inherit adopts the given backups as this station's own. Later backups use a new series, so that if the original station is still running,
-// it pauses its schedule and raises an alert.
+// inherit adopts the given backups as this station's own and starts a new series for later backups. If the station that made the adopted
+// backups is still running, it sees the new series as foreign, pauses its schedule and raises an alert.
 func (s *Scheduler) inherit(ctx context.Context, backups []Backup) error {
 	r := record{Series: newSeries()}
 	for _, b := range backups {

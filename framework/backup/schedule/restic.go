@@ -36,7 +36,8 @@ const (
 // listTimeout limits how long restic may take to list the snapshots.
 const listTimeout = 2 * time.Minute
 
-// checkParts is the number of days that the regular verifications take to cover the whole repository.
+// checkParts is the number of parts into which the repository's data is divided for verification. The regular verifications take this many
+// days to cover the whole repository.
 const checkParts = 7
 
 type snapshot struct {
@@ -114,8 +115,8 @@ func (r *restic) save(ctx context.Context, series string, write source) error {
 	})
 }
 
-// confirm lists the snapshots to check that a successful command took effect. restic exits with status 0 even if it could not tag or forget
-// a snapshot.
+// confirm lists the snapshots to check that a command really took effect. This is necessary because restic exits with status 0 even if it
+// could not tag or forget a snapshot.
 func (r *restic) confirm(ctx context.Context, p *process, done func(all []snapshot) bool) error {
 	all, _, err := r.snapshots(ctx)
 	if err != nil || done(all) {
@@ -156,7 +157,7 @@ func (r *restic) upload(ctx context.Context, series string, write source) (id st
 	return "", 0, "", errors.New("restic did not confirm that it saved the whole backup")
 }
 
-// removeStaleLocks removes the locks of restic processes that were killed. restic keeps the locks that are still in use.
+// removeStaleLocks removes the repository locks left by restic processes that were killed. Locks that are still in use are not affected.
 func (r *restic) removeStaleLocks(ctx context.Context) error { return r.command(ctx, "unlock").run() }
 
 func (r *restic) open(ctx context.Context, id string) (io.ReadCloser, error) {

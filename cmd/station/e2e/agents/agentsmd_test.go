@@ -69,7 +69,7 @@ func TestInstructionsAreTrue(t *testing.T) {
 	dir, text := initProject(t)
 	_, limits, _ := strings.Cut(text, "## Limits")
 
-	// The reference page is reliable because other tests generate it from the station's own constants.
+	// The reference page can serve as the source of truth for the limits because other tests generate it from the station's own constants.
 	reference := stationtest.Pages(t, "docs/reference/limits.md")[0].Markdown
 	stated := regexp.MustCompile(`([A-Z][a-z ]+): (\d+ \w+)`)
 	for _, limit := range stated.FindAllStringSubmatch(limits, -1) {

@@ -36,7 +36,7 @@ const (
 // TestMCP drives every tool with the Go client.
 func TestMCP(t *testing.T) { testTools(t, connectGo) }
 
-// shop is a project together with a station that sends its outgoing requests and emails to local servers.
+// shop is a test fixture: a project and a station that sends its outgoing requests and emails to local servers.
 type shop struct {
 	*stationtest.Station
 	dir      string
@@ -115,7 +115,7 @@ func testTools(t *testing.T, connect connectFunc) {
 	if after := s.snapshot(); after != before {
 		t.Errorf("the tools changed the station from\n%s\nto\n%s", before, after)
 	}
-	// A real call does have side effects. Its email and request must be the first ones that the station sends.
+	// Unlike a dry run, a real call has side effects. Its email and HTTP request must be the first ones that the station sends.
 	run(t, s.Station, s.dir, "station run shop POST /effects")
 	stationtest.Until(t, "the request and the email", func() bool {
 		requests, emails := s.sent(t)
@@ -237,7 +237,8 @@ func checkTry(a *agent) {
 	a.ok("try", args{"object": "shop", "code": migrating})
 }
 
-// checkLongOutput checks that the parts of a long output join to form the complete output and that no character is split between parts.
+// checkLongOutput fetches a long tool output in parts. It checks that the parts add up to the complete output and that no character is
+// split between two parts.
 func checkLongOutput(a *agent) {
 	for _, padding := range []string{"", "a", "aa"} {
 		code := fmt.Sprintf(`function GET() return "%s" .. ("€"):rep(30000) end`, padding)

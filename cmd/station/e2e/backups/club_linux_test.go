@@ -100,7 +100,7 @@ func TestClub(t *testing.T) {
 	c.server.Shutdown()
 }
 
-// club is the recipe's project and the server that it is deployed to.
+// club is a test fixture: the club recipe's project and the server that it is deployed to.
 type club struct {
 	t       *testing.T
 	project string
@@ -172,7 +172,7 @@ func (c *club) release(edits ...string) string {
 	return c.documented(c.ci, "station deploy --yes --prune")
 }
 
-// command returns a station command whose environment contains only the server's certificate.
+// command returns a station command that inherits no environment variables, but is configured to trust the server's certificate.
 func (c *club) command(dir string, args ...string) *exec.Cmd {
 	station, err := stationtest.Binary()
 	must(c.t, err)
@@ -211,7 +211,7 @@ func (c *club) ci(args ...string) string {
 	return c.output(cmd)
 }
 
-// documented checks that a command line appears on the recipe's page and runs it with the additional flags.
+// documented checks that a command line appears on the recipe's page, and then runs that command with flags appended.
 func (c *club) documented(run func(...string) string, line string, flags ...string) string {
 	if !strings.Contains(stationtest.Pages(c.t, clubRecipe)[0].Markdown, "\n"+line+"\n") {
 		c.t.Fatalf("the recipe's page does not contain the command %q", line)

@@ -74,7 +74,7 @@ func TestDisasterRecovery(t *testing.T) {
 		station history shop -o tsv; station files get shop logo.txt -; station run blog`
 	before := run(t, s, everything, "a logo")
 
-	// The scripts survive, so the new station has objects that it could back up.
+	// Only the data folder is lost. The scripts remain, so the restarted station has objects to back up, but it must pause its backups.
 	s.Kill()
 	must(t, os.RemoveAll(filepath.Join(dir, "data")))
 	s = serve(t, dir, s3.env...)
@@ -94,7 +94,7 @@ func TestDisasterRecovery(t *testing.T) {
 	}
 	awaitIdle(t, s, "verified_at")
 
-	// "restic check" detects a corrupted byte only if it is told to read the data.
+	// "restic check" detects a corrupted byte only if it is told to read the data as well as check the repository's structure.
 	packs, err := filepath.Glob(filepath.Join(s3.folder, "bucket", "data", "*", "*"))
 	must(t, err)
 	for _, pack := range packs {

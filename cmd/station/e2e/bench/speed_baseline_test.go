@@ -20,7 +20,8 @@ const (
 	maxCounterOverBase = 1.20
 )
 
-// base compares the checkout with an earlier commit. Each station runs its own bundled scripts with its own default settings.
+// base compares the performance of the checkout with that of an earlier commit. Each of the two builds runs its own bundled scripts with
+// its own default settings.
 func (r *report) base(t *testing.T) {
 	serve := exec.Command(buildCommit(t, *speedBase), "serve", "--listen", "127.0.0.1:0")
 	serve.Dir = t.TempDir()

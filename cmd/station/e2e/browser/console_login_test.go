@@ -151,7 +151,7 @@ func TestConsoleLogin(t *testing.T) {
 	o.waitForText("token.link")
 	o.checkPage()
 
-	// Opening the link removes the code from the URL but does not consume the code.
+	// Opening the login link removes the login code from the URL but does not use the code up, so the link can be opened again.
 	for range 2 {
 		o.visitor.open("about:blank")
 		o.visitor.open(link)
@@ -245,7 +245,8 @@ func TestConsoleRights(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	// show opens a page without reloading the console. It first removes the previous page so that the old text cannot match.
+	// show opens a page without reloading the console. It first removes the previous page so that the wait for text cannot be satisfied by
+	// leftover content.
 	show := func(page, text string) {
 		t.Helper()
 		const script = `history.pushState(null, "", "/console/%s"), dispatchEvent(new PopStateEvent("popstate"))`
@@ -323,7 +324,7 @@ const siblingScript = `(async (at, token) => {
   await attempt("frame of the console", async () => (await add("iframe", { src: at + "/console/" })).contentDocument.body)
   await attempt("cookie", () => document.cookie.includes("station"))
 
-  // These requests need no preflight, so they reach the station with the cookie.
+  // Browsers send these requests without a CORS preflight, so they reach the station with the session cookie attached.
   const posts = { "/api/tokens": { name: "stolen", can: ["admin"] }, "/api/login": { token }, "/api/logout": undefined }
   for (const [path, body] of Object.entries(posts))
     await attempt("POST " + path, async () =>
@@ -336,7 +337,7 @@ const siblingScript = `(async (at, token) => {
     await new Promise(done => { frame.onload = done; form.submit() })
   }
 
-  // A cookie with a longer path comes first. The nameless cookie would be sent as "__Host-station=tossed".
+  // Try to shadow the session cookie, since a longer path is sent first. The nameless cookie would be sent as "__Host-station=tossed".
   for (const name of ["__Host-station", "__host-station", "=__Host-station", "\u2000__Host-station"])
     document.cookie = name + "=tossed; Domain=example.test; Path=/api; Secure"
   return reached

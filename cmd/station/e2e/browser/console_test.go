@@ -84,7 +84,7 @@ const focusByName = `(name => {
 	})
 })(%s)`
 
-// poll is like chromedp.Run with a timeout because a document that is being replaced may never respond.
+// poll is like chromedp.Run, but has a timeout. Without one, an action could hang forever if the browser is replacing the document.
 func poll[T any](ctx context.Context, action chromedp.Action[T]) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

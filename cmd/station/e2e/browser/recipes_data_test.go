@@ -62,7 +62,8 @@ func useInventory(v visitor, own, _ string) {
 	v.waitForText("Tea\t4.50\t12")
 	v.checkAccessibility()
 
-	// The results update as the user types. Always wait for the results of the complete query so that no later response can move the focus.
+	// The results update as the user types. Always wait for the results of the complete query, because a response that arrived later could
+	// move the keyboard focus.
 	v.fill("Search", "coffee")
 	v.waitForText("Items matching “coffee”: 0")
 	v.fill("Search", "the")

@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// TestAuditInCluster checks that every station lists the changes made anywhere in the cluster. A forwarded request must produce one entry,
-// and the copies of a script that other stations write to their folders must produce none.
+// TestAuditInCluster checks that every station lists the changes made anywhere in the cluster. A forwarded request must produce exactly one
+// entry. When other stations copy a saved script to their own scripts folders, no further entries may appear.
 func TestAuditInCluster(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)

@@ -14,8 +14,9 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestMigrationInAPartition stops a migration halfway, moves the object, and isolates its home. Both sides of the partition then finish the
-// migration. The object is not called until the end, so only the move and the failover can start the migration on a new home.
+// TestMigrationInAPartition stops a migration halfway, moves the object, and isolates its home. Both sides of the partition must then
+// finish the migration. The test does not call the object until the end, which proves that a move or a failover is enough to start the
+// migration on the new home.
 func TestMigrationInAPartition(t *testing.T) {
 	t.Parallel()
 	stationtest.CanPartition(t)

@@ -92,7 +92,8 @@ func freezeReplica(t *testing.T, c *stationtest.Cluster) {
 	before := stationtest.ResidentBytes(home.Cmd.Process.Pid)
 	_ = syscall.Kill(frozen.Cmd.Process.Pid, syscall.SIGSTOP)
 	most, peak, began := 0, before, time.Now()
-	// On a busy machine, the queue takes longer to fill, and the home may give up on the replica and empty the queue first.
+	// On a busy machine, the replication queue takes longer to fill, so keep waiting. Stop early if the queue is empty, which happens when
+	// the home gives up on the frozen replica.
 	waiting := 0
 	for time.Since(began) < 2*time.Second+clusterCut || most < queueLimit/2 && waiting > 0 && time.Since(began) < stationtest.Patience {
 		time.Sleep(20 * time.Millisecond)

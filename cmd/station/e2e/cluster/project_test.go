@@ -63,7 +63,7 @@ func TestClusterProjectRandomFaults(t *testing.T) {
 	c.AwaitEqual(t, "shop")
 }
 
-// project sends its requests to each of the cluster's stations in turn.
+// project is a test client that sends its requests to each of the cluster's stations in turn.
 type project struct {
 	t       *testing.T
 	cluster *stationtest.Cluster

@@ -64,7 +64,7 @@ func TestTokensInCluster(t *testing.T) {
 			}
 			stream := response.Body
 			t.Cleanup(func() { _ = stream.Close() }) // nothing to do if closing fails
-			// A station waits at most one second for a new token to reach it.
+			// A station waits at most one second for a new token to be replicated to it, and then responds with 401. Retry in that case.
 			gaveUp := response.StatusCode == http.StatusUnauthorized && time.Since(began) >= time.Second
 			return response.StatusCode == want || !gaveUp && response.StatusCode < http.StatusBadGateway
 		})
@@ -74,7 +74,8 @@ func TestTokensInCluster(t *testing.T) {
 		return response
 	}
 
-	// revoke also succeeds if an earlier attempt with an unknown outcome already removed the token.
+	// revoke revokes the token. It also counts as a success if the token is already gone, since an earlier attempt with an unknown outcome
+	// may have removed it.
 	revoke := func() bool {
 		status := c.Request(http.MethodDelete, c.Members[1], "/api/tokens/ann", "").Status
 		return status == http.StatusOK || status == http.StatusNotFound
@@ -121,8 +122,8 @@ func TestTokensInCluster(t *testing.T) {
 	}
 }
 
-// TestFounderKilledAtFirstStart kills the founder of a new cluster as soon as the founder has started Raft. Its tokens must still
-// become the cluster's tokens.
+// TestFounderKilledAtFirstStart kills the station that founds a new cluster as soon as it has started Raft. The tokens that were created on
+// that station must still become the cluster's tokens.
 func TestFounderKilledAtFirstStart(t *testing.T) {
 	t.Parallel()
 	founder := &stationtest.Member{ID: "station1", Dir: t.TempDir(), Address: stationtest.FreeAddress(t)}

@@ -76,8 +76,8 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// buildRelease runs goreleaser and returns the output folder. Outside soak runs, it builds only for the host platform and uses the host's
-// cgo setting so that all packages are already in the build cache.
+// buildRelease runs goreleaser and returns the output folder. Except in soak runs, it saves time by building only for the host platform and
+// with the host's cgo setting, which lets the build reuse the Go build cache.
 func buildRelease(t *testing.T, host string) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -81,7 +81,8 @@ func expectNoWarnings(t *testing.T, blocks []stationtest.CodeBlock) {
 	}
 }
 
-// asStatement converts "EXPRESSION --> VALUE" to a statement. It drops an expression that demonstrates an error.
+// asStatement converts a documentation line of the form "EXPRESSION --> VALUE" to a Lua statement. It drops an expression that demonstrates
+// an error.
 func asStatement(line string) string {
 	m := assertion.FindStringSubmatch(line)
 	if strings.HasPrefix(m[2], "error: ") {

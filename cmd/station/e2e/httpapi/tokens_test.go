@@ -36,7 +36,7 @@ func TestTokens(t *testing.T) {
 	m.Shutdown()
 }
 
-// tokenMatrix is a station that has the "shop" object and one token of each kind.
+// tokenMatrix is a test fixture: a station with the "shop" object and one token of each kind.
 type tokenMatrix struct {
 	*stationtest.Station
 	socket     *http.Client
@@ -52,8 +52,8 @@ type securedOperation struct {
 
 func (op securedOperation) isCall() bool { return op.needs == "call" }
 
-// target returns a URL path that is harmless to request. The path includes an unknown parameter, which operations reject only after
-// checking the caller's rights.
+// target returns a URL path for the operation that can be requested without side effects. The path includes an unknown query parameter, so
+// the station checks the caller's rights and then rejects the request instead of performing the operation.
 func (op securedOperation) target() string {
 	return strings.NewReplacer("{id}", "shop", "{n}", "1", "{name}", "f", "{token}", "t").Replace(op.path) + "?unknown=1"
 }

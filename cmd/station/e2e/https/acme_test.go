@@ -22,7 +22,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// closedPort makes one type of challenge fail so that the other type must succeed.
+// closedPort is a port on which nothing listens. Pointing one type of ACME challenge at it forces the station to use the other type.
 const closedPort = 1
 
 // autoStation is a station that obtains its certificates from Pebble.
@@ -98,8 +98,8 @@ func (s *autoStation) visit(host, path string) (serial string, err error) {
 	return res.TLS.PeerCertificates[0].SerialNumber.String(), nil
 }
 
-// mustVisit is like visit, but fails the test on error. It retries if the attempt was slow to fail, because on an overloaded machine the
-// handshake can time out while waiting for the certificate order.
+// mustVisit is like visit, but fails the test on error. It retries an attempt that failed only after a long wait, because on an overloaded
+// machine the TLS handshake can time out before the certificate has been issued.
 func (s *autoStation) mustVisit(host, path string) (serial string) {
 	s.T.Helper()
 	var err error
@@ -216,7 +216,7 @@ func TestRenewalUnderLoad(t *testing.T) {
 	stationtest.Until(t, "requests use the new certificate", func() bool { return after.Load() >= 50 || t.Failed() })
 }
 
-// TestOwnName checks that the station's own name gets a certificate, whether it is a DNS name or an IP address.
+// TestOwnName checks that the station obtains a certificate for its domain setting, whether that is a DNS name or an IP address.
 func TestOwnName(t *testing.T) {
 	for domain, profile := range map[string]string{"station.example.com": "", "127.0.0.1": "shortlived"} {
 		s := startAuto(t, fmt.Sprintf("domain = %q", domain))
@@ -247,7 +247,7 @@ func TestFailedOrder(t *testing.T) {
 	s.awaitHealth("certificate", false)
 }
 
-// TestDamagedFiles checks that the station replaces the files that a crash during a renewal can leave behind.
+// TestDamagedFiles checks that the station replaces damaged certificate files, such as those left by a crash during a renewal.
 func TestDamagedFiles(t *testing.T) {
 	s := startAuto(t, "")
 	s.save("shop.example.com")

@@ -26,7 +26,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// backedUp is a script that updates two keys in each call, so their counts differ in a backup that contains only part of a commit.
+// backedUp is a script that increments two counters in each call. If a backup contains only part of a commit, the two counts differ.
 const backedUp = `
 function POST() state.incr("a") log.info("counted") return { count = state.incr("b") } end
 function GET() return { count = state.get("a", 0) == state.get("b", 0) and state.get("a", 0) or -1 } end`
@@ -152,7 +152,7 @@ func sendOK(t *testing.T, client *http.Client, method, url string, content []byt
 	return errors.Join(err, resp.Body.Close())
 }
 
-// runMeasured runs a command against a station and checks how much the memory use of both processes grows while it runs.
+// runMeasured runs a command against a station and checks how much the memory use of the command and of the station grows in the meantime.
 func runMeasured(t *testing.T, s *stationtest.Station, args ...string) {
 	t.Helper()
 	const maxGrowth = 256 << 20

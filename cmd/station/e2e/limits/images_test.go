@@ -119,7 +119,8 @@ func TestConcurrentPhotos(t *testing.T) {
 	s.Shutdown()
 }
 
-// TestResizeWhileSourceChanges checks that a call never sees a file that is newer than the state that it has read.
+// TestResizeWhileSourceChanges checks that a call sees files and state from the same point in time: a file is never newer than the state
+// that the call has read.
 func TestResizeWhileSourceChanges(t *testing.T) {
 	s := startImageStation(t, "logo", `
 function POST(request, call)

@@ -22,7 +22,7 @@ function PATCH() schedule.after(0, "tick") end
 function tick() events.publish("count", state.incr("count")) end
 function PUT() return { count = state.get("count", 0) } end`
 
-// startLive starts a station that serves liveScript and accepts the given number of listeners, but only 16 other connections.
+// startLive starts a station that serves liveScript. It accepts the given number of event listeners, but only 16 other connections.
 func startLive(t *testing.T, listeners int) *stationtest.Station {
 	t.Helper()
 	work := stationtest.WorkDirWith(t, "live", liveScript)

@@ -70,8 +70,8 @@ func TestLargeObjectLoads(t *testing.T) {
 	s.Shutdown()
 }
 
-// smallStorage is less than half the size of the full-size object, so a storage process that stays within this much memory cannot be
-// holding a copy of the state.
+// smallStorage is the memory limit that the test applies to the storage process. It is less than half the size of the object in a full-size
+// run, so a process that stays within it cannot be holding a copy of the state.
 const smallStorage = 100 << 20
 
 func wantSmallStorage(t *testing.T, peaks memoryUsage) {

@@ -19,10 +19,10 @@ import (
 
 func TestMain(m *testing.M) { stationtest.Main(m) }
 
-// callers is the number of scripts in a release that change together with the module.
+// callers is the number of scripts in a release that use the module and must change together with it.
 const callers = 12
 
-// relinked is a script that is the same in all releases.
+// relinked is a script whose source is the same in all releases. It gets a new version only because its modules change.
 const relinked = "local outer = require 'outer'\nfunction GET() return { outer.number, outer['get' .. outer.number]() } end"
 
 // release returns the files of release n. Its scripts load with the modules of any release, but they fail or report mismatched numbers if a
@@ -87,7 +87,7 @@ func deploy(url string, r apitypes.DeployRequest) error {
 	return send(client, http.MethodPost, url+"/api/deployments", r, &apitypes.Deployed{})
 }
 
-// eventually calls try until it succeeds. A cluster refuses requests while it elects a leader.
+// eventually calls try until it succeeds. Retrying is necessary because a cluster refuses requests while it elects a leader.
 func eventually(t *testing.T, what string, try func() error) {
 	t.Helper()
 	last := ""

@@ -22,7 +22,7 @@ func TestStandbyFinishesDeployment(t *testing.T) {
 	s, _ := launch()
 	must(t, deploy(s.URL, request(1)))
 
-	// The database rejects changes to the record of one object, so the deployment stops after the modules.
+	// Make the database reject changes to one object's record, so that the deployment fails after saving the modules.
 	pgtest.Exec(t, url,
 		`CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''rejected''; END'`,
 		`CREATE TRIGGER reject BEFORE UPDATE ON station.kv FOR EACH ROW WHEN (NEW.key = 'oc5') EXECUTE FUNCTION reject()`)

@@ -39,7 +39,7 @@ end
 
 const ledgerPath = "/objects/ledger"
 
-// machine runs a succession of stations, all on the same addresses.
+// machine simulates a server on which stations run one after another, always on the same addresses.
 type machine struct {
 	t        *testing.T
 	id       string

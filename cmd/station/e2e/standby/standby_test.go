@@ -15,7 +15,8 @@ import (
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
 )
 
-// longLease is a setting that keeps the lease from expiring during a test, so a term ends only on an error or when the lease is released.
+// longLease is a setting that keeps the lease from expiring during a test. A station then loses the lease only after an error or by
+// releasing it.
 const longLease = "lease_seconds = 3600\n"
 
 // reminderScript schedules a job that postpones itself until a PUT request arrives.
@@ -169,7 +170,8 @@ func TestUnknownCommit(t *testing.T) {
 	m.await("GET", ledgerPath, 200, fmt.Sprintf(`"count":%d`, acknowledged))
 }
 
-// TestDroppedSchema checks that the station does not write to a database that has been emptied, so that the database can be restored.
+// TestDroppedSchema checks that the station stops writing to a database whose schema has been dropped. The database must stay empty so that
+// the operator can restore it.
 func TestDroppedSchema(t *testing.T) {
 	t.Parallel()
 	database := pgtest.Database(t)

@@ -74,8 +74,8 @@ func newLedger(t *testing.T, database string) *ledger {
 	return l
 }
 
-// count returns the count from a successful response. It fails the test if that count is lower than one that was acknowledged before the
-// request was sent.
+// count requests the count from a station and returns it along with the HTTP status. It fails the test on a stale read, that is, if the
+// count is lower than one that was acknowledged before the request was sent.
 func (l *ledger) count(m *machine, method, query string) (count, status int) {
 	l.mu.Lock()
 	floor := l.highest
@@ -152,8 +152,8 @@ func (l *ledger) awaitLoad() {
 	stationtest.Until(l.t, "the writers make progress", func() bool { return acknowledged() >= goal })
 }
 
-// verify stops the clients and compares the stored writes with the responses. It reads the writes through a third station to ensure that
-// they come from the database.
+// verify stops the clients and compares the stored writes with the responses that the clients received. It reads the writes through a newly
+// started third station, which can only have gotten them from the database.
 func (l *ledger) verify() {
 	l.t.Helper()
 	l.stop()

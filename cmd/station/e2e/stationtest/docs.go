@@ -205,8 +205,8 @@ func LaunchIn(t *testing.T, work string) *Station {
 	return Launch(t, cmd)
 }
 
-// Shell runs a shell command in dir against the station at url and returns its output. It retries cat commands because files in the data
-// folder are written after a delay. For "curl -N URL", which never exits, it returns the stream's first event.
+// Shell runs a shell command in dir against the station at url and returns its output. It retries cat commands because the station writes
+// the files in the data folder after a delay. "curl -N URL" would never exit, so for that command Shell returns the stream's first event.
 func Shell(t *testing.T, dir, url, line string) (out string) {
 	t.Helper()
 	if stream, ok := strings.CutPrefix(line, "curl -N "); ok {

@@ -224,7 +224,8 @@ function GET() return "runs: " .. (state.get("runs") or 0) .. "." end`}, "--no-j
 	s.await("station run work", "runs: 1.")
 }
 
-// TestBackupScheduleAfterTakeover checks that the new station continues the existing backups instead of treating them as foreign.
+// TestBackupScheduleAfterTakeover checks that the station that takes over treats the existing backups as its own, not as foreign backups,
+// and continues the schedule.
 func TestBackupScheduleAfterTakeover(t *testing.T) {
 	folder := t.TempDir()
 	settings := stationtest.PostgresConfig(pgtest.Database(t)) + fmt.Sprintf("backup {\n  to = %q\n  min_free = \"1MiB\"\n}\n", folder)

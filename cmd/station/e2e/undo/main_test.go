@@ -127,8 +127,8 @@ func (o *target) save(code string) {
 	o.awaitLive(code)
 }
 
-// awaitLive waits until all stations are running the given code. A save waits only briefly for the other stations, and one of them may be
-// the object's home.
+// awaitLive waits until all stations are running the given code. Saving a script waits only briefly for the other stations, so the object's
+// home might still be running the old code when the save returns.
 func (o *target) awaitLive(code string) {
 	o.t.Helper()
 	if o.cluster == nil {

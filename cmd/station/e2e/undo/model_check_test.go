@@ -36,7 +36,8 @@ func (m *model) check() {
 	time.Sleep(time.Millisecond) // the resolution of a restore
 }
 
-// settle waits until the keys with a short TTL have expired and the migrations have finished or failed without being triggered by a call.
+// settle waits until the keys with a short TTL have expired and the migrations have finished or failed. It does not call the object, so the
+// migrations must start on their own.
 func (m *model) settle() {
 	time.Sleep(time.Until(m.expired))
 	m.migrate()
@@ -145,8 +146,8 @@ func (m *model) endStream() {
 	}
 }
 
-// checkEvents publishes an event and checks that the listener receives exactly the committed events up to that one, unless its stream was
-// expected to close.
+// checkEvents publishes an event and checks that the listener receives all committed events up to and including it, and no others. The
+// exception is a stream that the model expects the station to have closed.
 func (m *model) checkEvents() {
 	working := m.canRun(m.script)
 	if working {

@@ -13,7 +13,8 @@ import (
 
 var modelKeys = strings.Fields("a:1 a:2 a:3 a:4 a:5 b:1 b:2 b:3 b:4 b:5")
 
-// values is either an object's state or a single value that has fields. Each value is a number or a map of fields and is never modified.
+// values is a map that holds either an object's state or the fields of a single value. Each element is a number or a map of fields, and is
+// never modified in place.
 type values = map[string]any
 
 // data is everything that an export of an object contains.
@@ -30,7 +31,7 @@ type data struct {
 	version uint64
 }
 
-// author is the origin of a commit.
+// author identifies who or what made a commit.
 type author struct {
 	RequestID string `json:"request_id"`
 	Version   uint64
@@ -64,8 +65,8 @@ type edit struct {
 	Erase   bool    `json:"erase,omitzero"` // the key is erased before it is written
 }
 
-// longTTL is longer than any test run. The test waits for any shorter TTL to expire before it reads the key, so the model simply deletes
-// keys with a shorter TTL.
+// longTTL is a TTL that never expires during a test run. For any shorter TTL, the test waits until the key has expired before reading it,
+// so the model can treat the write as a deletion.
 const longTTL = 24 * time.Hour
 
 func newData() data {
@@ -125,8 +126,8 @@ func (d *data) changes(key string) (list []change) {
 	return list
 }
 
-// isHot reports whether the next step could leave a key with more than ten consecutive changes made by the live version. The history would
-// then thin those changes. Thinning is covered by the unit tests in package revert.
+// isHot reports whether the next step could leave a key with more than ten consecutive changes made by the live version. The station would
+// then thin the key's history, which the model does not simulate. Thinning is covered by the unit tests in package revert.
 func (d *data) isHot() bool {
 	const margin = 10 - maxMigrations - 1
 	return slices.ContainsFunc(modelKeys, func(key string) bool {
@@ -223,7 +224,7 @@ func (d *data) canRun(s script) bool {
 	return trial.migrate()
 }
 
-// restoredValue returns the value that a restore assigns to a key and reports whether the key is in conflict instead.
+// restoredValue returns the value that a restore assigns to a key. conflict is true if the restore reports a conflict for the key instead.
 func (d *data) restoredValue(key, field string, to moment) (value any, conflict bool) {
 	current, all := d.permanent(key), d.changes(key)
 	first := slices.IndexFunc(all, func(c change) bool { return c.commit > to.commits })
@@ -267,7 +268,8 @@ func (d *data) undoneValue(key, field string, selects func(change) bool) (value 
 	return value, !clean && !reflect.DeepEqual(value, d.permanent(key))
 }
 
-// revertValue returns current with the change from before to after reverted. ok is false if reverting would overwrite a later change.
+// revertValue reverts one change, in which a value went from before to after, and returns what the current value becomes. ok is false if
+// reverting would overwrite a later change.
 func revertValue(before, after, current any, only string) (result any, ok bool) {
 	b, isObject := before.(values)
 	a, staysObject := after.(values)

@@ -25,13 +25,13 @@ func (p project) cloneProject() project {
 	return project{p.clone(), p.deployed, slices.Clone(p.undoable)}
 }
 
-// sameMigrations returns a new script that behaves like the live one.
+// sameMigrations returns a new script that has the same migrations and behavior as the live one.
 func (m *model) sameMigrations() script {
 	m.releases++
 	return script{m.releases, m.script.migrations, m.script.broken}
 }
 
-// workingScript returns a new script that may add a migration.
+// workingScript returns a new script, which sometimes has an additional migration. That migration is never broken.
 func (m *model) workingScript() script {
 	s := m.sameMigrations()
 	s.broken = false

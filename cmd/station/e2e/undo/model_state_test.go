@@ -219,7 +219,7 @@ func (m *model) undoChanges() {
 	}
 }
 
-// reverse checks that the undo command printed by an operation restores the previous values.
+// reverse runs the undo command that an undo or a restore printed, and checks that the command brings back the previous values.
 func (m *model) reverse(done apitypes.Reverted, before values) {
 	m.equal("reversal", done.Reverse, []string{"station undo " + m.object + " --request " + done.RequestID})
 	m.revertKeys("undo?request_id="+done.RequestID, scope{}, func(key string) (any, bool) {
@@ -269,7 +269,7 @@ func (m *model) restoreTo(to moment, s scope, withCode bool) apitypes.Reverted {
 		m.wentLive(to.script)
 	}
 
-	// The operator must be told about every value that was not restored, especially if a migration will convert it again.
+	// The warnings must tell the operator about every value that was not restored, especially if a migration will convert that value again.
 	warnings := fmt.Sprint(done.Warnings)
 	for key, value := range m.values {
 		if s.field != "" || !strings.HasPrefix(key, s.prefix) || reflect.DeepEqual(value, to.values[key]) {
@@ -283,7 +283,8 @@ func (m *model) restoreTo(to moment, s scope, withCode bool) apitypes.Reverted {
 	return done
 }
 
-// revertKeys applies an undo or a restore and checks each key against the result of outcome. A key that has a TTL never changes.
+// revertKeys applies an undo or a restore and checks that each key ends up as the outcome function predicts. A key that has a TTL must not
+// change.
 func (m *model) revertKeys(query string, s scope, outcome func(key string) (value any, conflict bool)) apitypes.Reverted {
 	var edits []edit
 	var got, want []string

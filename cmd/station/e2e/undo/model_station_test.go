@@ -47,7 +47,8 @@ func (m *model) restart() {
 	m.startAgain()
 }
 
-// startAgain starts a station that has exited. On shared storage, a station with an empty disk may take over instead.
+// startAgain restarts the station after it has exited. On shared storage, it sometimes starts a station with an empty disk instead, which
+// takes over.
 func (m *model) startAgain() {
 	if m.storage.freeLease != nil {
 		m.storage.freeLease()

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// operation is a kind of step. It sends requests to the station, and makes the same changes to the model.
+// operation is one kind of step in a random sequence. It sends requests to the station and makes the corresponding changes to the model.
 type operation struct {
 	name  string
 	times int // in one sequence

@@ -35,7 +35,7 @@ func TestStandbyFinishesRestore(t *testing.T) {
 	backup := o.send(http.MethodGet, "/api/backup", nil, nil).Body
 	o.call(http.MethodPost, nil, nil)
 
-	// The database rejects the object's key, so the restore stops between the deletion and the import.
+	// Make the database reject one of the object's keys, so that the restore fails after deleting the object and before importing it.
 	pgtest.Exec(t, url,
 		`CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''rejected''; END'`,
 		`CREATE TRIGGER reject BEFORE INSERT ON station.kv FOR EACH ROW WHEN (NEW.key LIKE '%members') EXECUTE FUNCTION reject()`)

@@ -53,7 +53,8 @@ func awaitHome(t *testing.T, c *stationtest.Cluster, object string) {
 	})
 }
 
-// largeClub returns the number of members and the size of their notes. At either test size, the data exceeds a call's write limit of 8 MiB.
+// largeClub returns the number of members and the size of their notes for a large club. In both small and full-size test runs, the total
+// exceeds the 8 MiB that one call may write.
 func largeClub() (members, notes int) { return testenv.Size(3000, 100_000), testenv.Size(3000, 100) }
 
 func TestLargeUndo(t *testing.T) {

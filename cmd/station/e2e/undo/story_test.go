@@ -139,14 +139,14 @@ func TestBadRelease(t *testing.T) {
 	s.Shutdown()
 }
 
-// traffic sends a request repeatedly and records the slowest response time.
+// traffic is a client that sends a request repeatedly and records the slowest response time.
 type traffic struct {
 	count   int // successful requests
 	slowest time.Duration
 }
 
-// start sends requests until stop is closed. A write that times out does not fail the test. A read that times out fails the test only if
-// the machine is idle.
+// start sends requests until stop is closed. A write that times out does not fail the test. A read that times out fails the test only in
+// runs that assume an otherwise idle machine.
 func (r *traffic) start(t *testing.T, wg *sync.WaitGroup, stop chan struct{}, method, url, body string) {
 	client := stationtest.NewClient(t)
 	wg.Go(func() {

@@ -201,7 +201,8 @@ func restoreBackup(c *call) error {
 	return err
 }
 
-// restoreQuery returns path with the query parameters that select an object. The object slice is empty or holds the ID argument.
+// restoreQuery returns path with the query parameters that select the object to restore. The object slice holds the command's ID argument,
+// or is empty if there is none.
 func (c *call) restoreQuery(path string, object []string) (string, error) {
 	var params []string
 	if len(object) > 0 {
@@ -221,8 +222,8 @@ func (c *call) restoreQuery(path string, object []string) (string, error) {
 	return query(path, params...), nil
 }
 
-// confirmFile asks the user whether the objects in a backup file may replace existing objects. It returns false if nothing would be
-// replaced.
+// confirmFile asks the user whether the objects in a backup file may replace existing objects. If no object would be replaced, it returns
+// false without asking.
 func (c *call) confirmFile(file *os.File, only id.Object) (replace bool, err error) {
 	var existing apitypes.BackupObjects
 	if err := c.getJSON(backupPath+"/objects", &existing); err != nil || len(existing.Objects) == 0 {

@@ -153,8 +153,8 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	return nil, cli.Exit(cli.NotFound, errors.New("there is no good backup; "+hint))
 }
 
-// confirmScheduled asks the user whether a backup may replace existing objects. It returns false if nothing would be replaced. The prompt
-// does not list the backup's objects because that would require fetching the backup twice.
+// confirmScheduled asks the user whether a scheduled backup may replace existing objects. It returns false if nothing would be replaced.
+// The prompt does not list the backup's objects because the backup would have to be fetched once for the list and again for the restore.
 func (c *call) confirmScheduled(b *apitypes.Backup) (replace bool, err error) {
 	var existing apitypes.BackupObjects
 	if err := c.getJSON(backupPath+"/objects", &existing); err != nil {

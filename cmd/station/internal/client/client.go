@@ -26,7 +26,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// responseTimeout is how long to wait for a station's response headers. It exceeds the longest call that limits.call_time allows.
+// responseTimeout is how long to wait for a station's response headers. It is longer than the maximum value of limits.call_time.
 const responseTimeout = 7 * time.Minute
 
 // Locate returns the address of the station that uses the configured data folder, as http://HOST:PORT or unix:PATH. It
@@ -52,7 +52,7 @@ type call struct {
 	isRemote bool   // the station is linked, or on another machine
 }
 
-// newCall returns a call to the station that findTarget selects.
+// newCall returns the state for one run of a command, connected to the station that findTarget selects.
 func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 	t, err := findTarget(cmd, own)
 	if err != nil {
@@ -61,7 +61,8 @@ func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 	return connect(cmd, args, t)
 }
 
-// connect returns a call to a station. The call never follows redirects, so its token is never sent to another origin.
+// connect is like newCall, but uses the given target. Its HTTP client never follows redirects, so the token is never sent to another
+// origin.
 func connect(cmd *cobra.Command, args []string, t target) (*call, error) {
 	at, from := t.at, t.from
 	wire := http.DefaultTransport.(*http.Transport).Clone()

@@ -66,7 +66,8 @@ func (c *call) session() *release.Session {
 	return &release.Session{Station: releaseAPI{c}, Address: c.at, Out: c.OutOrStdout(), Err: c.ErrOrStderr(), Confirm: c.confirm}
 }
 
-// checkFolder returns an error if the command runs in a subfolder of a linked project, where pull would start a second project.
+// checkFolder returns an error if the command runs in a subfolder of a linked project. Pulling there would create a second project inside
+// the first.
 func (c *call) checkFolder(p release.Project) error {
 	if _, err := os.Stat(p.Scripts); err == nil || !c.linked {
 		return nil

@@ -25,9 +25,9 @@ type Response struct {
 	JSON   json.RawMessage
 }
 
-// Exchange finds the station and sends it one request. It is intended for commands that keep running while a station restarts, and it is
-// safe for concurrent use. Unless cmd has --remote or --url, Exchange uses the station that own returns. Unlike in other commands, an
-// inherited environment variable never selects the station.
+// Exchange finds the station and sends it one request. Because it looks the station up for each request, it suits commands that keep
+// running while a station restarts. It is safe for concurrent use. Unless cmd has --remote or --url, Exchange uses the station that own
+// returns. Unlike other commands, it never lets an inherited environment variable select the station.
 func Exchange(ctx context.Context, cmd *cobra.Command, own Locate, r Request) (Response, error) {
 	var t target
 	var err error

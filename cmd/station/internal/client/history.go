@@ -222,7 +222,7 @@ func (c *call) revert(operation string) error {
 	return nil
 }
 
-// targetFlags returns the flags that make another command use the same station.
+// targetFlags returns the flags to include in a suggested command so that it uses the same station as the current command.
 func (c *call) targetFlags() (text string) {
 	if c.is("remote") {
 		text += " --remote"

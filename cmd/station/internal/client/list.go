@@ -23,8 +23,8 @@ type page struct {
 	rows     []json.RawMessage // the list's items
 }
 
-// pageSize is the page size for commands with a --limit flag. These commands list versions, state rows or log entries, and a
-// log entry can be up to 64 KiB. The station returns other lists in full.
+// pageSize is the number of items per request for commands with a --limit flag, which list versions, state rows or log entries. Paging
+// keeps responses small, since one log entry can be up to 64 KiB. The station returns all other lists in full.
 const pageSize = 500
 
 // pages iterates over a list's pages until --limit items have been read. If the limit is 0, it reads all items. name is the

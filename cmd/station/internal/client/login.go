@@ -21,8 +21,8 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// loginCommands returns the commands that manage the project's link and the stored token. These commands always use a remote station, so
-// they accept --remote but do not document it.
+// loginCommands returns the commands that manage the stored token and the project's link to a station. They always use a remote station, so
+// --remote is redundant: it is accepted but not documented.
 func loginCommands(all *pflag.FlagSet) []*cobra.Command {
 	in := cli.Command("login", all, "remote", logIn)
 	out := cli.Command("logout", all, "remote force", logOut)
@@ -86,7 +86,7 @@ func logIn(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// identity verifies the call's token and returns its description.
+// identity checks the token with the station and returns the station's description of the token.
 func (c *call) identity() (me apitypes.Identity, err error) {
 	err = c.getJSON("/api/me", &me)
 	f, responded := errors.AsType[*failure](err)
@@ -160,8 +160,8 @@ func interruptible(ctx context.Context, f func() (string, error)) (string, error
 	}
 }
 
-// logOut revokes and removes the stored token. It never affects $STATION_TOKEN. If revoking fails, it keeps the token so that the user can
-// try again.
+// logOut revokes the stored token and deletes it from this machine. It never affects the token in $STATION_TOKEN. If revoking fails, it
+// keeps the stored token so that the user can try again.
 func logOut(cmd *cobra.Command, _ []string) error {
 	link, err := findLink()
 	if err != nil {
@@ -200,7 +200,8 @@ func logOut(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-// openConsole opens the station's console in a browser. The URL contains no credentials because other users can see a process's arguments.
+// openConsole opens the station's console in a browser. The URL contains no credentials because it is passed to the browser as a
+// command-line argument, which other users on the machine can see.
 func openConsole(c *call) error {
 	if strings.HasPrefix(c.at, "unix:") {
 		return cli.Usage(`a browser cannot connect to %s; get a login link with "station token link NAME"`, c.at)

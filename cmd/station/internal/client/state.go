@@ -88,8 +88,8 @@ func (c *call) queryPath(operation string) (string, error) {
 	return path, nil
 }
 
-// conditionPattern splits a condition at its first operator. It also matches unsupported operators such as ==, so that the station rejects
-// them instead of comparing against a value that starts with "=".
+// conditionPattern splits a condition at its first operator. It also matches unsupported operators such as ==, so that the station can
+// reject them. Otherwise, "a==1" would silently compare a with the value "=1".
 var conditionPattern = regexp.MustCompile(`(?s)^(.+?)([!~<>=]*[<>=]|\s(?:in|is not|is)\s)(.*)$`)
 
 // parseWhere converts the value of --where to a list of conditions in the API's format.

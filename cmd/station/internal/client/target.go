@@ -80,13 +80,14 @@ func (t target) withEnvToken() (target, error) {
 	return t, nil
 }
 
-// validToken matches a token's secret. The prefix is required because the station would pass any other value on to scripts.
+// validToken matches a token's secret. The prefix is required because the station does not recognize a value without it as a token, and
+// would pass that value on to scripts.
 var validToken = regexp.MustCompile(`^` + token.Prefix + `[a-z0-9]+$`)
 
 const tokenAdvice = `a token starts with "` + token.Prefix + `", and "station token create" prints one`
 
-// linkedTarget returns the station that the current folder is linked to. Anyone who can commit to the project can change the link,
-// so the station gets $STATION_TOKEN only if $STATION_URL names the same origin.
+// linkedTarget returns the station that the current folder is linked to. Anyone who can commit to the project could point the link at their
+// own server, so $STATION_TOKEN is sent only if $STATION_URL names the same origin as the link.
 func linkedTarget() (target, error) {
 	link, err := findLink()
 	if err != nil {
@@ -117,9 +118,9 @@ func findLink() (remote.Link, error) {
 	return link, err
 }
 
-// restrictToPrivate prevents a transport from connecting to public addresses. It is used when a token is sent over plain HTTP. It checks
+// restrictToPrivate prevents a transport from connecting to public IP addresses. It is used when a token is sent over plain HTTP. It checks
 // each address as it is dialed because a name can resolve differently every time. It also disables $HTTP_PROXY because the proxy would see
-// the token and could forward it anywhere. HTTPS needs neither rule: a proxy only relays the encrypted connection.
+// the token and could forward it anywhere. HTTPS needs neither restriction because the token is encrypted, even through a proxy.
 func restrictToPrivate(wire *http.Transport) {
 	wire.Proxy = nil
 	dialer := &net.Dialer{Timeout: 30 * time.Second, Control: func(_, address string, _ syscall.RawConn) error {

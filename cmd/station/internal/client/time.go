@@ -29,7 +29,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	return time.Time{}, errors.New("use a time such as 14:04, '2026-01-31 14:04' or 2026-01-31T13:04:00Z, or an age such as 90m or 7d")
 }
 
-// withDate returns t with its date replaced by that of today if missing is true.
+// withDate returns t with its date set to today's date if missing is true. Otherwise, it returns t unchanged.
 func withDate(t time.Time, missing bool, today time.Time) time.Time {
 	if !missing {
 		return t
@@ -37,7 +37,7 @@ func withDate(t time.Time, missing bool, today time.Time) time.Time {
 	return time.Date(today.Year(), today.Month(), today.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), t.Location())
 }
 
-// inZone returns the instant at which the clocks in a time zone show the same date and time as wall does in UTC.
+// inZone interprets the date and time of wall, which is given in UTC, as a local time in zone, and returns the resulting instant.
 func inZone(wall time.Time, zone *time.Location) (found time.Time, err error) {
 	for _, nearby := range []time.Time{wall.AddDate(0, 0, -1), wall.AddDate(0, 0, 1)} { // before and after a change of the offset
 		_, offset := nearby.In(zone).Zone()

@@ -26,7 +26,7 @@ func createToken(c *call) error {
 	if c.text("can") == "" {
 		return cli.Usage("--can is required; use call, read, write, deploy or admin (see %s --help)", c.CommandPath())
 	}
-	// An unset shell variable must not produce an unrestricted token.
+	// Reject an empty --only. Otherwise, --only "$VAR" with an unset variable would create a token that is valid for all objects.
 	if c.Flags().Changed("only") && c.text("only") == "" {
 		return cli.Usage("--only is empty; use a pattern such as 'shop*', or omit the flag to allow all objects")
 	}

@@ -135,7 +135,7 @@ func (p printer) function(page *docsite.Page, heading docsite.Heading, name stri
 	return nil
 }
 
-// address returns the topic that selects the text below a heading.
+// address returns the topic name that a user passes to print the section under a heading.
 func (p printer) address(page *docsite.Page, heading docsite.Heading) string {
 	if heading.Level <= 1 {
 		return p.site.Topic(page)

@@ -118,7 +118,8 @@ func isPublic(domain string) bool {
 	}
 }
 
-// checkPackage records a problem if a package and a manual installation would shadow each other.
+// checkPackage records a problem if the station package and a manually installed station would conflict, with one taking precedence over
+// the other.
 func (in *installation) checkPackage() {
 	for _, path := range []string{localBinary, localUnit} {
 		if exists(path) {

@@ -24,7 +24,8 @@ const (
 	// SettingsFile is the path of the service's settings file.
 	SettingsFile = folder + "/station.hcl"
 
-	// The unit is kept out of /etc/systemd/system so that an update never overwrites the operator's overrides.
+	// The unit is not installed in /etc/systemd/system. That folder is left for the operator's overrides, so an update never overwrites
+	// them.
 	localUnit      = "/usr/local/lib/systemd/system/" + service
 	localBinary    = "/usr/local/bin/station"
 	packagedUnit   = "/usr/lib/systemd/system/" + service

@@ -74,7 +74,7 @@ func createUser(ctx context.Context) error {
 	if _, err := user.LookupGroup(userName); err == nil {
 		group = "--gid=" + userName
 	}
-	// After "su" on Debian, PATH does not include /usr/sbin.
+	// Use an absolute path because on Debian, PATH does not include /usr/sbin after "su".
 	_, err := output(exec.CommandContext(ctx, "/usr/sbin/useradd", "--system", group, "--home-dir", folder, "--no-create-home",
 		"--shell", "/usr/sbin/nologin", userName))
 	return err
@@ -91,8 +91,8 @@ func serviceUser() (uid, gid int, err error) {
 	return uid, gid, errors.Join(uidErr, gidErr)
 }
 
-// claimFolder makes the service's user the owner of the folder and its contents, unless that user already owns the folder. systemd does the
-// same for a StateDirectory, but the settings must be checked before systemd starts the service.
+// claimFolder makes the service's user the owner of the folder and its contents, unless that user already owns the folder. systemd would do
+// this for a StateDirectory when it starts the service, but that is too late: the settings are checked as the service's user before then.
 func claimFolder(context.Context) error {
 	uid, gid, err := serviceUser()
 	if err != nil {
@@ -130,7 +130,7 @@ func (in *installation) createFolder(ctx context.Context) error {
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return err
 	}
-	// Without a scripts folder, a station would create data/scripts, fill it with the demo objects, and serve those.
+	// Create an empty scripts folder. Without one, the station would create data/scripts, fill it with the demo objects, and serve those.
 	scripts := filepath.Join(folder, "scripts")
 	if !exists(scripts) && !exists(filepath.Join(folder, "data", "scripts")) {
 		if err := errors.Join(os.Mkdir(scripts, 0o700), os.Lchown(scripts, uid, gid)); err != nil {
@@ -283,8 +283,9 @@ func runStation(ctx context.Context, binary string, args ...string) ([]byte, err
 	return output(cmd)
 }
 
-// stationCommand returns a station command that runs in the service's folder. The command runs as the service's user because that user can
-// edit the settings, which can name programs to start. The environment is reset so that the caller's STATION_URL has no effect.
+// stationCommand returns a station command that runs in the service's folder. It runs as the service's user, not as root: that user can
+// edit the settings, and the settings can name programs to start, so the user could otherwise gain root access. The environment is reset so
+// that the caller's STATION_URL has no effect.
 func stationCommand(ctx context.Context, binary string, args ...string) (*exec.Cmd, error) {
 	uid, gid, err := serviceUser()
 	if err != nil {

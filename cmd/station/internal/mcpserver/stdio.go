@@ -17,7 +17,8 @@ import (
 // error instead of ending the session.
 func Stdio() mcp.Transport {
 	valid, w := io.Pipe()
-	// The filter and the SDK share standard output. Each writes a line in one call, and an os.File does not interleave such calls.
+	// filterLines and the SDK both write to standard output. Their lines cannot get mixed up because each line is written with a single
+	// Write call, and os.File serializes those calls.
 	go func() { w.CloseWithError(filterLines(os.Stdin, w, os.Stdout)) }()
 	return &mcp.IOTransport{Reader: valid, Writer: nopCloser{os.Stdout}, MaxLineLength: -1} // filterLines enforces the limit
 }
@@ -26,8 +27,8 @@ type nopCloser struct{ io.Writer }
 
 func (nopCloser) Close() error { return nil }
 
-// filterLines copies each line that is a JSON-RPC message to valid. For every other non-blank line, it writes an error response to out. It
-// returns the first I/O error, which is io.EOF at the end of the input.
+// filterLines reads lines from in and copies those that are JSON-RPC messages to the valid writer. For every other non-blank line, it
+// writes an error response to out. It returns the first I/O error, which is io.EOF at the end of the input.
 func filterLines(in io.Reader, valid, out io.Writer) error {
 	lines := bufio.NewReaderSize(in, mcp.DefaultMaxLineLength)
 	for {

@@ -138,7 +138,8 @@ type sourceArgs struct {
 	window
 }
 
-// source returns the source as plain text because an agent copies code more reliably from plain text than from a JSON string.
+// source implements the tool that returns a script's source. It returns plain text because an agent copies code more reliably from plain
+// text than from a JSON string.
 func (t tools) source(ctx context.Context, in sourceArgs) (output, error) {
 	out, err := t.getObject(ctx, in.Object, "/source")
 	if err != nil {
@@ -365,7 +366,7 @@ type saveArgs struct {
 	Message  string            `json:"message,omitempty" jsonschema:"A description of the change."`
 }
 
-// save saves a script. The request is always conditional so that the agent cannot overwrite a version that it has not read.
+// save saves a script. It always sends a conditional request, so the agent cannot overwrite a version that it has not read.
 func (t tools) save(ctx context.Context, in saveArgs) (output, error) {
 	path, err := objectPath(in.Object)
 	if err != nil {
@@ -417,7 +418,7 @@ func (t tools) get(ctx context.Context, path string) (output, error) {
 	return output{text: string(resp.JSON)}, err
 }
 
-// getObject requests a path below an object's API path.
+// getObject sends a GET request to an object's API path with the suffix below appended.
 func (t tools) getObject(ctx context.Context, object, below string) (output, error) {
 	path, err := objectPath(object)
 	if err != nil {

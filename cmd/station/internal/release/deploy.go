@@ -84,8 +84,8 @@ func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRe
 	return request, project, nil
 }
 
-// apply carries out a confirmed plan, even if the plan has no changes. In that case, the station still records that the project is up to
-// date, and there may be migrations from an earlier deployment to wait for.
+// apply carries out a confirmed plan. It does so even if the plan has no changes, because the station must still record that the project is
+// up to date, and migrations from an earlier deployment may still be running.
 func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p *plan) error {
 	for i := range p.static {
 		c := &p.static[i]

@@ -140,7 +140,7 @@ func (s *Session) printProblem(p *apitypes.DeployProblem) {
 	s.report(cli.Red, "FAIL", what, s.locate(p.Path, p.Line, p.Message))
 }
 
-// locate replaces the station's prefix in a message with the source file's local path and line number.
+// locate returns message prefixed with the source file's local path and line number. It removes the station's own "path:line:" prefix.
 func (s *Session) locate(path string, line int, message string) string {
 	if line == 0 {
 		return s.Project.local(path) + ": " + message
@@ -180,7 +180,7 @@ func (s *Session) printDryRuns(c *apitypes.DeployChange) {
 	}
 }
 
-// refusal returns the error for a plan that is not ready.
+// refusal returns the error that explains why a plan cannot be applied.
 func (p *plan) refusal() error {
 	conflicts := cli.Counted(len(p.Conflicts), "file was", "files were") + " changed on the station since the last deployment"
 	switch {

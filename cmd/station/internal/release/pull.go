@@ -106,8 +106,9 @@ func (s *Session) fetch() (files []fetched, err error) {
 	return files, nil
 }
 
-// locate sets the local path of each file. A station keeps the path at which it first received a script, so the project may have the same
-// object at another path, such as shop/cart.lua instead of shop_cart.lua. The paths of the script's embedded files are adjusted to match.
+// locate sets the local path of each file, which can differ from its path on the station. A station keeps the path at which it first
+// received a script, even if the project now has the same object at another path, such as shop/cart.lua instead of shop_cart.lua. The paths
+// of the script's embedded files are adjusted to match.
 func (p Project) locate(files []fetched) error {
 	listing, err := scriptdir.List(p.Scripts)
 	if err != nil {

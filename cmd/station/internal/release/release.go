@@ -22,7 +22,7 @@ type Station interface {
 	PostTar(path string, archive io.Reader, result any) error
 }
 
-// Session connects a single command to a station and to the user.
+// Session holds what one run of a command needs to communicate with the station and with the user.
 type Session struct {
 	Station Station
 	Address string // the station's address, for messages

@@ -65,8 +65,8 @@ func readStatic(folder string, objects []id.Object) (map[id.Object][]staticFile,
 	return found, nil
 }
 
-// linkError returns the error for a symbolic link. Following the link could publish any file that the user or the CI job can read, and
-// skipping it would deploy an incomplete site.
+// linkError returns the error for a symbolic link among the static files. Links are rejected because following one could publish any file
+// that the user or the CI job can read, and skipping it would deploy an incomplete site.
 func linkError(path string) error {
 	return fmt.Errorf("%s is a symbolic link, which deploy does not follow; copy the files there instead", path)
 }
@@ -122,8 +122,9 @@ type staticChange struct {
 	remove []string     // deleted last
 }
 
-// compareStatic returns the changes that make the station's static files match the local ones. A file with a new name is uploaded early so
-// that a new page never refers to a missing file. An early upload is not possible if the object does not exist yet.
+// compareStatic returns the changes that make the station's static files match the local ones. Files with new names are uploaded before the
+// new scripts go live, so that a new page never refers to a missing file. If the object does not exist yet, they must be uploaded
+// afterward.
 func compareStatic(object id.Object, exists bool, local []staticFile, live []apitypes.File) staticChange {
 	hashes := map[string]string{}
 	for _, f := range live {
@@ -155,8 +156,8 @@ func sizeOf(files []staticFile) (size int64) {
 
 func staticPath(object id.Object) string { return "/api/objects/" + string(object) + "/static" }
 
-// planStatic returns the changes to the static files of the project's objects. An object that has no local folder keeps its files unless
-// prune is true, because the folder often holds build output that is missing from a fresh checkout.
+// planStatic returns the changes to the static files of the project's objects. If an object has no static folder in the project, its files
+// stay on the station unless prune is true. Such a folder often holds build output, so it may simply be missing from a fresh checkout.
 func (s *Session) planStatic(p *contents, prune bool) (changes []staticChange, err error) {
 	for _, object := range p.objects {
 		local, hasFolder := p.static[object]

@@ -22,7 +22,8 @@ import (
 // Origin is the scheme, host and port of a station in canonical form, such as "https://station.example.com".
 type Origin string
 
-// validOrigin rejects user names, paths and queries. It also rejects underscores so that a token is never mistaken for a host name.
+// validOrigin matches a URL that has no user name, path or query. It does not allow underscores, so a token that was pasted in place of the
+// host name is rejected.
 var validOrigin = regexp.MustCompile(`^https?://([a-zA-Z0-9.-]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?/?$`)
 
 // ParseOrigin converts a URL to an Origin. The error does not quote the input because it may contain a secret.
@@ -103,8 +104,8 @@ func readLink(path string) (Link, error) {
 // WriteLink links the current folder to a station.
 func WriteLink(origin Origin) error { return writeLine(LinkFile, string(origin), 0o644) }
 
-// TokenPath returns the path of the file that holds the user's token for a station. Each station has its own file, so
-// concurrent logins cannot overwrite each other's tokens.
+// TokenPath returns the path of the file that holds the user's token for a station. Each station has its own file, so concurrent logins to
+// different stations cannot overwrite each other's tokens.
 func TokenPath(origin Origin) (string, error) {
 	dir, err := os.UserConfigDir()
 	if err != nil {

@@ -57,7 +57,7 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// TestSymlinkedLink checks that a cloned repository cannot make a command read an arbitrary file.
+// TestSymlinkedLink checks that a cloned repository cannot make a command read an arbitrary file by making LinkFile a symbolic link.
 func TestSymlinkedLink(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.Symlink("/dev/zero", LinkFile); err != nil {
