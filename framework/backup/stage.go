@@ -147,8 +147,9 @@ func (m *Manager) recoverLoop(ctx context.Context) {
 	}
 }
 
-// settle imports the object, if any, that an interrupted restore deleted, and then discards the staged file. It never deletes an object
-// because the object may have changed in the meantime. The caller holds m.staging.
+// settle cleans up after an interrupted restore. If the restore deleted an object without importing its replacement, settle imports the
+// replacement. It then discards the staged file. It never deletes an existing object, which may have changed since the interruption. The
+// caller holds m.staging.
 func (m *Manager) settle(ctx context.Context) error {
 	err := m.Staging.Load(ctx)
 	if err != nil {

@@ -78,8 +78,8 @@ func (p *Plan) addProblem(check Check, s *sources.Step, name, message string, li
 	})
 }
 
-// check runs a plan's tests and performs dry runs of its migrations. All of the plan's scripts must have loaded. An undo skips the tests
-// because its scripts have been in service before and because an operator needs undo most when something is broken.
+// check runs a plan's tests and performs dry runs of its migrations. All of the plan's scripts must have loaded. An undo skips the tests:
+// its scripts have been in service before, and a failing test must not block an operator who is trying to recover from a problem.
 func (m *Manager) check(ctx context.Context, p *Plan) error {
 	objects := m.Sources.TestObjects("", p.steps) // a deployment needs a token for the whole station
 	for i := range p.steps {

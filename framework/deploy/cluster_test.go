@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// TestRegistry uses a cluster member that never applies the registry's changes.
+// TestRegistry checks deployments on a cluster member that records them in the registry but never puts their sources into service.
 func TestRegistry(t *testing.T) {
 	r, err := registry.Open(registry.Options{
 		Store:   clustertest.NewMemory().Station(),

@@ -23,8 +23,8 @@ type Conflict struct {
 	Author  string
 	Time    time.Time
 
-	// OlderModules is set if the object was rolled back. It lists the paths of the modules for which the object uses an older version that
-	// the deployment would replace.
+	// OlderModules is set if the object was rolled back and therefore uses older versions of some modules. It lists the paths of the
+	// modules whose older versions the deployment would replace.
 	OlderModules []string
 }
 
@@ -41,8 +41,9 @@ func (c *Conflict) err() error {
 		"Nothing was deployed because %s was %s. %s, or force the deployment to overwrite the change.", c.Path, what, remedy)
 }
 
-// Pulled identifies a change that the client has fetched from the station. It includes the hash of the deployed text, so it stops matching
-// when that text changes. A later rollback to the pulled text therefore counts as a new change.
+// Pulled identifies a change made on the station that the client has already fetched. It includes the hash of the last deployed text, so it
+// stops matching once a different text is deployed. If the file is later rolled back to the pulled text, the rollback counts as a new
+// change.
 type Pulled struct {
 	Hash         string // empty if the file was removed
 	DeployedHash string // empty if the file was never deployed, or was removed
@@ -95,8 +96,8 @@ func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, s
 	return all, nil
 }
 
-// rollbackConflict compares the older module versions that a rolled-back object uses with the versions that the deployment would leave in
-// service. Pulling does not resolve this conflict because a project has only one version of each module.
+// rollbackConflict returns the conflict that arises when a deployment would replace the older module versions that a rolled-back object
+// uses. Pulling does not resolve this conflict because a project can hold only one version of each module.
 func (m *Manager) rollbackConflict(ctx context.Context, p *Plan, server sources.Served) (Conflict, error) {
 	v, err := m.Sources.Stored(ctx, server.Object, server.Version)
 	if err != nil {

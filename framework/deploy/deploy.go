@@ -181,7 +181,8 @@ func (m *Manager) freeze(ctx context.Context, p *Plan, release *sources.Release)
 	return err
 }
 
-// applyStandalone commits the record together with the journal, and then applies the journal.
+// applyStandalone applies a deployment on a standalone station. It stores the deployment record and a journal of the sources to put into
+// service in one commit, and then applies that journal.
 func (m *Manager) applyStandalone(ctx context.Context, p *Plan, d *Deployment, release *sources.Release) error {
 	err := m.Local.Update(ctx, func(old records) (records, error) {
 		change, err := p.record(d)(old)
@@ -256,8 +257,8 @@ func (m *Manager) applyInCluster(ctx context.Context, p *Plan, d *Deployment, re
 	return nil
 }
 
-// catchUp waits up to finishTime for this station to apply the registry's changes to the given objects. It returns an object that is still
-// out of date, or an empty ID if there is none.
+// catchUp waits up to finishTime for this station to bring the given objects up to date with the registry. It returns an object that is
+// still out of date, or an empty ID if there is none.
 func (m *Manager) catchUp(ctx context.Context, objects []id.Object) id.Object {
 	for began := time.Now(); len(objects) > 0; {
 		switch {
@@ -296,7 +297,7 @@ func (m *Manager) checkFinished() error {
 	return unfinished(errs.Unavailable, h.State.Last, stuck)
 }
 
-// behind returns an object that this station has not yet switched to its version in d, or an empty ID if there is none.
+// behind returns an object for which this station is not yet serving the version that d deployed, or an empty ID if there is none.
 func (m *Manager) behind(d *Deployment) id.Object {
 	for _, c := range d.Changes {
 		served, _ := m.Sources.Lookup(c.Object)

@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// Going from oldRelease to newRelease involves every kind of change.
+// The test releases are designed so that deploying newRelease over oldRelease involves every kind of change.
 var (
 	oldRelease = files{
 		"lib/m.lua": module("old"), "lib/gone.lua": "return 1", "a.lua": caller("old"), "relinked.lua": anyCaller,

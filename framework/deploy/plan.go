@@ -56,8 +56,8 @@ type Plan struct {
 	state       state        // the state before the deployment
 	fingerprint string       // the station's sources before the deployment
 
-	// hotfixes holds the sources that an undo reverts to a version edited directly on the station. These sources are not recorded as
-	// deployed, so the next deployment reports the conflict again.
+	// hotfixes holds the sources that an undo reverts to a version that was edited directly on the station. These sources are not recorded
+	// as deployed, so the next deployment again reports a conflict instead of silently overwriting the edit.
 	hotfixes map[id.Object]bool
 }
 
@@ -121,8 +121,8 @@ func (r *Request) validate() error {
 	return nil
 }
 
-// current returns the newest records. In a cluster, it first waits for this station to catch up with the registry for the deployed sources,
-// all modules and the given files.
+// current returns the up-to-date deployment records. In a cluster, it first waits until this station has applied the registry's changes to
+// the deployed sources, all modules and the given files.
 func (m *Manager) current(ctx context.Context, files []sources.File) (*history, error) {
 	if m.Registry == nil {
 		if err := m.checkFinished(); err != nil {
@@ -217,8 +217,8 @@ func (m *Manager) addItem(ctx context.Context, p *Plan, s *sources.Step, running
 	return err
 }
 
-// snapshot returns the sources in service and the records, and saves them as the basis of a plan. If a deployment is being applied,
-// snapshot waits for it to finish.
+// snapshot returns the sources in service and the deployment records, and saves them in p as the state on which the plan is based. If a
+// deployment is being applied, snapshot waits for it to finish.
 func (m *Manager) snapshot(ctx context.Context, p *Plan) (map[id.Object]sources.Served, *history, error) {
 	if err := acquire(ctx, m.applying); err != nil {
 		return nil, nil, err
@@ -325,7 +325,8 @@ func (p *Plan) hash() string {
 	return storage.Hash(mustMarshal(parts))
 }
 
-// Changed reports whether Deploy would record a deployment. An undo is always recorded, so that the next undo goes further back.
+// Changed reports whether Deploy would record a deployment. An undo is recorded even if it changes no sources, because otherwise the next
+// undo would select the same deployment instead of the one before it.
 func (p *Plan) Changed() bool {
 	return p.Undoes > 0 || slices.ContainsFunc(p.Items, func(item Item) bool { return item.Action != Unchanged })
 }

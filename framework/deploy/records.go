@@ -77,7 +77,8 @@ type Change struct {
 // IsModule reports whether the change concerns a module or an embedded file in lib/.
 func (c *Change) IsModule() bool { return scriptdir.IsModule(c.Path) }
 
-// state is the cumulative result of all deployments. Every deployment replaces this record, which serializes deployments across a cluster.
+// state is the record that holds the cumulative result of all deployments. Every deployment rewrites it, so concurrent deployments in a
+// cluster conflict on this record and are serialized.
 type state struct {
 	Last     uint64                 `json:"last"`     // the number of the newest deployment
 	Deployed map[id.Object]deployed `json:"deployed"` // the sources that were deployed and not pruned
@@ -139,8 +140,8 @@ func (h *history) find(number uint64) *Deployment {
 	return &h.Deployments[i]
 }
 
-// encode returns the change that replaces the history in old with h. It drops the deployments that exceed the limits. The change
-// always includes the state.
+// encode returns the table update that replaces the history stored in old with h. It drops the deployments that exceed the retention
+// limits. The update always includes the state record.
 func (h *history) encode(old records) records {
 	change := records{stateKey: mustMarshal(h.State)}
 	for key := range old {
@@ -232,8 +233,8 @@ func isSourceOf(path string, object id.Object) bool {
 // Import restores the records that Export returned. renumber maps a version in the backup to its number on this station, or to 0 if
 // the version was not restored.
 //
-// The station's existing deployment records are kept. If there are any, Import adds only the deployments with higher numbers from the
-// backup. Import is idempotent.
+// The station's existing deployment records are kept. If there are any, Import adds only those deployments from the backup whose numbers
+// are higher than the existing ones. Import is idempotent.
 func (m *Manager) Import(ctx context.Context, data []byte, renumber func(object id.Object, version uint64) uint64) error {
 	from, err := parseExport(data)
 	if err != nil {

@@ -101,8 +101,8 @@ func (t *Task[T]) Run(ctx context.Context) (T, error) {
 	}
 }
 
-// collectGarbage frees the memory of a large task before that memory is granted to the next task. The collector would otherwise let the
-// heap grow by twice MaxMemory. The cost of a collection grows with the heap size, so collectGarbage forces one only if the task used a
+// collectGarbage frees the memory of a large task before that memory is granted to the next task. Without a forced collection, the heap
+// could grow by twice MaxMemory. Collections become more expensive as the heap grows, so collectGarbage forces one only if the task used a
 // large share of the heap.
 func collectGarbage(used int64) {
 	if used < 48<<20 {

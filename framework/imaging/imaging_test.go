@@ -197,7 +197,7 @@ func TestFit(t *testing.T) {
 		wantResult(t, data, o, want)
 	}
 
-	// Cover must crop the sides, not squeeze them.
+	// The Cover option must crop the sides of a wide image instead of distorting the image.
 	wide := image.NewRGBA(image.Rect(0, 0, 400, 100))
 	draw.Draw(wide, image.Rect(150, 0, 250, 100), quadrants(100, 100), image.Point{}, draw.Src)
 	wantResult(t, encode(t, PNG, wide), Options{Type: PNG, Width: 20, Height: 20, Cover: true}, "png 20x20 RGBW")
@@ -235,7 +235,8 @@ func TestGIFUsesFirstFrame(t *testing.T) {
 	wantResult(t, b.Bytes(), Options{Type: PNG}, "png 32x24 -W--")
 }
 
-// TestJPEGWithoutEndMarker covers panoramas from Samsung phones, in which other data directly follows the scan.
+// TestJPEGWithoutEndMarker checks the handling of a JPEG file whose scan is followed by other data instead of an end marker, as in
+// panoramas from Samsung phones.
 func TestJPEGWithoutEndMarker(t *testing.T) {
 	jpg := encode(t, JPEG, quadrants(32, 24))
 	want := wantResult(t, jpg, Options{Type: PNG}, "png 32x24 RGBW")
@@ -344,7 +345,8 @@ func allocatedBy(work func()) int64 {
 // TestMemoryEstimates checks the estimates against the real decoders, whose memory usage can change from one release to the next.
 func TestMemoryEstimates(t *testing.T) {
 	testenv.SkipIfRace(t) // the race detector makes sync.Pool drop the scalers' buffers
-	// A pool keeps one buffer for each processor, so a goroutine that moves to another processor would allocate again.
+	// A sync.Pool caches buffers per processor. Use a single processor so that the goroutine cannot move to another one and allocate a
+	// second buffer, which would skew the measurement.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for name, data := range samples(t, "large", 1200, 900) {
 		info, err := run(t.Context(), Inspect(sourceOf(data)))
@@ -456,7 +458,7 @@ func TestPanicBecomesError(t *testing.T) {
 	awaitIdle(t)
 }
 
-// TestSourceError checks that a storage failure is not blamed on the image.
+// TestSourceError checks that a storage failure is not reported as an invalid image.
 func TestSourceError(t *testing.T) {
 	down := errs.New(errs.Unavailable, "", "Storage is down.")
 	for name, data := range samples(t, "small", 32, 24) {

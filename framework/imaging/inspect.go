@@ -101,7 +101,8 @@ const (
 
 // readJPEG reads every segment that the decoder will see, because even the last segment can affect how much work the decoder does.
 //
-// An image that consists of a single scan ends with that scan. Some phones omit the end marker and append other data.
+// If an image consists of a single scan, readJPEG treats the end of that scan as the end of the image, because some phones omit the end
+// marker and append other data.
 func (h *header) readJPEG(r *bufio.Reader) error {
 	if _, err := r.Discard(2); err != nil {
 		return err

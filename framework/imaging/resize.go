@@ -141,8 +141,8 @@ func (p *plan) run(ctx context.Context, r *bufio.Reader) (string, error) {
 
 // scaleRows crops the source and scales it to the result's width.
 //
-// Scaling the image in one call would allocate 32 bytes for each pixel of this intermediate image and could not be interrupted. The strips
-// leave no seams because each pass scales only along the length of its strips.
+// It works in strips because scaling the whole image in one call would allocate 32 bytes for each pixel of the intermediate image and could
+// not be interrupted. The strips leave no seams because each pass scales only along the length of its strips.
 func (p *plan) scaleRows(ctx context.Context, source image.Image) (*image.RGBA, error) {
 	background := image.Transparent
 	if p.Type == JPEG {
@@ -211,8 +211,9 @@ func (o orientation) matrix(size image.Point, left int) f64.Aff3 {
 	return f64.Aff3{x[0], x[1], x[2], y[0], y[1], y[2]}
 }
 
-// shortReader returns a few bytes at a time and fails once its context is done. It is needed because the decoders accept no context and
-// read ahead by 4 KiB, which is enough to hold a hundred JPEG scans or megabytes of pixels in compressed form.
+// shortReader is a reader that returns only a few bytes at a time and fails once its context is done. The decoders accept no context, so a
+// failed read is the only way to cancel them. With full reads they would buffer 4 KiB, which can hold a hundred JPEG scans or megabytes of
+// compressed pixels, and would notice the cancellation much later.
 type shortReader struct {
 	ctx context.Context
 	r   io.Reader

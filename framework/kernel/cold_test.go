@@ -45,7 +45,7 @@ func passOn(to string) string {
 	end`, to)
 }
 
-// onePeer makes another station the home of "large".
+// onePeer is a fake cluster in which another station is the home of the object "large".
 type onePeer struct{ *station }
 
 func (onePeer) Home(object id.Object) id.Station {

@@ -91,7 +91,8 @@ type detachment struct {
 	sideEffects bool // see detachedCall
 }
 
-// detach moves the call to a snapshot of the state and lets the mailbox continue, if tryDetach allows it.
+// detach switches the call to a snapshot of the state so that the mailbox can run other calls. It does nothing unless tryDetach allows the
+// call to detach.
 func (tx *transaction) detach(how detachment) error {
 	o := tx.o
 	a, err := o.tryDetach(how)
@@ -273,8 +274,9 @@ func (tx *transaction) needsRetry() bool {
 	return tx.mustRetry || tx.lost || tx.stale && (tx.changes() || tx.needsCurrentState())
 }
 
-// needsCurrentState reports whether a call requires the current state rather than an old snapshot, even if it changes nothing. This can
-// happen because storage keeps only a file's newest content, and because events and subscriptions take effect when the call ends.
+// needsCurrentState reports whether a call requires the current state rather than an old snapshot, even if it changes nothing. A call that
+// responds with a file does, because storage keeps only a file's newest content. So does a call that publishes events or returns a
+// subscription, because these take effect when the call ends.
 func (tx *transaction) needsCurrentState() bool {
 	return tx.task.result.File != nil || len(tx.events) > 0 || tx.task.result.Topics != nil
 }

@@ -88,7 +88,8 @@ func (s subscriber) want(t *testing.T, next ...string) {
 	}
 }
 
-// TestEventsWaitForStorage checks that events wait for the commits that they depend on and are discarded if those commits are lost.
+// TestEventsWaitForStorage checks that events are delivered only after the commits that they depend on are durable, and are discarded if
+// those commits are lost.
 func TestEventsWaitForStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
@@ -196,7 +197,7 @@ func TestEventsHaveNoGaps(t *testing.T) {
 	}
 }
 
-// TestListenersAreClosed checks that listeners are closed whenever the object changes in a way that no event describes.
+// TestListenersAreClosed checks that listeners are closed whenever the object changes without publishing an event for the change.
 func TestListenersAreClosed(t *testing.T) {
 	for name, change := range map[string]func(*testing.T, *station) error{
 		"new version": func(t *testing.T, s *station) error {
@@ -254,7 +255,7 @@ func TestListenersStayOpen(t *testing.T) {
 	sub.want(t, "1")
 }
 
-// TestSubscriptionOfReplacedVersion checks that a listener does not outlive the version that admitted it.
+// TestSubscriptionOfReplacedVersion checks that a listener is closed when the script version that accepted its subscription is replaced.
 func TestSubscriptionOfReplacedVersion(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "a", ticker)

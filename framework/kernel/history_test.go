@@ -73,8 +73,8 @@ function DELETE() state.delete("k") state.set("other", ("y"):rep(10000)) end`)
 	}
 }
 
-// TestLargeHistoryLeavesRoomForOthers checks that a commit whose history exceeds the backlog limit neither waits for an empty
-// pipeline nor fills it.
+// TestLargeHistoryLeavesRoomForOthers checks that a commit whose history exceeds the backlog limit does not have to wait for the commit
+// pipeline to empty and does not keep other commits out of the pipeline.
 func TestLargeHistoryLeavesRoomForOthers(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Pending, limits.Time = 17<<20, limits.MaxTime

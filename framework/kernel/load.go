@@ -96,7 +96,7 @@ func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
 	}, nil
 }
 
-// measure updates o.usage between two tasks. The caller is the worker and holds o.mu.
+// measure updates o.usage from the object's data in memory. It runs between tasks. The caller is the worker and holds o.mu.
 func (o *object) measure() {
 	if o.live == nil {
 		return

@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Migrator is the kernel's view of package migrate. Only Await may block.
+// Migrator is the interface through which the kernel runs migrations. Package migrate implements it. Only Await may block.
 type Migrator interface {
 	// Wake is called when a version goes live or an object starts running on this station. When the object stops, Wake is called with a nil
 	// Program.
@@ -57,8 +57,8 @@ func (d *Dispatcher) Migrate(ctx context.Context, object id.Object, name string)
 	return c.Batch.Pending, err
 }
 
-// afterMigrations requeues a task that was rejected with migration.ErrPending. As with a load, the time spent waiting does not count toward
-// the time limit.
+// afterMigrations waits for the object's migrations and then requeues a task that was rejected with migration.ErrPending. As with loading a
+// cold object, the time spent waiting does not count toward the task's time limit.
 func (o *object) afterMigrations(t *task, err error) error {
 	for tries := 0; tries < 3 && errors.Is(err, migration.ErrPending); tries++ { // another version may go live meanwhile
 		began := time.Now()

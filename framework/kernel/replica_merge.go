@@ -77,7 +77,8 @@ func (o *object) touchedSince(ctx context.Context, since hlc.Time) (t lineage.Ch
 	return lineage.ChangeSet{Keys: withoutReserved(o.live.state.Since(since)), Files: files.Since(since)}, nil
 }
 
-// withoutReserved removes the reserved keys. Those keys never prevent a merge, because both sides may have run the same jobs.
+// withoutReserved returns keys without the reserved ones. Both replicas may have changed the same reserved keys by running the same jobs,
+// so those keys must not prevent a merge.
 func withoutReserved(keys []string) []string {
 	return slices.DeleteFunc(keys, keyspace.IsReserved)
 }

@@ -41,7 +41,8 @@ type stateLoad struct {
 	err  error
 }
 
-// joinLoad returns the object's load, starting it if necessary. The caller is the worker, and its task must call leaveLoad.
+// joinLoad registers a task as waiting for the object's state to load and returns the load, starting it if necessary. The caller is the
+// worker. The task must call leaveLoad later.
 func (o *object) joinLoad() *stateLoad {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -80,7 +81,7 @@ func (o *object) runLoad(load *stateLoad) {
 		}
 		return nil, nil
 	}
-	// This fails only if the load was discarded and the mailbox was then dropped.
+	// The error can be ignored: installing fails only if the load was discarded and the mailbox was then dropped.
 	_ = o.between(context.Background(), math.MaxInt64, &task{rank: rankInternal, memoryOnly: true, work: install})
 }
 

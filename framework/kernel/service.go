@@ -51,7 +51,8 @@ func (o *object) awaitOpen(t *task, refused error) error {
 			return errMoving(o.id)
 		}
 	}
-	// StartEpoch needs the state. Load it first so that the wait does not count toward the time limit.
+	// StartEpoch needs the object's state. Load the state in a separate task first, so that the time spent loading does not count toward
+	// the time limit.
 	load := &task{ctx: t.ctx, deadline: t.deadline, loadWait: t.loadWait, rank: rankInternal, work: noWork}
 	err := o.do(load)
 	t.excludeLoad(load.loadWait - t.loadWait)

@@ -21,7 +21,8 @@ func (tx *transaction) now() time.Time {
 // Get implements model.Object.
 func (tx *transaction) Get(key string) ([]byte, bool) { return tx.live().state.Value(key, tx.now()) }
 
-// Range implements model.Object. The call may detach during any yield, so tx.live is evaluated for each key.
+// Range implements model.Object. The call may detach during any yield, which switches it to a snapshot, so Range calls tx.live again for
+// each key.
 func (tx *transaction) Range(prefix, after string, reverse bool, yield func(key string, value []byte) bool) {
 	tx.live().state.Range(prefix, after, reverse, func(key string, value []byte) bool {
 		if tx.live().state.Expired(key, tx.now()) {

@@ -11,8 +11,9 @@ import (
 const (
 	// maxTombstones is how many tombstones an object can keep, on top of an allowance of one per key.
 	maxTombstones = 1000
-	// historyTombstones is the factor by which the history's separate allowance exceeds maxTombstones. Thinning constantly creates
-	// tombstones, and dropping tombstones too often would turn merges into conflicts.
+	// historyTombstones is the factor by which the separate tombstone allowance for history keys exceeds maxTombstones. History needs a
+	// larger allowance because thinning constantly creates tombstones. Merges depend on tombstones, so dropping them too often would
+	// turn merges into conflicts.
 	historyTombstones = 10
 	// tombstoneTime is the minimum time that a cluster keeps tombstones. A replica that lags further behind is reset.
 	tombstoneTime = hlc.Time(time.Minute/time.Millisecond) << 16

@@ -165,8 +165,8 @@ func (t Tx) Log(level storage.Level, message string, fields []byte) error {
 	return t.tx.append(level, message, fields)
 }
 
-// AnnounceEdit announces an operator's change by adding an entry to the object's log and closing the object's listeners. No event describes
-// such a change, so the listeners must reconnect to see it.
+// AnnounceEdit announces an operator's change by adding an entry to the object's log and closing the object's listeners. No event is
+// published for such a change, so clients must reconnect to see it.
 func (t Tx) AnnounceEdit(message string, fields map[string]any) error {
 	t.tx.o.hub.CloseListeners()
 	all := map[string]any{"by": "operator"}
@@ -193,7 +193,8 @@ func (t Tx) DeleteJob(key string) { t.tx.deleteJob(key) }
 // JobsPaused reports whether the object's jobs are paused, which is the case after an import until they are resumed.
 func (t Tx) JobsPaused() bool { return t.tx.live().info.Due == storage.Held }
 
-// ResumeJobs sets the object's stored due time to the time of the next job or sweep if the two times differ. Doing so resumes paused jobs.
+// ResumeJobs resumes the object's paused jobs. It does so by resetting the stored due time to the time of the next job or sweep, if the two
+// differ.
 func (t Tx) ResumeJobs() { t.tx.updatesDue = t.tx.live().info.Due != t.tx.nextDue() }
 
 // PlanSchedules updates the object's schedules to match the script's declarations, loading the script if necessary. It

@@ -23,20 +23,21 @@ import (
 // pollInterval is how often a standby reads the lease, and how soon the active station retries a failed renewal.
 const pollInterval = 200 * time.Millisecond
 
-// errEmptied prevents a running station from starting over with an empty database. Such a station would appear healthy and would interfere
-// with a restore.
+// errEmptied is the error reported when a running station finds that its database has been emptied. If the station started over with the
+// empty database instead, it would appear healthy and would interfere with a restore.
 var errEmptied = errs.New(errs.Unavailable, "",
 	"The database no longer contains this station's data. Restore the database, or restart the station to start with no data.")
 
-// A station that starts more than termBurst terms in quick succession leaves the lease free for offerTime. Its allowance refills at a rate
-// of one term per termInterval.
+// These constants rate-limit new terms with a token bucket. A station may start termBurst terms in quick succession and earns one more
+// every termInterval. If it exceeds this rate, it leaves the lease free for offerTime so that a standby can take over.
 const (
 	termBurst    = 3
 	termInterval = time.Minute
 	offerTime    = 5 * pollInterval
 )
 
-// Candidate represents one station process across all of its terms. Acquire must not be called concurrently.
+// Candidate competes for the lease on behalf of one station process, across all of that process's terms. Acquire must not be called
+// concurrently.
 type Candidate struct {
 	// OnWait, if not nil, is called when the station starts waiting and whenever the reason for waiting changes.
 	OnWait func(Status)
@@ -56,7 +57,7 @@ type Status struct {
 	Problem string     // why storage cannot be used
 }
 
-// IsStandby is the prefix of a standby's Status. "station install" looks for it in the output of other commands.
+// IsStandby is the text with which a standby's status message begins. "station install" looks for it in the output of other commands.
 const IsStandby = "This station is a standby"
 
 // String returns the reason as one or more sentences.
@@ -85,7 +86,8 @@ func (c *Candidate) Acquire(ctx context.Context, store storage.Leaser) (*Term, e
 	if err != nil || c.terms.Allow() {
 		return term, err
 	}
-	// The fault may be on this machine. Without a pause, a standby could never take over, because each new term changes the lease.
+	// The fault that keeps ending the terms may be on this machine, so pause to let a standby take over. A standby waits for the lease to
+	// stop changing, which would never happen if this station kept starting new terms.
 	c.log.Warn("station keeps losing the lease; releasing it so that a standby can take over")
 	term.Release()
 	timeutil.Sleep(ctx, offerTime)
@@ -136,7 +138,8 @@ func (c *Candidate) try(ctx context.Context, store storage.Leaser, seen *sightin
 	if current != seen.Lease {
 		*seen = sighting{current, time.Now()}
 	}
-	// A lease that this process holds is left over from its previous term, which has ended.
+	// Wait only if another process holds an unexpired lease. If this process is the holder, the lease is left over from its previous term,
+	// which has ended, and can be reacquired immediately.
 	if current.Holder != "" && current.Holder != c.claim.Holder && !seen.expired() {
 		c.reached = true
 		c.report(Status{Active: current.Station}, nil)

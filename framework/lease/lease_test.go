@@ -232,7 +232,8 @@ func TestReleaseDoesNotHang(t *testing.T) {
 	})
 }
 
-// TestOwnLeaseIsReacquiredAtOnce covers a restart of the storage plugin, whose new process does not hold the lease.
+// TestOwnLeaseIsReacquiredAtOnce checks that a station reacquires its own lease without waiting for it to expire. This is needed after the
+// storage plugin restarts, because the new plugin process does not hold the lease.
 func TestOwnLeaseIsReacquiredAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *storagetest.Memory, a, b *station) {
 		active := <-a.start(t)
@@ -251,7 +252,8 @@ func TestOwnLeaseIsReacquiredAtOnce(t *testing.T) {
 	})
 }
 
-// TestFlappingStationHandsOver covers a fault that ends every term, such as a storage plugin that keeps crashing.
+// TestFlappingStationHandsOver checks that a station lets a standby take over if a fault, such as a storage plugin that keeps crashing,
+// ends each of its terms.
 func TestFlappingStationHandsOver(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *storagetest.Memory, a, b *station) {
 		active := <-a.start(t)

@@ -41,15 +41,15 @@ func (c *Candidate) startTerm(store storage.Leaser, sent time.Time) *Term {
 	return t
 }
 
-// extend sets the deadline. The lease duration is measured from just before the request was sent, because a standby may have started its
-// timer at any later time.
+// extend sets the term's deadline to one lease duration after sent, the time just before the request was sent. A standby can see the
+// updated lease and start its timer at any time after that, so measuring from the response could let two terms overlap.
 func (t *Term) extend(sent time.Time) { t.deadline.Store(new(sent.Add(t.candidate.claim.Duration))) }
 
 // Context returns a context that is canceled when the term ends.
 func (t *Term) Context() context.Context { return t.ctx }
 
-// Valid reports whether the station holds the lease. It reads the clock, so its result is correct even if the process has just
-// been resumed and Context has not been canceled yet.
+// Valid reports whether the station holds the lease. It compares the deadline with the clock, so its result is correct even if the process
+// has just resumed from a pause and Context has not been canceled yet.
 func (t *Term) Valid() bool {
 	now, deadline := time.Now(), *t.deadline.Load()
 	// The monotonic clock stops while the machine is suspended, so check the wall clock as well.

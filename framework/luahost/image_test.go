@@ -70,7 +70,8 @@ func TestImageInvalidArguments(t *testing.T) {
 	}
 }
 
-// observedImages counts how often a file's content is read. It can also make reads fail as if the file had been replaced.
+// observedImages is a fake object that counts how often a file's content is read. It can also make reads fail as if the file had been
+// replaced.
 type observedImages struct {
 	*fakeObject
 	opened   int
@@ -93,8 +94,8 @@ func (o *observedImages) ExcludeWait(began time.Time) { o.excluded += time.Since
 
 const resizeScript = `function GET() return image.resize("photo", "small.png", { width = 4 }).height end`
 
-// TestImageAndRetries checks that images are read only while other calls can run, that a rerun reuses the result, and that a
-// replaced source causes a rerun.
+// TestImageAndRetries checks that reading an image never blocks other calls, that a rerun reuses the result of the first run, and that
+// replacing the source file causes a rerun.
 func TestImageAndRetries(t *testing.T) {
 	o, memo, openedWhileWaiting := &observedImages{fakeObject: newImageFake(t)}, &model.Memo{}, 0
 	request := model.Request{Call: model.Call{Method: "GET"}, Memo: memo, Wait: func(work func()) error {

@@ -21,7 +21,8 @@ func TestJWT(t *testing.T) {
 		{`return select(2, jwt.verify(jwt.sign({ exp = time.now() - 1 }, with{}), with{}))`, `the token has expired`},
 		{`return jwt.verify(jwt.sign({ exp = time.now() - 1 }, with{}), with{ leeway = 3600 }) ~= nil`, `true`},
 		{`return select(2, jwt.verify({}, with{}))`, `the token is missing or is not a string`},
-		// Padding a short key with zero bytes does not change an HMAC.
+		// The script pads a short key with zero bytes, which does not change the HMAC, so the signature must match that of the unpadded
+		// key.
 		{`local text, signature = jwt.sign({}, { algorithm = "HS256", key = "short" .. ("\0"):rep(32) }):match("(.*)%.(.*)")
 			return crypto.base64_decode(signature) == crypto.hmac{ key = "short", message = text, as = "bytes" }`, `true`},
 		// RFC 7515, appendix A.3.

@@ -21,7 +21,7 @@ import (
 
 var (
 	setsMigrations = regexp.MustCompile(`(?im)(\bobject\.|[{,]\s*|^\s*)migrations?\b[^=\n]*=[^=]`)
-	// migrationName restricts migration names because each name becomes part of a request ID.
+	// migrationName matches valid migration names. The syntax is restricted because each name becomes part of a request ID.
 	migrationName = regexp.MustCompile(fmt.Sprintf(`^\w{1,%d}$`, migration.MaxName))
 )
 
@@ -81,8 +81,9 @@ func (vm *VM) collectMigrations() error {
 	return nil
 }
 
-// checkMigrated returns migration.ErrPending unless all of the script's migrations have finished. Success is cached, because the
-// kernel discards a VM when anything other than the VM's own calls changes the object's data.
+// checkMigrated returns migration.ErrPending unless all of the script's migrations have finished. A successful result is cached in the VM.
+// The cached result cannot become stale, because the kernel discards a VM when anything other than the VM's own calls changes the object's
+// data.
 func (vm *VM) checkMigrated(o model.Object) error {
 	pending, err := migration.Pending(vm.migrations, o.Get)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// samples holds valid Lua values for the parameters and fields that do not accept an arbitrary value of their type.
+// samples holds valid Lua values for the parameters and fields that require a specific value, not just any value of the right type.
 var samples = map[string]string{
 	"line": `"GET /"`, "url": `"https://example.com/"`, "to": `"ada@example.com"`, "status": "400", "target": `"a.png"`,
 }
@@ -47,8 +47,8 @@ func tableWith(t *stub.Type, extra string) string {
 	return "{ " + fields.String() + extra + " }"
 }
 
-// withUnknownOption returns one Lua value for each options table in t, including t itself. In each value, that table has an unknown option.
-// The result maps each value to the table's valid options.
+// withUnknownOption returns invalid Lua values of type t, one for each options table in t, including t itself. Each value has an unknown
+// option in that table. The result maps each value to the table's valid options.
 func withUnknownOption(t *stub.Type) map[string][]string {
 	all := map[string][]string{}
 	nest := func(outer, inner *stub.Type, key string) {

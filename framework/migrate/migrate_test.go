@@ -255,7 +255,7 @@ func TestRunningMigrationRejectsCallsAndEdits(t *testing.T) {
 	s.want("missed", "0")
 }
 
-// A call that began on the old version and is rerun on the new one must wait for migrations like any other call.
+// TestRerunCallWaits checks that a call that began on the old version and is rerun on the new one waits for migrations like any other call.
 func TestRerunCallWaits(t *testing.T) {
 	s := newStation(t)
 	s.serve(`function POST() http.fetch{ url = "http://example.com/" } state.set("old", true) end`)
@@ -301,7 +301,8 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// A batch that returns a value not meant as a cursor must not be committed, because the corrected migration would convert the data again.
+// TestAccidentalResults checks that a batch is not committed if it returns a value that was not meant as a cursor. If it were committed,
+// the migration would convert the same data again after the script was fixed.
 func TestAccidentalResults(t *testing.T) {
 	for function, want := range map[string]string{
 		`convert() return state.incr("n")`:                     "which would be treated as a cursor",
@@ -442,7 +443,8 @@ func TestDryRunOfANewObject(t *testing.T) {
 	}
 }
 
-// TestMerging merges a branch that changed a key of its own. The branch's migration marker either matches the home's or differs from it.
+// TestMerging merges a branch that changed a key that the home did not change. It covers both a branch whose migration marker matches the
+// home's and one whose marker differs.
 func TestMerging(t *testing.T) {
 	const none, early, late, done = "", `{"batches":1,"cursor":1}`, `{"batches":2,"cursor":2}`, `{"batches":3,"done":true}`
 	for _, c := range []struct {

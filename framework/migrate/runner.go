@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// maxBackground limits the number of concurrent batches that no call is waiting for, so that a release that migrates many objects
-	// leaves CPU time and memory for other objects.
+	// maxBackground limits how many background batches (those that no call is waiting for) run concurrently. The limit keeps a release that
+	// migrates many objects from starving other objects of CPU time and memory.
 	maxBackground = 4
 	// maxWaiting limits the number of calls that can wait for an object's migrations. Further calls are rejected immediately.
 	maxWaiting = 1024
@@ -66,8 +66,8 @@ type Runner struct {
 
 var _ kernel.Migrator = (*Runner)(nil)
 
-// worker holds the state of the goroutine for an object whose migrations are being checked, are running, or have failed. Runner.mu guards
-// the mutable fields.
+// worker holds the state of the goroutine that migrates one object. It exists while the object's migrations are being checked, are running,
+// or have failed. Runner.mu guards the mutable fields.
 type worker struct {
 	object  id.Object
 	poked   chan struct{} // holds a value if the script or the data has changed since the last batch began
@@ -131,7 +131,8 @@ func (r *Runner) Wake(object id.Object, p kernel.Program) {
 	}
 }
 
-// Edited implements kernel.Migrator. An edit may have repaired the value on which a migration failed.
+// Edited implements kernel.Migrator. It lets a failed migration be retried, since the edit may have repaired the value that caused the
+// failure.
 func (r *Runner) Edited(object id.Object, markers bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -217,7 +218,8 @@ func (r *Runner) poke(object id.Object) *worker {
 	return w
 }
 
-// setRunning updates w.settled. The caller holds Runner.mu.
+// setRunning marks the worker as running or stopped. Stopping closes w.settled, which wakes the calls that are waiting for the worker. The
+// caller holds Runner.mu.
 func (w *worker) setRunning(running bool) {
 	switch {
 	case running && w.settled == nil:
@@ -290,8 +292,8 @@ func (r *Runner) batch(w *worker, name string) ([]migration.Marker, error) {
 	return pending, err
 }
 
-// begin records that a batch is starting and returns the version that most recently went live. The batch will see all earlier changes, so
-// begin discards any pending notification about them.
+// begin records that a batch is starting and returns the script version that most recently went live. It discards any pending notification
+// from poke, because the batch will see all changes made so far.
 func (r *Runner) begin(w *worker, name string) Program {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -363,15 +365,15 @@ func (r *Runner) settle(w *worker, name string, err error) (pause time.Duration,
 	return f.pause, false
 }
 
-// cannotRunHere reports whether err means that the object does not run on this station or that its script does not load. The kernel calls
-// Wake or Await when either condition changes.
+// cannotRunHere reports whether err means that the object does not run on this station or that its script does not load. There is no need
+// to retry such an error, because the kernel calls Wake or Await when either condition changes.
 func cannotRunHere(err error) bool {
 	e := errs.From(err)
 	return e.Kind == errs.NotFound || e.Kind == errs.Source || e.Code == "object_moving" || e.Code == model.OutOfService
 }
 
-// isFailure reports whether a batch's error is unlikely to be transient. A batch whose outcome is unknown is safe to retry because the
-// marker shows whether the batch was stored.
+// isFailure reports whether a batch's error should count as a failure of the migration rather than as a transient problem. An unknown
+// commit outcome is transient: the batch is safe to retry because the marker shows whether it was stored.
 func isFailure(err error) bool {
 	switch errs.KindOf(err) {
 	case errs.Busy, errs.Unavailable, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:

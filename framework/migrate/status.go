@@ -31,8 +31,8 @@ type Status struct {
 	Err   error // why the migration failed, or nil
 }
 
-// Status returns the status of the migrations in names, which is the list that the object's script declares. They are followed, in name
-// order, by migrations that have a marker but are no longer listed. Status reads from storage, so it does not wait for a batch. Only the
+// Status returns the status of each migration in names, which is the list that the object's script declares. The result then lists, in name
+// order, the migrations that have a marker but are no longer declared. Status reads from storage, so it does not wait for a batch. Only the
 // object's home reports Running and Failed.
 func (r *Runner) Status(ctx context.Context, object id.Object, names []string) ([]Status, error) {
 	r.mu.RLock()

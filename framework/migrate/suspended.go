@@ -9,8 +9,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// audit represents a search of an object's markers for suspended migrations. A new version or a change to the markers replaces the audit,
-// so a search that was already in progress has no effect. Runner.mu guards the suspended field.
+// audit holds the result of searching an object's markers for suspended migrations. When the object gets a new version or its markers
+// change, the Runner replaces the audit, so the stale result of a search that was already in progress is ignored. Runner.mu guards the
+// suspended field.
 type audit struct {
 	suspended []string // nil until the markers have been read
 }

@@ -40,7 +40,8 @@ type Call struct {
 
 	// Batch, if not nil, makes the call run one migration batch. See MigrationCall.
 	Batch *migration.Batch `json:"-"`
-	// Listener, if not nil, is subscribed if the script returns a subscription. The caller must close it, even after an error.
+	// Listener, if not nil, receives the object's events if the script returns a subscription. The caller must close it, even after an
+	// error.
 	Listener *events.Listener `json:"-"`
 }
 

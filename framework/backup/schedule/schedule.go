@@ -176,8 +176,8 @@ func (s *Scheduler) attempt(
 	})
 }
 
-// errForeign pauses the schedule. Without the pause, a new station that replaces a lost one would displace the real backups with empty
-// ones.
+// errForeign pauses scheduled backups. Without the pause, a new station that replaces a lost one would back up its own empty data, and
+// those empty backups would eventually displace the real ones.
 var errForeign = errors.New("the newest backup was made by another station or before this station lost its data")
 
 // backUp makes a backup if one is requested or due, and deletes expired backups.
@@ -217,9 +217,9 @@ func (s *Scheduler) backUp(ctx context.Context, now time.Time, requested bool) e
 // isPaused reports whether the newest backup is foreign.
 func isPaused(backups []Backup) bool { return len(backups) > 0 && backups[0].Foreign }
 
-// verifyBackups verifies backups by reading them back. It reads all of them if the verification was requested. It also does so after a
-// failure, because checking a different sample would prove nothing. Backups that are foreign or known to be damaged are read only in a
-// requested verification.
+// verifyBackups verifies backups by reading them back. It normally checks only a sample. It reads all backups if the verification was
+// requested or if the previous one failed, since a different sample could pass without showing that the problem is fixed. Backups that are
+// foreign or known to be damaged are read only in a requested verification.
 func (s *Scheduler) verifyBackups(ctx context.Context, requested bool) error {
 	r, backups, err := s.refresh(ctx)
 	if err != nil {
@@ -308,7 +308,8 @@ func (s *Scheduler) request(mark func()) error {
 }
 
 // Restore calls restore with the content of a backup. No backups are made in the meantime. If restore reports that it restored all objects,
-// the station adopts the backups at the destination, even if they were foreign. Errors: errs.NotFound, or any error from List or restore.
+// the station treats the backups at the destination as its own from then on, even those that were foreign. Errors: errs.NotFound, or any
+// error from List or restore.
 func (s *Scheduler) Restore(ctx context.Context, id string, restore func(r io.Reader) (all bool, err error)) error {
 	ctx, cancel := withDeadline(ctx, taskTimeout)
 	defer cancel()

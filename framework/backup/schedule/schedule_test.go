@@ -43,8 +43,8 @@ func (standalone) Request(context.Context, id.Station, string, any, any) error {
 	return errors.ErrUnsupported
 }
 
-// fixture is a scheduler that uses the default settings and backs up to a folder. Its backups are not valid archives, so it is set up with
-// no verification due.
+// fixture is a test scheduler that uses the default settings and backs up to a folder. Its backups are not valid archives and would fail
+// verification, so the fixture starts with no verification due.
 type fixture struct {
 	*Scheduler
 	t    *testing.T
@@ -361,8 +361,8 @@ func TestBackupFromTheFutureIsNotTheNewest(t *testing.T) {
 	})
 }
 
-// TestResticChangesAreConfirmed checks that a failure to tag or forget a snapshot is detected. restic exits with status 0 in these cases,
-// which occur, for example, if the repository is append-only.
+// TestResticChangesAreConfirmed checks that a failure to tag or forget a snapshot is detected even though restic exits with status 0. Such
+// failures occur, for example, if the repository is append-only.
 func TestResticChangesAreConfirmed(t *testing.T) {
 	fakeRestic(t, `case $1 in
 		snapshots) echo '[{"short_id": "1234abcd"}]';;

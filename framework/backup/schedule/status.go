@@ -32,8 +32,8 @@ const (
 	peerTimeout = time.Second
 )
 
-// Status returns the status from the station in charge of backups. Of the stations that respond and have backup settings, the one with the
-// lowest ID is in charge. Unlike the leader, this station rarely changes, so all backups normally end up in the same local folder.
+// Status returns the status from the station in charge of backups, which is the station with the lowest ID among those that respond and
+// have backup settings. That station changes less often than the leader does, so all backups normally end up in the same local folder.
 func (s *Scheduler) Status(ctx context.Context) Status {
 	local := s.localStatus()
 	peers := slices.Clone(s.Cluster.ActivePeers())
@@ -91,8 +91,8 @@ func (s *Scheduler) localStatus() Status {
 
 func (p *progress) last() *Backup { return Latest(p.own(), time.Now()) }
 
-// catchUpTime is how long a backup may run before an overdue schedule is reported as critical. This lets a station catch up after a long
-// downtime, for example.
+// catchUpTime is how long a backup may run before an overdue schedule is reported as critical. This grace period gives a station time to
+// complete its first backup after a long downtime, for example.
 const catchUpTime = time.Hour
 
 // Reasons returns the most important backup problem, if any. It returns nothing unless this station is in charge of backups. It does no

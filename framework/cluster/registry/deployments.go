@@ -55,7 +55,8 @@ func (r *Registry) Release(ctx context.Context, all []Source, change changeFunc)
 	})
 }
 
-// Follows reports whether s can replace an object's newest version. It can if s is either that version or a later one.
+// Follows reports whether s can replace an object's newest version, which has the given number and hash. To do so, s must be that same
+// version or a later one.
 func (s *Source) Follows(number uint64, hash string) bool {
 	return s.Version.Number > number || s.Version.Number == number && s.Version.Hash == hash
 }

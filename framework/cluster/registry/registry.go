@@ -129,8 +129,8 @@ func Open(o Options) (*Registry, error) {
 	return r, nil
 }
 
-// persistInterval is how long changes accumulate before the cache is written. Changes lost in a crash are delivered again; see
-// PersistHome and Tokens.Update for the exceptions.
+// persistInterval is how long changes accumulate before the cache file is written. If a crash loses unwritten changes, the station receives
+// them again after it restarts. See PersistHome and Tokens.Update for changes that cannot wait this long.
 const persistInterval = time.Second
 
 // Run watches the store for changes until ctx is done. It first reads the whole store, because the cache has no source texts.

@@ -41,7 +41,8 @@ func (t Tokens) Update(ctx context.Context, change changeFunc) error {
 	if err != nil {
 		return err
 	}
-	// A restarted station verifies tokens against its cache file until it has a leader, so a revocation must be in that file.
+	// Write the cache file now. A restarted station verifies tokens against that file until it finds a leader, so it would accept a revoked
+	// token if the revocation had not been written.
 	if err := r.write(r.Revision()); err != nil {
 		r.log.Error("cannot write the registry cache; after a crash, this station would use outdated tokens until the cluster has a leader",
 			"file", r.file, "error", err)

@@ -48,7 +48,8 @@ func TestErasureInABranch(t *testing.T) {
 	}
 }
 
-// TestLargeHistoryIsReplicated deletes more data in one commit than fits in a send queue or in one part of a transfer.
+// TestLargeHistoryIsReplicated checks that a commit is replicated even if it deletes so much data that its history does not fit in a send
+// queue or in one part of a transfer.
 func TestLargeHistoryIsReplicated(t *testing.T) {
 	const keys = 17 // of 1 MiB each
 	n := newNetwork(t, "s1", "s2")

@@ -2,7 +2,7 @@ package child
 
 import "syscall"
 
-// EndWithParent makes Linux kill a process when the thread that started the process exits. Go terminates a thread only if a goroutine
-// was locked to it. The station locks no threads, so the signal is sent only when the station exits. The signal also kills a frozen
-// process.
+// EndWithParent configures a child process so that Linux kills it when the station exits, even if the child is frozen. Strictly speaking,
+// Linux sends the signal when the thread that started the child exits. However, Go terminates a thread only if a goroutine was locked to
+// it, and the station locks no threads.
 func EndWithParent(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }

@@ -13,9 +13,9 @@ import (
 // ErrFull is returned to a waiter that is removed from a full queue.
 var ErrFull = errors.New("fairqueue: too many waiters")
 
-// Queue is a semaphore with a LIFO wait queue. Under overload, a FIFO queue would reach each waiter only after that waiter's deadline had
-// passed. Priority goes to the groups with the fewest waiters and then to the clients with the fewest waiters, so a group or client that
-// sends a lot of work at once delays only itself.
+// Queue is a semaphore with a LIFO wait queue. It is not FIFO because, under overload, a FIFO queue would reach each waiter only after that
+// waiter's deadline had passed. Priority goes to the groups with the fewest waiters and then to the clients with the fewest waiters, so a
+// group or client that sends a lot of work at once delays only itself.
 type Queue struct {
 	maxWaiters int
 
@@ -83,7 +83,7 @@ func (q *Queue) remove(i int) *waiter {
 	return w
 }
 
-// next returns the index of the newest waiter among those with the lowest demand.
+// next returns the index of the waiter to admit next: the newest of those with the lowest demand (see byDemand).
 func (q *Queue) next() (next int) {
 	compare := q.byDemand()
 	for i, w := range q.waiting {
@@ -94,7 +94,7 @@ func (q *Queue) next() (next int) {
 	return next
 }
 
-// last returns the index of the oldest waiter among those with the highest demand.
+// last returns the index of the waiter to reject when the queue is full: the oldest of those with the highest demand (see byDemand).
 func (q *Queue) last() (last int) {
 	compare := q.byDemand()
 	for i, w := range q.waiting {

@@ -1,5 +1,5 @@
-// Package events implements live updates: publish-subscribe within an object, delivered as server-sent events. An event leaves
-// only after its commit is durable, and is never stored. See DESIGN.md.
+// Package events implements live updates: publish-subscribe within an object, delivered as server-sent events. An event is sent to clients
+// only after its commit is durable. Events themselves are never stored. See DESIGN.md.
 package events
 
 import "sync"
@@ -7,8 +7,8 @@ import "sync"
 const (
 	// MaxBehind is the maximum size, in bytes, of the events queued for one listener. The hub closes a listener that falls further behind.
 	MaxBehind = 1 << 20
-	// maxPending is the maximum size, in bytes, of an object's events that are waiting for storage. If this limit is exceeded, the hub
-	// closes all listeners.
+	// maxPending is the maximum total size, in bytes, of an object's events whose commits are not yet durable. If this limit is exceeded,
+	// the hub closes all listeners.
 	maxPending = 16 << 20
 	// eventOverhead approximates the bytes of memory that a pending event uses in addition to its topic and data.
 	eventOverhead = 128
@@ -108,8 +108,8 @@ func (h *Hub) Subscribe(l *Listener, topics []string) {
 	}
 }
 
-// CloseListeners closes all current listeners, which makes their clients reconnect. Call it when the object changes in a way that
-// no event describes.
+// CloseListeners closes all current listeners, which makes their clients reconnect. Call it when the object changes without publishing an
+// event for the change.
 func (h *Hub) CloseListeners() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,8 +18,8 @@ type Limits struct {
 // DefaultLimits returns the limits that apply unless the station is configured otherwise.
 func DefaultLimits() Limits { return Limits{Total: 10_000, PerClient: 256} }
 
-// filesPerListener is the number of file descriptors that each listener counts for against the process's open file limit. A listener uses
-// up to two descriptors in a process, and half of all descriptors are reserved for other uses.
+// filesPerListener is the number of file descriptors to budget for each listener under the process's open file limit. A listener uses up to
+// two descriptors in a process. That number is doubled so that half of all descriptors remain available for other uses.
 const filesPerListener = 4
 
 // Quota counts a station's open listeners and enforces the Limits. It is safe for concurrent use.

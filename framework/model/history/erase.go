@@ -14,8 +14,8 @@ import (
 // maxErased limits the number of changes in a transaction that erases keys, so that the commit fits in one message to storage.
 const maxErased = 400_000
 
-// Erase removes a key's history and prevents Record from adding the value that the key had before the transaction. The caller must delete
-// the key itself. Erase changes the state through the undo log. It returns errs.Limit if the commit would be too large.
+// Erase removes a key's history and prevents Record from adding the value that the key had before the transaction. It does not delete the
+// key; the caller must do that. Erase records its changes in the undo log. It returns errs.Limit if the commit would be too large.
 func Erase(s *memtable.State, log *memtable.UndoLog[memtable.Item], key string) error {
 	w := writer{s: s, log: log}
 	w.erase(hashOf(key), appendString(nil, key))
@@ -26,8 +26,8 @@ func Erase(s *memtable.State, log *memtable.UndoLog[memtable.Item], key string) 
 	return nil
 }
 
-// erase replaces a key's rows with an erasure note that has the given value. Record later replaces this note with a final one, which
-// contains neither the key nor a value and expires like a row.
+// erase replaces a key's history rows with a temporary erasure note whose value is note. Record later replaces the temporary note with a
+// final one, which contains neither the key nor its value and expires like a row.
 func (w *writer) erase(hash string, note []byte) {
 	var names []string
 	for _, prefix := range []string{rowPrefix + hash, erasurePrefix + hash} {
@@ -54,8 +54,8 @@ func Erasing(s *memtable.State, key string) bool {
 	return ok
 }
 
-// AffectedKey returns the key affected by a change in a dry run. If the change is an erasure note, AffectedKey returns the erased key,
-// because a key that was already deleted has no change of its own.
+// AffectedKey returns the key affected by a change in a dry run. If the change is an erasure note, AffectedKey returns the erased key. When
+// a call erases a key that was already deleted, the note is the only change that identifies the key.
 func AffectedKey(c *storage.StateChange) string {
 	var key string
 	if strings.HasPrefix(c.Key, erasurePrefix) && json.Unmarshal(c.Value, &key) == nil {
@@ -66,8 +66,8 @@ func AffectedKey(c *storage.StateChange) string {
 
 // erasures gives the transaction's erasure notes their final names and returns the hashes of the erased keys.
 //
-// An erasure counts as a change to the key even if the key was already deleted. Otherwise the erasure could be merged with a diverged
-// replica on which an undo had restored the value.
+// An erasure counts as a change to the key even if the key was already deleted. Otherwise, if an undo had restored the value on a diverged
+// replica, a merge would see no conflict and would bring the erased value back.
 func (w *writer) erasures(keep bool) (hashes map[string]bool) {
 	for _, was := range w.log.Changes {
 		hash, ok := strings.CutPrefix(was.Name, erasurePrefix)

@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// The keys in the keyspace.History range. A state key may already be of the maximum length, so row names contain the key's hash instead of
-// the key.
+// The keys in the keyspace.History range. A row's name contains a hash of the state key rather than the key itself, because adding a prefix
+// to a long state key could exceed the maximum key length.
 const (
 	rowPrefix     = keyspace.History + " "     // + hash + time: one change
 	erasurePrefix = keyspace.History + "-"     // + hash + time: the key was erased, see Erase
@@ -113,7 +113,8 @@ func Renumber(key string, value []byte, renumber func(version uint64) uint64) (r
 }
 
 // IsForged reports whether a key and its value form a row that readers would accept but that Record could not have written. Undoing such a
-// row could write a reserved key or an invalid value. Readers trust the rows, so call IsForged on data from outside the station.
+// row could write a reserved key or an invalid value. Readers do not check for forged rows, so call IsForged on any data from outside the
+// station.
 func IsForged(key string, value []byte) bool {
 	if !strings.HasPrefix(key, rowPrefix) {
 		return false
@@ -141,7 +142,7 @@ func appendString(b []byte, s string) []byte {
 	return append(append(append(b, '"'), s...), '"')
 }
 
-// fields reads the leading scalars of a JSON array that this package has written.
+// fields is a reader for the leading scalar elements of a JSON array written by this package.
 type fields struct {
 	rest    []byte
 	damaged bool

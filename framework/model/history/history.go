@@ -77,7 +77,7 @@ func withPrefix(s *memtable.State, prefix string) iter.Seq2[string, []Change] {
 	}
 }
 
-// link turns the rows of one key, oldest first, into changes, newest first.
+// link converts one key's rows into Changes. The rows must be ordered oldest first; the result is ordered newest first.
 func link(s *memtable.State, rows []row) []Change {
 	changes := make([]Change, 0, len(rows))
 	next := current(s, rows[0].Key)

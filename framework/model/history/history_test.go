@@ -19,7 +19,7 @@ import (
 
 const day = 24 * time.Hour
 
-// object commits transactions to a state as the kernel does, on a simulated clock. It keeps no tombstones.
+// object is a test object that commits transactions to a state as the kernel does, but on a simulated clock. It keeps no tombstones.
 type object struct {
 	t      testing.TB
 	state  memtable.State
@@ -159,7 +159,7 @@ func TestKeysWithTTL(t *testing.T) {
 	}
 }
 
-// TestExpiredKeyIsNew checks that the history does not depend on whether the sweep has deleted an expired key.
+// TestExpiredKeyIsNew checks that writing an expired key produces the same history whether or not the sweep has already deleted the key.
 func TestExpiredKeyIsNew(t *testing.T) {
 	o := newObject(t)
 	o.set(time.Second, "k", "1~", "erased", "1~")
@@ -206,9 +206,9 @@ func TestHotKeyStaysSmall(t *testing.T) {
 	}
 }
 
-// TestValueAt compares the history with a model, with and without pressure from the size limit. For any time after the horizon, ValueAt
-// must return either the exact value or an earlier value that is marked as inexact. The values from just before a new version must always
-// be exact.
+// TestValueAt compares the history with a reference model, both when the history fits within the size limit and when it does not. For any
+// time after the horizon, ValueAt must return either the exact value or an earlier value that is marked as inexact. The values from just
+// before a new script version must always be exact.
 func TestValueAt(t *testing.T) {
 	type moment struct {
 		at      hlc.Time
@@ -377,7 +377,7 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
-// TestExistingObject checks that an object created by an earlier release has a complete history from its last change onward.
+// TestExistingObject checks that an object created before the station supported history has a complete history from its last change onward.
 func TestExistingObject(t *testing.T) {
 	o := newObject(t)
 	o.limits.Size = 0

@@ -33,8 +33,8 @@ func HorizonOf(s *memtable.State) Horizon {
 	return h
 }
 
-// For returns the equivalent of Since for a single key. The result can be later than Since if the script excluded the key until recently.
-// recorded is false if the key is currently excluded.
+// For returns the time after which every change to the given key is recorded. This can be later than Since if the script excluded the key
+// until recently. recorded is false if the key is currently excluded.
 func (h Horizon) For(key string) (since hlc.Time, recorded bool) {
 	end := h.gaps.end(key)
 	if end == open {

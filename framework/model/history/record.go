@@ -44,9 +44,9 @@ func Started(s *memtable.State) bool {
 	return ok
 }
 
-// Record adds history rows for the changes in a transaction's undo log and removes rows that exceed the limits. It changes the state
-// through the log, so the rows are committed or undone with the transaction. If a recorded key's value has not changed, Record restores the
-// key's previous stamp, and the key must be left out of the commit.
+// Record adds history rows for the changes in a transaction's undo log and removes rows that exceed the limits. It adds its own changes to
+// the same log, so the rows are committed or undone with the transaction. If the transaction wrote a recorded key without changing its
+// value, Record restores the key's previous stamp, and the caller must leave the key out of the commit.
 func Record(s *memtable.State, log *memtable.UndoLog[memtable.Item], limits Limits, c Commit) {
 	start, started := startOf(s)
 	w := writer{s: s, log: log, limits: limits, now: c.Time, start: start, gaps: gapsOf(s), room: maxCommitBytes}
@@ -138,8 +138,8 @@ func (w *writer) restart() {
 	w.setGaps(w.gaps.with("", w.now))
 }
 
-// changes appends a row for each recorded key that the transaction changed and returns an upper bound on the size of those rows. It
-// subtracts the transaction's own size from w.room.
+// changes appends a row for each recorded key that the transaction changed and returns an upper bound on the size of those rows. It also
+// subtracts the size of the transaction's own changes from w.room, the space left in the commit.
 func (w *writer) changes(rows []row, c *Commit, erased map[string]bool) (_ []row, size int) {
 	expiries := earlierExpiries(w.log)
 	for _, was := range w.log.Changes {
@@ -179,8 +179,8 @@ func (w *writer) changes(rows []row, c *Commit, erased map[string]bool) (_ []row
 	return rows, size
 }
 
-// earlierExpiries returns the stored expiration times that the changed keys had before the transaction. Every change to a key with a
-// ttl also writes its expiration time.
+// earlierExpiries returns the stored expiration times that the changed keys had before the transaction. It finds them in the undo log,
+// because every change to a key with a ttl also writes the key's expiration time.
 func earlierExpiries(log *memtable.UndoLog[memtable.Item]) (keys map[string][]byte) {
 	for _, was := range log.Changes {
 		if key, ok := strings.CutPrefix(was.Name, keyspace.Expiry); ok && was.Existed {
@@ -193,7 +193,7 @@ func earlierExpiries(log *memtable.UndoLog[memtable.Item]) (keys map[string][]by
 	return keys
 }
 
-// record adds a row, or merges the change into the key's newest row if the key is hot.
+// record adds a row to a key's history. If the key is being written frequently, record merges the change into the key's newest row instead.
 func (w *writer) record(r *row) {
 	k := keyRows{writer: w, prefix: rowPrefix + hashOf(r.Key), after: w.gaps.end(r.Key)}
 	// A restore must pair a migration's cursor with the data from the same point in time, so markers are never thinned.

@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// Thinning keeps a hot key from pushing the other keys out of the history.
+// These constants control thinning, which keeps a frequently written key from pushing the other keys out of the history.
 const (
 	perMinute  = 10      // rows that one script version adds for a key in a minute
 	exactRows  = 100     // a key's newest rows are not thinned further,
@@ -38,8 +38,8 @@ func (k keyRows) newestFirst(yield func(name string, value []byte) bool) {
 	})
 }
 
-// recent returns the name of the newest row and the number of rows at the end of the key's history that the given version added in the
-// current minute.
+// recent returns the name of the key's newest row. It also counts how many consecutive rows, starting from the newest, were added by the
+// given script version in the current minute. The count stops at perMinute.
 func (k keyRows) recent(version uint64) (newest string, n int) {
 	for name, value := range k.newestFirst {
 		if newest == "" {
@@ -57,8 +57,8 @@ func samePeriod(a, b hlc.Time, period time.Duration) bool {
 	return a.Milli()/period.Milliseconds() == b.Milli()/period.Milliseconds()
 }
 
-// extend prepares a row to cover later changes and reports whether it succeeded. deleted is the time of the last deletion among those
-// changes, or 0 if there was none.
+// extend updates the named row so that later changes can be merged into it, and reports whether it succeeded. deleted is the time of the
+// last deletion among those changes, or 0 if there was none.
 func (w *writer) extend(name string, deleted hlc.Time) bool {
 	if deleted == 0 {
 		return true
@@ -106,8 +106,8 @@ func (k keyRows) thin() {
 	}
 }
 
-// removeExcluded removes the rows that fall within a gap in their key's history. Rows whose removal does not fit in the commit are left to
-// expire normally.
+// removeExcluded removes the rows that fall within a gap in their key's history. If the commit has no room to remove all of them, the rest
+// are left to expire normally.
 func (w *writer) removeExcluded() {
 	var names []string
 	w.s.From(rowPrefix, func(name string, i memtable.Item) bool {

@@ -26,7 +26,7 @@ const (
 	Reserved = "\x00"
 	// JobsEnd sorts after all job keys and before all other reserved keys.
 	JobsEnd = Reserved + "g"
-	// EmailCounts is the key that holds an object's recipient counts, one per minute, keyed by Unix time in minutes.
+	// EmailCounts is the key that holds the number of email recipients that an object had in each minute, keyed by Unix time in minutes.
 	EmailCounts = Reserved + "mails"
 	// Migration is the key prefix for migration markers. The prefix is followed by the migration's name.
 	Migration = Reserved + "migration "

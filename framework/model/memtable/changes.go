@@ -8,9 +8,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ChangedSince returns the earliest changes after a tip, sorted by stamp and key, and reports whether more changes follow. It stops after
-// the change that brings the total size to room or more, as measured by the size function. If there are any changes, it returns at least
-// one.
+// ChangedSince returns the earliest changes after tip t, sorted by stamp and key, and reports whether more changes follow. It adds changes
+// to the result until their total size, as measured by the size function, reaches or exceeds room. If there are any changes, it returns at
+// least one.
 //
 // ChangedSince scans all keys, but the number of changes that it buffers and sorts is only a small multiple of the number it returns.
 func (s *State) ChangedSince(t lineage.Tip, room int, size func(*storage.StateChange) int) (changes []storage.StateChange, more bool) {

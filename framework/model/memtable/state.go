@@ -109,8 +109,9 @@ func (s *State) reindex(key string, before, after []byte) {
 	s.cache.Invalidate(key)
 }
 
-// Copy is like Table.Copy, but first fills any gaps that the last query found in the query cache. Blocks that are cached in a snapshot are
-// discarded with the snapshot, so without this step, a script that queries only after detaching would never benefit from the cache.
+// Copy is like Table.Copy, but first adds to the query cache any blocks that the last query found missing. A detached call queries a
+// snapshot, and the blocks that it caches there are discarded with the snapshot. Without this step, a script that queries only after
+// detaching would never benefit from the cache.
 func (s *State) Copy() State {
 	if prefix := s.cache.Missed(); prefix != nil {
 		s.Rows(*prefix, time.Now())

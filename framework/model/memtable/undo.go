@@ -23,8 +23,8 @@ type Change[R Row] struct {
 	Existed bool
 	Old     R
 
-	// Erased makes the commit record a deletion, and so leave a tombstone, even if the row existed neither before nor after the
-	// transaction.
+	// Erased makes the commit record a deletion, which leaves a tombstone, even if the row did not exist before the transaction and still
+	// does not.
 	Erased bool
 }
 

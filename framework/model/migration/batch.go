@@ -37,8 +37,8 @@ func Blocked(err error) bool { return errors.Is(err, ErrPending) || errors.Is(er
 
 // Batch is a request to call a migration's function once, in its own transaction.
 type Batch struct {
-	// Name is the migration to run. Nothing runs unless it is the script's first unfinished migration, so a batch with an empty name does
-	// nothing but set Pending.
+	// Name is the migration to run. The batch runs it only if it is the script's first unfinished migration. A batch with an empty name
+	// therefore runs nothing and can be used just to fill in Pending.
 	Name string
 	// Pending receives the migrations that are unfinished after the batch, in the script's order.
 	Pending []Marker

@@ -16,7 +16,8 @@ type Divergence struct {
 	Branch  []storage.StateChange           // changes that the other replica has made
 }
 
-// Agrees reports whether both replicas have the same markers and cursors, which means that their values are in the same format.
+// Agrees reports whether both replicas have the same migration markers and cursors. If they do, their data has been migrated to the same
+// point and is in the same format.
 func (d Divergence) Agrees() bool {
 	agreed := map[string]bool{}
 	for i := range d.Branch {

@@ -1,6 +1,6 @@
-// Package query filters, sorts, counts and groups the JSON values in an object's state. There are no indexes to declare and no planner: a
-// query visits every block under its key prefix and reads only the columns that it needs. Columns are extracted on first use and cached.
-// See DESIGN.md.
+// Package query filters, sorts, counts and groups the JSON values in an object's state. There are no indexes to declare and no query
+// planner. Rows are grouped into blocks of consecutive keys, and a query visits every block under its key prefix, reading only the columns
+// that it needs. Columns are extracted on first use and cached. See DESIGN.md.
 package query
 
 import (
@@ -48,8 +48,8 @@ func (c *Cache) Copy() Cache {
 	return snapshot
 }
 
-// Missed returns the last prefix for which the cache or one of its copies had to read from a Source. It returns nil if there has been no
-// such read since the previous call to Missed.
+// Missed returns the key prefix of the most recent cache miss in the cache or any of its copies. It returns nil if there has been no miss
+// since the previous call to Missed.
 func (c *Cache) Missed() (prefix *string) {
 	if c.missed == nil {
 		return nil

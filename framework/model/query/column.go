@@ -23,7 +23,8 @@ type column struct {
 	starts  []uint16 // by code: where the cell's rows start in order; one more element marks the end
 }
 
-// keyOrder is a column whose cells are all empty, so its rows are sorted by key. It can be used with any block.
+// keyOrder is the column used to sort rows by key. Its cells are all empty, so the rows keep their key order and the column works with any
+// block.
 var keyOrder = func() *column {
 	c := &column{offsets: []uint32{0, 0}, codes: make([]uint8, maxBlockRows), starts: []uint16{0, maxBlockRows}}
 	for row := range maxBlockRows {
@@ -83,7 +84,7 @@ func (c *column) cell(code int) string { return c.cells[c.offsets[code]:c.offset
 // cellOf returns a row's cell.
 func (c *column) cellOf(row uint8) string { return c.cell(int(c.codes[row])) }
 
-// rows returns the rows with from <= code < to.
+// rows returns the rows whose cells have a code in the range [from, to).
 func (c *column) rows(from, to int) []uint8 { return c.order[c.starts[from]:c.starts[to]] }
 
 // search returns the code of the first cell that is not less than the given cell.

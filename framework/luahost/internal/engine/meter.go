@@ -204,7 +204,8 @@ func Charge(L *lua.LState, n int) {
 }
 
 // Wait runs work, which may block but must not call any VM method except Exclude. work must return soon after ctx is done, which happens at
-// the call's deadline or when the kernel cancels the call. Wait does not return if the call ended in the meantime.
+// the call's deadline or when the kernel cancels the call. If the call ends while work is running, Wait aborts the script instead of
+// returning.
 func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, error) {
 	vm := Of(L)
 	ctx, cancel := context.WithDeadline(vm.meter.ctx, vm.meter.deadline)

@@ -95,8 +95,8 @@ func requiredNames(f *stub.Function) (names []string) {
 	return names
 }
 
-// checkMethod checks a call such as text:trim(). The receiver's type is usually unknown, so checkMethod reports only well-known method
-// names, and only if no table has a field with that name.
+// checkMethod checks a method call such as text:trim(). The receiver's type is usually unknown, so to avoid false positives, checkMethod
+// warns only about well-known method names, and only if no table has a field with that name.
 func (c *checker) checkMethod(e *ast.FuncCallExpr) {
 	library := c.builtinGlobal(e.Receiver)
 	switch members := c.api.Libraries[library]; {
@@ -152,9 +152,9 @@ func (c *checker) noteHandler(handler ast.Expr) {
 	}
 }
 
-// checkRequestField checks an expression that is indexed with a constant, as in request.headers["Accept"]. Most other web frameworks
-// provide tables such as headers on the request. A JSON body could have a field with the same name, so the message also explains how to
-// read that field.
+// checkRequestField checks an expression that is indexed with a constant, as in request.headers["Accept"]. This is a likely mistake because
+// most other web frameworks provide tables such as headers on the request. The script could also be reading a field of that name from a
+// JSON body, so the warning explains how to do that as well.
 func (c *checker) checkRequestField(e ast.Expr) {
 	member, ok := e.(*ast.AttrGetExpr)
 	if !ok || c.handlerParams[c.variableOf(member.Object)] != "request" {
@@ -174,8 +174,9 @@ func (c *checker) checkRequestField(e ast.Expr) {
 		request, advice, name)
 }
 
-// checkExport reports a field that a module does not have. It assumes that no code sets a field with that name. It recognizes only modules
-// in the usual form, which start with `local M = {}`, end with `return M`, and otherwise use M only in expressions such as M.name.
+// checkExport reports a reference to a field that a module does not export. It assumes that no code sets a field with that name. It
+// recognizes only modules in the usual form, which start with `local M = {}`, end with `return M`, and otherwise use M only in expressions
+// such as M.name.
 func (c *checker) checkExport(line int, module, name string) {
 	canonical, _ := compile.ModuleName(module)
 	f := c.files[compile.ModulePath(canonical)]

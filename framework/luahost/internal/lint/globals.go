@@ -89,7 +89,8 @@ func (c *checker) checkWrite(w write) {
 
 // mayRunAtLoad reports whether an assignment is at the top level or in a function that may be called from the top level.
 func (c *checker) mayRunAtLoad(w write) bool {
-	// A module may export a function that sets up a script's handlers and tests.
+	// A module may export a function that a script calls at load time to set up its handlers and tests, so assume that any assignment of a
+	// function in a module may run at load time.
 	return c.atLoad[w.within.node()] || isModule(c.file.Path) && c.isFunction(w.value)
 }
 

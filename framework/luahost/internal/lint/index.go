@@ -36,14 +36,14 @@ type file struct {
 	result   ast.Expr    // the value of the return statement that ends the file, or nil
 }
 
-// read is a read of a global.
+// read records a place where the code reads a global variable.
 type read struct {
 	*ast.IdentExpr
 	field   string    // the constant field that is accessed, or ""
 	visible *variable // the innermost local
 }
 
-// write is an assignment to a global or to a field.
+// write records a place where the code assigns to a global variable or a field.
 type write struct {
 	target ast.Expr
 	value  ast.Expr  // nil if unknown

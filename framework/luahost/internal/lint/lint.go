@@ -27,7 +27,7 @@ type Source struct {
 }
 
 // Check returns the warnings for a script or module and for the modules that it requires. The script or module must be the first source.
-// embedded returns the contents of an embedded file, given a name returned by compile.TextName.
+// The embedded function returns the contents of an embedded file, given a name returned by compile.TextName.
 func Check(sources []Source, embedded func(name string) string) []model.Warning {
 	c := &checker{
 		index:         newIndex(),

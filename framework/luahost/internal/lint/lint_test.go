@@ -77,7 +77,8 @@ func expectMarked(t *testing.T, files []txtar.File) {
 	}
 }
 
-// TestFirstDrafts checks that the checker finds at least 22 of every 27 mistakes from real first drafts.
+// TestFirstDrafts runs the checker on mistakes collected from real first drafts of scripts. The detection rate must be at least 22 out of
+// 27.
 func TestFirstDrafts(t *testing.T) {
 	files := readCorpus(t, "drafts")
 	expectMarked(t, files)

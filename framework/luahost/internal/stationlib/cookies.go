@@ -59,7 +59,8 @@ func readCookie(L *lua.LState) int {
 		}
 		engine.Charge(L, len(f.Value)/16)
 		for part := range strings.SplitSeq(f.Value, ";") {
-			// Trimming Unicode spaces too would turn the name "\u2000__Host-x", which a sibling host can set, into "__Host-x".
+			// Trim only spaces and tabs. A sibling host can set a cookie named "\u2000__Host-x", and trimming Unicode spaces would turn
+			// that name into the trusted "__Host-x".
 			if key, value, _ := strings.Cut(strings.Trim(part, " \t"), "="); key == sent {
 				s.cookieRead = true
 				return engine.Return(L, lua.LString(unescapeCookie(value)))

@@ -32,8 +32,8 @@ func eventsPublish(L *lua.LState) int {
 	return 0
 }
 
-// subscriptionMeta marks the table that events.subscribe returns. The value is an ordinary table, so that tests can read it and
-// the engine can measure it.
+// subscriptionMeta is the metatable that identifies a result of events.subscribe. A subscription is an ordinary table so that tests can
+// read it and the engine can measure its size.
 var subscriptionMeta = luavalue.Protected(nil)
 
 // eventsSubscribe implements events.subscribe(topics, start), which creates a subscription that a handler can return.

@@ -34,7 +34,7 @@ type imageSource struct {
 	stored bool
 }
 
-// imageInfo implements image.info(source). It returns nil and a message if the source is not an image within the limits.
+// imageInfo implements image.info(source). It returns nil and a message if the source is not a valid image or exceeds the limits.
 func imageInfo(L *lua.LState) int {
 	s := during(L, "image")
 	source, err := s.imageArg(L, "image.info")
@@ -50,8 +50,8 @@ func imageInfo(L *lua.LState) int {
 	}))
 }
 
-// imageResize implements image.resize(source, target, options). It returns the same table as files.stat, plus the image's size.
-// If the source is not an image within the limits, the call ends as if the script had called fail.
+// imageResize implements image.resize(source, target, options). It returns the same table as files.stat, plus the image's dimensions. If
+// the source is not a valid image or exceeds the limits, the call ends as if the script had called fail.
 func imageResize(L *lua.LState) int {
 	s := during(L, "image")
 	target := nameArg(L, 2, "image.resize", "the target")

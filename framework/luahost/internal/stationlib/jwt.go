@@ -88,8 +88,8 @@ func jwtVerify(L *lua.LState) int {
 	return engine.Return(L, claims)
 }
 
-// jwtExpected returns the issuer or audience option, or "" if it is omitted. An empty or null value raises an error because a missing
-// configuration value must not disable the check.
+// jwtExpected returns the issuer or audience option, or "" if it is omitted. An empty or null value raises an error. Such a value is likely
+// to come from missing configuration, which must not silently disable the check.
 func jwtExpected(L *lua.LState, options *lua.LTable, name string) string {
 	v := options.RawGetString(name)
 	text := textOption(L, "jwt.verify", name, v)

@@ -26,8 +26,8 @@ func (s *Session) RunMigration(L *lua.LState, m migration.Marker) (_ migration.M
 	L.Call(2, 2)
 	defer L.SetTop(0)
 	result, extra := L.Get(-2), L.Get(-1)
-	// A result that was not meant as a cursor must fail this batch. If the batch were committed, the next batch would convert the same data
-	// again.
+	// Fail the batch if the function returned something that was probably not meant as a cursor. If the batch were committed, the function
+	// would be called again and would convert the same data a second time.
 	switch {
 	case extra != lua.LNil:
 		return m, errs.New(errs.Script, "",
@@ -53,9 +53,9 @@ func hasParameters(v lua.LValue) bool {
 	return fn != nil && fn.Proto != nil && (fn.Proto.NumParameters > 0 || fn.Proto.IsVarArg != 0)
 }
 
-// refuseInMigration aborts a migration that calls a function that reaches outside the object. Such functions are forbidden because a batch
-// may run more than once and blocks every other call. The script cannot catch the error, so a migration cannot finish with part of its work
-// skipped.
+// refuseInMigration aborts a migration that calls a function with effects or dependencies outside the object. Such functions are forbidden
+// because a batch may run more than once, and because it blocks all other calls while it runs. The script cannot catch the error, so a
+// migration cannot finish with part of its work skipped.
 func (s *Session) refuseInMigration(L *lua.LState, function string) {
 	if s.Request.Call.Batch != nil {
 		engine.Abort(L, errs.New(errs.Script, "", "A migration cannot use %s. Schedule a job for that work.", function))

@@ -145,7 +145,8 @@ func textOption(L *lua.LState, function, name string, v lua.LValue) string {
 }
 
 // onlyOptions raises an error if options has a key that is not in names, such as a misspelled option. Every function that takes an options
-// table must call onlyOptions for that table and for any nested tables. TestUnknownOptions compares names with the fields in station.lua.
+// table must call onlyOptions for that table and for any nested tables. TestUnknownOptions checks that the names passed here match the
+// fields declared in station.lua.
 func onlyOptions(L *lua.LState, function string, options *lua.LTable, names ...string) {
 	if problem := UnknownOption(options, names...); problem != "" {
 		L.RaiseError("%s: %s", function, problem)

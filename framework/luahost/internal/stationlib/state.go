@@ -78,7 +78,7 @@ func (s *Session) encodeValue(L *lua.LState, v lua.LValue, function string) []by
 }
 
 // ttlArg returns the time to live from the options in the third argument, or 0 if there are no options. An options table without a ttl is
-// an error because an accidental nil would otherwise make a session permanent.
+// an error. Otherwise, a ttl that is accidentally nil would make a key such as a login session permanent.
 func ttlArg(L *lua.LState, function, key string) time.Duration {
 	if L.Get(3) == lua.LNil {
 		return 0

@@ -39,7 +39,8 @@ func (s *Session) StartTest(vm *engine.VM) {
 		return
 	}
 	s.test = &testRun{object: s.Object, jar: map[jarKey]jarCookie{}}
-	// The test function is waiting for the sender's call, further up this goroutine's stack, so its VM is free to run the responder.
+	// The test's VM is free to run the test.answer function, because the test function is blocked further up this goroutine's stack,
+	// waiting for the call that is sending the request.
 	s.Request.Test.Answer = func(from model.Object, r *outgoing.Request) (outgoing.Response, error) {
 		response, err := engine.Run(vm, func(L *lua.LState) (outgoing.Response, error) {
 			defer s.useObject(from)()
