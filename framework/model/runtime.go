@@ -109,11 +109,13 @@ type Object interface {
 	// returns ErrRetry if the object has changed since the call began.
 	LockForWrite() error
 
-	// ExcludeWait extends the call's deadline by the time elapsed since began, unless Call.Deadline is set.
+	// ExcludeWait keeps a wait from counting toward the call's time limit. It extends the deadline by the time elapsed since began, unless
+	// Call.Deadline is set.
 	ExcludeWait(began time.Time)
 
 	// Fetch sends a request and waits for the response. If no response arrives, Response.Error contains the reason. Other calls can run
-	// during the wait. If r.SideEffects is set, which requires LockForWrite, the call is never rerun afterward.
+	// during the wait. If r.SideEffects is set, the caller must first call LockForWrite, and the call is never rerun after the request has
+	// been sent.
 	Fetch(ctx context.Context, r *outgoing.Request) (outgoing.Response, error)
 }
 

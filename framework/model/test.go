@@ -32,7 +32,7 @@ type TestStation interface {
 	// NextJob removes and returns the earliest job, across all objects, that is due at or before the given time.
 	NextJob(until time.Time) (TestJob, bool)
 
-	// Now returns the time used to determine which keys have expired. It changes only when SetNow is called.
+	// Now returns the test's simulated time, which determines which keys have expired. It changes only when SetNow is called.
 	Now() time.Time
 	SetNow(t time.Time)
 }

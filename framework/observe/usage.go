@@ -25,7 +25,8 @@ import (
 )
 
 // This file reports how close objects are to their limits. The kernel knows the usage of every object that it has loaded since startup. For
-// other objects, the views fall back on the values that the previous process saved or that Usage measured in storage.
+// objects that have not been loaded, the views use fallback values, which were either saved before the last restart or read from storage by
+// Usage.
 
 const (
 	// measureTime limits how long Usage spends reading from storage.
@@ -109,7 +110,7 @@ func measureState(ctx context.Context, store Store, object id.Object, u *model.U
 	}
 }
 
-// withFallback fills in the parts of u that the kernel does not know.
+// withFallback returns u with any missing state or file usage filled in from the object's fallback values.
 func (o *monitored) withFallback(u model.Usage) model.Usage {
 	old := o.fallback.Load()
 	if old == nil {
@@ -124,7 +125,7 @@ func (o *monitored) withFallback(u model.Usage) model.Usage {
 	return u
 }
 
-// againstLimits pairs the known parts of u with their limits.
+// againstLimits returns one health.Usage for each measurement that u contains, pairing it with the corresponding limit.
 func (v *Views) againstLimits(u model.Usage) (all []health.Usage) {
 	limits := &v.Kernel.Limits
 	if u.HasState {
@@ -202,7 +203,7 @@ func (v *Views) addUsageMetrics(p *metrics.Page) {
 	p.Gauge("station_objects_almost_full", "Number of objects that use at least 80% of a limit.", float64(almostFull))
 }
 
-// restoreUsage loads the usage that the previous process saved and returns the contents of usageFile.
+// restoreUsage loads the usage that was saved before the last restart. It returns the raw contents of usageFile.
 func (v *Views) restoreUsage() []byte {
 	var saved map[id.Object]*model.Usage
 	text, err := os.ReadFile(filepath.Join(v.Data, usageFile))

@@ -81,8 +81,8 @@ func (m *Mail) checkAttachments() error {
 	return nil
 }
 
-// attach reads the attachments and adds them to the message. Reading them first means that a missing file fails the email before
-// the mail server is contacted.
+// attach reads the attachments and adds them to the message. They are read up front so that, if a file is missing, sending fails before the
+// mail server is contacted.
 func (m *Mail) attach(ctx context.Context, message *gomail.Msg) error {
 	for _, a := range m.Attachments {
 		content, err := a.Content.ReadAll(ctx, m.Open)
@@ -95,8 +95,8 @@ func (m *Mail) attach(ctx context.Context, message *gomail.Msg) error {
 		}
 		switch {
 		case media == "text/calendar" && parameters["method"] != "" && utf8.ValidString(content):
-			// Calendar programs look for an invitation among the body's alternative parts. The attachment is for other programs. It has a
-			// different media type so that the invitation does not appear twice.
+			// Calendar programs look for an invitation among the body's alternative parts, while other programs need it as an attachment,
+			// so the email includes both. The attachment has a different media type so that the invitation is not displayed twice.
 			delete(parameters, "charset") // the library adds it
 			invitation := gomail.ContentType(mime.FormatMediaType(media, parameters))
 			message.AddAlternativeString(invitation, content, gomail.WithPartEncoding(gomail.EncodingB64))
@@ -133,8 +133,9 @@ var formEscaper = strings.NewReplacer(`"`, "%22", "\r", "%0D", "\n", "%0A", `\`,
 
 // Multipart returns the body and the media type of a multipart form. The fields precede the files, as some servers require.
 //
-// The boundary is a hash of the parts. This ensures that it does not occur in any part and that a rerun of the call builds an identical
-// request. The body cannot be built with mime/multipart because its secrets and files are filled in later.
+// The boundary is a hash of the parts. This ensures that the boundary does not occur in any part and that a rerun of the call builds an
+// identical request. The body cannot be built with mime/multipart because secrets and file contents are not filled in until the request is
+// sent.
 func Multipart(fields []Field, files []Attachment) (body Text, media string, err error) {
 	var parts []Text
 	const disposition = "\r\nContent-Disposition: form-data; name=\"%s\""

@@ -20,9 +20,10 @@ func dialForEarlyResponses(dial dialFunc) dialFunc {
 	}
 }
 
-// earlyResponseConn discards writes after the server has closed the connection. A server may reject a request, for example with 413,
-// without reading the body. If the write returned an error, http.Transport would report that error and drop the response. Instead, the read
-// determines the outcome: it returns the response if there is one and fails otherwise.
+// earlyResponseConn is a connection that ignores write errors once the server has closed it. A server may reject a request, for example
+// with 413, and close the connection without reading the body. If the write failed, http.Transport would report the write error and drop
+// the response. With the write discarded, the next read determines the outcome: it returns the response if there is one and fails
+// otherwise.
 type earlyResponseConn struct{ net.Conn }
 
 func (c earlyResponseConn) Write(p []byte) (int, error) {

@@ -48,7 +48,7 @@ func randomBytes(n int) string {
 	return string(b)
 }
 
-// throughJSON returns v as a job would hold it after a restart.
+// throughJSON encodes v as JSON and decodes it again, as happens to a stored job across a restart.
 func throughJSON[T any](t *testing.T, v T) (stored T) {
 	t.Helper()
 	text, err := json.Marshal(v)
@@ -329,7 +329,7 @@ func TestTextReader(t *testing.T) {
 	}
 }
 
-// TestBasicAuth checks that the encoded credentials are protected like the secret itself.
+// TestBasicAuth checks that Base64-encoded credentials that contain a secret are redacted, just as the secret itself is.
 func TestBasicAuth(t *testing.T) {
 	c, url := startClient(t, func(w http.ResponseWriter, r *http.Request) {
 		if user, password, _ := r.BasicAuth(); user != "client" || password != "s3cret:&" {

@@ -51,7 +51,7 @@ func FuzzMail(f *testing.F) {
 	})
 }
 
-// FuzzMultipart checks that package multipart parses a form back into the parts that it was built from.
+// FuzzMultipart checks that mime/multipart can parse a form built by Multipart and recover the original parts.
 func FuzzMultipart(f *testing.F) {
 	f.Add("name", "\r\n--\r\n", "é.txt", "text/plain", "\xff")
 	f.Add(`a"; filename="b`, "", `c\`, "a/b; c=d", "")

@@ -183,8 +183,9 @@ func CheckSender(text string) error {
 	return err
 }
 
-// ParseSenders validates and normalizes Settings.MailSenders. It parses the items together as one list because the value of an environment
-// variable is split at every comma, even within a quoted name. The error text is meant to follow the name of the setting.
+// ParseSenders validates and normalizes Settings.MailSenders. The value of an environment variable is split at every comma, even within a
+// quoted name, so one sender may be spread over several items. ParseSenders therefore rejoins the items and parses them as one list. The
+// error text is meant to follow the name of the setting.
 func ParseSenders(items []string) (senders []string, err error) {
 	text := strings.Join(items, ",")
 	if text == "" {
@@ -261,8 +262,8 @@ func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
 	case <-waiting.Done():
 		return errs.New(errs.Unavailable, "", "The mail server %s is busy with other emails.", to.host)
 	}
-	// Time spent waiting does not count toward the delivery timeout because an email that is interrupted at the very end would be delivered
-	// twice.
+	// Start the delivery timeout only after the wait. Otherwise, a long wait could cause a timeout just as the server accepts the email,
+	// and the retry would deliver it a second time.
 	ctx, cancel := context.WithTimeout(ctx, longestMail)
 	defer cancel()
 	return to.deliver(ctx, m, from, id)

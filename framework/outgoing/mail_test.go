@@ -372,8 +372,8 @@ func TestMailConnections(t *testing.T) {
 	}
 }
 
-// TestMailWaitDoesNotShortenDelivery checks that an email at the end of a long queue is not interrupted, which could cause it to be sent
-// twice.
+// TestMailWaitDoesNotShortenDelivery checks that time spent in the queue does not count toward an email's delivery timeout. An email that
+// times out during delivery might be sent twice.
 func TestMailWaitDoesNotShortenDelivery(t *testing.T) {
 	_, s := startMail(t)
 	files := fakeFiles{"a.txt": "a"}

@@ -10,9 +10,9 @@ import (
 )
 
 // runDir is a private folder for the sockets between a kernel and its plugins. The folder is in the system's temporary folder because Unix
-// socket paths are limited to about 100 bytes. The owning kernel holds a lock on a file inside it, which distinguishes a folder in use from
-// one that a killed kernel left behind. The kernel also locks the folder itself because systemd-tmpfiles would otherwise delete the sockets
-// after several days, even with PrivateTmp.
+// socket paths are limited to about 100 bytes. The owning kernel holds two locks. A lock on a file inside the folder shows that the folder
+// is in use and was not left behind by a killed kernel. A lock on the folder itself keeps systemd-tmpfiles from deleting the sockets, which
+// it would otherwise do after several days, even with PrivateTmp.
 type runDir struct {
 	path   string
 	folder *os.File

@@ -1,8 +1,8 @@
 // Package reserved stores the station's own records, such as its tokens, through the storage plugin.
 //
-// The records are the state keys of a reserved object. To the plugin, a reserved object is an ordinary object, so the storage
-// contract needs no support for it. The rest of the station ignores reserved objects: they have no script, are not replicated,
-// and cannot be addressed by scripts or through the API.
+// The records are stored as the state keys of a reserved object. The plugin treats a reserved object like any other, so the storage
+// contract needs no special support for it. The rest of the station ignores reserved objects: they have no script, are not replicated, and
+// cannot be addressed by scripts or through the API.
 package reserved
 
 import (
@@ -58,7 +58,7 @@ type Table struct {
 	records map[string]json.RawMessage
 }
 
-// NewTable returns the table in the object Prefix+name. The table is empty until Load succeeds.
+// NewTable returns a Table that is stored in the reserved object whose ID is Prefix+name. The table is empty until Load succeeds.
 func NewTable(store Store, clock *hlc.Clock, station id.Station, name string) *Table {
 	return &Table{store: store, clock: clock, station: station, object: id.Object(Prefix + name)}
 }
@@ -140,8 +140,8 @@ func (t *Table) Update(ctx context.Context, change func(records map[string]json.
 // Object returns the ID of the object that holds the table, for reading and uploading its files.
 func (t *Table) Object() id.Object { return t.object }
 
-// SetFile stores an upload as one of the table's files, or deletes the file if u is nil. The same commit deletes all of the table's records
-// because, in a table that has files, the records describe those files.
+// SetFile stores an upload as one of the table's files, or deletes the file if u is nil. In a table that has files, the records describe
+// those files and become outdated when a file changes, so the same commit also deletes all of the records.
 func (t *Table) SetFile(ctx context.Context, name string, u *storage.Upload) error {
 	t.writing.Lock()
 	defer t.writing.Unlock()

@@ -74,7 +74,8 @@ func (r *Reverter) List(ctx context.Context, object id.Object, q Query) (page Pa
 	return page, err
 }
 
-// add adds the changes that the query selects. While it is being built, the page holds at most about twice as many changes as its limit.
+// add appends the changes that match the query to the page. To bound memory use, the page never holds more than about twice the query's
+// limit while it is being built.
 func (page *Page) add(q *Query, changes []history.Change) {
 	after := history.Change{Time: q.After.Time, Key: q.After.Key}
 	for _, c := range changes {

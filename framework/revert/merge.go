@@ -8,9 +8,10 @@ import (
 	"github.com/tidwall/gjson"
 )
 
-// merge performs a three-way merge: it returns current with the change from before to after reverted. All values are canonical JSON, and
-// nil represents a missing key. Objects are merged by their top-level fields, and any other value is indivisible. If only is not empty,
-// merge reverts just the field with that name and ignores changes that created or deleted the key.
+// merge reverts one change to a value while preserving later changes (a three-way merge). before and after are the values on either side of
+// the change, and current is the present value. All values are canonical JSON, and nil represents a missing key. JSON objects are merged by
+// their top-level fields; other values are replaced as a whole. If only is not empty, merge reverts just the field with that name and
+// ignores changes that created or deleted the key.
 //
 // clean is false if the same value or field was changed again later. In that case, the result overwrites the later change.
 func merge(before, after, current []byte, only string) (result []byte, clean bool) {
@@ -45,7 +46,7 @@ func merge(before, after, current []byte, only string) (result []byte, clean boo
 	return c.encode(), clean
 }
 
-// mergeValue is like merge, but treats the values as indivisible.
+// mergeValue is like merge, but compares and replaces whole values instead of individual fields.
 func mergeValue(before, after, current []byte) (result []byte, clean bool) {
 	if bytes.Equal(before, after) {
 		return current, true

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// MaxBytes limits the size of an operation. Each changed key counts as the size of its current and new values, plus twice the length of
-	// its name, plus keyOverhead. The limit leaves room for the commit to also delete expired history and still fit in one message to the
-	// storage plugin.
+	// MaxBytes limits the size of an undo or a restore. Each changed key counts as the size of its current and new values, plus twice the
+	// length of its name, plus keyOverhead. The commit must fit in one message to the storage plugin, and the limit leaves room in that
+	// message for deleting expired history as well.
 	MaxBytes = 96 << 20
 	// keyOverhead is an upper bound on the size of a key change and its history entry, excluding the key and the values.
 	keyOverhead = 400
@@ -46,14 +46,14 @@ type Migration struct {
 	Done     bool // its marker says afterward that it has finished
 }
 
-// Warning describes a way in which a plan falls short of what the user might expect.
+// Warning describes a limitation of a plan that the user might not expect.
 type Warning struct {
 	Code    string
 	Message string
 }
 
-// Token identifies the state that a preview was based on. The station stores nothing between a preview and its confirmation because it can
-// reconstruct that state from the history.
+// Token identifies the state that a preview was based on. When the preview is confirmed, the station uses the token to reconstruct that
+// state from the history, so it does not need to store the preview.
 type Token struct {
 	asOf   hlc.Time // the newest change that the preview saw
 	oldest hlc.Time // the oldest history entry that the preview needed; 0 if there is none
@@ -109,10 +109,11 @@ func (p *planner) use(state *memtable.State) error {
 	return nil
 }
 
-// newest returns the time of a state's newest change. It never returns 0 because 0 in a Token means that there was no preview.
+// newest returns the time of a state's newest change, but at least 1. The value 0 is reserved: in a Token, it means that there was no
+// preview.
 func newest(state *memtable.State) hlc.Time { return max(state.Highest(), 1) }
 
-// planAll plans every key that has a history.
+// planAll computes the plan for every key that has a history.
 func (p *planner) planAll(ctx context.Context) error {
 	p.keys, p.markers, p.missing = map[string]Key{}, map[string]hlc.Time{}, map[hlc.Time]int{}
 	if p.restores() {
@@ -133,8 +134,8 @@ func (p *planner) planAll(ctx context.Context) error {
 			}
 		}
 		p.plan(key, changes)
-		// The history does not include the latest changes to a key with a TTL, so such a key still counts as untracked unless it is listed
-		// as a conflict.
+		// This key has a history, so remove it from the count of untracked keys. A key with a TTL is an exception because the history does
+		// not record its latest changes. It stays in the count unless it is already reported as a conflict.
 		if p.restores() && p.isRecent(key) && (p.state.TTL(key, p.now) == 0 || p.keys[key].Conflict != "") {
 			p.untracked--
 		}
@@ -236,7 +237,8 @@ func (p *planner) catchUp(state *memtable.State) error {
 	return nil
 }
 
-// recordedKey returns the key whose plan depends on a row of the state. ok is false for jobs, history entries and similar rows.
+// recordedKey maps the name of a state row to the key whose plan depends on that row. ok is false for rows that affect no plan, such as
+// jobs and history entries.
 func recordedKey(name string) (key string, ok bool) {
 	key = strings.TrimPrefix(name, keyspace.Expiry)
 	return key, !keyspace.IsReserved(key) || keyspace.IsMigration(key)

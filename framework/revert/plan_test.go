@@ -18,7 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// object records commits as the kernel does, on a simulated clock.
+// object is a fake object for tests. It records the history of its commits in the same way as the kernel, but uses a simulated clock.
 type object struct {
 	t       *testing.T
 	state   memtable.State
@@ -73,7 +73,7 @@ func (o *object) planner(s Selection) (*planner, error) {
 	return p, p.check()
 }
 
-// want checks the plan for a selection, and returns that plan.
+// want checks that the plan for a selection matches the given description, and returns the plan.
 func (o *object) want(s Selection, want string) *Plan {
 	o.t.Helper()
 	p, err := o.planner(s)
@@ -187,8 +187,8 @@ func TestMergedValueIsTooLarge(t *testing.T) {
 	o.want(request(bad), "k: "+tooLarge)
 }
 
-// TestPreviewIsWhatIsApplied checks that confirming a preview applies the previewed plan, despite various kinds of changes to the keys in
-// between.
+// TestPreviewIsWhatIsApplied checks that confirming a preview applies the previewed plan, even if the keys changed in various ways between
+// the preview and the confirmation.
 func TestPreviewIsWhatIsApplied(t *testing.T) {
 	const good, bad = `{"a":1,"n":0}`, `{"a":2,"n":0}`
 	for name, undo := range map[string]bool{"undo": true, "restore": false} {
@@ -382,7 +382,8 @@ func TestTooLarge(t *testing.T) {
 }
 
 // TestThinnedHistoryAgainstModel compares plans based on a thinned history with plans based on a complete record of the changes. Thinning
-// may cause a restore to return an earlier value, but only if the plan says so. Thinning must not affect the undo of a version.
+// may cause a restore to return an earlier value, but only if the plan reports that the value is not exact. Thinning must not affect the
+// undo of a version.
 func TestThinnedHistoryAgainstModel(t *testing.T) {
 	r, o := testenv.Rand(t), newObject(t)
 	o.limits.Keep *= 100

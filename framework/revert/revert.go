@@ -61,7 +61,7 @@ func (r *Reverter) Preview(ctx context.Context, object id.Object, s Selection) (
 
 func (r *Reverter) historySize() int64 { return int64(r.kernel.Limits.History.Size) }
 
-// plan plans an operation on a snapshot while the object continues to serve calls.
+// plan computes the plan for an operation. It works on a snapshot so that the object can continue to serve calls.
 func (r *Reverter) plan(ctx context.Context, object id.Object, s Selection) (*planner, error) {
 	p := &planner{Selection: s, object: object}
 	err := r.kernel.View(ctx, object, func(ctx context.Context, tx kernel.Tx) error {
@@ -84,7 +84,7 @@ func (r *Reverter) plan(ctx context.Context, object id.Object, s Selection) (*pl
 	return p, p.check()
 }
 
-// Author identifies the request that changes an object.
+// Author identifies the request and the operator responsible for a change to an object.
 type Author struct {
 	RequestID string
 	Operator  string
@@ -128,7 +128,8 @@ func (p *planner) write(tx kernel.Tx) error {
 	if len(writes) == 0 {
 		return nil
 	}
-	// Write the values that shrink first so that the state exceeds its limit only if the final state does.
+	// Write the values that shrink before those that grow. Otherwise, the state could exceed its size limit partway through, even though
+	// the final state fits.
 	growth := func(k Key) int { return cmp.Compare(len(k.Target), len(k.Current)) }
 	slices.SortFunc(writes, func(a, b Key) int { return cmp.Or(growth(a)-growth(b), strings.Compare(a.Name, b.Name)) })
 	for _, k := range writes {

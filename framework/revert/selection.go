@@ -51,7 +51,7 @@ func (s *Selection) restores() bool { return !s.At.IsZero() }
 // data.
 func (s *Selection) restoresMarkers() bool { return s.restores() && s.Prefix == "" && s.Field == "" }
 
-// moment returns the last stamp in the millisecond of At.
+// moment returns the latest hybrid logical clock timestamp that falls within the same millisecond as s.At.
 func (s *Selection) moment() hlc.Time { return hlc.At(s.At.Add(time.Millisecond)) - 1 }
 
 // selects reports whether the operation reverts at least some of the changes that a history entry covers.
@@ -66,7 +66,7 @@ func (s *Selection) selects(c *history.Change) bool {
 // password or a deleted account is not restored by accident.
 const Accounts = "login:"
 
-// spares reports whether the key holds account data that the selection does not explicitly include.
+// spares reports whether the operation must leave a key unchanged because the key holds account data that was not explicitly selected.
 func (s *Selection) spares(key string) bool {
 	return strings.HasPrefix(key, Accounts) && !strings.HasPrefix(s.Prefix, Accounts)
 }
@@ -151,7 +151,7 @@ func (s *Selection) revert(changes []history.Change, current []byte) Key {
 	return s.undo(changes, current)
 }
 
-// restore plans a return to the value that the key had just before its first change after At.
+// restore computes the plan that resets a key to the value it had just before its first change after s.At.
 func (s *Selection) restore(changes []history.Change, current []byte) Key {
 	k := Key{Current: current, Target: current}
 	n := 0

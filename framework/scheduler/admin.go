@@ -161,7 +161,8 @@ func title(j *jobs.Job) string {
 
 // eachJob yields up to q.Limit jobs, and reports whether there are more.
 func (a *Admin) eachJob(ctx context.Context, q storage.StateQuery, yield func(*jobs.Job) bool) (more bool, err error) {
-	// Start with a small page because most objects have no jobs, and the history keys that follow the job keys can be large.
+	// Start with a small page. Most objects have no jobs, so a large page would mostly contain the history keys that sort after the job
+	// keys, and their values can be large.
 	for left, size := q.Limit, 2; left > 0; size = min(16*size, storage.MaxPage) {
 		q.Limit = min(left, size)
 		page, err := a.Store.State(ctx, q)

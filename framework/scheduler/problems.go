@@ -35,7 +35,7 @@ type problemScan struct {
 	found  map[id.Object]Problems // the entries of before and now that have a problem; read-only
 }
 
-// Problems summarizes the jobs of an object that need an operator's attention.
+// Problems summarizes an object's jobs that need an operator's attention.
 type Problems struct {
 	Paused bool // jobs are waiting to be resumed; if so, failed jobs are not counted
 

@@ -9,8 +9,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// sweepDelay is how long after the start of each hour sweepStopped runs. History expires on the hour, so the delay gives DueJobs time to
-// sweep the objects that can run jobs.
+// sweepDelay is how long after the start of each hour sweepStopped runs. History expires on the hour. The delay lets DueJobs sweep the
+// objects that can run jobs first, so that sweepStopped handles only the remaining objects.
 const sweepDelay = time.Minute
 
 // nextSweep records when an object needs to be swept so that an unchanged object is not loaded every hour.
@@ -23,7 +23,8 @@ type nextSweep struct {
 func hasPassed(due uint64) bool { return due != 0 && due <= uint64(time.Now().UnixMicro()) }
 
 // sweepStopped deletes expired keys and history from the objects that DueJobs does not handle, such as those that have paused jobs or are
-// out of service. All such objects have a stored due time in the past. It runs once an hour until ctx ends.
+// out of service. It recognizes these objects by their stored due time, which is in the past. sweepStopped runs once an hour until ctx
+// ends.
 func (s *Scheduler) sweepStopped(ctx context.Context) {
 	var known map[id.Object]nextSweep
 	for {

@@ -38,7 +38,7 @@ func (s *Server) auditFile(object id.Object, path string, version uint64) {
 	s.Audit.Local.RecordAsync(e)
 }
 
-// checkAudit reports a problem while the audit trail cannot be stored.
+// checkAudit reports a health problem for as long as the audit trail cannot be written to storage.
 func (s *Server) checkAudit(context.Context) []health.Reason {
 	err := s.Audit.Local.Err()
 	if err == nil {

@@ -92,8 +92,9 @@ func archiveOldData(c *Config) error {
 	return nil
 }
 
-// foundingFile returns the path of a file that exists until a cluster's first station has moved its own records, such as its tokens, into
-// the registry. The station's identity cannot be used to track this step because the identity changes as soon as Raft starts.
+// foundingFile returns the path of a marker file that exists while a station is creating a cluster. The file is removed once the station
+// has moved its own records, such as its tokens, into the registry. The station's identity cannot serve as the marker because it changes as
+// soon as Raft starts, before the records have been moved.
 func foundingFile(data string) string { return filepath.Join(clusterFolder(data), "founding") }
 
 // beginFounding reports whether the station is creating a cluster or was interrupted while doing so.

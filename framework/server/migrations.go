@@ -9,8 +9,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// startMigrations allows migrations to run. Unlike jobs, migrations do not wait for the cluster to have a leader because they block calls
-// until they finish.
+// startMigrations allows migrations to run. Unlike jobs, migrations do not wait for the cluster to have a leader. An object's calls are
+// blocked until its migrations finish, so waiting for a leader would block those calls too.
 func (s *Server) startMigrations() {
 	s.Migrations.Start(migrate.Options{
 		Kernel: s.Kernel,

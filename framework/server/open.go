@@ -335,7 +335,8 @@ func (s *Server) startReplication(ctx context.Context) {
 	}
 }
 
-// flush stops the jobs and migrations and then sends the final commits to the peers, which may take over this station's objects.
+// flush stops the jobs and migrations and then sends the final commits to the peers, so that the peers are up to date if they take over
+// this station's objects.
 func (s *Server) flush() {
 	s.stopJobs()
 	s.Migrations.Close()

@@ -31,8 +31,9 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// sharedStation is a station on shared storage, which alternates between waiting and serving. The transports run throughout.
-// Everything else, including the storage plugin's process, lasts for one term, so nothing stale survives the loss of the lease.
+// sharedStation is a station on shared storage, which alternates between waiting for the lease and serving. The transports run throughout.
+// All other components, including the storage plugin's process, are created again for each term, so no stale state survives the loss of the
+// lease.
 type sharedStation struct {
 	config    Config
 	plugins   *pluginhost.Host
@@ -119,8 +120,8 @@ func (st *sharedStation) runTerm(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the storage plugin %q failed to start: %w", st.config.Storage.Name, err)
 	}
-	// Abort waiting calls when the term ends, or they would delay the next term. Stop storage first so that a canceled request is not
-	// recorded as a failure.
+	// When the term ends, abort the calls that are still waiting so that they do not delay the next term. Kill the storage plugin first so
+	// that an aborted request cannot be stored as a failure.
 	aborted, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	keepStorage := context.AfterFunc(term.Context(), func() {
@@ -195,8 +196,8 @@ func (st *sharedStation) hostNames(ctx context.Context) ([]string, error) {
 	return s.hostNames(ctx)
 }
 
-// alertWhileWaiting sends alerts about unreachable storage while the station waits for the lease. It shares its state with the alerting
-// that runs during a term, which reports when the problem is resolved.
+// alertWhileWaiting sends alerts about unreachable storage while the station waits for the lease. It shares its state with the alerter that
+// runs during a term, so that alerter can report that the problem is resolved once the station becomes active.
 func (st *sharedStation) alertWhileWaiting(ctx context.Context) (stop func()) {
 	c := &st.config
 	if len(c.Alerts) == 0 || c.Settings.Outgoing.Off {
@@ -222,7 +223,8 @@ func (st *sharedStation) alertWhileWaiting(ctx context.Context) (stop func()) {
 	}
 }
 
-// leaseGuard ensures that work with effects outside storage runs only during its term, since fencing cannot reject those effects.
+// leaseGuard ensures that work with external side effects, such as sending an email, runs only while the station holds the lease. Fencing
+// rejects late writes to storage, but it cannot stop these side effects.
 type leaseGuard struct {
 	valid   func() bool     // see lease.Term.Valid
 	aborted context.Context // canceled once the term has ended and nothing more can be stored
@@ -277,8 +279,8 @@ func (g guardedSender) Mail(ctx context.Context, m *outgoing.Mail, id string) (e
 	return err
 }
 
-// run calls f with a context that is canceled when the term ends. If the term has already ended, run waits until storage has stopped and
-// then returns false. The wait prevents the caller from recording the result as a failed attempt.
+// run calls f with a context that is canceled when the term ends. If the term has already ended, run does not call f. Instead, it waits
+// until storage has stopped and then returns false, so that the caller cannot store the skipped work as a failed attempt.
 func (g *leaseGuard) run(ctx context.Context, f func(context.Context)) bool {
 	if !g.valid() {
 		<-g.aborted.Done()

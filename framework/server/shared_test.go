@@ -36,7 +36,8 @@ type noPlugins struct{}
 func (noPlugins) Plugins() []pluginhost.Status                { return nil }
 func (noPlugins) Reports(context.Context) []pluginhost.Report { return nil }
 
-// TestNoEffectsWithoutLease simulates the moment after a freeze, when the lease has expired but the station's components are still running.
+// TestNoEffectsWithoutLease checks that a station causes no side effects after losing its lease. It simulates a station that has just
+// resumed from a freeze: the lease has expired, but the components are still running.
 func TestNoEffectsWithoutLease(t *testing.T) {
 	must := func(err error) {
 		t.Helper()

@@ -11,8 +11,8 @@ import (
 )
 
 // openTokens sets s.Tokens. A standalone station keeps its tokens in storage, and a cluster keeps them in the registry. A new cluster
-// inherits the tokens of the station that founds it. It does not inherit those of a joining station because they would grant access to the
-// cluster's objects.
+// inherits the tokens of the station that founds it. The tokens of a station that joins later are not inherited, because their holders
+// would gain access to the cluster's objects.
 func (s *Server) openTokens(ctx context.Context) error {
 	local := reserved.NewTable(s.store, s.Kernel.Clock, s.config.Station, "tokens")
 	var err error

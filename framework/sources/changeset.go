@@ -32,7 +32,8 @@ type ChangeSet struct {
 type File struct {
 	Path   string // relative to the scripts folder
 	Source []byte // includes the files that are embedded from the script's own folder; see compile.Join
-	// Holds, if not nil, pins a script to the listed stored module versions instead of the newest ones, for example after a rollback.
+	// Holds, if not nil, lists the stored module versions that the script must use instead of the newest ones, for example after a
+	// rollback.
 	Holds []storage.Use
 }
 
@@ -50,8 +51,8 @@ const (
 
 // Step is the effect of a ChangeSet on one object or module.
 type Step struct {
-	// Served is the source after the step. Its Script is linked with the modules as they will be after the plan, and is nil for a module or
-	// a removal. In a plan returned by Check, Version is the number that the source is expected to get.
+	// Served is the source as it will be after the step. Served.Script is linked with the modules as they will be after the whole plan; it
+	// is nil for a module or a removal. In a plan returned by Check, Version is the version number that the source is expected to receive.
 	Served
 	Action     Action
 	Before     uint64 // version in service before the step; 0 if there is none
@@ -91,9 +92,9 @@ func (p Plan) Err() error {
 	return nil
 }
 
-// Check reports what Apply would do, without changing anything or blocking saves. Using the modules as they will be after the change, it
-// loads every script in the set and every other script that uses a changed module. If a script cannot be saved, the error is recorded in
-// its Step. Check itself fails only with errs.Invalid for a malformed set or with an error from storage.
+// Check reports what Apply would do, without changing anything or blocking saves. It loads every script in the set, and every other script
+// that uses a changed module, against the new modules. If a script cannot be saved, the error is recorded in its Step. Check itself fails
+// only with errs.Invalid for a malformed set or with an error from storage.
 func (o *Manager) Check(ctx context.Context, set ChangeSet) (Plan, error) {
 	if err := set.validate(); err != nil {
 		return nil, err
@@ -189,7 +190,8 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 	}
 	var plan Plan
 	for _, s := range steps {
-		// An object that already fails to load with the newest modules must not block all later changes to those modules.
+		// Ignore the error of an object outside the set if that object already failed to load with the newest modules. Otherwise, it would
+		// block all later changes to those modules.
 		stuck := s.Err != nil && c.o.storedError(s.Object).Kind == Refused
 		if !s.outside || !stuck {
 			plan = append(plan, *s)
@@ -259,7 +261,7 @@ func (c *planner) remove(path string) *Step {
 	return s
 }
 
-// users returns additional steps for the objects that are not among the given steps but use a changed module.
+// users returns a step for each object that uses a changed module and does not already have one in steps.
 func (c *planner) users(steps []*Step) (users []*Step) {
 	mentioned := map[id.Object]bool{}
 	for _, s := range steps {

@@ -57,7 +57,8 @@ func (o *Manager) importObject(ctx context.Context, to Importer, e *validator, r
 		o.AwaitPeers(ctx, object, 0)
 	}
 	if e.restore != nil && e.after != (archive.After{}) {
-		// A version number that the operator saw in the backup must not be reused for a different version.
+		// Number new versions above the backup's newest version, so that a number that the operator saw in the backup never refers to
+		// different code.
 		e.after.Head = max(e.after.Head, e.restore.Head)
 	}
 	done, err := o.importReserved(ctx, to, object, r, e)
@@ -103,7 +104,7 @@ func (o *Manager) checkNotImporting(object id.Object) error {
 	return nil
 }
 
-// registered returns the registry's source for an object, or the zero value.
+// registered returns an object's source record from the registry, or the zero value if there is none.
 func (o *Manager) registered(object id.Object) (s registry.Source) {
 	if o.Registry != nil {
 		s, _ = o.Registry.Source(object)

@@ -79,7 +79,7 @@ func (u unpack) File(f storage.File, r io.Reader) error {
 	return err
 }
 
-// writtenBy is an unpack that attributes the history and the log to one version.
+// writtenBy wraps the unpack test helper so that all history and log entries are attributed to one script version.
 type writtenBy struct {
 	unpack
 	version uint64

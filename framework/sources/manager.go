@@ -45,8 +45,8 @@ type Options struct {
 	// RecordedCall returns a failed call for a dry run to replay.
 	RecordedCall func(object id.Object, requestID string) (model.Call, model.Memo, error)
 
-	// Catalog records each script's path and whether the script has been removed. It is set if other stations can take over this station's
-	// storage. It is nil in a cluster.
+	// Catalog records each script's path and whether the script has been removed. It is set only on shared storage, where another station
+	// may take over and need this information. It is nil in a cluster.
 	Catalog *reserved.Table
 
 	Registry *registry.Registry // the cluster's source registry
@@ -172,8 +172,8 @@ func (o *Manager) list(at location, version uint64, hash string, uses []storage.
 	o.Changes.Touch(at.object)
 }
 
-// mentions reports whether a word might occur in a script or in one of the script's modules. If the word does not occur, the
-// script cannot declare a field with that name, so there is no need to load the script.
+// mentions reports whether a word might occur in a script or in one of its modules. Callers use it to avoid loading a script: if the word
+// does not occur, the script cannot declare a field with that name.
 func (o *Manager) mentions(s Served, word string) bool {
 	return bytes.Contains(s.Text, []byte(word)) || slices.ContainsFunc(s.uses, func(u storage.Use) bool {
 		module, err := o.Lookup(u.Module)

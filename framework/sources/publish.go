@@ -52,8 +52,8 @@ func (o *Manager) buildEdit(at location, p Publication, newest storage.ObjectInf
 	return storage.Version{Text: source}, err
 }
 
-// buildFunc returns the version to store. The version includes its text, and lists its modules only if they are not the newest ones. The
-// caller holds the object's lock.
+// buildFunc returns the version to store. The version always includes its source text. It lists module versions only if it uses some that
+// are not the newest. The caller holds the object's lock.
 type buildFunc func(at location, p Publication, newest storage.ObjectInfo) (storage.Version, error)
 
 func checkVersionTexts(author, message string) error {

@@ -272,8 +272,9 @@ func (o *Manager) refresh(ctx context.Context, at location, file *scriptdir.Scri
 	return o.serveNewest(ctx, at, head.Text, info)
 }
 
-// wasEmbedded reports whether one of an object's recent versions embeds f. Such a file stays in the scripts folder when the script stops
-// embedding it, for example after an undo. If storage fails, wasEmbedded returns false so that the file is kept.
+// wasEmbedded reports whether one of an object's recent versions embeds f. This identifies leftover files, since an embedded file stays in
+// the scripts folder after the script stops embedding it, for example after an undo. If storage fails, wasEmbedded returns false so that
+// the file is kept.
 func (o *Manager) wasEmbedded(ctx context.Context, object id.Object, f luahost.File) bool {
 	const maxSearched = 100
 	recent, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: maxSearched})

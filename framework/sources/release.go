@@ -83,7 +83,8 @@ func (o *Manager) Fingerprint() string {
 // frozenTime is how long a save waits for a release to finish.
 const frozenTime = 5 * time.Second
 
-// errFrozen means that a save must wait for a release to finish. The error is not marked as transient because startup must not block on it.
+// errFrozen means that a save was rejected because a release is still being applied. The error is not marked as transient because startup
+// would then block while retrying it.
 var errFrozen = &errs.Error{
 	Kind:       errs.Busy,
 	Code:       "deployment_unfinished",
@@ -183,14 +184,14 @@ func (o *Manager) releaseOne(ctx context.Context, s registry.Source) error {
 	return nil
 }
 
-// fileHolds reports whether an object's file already contained the new version's text when it was last read. If so, the new version changes
-// only the modules.
+// fileHolds reports whether an object's file already contained the new version's text when it was last read. If so, the new version differs
+// from the current one only in the modules that it uses.
 func (o *Manager) fileHolds(at location, info storage.ObjectInfo, hash string) bool {
 	return info.Working > 0 && info.Working == info.Head && info.Hash == hash && o.Folder.Has(at.path)
 }
 
-// prune is like takeOut, but does not fail if the file cannot be removed. Retrying would block all saves for as long as the scripts
-// folder is read-only.
+// prune is like takeOut, but does not fail if the file cannot be removed. A failure would cause the release to be retried, which would
+// block all saves for as long as the scripts folder is read-only.
 func (o *Manager) prune(ctx context.Context, at location) error {
 	err := o.takeOut(ctx, at)
 	if err == nil || errs.From(err).Code != "file_not_removable" {

@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// relink updates objects after modules have changed. It first retries the refused files, which might load now, and then calls
-// relinkObjects. The caller holds o.switching.
+// relink updates objects after modules have changed. It first retries the script files that failed to load, since they might load with the
+// new modules, and then calls relinkObjects. The caller holds o.switching.
 func (o *Manager) relink(ctx context.Context) {
 	for ctx.Err() == nil && o.modulesChanged() {
 		unfinished := o.frozen.Load() != nil
@@ -106,12 +106,13 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	case !o.hasReplicaFolder():
 		return nil
 	}
-	// The other stations cannot see this station's file. Without a hold, they would relink the object when they restart or take over.
+	// Pin the object to its current modules. The other stations cannot see that this station's file fails to load, so they would otherwise
+	// relink the object when they restart or take over.
 	return o.hold(ctx, at, s.Text, s.uses, "station", "Keeps its modules, because "+s.Path+" does not load")
 }
 
-// useNewestModules saves a version of an object with the newest modules. If the script does not load with them, the object keeps its
-// version and reports the error. A source error caused by the object's own file is not cleared.
+// useNewestModules saves a new version of an object that uses the newest modules. If the script does not load with those modules, the
+// object keeps its current version and reports the error. An existing source error caused by the object's own file is not cleared.
 func (o *Manager) useNewestModules(ctx context.Context, s Served) error {
 	at := location{object: s.Object, path: s.Path}
 	info, err := o.Kernel.Info(ctx, at.object)
@@ -145,8 +146,8 @@ func (o *Manager) fileIsRefused(s Served) bool {
 	return t.Kind == Refused && t.Hash != s.Hash
 }
 
-// checkModuleFiles returns an error if a script uses a module whose file has an edit that is not in service. The script might
-// depend on that edit. The error is errs.Source if the edit does not load.
+// checkModuleFiles returns an error if a script uses a module whose file has been edited, but whose edit is not in service yet. Such a
+// script might depend on the edit, so it must not run with the old module. The error is errs.Source if the edited module does not load.
 func (o *Manager) checkModuleFiles(p *Script) error {
 	if _, err := p.compile(); err != nil {
 		return err
@@ -165,7 +166,8 @@ func (o *Manager) checkModuleFiles(p *Script) error {
 	return nil
 }
 
-// holding returns a copy of uses in which each outdated entry is marked as skipping the newest version of its module.
+// holding returns a copy of uses that pins an object to those module versions. For each module that has a newer version, it sets Skips to
+// the newest version number. See holds.
 func (m *modules) holding(uses []storage.Use) []storage.Use {
 	uses = slices.Clone(uses)
 	for i, u := range uses {
@@ -177,8 +179,8 @@ func (m *modules) holding(uses []storage.Use) []storage.Use {
 	return uses
 }
 
-// holds reports whether an object with the given uses is held. An object is held if it deliberately skips some module versions, for example
-// after a rollback, and those versions are still the newest. A held object is not relinked.
+// holds reports whether an object that uses the given module versions is held, meaning that it must not be relinked. An object is held if
+// it deliberately skipped a module's newer version, for example in a rollback, and the skipped version is still the newest.
 func (m *modules) holds(uses []storage.Use) (held bool) {
 	for _, u := range uses {
 		if u.Skips > 0 && u.Skips != m.versions[u.Module] {
@@ -189,7 +191,7 @@ func (m *modules) holds(uses []storage.Use) (held bool) {
 	return held
 }
 
-// hold saves a new version of an object that is pinned to the given module versions. The caller holds the object's lock.
+// hold saves a new version of an object and pins that version to the given module versions. The caller holds the object's lock.
 func (o *Manager) hold(ctx context.Context, at location, text []byte, uses []storage.Use, author, message string) error {
 	info, err := o.Kernel.Info(ctx, at.object)
 	if err != nil {
@@ -205,8 +207,8 @@ func (o *Manager) hold(ctx context.Context, at location, text []byte, uses []sto
 	return err
 }
 
-// fileRestored updates an object whose refused file has been reverted to match the running script, so that the object picks up the module
-// changes that it missed. The caller holds the object's lock.
+// fileRestored is called when a script file that failed to load has been reverted to match the running script. It applies the module
+// changes that the object missed while its file was broken. The caller holds the object's lock.
 func (o *Manager) fileRestored(ctx context.Context, object id.Object) error {
 	s, _ := o.Lookup(object) // zero if it is not in service
 	if o.modules.have(s.uses) {

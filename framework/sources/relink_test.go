@@ -20,7 +20,7 @@ func aloneAndInCluster(t *testing.T, test func(s []*fixture)) {
 	}
 }
 
-// stays restarts each station, lets it relink, and checks that an object still returns want everywhere.
+// stays checks that an object still returns want on every station after each station has restarted and relinked its objects.
 func stays(s []*fixture, object id.Object, want string) {
 	for _, b := range s {
 		b.t.Helper()

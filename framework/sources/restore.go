@@ -131,7 +131,8 @@ func (i *inspector) inspectHead(v storage.Version) {
 // ModuleNumbers maps the version numbers of modules in a backup to their numbers on this station.
 type ModuleNumbers map[id.Object]map[uint64]uint64
 
-// translate returns uses with this station's version numbers. It omits the module versions that were not restored.
+// translate returns uses with the backup's module version numbers replaced by this station's. It omits the module versions that were not
+// restored.
 func (n ModuleNumbers) translate(uses []storage.Use) (translated []storage.Use) {
 	for _, u := range uses {
 		if number := n[u.Module][u.Version]; number > 0 {
@@ -238,8 +239,9 @@ func (o *Manager) heldUsers(module id.Object) (held []Served) {
 	return held
 }
 
-// addVersions stores the versions that a module is missing, without serving them. If hasFile is set, each one is marked as the working
-// version, so that after a crash the module's file is treated as an edit and becomes the newest version again.
+// addVersions stores those of a module's versions that this station does not have yet, without putting them into service. If hasFile is
+// set, each new version is also marked as the working version. After a crash, the module's file then differs from the working version, so
+// it is treated as an edit and becomes the newest version again.
 func (o *Manager) addVersions(
 	ctx context.Context, at location, versions []storage.Version, hasFile bool,
 ) (numbers map[uint64]uint64, added bool, err error) {

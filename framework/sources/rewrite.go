@@ -26,8 +26,9 @@ const (
 // maxLogPart is the maximum size in bytes of a log part that is renumbered. An export writes parts of up to 1 MiB plus one entry.
 const maxLogPart = 128 << 20
 
-// rewriter changes an archive on its way to storage. It edits the metadata of each version. If storage is going to renumber the
-// versions, it also renumbers the references to them in the history and the log. Invalid lines are left for the validator to report.
+// rewriter modifies an archive while it is being streamed to storage. It edits the metadata of each version. If storage is going to
+// renumber the versions, the rewriter also updates the version numbers in the history and the log. Invalid lines are passed through for the
+// validator to report.
 type rewriter struct {
 	edit  func(*storage.Version)
 	after archive.After // zero if the versions keep their numbers
@@ -70,8 +71,9 @@ func (w *rewriter) copyParts(r io.Reader) error {
 	return w.to.Close()
 }
 
-// copyPart copies one part. An edited part is buffered in memory because the tar header, which comes first, contains the part's size. The
-// validator reads the same stream and limits the size of the state and of the version list.
+// copyPart copies one part of the archive. A part that needs editing is buffered in memory because its new size must be written in the tar
+// header, before the content. The buffers are bounded because the validator, which reads the same stream, limits the size of the state and
+// of the version list.
 func (w *rewriter) copyPart(h *tar.Header, content io.Reader) (err error) {
 	renumbers := w.after != (archive.After{})
 	switch {
@@ -101,7 +103,8 @@ func isSparse(h *tar.Header) bool {
 	return h.Typeflag == tar.TypeGNUSparse
 }
 
-// copyVersions writes the state, if it was held back, and then the version list.
+// copyVersions edits and writes the version list. If the state part was buffered for renumbering, copyVersions edits and writes that part
+// first.
 func (w *rewriter) copyVersions(content io.Reader) error {
 	lines, err := readLines(content)
 	if err != nil {

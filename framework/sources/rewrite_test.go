@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// A sparse entry of a few bytes can expand to terabytes, so the rewriter must not read one into memory.
+// TestRewriterRefusesSparseEntry checks that the rewriter does not read a sparse tar entry into memory. A sparse entry of a few bytes can
+// expand to terabytes.
 func TestRewriterRefusesSparseEntry(t *testing.T) {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)

@@ -39,7 +39,7 @@ func (o *Manager) Warnings(object id.Object) []model.Warning {
 	return s.Script.Warnings()
 }
 
-// lookupWithTests is like Lookup, but returns the result of withTests for a module.
+// lookupWithTests is like Lookup, but for a module it also sets Script so that the module's tests can run. See withTests.
 func (o *Manager) lookupWithTests(object id.Object) (Served, error) {
 	s, err := o.Lookup(object)
 	if err != nil || s.Script != nil {
@@ -88,8 +88,8 @@ func (o *Manager) TestObjects(scope token.Scope, plan Plan) scripttest.Objects {
 	return all
 }
 
-// Isolated returns a Manager that knows only the declarations of one loaded script. It supports just the access checks and error
-// pages that the API needs to serve a test's request.
+// Isolated returns a minimal Manager for serving a test's HTTP request. The Manager knows only the declarations of one loaded script, and
+// supports only the access checks and error pages that the API needs.
 func Isolated(object id.Object, vm *luahost.VM) *Manager {
 	o := &Manager{Options: Options{Log: slog.New(slog.DiscardHandler)}}
 	s := Served{Source: model.Source{Object: object, Version: 1}, Script: &Script{Limits: vm.Limits()}, Shares: true}

@@ -109,7 +109,8 @@ func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Publis
 	return Published{Version: module.Version, Hash: module.Hash, Created: module.Action != Keep, Relinked: len(plan) - 1}, nil
 }
 
-// draftModule is like Draft, but for a module. It returns the result of withTests, and fails with the same errors as saveModule.
+// draftModule is like Draft, but for a module. The result is prepared for running the module's tests (see withTests). draftModule returns
+// the same errors as saveModule.
 func (o *Manager) draftModule(ctx context.Context, p Publication) (Served, error) {
 	if len(p.Modules) > 0 {
 		return Served{}, errs.New(errs.Invalid, "bad_body",
@@ -129,7 +130,8 @@ func (o *Manager) draftModule(ctx context.Context, p Publication) (Served, error
 	return o.withTests(plan[0].Served, plan[0].program.modules), nil
 }
 
-// withTests returns a copy of the module s whose Script requires the module's test file or, if there is none, the module itself.
+// withTests returns a copy of the module s that is ready for running tests. The copy's Script is a stub that requires the module's test
+// file or, if there is none, the module itself.
 func (o *Manager) withTests(s Served, all luahost.Modules) Served {
 	name := locationOf(s.Object, s.Path).module
 	if _, has := all[name+"_test"]; has {

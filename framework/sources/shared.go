@@ -13,19 +13,21 @@ import (
 
 // This file holds the catalog, which takes the place of the cluster's registry on shared storage. See "Shared storage" in DESIGN.md.
 
-// placement is the catalog's record of an object or module. It holds the facts that a standalone station reads from its folder.
+// placement is the catalog's record of an object or module: the path of its file and whether it has been removed. A standalone station gets
+// this information from its scripts folder instead.
 type placement struct {
 	Path string `json:"path"`
-	// Removed is the version that was taken out of service, or 0. Because it names a version, the commit that stores a newer version also
-	// cancels the removal.
+	// Removed is the number of the version that was taken out of service, or 0. The removal applies only to that version, so storing a
+	// newer version cancels the removal without a separate update to the catalog.
 	Removed uint64 `json:"removed,omitzero"`
 }
 
-// firstStartKey stays in the catalog until the station has read the whole scripts folder on its first start. It is not a valid object ID.
+// firstStartKey is a catalog key that marks the first start as incomplete. It is deleted once the station has read the whole scripts
+// folder. It is not a valid object ID, so it cannot collide with an object's record.
 const firstStartKey = "(first start)"
 
-// hasReplicaFolder reports whether other stations have their own scripts folders, in which case this station's folder may be incomplete or
-// outdated.
+// hasReplicaFolder reports whether this station's scripts folder is one of several copies, as in a cluster or on shared storage. Such a
+// folder may be incomplete or outdated.
 func (o *Manager) hasReplicaFolder() bool { return o.Registry != nil || o.Catalog != nil }
 
 // isUntouched reports whether a file in a replica folder (see hasReplicaFolder) is unedited. On shared storage, every file counts as
@@ -127,8 +129,9 @@ func decodePlacement(record json.RawMessage) (p placement) {
 	return p
 }
 
-// setForeign records whether an object's file is foreign. A file is foreign if a station on shared storage found it in its folder and it
-// differs from the newest version. In that case, the stored working version describes another station's file.
+// setForeign records whether an object's file is foreign. A file is foreign if a station on shared storage found it in its scripts folder
+// and it differs from the newest version. The working version in storage then describes another station's copy of the file and does not
+// apply to this one.
 func (o *Manager) setForeign(object id.Object, foreign bool) {
 	if o.Catalog == nil {
 		return
@@ -142,7 +145,7 @@ func (o *Manager) setForeign(object id.Object, foreign bool) {
 	}
 }
 
-// withoutForeignWorking clears the working version if it does not describe this station's file.
+// withoutForeignWorking returns info with Working cleared if the object's file is foreign. See setForeign.
 func (o *Manager) withoutForeignWorking(info storage.ObjectInfo) storage.ObjectInfo {
 	o.mu.RLock()
 	defer o.mu.RUnlock()

@@ -50,8 +50,8 @@ func (b *fixture) wantFile(path, want string) {
 	}
 }
 
-// blockWrites makes the station's writes to the given files fail, as they would in a read-only folder. It does not use file modes because
-// they do not apply to root.
+// blockWrites makes the station's writes to the given files fail, as they would in a read-only folder. It does not use file permissions
+// because they have no effect when the tests run as root.
 func (b *fixture) blockWrites(paths ...string) {
 	for _, path := range paths {
 		b.must(os.MkdirAll(b.path(filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".station", "in the way")), 0o755))

@@ -237,8 +237,8 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 }
 
 // namesOf returns the host names that an object serves with the given script, and the creation time of the object's first version. hidden
-// is true if the script declares names that the object does not serve. This happens when Version.NoHosts is set, which applies until the
-// text changes.
+// is true if the script declares names that the object does not serve. This happens if the object was imported without its host names
+// (Version.NoHosts), and lasts until the script's text changes.
 func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, hidden bool, err error) {
 	d, err := o.Declared(ctx, script)
 	switch {

@@ -30,9 +30,9 @@ const maxBootAhead = 1 << 48
 // clock could have written any date, but it must still be possible to create a later timestamp.
 const maxYear = 9999
 
-// maxTombstoneBytes returns the size limit for an archive's tombstones. An object that is within its limits must be able to import its own
-// export. The kernel keeps one tombstone per live key, and a tombstone can be nine times as large as that key. It also keeps a fixed number
-// of additional tombstones, plus those from the last commit.
+// maxTombstoneBytes returns the size limit for an archive's tombstones. The limit must be high enough for any object that is within its
+// limits to import its own export. The first term allows for the one tombstone that the kernel keeps per live key, which can be nine times
+// as large as that key. The second term allows for a fixed number of additional tombstones, plus those from the last commit.
 func maxTombstoneBytes(l kernel.Limits) int64 { return 9*int64(l.State) + 2*int64(l.Staged) }
 
 // maxHistoryBytes returns the size limit for an archive's history, including its tombstones. A history that exceeds the history.size
@@ -177,7 +177,7 @@ func (e *validator) Version(v storage.Version) error {
 	return err
 }
 
-// editVersion changes the metadata of a version on its way to storage.
+// editVersion adjusts an imported version's metadata before the version is stored.
 func (e *validator) editVersion(v *storage.Version) {
 	if e.restore != nil {
 		v.Uses = e.restore.Modules.translate(v.Uses)

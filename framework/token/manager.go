@@ -58,7 +58,7 @@ type secret struct {
 
 func (s *secret) expired(now time.Time) bool { return !s.Expires.IsZero() && !now.Before(s.Expires) }
 
-// Credential is a secret that a client has presented, together with its token.
+// Credential is a secret that a client has presented, together with the token that the secret belongs to.
 type Credential struct {
 	Token *Token // must not be modified
 	secret

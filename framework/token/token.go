@@ -20,7 +20,8 @@ import (
 // Prefix is the prefix of every token's secret. It distinguishes tokens from the credentials that scripts define.
 const Prefix = "station_"
 
-// StationName is the author of the changes that the station makes itself or reads from script files. No token can have this name.
+// StationName is the author name recorded for changes that the station makes itself or reads from script files. No token can have this
+// name.
 const StationName = "station"
 
 // Right is a permission that a token grants.
@@ -38,7 +39,7 @@ const (
 // Rights lists all rights, from the narrowest to the widest.
 var Rights = []Right{Call, Read, Write, Deploy, Admin}
 
-// includes lists the rights that each right grants.
+// includes maps each right to the rights that it implies.
 var includes = map[Right][]Right{
 	Call:   {Call},
 	Read:   {Read},

@@ -85,7 +85,7 @@ func TestExpiration(t *testing.T) {
 	})
 }
 
-// TestLinkRace checks that if two clients have verified the same code, only one of them can log in.
+// TestLinkRace checks that if two clients have verified the same login link code, only one of them can log in.
 func TestLinkRace(t *testing.T) {
 	ctx, m := t.Context(), token.NewManager(newTable(t))
 	_, err := m.Create(ctx, reader("a"))

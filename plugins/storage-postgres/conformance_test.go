@@ -15,7 +15,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/kv/kvtest"
 )
 
-// TestConformance runs kvtest and storagetest. The suites identify a database by its folder, so each folder gets a schema.
+// TestConformance runs the kvtest and storagetest suites. The suites identify a database by its data folder, so the test maps each folder
+// to a separate PostgreSQL schema.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	url := pgtest.Database(t)

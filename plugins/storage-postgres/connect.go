@@ -14,8 +14,9 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// misplacedAt matches a URL that contains an @ that cannot mark the end of the user name and password. In such a URL, part of the password
-// would be mistaken for a host or database name and sent to a DNS server or written to the server's log.
+// misplacedAt matches a URL in which an @ follows another @, a slash or a question mark, as happens when a password contains unescaped
+// characters. In such a URL, part of the password would be mistaken for a host or database name and sent to a DNS server or written to the
+// server's log.
 var misplacedAt = regexp.MustCompile(`://.*[@/?].*@`)
 
 // parseURL returns the connection settings. Unlike errors from pgx, its errors never quote the URL.
@@ -67,7 +68,7 @@ func countHosts(c *pgconn.Config) int {
 	return len(hosts)
 }
 
-// warningKey is the CustomData key under which a connection stores its latest warning.
+// warningKey is the CustomData key under which a connection stores the latest warning that it received from the server.
 const warningKey = "warning"
 
 func recordWarning(c *pgconn.PgConn, n *pgconn.Notice) {

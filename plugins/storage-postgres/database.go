@@ -69,7 +69,7 @@ func (d *database) View(f func(kv.Reader) error) error {
 		return err
 	}
 	defer t.end()
-	// The first query takes the snapshot, so it must run before f is called.
+	// PostgreSQL takes the transaction's snapshot at the first query, so send a query now to fix the snapshot before f is called.
 	t.batch.Queue(readSettings)
 	t.batch.Queue(d.leaseSQL.checkFence, token.epoch, token.holder, token.writes) // this connection may lead to a former primary
 	if err := t.send(); err != nil {

@@ -41,7 +41,7 @@ func sharedServer(t *testing.T) *pgtest.Server {
 	return s
 }
 
-// standby opens a database that stays open until the test ends. The options are name-value pairs.
+// standby opens a database without acquiring the lease. The database stays open until the test ends. The options are name-value pairs.
 func standby(t *testing.T, url string, options ...string) kv.SharedDB {
 	t.Helper()
 	db, err := open(values(t, url, options...))
@@ -84,7 +84,7 @@ func until(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// as returns the URL with another role and password.
+// as returns url with its user name and password replaced by login.
 func as(url, login string) string {
 	return strings.Replace(url, pgtest.User+":"+pgtest.Password, login, 1)
 }
@@ -355,7 +355,8 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}))
 }
 
-// TestPlansUseTheIndex plans each statement while the table is empty, which is when a sequential scan looks cheapest.
+// TestPlansUseTheIndex checks that every statement's query plan uses the index. It plans the statements while the table is empty, which is
+// when a sequential scan looks cheapest.
 func TestPlansUseTheIndex(t *testing.T) {
 	t.Parallel()
 	url := pgtest.Database(t)

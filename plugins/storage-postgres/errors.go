@@ -15,10 +15,10 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Errors from pgx quote the user, database and host, all of which come from the URL. This file therefore describes those errors instead of
-// wrapping them.
+// Errors from pgx quote the user, database and host, all of which come from the connection URL. To keep the URL out of messages and logs,
+// this file builds its own descriptions of those errors instead of wrapping them.
 
-// unavailable returns the error for a failure that definitely committed nothing.
+// unavailable returns the error for a failure in which it is certain that nothing was committed.
 func unavailable(err error) error {
 	if server, ok := errors.AsType[*pgconn.PgError](err); ok && strings.Contains(server.Message, leaseLost) {
 		return errLeaseLost()
@@ -30,12 +30,12 @@ func unavailable(err error) error {
 	return described
 }
 
-// settingsError marks a failure that is caused by the settings, so waiting will not resolve it.
+// settingsError marks a failure caused by incorrect settings. Retrying will not resolve it.
 type settingsError struct{ error }
 
 func (e settingsError) Unwrap() error { return e.error }
 
-// settingsCodes are the SQLSTATE codes for a wrong role, password, database, privilege, parameter or schema name.
+// settingsCodes are the SQLSTATE codes for an invalid role, password, database, parameter or schema name, or for a missing privilege.
 var settingsCodes = []string{"22023", "28000", "28P01", "3D000", "42501", "42704", "42939"}
 
 // blameSettings turns a settingsError into errs.Invalid, and returns any other error unchanged.
@@ -65,7 +65,7 @@ const (
 		"Add default_query_exec_mode=cache_describe to the URL's parameters."
 )
 
-// advice maps SQLSTATE codes to messages that say what to do.
+// advice maps SQLSTATE codes to messages that tell the operator how to fix the problem.
 var advice = map[string]string{
 	readOnlyTransaction: readOnlyAdvice,
 
@@ -131,8 +131,9 @@ func rootCause(err error) string {
 	return strings.TrimSuffix(err.Error(), ".")
 }
 
-// isStatementError reports whether the server rejected a statement. Fatal errors and connection exceptions (class 08) do not count because
-// a pooler sends them when it loses its connection to the server, and the server may already have run the whole batch.
+// isStatementError reports whether the server rejected a statement. Fatal errors and connection exceptions (class 08) do not count as
+// rejections. A connection pooler sends those errors when it loses its connection to the server, in which case the server may already have
+// run the whole batch.
 func isStatementError(err error) bool {
 	server, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && server.SeverityUnlocalized == "ERROR" && !strings.HasPrefix(server.Code, "08")

@@ -14,7 +14,7 @@ import (
 // never wait for a write. Each transaction on the lease is sent as a single batch, so a station cannot freeze while holding the lock on the
 // lease.
 
-// fencingToken identifies this process's epoch and counts the writes made in it.
+// fencingToken identifies the epoch in which this process holds the lease, and counts the writes made during that epoch.
 type fencingToken struct {
 	epoch  uint64
 	holder string // a database that has lost data may assign the same epoch twice
@@ -32,8 +32,9 @@ type leaseStatements struct {
 // leaseLost appears in the error that mustMatch raises.
 const leaseLost = "this station does not hold the lease"
 
-// mustMatch makes a statement fail unless it returns one row. The error must be raised by the server because COMMIT may be in the same
-// batch. In plain SQL, the only way to raise an error is an invalid cast.
+// mustMatch wraps a statement so that it fails unless it returns one row. The server must raise the error because COMMIT may be in the same
+// batch and would run before the client could check the result. Plain SQL has no statement for raising an error, so the wrapper uses an
+// invalid cast.
 func mustMatch(statement string) string {
 	return `WITH matched AS (` + statement + `)
 		SELECT (CASE WHEN count(*) = 1 THEN '1' ELSE '` + leaseLost + `' END)::int FROM matched`
@@ -92,8 +93,9 @@ func (d *database) readLease(ctx context.Context) (l storage.Lease, err error) {
 	return l, nil
 }
 
-// Acquire implements storage.Leaser. It creates the tables when it starts the first epoch. Updating the fence takes the fence's row lock,
-// so any write by the previous holder either has already been committed or never will be.
+// Acquire implements storage.Leaser. It creates the tables when it starts the first epoch. Acquire updates the fence row, which every write
+// transaction also locks. Once Acquire holds that lock, any write by the previous holder either has already been committed or never will
+// be.
 func (d *database) Acquire(ctx context.Context, seen storage.Lease, c storage.Claim) error {
 	if seen.Epoch == 0 {
 		if err := d.createTables(ctx); err != nil {
@@ -133,8 +135,8 @@ func (d *database) Release(ctx context.Context) error {
 	return d.changeLease(ctx, func(b *pgx.Batch) { b.Queue(d.leaseSQL.release, g.epoch, g.holder) })
 }
 
-// changeLease commits the statements that queue adds. The commit is as durable as any other, so a primary that has lost its
-// synchronous replica cannot renew a lease.
+// changeLease runs and commits the statements that the queue function adds to the batch. The commit has the same durability requirements as
+// a data write, so the lease cannot be renewed on a primary that has lost its synchronous replica.
 func (d *database) changeLease(ctx context.Context, queue func(*pgx.Batch)) error {
 	t, err := d.beginWrite(ctx, d.leases)
 	if err != nil {

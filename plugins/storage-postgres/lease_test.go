@@ -40,8 +40,8 @@ func TestStationsStartTogether(t *testing.T) {
 	}
 }
 
-// TestFrozenWriterOfAnotherRole checks the server-side timeout, which applies if the standby is not allowed to terminate the writer's
-// session.
+// TestFrozenWriterOfAnotherRole checks that a server-side timeout ends a frozen writer's session if the standby is not allowed to terminate
+// that session.
 func TestFrozenWriterOfAnotherRole(t *testing.T) {
 	t.Parallel()
 	url := pgtest.Database(t)

@@ -11,8 +11,9 @@ const (
 	beginRead  = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY`
 	beginWrite = `BEGIN ISOLATION LEVEL READ COMMITTED`
 
-	// Each statement is planned once per connection, possibly while the table is still empty, so the planner must be forced to use the
-	// index. JIT is off because a plan that still needs a disabled scan type looks expensive enough to trigger compilation.
+	// Each statement is planned once per connection, possibly while the table is still empty and a sequential scan looks cheapest, so these
+	// settings force the planner to use the index. JIT is off because PostgreSQL assigns a huge cost to a plan that still needs a disabled
+	// scan type, and that cost would trigger compilation.
 	readSettings = `SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('jit', 'off', true),
 		set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true)`
 
@@ -24,7 +25,8 @@ const (
 )
 
 // tableOptions leaves room in each page so that most updates need no new index entry. It also starts autovacuum when 2% of the rows are
-// dead, instead of 20%, because most rows are log entries that never change and would mask the churn in the other rows.
+// dead, instead of the default 20%. Most rows are log entries that never change, so the frequently updated rows would otherwise accumulate
+// many dead versions before a vacuum runs.
 const tableOptions = `fillfactor = 80, autovacuum_vacuum_scale_factor = 0.02, toast.autovacuum_vacuum_scale_factor = 0.02`
 
 // statements holds the SQL statements that contain the table's name.

@@ -49,7 +49,8 @@ func TestRoundTrips(t *testing.T) {
 	proxy := pgtest.NewProxy(t, server)
 	s := openStore(t, proxy.Redirect(server.Database(t)))
 	sequence := uint64(0)
-	// The first batch also prepares statements, and background work can add to the count of any batch.
+	// Retry until a batch has the expected count. The first batch needs extra round trips to prepare statements, and background work can
+	// add round trips to any batch.
 	until(t, "a batch takes three round trips", func() bool {
 		sequence++
 		var commits []storage.Commit

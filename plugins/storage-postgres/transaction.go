@@ -20,8 +20,8 @@ const (
 	pageBytes     = 1 << 20
 )
 
-// transaction implements kv.Writer. It sends nothing until it needs a result, so BEGIN shares a round trip with the
-// first read, and the writes share one with COMMIT.
+// transaction implements kv.Writer. It queues statements until it needs a result, so BEGIN is sent in the same round trip as the first
+// read, and the writes are sent in the same round trip as COMMIT.
 type transaction struct {
 	d       *database
 	ctx     context.Context
@@ -51,7 +51,8 @@ func (d *database) beginWrite(ctx context.Context, pool *pgxpool.Pool) (*transac
 	if err != nil {
 		return nil, err
 	}
-	// The server's lock timeout must expire first because a client-side timeout would leave the outcome unknown.
+	// Set the server's lock timeout to half of the client's timeout so that it expires first. After a client-side timeout, the outcome of
+	// the transaction would be unknown.
 	t.batch.Queue(writeSettings, strconv.FormatInt(d.timeout.Milliseconds()/2, 10), strconv.FormatInt(d.timeout.Milliseconds(), 10))
 	return t, nil
 }
@@ -79,7 +80,8 @@ func (t *transaction) roundTrip() error {
 	t.batch = &pgx.Batch{}
 	err := t.conn.SendBatch(ctx, batch).Close()
 	if t.conn.Conn().IsClosed() || sqlState(err) == readOnlyTransaction {
-		// The server may have restarted or been demoted. New connections find the primary.
+		// The server may have restarted or been demoted to a replica. Discard the pooled connections so that new ones connect to the
+		// current primary.
 		t.d.readers.Reset()
 		t.d.writer.Reset()
 		t.d.leases.Reset()

@@ -13,7 +13,7 @@ import (
 // maxCachedIndexes limits the total size in bytes of the index.tsv files whose parsed form is kept in memory.
 const maxCachedIndexes = 64 << 20
 
-// fileTree holds the last line of index.tsv for each name, including tombstones.
+// fileTree maps each file name to its most recent entry in index.tsv. It includes the tombstones of deleted files.
 type fileTree = btree.Map[string, storage.File]
 
 // indexCache is an LRU cache of parsed file indexes. Without it, every download and every page of a listing would parse the

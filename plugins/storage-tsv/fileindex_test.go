@@ -38,7 +38,8 @@ func TestLargeFileIndex(t *testing.T) {
 	wantFiles(t, s, contents) // the changes are pending
 	flush()
 
-	// A reader that parsed the index again would skip the damaged lines.
+	// Corrupt some lines without changing the file's size. If the store parsed the index again instead of using its cache, those files
+	// would be missing.
 	intact := f.read(index)
 	f.write(index, bytes.ReplaceAll(intact, []byte("file-1"), []byte("fail-1")))
 	wantFiles(t, s, contents)

@@ -26,7 +26,8 @@ func largeObject(t *testing.T, s *Store, n int) {
 	}
 }
 
-// TestLargeReadsStartOver swaps the last two keys in base.tsv, so that a read detects the wrong order only after sending most of the state.
+// TestLargeReadsStartOver checks that a read restarts if it finds that base.tsv is unsorted. The test swaps the last two keys so that the
+// read detects the problem only after sending most of the state.
 func TestLargeReadsStartOver(t *testing.T) {
 	const keys = 3000
 	for _, export := range []bool{false, true} {

@@ -346,11 +346,12 @@ func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 // errDeleted ends a merge whose object was deleted in the meantime.
 var errDeleted = errors.New("the object was deleted")
 
-// pauseMerge returns the pause function for a merge into base.tsv. Such a merge rewrites the object's whole state, so it pauses to
-// flush full segments; otherwise, commits to all objects would soon block in waitForRoom. Flushing is safe because it appends only to
-// state.tsv, which this merge neither reads nor removes.
+// pauseMerge returns the function that a merge into base.tsv calls to pause and flush full journal segments. Such a merge rewrites the
+// object's whole state and can take a long time. Without the pauses, commits to all objects would soon block in waitForRoom. Flushing is
+// safe because it appends only to state.tsv, which this merge neither reads nor removes.
 //
-// The merge stops pausing once the object's own state.tsv is larger than a segment, because the next merge sorts that file in memory.
+// The merge stops pausing once the object's own state.tsv is larger than a segment. Further flushes would keep growing that file, and the
+// next merge has to sort it in memory.
 func (s *Store) pauseMerge(o *object, incarnation uint64) func(written int64) error {
 	next := s.mergeStep
 	deleted := func() bool { return o.snapshot().Incarnation != incarnation }

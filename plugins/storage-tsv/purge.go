@@ -13,8 +13,8 @@ const (
 	purgeBudget = time.Second      // time that one round spends on purges
 )
 
-// purge merges the state files into base.tsv for each object that is due for a purge. Once a segment is full or the budget is used up, it
-// leaves the remaining objects for the next round.
+// purge removes deleted values from each object that is due for a purge by merging the object's state files into base.tsv. Once a journal
+// segment is full or the budget is used up, it leaves the remaining objects for the next round.
 func (s *Store) purge() {
 	c := &s.flusher
 	if now := s.now().Round(0); len(c.purges) == 0 && now.Sub(c.purged).Abs() >= purgeStep {

@@ -30,8 +30,8 @@ const (
 	addressProfile = "shortlived"           // the only profile under which Let's Encrypt certifies IP addresses
 
 	orderWait = 20 * time.Second // how long a handshake waits for a certificate; the order continues afterward
-	// The delay after a failed order starts at minBackoff and doubles up to maxBackoff. It is needed because certificate authorities limit
-	// the number of failed orders, and any client can trigger an order.
+	// The backoff after a failed certificate order starts at minBackoff and doubles up to maxBackoff. Certificate authorities limit the
+	// number of failed orders, and any client can trigger an order, so without a backoff a client could exhaust that limit.
 	minBackoff = time.Minute
 	maxBackoff = 30 * time.Minute
 )
@@ -49,7 +49,7 @@ type acmeSource struct {
 	publicIPs []string           // the IP addresses among the station's host names
 }
 
-// failure describes the most recent of a name's consecutive failed orders.
+// failure describes the most recent of the consecutive failed certificate orders for a host name.
 type failure struct {
 	reason  string
 	expires time.Time // when the current certificate expires; zero if there is none
@@ -57,7 +57,7 @@ type failure struct {
 	retryAt time.Time
 }
 
-// errRefused is the error for a handshake that must not start an order.
+// errRefused is the error for a TLS handshake that is not allowed to trigger a certificate order.
 var errRefused = errors.New("refusing to order a certificate")
 
 // newACMESource returns a source for the listener at addr. It stops working when ctx is done.
@@ -75,8 +75,8 @@ func newACMESource(ctx context.Context, log *slog.Logger, s *httpsSettings, addr
 		},
 	})
 	context.AfterFunc(ctx, cache.Stop)
-	// certmagic opens ports 80 and 443 for a challenge unless the port is already in use. Pointing it at this listener keeps it
-	// from opening ports that are not in the settings.
+	// To answer a challenge, certmagic listens on ports 80 and 443 unless they are already in use. Give it this listener's address, which
+	// is in use, so that it does not open ports that are not in the settings.
 	listenHost := ""
 	if !addr.IP.IsUnspecified() {
 		listenHost = addr.IP.String()
@@ -151,8 +151,8 @@ func (a *acmeSource) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, 
 	}
 }
 
-// publicAddress returns the IP address that a client used to reach the local address. The two differ behind NAT. If the local address is
-// not among the station's host names, publicAddress returns the first IP address of the same family from that list.
+// publicAddress returns the address that a client connected to, given the connection's local address. The two differ behind NAT. If the
+// local IP address is not among the station's host names, publicAddress returns the first IP address of the same family from that list.
 func (a *acmeSource) publicAddress(addr net.Addr) *net.TCPAddr {
 	local := addr.(*net.TCPAddr) // startTLS checked the listener
 	a.mu.Lock()
@@ -185,7 +185,8 @@ func (a *acmeSource) permit(_ context.Context, name string) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	// Refusing here would also discard the current certificate. While that certificate is valid, onEvent applies the backoff instead.
+	// Apply the backoff here only if there is no valid certificate, because a refusal also makes certmagic discard the current one. While
+	// the certificate is valid, onEvent applies the backoff instead.
 	if f, now := a.failures[name], time.Now(); now.Before(f.retryAt) && now.After(f.expires) {
 		return fmt.Errorf("%w: the previous order failed", errRefused)
 	}
@@ -224,7 +225,8 @@ func (a *acmeSource) onEvent(ctx context.Context, event string, data map[string]
 	return nil
 }
 
-// recordHandshake records the outcomes for which certmagic emits no event, such as the data folder becoming unreadable or readable again.
+// recordHandshake records the result of obtaining a certificate during a handshake. It covers the cases for which certmagic emits no event,
+// such as the data folder becoming unreadable or readable again.
 func (a *acmeSource) recordHandshake(name string, err error) {
 	switch {
 	case err == nil:
@@ -279,7 +281,8 @@ func (a *acmeSource) check(ctx context.Context, names []string) []plugin.Certifi
 	return append(failed, pending...)
 }
 
-// setNames updates the state that depends on the station's host names, and returns a copy of the remaining failures.
+// setNames records which of the station's host names are IP addresses and forgets the failures of names that the station no longer serves.
+// It returns a copy of the remaining failures.
 func (a *acmeSource) setNames(names []string) map[string]failure {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -25,7 +25,7 @@ func newTestSource(t *testing.T, dataDir string, names ...string) *acmeSource {
 	return newACMESource(t.Context(), slog.New(slog.DiscardHandler), s, &net.TCPAddr{}, &hostNames{station: station})
 }
 
-// TestBackoff checks the delays between failed orders.
+// TestBackoff checks the backoff between failed certificate orders.
 func TestBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newTestSource(t, t.TempDir(), "a.example")
@@ -55,7 +55,7 @@ func TestFailedRenewal(t *testing.T) {
 	}
 }
 
-// TestRenewalBackoff checks that visitors cannot make the station retry a failed renewal before the delay has passed.
+// TestRenewalBackoff checks that visitors cannot make the station retry a failed renewal before the backoff has elapsed.
 func TestRenewalBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newTestSource(t, t.TempDir(), "a.example")

@@ -161,7 +161,7 @@ func (c *conn) hasten() {
 	}
 }
 
-// lastChance returns the time by which a request must arrive during shutdown.
+// lastChance returns the deadline for the connection to send a request once shutdown has begun.
 func (c *conn) lastChance() time.Time {
 	if c.of.secure {
 		return time.Now().Add(tlsSilentTime)

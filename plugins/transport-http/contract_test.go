@@ -45,8 +45,8 @@ func TestContractOverTLS(t *testing.T) {
 	}
 }
 
-// withSendBuffer returns a dial function whose connections never block in Write. The HTTP/2 client holds a mutex while it writes,
-// which would stop the suite's fake clock.
+// withSendBuffer returns a dial function whose connections never block in Write. The HTTP/2 client holds a mutex while it writes, and the
+// suite's fake clock cannot advance while another goroutine is waiting for that mutex.
 func withSendBuffer(dial transporttest.Dial) transporttest.Dial {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := dial(ctx, network, address)

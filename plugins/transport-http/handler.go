@@ -90,7 +90,7 @@ func (w *response) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// startEventStream exempts the response and its connection from the limits.
+// startEventStream marks the response as an event stream, which exempts it and its connection from the connection limits.
 func (w *response) startEventStream() {
 	w.streaming = true
 	w.conn.startEventStream()

@@ -141,8 +141,8 @@ func (t *Transport) watchCertificates(ctx context.Context, source certificateSou
 	}
 }
 
-// hostNames queries the station for its host names. Concurrent callers share a query, so even during a flood of handshakes for unknown
-// names, at most one query is in flight.
+// hostNames fetches the list of host names from the station. Concurrent callers share a query, so even during a flood of handshakes for
+// unknown names, at most one query is in flight.
 type hostNames struct {
 	station http.Handler
 

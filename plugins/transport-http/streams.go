@@ -95,8 +95,8 @@ func (c *conn) stalledSince() int64 {
 	return max(since, c.workedAt.Load())
 }
 
-// startWork counts r in c.working, except while r is waiting for its body. It returns the request to pass to the station. The caller must
-// call pauseWork when the request is complete.
+// startWork records in c.working that the station is working on r. Time spent waiting for the request body does not count as work.
+// startWork returns the request to pass to the station. The caller must call pauseWork when the request is complete.
 func (c *conn) startWork(r *http.Request) *http.Request {
 	c.working.Add(1)
 	if r.ContentLength == 0 {

@@ -199,8 +199,8 @@ func (t *Transport) drain(ctx context.Context, srv *http.Server, conns *limited)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), transport.DrainTime)
 	defer cancel()
 	go func() {
-		// Only Shutdown sends GOAWAY on idle HTTP/2 connections, but it must not run until the HTTP/1 connections have closed. See
-		// stopAccepting.
+		// Shutdown is the only way to send GOAWAY on idle HTTP/2 connections, but it must not run until the HTTP/1 connections have closed.
+		// See stopAccepting.
 		conns.http1.Wait()
 		_ = srv.Shutdown(ctx) // drain reports a timeout
 	}()

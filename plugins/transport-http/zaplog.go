@@ -33,8 +33,8 @@ func (c *slogCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *za
 	return checked.AddCore(entry, c)
 }
 
-// Write implements zapcore.Core. It lowers each entry's severity by one level because acmeSource already logs the outcome of each order,
-// and certmagic's errors include ones that it recovers from.
+// Write implements zapcore.Core. It lowers each entry's severity by one level for two reasons: acmeSource already logs the outcome of each
+// order, and certmagic logs errors even when it recovers from them.
 func (c *slogCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 	level := slog.LevelDebug
 	switch {

@@ -9,8 +9,9 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Option declares one setting of a plugin. The declaration is used to parse the setting, supply its default and
-// document it. The conformance suites set no options, so a test must replace a required option with one that has a default.
+// Option declares one setting of a plugin. The declaration is used to parse the setting, supply its default and document it. The
+// conformance suites do not set any options, so to run them on a plugin that has a required option, the test must replace that option with
+// one that has a default.
 type Option struct {
 	Name    string   // a-z, 0-9 and _, starting with a letter; must not be in Reserved
 	Type    Type     // determines how the value is parsed

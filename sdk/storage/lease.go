@@ -15,7 +15,7 @@ type Claim struct {
 }
 
 // Lease is the stored record of which station is active. It contains no timestamps because the stations and the database do not share a
-// clock. Instead, a station measures how long the record has remained unchanged.
+// clock. To decide whether the lease has expired, a station measures how long the record has remained unchanged.
 type Lease struct {
 	Claim           // zero if the lease was released or has never been acquired
 	Epoch    uint64 // number of acquisitions
@@ -32,7 +32,7 @@ type Lease struct {
 //   - A store that has lost the lease stores nothing, even if it has not noticed the loss. This rule is called fencing.
 //
 // Any method of Leaser may return errs.Unavailable or errs.Unknown if the database is unreachable, and errs.Invalid if one of the plugin's
-// options, such as the password, is wrong. The methods return promptly once ctx is done.
+// options, such as the password, is invalid. The methods return promptly once ctx is done.
 type Leaser interface {
 	// Lease returns the current lease.
 	Lease(ctx context.Context) (Lease, error)

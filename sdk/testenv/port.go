@@ -8,7 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// FreePort picks ports below the ephemeral range, which the system uses for clients and for listeners that bind to port 0.
+// FreePort picks from portCount ports starting at firstPort. These are below the ephemeral range, so the system does not assign them to
+// clients or to listeners that bind to port 0.
 const firstPort, portCount = 10_000, 22_000
 
 var (

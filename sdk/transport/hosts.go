@@ -10,10 +10,10 @@ import (
 )
 
 // hostNamesAddr is the RemoteAddr that identifies a request sent by HostNames. RemoteAddr is the only part of a request that a client
-// cannot choose.
+// cannot choose, so a client cannot forge such a request.
 const hostNamesAddr = "transport:host-names"
 
-// maxHostNamesBytes limits the total size of the names.
+// maxHostNamesBytes limits the total size of the host names that HostNames returns.
 const maxHostNamesBytes = 16 << 20
 
 // HostNames returns the lowercase host names and IP addresses that the station serves: its own name, if it has one, followed by the

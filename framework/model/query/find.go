@@ -47,7 +47,8 @@ var ErrCursor = errors.New("the cursor does not belong to this query")
 // Find returns a page of the rows that pass the filter, along with the cursor for the next page. The cursor is empty on the last page.
 // Possible errors are ErrCursor, an error for an invalid sort field, and any error from budget.
 //
-// Each block's sort column is already sorted, so Find is a k-way merge. A block is filtered only when the merge reaches it.
+// Within each block, the rows are already ordered by the sort column, so Find only has to merge the blocks (a k-way merge). It applies the
+// filter to a block only when the merge reaches that block.
 func (r Rows) Find(f Filter, p Page, budget Budget) (page []Row, next string, err error) {
 	m := r.newMeter(budget)
 	merge, err := r.startMerge(p, m)
@@ -83,7 +84,7 @@ func (r Rows) Find(f Filter, p Page, budget Budget) (page []Row, next string, er
 	return page, "", m.report()
 }
 
-// run is one block's input to the merge.
+// run tracks the merge's progress through the sorted rows of one block.
 type run struct {
 	cell     string // the sort cell of the current row
 	index    int    // the block's rank in key order, which breaks ties
@@ -103,7 +104,8 @@ func (r *run) moveTo(at int) bool {
 	return true
 }
 
-// first returns the index in the sort order at which a page starts. The index may be out of range.
+// first returns the index, in the block's sort order, of the first row past the given position. If after is nil, it returns the block's
+// first row in the given direction. The index is out of range if there is no such row.
 func (r *run) first(after *position, direction int) int {
 	n := len(r.block.rows)
 	compare := func(at int) int {
@@ -165,7 +167,7 @@ func (r Rows) startMerge(p Page, m *meter) (*merge, error) {
 	return h, nil
 }
 
-// advance moves the first run, which must have been filtered, to its next matching row.
+// advance moves the run at the top of the heap to its next matching row. The filter must already have been applied to that run.
 func (h *merge) advance() {
 	r := h.runs[0]
 	if !r.matches.empty() {

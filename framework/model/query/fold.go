@@ -33,8 +33,8 @@ var ignored = &unicode.RangeTable{LatinOffset: 1, R16: []unicode.Range16{
 // appendFolded appends s in lowercase and without accents, replacing ligatures and width variants with their ordinary forms. The result is
 // composed (NFC) so that a search cannot match part of a Japanese or Korean character.
 //
-// The result is at most twice as long as s, which ensures that a column always fits in the cache. A character that stands for a whole
-// phrase, such as U+FDFA, is therefore not expanded.
+// The result is at most twice as long as s, so that a column of folded text always fits in the cache. To stay within this bound,
+// appendFolded does not expand characters that stand for a whole phrase, such as U+FDFA.
 func appendFolded(b []byte, s string) []byte {
 	start := len(b)
 	for i, r := range s {

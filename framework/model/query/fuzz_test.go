@@ -49,7 +49,7 @@ func FuzzCursor(f *testing.F) {
 	})
 }
 
-// FuzzSetField checks that SetField has the same effect as making the change in a decoded document.
+// FuzzSetField checks that SetField produces the same result as decoding the document and setting the field in the decoded value.
 func FuzzSetField(f *testing.F) {
 	f.Add(`{"a":{"b":1},"c":[1e400]}`, "a.b", `"x"`)
 	f.Add(`{"a.b":1,"\u00e9":2}`, `a\.b`, `{}`)

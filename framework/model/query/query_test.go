@@ -198,7 +198,7 @@ func TestCacheSavesWork(t *testing.T) {
 	}
 }
 
-// TestLongTextIsCached checks that the cache has room for a query's other columns even if the search column holds almost all of each row.
+// TestLongTextIsCached checks that all of a query's columns fit in the cache, even if the searched text makes up almost all of each row.
 func TestLongTextIsCached(t *testing.T) {
 	for _, word := range []string{"text ", "한국어 ", "データ ", "\ufdfa", "\u0958\u0958"} {
 		value := fmt.Sprintf(`{"body":"%s%%d","title":"%s%%[1]d"}`, strings.Repeat(word, 400), strings.Repeat(word, 20))

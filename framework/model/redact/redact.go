@@ -81,7 +81,7 @@ func (n Names) Query(query string) string {
 	return strings.Join(pairs, "&")
 }
 
-// Multipart masks a multipart form. It returns Mask if the form is malformed.
+// Multipart returns a multipart form body with its sensitive values masked. It returns Mask if the form is malformed.
 func (n Names) Multipart(body []byte, boundary string) []byte {
 	var masked bytes.Buffer
 	r, w := multipart.NewReader(bytes.NewReader(body), boundary), multipart.NewWriter(&masked)

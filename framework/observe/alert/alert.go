@@ -29,7 +29,7 @@ const (
 	rejectedPause = 15 * time.Minute
 )
 
-// FileName is the name of Options.File in a station's data folder.
+// FileName is the name of the file in a station's data folder that holds the alerting state. See Options.File.
 const FileName = "alerts"
 
 // Options configures Alerts. All fields except Delay are required.

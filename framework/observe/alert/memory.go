@@ -37,8 +37,8 @@ type message struct {
 	about       []string // keys of Memory.Problems; empty if the message says that all problems are resolved
 }
 
-// keyOf returns a problem's key in Memory.Problems. A warning has a separate key so that another alert is sent if the problem becomes
-// critical.
+// keyOf returns a problem's key in Memory.Problems. A problem has one key as a warning and another once it is critical, so that the
+// escalation triggers a new alert.
 func keyOf(r *health.Reason) string {
 	key := string(r.Kind) + " " + health.Subject(r)
 	if r.Grade != health.Critical {

@@ -45,8 +45,8 @@ func (r *Reason) Text() string {
 	return r.Problem + " " + r.Advice
 }
 
-// Alerts reports whether the problem triggers an alert. An almost full object triggers one before the problem becomes critical because the
-// operator needs time to free up space.
+// Alerts reports whether the problem triggers an alert. All critical problems do. So does the warning that an object is almost full,
+// because the operator needs time to free up space.
 func (r *Reason) Alerts() bool { return r.Grade == Critical || r.Kind == ReasonFull }
 
 // ReasonKind classifies a health problem.

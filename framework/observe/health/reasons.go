@@ -167,7 +167,7 @@ func JobsReason(object id.Object, count int, since time.Time, title, failure str
 	}
 }
 
-// PausedJobsReason reports an object whose jobs have not been resumed since the object was restored or imported.
+// PausedJobsReason reports an object whose jobs were paused by a restore or an import and have not been resumed.
 func PausedJobsReason(object id.Object) Reason {
 	return Reason{
 		Kind: ReasonPaused, Grade: Warning, Object: object,
@@ -176,7 +176,7 @@ func PausedJobsReason(object id.Object) Reason {
 	}
 }
 
-// longMigration is how long a migration can run before it is reported.
+// longMigration is how long a migration can run before it is reported as a health problem.
 const longMigration = 10 * time.Second
 
 // MigrationReasons reports an object whose migration has been running or failing since the given time. failure is empty if the

@@ -23,7 +23,7 @@ const (
 	criticallyFull = 0.95
 )
 
-// Usage describes an object's usage against one limit, in bytes or files. Used can exceed Limit.
+// Usage describes how much of one limit an object uses, measured in bytes or as a number of files. Used can exceed Limit.
 type Usage struct {
 	Setting string
 	Used    int64
@@ -56,7 +56,8 @@ func FullReason(object id.Object, usage []Usage) Reason {
 	return r
 }
 
-// MinHistory is the minimum period that an object's history is expected to cover before its size limit causes changes to be dropped.
+// MinHistory is the minimum period that an object's history is expected to cover. If the size limit forces the history to drop more recent
+// changes, the station reports a problem.
 const MinHistory = 24 * time.Hour
 
 // ShortHistoryReason reports an object whose history has dropped changes that are less than MinHistory old.

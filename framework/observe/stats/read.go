@@ -205,7 +205,7 @@ func (p *part) addTo(s *Sums, w Window, objects []id.Object, scope token.Scope) 
 	}
 }
 
-// totals returns the rows that add up to the shard's totals for a scope. The caller holds p.mu.
+// totals returns the rows that the caller must sum to get this shard's totals for the given window and scope. The caller holds p.mu.
 func (p *part) totals(w Window, scope token.Scope) (rows []*row) {
 	if scope == "" {
 		for i := range p.total {

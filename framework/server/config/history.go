@@ -26,7 +26,7 @@ var historySettings = plugin.Schema{
 	},
 }
 
-// minHistoryKeep matches the interval at which expired changes are removed.
+// minHistoryKeep is the shortest retention period that can be configured. It equals the interval at which expired changes are removed.
 const minHistoryKeep = time.Hour
 
 // history reads the history block. It must be called after l.limits.

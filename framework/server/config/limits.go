@@ -144,7 +144,7 @@ func (l *loader) limits(file *hclsyntax.Body) {
 	limits.Listeners.Total = b.count("listeners")
 	limits.Listeners.PerClient = b.count("listeners_per_client")
 
-	// The shared budgets must have room for more than one call that uses its full per-call limit.
+	// The budgets that all calls share must be large enough that one call cannot exhaust them, even if it reaches its per-call limit.
 	limits.Budget = max(limits.Budget, 2*int64(script.Memory))
 	k.Responses = max(k.Responses, 4*script.Response)
 
@@ -172,7 +172,8 @@ func (l *Limits) setCallTime(d time.Duration) {
 	l.Kernel.Time, l.Script.Time = d, d
 }
 
-// singleBlock returns the body of a block that has no name and may appear once, or an empty body if the file has no such block.
+// singleBlock returns the body of an unnamed block that may appear at most once in the file. If the block is absent, it returns an empty
+// body.
 func (l *loader) singleBlock(file *hclsyntax.Body, keyword string) *hclsyntax.Body {
 	var found *hclsyntax.Block
 	for _, b := range file.Blocks {
@@ -223,8 +224,8 @@ func (b *block) callTime() time.Duration {
 	return d
 }
 
-// conflict records an error because the setting named by small exceeds the allowed fraction of the setting named by large. part describes
-// that fraction in the message.
+// conflict records an error stating that one setting is too large relative to another. small and large are the names of the two settings,
+// and part is the wording for the maximum fraction of large that small may be.
 func (b *block) conflict(small, large, part string) {
 	at := b.given[small]
 	if at.From == Default {

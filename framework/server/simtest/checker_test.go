@@ -106,7 +106,8 @@ func (j *checker) stored(r *run, before lineage.CommitID, commits []storage.Comm
 
 var none lineage.CommitID
 
-// tracksCommits reports whether the checker records commits, which it identifies by their write sessions.
+// tracksCommits reports whether the checker records individual commits in this simulation. The checker identifies each commit by its write
+// session.
 func (w *world) tracksCommits() bool { return !*endOnly && w.plant != plantRuns }
 
 // differ describes the differences between two replicas. It returns "" if the replicas are equal.

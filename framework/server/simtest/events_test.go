@@ -11,7 +11,8 @@ import (
 	"github.com/dbbasic/station/framework/model/events"
 )
 
-// event is what the script publishes for each call. Before and After are the script's view of its state.
+// event is the message that the script publishes for each call. Before and After describe the state that the script saw before and after
+// the call's changes.
 type event struct {
 	Call          int
 	Before, After string

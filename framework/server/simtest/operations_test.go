@@ -42,8 +42,8 @@ var features = []feature{
 	{operations: []string{"create token", "log in", "revoke token", "verify tokens"}},
 }
 
-// addWorkload decides what each call in a plan changes, and replaces some of the calls with other operations. Operations
-// therefore cluster around the faults, as calls do.
+// addWorkload decides what each call in a plan changes, and replaces some of the calls with other operations. The calls are scheduled close
+// to the faults, so the operations that replace them are too.
 func addWorkload(r *rand.Rand, steps []step) {
 	var changes []change
 	var operations []string
@@ -162,8 +162,8 @@ func (s *station) deploy(next release) error {
 
 var errDown = errs.New(errs.Unavailable, "", "The station is down.")
 
-// serveNewest puts the registry's newest version into service, unless the given version is still the newest. It returns the
-// version that is in service.
+// serveNewest puts the registry's newest version into service if it is not the version already being served. It returns the version that is
+// now in service.
 func (r *run) serveNewest(serving uint64) uint64 {
 	head, _ := r.registry.Source(object)
 	version, next := max(1, head.Version.Number), releaseOf(head.Version.Hash)

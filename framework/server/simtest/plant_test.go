@@ -25,7 +25,7 @@ const (
 	plantAlone   = "conflicts are not replicated"
 )
 
-// These faults can be planted in the features. Each one violates a single guarantee.
+// These faults can be injected (planted) into individual features to test the checker. Each one violates a single guarantee.
 const (
 	plantNoExpiry    = "a merge drops expiration times"
 	plantNoErasure   = "an erasure only deletes the key"
@@ -38,7 +38,7 @@ const (
 	plantNoRevoke    = "a revocation is not stored"
 )
 
-// droppedByPlant maps a planted fault to the prefix of the keys that it removes from a branch.
+// droppedByPlant maps a planted fault to a key prefix. The fault removes the keys with that prefix from a branch.
 var droppedByPlant = map[string]string{
 	plantNoExpiry:   keyspace.Expiry,
 	plantLocalErase: keyspace.History,

@@ -26,7 +26,7 @@ func (j *checker) neverCommits(call int) {
 	j.imaginary[writeKey(call)] = true
 }
 
-// responded checks a response. The script reports a violation by raising an error.
+// responded checks the error from a call. The script raises an error when it detects that a guarantee was violated.
 func (j *checker) responded(err error) {
 	if errs.Is(err, errs.Script) || errs.Is(err, errs.Source) || errs.Is(err, errs.Corrupt) {
 		j.mu.Lock()
@@ -35,7 +35,7 @@ func (j *checker) responded(err error) {
 	}
 }
 
-// checkCommit checks a commit that a home has just made. The caller holds j.mu.
+// checkCommit checks a commit that the object's home station has just made. The caller holds j.mu.
 func (j *checker) checkCommit(w *world, at lineage.CommitID, c *storage.Commit) {
 	for _, change := range c.State {
 		if j.imaginary[change.Key] {
@@ -101,8 +101,9 @@ func (j *checker) secretsAt(at lineage.CommitID) (all []string) {
 	return all
 }
 
-// checkErasure checks that an erased value is gone and never reappears. Merging a branch or applying it as a conflict must repeat the
-// branch's erasures. The documented exception is when an operator applies a conflict that holds a copy of the value.
+// checkErasure checks that an erased value is gone and never reappears. If a branch erased a value, then merging the branch, or applying it
+// as a conflict, must erase the value too. The one documented exception is that the value may reappear if an operator applies a conflict
+// that holds a copy of it.
 func (j *checker) checkErasure(at lineage.CommitID, c *storage.Commit) {
 	made := j.commits[at]
 	if made.before != none {
@@ -176,7 +177,7 @@ func (j *checker) permanent(at lineage.CommitID, key string) string {
 	return ""
 }
 
-// checkUndo checks that an undo changes only values that the call wrote and that it restores their values from before the call.
+// checkUndo checks that undoing a call changes only the keys that the call wrote, and that it restores the values they had before the call.
 func (j *checker) checkUndo(at lineage.CommitID, call int) {
 	before := j.commits[at].before
 	all := j.ancestors(before)
@@ -197,8 +198,8 @@ func (j *checker) checkUndo(at lineage.CommitID, call int) {
 // thinnedAfter is the number of changes that a key can have before the history may start merging them.
 const thinnedAfter = 10
 
-// checkRestore checks that a restore sets each key to the last value that it had before the stamp end. A frequently changed key may be set
-// to an earlier value.
+// checkRestore checks that a restore sets each key to the last value that it had before the timestamp given by end. A frequently changed
+// key may be set to an earlier value because its history is thinned.
 func (j *checker) checkRestore(at lineage.CommitID, end hlc.Time) {
 	before := j.commits[at].before
 	all := j.ancestors(before)

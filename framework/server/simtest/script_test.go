@@ -18,8 +18,8 @@ import (
 //go:embed testdata/object.lua
 var script string
 
-// change describes a call. The script writes the call's number to these keys and files and to the log, publishes an event, and
-// schedules a job.
+// change describes what one simulated call does. The script writes the call's number to the listed keys and files and to the log, publishes
+// an event, and schedules a job.
 type change struct {
 	Call   int      `json:"call"`
 	Set    []string `json:"set,omitempty"`
@@ -36,7 +36,7 @@ const (
 	itemPrefix = "item "  // keys that the migrations convert
 )
 
-// modelCall returns the call for the kernel. Its request ID tells the checker what the commit is meant to do.
+// modelCall converts c to a model.Call for the kernel. The call's request ID tells the checker what the commit is meant to do.
 func (c change) modelCall() model.Call {
 	what := "call"
 	if c.Erase {

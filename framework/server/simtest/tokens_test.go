@@ -85,7 +85,8 @@ func (r *run) revoke(t *issued) error {
 	return nil
 }
 
-// checkOwnRevocations checks that the tokens that a station revoked stay revoked on that station, even after a crash and without a leader.
+// checkOwnRevocations checks that a station still rejects the tokens that it revoked itself, even after a crash and when the cluster has no
+// leader.
 func (r *run) checkOwnRevocations() {
 	j := &r.checker
 	j.mu.Lock()

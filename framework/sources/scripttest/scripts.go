@@ -29,7 +29,8 @@ type Scripts struct {
 	Serve    ServeFunc // required by Test
 }
 
-// Problem describes an error that would cause a script on disk to be refused, a failed test, or a likely mistake.
+// Problem describes something wrong with a script on disk: an error that would make a station refuse the script, a failed test, or a likely
+// mistake.
 type Problem struct {
 	Path      string // script path, relative to the working directory
 	Line      int    // 0 if none

@@ -229,7 +229,8 @@ func TestCheckAccess(t *testing.T) {
 	}
 }
 
-// TestFailuresCountAsWritten checks that the log entries of failed calls cannot grow without limit, even if the test ignores them.
+// TestFailuresCountAsWritten checks that the log entries of failed calls count toward MaxWritten, so they cannot grow without limit even if
+// the script's test ignores the failures.
 func TestFailuresCountAsWritten(t *testing.T) {
 	o := options()
 	load := loader(t, `function POST(r) if r.fill then state.set("k", ("x"):rep(2 ^ 16)) else error(("x"):rep(4000)) end end`)

@@ -258,8 +258,8 @@ func (s *Server) Database(t testing.TB) string {
 	return url
 }
 
-// ExpireLease frees the lease of a killed station. This lets a test take over immediately while still using a lease that is long enough not
-// to expire on a slow machine.
+// ExpireLease frees the lease of a killed station so that another station can take over immediately. Tests can then use a long lease, which
+// does not expire by accident on a slow machine.
 func ExpireLease(t testing.TB, url string) {
 	t.Helper()
 	Exec(t, url, `UPDATE station.lease SET holder = '', station = '', duration_ns = 0`)

@@ -13,7 +13,8 @@ type acquireQuery struct {
 	Claim storage.Claim
 }
 
-// leaseService is the gRPC service for storage.Leaser. It does not use the link, so a renewal never queues behind commits.
+// leaseService is the gRPC service for storage.Leaser. It is separate from the link that carries commits, so a renewal never queues behind
+// them.
 var leaseService = pluginrpc.Service(
 	"station.Lease",
 	pluginrpc.Handle("Lease", func(l storage.Leaser, ctx context.Context, _ pluginrpc.Nothing) (storage.Lease, error) {

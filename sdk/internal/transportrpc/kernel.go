@@ -47,7 +47,8 @@ func (k *kernel) handle(call *pluginrpc.Call[request, response]) {
 // noRequest is the empty request that WithContext copies.
 var noRequest http.Request
 
-// overTLS is the TLS state of every request that arrived over TLS. The details of the connection stay in the transport.
+// overTLS is a placeholder TLS state that is set on every request that arrived over TLS. The transport does not send the real connection
+// details to the kernel.
 var overTLS = tls.ConnectionState{HandshakeComplete: true}
 
 // open builds the http.Request from its wire form.

@@ -244,9 +244,10 @@ func (x *forwarding) upload() error {
 	return nil
 }
 
-// stopUpload ends the upload after the response has arrived. If unread is set, the client may still be sending, so its connection is not
-// reused, and a full-duplex transport sends the response before reading the rest of the request body (see drain). Neither measure is needed
-// for HTTP/2, which can end one upload without closing the connection. If more is set, the response body follows on the stream.
+// stopUpload stops forwarding the request body once the response has arrived. If unread is set, the client may still be sending the body.
+// In that case, its connection is not reused, and a full-duplex transport sends the response before reading the rest of the body (see
+// drain). Neither measure is needed for HTTP/2, which can end one upload without closing the connection. If more is set, the response body
+// is still to come on the stream.
 func (x *forwarding) stopUpload(unread, more bool) {
 	if more {
 		defer x.closeEarly()()
@@ -344,7 +345,8 @@ func (p *paced) write(b []byte) bool {
 		err = p.client.Flush()
 	}
 	p.took += time.Since(began)
-	// In HTTP/2, an expired deadline aborts the response even if no write is in progress, as in an idle event stream.
+	// Clear the deadline between writes. In HTTP/2, an expired deadline aborts the response even if no write is in progress, which would
+	// end an idle event stream.
 	_ = p.client.SetWriteDeadline(time.Time{})
 	return err == nil
 }

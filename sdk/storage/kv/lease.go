@@ -23,7 +23,7 @@ func errNoLease() error {
 	return errs.New(errs.Unavailable, "standby", "This station is not the active station, so nothing was changed. Try again.")
 }
 
-// lostLease reports whether a transaction failed because the store lost the lease. If so, the store stops accessing data.
+// lostLease reports whether a transaction failed because the store lost the lease. If so, it also disables further reads and writes.
 func (s *Store) lostLease(err error) bool {
 	if !s.o.Info.Shared || !errs.Is(err, errs.StaleEpoch) {
 		return false

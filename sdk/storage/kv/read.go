@@ -55,7 +55,7 @@ func (s *Store) Sizes(ctx context.Context, objects []id.Object) ([]int64, error)
 	return sizes, nil
 }
 
-// size adds up the sizes of an object's rows. It does not read the log, whose size is in the record.
+// size adds up the sizes of an object's rows. It takes the log's size from the object's record instead of reading the log.
 func (s *Store) size(r Reader, rec *record) (size int64, err error) {
 	for _, row := range []byte{stateRow, versionRow, sourceRow, fileRow} {
 		from := rowKey(rec.space, row, "")

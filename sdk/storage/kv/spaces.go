@@ -73,7 +73,8 @@ func (s *Store) free(space uint64) (free bool, err error) {
 	return free, err
 }
 
-// awaitUnpinned reports whether a space is pinned. If so, the sweeper is woken when the last pin is released.
+// awaitUnpinned reports whether a space is pinned. If so, it arranges for the sweeper to be woken when the last pin is released. It does
+// not block.
 func (s *Store) awaitUnpinned(space uint64) (pinned bool) {
 	s.spaces.mu.Lock()
 	defer s.spaces.mu.Unlock()

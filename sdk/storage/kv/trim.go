@@ -185,7 +185,8 @@ func (s *Store) trimPiece(object id.Object, t trim) error {
 	})
 }
 
-// dropEntries advances rec past one batch of entries that must be removed, and returns their keys.
+// dropEntries selects the next batch of log entries to remove, updates rec to exclude them, and returns their keys for the caller to
+// delete.
 func (s *Store) dropEntries(r Reader, t trim, rec *record) (keys [][]byte, err error) {
 	size, emptied := 0, true
 	from, to := numberKey(t.space, entryRow, rec.first), numberKey(t.space, entryRow, rec.entries)

@@ -31,7 +31,7 @@ func TakeLease(ctx context.Context, l storage.Leaser) error {
 	return l.Acquire(ctx, seen, newClaim())
 }
 
-// activate makes a configured store ready to access data.
+// activate makes a configured store ready for reads and writes by acquiring the lease if the store is shared.
 func activate(t testing.TB, s storage.Storage) {
 	t.Helper()
 	if !s.Info().Shared {
