@@ -230,7 +230,7 @@ func (r *restore) planObjects(ctx context.Context) (err error) {
 	return nil
 }
 
-// withheld returns the restored object's host names if it must not serve them because another object is already using them. Otherwise, it
+// withheld returns the restored object's host names if it must not serve them because they belong to another object. Otherwise, it
 // returns nil.
 func (r *restore) withheld(ctx context.Context, item Item, target id.Object) ([]string, error) {
 	names := r.exports[section{objectsFolder, item.ID}].Hosts

@@ -190,8 +190,8 @@ func (t *dryRun) copy(name id.Object) (*live, error) {
 	return l, nil
 }
 
-// snapshot copies an object's state while no call is running, loading the object if it is cold. If the object has no mailbox, its state is
-// read from storage, and the dry run can run only a draft on it.
+// snapshot copies an object's state between two calls in its mailbox, loading the object if it is cold. If the object has no mailbox, its
+// state is read from storage, and the dry run can run only a draft on it.
 func (t *dryRun) snapshot(name id.Object) (l *live, err error) {
 	o, _ := t.station.lookUp(name)
 	if o == nil {

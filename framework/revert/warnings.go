@@ -60,8 +60,8 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 	for _, m := range plan.Migrations {
 		switch {
 		case !m.Restored:
-			add("migration", "This operation reverts changes from before the migration %q finished, and the migration will not run again. "+
-				"Reverted values may be in the old format.", m.Name)
+			add("migration", "This operation goes back to a time before the migration %q last ran, and the migration will not run "+
+				"again. Reverted values may be in the old format.", m.Name)
 		case m.Done:
 			add("migration", "The migration %q had already finished at the restore time, so it will be marked as done.", m.Name)
 		default:

@@ -90,7 +90,8 @@ func (w *response) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// startEventStream marks the response as an event stream, which exempts it and its connection from the connection limits.
+// startEventStream marks the response as an event stream. This exempts its connection from the connection limits and, for HTTP/2, frees
+// the slot that the request received from conn.admit.
 func (w *response) startEventStream() {
 	w.streaming = true
 	w.conn.startEventStream()

@@ -337,7 +337,8 @@ const siblingScript = `(async (at, token) => {
     await new Promise(done => { frame.onload = done; form.submit() })
   }
 
-  // Try to shadow the session cookie, since a longer path is sent first. The nameless cookie would be sent as "__Host-station=tossed".
+  // Try to shadow the session cookie: a cookie with a longer path is sent first.
+  // The nameless cookie would be sent as "__Host-station=tossed".
   for (const name of ["__Host-station", "__host-station", "=__Host-station", "\u2000__Host-station"])
     document.cookie = name + "=tossed; Domain=example.test; Path=/api; Secure"
   return reached
