@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"io"
 	"strings"
 	"sync"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
@@ -54,6 +56,59 @@ func TestInterruptedRestore(t *testing.T) {
 		if got := s.do("GET", "/objects/"+object, ""); strings.TrimSpace(got.body) != want {
 			t.Errorf("%s: got %d %s, want %s", object, got.StatusCode, got.body, want)
 		}
+	}
+}
+
+// TestRestoreNeverMixesReleases stops a restore after its first object and restarts the station, which relinks every
+// object that is not held. Each script must still run with the modules of its own release.
+func TestRestoreNeverMixesReleases(t *testing.T) {
+	release := func(n string, objects ...string) (files []string) {
+		for _, object := range objects {
+			files = append(files, object+".lua", `local m, n = require "m", require "n" function GET() return "`+n+`" .. m.v .. n.v end`)
+		}
+		return append(files, "lib/m.lua", `return { v = "`+n+`" }`, "lib/n.lua", `return { v = "`+n+`" }`)
+	}
+	file := open(t, release("1", "a", "b")...).do("GET", "/api/backup", "").body
+	for name, c := range map[string]struct {
+		objects       []string
+		rerun         id.Object // the second restore is limited to this object
+		stopped, done string    // the responses of the objects
+	}{
+		"all objects":              {[]string{"a", "b"}, "", "111 222", "111 111"},
+		"one object":               {[]string{"a", "b"}, "a", "111 222", "111 222"},
+		"object not in the backup": {[]string{"a", "b", "c"}, "", "111 222 222", "111 111 222"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := open(t, release("2", c.objects...)...)
+			check := func(want string) {
+				t.Helper()
+				for _, when := range []string{"before", "after"} {
+					var got []string
+					for _, object := range c.objects {
+						got = append(got, strings.Trim(s.do("GET", "/objects/"+object, "").body, "\"\n"))
+					}
+					if strings.Join(got, " ") != want {
+						t.Fatalf("%s a restart: got %s, want %s", when, got, want)
+					}
+					s.restart("")
+				}
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			options := backup.RestoreOptions{Replace: true, Progress: func(done, _ int) {
+				if done == 1 {
+					cancel()
+				}
+			}}
+			_, err := s.parts.Backups.Restore(ctx, strings.NewReader(file), options)
+			if err == nil || !strings.Contains(err.Error(), `stopped at the object "b"`) {
+				t.Fatalf("got %v, want the restore to stop after the first object", err)
+			}
+			check(c.stopped)
+			_, err = s.parts.Backups.Restore(t.Context(), strings.NewReader(file), backup.RestoreOptions{Object: c.rerun, Replace: true})
+			must(t, err)
+			check(c.done)
+		})
 	}
 }
 

@@ -180,10 +180,11 @@ func (m *modules) holding(uses []storage.Use) []storage.Use {
 }
 
 // holds reports whether an object that uses the given module versions is held, meaning that it must not be relinked. An object is held if
-// it deliberately skipped a module's newer version, for example in a rollback, and the skipped version is still the newest.
+// it deliberately skips a module's newer versions, for example in a rollback, and the module has no version after the skipped ones. During
+// a restore, the skipped versions may not have been stored yet. Removing the module ends the hold.
 func (m *modules) holds(uses []storage.Use) (held bool) {
 	for _, u := range uses {
-		if u.Skips > 0 && u.Skips != m.versions[u.Module] {
+		if newest := m.versions[u.Module]; u.Skips > 0 && (newest == 0 || newest > u.Skips) {
 			return false
 		}
 		held = held || u.Skips > 0

@@ -1,13 +1,12 @@
 package sources
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"slices"
+	"time"
 
-	"github.com/dbbasic/station/framework/cluster/registry"
-	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
@@ -156,6 +155,9 @@ type Restoration struct {
 // Restore creates an object from an export that Inspect has accepted. The caller must first store the object's modules with RestoreModule.
 // Restore returns the same errors as Import. If how.Replace is set, the existing object may have been deleted even if Restore fails.
 func (o *Manager) Restore(ctx context.Context, to Importer, how Restoration, r io.Reader) (Imported, error) {
+	if err := o.syncRegistry(ctx); err != nil { // another station may have created the object while this one was down
+		return Imported{}, err
+	}
 	e := &validator{o: o, object: how.Object, restore: &how, withoutHosts: how.WithoutHosts}
 	o.linking.RLock()
 	e.newest = o.modules // its maps are copy-on-write
@@ -178,15 +180,29 @@ func (o *Manager) Users(module id.Object) (users []id.Object) {
 
 // RestoreModule adds a module's versions from a backup to this station, skipping any whose text is already stored. It returns the number
 // that each version has on this station. If serve is set, the last version becomes the module's current text; otherwise, the module's file
-// is left unchanged. Objects keep running their current module versions.
+// is left unchanged. Objects keep running their current module code, even after an error or a crash: they are held if the text changes.
 func (o *Manager) RestoreModule(ctx context.Context, path string, versions []storage.Version, serve bool) (map[uint64]uint64, error) {
+	if err := o.syncRegistry(ctx); err != nil {
+		return nil, err
+	}
 	at := locationOf("", path)
 	at.object = luahost.ModuleID(at.module)
 	numbers, head, err := o.restoreModule(ctx, at, versions, serve)
+	for began := time.Now(); mustWait(err) && time.Since(began) < aloneTime && timeutil.Sleep(ctx, followPause); {
+		numbers, head, err = o.restoreModule(ctx, at, versions, serve)
+	}
 	if err == nil && head > 0 {
 		o.AwaitPeers(ctx, at.object, head)
 	}
 	return numbers, err
+}
+
+// syncRegistry waits until this station's copy of the registry, if any, has all committed changes.
+func (o *Manager) syncRegistry(ctx context.Context) error {
+	if o.Registry == nil {
+		return nil
+	}
+	return o.Registry.Sync(ctx)
 }
 
 // restoreModule implements RestoreModule. head is the version that is now in service, or 0 if there is none.
@@ -195,110 +211,62 @@ func (o *Manager) restoreModule(
 ) (numbers map[uint64]uint64, head uint64, err error) {
 	defer o.lock(at)()
 	was, _ := o.Lookup(at.object)
-	if was.Path != "" {
+	switch {
+	case o.frozen.Load() != nil:
+		return nil, 0, errFrozen
+	case was.Version > 0 && o.Behind(at.object):
+		return nil, 0, errBehind
+	case was.Path != "":
 		at = locationOf(at.object, was.Path)
 	}
-	held := o.heldUsers(at.object)
-	numbers, added, err := o.addVersions(ctx, at, versions, was.Version > 0)
-	if added && was.Version > 0 { // even after an error, the newest version must again be the one in the file
-		v := storage.Version{Author: "station", Message: "Kept during a restore", Hash: was.Hash, Text: was.Text}
-		err = cmp.Or(err, o.serveModule(ctx, at, v))
-		for _, s := range held { // the module's new version would release them
-			err = cmp.Or(err, o.hold(ctx, location{object: s.Object, path: s.Path}, s.Text, s.uses, v.Author, v.Message))
-		}
-	}
+	info, err := o.newest(ctx, at.object)
 	if err != nil {
 		return nil, 0, err
 	}
+	numbers, missing, err := o.matchVersions(ctx, at.object, versions)
+	if err != nil {
+		return nil, 0, err
+	}
+	c := &moduleChange{o: o, at: at, was: was, head: info.Head, missing: missing}
+	if len(missing) > 0 && was.Version > 0 {
+		c.kept = []storage.Version{{Author: "station", Message: "Kept during a restore", Hash: was.Hash, Text: was.Text}}
+	}
 	last := versions[len(versions)-1]
-	switch {
-	case serve && (was.Version == 0 || was.Hash != last.Hash):
-		v := storage.Version{Author: "station", Message: "Restored from a backup", Hash: last.Hash, Text: last.Text}
-		err = o.serveModule(ctx, at, v)
-		o.Folder.Again(at.path, 0) // triggers relink, which retries refused scripts
-	case added && was.Version == 0:
-		var info storage.ObjectInfo
-		if info, err = o.Kernel.Info(ctx, at.object); err == nil {
-			err = o.withdraw(ctx, at, info)
-		}
+	if serve && (was.Version == 0 || was.Hash != last.Hash) {
+		c.served = []storage.Version{{Author: "station", Message: "Restored from a backup", Hash: last.Hash, Text: last.Text}}
+	}
+	if err := c.apply(ctx, info.Hash, numbers); err != nil {
+		return nil, 0, err
 	}
 	now, _ := o.Lookup(at.object)
 	if now.Version > 0 && now.Hash == last.Hash {
 		numbers[last.Number] = now.Version
 	}
-	return numbers, now.Version, err
+	return numbers, now.Version, nil
 }
 
-// heldUsers returns the held objects that use a module. The caller holds o.linking.
-func (o *Manager) heldUsers(module id.Object) (held []Served) {
-	for _, user := range o.Users(module) {
-		if s, _ := o.Lookup(user); o.modules.holds(s.uses) {
-			held = append(held, s)
-		}
-	}
-	return held
-}
-
-// addVersions stores those of a module's versions that this station does not have yet, without putting them into service. If hasFile is
-// set, each new version is also marked as the working version. After a crash, the module's file then differs from the working version, so
-// it is treated as an edit and becomes the newest version again.
-func (o *Manager) addVersions(
-	ctx context.Context, at location, versions []storage.Version, hasFile bool,
-) (numbers map[uint64]uint64, added bool, err error) {
+// matchVersions returns the local numbers of the versions whose text a module already has, and the remaining versions.
+func (o *Manager) matchVersions(
+	ctx context.Context, module id.Object, versions []storage.Version,
+) (numbers map[uint64]uint64, missing []storage.Version, err error) {
 	hashes, byHash := map[uint64]string{}, map[string]uint64{}
-	err = model.EachVersion(ctx, o.Store, at.object, func(v *storage.Version) bool {
+	err = model.EachVersion(ctx, o.Store, module, func(v *storage.Version) bool {
 		hashes[v.Number], byHash[v.Hash] = v.Hash, v.Number
 		return false
 	})
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	numbers = map[uint64]uint64{}
 	for _, v := range versions {
-		if hashes[v.Number] == v.Hash {
+		switch {
+		case hashes[v.Number] == v.Hash:
 			numbers[v.Number] = v.Number
-			continue
+		case byHash[v.Hash] > 0:
+			numbers[v.Number] = byHash[v.Hash]
+		default:
+			missing = append(missing, v)
 		}
-		if number, ok := byHash[v.Hash]; ok {
-			numbers[v.Number] = number
-			continue
-		}
-		added = true
-		s, err := o.numberModule(ctx, at, v)
-		if err == nil {
-			err = o.catchUp(ctx, s)
-		}
-		if err == nil {
-			err = o.Kernel.Publish(ctx, kernel.Publication{Object: at.object, Version: storage.Version(s.Version), FromFile: hasFile})
-		}
-		if err != nil {
-			return nil, true, err
-		}
-		numbers[v.Number] = s.Version.Number
 	}
-	return numbers, added, nil
-}
-
-// numberModule assigns the module's next version number to v.
-func (o *Manager) numberModule(ctx context.Context, at location, v storage.Version) (registry.Source, error) {
-	info, err := o.newest(ctx, at.object)
-	if err != nil {
-		return registry.Source{}, err
-	}
-	e := at.edit(info.Head, v)
-	if !v.Time.IsZero() {
-		e.Version.Time = v.Time
-	}
-	done, err := o.nextVersion(ctx, e)
-	return done.Source, err
-}
-
-// serveModule makes v the newest version of a module. It does not check that the module loads, because the modules that it requires
-// may not have been restored yet.
-func (o *Manager) serveModule(ctx context.Context, at location, v storage.Version) error {
-	s, err := o.numberModule(ctx, at, v)
-	if err != nil {
-		return err
-	}
-	return o.applySource(ctx, at, s, nil, false)
+	return numbers, missing, nil
 }

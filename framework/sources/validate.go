@@ -189,9 +189,7 @@ func (e *validator) editVersion(v *storage.Version) {
 		v.NoHosts = true
 		v.Message = strings.TrimSpace(v.Message + " [no-hosts]") // only informs the operator
 	}
-	if e.restore != nil {
-		v.Uses = e.newest.holding(v.Uses)
-	}
+	v.Uses = e.newest.holding(v.Uses) // for an import, e.newest is empty, so this drops a hold that refers to another station's numbers
 }
 
 func (e *validator) File(f storage.File, content io.Reader) error {

@@ -87,7 +87,14 @@ func (p *project) sleep(d time.Duration) (stopped bool) {
 
 // request sends a request. The request may fail because of a fault or a concurrent operation, but never with an internal or script error.
 func (p *project) request(method, path, body string) stationtest.Result {
-	m := p.cluster.Members[p.requests.Add(1)%int64(len(p.cluster.Members))]
+	return p.requestAt(p.nextMember(), method, path, body)
+}
+
+func (p *project) nextMember() *stationtest.Member {
+	return p.cluster.Members[p.requests.Add(1)%int64(len(p.cluster.Members))]
+}
+
+func (p *project) requestAt(m *stationtest.Member, method, path, body string) stationtest.Result {
 	a := p.cluster.Request(method, m, path, body)
 	if a.Status == http.StatusInternalServerError || strings.Contains(a.Body, `"checks_failed"`) {
 		p.t.Errorf("%s %s %s on %s: %d %s", time.Now().UTC().Format("15:04:05.000"), method, path, m.ID, a.Status, a.Body)
@@ -120,7 +127,7 @@ func (p *project) operate() {
 				p.backup = a.Body
 			}
 		case "restore":
-			a = p.request(http.MethodPut, "/api/backup?object=shop&replace=true", p.backup)
+			a = p.restore()
 		}
 		if operation != "backup" {
 			p.t.Logf("%s %s: %d %.200s", time.Now().UTC().Format("15:04:05.000"), operation, a.Status, a.Body)
@@ -128,6 +135,20 @@ func (p *project) operate() {
 		if a.Status == http.StatusOK && (operation != "restore" || strings.Contains(a.Body, `"result"`)) {
 			p.succeeded.Add(1)
 		}
+	}
+}
+
+// restore restores the newest backup. As docs/how-to/backup.md advises, it reruns an interrupted restore on the same station, because a
+// deployment that overlaps an unfinished restore may mix releases.
+func (p *project) restore() stationtest.Result {
+	m := p.nextMember()
+	for {
+		a := p.requestAt(m, http.MethodPut, "/api/backup?object=shop&replace=true", p.backup)
+		unusable := a.Status == http.StatusBadRequest || a.Status == http.StatusNotFound // a fault hit the backup
+		if unusable || strings.Contains(a.Body, `"result"`) || p.sleep(200*time.Millisecond) {
+			return a
+		}
+		p.t.Logf("%s restore on %s is rerun after: %d %.400s", time.Now().UTC().Format("15:04:05.000"), m.ID, a.Status, a.Body)
 	}
 }
 
