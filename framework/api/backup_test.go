@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -108,6 +109,14 @@ func TestRestoreNeverMixesReleases(t *testing.T) {
 			_, err = s.parts.Backups.Restore(t.Context(), strings.NewReader(file), backup.RestoreOptions{Object: c.rerun, Replace: true})
 			must(t, err)
 			check(c.done)
+			if !slices.Contains(c.objects, "c") {
+				return
+			}
+			newest, err := s.store.Versions(t.Context(), storage.VersionsQuery{Object: "c", Limit: 1})
+			must(t, err)
+			if slices.ContainsFunc(newest[0].Uses, func(u storage.Use) bool { return u.Skips > 0 }) {
+				t.Errorf("c uses %v, want it not to be held, because its modules were kept", newest[0].Uses)
+			}
 		})
 	}
 }

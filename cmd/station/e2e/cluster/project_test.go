@@ -142,10 +142,11 @@ func (p *project) operate() {
 // deployment that overlaps an unfinished restore may mix releases.
 func (p *project) restore() stationtest.Result {
 	m := p.nextMember()
-	for {
+	for first := true; ; first = false {
 		a := p.requestAt(m, http.MethodPut, "/api/backup?object=shop&replace=true", p.backup)
 		unusable := a.Status == http.StatusBadRequest || a.Status == http.StatusNotFound // a fault hit the backup
-		if unusable || strings.Contains(a.Body, `"result"`) || p.sleep(200*time.Millisecond) {
+		notStarted := first && a.Status == 0 && a.Retryable()
+		if unusable || notStarted || strings.Contains(a.Body, `"result"`) || p.sleep(200*time.Millisecond) {
 			return a
 		}
 		p.t.Logf("%s restore on %s is rerun after: %d %.400s", time.Now().UTC().Format("15:04:05.000"), m.ID, a.Status, a.Body)
