@@ -89,7 +89,7 @@ type planner struct {
 	untracked int // keys without history that have changed since At
 }
 
-// use switches the planner to another snapshot. It returns an error if that snapshot's history is not sufficient for the selection.
+// use switches the planner to another snapshot. It returns an error if that snapshot's history does not cover the selected changes.
 func (p *planner) use(state *memtable.State) error {
 	p.state, p.horizon, p.now = state, history.HorizonOf(state), time.Now()
 	since := p.horizon.Since

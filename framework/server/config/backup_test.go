@@ -40,7 +40,7 @@ func TestInvalidBackupSettings(t *testing.T) {
 		`backup { to = "https://example.com/" }`:                          "not a supported restic backend",
 		`backup { to = "s3:" }`:                                           "location is missing",
 		"backup {\nto = \"b\"\nevery = \"10s\"\n}":                        `at least "1m"`,
-		"backup {\nto = \"b\"\nkeep = \"12h\"\n}":                         "every (1d) must not exceed keep (12h)",
+		"backup {\nto = \"b\"\nkeep = \"12h\"\n}":                         "(1d) must not exceed keep (12h)",
 		"env = [\"RESTIC_PASSWORD\"]\nbackup { to = \"s3:host/bucket\" }": "RESTIC_PASSWORD gives access to the backups",
 	} {
 		inFolder(t, text)

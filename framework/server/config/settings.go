@@ -60,8 +60,8 @@ var stationSettings = plugin.Schema{
 	},
 	{
 		Name: "emails_per_hour", Type: plugin.Integer, Default: "100", Min: 1, Max: 1_000_000,
-		Doc: "The maximum number of emails that one object can send per hour. An email to five recipients counts as five, " +
-			"including cc and bcc.",
+		Doc: "The maximum number of emails that one object can send per hour. Each recipient, including cc and bcc " +
+			"recipients, counts as one email.",
 	},
 	{
 		Name: "alerts", Type: plugin.List, Default: "[]",

@@ -24,7 +24,7 @@ func TestClusterBackups(t *testing.T) {
 			return strings.Contains(status, `"station_id":"`+station+`"`) && strings.Contains(status, "last_good")
 		})
 	}
-	// A command can fail during an election, or if the station in charge is too slow to report its status.
+	// A command can fail during an election, or if the station that runs the backups is too slow to report its status.
 	retry := func(command, want string) (out string) {
 		t.Helper()
 		stationtest.Until(t, command+" prints "+want, func() bool {

@@ -251,7 +251,7 @@ func (c *call) confirmFile(file *os.File, only id.Object) (replace bool, err err
 
 // confirmReplace asks the user whether to overwrite existing objects with their state at the time of a backup.
 func (c *call) confirmReplace(objects []string, at time.Time) error {
-	return c.confirm(fmt.Sprintf("Replace %s (%s) with the backup of %s? All later changes will be lost.",
+	return c.confirm(fmt.Sprintf("Replace %s (%s) with the backup from %s? All changes made since then will be lost.",
 		cli.Counted(len(objects), "existing object", "existing objects"), someOf(objects), at.Format(time.RFC3339)))
 }
 

@@ -34,7 +34,7 @@ func startQuery(L *lua.LState, function string, more ...string) *queryCall {
 	if v := q.option("where"); v != lua.LNil {
 		where = s.encode(L, v, s.Limits.Value, luavalue.ForOthers, function, "where")
 		if where == nil {
-			L.RaiseError("%s: where exceeds the size limit of %s", function, textutil.Size(int64(s.Limits.Value)))
+			L.RaiseError("%s: the where option exceeds the size limit of %s", function, textutil.Size(int64(s.Limits.Value)))
 		}
 	}
 	search, within := q.text("search"), q.within()
