@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -74,6 +75,9 @@ func (d tracingDispatcher) Tip(ctx context.Context, object id.Object) (lineage.T
 }
 
 func (d tracingDispatcher) Part(ctx context.Context, object id.Object, since lineage.Tip, most int) (kernel.Part, error) {
+	// If the preceding Tip waited for a migration batch, this call would race with the next batch. The delay is constant because
+	// several callers can arrive at the same instant.
+	pause(ctx, time.Microsecond)
 	p, err := d.Dispatcher.Part(ctx, object, since, most)
 	d.hide(&p.To.Sessions)
 	return p, err

@@ -4,6 +4,9 @@
 // A history is a plan of faults (history_test.go) and operations (operations_test.go) on one Lua object. The checker records every commit.
 // The replication invariants are in checker_test.go, and the feature invariants are in promises_test.go. To add an operation, list it in
 // features, perform it in world.operate, and verify its invariant with a planted fault (plant_test.go).
+//
+// The seed does not control the order of goroutines within one simulated instant, which depends on the Go scheduler. Events whose order
+// matters must therefore happen at different instants; see station.jitter. TestReplay checks this.
 package simtest_test
 
 import (

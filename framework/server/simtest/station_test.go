@@ -64,6 +64,12 @@ func (s *station) random(n int, name string, args ...any) int {
 	return s.world.random(n, name, args...)
 }
 
+// jitter returns a delay of up to a millisecond, which separates events that would otherwise be simultaneous. To delay the end of a
+// wait, call jitter before the wait, because goroutines that wake together would draw their numbers in no defined order.
+func (s *station) jitter(name string) time.Duration {
+	return time.Duration(1 + s.random(int(time.Millisecond), "%s %s", name, s.name))
+}
+
 func (s *station) tracef(format string, args ...any) {
 	if s.cloned {
 		format = "clone: " + format
@@ -135,7 +141,7 @@ func (s *station) start() {
 		Clock:      hlc.NewClock(func() time.Time { return time.Now().Add(time.Duration(s.clock.Load())) }, boot.High),
 		StartEpoch: r.begin,
 		Jobs:       sched,
-		Migrator:   r.migrations,
+		Migrator:   delayedMigrator{r.migrations, r},
 		Rand:       func() uint64 { return uint64(s.random(1<<30, "run %s", s.name)) << 34 },
 		Replicate: func(all []storage.Commit) {
 			for i := range all {
@@ -146,7 +152,7 @@ func (s *station) start() {
 	})
 	r.replicator = replication.New(replication.Options{
 		Station: s.name, Folder: s.conflictDir(), Registry: delayedRegistry{r.registry, r},
-		Dispatch: tracingDispatcher{r.dispatch, r}, Store: disk{r.storage, r}, Peers: r, Log: log,
+		Dispatch: tracingDispatcher{r.dispatch, r}, Store: delayedDisk{disk{r.storage, r}}, Peers: r, Log: log,
 	})
 	r.handlers = r.replicator.Handlers()
 	r.reverter = revert.New(r.dispatch)
@@ -184,7 +190,7 @@ func (r *run) isHome(object id.Object) bool {
 
 // begin starts the object's epoch, and staggers the calls that are waiting for the epoch to start.
 func (r *run) begin(ctx context.Context, object id.Object) error {
-	delay := time.Duration(r.random(int(time.Millisecond), "begin %s", r.name))
+	delay := r.jitter("begin")
 	err := r.replicator.StartEpoch(ctx, object)
 	pause(r.ctx, delay)
 	return err
@@ -234,8 +240,39 @@ type delayedRegistry struct {
 }
 
 func (l delayedRegistry) Ownerships() map[id.Object]lineage.Ownership {
-	pause(l.ctx, time.Duration(1+l.random(int(time.Millisecond), "lines %s", l.name)))
+	pause(l.ctx, l.jitter("lines"))
 	return l.Registry.Ownerships()
+}
+
+// StartEpochs and OwnershipChanges return at the same instant when an epoch starts. The delays let the seed decide which is first.
+func (l delayedRegistry) StartEpochs(ctx context.Context, starts map[id.Object]lineage.EpochStart) error {
+	defer pause(l.ctx, l.jitter("epochs"))
+	return l.Registry.StartEpochs(ctx, starts)
+}
+
+func (l delayedRegistry) OwnershipChanges(ctx context.Context) ([]id.Object, error) {
+	defer pause(l.ctx, l.jitter("ownership"))
+	return l.Registry.OwnershipChanges(ctx)
+}
+
+// delayedMigrator staggers the calls that are waiting for a migration to finish.
+type delayedMigrator struct {
+	*migrate.Runner
+	run *run
+}
+
+func (m delayedMigrator) Await(ctx context.Context, object id.Object) error {
+	defer pause(m.run.ctx, m.run.jitter("migrated"))
+	return m.Runner.Await(ctx, object)
+}
+
+// delayedDisk is the storage that the replicator uses. The replicator calls Boot after each tick, so delaying Boot gives its periodic
+// work a different offset each time. Otherwise, a timeout of whole seconds would expire at the same instant as a later tick.
+type delayedDisk struct{ disk }
+
+func (d delayedDisk) Boot(ctx context.Context) (storage.Boot, error) {
+	pause(ctx, d.jitter("tick"))
+	return d.disk.Boot(ctx)
 }
 
 // tracingDispatcher records in the trace when a station starts and stops running the object.

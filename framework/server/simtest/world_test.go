@@ -92,6 +92,10 @@ func pause(ctx context.Context, d time.Duration) {
 
 // request sends a request to a station, as framework/cluster does. begun reports whether the station might have received the request.
 func (w *world) request(ctx context.Context, from *run, name id.Station, path string, request, response any) (begun bool, err error) {
+	// After a crash, a select may choose pending work over cancellation. That work must not consume the next run's random numbers.
+	if from.ctx.Err() != nil {
+		return false, errDown
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(from.ctx, cancel)()
