@@ -282,14 +282,14 @@ func TestRedirect(t *testing.T) {
 
 func TestInvalidHTTPSOptions(t *testing.T) {
 	for want, options := range map[string]map[string]string{
-		`acme_email applies only to a block with https = "auto"`: {"https": "redirect", "acme_email": "a@example.com"},
-		`key_file applies only to a block with https = "files"`:  {"https": "auto", "key_file": "/key.pem"},
-		"needs the certificate_file and key_file options":        {"https": "files", "key_file": "/key.pem"},
-		"must be an absolute path":                               {"https": "files", "key_file": "key.pem"},
-		"Cannot load certificate_file":                           {"https": "files", "key_file": "/", "certificate_file": "/"},
-		"must be an email address":                               {"https": "auto", "acme_email": "admin"},
-		"starts with https://":                                   {"https": "auto", "acme_directory": "http://ca.example"},
-		"contains no certificate":                                {"https": "auto", "acme_ca_file": os.DevNull},
+		`acme_email option applies only to a block with https = "auto"`: {"https": "redirect", "acme_email": "a@example.com"},
+		`key_file option applies only to a block with https = "files"`:  {"https": "auto", "key_file": "/key.pem"},
+		"needs the certificate_file and key_file options":               {"https": "files", "key_file": "/key.pem"},
+		"must be an absolute path":                                      {"https": "files", "key_file": "key.pem"},
+		"Cannot load certificate_file":                                  {"https": "files", "key_file": "/", "certificate_file": "/"},
+		"must be an email address":                                      {"https": "auto", "acme_email": "admin"},
+		"starts with https://":                                          {"https": "auto", "acme_directory": "http://ca.example"},
+		"contains no certificate":                                       {"https": "auto", "acme_ca_file": os.DevNull},
 	} {
 		err := New(slog.New(slog.DiscardHandler), "test").Configure(t.Context(), plugin.Config{Options: options})
 		if errs.KindOf(err) != errs.Invalid || !strings.Contains(err.Error(), want) {
