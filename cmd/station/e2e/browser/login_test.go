@@ -94,6 +94,34 @@ func useMembers(v visitor, own, public string) {
 	v.waitForText("Hello, Ada!")
 }
 
+func useClub(v visitor, own, public string) {
+	created := stationtest.Send(v.t, stationtest.LoopbackClient(), "PUT", own+"/?email=tess@example.org", "", nil)
+	_, link, found := strings.Cut(strings.Trim(created.Body, "\"\n"), "/login/")
+	if !found {
+		v.t.Fatalf("got no link for the treasurer: %s", created)
+	}
+	v.open(public + "/login/" + link)
+	v.fill("New password (at least 8 characters)", "correct horse")
+	v.press("Save and log in")
+	v.waitForText("Members found: 0.")
+	v.checkAccessibility()
+
+	// The page is not reloaded, so the new member appears only if the page's script refreshes the list.
+	const importInBackground = `{
+		const body = new FormData()
+		body.append("file", new Blob(["name,email,fee\nTess Byron,tess@example.org,24.50\n"]), "members.csv")
+		void fetch("/import", { method: "POST", body, redirect: "manual" })
+	}`
+	do(v.t, v.ctx, chromedp.Evaluate[chromedp.Void](importInBackground))
+	v.waitForText("Tess Byron")
+
+	v.open(public)
+	v.fill("City", "Dublin")
+	v.press("Save")
+	v.waitForText("Dublin")
+	v.checkAccessibility()
+}
+
 // TestMembersStayLoggedIn checks that a session survives a browser restart, and that a login returns to the requested page.
 func TestMembersStayLoggedIn(t *testing.T) {
 	s, profile := stationtest.LaunchRecipes(t), chromedp.UserDataDir(t.TempDir())

@@ -32,6 +32,7 @@ func TestRecipesInBrowser(t *testing.T) {
 		{"chat", useChat},
 		{"album", useAlbum},
 		{"members", useMembers},
+		{"club", useClub},
 		{"feedback", func(v visitor, own, public string) { useWidget(v, s, own, public) }},
 		{"booking", useBooking},
 		{"inventory", useInventory},
