@@ -345,7 +345,7 @@ func allocatedBy(work func()) int64 {
 // TestMemoryEstimates checks the estimates against the real decoders, whose memory usage can change from one release to the next.
 func TestMemoryEstimates(t *testing.T) {
 	testenv.SkipIfRace(t) // the race detector makes sync.Pool drop the scalers' buffers
-	// A sync.Pool caches buffers per processor. Use a single processor so that the goroutine cannot move to another one and allocate a
+	// A sync.Pool caches buffers per CPU. Use a single CPU so that the goroutine cannot move to another one and allocate a
 	// second buffer, which would skew the measurement.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for name, data := range samples(t, "large", 1200, 900) {
