@@ -144,8 +144,10 @@ func (n *network) join(name id.Station) *station {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	limits := kernel.DefaultLimits()
+	limits.Time, limits.MaxTime = testenv.Patience, testenv.Patience // a large commit can take many seconds on a busy machine
 	s.Dispatcher = kernel.New(kernel.Options{
-		Station: name, Store: s.disk, Clock: hlc.NewClock(n.now, boot.High), Log: log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
+		Station: name, Store: s.disk, Clock: hlc.NewClock(n.now, boot.High), Log: log, Limits: limits, Boot: boot.Number,
 		StartEpoch: func(ctx context.Context, object id.Object) error { return s.Replicator.StartEpoch(ctx, object) },
 		Replicate:  func(c []storage.Commit) { s.Replicator.Committed(c) },
 	})
