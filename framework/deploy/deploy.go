@@ -82,7 +82,7 @@ func (m *Manager) Load(ctx context.Context) error {
 	return err
 }
 
-// Resume finishes an interrupted deployment, if there is one. It gives up after a few seconds; Start keeps trying.
+// Resume finishes an interrupted deployment, if there is one. It times out after a few seconds; Start keeps trying.
 func (m *Manager) Resume(ctx context.Context) error {
 	if err := acquire(ctx, m.applying); err != nil {
 		return err

@@ -122,7 +122,7 @@ func TestLoadIsOutsideTheTimeLimit(t *testing.T) {
 	}
 }
 
-// TestLoadOutlastsRequests checks that each request gives up after 30 s while a single load continues in the background.
+// TestLoadOutlastsRequests checks that each request times out after 30 s while a single load continues in the background.
 func TestLoadOutlastsRequests(t *testing.T) {
 	for name, setUp := range coldRequests {
 		t.Run(name, func(t *testing.T) {

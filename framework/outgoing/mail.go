@@ -234,8 +234,8 @@ func isASCII(s string) bool {
 // connections is a semaphore for connections to the mail server. Providers allow only a few at a time.
 var connections = make(chan struct{}, 4)
 
-// Mail sends an email. id determines the Message-ID so that duplicates can be recognized. Mail gives up when ctx is done or after
-// MaxMailTime.
+// Mail sends an email. id determines the Message-ID so that duplicates can be recognized. Mail returns when ctx is done, and
+// times out after MaxMailTime.
 //
 // Mail returns errs.Invalid if the email is invalid, an attached file has changed, or the server rejects the email permanently. It returns
 // errs.Unavailable if sending can be retried. In that case, the server might already have the email if the connection broke at the very

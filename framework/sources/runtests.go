@@ -47,7 +47,10 @@ func (o *Manager) lookupWithTests(object id.Object) (Served, error) {
 	}
 	o.linking.RLock()
 	defer o.linking.RUnlock()
-	script, _ := o.moduleTests.LoadOrStore(s.Path, o.withTests(s, o.modules.newest).Script)
+	script, ok := o.moduleTests.Load(s.Path)
+	if !ok {
+		script, _ = o.moduleTests.LoadOrStore(s.Path, o.withTests(s, o.modules.newest).Script)
+	}
 	s.Script = script.(*Script)
 	return s, nil
 }

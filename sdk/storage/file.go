@@ -59,7 +59,7 @@ func CheckFile(f *File) error {
 	switch {
 	case f.Deleted && (f.Type != "" || f.Size != 0 || f.Hash != ""):
 		return errs.New(errs.Invalid, "", "The deleted file %q must not have a type, size or hash.", f.Name)
-	case !f.Deleted && !isHash(f.Hash), f.Size < 0:
+	case !f.Deleted && !IsHash(f.Hash), f.Size < 0:
 		return errs.New(errs.Invalid, "", "File %q has an invalid size or hash.", f.Name)
 	case !validStamp(f.Stamp):
 		return errs.New(errs.Invalid, "", "The stamp of file %q has no valid station ID.", f.Name)
@@ -69,7 +69,8 @@ func CheckFile(f *File) error {
 	return nil
 }
 
-func isHash(s string) bool {
+// IsHash reports whether s is a SHA-256 hash, written as 64 lowercase hexadecimal digits.
+func IsHash(s string) bool {
 	b, err := hex.DecodeString(s)
 	return err == nil && len(b) == 32 && s == strings.ToLower(s)
 }

@@ -64,7 +64,7 @@ func AffectedKey(c *storage.StateChange) string {
 	return c.Key
 }
 
-// erasures gives the transaction's erasure notes their final names and returns the hashes of the erased keys.
+// erasures renames the transaction's erasure notes to their final keys and returns the hashes of the erased keys.
 //
 // An erasure counts as a change to the key even if the key was already deleted. Otherwise, if an undo had restored the value on a diverged
 // replica, a merge would see no conflict and would bring the erased value back.

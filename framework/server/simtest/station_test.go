@@ -232,49 +232,6 @@ func (r *run) Write(text []byte) (int, error) {
 	return 0, nil
 }
 
-// delayedRegistry is the registry that the replicator uses. It delays Ownerships slightly, so that a station's startup
-// work does not finish at the same instant as a periodic task.
-type delayedRegistry struct {
-	*registry.Registry
-	*run
-}
-
-func (l delayedRegistry) Ownerships() map[id.Object]lineage.Ownership {
-	pause(l.ctx, l.jitter("lines"))
-	return l.Registry.Ownerships()
-}
-
-// StartEpochs and OwnershipChanges return at the same instant when an epoch starts. The delays let the seed decide which is first.
-func (l delayedRegistry) StartEpochs(ctx context.Context, starts map[id.Object]lineage.EpochStart) error {
-	defer pause(l.ctx, l.jitter("epochs"))
-	return l.Registry.StartEpochs(ctx, starts)
-}
-
-func (l delayedRegistry) OwnershipChanges(ctx context.Context) ([]id.Object, error) {
-	defer pause(l.ctx, l.jitter("ownership"))
-	return l.Registry.OwnershipChanges(ctx)
-}
-
-// delayedMigrator staggers the calls that are waiting for a migration to finish.
-type delayedMigrator struct {
-	*migrate.Runner
-	run *run
-}
-
-func (m delayedMigrator) Await(ctx context.Context, object id.Object) error {
-	defer pause(m.run.ctx, m.run.jitter("migrated"))
-	return m.Runner.Await(ctx, object)
-}
-
-// delayedDisk is the storage that the replicator uses. The replicator calls Boot after each tick, so delaying Boot gives its periodic
-// work a different offset each time. Otherwise, a timeout of whole seconds would expire at the same instant as a later tick.
-type delayedDisk struct{ disk }
-
-func (d delayedDisk) Boot(ctx context.Context) (storage.Boot, error) {
-	pause(ctx, d.jitter("tick"))
-	return d.disk.Boot(ctx)
-}
-
 // tracingDispatcher records in the trace when a station starts and stops running the object.
 type tracingDispatcher struct {
 	*kernel.Dispatcher

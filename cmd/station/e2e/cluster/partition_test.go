@@ -93,7 +93,7 @@ func freezeReplica(t *testing.T, c *stationtest.Cluster) {
 	_ = syscall.Kill(frozen.Cmd.Process.Pid, syscall.SIGSTOP)
 	most, peak, began := 0, before, time.Now()
 	// On a busy machine, the replication queue takes longer to fill, so keep waiting. Stop early if the queue is empty, which happens when
-	// the home gives up on the frozen replica.
+	// the home's request to the frozen replica times out.
 	waiting := 0
 	for time.Since(began) < 2*time.Second+clusterCut || most < queueLimit/2 && waiting > 0 && time.Since(began) < stationtest.Patience {
 		time.Sleep(20 * time.Millisecond)

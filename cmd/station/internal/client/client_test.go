@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -53,6 +54,10 @@ func TestErrorResponses(t *testing.T) {
 	t.Cleanup(srv.Close)
 	dead := httptest.NewServer(nil)
 	dead.Close()
+	untrusted := httptest.NewUnstartedServer(nil)
+	untrusted.Config.ErrorLog = log.New(io.Discard, "", 0) // the handshake is expected to fail
+	untrusted.StartTLS()
+	t.Cleanup(untrusted.Close)
 	for _, c := range []struct {
 		url, object string
 		code        int
@@ -66,6 +71,7 @@ func TestErrorResponses(t *testing.T) {
 		{srv.URL + "/base", "gateway", cli.Unreachable, "does not appear to be a station: 502 Bad Gateway"},
 		{srv.URL + "/base", "redirect", cli.Unreachable, "does not appear to be a station: 302 Found"},
 		{dead.URL, "ok", cli.Unreachable, "cannot reach a station at " + dead.URL},
+		{untrusted.URL, "ok", cli.Unreachable, "to trust a private certificate authority"},
 		{"localhost:8001", "ok", cli.Misused, "--url is not a valid station address"},
 		{"unix:", "ok", cli.Misused, `--url: "unix:" must be followed by a socket path`},
 		{"http://user:hunter2@%", "ok", cli.Misused, "--url is not a valid station address"},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/scheduler"
 )
 
 var jobCommands = []command{
@@ -23,9 +24,6 @@ var jobCommands = []command{
 }
 
 const jobsPath = "/api/jobs"
-
-// maxCounted is the number at which the station stops counting an object's waiting jobs.
-const maxCounted = 1000
 
 // manageJob runs, retries or cancels a job, depending on the command name.
 func manageJob(c *call) error { return manageJobOf(c, c.arg(0)) }
@@ -109,8 +107,8 @@ func listJobs(c *call) error {
 		r.Add(string(o.ObjectID), o.State, o.NextRunAt.String(),
 			fmt.Sprint(o.Waiting), fmt.Sprint(o.Retrying), fmt.Sprint(o.Failed), o.Error)
 	}
-	if slices.ContainsFunc(all, func(o apitypes.JobSummary) bool { return o.Waiting >= maxCounted }) {
-		c.warn("WAITING and RETRYING count only the first 1,000 jobs of each object")
+	if slices.ContainsFunc(all, func(o apitypes.JobSummary) bool { return o.Waiting >= scheduler.MaxListed }) {
+		c.warn(fmt.Sprintf("WAITING and RETRYING count only the first %d jobs of each object", scheduler.MaxListed))
 	}
 	return r.Flush()
 }

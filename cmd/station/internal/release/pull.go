@@ -98,7 +98,7 @@ func (s *Session) fetch() (files []fetched, err error) {
 		if !isSourcePath(f.Path, paths) {
 			return nil, fmt.Errorf("the station sent the path %q, which is not a valid source file path; nothing was changed", f.Path)
 		}
-		if f.DeployedHash != "" && !validHash.MatchString(f.DeployedHash) {
+		if f.DeployedHash != "" && !storage.IsHash(f.DeployedHash) {
 			return nil, fmt.Errorf("the station sent an invalid hash for %s; nothing was changed", f.Path)
 		}
 	}

@@ -27,8 +27,6 @@ const pulledHeader = `# Written by "station pull". Commit this file, so that "st
 // pulledLine matches a line of pulledFile, which holds a file's hash on the station, its hash when it was last deployed, and its path.
 var pulledLine = regexp.MustCompile(`^(?:([0-9a-f]{64})|-) (?:([0-9a-f]{64})|-) (.+)$`)
 
-var validHash = regexp.MustCompile(`^[0-9a-f]{64}$`)
-
 // pulled holds the entries in pulledFile, keyed by path.
 type pulled map[string]apitypes.PulledFile
 
