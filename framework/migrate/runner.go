@@ -48,6 +48,8 @@ type Options struct {
 	// IsHome reports whether an object is assigned to this station.
 	IsHome func(object id.Object) bool
 	Log    *slog.Logger
+	// AfterBatch, if not nil, is called after each batch. The cluster simulation uses it to control the order of goroutines.
+	AfterBatch func()
 }
 
 // Runner is the station's kernel.Migrator. It is safe for concurrent use.
@@ -284,6 +286,9 @@ func (r *Runner) batch(w *worker, name string) ([]migration.Marker, error) {
 		}
 	}
 	pending, err := r.Kernel.Migrate(r.ctx, w.object, name)
+	if r.AfterBatch != nil {
+		r.AfterBatch()
+	}
 	if err == nil && name != "" {
 		r.mu.Lock()
 		w.failure = nil

@@ -53,7 +53,8 @@ func (s *station) listen(number int) {
 func (r *run) stream(number int) {
 	subscription := new(events.Listener)
 	defer subscription.Close()
-	result, err := r.dispatch.Invoke(r.ctx, model.Call{Object: object, Method: "GET", RequestID: "listen", Listener: subscription})
+	ctx := withOperation(r.ctx, "listener %d", number)
+	result, err := r.dispatch.Invoke(ctx, model.Call{Object: object, Method: "GET", RequestID: "listen", Listener: subscription})
 	var start event
 	if err == nil {
 		err = json.Unmarshal(result.Body, &start)

@@ -195,7 +195,8 @@ func runHistory(t *testing.T, seed int64, planted string, stations int, gentle b
 			if !w.client(step{a: i}, 10_000+i, 3, w.stations...) {
 				w.checker.fail("a call through %s still fails after %v without a fault", s.name, settled)
 			}
-			if err := retry(s.now().verifyTokens); err != nil {
+			r := s.now()
+			if err := retry(func() error { return r.verifyTokens(r.ctx) }); err != nil {
 				w.checker.fail("%s cannot verify the tokens after %v without a fault: %v", s.name, settled, err)
 			}
 		}

@@ -183,7 +183,8 @@ func (r *run) serveNewest(serving uint64) uint64 {
 
 // followSource puts each new version into service, as framework/sources does.
 func (r *run) followSource(serving uint64) {
-	for {
+	pause(r.ctx, r.jitter("follow")) // a station can crash at the instant at which it starts
+	for r.ctx.Err() == nil {
 		if _, err := r.registry.Changed(r.ctx); err != nil {
 			return
 		}

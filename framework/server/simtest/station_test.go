@@ -163,6 +163,7 @@ func (s *station) start() {
 	s.connect()
 	r.migrations.Start(migrate.Options{
 		Kernel: r.dispatch, Store: r.storage, Log: log, IsHome: func(object id.Object) bool { return r.registry.Home(object) == s.name },
+		AfterBatch: r.afterBatch,
 	})
 	r.tasks.Go(func() { r.followSource(version) })
 	r.tasks.Go(func() { r.registry.Run(r.ctx) })
@@ -303,10 +304,11 @@ func (d disk) Commit(ctx context.Context, commits []storage.Commit) []error {
 type store run
 
 func (s *store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
-	pause(ctx, time.Duration(1+s.random(50*int(time.Millisecond), "change %s", s.name)))
+	by := string(s.name) + operationOf(ctx)
+	pause(ctx, time.Duration(1+s.random(50*int(time.Millisecond), "change %s", by)))
 	done, err := s.station.store.Change(ctx, c)
-	pause(ctx, time.Duration(1+s.random(50*int(time.Millisecond), "changed %s", s.name)))
-	if err == nil && s.random(20, "change lost %s", s.name) == 0 {
+	pause(ctx, time.Duration(1+s.random(50*int(time.Millisecond), "changed %s", by)))
+	if err == nil && s.random(20, "change lost %s", by) == 0 {
 		err = errs.New(errs.Unavailable, "", "The leader went away.")
 	}
 	if err == nil {
@@ -434,7 +436,7 @@ func decodeAndRun[T any](ctx context.Context, request []byte, run func(context.C
 	if err := json.Unmarshal(request, &q); err != nil {
 		return err
 	}
-	return run(ctx, q)
+	return run(withOperation(ctx, "%s", request), q)
 }
 
 // call runs a call on this station.

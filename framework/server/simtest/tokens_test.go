@@ -1,6 +1,7 @@
 package simtest_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -27,21 +28,22 @@ func (s *station) useTokens(op step, number int) error {
 	j.mu.Lock()
 	all := slices.Clone(j.tokens)
 	j.mu.Unlock()
+	ctx := withOperation(r.ctx, "step %d", number)
 	if op.what == "create token" || len(all) == 0 {
-		return r.createToken(fmt.Sprint("token", number))
+		return r.createToken(ctx, fmt.Sprint("token", number))
 	}
 	t := all[max(0, len(all)-1-op.b%2)]
 	switch op.what {
 	case "log in":
-		return r.logIn(t)
+		return r.logIn(ctx, t)
 	case "revoke token":
-		return r.revoke(t)
+		return r.revoke(ctx, t)
 	}
-	return r.verifyTokens()
+	return r.verifyTokens(ctx)
 }
 
-func (r *run) createToken(name string) error {
-	secret, err := r.tokens.Create(r.ctx, &token.Token{Name: name, Can: []token.Right{token.Admin}})
+func (r *run) createToken(ctx context.Context, name string) error {
+	secret, err := r.tokens.Create(ctx, &token.Token{Name: name, Can: []token.Right{token.Admin}})
 	if err != nil {
 		return err
 	}
@@ -52,12 +54,12 @@ func (r *run) createToken(name string) error {
 }
 
 // logIn starts a session. Logging in rewrites the token's record, and that write must not restore a token that another station has revoked.
-func (r *run) logIn(t *issued) error {
-	credential, err := r.tokens.Verify(r.ctx, token.Bearer, t.secret)
+func (r *run) logIn(ctx context.Context, t *issued) error {
+	credential, err := r.tokens.Verify(ctx, token.Bearer, t.secret)
 	if err != nil {
 		return err
 	}
-	session, err := r.tokens.LogIn(r.ctx, credential)
+	session, err := r.tokens.LogIn(ctx, credential)
 	if err != nil {
 		return err
 	}
@@ -68,13 +70,13 @@ func (r *run) logIn(t *issued) error {
 }
 
 // revoke revokes a token and checks that this station rejects it immediately.
-func (r *run) revoke(t *issued) error {
+func (r *run) revoke(ctx context.Context, t *issued) error {
 	j := &r.checker
 	j.mu.Lock()
 	t.doomed = true
 	j.mu.Unlock()
 	if r.plant != plantNoRevoke {
-		if err := r.tokens.Revoke(r.ctx, t.name); err != nil {
+		if err := r.tokens.Revoke(ctx, t.name); err != nil {
 			return err
 		}
 	}
@@ -100,7 +102,7 @@ func (r *run) checkOwnRevocations() {
 
 // verifyTokens contacts the leader and then checks that the station accepts a token or session if and only if it has not been revoked.
 // Until the station has reached the leader, it may still accept a revoked token.
-func (r *run) verifyTokens() error {
+func (r *run) verifyTokens(ctx context.Context) error {
 	j := &r.checker
 	j.mu.Lock()
 	var before []issued
@@ -108,7 +110,7 @@ func (r *run) verifyTokens() error {
 		before = append(before, *t)
 	}
 	j.mu.Unlock()
-	if err := r.registry.Sync(r.ctx); err != nil {
+	if err := r.registry.Sync(ctx); err != nil {
 		return err
 	}
 	for i, t := range before {
@@ -117,7 +119,7 @@ func (r *run) verifyTokens() error {
 			if n == 0 {
 				kind = token.Bearer
 			}
-			_, err := r.tokens.Verify(r.ctx, kind, secret)
+			_, err := r.tokens.Verify(ctx, kind, secret)
 			j.mu.Lock()
 			if err == nil && t.revoked {
 				j.fail("%s accepts a %s secret of %s, which was revoked", r.name, kind, t.name)
