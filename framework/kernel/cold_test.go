@@ -131,7 +131,8 @@ func TestLoadOutlastsRequests(t *testing.T) {
 				for range 2 {
 					began := time.Now()
 					err := request()
-					if took := time.Since(began); err == nil || errs.From(err).CodeOf() != "object_loading" || took != model.MaxLoadWait {
+					took := time.Since(began).Truncate(10 * time.Millisecond) // a dry run polls every millisecond until its workers stop
+					if err == nil || errs.From(err).CodeOf() != "object_loading" || took != model.MaxLoadWait {
 						t.Fatalf("got %v after %v, want object_loading after 30 s", err, took)
 					}
 				}
