@@ -440,6 +440,18 @@ func TestResponsesAreNotMixed(t *testing.T) {
 	all.Wait()
 }
 
+// TestEmptyHeaderName checks that the values of a header without a name are dropped, and do not end up in another header.
+func TestEmptyHeaderName(t *testing.T) {
+	b, err := appendResponse(nil, &response{header: http.Header{"": {"stray"}, "A": {"1"}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := parseResponse(b)
+	if err != nil || len(got.header) != 1 || !slices.Equal(got.header["A"], []string{"1"}) {
+		t.Errorf("got %v, %v; want only the header A with the value 1", got.header, err)
+	}
+}
+
 // FuzzFrames checks that parsing never panics, and that parsed requests round-trip.
 func FuzzFrames(f *testing.F) {
 	q, err := appendRequest(nil, &request{method: "GET", target: "/", header: http.Header{"A": {"1", "2"}}, length: -1})

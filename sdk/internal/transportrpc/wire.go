@@ -69,7 +69,7 @@ func sizeOfHeader(h http.Header) int {
 
 func appendHeader(b []byte, h http.Header) []byte {
 	for name, values := range h {
-		if len(values) == 0 {
+		if name == "" || len(values) == 0 { // AppendText omits an empty name, so its values would join the preceding header
 			continue
 		}
 		b = pluginrpc.AppendText(b, fieldName, name)
