@@ -7,6 +7,7 @@ import (
 	"math"
 	"reflect"
 	"strconv"
+	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -97,7 +98,7 @@ func FuzzDecode(f *testing.F) {
 	for _, s := range []string{
 		`{"a":[1,-2.5e3,"\u00e9\ud83d\ude00\ud800x",null,true,false]}`, `[]`, ` {} `, `"\/\b\f"`, `-0`, `01`, `1.`, `1e400`,
 		`{"a":1,"a":2}`, "\"\xff\"", `[1,]`, `"a`, `12345678901234567890`, `[9007199254740992,-9007199254740993,1e17]`, `tru`,
-		"\ufeff[1]", "\ufeff",
+		"\ufeff[1]", "\ufeff", `123456789012345678901.5`,
 	} {
 		f.Add([]byte(s))
 	}
@@ -150,6 +151,9 @@ func withoutNumbers(v any) (any, error) {
 	var errs error
 	switch v := v.(type) {
 	case json.Number:
+		if strings.ContainsAny(v.String(), ".eE") { // Int64 would report an overflow before it reaches the fraction
+			return v.Float64()
+		}
 		n, err := v.Int64()
 		if errors.Is(err, strconv.ErrRange) || n > MaxWhole || n < -MaxWhole {
 			return v.String(), nil
