@@ -17,6 +17,7 @@ import (
 // a bit invalidates the line.
 func FuzzLine(f *testing.F) {
 	f.Add([]byte("key\t1\t5.0.st-1"), uint16(3))
+	f.Add([]byte("k\te0yd..\t:s|-1"), uint16(61))
 	f.Add(text.Seal([]byte("st-1.1.2\t2026-01-02T03:04:05.000006Z\tINFO\tm\t{}"), 0), uint16(9))
 	f.Fuzz(func(t *testing.T, line []byte, flip uint16) {
 		cols := make([][]byte, text.LogColumns)
@@ -37,7 +38,11 @@ func FuzzLine(f *testing.F) {
 		if v := text.Split(sealed, cols[:text.StateColumns]); v != text.Whole {
 			t.Fatalf("Split(%q) = %d, want text.Whole", sealed, v)
 		}
+		checksum := string(sealed[len(line):])
 		sealed[int(flip)%len(sealed)] ^= 1 << (flip % 8)
+		if bytes.HasPrefix(sealed, line) && bytes.EqualFold(sealed[len(line):], []byte(checksum)) {
+			return // changing the case of a hexadecimal digit does not change the checksum
+		}
 		if v := text.Split(sealed, cols[:text.StateColumns]); v == text.Whole {
 			t.Errorf("%q is still valid after a bit flip", sealed)
 		}
