@@ -131,7 +131,10 @@ func TestLoadOutlastsRequests(t *testing.T) {
 				for range 2 {
 					began := time.Now()
 					err := request()
-					took := time.Since(began).Truncate(10 * time.Millisecond) // a dry run polls every millisecond until its workers stop
+					took := time.Since(began)
+					if name == "try" {
+						took = took.Truncate(10 * time.Millisecond) // a dry run polls every millisecond until its workers stop
+					}
 					if err == nil || errs.From(err).CodeOf() != "object_loading" || took != model.MaxLoadWait {
 						t.Fatalf("got %v after %v, want object_loading after 30 s", err, took)
 					}

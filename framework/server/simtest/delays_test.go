@@ -63,8 +63,8 @@ func (m delayedMigrator) Await(ctx context.Context, object id.Object) error {
 // waiting for that commit. The delay lets those operations go first.
 func (r *run) afterBatch() { pause(r.ctx, r.jitter("batch ended")) }
 
-// delayedDisk is the storage that the replicator uses. The replicator calls Boot after each tick, so delaying Boot gives its periodic
-// work a different offset each time. Otherwise, a timeout of whole seconds would expire at the same instant as a later tick.
+// delayedDisk is the storage that the replicator uses. The replicator calls Boot after each tick, so delaying Boot shifts its periodic
+// work by a different offset each time. Otherwise, a timeout of whole seconds would expire at the same instant as a later tick.
 type delayedDisk struct{ disk }
 
 func (d delayedDisk) Boot(ctx context.Context) (storage.Boot, error) {

@@ -436,7 +436,7 @@ func decodeAndRun[T any](ctx context.Context, request []byte, run func(context.C
 	if err := json.Unmarshal(request, &q); err != nil {
 		return err
 	}
-	return run(withOperation(ctx, "%s", request), q)
+	return run(ctx, q)
 }
 
 // call runs a call on this station.
@@ -459,11 +459,12 @@ func (s *station) sendToHome(path string, request any) error {
 	if home == "" {
 		return errs.New(errs.Unavailable, "", "There is no object yet.")
 	}
+	ctx := withOperation(r.ctx, "%s", text(request))
 	begun, err := true, error(nil)
 	if home == s.name {
-		_, err = r.handle(r.ctx, s.name, path, text(request))
+		_, err = r.handle(ctx, s.name, path, text(request))
 	} else {
-		begun, err = r.request(r.ctx, r, home, path, request, nil)
+		begun, err = r.request(ctx, r, home, path, request, nil)
 	}
 	if broken := r.ctx.Err() != nil || err != nil && errs.From(err).Code == "home_down"; begun && broken {
 		return errs.New(errs.Unknown, "outcome_unknown", "The call may have run.")

@@ -103,10 +103,7 @@ func (w *world) request(ctx context.Context, from *run, name id.Station, path st
 	if !raw {
 		q = text(request)
 	}
-	what := path
-	if path == "call" || path == "try" || path == "revert" {
-		what = string(q) // simultaneous calls get independent random choices
-	}
+	what := path + operationOf(ctx)
 	broken := func() error {
 		pause(ctx, brokenAfter)
 		return errs.New(errs.Unavailable, "home_down", "The station %q is unreachable.", name)
