@@ -36,6 +36,15 @@ local function text(value)
   return utf8.sub(tostring(value or ""), 1, 80)
 end
 
+-- Validates an address. login.add allows at most 100 characters, and mail.send rejects misplaced dots.
+local function is_email(email)
+  return #email <= 100 and email:find("^[%w.'+_-]+@[%w.-]+$") and not ("." .. email .. "."):find("[.@][.@]")
+end
+
+local function is_fee(fee)
+  return fee:find("^%d+%.?%d?%d?$") and tonumber(fee) < 1000000
+end
+
 local function euros(cents)
   return string.format("%.2f", cents / 100)
 end
@@ -46,8 +55,8 @@ end
 
 -- Makes an account a treasurer, and returns a link for choosing its password.
 function PUT(request, call)
-  local email = text(request.email)
-  if not email:find("@") then
+  local email = tostring(request.email)
+  if not is_email(email) then
     fail(422, "email_required", "Pass the treasurer's address as the field email.")
   end
   login.add(email) -- does nothing if the account exists
@@ -90,6 +99,7 @@ route("POST /profile", for_members(function(request, call, user)
   member.city = text(request.city)
   if call.files.photo then
     member.photo = member.photo or crypto.uuid()
+    member.photo_version = (member.photo_version or 0) + 1 -- an open page reloads an image only if its URL changes
     local name = "photos/" .. member.photo
     image.resize(call.files.photo, name .. ".jpg", { width = 800, height = 800 })
     image.resize(name .. ".jpg", name .. "-small.jpg", { width = 96, height = 96, fit = "cover" })
@@ -109,12 +119,17 @@ route("POST /import", for_treasurers(function(_, call)
     fail(422, "bad_csv", "The file isn't valid CSV: " .. problem .. ".")
   end
 
-  local batch = {}
+  local batch, seen = {}, {}
   for i, row in ipairs(rows) do
-    local name, email, fee = text(row.name), text(row.email):lower(), text(row.fee)
-    if not (name:find("%S") and email:find("^[%w.'+_-]+@[%w.-]+$") and fee:find("^%d+%.?%d?%d?$")) then
-      fail(422, "bad_row", "Row " .. i + 1 .. " needs a name, an email address and a fee such as 24.50.")
+    local name, email, fee = text(row.name), (row.email or ""):lower(), text(row.fee)
+    if not (name:find("%S") and is_email(email) and is_fee(fee)) then
+      fail(422, "bad_row", "Row " .. i + 1 .. " needs a name, a valid email address and a fee such as 24.50.")
     end
+    if seen[email] then
+      fail(422, "duplicate_email", "Rows " .. seen[email] .. " and " .. i + 1 .. " have the same email address. Please change one.")
+    end
+    seen[email] = i + 1
+    rows[i] = false -- frees the row, because 30,000 rows and `seen` do not fit in memory together
     table.insert(batch, { name = name, email = email, cents = math.floor(tonumber(fee) * 100 + 0.5) })
     if #batch == IMPORT_BATCH or i == #rows then
       schedule.after(0, "import_members", { rows = batch })
@@ -197,6 +212,21 @@ function test_imports_all_rows_or_none()
   assert(state.get("member:ada@example.org").cents == 2450)
 end
 
+function test_rejects_bad_rows()
+  for _, email in ipairs{ "ada@example.org.", "ada@example..org", "ada.@example.org", ".ada@example.org" } do
+    assert(import("Ada Byron," .. email .. ",24.50\n").json.code == "bad_row", email)
+  end
+  assert(import("Ada Byron,ada@example.org,4111111111111111\n").json.code == "bad_row")
+  assert(import("Ann Lee,lee@example.org,48\nTom Lee,Lee@example.org,12\n").json.code == "duplicate_email")
+end
+
+function test_never_truncates_an_address()
+  local email = ("a"):rep(64) .. "@mail.example.org.uk"
+  import("Ada Byron," .. email .. ",24.50\n")
+  assert(state.get("member:" .. email))
+  assert(import("Ada Byron," .. email .. (".uk"):rep(10) .. ",24.50\n").status == 422)
+end
+
 function test_sends_each_invoice_once()
   for i = 1, INVOICE_BATCH + 1 do
     state.set("member:" .. i .. "@example.org", { name = "Ada Byron", cents = 2450 })
@@ -218,15 +248,26 @@ function test_checks_roles()
   assert(test.request("GET /events", { visitor = true }).status == 401)
 end
 
+local dot = crypto.base64_decode("R0lGODlhAQABAIAAAP///wAAACwAAAAAAQABAAACAkQBADs=") -- a GIF with one pixel
+
 function test_shows_photos_only_to_members()
   import("Ada Byron,ada@example.org,24.50\n")
   local member = log_in("ada@example.org", "member")
-  local dot = crypto.base64_decode("R0lGODlhAQABAIAAAP///wAAACwAAAAAAQABAAACAkQBADs=") -- a GIF with one pixel
   assert(member("POST /profile", { photo = { filename = "me.gif", content = dot } }).status == 303)
   assert(#test.events() == 2) -- one for the import, and one for the photo
   local thumbnail = member("GET /").body:match('<img src="(.-)"')
   assert(member("GET " .. thumbnail).status == 200)
   assert(test.request("GET " .. thumbnail, { visitor = true }).status == 401)
+end
+
+function test_changes_the_url_of_a_replaced_photo()
+  import("Ada Byron,ada@example.org,24.50\n")
+  local member = log_in("ada@example.org", "member")
+  local function upload()
+    member("POST /profile", { photo = { filename = "me.gif", content = dot } })
+    return member("GET /").body:match('<img src="(.-)"')
+  end
+  assert(upload() ~= upload())
 end
 
 function test_adds_last_names()

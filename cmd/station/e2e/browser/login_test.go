@@ -106,8 +106,16 @@ func useClub(v visitor, own, public string) {
 	v.waitForText("Members found: 0.")
 	v.checkAccessibility()
 
-	// The page is not reloaded, so the new member appears only if the page's script refreshes the list.
+	// The page is not reloaded, so the new member appears only if the page's script refreshes the list. The first response that
+	// contains the member is lost, so the script must also retry.
 	const importInBackground = `{
+		const send = window.fetch
+		window.fetch = async (url, options) => {
+			const response = await send(url, options)
+			if (url != location.href || !(await response.clone().text()).includes("Tess Byron")) return response
+			window.fetch = send
+			throw new TypeError("Failed to fetch")
+		}
 		const body = new FormData()
 		body.append("file", new Blob(["name,email,fee\nTess Byron,tess@example.org,24.50\n"]), "members.csv")
 		void fetch("/import", { method: "POST", body, redirect: "manual" })
