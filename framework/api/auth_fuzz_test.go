@@ -100,33 +100,6 @@ func FuzzConsoleLogin(f *testing.F) {
 	})
 }
 
-// FuzzForwardedFor checks that a client cannot spoof its address or claim to use HTTPS, whether or not a trusted proxy appends to the
-// client's headers.
-func FuzzForwardedFor(f *testing.F) {
-	f.Add("127.0.0.1", "https", true)
-	f.Add("10.0.0.1, [::1]:80,", "https,https, https", false)
-	f.Add(`"unknown`, "", false)
-	l := &listener{Serving: Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
-	f.Fuzz(func(t *testing.T, address, proto string, ownLine bool) {
-		appended := func(sent, added string) []string {
-			if ownLine {
-				return []string{sent, added}
-			}
-			return []string{sent + ", " + added}
-		}
-		for remote, header := range map[string]http.Header{
-			"192.0.2.1:9": {"X-Forwarded-For": {address}, "X-Forwarded-Proto": {proto}},
-			"127.0.0.1:9": {"X-Forwarded-For": appended(address, "192.0.2.1"), "X-Forwarded-Proto": appended(proto, "http")},
-			"10.0.0.2:9":  {"X-Forwarded-For": appended(address, "192.0.2.1, 10.0.0.1"), "X-Forwarded-Proto": appended(proto, "http,http")},
-		} {
-			x := exchange{listener: l, r: &http.Request{RemoteAddr: remote, Header: header}}
-			if client, secure := x.findClient(); client.String() != "192.0.2.1" || secure {
-				t.Errorf("from %s: got the client %v, secure: %t", remote, client, secure)
-			}
-		}
-	})
-}
-
 // FuzzOperatorHost checks that a request gets operator rights only if it is same-origin and uses a host name for which browsers send Fetch
 // Metadata. See https://www.w3.org/TR/secure-contexts/#is-origin-trustworthy.
 func FuzzOperatorHost(f *testing.F) {

@@ -65,10 +65,14 @@ func (x *exchange) readCallBody(c *model.Call) error {
 		media = "application/json"
 	}
 	c.Type, c.Body = media, body
-	if media == formType {
-		c.Form, err = parseFields(string(body), "form")
+	if media != formType {
+		return nil
 	}
-	return err
+	c.Form, err = parseFields(string(body), "form")
+	if err != nil {
+		return err
+	}
+	return x.reserveMemory(len(body) + fieldOverhead*len(c.Form))
 }
 
 // unpackBody arranges for a gzip body to be decompressed as it is read. The whole body, including the files of a form,
@@ -188,7 +192,8 @@ func (b *body) Read(p []byte) (int, error) {
 		return 0, io.EOF // setting a deadline now would affect reads after the body
 	}
 	began := time.Now()
-	_ = b.rc.SetReadDeadline(began.Add(allowance(b.read) - b.took)) // a test recorder does not support deadlines
+	wait := min(allowance(b.read)-b.took, maxSilence)
+	_ = b.rc.SetReadDeadline(began.Add(wait)) // a test recorder does not support deadlines
 	n, err := b.x.r.Body.Read(p)
 	b.took += time.Since(began)
 	b.read += int64(n)
@@ -237,8 +242,11 @@ func (x *exchange) readBody() ([]byte, error) {
 	}
 	buf := make([]byte, size)
 	n, end, err := storage.ReadChunk(in, buf)
-	if err != nil || end {
-		return buf[:n], err
+	if err != nil {
+		return nil, err
+	}
+	if end {
+		return buf[:n], x.reserveMemory(len(buf))
 	}
 	return x.largeBody(buf, in)
 }

@@ -128,7 +128,7 @@ func TestLargestForm(t *testing.T) {
 		formPart(`name="b"`, "", strings.Repeat("x", maxBody-64<<10)) + formEnd
 	s := open(t, "a.lua", "function POST(_, call) return #call.uploads end")
 	s.do("POST", "/objects/a", largestForm, multiPart).want(t, 200, "100")
-	must(t, s.Handler.(*listener).operators.acquire(share{}, formMemory, maxText-100_000, 0))
+	must(t, s.Handler.(*listener).operators.acquire(share{}, bodyMemory, maxMemory-100_000, 0))
 	s.do("POST", "/objects/a", largestForm, multiPart).wantError(t, 429, "busy")
 }
 

@@ -32,6 +32,7 @@ func TestGeneratedDocs(t *testing.T) {
 	bodyTime := docstest.Duration(bodyGracePeriod) + ", plus 1 s per " + docstest.Size(minRate) + " received"
 	docstest.Limits(t, "requests", []docstest.Limit{
 		{"Time to send the request body", bodyTime, "`body_timeout` (408)"},
+		{"Pause in the request body", docstest.Duration(maxSilence), "`body_timeout` (408)"},
 		{"Fields in a query or form", docstest.Count(maxFields), "`too_large` (413)"},
 		{"Files in a form", docstest.Count(maxParts), "`too_large` (413)"},
 		{
@@ -54,9 +55,16 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Concurrent exports of any kind, per token that cannot deploy", docstest.Count(exportsPerToken), "`busy` (429)"},
 		{"Concurrent state queries through the API", docstest.Count(maxQueries), "Queries wait"},
 		{"Concurrent state queries per token, and for the local operator", docstest.Count(queriesPerToken), "Queries wait"},
-		{"Total size of the bodies" + large + " that are still being received", docstest.Size(maxDisk), "`busy` (429)"},
-		{"Total size of the bodies" + large + " whose calls are running or waiting", docstest.Size(maxMemory), "`busy` (429)"},
-		{"Total size of the fields of multipart forms" + large, docstest.Size(maxText), "`busy` (429)"},
+		{"Bodies" + large + " that are being received or sent", docstest.Size(maxDisk), "`busy` (429)"},
+		{"… from or to one visitor address", docstest.Size(diskPerClient) + ", or twice `max_body` if that is more", "`busy` (429)"},
+		{"Memory for the headers, bodies and fields of unfinished calls", docstest.Size(maxMemory), "`busy` (429)"},
+		{"… from one visitor address", docstest.Size(memoryPerClient) + ", or 4 times `max_body` if that is more", "`busy` (429)"},
+		{
+			"Files in forms whose calls have not ended",
+			docstest.Size(maxStaged) + ", or " + docstest.Count(stagedForms) + " times `limits.total_file_size` if that is more",
+			"`busy` (429)",
+		},
+		{"… from one visitor address", docstest.Size(kernel.DefaultLimits().Files) + " (`limits.total_file_size`)", "`busy` (429)"},
 		{"Open change feed streams", docstest.Count(maxStreams), "`busy` (429)"},
 		{"Open change feed streams per token that cannot deploy", docstest.Count(streamsPerToken), "`busy` (429)"},
 	})

@@ -3,7 +3,6 @@ package api
 import (
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"net/url"
 	"strings"
 	"testing"
@@ -71,34 +70,6 @@ func TestSiteHasOnlyItsOwnNames(t *testing.T) {
 		}
 		if got := c.at.send(r); got.StatusCode != c.status {
 			t.Errorf("%s %s (%s): got %d %s, want %d", c.method, c.target, c.from, got.StatusCode, got.body, c.status)
-		}
-	}
-}
-
-// TestForwardedProto checks that X-Forwarded-Proto is read as a list, and that only values from trusted proxies count.
-func TestForwardedProto(t *testing.T) {
-	l := &listener{Serving: Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
-	const oneProxy, twoProxies = "198.51.100.1", "198.51.100.1, 10.0.0.2"
-	for _, c := range []struct {
-		forwardedFor string
-		proto        []string
-		want         bool
-	}{
-		{oneProxy, nil, false},
-		{oneProxy, []string{"http"}, false},
-		{oneProxy, []string{"https, https"}, true},
-		{oneProxy, []string{"https,HTTPS"}, true},
-		{oneProxy, []string{"http", "http,\thttps"}, true},
-		{oneProxy, []string{"https, http"}, false},
-		{twoProxies, []string{"https"}, true},
-		{twoProxies, []string{"https, http"}, true},
-		{twoProxies, []string{"https", "http"}, true},
-		{twoProxies, []string{"https, http, http"}, false},
-	} {
-		header := http.Header{"X-Forwarded-For": {c.forwardedFor}, "X-Forwarded-Proto": c.proto}
-		x := exchange{listener: l, r: &http.Request{RemoteAddr: "127.0.0.1:9", Header: header}}
-		if _, secure := x.findClient(); secure != c.want {
-			t.Errorf("%q for %q: secure is %v, want %v", c.proto, c.forwardedFor, secure, c.want)
 		}
 	}
 }

@@ -25,11 +25,13 @@ func (x *exchange) readForm(c *model.Call, boundary string) error {
 	if x.r.ContentLength > x.Kernel.Limits.Files+x.maxBody() {
 		return formTooLarge(x.Kernel.Limits.Files)
 	}
-	body := &formBody{body: x.body(), free: smallBody, maxFiles: x.Kernel.Limits.Files}
+	body := &formBody{body: x.body(), free: 2 * smallPart, maxFiles: x.Kernel.Limits.Files}
 	// The final boundary might be missing its line break.
 	parts := multipart.NewReader(io.MultiReader(body, strings.NewReader("\r\n"), unexpectedEOF{}), boundary)
 	for {
+		body.inHeader = true
 		part, err := parts.NextPart()
+		body.inHeader = false
 		if err == io.EOF || err != nil && body.read == 0 { //nolint:errorlint // a wrapped io.EOF means that the form is truncated
 			_, err = io.Copy(io.Discard, body) // drain the body, so that net/http can detect a disconnect
 			return body.fault(err)
@@ -132,12 +134,16 @@ type filePart struct {
 	part *multipart.Part
 }
 
-// Read implements io.Reader. It returns any error from formBody, or errs.TooLarge if the total size of the form's files exceeds the limit.
+// Read implements io.Reader. It returns any error from formBody, errs.TooLarge if the total size of the form's files exceeds the limit,
+// or errs.Busy if unfinished uploads take too much space.
 func (f *filePart) Read(b []byte) (int, error) {
 	n, err := f.part.Read(b)
 	f.body.files += int64(n)
 	if f.body.files > f.body.maxFiles {
 		return 0, formTooLarge(f.body.maxFiles)
+	}
+	if err := f.body.x.acquire(stagedBytes, int64(n)); err != nil {
+		return 0, err
 	}
 	if err != nil && err != io.EOF { //nolint:errorlint // only io.EOF itself is the end of the part
 		err = f.body.fault(err)
@@ -152,11 +158,16 @@ type formBody struct {
 	files    int64 // bytes of file contents read so far
 	free     int64 // bytes of memory reserved for non-file data
 	maxFiles int64 // limit on the bytes of file contents
+	inHeader bool  // a part's headers are being parsed
+	lines    int64 // header lines so far
 }
 
 // Read implements io.Reader. It returns the same errors as readBody.
 func (b *formBody) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
+	if b.inHeader {
+		b.lines += int64(bytes.Count(p[:n], []byte("\n")))
+	}
 	if b.err == nil {
 		b.err = b.bound()
 	}
@@ -172,8 +183,8 @@ func (b *formBody) bound() error {
 	if other > b.x.maxBody() || b.x.gzipped && b.read > b.x.maxBody() {
 		return b.x.tooLarge()
 	}
-	for other > b.free {
-		if err := b.x.acquire(formMemory, b.free); err != nil {
+	for other+b.lines*fieldOverhead > b.free {
+		if err := b.x.acquire(bodyMemory, b.free); err != nil {
 			return err
 		}
 		b.free *= 2

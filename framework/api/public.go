@@ -3,8 +3,6 @@ package api
 import (
 	"context"
 	"net/netip"
-	"slices"
-	"strings"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -102,55 +100,4 @@ func (l *rateLimiter) admit(ctx context.Context, client netip.Addr) error {
 		RetryAfter: time.Second,
 		Message:    "Too many requests from this address. Try again later.",
 	}
-}
-
-// findClient returns the client's address and whether it used HTTPS. It accepts X-Forwarded-For and X-Forwarded-Proto
-// from local and configured proxies. The client is the last address that is not a trusted proxy; earlier addresses may be
-// forged.
-func (x *exchange) findClient() (client netip.Addr, secure bool) {
-	client, secure = parseAddress(x.r.RemoteAddr), x.r.TLS != nil
-	if !x.isProxy(client) {
-		return client, secure
-	}
-	proxies := 1
-	for _, seen := range slices.Backward(headerList(x.r.Header["X-Forwarded-For"])) {
-		a := parseAddress(strings.TrimSpace(seen))
-		if !a.IsValid() {
-			break
-		}
-		client = a
-		if !x.isProxy(a) {
-			break
-		}
-		proxies++
-	}
-	// Each trusted proxy may have appended one value. Earlier values come from the client.
-	protos := headerList(x.r.Header["X-Forwarded-Proto"])
-	trusted := protos[max(0, len(protos)-proxies):]
-	return client, secure || slices.ContainsFunc(trusted, isHTTPS)
-}
-
-// headerList returns the untrimmed elements of a comma-separated header that may be repeated.
-func headerList(values []string) []string {
-	if len(values) == 0 {
-		return nil
-	}
-	return strings.Split(strings.Join(values, ","), ",")
-}
-
-func isHTTPS(proto string) bool { return strings.EqualFold(strings.TrimSpace(proto), "https") }
-
-// isProxy reports whether a is a trusted proxy. The zero address stands for the peer of a Unix socket.
-func (x *exchange) isProxy(a netip.Addr) bool {
-	return transport.IsTrustedProxy(a, x.Proxies)
-}
-
-// parseAddress parses an IP address with an optional port. It returns the zero Addr if s is malformed.
-func parseAddress(s string) netip.Addr {
-	at, err := netip.ParseAddrPort(s)
-	a := at.Addr()
-	if err != nil {
-		a, _ = netip.ParseAddr(strings.Trim(s, "[]"))
-	}
-	return a.Unmap().WithZone("")
 }

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -19,7 +18,7 @@ func TestRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const perSecond = 4
 		l := newRateLimiter(perSecond)
-		ada, eve := parseAddress("192.0.2.1:7"), parseAddress("192.0.2.2:7")
+		ada, eve := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
 		began := time.Now()
 		admitted := make(chan time.Duration, 1000)
 		var all sync.WaitGroup
@@ -66,7 +65,7 @@ func TestRateLimitAllowsPageLoads(t *testing.T) {
 				for range connections {
 					all.Go(func() {
 						for left.Add(-1) >= 0 {
-							if err := l.admit(t.Context(), parseAddress("192.0.2.1:7")); err != nil {
+							if err := l.admit(t.Context(), netip.MustParseAddr("192.0.2.1")); err != nil {
 								t.Errorf("page %d: %v", page, err)
 							}
 						}
@@ -113,38 +112,6 @@ func publicRateLimit(t *testing.T) {
 	all.Wait()
 	if n, want := refused.Load(), int64(100-burst-maxWait.Seconds()); n != want {
 		t.Errorf("%d requests were refused, want %d", n, want)
-	}
-}
-
-// TestClient checks that X-Forwarded-For and X-Forwarded-Proto are accepted only from trusted proxies.
-func TestClient(t *testing.T) {
-	l := &listener{Serving: Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
-	for _, c := range []struct {
-		remote string
-		header []string
-		want   string // the client's address, and whether it used HTTPS
-	}{
-		{"192.0.2.1:80", nil, "192.0.2.1 false"},
-		{"192.0.2.1:80", []string{"198.51.100.1"}, "192.0.2.1 false"},
-		{"192.168.0.1:80", []string{"198.51.100.1"}, "192.168.0.1 false"},
-		{"127.0.0.1:80", nil, "127.0.0.1 true"},
-		{"127.0.0.1:80", []string{"198.51.100.1"}, "198.51.100.1 true"},
-		{"10.1.2.3:80", []string{"1.1.1.1, 198.51.100.1"}, "198.51.100.1 true"},
-		{"127.0.0.1:80", []string{"1.1.1.1, 198.51.100.1", "10.1.2.3"}, "198.51.100.1 true"}, // two proxies
-		{"127.0.0.1:80", []string{"10.1.2.3"}, "10.1.2.3 true"},
-		{"[::1]:80", []string{"1.1.1.1", "198.51.100.1:4711"}, "198.51.100.1 true"},
-		{"@", []string{"198.51.100.1"}, "198.51.100.1 true"}, // a Unix socket
-		{"127.0.0.1:80", []string{"198.51.100.1, unknown"}, "127.0.0.1 true"},
-		{"127.0.0.1:80", []string{"198.51.100.1, "}, "127.0.0.1 true"},
-		{"10.1.2.3:80", []string{"[2001:db8:1:2::9]:80"}, "2001:db8:1:2::9 true"},
-		{"10.1.2.3:80", []string{"[2001:db8:1:2::9]"}, "2001:db8:1:2::9 true"},
-		{"[::ffff:192.0.2.1]:80", nil, "192.0.2.1 false"},
-	} {
-		header := http.Header{"X-Forwarded-For": c.header, "X-Forwarded-Proto": {"http", "HTTPS"}}
-		x := exchange{listener: l, r: &http.Request{RemoteAddr: c.remote, Header: header}}
-		if client, secure := x.findClient(); fmt.Sprint(client, " ", secure) != c.want {
-			t.Errorf("%s with %q: got %s %v, want %s", c.remote, c.header, client, secure, c.want)
-		}
 	}
 }
 

@@ -3,6 +3,7 @@ package api
 import (
 	"net/http"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,9 +18,9 @@ type resource int
 const (
 	uploadSlots   resource = iota // request bodies that are being received
 	downloadSlots                 // files and large responses that are being sent
-	bodyMemory                    // bytes of large request and response bodies in memory
-	formMemory                    // bytes of field data in large multipart forms
-	bodyDisk                      // bytes of large request bodies in temporary files
+	bodyMemory                    // bytes of large requests and responses in memory
+	bodyDisk                      // bytes of large request and response bodies that may be in temporary files
+	stagedBytes                   // bytes of uploaded files whose call has not ended
 	exportSlots                   // exports that are being sent
 	streamSlots                   // open change streams
 	numResources
@@ -29,10 +30,15 @@ const (
 	maxUploads   = 1024
 	maxDownloads = 1024
 	maxMemory    = 256 << 20
-	maxText      = 32 << 20
 	maxDisk      = 1 << 30
+	maxStaged    = 4 << 30 // or stagedForms of the largest forms, if that is more
+	stagedForms  = 4
 	maxExports   = 4 // each holds a snapshot of an object until its download ends
 	maxStreams   = 256
+
+	// A client can always hold a request of the largest size, or one response of any size.
+	memoryPerClient = 16 << 20
+	diskPerClient   = 64 << 20
 
 	exportsPerToken = 2
 	streamsPerToken = 64
@@ -46,8 +52,8 @@ var resources = [numResources]struct {
 	uploadSlots:   {maxUploads, "uploads"},
 	downloadSlots: {maxDownloads, "downloads"},
 	bodyMemory:    {maxMemory, "large requests"},
-	formMemory:    {maxText, "large forms"},
 	bodyDisk:      {maxDisk, "large requests"},
+	stagedBytes:   {maxStaged, "uploads"},
 	exportSlots:   {maxExports, "exports"},
 	streamSlots:   {maxStreams, "change streams"},
 }
@@ -85,7 +91,11 @@ func (p *pool) acquire(s share, r resource, n, limit int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	held := p.clients[s]
-	free := resources[r].capacity - p.used[r]
+	capacity := resources[r].capacity
+	if r == stagedBytes {
+		capacity = max(capacity, stagedForms*limit)
+	}
+	free := capacity - p.used[r]
 	switch {
 	case s.fair && (held[r] > free || limit > 0 && held[r]+n > limit):
 		return busy("Too many " + resources[r].name + " " + s.String() + " are in progress. Try again later.")
@@ -131,15 +141,21 @@ func (x *exchange) account() (*pool, share) {
 
 // acquire reserves n units of r until release is called or the request ends. It returns errs.Busy if the units are not available.
 func (x *exchange) acquire(r resource, n int64) error {
-	var limit int
+	var limit int64
 	switch r {
 	case uploadSlots:
-		limit = x.UploadsPerClient
+		limit = int64(x.UploadsPerClient)
 	case downloadSlots:
-		limit = x.DownloadsPerClient
+		limit = int64(x.DownloadsPerClient)
+	case bodyMemory:
+		limit = max(memoryPerClient, 4*x.maxBody(), n)
+	case bodyDisk:
+		limit = max(diskPerClient, 2*x.maxBody(), n)
+	case stagedBytes:
+		limit = x.Kernel.Limits.Files
 	}
 	p, s := x.account()
-	if err := p.acquire(s, r, n, int64(limit)); err != nil {
+	if err := p.acquire(s, r, n, limit); err != nil {
 		return err
 	}
 	x.held[r] += n
@@ -180,10 +196,38 @@ func (x *exchange) releaseOnly(r resource) {
 	p.release(s, u)
 }
 
-// reserveResponse reserves a download slot if body is large enough that a slow client could stall the write.
+// reserveResponse reserves a download slot and room for sendLarge if body is large enough that a slow client could stall the write.
 func (x *exchange) reserveResponse(body []byte) error {
 	if len(body) <= smallBody || x.r.Method == http.MethodHead {
 		return nil
 	}
-	return x.acquire(downloadSlots, 1)
+	if err := x.acquire(downloadSlots, 1); err != nil {
+		return err
+	}
+	return x.acquire(bodyDisk, int64(len(body)))
+}
+
+const (
+	fieldOverhead = 128     // bytes of memory per header, query or form field, in addition to its text
+	smallPart     = 8 << 10 // bytes
+)
+
+// reserveMemory reserves n bytes for a part of the request, unless the part is small. The transport's own limits are not enough, because
+// a call continues after its client has disconnected.
+func (x *exchange) reserveMemory(n int) error {
+	if n <= smallPart {
+		return nil
+	}
+	return x.acquire(bodyMemory, int64(n))
+}
+
+// headSize estimates the memory of a request's target and headers once they are parsed.
+func headSize(r *http.Request) int {
+	size := len(r.Method) + len(r.Host) + 2*len(r.RequestURI) + fieldOverhead*strings.Count(r.URL.RawQuery, "&")
+	for name, values := range r.Header {
+		for _, value := range values {
+			size += fieldOverhead + len(name) + 2*len(value) // utf8Text may copy the value
+		}
+	}
+	return size
 }

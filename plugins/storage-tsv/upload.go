@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	uploadChunk  = 256 << 10 // buffer size for an upload
+	uploadChunk  = 64 << 10 // buffer size for an upload
 	uploadPrefix = ".upload-"
 )
 

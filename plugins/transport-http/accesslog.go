@@ -8,13 +8,18 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/transport"
 )
 
 // Size limits, in bytes, for client-supplied values in an access log entry.
 const (
 	longestMethod = 64
+	longestHost   = 260
 	longestPath   = 512
 )
+
+// unredactedPath is logged in place of a path that the station has not redacted.
+const unredactedPath = "/…"
 
 // logRequest writes an access log entry after the response has completed or been aborted. net/http may not have flushed
 // the response yet. Queries and paths can contain secret tokens, so the query is omitted and the path is logged as
@@ -24,8 +29,14 @@ func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whol
 	if ids := w.Header()["X-Request-Id"]; len(ids) > 0 {
 		request = ids[0]
 	}
+	client := "" // for a Unix socket
+	if address, _ := transport.Client(r, h.proxies); address.IsValid() {
+		client = address.String()
+	}
 	attrs := []slog.Attr{
 		slog.String("request_id", request),
+		slog.String("client", client),
+		slog.String("host", clip(r.Host, longestHost)),
 		slog.String("method", clip(r.Method, longestMethod)),
 		slog.String("path", clip(shownPath(r, w), longestPath)),
 		slog.Int("status", w.status),
@@ -63,7 +74,7 @@ func shownPath(r *http.Request, w *response) string {
 	case r.Pattern != "":
 		return r.Pattern
 	case w.status == 0 && r.URL.Path != "/" && !strings.HasPrefix(r.URL.Path, "/objects/"):
-		return "/…" // the client disconnected before the station could redact the path
+		return unredactedPath // the client disconnected before the station could redact the path
 	}
 	return r.URL.Path
 }

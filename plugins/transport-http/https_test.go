@@ -10,12 +10,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -148,35 +146,6 @@ func TestTLSEviction(t *testing.T) {
 	}
 }
 
-// TestHTTP2RequestLimit checks that concurrent requests on one connection count toward max_connections, and that excess requests wait
-// instead of failing.
-func TestHTTP2RequestLimit(t *testing.T) {
-	var running atomic.Int64
-	station := func(http.ResponseWriter, *http.Request) {
-		running.Add(1)
-		defer running.Add(-1)
-		time.Sleep(time.Second)
-	}
-	withTLS(t, map[string]string{"max_connections": "3"}, station, func(t *testing.T, s *tlsTransport) {
-		c := s.connect(2)
-		for range 2 { // the second round needs the slots that the first has released
-			var all sync.WaitGroup
-			for range 10 {
-				all.Go(func() {
-					if err := complete(c, "/", nil); err != nil {
-						t.Error(err)
-					}
-				})
-			}
-			synctest.Wait()
-			if got := running.Load(); got != 4 {
-				t.Errorf("%d requests run at once, want 4: one for the connection and 3 extra", got)
-			}
-			all.Wait()
-		}
-	})
-}
-
 // TestHTTP2EventStreams checks that a connection is exempt from the limits while it has an open event stream, and only then.
 func TestHTTP2EventStreams(t *testing.T) {
 	withTLS(t, map[string]string{"max_connections": "1"}, slowStation, func(t *testing.T, s *tlsTransport) {
@@ -295,20 +264,5 @@ func TestInvalidHTTPSOptions(t *testing.T) {
 		if errs.KindOf(err) != errs.Invalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %q", options, err, want)
 		}
-	}
-}
-
-// TestExtraSlotsPerClient checks that a client's connections share one limit on concurrent HTTP/2 requests.
-func TestExtraSlotsPerClient(t *testing.T) {
-	l := limitConns(nil, 10)
-	l.perClient = 1
-	from := func(address string) *conn { return &conn{of: l, client: netip.MustParseAddr(address)} }
-	first, second, other := from("192.0.2.1"), from("192.0.2.1"), from("192.0.2.2")
-	if !first.acquireExtraSlot() || second.acquireExtraSlot() || !other.acquireExtraSlot() {
-		t.Fatal("want exactly one extra slot for each client")
-	}
-	first.releaseExtraSlot()
-	if !second.acquireExtraSlot() {
-		t.Error("a released slot is not available")
 	}
 }

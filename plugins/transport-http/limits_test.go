@@ -262,7 +262,7 @@ func TestAccessLog(t *testing.T) {
 		long:                              `path=` + long[:longestPath] + `… status=201 bytes=5 duration_ms=[0-9.]+`,
 	} {
 		send("POST", target)
-		want = `^time=\S+ level=INFO msg=request request_id=tour-1 method=POST ` + want + "\n$"
+		want = `^time=\S+ level=INFO msg=request request_id=tour-1 client=192.0.2.1 host=example.com method=POST ` + want + "\n$"
 		if got := log.String(); !regexp.MustCompile(want).MatchString(got) || strings.Contains(got, "secret") {
 			t.Errorf("%.100s is logged as %q, want %q", target, got, want)
 		}

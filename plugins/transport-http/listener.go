@@ -20,16 +20,16 @@ const evictionSample = 64
 // stalled one, or waits if none is stalled.
 func limitConns(ln net.Listener, n int) *limited {
 	return &limited{
-		Listener:   ln,
-		slots:      make(chan struct{}, n),
-		extraSlots: n,
-		extra:      map[netip.Addr]int{},
-		closed:     make(chan struct{}),
-		counts:     &counts{},
-		started:    time.Now(),
-		warnings:   rate.Sometimes{Interval: time.Minute},
-		conns:      map[*conn]struct{}{},
-		clients:    map[netip.Addr]int{},
+		Listener:       ln,
+		slots:          make(chan struct{}, n),
+		memory:         newBudget(n, 0),
+		closed:         make(chan struct{}),
+		counts:         &counts{},
+		started:        time.Now(),
+		warnings:       rate.Sometimes{Interval: time.Minute},
+		memoryWarnings: rate.Sometimes{Interval: time.Minute},
+		conns:          map[*conn]struct{}{},
+		clients:        map[netip.Addr]int{},
 	}
 }
 
@@ -48,16 +48,16 @@ type limited struct {
 	started   time.Time      // the origin of clock
 	perClient int            // maximum connections per client address; 0 means no limit
 	proxies   []netip.Prefix // addresses exempt from perClient; the local machine is always exempt
-	log       *slog.Logger   // required if perClient is set
+	log       *slog.Logger
 	warnings  rate.Sometimes
+
+	memory         *budget
+	memoryWarnings rate.Sometimes
 
 	mu      sync.Mutex
 	clients map[netip.Addr]int // open connections by conn.client
 	last    time.Time          // deadline for accepting queued connections; zero before stopAccepting
 	conns   map[*conn]struct{} // the connections that hold a slot
-
-	extraSlots int                // free slots for concurrent HTTP/2 requests; see conn.admit
-	extra      map[netip.Addr]int // extra slots in use, by conn.client
 }
 
 // Accept waits for a connection, then for a free slot. It closes a new connection if the client has reached its
@@ -80,7 +80,7 @@ func (l *limited) Accept() (net.Conn, error) {
 			l.warnings.Do(func() {
 				l.log.Warn("refusing connections from an address that has reached max_connections_per_client; "+
 					"if the address belongs to a proxy, add it to the proxies setting",
-					"address", client, "limit", l.perClient)
+					"client", peerAddress(c), "limit", l.perClient)
 			})
 			continue
 		}
@@ -88,17 +88,25 @@ func (l *limited) Accept() (net.Conn, error) {
 			_ = c.Close() // nothing was written
 			return nil, net.ErrClosed
 		}
-		return l.track(c, client), nil
+		if tracked := l.track(c, client); tracked.setBuffered(0) {
+			return tracked, nil
+		}
 	}
 }
 
 // clientOf returns the client address whose connection limit applies to c, or the zero address if c is exempt.
 func (l *limited) clientOf(c net.Conn) netip.Addr {
-	peer, ok := c.RemoteAddr().(*net.TCPAddr)
-	if !ok || l.perClient == 0 || transport.IsTrustedProxy(peer.AddrPort().Addr(), l.proxies) {
+	peer := peerAddress(c)
+	if l.perClient == 0 || transport.IsTrustedProxy(peer, l.proxies) {
 		return netip.Addr{}
 	}
-	return transport.ClientKey(peer.AddrPort().Addr())
+	return transport.ClientKey(peer)
+}
+
+// peerAddress returns the IP address of c's peer, or the zero address for a Unix socket.
+func peerAddress(c net.Conn) netip.Addr {
+	peer, _ := c.RemoteAddr().(*net.TCPAddr)
+	return peer.AddrPort().Addr().Unmap()
 }
 
 func (l *limited) atLimit(client netip.Addr) bool {

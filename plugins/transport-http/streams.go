@@ -1,56 +1,19 @@
 package transporthttp
 
 import (
-	"context"
 	"io"
 	"net/http"
 )
 
 // This file extends the connection limits to TLS and HTTP/2. See DESIGN.md.
 
-// admit waits until an HTTP/2 request may run, and returns the function that frees its slot. It returns nil if ctx is done first.
-//
-// One request at a time uses the connection's own slot, as in HTTP/1. Concurrent requests take extra slots, which are subject to the same
-// limits as connections. If no extra slot is free, a request waits for the connection's own slot.
-func (c *conn) admit(ctx context.Context) (release func()) {
-	releaseOwn := func() { <-c.ownSlot }
-	select {
-	case c.ownSlot <- struct{}{}:
-		return releaseOwn
-	default:
-	}
-	if c.acquireExtraSlot() {
-		return c.releaseExtraSlot
-	}
-	select {
-	case c.ownSlot <- struct{}{}:
-		return releaseOwn
-	case <-ctx.Done():
-		return nil
-	}
-}
-
-func (c *conn) acquireExtraSlot() bool {
-	l := c.of
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.extraSlots == 0 || c.client.IsValid() && l.extra[c.client] >= l.perClient {
-		return false
-	}
-	l.extraSlots--
-	l.extra[c.client]++
-	return true
-}
-
-func (c *conn) releaseExtraSlot() {
-	l := c.of
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.extraSlots++
-	l.extra[c.client]--
-	if l.extra[c.client] == 0 {
-		delete(l.extra, c.client)
-	}
+// startHTTP2 records that the client has sent the HTTP/2 preface.
+func (c *conn) startHTTP2() {
+	c.multiplexed.Store(true)
+	c.http1.Do(c.of.http1.Done)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.waits = false
 }
 
 // endEventStream records the end of an event stream on an HTTP/2 connection. When its last stream ends, the connection counts toward the

@@ -1,8 +1,10 @@
 package transport
 
 import (
+	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // ClientKey returns the key that identifies the client at addr for per-client limits. For IPv6 this is the
@@ -21,4 +23,50 @@ func ClientKey(addr netip.Addr) netip.Addr {
 func IsTrustedProxy(addr netip.Addr, proxies []netip.Prefix) bool {
 	addr = addr.Unmap().WithZone("")
 	return !addr.IsValid() || addr.IsLoopback() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(addr) })
+}
+
+// Client returns the address of the client that sent r, and whether the client used HTTPS. It accepts X-Forwarded-For and
+// X-Forwarded-Proto from trusted proxies; see IsTrustedProxy. The client is the last address that is not a trusted proxy, because earlier
+// addresses may be forged. The address is zero for a direct client of a Unix socket.
+func Client(r *http.Request, proxies []netip.Prefix) (client netip.Addr, secure bool) {
+	client, secure = parseAddress(r.RemoteAddr), r.TLS != nil
+	if !IsTrustedProxy(client, proxies) {
+		return client, secure
+	}
+	hops := 1
+	for _, seen := range slices.Backward(headerList(r.Header["X-Forwarded-For"])) {
+		a := parseAddress(strings.TrimSpace(seen))
+		if !a.IsValid() {
+			break
+		}
+		client = a
+		if !IsTrustedProxy(a, proxies) {
+			break
+		}
+		hops++
+	}
+	// Each trusted proxy may have appended one value. Earlier values come from the client.
+	protos := headerList(r.Header["X-Forwarded-Proto"])
+	trusted := protos[max(0, len(protos)-hops):]
+	return client, secure || slices.ContainsFunc(trusted, isHTTPS)
+}
+
+// headerList returns the untrimmed elements of a comma-separated header that may be repeated.
+func headerList(values []string) []string {
+	if len(values) == 0 {
+		return nil
+	}
+	return strings.Split(strings.Join(values, ","), ",")
+}
+
+func isHTTPS(proto string) bool { return strings.EqualFold(strings.TrimSpace(proto), "https") }
+
+// parseAddress parses an IP address with an optional port. It returns the zero Addr if s is malformed.
+func parseAddress(s string) netip.Addr {
+	at, err := netip.ParseAddrPort(s)
+	a := at.Addr()
+	if err != nil {
+		a, _ = netip.ParseAddr(strings.Trim(s, "[]"))
+	}
+	return a.Unmap().WithZone("")
 }

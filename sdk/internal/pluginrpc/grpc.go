@@ -23,10 +23,10 @@ import (
 // of maximum-size log entries. gRPC's default limit is 4 MiB.
 const MaxMessage = 128 << 20
 
-// The calling side uses these fixed flow control window sizes, in bytes. By default, gRPC grows the windows to as much
-// as 16 MiB, and would then buffer that much data for every download whose client has stopped reading.
+// Both sides use these fixed flow control window sizes, in bytes. By default, gRPC grows the windows to as much
+// as 16 MiB, and would then buffer that much data for every transfer whose reader is slow.
 const (
-	streamWindow = 256 << 10
+	streamWindow = 128 << 10
 	connWindow   = 16 << 20
 )
 
@@ -39,6 +39,8 @@ func NewServer(opts []grpc.ServerOption) *grpc.Server {
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxSendMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxCalls),
+		grpc.StaticStreamWindowSize(streamWindow),
+		grpc.StaticConnWindowSize(connWindow),
 		grpc.ChainUnaryInterceptor(serveUnary),
 		grpc.ChainStreamInterceptor(serveStream),
 	)...)

@@ -12,8 +12,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// chunkSize is the number of stream bytes per message. A stalled stream keeps several chunks in memory.
-const chunkSize = 64 << 10
+// chunkSize is the number of stream bytes per message. A stalled stream keeps several chunks in memory. A message of more than
+// 32 KiB, including its header, would take one of gRPC's 1 MiB buffers.
+const chunkSize = 32<<10 - 16
 
 // errSend reports that a message was not sent because the stream has ended. RecvMsg returns the reason.
 var errSend = errors.New("stream ended")
