@@ -89,24 +89,27 @@ func TestRevertRejectsBadRequests(t *testing.T) {
 	s := open(t, "a.lua", fillScript)
 	s.do("POST", "/objects/a?keys=1", "").want(t, 204, "")
 	for request, code := range map[string]string{
-		"GET ?cursor=AA":                          "bad_cursor",
-		"GET ?since=2&until=1":                    "bad_parameter",
-		"GET ?prefix=%00":                         "bad_key",
-		"DELETE ":                                 "bad_parameter",
-		"DELETE ?prefix=":                         "bad_parameter",
-		"DELETE ?key=%00past":                     "bad_key",
-		"DELETE ?key=k1&prefix=k":                 "bad_parameter",
-		"GET /undo?version=1&cursor=AA":           "bad_cursor",
-		"POST /undo":                              "bad_parameter",
-		"POST /undo?version=1&request_id=r":       "bad_parameter",
-		"POST /undo?version=1&field=":             "bad_parameter",
-		"POST /undo?version=1&preview=x":          "bad_parameter",
-		"POST /undo?version=1&at=1":               "unknown_parameter",
-		"POST /restore":                           "bad_parameter",
-		"POST /restore?at=14:04":                  "bad_parameter",
-		"POST /restore?at=1&with_code=perhaps":    "bad_parameter",
-		"POST /restore?at=2999-01-01T00:00:00Z":   "bad_parameter",
-		"POST /restore?at=1&since=1&request_id=r": "unknown_parameter",
+		"GET ?cursor=AA":                           "bad_cursor",
+		"GET ?since=2&until=1":                     "bad_parameter",
+		"GET ?prefix=%00":                          "bad_key",
+		"DELETE ":                                  "bad_parameter",
+		"DELETE ?prefix=":                          "bad_parameter",
+		"DELETE ?key=%00past":                      "bad_key",
+		"DELETE ?key=k1&prefix=k":                  "bad_parameter",
+		"GET /undo?version=1&cursor=AA":            "bad_cursor",
+		"DELETE ?prefix=a&prefix=k":                "bad_parameter",
+		"POST /undo?version=1&prefix=&prefix=k":    "bad_parameter",
+		"POST /undo?version=1&skip_conflicts=true": "bad_parameter",
+		"POST /undo":                               "bad_parameter",
+		"POST /undo?version=1&request_id=r":        "bad_parameter",
+		"POST /undo?version=1&field=":              "bad_parameter",
+		"POST /undo?version=1&preview=x":           "bad_parameter",
+		"POST /undo?version=1&at=1":                "unknown_parameter",
+		"POST /restore":                            "bad_parameter",
+		"POST /restore?at=14:04":                   "bad_parameter",
+		"POST /restore?at=1&with_code=perhaps":     "bad_parameter",
+		"POST /restore?at=2999-01-01T00:00:00Z":    "bad_parameter",
+		"POST /restore?at=1&since=1&request_id=r":  "unknown_parameter",
 	} {
 		method, rest, _ := strings.Cut(request, " ")
 		t.Run(request, func(t *testing.T) { s.do(method, "/api/objects/a/history"+rest, "").wantError(t, 400, code) })
@@ -131,6 +134,24 @@ func TestRestoreWithCode(t *testing.T) {
 	if done := succeed[apitypes.Reverted](s, "POST", restore); preview.CodeVersion != 1 || done.NewVersionID != 4 {
 		t.Errorf("the preview names version %d, and the restore created version %d", preview.CodeVersion, done.NewVersionID)
 	}
+}
+
+func TestInexactRestoreOffersTheMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "a.lua", `function POST() state.incr("n") end function GET() return tostring(state.get("n")) end`)
+		for range 20 { // from 00:00:04 to 00:01:20
+			time.Sleep(4 * time.Second)
+			s.do("POST", "/objects/a", "").want(t, 204, "")
+		}
+		const restore = "/api/objects/a/history/restore?at=2000-01-01T00:01:10Z"
+		s.do("POST", restore, "").wantError(t, 409, "revert_conflict")
+		next := succeed[apitypes.RevertPreview](s, "GET", restore).Alternatives[0]
+		if want := "station restore a --at 2000-01-01T00:01:00Z"; next.Command != want {
+			t.Errorf("got %q, want %q", next.Command, want)
+		}
+		succeed[apitypes.Reverted](s, "POST", "/api/objects/a/"+next.Path)
+		s.wantBody("a", "15")
+	})
 }
 
 func TestUndoClosesListeners(t *testing.T) {

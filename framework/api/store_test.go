@@ -244,7 +244,7 @@ function f() end`).Handler.(*listener)
 		t.Fatal(err)
 	}
 	stored, err := h.Sources.Store.State(t.Context(), storage.StateQuery{Object: "a", Prefix: keyspace.Reserved, Limit: 9})
-	if err != nil || len(stored.Items) != 3+2 { // the jobs, the start of the history and one change
+	if err != nil || len(stored.Items) != 3+4 { // the jobs, the start of the history, history.JobsKey and two changes
 		t.Fatal(stored, err)
 	}
 	key := stored.Items[0].Key

@@ -12,7 +12,7 @@ const (
 	// maxTombstones is how many tombstones an object can keep, on top of an allowance of one per key.
 	maxTombstones = 1000
 	// historyTombstones is the factor by which the separate tombstone allowance for history keys exceeds maxTombstones. History needs a
-	// larger allowance because thinning constantly creates tombstones. Merges depend on tombstones, so dropping them too often would
+	// larger allowance because a full history constantly creates tombstones. Merges depend on tombstones, so dropping them too often would
 	// turn merges into conflicts.
 	historyTombstones = 10
 	// tombstoneTime is the minimum time that a cluster keeps tombstones. A replica that lags further behind is reset.

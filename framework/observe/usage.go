@@ -117,7 +117,7 @@ func (o *monitored) withFallback(u model.Usage) model.Usage {
 		return u
 	}
 	if !u.HasState {
-		u.HasState, u.State, u.HistoryEvicted = old.HasState, old.State, old.HistoryEvicted
+		u.HasState, u.State, u.HistoryEvicted, u.HistoryLargest = old.HasState, old.State, old.HistoryEvicted, old.HistoryLargest
 	}
 	if !u.HasFiles {
 		u.HasFiles, u.FileCount, u.FileBytes = old.HasFiles, old.FileCount, old.FileBytes
@@ -178,7 +178,7 @@ func (v *Views) usageReasons() (all []health.Reason) {
 			all = append(all, health.FullReason(o.object, v.againstLimits(o.usage)))
 		}
 		if limits := v.Kernel.Limits.History; time.Since(o.usage.HistoryEvicted) < min(health.MinHistory, limits.Keep) {
-			all = append(all, health.ShortHistoryReason(o.object, int64(limits.Size)))
+			all = append(all, health.ShortHistoryReason(o.object, int64(limits.Size), o.usage.HistoryLargest))
 		}
 	}
 	return all

@@ -79,7 +79,7 @@ func (r *Reverter) List(ctx context.Context, object id.Object, q Query) (page Pa
 func (page *Page) add(q *Query, changes []history.Change) {
 	after := history.Change{Time: q.After.Time, Key: q.After.Key}
 	for _, c := range changes {
-		if q.matches(&c) && hasPrefix(c.Key, q.Prefix) && (after.Time == 0 || compareChanges(after, c) < 0) {
+		if q.matches(&c) && q.includes(c.Key) && (after.Time == 0 || compareChanges(after, c) < 0) {
 			page.Changes = append(page.Changes, c)
 		}
 	}
@@ -93,11 +93,6 @@ func (page *Page) trim(limit int) {
 	if len(page.Changes) > limit {
 		page.Changes, page.More = page.Changes[:limit], true
 	}
-}
-
-// hasPrefix is like strings.HasPrefix, but returns false for the station's reserved keys.
-func hasPrefix(key, prefix string) bool {
-	return strings.HasPrefix(key, prefix) && !keyspace.IsReserved(key)
 }
 
 // eraseBatch is the number of keys that one transaction erases.
@@ -121,7 +116,7 @@ func (r *Reverter) Erase(ctx context.Context, object id.Object, key, prefix stri
 		})
 		err = r.scan(ctx, func() error {
 			for key := range history.All(state) {
-				if hasPrefix(key, prefix) {
+				if strings.HasPrefix(key, prefix) && !keyspace.IsReserved(key) {
 					keys[key] = true
 				}
 			}

@@ -1,12 +1,16 @@
 package revert
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/dbbasic/station/framework/model/history"
+)
 
 func TestMerge(t *testing.T) {
 	const conflict = "conflict"
 	for _, c := range []struct{ name, before, after, current, field, want string }{
 		{"unchanged since", `1`, `2`, `2`, "", `1`},
-		{"already reverted", `1`, `2`, `1`, "", `1`},
+		{"already reverted", `1`, `2`, `1`, "", conflict},
 		{"a counter has moved on", `1`, `2`, `3`, "", conflict},
 		{"lists are indivisible", `[1]`, `[1,2]`, `[1,2,3]`, "", conflict},
 		{"created", ``, `{"a":1}`, `{"a":1}`, "", ``},
@@ -28,9 +32,14 @@ func TestMerge(t *testing.T) {
 		{"an untouched field, deleted later", `{"a":1}`, `{"a":2}`, ``, "b", ``},
 		{"one field of a number", `1`, `2`, `2`, "a", `2`},
 	} {
-		result, clean := merge(value(c.before), value(c.after), value(c.current), c.field)
-		got := string(result)
-		if !clean {
+		o := newObject(t)
+		o.commit("k", c.before)
+		s := request(o.commit("k", c.after))
+		s.Field = c.field
+		o.commit("k", c.current)
+		k := s.undo(history.Of(&o.state, "k"), value(c.current))
+		got := string(k.Target)
+		if k.Conflict != "" {
 			got = conflict
 		}
 		if got != c.want {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -59,6 +60,7 @@ func FuzzRewrite(f *testing.F) {
 		}
 		var rewritten bytes.Buffer
 		w := rewriter{edit: func(*storage.Version) {}, after: archive.After{Incarnation: 2, Head: 9}, to: tar.NewWriter(&rewritten)}
+		w.note = history.ImportNote(hlc.Stamp{Time: 1, Station: "s1"})
 		if err := errors.Join(w.copyParts(bytes.NewReader(edited)), VerifyArchive(&rewritten)); err != nil {
 			t.Error(err)
 		}

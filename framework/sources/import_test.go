@@ -50,7 +50,7 @@ func (b *fixture) post(object id.Object) {
 	b.must(err)
 }
 
-// unpacked returns the contents of an archive, without the object ID and the sequence number.
+// unpacked returns the contents of an archive, without the object ID, the sequence number and the notes that imports add.
 func unpacked(t *testing.T, b []byte) map[string][]string {
 	t.Helper()
 	all := map[string][]string{}
@@ -69,9 +69,14 @@ func (u unpack) Begin(h archive.Header) error {
 	u.add("header", h)
 	return nil
 }
-func (u unpack) State(c storage.StateChange) error { u.add("state", c); return nil }
-func (u unpack) Version(v storage.Version) error   { u.add("versions", v); return nil }
-func (u unpack) Entry(e storage.Entry) error       { u.add("log", e); return nil }
+func (u unpack) State(c storage.StateChange) error {
+	if c.Key != history.ImportNote(c.Stamp).Key {
+		u.add("state", c)
+	}
+	return nil
+}
+func (u unpack) Version(v storage.Version) error { u.add("versions", v); return nil }
+func (u unpack) Entry(e storage.Entry) error     { u.add("log", e); return nil }
 func (u unpack) File(f storage.File, r io.Reader) error {
 	content, err := io.ReadAll(r)
 	u.add("files", f)

@@ -5,7 +5,10 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -16,11 +19,12 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// The parts of an archive that contain version numbers. See package archive.
+// The parts of an archive that are rewritten. See package archive.
 const (
 	statePart   = "state.tsv"
 	versionList = "versions/metadata.tsv"
 	logParts    = "logs/"
+	endPart     = "end.tsv"
 )
 
 // maxLogPart is the maximum size in bytes of a log part that is renumbered. An export writes parts of up to 1 MiB plus one entry.
@@ -31,7 +35,8 @@ const maxLogPart = 128 << 20
 // validator to report.
 type rewriter struct {
 	edit  func(*storage.Version)
-	after archive.After // zero if the versions keep their numbers
+	after archive.After       // zero if the versions keep their numbers
+	note  storage.StateChange // added to the state, so that it is stored atomically with the object
 
 	to          *tar.Writer
 	state       [][]byte // held back until the version list has been read
@@ -79,9 +84,11 @@ func (w *rewriter) copyPart(h *tar.Header, content io.Reader) (err error) {
 	switch {
 	case isSparse(h): // expands without being read from the stream, so the validator could not stop it
 		return badArchive("The archive entry %q is a sparse file.", h.Name)
-	case h.Name == statePart && renumbers:
+	case h.Name == statePart:
 		w.state, err = readLines(content)
 		return err
+	case h.Name == endPart:
+		return w.copyCounts(content)
 	case h.Name == versionList:
 		return w.copyVersions(content)
 	case strings.HasPrefix(h.Name, logParts) && renumbers:
@@ -103,22 +110,46 @@ func isSparse(h *tar.Header) bool {
 	return h.Typeflag == tar.TypeGNUSparse
 }
 
-// copyVersions edits and writes the version list. If the state part was buffered for renumbering, copyVersions edits and writes that part
-// first.
+// copyVersions edits and writes the version list. It first edits and writes the buffered state part.
 func (w *rewriter) copyVersions(content io.Reader) error {
 	lines, err := readLines(content)
 	if err != nil {
 		return err
 	}
 	editLines(lines, text.VersionsColumns, w.editVersion)
-	if w.state != nil {
+	if w.after != (archive.After{}) {
 		editLines(w.state, text.StateColumns, w.editChange)
-		if err := w.writePart(statePart, w.state); err != nil {
-			return err
-		}
-		w.state = nil
 	}
+	if err := w.writePart(statePart, w.withNote(w.state)); err != nil {
+		return err
+	}
+	w.state = nil
 	return w.writePart(versionList, lines)
+}
+
+// withNote inserts the note among the lines of the state, which are a header followed by the keys in order.
+func (w *rewriter) withNote(lines [][]byte) [][]byte {
+	at := sort.Search(len(lines), func(i int) bool {
+		column, _, _ := bytes.Cut(lines[i], []byte("\t"))
+		key, _ := text.Parse(column)
+		return i > 0 && string(key) > w.note.Key
+	})
+	return slices.Insert(lines, at, text.Seal(text.AppendChange(nil, &w.note), 0))
+}
+
+// copyCounts adds the note to the number of keys in the last part.
+func (w *rewriter) copyCounts(content io.Reader) error {
+	lines, err := readLines(content)
+	if err != nil {
+		return err
+	}
+	editLines(lines, 2, func(cols [][]byte, _ text.Verdict) []byte {
+		if n, ok := text.ParseNumber(cols[1]); ok && string(cols[0]) == "keys" {
+			return fmt.Appendf(nil, "keys\t%d", n+1)
+		}
+		return nil
+	})
+	return w.writePart(endPart, lines)
 }
 
 func (w *rewriter) copyLog(h *tar.Header, content io.Reader) error {

@@ -1,6 +1,11 @@
 package apitypes
 
-import "github.com/dbbasic/station/sdk/id"
+import (
+	"regexp"
+	"strings"
+
+	"github.com/dbbasic/station/sdk/id"
+)
 
 // HistoryPage is a page of the changes to an object's state, newest first.
 type HistoryPage struct {
@@ -38,7 +43,7 @@ type HistoryErased struct {
 type RevertPlan struct {
 	Changed     int `json:"changed"`     // keys that change, including those that are deleted
 	Deleted     int `json:"deleted"`     // keys that are deleted
-	Conflicting int `json:"conflicting"` // keys that stay as they are because of a conflict
+	Conflicting int `json:"conflicting"` // conflicts; unless they are skipped, they prevent the operation
 
 	Changes   []RevertedKey `json:"changes"`
 	Conflicts []RevertedKey `json:"conflicts"`
@@ -50,10 +55,13 @@ type RevertPlan struct {
 
 // RevertedKey is a key that an undo or a restore either changes or is unable to change.
 type RevertedKey struct {
-	Key     string `json:"key"`
+	Key     string `json:"key,omitzero"`     // omitted in a conflict with a job, or with a key that is no longer in the history
+	Job     string `json:"job,omitzero"`     // the name of the waiting job that causes a conflict
 	Current Value  `json:"current,omitzero"` // omitted if the key does not exist
 	Target  Value  `json:"target,omitzero"`  // the value to store, which a conflict prevents; omitted if the key is to be deleted
-	Note    string `json:"note,omitzero"`    // human-readable: the reason for a conflict, or why the target is not exact
+	Note    string `json:"note,omitzero"`    // human-readable: the reason for a conflict
+
+	LaterRequests []string `json:"later_requests,omitzero"` // the first few requests whose changes cause the conflict
 }
 
 // CrossedMigration is a migration that ran during or after the reverted changes.
@@ -73,8 +81,19 @@ type RevertPreview struct {
 	OK
 	ObjectID id.Object `json:"object_id"`
 	RevertPlan
-	Preview    string `json:"preview"` // send this as the parameter "preview" to apply what this preview shows, and nothing else
+	Preview    string `json:"preview"` // send this as the parameter "preview" to confirm this preview
 	NextCursor string `json:"next_cursor,omitzero"`
+
+	Refused      bool                `json:"refused,omitzero"`      // the conflicts prevent the operation
+	Alternatives []RevertAlternative `json:"alternatives,omitzero"` // what to try instead
+}
+
+// RevertAlternative is a next step after a refused undo or restore.
+type RevertAlternative struct {
+	Title   string `json:"title"`
+	Caution string `json:"caution,omitzero"`
+	Command string `json:"command"`
+	Path    string `json:"path"` // of the preview or list to get, relative to the object's URL
 }
 
 // Reverted confirms an undo or a restore.
@@ -84,4 +103,16 @@ type Reverted struct {
 	RequestID    string   `json:"request_id"`              // identifies the changes in the history
 	NewVersionID uint64   `json:"new_version_id,omitzero"` // with_code: the version that the rollback created
 	Reverse      []string `json:"reverse"`                 // the commands that reverse the operation, in order; empty if there are none
+	ReverseAt    Time     `json:"reverse_at,omitzero"`     // after a restore of all keys: the time that the reversal restores
+}
+
+// shellSafe matches a word that needs no quotes in a shell.
+var shellSafe = regexp.MustCompile(`^[\w./:-]+$`)
+
+// ShellQuote quotes a word for use in a suggested command.
+func ShellQuote(word string) string {
+	if shellSafe.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -172,13 +171,16 @@ func TestExpiredKeyIsNew(t *testing.T) {
 func TestHotKey(t *testing.T) {
 	o := newObject(t)
 	for i := range 13 {
-		o.set(time.Second, "k", fmt.Sprint(i), keyspace.Migration+"m", fmt.Sprint(i))
+		o.set(time.Second, "k", fmt.Sprint(i))
 	}
 	o.set(time.Second, "k", "9") // the value that the last row began with
 	o.next.Version = 2
 	o.set(time.Second, "k", "9")
 	o.set(time.Second, "k", "20")
 	o.want("k", ">0 0>1 1>2 2>3 3>4 4>5 5>6 6>7 7>8 8>9+ 9>20")
+	for i := range 13 {
+		o.set(time.Second, keyspace.Migration+"m", fmt.Sprint(i))
+	}
 	o.next.Version = 0
 	for i := range 20 {
 		o.set(time.Second, "edited", fmt.Sprint(i))
@@ -189,89 +191,46 @@ func TestHotKey(t *testing.T) {
 	}
 }
 
-// TestHotKeyStaysSmall checks that thinning keeps 30 days of history for a frequently written key within a fraction of the size limit.
-func TestHotKeyStaysSmall(t *testing.T) {
-	for _, c := range []struct{ size, most int }{{1, 40 << 10}, {200_000, 13 << 20}} {
-		o := newObject(t)
-		padding := strings.Repeat("x", c.size)
-		for i := range 40 * 24 * 3 {
-			o.set(20*time.Minute, "k", fmt.Sprintf(`"%d%s"`, i, padding))
-			if _, size := o.state.HistorySize(); size > int64(c.most) {
-				t.Fatalf("values of %d bytes: the history has %d bytes after %d changes", c.size, size, i)
-			}
-		}
-		if back := o.now.Sub(history.HorizonOf(&o.state).Since.Wall()); back < 29*day || back > 30*day+time.Hour {
-			t.Errorf("the history reaches back %v", back)
-		}
+func TestBusyKeyKeepsOneRowAMinute(t *testing.T) {
+	o := newObject(t)
+	for i := range 3600 {
+		o.set(time.Second, "k", fmt.Sprint(i))
+	}
+	if n := len(history.Of(&o.state, "k")); n != 10+59 {
+		t.Errorf("got %d rows in an hour, want 10 for the first minute and 1 for each other", n)
 	}
 }
 
-// TestValueAt compares the history with a reference model, both when the history fits within the size limit and when it does not. For any
-// time after the horizon, ValueAt must return either the exact value or an earlier value that is marked as inexact. The values from just
-// before a new script version must always be exact.
-func TestValueAt(t *testing.T) {
-	type moment struct {
-		at      hlc.Time
-		values  map[string]string
-		release bool
+func TestOnlyOverwritesOfBusyKeysAreMerged(t *testing.T) {
+	o := newObject(t)
+	for i := range 11 {
+		o.set(time.Second, "k", fmt.Sprint(i))
 	}
-	exact, earlier, evicted := 0, 0, 0
-	for seed := range uint64(6) {
-		random, o := rand.New(rand.NewPCG(seed, 1)), newObject(t)
-		if seed%2 == 1 {
-			o.limits.Size = 150 << 10
-		}
-		var moments []moment
-		values, held := map[string]string{}, map[[2]string]hlc.Time{} // when each key first held each value
-		for i := range 3000 {
-			var pairs []string
-			for range 1 + random.IntN(3) {
-				key := fmt.Sprint("k", random.IntN(1+random.IntN(20)))
-				value := []string{"", "1", "2", "3~", fmt.Sprint(i), fmt.Sprint(i)}[random.IntN(6)]
-				pairs, values[key] = append(pairs, key, value), value
-				if value == "3~" {
-					values[key] = ""
-				}
-			}
-			pause := []time.Duration{time.Millisecond, time.Second, 20 * time.Minute}[i/100%3]
-			at := o.set(pause+time.Duration(random.Int64N(int64(pause))), pairs...)
-			for key, value := range values {
-				if held[[2]string{key, value}] == 0 {
-					held[[2]string{key, value}] = at
-				}
-			}
-			release := random.IntN(300) == 0
-			if release {
-				o.next.Version++
-			}
-			if release || random.IntN(20) == 0 {
-				moments = append(moments, moment{at, maps.Clone(values), release})
-			}
-		}
-		since, all := history.HorizonOf(&o.state).Since, maps.Collect(history.All(&o.state))
-		for _, m := range moments {
-			if m.at < since {
-				evicted++
-				continue
-			}
-			for key, current := range values {
-				got, isExact := []byte(current), true
-				if changes := all[key]; changes != nil {
-					got, isExact = history.ValueAt(changes, m.at)
-				}
-				switch {
-				case isExact && string(got) == m.values[key]:
-					exact++
-				case !isExact && !m.release && (got == nil || held[[2]string{key, string(got)}] <= m.at):
-					earlier++
-				default:
-					t.Fatalf("seed %d: %s at %v = %q (exact: %t), but it was %q", seed, key, m.at.Wall(), got, isExact, m.values[key])
-				}
-			}
-		}
+	o.set(time.Second, "k", "11", "other", "1")
+	o.set(time.Second, "k", "")
+	o.set(time.Second, "k", "12")
+	o.want("k", ">0 0>1 1>2 2>3 3>4 4>5 5>6 6>7 7>8 8>10+ 10>11 11> >12")
+}
+
+func TestLargest(t *testing.T) {
+	o := newObject(t)
+	for i := range 100 {
+		o.set(time.Second, fmt.Sprint("order:", i), "1", "page", fmt.Sprintf(`"%500d"`, i), fmt.Sprint("rare", i), "1")
 	}
-	if exact < 1000 || earlier < 100 || evicted < 10 {
-		t.Errorf("only %d exact values, %d earlier ones and %d moments before the horizon were checked", exact, earlier, evicted)
+	if got := history.Largest(&o.state); !slices.Equal(got, []string{"page", "order:"}) {
+		t.Errorf("got %q", got)
+	}
+}
+
+// TestImportNoteExpires checks that the time before an import stays outside the history when the note is trimmed.
+func TestImportNoteExpires(t *testing.T) {
+	o := newObject(t)
+	o.set(time.Second, "k", "1")
+	note := history.ImportNote(hlc.Stamp{Time: hlc.At(o.now.Add(day))})
+	o.state.Apply(note.Key, memtable.Item{Value: note.Value, Stamp: note.Stamp}, false)
+	o.set(32*day, "k", "2")
+	if since := history.HorizonOf(&o.state).Since; since != note.Stamp.Time {
+		t.Errorf("the horizon is %v, want the time of the import", since.Wall())
 	}
 }
 

@@ -6,8 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // Horizon describes how far back an object's history is complete. Some changes from before the horizon may still be listed.
@@ -23,11 +25,11 @@ type Horizon struct {
 
 // HorizonOf returns an object's horizon.
 func HorizonOf(s *memtable.State) Horizon {
-	start, started := startOf(s)
+	start, _ := startOf(s)
 	h := Horizon{gaps: gapsOf(s)}
 	end := h.gaps.end("")
 	h.Since, h.Off = max(start.since, end), end == open
-	if !started || h.Off {
+	if h.Off {
 		h.Since = s.Highest()
 	}
 	return h
@@ -41,6 +43,20 @@ func (h Horizon) For(key string) (since hlc.Time, recorded bool) {
 		return 0, false
 	}
 	return max(h.Since, end), true
+}
+
+// ImportNote returns the entry that an import adds to an object's history. It marks the time since the preceding entry as unknown, because
+// the original object may have changed after it was exported.
+func ImportNote(now hlc.Stamp) storage.StateChange {
+	return storage.StateChange{Key: keyspace.HistoryKey(importPrefix, now.Time), Value: []byte("true"), Stamp: now}
+}
+
+// NextImport returns the time of the first entry at or after t if that entry is an ImportNote, and 0 otherwise.
+func NextImport(s *memtable.State, t hlc.Time) hlc.Time {
+	if name := s.NextHistory(t); strings.HasPrefix(name, importPrefix) {
+		return timeOf(name)
+	}
+	return 0
 }
 
 // Evicted returns the time of the newest change that was dropped because of the size limit, or the zero time.
@@ -57,16 +73,25 @@ type start struct {
 	evicted hlc.Time // see Evicted
 }
 
+// format is the first element of a stored start. Format 1, which lacks that element, merged parts of transactions, so such a history
+// counts as not started.
+const format = "2"
+
+// startOf returns the start of the history. If there is none yet, ok is false, and the history starts at the newest change.
 func startOf(s *memtable.State) (st start, ok bool) {
 	i, _ := s.Get(startKey)
 	f := fieldsOf(i.Value)
+	known := string(f.next()) == format
 	st.since = f.time()
 	st.evicted = f.time()
-	return st, !f.damaged
+	if !known || f.damaged {
+		return start{since: s.Highest()}, false
+	}
+	return st, true
 }
 
 func (st start) encode() []byte {
-	b := append(appendTime([]byte{'['}, st.since), ',')
+	b := append(appendTime([]byte("["+format+","), st.since), ',')
 	return append(appendTime(b, st.evicted), ']')
 }
 

@@ -2,6 +2,7 @@ package memtable
 
 import (
 	"cmp"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/tidwall/btree"
@@ -89,6 +90,26 @@ func (s *State) OldestHistory() (key string, at hlc.Time, ok bool) {
 	}
 	first, ok := s.history.byTime.Min()
 	return first.key, hlc.Time(first.at), ok
+}
+
+// NextHistory returns the history key with the earliest time at or after t, or "" if there is none.
+func (s *State) NextHistory(t hlc.Time) (key string) {
+	s.history.tree().Ascend(timedKey{at: int64(t)}, func(k timedKey) bool {
+		key = k.key
+		return false
+	})
+	return key
+}
+
+// SampleHistory returns n of the history keys that end in a time, possibly with repetitions. The choice is pseudorandom, because a fixed
+// stride could pick the same key from every transaction.
+func (s *State) SampleHistory(n int) (keys []string) {
+	tree, random := s.history.tree(), rand.New(rand.NewPCG(1, 1))
+	for tree.Len() > 0 && len(keys) < n {
+		k, _ := tree.GetAt(random.IntN(tree.Len()))
+		keys = append(keys, k.key)
+	}
+	return keys
 }
 
 // stamp is like recordStamp, but also counts the tombstones of history keys.

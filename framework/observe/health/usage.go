@@ -60,13 +60,18 @@ func FullReason(object id.Object, usage []Usage) Reason {
 // changes, the station reports a problem.
 const MinHistory = 24 * time.Hour
 
-// ShortHistoryReason reports an object whose history has dropped changes that are less than MinHistory old.
-func ShortHistoryReason(object id.Object, limit int64) Reason {
+// ShortHistoryReason reports an object whose history has dropped changes that are less than MinHistory old. largest lists the key
+// prefixes that take the most room.
+func ShortHistoryReason(object id.Object, limit int64, largest []string) Reason {
+	advice := "Raise history.size, or list keys that you would never restore in object.history.except."
+	if len(largest) > 0 {
+		advice += fmt.Sprintf(` The keys that take the most room start with "%s".`, strings.Join(largest, `" or "`))
+	}
 	return Reason{
 		Kind: ReasonHistory, Grade: Warning, Object: object,
 		Problem: fmt.Sprintf("The history of the object %s holds less than a day of changes because it is limited to %s.",
 			object, textutil.Size(limit)),
-		Advice: "Raise history.size, or use object.history to exclude keys that you would never restore.",
+		Advice: advice,
 	}
 }
 

@@ -132,9 +132,9 @@ func (r *run) revert(ctx context.Context, q revertRequest) (err error) {
 		_, err = r.reverter.Erase(ctx, object, secretKey, "", by)
 		return err
 	case "undo":
-		s.RequestID = requestID("call", q.Target)
+		s.Requests = []string{requestID("call", q.Target)}
 	case "restore":
-		s.At = r.restoreTime(q.Target)
+		s.At, s.SkipConflicts = r.restoreTime(q.Target), true // most restores conflict with a job or a ttl
 		if r.plant == plantLateRestore {
 			s.At = s.At.Add(2 * time.Second)
 		}

@@ -74,6 +74,10 @@ func TestConsoleUndo(t *testing.T) {
 
 	o.open("o/club/versions/2")
 	o.press("Undo its data changes…")
+	o.waitForText("This undo is refused because of 1 conflict")
+	o.waitForNoText("Change 1 key")
+	o.checkAccessibility()
+	o.press("Undo only the records without conflicts…")
 	o.waitForText("1 conflict, left unchanged")
 	o.write("Field", "name")
 	o.waitForNoText("Change 1 key") // the preview no longer matches the form
@@ -97,10 +101,20 @@ func TestConsoleUndo(t *testing.T) {
 	o.press("POST /")
 	o.waitForText("State changes")
 	o.press("Undo this call…")
-	o.waitForText("1 key to change")
+	o.waitForText("refused because of 2 conflicts") // the undo and its reversal are later changes
+	o.press("Undo the later requests too…")
+	o.waitForText("2 keys to change")
 	put("name=ada&email=ada@new.example") // after the preview, so the undo must not overwrite it
-	o.press("Change 1 key")
-	o.waitForText("2 conflicts, left unchanged")
+	o.press("Change 2 keys")
+	o.waitForText("refused because of 1 conflict")
+	checkResponse(s, "club", "ada@new.example 3, bob@new.example")
+	o.press("Restore the time before these changes…")
+	o.waitForText("discards any changes that are made after this preview")
+	o.press("Change 2 keys")
+	o.press("Reverse…")
+	checkResponse(s, "club", "ada@example.com 1, bob@example.com")
+	o.press("Change 2 keys")
+	o.waitForText("To reverse this restore")
 	checkResponse(s, "club", "ada@new.example 3, bob@new.example")
 
 	o.press("Back to the history")

@@ -209,7 +209,7 @@ var controls = []struct {
 	{"logs", "out of stock", nil},
 	{"o/shop/state?key=price", "1 row", map[string]string{"Add key": "write", "Save Ctrl ↵": "write", "Delete": "write"}},
 	{"o/shop/history", "created", map[string]string{"Undo…": "write", "Restore an earlier state…": "write"}},
-	{"o/shop/history/undo?version=1", "This is a preview", map[string]string{"Change 1 key (1 deleted)": "write"}},
+	{"o/shop/history/undo?version=1&prefix=price", "This is a preview", map[string]string{"Change 1 key (1 deleted)": "write"}},
 	{"o/shop/history/restore", "Your local time", map[string]string{"Roll back the script": "deploy"}},
 	{"o/shop/files?file=terms.txt", "No refunds", map[string]string{"Download": "read", "Upload": "write", "Delete": "write"}},
 	{"o/shop/jobs", "call=back", map[string]string{"Run now": "write", "Cancel": "write", "Try": "deploy"}},

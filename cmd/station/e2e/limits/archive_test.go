@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,6 +30,9 @@ end
 function DELETE() state.delete("gone") files.delete("gone") log.error("deleted") end
 function GET() return tostring(state.get("number")) end`
 
+// importTraces matches the lines that an import changes: its note in the history, and the number of keys.
+var importTraces = regexp.MustCompile(`(?m)^(.*past\+@|keys\t).*\n`)
+
 // parts returns the entries of an archive, except object.tsv, which identifies the commit.
 func parts(t *testing.T, archive []byte) map[string]string {
 	t.Helper()
@@ -46,7 +50,7 @@ func parts(t *testing.T, archive []byte) map[string]string {
 			t.Fatal(err)
 		}
 		if h.Name != "object.tsv" {
-			all[h.Name] = string(text)
+			all[h.Name] = importTraces.ReplaceAllString(string(text), "")
 		}
 	}
 	return all

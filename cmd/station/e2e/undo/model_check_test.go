@@ -32,7 +32,7 @@ func (m *model) check() {
 	m.equal("live version", source.Version, m.version)
 	m.equal("live script", source.Source, m.script.text())
 
-	m.moments = append(m.moments, moment{time.Now(), m.commits, maps.Clone(m.values), maps.Clone(m.batches), m.script})
+	m.moments = append(m.moments, moment{time.Now(), m.commits, len(m.imports), maps.Clone(m.values), maps.Clone(m.batches), m.script})
 	time.Sleep(time.Millisecond) // the resolution of a restore
 }
 

@@ -13,6 +13,8 @@ import (
 
 var modelKeys = strings.Fields("a:1 a:2 a:3 a:4 a:5 b:1 b:2 b:3 b:4 b:5")
 
+var modelFields = strings.Fields("x y z m")
+
 // values is a map that holds either an object's state or the fields of a single value. Each element is a number or a map of fields, and is
 // never modified in place.
 type values = map[string]any
@@ -24,7 +26,9 @@ type data struct {
 	batches map[string]int       // the committed batches of each migration
 	history []change             // oldest first
 	erased  map[string]int       // the commit that last erased each key
+	lost    []change             // removed from the history by erasures
 	commits int
+	imports []int // the number of commits at each import
 	moments []moment
 
 	script  script
@@ -51,6 +55,7 @@ type change struct {
 type moment struct {
 	at      time.Time
 	commits int
+	imports int
 	values  values
 	batches map[string]int
 	script  script
@@ -75,7 +80,7 @@ func newData() data {
 
 func (d data) clone() data {
 	d.values, d.expires, d.batches, d.erased = maps.Clone(d.values), maps.Clone(d.expires), maps.Clone(d.batches), maps.Clone(d.erased)
-	d.history, d.moments = slices.Clone(d.history), slices.Clone(d.moments)
+	d.history, d.lost, d.moments = slices.Clone(d.history), slices.Clone(d.lost), slices.Clone(d.moments)
 	return d
 }
 
@@ -96,6 +101,7 @@ func (d *data) commit(by author, edits ...edit) {
 		c := change{author: by, Key: e.Key, Before: d.permanent(e.Key), BeforeTTL: d.hasTTL(e.Key), commit: d.commits}
 		replacesErased := e.Erase && d.values[e.Key] != nil
 		if e.Erase {
+			d.lost = append(d.lost, d.changes(e.Key)...)
 			d.history = slices.DeleteFunc(d.history, func(c change) bool { return c.Key == e.Key })
 			d.erased[e.Key] = d.commits
 		}
@@ -114,6 +120,15 @@ func (d *data) commit(by author, edits ...edit) {
 			d.history = append(d.history, c)
 		}
 	}
+}
+
+// imported records that the data was imported or restored from a backup.
+func (d *data) imported() { d.imports = append(slices.Clip(d.imports), d.commits) }
+
+// mayBeUncovered reports whether an import follows a moment with no listed change in between.
+func (d *data) mayBeUncovered(at moment) bool {
+	return len(d.imports) > at.imports &&
+		!slices.ContainsFunc(d.history, func(c change) bool { return c.commit > at.commits && c.commit <= d.imports[at.imports] })
 }
 
 // changes returns a key's history, oldest first.
@@ -236,8 +251,7 @@ func (d *data) restoredValue(key, field string, to moment) (value any, conflict 
 	case all[first].Before != nil && d.erased[key] > to.commits:
 		return current, true
 	}
-	value, _ = revertValue(all[first].Before, current, current, field)
-	return value, false
+	return revertValue(all[first].Before, current, current, field), false
 }
 
 // undoneValue is like restoredValue, but for an undo. An undo reverts each run of consecutive selected changes to the key. Undoing a single
@@ -248,6 +262,7 @@ func (d *data) undoneValue(key, field string, selects func(change) bool) (value 
 	for i, c := range all {
 		switch {
 		case !selects(c):
+			conflict = conflict || slices.ContainsFunc(runs, func(run change) bool { return overlap(run, c, field) })
 		case i > 0 && selects(all[i-1]):
 			runs[len(runs)-1].After = c.After
 		case field != "" && c.Before == nil:
@@ -257,37 +272,56 @@ func (d *data) undoneValue(key, field string, selects func(change) bool) (value 
 			runs = append(runs, c)
 		}
 	}
-	value, clean := d.permanent(key), true
+	value = d.permanent(key)
 	for _, run := range slices.Backward(runs) {
 		if run.BeforeTTL {
 			return d.permanent(key), !d.hasTTL(key)
 		}
-		reverted, ok := revertValue(run.Before, run.After, value, field)
-		value, clean = reverted, clean && ok
+		value = revertValue(run.Before, run.After, value, field)
 	}
-	return value, !clean && !reflect.DeepEqual(value, d.permanent(key))
+	return value, conflict
 }
 
-// revertValue reverts one change, in which a value went from before to after, and returns what the current value becomes. ok is false if
-// reverting would overwrite a later change.
-func revertValue(before, after, current any, only string) (result any, ok bool) {
+// overlap reports whether a later change wrote a value or field that undoing the first change would revert.
+func overlap(first, later change, only string) bool {
+	writes := func(c change, name string, wholeCounts bool) bool {
+		b, isObject := c.Before.(values)
+		a, staysObject := c.After.(values)
+		if isObject && staysObject {
+			return b[name] != a[name]
+		}
+		return wholeCounts && !reflect.DeepEqual(c.Before, c.After)
+	}
+	return slices.ContainsFunc(modelFields, func(name string) bool {
+		return (only == "" || only == name) && writes(first, name, only == "") && writes(later, name, true)
+	})
+}
+
+// splits reports whether an erasure has removed some, but not all, of a selected commit from the history. A migration's marker remains.
+func (d *data) splits(selects func(change) bool) bool {
+	return slices.ContainsFunc(d.lost, func(lost change) bool {
+		remains := slices.ContainsFunc(d.history, func(c change) bool { return c.commit == lost.commit })
+		return selects(lost) && (remains || strings.HasPrefix(lost.RequestID, "migration."))
+	})
+}
+
+// revertValue reverts one change, in which a value went from before to after, and returns what the current value becomes.
+func revertValue(before, after, current any, only string) any {
 	b, isObject := before.(values)
 	a, staysObject := after.(values)
 	c, stillObject := current.(values)
 	switch {
 	case reflect.DeepEqual(before, after), only != "" && (!isObject || !staysObject || b[only] == a[only]):
-		return current, true
+		return current
 	case !isObject || !staysObject || !stillObject:
-		return before, reflect.DeepEqual(current, after) || reflect.DeepEqual(current, before)
+		return before
 	}
-	ok = true
-	for _, name := range []string{"x", "y", "z", "m"} {
+	for _, name := range modelFields {
 		if b[name] != a[name] && (only == "" || only == name) {
-			ok = ok && (c[name] == a[name] || c[name] == b[name])
 			c = withField(c, name, b[name])
 		}
 	}
-	return c, ok
+	return c
 }
 
 // withField returns a copy of an object with one field set, or removed if the value is nil.

@@ -212,17 +212,25 @@ func (m *model) undoChanges() {
 		m.wantCode("no_such_changes", http.MethodPost, m.path("/history/"+query+s.query()), nil)
 		return
 	}
+	if s == (scope{}) && m.splits(selects) {
+		m.wantCode("revert_conflict", http.MethodPost, m.path("/history/"+query), nil)
+		return
+	}
 	before := maps.Clone(m.values)
 	done := m.revertKeys(query, s, func(key string) (any, bool) { return m.undoneValue(key, s.field, selects) })
 	if done.Changed > 0 && m.oneIn(3) {
-		m.reverse(done, before)
+		m.reverse(done, s, before)
 	}
 }
 
 // reverse runs the undo command that an undo or a restore printed, and checks that the command brings back the previous values.
-func (m *model) reverse(done apitypes.Reverted, before values) {
-	m.equal("reversal", done.Reverse, []string{"station undo " + m.object + " --request " + done.RequestID})
-	m.revertKeys("undo?request_id="+done.RequestID, scope{}, func(key string) (any, bool) {
+func (m *model) reverse(done apitypes.Reverted, s scope, before values) {
+	command := "station undo " + m.object + " --request " + done.RequestID
+	if s.prefix != "" {
+		command += " --prefix " + s.prefix
+	}
+	m.equal("reversal", done.Reverse, []string{command})
+	m.revertKeys("undo?request_id="+done.RequestID, scope{prefix: s.prefix}, func(key string) (any, bool) {
 		if m.hasTTL(key) {
 			return nil, false
 		}
@@ -234,11 +242,15 @@ func (m *model) reverse(done apitypes.Reverted, before values) {
 func (m *model) restoreState() {
 	now, s := m.moments[len(m.moments)-1], m.randomScope()
 	withCode := s == scope{} && m.oneIn(2)
-	done := m.restoreTo(pickRecent(m, m.moments), s, withCode)
+	to := pickRecent(m, m.moments)
+	if m.mayBeUncovered(to) {
+		return
+	}
+	done := m.restoreTo(to, s, withCode)
 	crossed := slices.ContainsFunc(done.Migrations, func(c apitypes.CrossedMigration) bool { return c.Restored })
 	switch {
 	case !m.oneIn(3):
-	case crossed:
+	case crossed, done.Changed > 0 && s == scope{}:
 		m.settle()
 		command := strings.Fields(done.Reverse[0]) // station restore ID --at TIME [--with-code]
 		var err error
@@ -246,7 +258,7 @@ func (m *model) restoreState() {
 		m.equal("error in "+done.Reverse[0], err, nil)
 		m.restoreTo(now, s, slices.Contains(command, "--with-code"))
 	case done.Changed > 0 && !withCode:
-		m.reverse(done, now.values)
+		m.reverse(done, s, now.values)
 	}
 }
 
@@ -284,7 +296,7 @@ func (m *model) restoreTo(to moment, s scope, withCode bool) apitypes.Reverted {
 }
 
 // revertKeys applies an undo or a restore and checks that each key ends up as the outcome function predicts. A key that has a TTL must not
-// change.
+// change. An operation with conflicts must be refused, and is then repeated without them if that is allowed.
 func (m *model) revertKeys(query string, s scope, outcome func(key string) (value any, conflict bool)) apitypes.Reverted {
 	var edits []edit
 	var got, want []string
@@ -298,7 +310,15 @@ func (m *model) revertKeys(query string, s scope, outcome func(key string) (valu
 			edits = append(edits, edit{Key: key, Value: value})
 		}
 	}
-	done := m.revert("%s", query+s.query())
+	query += s.query()
+	if len(want) > 0 {
+		m.wantCode("revert_conflict", http.MethodPost, m.path("/history/"+query), nil)
+		if strings.HasPrefix(query, "undo") && s.prefix == "" {
+			return apitypes.Reverted{}
+		}
+		query += "&skip_conflicts=true"
+	}
+	done := m.revert("%s", query)
 	for _, k := range done.Conflicts {
 		got = append(got, k.Key)
 	}

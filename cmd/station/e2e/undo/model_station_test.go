@@ -121,6 +121,7 @@ func (m *model) randomBackup() backup {
 // replaced records in the model that the object was deleted and then recreated from a backup or an export.
 func (m *model) replaced(b backup) {
 	m.data = b.clone()
+	m.imported()
 	m.newVersion()
 	for i := range m.history {
 		if c := &m.history[i]; c.Version != 0 {
@@ -197,6 +198,7 @@ func (m *model) rebuildStation() {
 	m.restore(b, "")
 	m.equal("live version", m.version, b.version)
 	m.project, m.backups = b.cloneProject(), []backup{b}
+	m.imported()
 	for i := range m.tokens {
 		m.tokens[i].revoked = true
 	}

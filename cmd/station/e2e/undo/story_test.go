@@ -117,8 +117,9 @@ func TestBadRelease(t *testing.T) {
 		t.Fatalf("%d members are damaged, want %d", n, members-1)
 	}
 
+	const command = "station undo club --version 2 --prefix member: --field email --skip-conflicts --yes"
 	began := time.Now()
-	out, err := stationtest.RunCommands(t, s, t.TempDir(), "station undo club --version 2 --field email --yes")
+	out, err := stationtest.RunCommands(t, s, t.TempDir(), command)
 	t.Logf("the undo of %d members took %v", members, time.Since(began))
 	if want := fmt.Sprintf("Changed %d keys, and left 1 conflict unchanged", members-1); err != nil || !strings.Contains(out, want) {
 		t.Fatalf("got %v, want %q in:\n%s", err, want, out)
@@ -171,6 +172,8 @@ func (r *traffic) start(t *testing.T, wg *sync.WaitGroup, stop chan struct{}, me
 
 // undoUnderLoad undoes the damage while one client reads the object and another writes to it.
 func (c *club) undoUnderLoad() {
+	busy := c.members + 1 // not a damaged member, because merged changes conflict with every field
+	c.signUp(busy, busy)
 	var reads, writes traffic
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
@@ -180,7 +183,7 @@ func (c *club) undoUnderLoad() {
 	})
 	defer finish()
 	reads.start(c.t, &wg, stop, http.MethodGet, c.url+"/objects/club", "")
-	writes.start(c.t, &wg, stop, http.MethodPatch, c.url+"/objects/club", `{"member":1}`)
+	writes.start(c.t, &wg, stop, http.MethodPatch, c.url+"/objects/club", encode(values{"member": busy}))
 
 	began := time.Now()
 	done := c.revert("undo?version=2")
@@ -191,7 +194,7 @@ func (c *club) undoUnderLoad() {
 	if done.Changed != c.members || c.damaged() != 0 {
 		c.t.Errorf("%s, and %d members are still damaged", done.Message, c.damaged())
 	}
-	if logins, _ := c.member(1)["logins"].(float64); int(logins) < writes.count {
-		c.t.Errorf("member 1 has %v logins, but %d were acknowledged", logins, writes.count)
+	if logins, _ := c.member(busy)["logins"].(float64); int(logins) < writes.count {
+		c.t.Errorf("the busy member has %v logins, but %d were acknowledged", logins, writes.count)
 	}
 }

@@ -46,7 +46,10 @@ export const jsonOptions = (method, value, headers) => ({
 export const send = (path, method, value, headers) => apiFetch(path, jsonOptions(method, value, headers));
 
 // query builds a query string, omitting empty values.
-export const query = fields => new URLSearchParams(Object.entries(fields).filter(([, v]) => v != null && v !== '')).toString();
+export const query = fields => {
+  const pairs = Object.entries(fields).flatMap(([name, values]) => [values].flat().map(value => [name, value])); // a list repeats its name
+  return new URLSearchParams(pairs.filter(([, v]) => v != null && v !== '')).toString();
+};
 
 // object returns the API URL of an object, or of a path below it such as '/state'.
 export const object = (id, path = '', fields) =>

@@ -1,18 +1,19 @@
-// Previews an undo or a restore as a diff, and applies exactly what it has shown. The selection is kept in the URL.
-import { html, useEffect, useRef, useState } from '../lib/preact.js';
+// Previews an undo or a restore as a diff, and applies it or offers alternatives. The selection is kept in the URL.
+import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/preact.js';
 import { apiFetch, object, query, send } from './api.js';
 import { Differences } from './change.js';
 import { count, number } from './format.js';
 import { Pages } from './listing.js';
-import { pageOf, params, setParams } from './route.js';
+import { go, pageOf, params } from './route.js';
 import { can } from './session.js';
 import { Empty, Failure, Loading, useLoad } from './ui.js';
 
 // The URL parameters of each kind have the same names and formats as in the API.
 const parameters = {
-  undo: ['request_id', 'version', 'prefix', 'field', 'since', 'until'],
-  restore: ['at', 'prefix', 'field', 'with_code'],
+  undo: ['request_id', 'version', 'prefix', 'field', 'since', 'until', 'skip_conflicts'],
+  restore: ['at', 'prefix', 'field', 'with_code', 'skip_conflicts'],
 };
+const repeatable = ['request_id', 'prefix'];
 
 // localTime formats a time for a datetime-local field, which has no time zone.
 function localTime(text) {
@@ -22,6 +23,8 @@ function localTime(text) {
 
 // Narrow is the form for the selection. A preview scans the whole history, so the form does not submit as the user types.
 function Narrow({ kind, selection, onEdit, onSubmit }) {
+  const form = useRef();
+  useLayoutEffect(() => form.current.reset(), [query(selection)]); // links change the selection too
   const submit = event => {
     event.preventDefault();
     const fields = [...event.currentTarget.querySelectorAll('input')].map(({ name, type, value, checked }) => {
@@ -30,26 +33,24 @@ function Narrow({ kind, selection, onEdit, onSubmit }) {
       const isUnchanged = +new Date(value) === +new Date(localTime(selection[name])); // the field drops milliseconds
       return [name, isUnchanged ? selection[name] : new Date(value).toISOString()];
     });
-    onSubmit(Object.fromEntries(fields));
+    onSubmit({ ...Object.fromEntries(fields), prefix: new FormData(event.currentTarget).getAll('prefix') });
   };
-  const text = (name, label) =>
+  const text = (name, label, value = selection[name]) =>
     html`<label class="field">${label}
-      <input name=${name} defaultValue=${selection[name] || ''} autocapitalize="none" spellcheck="false" />
+      <input name=${name} defaultValue=${value || ''} autocapitalize="none" spellcheck="false" />
     </label>`;
   const time = (name, label) =>
     html`<label class="field">${label}
       <input name=${name} type="datetime-local" step="1" required=${name === 'at'} defaultValue=${localTime(selection[name])} />
     </label>`;
-  return html`<form onInput=${onEdit} onSubmit=${submit}>
-    ${kind === 'restore' && time('at', 'Your local time')} ${text('prefix', 'Key prefix')} ${text('field', 'Field')}
+  const checkbox = (name, label) =>
+    html`<label class="row"><input name=${name} type="checkbox" defaultChecked=${selection[name] === 'true'} />${label}</label>`;
+  return html`<form ref=${form} onInput=${onEdit} onSubmit=${submit}>
+    ${kind === 'restore' && time('at', 'Your local time')}
+    ${[...selection.prefix, ''].map((prefix, i) => text('prefix', i ? 'Or prefix' : 'Key prefix', prefix))} ${text('field', 'Field')}
     ${selection.version && html`${time('since', 'Since')}${time('until', 'Until')}`}
-    ${
-      kind === 'restore' &&
-      can('deploy') &&
-      html`<label class="row">
-        <input name="with_code" type="checkbox" defaultChecked=${!!selection.with_code} />Roll back the script
-      </label>`
-    }
+    ${kind === 'restore' && can('deploy') && checkbox('with_code', 'Roll back the script')}
+    ${checkbox('skip_conflicts', 'Skip conflicts')}
     <button>Preview</button>
   </form>`;
 }
@@ -59,32 +60,42 @@ const Keys = ({ id, title, keys }) =>
   html`<h3>${title}</h3>
     <ol class="changelist" aria-label=${title}>
       ${keys.map(
-        k => html`<li class="change" key=${k.key}>
+        k => html`<li class="change">
           <div class="row">
-            <a class="key" href=${pageOf.object(id, 'state', { key: k.key })}>${k.key}</a>
+            ${k.key && html`<a class="key" href=${pageOf.object(id, 'state', { key: k.key })}>${k.key}</a>`}
+            ${k.job && html`<a class="key" href=${pageOf.object(id, 'jobs')}>${k.job}</a>`}
             <small>${k.note || (k.target === undefined ? 'delete' : k.current === undefined ? 'create' : '')}</small>
           </div>
-          <${Differences} before=${k.current} after=${k.target} />
+          ${k.later_requests && html`<small>Later requests: ${k.later_requests.join(', ')}</small>`}
+          ${k.key && html`<${Differences} before=${k.current} after=${k.target} />`}
         </li>`,
       )}
     </ol>`;
 
 const Warnings = ({ plan }) => plan.warnings.map(w => html`<p class="banner">${w.message}</p>`);
 
-const conflictsTitle = plan => `${count(plan.conflicting, 'conflict')}, left unchanged`;
+const conflictsTitle = plan => count(plan.conflicting, 'conflict') + (plan.refused ? '' : ', left unchanged');
 
-// Result reports what was done, which can be less than the preview showed.
+// Alternatives links to the next steps after a refusal. The pages have the same paths as the API, and all jobs share one page.
+const Alternatives = ({ id, plan }) =>
+  [...new Map(plan.alternatives.map(a => [a.path, a])).values()].map(
+    a => html`<div class="row">
+      <a class="button" href=${pageOf.object(id, a.path)}>${a.title}…</a><span class="quiet">${a.caution}</span>
+    </div>`,
+  );
+
+// Result reports what was done, which can differ from the preview.
 function Result({ id, kind, prefix, done }) {
   const heading = useRef();
   useEffect(() => heading.current.focus(), []); // the button was removed
-  const isUndoable = done.reverse.length === 1 && done.reverse[0].startsWith('station undo ');
-  const reversal = pageOf.undo(id, { request_id: done.request_id, ...(prefix && { prefix }) });
+  const fields = done.reverse_at ? { at: done.reverse_at } : { request_id: done.request_id, prefix };
+  const reversal = pageOf.object(id, `history/${done.reverse_at ? 'restore' : 'undo'}?${query(fields)}`);
   return html`<h2 ref=${heading} tabindex="-1">${done.message}</h2>
     <${Warnings} plan=${done} />
     ${done.reverse.length > 0 && html`<p>To reverse this ${kind}, run:</p><pre>${done.reverse.join('\n')}</pre>`}
     <div class="row">
       <a class="button" href=${pageOf.object(id, 'history')}>Back to the history</a>
-      ${isUndoable && html`<a class="button" href=${reversal}>Reverse…</a>`}
+      ${done.reverse.length > 0 && !done.new_version_id && html`<a class="button" href=${reversal}>Reverse…</a>`}
     </div>
     <${Keys} id=${id} title=${conflictsTitle(done)} keys=${done.conflicts} />`;
 }
@@ -101,37 +112,44 @@ function Preview({ id, kind, selection, onDone }) {
   const apply = () => {
     if (attempt.isRunning) return;
     setAttempt({ isRunning: true });
-    send(url({ preview: plan.preview }), 'POST').then(onDone, error => setAttempt({ error }));
+    send(url({ preview: plan.preview }), 'POST').then(onDone, error => {
+      const hasConflicts = error.code === 'revert_conflict';
+      setAttempt(hasConflicts ? {} : { error });
+      if (hasConflicts) setAt({ cursors: [], preview: plan.preview }); // shows the new conflicts
+    });
   };
-  const hasWork = plan.changed > 0 || plan.code_version || plan.migrations?.some(m => m.restored);
-  const status = hasWork ? 'This is a preview.' : 'There is nothing to change.';
+  const hasWork = !plan.refused && (plan.changed > 0 || plan.code_version || plan.migrations?.some(m => m.restored));
+  const refusal = `This ${kind} is refused because of ${conflictsTitle(plan)}. Nothing was changed. You can try one of these instead:`;
+  const status = plan.refused ? refusal : hasWork ? 'This is a preview.' : 'There is nothing to change.';
   const changes = count(plan.changed, 'key') + (plan.deleted ? ` (${number(plan.deleted)} deleted)` : '');
   const label = plan.code_version ? `Roll back to version ${plan.code_version} and change ${changes}` : `Change ${changes}`;
   return html`<${Warnings} plan=${plan} />
     ${attempt.error && html`<${Failure} error=${attempt.error} />`}
     <div class="row">
       ${hasWork && can('write') && html`<button class="main" aria-disabled=${!!attempt.isRunning} onClick=${apply}>${label}</button>`}
-      <span class="quiet" role="status">${attempt.isRunning ? 'Applying…' : status}</span>
+      <span class=${plan.refused ? '' : 'quiet'} role="status">${attempt.isRunning ? 'Applying…' : status}</span>
     </div>
+    ${plan.refused && html`<${Alternatives} id=${id} plan=${plan} />`}
     <${Keys} id=${id} title=${conflictsTitle(plan)} keys=${plan.conflicts} />
-    <${Keys} id=${id} title="${count(plan.changed, 'key')} to change" keys=${plan.changes} />
+    <${Keys} id=${id} title="${count(plan.changed, 'key')} ${plan.refused ? 'without conflicts' : 'to change'}" keys=${plan.changes} />
     <${Pages} cursors=${at.cursors} next=${plan.next_cursor} onMove=${cursors => setAt({ cursors, preview: plan.preview })} />`;
 }
 
-function titleOf(kind, { version, request_id: request }) {
+function titleOf(kind, { version, request_id: requests }) {
   if (kind === 'restore') return 'Restore the state of an earlier time';
-  return version ? `Undo the changes of version ${version}` : `Undo the changes of request ${request}`;
+  return version ? `Undo the changes of version ${version}` : `Undo the changes of request ${requests.join(' and ')}`;
 }
 
 // Revert is the page for an undo or a restore. kind is 'undo' or 'restore'.
 export function Revert({ id, kind }) {
-  const selection = Object.fromEntries(parameters[kind].map(name => [name, params.value.get(name) || undefined]));
+  const valueOf = name => (repeatable.includes(name) ? params.value.getAll(name) : params.value.get(name) || undefined);
+  const selection = Object.fromEntries(parameters[kind].map(name => [name, valueOf(name)]));
   const wanted = query(selection);
   const [round, setRound] = useState(0); // submitting the same selection previews it again
   const [isEdited, setEdited] = useState(false); // hides the preview, which no longer matches the form
   const [result, setResult] = useState({}); // { wanted, done }
   const narrow = fields => {
-    setParams(fields);
+    go('?' + query({ ...selection, ...fields }), { replace: true });
     setRound(round + 1);
     setEdited(false);
   };
@@ -140,11 +158,11 @@ export function Revert({ id, kind }) {
     return html`<div class="revert scroll"><${Result} id=${id} kind=${kind} prefix=${selection.prefix} done=${result.done} /></div>`;
   return html`<div class="revert scroll">
     <h2>${titleOf(kind, selection)}</h2>
-    <${Narrow} key=${[selection.request_id, selection.version].join()} kind=${kind} selection=${selection}
+    <${Narrow} kind=${kind} selection=${selection}
       onEdit=${() => setEdited(true)} onSubmit=${narrow} />
     ${
       !isEdited &&
-      (selection.at || selection.version || selection.request_id) &&
+      (selection.at || selection.version || selection.request_id?.length > 0) &&
       html`<${Preview} key="${round} ${wanted}" id=${id} kind=${kind} selection=${selection} onDone=${onDone} />`
     }
   </div>`;

@@ -1,0 +1,98 @@
+package api
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/framework/revert"
+)
+
+// selectionParams are the parameters that determine what an undo or a restore does.
+var selectionParams = strings.Fields("request_id version at prefix field since until with_code skip_conflicts")
+
+// maxSuggested limits the jobs, requests and prefixes that alternatives name.
+const maxSuggested = 5
+
+// alternatives returns what to try after conflicts have prevented the operation that query describes. An alternative is not planned in
+// advance, so it can have conflicts of its own.
+func (r *revertRequest) alternatives(plan *revert.Plan, query url.Values) (all []apitypes.RevertAlternative) {
+	maps.DeleteFunc(query, func(name string, _ []string) bool { return !slices.Contains(selectionParams, name) })
+	with := func(name string, values ...string) url.Values {
+		changed := maps.Clone(query)
+		changed[name] = values
+		return changed
+	}
+	add := func(operation string, q url.Values, title, caution string) {
+		path := "history/" + operation + "?" + q.Encode()
+		all = append(all, apitypes.RevertAlternative{Title: title, Caution: caution, Command: r.command(operation, q), Path: path})
+	}
+	later := map[string]bool{}
+	for _, k := range plan.Conflicts {
+		if k.Job && len(all) < maxSuggested {
+			command := fmt.Sprintf("station jobs cancel %s %s", r.object, apitypes.ShellQuote(k.Name))
+			all = append(all, apitypes.RevertAlternative{Title: "Cancel the job and try again", Command: command, Path: "jobs"})
+		}
+		for _, request := range k.Later {
+			later[request] = true
+		}
+	}
+	const splits = "This splits transactions. Use it for independent records, never for balances."
+	earlier := plan.Earlier.UTC().Format(time.RFC3339Nano)
+	if !r.At.IsZero() {
+		if !plan.Earlier.IsZero() {
+			add("restore", with("at", earlier), "Restore the preceding full minute", "This also discards the changes in between.")
+		}
+		add("restore", with("skip_conflicts", "true"), "Skip the conflicts", splits)
+		return all
+	}
+	if len(r.Requests) > 0 && len(later) > 0 && len(later) < maxSuggested {
+		requests := slices.Concat(r.Requests, slices.Sorted(maps.Keys(later)))
+		add("undo", with("request_id", requests...), "Undo the later requests too", "")
+	}
+	if len(r.Prefixes) > 0 && len(plan.Changes) > 0 {
+		add("undo", with("skip_conflicts", "true"), "Skip the conflicts", splits)
+	} else if prefixes := recordPrefixes(plan.Changes); len(prefixes) > 0 && len(prefixes) <= maxSuggested {
+		q := with("prefix", prefixes...)
+		q.Set("skip_conflicts", "true")
+		add("undo", q, "Undo only the records without conflicts", splits)
+	}
+	if !plan.Earlier.IsZero() {
+		add("restore", url.Values{"at": {earlier}}, "Restore the time before these changes", "This discards all later changes to all keys.")
+	}
+	manual := apitypes.RevertAlternative{Title: "Repair by hand from the history", Path: "history"}
+	manual.Command = r.command("history", url.Values{"request_id": r.Requests, "version": query["version"]})
+	return append(all, manual)
+}
+
+// recordPrefixes returns prefixes such as "order:" for the keys that have one. Other keys tend to be counters or totals, which must not be
+// reverted while some of their records stay.
+func recordPrefixes(keys []revert.Key) (prefixes []string) {
+	for _, k := range keys {
+		if group := history.Group(k.Name); group != k.Name {
+			prefixes = append(prefixes, group)
+		}
+	}
+	return slices.Compact(prefixes)
+}
+
+// command returns the command line that is equivalent to an operation's query.
+func (r *revertRequest) command(operation string, query url.Values) string {
+	words := []string{"station", operation, string(r.object)}
+	for _, name := range selectionParams {
+		flag := "--" + strings.ReplaceAll(strings.TrimSuffix(name, "_id"), "_", "-")
+		for _, value := range query[name] {
+			if name != "with_code" && name != "skip_conflicts" {
+				words = append(words, flag, apitypes.ShellQuote(value))
+			} else if on, _ := boolParam(args{name: value}, name); on {
+				words = append(words, flag)
+			}
+		}
+	}
+	return strings.Join(words, " ")
+}
