@@ -36,6 +36,7 @@ func (x *exchange) authenticate() error {
 	}
 	switch {
 	case bearer != "":
+		x.sentToken = true
 		c, err := x.verifier.Verify(x.r.Context(), token.Bearer, bearer)
 		if err != nil {
 			return err
