@@ -14,8 +14,10 @@
 -- is sent by email is stored in the data folder as part of that email.
 --
 --   login:user:ada          an account, with its role and the browsers that have logged in
---   login:wrong             the number of failed logins; expires 15 minutes after the first one
+--   login:wrong             the number of failed logins from unknown browsers; expires 15 minutes after the first one
 --   login:wrong:10.0.0.7    the same, for one IP address
+--   login:resets            the number of password links emailed at the request of visitors; expires an hour after the first one
+--   login:resets:10.0.0.7   the number of such requests from one IP address
 
 local login = {}
 
@@ -30,7 +32,9 @@ local link_ttl = 7 * day
 local max_browsers = 50      -- per account; logging in on another browser logs out the oldest browser
 local period = 15 * minute   -- counted from the first failed login
 local max_failures = 10      -- failed logins per period and IP address
-local attack_threshold = 200 -- after this many failed logins in a period, each IP address gets only one attempt
+local attack_threshold = 200 -- after this many failed logins from unknown browsers in a period, each IP address gets only one attempt
+local max_resets = 10        -- requests for a password link per hour and IP address
+local max_reset_emails = 40  -- emails per hour for such requests; keep this below half of the station's emails_per_hour
 local max_password = 1024    -- bytes
 local max_echo = 4096        -- maximum size, in bytes, of a submitted value that is shown again in the form
 
@@ -168,17 +172,16 @@ end
 
 local all_failures = "login:wrong"
 
--- Counts an attempt as failed, for the site and in the client's own counter. A failed call also rolls back the counters. So count
+-- Counts an attempt as failed in each of the given counters. A failed call also rolls back the counters. So count
 -- the attempt and render the error page first: if either step fails, the password has not been checked yet, and the visitor
 -- learns nothing.
-local function count_attempt(own)
-  state.incr(all_failures, 1, { ttl = period })
-  state.incr(own, 1, { ttl = period })
+local function count_attempt(counters)
+  for _, key in ipairs(counters) do state.incr(key, 1, { ttl = period }) end
 end
 
 -- Takes an attempt back after a correct password. Unlike state.set, state.update keeps a counter's expiration time.
-local function uncount_attempt(own)
-  for _, key in ipairs{ all_failures, own } do
+local function uncount_attempt(counters)
+  for _, key in ipairs(counters) do
     state.update(key, function(count) return count > 1 and count - 1 or nil end)
   end
 end
@@ -201,12 +204,14 @@ route("POST /login", function(request, call)
     return show_form(call, 429, { wrong = "Too many failed login attempts. " .. try_again(own), name = request.name, back = request.back })
   end
 
-  count_attempt(own)
+  -- Every login gives a browser a new counter, so one member could reach attack_threshold if known browsers counted for the site.
+  local counters = browser and { own } or { own, all_failures }
+  count_attempt(counters)
   local values = { wrong = "Incorrect name or password.", name = request.name, back = request.back }
   local page, status, media = show_form(call, 401, values)
   if not matches(password, account, browser, token) then return page, status, media end
 
-  uncount_attempt(own)
+  uncount_attempt(counters)
   login.enter(call, request.name, password)
   local back = bounded(request.back) -- local paths only: //example.com and /\example.com lead to other sites
   return nil, 303, { Location = back:find("^/[!-~]*$") and not back:find("^/[/\\]") and back or "/" }
@@ -242,10 +247,10 @@ local function change_password(request, call)
   local own = all_failures .. ":" .. crypto.sha256(token) -- the same counter as for logins from this browser
   if state.get(own, 0) >= max_failures then return respond(429, "Too many incorrect passwords. " .. try_again(own)) end
 
-  count_attempt(own)
+  count_attempt{ own }
   local page, status, media = respond(401, "Your current password is incorrect.")
   if not matches(text(request.current_password), account, browser, token) then return page, status, media end
-  uncount_attempt(own)
+  uncount_attempt{ own }
   set_password(call, account, password)
   return nil, 303, { Location = "/login/password?changed=yes" }
 end
@@ -298,17 +303,24 @@ local function from_segment(segment)
   return (text(segment):gsub("~(%x%x)", { ["2E"] = ".", ["2F"] = "/", ["5C"] = "\\", ["7E"] = "~" }))
 end
 
--- Returns a single-use link, valid for a week, that lets the account's owner choose a new password. The second result is true if
--- the link's base URL is a guess: the operator uses a different address than visitors, and anonymous clients can forge the Host header.
-function login.link(call, name)
-  local account, token = existing(name), crypto.random_token()
+-- Works like login.link, but the new link replaces the previous one only when the caller saves the account.
+local function new_link(call, account)
+  local token = crypto.random_token()
   account.link = { hash = crypto.sha256(token), ends = time.now() + link_ttl }
-  save(account)
   local is_known = login.user(call) and call.roles[1] ~= "operator" and not call.host:find(".localhost", 1, true)
   local host = not is_known and object and object.host
   if type(host) == "table" then host = host[1] end
   local address = login.address or host and "https://" .. host or (call.secure and "https://" or "http://") .. call.host
   return address .. "/login/" .. to_segment(account.name) .. "/" .. token, not (login.address or is_known)
+end
+
+-- Returns a single-use link, valid for a week, that lets the account's owner choose a new password. The second result is true if
+-- the link's base URL is a guess: the operator uses a different address than visitors, and anonymous clients can forge the Host header.
+function login.link(call, name)
+  local account = existing(name)
+  local link, is_guess = new_link(call, account)
+  save(account)
+  return link, is_guess
 end
 
 -- Reports whether links for an account can be sent by email.
@@ -324,17 +336,26 @@ local function mail_link(account, link)
   return mail.send{ to = account.name, subject = "Choose your password", text = message }
 end
 
+local all_resets = "login:resets"
+
 -- Any visitor can request a link, at most once an hour per account. The response does not reveal whether the account exists.
 route("POST /login/forgotten", function(request, call)
   if text(request.name) == "" then
     return show_form(call, 422, { wrong = "Enter your email address in the Name field.", back = request.back })
   end
+  local own = all_resets .. ":" .. (call.ip and network(call.ip) or "")
+  local exhausted = state.get(own, 0) >= max_resets and own or state.get(all_resets, 0) >= max_reset_emails and all_resets
+  if exhausted then
+    local wrong = "Too many password links have been requested. " .. try_again(exhausted)
+    return show_form(call, 429, { wrong = wrong, name = request.name, back = request.back })
+  end
+  state.incr(own, 1, { ttl = hour }) -- also for an unknown name, so that it takes as long as a known one
+
   local account, now = find(request.name), time.now()
-  state.set("login:asked", now) -- always write, so that an unknown name takes as long as a known one
-  if can_email(account) and (account.asked or 0) < now - hour then
+  if can_email(account) and (account.asked or 0) < now - hour and mail_link(account, (new_link(call, account))) then
     account.asked = now
     save(account)
-    mail_link(account, (login.link(call, account.name)))
+    state.incr(all_resets, 1, { ttl = hour })
   end
   return show_form(call, 200, { asked = true, name = request.name, back = request.back })
 end)

@@ -328,6 +328,42 @@ function test_emails_links()
   assert(not login.page(visitor()):find("forgot", 1, true))
 end
 
+local function request_link(name, ip)
+  local call = visitor()
+  call.ip = ip
+  return (select(2, post("/login/forgotten", { name = name }, call)))
+end
+
+function test_link_requests_cannot_use_up_the_emails()
+  login.send_emails, login.address = true, "https://club.example"
+  for i = 1, 41 do login.add(i .. "@example.com") end
+  for _ = 1, 10 do assert(request_link("nobody@example.com", "10.0.0.7") == 200) end
+  assert(request_link("1@example.com", "10.0.0.7") == 429, "the limit for one address")
+  for i = 1, 40 do assert(request_link(i .. "@example.com", "10.0.1." .. i) == 200) end
+  assert(request_link("41@example.com", "10.0.2.1") == 429, "the limit for the site")
+  assert(request_link("nobody@example.com", "10.0.2.1") == 429, "an unknown name should get the same response")
+  test.answer(function() end)
+  test.advance(3601)
+  assert(request_link("41@example.com", "10.0.0.7") == 200)
+end
+
+function test_a_link_stays_valid_if_no_new_link_is_sent()
+  login.send_emails, login.address = true, "https://club.example"
+  login.add("ada@") -- mail.send refuses this address
+  local token = login.link(visitor(), "ada@"):match("[^/]+$")
+  assert(request_link("ada@", "10.0.0.7") == 200)
+  assert(route "GET /login/{name}/{token}"({ name = "ada@", token = token }, visitor()):find("Choose a password", 1, true))
+end
+
+function test_one_member_cannot_reduce_the_attempts_of_others()
+  login.add("eve", "correct horse")
+  state.set("login:wrong", 190)
+  local eve = visitor()
+  login.enter(eve, "eve", "correct horse")
+  for _ = 1, 10 do assert(enter(eve, "eve", "wrong") == 401) end
+  assert(enter(visitor(), "ada", "typo") == 401 and enter(visitor(), "ada", "typo") == 401)
+end
+
 -- Sends a visitor's request from the named browser.
 local function send(browser, request, form, headers)
   return test.request(request, { form = form, headers = headers, browser = browser, visitor = true })
