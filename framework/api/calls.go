@@ -26,7 +26,7 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apityp
 	if one && len(list) == 0 {
 		_, _, err = x.Monitor.RecordedCall(object, requestID) // returns the not-found error
 	}
-	return &apitypes.CallList{ObjectID: object, Calls: convertAll(list, toCall), Count: len(list)}, err
+	return &apitypes.CallList{ObjectID: object, Calls: convertAll(list, x.toCall), Count: len(list)}, err
 }
 
 // makeCall serves POST /api/objects/{id}/calls. It requires the "deploy" right, because a replay runs as the original
@@ -77,7 +77,7 @@ func (x *exchange) callResult(ctx context.Context, c *model.Call, result model.R
 	return &apitypes.CallResult{ObjectID: c.Object, RequestID: x.id, Response: x.renderResponse(ctx, c, result, err, nil)}
 }
 
-func toCall(c *recorder.EndedCall) apitypes.Call {
+func (x *exchange) toCall(c *recorder.EndedCall) apitypes.Call {
 	caller := "operator"
 	switch {
 	case c.Visitor:
@@ -88,22 +88,24 @@ func toCall(c *recorder.EndedCall) apitypes.Call {
 		caller = "token"
 	}
 	call := apitypes.Call{
-		RequestID:      c.RequestID,
-		StartedAt:      apitypes.Time(c.Began),
-		Method:         c.Method,
-		Path:           c.Path,
-		Query:          c.Query,
-		Omitted:        c.Omitted,
-		Status:         c.Status,
-		Code:           c.Code,
-		Error:          c.Error,
-		DurationMS:     milliseconds(c.Took, time.Microsecond),
-		SourceVersion:  c.Version,
-		Caller:         caller,
-		CallerObjectID: c.Caller,
-		TokenName:      c.User,
-		Replayable:     c.Sent != nil && c.Sent.Lost == "",
-		ReplayedAs:     c.ReplayedAs,
+		RequestID:     c.RequestID,
+		StartedAt:     apitypes.Time(c.Began),
+		Method:        c.Method,
+		Path:          c.Path,
+		Query:         c.Query,
+		Omitted:       c.Omitted,
+		Status:        c.Status,
+		Code:          c.Code,
+		Error:         c.Error,
+		DurationMS:    milliseconds(c.Took, time.Microsecond),
+		SourceVersion: c.Version,
+		Caller:        caller,
+		TokenName:     c.User,
+		Replayable:    c.Sent != nil && c.Sent.Lost == "",
+		ReplayedAs:    c.ReplayedAs,
+	}
+	if x.scope().Contains(c.Caller) {
+		call.CallerObjectID = c.Caller
 	}
 	if c.Sent == nil {
 		return call
