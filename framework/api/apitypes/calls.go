@@ -34,7 +34,7 @@ type Call struct {
 // FailedCall holds the parts of a request that the station records only if the call fails.
 type FailedCall struct {
 	CallID        string              `json:"call_id"`                 // unique, unlike the request ID
-	ReplayWarning string              `json:"replay_warning,omitzero"` // side effects that a replay would repeat
+	ReplayWarning string              `json:"replay_warning,omitzero"` // how a replay could repeat an effect
 	ReplayError   string              `json:"replay_error,omitzero"`   // why the call cannot be replayed
 	Headers       map[string][]string `json:"headers,omitzero"`
 	BodyType      string              `json:"body_type,omitzero"` // media type

@@ -39,5 +39,5 @@ type Sent struct {
 	Body    string           // set only for a JSON body
 	Uploads []model.Uploaded // metadata only; the content is not kept
 	Lost    string           // why the call cannot be replayed; empty if it can
-	Warning string           // side effects that a replay would repeat; empty if the call had none
+	Warning string           // how a replay could cause an effect to happen twice; empty if a replay is safe
 }

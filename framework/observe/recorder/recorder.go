@@ -140,7 +140,7 @@ func (c *Calls) Recorded(l *List, requestID string) (model.Call, model.Memo, err
 }
 
 // Replay is like Recorded, but returns the call for a real replay whose new request ID is the "as" argument. Unless force is set, it also
-// returns errs.Conflict if the call was replayed before or has already had an effect.
+// returns errs.Conflict if the call was replayed before or has a warning (see Sent.Warning).
 func (c *Calls) Replay(l *List, requestID, as string, force bool) (model.Call, error) {
 	c.replaying.Lock()
 	defer c.replaying.Unlock()
