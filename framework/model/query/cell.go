@@ -97,7 +97,7 @@ type purpose byte
 
 const (
 	forComparing purpose = iota // values are exact
-	forSorting                  // strings are folded and truncated
+	forSorting                  // strings are truncated; see appendSortKey
 	forSearching                // all nested strings and numbers are folded, and each is followed by a space
 	forListing                  // the names of an object's members; see appendMembers
 )
@@ -135,7 +135,7 @@ func (p *projection) appendCell(b, document []byte) []byte {
 	case p.purpose == forListing:
 		return appendMembers(b, v)
 	case p.purpose == forSorting && v.Type == gjson.String:
-		return appendFolded(append(b, stringCell), v.Str[:min(len(v.Str), SortBytes)])
+		return appendSortKey(append(b, stringCell), v.Str[:min(len(v.Str), SortBytes)])
 	case p.purpose == forSorting && v.Type == gjson.JSON:
 		return append(b, tableCell)
 	}

@@ -1,9 +1,13 @@
 package query
 
 import (
+	"slices"
+	"sync"
 	"unicode"
 	"unicode/utf8"
 
+	"golang.org/x/text/collate"
+	"golang.org/x/text/language"
 	"golang.org/x/text/unicode/norm"
 )
 
@@ -76,3 +80,34 @@ func appendFoldedRune(b []byte, r rune) []byte {
 	}
 	return utf8.AppendRune(b, r)
 }
+
+// appendSortKey appends s in a form whose byte order is alphabetical. The result is as long as that of appendFolded.
+func appendSortKey(b []byte, s string) []byte {
+	i := len(b)
+	b = appendFolded(b, s)
+	for i < len(b) {
+		r, size := utf8.DecodeRune(b[i:])
+		if size == 2 {
+			utf8.EncodeRune(b[i:], alphabetical()[r])
+		}
+		i += size
+	}
+	return b
+}
+
+// alphabetical returns a permutation that puts the characters with a two-byte encoding in the order of Unicode's default collation. They
+// include the Cyrillic and Arabic alphabets, whose code points are not in alphabetical order.
+var alphabetical = sync.OnceValue(func() []rune {
+	const first, end = utf8.RuneSelf, 0x800
+	var sorted []rune
+	for r := rune(first); r < end; r++ {
+		sorted = append(sorted, r)
+	}
+	collator := collate.New(language.Und)
+	slices.SortStableFunc(sorted, func(a, b rune) int { return collator.CompareString(string(a), string(b)) })
+	table := make([]rune, end)
+	for rank, r := range sorted {
+		table[r] = first + rune(rank)
+	}
+	return table
+})

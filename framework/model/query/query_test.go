@@ -101,6 +101,33 @@ func TestSearchFolding(t *testing.T) {
 	}
 }
 
+func TestSortIsAlphabetical(t *testing.T) {
+	for _, words := range []string{
+		"Андрій Ганна Ґалаґан Дарина Євген Жанна Ірина Катерина Яна", // Ukrainian
+		"Драган Ђорђе Јован Лука Љубица Њего Ћира Џон Шана",          // Serbian
+		"بهرام پریسا تارا چکاوک حسن ژاله سارا گلناز مریم",            // Persian
+		"2026-01 2026.01 2026_01 Ärger azur Zoe Ωμέγα Яна 東京",
+	} {
+		var want, got []string
+		for word := range strings.FieldsSeq(words) {
+			want = append(want, `"`+word+`"`)
+		}
+		stored := slices.Clone(want)
+		slices.Reverse(stored)
+		rows, page := rowsOf(stored...), Page{Sort: WholeValue, Limit: 1}
+		for range want {
+			found, cursor, err := rows.Find(Filter{}, page, unlimited)
+			if err != nil || len(found) != 1 {
+				t.Fatal(found, err)
+			}
+			got, page.After = append(got, string(found[0].Value)), cursor
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
 func TestFoldingAtMostDoublesLength(t *testing.T) {
 	var folded []byte
 	for r := range rune(0x30000) { // later planes have no decompositions or case mappings
