@@ -249,6 +249,13 @@ func TestJPEGWithoutEndMarker(t *testing.T) {
 	}
 }
 
+// TestJPEGWithoutHuffmanTables checks a frame from a webcam, which relies on the standard tables.
+func TestJPEGWithoutHuffmanTables(t *testing.T) {
+	jpg := encode(t, JPEG, quadrants(32, 24))
+	tables, scan := bytes.Index(jpg, []byte{0xff, markerHuffman}), bytes.Index(jpg, []byte{0xff, markerScan})
+	wantResult(t, slices.Delete(jpg, tables, scan), Options{Type: PNG}, "png 32x24 RGBW")
+}
+
 func TestOrientation(t *testing.T) {
 	jpg, pngFile := encode(t, JPEG, quadrants(96, 64)), encode(t, PNG, quadrants(96, 64))
 	const afterIHDR = 33

@@ -91,6 +91,7 @@ const (
 	markerBaseline    = 0xc0
 	markerExtended    = 0xc1
 	markerProgressive = 0xc2
+	markerHuffman     = 0xc4
 	markerRestart0    = 0xd0
 	markerRestart7    = 0xd7
 	markerEnd         = 0xd9

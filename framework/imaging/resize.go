@@ -10,6 +10,7 @@ import (
 	"image/png"
 	"io"
 	"math"
+	"sync"
 
 	"golang.org/x/image/draw"
 	"golang.org/x/image/math/f64"
@@ -84,7 +85,21 @@ func (p *plan) memory() int64 {
 	return p.info.memory + narrow + result + strips + encoded + 1<<20
 }
 
-var decoders = map[string]func(io.Reader) (image.Image, error){JPEG: jpeg.Decode, PNG: png.Decode, GIF: gif.Decode, WebP: decodeWebP}
+var decoders = map[string]func(io.Reader) (image.Image, error){JPEG: decodeJPEG, PNG: png.Decode, GIF: gif.Decode, WebP: decodeWebP}
+
+// decodeJPEG decodes a JPEG image. Webcams omit the standard Huffman tables, so decodeJPEG inserts them after the two-byte start marker.
+// A file's own tables come later and replace them.
+func decodeJPEG(r io.Reader) (image.Image, error) {
+	return jpeg.Decode(io.MultiReader(io.LimitReader(r, 2), bytes.NewReader(standardHuffman()), r))
+}
+
+// standardHuffman returns a JPEG segment with the tables from section K.3 of ITU-T T.81, which package jpeg writes into every color image.
+var standardHuffman = sync.OnceValue(func() []byte {
+	var file bytes.Buffer
+	_ = jpeg.Encode(&file, image.NewRGBA(image.Rect(0, 0, 1, 1)), nil) // writing to a buffer never fails
+	b := file.Bytes()
+	return b[bytes.Index(b, []byte{0xff, markerHuffman}):bytes.Index(b, []byte{0xff, markerScan})]
+})
 
 // decodeWebP decodes a WebP image. Lossy images use the limited video range (BT.601), but package webp returns their samples in an
 // image.YCbCr, which assumes the full range. Unless the samples are converted, black and white appear gray.
