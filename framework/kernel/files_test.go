@@ -263,7 +263,7 @@ func TestFileWriteTimeout(t *testing.T) {
 	s, w := newDrive(t, limits, nil)
 	w.hold, w.writing = make(chan struct{}), make(chan struct{}, 1)
 	_, err := s.ops("a=1", "")
-	wantKind(t, err, errs.Timeout)
+	wantTimeout(t, err)
 	close(w.hold)
 	s.mustSee(t, "")
 }

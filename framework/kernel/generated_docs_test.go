@@ -15,7 +15,8 @@ func TestGeneratedDocs(t *testing.T) {
 	docstest.Limits(t, "calls", []docstest.Limit{
 		{
 			"Duration of a call",
-			docstest.Duration(l.Time) + " (`limits.call_time`)", "`time_limit` (504), or `timeout` (504) if the call was still waiting",
+			docstest.Duration(l.Time) + " (`limits.call_time`)",
+			"`time_limit` (504), or `queue_timeout` (429) if the call was still waiting or started after more than half of that time",
 		},
 		{"Time that a call waits for cold objects to load", docstest.Duration(model.MaxLoadWait), "`object_loading` (503)"},
 		{"Time that a call waits for a migration", docstest.Duration(migration.MaxWait), "`migrating` (503)"},

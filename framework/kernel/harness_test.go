@@ -272,3 +272,11 @@ func (program) Recorded() bool           { return true }
 func withoutHistory(changes []storage.StateChange) []storage.StateChange {
 	return slices.DeleteFunc(slices.Clone(changes), func(c storage.StateChange) bool { return keyspace.IsHistory(c.Key) })
 }
+
+// wantTimeout fails unless a call ran out of time. On a busy machine, the call may have spent that time waiting to start.
+func wantTimeout(t *testing.T, err error) {
+	t.Helper()
+	if !kernel.IsQueueTimeout(err) {
+		wantKind(t, err, errs.Timeout)
+	}
+}

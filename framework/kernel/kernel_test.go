@@ -73,7 +73,7 @@ func TestFailedCallChangesNothingAndKeepsItsLog(t *testing.T) {
 	} {
 		t.Run(how, func(t *testing.T) {
 			limits := kernel.DefaultLimits()
-			limits.Time = 300 * time.Millisecond
+			limits.Time = 600 * time.Millisecond
 			s := newStation(t, limits, nil)
 			s.put(t, "c", counter)
 			if got := s.mustCount(t, "c", "GET"); got != 1 {

@@ -80,7 +80,7 @@ func TestQueuedCallTimesOut(t *testing.T) {
 	held := s.hold(t, g, "c")
 	// The gate is still closed.
 	_, err := s.Invoke(t.Context(), model.Call{Object: "c", Method: "PUT", Deadline: time.Now().Add(20 * time.Millisecond)})
-	wantKind(t, err, errs.Timeout)
+	wantKind(t, err, errs.Busy)
 	close(g.verdict)
 	if o := await(t, held); o.err != nil {
 		t.Error(o.err)
@@ -106,7 +106,7 @@ func TestTimedOutCallWaitsForItsLog(t *testing.T) {
 	case <-time.After(20 * time.Millisecond):
 	}
 	g.verdict <- nil
-	wantKind(t, await(t, spin).err, errs.Timeout)
+	wantTimeout(t, await(t, spin).err)
 }
 
 // TestPendingBytesAreBounded checks that the size of unacknowledged commits is limited across all objects.
@@ -225,7 +225,7 @@ func spinners(t *testing.T, spin time.Duration) (late string) {
 		late = fmt.Sprintf("%d spinning calls ended after %v, before the short call returned", n, spin)
 	}
 	for _, c := range spinning {
-		wantKind(t, await(t, c).err, errs.Timeout)
+		wantTimeout(t, await(t, c).err)
 	}
 	return late
 }
@@ -245,7 +245,7 @@ func TestOnSlowScript(t *testing.T) {
 			Object: "c", Method: "POST", Query: []model.Field{{Name: "how", Value: "spin"}},
 			Deadline: time.Now().Add(100 * time.Millisecond),
 		})
-		wantKind(t, err, errs.Timeout)
+		wantTimeout(t, err)
 		return notified.Load() > 0
 	})
 }

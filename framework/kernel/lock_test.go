@@ -154,8 +154,8 @@ func TestWritersTimeOutBehindTheLock(t *testing.T) {
 		first := s.start("shop", "POST")
 		p.wantRequests(t, "order 1")
 		second := s.start("shop", "POST")
-		wantKind(t, s.SetState(t.Context(), model.StateChange{Object: "shop", Key: "count", Value: []byte("10")}), errs.Timeout)
-		if o := <-second; o.err == nil || errs.From(o.err).CodeOf() != "timeout" {
+		wantKind(t, s.SetState(t.Context(), model.StateChange{Object: "shop", Key: "count", Value: []byte("10")}), errs.Busy)
+		if o := <-second; o.err == nil || errs.From(o.err).CodeOf() != "queue_timeout" {
 			t.Errorf("the second call returned %v, want a timeout", o.err)
 		}
 		p.responses <- "ok"
@@ -165,6 +165,27 @@ func TestWritersTimeOutBehindTheLock(t *testing.T) {
 			t.Errorf("count = %d, want 1", n)
 		}
 	})
+}
+
+// TestLateStartIsOverload checks that a timeout is the script's failure only if the script had at least half of its time.
+func TestLateStartIsOverload(t *testing.T) {
+	for queued, want := range map[time.Duration]errs.Kind{time.Second: errs.Timeout, 4 * time.Second: errs.Busy} {
+		withCheckout(t, func(t *testing.T, s *station, _ *fakeServer) {
+			s.native("slow", func(_ model.Object, r model.Request) error {
+				if r.Call.Method == "GET" {
+					time.Sleep(queued)
+					return nil
+				}
+				time.Sleep(time.Until(r.Deadline))
+				return errs.New(errs.Timeout, "time_limit", "The script ran too long.")
+			})
+			first := s.start("slow", "GET")
+			synctest.Wait()
+			_, err := s.call("slow", "POST")
+			wantKind(t, err, want)
+			succeed(t, first)
+		})
+	}
 }
 
 // TestDeleteAndMoveWaitForTheLock checks that a deletion and a move wait until the lock holder has committed.

@@ -171,5 +171,5 @@ func TestLogQueryDoesNotWaitForAStuckStore(t *testing.T) {
 	s.Store = slowLog{s.disk}
 	s.put(t, "diary", diary)
 	_, err := s.call("diary", "GET")
-	wantKind(t, err, errs.Timeout)
+	wantTimeout(t, err)
 }

@@ -342,7 +342,7 @@ func TestNestedDeadline(t *testing.T) {
 	s.put(t, "b", counter)
 	s.put(t, "a", `function GET() objects.call("b", "POST", { how = "spin" }) end`)
 	_, err := s.call("a", "GET")
-	wantKind(t, err, errs.Timeout)
+	wantTimeout(t, err)
 	until(t, "both have ended", func() bool { return !s.Busy("a") && !s.Busy("b") && s.Slots() == 0 })
 	if got := s.mustCount(t, "b", "GET"); got != 1 {
 		t.Errorf("count = %d, want 1", got)
@@ -362,7 +362,7 @@ func TestNestedCallIsWithdrawn(t *testing.T) {
 	first := s.start("b", "GET")
 	await(t, ran)
 	_, err := s.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", Deadline: time.Now().Add(30 * time.Millisecond)})
-	wantKind(t, err, errs.Timeout)
+	wantTimeout(t, err)
 	if s.Queued("b") != 0 || s.Awaits("a") {
 		t.Error("the nested call is still queued, or its caller still counts as waiting")
 	}

@@ -96,7 +96,7 @@ func TestOccupyHoldsASlot(t *testing.T) {
 	await(t, held)
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
-	if err := s.Occupy(ctx, func(func()) { t.Error("the only slot is held twice") }); !errs.Is(err, errs.Timeout) {
+	if err := s.Occupy(ctx, func(func()) { t.Error("the only slot is held twice") }); !errs.Is(err, errs.Busy) {
 		t.Errorf("second Occupy: got %v, want a timeout", err)
 	}
 	call := s.start("counter", "GET")

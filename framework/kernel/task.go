@@ -174,7 +174,21 @@ func notLogged(err error) error {
 // tooLate converts a context error into the error to return for a task that never ran.
 func tooLate(why error, message string) error {
 	if errors.Is(why, context.DeadlineExceeded) {
-		return errs.New(errs.Timeout, "", "%s", message)
+		return queueTimeout(message)
 	}
 	return errs.Wrap(errs.Unavailable, "kernel", why, "The call was canceled before it started.")
+}
+
+const codeQueueTimeout = "queue_timeout"
+
+// queueTimeout returns the error for a task that spent its time waiting for other tasks. That is overload, not a failure of the script.
+func queueTimeout(message string) error {
+	e := errs.New(errs.Busy, codeQueueTimeout, "%s Try again later.", message)
+	e.RetryAfter = time.Second
+	return e
+}
+
+// IsQueueTimeout reports whether err means that a task ran out of time while it waited for other tasks.
+func IsQueueTimeout(err error) bool {
+	return errs.Is(err, errs.Busy) && errs.From(err).Code == codeQueueTimeout
 }

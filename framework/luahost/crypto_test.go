@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/crypto/argon2"
 	"pgregory.net/rapid"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/testenv"
 )
@@ -265,6 +267,22 @@ func TestPasswordsAreCharged(t *testing.T) {
 	if _, err := vm.Call(t.Context(), newFake(), request("GET")); errs.From(err).CodeOf() != "step_limit" {
 		t.Errorf("got %v, want step_limit", err)
 	}
+}
+
+// TestPasswordQueueTime checks that waiting for a password hash does not use up the call's time limit.
+func TestPasswordQueueTime(t *testing.T) {
+	vm := loadWith(t, fmt.Sprintf("function GET() return crypto.verify_password('p', %q) end",
+		"$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA"), DefaultLimits())
+	synctest.Test(t, func(t *testing.T) {
+		r := model.Request{Call: model.Call{Method: "GET"}, Wait: func(work func()) error {
+			time.Sleep(2 * DefaultLimits().Time)
+			work()
+			return nil
+		}}
+		if _, err := vm.Call(t.Context(), newFake(), r); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // BenchmarkPasswords measures hashing a password and verifying the most expensive hash allowed.

@@ -28,8 +28,9 @@ func TestGeneratedDocs(t *testing.T) {
 		},
 		{
 			"Calls on a station that are waiting for a password hash",
-			docstest.Count(stationlib.MaxHashes), "`busy` (429) for the client with the most waiting calls",
+			docstest.Count(stationlib.MaxHashes), "`busy` (429) for the object and client with the most waiting calls",
 		},
+		{"Total time that a call waits to hash passwords and process images", docstest.Duration(stationlib.MaxQueueWait), "`busy` (429)"},
 	})
 	docstest.Limits(t, "values", []docstest.Limit{
 		{"Response body", docstest.Size(l.Response) + " (`limits.response_size`)", "`response_limit` (500)"},
@@ -53,7 +54,7 @@ func TestGeneratedDocs(t *testing.T) {
 			"Calls on a station that are waiting to resize an image",
 			docstest.Count(imaging.MaxWaiters), "`busy` (429) for the object and client with the most waiting calls",
 		},
-		{"Total time that a call waits for its turn", docstest.Duration(stationlib.MaxImageWait), "`busy` (429)"},
+		{"Total time that a call waits for its turn", docstest.Duration(stationlib.MaxQueueWait), "`busy` (429)"},
 	})
 	docstest.Limits(t, "source", []docstest.Limit{
 		{"Size of a script", docstest.Size(MaxSource), "`source_too_large` (422)"},

@@ -127,7 +127,7 @@ func TestImageQueueTime(t *testing.T) {
 		wantTimeInTheQueue time.Duration
 	}{
 		{"longer than the time limit", 20 * time.Second, 0, false, 20 * time.Second},
-		{"too long", never, 0, true, stationlib.MaxImageWait},
+		{"too long", never, 0, true, stationlib.MaxQueueWait},
 		{"with a deadline", never, 4 * time.Second, true, 2 * time.Second},
 	} {
 		o, vm := &observedImages{fakeObject: newImageFake(t)}, loadWith(t, resizeScript, DefaultLimits())

@@ -16,8 +16,8 @@ type Memo struct {
 	// FetchTime is the total time spent waiting for HTTP responses, across all runs of the call.
 	FetchTime time.Duration
 
-	// ImageWait is the total time spent waiting in the image processing queues, across all runs of the call.
-	ImageWait time.Duration
+	// QueueWait is the total time spent waiting in the queues for images and password hashes, across all runs of the call.
+	QueueWait time.Duration
 }
 
 // Memoize returns the next result that an earlier run stored under key. If there is none, it calls compute and stores

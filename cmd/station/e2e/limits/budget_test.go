@@ -53,7 +53,7 @@ func TestStationMemory(t *testing.T) {
 				held++
 			case a.status == http.StatusTooManyRequests && a.code == "station_memory" && a.retryAfter != "":
 				refused++
-			case !stationtest.Strict && a.code == "time_limit" && a.took >= callTime: // on a busy machine
+			case !stationtest.Strict && (a.code == "time_limit" || a.code == "queue_timeout") && a.took >= callTime: // on a busy machine
 				t.Logf("%s: %d %s", name(i), a.status, a.body)
 			default:
 				t.Errorf("%s: %d %s after %v; want 28, or a 429 with station_memory and Retry-After", name(i), a.status, a.body, a.took)

@@ -96,7 +96,7 @@ func TestScriptsNearLimits(t *testing.T) {
 		took = append(took, a.took)
 		switch {
 		case a.status == http.StatusOK:
-		case !stationtest.Strict && a.code == "time_limit" && a.took >= callTime: // on a busy machine
+		case !stationtest.Strict && (a.code == "time_limit" || a.code == "queue_timeout") && a.took >= callTime: // on a busy machine
 			t.Logf("%s: %d %s", script.Name, a.status, a.body)
 		default:
 			t.Errorf("%s: %d %.300s; want 200", script.Name, a.status, a.body)
@@ -246,6 +246,9 @@ func (r *attacks) add(t *testing.T, script hostileScript, a callResult) {
 	case script.wants(a.code):
 	case a.code == "time_limit" && a.took >= time:
 		r.late++
+	case a.code == "queue_timeout" && a.took >= time:
+		r.late++
+		return
 	case a.code == "unavailable" && a.status == http.StatusServiceUnavailable && a.took >= gateTime &&
 		strings.Contains(a.body, "storage took too long to save its log entries"):
 		r.unacknowledged++ // disk speed on a busy machine is not under test

@@ -261,7 +261,7 @@ func (c *Cluster) send(r *http.Request) Result {
 // Retryable reports whether a request may be sent again.
 func (a Result) Retryable() bool {
 	return a.Status == http.StatusServiceUnavailable || a.Status == http.StatusGatewayTimeout && strings.Contains(a.Body, `"timeout"`) ||
-		a.Status == 0 && strings.Contains(a.Body, "connection refused")
+		strings.Contains(a.Body, `"queue_timeout"`) || a.Status == 0 && strings.Contains(a.Body, "connection refused")
 }
 
 // PutSource saves an object's source on a station.

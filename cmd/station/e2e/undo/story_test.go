@@ -155,7 +155,8 @@ func (r *traffic) start(t *testing.T, wg *sync.WaitGroup, stop chan struct{}, me
 			began := time.Now()
 			response := stationtest.Send(t, client, method, url, body, map[string]string{"Content-Type": "application/json"})
 			r.slowest = max(r.slowest, time.Since(began))
-			timedOut := response.Status == http.StatusServiceUnavailable || response.Status == http.StatusGatewayTimeout
+			timedOut := response.Status == http.StatusServiceUnavailable || response.Status == http.StatusGatewayTimeout ||
+				response.Status == http.StatusTooManyRequests
 			if response.Status/100 == 2 {
 				r.count++
 			} else if stationtest.Strict && method == http.MethodGet || !timedOut {

@@ -247,38 +247,37 @@ func hashMemoKey(what, password string) string {
 	return string(authenticate(sha256.New, what, password))
 }
 
-// compute returns a password hash with the same length as a.sum. It waits for a hashing slot no longer than the call's deadline
-// allows. If the call ends during hashing, the slot stays occupied until hashing finishes, and the result is discarded.
-func (a argon) compute(L *lua.LState, password string) []byte {
+// compute returns a password hash with the same length as a.sum. The hash counts toward the call's step limit, but not toward its time
+// limit. If the call ends during hashing, the hashing slot stays occupied until hashing finishes, and the result is discarded.
+func (a argon) compute(L *lua.LState, password string) (sum []byte) {
 	engine.Charge(L, len(password)/16+argonSteps*int(a.memory)*int(a.passes))
-	var client netip.Addr
-	if r := of(L).Request; r != nil {
-		client = r.Call.IP
-	}
-	sum, err := wait(L, func(ctx context.Context) ([]byte, error) {
-		if hashing.Acquire(ctx, "", client) != nil { // wait reports a timeout instead if ctx is done
-			return nil, &errs.Error{
-				Kind:       errs.Busy,
-				RetryAfter: time.Second,
-				Message:    "Too many passwords are being checked at the moment. Please try again later.",
-			}
+	err := of(L).admit(L, func(ctx context.Context, object string, client netip.Addr) error {
+		if hashing.Acquire(ctx, object, client) != nil {
+			return hashingBusy()
 		}
+		// Hash right away: returning to the script first would leave the slot unused while the call waits for the CPU.
 		done := make(chan []byte, 1)
 		go func() {
 			defer hashing.Release()
 			done <- argon2.IDKey([]byte(password), a.salt, a.passes, a.memory, a.threads, uint32(len(a.sum))) // at most maxArgonBytes
 		}()
 		select {
-		case sum := <-done:
-			return sum, nil
+		case sum = <-done:
+			return nil
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return hashingBusy()
 		}
 	})
-	if err != nil { // this is never a timeout, because wait handles timeouts itself
-		engine.Abort(L, err)
-	}
+	engine.Check(L, err)
 	return sum
+}
+
+func hashingBusy() error {
+	return &errs.Error{
+		Kind:       errs.Busy,
+		RetryAfter: time.Second,
+		Message:    "Too many passwords are being checked at the moment. Please try again later.",
+	}
 }
 
 func (a argon) parameters() string {

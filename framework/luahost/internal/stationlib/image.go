@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"net/netip"
 	"path"
 	"strings"
-	"time"
 
 	lua "github.com/yuin/gopher-lua"
 
@@ -19,9 +17,6 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
-
-// MaxImageWait is the total time that a call may spend waiting in the image processing queues.
-const MaxImageWait = 30 * time.Second
 
 const defaultQuality = 85
 
@@ -174,31 +169,4 @@ func runImageTask[T any](L *lua.LState, source imageSource, task *imaging.Task[T
 		engine.Abort(L, err)
 	}
 	return result, err
-}
-
-// admit waits until an image task is allowed to run. The wait does not count toward the call's time limit, so overload results in errs.Busy
-// rather than a timeout halfway through the work. A call with a fixed deadline reserves half of its remaining time for the work.
-func (s *Session) admit(L *lua.LState, admit func(ctx context.Context, object string, client netip.Addr) error) error {
-	if s.Request.Memo == nil {
-		s.Request.Memo = &model.Memo{}
-	}
-	call, waited := &s.Request.Call, &s.Request.Memo.ImageWait
-	limit := MaxImageWait - *waited
-	if !call.Deadline.IsZero() {
-		limit = min(limit, time.Until(call.Deadline)/2)
-	}
-	engine.Settle(L)
-	_, err := engine.Pause(L, limit, call.Deadline, func(ctx context.Context) (_ struct{}, err error) {
-		began := time.Now()
-		work := func() { err = admit(ctx, string(call.Object), call.IP) }
-		if s.Request.Wait == nil {
-			work()
-		} else {
-			engine.Check(L, s.Request.Wait(work))
-		}
-		*waited += time.Since(began)
-		s.Object.ExcludeWait(began)
-		return struct{}{}, err
-	})
-	return err
 }
