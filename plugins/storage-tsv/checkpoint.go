@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/dbbasic/station/plugins/storage-tsv/journal"
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
 	"github.com/dbbasic/station/sdk/storage/text"
 )
@@ -102,7 +101,8 @@ func (s *Store) writeRows() error {
 	var b []byte
 	for o := range s.flusher.touched {
 		start := len(b)
-		b = text.Seal(appendRow(b, &o.flushed), start)
+		o.row = objectRow{o.flushed, o.sizes}
+		b = text.Seal(appendRow(b, &o.row), start)
 	}
 	if _, _, err := s.appendLines(objectsTable, b); err != nil {
 		return err
@@ -120,7 +120,8 @@ func (s *Store) rewriteRows() error {
 			continue
 		}
 		start := len(b)
-		b = text.Seal(appendRow(b, &o.flushed), start)
+		o.row = objectRow{o.flushed, o.sizes}
+		b = text.Seal(appendRow(b, &o.row), start)
 		rows++
 	}
 	if err := vfs.Replace(s.fs, objectsFile, b, true); err != nil {
@@ -134,7 +135,7 @@ func (s *Store) rewriteRows() error {
 // nothing new, and the removal becomes durable when the next segment is created.
 func (s *Store) dropSegments(sealed []uint64) error {
 	for _, n := range sealed {
-		if err := vfs.UnlessMissing(s.fs.Remove(journal.Name(n))); err != nil {
+		if err := s.journal.Remove(n); err != nil {
 			return err
 		}
 	}

@@ -195,6 +195,7 @@ func (h *history) verify(t testing.TB, s *Store) {
 		checkObject(t, name, s, got, all)
 		h.checkFiles(t, name, s, all)
 	}
+	wantLoss(t, s, "") // a crash is not a loss
 }
 
 // checkObject checks that an object is exactly the result of its commits.

@@ -233,6 +233,12 @@ func (p *fixture) checkCorruption(t *testing.T, d corruption) {
 	}
 	changed := p.compare(t, d, good, got)
 	p.wantReport(t, d, good, bad, changed, log.String())
+	torn := d.file == p.last() && (d.how == "cut" || tornReport.MatchString(log.String()))
+	if strings.HasPrefix(d.file, "logs/") {
+		wantLoss(t, s, "")
+	} else if changed && !torn && !d.wholeLines(good) && lossText(t, s) == "" {
+		t.Error("the loss was not recorded")
+	}
 	for _, name := range []id.Object{"a", "b", "c"} {
 		o, err := s.Load(t.Context(), name)
 		if err != nil {

@@ -3,10 +3,12 @@ package storagetsv
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dbbasic/station/plugins/storage-tsv/record"
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
@@ -119,8 +121,13 @@ func (e *export) content(f *storage.File) (io.ReadCloser, error) {
 	e.o.files.Lock()
 	defer e.o.files.Unlock()
 	e.begun = f.Name
+	defer delete(e.held, f.Name)
+	return e.open(f)
+}
+
+// open returns a reader for a file. The caller holds o.files.
+func (e *export) open(f *storage.File) (io.ReadCloser, error) {
 	c, held := e.held[f.Name]
-	delete(e.held, f.Name)
 	switch {
 	case held:
 	case e.lost != nil:
@@ -135,6 +142,60 @@ func (e *export) content(f *storage.File) (io.ReadCloser, error) {
 		}
 	}
 	return e.s.fileReader(e.o, f, c, 0)
+}
+
+// verify reads a file without exporting it. It skips a held file, which can be opened only once and is not part of the next export.
+func (e *export) verify(f *storage.File) error {
+	e.o.files.Lock()
+	if _, held := e.held[f.Name]; held || f.Deleted {
+		e.o.files.Unlock()
+		return nil
+	}
+	r, err := e.open(f)
+	e.o.files.Unlock()
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, r)
+	return errors.Join(err, r.Close())
+}
+
+// salvage returns the files that are readable, and replaces each lost source with a script that raises an error. Omitting the version
+// instead would make a restored object run older code. An archive lists its contents before it includes them, so salvage has to read
+// everything in advance. It does so only for an object that is known to have a loss.
+func (e *export) salvage() (files []storage.File, err error) {
+	of := owner{e.o.id, e.Incarnation}
+	if n := len(e.versions); e.Hash != "" && (n == 0 || e.versions[n-1].Number < e.Head) {
+		name := e.o.table(versionKind).name
+		e.s.noteLoss(of, name, lostLines, name+" lacks the newest version")
+		e.versions = append(e.versions, storage.Version{Number: e.Head, Time: time.Unix(0, 0), Author: "station", Hash: e.Hash})
+	}
+	for _, f := range e.files {
+		files = append(files, f.File)
+	}
+	if !e.s.losses.has(of) {
+		return files, nil
+	}
+	unreadable := map[string]bool{}
+	for i := range e.versions {
+		v := &e.versions[i]
+		if _, err := e.source(v.Number); errs.Is(err, errs.Corrupt) {
+			unreadable[versionPath(e.o, v.Number)] = true
+			v.Text = []byte("error(\"The source of this version was lost. Save the script again.\")\n")
+			v.Hash, v.Uses = storage.Hash(v.Text), nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	for i := range files {
+		if err := e.verify(&files[i]); errs.Is(err, errs.Corrupt) {
+			unreadable[e.o.filePath(files[i].Name)] = true
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	e.s.losses.keepAccepted(of, unreadable)
+	return slices.DeleteFunc(files, func(f storage.File) bool { return unreadable[e.o.filePath(f.Name)] }), nil
 }
 
 func (e *export) close() {
@@ -153,15 +214,16 @@ func (e *export) close() {
 // write writes the archive.
 func (e *export) write(w io.Writer) error {
 	a, err := archive.NewWriter(w, archive.Header{
-		Object: e.o.id, Incarnation: e.Incarnation, Sequence: e.Sequence, Head: e.Head, Forgotten: e.Forgotten,
+		Object: e.o.id, Incarnation: e.Incarnation, Head: e.Head, Forgotten: e.Forgotten,
+		Sequence: max(e.Sequence, 1), // 0 in a rebuilt row
 	})
 	if err != nil {
 		return err
 	}
 	slices.Reverse(e.versions)
-	files := make([]storage.File, 0, len(e.files))
-	for _, f := range e.files {
-		files = append(files, f.File)
+	files, err := e.salvage()
+	if err != nil {
+		return err
 	}
 	for _, step := range []func() error{
 		func() error { return e.keys(a) },

@@ -89,7 +89,7 @@ func (c *indexCache) appended(o *object, n int, changes []*storage.FileChange) {
 // index is parsed again if an edit has changed the file's size. The caller holds o.files.
 func (s *Store) fileIndex(o *object) (*fileTree, error) {
 	index := o.table(fileKind)
-	f, size, err := s.openWhole(index.name, vfs.Read)
+	f, size, err := s.openWhole(index, vfs.Read)
 	if err != nil {
 		return new(fileTree), vfs.UnlessMissing(err)
 	}

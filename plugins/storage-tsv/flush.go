@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
@@ -17,6 +18,7 @@ import (
 // flusher is the state of the background writer, which copies commits from the journal to the objects' files. The writer
 // removes a segment once all of the segment's commits are durable in those files.
 type flusher struct {
+	mu      sync.Mutex // held during a round
 	stop    context.CancelFunc
 	running sync.WaitGroup       // tracks runFlusher and syncRegularly
 	touched map[*object]struct{} // objects flushed since the last checkpoint
@@ -188,8 +190,10 @@ func (s *Store) pauseAfter(took time.Duration) time.Duration {
 	return min(max(s.flushDelay, pauseRatio*took), pauseRatio*s.flushDelay)
 }
 
-// round flushes the pending commits and then merges the queued state files. Calls to round must not overlap.
+// round flushes the pending commits and then merges the queued state files.
 func (s *Store) round(all bool) error {
+	s.flusher.mu.Lock()
+	defer s.flusher.mu.Unlock()
 	err := s.flush(all)
 	if !s.dead.Load() {
 		s.mergeAll(all)
@@ -221,6 +225,12 @@ func (s *Store) flush(all bool) error {
 	}
 	if err == nil && (len(sealed) > 0 || all || len(s.flusher.oversized) > 0) {
 		err = s.checkpoint(sealed)
+	}
+	if err == nil { // last, because the checkpoint frees disk space
+		err = s.saveLosses()
+		if errors.Is(err, syscall.ENOSPC) { // the next round tries again; failing would block the commits that delete data
+			err = nil
+		}
 	}
 	if fe, ok := errors.AsType[vfs.SyncError](err); ok {
 		s.failStop(fe)
@@ -336,7 +346,7 @@ func (s *Store) flushObject(o *object, v view) error {
 		if err := s.wipe(o, older, v.pending); err != nil {
 			return err
 		}
-		o.steps, o.log = [4]int{}, nil
+		o.steps, o.log, o.sizes = [4]int{}, nil, tableSizes{}
 		o.mu.Lock()
 		o.held = v.Incarnation // set before writing, so that a retry does not wipe this attempt's data
 		o.mu.Unlock()
@@ -411,6 +421,9 @@ func (s *Store) flushLines(o *object, k kind, lines []byte) error {
 		if err == nil {
 			m.data, m.size = true, size
 			m.names = m.names || made
+			if t.of != nil {
+				o.sizes[t.slot] = size
+			}
 		}
 		return err
 	})

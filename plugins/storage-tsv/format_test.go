@@ -54,7 +54,7 @@ func TestDueFormat(t *testing.T) {
 	} {
 		want.Object, want.Incarnation, want.Sequence = "a", 1, 9
 		got, ok := parseRow(bytes.Split([]byte(row(head)), []byte{'\t'}))
-		if !ok || got != (tip{want, 5}) {
+		if !ok || got.tip != (tip{want, 5}) {
 			t.Errorf("%q parses as %+v, %v", head, got, ok)
 		}
 		if b := appendRow(nil, &got); string(b) != row(head) {

@@ -77,8 +77,9 @@ type stateFile struct {
 
 // openLevel opens a state file and checks its seal. The caller holds o.files.
 func (s *Store) openLevel(o *object, l level) (t stateFile, err error) {
-	t.name = o.levelPath(l)
-	t.f, t.size, err = s.openWhole(t.name, vfs.Read)
+	file := o.slotTable(slot(l))
+	t.name = file.name
+	t.f, t.size, err = s.openWhole(file, vfs.Read)
 	if err != nil {
 		return t, vfs.UnlessMissing(err)
 	}
@@ -301,6 +302,9 @@ func (s *Store) mergeWhereDue(o *object, to level) error {
 // place, and removes the newer level once the rename is durable. A crash before the removal leaves the same values in both
 // files, which is harmless.
 func (s *Store) mergeInto(o *object, v *stateView, to level) error {
+	if err := s.saveLosses(); err != nil { // the merge may replace a file that is missing
+		return err
+	}
 	above := &v.files[to+1]
 	name := o.levelPath(to)
 	m := merge{files: []*stateFile{above, &v.files[to]}}
@@ -327,13 +331,16 @@ func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 	if err := s.fs.SyncDir(stateKind.dir(o.id)); err != nil {
 		return err
 	}
+	o.files.Lock()
+	defer o.files.Unlock()
+	o.sizes[to] = m.size
 	if above.f == nil {
 		return nil
 	}
-	var t mark
-	o.files.Lock()
-	err = s.drop(o, above.name, &t)
-	o.files.Unlock()
+	if err := s.shrink(o, slot(to+1), 0); err != nil {
+		return err
+	}
+	err = s.drop(o, above.name, &mark{})
 	if err == nil {
 		s.damage.forget(above.name)
 		if to+1 == recent {
@@ -398,6 +405,7 @@ type merge struct {
 	files     []*stateFile              // newest first
 	forgotten hlc.Time                  // tombstones dated at or before this time are dropped
 	pause     func(written int64) error // if not nil, is called after each line; an error ends the merge
+	size      int64                     // of the merged file, once it is written
 }
 
 // merge combines files into one sorted and synced file, which is removed on failure. Unreadable lines are copied unchanged
@@ -408,6 +416,7 @@ func (s *Store) merge(name string, m *merge) error {
 		return err
 	}
 	if err = m.write(w); err == nil {
+		m.size = w.Size
 		err = w.Finish()
 	}
 	if err != nil {

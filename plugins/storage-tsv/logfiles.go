@@ -134,7 +134,7 @@ func (s *Store) endOfClosed(o *object, name logfile.Name) (int64, error) {
 		return list[len(list)-1].newest, nil
 	}
 	path := o.closedPath(name)
-	f, size, err := s.openWhole(path, vfs.Read)
+	f, size, err := s.openWhole(logTable(path), vfs.Read)
 	if err != nil {
 		return 0, err
 	}

@@ -121,7 +121,7 @@ func (s *Store) trimLog(o *object) error {
 func (s *Store) trimLogFile(o *object, i int, keep int64) error {
 	l := o.log
 	name := l.closed[i]
-	f, size, err := s.openWhole(o.closedPath(name), vfs.Read)
+	f, size, err := s.openWhole(logTable(o.closedPath(name)), vfs.Read)
 	if err != nil {
 		return err
 	}

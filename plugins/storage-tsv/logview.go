@@ -67,7 +67,7 @@ func (s *Store) viewLog(o *object, at view) (*logView, error) {
 			return nil, err
 		}
 		v.closed, v.removed = l.closed, o.removedLog
-		a.f, a.size, err = s.openWhole(a.path, vfs.Read)
+		a.f, a.size, err = s.openWhole(logTable(a.path), vfs.Read)
 		if vfs.UnlessMissing(err) != nil {
 			return nil, err
 		}
@@ -160,7 +160,7 @@ func (v *logView) hold(name logfile.Name) {
 		return
 	}
 	path := v.o.closedPath(name)
-	f, size, err := v.s.openWhole(path, vfs.Read)
+	f, size, err := v.s.openWhole(logTable(path), vfs.Read)
 	if err != nil {
 		return
 	}
@@ -220,7 +220,7 @@ func (v *logView) open(i int) (*logFile, error) {
 		delete(v.held, i)
 		return v.files[i], nil
 	}
-	f, size, err := v.s.openWhole(path, vfs.Read)
+	f, size, err := v.s.openWhole(logTable(path), vfs.Read)
 	if errors.Is(err, fs.ErrNotExist) {
 		o.log = nil // the file may have been removed externally
 		return nil, errGone

@@ -55,10 +55,14 @@ func (in *importer) commit() error {
 	if err := s.raiseBoot(in.boot); err != nil {
 		return err
 	}
-	if _, _, err := s.appendLines(objectsTable, text.Seal(appendRow(nil, &in.tip), 0)); err != nil {
+	r := objectRow{in.tip, tableSizes{
+		base: in.tables[stateKind].Size, versionSlot: in.tables[versionKind].Size, indexSlot: in.tables[fileKind].Size,
+	}}
+	if _, _, err := s.appendLines(objectsTable, text.Seal(appendRow(nil, &r), 0)); err != nil {
 		return err
 	}
 	in.made = true
+	o.row, o.sizes = r, r.sizes
 	s.flusher.rows++
 	err := vfs.SyncFile(s.fs, objectsFile)
 	if err == nil {

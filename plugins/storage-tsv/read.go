@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
 	"github.com/dbbasic/station/sdk/errs"
@@ -183,25 +184,27 @@ func (s *Store) versionsIn(o *object, at *view, before uint64, limit int) (list 
 
 // Version implements storage.Storage.
 func (s *Store) Version(_ context.Context, name id.Object, number uint64) (storage.Version, error) {
-	return reading(s, "storage.Version", name, nil, func(o *object) (v storage.Version, err error) {
-		incarnation := o.snapshot().Incarnation
-		list, err := s.versionLines(o, number+1, 1)
-		if err != nil {
+	return reading(s, "storage.Version", name, nil, func(o *object) (storage.Version, error) { return s.readVersion(o, number) })
+}
+
+func (s *Store) readVersion(o *object, number uint64) (v storage.Version, err error) {
+	incarnation := o.snapshot().Incarnation
+	list, err := s.versionLines(o, number+1, 1)
+	if err != nil {
+		return v, err
+	}
+	if len(list) == 1 && list[0].Number == number && number > 0 {
+		v = list[0]
+		if v.Text != nil { // still pending, so the file may not exist yet
+			v.Text = slices.Clone(v.Text)
+			return v, nil
+		}
+		v.Text, err = s.versionText(o, incarnation, &v)
+		if !errors.Is(err, errGone) {
 			return v, err
 		}
-		if len(list) == 1 && list[0].Number == number && number > 0 {
-			v = list[0]
-			if v.Text != nil { // still pending, so the file may not exist yet
-				v.Text = slices.Clone(v.Text)
-				return v, nil
-			}
-			v.Text, err = s.versionText(o, incarnation, &v)
-			if !errors.Is(err, errGone) {
-				return v, err
-			}
-		}
-		return v, errs.New(errs.NotFound, "", "Object %q has no version %d.", name, number)
-	})
+	}
+	return v, errs.New(errs.NotFound, "", "Object %q has no version %d.", o.id, number)
 }
 
 // versionText reads a version's source in the given incarnation. On a hash mismatch, it returns errGone if the incarnation
@@ -216,6 +219,7 @@ func (s *Store) versionText(o *object, incarnation uint64, v *storage.Version) (
 		return nil, errGone
 	}
 	s.reportBadContent(o, versionKind, name, "it has an unexpected hash, "+storage.Hash(b))
+	s.noteLoss(owner{o.id, incarnation}, name, lostContent, fmt.Sprintf("the source of version %d is missing or damaged", v.Number))
 	return nil, errs.New(errs.Corrupt, "", "Version %d of object %q is damaged: %s does not match its hash.", v.Number, o.id, name)
 }
 
@@ -352,8 +356,11 @@ type reader struct {
 
 // fileReader returns a reader for a file, starting at offset from. c is nil if the content is missing.
 func (s *Store) fileReader(o *object, g *storage.File, c vfs.File, from int64) (io.ReadCloser, error) {
+	of := owner{o.id, o.snapshot().Incarnation}
 	r := &reader{s: s, object: o.id, f: c, at: from, size: g.Size, want: g.Hash, corrupt: func(why string) error {
 		s.reportBadContent(o, fileKind, o.filePath(g.Name), why)
+		s.noteLoss(of, o.filePath(g.Name), lostContent,
+			fmt.Sprintf("the file %q of %s is missing or damaged", g.Name, text.AppendTime(nil, g.Time)))
 		return errs.New(errs.Corrupt, "", "File %q of object %q is damaged: %s. "+
 			"If you edited %s on purpose, update the size and hash in the last line for that file in %s, and remove that line's checksum.",
 			g.Name, o.id, why, o.filePath(g.Name), o.table(fileKind).name)
@@ -393,6 +400,8 @@ func (r *reader) Read(b []byte) (int, error) {
 	}
 	if err := vfs.ReadFull(r.f, b, r.at); errors.Is(err, io.ErrUnexpectedEOF) {
 		return 0, r.corrupt("it was truncated during the read")
+	} else if errors.Is(err, syscall.EIO) {
+		return 0, r.corrupt("the disk cannot read it")
 	} else if err != nil {
 		return 0, r.s.readError("storage.ReadFile", r.object, err)
 	}

@@ -3,6 +3,7 @@ package storagetsv
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 
@@ -62,12 +63,20 @@ func (s *Store) readJournal() error {
 func (r *replay) Damage(name string, segment []byte, at int64, part []byte, why string) error {
 	err := r.s.quarantineBytes(name, bytes.NewReader(segment), at, part, why)
 	if err == nil {
+		err = r.s.recordLoss(owner{}, name, name+" was damaged ("+why+")")
+	}
+	if err == nil {
 		return nil
 	}
 	return errs.Wrap(errs.Unavailable, "storage.Configure", err,
 		"%s. A damaged line in %s (data folder %s) could not be saved to damaged/lines.tsv. "+
 			"Free some disk space or repair the damaged line, then restart the station.",
 		vfs.Describe(err), name, r.s.dir)
+}
+
+// Missing implements journal.Reader.
+func (r *replay) Missing(name string) error {
+	return r.s.recordLoss(owner{}, name, "the commits in "+name+" are missing")
 }
 
 // Apply marks a commit as pending unless it is known to be in the object's files already. Gaps in the sequence numbers
@@ -97,6 +106,8 @@ func (r *replay) Apply(c *storage.Commit) error {
 	}
 	if c.Sequence != o.tip.Sequence+1 {
 		s.log.Warn("commits are missing from the journal", "object", c.Object, "from", o.tip.Sequence+1, "to", c.Sequence-1)
+		s.noteLoss(owner{o.id, c.Incarnation}, "journal", lostLines,
+			fmt.Sprintf("commits %d to %d are missing from the journal", o.tip.Sequence+1, c.Sequence-1))
 	}
 	g := staged{tip: o.tip}
 	g.apply(c, s.station, 0)
@@ -125,6 +136,14 @@ func (r *replay) Apply(c *storage.Commit) error {
 // entry is duplicated and no older value overwrites a newer one.
 func (r *replay) reconcile() error {
 	s := r.s
+	if err := s.saveLosses(); err != nil { // the next checkpoint hides the gaps that Apply found
+		return err
+	}
+	for _, o := range s.queues.changed.list {
+		if err := s.scrubUnsynced(o); err != nil {
+			return err
+		}
+	}
 	for o, ids := range r.entries {
 		err := s.cutLog(o, ids, r.Lost)
 		if isFileError(err) {
@@ -165,7 +184,7 @@ func (s *Store) cutLog(o *object, ids entryIDs, journalDamaged bool) error {
 	} else if !there { // avoid creating log.tsv
 		return s.dropKept(o, ids)
 	}
-	f, size, err := s.openWhole(name, vfs.Write)
+	f, size, err := s.openWhole(logTable(name), vfs.Write)
 	if err != nil {
 		return err
 	}

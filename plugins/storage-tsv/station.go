@@ -1,6 +1,7 @@
 package storagetsv
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"io/fs"
@@ -135,7 +136,13 @@ func (s *Store) raiseBoot(named uint64) error {
 // readObjects loads objects.tsv. The first startup creates that file, so a missing file on a later startup indicates data loss.
 func (s *Store) readObjects() error {
 	bad := s.damage.count()
-	err := s.eachRow(s.withQuarantine(objectsTable), false, func(r row) (bool, error) {
+	lost := false
+	rows := objectsTable
+	rows.onBadLine = func(f io.ReaderAt, at int64, line []byte) error {
+		lost = lost || bytes.IndexByte(line, 0) < 0 // a power failure can leave zeros in the rows that were being appended
+		return s.withQuarantine(objectsTable).onBadLine(f, at, line)
+	}
+	err := s.eachRow(rows, false, func(r row) (bool, error) {
 		t, ok := parseRow(r.cols)
 		if ok {
 			s.flusher.rows++
@@ -144,41 +151,47 @@ func (s *Store) readObjects() error {
 		return ok, nil
 	})
 	if errors.Is(err, fs.ErrNotExist) {
-		return s.rebuildRows()
+		return s.rebuildRows(true)
 	}
 	if err != nil {
 		return err
 	}
-	before := s.rows
-	s.rows = uint64(s.objects.len())
-	if s.rows < before {
+	found := uint64(s.objects.len())
+	if found < s.rows {
 		s.damage.lines.Add(1)
 		s.log.Warn("damage: object rows have disappeared since the last startup",
-			"file", objectsFile, "rows", s.rows, "at_the_last_start", before)
+			"file", objectsFile, "rows", found, "at_the_last_start", s.rows)
 	}
 	if s.damage.count() == bad {
+		s.rows = found
 		return nil
 	}
-	return s.rebuildRows()
+	return s.rebuildRows(lost || found < s.rows)
 }
 
-// rebuildRows reconstructs lost rows and rewrites objects.tsv.
-func (s *Store) rebuildRows() error {
+// rebuildRows reconstructs lost rows and rewrites objects.tsv. lost is false if the file only shows an interrupted write.
+func (s *Store) rebuildRows(lost bool) error {
 	if err := s.rebuildFromFiles(); err != nil {
 		return err
+	}
+	if lost && (s.objects.len() > 0 || s.rows > 0) { // a new folder has no objects.tsv either
+		if err := s.recordLoss(owner{}, objectsFile, "objects.tsv lost rows, and was rebuilt from the objects' files"); err != nil {
+			return err
+		}
 	}
 	s.rows = uint64(s.objects.len())
 	return s.rewriteRows()
 }
 
 // place creates or updates the in-memory object for a row.
-func (s *Store) place(t tip) *object {
+func (s *Store) place(t objectRow) *object {
 	o := s.objects.get(t.Object)
 	if o == nil {
 		o = &object{id: t.Object}
 		s.objects.add(o)
 	}
-	o.tip, o.flushed, o.held = t, t, t.Incarnation
+	o.tip, o.flushed, o.held = t.tip, t.tip, t.Incarnation
+	o.row, o.sizes = t, t.sizes
 	s.observe(t.high)
 	return o
 }
@@ -206,7 +219,7 @@ func (s *Store) rebuildFromFiles() error {
 			o := s.objects.get(name)
 			if o == nil {
 				s.log.Warn("row is missing from objects.tsv; rebuilding it from the object's files", "object", n)
-				o = s.place(tip{ObjectInfo: storage.ObjectInfo{Object: name, Incarnation: 1, Due: lostDue}})
+				o = s.place(objectRow{tip: tip{ObjectInfo: storage.ObjectInfo{Object: name, Incarnation: 1, Due: lostDue}}})
 			}
 			if err := s.rebuildHead(o); isFileError(err) {
 				s.log.Error("cannot read the object's versions to rebuild its row", "object", n, "error", err)

@@ -85,6 +85,7 @@ type Store struct {
 	flusher flusher         // owned by the flusher goroutine
 	queues  workQueues      // work queued for the flusher
 	damage  damage
+	losses  losses
 	rowsMu  sync.Mutex // guards objects.tsv and flusher.rows; taken before journalMu
 
 	importing map[id.Object]bool // guarded by journalMu
@@ -109,6 +110,7 @@ func New(log *slog.Logger, version string) *Store {
 		version:      version,
 		journal:      journal.Journal{Options: journal.Options{Syncs: plugin.NewDurations()}},
 		damage:       damage{seen: map[string]map[int64]bool{}},
+		losses:       losses{byOwner: map[owner]map[string]loss{}},
 		importing:    map[id.Object]bool{},
 		uploads:      uploads{byID: map[string]*uploadState{}, ready: map[id.Object]bool{}},
 		openFS:       vfs.Open,
@@ -177,7 +179,9 @@ func (s *Store) openFolder(ctx context.Context) (err error) {
 		return err
 	}
 	lock := func() error { return s.fs.Lock(ctx) }
-	steps := []func() error{lock, s.makeFolders, s.readStation, s.readObjects, s.finishImports, s.readJournal, s.writeStation}
+	steps := []func() error{
+		lock, s.makeFolders, s.readStation, s.readLosses, s.readObjects, s.finishImports, s.readJournal, s.writeStation,
+	}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			_ = s.fs.Close()
@@ -263,6 +267,10 @@ func (s *Store) Close(context.Context) error {
 	var err error
 	if !s.dead.Load() {
 		err = errors.Join(s.round(true), s.dropUploads(func(*uploadState) bool { return true }))
+		if rows := uint64(s.objects.len()); err == nil && rows > s.rows { // so that the next startup notices if the new rows disappear
+			s.rows = rows
+			err = s.writeStation()
+		}
 	}
 	s.setHealth(wholeStore, errors.New("Storage is closed."))
 	s.journal.Close()

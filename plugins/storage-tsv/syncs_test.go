@@ -235,6 +235,7 @@ func syncWorkloads(t *testing.T) []workload {
 		{"TestSegmentWithoutBatchStaysAway", emptySegmentRemovalIsDurable},
 		{"TestReplayedStays", replayIsDurable},
 		{"TestClosedLogIsNotLost", closedLogIsNotLost},
+		{"TestLossLastsUntilAccepted", func(tb testing.TB) { lossLastsUntilAccepted(t, tb) }},
 	} {
 		list = append(list, workload{c.name, []string{""}, func(t testing.TB, _ int) { c.run(t) }})
 	}

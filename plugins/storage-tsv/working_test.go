@@ -21,10 +21,10 @@ func TestWorkingFormat(t *testing.T) {
 		},
 	} {
 		got, ok := parseRow(bytes.Split([]byte(row), []byte{'\t'}))
-		if !ok || got != want {
+		if !ok || got.tip != want {
 			t.Errorf("%q parses as %+v, %v", row, got, ok)
 		}
-		if b := appendRow(nil, &want); string(b) != row {
+		if b := appendRow(nil, &got); string(b) != row {
 			t.Errorf("%+v is written as %q, want %q", want, b, row)
 		}
 	}

@@ -50,6 +50,8 @@ type Reader interface {
 	// Damage receives an unreadable part of a segment and that part's offset, and must save a copy. If Damage returns an
 	// error, Replay fails and the segment is kept.
 	Damage(name string, segment []byte, at int64, part []byte, why string) error
+	// Missing receives the name of a segment that is gone or has lost its end. An error makes Replay fail.
+	Missing(name string) error
 }
 
 // Found summarizes the result of Replay.
@@ -64,6 +66,9 @@ type Found struct {
 func (j *Journal) Replay(to Reader) (Found, error) {
 	segments, err := j.segments()
 	if err != nil {
+		return Found{}, err
+	}
+	if err := j.reportMissing(segments, to); err != nil {
 		return Found{}, err
 	}
 	if len(segments) == 0 {
@@ -96,7 +101,7 @@ type replay struct {
 	known  bool   // chain is valid; if not, the next batch relies on its line checksums alone
 	batch  uint64 // number of the last batch
 	bads   int    // number of unreadable parts
-	broken error  // first error from Reader.Damage
+	broken error  // first error from the Reader
 }
 
 // batchAt locates a batch in a segment.
@@ -170,7 +175,7 @@ func (r *replay) rewrite(n uint64, data []byte, cut int64, wasCut bool) error {
 	if _, after, _ := bytes.Cut(good, []byte{'\n'}); len(after) == 0 && (!wasCut || cut == 0) {
 		// The removal must be durable before the next segment is created. If the removed segment reappeared after a power
 		// failure, it would no longer be the last segment, and its torn tail would count as damage.
-		if err := r.j.FS.Remove(Name(n)); err != nil {
+		if err := r.j.Remove(n); err != nil {
 			return err
 		}
 		return r.j.FS.SyncDir("journal")
@@ -196,6 +201,7 @@ func (r *replay) header(name string, data []byte, last bool) (first int64, bad [
 			if r.known && chain != r.chain {
 				r.j.Log.Warn("journal segment does not continue from the previous one", "file", name)
 				r.found.Lost = true
+				r.broken = r.to.Missing(Name(r.j.Last))
 			}
 			r.chain, r.sum, r.batch, r.known = chain, chain, batch, true
 		}

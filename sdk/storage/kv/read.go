@@ -194,3 +194,9 @@ func readSource(r Reader, object id.Object, space uint64, v *storage.Version) ([
 	}
 	return bytes.Clone(row), nil
 }
+
+// Losses implements storage.Storage. There are none, because a read of damaged data fails with errs.Corrupt instead of skipping it.
+func (s *Store) Losses(context.Context) ([]storage.Loss, error) { return nil, nil }
+
+// AcceptLosses implements storage.Storage. See Losses.
+func (s *Store) AcceptLosses(context.Context, id.Object) (int, error) { return 0, nil }

@@ -372,3 +372,16 @@ func checkBadQueries(s *subject) {
 		s.kind(fmt.Sprintf("Version %d", n), err, notFound)
 	}
 }
+
+// checkLosses checks that an intact store has no losses. The suite cannot damage a store, so a plugin must test the other case itself.
+func checkLosses(s *subject) {
+	s.must(s.make("a", 1, withState(s.set("k", "1"))))
+	if list, err := s.Losses(s.ctx); len(list) > 0 || err != nil {
+		s.Fatalf("Losses = %v, %v; want none", list, err)
+	}
+	for _, object := range []id.Object{"a", "missing", ""} {
+		if n, err := s.AcceptLosses(s.ctx, object); n != 0 || err != nil {
+			s.Fatalf("AcceptLosses(%q) = %d, %v; want 0", object, n, err)
+		}
+	}
+}

@@ -79,6 +79,7 @@ var checks = []check{
 	{"CallerOwnsSlices", checkOwnership},
 	{"Lists", checkLists},
 	{"Sizes", checkSizes},
+	{"Losses", checkLosses},
 	{"StateWhileCommitting", checkStateWhileCommitting},
 	{"LogQueries", checkLogQueries},
 	{"LogWhileAppending", checkLogWhileAppending},
