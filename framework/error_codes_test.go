@@ -91,7 +91,7 @@ var publicCodes = map[string]map[string]string{
 		"preview_outdated":   "The object has changed too much since the preview of an undo or a restore. Preview again.",
 		"bad_archive":        "The archive is incomplete or contains data that is not valid for an object.",
 		"bad_backup":         "The file is not a backup, or it was truncated or altered. Nothing was restored.",
-		"incomplete_backup":  "The station could not read some objects, so the backup lacks them. The message names them.",
+		"incomplete_backup":  "The station could not read some data, so the backup lacks it. The message names the objects.",
 		"backups_off":        "No backups are scheduled, or the station runs with no_jobs.",
 		"backup_destination": "The folder or restic repository for scheduled backups cannot be read. The message has the cause.",
 		"no_such_backup":     "The destination has no scheduled backup with that ID.",

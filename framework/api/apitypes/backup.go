@@ -21,7 +21,7 @@ type RestoreResult struct {
 	BackupTime Time             `json:"backup_time"`
 	Objects    []RestoredObject `json:"objects"`
 	Modules    []RestoredModule `json:"modules"` // modules whose file differed from the backup; empty for a dry run
-	Missing    []BackupFailure  `json:"missing"` // what an incomplete backup lacks; empty when restoring one object
+	Missing    []BackupFailure  `json:"missing"` // what the backup lacks of the selected objects
 }
 
 // RestoredObject is one object in a RestoreResult.
@@ -44,4 +44,5 @@ type RestoredModule struct {
 type BackupFailure struct {
 	Name    string `json:"name"`
 	Message string `json:"message"`
+	Lost    bool   `json:"lost,omitzero"` // only some of the data is missing
 }

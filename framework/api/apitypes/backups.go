@@ -14,7 +14,7 @@ type Backup struct {
 	BackupID  string `json:"backup_id"` // a file name, or the ID of a restic snapshot
 	Timestamp Time   `json:"timestamp"` // when the backup started
 	Size      int64  `json:"size"`      // before compression and deduplication
-	State     string `json:"state"`     // good, incomplete or damaged
+	State     string `json:"state"`     // good, degraded, incomplete or damaged
 	Foreign   bool   `json:"foreign"`   // made by another station or before this station lost its data
 }
 

@@ -34,7 +34,7 @@ const (
 )
 
 var (
-	backupName  = regexp.MustCompile(`^` + nameStem + `(-incomplete)?\.tar$`)
+	backupName  = regexp.MustCompile(`^` + nameStem + `(?:-(incomplete|degraded))?\.tar$`)
 	partialName = regexp.MustCompile(`^\.?` + nameStem + `\.partial(\.\d+\.tmp)?$`) // includes the temporary files of folder.WriteFile
 )
 
@@ -64,7 +64,7 @@ func (f *localFolder) list(context.Context) (backups []Backup, err error) {
 		}
 		b := Backup{ID: entry.Name(), Time: started, Size: info.Size(), State: Good, Series: match[2]}
 		if match[3] != "" {
-			b.State = Incomplete
+			b.State = State(match[3])
 		}
 		backups = append(backups, b)
 	}
@@ -96,8 +96,8 @@ func (f *localFolder) save(ctx context.Context, series string, write source) err
 	if err != nil {
 		return err
 	}
-	if state == Incomplete {
-		return folder.Rename(stem+".partial", stem+"-incomplete.tar")
+	if state != Good {
+		return folder.Rename(stem+".partial", stem+"-"+string(state)+".tar")
 	}
 	return folder.Rename(stem+".partial", stem+".tar")
 }

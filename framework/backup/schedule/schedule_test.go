@@ -152,6 +152,8 @@ func TestRetention(t *testing.T) {
 		"after an outage":           {"0g 30g 31g 32g", "32g"},
 		"manual backups":            {"0g 0g 0g 0g 2g 3g", "3g"},
 		"the only good one is kept": {"0i 1i 2d 50d 60g", "1i 50d"},
+		"after a loss":              {"0l 1l 2l 3l 4g 5g", "3l 5g"},
+		"the loss was accepted":     {"0g 1l 2l 3l 4g", "3l 4g"},
 		"a good one is newer":       {"0g 1i", "1i"},
 	} {
 		var backups []Backup
@@ -160,7 +162,7 @@ func TestRetention(t *testing.T) {
 			var letter rune
 			_, err := fmt.Sscanf(word, "%d%c", &age, &letter)
 			must(t, err)
-			state := map[rune]State{'g': Good, 'i': Incomplete, 'd': Damaged}[letter]
+			state := map[rune]State{'g': Good, 'i': Incomplete, 'd': Damaged, 'l': Degraded}[letter]
 			backups = append(backups, Backup{ID: word, Time: now.Add(-age * day), State: state})
 		}
 		if got := strings.Join(Settings{Every: day, Keep: 3 * day}.expired(backups, now), " "); got != c.want {
@@ -217,6 +219,20 @@ func TestIncompleteBackupIsNotGood(t *testing.T) {
 		t.Errorf("the incomplete backup is named %s", name)
 	}
 	f.wantProblem("could not read shop. The last good backup is 720 hours old.")
+}
+
+func TestDegradedBackupKeepsTheSchedule(t *testing.T) {
+	f := newFixture(t)
+	old := f.plant(ourSeries, 30*day)
+	f.Create = writes(backup.Manifest{Failed: []backup.Failure{{Name: "shop", Lost: true}}}, nil)
+	f.step(t.Context(), time.Now())
+	first := f.wantFiles(1, old)[0]
+	f.step(t.Context(), time.Now().Add(2*time.Hour))
+	f.wantFiles(0, old, first)
+	f.wantProblem("")
+	if status := f.localStatus(); status.Last.ID != old || status.BackupError == "" {
+		t.Errorf("the backup counts as good: %+v", status)
+	}
 }
 
 func TestBackupLeavesSpaceFree(t *testing.T) {

@@ -55,6 +55,7 @@ type ReasonKind string
 // The kinds of problems, most severe first.
 const (
 	ReasonPlugin    ReasonKind = "plugin"      // a plugin is down or unhealthy
+	ReasonLoss      ReasonKind = "loss"        // storage has lost data
 	ReasonDisk      ReasonKind = "disk"        // the disk is almost full
 	ReasonStation   ReasonKind = "station"     // a station does not respond
 	ReasonCluster   ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate

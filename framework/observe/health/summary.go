@@ -17,6 +17,7 @@ var phrases = []struct {
 	one, many string
 }{
 	{ReasonPlugin, "a plugin on %s is unhealthy", "plugins on %d stations are unhealthy"},
+	{ReasonLoss, "data of %s was lost", "data of %d objects was lost"},
 	{ReasonDisk, "the disk on %s is almost full", "the disks on %d stations are almost full"},
 	{ReasonStation, "the station %s is not responding", "%d stations are not responding"},
 	{ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},

@@ -132,7 +132,7 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	if err := c.getJSON(path, &list); err != nil {
 		return nil, err
 	}
-	const hint = `run "station backup ls" to list the backups`
+	const hint = `run "station backup ls" to list the backups, and select one with --at ID`
 	if notTime != nil && at != "" && at != "latest" {
 		i := slices.IndexFunc(list.Backups, func(b apitypes.Backup) bool { return b.BackupID == at })
 		if i < 0 {
@@ -142,9 +142,9 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	}
 	switch {
 	case list.Latest != nil:
-		if newest := &list.Backups[0]; newest.State == string(schedule.Incomplete) {
-			c.warn(fmt.Sprintf("the newer backup of %s is incomplete; to restore it instead, pass --at %s",
-				backupTime(newest), newest.BackupID))
+		if newest := &list.Backups[0]; newest.State == string(schedule.Incomplete) || newest.State == string(schedule.Degraded) {
+			c.warn(fmt.Sprintf("the newer backup of %s is %s; to restore it instead, pass --at %s",
+				backupTime(newest), newest.State, newest.BackupID))
 		}
 		return list.Latest, nil
 	case notTime == nil:

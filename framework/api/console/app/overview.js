@@ -6,14 +6,14 @@ import { openFind } from './find.js';
 import { objects, stats, summary, byID, problemsByID } from './store.js';
 import { Chart, Spark } from './charts.js';
 import { Name, Time, ago, idOf, moment, number, parseError, duration } from './format.js';
-import { Empty, Loading, useLoad } from './ui.js';
+import { Empty, Loading, confirmAction, toast, useLoad } from './ui.js';
 import { can, inScope } from './session.js';
 
 const tones = { ok: 'ok', warning: 'warn', critical: 'bad' };
 
 // where returns the page for investigating a problem.
 function where({ kind, object_id, advice }) {
-  if (!object_id) return pageOf.stations;
+  if (!object_id || object_id.startsWith('station.internal.')) return pageOf.stations;
   if (kind === 'full') return pageOf.object(object_id, advice.includes('limits.state') ? 'state' : 'files');
   const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', jobs: 'jobs', paused_jobs: 'jobs', email: 'log' };
   return pageOf.object(object_id, parts[kind] || 'code');
@@ -45,8 +45,22 @@ function HealthSummary() {
 
 const showsSince = ({ kind, since }) => since && kind !== 'past_errors' && kind !== 'email';
 
+async function acceptLoss({ object_id, message, advice }) {
+  const title = object_id ? `Accept the loss in ${object_id}?` : 'Accept all losses?';
+  const text = `${message} ${advice} If you accept the loss, the backups that still have the data will expire.`;
+  if (!(await confirmAction(title, text, 'Accept loss'))) return;
+  try {
+    await apiFetch('/api/losses?' + query({ object: object_id }), { method: 'DELETE' });
+    toast('Accepted the loss.');
+    summary.value = await apiFetch('/health/summary');
+  } catch (error) {
+    toast(error.message, { isError: true });
+  }
+}
+
 const Problem = ({ problem }) =>
   html`<li class=${tones[problem.state]}>
+    ${problem.kind === 'loss' && can('admin') && html`<button class="link accept" onClick=${() => acceptLoss(problem)}>Accept…</button>`}
     <a href=${where(problem)} title=${problem.message}>${problem.message}</a>${' '}
     ${showsSince(problem) && html`<small>since ${moment(problem.since)}</small>`}
   </li>`;
