@@ -85,7 +85,7 @@ var operationTopics = []operationTopic{
 	{"source", regexp.MustCompile(`/(source|modules|versions|diff|rollback|test)\b`)},
 	{"data", regexp.MustCompile(`/(state|files)\b`)},
 	{"calls", regexp.MustCompile(`/(calls|try|jobs)$`)},
-	{"monitoring", regexp.MustCompile(`/(logs|audit|stats|changes|health|metrics|plugins)\b`)},
+	{"monitoring", regexp.MustCompile(`/(logs|audit|stats|changes|health|losses|metrics|plugins)\b`)},
 	{"objects", regexp.MustCompile(`/api/objects`)},
 	{"console", regexp.MustCompile(` /$|/console/|/openapi`)},
 }

@@ -113,6 +113,16 @@ func rewrittenRowsAreDurable(t testing.TB) {
 		t.Fatalf("got %d rows, want 1 after a rewrite", s.flusher.rows)
 	}
 	eachPowerCut(m, func(m *memFS) { wantCommits(t, memStore(t, m, &fatalErr), "a", 1, 2) })
+
+	// A merge appends a row to the rewritten file, although no segment has been removed since.
+	o := s.objects.get("a")
+	o.purging = true
+	if err := errors.Join(s.rewriteRows(), s.mergeObject(o)); err != nil {
+		t.Fatal(err)
+	}
+	s = memStore(t, m.after(lost, nil), &fatalErr)
+	wantCommits(t, s, "a", 1, 2)
+	wantLoss(t, s, "")
 }
 
 // TestRewrittenIndexIsDurable checks that a rewritten index is durable before it replaces the old one.

@@ -108,11 +108,13 @@ func (s *Store) scrubAll(o *object) error {
 	return nil
 }
 
+const afterCheckpoint = "unreadable line after the last checkpoint"
+
 // scrubUnsynced removes the garbage that a power failure left in a replayed object's tables. Everything after a table's checkpointed size
 // is also in the journal, so unreadable lines there are not a loss.
 func (s *Store) scrubUnsynced(o *object) error {
 	for at := slot(recent); at < allSlots && o.snapshot().onDisk; at++ {
-		_, err := s.scrub(o.slotTable(at), o.sizes[at], "unreadable line after the last checkpoint")
+		_, err := s.scrub(o.slotTable(at), o.sizes[at], afterCheckpoint)
 		if _, ok := errors.AsType[vfs.SyncError](err); ok {
 			return err
 		}

@@ -235,6 +235,10 @@ func (s *Store) rebuildFromFiles() error {
 const lostDue = storage.Held + 1
 
 func (s *Store) rebuildHead(o *object) error {
+	// The journal has not been replayed yet, so the read below would report an interrupted write as a loss.
+	if _, err := s.scrub(o.table(versionKind), o.sizes[versionSlot], afterCheckpoint); err != nil {
+		return err
+	}
 	list, err := s.versionLines(o, 0, 1)
 	if err == nil && len(list) == 1 && list[0].Number > o.tip.Head {
 		o.tip.Head, o.tip.Hash = list[0].Number, list[0].Hash

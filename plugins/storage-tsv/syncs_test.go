@@ -255,7 +255,7 @@ func syncWorkloads(t *testing.T) []workload {
 	everywhere := crashes("TestCrashEverywhere", 300, func(int) (uint64, crashMode, int) {
 		return rnd.Uint64N(8), [...]crashMode{lost, lost, mixed, killed}[rnd.IntN(4)], 1 + rnd.IntN(500)
 	}, func(t testing.TB, seed uint64, f crashMode, at int) { crashRun(t, seed, at, f, nil) })
-	trims := crashes("TestCrashWhileTrimming", 900, func(i int) (uint64, crashMode, int) {
+	trims := crashes("TestCrashWhileTrimming", 4000, func(i int) (uint64, crashMode, int) {
 		return uint64(i), [...]crashMode{lost, mixed, mixed}[i%3], 1 + rnd.IntN(400)
 	}, func(t testing.TB, seed uint64, f crashMode, at int) { trimCrash(t, seed, f, at) })
 	return append(list, imports, everywhere, trims)
