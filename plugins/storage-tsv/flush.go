@@ -92,7 +92,7 @@ func signal(c chan struct{}) {
 const roomPoll = 5 * time.Millisecond
 
 // waitForRoom applies backpressure: it blocks while the flusher is too far behind. It returns an error instead of
-// waiting if the flusher is failing, for example because the disk is full.
+// waiting if the flusher is failing.
 func (s *Store) waitForRoom(ctx context.Context) error {
 	for {
 		if err := ctx.Err(); err != nil {
@@ -101,7 +101,7 @@ func (s *Store) waitForRoom(ctx context.Context) error {
 		s.journalMu.Lock()
 		sealed := len(s.journal.Sealed)
 		s.journalMu.Unlock()
-		if sealed <= maxSealed {
+		if sealed <= maxSealed || s.isFull() { // the flusher may need a deletion to make progress
 			return nil
 		}
 		if failed := s.problems[flusherPart].Load(); failed != nil {
@@ -152,6 +152,10 @@ func (s *Store) runFlusher(ctx context.Context) {
 	work := s.queues.work // nil during a pause
 	var rested <-chan time.Time
 	for {
+		var recheck <-chan time.Time
+		if s.isFull() {
+			recheck = time.After(retryDelay)
+		}
 		due := false
 		select {
 		case <-ctx.Done():
@@ -159,6 +163,7 @@ func (s *Store) runFlusher(ctx context.Context) {
 		case <-checkpoint.C:
 			due = true
 		case <-s.queues.urgent:
+		case <-recheck:
 		case <-work:
 		case <-rested:
 			work, rested = s.queues.work, nil
@@ -194,10 +199,16 @@ func (s *Store) pauseAfter(took time.Duration) time.Duration {
 func (s *Store) round(all bool) error {
 	s.flusher.mu.Lock()
 	defer s.flusher.mu.Unlock()
-	err := s.flush(all)
+	err := s.flush(all || s.isFull()) // a checkpoint frees the journal's space
+	if s.releaseBallast(err) {
+		err = s.flush(true)
+	}
 	if !s.dead.Load() {
 		s.mergeAll(all)
 		s.purge()
+		if s.isFull() {
+			s.growBallast()
+		}
 	}
 	return err
 }
@@ -381,7 +392,10 @@ func (s *Store) flushState(o *object, pending []change) error {
 	if err := s.flushLines(o, stateKind, b); err != nil {
 		return err
 	}
-	if o.touched[stateKind].size > s.levels.recent {
+	if len(b) > 0 && s.isFull() { // deleted values take up space until they are purged
+		o.purging = true
+	}
+	if o.purging || o.touched[stateKind].size > s.levels.recent {
 		s.wantMerge(o)
 	}
 	return nil

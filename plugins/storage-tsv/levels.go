@@ -212,6 +212,9 @@ func (s *Store) mergeAll(all bool) {
 		c.merges = c.merges[1:]
 		s.setMerging(o, false) // later requests refer to the merged files
 		err := s.mergeObject(o)
+		if s.isFull() && s.releaseBallast(err) {
+			err = s.mergeObject(o)
+		}
 		if fe, ok := errors.AsType[vfs.SyncError](err); ok {
 			s.failStop(fe)
 			return

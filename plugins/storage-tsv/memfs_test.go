@@ -181,6 +181,10 @@ func (m *memFS) DirSize(name string) (size int64, err error) {
 	return size, err
 }
 
+func (m *memFS) Space() (free, total int64, err error) { return 0, 0, nil }
+
+func (m *memFS) Allocate(string, int64) error { return errors.ErrUnsupported }
+
 func (m *memFS) SyncDir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -94,6 +94,7 @@ type Store struct {
 
 	uploads uploads
 	indexes indexCache
+	space   space
 
 	journalMu sync.Mutex
 }
@@ -180,7 +181,7 @@ func (s *Store) openFolder(ctx context.Context) (err error) {
 	}
 	lock := func() error { return s.fs.Lock(ctx) }
 	steps := []func() error{
-		lock, s.makeFolders, s.readStation, s.readLosses, s.readObjects, s.finishImports, s.readJournal, s.writeStation,
+		lock, s.removeBallast, s.makeFolders, s.readStation, s.readLosses, s.readObjects, s.finishImports, s.readJournal, s.writeStation,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -188,6 +189,7 @@ func (s *Store) openFolder(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	s.growBallast()
 	s.opened(time.Since(began))
 	return nil
 }
@@ -227,6 +229,7 @@ type part int
 
 const (
 	wholeStore  part = iota // the store has stopped or is closed
+	spacePart               // the disk is full; see isFull
 	journalPart             // the last batch could not be written
 	flusherPart             // the last round failed
 	mergePart               // a merge failed and has not succeeded since

@@ -121,8 +121,11 @@ func (w *uploadWriter) whileOpen(step func() error) error {
 	if _, ok := errors.AsType[vfs.SyncError](err); ok {
 		w.s.failStop(err)
 	}
-	return errs.Wrap(errs.Unavailable, "storage.WriteFile", errors.Join(err, w.abort()),
-		"The file could not be written. Nothing was stored.")
+	problem := "The file could not be written"
+	if errors.Is(err, errUploadReserve) || vfs.IsFull(err) {
+		problem = "The server does not have enough free disk space for this upload"
+	}
+	return errs.Wrap(errs.Unavailable, "storage.WriteFile", errors.Join(err, w.abort()), "%s. Nothing was stored.", problem)
 }
 
 func (w *uploadWriter) create() (err error) {
@@ -150,7 +153,7 @@ func (w *uploadWriter) write(b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
-	_, err := w.f.WriteAt(b, w.Size)
+	err := w.s.writeUpload(w.f, b, w.Size)
 	w.Size += int64(len(b))
 	_, _ = w.hash.Write(b) // never fails
 	return err

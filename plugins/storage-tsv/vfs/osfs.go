@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
@@ -77,6 +78,12 @@ func (f *osFS) DirSize(name string) (size int64, err error) {
 		size += i.Size()
 	}
 	return size, errors.Join(err, d.Close())
+}
+
+func (f *osFS) Space() (free, total int64, err error) {
+	var disk syscall.Statfs_t
+	err = syscall.Fstatfs(int(f.top.Fd()), &disk)
+	return int64(disk.Bavail) * blockSize(&disk), int64(disk.Blocks) * blockSize(&disk), err
 }
 
 func (f *osFS) SyncDir(name string) error {

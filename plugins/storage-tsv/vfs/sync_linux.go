@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -57,4 +58,19 @@ func (f *osFS) oneDevice() bool {
 		}
 	}
 	return true
+}
+
+func blockSize(disk *syscall.Statfs_t) int64 { return int64(disk.Frsize) } //nolint:unconvert // 32 bits on some CPUs
+
+// Allocate implements FS.
+func (f *osFS) Allocate(name string, size int64) error {
+	h, err := f.root.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	for {
+		if err := unix.Fallocate(int(h.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size); err != unix.EINTR {
+			return errors.Join(err, h.Close())
+		}
+	}
 }

@@ -29,6 +29,11 @@ type FS interface {
 	ReadDir(name string) ([]string, error)
 	// DirSize returns the total size of the files in a directory, in bytes.
 	DirSize(name string) (int64, error)
+	// Space returns the available and the total size of the disk in bytes. The total is 0 if the file system does not report one.
+	Space() (free, total int64, err error)
+	// Allocate makes a file occupy size bytes of the disk without changing its length. It creates the file if necessary. If the
+	// system has no such operation, Allocate returns errors.ErrUnsupported.
+	Allocate(name string, size int64) error
 	// SyncDir opens and syncs a directory. A failed fsync returns a SyncError. Any other error means that no fsync was
 	// attempted. The directory "." is always open.
 	SyncDir(name string) error
@@ -180,6 +185,12 @@ func ReadFull(r io.ReaderAt, b []byte, at int64) error {
 		return io.ErrUnexpectedEOF
 	}
 	return err
+}
+
+// IsFull reports whether an operation failed for lack of space and may be retried, which a failed fsync may not.
+func IsFull(err error) bool {
+	_, unsynced := errors.AsType[SyncError](err)
+	return !unsynced && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT))
 }
 
 // Describe explains the cause of a failed file operation in terms that an operator can act on.

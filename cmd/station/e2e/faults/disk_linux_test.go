@@ -1,6 +1,7 @@
 package faults_test
 
 import (
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,15 +18,7 @@ import (
 // all acknowledged writes, and recover once there is space again.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
-		t.Skipf("cannot mount a small file system here (requires root): %v", err)
-	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, 2); err != nil { // MNT_DETACH
-			t.Error(err)
-		}
-	})
+	dir := smallDisk(t)
 	ballast := filepath.Join(dir, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 3<<20), 0o600); err != nil {
 		t.Fatal(err)
@@ -55,19 +48,22 @@ func TestFullDisk(t *testing.T) {
 	}
 	ready := func() stationtest.Result { return stationtest.Get(t.Context(), c, s.URL+"/health/ready") }
 	stationtest.Until(t, "the station reports why it is not ready", func() bool {
+		// The station frees its journal and recovers, so keep the disk full.
+		leaveFree(t, dir, 0)
+		stationtest.Get(t.Context(), c, s.URL+stationtest.CounterPath)
 		a := ready()
+		summary := stationtest.Get(t.Context(), c, s.URL+"/health/summary").Body
+		for _, want := range []string{
+			`"state":"critical"`, "A plugin on station1 is unhealthy", "the disk on station1 is almost full",
+			"The disk that holds the data folder has 0 MiB free out of 4 MiB.",
+		} {
+			if !strings.Contains(summary, want) {
+				return false
+			}
+		}
 		return a.Status == http.StatusServiceUnavailable &&
 			strings.Contains(a.Body, "storage: Changes cannot be saved") && strings.Contains(a.Body, "The disk is full")
 	})
-	for _, want := range []string{
-		"A plugin on station1 is unhealthy", "the disk on station1 is almost full",
-		"The disk that holds the data folder has 0 MiB free out of 4 MiB.",
-	} {
-		a := stationtest.Get(t.Context(), c, s.URL+"/health/summary")
-		if !strings.Contains(a.Body, `"state":"critical"`) || !strings.Contains(a.Body, want) {
-			t.Errorf("got summary %s, want %q", a.Body, want)
-		}
-	}
 	if a := stationtest.Get(t.Context(), c, s.URL+"/health"); a.Status != http.StatusOK {
 		t.Errorf("/health with a full disk: got %d %s, want 200", a.Status, a.Body)
 	}
@@ -93,6 +89,49 @@ func TestFullDisk(t *testing.T) {
 	again.Shutdown()
 }
 
+// TestDeleteOnFullDisk starts a station on a full disk, and checks that it accepts each kind of deletion.
+func TestDeleteOnFullDisk(t *testing.T) {
+	t.Parallel()
+	dir, work := smallDisk(t), t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, "scripts"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s := stationtest.LaunchIn(t, dir)
+	run := func(lines ...string) {
+		t.Helper()
+		if out, err := stationtest.RunCommands(t, s, work, strings.Join(lines, " && ")); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	run("echo 'function GET() end' > a.lua", "station save a a.lua", "station save b a.lua", "station state set a k 1",
+		"head -c 1000000 /dev/zero > large", "station files put a large", "station files put a a.lua")
+	s.Shutdown()
+	leaveFree(t, dir, 0)
+	s = stationtest.LaunchIn(t, dir)
+	run("! station state set b k 1",
+		"station state rm a k", "station history a k --erase --yes", "station files rm a a.lua", "station rm a --yes")
+	stationtest.Until(t, "writes succeed again", func() bool {
+		_, err := stationtest.RunCommands(t, s, work, "station state set b k 1")
+		return err == nil
+	})
+	s.Shutdown()
+}
+
+// smallDisk mounts a 4 MiB file system and returns its path.
+func smallDisk(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
+		t.Skipf("cannot mount a small file system here (requires root): %v", err)
+	}
+	t.Cleanup(func() {
+		if err := syscall.Unmount(dir, 2); err != nil { // MNT_DETACH
+			t.Error(err)
+		}
+	})
+	return dir
+}
+
 // leaveFree fills a file system until only the given number of bytes remain free.
 func leaveFree(t *testing.T, dir string, bytes int64) {
 	t.Helper()
@@ -101,7 +140,8 @@ func leaveFree(t *testing.T, dir string, bytes int64) {
 		t.Fatal(err)
 	}
 	if fill := int64(disk.Bavail)*disk.Bsize - bytes; fill > 0 {
-		if err := os.WriteFile(filepath.Join(dir, "fill"), make([]byte, fill), 0o600); err != nil {
+		err := os.WriteFile(filepath.Join(dir, "fill-"+time.Now().Format(time.RFC3339Nano)), make([]byte, fill), 0o600)
+		if err != nil && !errors.Is(err, syscall.ENOSPC) { // the station writes too
 			t.Fatal(err)
 		}
 	}
