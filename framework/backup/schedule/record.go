@@ -23,10 +23,9 @@ const recordKey = "schedule"
 // record is the scheduler's durable state. It is stored with the station's data and is not included in backups, so it is lost if and only
 // if that data is lost.
 type record struct {
-	// Series is a random ID that identifies the backups made from this station's data.
+	// Series is a random ID that identifies the latest backup made from this station's data; see nextSeries.
 	Series string `json:"series"`
-	// Inherited lists the backup series that the station adopted when it was restored from a backup. These are the series that existed at
-	// the destination at that time.
+	// Inherited lists the station's earlier series, and those that existed at the destination when the station was restored from it.
 	Inherited []string `json:"inherited,omitzero"`
 
 	Verified time.Time `json:"verified,omitzero"` // zero unless the last verification succeeded
@@ -80,6 +79,33 @@ func (s *Scheduler) loadOrCreate(ctx context.Context) (record, error) {
 		return r.encode()
 	})
 	return r, err
+}
+
+// recentSeries is the number of earlier series that a station remembers even if the destination does not list their backups, as happens
+// while a disk is not mounted.
+const recentSeries = 256
+
+// nextSeries starts a series for the next backup and returns it. A clone of the station has a copy of the record, but draws different
+// IDs from then on, so each of the two sees the other's backups as foreign. If the record cannot be stored, nextSeries returns the
+// current series: a station with a full disk must still make backups.
+func (s *Scheduler) nextSeries(ctx context.Context, r record, backups []Backup) string {
+	listed := map[string]bool{}
+	for _, b := range backups {
+		listed[b.Series] = true
+	}
+	next := r
+	next.Series, next.Inherited = newSeries(), nil
+	for i, series := range r.Inherited {
+		if listed[series] || len(r.Inherited)-i < recentSeries {
+			next.Inherited = append(next.Inherited, series)
+		}
+	}
+	next.Inherited = append(next.Inherited, r.Series)
+	if err := s.store(ctx, next); err != nil {
+		s.Log.Warn("cannot record a new backup series; continuing the current one", "error", err)
+		return r.Series
+	}
+	return next.Series
 }
 
 // inherit adopts the given backups as this station's own and starts a new series for later backups. If the station that made the adopted

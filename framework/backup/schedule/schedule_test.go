@@ -261,6 +261,32 @@ func TestOverdueBackup(t *testing.T) {
 	f.wantProblem("")
 }
 
+func TestCloneIsForeign(t *testing.T) {
+	f := newFixture(t)
+	options := f.Options
+	options.Table = maps.Clone(f.Table.(memoryTable))
+	clone := &fixture{t: t, Scheduler: New(options)}
+	f.step(t.Context(), time.Now())
+	clone.step(t.Context(), time.Now().Add(2*day))
+	clone.wantProblem("critical: Backups are paused")
+	f.wantFiles(1)
+	f.wantProblem("")
+}
+
+type fullTable struct{ Table }
+
+func (fullTable) Update(context.Context, func(map[string]json.RawMessage) (map[string]json.RawMessage, error)) error {
+	return errors.New("the disk is full")
+}
+
+func TestBackupWithFullStorage(t *testing.T) {
+	f := newFixture(t)
+	f.Table = fullTable{f.Table}
+	f.step(t.Context(), time.Now())
+	f.wantFiles(1)
+	f.wantProblem("")
+}
+
 func TestForeignBackups(t *testing.T) {
 	start := func(t *testing.T) (f *fixture, names []string) {
 		f = newFixture(t)
