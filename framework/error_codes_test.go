@@ -95,6 +95,7 @@ var publicCodes = map[string]map[string]string{
 		"backups_off":        "No backups are scheduled, or the station runs with no_jobs.",
 		"backup_destination": "The folder or restic repository for scheduled backups cannot be read. The message has the cause.",
 		"no_such_backup":     "The destination has no scheduled backup with that ID.",
+		"no_room":            "The disk lacks room for a restore, so nothing was changed. Free the amount that the message names.",
 		"restore_stopped":    "A restore failed after it had started to change objects. Fix the cause, and run the restore again.",
 		"file_not_removable": "The object was not deleted because its script file cannot be removed. See the station's log.",
 		"import_in_progress": "Another request is importing an object with this ID.",

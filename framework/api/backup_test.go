@@ -12,6 +12,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -58,6 +59,61 @@ func TestInterruptedRestore(t *testing.T) {
 			t.Errorf("%s: got %d %s, want %s", object, got.StatusCode, got.body, want)
 		}
 	}
+}
+
+// TestUnfinishedRestore checks that health and backups report an object whose import failed, even after a new object has taken its ID.
+func TestUnfinishedRestore(t *testing.T) {
+	s := &station{t: t, id: "here", dir: t.TempDir(), memory: storagetest.NewMemory(), background: true}
+	s.start("a.lua", backedUpCounter, "b.lua", backedUpCounter)
+	t.Cleanup(func() { s.close() })
+	s.do("POST", "/objects/a", "").wantStatus(t, 200)
+	file := s.do("GET", "/api/backup", "").body
+	restore := func(query string) response {
+		return s.do("PUT", "/api/backup?replace=true"+query, file, "Content-Type: "+tarType)
+	}
+	check := func(unfinished bool) {
+		t.Helper()
+		summary := s.do("GET", "/health/summary", "").body
+		if strings.Contains(summary, `"kind":"restore"`) != unfinished || unfinished && !strings.Contains(summary, "critical") {
+			t.Fatalf("unfinished is %v, but the health is %s", unfinished, summary)
+		}
+		manifest, err := s.parts.Backups.Create(t.Context(), io.Discard)
+		must(t, err)
+		if (manifest.Err() != nil) != unfinished {
+			t.Fatalf("unfinished is %v, but a backup lacks %v", unfinished, manifest.Failed)
+		}
+	}
+	s.store.failsImports.Store(true)
+	restore("")
+	check(true)
+
+	s.restart("", "a.lua", backedUpCounter)
+	restore("&object=b").wantError(t, 409, "import_in_progress")
+	check(true)
+
+	restore("").wantStatus(t, 200)
+	check(false)
+	if got := s.do("GET", "/objects/a", ""); strings.TrimSpace(got.body) != "1" {
+		t.Errorf("got %d %s, want the restored count", got.StatusCode, got.body)
+	}
+}
+
+// TestRestoreNeedsRoom checks that a restore needs room for one replacement at a time, and changes nothing without that room.
+func TestRestoreNeedsRoom(t *testing.T) {
+	s := open(t, "a.lua", backedUpCounter, "b.lua", backedUpCounter)
+	for _, object := range []string{"a", "b"} {
+		s.do("PUT", "/api/objects/"+object+"/files/f", strings.Repeat("x", 1<<20)).wantStatus(t, 201)
+	}
+	file := s.do("GET", "/api/backup", "").body
+	s.do("POST", "/objects/a", "").wantStatus(t, 200)
+	disk := health.Disk{Free: 1500 << 10, Total: 1 << 30}
+	s.parts.Backups.Disk = func(context.Context) (*health.Disk, error) { return &disk, nil }
+	s.do("PUT", "/api/backup?replace=true", file, "Content-Type: "+tarType).wantError(t, 503, "no_room")
+	if got := s.do("GET", "/objects/a", ""); strings.TrimSpace(got.body) != "1" {
+		t.Errorf("got %d %s, want the object to be unchanged", got.StatusCode, got.body)
+	}
+	disk.Free += 1 << 20
+	s.do("PUT", "/api/backup?replace=true", file, "Content-Type: "+tarType).wantStatus(t, 200)
 }
 
 // TestRestoreNeverMixesReleases stops a restore after its first object and restarts the station, which relinks every

@@ -51,6 +51,7 @@ func toJobSummary(s *scheduler.Summary) apitypes.JobSummary {
 		Retrying:  s.Retried,
 		Failed:    s.Failed,
 		Error:     s.Reason,
+		CopyOf:    s.CopyOf,
 	}
 }
 

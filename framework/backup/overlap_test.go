@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -18,7 +19,7 @@ type onePeer struct {
 func (*onePeer) ActivePeers() []id.Station { return []id.Station{"peer"} }
 
 func (c *onePeer) Request(_ context.Context, _ id.Station, _ string, _, response any) error {
-	*response.(*uint64), c.counters = c.counters[0], c.counters[1:]
+	response.(*restoreStatus).Changes, c.counters = c.counters[0], c.counters[1:]
 	return nil
 }
 
@@ -32,7 +33,7 @@ func TestRestoreOnAnotherStation(t *testing.T) {
 		"ends during the backup":   {[]uint64{0, 2}, true},
 		"the station restarts":     {[]uint64{2, 0}, false},
 	} {
-		m := New(Options{Station: "here", Cluster: &onePeer{counters: c.counters}})
+		m := New(Options{Station: "here", Staging: &reserved.Table{}, Cluster: &onePeer{counters: c.counters}})
 		before, err := m.awaitRestores(t.Context())
 		if err != nil {
 			t.Fatal(err)

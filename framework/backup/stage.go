@@ -5,13 +5,17 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"sync"
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -23,8 +27,9 @@ const (
 )
 
 const (
-	retryPause  = time.Second      // between attempts to finish an interrupted replacement
-	cleanupTime = 30 * time.Second // limits the cleanup after a restore
+	retryPause    = time.Second // between attempts to finish an interrupted replacement; doubles
+	maxRetryPause = 30 * time.Second
+	cleanupTime   = 30 * time.Second // limits the cleanup after a restore
 )
 
 // span is the position of an export in the staged file, in bytes.
@@ -36,6 +41,8 @@ type span struct {
 type intent struct {
 	sources.Restoration
 	Export span
+	Room   int64     // disk space that the import needs, in bytes
+	Time   time.Time // when the replacement started
 }
 
 // counter counts the bytes that are written to it.
@@ -52,19 +59,19 @@ func (c *counter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// stage stores the output of write as the staged file. If write fails, nothing is stored.
-func (m *Manager) stage(ctx context.Context, write func(io.Writer) error) error {
-	r, w := io.Pipe()
+// stage prepares the restore and stores the staged file. If the restore is refused, nothing is stored.
+func (r *restore) stage(ctx context.Context, from io.Reader) error {
+	content, w := io.Pipe()
 	var upload storage.Upload
 	stored := make(chan error, 1)
 	go func() {
 		var err error
-		upload, err = m.Store.WriteFile(ctx, m.Staging.Object(), r)
-		_ = r.CloseWithError(err) // unblocks the writer
+		upload, err = r.Store.WriteFile(ctx, r.Staging.Object(), content)
+		_ = content.CloseWithError(err) // unblocks the writer
 		stored <- err
 	}()
 	buffered := bufio.NewWriterSize(w, bufferSize)
-	err := write(buffered)
+	err := r.prepare(ctx, from, buffered)
 	if err == nil {
 		err = buffered.Flush()
 	}
@@ -72,11 +79,14 @@ func (m *Manager) stage(ctx context.Context, write func(io.Writer) error) error 
 	if err := cmp.Or(err, <-stored); err != nil {
 		return err
 	}
-	if err := m.Staging.SetFile(ctx, stagedFile, &upload); err != nil {
-		_ = m.Store.DropUpload(ctx, m.Staging.Object(), upload.ID) // otherwise the upload expires
-		return err
+	err = r.checkRoom(ctx)
+	if err == nil {
+		err = r.Staging.SetFile(ctx, stagedFile, &upload)
 	}
-	return nil
+	if err != nil {
+		_ = r.Store.DropUpload(context.WithoutCancel(ctx), r.Staging.Object(), upload.ID) // otherwise the upload expires
+	}
+	return err
 }
 
 // readStaged calls use with one export from the staged file.
@@ -114,6 +124,7 @@ func (m *Manager) setIntent(ctx context.Context, in *intent) (err error) {
 // Start starts the background task that finishes replacing an object after a crash or a storage failure. The task ends when ctx is
 // done or Close is called.
 func (m *Manager) Start(ctx context.Context) {
+	_ = m.Staging.Load(ctx) // the first backup must see the intent record; recoverLoop retries and logs a failure
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { m.recoverLoop(ctx) })
@@ -127,19 +138,19 @@ func (m *Manager) Start(ctx context.Context) {
 func (m *Manager) Close() { m.stop() }
 
 func (m *Manager) recoverLoop(ctx context.Context) {
-	for logged := false; ctx.Err() == nil; {
+	for pause := retryPause; ctx.Err() == nil; {
 		m.staging.Lock()
 		err := m.settle(ctx)
 		m.staging.Unlock()
 		if err != nil {
-			if !logged && ctx.Err() == nil {
+			if pause == retryPause && ctx.Err() == nil {
 				m.Log.Warn("cleanup after an interrupted restore failed; retrying", "error", err)
 			}
-			logged = true
-			timeutil.Sleep(ctx, retryPause)
+			timeutil.Sleep(ctx, pause)
+			pause = min(2*pause, maxRetryPause)
 			continue
 		}
-		logged = false
+		pause = retryPause
 		select {
 		case <-ctx.Done():
 		case <-m.unsettled:
@@ -156,7 +167,9 @@ func (m *Manager) settle(ctx context.Context) error {
 		return err
 	}
 	if record := m.Staging.Records()[intentKey]; record != nil {
-		if err := m.change(func() error { return m.finishReplacing(ctx, record) }); err != nil {
+		err := m.finishReplacing(ctx, record)
+		m.failure.Store(&err)
+		if err != nil {
 			return err
 		}
 	}
@@ -167,25 +180,73 @@ func (m *Manager) settle(ctx context.Context) error {
 	return m.Staging.SetFile(ctx, stagedFile, nil)
 }
 
-// finishReplacing imports the object named in an intent record. It returns an error only if a later attempt may succeed, and logs any other
-// failure.
+// finishReplacing imports the object named in an intent record. It returns nil once the staged copy is no longer needed.
 func (m *Manager) finishReplacing(ctx context.Context, record json.RawMessage) error {
 	const advice = `run "station backup restore" again to restore the remaining objects`
 	var in intent
-	err := json.Unmarshal(record, &in)
-	if err == nil {
-		in.Replace = false
-		_, err = m.importStaged(ctx, in)
+	if err := json.Unmarshal(record, &in); err != nil {
+		m.Log.Error("the record of an interrupted restore is damaged", "error", err, "what_to_do", advice)
+		return nil
 	}
-	switch {
-	case transient(err), ctx.Err() != nil:
+	exists, err := m.Sources.Exists(ctx, in.Object)
+	if err == nil && !exists {
+		err = m.needRoom(ctx, in.Room) // otherwise each attempt would fill the disk
+	}
+	if err != nil {
 		return err
-	case err == nil:
-		m.Log.Warn("finished restoring an object after an interruption", "object", in.Object, "what_to_do", advice)
-	case errs.From(err).CodeOf() == "object_exists": // not deleted yet, or already imported
-		m.Log.Warn("a restore was interrupted", "object", in.Object, "what_to_do", advice)
-	default:
-		m.Log.Error("cannot finish restoring an object after an interruption", "object", in.Object, "error", err, "what_to_do", advice)
 	}
+	in.Replace = false
+	_, err = m.importStaged(ctx, in)
+	if err == nil {
+		m.Log.Warn("finished restoring an object after an interruption", "object", in.Object, "what_to_do", advice)
+		return nil
+	}
+	if errs.From(err).CodeOf() != "object_exists" {
+		return err
+	}
+	if err := m.checkNotRecreated(ctx, in); err != nil {
+		return err
+	}
+	m.Log.Warn("a restore was interrupted", "object", in.Object, "what_to_do", advice) // not deleted yet, or already imported
 	return nil
+}
+
+// checkNotRecreated returns errs.Conflict if a save or a deployment has created an empty object in place of the deleted one. Unlike the
+// old and the restored object, such an object has no version from before the restore.
+func (m *Manager) checkNotRecreated(ctx context.Context, in intent) error {
+	recreated := false
+	err := model.EachVersion(ctx, m.Store, in.Object, func(v *storage.Version) bool {
+		recreated = v.Time.After(in.Time)
+		return !recreated
+	})
+	if err != nil || !recreated {
+		return err
+	}
+	return errs.New(errs.Conflict, "object_exists", "A new object has taken its ID. Delete that object with \"station rm %s\".", in.Object)
+}
+
+// replacing returns the object that the intent record names, or "". It does no I/O.
+func (m *Manager) replacing() id.Object {
+	var in intent
+	_ = json.Unmarshal(m.Staging.Record(intentKey), &in) // usually there is no record, and finishReplacing reports a damaged one
+	return in.Object
+}
+
+// HealthReasons reports an object that a failed or interrupted restore has left without its data. It does no I/O.
+func (m *Manager) HealthReasons(context.Context) []health.Reason {
+	s := m.status()
+	if s.Replacing == "" || s.changing() {
+		return nil
+	}
+	r := health.Reason{
+		Kind:    health.ReasonRestore,
+		Grade:   health.Critical,
+		Object:  s.Replacing,
+		Problem: fmt.Sprintf("The data of %s is missing because a restore stopped while replacing it.", s.Replacing),
+		Advice:  `The station keeps trying to import its temporary copy. You can also run "station backup restore" again.`,
+	}
+	if err := m.failure.Load(); err != nil && *err != nil {
+		r.Problem += " Last attempt: " + health.Ended(errs.From(*err).Text())
+	}
+	return []health.Reason{r}
 }

@@ -27,9 +27,9 @@ const (
 func (v *Views) Health() health.Health { return v.Cluster.Health(v.Plugins.Plugins()) }
 
 // Disk returns the free and total space on the disk that holds the objects. It returns nil for shared storage, whose disk the
-// station cannot measure.
+// station cannot measure, and if there is no data folder.
 func (v *Views) Disk(ctx context.Context) (*health.Disk, error) {
-	if v.Shared {
+	if v.Shared || v.Data == "" {
 		return nil, nil
 	}
 	disk, err := health.MeasureDisk(ctx, v.Data)

@@ -1,7 +1,9 @@
 package scheduler
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -143,12 +145,33 @@ func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList
 		}
 		add(j)
 	})
+	if err != nil {
+		return l, err
+	}
 	if stopped := a.InService(info.Object); stopped != nil {
 		l.State, l.Reason, l.Next = JobsStopped, errs.From(stopped).Text(), time.Time{}
 	} else if info.Due == storage.Held {
 		l.State, l.Reason, l.Next = JobsStopped, errs.From(errPaused(info.Object)).Text(), time.Time{}
+		l.CopyOf, err = a.originalOf(ctx, info.Object)
+	}
+	if l.CopyOf != "" {
+		l.Reason = fmt.Sprintf(
+			"Jobs for %q are paused because it is a copy of %q. Run \"station jobs resume %[1]s\" if both should run them.",
+			info.Object, l.CopyOf)
 	}
 	return l, err
+}
+
+// originalOf returns the object in service that an object is a copy of, or "".
+func (a *Admin) originalOf(ctx context.Context, object id.Object) (id.Object, error) {
+	page, err := a.Store.State(ctx, storage.StateQuery{Object: object, Prefix: keyspace.Original, Limit: 1})
+	for _, row := range page.Items {
+		original := id.Object(bytes.Trim(row.Value, `"`))
+		if a.InService(original) == nil {
+			return original, nil
+		}
+	}
+	return "", err
 }
 
 // title returns a job's display name.

@@ -17,6 +17,7 @@ type Summary struct {
 	Waiting int       // number of waiting jobs and schedules, up to MaxListed
 	Retried int       // number of waiting jobs that have failed at least once
 	Failed  int       // number of jobs that failed permanently
+	CopyOf  id.Object // the original, if the object is a copy with paused jobs and the original is in service
 }
 
 // JobsState is the overall state of an object's jobs.

@@ -20,6 +20,8 @@ type JobSummary struct {
 	Retrying  int       `json:"retrying"`       // waiting jobs whose last attempt failed
 	Failed    int       `json:"failed"`         // jobs that failed permanently
 	Error     string    `json:"error,omitzero"` // the reason, if State is "stopped" or "failing"
+
+	CopyOf id.Object `json:"copy_of,omitzero"` // the original, if the object is a copy with paused jobs and the original is in service
 }
 
 // JobList holds an object's jobs.

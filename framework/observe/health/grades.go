@@ -61,11 +61,13 @@ const (
 	ReasonCluster   ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate
 	ReasonTLS       ReasonKind = "certificate" // a host name has no TLS certificate, or its renewal is failing
 	ReasonDeploy    ReasonKind = "deployment"  // a station has not been able to finish a deployment
+	ReasonRestore   ReasonKind = "restore"     // a restore has deleted an object and has not imported its replacement
 	ReasonBackup    ReasonKind = "backup"      // scheduled backups fail, are overdue or are damaged
 	ReasonFull      ReasonKind = "full"        // an object's state or files are close to a limit
 	ReasonErrors    ReasonKind = "errors"      // calls to an object are failing
 	ReasonMigration ReasonKind = "migration"   // an object's migration has failed, is suspended, or has been running for some time
 	ReasonJobs      ReasonKind = "jobs"        // an object's jobs have failed permanently
+	ReasonJobsOff   ReasonKind = "jobs_off"    // a station was started with no_jobs
 	ReasonPaused    ReasonKind = "paused_jobs" // a restored or imported object's jobs have not been resumed
 	ReasonEmails    ReasonKind = "email"       // the station refused to send an object's emails
 	ReasonWaiting   ReasonKind = "waiting"     // calls to an object have been waiting for a long time

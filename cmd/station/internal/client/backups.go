@@ -169,8 +169,7 @@ func (c *call) confirmScheduled(b *apitypes.Backup) (replace bool, err error) {
 	if len(existing.Objects) == 0 {
 		return false, nil
 	}
-	return true, c.confirm(fmt.Sprintf("The station has %s. Replace any that are also in the backup of %s? "+
-		"All later changes will be lost.",
+	return true, c.confirm(fmt.Sprintf(discardWarning+"The station has %s. Replace any that are also in the backup of %s?",
 		cli.Counted(len(existing.Objects), "object", "objects"), backupTime(b)))
 }
 

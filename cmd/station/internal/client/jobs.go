@@ -45,6 +45,10 @@ func resumeJobs(c *call) error {
 		fmt.Fprintln(c.OutOrStdout(), "No jobs are paused.")
 	}
 	for _, o := range stopped {
+		if o.CopyOf != "" {
+			fmt.Fprintln(c.OutOrStdout(), cli.Visible(string(o.ObjectID)+": Skipped. "+o.Error, ""))
+			continue
+		}
 		err = errors.Join(err, manageJobOf(c, string(o.ObjectID)))
 	}
 	return err
