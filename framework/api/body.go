@@ -13,6 +13,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"syscall"
 	"time"
 	"unicode/utf8"
 
@@ -269,7 +270,7 @@ func (x *exchange) largeBody(b []byte, in io.Reader) ([]byte, error) {
 		if size > x.maxBody() {
 			return nil, x.tooLarge()
 		}
-		if _, err := f.Write(b[:n]); err != nil {
+		if err := spool(f, b[:n]); err != nil {
 			return nil, errs.Wrap(errs.Unavailable, "api.largeBody", err, "The station cannot buffer the request body. Try again later.")
 		}
 		if end {
@@ -299,6 +300,24 @@ func scratchFile() (*os.File, error) {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
+}
+
+// spoolReserve is the free space in bytes that temporary files leave, because they may share a disk with the data. On a small disk, they
+// leave a twentieth.
+const spoolReserve = 128 << 20
+
+// spool appends b to a temporary file. It returns syscall.ENOSPC rather than use the last of the disk.
+func spool(f *os.File, b []byte) error {
+	var disk syscall.Statfs_t
+	if err := syscall.Fstatfs(int(f.Fd()), &disk); err != nil {
+		return err
+	}
+	free, total := disk.Bavail*uint64(disk.Bsize), disk.Blocks*uint64(disk.Bsize)
+	if total > 0 && free < uint64(len(b))+min(spoolReserve, total/20) {
+		return syscall.ENOSPC
+	}
+	_, err := f.Write(b)
+	return err
 }
 
 // maxBody returns the size limit for the request body after decompression.

@@ -71,6 +71,9 @@ func TestSlowBody(t *testing.T) {
 			if c.target == "/api/objects/b/import" { // the body is not a valid archive
 				continue
 			}
+			if got, took := send(c.method, c.target, &slowConn{n: 100 * minRate, rate: 100 * minRate}); took > maxSilence+2*time.Second {
+				t.Errorf("a body that stopped after a fast start got %d after %v, want about %v", got.StatusCode, took, maxSilence)
+			}
 			got, took := send(c.method, c.target, &slowConn{n: 100 * minRate, rate: minRate, ends: true})
 			if got.StatusCode >= 300 || took < 100*time.Second || !strings.Contains(got.body, itoa(100*minRate)) {
 				t.Errorf("a steady body got %d %s after %v", got.StatusCode, got.body, took)

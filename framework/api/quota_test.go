@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/id"
@@ -210,4 +211,45 @@ func TestForwardedVisitorLimits(t *testing.T) {
 			t.Errorf("got %d %.200s, want %d", got.StatusCode, got.body, want)
 		}
 	}
+}
+
+// TestStagedUploadsPerClient checks that an address's unfinished uploads share the size limit of one form.
+func TestStagedUploadsPerClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "a.lua", transfers)
+		s.Handler.(*listener).Kernel.Limits.Files = 150_000
+		public := s.at(Serving{ObjectsOnly: true})
+		file := formPart(`name="f"; filename="f"`, "", strings.Repeat("x", 100_000))
+		client := stalledClient{httptest.NewRecorder(), make(chan struct{})}
+		r := httptest.NewRequest("POST", "http://localhost/objects/a", io.MultiReader(strings.NewReader(file), client))
+		r.RemoteAddr = "127.0.0.1:9"
+		r.Header.Set("X-Forwarded-For", "192.0.2.1")
+		r.Header.Set("Content-Type", strings.TrimPrefix(multiPart, "Content-Type: "))
+		go public.sendThrough(client, client.ResponseRecorder, r)
+		synctest.Wait()
+		public.do("POST", "/objects/a", file+formEnd, multiPart, "X-Forwarded-For: 192.0.2.1").wantError(t, 429, "busy")
+		public.do("POST", "/objects/a", file+formEnd, multiPart, "X-Forwarded-For: 192.0.2.2").want(t, 200, "x")
+		close(client.resume)
+		synctest.Wait()
+		public.do("POST", "/objects/a", file+formEnd, multiPart, "X-Forwarded-For: 192.0.2.1").want(t, 200, "x")
+	})
+}
+
+// TestSlowReadersDelayNoScript leaves more responses unread than the kernel would hold.
+func TestSlowReadersDelayNoScript(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		public := open(t, "a.lua", transfers).at(Serving{ObjectsOnly: true})
+		resume := make(chan struct{})
+		defer close(resume)
+		for range 20 {
+			client := stalledClient{httptest.NewRecorder(), resume}
+			go public.sendThrough(client, client.ResponseRecorder, httptest.NewRequest("GET", "http://localhost/objects/a?size=1e6", nil))
+		}
+		synctest.Wait()
+		began := time.Now()
+		public.do("POST", "/objects/a?size=1e6", "", "X-Forwarded-For: 192.0.2.2").wantStatus(t, 200)
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("another visitor waited for %v", took)
+		}
+	})
 }

@@ -21,6 +21,12 @@ func TestGeneratedDocs(t *testing.T) {
 			"A new connection replaces one that has been stalled for " + docstest.Duration(stallTime) + ", or else waits",
 		},
 		{"Open connections from one address", docstest.Count(clientConns) + " (`max_connections_per_client`)", closed},
+		{"Memory for one address's connections and requests", docstest.Size(clientMemory), "`busy` (429), or the connection is closed"},
+		{
+			"Memory for all connections, beyond " + docstest.Size(ordinaryCost) + " each", docstest.Size(sharedMemory),
+			"`unavailable` (503), or the connection is closed",
+		},
+		{"Client's part of a TLS handshake", docstest.Size(handshakeBytes), closed},
 		{"Concurrent requests on an HTTP/2 connection", docstest.Count(maxStreams), "The client waits or opens another connection"},
 		{"Time that a TLS handshake waits for a new certificate", docstest.Duration(orderWait), "The handshake fails; the order continues"},
 		{"Time to finish calls during shutdown", docstest.Duration(transport.DrainTime), closed},

@@ -124,7 +124,7 @@ func (c *conn) setBuffered(n int) bool {
 	return fits
 }
 
-// lingerTime is how long a closed connection is still charged for what it held beyond ordinaryCost. net/http frees that memory some time
+// lingerTime is how long a closed connection is still charged if it held more than ordinaryCost. net/http frees that memory some time
 // after the close, and the client could otherwise refill its budget in the meantime.
 const lingerTime = 2 * time.Second
 
@@ -133,10 +133,11 @@ func (c *conn) refundOwn() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.refunded = true
-	c.refund(min(c.own, ordinaryCost))
-	if rest := c.own - ordinaryCost; rest > 0 {
-		time.AfterFunc(lingerTime, func() { c.refund(rest) })
+	if c.own <= ordinaryCost {
+		c.refund(c.own)
+		return
 	}
+	time.AfterFunc(lingerTime, func() { c.refund(c.own) })
 }
 
 // countHeader charges for the bytes received on an HTTP/1 connection while net/http is parsing a request's headers. The charge lasts until

@@ -118,7 +118,9 @@ func attacks() []attack {
 		overHTTP2("compressed headers", 520, 100, func(f *frames, id uint32) { f.request(id, "GET", "/", cookies...) }),
 		overHTTP2("unfinished headers", 520, 1, func(f *frames, id uint32) { f.unfinished(id, "GET", "/", "a", million[:60000]) }),
 		overHTTP2("invalid headers", 520, 100, func(f *frames, id uint32) { f.request(id, "GET", "/", append(cookies, "te", "x")...) }),
-		overHTTP2("declared trailers", 40, 20, func(f *frames, id uint32) { f.request(id, "POST", "/", "trailer", strings.Join(names, ",")) }),
+		overHTTP2("declared trailers", 40, 20, func(f *frames, id uint32) {
+			f.request(id, "POST", "/", "trailer", strings.Join(names, ","))
+		}),
 		overHTTP2("rapid reset", 40, 1000, func(f *frames, id uint32) {
 			f.request(id, "POST", "/", append(cookies, "content-length", "1")...)
 			_ = f.WriteRSTStream(id, http2.ErrCodeCancel)
@@ -216,7 +218,6 @@ func peakMemory(t *testing.T, s *stationtest.Station) (sum int) {
 		if _, err := fmt.Sscan(line, &kib); err != nil {
 			t.Fatal(err)
 		}
-		t.Log("DBG", kib>>10)
 		sum += kib << 10
 	}
 	return sum

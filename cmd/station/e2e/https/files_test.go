@@ -67,3 +67,18 @@ function POST() events.publish("votes", "one more") end
 		t.Error("an event stream delayed the shutdown")
 	}
 }
+
+// TestHSTS checks that only the station's own domain gets Strict-Transport-Security, even in an error response.
+func TestHSTS(t *testing.T) {
+	work := stationtest.WorkDirWith(t, "shop", site("shop.example.com"))
+	s := stationtest.LaunchHTTPS(t, work, `domain = "station.example.com"`, "*.example.com")
+	for url, want := range map[string]string{
+		"https://station.example.com/health":      "max-age=31536000",
+		"https://station.example.com/api/objects": "max-age=31536000",
+		"https://shop.example.com/":               "",
+	} {
+		if got := stationtest.Send(t, s.Client, http.MethodGet, url, "", nil).Header.Get("Strict-Transport-Security"); got != want {
+			t.Errorf("%s: got %q, want %q", url, got, want)
+		}
+	}
+}
