@@ -22,7 +22,8 @@ type slowConn struct {
 	ends     bool // return io.EOF after n bytes instead of stalling
 	ended    bool
 	deadline time.Time
-	late     bool // whether a deadline was set after the body was fully read
+	last     time.Time // when bytes were last delivered
+	late     bool      // whether a deadline was set after the body was fully read
 }
 
 func (s *slowConn) SetReadDeadline(t time.Time) error {
@@ -44,6 +45,7 @@ func (s *slowConn) Read(p []byte) (int, error) {
 	}
 	n := min(s.n, s.rate, len(p))
 	s.n -= n
+	s.last = time.Now()
 	return n, nil
 }
 
@@ -71,8 +73,9 @@ func TestSlowBody(t *testing.T) {
 			if c.target == "/api/objects/b/import" { // the body is not a valid archive
 				continue
 			}
-			if got, took := send(c.method, c.target, &slowConn{n: 100 * minRate, rate: 100 * minRate}); took > maxSilence+2*time.Second {
-				t.Errorf("a body that stopped after a fast start got %d after %v, want about %v", got.StatusCode, took, maxSilence)
+			stopping := &slowConn{n: 200 * minRate, rate: 200 * minRate}
+			if got, _ := send(c.method, c.target, stopping); time.Since(stopping.last) != maxSilence {
+				t.Errorf("a body that stopped after a fast start got %d after a pause of %v", got.StatusCode, time.Since(stopping.last))
 			}
 			got, took := send(c.method, c.target, &slowConn{n: 100 * minRate, rate: minRate, ends: true})
 			if got.StatusCode >= 300 || took < 100*time.Second || !strings.Contains(got.body, itoa(100*minRate)) {

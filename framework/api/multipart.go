@@ -159,14 +159,14 @@ type formBody struct {
 	free     int64 // bytes of memory reserved for non-file data
 	maxFiles int64 // limit on the bytes of file contents
 	inHeader bool  // a part's headers are being parsed
-	lines    int64 // header lines so far
+	fields   int64 // upper bound on the header fields so far
 }
 
 // Read implements io.Reader. It returns the same errors as readBody.
 func (b *formBody) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	if b.inHeader {
-		b.lines += int64(bytes.Count(p[:n], []byte("\n")))
+		b.fields += int64(bytes.Count(p[:n], []byte(":")))
 	}
 	if b.err == nil {
 		b.err = b.bound()
@@ -183,7 +183,7 @@ func (b *formBody) bound() error {
 	if other > b.x.maxBody() || b.x.gzipped && b.read > b.x.maxBody() {
 		return b.x.tooLarge()
 	}
-	for other+b.lines*fieldOverhead > b.free {
+	for other+b.fields*fieldOverhead > b.free {
 		if err := b.x.acquire(bodyMemory, b.free); err != nil {
 			return err
 		}

@@ -14,8 +14,8 @@ const (
 	maxControlFrames = 10_000  // net/http closes a connection that has more control frames queued
 )
 
-// frameMeter estimates the memory that net/http holds for an HTTP/2 connection by watching its frames (RFC 9113). It does not validate
-// them; net/http does.
+// frameMeter estimates the memory that net/http holds for an HTTP/2 connection by watching its frames (RFC 9113). net/http survives some
+// malformed header blocks after which the meter would miss requests, so the meter gives such a connection up.
 type frameMeter struct {
 	report func(cost int) bool // returns false if the cost exceeds the budget
 
@@ -26,6 +26,8 @@ type frameMeter struct {
 	newest   uint32 // the highest stream ID so far
 	block    int    // encoded size of the current header block
 	fields   int    // cost of the current header block's fields
+	opening  bool   // the current header block has a pseudo-header, so it is a request and not trailers
+	broken   bool   // a header block was malformed
 	largest  int    // the largest value of block; the decoders keep their buffers
 	body     int    // request body bytes that no handler has read
 	widened  bool   // the first WINDOW_UPDATE has been sent, which widens the window instead of reporting a read
@@ -41,7 +43,10 @@ type meteredStream struct {
 
 func newFrameMeter(report func(int) bool) *frameMeter {
 	m := &frameMeter{report: report}
-	m.decoder = hpack.NewDecoder(headerTableBytes, func(f hpack.HeaderField) { m.fields += fieldCost(f.Name, f.Value) })
+	m.decoder = hpack.NewDecoder(headerTableBytes, func(f hpack.HeaderField) {
+		m.fields += fieldCost(f.Name, f.Value)
+		m.opening = m.opening || f.IsPseudo()
+	})
 	m.decoder.SetMaxStringLength(headerBytes)
 	return m
 }
@@ -54,12 +59,12 @@ func (m *frameMeter) cost() int {
 	return cost
 }
 
-// received processes bytes from the client, and reports whether they fit in the budget.
+// received processes bytes from the client, and reports whether the connection may continue.
 func (m *frameMeter) received(b []byte) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.in.scan(b, m.decode, m.receivedFrame)
-	return m.report(m.cost())
+	return !m.broken && m.report(m.cost())
 }
 
 // sent processes bytes that were sent to the client.
@@ -73,7 +78,9 @@ func (m *frameMeter) sent(b []byte) {
 func (m *frameMeter) decode(fragment []byte) {
 	m.block += len(fragment)
 	m.largest = max(m.largest, m.block)
-	_, _ = m.decoder.Write(fragment) // net/http gets the same error and ends the connection
+	if _, err := m.decoder.Write(fragment); err != nil {
+		m.broken = true
+	}
 }
 
 func (m *frameMeter) receivedFrame(f *frame) {
@@ -84,6 +91,9 @@ func (m *frameMeter) receivedFrame(f *frame) {
 	case http2.FrameRSTStream:
 		m.reset(f.stream())
 	case http2.FrameHeaders, http2.FrameContinuation:
+		if start, end := f.fragment(); start > end {
+			m.broken = true
+		}
 		if f.has(http2.FlagHeadersEndHeaders) {
 			m.endBlock(f.stream())
 		}
@@ -92,7 +102,9 @@ func (m *frameMeter) receivedFrame(f *frame) {
 
 // endBlock charges a complete block of headers or trailers to its stream.
 func (m *frameMeter) endBlock(id uint32) {
-	_ = m.decoder.Close() // see decode
+	if m.decoder.Close() != nil || m.opening && id <= m.newest {
+		m.broken = true
+	}
 	if id > m.newest {
 		m.newest = id
 		m.streams = append(m.streams, meteredStream{id: id, cost: streamCost})
@@ -100,7 +112,7 @@ func (m *frameMeter) endBlock(id uint32) {
 	if s := m.find(id); s != nil {
 		s.cost += m.fields
 	}
-	m.block, m.fields = 0, 0
+	m.block, m.fields, m.opening = 0, 0, false
 }
 
 func (m *frameMeter) sentFrame(f *frame) {

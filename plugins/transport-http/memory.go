@@ -94,7 +94,8 @@ func (c *conn) charge(n, percent int) *errs.Error {
 	err := c.of.memory.add(c, n, percent)
 	if err != nil {
 		c.of.memoryWarnings.Do(func() {
-			c.of.log.Warn("refusing requests because those in progress hold too much memory", "client", peerAddress(c))
+			c.of.log.Warn("refusing requests because those in progress hold too much memory; "+
+				"if the traffic is legitimate, raise max_connections_per_client and max_connections", "client", peerAddress(c))
 		})
 	}
 	return err

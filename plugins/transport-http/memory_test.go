@@ -113,6 +113,32 @@ func TestChargesDoNotAccumulate(t *testing.T) {
 	}
 }
 
+// TestMeterCannotBeEvaded checks the header blocks after which net/http would accept requests that the meter does not see.
+func TestMeterCannotBeEvaded(t *testing.T) {
+	const get = "\x82\x87\x84"
+	for name, c := range map[string]struct {
+		stream  uint32
+		flags   http2.Flags
+		payload string
+		allowed bool
+	}{
+		"next request":     {7, 0, get, true},
+		"trailers":         {5, 0, "\x00\x01a\x01b", true},
+		"lower stream ID":  {3, 0, get, false},
+		"same stream ID":   {5, 0, get, false},
+		"bad Huffman code": {7, 0, get + "\x00\x01a\x84\xff\xff\xff\xff", false},
+		"too much padding": {7, http2.FlagHeadersPadded, "\xff" + get, false},
+	} {
+		var data bytes.Buffer
+		w := http2.NewFramer(&data, nil)
+		_ = w.WriteRawFrame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, 5, []byte(get))
+		_ = w.WriteRawFrame(http2.FrameHeaders, http2.FlagHeadersEndHeaders|c.flags, c.stream, []byte(c.payload))
+		if got := newFrameMeter(func(int) bool { return true }).received(data.Bytes()); got != c.allowed {
+			t.Errorf("%s: the connection may continue: %v, want %v", name, got, c.allowed)
+		}
+	}
+}
+
 // FuzzFrameScanner checks that frameScanner agrees with http2.Framer, however the input is split.
 func FuzzFrameScanner(f *testing.F) {
 	var seed bytes.Buffer

@@ -94,7 +94,7 @@ func (c *secureConn) handshake() error {
 	return c.SetReadDeadline(time.Now().Add(headerTime))
 }
 
-// count charges for received plaintext. It returns false if it has closed the connection.
+// count charges for received plaintext. It returns false if the connection must end.
 func (c *secureConn) count(b []byte) bool {
 	if c.preface != "" {
 		n := min(len(b), len(c.preface))
