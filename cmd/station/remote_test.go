@@ -139,7 +139,7 @@ func sampleArgs(cmd *cobra.Command) []string {
 		args = append(args, "--version=1")
 	case "station restore":
 		args = append(args, "--at=1h")
-	case "station jobs resume":
+	case "station jobs resume", "station accept-loss":
 		args = append(args, "--all")
 	case "station backup create": // its FILE exists
 		args = append(args, "--force")

@@ -128,6 +128,9 @@ func (s *Store) readError(op string, o id.Object, err error) error {
 		return errs.Wrap(errs.Unavailable, op, err,
 			"Object %q was deleted, had its log trimmed, or had many files changed while it was being read. Try again.", o)
 	}
+	if vfs.IsFull(err) {
+		return errs.Wrap(errs.Unavailable, op, err, "Cannot repair a file of object %q, because the disk is full. Free some space.", o)
+	}
 	return errs.Wrap(errs.Unavailable, op, err, "Cannot read the data of object %q.", o)
 }
 

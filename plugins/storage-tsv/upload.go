@@ -123,7 +123,7 @@ func (w *uploadWriter) whileOpen(step func() error) error {
 	}
 	problem := "The file could not be written"
 	if errors.Is(err, errUploadReserve) || vfs.IsFull(err) {
-		problem = "The server does not have enough free disk space for this upload"
+		problem = "The server does not have enough free disk space for this upload, which must leave 256 MiB or a tenth of the disk"
 	}
 	return errs.Wrap(errs.Unavailable, "storage.WriteFile", errors.Join(err, w.abort()), "%s. Nothing was stored.", problem)
 }
