@@ -205,7 +205,11 @@ func entryHashes(t *testing.T, backup io.Reader) map[string]string {
 			return hashes
 		}
 		sum := sha256.New()
-		if err == nil {
+		if err == nil && (strings.HasSuffix(h.Name, "/state.tsv") || strings.HasSuffix(h.Name, "/end.tsv")) {
+			var text []byte
+			text, err = io.ReadAll(entries)
+			sum.Write(importTraces.ReplaceAll(text, nil))
+		} else if err == nil {
 			_, err = io.Copy(sum, entries)
 		}
 		if err != nil {
