@@ -86,7 +86,7 @@ var publicCodes = map[string]map[string]string{
 		"stale_base":     "The change is based on an outdated version. Reapply the change to the latest version.",
 	},
 	"archives": {
-		"before_history":     "The object's history does not cover the requested time, or is turned off. Restore a backup instead.",
+		"before_history":     "The object's history does not cover that time, is off, or may be damaged. Restore a backup instead.",
 		"revert_conflict":    "An undo or a restore has conflicts, so nothing was changed. Its preview lists them and the alternatives.",
 		"preview_outdated":   "The object has changed too much since the preview of an undo or a restore. Preview again.",
 		"bad_archive":        "The archive is incomplete or contains data that is not valid for an object.",
