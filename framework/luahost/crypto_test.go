@@ -273,6 +273,10 @@ func TestPasswordsAreCharged(t *testing.T) {
 func TestPasswordQueueTime(t *testing.T) {
 	vm := loadWith(t, fmt.Sprintf("function GET() return crypto.verify_password('p', %q) end",
 		"$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA"), DefaultLimits())
+	// The hashing slots belong to the process. Wait for a free one in real time, because fake time would run out at once.
+	if _, err := vm.Call(t.Context(), newFake(), request("GET")); err != nil {
+		t.Fatal(err)
+	}
 	synctest.Test(t, func(t *testing.T) {
 		r := model.Request{Call: model.Call{Method: "GET"}, Wait: func(work func()) error {
 			time.Sleep(2 * DefaultLimits().Time)

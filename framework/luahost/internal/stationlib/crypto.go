@@ -258,8 +258,9 @@ func (a argon) compute(L *lua.LState, password string) (sum []byte) {
 		// Hash right away: returning to the script first would leave the slot unused while the call waits for the CPU.
 		done := make(chan []byte, 1)
 		go func() {
-			defer hashing.Release()
-			done <- argon2.IDKey([]byte(password), a.salt, a.passes, a.memory, a.threads, uint32(len(a.sum))) // at most maxArgonBytes
+			key := argon2.IDKey([]byte(password), a.salt, a.passes, a.memory, a.threads, uint32(len(a.sum))) // at most maxArgonBytes
+			hashing.Release()                                                                                // first, so that a call that has returned holds no slot
+			done <- key
 		}()
 		select {
 		case sum = <-done:
