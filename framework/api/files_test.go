@@ -99,6 +99,7 @@ func TestUploadsRefused(t *testing.T) {
 		"cut after a boundary": {file + "--B", 400, "bad_form"},
 		"cut in headers":       {file + "--B\r\nContent-Disposition: form-data", 400, "bad_form"},
 		"half a header":        {file + "--B\r\nContent-Disposition\r\n\r\n1\r\n--B--\r\n", 400, "bad_form"},
+		"many parameters":      {file + formPart(`name="b"`+strings.Repeat(";a=1", 3000), "", "x") + formEnd, 400, "bad_form"},
 		"name too long":        {file + formPart(`name="b"; filename="`+longName+`"`, "", "x") + formEnd, 400, "bad_form"},
 		"too many files":       {strings.Repeat(formPart(`name="b"; filename="b"`, "", "x"), maxParts+1) + formEnd, 413, "too_large"},
 		"too many fields":      {file + strings.Repeat(formPart(`name="b"`, "", ""), maxFields+1) + formEnd, 413, "too_large"},

@@ -39,6 +39,7 @@ func TestGeneratedDocs(t *testing.T) {
 			"Total size of the files in a form",
 			docstest.Size(kernel.DefaultLimits().Files) + " (`limits.total_file_size`)", "`too_large` (413)",
 		},
+		{"`Content-Disposition` and `Content-Type` of a form's part", docstest.Size(maxPartHeaders), "`bad_form` (400)"},
 		{"Name of an uploaded file", docstest.Size(maxName), "`bad_form` (400)"},
 		{"Burst of requests from one visitor address", docstest.Count(burst) + " times `rate`", "Requests are delayed"},
 		{"Delay of a request that exceeds `rate`", docstest.Duration(maxWait), "`rate_limit` (429)"},

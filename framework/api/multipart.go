@@ -39,6 +39,9 @@ func (x *exchange) readForm(c *model.Call, boundary string) error {
 		if err != nil {
 			return body.fault(err)
 		}
+		if len(part.Header.Get("Content-Disposition"))+len(part.Header.Get("Content-Type")) > maxPartHeaders {
+			return badForm(errors.New("part headers too long")) // parsing their parameters takes many times their size
+		}
 		names := namesOf(part.Header.Get("Content-Disposition"))
 		field := names["name"]
 		if field == "" {

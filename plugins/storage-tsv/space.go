@@ -111,15 +111,16 @@ func (t *tip) onlyDeletes(c *storage.Commit) bool {
 // errUploadReserve means that an upload would leave less than uploadReserve free.
 var errUploadReserve = errors.New("the remaining disk space is reserved for other writes")
 
-// writeUpload writes a part of an upload, unless the concurrent uploads together would use the reserve.
-func (s *Store) writeUpload(f vfs.File, b []byte, at int64) error {
+// writeUpload writes a part of an upload, unless the concurrent uploads together would use the reserve. held is the size of the
+// object's staged uploads. They leave that much again, up to a quarter of the reserve, so that other objects can still store files.
+func (s *Store) writeUpload(f vfs.File, b []byte, at, held int64) error {
 	claimed := s.space.uploading.Add(int64(len(b)))
 	defer s.space.uploading.Add(-int64(len(b)))
 	free, total, err := s.fs.Space()
 	if err != nil {
 		return err
 	}
-	if total > 0 && free-claimed < uploadReserve(total) {
+	if reserve := uploadReserve(total); total > 0 && free-claimed < reserve+min(held, reserve/4) {
 		return errUploadReserve
 	}
 	_, err = f.WriteAt(b, at)

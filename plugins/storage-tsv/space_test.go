@@ -139,4 +139,15 @@ func TestUploadsLeaveReserve(t *testing.T) {
 		t.Errorf("the uploads left %d of %d bytes free, want a little over a tenth", free, smallFSSize)
 	}
 	commitRange(t, s, "b", 1, 2)
+	for size := 64 << 10; size > 0; size /= 2 { // takes the last bytes that the object can get
+		for err := error(nil); err == nil; {
+			_, err = s.WriteFile(t.Context(), "a", bytes.NewReader(make([]byte, size)))
+		}
+	}
+	if _, err := s.WriteFile(t.Context(), "b", bytes.NewReader(make([]byte, 1000))); err != nil {
+		t.Errorf("another object cannot store a file: %v", err)
+	}
+	if err := s.dropUploads(func(*uploadState) bool { return true }); err != nil || len(s.uploads.held) > 0 {
+		t.Errorf("after dropping the uploads: %v, and %v is still counted", err, s.uploads.held)
+	}
 }

@@ -113,7 +113,7 @@ func New(log *slog.Logger, version string) *Store {
 		damage:       damage{seen: map[string]map[int64]bool{}},
 		losses:       losses{byOwner: map[owner]map[string]loss{}},
 		importing:    map[id.Object]bool{},
-		uploads:      uploads{byID: map[string]*uploadState{}, ready: map[id.Object]bool{}},
+		uploads:      uploads{byID: map[string]*uploadState{}, held: map[id.Object]int64{}, ready: map[id.Object]bool{}},
 		openFS:       vfs.Open,
 		segmentSize:  segmentSize,
 		flushDelay:   flushDelay,

@@ -34,6 +34,7 @@ type uploads struct {
 	mu   sync.Mutex
 	last uint64                  // number of the most recent upload
 	byID map[string]*uploadState // includes uploads in progress; removing a completed upload requires journalMu
+	held map[id.Object]int64     // the sum of uploadState.held in byID
 
 	preparing sync.Mutex         // held while a folder is being prepared or is being replaced by an import
 	ready     map[id.Object]bool // objects whose folders are durable and free of stale uploads; guarded by preparing
@@ -44,6 +45,30 @@ type uploadState struct {
 	storage.Upload
 	object id.Object
 	since  time.Time // completion time; zero while in progress
+	held   int64     // bytes written or about to be written; guarded by uploads.mu
+}
+
+// grow adds n bytes to an upload, and returns the size that its object's uploads had before.
+func (u *uploads) grow(upload string, n int64) (before int64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if p := u.byID[upload]; p != nil {
+		before = u.held[p.object]
+		p.held += n
+		u.held[p.object] += n
+	}
+	return before
+}
+
+// forget stops tracking an upload. The caller holds u.mu.
+func (u *uploads) forget(upload string) {
+	if p := u.byID[upload]; p != nil {
+		delete(u.byID, upload)
+		u.held[p.object] -= p.held
+		if u.held[p.object] == 0 {
+			delete(u.held, p.object)
+		}
+	}
 }
 
 // uploadID returns the ID of the nth upload of a boot. Boot numbers increase, so IDs are unique and uploads from
@@ -123,7 +148,7 @@ func (w *uploadWriter) whileOpen(step func() error) error {
 	}
 	problem := "The file could not be written"
 	if errors.Is(err, errUploadReserve) || vfs.IsFull(err) {
-		problem = "The server does not have enough free disk space for this upload, which must leave 256 MiB or a tenth of the disk"
+		problem = "The server does not have enough free disk space for this upload, because part of the disk is kept for other writes"
 	}
 	return errs.Wrap(errs.Unavailable, "storage.WriteFile", errors.Join(err, w.abort()), "%s. Nothing was stored.", problem)
 }
@@ -153,7 +178,7 @@ func (w *uploadWriter) write(b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
-	err := w.s.writeUpload(w.f, b, w.Size)
+	err := w.s.writeUpload(w.f, b, w.Size, w.s.uploads.grow(w.ID, int64(len(b))))
 	w.Size += int64(len(b))
 	_, _ = w.hash.Write(b) // never fails
 	return err
@@ -181,7 +206,7 @@ func (w *uploadWriter) finish() error {
 // abort removes an incomplete upload.
 func (w *uploadWriter) abort() error {
 	w.s.uploads.mu.Lock()
-	delete(w.s.uploads.byID, w.ID)
+	w.s.uploads.forget(w.ID)
 	w.s.uploads.mu.Unlock()
 	return w.s.removeUpload(w.object, w.ID)
 }
@@ -191,6 +216,7 @@ func (u *uploads) drop(name id.Object) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	delete(u.ready, name)
+	delete(u.held, name)
 	maps.DeleteFunc(u.byID, func(_ string, p *uploadState) bool { return p.object == name })
 }
 
@@ -226,7 +252,7 @@ func (s *Store) dropUploads(which func(*uploadState) bool) (failed error) {
 	s.uploads.mu.Lock()
 	for n, u := range s.uploads.byID {
 		if which(u) {
-			delete(s.uploads.byID, n)
+			s.uploads.forget(n)
 			drop = append(drop, u)
 		}
 	}
@@ -280,7 +306,7 @@ func (u *uploads) used(list []string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, n := range list {
-		delete(u.byID, n)
+		u.forget(n)
 	}
 }
 

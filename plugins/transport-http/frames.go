@@ -38,6 +38,7 @@ type frameMeter struct {
 type meteredStream struct {
 	id    uint32
 	cost  int
+	body  int // request body bytes received
 	reset bool
 }
 
@@ -72,7 +73,7 @@ func (m *frameMeter) sent(b []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.out.scan(b, func([]byte) {}, m.sentFrame)
-	m.report(m.cost()) // the cost has not grown
+	m.report(m.cost()) // closes the connection if necessary
 }
 
 func (m *frameMeter) decode(fragment []byte) {
@@ -88,6 +89,9 @@ func (m *frameMeter) receivedFrame(f *frame) {
 	switch f.kind() {
 	case http2.FrameData:
 		m.body += f.length()
+		if s := m.find(f.stream()); s != nil {
+			s.body += f.length()
+		}
 	case http2.FrameRSTStream:
 		m.reset(f.stream())
 	case http2.FrameHeaders, http2.FrameContinuation:
@@ -134,9 +138,11 @@ func (m *frameMeter) sentFrame(f *frame) {
 	}
 }
 
+// reset charges a stream for the body that it may not have read. net/http reports those bytes as read, but keeps them with the request.
 func (m *frameMeter) reset(id uint32) {
-	if s := m.find(id); s != nil {
+	if s := m.find(id); s != nil && !s.reset {
 		s.reset = true
+		s.cost += min(s.body, m.body)
 	}
 }
 

@@ -13,7 +13,7 @@ func TestGeneratedDocs(t *testing.T) {
 	writeTime := docstest.Duration(graceTime) + ", plus 1 s per " + docstest.Size(minRate)
 	docstest.Limits(t, "connections", []docstest.Limit{
 		{"Request line and headers", docstest.Size(headerBytes), "Status 431"},
-		{"Time to send the request headers", docstest.Duration(headerTime), closed},
+		{"Time to send the headers of an HTTP/1.1 request", docstest.Duration(headerTime), closed},
 		{"Time for the client to receive each part of a response", writeTime, closed},
 		{"Idle time between requests", docstest.Duration(idleTime), closed},
 		{

@@ -2,6 +2,7 @@ package transporthttp
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"net/http"
 	"net/netip"
@@ -136,6 +137,45 @@ func TestMeterCannotBeEvaded(t *testing.T) {
 		if got := newFrameMeter(func(int) bool { return true }).received(data.Bytes()); got != c.allowed {
 			t.Errorf("%s: the connection may continue: %v, want %v", name, got, c.allowed)
 		}
+	}
+}
+
+// TestResetKeepsTheBodyCharged checks that the window update that follows a reset does not refund a body that is still queued.
+func TestResetKeepsTheBodyCharged(t *testing.T) {
+	const size = 16_000
+	m := newFrameMeter(func(int) bool { return true })
+	var in, out bytes.Buffer
+	client, server := http2.NewFramer(&in, nil), http2.NewFramer(&out, nil)
+	_ = client.WriteRawFrame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, 1, []byte("\x83\x87\x84"))
+	_ = client.WriteData(1, false, make([]byte, size))
+	_ = client.WriteRSTStream(1, http2.ErrCodeCancel)
+	_ = server.WriteWindowUpdate(0, 1<<20)
+	_ = server.WriteWindowUpdate(0, size)
+	m.received(in.Bytes())
+	m.sent(out.Bytes())
+	if got := m.cost(); got < streamCost+size {
+		t.Errorf("got a cost of %d bytes, want at least %d", got, streamCost+size)
+	}
+}
+
+// TestResetDiscardsTheBody checks that a handler that outlives its HTTP/2 stream does not keep the unread body in memory.
+func TestResetDiscardsTheBody(t *testing.T) {
+	kept := make(chan int64, 1)
+	station := func(_ http.ResponseWriter, r *http.Request) {
+		time.Sleep(2 * time.Second)
+		n, _ := io.Copy(io.Discard, r.Body)
+		kept <- n
+	}
+	withTLS(t, nil, station, func(t *testing.T, s *tlsTransport) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		r, _ := http.NewRequestWithContext(ctx, http.MethodPost, "https://a.example/", bytes.NewReader(make([]byte, 100_000)))
+		if res, err := s.connect(2).RoundTrip(r); err == nil {
+			t.Fatal("the request was not canceled", res.Body.Close())
+		}
+	})
+	if n := <-kept; n > 0 {
+		t.Errorf("the handler still had %d bytes", n)
 	}
 }
 

@@ -115,6 +115,8 @@ func attacks() []attack {
 		overHTTP1("unfinished large bodies", post, "text/plain", len(million)+1, million),
 		overHTTP1("unfinished uploads", post, form, 1<<30, file+million[:600_000]),
 		overHTTP1("unfinished tiny part headers", post, form, 1<<30, "--B\r\n"+tinyHeaders[:45000]),
+		overHTTP1("part headers with many parameters", post, form, 1<<30,
+			"--B\r\nContent-Disposition: form-data; name=f;"+strings.Repeat(strings.Join(names, "=1;")+"=1;", 12)+"\r\n\r\nx"),
 		overHTTP2("compressed headers", 520, 100, func(f *frames, id uint32) { f.request(id, "GET", "/", cookies...) }),
 		overHTTP2("unfinished headers", 520, 1, func(f *frames, id uint32) { f.unfinished(id, "GET", "/", "a", million[:60000]) }),
 		overHTTP2("invalid headers", 520, 100, func(f *frames, id uint32) { f.request(id, "GET", "/", append(cookies, "te", "x")...) }),
