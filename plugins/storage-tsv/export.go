@@ -173,7 +173,7 @@ func (e *export) salvage() (files []storage.File, err error) {
 	for _, f := range e.files {
 		files = append(files, f.File)
 	}
-	if !e.s.losses.has(of) {
+	if e.s.losses.count(of) == 0 {
 		return files, nil
 	}
 	unreadable := map[string]bool{}

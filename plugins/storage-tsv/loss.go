@@ -2,6 +2,7 @@ package storagetsv
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,11 +63,11 @@ func (l *losses) put(of owner, file string, record loss) {
 	l.byOwner[of][file] = record
 }
 
-// has reports whether an incarnation has lost anything, even if the loss was accepted.
-func (l *losses) has(of owner) bool {
+// count returns the number of files in which an incarnation has lost anything, even if the loss was accepted.
+func (l *losses) count(of owner) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.byOwner[of]) > 0
+	return len(l.byOwner[of])
 }
 
 // keepAccepted drops the accepted losses of all files except those that are still unreadable.
@@ -216,7 +217,7 @@ func (s *Store) AcceptLosses(_ context.Context, only id.Object) (int, error) {
 		return 0, nil
 	}
 	for _, of := range list {
-		if err := s.checkHead(s.object(of.object)); err != nil {
+		if err := cmp.Or(s.checkReported(of), s.checkHead(s.object(of.object))); err != nil {
 			return 0, s.readError("storage.AcceptLosses", of.object, err)
 		}
 	}
@@ -230,6 +231,16 @@ func (s *Store) AcceptLosses(_ context.Context, only id.Object) (int, error) {
 	return len(list), nil
 }
 
+// checkReported returns errs.Conflict if an object's tables have damage that no reader had found. Accepting would remove it unreported.
+func (s *Store) checkReported(of owner) error {
+	known := s.losses.count(of)
+	if err := s.findDamage(s.object(of.object)); err != nil || s.losses.count(of) == known {
+		return err
+	}
+	return errs.New(errs.Conflict, "",
+		`More data of %q is damaged than was reported, so nothing was accepted. Run "station health", and decide again.`, of.object)
+}
+
 // checkHead returns errs.Conflict if an object's newest version is lost. The object may still run from its script file, but accepting the
 // loss would make backups count as good although they lack the script.
 func (s *Store) checkHead(o *object) error {
@@ -240,7 +251,8 @@ func (s *Store) checkHead(o *object) error {
 	_, err := s.readVersion(o, v.Head)
 	if errs.Is(err, errs.Corrupt) || errs.Is(err, errs.NotFound) {
 		return errs.New(errs.Conflict, "",
-			"The newest version of %q is lost, so backups would lack its script. Save a new version first, or delete the object.", o.id)
+			"The newest version of %q is lost, so backups would lack its script. "+
+				"First save the script with a change, such as a new comment, or delete the object.", o.id)
 	}
 	return err
 }

@@ -176,6 +176,42 @@ func TestLossOnAFullDisk(t *testing.T) {
 	l.want("state.tsv was missing")
 }
 
+func TestTornLineOnAFullDisk(t *testing.T) {
+	l := newLossy(t, t, cutting("state/a/state.tsv", 30))
+	l.m.fail = func(_, name string) error {
+		if strings.HasPrefix(name, lossesTable.name) {
+			return syscall.ENOSPC
+		}
+		return nil
+	}
+	page, err := l.State(t.Context(), storage.StateQuery{Object: "a", Limit: 1})
+	if err != nil || len(page.Items) == 0 {
+		t.Fatalf("got %v, %v, want the readable keys", page, err)
+	}
+	wantLoss(t, l.Store, "was cut off")
+}
+
+func TestRebuiltRowStillNoticesLosses(t *testing.T) {
+	l := newLossy(t, t, removing(objectsFile))
+	l.want("objects.tsv")
+	l.acceptAll()
+	l.damageAndRestart(removing("state/c/base.tsv"))
+	l.want("c: state/c/base.tsv was missing")
+}
+
+func TestUnreportedDamageCannotBeAccepted(t *testing.T) {
+	l := newLossy(t, t, removing("versions/a/v1.lua"))
+	l.mergeAway()
+	l.want("version 1")
+	replacing("state/a/base.tsv", "\np1\t", "\np0\t")(l.m)
+	if _, err := l.AcceptLosses(t.Context(), "a"); !errs.Is(err, errs.Conflict) {
+		t.Fatalf("got %v, want a conflict", err)
+	}
+	wantLoss(t, l.Store, "p0")
+	l.acceptAll()
+	l.want("")
+}
+
 func TestLostHeadCannotBeAccepted(t *testing.T) {
 	l := newLossy(t, t, removing("versions/c/v2.lua"))
 	l.want("version 2")

@@ -48,6 +48,28 @@ func (at slot) parses(r row) (ok bool, _ error) {
 	return ok, nil
 }
 
+// isSeal reports whether a line that does not parse is the seal of a state file.
+func (at slot) isSeal(line []byte) bool { return at < versionSlot && isSeal(line) }
+
+// findDamage reads all tables of an object, and records their losses.
+func (s *Store) findDamage(o *object) error {
+	o.files.Lock()
+	defer o.files.Unlock()
+	for at := slot(0); at < allSlots && o.snapshot().onDisk; at++ {
+		t := o.slotTable(at)
+		t.onBadLine = func(_ io.ReaderAt, _ int64, line []byte) error {
+			if !at.isSeal(line) {
+				s.noteBadLine(o.owner(), t.name, line)
+			}
+			return nil
+		}
+		if err := vfs.UnlessMissing(s.eachRow(t, false, at.parses)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // scrub durably overwrites a table's unreadable lines from the given offset on with newlines, which readers skip. It first quarantines up
 // to maxReports of those lines. It returns the table's size, or 0 if the table is missing. The caller excludes the flusher.
 func (s *Store) scrub(t table, from int64, why string) (size int64, err error) {
@@ -68,7 +90,7 @@ func (s *Store) scrub(t table, from int64, why string) (size int64, err error) {
 	}
 	removed := 0
 	t.onBadLine = func(_ io.ReaderAt, at int64, line []byte) error {
-		if at < from || t.slot < versionSlot && isSeal(line) {
+		if at < from || t.slot.isSeal(line) {
 			return nil
 		}
 		removed++

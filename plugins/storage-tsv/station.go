@@ -178,9 +178,21 @@ func (s *Store) rebuildRows(lost bool) error {
 		if err := s.recordLoss(owner{}, objectsFile, "objects.tsv lost rows, and was rebuilt from the objects' files"); err != nil {
 			return err
 		}
+		for _, name := range s.objects.list() {
+			s.expectTables(s.objects.get(name))
+		}
 	}
 	s.rows = uint64(s.objects.len())
 	return s.rewriteRows()
+}
+
+// expectTables makes a rebuilt row require the tables that the object has now. Their synced size is unknown, so it promises a byte.
+func (s *Store) expectTables(o *object) {
+	for at := range allSlots {
+		if there, _ := s.exists(o.slotTable(at).name); there { // a table that cannot be opened fails its readers
+			o.sizes[at] = max(o.sizes[at], 1)
+		}
+	}
 }
 
 // place creates or updates the in-memory object for a row.
