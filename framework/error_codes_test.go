@@ -184,7 +184,8 @@ var publicCodes = map[string]map[string]string{
 		"recovering":           "The cluster is being recovered. Try again shortly.",
 		"registry_busy":        "The cluster's registry did not accept the change after several attempts. Try again.",
 		"replica_behind":       "The target station has not fully replicated the object yet. Run `station status` to check progress.",
-		"station_drained":      "The target station is drained and does not accept objects. Run `station drain STATION --undo` first.",
+		"station_drained": "The target station is drained and does not accept objects. " +
+			"Run `station cluster drain STATION --undo` first.",
 
 		"cluster_port_unavailable": "The station cannot open its cluster port. Set `cluster_listen` to another address.",
 	},

@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestDev runs "station dev" twice in the same folder. It checks that saving a file creates one new version on every
+// TestDev runs "station cluster dev" twice in the same folder. It checks that saving a file creates one new version on every
 // station, and that all stations exit with the parent process, even if the parent is killed.
 func TestDev(t *testing.T) {
 	t.Parallel()
@@ -25,7 +25,7 @@ func TestDev(t *testing.T) {
 	}
 	work, scripts := stationtest.WorkDir(t)
 	for i, end := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
-		cmd := exec.Command(path, "dev", "-n", "3", "--data", "here")
+		cmd := exec.Command(path, "cluster", "dev", "-n", "3", "--data", "here")
 		cmd.Dir = work
 		d, urls := launchDev(t, cmd, 3)
 		text := "function GET() return '" + end.String() + "' end"

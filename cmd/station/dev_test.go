@@ -12,13 +12,13 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestDevSingleStation checks that "station dev" works with one station and makes the --env variables available to scripts.
+// TestDevSingleStation checks that "station cluster dev" works with one station and makes the --env variables available to scripts.
 func TestDevSingleStation(t *testing.T) {
 	path, err := stationtest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(path, "dev", "-n", "1", "--env", "NAMED")
+	cmd := exec.Command(path, "cluster", "dev", "-n", "1", "--env", "NAMED")
 	cmd.Dir = t.TempDir()
 	cmd.Env = append(os.Environ(), "NAMED=value from env")
 	d, urls := launchDev(t, cmd, 1)

@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// devLog prints the output of the stations that "station dev" runs, prefixing each line with the station's name. Startup
+// devLog prints the output of the stations that "station cluster dev" runs, prefixing each line with the station's name. Startup
 // output is verbose and includes transient warnings, so it is buffered and printed only if a station fails to become ready.
 type devLog struct {
 	ready chan struct{} // closed once all stations are ready

@@ -32,7 +32,7 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 		return nil
 	case s.Drained:
 		return errs.New(errs.Conflict, "station_drained",
-			"Station %q is drained and does not accept objects. Run \"station drain %[1]s --undo\" first.", to)
+			"Station %q is drained and does not accept objects. Run \"station cluster drain %[1]s --undo\" first.", to)
 	case to != n.me.Station && !slices.Contains(n.Active(), to):
 		return homeDown("Station %q is not responding. The object was not moved.", to)
 	}

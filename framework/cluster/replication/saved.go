@@ -83,7 +83,8 @@ func (c *Replicator) storeConflict(b Branch) error {
 	if c.has(b, resolvedFile) {
 		return os.Remove(c.file(b, pendingFile))
 	}
-	c.Log.Warn(`changes were stored as a conflict: see "station conflicts"`, "conflict", b.Name(), "object", b.Object, "station", b.Station)
+	c.Log.Warn(`changes were stored as a conflict: see "station cluster conflicts"`,
+		"conflict", b.Name(), "object", b.Object, "station", b.Station)
 	return c.rename(c.file(b, pendingFile), c.file(b, conflictFile))
 }
 

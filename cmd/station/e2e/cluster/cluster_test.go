@@ -56,13 +56,13 @@ func (p *clusterPage) retry(s *stationtest.Station, line string) (out string) {
 	return out
 }
 
-// awaitMembers waits until "station members" prints the given rows, each in the form "ID ACTIVE LEADER VOTER".
+// awaitMembers waits until "station cluster members" prints the given rows, each in the form "ID ACTIVE LEADER VOTER".
 func (p *clusterPage) awaitMembers(s *stationtest.Station, want ...string) {
 	p.t.Helper()
 	var got []string
 	stationtest.Until(p.t, fmt.Sprintf("the members are %q", want), func() bool {
 		got = nil
-		for _, row := range strings.Split(strings.TrimSpace(p.run(s, "station members")), "\n")[1:] {
+		for _, row := range strings.Split(strings.TrimSpace(p.run(s, "station cluster members")), "\n")[1:] {
 			if c := strings.Fields(row); len(c) > 4 {
 				got = append(got, strings.Join([]string{c[0], c[2], c[3], c[4]}, " "))
 			}
@@ -75,7 +75,7 @@ func (p *clusterPage) awaitMembers(s *stationtest.Station, want ...string) {
 func (p *clusterPage) awaitOneVoter(s *stationtest.Station) (id string) {
 	p.t.Helper()
 	stationtest.Until(p.t, "one of two stations votes", func() bool {
-		voters, rows := 0, strings.Split(strings.TrimSpace(p.run(s, "station members")), "\n")[1:]
+		voters, rows := 0, strings.Split(strings.TrimSpace(p.run(s, "station cluster members")), "\n")[1:]
 		for _, row := range rows {
 			if c := strings.Fields(row); len(c) > 4 && c[4] == "yes" {
 				voters++

@@ -52,17 +52,17 @@ func TestConflicts(t *testing.T) {
 		t.Fatalf("%s: got count %d, want %d", object, after, before+1)
 	}
 
-	if out := run("station conflicts ls -o tsv"); !strings.HasSuffix(out, fmt.Sprintf("\n%s\t%s\tstation9\n", change, object)) {
-		t.Errorf("station conflicts ls: %s", out)
+	if out := run("station cluster conflicts ls -o tsv"); !strings.HasSuffix(out, fmt.Sprintf("\n%s\t%s\tstation9\n", change, object)) {
+		t.Errorf("station cluster conflicts ls: %s", out)
 	}
-	if out := run("station conflicts show " + change); !strings.Contains(out, fmt.Sprintf(`"state":{"count":%d}`, before)) {
-		t.Errorf("station conflicts show: %s", out)
+	if out := run("station cluster conflicts show " + change); !strings.Contains(out, fmt.Sprintf(`"state":{"count":%d}`, before)) {
+		t.Errorf("station cluster conflicts show: %s", out)
 	}
-	run("station conflicts apply --yes " + change)
+	run("station cluster conflicts apply --yes " + change)
 	if got := post(c, 0, object).Count; got != before+1 {
 		t.Errorf("%s after applying the conflict: got count %d, want %d", object, got, before+1)
 	}
-	if out := run("station conflicts ls -o tsv"); strings.Count(out, "\n") != 1 {
+	if out := run("station cluster conflicts ls -o tsv"); strings.Count(out, "\n") != 1 {
 		t.Errorf("the applied conflict is still listed: %s", out)
 	}
 	if a := c.Request(http.MethodGet, other, "/api/cluster/conflicts/"+change, ""); a.Status != http.StatusNotFound {
@@ -70,7 +70,7 @@ func TestConflicts(t *testing.T) {
 	}
 	second := object + ".station9.1-4"
 	create(second)
-	run("station conflicts discard --yes " + second)
+	run("station cluster conflicts discard --yes " + second)
 	for _, m := range c.Members {
 		stationtest.Until(t, m.ID+" deletes the resolved conflicts", func() bool {
 			files, err := filepath.Glob(filepath.Join(m.Dir, "data", "cluster", "aside", "*.tar"))

@@ -47,7 +47,7 @@ func TestClusterPage(t *testing.T) {
 	p.retry(two, `echo 'function GET() end' | station save visits -`)
 	p.run(three, "station rollback visits 1")
 
-	for _, command := range []string{"station members", "station status visits", "station conflicts ls"} {
+	for _, command := range []string{"station cluster members", "station status visits", "station cluster conflicts ls"} {
 		got, _, _ := strings.Cut(p.run(one, command), "\n")
 		want, _, _ := strings.Cut(documentedOutput(t, command).Text, "\n")
 		if !slices.Equal(strings.Fields(got), strings.Fields(want)) {
@@ -55,18 +55,18 @@ func TestClusterPage(t *testing.T) {
 		}
 	}
 
-	p.run(two, "station move visits station3")
+	p.run(two, "station cluster move visits station3")
 	if home := p.home(one, "visits"); home != "station3" {
 		t.Errorf("got home %s after the move, want station3", home)
 	}
-	p.run(one, "station drain station2")
+	p.run(one, "station cluster drain station2")
 	for _, object := range strings.Fields(p.retry(one, "station ls -o tsv | tail -n +2 | cut -f 1")) {
 		if home := p.home(one, object); home == "station2" {
 			t.Errorf("%s is on station2, which was drained", object)
 		}
 	}
-	p.run(one, "station drain station2 --undo")
-	if out := p.run(one, "station conflicts ls"); strings.Count(out, "\n") != 1 {
+	p.run(one, "station cluster drain station2 --undo")
+	if out := p.run(one, "station cluster conflicts ls"); strings.Count(out, "\n") != 1 {
 		t.Errorf("unexpected conflicts: %s", out)
 	}
 

@@ -104,7 +104,7 @@ func restartEach(t *testing.T, c *stationtest.Cluster) {
 	k.waitForCalls(t, 20)
 	for i, m := range c.Members {
 		other := &stationtest.Station{Process: c.Members[(i+1)%len(c.Members)].Process, T: t}
-		runStation(c, t, other, "drain "+m.ID)
+		runStation(c, t, other, "cluster drain "+m.ID)
 		if err := m.Stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +112,7 @@ func restartEach(t *testing.T, c *stationtest.Cluster) {
 		stationtest.Until(t, m.ID+" is ready", func() bool {
 			return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK
 		})
-		runStation(c, t, other, "drain --undo "+m.ID)
+		runStation(c, t, other, "cluster drain --undo "+m.ID)
 		k.waitForCalls(t, 20)
 	}
 	k.stop(t)

@@ -79,6 +79,6 @@ func TestMigrationInAPartition(t *testing.T) {
 	if err := json.Unmarshal([]byte(listed.Body), &list); err != nil {
 		t.Fatal(err)
 	}
-	runStation(c, t, &stationtest.Station{Process: other.Process, T: t}, "conflicts apply --yes "+list.Conflicts[0].ConflictID)
+	runStation(c, t, &stationtest.Station{Process: other.Process, T: t}, "cluster conflicts apply --yes "+list.Conflicts[0].ConflictID)
 	checkRows()
 }

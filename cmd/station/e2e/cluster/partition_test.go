@@ -64,9 +64,9 @@ func partitionLeader(t *testing.T, c *stationtest.Cluster) {
 			t.Errorf("call %s: keys present: %t, %t; want both", a.call, one, two)
 		}
 	}
-	out := runStation(c, t, &stationtest.Station{Process: others[0].Process, T: t}, "conflicts ls -o tsv")
+	out := runStation(c, t, &stationtest.Station{Process: others[0].Process, T: t}, "cluster conflicts ls -o tsv")
 	if !strings.Contains(out, "\t"+same+"\t"+isolated.ID+"\n") || strings.Contains(out, apart) {
-		t.Errorf("station conflicts ls: %s", out)
+		t.Errorf("station cluster conflicts ls: %s", out)
 	}
 }
 

@@ -102,7 +102,7 @@ func restoreOldHome(t *testing.T, c *stationtest.Cluster) {
 	c.AwaitAllVoting(t)
 	var out string
 	stationtest.Until(t, "the lost changes become a conflict", func() bool {
-		out = runStation(c, t, &stationtest.Station{Process: home.Process, T: t}, "conflicts ls -o tsv")
+		out = runStation(c, t, &stationtest.Station{Process: home.Process, T: t}, "cluster conflicts ls -o tsv")
 		return strings.Contains(out, "\t"+object+"\t")
 	})
 	c.AwaitEqual(t, object)

@@ -83,5 +83,5 @@ function Content({ c }) {
   const row = ([[name, ...at], text]) => html`<dt><a href=${pageOf.object(c.object_id, ...at)}>${name}</a></dt><dd>${text}</dd>`;
   const hidden = rows.length - maxRows;
   return html`<dl>${rows.slice(0, maxRows).map(row)}</dl>
-    ${hidden > 0 && html`<p class="quiet">${number(hidden)} more. To see all, run: station conflicts show ${c.conflict_id}</p>`}`;
+    ${hidden > 0 && html`<p class="quiet">${number(hidden)} more. To see all, run: station cluster conflicts show ${c.conflict_id}</p>`}`;
 }
