@@ -45,6 +45,7 @@ func visibleCommands(parent *cobra.Command) (all []*cobra.Command) {
 			all = append(all, cmd)
 		}
 	}
+	slices.SortFunc(all, func(a, b *cobra.Command) int { return cmp.Compare(a.CommandPath(), b.CommandPath()) })
 	return all
 }
 
