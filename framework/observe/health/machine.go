@@ -31,7 +31,7 @@ type Machine struct {
 	taken time.Time
 	used  map[int]float64 // CPU seconds used by each station process as of the last measurement, by PID
 	now   Load            // the last measurement
-	busy  time.Time       // when the CPUs became saturated; zero if they are not
+	busy  time.Time       // when the station became busy; zero if it is not
 }
 
 // NewMachine returns a Machine and takes the first measurement.
@@ -52,10 +52,14 @@ func (m *Machine) Load(ctx context.Context) Load {
 	return m.now
 }
 
-// full is the CPU usage, in percent, that counts as saturated. Even a saturated machine shows some idle time.
-const full = 95
+// Thresholds for Busy, in percent of the machine's CPU time.
+const (
+	full   = 95 // the machine is saturated; even then it shows some idle time
+	active = 10 // the station is not idle
+)
 
-// Busy returns the time at which the CPUs became saturated, or zero if they are not.
+// Busy returns the time since which the CPUs have been saturated while the station has had work to do, or zero if that is not the case.
+// Load from other programs does not make an idle station busy.
 func (m *Machine) Busy(ctx context.Context) time.Time {
 	m.Load(ctx)
 	m.mu.Lock()
@@ -74,11 +78,10 @@ func (m *Machine) Watch(ctx context.Context) {
 	}
 }
 
-// note records the CPU usage for the period that started at since.
-func (m *Machine) note(percent float64, since time.Time) {
-	m.now.CPU = percent
+// note updates m.busy from the load in the period that started at since.
+func (m *Machine) note(load Load, since time.Time) {
 	switch {
-	case percent < full:
+	case load.CPU < full || load.Own < active:
 		m.busy = time.Time{}
 	case m.busy.IsZero():
 		m.busy = since
@@ -91,12 +94,13 @@ func (m *Machine) measure(ctx context.Context, now time.Time) {
 		m.now.Memory = percent(v.UsedPercent)
 	}
 	if all, err := cpu.PercentWithContext(ctx, 0, false); err == nil && len(all) == 1 { // usage since the previous call
-		m.note(percent(all[0]), m.taken)
+		m.now.CPU = percent(all[0])
 	}
 	own := m.own(ctx)
 	if count, err := cpu.CountsWithContext(ctx, true); err == nil && !m.taken.IsZero() {
 		m.now.Own = percent(100 * own / now.Sub(m.taken).Seconds() / float64(count))
 	}
+	m.note(m.now, m.taken)
 	m.taken = now
 }
 

@@ -108,15 +108,28 @@ func TestEmailReason(t *testing.T) {
 func TestBusy(t *testing.T) {
 	m := &Machine{}
 	began := time.Now().Add(-2 * busyTime)
-	m.note(100, began)
-	m.note(97, began.Add(busyTime))
+	m.note(Load{CPU: 100, Own: 40}, began)
+	m.note(Load{CPU: 97, Own: 40}, began.Add(busyTime))
 	if r := BusyReasons(m.busy); len(r) != 1 || !r[0].Since.Equal(began) || !strings.Contains(r[0].Problem, "high for 2 minutes,") {
 		t.Errorf("after two minutes: %+v", r)
 	}
-	m.note(80, began)
-	m.note(100, time.Now())
+	m.note(Load{CPU: 80, Own: 40}, began)
+	m.note(Load{CPU: 100, Own: 40}, time.Now())
 	if r := BusyReasons(m.busy); r != nil {
 		t.Errorf("after a moment: %+v", r)
+	}
+}
+
+// TestIdleStationIsNotBusy checks that load from other programs is not reported, and does not count once the station gets work.
+func TestIdleStationIsNotBusy(t *testing.T) {
+	m := &Machine{}
+	m.note(Load{CPU: 100, Own: 1}, time.Now().Add(-2*busyTime))
+	if r := BusyReasons(m.busy); r != nil {
+		t.Errorf("while idle: %+v", r)
+	}
+	m.note(Load{CPU: 100, Own: 40}, time.Now())
+	if r := BusyReasons(m.busy); r != nil {
+		t.Errorf("after a moment of work: %+v", r)
 	}
 }
 
