@@ -105,9 +105,14 @@ func siteAddress(cmd *cobra.Command, object id.Object) (string, error) {
 			at = c.Transports[i].Listen.Text
 		}
 	}
+	return siteURL(object, at), nil
+}
+
+// siteURL returns the URL of an object's site on the local station that listens at the given address.
+func siteURL(object id.Object, at string) string {
 	host := string(object) + ".localhost"
 	if _, port, err := net.SplitHostPort(strings.TrimPrefix(at, "http://")); err == nil { // a Unix socket has no port
 		host = net.JoinHostPort(host, port)
 	}
-	return "http://" + host, nil
+	return "http://" + host
 }

@@ -9,6 +9,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -17,8 +19,11 @@ import (
 	"github.com/dbbasic/station/scripts"
 )
 
-// scriptsFolder is the folder where init writes the bundled objects and serve looks for scripts.
+// scriptsFolder is the folder where init writes scripts and serve looks for them.
 const scriptsFolder = "scripts"
+
+// firstSite is the ID of the site in a new project.
+const firstSite = "notes"
 
 // agentsFile is the conventional name of a project's instructions for coding agents.
 const agentsFile = "AGENTS.md"
@@ -34,6 +39,9 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	stdout, dir := cmd.OutOrStdout(), folderOf(args)
 	folder := filepath.Join(dir, scriptsFolder)
 	if cli.Is(cmd, "lib") {
+		if cli.Is(cmd, "examples") {
+			return cli.Usage("--lib and --examples cannot be combined; --examples also writes scripts/lib")
+		}
 		// Do not create the scripts folder: it would take precedence over the scripts in the station's data folder.
 		if _, err := os.Stat(folder); err != nil {
 			return fmt.Errorf(`the folder %s does not exist; run "station init" without --lib to create it`, folder)
@@ -46,14 +54,74 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	example := config.Example(builtins["storage-tsv"]().Info(), builtins["transport-http"]().Info(),
 		map[string]string{"log_retention": "90d"})
 	left := writeOwn(stdout, dir, config.FileName, example, never)
-	files := fs.FS(scripts.Files)
-	served := filepath.Join(dir, "data", scriptsFolder) // prefer the station's copies, which may have been edited
-	if _, err := os.Stat(served); err == nil {
-		files = os.DirFS(served)
-	}
-	changed, err := writeBundled(stdout, files, ".", folder)
+	written := writeScripts(stdout, dir, cli.Is(cmd, "examples"))
 	agents := writeIfMissing(stdout, dir, agentsFile, agentsText)
-	return errors.Join(left, changed, err, agents, writeIfMissing(stdout, dir, ".gitignore", []byte(gitignore)))
+	if err := errors.Join(left, written, agents, writeIfMissing(stdout, dir, ".gitignore", []byte(gitignore))); err != nil {
+		return err
+	}
+	printNextSteps(stdout, dir)
+	return nil
+}
+
+// writeScripts fills the scripts folder of the project in dir. A project that has scripts gets nothing but the examples, if requested.
+func writeScripts(stdout io.Writer, dir string, examples bool) error {
+	folder := filepath.Join(dir, scriptsFolder)
+	served := filepath.Join(dir, "data", scriptsFolder) // used by a station that was started without a scripts folder
+	kept, err := hasScripts(folder)
+	if err != nil {
+		return err
+	}
+	adopt, err := hasScripts(served)
+	if err != nil {
+		return err
+	}
+	switch {
+	case kept:
+		fmt.Fprintln(stdout, "kept", folder)
+	case adopt:
+		err = errors.Join(writeBundled(stdout, os.DirFS(served), ".", folder))
+	case !examples:
+		err = writeFirstSite(stdout, folder)
+	}
+	if err != nil || !examples {
+		return err
+	}
+	return errors.Join(writeBundled(stdout, scripts.Files, ".", folder))
+}
+
+// hasScripts reports whether folder exists and contains anything other than lib and hidden files.
+func hasScripts(folder string) (bool, error) {
+	entries, err := os.ReadDir(folder)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lib" && !strings.HasPrefix(e.Name(), ".") }), err
+}
+
+// writeFirstSite writes the same files as "station new notes --site".
+func writeFirstSite(stdout io.Writer, folder string) error {
+	if err := writeSiteFiles(stdout, folder, firstSite); err != nil {
+		return err
+	}
+	name := firstSite + ".lua"
+	return writeOwn(stdout, folder, name, fillStarter(siteStarter, firstSite, filepath.Join(scriptsFolder, name)), never)
+}
+
+// printNextSteps explains how to run the project in dir, which has the default settings.
+func printNextSteps(stdout io.Writer, dir string) {
+	fmt.Fprintln(stdout)
+	if filepath.Clean(dir) == "." {
+		fmt.Fprintln(stdout, "Next steps:")
+	} else {
+		fmt.Fprintf(stdout, "Next steps, in the folder %s:\n", dir)
+	}
+	start := "start the station"
+	if _, err := os.Stat(filepath.Join(dir, scriptsFolder, firstSite+".lua")); err == nil {
+		start += ", then open " + siteURL(firstSite, config.DefaultListen)
+	}
+	fmt.Fprintln(stdout, "  station serve      #", start)
+	fmt.Fprintln(stdout, "  station test       # run the tests")
+	fmt.Fprintln(stdout, "  station docs tour  # learn the basics")
 }
 
 // writeIfMissing creates a file unless it already exists. It is used for files that users extend with their own rules, so an existing file

@@ -16,10 +16,11 @@ import (
 	"github.com/dbbasic/station/framework/api"
 	"github.com/dbbasic/station/framework/api/console"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/id"
 )
 
-// Templates for "station new --site". The placeholders are OBJECT for the ID, FILE for the script's path, and FOLDER
-// for the folder of its embedded files.
+// Templates for "station init" and "station new --site". The placeholders are OBJECT for the ID, FILE for the script's path, and
+// FOLDER for the folder of its embedded files.
 var (
 	//go:embed site.lua
 	siteStarter string
@@ -44,7 +45,7 @@ func writeStarter(cmd *cobra.Command, args []string) error {
 	}
 	if _, err := os.Stat(s.Folder); errors.Is(err, fs.ErrNotExist) {
 		const format = "created the folder %s; if a station is running, restart it to use this folder " +
-			"(to add the bundled objects, run \"station init\")\n"
+			"(to add the bundled objects, run \"station init --examples\")\n"
 		fmt.Fprintf(stdout, format, s.Folder)
 	}
 	if err := os.MkdirAll(s.Folder, 0o755); err != nil {
@@ -58,8 +59,7 @@ func writeStarter(cmd *cobra.Command, args []string) error {
 		}
 	}
 	file := filepath.Join(s.Folder, below)
-	text = strings.NewReplacer("OBJECT", string(object), "FILE", file, "FOLDER", strings.TrimSuffix(file, ".lua")).Replace(text)
-	if err := writeOwn(stdout, s.Folder, below, []byte(text), never); err != nil {
+	if err := writeOwn(stdout, s.Folder, below, fillStarter(text, object, file), never); err != nil {
 		return err
 	}
 	if site {
@@ -76,6 +76,11 @@ Run its tests with:
 `
 	fmt.Fprintf(stdout, format, object, file)
 	return nil
+}
+
+// fillStarter replaces the placeholders in a script template.
+func fillStarter(template string, object id.Object, file string) []byte {
+	return []byte(strings.NewReplacer("OBJECT", string(object), "FILE", file, "FOLDER", strings.TrimSuffix(file, ".lua")).Replace(template))
 }
 
 // writeSiteFiles writes the files that a new site embeds: its page and any missing library files.
