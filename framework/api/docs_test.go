@@ -58,8 +58,8 @@ func TestOperationsAreExplained(t *testing.T) {
 			t.Errorf("no page in docs/reference/http has a section for `%s`", op.pattern)
 			continue
 		}
-		for name := range strings.FieldsSeq(op.params) {
-			if name != "*" && !strings.Contains(sections[i], "`"+name+"`") {
+		for _, name := range op.params.names() {
+			if !strings.Contains(sections[i], "`"+name+"`") {
 				t.Errorf("the section for %s does not mention the parameter `%s`", op.pattern, name)
 			}
 		}

@@ -99,20 +99,22 @@ func documentOperation(op operation) string {
 	if action := op.auditAction(); action != "" {
 		fmt.Fprintf(&details, "- Audit action: `%s`\n", action)
 	}
-	if op.params != "" {
-		var names []string
-		for name := range strings.FieldsSeq(op.params) {
-			switch name {
-			case "*":
-				names = append(names, "any name")
-			case op.required:
-				names = append(names, "`"+name+"` (required)")
-			default:
-				names = append(names, "`"+name+"`")
-			}
+	var names []string
+	for _, name := range op.params.names() {
+		text := "`" + name + "`"
+		if name == op.required {
+			text += " (required)"
 		}
-		list := strings.Replace(strings.Join(names, ", "), ", any name", ", and any log field", 1)
-		fmt.Fprintf(&details, "- Query parameters: %s\n", list)
+		names = append(names, text)
+	}
+	switch {
+	case op.otherParams && len(names) == 0:
+		names = append(names, "any name")
+	case op.otherParams:
+		names = append(names, "and any log field")
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(&details, "- Query parameters: %s\n", strings.Join(names, ", "))
 	}
 	if op.body != nil && op.body != noBody {
 		details.WriteString(documentBody(op.body))

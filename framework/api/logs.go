@@ -54,10 +54,10 @@ func toStoredLogEntry(e *logs.Entry) apitypes.LogEntry {
 // logsPage is the default page size for log entries.
 const logsPage = 100
 
-// logsQuery parses a log query. params lists the operation's own parameters. Any other parameter is a field filter.
-func logsQuery(object id.Object, p args, params string) (q storage.LogsQuery, err error) {
+// logsQuery parses a log query. own lists the operation's own parameters. Any other parameter is a field filter.
+func logsQuery(object id.Object, p args, own params) (q storage.LogsQuery, err error) {
 	q = storage.LogsQuery{Object: object, Cursor: p["cursor"], Text: p["q"], Oldest: p["order"] == "asc"}
-	q.Fields, err = fieldFilters(p, params)
+	q.Fields, err = fieldFilters(p, own)
 	if err != nil {
 		return q, err
 	}
@@ -82,20 +82,20 @@ const fieldPrefix = "field."
 // columns lists the built-in fields of a log entry. They shadow any script-defined fields with the same names.
 const columns = "entry_id timestamp level message object_id"
 
-// fieldFilters returns a filter for each parameter that is not in params. It returns errs.Invalid for a reserved name.
-func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
-	known, reserved := strings.Fields(params), strings.Fields(logsParams+" "+columns)
+// fieldFilters returns a filter for each parameter that is not in own. It returns errs.Invalid for a reserved name.
+func fieldFilters(p args, own params) ([]storage.FieldFilter, error) {
+	reserved := append(logsParams.names(), strings.Fields(columns)...)
 	values := map[string]string{}
 	for name, value := range p {
 		switch field, asField := strings.CutPrefix(name, fieldPrefix); {
 		case asField:
 			values[field] = value
-		case slices.Contains(known, name):
+		case own.has(name):
 		case slices.Contains(reserved, name):
 			return nil, errs.New(errs.Invalid, "unknown_parameter",
 				"The parameter %q is not supported here. Use %s, or the name of a log field. "+
 					"To filter by a field with a reserved name, write %sNAME.",
-				name, strings.Join(strings.Fields(strings.TrimSuffix(params, " *")), ", "), fieldPrefix)
+				name, strings.Join(own.names(), ", "), fieldPrefix)
 		default:
 			if _, prefixed := p[fieldPrefix+name]; !prefixed {
 				values[name] = value

@@ -30,8 +30,12 @@ type operation struct {
 	body *content
 	// serve is the handler, wrapped by returns or writes.
 	serve handler
-	// params lists the accepted query parameters, separated by spaces. "*" accepts any name.
-	params string
+	// pathParams declares the path parameters that are not strings.
+	pathParams params
+	// params declares the accepted query parameters.
+	params params
+	// otherParams makes the operation also accept query parameters that params does not declare.
+	otherParams bool
 	// required names the query parameter that the request must have, if any.
 	required string
 	// readOnly marks a POST that changes nothing. Like a GET, such a request is canceled when its client disconnects.

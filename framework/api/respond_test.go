@@ -174,7 +174,7 @@ func TestPanic(t *testing.T) {
 		}
 		panic("secret")
 	}
-	op := &operation{needs: read, params: "late", serve: writes(serve, noBody)}
+	op := &operation{needs: read, params: params{{"late", asString}}, serve: writes(serve, noBody)}
 	s.Handler.(*listener).routes.byPattern("/api/objects").ops["GET"] = op
 	got := s.do("GET", "/api/objects", "")
 	got.wantError(t, 500, "internal")

@@ -72,13 +72,13 @@ func TestUnknownParameters(t *testing.T) {
 			continue
 		}
 		method, target, _ := strings.Cut(fillPath(op.pattern), " ")
-		for name := range strings.FieldsSeq(op.params) {
+		for _, name := range op.params.names() {
 			if got := s.do(method, target+"?"+name+"=1", ""); got.StatusCode == 400 && strings.Contains(got.body, "unknown_parameter") {
 				t.Errorf("%s does not accept %s: %s", op.pattern, name, got.body)
 			}
 		}
 		got := s.do(method, target+"?surely_not=1", "")
-		if !strings.Contains(op.params, "*") && !strings.Contains(got.body, "unknown_parameter") {
+		if !op.otherParams && !strings.Contains(got.body, "unknown_parameter") {
 			t.Errorf("%s accepts any parameter: %d %s", op.pattern, got.StatusCode, got.body)
 		}
 	}

@@ -142,10 +142,8 @@ func documentedOperations(t *testing.T, s *stationtest.Station) []operationReque
 			continue // visitors may use these
 		}
 		for _, method := range slices.Sorted(maps.Keys(document.Paths[path])) {
-			if method != "parameters" {
-				name := strings.ToUpper(method) + " " + path
-				found = append(found, operationRequest{name, operationBodies[name]})
-			}
+			name := strings.ToUpper(method) + " " + path
+			found = append(found, operationRequest{name, operationBodies[name]})
 		}
 	}
 	if len(found) < 25 {

@@ -210,7 +210,6 @@ func (m *tokenMatrix) readOperations() {
 	}
 	m.GetJSON("/api/openapi.json?prefix=none", &document)
 	for path, item := range document.Paths {
-		delete(item, "parameters")
 		for method, description := range item {
 			var described struct{ Security *[]struct{ Token []string } }
 			if err := json.Unmarshal(description, &described); err != nil {
