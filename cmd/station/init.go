@@ -76,9 +76,9 @@ func writeScripts(stdout io.Writer, dir string, examples bool) error {
 		return err
 	}
 	switch {
-	case kept:
+	case kept && !examples:
 		fmt.Fprintln(stdout, "kept", folder)
-	case adopt:
+	case !kept && adopt:
 		err = errors.Join(writeBundled(stdout, os.DirFS(served), ".", folder))
 	case !examples:
 		err = writeFirstSite(stdout, folder)
