@@ -78,7 +78,7 @@ func TestAnonymousRequestMemory(t *testing.T) {
 		{"deep nesting", "GET", jsonType, fill("", "[", "", mib), 400, 150},
 		{"many fields", "PUT", formType, fill("", "a&", "", mib), 413, 150},
 		{"many parts", "PUT", multipart, fill("", field, "--b--", mib), 413, 150},
-		{"long part header", "PUT", multipart, fill("--b\r\nContent-Disposition: x", ";name=", "\r\n\r\n\r\n--b--", mib), 200, 150},
+		{"long part header", "PUT", multipart, fill("--b\r\nContent-Disposition: x", ";name=", "\r\n\r\n\r\n--b--", mib), 400, 150},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var body bytes.Buffer

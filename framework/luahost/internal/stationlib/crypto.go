@@ -259,7 +259,8 @@ func (a argon) compute(L *lua.LState, password string) (sum []byte) {
 		done := make(chan []byte, 1)
 		go func() {
 			key := argon2.IDKey([]byte(password), a.salt, a.passes, a.memory, a.threads, uint32(len(a.sum))) // at most maxArgonBytes
-			hashing.Release()                                                                                // first, so that a call that has returned holds no slot
+			// Release first, so that a call that has returned holds no slot.
+			hashing.Release()
 			done <- key
 		}()
 		select {
