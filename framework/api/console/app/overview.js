@@ -50,8 +50,8 @@ async function acceptLoss({ object_id, message, advice }) {
   const text = `${message} ${advice} If you accept the loss, the backups that still have the data will expire.`;
   if (!(await confirmAction(title, text, 'Accept loss'))) return;
   try {
-    await apiFetch('/api/losses?' + query({ object: object_id }), { method: 'DELETE' });
-    toast('Accepted the loss.');
+    const accepted = await apiFetch('/api/losses?' + query({ object: object_id }), { method: 'DELETE' });
+    toast(accepted.message);
     summary.value = await apiFetch('/health/summary');
   } catch (error) {
     toast(error.message, { isError: true });
