@@ -220,7 +220,10 @@ func (s *station) Request(ctx context.Context, to id.Station, path string, reque
 		b, _ = json.Marshal(request)
 	}
 	s.net.thawed(to)
-	a, err := other.handlers[path](ctx, s.name, b)
+	s.net.mu.Lock() // a test may replace a handler
+	handler := other.handlers[path]
+	s.net.mu.Unlock()
+	a, err := handler(ctx, s.name, b)
 	if err != nil {
 		return err
 	}
