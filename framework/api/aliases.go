@@ -78,7 +78,7 @@ func findFlagAlias(method string, query []model.Field) (*flagAlias, error) {
 }
 
 // runAlias serves the alias's operation with the rest of the query.
-func (x *exchange) runAlias(alias *flagAlias, object id.Object, station id.Station, query []model.Field) error {
+func (x dispatcher) runAlias(alias *flagAlias, object id.Object, station id.Station, query []model.Field) error {
 	if alias.pathValue != "" {
 		value, _ := lastField(query, alias.flag)
 		x.r.SetPathValue(alias.pathValue, value)
@@ -114,7 +114,7 @@ func isRollbackAction(c *model.Call) bool {
 }
 
 // rollbackAlias serves the rollback action. Fields in the body override those in the query.
-func (x *exchange) rollbackAlias(object id.Object, c *model.Call) error {
+func (x dispatcher) rollbackAlias(object id.Object, c *model.Call) error {
 	values := map[string]string{}
 	for _, f := range slices.Concat(c.Query, c.Form) {
 		values[f.Name] = f.Value
@@ -131,7 +131,7 @@ func (x *exchange) rollbackAlias(object id.Object, c *model.Call) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(x.r.Context()), x.operationTimeout())
 	defer cancel()
 	response, err := x.audited(audit.Entry{Action: rollbackAuditAction, Object: object}, func() (apitypes.Response, error) {
-		return x.rollbackTo(ctx, object, request)
+		return sourceHandler{}.bind(x.exchange, x.components).rollbackTo(ctx, object, request)
 	})
 	if err == nil {
 		x.sendJSON(http.StatusOK, response)

@@ -25,7 +25,7 @@ func (op *operation) auditAction() string {
 
 // auditTarget returns the part of a request's URL, other than the object ID, that identifies what the operation changes. This is either the
 // required query parameter or the last path parameter.
-func (x *exchange) auditTarget(op *operation, query []model.Field) string {
+func (x dispatcher) auditTarget(op *operation, query []model.Field) string {
 	if op.required != "" {
 		value, _ := lastField(query, op.required)
 		return value
@@ -52,7 +52,7 @@ func (x *exchange) actor() (name, via string) {
 //
 // Anonymous requests are not recorded because they change nothing and anyone can send them. A forwarded request is recorded by the station
 // that produces the response.
-func (x *exchange) audited(e audit.Entry, serve func() (apitypes.Response, error)) (apitypes.Response, error) {
+func (x dispatcher) audited(e audit.Entry, serve func() (apitypes.Response, error)) (apitypes.Response, error) {
 	e.Actor, e.Via = x.actor()
 	e.RequestID = x.id
 	if x.Client.IsValid() {
@@ -74,7 +74,7 @@ func (x *exchange) audited(e audit.Entry, serve func() (apitypes.Response, error
 const auditPage = 100
 
 // auditTrail serves GET /api/audit.
-func (x *exchange) auditTrail(ctx context.Context, _ id.Object, p args) (*apitypes.AuditPage, error) {
+func (x auditHandler) auditTrail(ctx context.Context, _ id.Object, p args) (*apitypes.AuditPage, error) {
 	q, err := auditQuery(p)
 	if err != nil {
 		return nil, err

@@ -70,13 +70,13 @@ func TestAuditNewOperation(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	const path = objectPath + "/things/{thing}"
 	op := &operation{pattern: "PUT " + path, needs: write}
-	op.serve = returns(func(x *exchange, _ context.Context, _ id.Object, _ args) (*apitypes.OK, error) {
+	op.serve = returns(func(x objectHandler, _ context.Context, _ id.Object, _ args) (*apitypes.OK, error) {
 		if x.r.PathValue("thing") == "bug" {
 			panic("a bug")
 		}
 		return &apitypes.OK{}, nil
 	})
-	l := s.Handler.(*listener)
+	l := s.Handler.(*frontend)
 	l.routes = append(l.routes, &route{path: path, ops: map[string]*operation{"PUT": op}})
 	s.do("PUT", "/api/objects/a/things/red", "")
 	s.do("PUT", "/api/objects/a/things/bug", "")

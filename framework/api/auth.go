@@ -28,7 +28,7 @@ var operator = id.Caller{Roles: []string{id.RoleOperator}}
 
 // authenticate identifies the caller and removes the station's credentials from the request. It returns errs.Unauthorized for an invalid
 // token. An invalid cookie leaves the caller anonymous so that the login page still loads.
-func (x *exchange) authenticate() error {
+func (x dispatcher) authenticate() error {
 	x.AtDomain = x.isDomain()
 	bearer, session := takeBearer(x.r.Header), ""
 	if x.AtDomain {
@@ -54,7 +54,7 @@ func (x *exchange) authenticate() error {
 
 // setCredential sets the caller's identity from a token. Only tokens that can deploy get the operator role. That role reveals script errors
 // and is inherited by nested calls, but such a token could gain the same access by deploying a script.
-func (x *exchange) setCredential(c *token.Credential) {
+func (x dispatcher) setCredential(c *token.Credential) {
 	x.credential, x.Token, x.Session = c, c.Token, c.Kind == token.Session
 	x.Caller = id.Caller{User: c.Token.Name}
 	if c.Token.Has(token.Deploy) {
@@ -124,7 +124,7 @@ func isFromOwnPage(r *http.Request) bool { return first(r, "Sec-Fetch-Site") == 
 
 // watchCredential watches the request's token. When the token expires or is revoked, it cancels the request's context and makes further
 // reads of the body fail. This ends every kind of stream, including forwarded ones. The caller must call stop when the request ends.
-func (x *exchange) watchCredential() (stop func()) {
+func (x dispatcher) watchCredential() (stop func()) {
 	ctx, cancel := context.WithCancelCause(x.r.Context())
 	original := x.r
 	x.r = x.r.WithContext(ctx)

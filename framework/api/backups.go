@@ -13,7 +13,7 @@ import (
 )
 
 // listBackups serves GET /api/backups.
-func (x *exchange) listBackups(ctx context.Context, _ id.Object, p args) (*apitypes.BackupList, error) {
+func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*apitypes.BackupList, error) {
 	at, err := timeParam(p, "at")
 	if err != nil {
 		return nil, err
@@ -37,7 +37,7 @@ func toBackup(b *schedule.Backup) apitypes.Backup {
 }
 
 // backupStatus serves GET /api/backups/status.
-func (x *exchange) backupStatus(ctx context.Context, _ id.Object, _ args) (*apitypes.BackupStatus, error) {
+func (x backupHandler) backupStatus(ctx context.Context, _ id.Object, _ args) (*apitypes.BackupStatus, error) {
 	s := x.BackupSchedule.Status(ctx)
 	status := &apitypes.BackupStatus{
 		Scheduled:    s.Station != "" && !s.ReadOnly,
@@ -57,7 +57,7 @@ func (x *exchange) backupStatus(ctx context.Context, _ id.Object, _ args) (*apit
 }
 
 // runBackup serves POST /api/backups.
-func (x *exchange) runBackup(ctx context.Context, _ id.Object, p args) (*apitypes.BackupStatus, error) {
+func (x backupHandler) runBackup(ctx context.Context, _ id.Object, p args) (*apitypes.BackupStatus, error) {
 	force, err := boolParam(p, "force")
 	if err != nil {
 		return nil, err
@@ -69,13 +69,13 @@ func (x *exchange) runBackup(ctx context.Context, _ id.Object, p args) (*apitype
 }
 
 // verifyBackups serves POST /api/backups/verify.
-func (x *exchange) verifyBackups(ctx context.Context, _ id.Object, _ args) (*apitypes.BackupStatus, error) {
+func (x backupHandler) verifyBackups(ctx context.Context, _ id.Object, _ args) (*apitypes.BackupStatus, error) {
 	return x.startBackupTask(ctx, x.BackupSchedule.RequestVerification)
 }
 
 // startBackupTask starts a background task by calling start. It responds with the backup status from before the task started, which the
 // client compares with later statuses to detect the task's result.
-func (x *exchange) startBackupTask(ctx context.Context, start func() error) (*apitypes.BackupStatus, error) {
+func (x backupHandler) startBackupTask(ctx context.Context, start func() error) (*apitypes.BackupStatus, error) {
 	before, err := x.backupStatus(ctx, "", nil)
 	if err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func (x *exchange) startBackupTask(ctx context.Context, start func() error) (*ap
 }
 
 // restoreScheduled serves POST /api/backups/restore. As with an uploaded backup, reading stops if the client disconnects.
-func (x *exchange) restoreScheduled(ctx context.Context, _ id.Object, p args) error {
+func (x backupHandler) restoreScheduled(ctx context.Context, _ id.Object, p args) error {
 	dryRun, err := boolParam(p, "dry_run")
 	if err != nil {
 		return err

@@ -26,8 +26,34 @@ import (
 
 // readCallBody reads the request body into c.Body and sets c.Type. For a URL-encoded form it also fills c.Form. A
 // multipart form fills only c.Form and c.Uploads; its files are staged as they arrive.
-func (x *exchange) readCallBody(c *model.Call) error {
-	if x.r.Body == nil || x.r.Body == http.NoBody || x.r.ContentLength == 0 {
+func (x invoker) readCallBody(c *model.Call) error {
+	if !hasBody(x.r) {
+		return nil
+	}
+	sent := x.r.Header.Get("Content-Type")
+	media, boundary, err := contentType(sent)
+	if err != nil {
+		media, boundary = bareMediaType(sent), boundaryOf(sent) // be lenient: users often cannot change what a client sends
+	}
+	if media != "multipart/form-data" {
+		return x.readContent(c, media)
+	}
+	if err := x.unpackBody(); err != nil {
+		return err
+	}
+	if err := x.acquire(uploadSlots, 1); err != nil {
+		return err
+	}
+	return x.readForm(c, boundary)
+}
+
+func hasBody(r *http.Request) bool {
+	return r.Body != nil && r.Body != http.NoBody && r.ContentLength != 0
+}
+
+// readContent implements readCallBody for every media type except a multipart form.
+func (x *exchange) readContent(c *model.Call, media string) error {
+	if !hasBody(x.r) {
 		return nil
 	}
 	// The transport has already received a small body, unless the client is waiting for "100 Continue".
@@ -35,19 +61,10 @@ func (x *exchange) readCallBody(c *model.Call) error {
 	if err := x.unpackBody(); err != nil {
 		return err
 	}
-	sent := x.r.Header.Get("Content-Type")
-	media, boundary, err := contentType(sent)
-	if err != nil {
-		media, boundary = bareMediaType(sent), boundaryOf(sent) // be lenient: users often cannot change what a client sends
-	}
-	isMultipart := media == "multipart/form-data"
-	if streamed || isMultipart {
+	if streamed {
 		if err := x.acquire(uploadSlots, 1); err != nil {
 			return err
 		}
-	}
-	if isMultipart {
-		return x.readForm(c, boundary)
 	}
 	body, err := x.readBody()
 	if err != nil || len(body) == 0 {

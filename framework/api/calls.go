@@ -13,7 +13,7 @@ import (
 )
 
 // calls serves GET /api/objects/{id}/calls. The list is short, so it is not paginated.
-func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apitypes.CallList, error) {
+func (x callHandler) calls(ctx context.Context, object id.Object, p args) (*apitypes.CallList, error) {
 	if errors := p["errors"]; errors != "" && errors != "true" {
 		return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "errors" must be true or omitted.`)
 	}
@@ -31,7 +31,7 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apityp
 
 // makeCall serves POST /api/objects/{id}/calls. It requires the "deploy" right, because a replay runs as the original
 // caller.
-func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*apitypes.CallResult, error) {
+func (x callHandler) makeCall(ctx context.Context, object id.Object, _ args) (*apitypes.CallResult, error) {
 	var sent apitypes.CallRequest
 	if _, err := x.readStrictJSON("call", &sent); err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*api
 }
 
 // sendCall runs the call that w describes.
-func (x *exchange) sendCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*apitypes.CallResult, error) {
+func (x callHandler) sendCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*apitypes.CallResult, error) {
 	inner, c, err := x.describedCall(ctx, object, w)
 	if err != nil {
 		return nil, err
@@ -66,18 +66,18 @@ func (x *exchange) sendCall(ctx context.Context, object id.Object, w *apitypes.O
 		err = inner.readCallBody(&c)
 	}
 	if err != nil {
-		x.Kernel.DropUploads(&c)
+		x.runner.DropUploads(&c)
 		return x.callResult(ctx, &c, model.Result{}, err), nil
 	}
 	result, err := x.callObject(ctx, &c)
 	return x.callResult(ctx, &c, result, err), nil
 }
 
-func (x *exchange) callResult(ctx context.Context, c *model.Call, result model.Result, err error) *apitypes.CallResult {
+func (x callHandler) callResult(ctx context.Context, c *model.Call, result model.Result, err error) *apitypes.CallResult {
 	return &apitypes.CallResult{ObjectID: c.Object, RequestID: x.id, Response: x.renderResponse(ctx, c, result, err, nil)}
 }
 
-func (x *exchange) toCall(c *recorder.EndedCall) apitypes.Call {
+func (x callHandler) toCall(c *recorder.EndedCall) apitypes.Call {
 	caller := "operator"
 	switch {
 	case c.Visitor:

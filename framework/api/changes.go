@@ -23,7 +23,7 @@ const (
 
 // changes serves GET /api/changes. It streams the changes on all stations as Server-Sent Events. Event IDs are cursors.
 // Nothing is buffered for a slow client, which receives a reset event instead.
-func (x *exchange) changes(ctx context.Context, _ id.Object, p args) error {
+func (x monitorHandler) changes(ctx context.Context, _ id.Object, p args) error {
 	q, err := x.changesQuery(p)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ type heartbeatCache struct {
 	heartbeat *apitypes.Heartbeat
 }
 
-func (b *heartbeatCache) last(ctx context.Context, x *exchange) (*apitypes.Heartbeat, error) {
+func (b *heartbeatCache) last(ctx context.Context, x monitorHandler) (*apitypes.Heartbeat, error) {
 	if x.scope() != "" { // the cached heartbeat covers all objects
 		ctx, cancel := context.WithTimeout(ctx, x.operationTimeout())
 		defer cancel()
@@ -87,7 +87,7 @@ func (b *heartbeatCache) last(ctx context.Context, x *exchange) (*apitypes.Heart
 	return heartbeat, err
 }
 
-func (x *exchange) buildHeartbeat(ctx context.Context) (*apitypes.Heartbeat, error) {
+func (x monitorHandler) buildHeartbeat(ctx context.Context) (*apitypes.Heartbeat, error) {
 	var stations cluster.Info
 	if x.scope() == "" {
 		stations = x.Cluster.Info(ctx)
@@ -104,7 +104,7 @@ func (x *exchange) buildHeartbeat(ctx context.Context) (*apitypes.Heartbeat, err
 }
 
 // changesQuery parses the parameters of /api/changes.
-func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
+func (x monitorHandler) changesQuery(p args) (q observe.ChangesQuery, err error) {
 	q.Cursor, q.Only = p["cursor"], x.scope()
 	if id := x.r.Header.Get("Last-Event-Id"); id != "" { // overrides the cursor, because a browser reconnects with the original URL
 		q.Cursor = id
@@ -181,7 +181,7 @@ func toFileChange(f *observe.ChangedFile) apitypes.FileChange {
 }
 
 // sendChanges sends an event. It returns errs.Busy if the memory quota is exhausted.
-func (x *exchange) sendChanges(c *observe.Changes, event *apitypes.ChangeEvent) error {
+func (x monitorHandler) sendChanges(c *observe.Changes, event *apitypes.ChangeEvent) error {
 	size := int64(0)
 	for i := range c.Entries {
 		size += int64(len(c.Entries[i].Message) + len(c.Entries[i].Fields))

@@ -169,8 +169,7 @@ func TestChangesParameters(t *testing.T) {
 			},
 		}},
 	} {
-		x := exchange{listener: s.Handler.(*listener), r: &http.Request{Header: http.Header{"Last-Event-Id": {c.id}}}}
-		x.Caller = operator
+		x := bound[monitorHandler](s.Handler.(*frontend), &http.Request{Header: http.Header{"Last-Event-Id": {c.id}}})
 		got, err := x.changesQuery(c.args)
 		if diff := cmp.Diff(c.want, got); diff != "" || err != nil {
 			t.Errorf("%q: error %v (-want +got):\n%s", c.args, err, diff)

@@ -25,7 +25,7 @@ func isConsole(path string) bool {
 }
 
 // console serves the console's page, one of its static files, or the documentation.
-func (x *exchange) console(_ context.Context, _ id.Object, p args) error {
+func (x consoleHandler) console(_ context.Context, _ id.Object, p args) error {
 	if isDocs(x.r.URL.Path) {
 		return x.docs(p)
 	}
@@ -58,7 +58,7 @@ func (x *exchange) console(_ context.Context, _ id.Object, p args) error {
 
 // openObject redirects from the console to an object's page. A local operator is sent to an address at which operator rights still apply.
 // Other callers are sent to the object's public site because a console login is valid only at the station's own host name.
-func (x *exchange) openObject(ctx context.Context, _ id.Object, p args) error {
+func (x consoleHandler) openObject(ctx context.Context, _ id.Object, p args) error {
 	object, err := id.ParseObject(p["object"])
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func (x *exchange) openObject(ctx context.Context, _ id.Object, p args) error {
 }
 
 // home serves "/". It redirects browsers to the console. Clients that do not prefer HTML get the usual 404.
-func (x *exchange) home(context.Context, id.Object, args) error {
+func (x consoleHandler) home(context.Context, id.Object, args) error {
 	x.w.Header()["Vary"] = []string{"Accept"}
 	if !prefersHTML(x.r.Header["Accept"]) {
 		return x.noSuchPath()

@@ -20,7 +20,7 @@ import (
 
 // exportCSV serves GET /api/objects/{id}/state/csv. It encodes the rows twice. The first pass only measures the size, so that clients can
 // show download progress even though the station never holds the whole file.
-func (x *exchange) exportCSV(ctx context.Context, object id.Object, p args) error {
+func (x stateHandler) exportCSV(ctx context.Context, object id.Object, p args) error {
 	page, err := pageOf(p)
 	if err != nil {
 		return err

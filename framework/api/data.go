@@ -60,7 +60,7 @@ func textCursor(p args) (string, error) {
 }
 
 // state serves GET /api/objects/{id}/state. The cursor is the last key or group, encoded in base64.
-func (x *exchange) state(ctx context.Context, object id.Object, p args) (*apitypes.StatePage, error) {
+func (x stateHandler) state(ctx context.Context, object id.Object, p args) (*apitypes.StatePage, error) {
 	q := model.StateQuery{Object: object, Prefix: p["prefix"], Reverse: p["order"] == "desc", Delimiter: p["delimiter"]}
 	key, one := p["key"]
 	if one && len(p) > 1 {
@@ -117,7 +117,7 @@ func (x *exchange) state(ctx context.Context, object id.Object, p args) (*apityp
 
 // setState serves PUT /api/objects/{id}/state?key=K. The body is the JSON value. The Content-Type check is lenient, so
 // that curl -d works.
-func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*apitypes.KeyConfirmation, error) {
+func (x stateHandler) setState(ctx context.Context, object id.Object, p args) (*apitypes.KeyConfirmation, error) {
 	if err := x.requireKey(p); err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*api
 }
 
 // deleteState serves DELETE /api/objects/{id}/state?key=K.
-func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (*apitypes.KeyConfirmation, error) {
+func (x stateHandler) deleteState(ctx context.Context, object id.Object, p args) (*apitypes.KeyConfirmation, error) {
 	if err := x.requireKey(p); err != nil {
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (*
 }
 
 // requireKey returns an error if the "key" parameter is missing.
-func (x *exchange) requireKey(p args) error {
+func (x stateHandler) requireKey(p args) error {
 	if _, sent := p["key"]; !sent {
 		return errs.New(errs.Invalid, "bad_parameter", "The parameter \"key\" is missing.")
 	}
@@ -189,7 +189,7 @@ func (x *exchange) requireKey(p args) error {
 }
 
 // file serves GET /api/objects/{id}/files/{name}.
-func (x *exchange) file(ctx context.Context, object id.Object, _ args) error {
+func (x fileHandler) file(ctx context.Context, object id.Object, _ args) error {
 	f, err := x.statFile(ctx, object, x.r.PathValue("name"))
 	if err != nil {
 		return err
@@ -205,7 +205,7 @@ func (x *exchange) file(ctx context.Context, object id.Object, _ args) error {
 }
 
 // putFile serves PUT /api/objects/{id}/files/{name}. It streams the request body to storage.
-func (x *exchange) putFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileStored, error) {
+func (x fileHandler) putFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileStored, error) {
 	f := model.FileChange{Object: object, Name: x.r.PathValue("name"), RequestID: x.id}
 	var err error
 	f.Type, err = x.fileType()
@@ -247,7 +247,7 @@ func (x *exchange) ifAbsent() (bool, error) {
 }
 
 // fileType returns the media type of an uploaded file. It ignores formType, which curl sends by default.
-func (x *exchange) fileType() (string, error) {
+func (x fileHandler) fileType() (string, error) {
 	if err := x.requireUncompressed(); err != nil {
 		return "", err
 	}
@@ -271,7 +271,7 @@ func (x *exchange) fileType() (string, error) {
 }
 
 // deleteFile serves DELETE /api/objects/{id}/files/{name}.
-func (x *exchange) deleteFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileDeleted, error) {
+func (x fileHandler) deleteFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileDeleted, error) {
 	match, err := x.matchTag("file")
 	if err != nil {
 		return nil, err

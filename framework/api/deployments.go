@@ -20,11 +20,11 @@ const deployTimeout = 10 * time.Minute
 
 // readDeployRequest decodes a release from the request body. It rejects unknown fields. If a misspelled "plan_id" were ignored, the station
 // could apply a plan that the user has not confirmed.
-func (x *exchange) readDeployRequest() (deploys.Request, error) {
+func (x deploymentHandler) readDeployRequest() (deploys.Request, error) {
 	media, _, err := contentType(x.r.Header.Get("Content-Type"))
 	var c model.Call
 	if err == nil && media != "multipart/form-data" {
-		err = x.readCallBody(&c)
+		err = x.readContent(&c, media)
 	}
 	if err != nil {
 		return deploys.Request{}, err
@@ -55,7 +55,7 @@ func (x *exchange) readDeployRequest() (deploys.Request, error) {
 }
 
 // planDeployment serves POST /api/deployments/plan.
-func (x *exchange) planDeployment(ctx context.Context, _ id.Object, _ args) (*apitypes.DeployPlan, error) {
+func (x deploymentHandler) planDeployment(ctx context.Context, _ id.Object, _ args) (*apitypes.DeployPlan, error) {
 	r, err := x.readDeployRequest()
 	if err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (x *exchange) planDeployment(ctx context.Context, _ id.Object, _ args) (*ap
 }
 
 // createDeployment serves POST /api/deployments.
-func (x *exchange) createDeployment(ctx context.Context, _ id.Object, _ args) (*apitypes.Deployed, error) {
+func (x deploymentHandler) createDeployment(ctx context.Context, _ id.Object, _ args) (*apitypes.Deployed, error) {
 	r, err := x.readDeployRequest()
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (x *exchange) createDeployment(ctx context.Context, _ id.Object, _ args) (*
 }
 
 // deployments serves GET /api/deployments. The cursor is the number of the last deployment on the previous page.
-func (x *exchange) deployments(_ context.Context, _ id.Object, p args) (*apitypes.DeploymentList, error) {
+func (x deploymentHandler) deployments(_ context.Context, _ id.Object, p args) (*apitypes.DeploymentList, error) {
 	n, err := limit(p, 20)
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (x *exchange) deployments(_ context.Context, _ id.Object, p args) (*apitype
 }
 
 // findDeployment returns the deployment specified in the request path.
-func (x *exchange) findDeployment() (*deploys.Deployment, error) {
+func (x deploymentHandler) findDeployment() (*deploys.Deployment, error) {
 	number, err := strconv.ParseUint(x.r.PathValue("n"), 10, 64)
 	if err != nil {
 		return nil, errs.New(errs.NotFound, "no_such_deployment",
@@ -142,7 +142,7 @@ func (x *exchange) findDeployment() (*deploys.Deployment, error) {
 }
 
 // deployment serves GET /api/deployments/{n}.
-func (x *exchange) deployment(context.Context, id.Object, args) (*apitypes.DeploymentResponse, error) {
+func (x deploymentHandler) deployment(context.Context, id.Object, args) (*apitypes.DeploymentResponse, error) {
 	d, err := x.findDeployment()
 	if err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ func (x *exchange) deployment(context.Context, id.Object, args) (*apitypes.Deplo
 }
 
 // deploymentDiff serves GET /api/deployments/{n}/diff.
-func (x *exchange) deploymentDiff(ctx context.Context, _ id.Object, _ args) error {
+func (x deploymentHandler) deploymentDiff(ctx context.Context, _ id.Object, _ args) error {
 	d, err := x.findDeployment()
 	if err != nil {
 		return err
@@ -165,7 +165,7 @@ func (x *exchange) deploymentDiff(ctx context.Context, _ id.Object, _ args) erro
 }
 
 // sourceTree serves GET /api/sources.
-func (x *exchange) sourceTree(ctx context.Context, _ id.Object, _ args) (*apitypes.SourceTree, error) {
+func (x deploymentHandler) sourceTree(ctx context.Context, _ id.Object, _ args) (*apitypes.SourceTree, error) {
 	t, err := x.Deploy.Tree(ctx)
 	if err != nil {
 		return nil, err

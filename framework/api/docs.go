@@ -11,7 +11,7 @@ import (
 func isDocs(path string) bool { return strings.HasPrefix(path+"/", docsite.Prefix) }
 
 // docs serves a documentation page, or the search results for the query parameter q.
-func (x *exchange) docs(p args) error {
+func (x consoleHandler) docs(p args) error {
 	if x.AtDomain && p["q"] != "" { // a search takes too much CPU time to offer it to the whole internet
 		if err := x.allow(identified, ""); err != nil {
 			return err

@@ -24,7 +24,7 @@ import (
 )
 
 // try serves POST /api/try. The dry run executes on the object's home station, because it needs a copy of the object's data.
-func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryRunResult, error) {
+func (x callHandler) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryRunResult, error) {
 	var w apitypes.DryRunRequest
 	sent, err := x.readStrictJSON("dry run", &w)
 	if err != nil {
@@ -39,7 +39,7 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 	}
 	if home := x.Cluster.Elsewhere(object); home != "" {
 		x.r.Body, x.r.ContentLength = io.NopCloser(bytes.NewReader(sent)), int64(len(sent))
-		return nil, x.forward(ctx, home, object)
+		return nil, x.forward(ctx, x.Cluster, home, object)
 	}
 	if err := x.Cluster.AwaitHome(ctx, object); err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 	}
 	t.Call = c
 	defer inner.release()
-	defer x.Kernel.DropUploads(&t.Call)
+	defer x.runner.DropUploads(&t.Call)
 	inner.usesDraft = t.Draft != nil
 	if !inner.usesDraft { // a draft declares its own access rules
 		err = inner.allow(call, object)
@@ -107,14 +107,14 @@ func draft(object id.Object, sent *apitypes.SourceRequest) (*sources.Publication
 }
 
 // describedCall returns a simulated exchange and a call for the request that w describes. The call has no body yet.
-func (x *exchange) describedCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*exchange, model.Call, error) {
+func (x invoker) describedCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (invoker, model.Call, error) {
 	r, err := buildRequest(ctx, w, x.siteOf(string(object)))
 	if err != nil {
-		return nil, model.Call{}, err
+		return invoker{}, model.Call{}, err
 	}
 	query, err := parseFields(r.URL.RawQuery, "query")
 	if err != nil {
-		return nil, model.Call{}, err
+		return invoker{}, model.Call{}, err
 	}
 	caller := x.Caller
 	if w.Visitor {
@@ -124,9 +124,10 @@ func (x *exchange) describedCall(ctx context.Context, object id.Object, w *apity
 	return inner, inner.newCall(object, query), nil
 }
 
-// simulatedExchange returns an exchange that treats r as a request to the object's site and buffers the response.
-func (x *exchange) simulatedExchange(object id.Object, r *http.Request, caller id.Caller) *exchange {
-	inner := &exchange{
+// simulatedExchange returns an invoker whose exchange treats r as a request to the object's site and buffers the response.
+func (x invoker) simulatedExchange(object id.Object, r *http.Request, caller id.Caller) invoker {
+	inner := x
+	inner.exchange = &exchange{
 		listener: x.listener, w: &responseBuffer{header: http.Header{}, limit: maxBufferedResponse}, r: r, id: x.id, simulated: true,
 		origin: origin{Sender: sameOrigin, Caller: caller, Site: object, Client: x.Client, Secure: x.Secure},
 	}
@@ -225,7 +226,7 @@ func parseReply(w *apitypes.Reply) (sources.Reply, error) {
 }
 
 // runDryRun runs a call, discards its changes and returns the report.
-func (x *exchange) runDryRun(ctx context.Context, t sources.DryRun) (*apitypes.DryRunResult, error) {
+func (x callHandler) runDryRun(ctx context.Context, t sources.DryRun) (*apitypes.DryRunResult, error) {
 	run, err := x.Sources.DryRun(ctx, t)
 	if err != nil {
 		return nil, err
@@ -233,7 +234,7 @@ func (x *exchange) runDryRun(ctx context.Context, t sources.DryRun) (*apitypes.D
 	return x.dryRunResult(ctx, run), nil
 }
 
-func (x *exchange) dryRunResult(ctx context.Context, run *model.DryRunResult) *apitypes.DryRunResult {
+func (x callHandler) dryRunResult(ctx context.Context, run *model.DryRunResult) *apitypes.DryRunResult {
 	result := &apitypes.DryRunResult{
 		ObjectID:       run.Call.Object,
 		Version:        run.Version,
@@ -299,7 +300,7 @@ func toOutgoingRequest(s *model.OutgoingRequest) *apitypes.OutgoingRequest {
 
 // renderResponse returns the response that a call's client would receive. dryRun supplies the dry run's files, and is nil
 // for a live call.
-func (x *exchange) renderResponse(
+func (x invoker) renderResponse(
 	ctx context.Context, c *model.Call, r model.Result, err error, dryRun *model.DryRunResult,
 ) apitypes.ObjectResponse {
 	inner := x.simulatedExchange(c.Object, requestOf(ctx, c), c.Caller)

@@ -62,7 +62,7 @@ func (x *exchange) sendErrorPage(status int, e *errs.Error) {
 
 // sendEmptyResultPage tells the operator that the script returned nothing, usually because it lacks a `return`. A
 // browser would otherwise stay on the previous page, which makes the station look broken.
-func (x *exchange) sendEmptyResultPage() {
+func (x invoker) sendEmptyResultPage() {
 	p := errorPage{
 		Style: template.CSS(errorStyle), RequestID: x.id,
 		Message: "The script returned nothing, so a visitor’s browser would stay on the previous page. Is a “return” missing?",
@@ -94,7 +94,7 @@ func (x *exchange) ownErrorPage(p *errorPage) []byte {
 		return nil
 	}
 	get := func(values []model.Field) ([]byte, error) {
-		return x.Sources.ErrorPage(x.r.Context(), x.Caller, x.Site, values)
+		return x.sites.ErrorPage(x.r.Context(), x.Caller, x.Site, values)
 	}
 	if x.dryRun != nil && x.dryRun.ErrorPage != nil {
 		get = x.dryRun.ErrorPage
@@ -120,7 +120,7 @@ func (x *exchange) hasHomePage() bool {
 	if x.Site == "" || x.r.URL.Path == "/" {
 		return false
 	}
-	d, err := x.Sources.DeclaredBy(x.r.Context(), x.Site)
+	d, err := x.sites.DeclaredBy(x.r.Context(), x.Site)
 	if err != nil {
 		return false
 	}

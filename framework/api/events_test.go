@@ -56,7 +56,7 @@ func TestListenerLimits(t *testing.T) {
 			c := newFakeCluster(t, []id.Station{"a", "b"}, "news.lua", newsScript)
 			c.move("news", "b")
 			quota := events.NewQuota(events.Limits{Total: 2, PerClient: 1})
-			c.stations[limited].Handler.(*listener).Listeners = quota
+			c.stations[limited].Handler.(*frontend).Listeners = quota
 			a := c.stations["a"]
 			public := a.at(Serving{ObjectsOnly: true})
 

@@ -27,7 +27,7 @@ type fileRow struct {
 }
 
 // files serves GET /api/objects/{id}/files. The cursor is the base64-encoded sort key of the last file or group.
-func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apitypes.FileList, error) {
+func (x fileHandler) files(ctx context.Context, object id.Object, p args) (*apitypes.FileList, error) {
 	if err := oneOf(p, "order", "name", "newest"); err != nil {
 		return nil, err
 	}

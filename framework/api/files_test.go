@@ -117,7 +117,7 @@ func TestUploadsRefused(t *testing.T) {
 		})
 	}
 	s.wantCalls("a", 0)
-	a := s.Handler.(*listener).shared
+	a := s.Handler.(*frontend).shared
 	if a.operators.used != (usage{}) {
 		t.Errorf("resources are still held: %v", a.operators.used)
 	}
@@ -129,7 +129,7 @@ func TestLargestForm(t *testing.T) {
 		formPart(`name="b"`, "", strings.Repeat("x", maxBody-64<<10)) + formEnd
 	s := open(t, "a.lua", "function POST(_, call) return #call.uploads end")
 	s.do("POST", "/objects/a", largestForm, multiPart).want(t, 200, "100")
-	must(t, s.Handler.(*listener).operators.acquire(share{}, bodyMemory, maxMemory-100_000, 0))
+	must(t, s.Handler.(*frontend).operators.acquire(share{}, bodyMemory, maxMemory-100_000, 0))
 	s.do("POST", "/objects/a", largestForm, multiPart).wantError(t, 429, "busy")
 }
 

@@ -19,7 +19,7 @@ import (
 
 // putFolder serves PUT /api/objects/{id}/files?prefix=FOLDER/. The body is a tar archive, whose files are streamed to
 // storage.
-func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*apitypes.FolderStored, error) {
+func (x fileHandler) putFolder(ctx context.Context, object id.Object, p args) (*apitypes.FolderStored, error) {
 	if err := x.tarBody(); err != nil {
 		return nil, err
 	}
@@ -67,11 +67,11 @@ type folderTar struct {
 }
 
 // openFolderTar acquires an upload slot and returns a reader for the request body.
-func (x *exchange) openFolderTar() (*folderTar, error) {
+func (x fileHandler) openFolderTar() (*folderTar, error) {
 	if err := x.acquire(uploadSlots, 1); err != nil {
 		return nil, err
 	}
-	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, x.Kernel.Limits.Files+tarOverhead)
+	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, x.limits.Files+tarOverhead)
 	t := &folderTar{body: x.body()}
 	t.Reader = tar.NewReader(io.MultiReader(t.body, unexpectedEOF{}))
 	return t, nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -31,7 +32,7 @@ type forwarding struct {
 const maxForwards = 2
 
 // forward proxies the request to another station until ctx is canceled.
-func (x *exchange) forward(ctx context.Context, to id.Station, object id.Object) error {
+func (x *exchange) forward(ctx context.Context, via membership.Cluster, to id.Station, object id.Object) error {
 	p := forwarding{From: x.station, ID: x.id, Origin: x.origin, Serving: x.Serving}
 	if x.forwarded != nil {
 		p.From, p.Times = x.forwarded.From, x.forwarded.Times
@@ -49,14 +50,14 @@ func (x *exchange) forward(ctx context.Context, to id.Station, object id.Object)
 	r.Header = maps.Clone(r.Header)
 	r.Header[forwardingHeader] = []string{string(text)}
 	x.relayed = true // also if ForwardHTTP panics to abort a partial response
-	err = x.Cluster.ForwardHTTP(x.w, r, to)
+	err = via.ForwardHTTP(x.w, r, to)
 	x.relayed = err == nil
 	return err
 }
 
 // acceptForwarded restores the request's ID and origin from forwardingHeader. A request without this header was not forwarded:
 // the peer sent it to read a file from this station's replica.
-func (x *exchange) acceptForwarded() error {
+func (x dispatcher) acceptForwarded() error {
 	x.forwarded = &forwarding{}
 	text := x.r.Header.Get(forwardingHeader)
 	if text == "" {
@@ -76,7 +77,7 @@ func (x *exchange) acceptForwarded() error {
 
 // forwardTarget returns the station that must serve an operation, or "" for the local station. A read of "id@station" uses the
 // named station's replica, but a write ignores the station in the address.
-func (x *exchange) forwardTarget(at placement, readOnly bool, object id.Object, station id.Station) id.Station {
+func (x dispatcher) forwardTarget(at placement, readOnly bool, object id.Object, station id.Station) id.Station {
 	switch {
 	case station != "" && readOnly:
 		if station != x.station {
@@ -93,7 +94,7 @@ func (x *exchange) forwardTarget(at placement, readOnly bool, object id.Object, 
 }
 
 // checkStation returns errs.NotFound if an address names an unknown station.
-func (x *exchange) checkStation(station id.Station) error {
+func (x dispatcher) checkStation(station id.Station) error {
 	if station == "" || station == x.station {
 		return nil
 	}

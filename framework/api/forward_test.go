@@ -34,7 +34,7 @@ func newFakeCluster(t *testing.T, names []id.Station, scripts ...string) *fakeCl
 	c := &fakeCluster{stations: map[id.Station]*station{}, peers: map[id.Station]*kernelside.Peer{}, homes: map[id.Object]id.Station{}}
 	for _, name := range names {
 		s := openAs(t, name, scripts...)
-		s.Handler.(*listener).Cluster = &fakeMember{c, name, s.parts.Cluster}
+		s.Handler.(*frontend).Cluster = &fakeMember{c, name, s.parts.Cluster}
 		c.stations[name] = s
 		ours, theirs := net.Pipe()
 		streams := kernelside.NewStreams()
@@ -64,7 +64,7 @@ end)`)
 	c.move("shop", "b")
 	for name, passed := range map[id.Station]string{"a": "a", "b": ""} {
 		public := c.stations[name].at(Serving{ObjectsOnly: true})
-		public.Handler.(*listener).Cluster = &fakeMember{c, name, c.stations[name].parts.Cluster}
+		public.Handler.(*frontend).Cluster = &fakeMember{c, name, c.stations[name].parts.Cluster}
 		got := public.do("GET", "/cart", "", "Host: shop.example.com", "Cookie: __Host-session=own",
 			"X-Forwarded-For: 203.0.113.7", "X-Forwarded-Proto: https")
 		got.wantFrom(t, "b", passed)
@@ -262,7 +262,7 @@ func TestForwardTwice(t *testing.T) {
 	c := newFakeCluster(t, []id.Station{"a", "b", "c"}, "x.lua", echo)
 	setHome := func(at, home id.Station) {
 		other := &fakeCluster{stations: c.stations, peers: c.peers, homes: map[id.Object]id.Station{"x": home}}
-		c.stations[at].Handler.(*listener).Cluster = &fakeMember{other, at, other.stations[at].parts.Cluster}
+		c.stations[at].Handler.(*frontend).Cluster = &fakeMember{other, at, other.stations[at].parts.Cluster}
 	}
 	setHome("a", "b")
 	setHome("b", "c")

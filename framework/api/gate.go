@@ -19,7 +19,7 @@ import (
 // Gate is the handler for one listener of a station on shared storage. While the station holds the lease, the Gate passes requests through.
 // Otherwise, it serves only health checks and responds to everything else with 503.
 type Gate struct {
-	listener  *listener // has no Parts except Domain
+	listener  *listener
 	candidate *lease.Candidate
 	active    atomic.Pointer[activeHandler]
 }

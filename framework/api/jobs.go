@@ -16,7 +16,7 @@ import (
 const jobsPage = 100
 
 // jobs serves GET /api/jobs. The cursor is the last object ID.
-func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (*apitypes.JobSummaryList, error) {
+func (x jobHandler) jobs(ctx context.Context, _ id.Object, p args) (*apitypes.JobSummaryList, error) {
 	q := storage.ObjectsQuery{}
 	var err error
 	q.Limit, err = limit(p, jobsPage)
@@ -56,7 +56,7 @@ func toJobSummary(s *scheduler.Summary) apitypes.JobSummary {
 }
 
 // objectJobs serves GET /api/objects/{id}/jobs.
-func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobList, error) {
+func (x jobHandler) objectJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobList, error) {
 	l, err := x.Jobs.ObjectJobs(ctx, object)
 	return &apitypes.JobList{
 		JobSummary:     toJobSummary(&l.Summary),
@@ -98,7 +98,7 @@ func toJobRun(r *scheduler.JobRun) apitypes.JobRun {
 }
 
 // manageJobs serves POST /api/objects/{id}/jobs.
-func (x *exchange) manageJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobResult, error) {
+func (x jobHandler) manageJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobResult, error) {
 	var sent apitypes.JobRequest
 	if err := x.readJSON("job", &sent); err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ import (
 )
 
 // logs serves GET /api/objects/{id}/logs and, if object is empty, GET /api/logs.
-func (x *exchange) logs(ctx context.Context, object id.Object, p args) (*apitypes.LogPage, error) {
+func (x monitorHandler) logs(ctx context.Context, object id.Object, p args) (*apitypes.LogPage, error) {
 	q, err := logsQuery(object, p, logsParams)
 	if err != nil {
 		return nil, err

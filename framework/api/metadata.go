@@ -12,7 +12,7 @@ import (
 )
 
 // metadata serves GET /api/objects/{id}.
-func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (*apitypes.MetadataResponse, error) {
+func (x sourceHandler) metadata(ctx context.Context, object id.Object, _ args) (*apitypes.MetadataResponse, error) {
 	m, err := x.Sources.Metadata(ctx, operator, object)
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (*api
 }
 
 // status serves GET /api/objects/{id}/status.
-func (x *exchange) status(ctx context.Context, object id.Object, _ args) (*apitypes.ObjectStatus, error) {
+func (x objectHandler) status(ctx context.Context, object id.Object, _ args) (*apitypes.ObjectStatus, error) {
 	s, err := x.Kernel.Status(object)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func toReplica(r *membership.Replica) apitypes.Replica {
 
 // test serves POST /api/objects/{id}/test. It tests the draft in the body or, without a body, the live version.
 // Test failures are reported in a successful response, but a draft that would be rejected on save causes an error.
-func (x *exchange) test(ctx context.Context, object id.Object, _ args) (*apitypes.TestReport, error) {
+func (x sourceHandler) test(ctx context.Context, object id.Object, _ args) (*apitypes.TestReport, error) {
 	if x.r.Method != http.MethodPost || x.r.ContentLength == 0 { // the alias ?test=true is a GET
 		report, err := x.Sources.Test(ctx, object, x.scope())
 		return toTestReport(&report), err

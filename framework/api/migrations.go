@@ -10,7 +10,7 @@ import (
 )
 
 // migrations serves GET /api/objects/{id}/migrations.
-func (x *exchange) migrations(ctx context.Context, object id.Object, _ args) (*apitypes.MigrationList, error) {
+func (x objectHandler) migrations(ctx context.Context, object id.Object, _ args) (*apitypes.MigrationList, error) {
 	s, err := x.Sources.Find(object)
 	if err != nil {
 		return nil, err

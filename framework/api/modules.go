@@ -11,7 +11,7 @@ import (
 )
 
 // modules serves GET /api/modules.
-func (x *exchange) modules(context.Context, id.Object, args) (*apitypes.ModuleList, error) {
+func (x sourceHandler) modules(context.Context, id.Object, args) (*apitypes.ModuleList, error) {
 	all := x.Sources.Modules(x.scope())
 	return &apitypes.ModuleList{Modules: convertAll(all, toModule), Count: len(all)}, nil
 }
@@ -24,7 +24,7 @@ func toModule(m *sources.Module) apitypes.Module {
 }
 
 // allowSourceChange prevents a token that is limited to specific objects from changing a module, because any object may use the module.
-func (x *exchange) allowSourceChange(object id.Object) error {
+func (x sourceHandler) allowSourceChange(object id.Object) error {
 	if x.scope() == "" || !x.Sources.IsModule(object) {
 		return nil
 	}

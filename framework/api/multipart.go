@@ -18,14 +18,14 @@ import (
 
 // readForm reads the fields of a multipart form into c.Form. It stages the files as they arrive and lists them in
 // c.Uploads. After an error, c.Uploads holds the files staged so far.
-func (x *exchange) readForm(c *model.Call, boundary string) error {
+func (x invoker) readForm(c *model.Call, boundary string) error {
 	if boundary == "" {
 		return errs.New(errs.Invalid, "bad_form", "The multipart form's Content-Type has no boundary parameter.")
 	}
-	if x.r.ContentLength > x.Kernel.Limits.Files+x.maxBody() {
-		return formTooLarge(x.Kernel.Limits.Files)
+	if x.r.ContentLength > x.limits.Files+x.maxBody() {
+		return formTooLarge(x.limits.Files)
 	}
-	body := &formBody{body: x.body(), free: 2 * smallPart, maxFiles: x.Kernel.Limits.Files}
+	body := &formBody{body: x.body(), free: 2 * smallPart, maxFiles: x.limits.Files}
 	// The final boundary might be missing its line break.
 	parts := multipart.NewReader(io.MultiReader(body, strings.NewReader("\r\n"), unexpectedEOF{}), boundary)
 	for {
@@ -86,7 +86,7 @@ func readFormField(c *model.Call, body *formBody, part *multipart.Part, name str
 }
 
 // readFormFile stages one file and appends it to c.Uploads.
-func (x *exchange) readFormFile(c *model.Call, body *formBody, part *multipart.Part, field, name string) error {
+func (x invoker) readFormFile(c *model.Call, body *formBody, part *multipart.Part, field, name string) error {
 	if c.Method == http.MethodGet || c.Method == http.MethodHead {
 		return errs.New(errs.Invalid, "bad_form", "A %s request cannot upload files. Send the form with POST.", c.Method)
 	}

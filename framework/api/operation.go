@@ -67,16 +67,17 @@ type args map[string]string
 
 // handler serves an operation and describes its successful responses.
 type handler struct {
-	run      func(*exchange, context.Context, id.Object, args) (apitypes.Response, error) // nil result: the response is already written
+	run      func(dispatcher, context.Context, id.Object, args) (apitypes.Response, error) // nil result: the response is already written
 	response *content
 	statuses []int // defaults to 200 if empty
 }
 
-// returns wraps a function whose result is sent as JSON. The result type determines the schema in the OpenAPI document.
-// The function returns nil if it has forwarded the request to another station.
-func returns[T apitypes.Response](serve func(*exchange, context.Context, id.Object, args) (*T, error), statuses ...int) handler {
-	run := func(x *exchange, ctx context.Context, object id.Object, p args) (apitypes.Response, error) {
-		response, err := serve(x, ctx, object, p)
+// returns wraps a handler method whose result is sent as JSON. The result type determines the schema in the OpenAPI document.
+// The method returns nil if it has forwarded the request to another station.
+func returns[H binder[H], T apitypes.Response](serve func(H, context.Context, id.Object, args) (*T, error), statuses ...int) handler {
+	run := func(x dispatcher, ctx context.Context, object id.Object, p args) (apitypes.Response, error) {
+		var h H
+		response, err := serve(h.bind(x.exchange, x.components), ctx, object, p)
 		if err != nil || response == nil {
 			return nil, err
 		}
@@ -85,10 +86,11 @@ func returns[T apitypes.Response](serve func(*exchange, context.Context, id.Obje
 	return handler{run: run, response: jsonBody[T](), statuses: statuses}
 }
 
-// writes wraps a function that writes its own response.
-func writes(serve func(*exchange, context.Context, id.Object, args) error, response *content, statuses ...int) handler {
-	run := func(x *exchange, ctx context.Context, object id.Object, p args) (apitypes.Response, error) {
-		return nil, serve(x, ctx, object, p)
+// writes wraps a handler method that writes its own response.
+func writes[H binder[H]](serve func(H, context.Context, id.Object, args) error, response *content, statuses ...int) handler {
+	run := func(x dispatcher, ctx context.Context, object id.Object, p args) (apitypes.Response, error) {
+		var h H
+		return nil, serve(h.bind(x.exchange, x.components), ctx, object, p)
 	}
 	return handler{run: run, response: response, statuses: statuses}
 }

@@ -16,7 +16,7 @@ import (
 // servePublic serves a request to the public listener (configured with serves = "objects"). This listener offers only /health,
 // /health/ready and calls to public objects. The API and its aliases are not available, so ?state=true is passed to the script as an
 // ordinary parameter.
-func (x *exchange) servePublic() error {
+func (x dispatcher) servePublic() error {
 	if path := x.path(); path == "/health" || path == "/health/ready" {
 		return x.run(x.routes.byPattern(path), "", "", nil)
 	}
@@ -40,7 +40,7 @@ func (x *exchange) servePublic() error {
 
 // checkRate applies the public listener's rate limit. It returns errs.Busy if the client exceeds the limit. Tokens that
 // can deploy are exempt.
-func (x *exchange) checkRate() error {
+func (x dispatcher) checkRate() error {
 	if !x.ObjectsOnly || x.Rate == 0 || x.Caller.Has(id.RoleOperator) {
 		return nil
 	}

@@ -39,7 +39,7 @@ type stateQuery struct {
 
 // runQuery takes a snapshot of the keys that the request selects and passes it to fn. The object keeps serving calls while fn runs. If fn
 // returns an error from package query, runQuery converts it.
-func (x *exchange) runQuery(ctx context.Context, object id.Object, p args, fn func(stateQuery) error) (err error) {
+func (x stateHandler) runQuery(ctx context.Context, object id.Object, p args, fn func(stateQuery) error) (err error) {
 	if len(x.r.URL.Query()["where"]) > 1 { // using only the last one would silently select too many rows
 		return errs.New(errs.Invalid, "bad_parameter", `The parameter "where" cannot be repeated. Send a list of conditions instead.`)
 	}
@@ -136,7 +136,7 @@ func atLeast(p args, name string, least, absent int) (int, error) {
 }
 
 // rows serves GET /api/objects/{id}/state/rows.
-func (x *exchange) rows(ctx context.Context, object id.Object, p args) (*apitypes.RowPage, error) {
+func (x stateHandler) rows(ctx context.Context, object id.Object, p args) (*apitypes.RowPage, error) {
 	page, err := pageOf(p)
 	if err != nil {
 		return nil, err
@@ -193,7 +193,7 @@ func (q stateQuery) fields() ([]string, error) {
 }
 
 // count serves GET /api/objects/{id}/state/count.
-func (x *exchange) count(ctx context.Context, object id.Object, p args) (*apitypes.RowCount, error) {
+func (x stateHandler) count(ctx context.Context, object id.Object, p args) (*apitypes.RowCount, error) {
 	response := &apitypes.RowCount{ObjectID: object}
 	sum := p["sum"]
 	return response, x.runQuery(ctx, object, p, func(q stateQuery) error {

@@ -115,9 +115,8 @@ func TestQueryResponseIsBounded(t *testing.T) {
 // TestRunningQuery checks that a query occupies a slot without blocking the object, and that it stops when its context is done.
 func TestRunningQuery(t *testing.T) {
 	s := withRows(t, invoices...)
-	a := &shared{Parts: Parts{Kernel: s.parts.Kernel}, queries: newQuerySlots()}
-	must(t, a.queries.all.Acquire(t.Context(), maxQueries-1))
-	x := &exchange{listener: &listener{shared: a}, r: httptest.NewRequest("GET", "/", nil)}
+	x := bound[stateHandler](s.Handler.(*frontend), httptest.NewRequest("GET", "/", nil))
+	must(t, x.queries.all.Acquire(t.Context(), maxQueries-1))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	err := x.runQuery(ctx, "a", args{}, func(q stateQuery) error {
@@ -137,7 +136,7 @@ func TestRunningQuery(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want a canceled query", err)
 	}
-	if !a.queries.all.TryAcquire(1) {
+	if !x.queries.all.TryAcquire(1) {
 		t.Error("the query did not release its slot")
 	}
 }
@@ -147,7 +146,7 @@ func TestQueriesPerToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := withRows(t, invoices...)
 		greedy, other := bearer(s.newToken("greedy", "read", "")), bearer(s.newToken("other", "read", ""))
-		slots, finish := s.Handler.(*listener).queries, make(chan error)
+		slots, finish := s.Handler.(*frontend).queries, make(chan error)
 		for range 2 * maxQueries {
 			go func() { _ = slots.run(t.Context(), "greedy", func() error { return <-finish }) }()
 		}
@@ -204,7 +203,7 @@ func TestExportCSV(t *testing.T) {
 
 func TestCSVExportsAreLimited(t *testing.T) {
 	s := withRows(t, invoices...)
-	must(t, s.Handler.(*listener).operators.acquire(share{}, exportSlots, maxExports, 0))
+	must(t, s.Handler.(*frontend).operators.acquire(share{}, exportSlots, maxExports, 0))
 	s.do("GET", stateOfA+"/csv", "").wantError(t, 429, "busy")
 }
 

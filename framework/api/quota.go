@@ -152,7 +152,7 @@ func (x *exchange) acquire(r resource, n int64) error {
 	case bodyDisk:
 		limit = max(diskPerClient, 2*x.maxBody(), n)
 	case stagedBytes:
-		limit = x.Kernel.Limits.Files
+		limit = x.limits.Files
 	}
 	p, s := x.account()
 	if err := p.acquire(s, r, n, limit); err != nil {

@@ -82,7 +82,7 @@ func TestTransfersPerClient(t *testing.T) {
 				close(resume)
 				synctest.Wait()
 				check("192.0.2.1", 200)
-				visitors := &s.Handler.(*listener).visitors
+				visitors := &s.Handler.(*frontend).visitors
 				if visitors.used != (usage{}) || len(visitors.clients) > 0 {
 					t.Errorf("resources are still held: %v by %v", visitors.used, visitors.clients)
 				}
@@ -137,7 +137,7 @@ func TestSlotsPerToken(t *testing.T) {
 // TestRefusedResponseOfWrite checks that a client is not told to repeat a POST that has already run.
 func TestRefusedResponseOfWrite(t *testing.T) {
 	s := open(t, "a.lua", transfers)
-	must(t, s.Handler.(*listener).visitors.acquire(share{}, downloadSlots, maxDownloads, 0))
+	must(t, s.Handler.(*frontend).visitors.acquire(share{}, downloadSlots, maxDownloads, 0))
 	s.at(Serving{ObjectsOnly: true}).do("POST", "/objects/a?size=100000", "").wantError(t, 504, "outcome_unknown")
 }
 
@@ -201,7 +201,7 @@ func TestForwardedVisitorLimits(t *testing.T) {
 	c.move("site", "b")
 	public := c.stations["a"].at(Serving{ObjectsOnly: true, MaxVisitorBody: 10, DownloadsPerClient: 1})
 	greedy := share{client: netip.MustParseAddr("192.0.2.1"), fair: true}
-	must(t, c.stations["b"].Handler.(*listener).visitors.acquire(greedy, downloadSlots, 1, 0))
+	must(t, c.stations["b"].Handler.(*frontend).visitors.acquire(greedy, downloadSlots, 1, 0))
 	for want, got := range map[int]response{
 		413: public.do("POST", "/objects/site", "12345678901"),
 		429: public.do("GET", "/objects/site?size=100000", "", "X-Forwarded-For: 192.0.2.1"),
@@ -217,7 +217,7 @@ func TestForwardedVisitorLimits(t *testing.T) {
 func TestStagedUploadsPerClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", transfers)
-		s.Handler.(*listener).Kernel.Limits.Files = 150_000
+		s.Handler.(*frontend).Kernel.Limits.Files = 150_000
 		public := s.at(Serving{ObjectsOnly: true})
 		file := formPart(`name="f"; filename="f"`, "", strings.Repeat("x", 100_000))
 		client := stalledClient{httptest.NewRecorder(), make(chan struct{})}

@@ -191,7 +191,7 @@ func TestMaxBody(t *testing.T) {
 // TestBodyBudget checks that large bodies share a memory budget and release it.
 func TestBodyBudget(t *testing.T) {
 	s := open(t, "a.lua", "function POST() return 'taken' end")
-	a := s.Handler.(*listener).shared
+	a := s.Handler.(*frontend).shared
 	must(t, a.operators.acquire(share{}, bodyMemory, maxMemory-100_000, 0))
 	s.do("POST", "/objects/a", strings.Repeat("x", 100_000)).want(t, 200, "taken")
 	s.do("POST", "/objects/a", strings.Repeat("x", 100)).want(t, 200, "taken")

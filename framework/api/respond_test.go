@@ -168,14 +168,14 @@ func TestStatus(t *testing.T) {
 // TestPanic checks that a panic fails only its request, and is logged but not shown to the client.
 func TestPanic(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	serve := func(x *exchange, _ context.Context, _ id.Object, p args) error {
+	serve := func(x objectHandler, _ context.Context, _ id.Object, p args) error {
 		if _, late := p["late"]; late {
 			x.sendJSON(200, jsonObject{"half": "one"})
 		}
 		panic("secret")
 	}
 	op := &operation{needs: read, params: params{{"late", asString}}, serve: writes(serve, noBody)}
-	s.Handler.(*listener).routes.byPattern("/api/objects").ops["GET"] = op
+	s.Handler.(*frontend).routes.byPattern("/api/objects").ops["GET"] = op
 	got := s.do("GET", "/api/objects", "")
 	got.wantError(t, 500, "internal")
 	if strings.Contains(got.body, "secret") || strings.Contains(got.body, "goroutine") {

@@ -20,7 +20,7 @@ import (
 // setMarker marks a migration as done without running it.
 func (s *station) setMarker(object id.Object, name string) {
 	s.t.Helper()
-	must(s.t, s.Handler.(*listener).Kernel.Update(context.Background(), object, "", func(_ context.Context, tx kernel.Tx) error {
+	must(s.t, s.Handler.(*frontend).Kernel.Update(context.Background(), object, "", func(_ context.Context, tx kernel.Tx) error {
 		return tx.Set(migration.Key(name), migration.Marker{Done: true, Batches: 1}.Value())
 	}))
 }

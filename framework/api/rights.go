@@ -31,7 +31,7 @@ const (
 var rights = []right{anyone, show, identified, call, read, write, deploy, admin}
 
 // allowOperation returns an error unless the caller may use an operation. object is the object in the path, if any.
-func (x *exchange) allowOperation(op *operation, object id.Object) error {
+func (x dispatcher) allowOperation(op *operation, object id.Object) error {
 	if op.scoped && x.Token != nil && x.Token.Has(token.Right(op.needs)) {
 		return nil
 	}
@@ -101,7 +101,7 @@ func (x *exchange) allowToken(need right, object id.Object) error {
 
 // admit returns an error unless the caller may call the object at the requested host and path.
 func (x *exchange) admit(object id.Object) error {
-	refusal := x.Sources.Admit(x.r.Context(), x.Caller, object, x.r.Method, x.routePath())
+	refusal := x.sites.Admit(x.r.Context(), x.Caller, object, x.r.Method, x.routePath())
 	if refusal != nil && !errs.Is(refusal, errs.MethodNotAllowed) {
 		return refusal
 	}

@@ -14,7 +14,7 @@ import (
 const rollbackAuditAction = "source.rollback"
 
 // rollback serves POST /api/objects/{id}/rollback.
-func (x *exchange) rollback(ctx context.Context, object id.Object, _ args) (*apitypes.RolledBack, error) {
+func (x sourceHandler) rollback(ctx context.Context, object id.Object, _ args) (*apitypes.RolledBack, error) {
 	var request apitypes.RollbackRequest
 	if err := x.readJSON("rollback", &request); err != nil {
 		return nil, err
@@ -23,7 +23,7 @@ func (x *exchange) rollback(ctx context.Context, object id.Object, _ args) (*api
 }
 
 // rollbackTo saves the source of an earlier version as a new version.
-func (x *exchange) rollbackTo(ctx context.Context, object id.Object, request apitypes.RollbackRequest) (*apitypes.RolledBack, error) {
+func (x sourceHandler) rollbackTo(ctx context.Context, object id.Object, request apitypes.RollbackRequest) (*apitypes.RolledBack, error) {
 	if err := x.allowSourceChange(object); err != nil {
 		return nil, err
 	}

@@ -8,13 +8,13 @@ var clusterOperations = []operation{
 		pattern: "GET /api/cluster/info",
 		summary: "Get this station's ID, address and role",
 		needs:   read,
-		serve:   returns((*exchange).clusterInfo),
+		serve:   returns(clusterHandler.clusterInfo),
 	},
 	{
 		pattern: "GET /api/cluster/stations",
 		summary: "List the stations in the cluster",
 		needs:   read,
-		serve:   returns((*exchange).clusterStations),
+		serve:   returns(clusterHandler.clusterStations),
 	},
 	{
 		pattern: "POST /api/cluster/init",
@@ -22,14 +22,14 @@ var clusterOperations = []operation{
 		action:  "cluster.init",
 		needs:   admin,
 		body:    optional(jsonBody[apitypes.InitRequest]()),
-		serve:   returns((*exchange).clusterInit),
+		serve:   returns(clusterHandler.clusterInit),
 	},
 	{
 		pattern: "GET /api/cluster/token",
 		summary: "Get the secret token that stations need to join the cluster",
 		action:  "cluster.token",
 		needs:   admin,
-		serve:   returns((*exchange).clusterToken),
+		serve:   returns(clusterHandler.clusterToken),
 	},
 	{
 		pattern: "POST /api/cluster/remove",
@@ -37,7 +37,7 @@ var clusterOperations = []operation{
 		action:  "cluster.remove",
 		needs:   admin,
 		body:    jsonBody[apitypes.RemoveRequest](),
-		serve:   returns((*exchange).clusterRemove),
+		serve:   returns(clusterHandler.clusterRemove),
 	},
 	{
 		pattern: "POST /api/cluster/recover",
@@ -45,7 +45,7 @@ var clusterOperations = []operation{
 		action:  "cluster.recover",
 		needs:   admin,
 		body:    noBody,
-		serve:   returns((*exchange).clusterRecover),
+		serve:   returns(clusterHandler.clusterRecover),
 	},
 	{
 		pattern: "POST /api/cluster/move",
@@ -53,7 +53,7 @@ var clusterOperations = []operation{
 		action:  "cluster.move",
 		needs:   admin,
 		body:    jsonBody[apitypes.MoveRequest](),
-		serve:   returns((*exchange).move),
+		serve:   returns(clusterHandler.move),
 	},
 	{
 		pattern: "POST /api/cluster/drain",
@@ -61,26 +61,26 @@ var clusterOperations = []operation{
 		action:  "cluster.drain",
 		needs:   admin,
 		body:    optional(jsonBody[apitypes.DrainRequest]()),
-		serve:   returns((*exchange).drain),
+		serve:   returns(clusterHandler.drain),
 	},
 	{
 		pattern: "GET /api/cluster/conflicts",
 		summary: "List unresolved replication conflicts",
 		needs:   read,
-		serve:   returns((*exchange).conflicts),
+		serve:   returns(clusterHandler.conflicts),
 	},
 	{
 		pattern: "GET /api/cluster/conflicts/{id}",
 		summary: "Get the changes in a conflict",
 		needs:   read,
-		serve:   returns((*exchange).conflict),
+		serve:   returns(clusterHandler.conflict),
 	},
 	{
 		pattern: "DELETE /api/cluster/conflicts/{id}",
 		summary: "Resolve a conflict by discarding its changes",
 		action:  "conflict.discard",
 		needs:   admin,
-		serve:   returns((*exchange).discardConflict),
+		serve:   returns(clusterHandler.discardConflict),
 	},
 	{
 		pattern: "POST /api/cluster/conflicts/{id}/apply",
@@ -88,6 +88,6 @@ var clusterOperations = []operation{
 		action:  "conflict.apply",
 		needs:   admin,
 		body:    noBody,
-		serve:   returns((*exchange).applyConflict),
+		serve:   returns(clusterHandler.applyConflict),
 	},
 }

@@ -9,7 +9,7 @@ var scriptOperations = []operation{
 		summary: "List objects",
 		needs:   read,
 		scoped:  true,
-		serve:   returns((*exchange).objects),
+		serve:   returns(objectHandler.objects),
 		params: params{
 			{"prefix", asString},
 			{"limit", asPageSize},
@@ -23,14 +23,14 @@ var scriptOperations = []operation{
 		summary: "List modules and the objects that use them",
 		needs:   read,
 		scoped:  true,
-		serve:   returns((*exchange).modules),
+		serve:   returns(sourceHandler.modules),
 	},
 	{
 		pattern: "GET /api/objects/{id}",
 		summary: "Get an object's metadata",
 		at:      home,
 		needs:   read,
-		serve:   returns((*exchange).metadata),
+		serve:   returns(sourceHandler.metadata),
 	},
 	{
 		pattern: "DELETE /api/objects/{id}",
@@ -38,14 +38,14 @@ var scriptOperations = []operation{
 		action:  "object.delete",
 		at:      anyStation,
 		needs:   deploy,
-		serve:   returns((*exchange).deleteObject),
+		serve:   returns(sourceHandler.deleteObject),
 	},
 	{
 		pattern: "GET /api/objects/{id}/source",
 		summary: "Get the live version's source",
 		at:      anyStation,
 		needs:   read,
-		serve:   returns((*exchange).source, 200, 304),
+		serve:   returns(sourceHandler.source, 200, 304),
 	},
 	{
 		pattern: "PUT /api/objects/{id}/source",
@@ -54,14 +54,14 @@ var scriptOperations = []operation{
 		at:      anyStation,
 		needs:   deploy,
 		body:    jsonBody[apitypes.SourceRequest](),
-		serve:   returns((*exchange).putSource),
+		serve:   returns(sourceHandler.putSource),
 	},
 	{
 		pattern: "GET /api/objects/{id}/versions",
 		summary: "List a script's versions, newest first",
 		at:      anyStation,
 		needs:   read,
-		serve:   returns((*exchange).versions),
+		serve:   returns(sourceHandler.versions),
 		params:  params{{"limit", asPageSize}, {"cursor", asString}},
 	},
 	{
@@ -69,7 +69,7 @@ var scriptOperations = []operation{
 		summary:    "Get a version and its source",
 		at:         anyStation,
 		needs:      read,
-		serve:      returns((*exchange).version),
+		serve:      returns(sourceHandler.version),
 		pathParams: params{{"n", asPositive}},
 	},
 	{
@@ -77,7 +77,7 @@ var scriptOperations = []operation{
 		summary:  "Compare two versions as a unified diff",
 		at:       anyStation,
 		needs:    read,
-		serve:    writes((*exchange).diff, textBody),
+		serve:    writes(sourceHandler.diff, textBody),
 		params:   params{{"from", asPositive}, {"to", asPositive}},
 		required: "from",
 	},
@@ -88,7 +88,7 @@ var scriptOperations = []operation{
 		at:      anyStation,
 		needs:   deploy,
 		body:    jsonBody[apitypes.RollbackRequest](),
-		serve:   returns((*exchange).rollback),
+		serve:   returns(sourceHandler.rollback),
 	},
 }
 
@@ -99,14 +99,14 @@ var objectOperations = []operation{
 		summary: "Get an object's home, queue length, replica status and usage",
 		at:      home,
 		needs:   read,
-		serve:   returns((*exchange).status),
+		serve:   returns(objectHandler.status),
 	},
 	{
 		pattern:     "GET /api/objects/{id}/logs",
 		summary:     "Search an object's log",
 		at:          syncedHome,
 		needs:       read,
-		serve:       returns((*exchange).logs),
+		serve:       returns(monitorHandler.logs),
 		params:      logsParams,
 		otherParams: true,
 	},
@@ -115,7 +115,7 @@ var objectOperations = []operation{
 		summary: "List an object's jobs, schedules and recent runs",
 		at:      syncedHome,
 		needs:   read,
-		serve:   returns((*exchange).objectJobs),
+		serve:   returns(jobHandler.objectJobs),
 	},
 	{
 		pattern: "POST /api/objects/{id}/jobs",
@@ -124,21 +124,21 @@ var objectOperations = []operation{
 		at:      syncedHome,
 		needs:   write,
 		body:    jsonBody[apitypes.JobRequest](),
-		serve:   returns((*exchange).manageJobs),
+		serve:   returns(jobHandler.manageJobs),
 	},
 	{
 		pattern: "GET /api/objects/{id}/migrations",
 		summary: "List an object's migrations and their progress",
 		at:      syncedHome,
 		needs:   read,
-		serve:   returns((*exchange).migrations),
+		serve:   returns(objectHandler.migrations),
 	},
 	{
 		pattern: "GET /api/objects/{id}/calls",
 		summary: "List an object's recent calls, newest first",
 		at:      home,
 		needs:   read,
-		serve:   returns((*exchange).calls),
+		serve:   returns(callHandler.calls),
 		params:  params{{"request_id", asString}, {"errors", asTrue}},
 	},
 	{
@@ -148,7 +148,7 @@ var objectOperations = []operation{
 		at:      home,
 		needs:   deploy,
 		body:    jsonBody[apitypes.CallRequest](),
-		serve:   returns((*exchange).makeCall),
+		serve:   returns(callHandler.makeCall),
 	},
 	{
 		pattern:  "POST /api/objects/{id}/test",
@@ -156,7 +156,7 @@ var objectOperations = []operation{
 		at:       anyStation,
 		needs:    deploy,
 		body:     optional(jsonBody[apitypes.SourceRequest]()),
-		serve:    returns((*exchange).test),
+		serve:    returns(sourceHandler.test),
 		readOnly: true,
 	},
 	{
@@ -164,7 +164,7 @@ var objectOperations = []operation{
 		summary: "Export an object as a tar archive",
 		at:      syncedHome,
 		needs:   write, // the archive contains queued emails, whose links can log in to an account
-		serve:   writes((*exchange).exportObject, archiveBody),
+		serve:   writes(sourceHandler.exportObject, archiveBody),
 		timeout: untimed,
 	},
 	{
@@ -174,7 +174,7 @@ var objectOperations = []operation{
 		at:      anyStation,
 		needs:   deploy,
 		body:    archiveBody,
-		serve:   returns((*exchange).importObject),
+		serve:   returns(sourceHandler.importObject),
 		timeout: untimed,
 	},
 }

@@ -12,8 +12,8 @@ import (
 )
 
 // staticFiles serves GET /api/objects/{id}/static.
-func (x *exchange) staticFiles(ctx context.Context, object id.Object, _ args) (*apitypes.FileList, error) {
-	files, err := x.editor().StaticFiles(ctx, object)
+func (x fileHandler) staticFiles(ctx context.Context, object id.Object, _ args) (*apitypes.FileList, error) {
+	files, err := x.editor.StaticFiles(ctx, object)
 	if err != nil {
 		return nil, err
 	}
@@ -25,7 +25,7 @@ func (x *exchange) staticFiles(ctx context.Context, object id.Object, _ args) (*
 }
 
 // putStatic serves POST /api/objects/{id}/static. The body is a tar archive whose files are streamed to storage.
-func (x *exchange) putStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticChanged, error) {
+func (x fileHandler) putStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticChanged, error) {
 	if err := x.tarBody(); err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (x *exchange) putStatic(ctx context.Context, object id.Object, _ args) (*ap
 		return nil, err
 	}
 	f := model.FolderChange{Object: object, RequestID: x.id}
-	incarnation, err := x.editor().CheckFolder(ctx, f)
+	incarnation, err := x.editor.CheckFolder(ctx, f)
 	if err != nil {
 		return nil, err
 	}
@@ -46,17 +46,17 @@ func (x *exchange) putStatic(ctx context.Context, object id.Object, _ args) (*ap
 		err = errs.New(errs.Invalid, "bad_archive", "The archive contains no files, or only hidden ones. Nothing was changed.")
 	}
 	if err != nil {
-		x.editor().DiscardFiles(object, files)
+		x.editor.DiscardFiles(object, files)
 		return nil, cmp.Or(t.body.err, err) // prefer the read error, which explains why the archive is malformed
 	}
-	if err := x.editor().PutStatic(ctx, f, incarnation, files); err != nil {
+	if err := x.editor.PutStatic(ctx, f, incarnation, files); err != nil {
 		return nil, err
 	}
 	return &apitypes.StaticChanged{ObjectConfirmation: confirmObject(object, "Stored the static files"), Count: len(files)}, nil
 }
 
 // deleteStatic serves POST /api/objects/{id}/static/delete.
-func (x *exchange) deleteStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticChanged, error) {
+func (x fileHandler) deleteStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticChanged, error) {
 	var request apitypes.DeleteStaticRequest
 	if err := x.readJSON("deletion", &request); err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (x *exchange) deleteStatic(ctx context.Context, object id.Object, _ args) (
 			return nil, err
 		}
 	}
-	deleted, err := x.editor().DeleteStatic(ctx, object, x.id, request.Names)
+	deleted, err := x.editor.DeleteStatic(ctx, object, x.id, request.Names)
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // plugins serves GET /api/plugins.
-func (x *exchange) plugins(context.Context, id.Object, args) (*apitypes.PluginList, error) {
+func (x monitorHandler) plugins(context.Context, id.Object, args) (*apitypes.PluginList, error) {
 	list := x.Plugins.Plugins()
 	return &apitypes.PluginList{Plugins: convertAll(list, toPlugin), Count: len(list)}, nil
 }
@@ -31,7 +31,7 @@ func toPlugin(p *pluginhost.Status) apitypes.Plugin {
 }
 
 // metrics serves GET /metrics in the Prometheus text format.
-func (x *exchange) metrics(ctx context.Context, _ id.Object, _ args) error {
+func (x monitorHandler) metrics(ctx context.Context, _ id.Object, _ args) error {
 	text, err := x.Views.Metrics(ctx)
 	if err == nil {
 		x.sendText("text/plain; version=0.0.4; charset=utf-8", text)
@@ -40,7 +40,7 @@ func (x *exchange) metrics(ctx context.Context, _ id.Object, _ args) error {
 }
 
 // ready serves GET /health/ready. It is like health, but responds with 503 if the station is not ready.
-func (x *exchange) ready(ctx context.Context, object id.Object, p args) (*apitypes.Health, error) {
+func (x monitorHandler) ready(ctx context.Context, object id.Object, p args) (*apitypes.Health, error) {
 	if err := x.checks().Ready(); err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (x *exchange) ready(ctx context.Context, object id.Object, p args) (*apityp
 }
 
 // health serves GET /health. It responds with 200 even if checks fail.
-func (x *exchange) health(context.Context, id.Object, args) (*apitypes.Health, error) {
+func (x monitorHandler) health(context.Context, id.Object, args) (*apitypes.Health, error) {
 	return x.toHealth(x.checks()), nil
 }
 
@@ -60,7 +60,7 @@ func (x *exchange) toHealth(h health.Health) *apitypes.Health {
 }
 
 // summary serves GET /health/summary, which covers the whole cluster.
-func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (*apitypes.HealthSummaryResponse, error) {
+func (x monitorHandler) summary(ctx context.Context, _ id.Object, _ args) (*apitypes.HealthSummaryResponse, error) {
 	summary := toSummary(x.Views.Summary(ctx, x.scope()))
 	if x.scope() == "" {
 		if last := x.BackupSchedule.Status(ctx).Last; last != nil {
@@ -93,7 +93,7 @@ func toProblem(p *health.Reason) apitypes.Problem {
 
 // checks returns the station's health checks. Any client can see which check fails, but only operators see the reason,
 // which may quote logs and paths.
-func (x *exchange) checks() health.Health {
+func (x monitorHandler) checks() health.Health {
 	h := x.Views.Health()
 	if x.allow(read, "") != nil {
 		hideProblems(h)

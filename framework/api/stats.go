@@ -14,7 +14,7 @@ import (
 const statsPage = 100
 
 // stats serves GET /api/stats.
-func (x *exchange) stats(ctx context.Context, _ id.Object, p args) (*apitypes.StatsResponse, error) {
+func (x monitorHandler) stats(ctx context.Context, _ id.Object, p args) (*apitypes.StatsResponse, error) {
 	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors), Only: x.scope()}
 	var err error
 	q.Limit, err = limit(p, statsPage)
@@ -46,7 +46,7 @@ func (x *exchange) stats(ctx context.Context, _ id.Object, p args) (*apitypes.St
 	if !sizes {
 		return response, nil
 	}
-	usage, disk, err := x.diskUsage(ctx, convertAll(f.Objects, func(o *stats.ObjectStats) id.Object { return o.Object }))
+	usage, disk, err := x.diskUsage(ctx, x.Store, x.Views, convertAll(f.Objects, func(o *stats.ObjectStats) id.Object { return o.Object }))
 	for i := range usage {
 		response.Objects[i].Size = &usage[i]
 	}

@@ -31,8 +31,8 @@ func (r *trackingReader) Read(p []byte) (int, error) { r.wasRead.Store(true); re
 // large, or if the object is deleted mid-upload.
 func TestPutFileLeavesNothing(t *testing.T) {
 	s := open(t, "a.lua", storeScript, "lib/m.lua", "return 1")
-	h := s.Handler.(*listener)
-	if _, _, err := h.storeFile(t.Context(), model.FileChange{Object: "a", Name: "there"}, strings.NewReader("x")); err != nil {
+	h := s.Handler.(*frontend)
+	if _, _, err := filesOf(h).storeFile(t.Context(), model.FileChange{Object: "a", Name: "there"}, strings.NewReader("x")); err != nil {
 		t.Fatal(err)
 	}
 	for what, c := range map[string]struct {
@@ -48,7 +48,7 @@ func TestPutFileLeavesNothing(t *testing.T) {
 		"missing file":  {model.FileChange{Object: "a", Name: "f", IfMatch: model.Any}, errs.Precondition},
 	} {
 		r := &trackingReader{Reader: strings.NewReader("x")}
-		_, _, err := h.storeFile(t.Context(), c.file, r)
+		_, _, err := filesOf(h).storeFile(t.Context(), c.file, r)
 		wantKind(t, what, err, c.kind, "")
 		if r.wasRead.Load() {
 			t.Errorf("%s: the file was read", what)
@@ -56,20 +56,21 @@ func TestPutFileLeavesNothing(t *testing.T) {
 	}
 	broken := errors.New("broken")
 	failing := io.MultiReader(strings.NewReader("x"), iotest.ErrReader(broken))
-	if _, _, err := h.storeFile(t.Context(), model.FileChange{Object: "a", Name: "f"}, failing); !errors.Is(err, broken) {
+	if _, _, err := filesOf(h).storeFile(t.Context(), model.FileChange{Object: "a", Name: "f"}, failing); !errors.Is(err, broken) {
 		t.Errorf("a reader's error became %v", err)
 	}
 	h.Kernel.Limits.File = 10 // safe, because no call is running
-	if _, _, err := h.storeFile(t.Context(), model.FileChange{Object: "a", Name: "full"}, strings.NewReader("0123456789")); err != nil {
+	full := strings.NewReader("0123456789")
+	if _, _, err := filesOf(h).storeFile(t.Context(), model.FileChange{Object: "a", Name: "full"}, full); err != nil {
 		t.Errorf("a file at the limit: %v", err)
 	}
-	_, _, err := h.storeFile(t.Context(), model.FileChange{Object: "a", Name: "f"}, zeros{})
+	_, _, err := filesOf(h).storeFile(t.Context(), model.FileChange{Object: "a", Name: "f"}, zeros{})
 	wantKind(t, "endless file", err, errs.TooLarge, "file_too_large")
 
 	arriving, going := io.Pipe()
 	begun, done := make(chan struct{}), make(chan error, 1)
 	go func() {
-		_, _, err := h.storeFile(t.Context(), model.FileChange{Object: "a", Name: "late"}, arriving)
+		_, _, err := filesOf(h).storeFile(t.Context(), model.FileChange{Object: "a", Name: "late"}, arriving)
 		done <- err
 	}()
 	go func() { _, _ = io.WriteString(going, "begin"); close(begun) }()
@@ -83,18 +84,18 @@ func TestPutFileLeavesNothing(t *testing.T) {
 	if err != nil || len(list) > 0 {
 		t.Errorf("got the files %v and the error %v, want neither", list, err)
 	}
-	_, _, err = h.listFiles(t.Context(), storage.FilesQuery{Object: "a"})
+	_, _, err = filesOf(h).listFiles(t.Context(), storage.FilesQuery{Object: "a"})
 	wantKind(t, "listing a deleted object", err, errs.NotFound, "")
 }
 
 // TestListFiles checks listing files in pages of any size, and looking up a file by its exact name.
 func TestListFiles(t *testing.T) {
 	s := open(t, "a.lua", storeScript)
-	h := s.Handler.(*listener)
+	h := s.Handler.(*frontend)
 	names := []string{"a", "a b", "ab", "b"}
 	for _, name := range names {
 		f := model.FileChange{Object: "a", Name: name, Type: "text/plain"}
-		if _, _, err := h.storeFile(t.Context(), f, strings.NewReader(name)); err != nil {
+		if _, _, err := filesOf(h).storeFile(t.Context(), f, strings.NewReader(name)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -111,7 +112,7 @@ func TestListFiles(t *testing.T) {
 		{storage.FilesQuery{Prefix: "c"}, "", false},
 	} {
 		c.q.Object = "a"
-		page, more, err := h.listFiles(t.Context(), c.q)
+		page, more, err := filesOf(h).listFiles(t.Context(), c.q)
 		var got []string
 		for _, f := range page {
 			if f.Hash != storage.Hash([]byte(f.Name)) || f.Size != int64(len(f.Name)) || f.Type != "text/plain" || f.Time.IsZero() {
@@ -123,12 +124,12 @@ func TestListFiles(t *testing.T) {
 			t.Errorf("%+v: got %q, more %v, %v; want %q, %v", c.q, got, more, err, c.want, c.more)
 		}
 	}
-	if f, err := h.statFile(t.Context(), "a", "a"); err != nil || f.Name != "a" || f.Size != 1 {
+	if f, err := filesOf(h).statFile(t.Context(), "a", "a"); err != nil || f.Name != "a" || f.Size != 1 {
 		t.Errorf("statFile: got %+v, %v", f, err)
 	}
-	_, err := h.statFile(t.Context(), "a", "a ")
+	_, err := filesOf(h).statFile(t.Context(), "a", "a ")
 	wantKind(t, "prefix of a name", err, errs.NotFound, "no_such_file")
-	if err := h.removeFile(t.Context(), model.FileChange{Object: "a", Name: "ab"}); err != nil {
+	if err := filesOf(h).removeFile(t.Context(), model.FileChange{Object: "a", Name: "ab"}); err != nil {
 		t.Fatal(err)
 	}
 	s.wantBody("a", "a a b b")
@@ -137,9 +138,9 @@ func TestListFiles(t *testing.T) {
 // TestStoreValue checks that keys and values are validated, and stored in the same form as when a script writes them.
 func TestStoreValue(t *testing.T) {
 	s := open(t, "a.lua", storeScript)
-	h := s.Handler.(*listener)
+	h := s.Handler.(*frontend)
 	set := func(key, value string) error {
-		_, err := h.storeValue(t.Context(), model.StateChange{Object: "a", Key: key, Value: []byte(value)}, "")
+		_, err := stateOf(h).storeValue(t.Context(), model.StateChange{Object: "a", Key: key, Value: []byte(value)}, "")
 		return err
 	}
 	if err := set("k", ` { "b" : 1.0, "a" : [ ] } `); err != nil {
@@ -157,10 +158,10 @@ func TestStoreValue(t *testing.T) {
 	wantKind(t, "a reserved key", set("\x00a", "1"), errs.Invalid, "bad_key")
 	wantKind(t, "a key that is not UTF-8", set("\xff", "1"), errs.Invalid, "bad_key")
 	wantKind(t, "a long key", set(strings.Repeat("k", storage.MaxKey+1), "1"), errs.TooLarge, "key_limit")
-	_, err = h.storeValue(t.Context(), model.StateChange{Object: "none", Key: "k", Value: []byte("1")}, "")
+	_, err = stateOf(h).storeValue(t.Context(), model.StateChange{Object: "none", Key: "k", Value: []byte("1")}, "")
 	wantKind(t, "no object", err, errs.NotFound, "")
-	wantKind(t, "no object", h.removeValue(t.Context(), model.StateChange{Object: "none", Key: "k"}), errs.NotFound, "")
-	wantKind(t, "no key", h.removeValue(t.Context(), model.StateChange{Object: "a", Key: "none"}), errs.NotFound, "no_such_key")
+	wantKind(t, "no object", stateOf(h).removeValue(t.Context(), model.StateChange{Object: "none", Key: "k"}), errs.NotFound, "")
+	wantKind(t, "no key", stateOf(h).removeValue(t.Context(), model.StateChange{Object: "a", Key: "none"}), errs.NotFound, "no_such_key")
 	page, _, err := h.Kernel.State(t.Context(), model.StateQuery{Object: "a"})
 	if err != nil || len(page) != 1 {
 		t.Errorf("the state is %v, %v", page, err)
@@ -188,13 +189,13 @@ func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 
 // TestReadFile checks that a file is opened only if it still has the expected hash.
 func TestReadFile(t *testing.T) {
-	h := open(t, "a.lua", storeScript).Handler.(*listener)
-	if _, _, err := h.storeFile(t.Context(), model.FileChange{Object: "a", Name: "f"}, strings.NewReader("content")); err != nil {
+	h := open(t, "a.lua", storeScript).Handler.(*frontend)
+	if _, _, err := filesOf(h).storeFile(t.Context(), model.FileChange{Object: "a", Name: "f"}, strings.NewReader("content")); err != nil {
 		t.Fatal(err)
 	}
 	hash := storage.Hash([]byte("content"))
 	read := func(object id.Object, name, hash string, from int64) (string, io.Closer, error) {
-		r, err := h.openFile(t.Context(), object, name, hash, from)
+		r, err := filesOf(h).openFile(t.Context(), object, name, hash, from)
 		if err != nil {
 			return "", nil, err
 		}
@@ -238,7 +239,7 @@ func (s *station) wantBody(object, want string) {
 func TestReservedKeys(t *testing.T) {
 	h := open(t, "a.lua", `
 function POST() state.set("k", 1) for n = 1, 3 do schedule.after(3600, "f", nil, { name = "job " .. n }) end end
-function f() end`).Handler.(*listener)
+function f() end`).Handler.(*frontend)
 	operator := id.Caller{Roles: []string{id.RoleOperator}}
 	if _, err := h.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: "POST", Caller: operator}); err != nil {
 		t.Fatal(err)
@@ -257,9 +258,10 @@ function f() end`).Handler.(*listener)
 			t.Errorf("%+v: got %+v %v %v", q, page, more, err)
 		}
 	}
-	_, err = h.storeValue(t.Context(), model.StateChange{Object: "a", Key: key, Value: []byte("1")}, "")
+	_, err = stateOf(h).storeValue(t.Context(), model.StateChange{Object: "a", Key: key, Value: []byte("1")}, "")
 	wantKind(t, "setting a job's key", err, errs.Invalid, "bad_key")
-	wantKind(t, "deleting a job's key", h.removeValue(t.Context(), model.StateChange{Object: "a", Key: key}), errs.Invalid, "bad_key")
+	err = stateOf(h).removeValue(t.Context(), model.StateChange{Object: "a", Key: key})
+	wantKind(t, "deleting a job's key", err, errs.Invalid, "bad_key")
 	m, err := h.Sources.Metadata(t.Context(), operator, "a")
 	if err != nil || strings.Join(m.Keys, " ") != "k" {
 		t.Errorf("the metadata has the keys %q, %v", m.Keys, err)
@@ -269,3 +271,6 @@ function f() end`).Handler.(*listener)
 		t.Errorf("got %+v, %v; want 3 waiting jobs", l, err)
 	}
 }
+
+func filesOf(f *frontend) fileHandler  { return bound[fileHandler](f, nil) }
+func stateOf(f *frontend) stateHandler { return bound[stateHandler](f, nil) }

@@ -20,13 +20,13 @@ import (
 // This file implements the operator's access to files, as a layer between the handlers and the kernel or storage.
 
 // listFiles returns an object's files as of its last commit, and reports whether there are more. A limit of 0 means no limit.
-func (a *shared) listFiles(ctx context.Context, q storage.FilesQuery) (list []storage.File, more bool, err error) {
-	if err := a.Sources.CheckInService(q.Object); err != nil {
+func (x fileTransfer) listFiles(ctx context.Context, q storage.FilesQuery) (list []storage.File, more bool, err error) {
+	if err := x.Sources.CheckInService(q.Object); err != nil {
 		return nil, false, err
 	}
 	for limit := cmp.Or(q.Limit, math.MaxInt-1); ; q.After = list[len(list)-1].Name {
 		q.Limit = min(storage.MaxPage, limit+1-len(list)) // the extra file shows whether more follow
-		page, err := a.files.Files(ctx, q)
+		page, err := x.files.Files(ctx, q)
 		if err != nil {
 			return nil, false, err
 		}
@@ -41,8 +41,8 @@ func (a *shared) listFiles(ctx context.Context, q storage.FilesQuery) (list []st
 }
 
 // statFile returns a file's metadata.
-func (a *shared) statFile(ctx context.Context, object id.Object, name string) (storage.File, error) {
-	err := a.Sources.CheckInService(object)
+func (x fileTransfer) statFile(ctx context.Context, object id.Object, name string) (storage.File, error) {
+	err := x.Sources.CheckInService(object)
 	if err == nil {
 		err = storage.CheckFileName(name)
 	}
@@ -50,7 +50,7 @@ func (a *shared) statFile(ctx context.Context, object id.Object, name string) (s
 		return storage.File{}, err
 	}
 	// An exact match sorts before all other names with the same prefix.
-	list, err := a.files.Files(ctx, storage.FilesQuery{Object: object, Prefix: name, Limit: 1})
+	list, err := x.files.Files(ctx, storage.FilesQuery{Object: object, Prefix: name, Limit: 1})
 	switch {
 	case err != nil:
 		return storage.File{}, err
@@ -62,11 +62,11 @@ func (a *shared) statFile(ctx context.Context, object id.Object, name string) (s
 
 // openFile returns a file's contents, starting at an offset. It fails if the file no longer has the given hash. ctx does not need a
 // deadline.
-func (a *shared) openFile(ctx context.Context, object id.Object, name, hash string, from int64) (io.ReadCloser, error) {
-	if err := a.Sources.CheckInService(object); err != nil {
+func (x fileTransfer) openFile(ctx context.Context, object id.Object, name, hash string, from int64) (io.ReadCloser, error) {
+	if err := x.Sources.CheckInService(object); err != nil {
 		return nil, err
 	}
-	f, r, err := a.files.ReadFile(ctx, object, name, from)
+	f, r, err := x.files.ReadFile(ctx, object, name, from)
 	if err == nil && f.Hash != hash {
 		_ = r.Close() // nothing was read
 		err = errs.New(errs.NotFound, "", "The contents of the file %q have changed.", name)
@@ -85,68 +85,68 @@ func (a *shared) openFile(ctx context.Context, object id.Object, name, hash stri
 // storeFile stores the content of r as a file, in its own commit. It does not read r if the object would refuse the file.
 // An error from r is returned unchanged. ctx does not need a deadline. If the error is errs.Unknown, the file might
 // have been stored anyway.
-func (a *shared) storeFile(ctx context.Context, f model.FileChange, r io.Reader) (stored storage.File, isNew bool, err error) {
+func (x fileHandler) storeFile(ctx context.Context, f model.FileChange, r io.Reader) (stored storage.File, isNew bool, err error) {
 	if err := storage.CheckFileName(f.Name); err != nil {
 		return storage.File{}, false, err
 	}
 	if err := storage.CheckMediaType(f.Type); err != nil {
 		return storage.File{}, false, err
 	}
-	incarnation, err := a.editor().CheckFile(ctx, f)
+	incarnation, err := x.editor.CheckFile(ctx, f)
 	if err != nil {
 		return storage.File{}, false, err
 	}
-	u, err := a.stageFile(ctx, f.Object, r)
+	u, err := x.stageFile(ctx, f.Object, r)
 	if err != nil {
 		return storage.File{}, false, err
 	}
-	return a.editor().PutFile(ctx, f, incarnation, u)
+	return x.editor.PutFile(ctx, f, incarnation, u)
 }
 
 // removeFile deletes a file in its own commit.
-func (a *shared) removeFile(ctx context.Context, d model.FileChange) error {
+func (x fileHandler) removeFile(ctx context.Context, d model.FileChange) error {
 	if err := storage.CheckFileName(d.Name); err != nil {
 		return err
 	}
-	return a.editor().DeleteFile(ctx, d)
+	return x.editor.DeleteFile(ctx, d)
 }
 
 // stageFile stores an upload for a later commit. The object does not have to exist yet. Errors include errs.TooLarge.
-func (a *shared) stageFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error) {
-	u, err := a.files.WriteFile(ctx, object, http.MaxBytesReader(nil, io.NopCloser(r), a.Kernel.Limits.File))
+func (x fileTransfer) stageFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error) {
+	u, err := x.files.WriteFile(ctx, object, http.MaxBytesReader(nil, io.NopCloser(r), x.limits.File))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		err = errs.New(errs.TooLarge, "file_too_large",
-			"The file exceeds the size limit of %s. Send a smaller file, or raise limits.file_size.", textutil.Size(a.Kernel.Limits.File))
+			"The file exceeds the size limit of %s. Send a smaller file, or raise limits.file_size.", textutil.Size(x.limits.File))
 	}
 	return u, err
 }
 
 // storeFolder stores a folder's files in one commit. next returns each file with its name relative to the folder, then io.EOF.
 // Any other error from next is returned unchanged. Old files are kept until a later upload, for clients that still have a page open.
-func (a *shared) storeFolder(ctx context.Context, f model.FolderChange, next nextFile) (stored, deleted int, err error) {
+func (x fileHandler) storeFolder(ctx context.Context, f model.FolderChange, next nextFile) (stored, deleted int, err error) {
 	if folder, ok := strings.CutSuffix(f.Folder, "/"); !ok || storage.CheckFileName(folder) != nil {
 		return 0, 0, errs.New(errs.Invalid, "bad_file_name", "%q is not a valid folder name. It must end with a slash, as in app/.",
 			textutil.Clip(f.Folder, storage.MaxFileName))
 	}
-	incarnation, err := a.editor().CheckFolder(ctx, f)
+	incarnation, err := x.editor.CheckFolder(ctx, f)
 	if err != nil {
 		return 0, 0, err
 	}
-	files, err := a.stageFolder(ctx, f, next)
+	files, err := x.stageFolder(ctx, f, next)
 	if err == nil && len(files) == 0 {
 		err = errs.New(errs.Invalid, "bad_archive", "The archive contains no files for the folder %q. Nothing was changed.", f.Folder)
 	}
 	if err != nil {
-		a.editor().DiscardFiles(f.Object, files)
+		x.editor.DiscardFiles(f.Object, files)
 		return 0, 0, err
 	}
-	deleted, err = a.editor().PutFolder(ctx, f, incarnation, files)
+	deleted, err = x.editor.PutFolder(ctx, f, incarnation, files)
 	return len(files), deleted, err
 }
 
 // stageFolder stages a folder's files. On error, it also returns the files staged so far, which the caller must discard.
-func (a *shared) stageFolder(ctx context.Context, f model.FolderChange, next nextFile) (files []storage.FileChange, err error) {
-	limits, size, names := &a.Kernel.Limits, int64(0), map[string]bool{}
+func (x fileHandler) stageFolder(ctx context.Context, f model.FolderChange, next nextFile) (files []storage.FileChange, err error) {
+	limits, size, names := x.limits, int64(0), map[string]bool{}
 	for {
 		name, r, err := next()
 		if err == io.EOF { //nolint:errorlint // only an unwrapped io.EOF marks the end
@@ -168,7 +168,7 @@ func (a *shared) stageFolder(ctx context.Context, f model.FolderChange, next nex
 				"The object %q would exceed its limit of %d files. Upload fewer files, or raise limits.file_count.",
 				f.Object, limits.FileCount)
 		}
-		u, err := a.stageFile(ctx, f.Object, r)
+		u, err := x.stageFile(ctx, f.Object, r)
 		if err != nil {
 			return files, err
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/dbbasic/station/framework/dataedit"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
@@ -17,8 +16,8 @@ import (
 
 // storeValue sets a state key, or only the given field of its value, in a separate commit. It returns the hash of the key's new value. If
 // the error is errs.Unknown, the value might have been stored anyway.
-func (a *shared) storeValue(ctx context.Context, s model.StateChange, field string) (hash string, err error) {
-	served, err := a.Sources.Find(s.Object)
+func (x stateHandler) storeValue(ctx context.Context, s model.StateChange, field string) (hash string, err error) {
+	served, err := x.Sources.Find(s.Object)
 	if err != nil {
 		return "", err
 	}
@@ -35,9 +34,9 @@ func (a *shared) storeValue(ctx context.Context, s model.StateChange, field stri
 		return "", err
 	}
 	if field == "" {
-		return storage.Hash(s.Value), a.editor().SetState(ctx, s)
+		return storage.Hash(s.Value), x.editor.SetState(ctx, s)
 	}
-	whole, err := a.editor().SetField(ctx, s, field, func(value []byte) error {
+	whole, err := x.editor.SetField(ctx, s, field, func(value []byte) error {
 		_, err := luahost.StateValue(value, limits)
 		return err
 	})
@@ -58,11 +57,11 @@ func parseTTL(text string) (time.Duration, error) {
 }
 
 // removeValue deletes a state key in its own commit.
-func (a *shared) removeValue(ctx context.Context, d model.StateChange) error {
+func (x stateHandler) removeValue(ctx context.Context, d model.StateChange) error {
 	if err := checkKey(d.Key, storage.MaxKey); err != nil {
 		return err
 	}
-	return a.editor().DeleteState(ctx, d)
+	return x.editor.DeleteState(ctx, d)
 }
 
 // checkKey returns an error unless key is a valid state key of at most limit bytes.
@@ -75,5 +74,3 @@ func checkKey(key string, limit int) error {
 	}
 	return nil
 }
-
-func (a *shared) editor() dataedit.Editor { return dataedit.Editor{Kernel: a.Kernel} }

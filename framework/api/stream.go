@@ -20,7 +20,7 @@ var transientKinds = []errs.Kind{errs.Unavailable, errs.Busy, errs.Timeout, errs
 
 // stream sends Server-Sent Events until the client disconnects, the station stops or a permanent error occurs. read
 // waits for the next events and returns a function that sends them.
-func (x *exchange) stream(ctx context.Context, read func(context.Context) (send func() error, err error)) error {
+func (x monitorHandler) stream(ctx context.Context, read func(context.Context) (send func() error, err error)) error {
 	release, err := x.acquireSlot(streamSlots, streamsPerToken)
 	if err != nil {
 		return err

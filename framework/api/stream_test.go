@@ -108,7 +108,7 @@ func TestCrossSiteStream(t *testing.T) {
 func TestStreamBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", logScript)
-		a := s.Handler.(*listener).shared
+		a := s.Handler.(*frontend).shared
 		must(t, a.operators.acquire(share{}, streamSlots, maxStreams-1, 0))
 		s.do("HEAD", "/api/changes", "").wantStatus(t, 200)
 		changes := s.follow(t, "/api/changes?logs=true")

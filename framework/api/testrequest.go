@@ -29,14 +29,15 @@ var (
 // object under test. Visitor requests go through the public listener, and operator requests go through the operator listener.
 func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestResponse {
 	scripts := sources.Isolated(site.Object, site.VM)
-	a := newShared(r.Context(), slog.New(slog.DiscardHandler), site.Station, Parts{
+	c := newComponents(Parts{
 		Kernel:    &kernel.Dispatcher{Options: kernel.Options{Limits: site.Limits}}, // only the limits are read
 		Sources:   scripts,
 		Views:     observe.NewViews(observe.Options{Sources: scripts}),
 		Cluster:   &membership.Standalone{},
 		Listeners: events.NewQuota(events.DefaultLimits()),
 	})
-	a.runner, a.files, a.verifier = site, site, noTokens{}
+	c.runner, c.files, c.verifier = site, site, noTokens{}
+	a := newShared(r.Context(), slog.New(slog.DiscardHandler), site.Station, c.Parts)
 	a.endless = r.Context() // a call ends with its test
 	client := testOperator
 	if visitor {
@@ -52,7 +53,8 @@ func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestR
 	// The buffer does not support flushing, which makes an event stream end after its start event. It needs no size limit of its own
 	// because the test's file size limit already bounds the body.
 	w := &responseBuffer{header: http.Header{}, limit: math.MaxInt}
-	l.ServeHTTP(w, r)
+	f := frontend{l, c}
+	f.ServeHTTP(w, r)
 	return model.TestResponse{Status: w.status, Header: w.header, Body: w.body}
 }
 
