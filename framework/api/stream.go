@@ -4,19 +4,16 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
 // streamPause is the delay before retrying a failed read. It is also used as the reconnection delay for EventSource clients.
 const streamPause = time.Second
-
-// transientKinds lists the transient error kinds, which do not end a stream.
-var transientKinds = []errs.Kind{errs.Unavailable, errs.Busy, errs.Timeout, errs.Unknown}
 
 // stream sends Server-Sent Events until the client disconnects, the station stops or a permanent error occurs. read
 // waits for the next events and returns a function that sends them.
@@ -50,7 +47,7 @@ func (x monitorHandler) stream(ctx context.Context, read func(context.Context) (
 		case !stops && ctx.Err() != nil: // the client has disconnected
 			return nil
 		case err == nil:
-		case !stops && slices.Contains(transientKinds, e.Kind):
+		case !stops && retryable.Read(err):
 			x.event(": waiting: %s\n\n", e.CodeOf())
 		default:
 			x.logFailure(e, e.HTTPStatus())

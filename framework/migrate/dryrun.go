@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
@@ -60,7 +61,7 @@ func dryRun(ctx context.Context, k *kernel.Dispatcher, object id.Object, draft P
 		return Report{}, err
 	case limited.Err() != nil:
 		report.Stopped = fmt.Sprintf("The dry run stopped after %g seconds.", limit.Seconds())
-	case errs.From(err).Code == "dry_run_limit" || !isFailure(err):
+	case errs.From(err).Code == "dry_run_limit" || retryable.Run(err):
 		report.Stopped = errs.From(err).Text()
 	default:
 		report.Migrations[at].State, report.Migrations[at].Err = Failed, err

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/migration"
@@ -357,7 +358,7 @@ func (r *Runner) settle(w *worker, name string, err error) (pause time.Duration,
 			r.Kernel.Jobs.Wake(w.object)
 		}
 		return 0, true
-	case !isFailure(err):
+	case retryable.Run(err): // after an unknown outcome, the marker shows whether the batch was stored
 		r.Log.Debug("migration postponed", "object", w.object, "migration", name, "error", err)
 		return outagePause, false
 	}
@@ -375,14 +376,4 @@ func (r *Runner) settle(w *worker, name string, err error) (pause time.Duration,
 func cannotRunHere(err error) bool {
 	e := errs.From(err)
 	return e.Kind == errs.NotFound || e.Kind == errs.Source || e.Code == "object_moving" || e.Code == model.OutOfService
-}
-
-// isFailure reports whether a batch's error should count as a failure of the migration rather than as a transient problem. An unknown
-// commit outcome is transient: the batch is safe to retry because the marker shows whether it was stored.
-func isFailure(err error) bool {
-	switch errs.KindOf(err) {
-	case errs.Busy, errs.Unavailable, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:
-		return false
-	}
-	return true
 }

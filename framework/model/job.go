@@ -1,8 +1,8 @@
 package model
 
 import (
+	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/model/jobs"
-	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -32,9 +32,5 @@ func (j *Job) StaysScheduled(err error) bool {
 	if j.SideEffects {
 		return false
 	}
-	switch errs.KindOf(err) {
-	case errs.Busy, errs.Unavailable, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:
-		return true
-	}
-	return !j.Began
+	return retryable.Run(err) || !j.Began
 }
