@@ -12,8 +12,11 @@
 package testenv
 
 import (
+	"cmp"
 	"flag"
+	"fmt"
 	"math/rand/v2"
+	"os"
 	"os/exec"
 	"strconv"
 	"sync"
@@ -21,9 +24,18 @@ import (
 	"time"
 )
 
-// Patience is how long a test waits for something that must happen. The duration is long because the machine may be overloaded,
-// and shorter than the timeout of "go test" so that the test can report what it was waiting for.
-const Patience = 5 * time.Minute
+// Patience is how long a test waits for something that must happen. The default of 30 seconds lets a failing test end quickly. On an
+// overloaded machine, set STATION_TEST_PATIENCE to a longer duration, such as 5m.
+var Patience = patience()
+
+func patience() time.Duration {
+	text := cmp.Or(os.Getenv("STATION_TEST_PATIENCE"), "30s")
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 {
+		panic(fmt.Sprintf("STATION_TEST_PATIENCE is %q; set it to a positive duration such as 5m", text))
+	}
+	return d
+}
 
 const defaultSeed = 1
 

@@ -3,7 +3,17 @@ package testenv
 import (
 	"flag"
 	"testing"
+	"time"
 )
+
+func TestPatience(t *testing.T) {
+	for text, want := range map[string]time.Duration{"": 30 * time.Second, "5m": 5 * time.Minute} {
+		t.Setenv("STATION_TEST_PATIENCE", text)
+		if got := patience(); got != want {
+			t.Errorf("got %v for %q, want %v", got, text, want)
+		}
+	}
+}
 
 func TestSeed(t *testing.T) {
 	given := *seedFlag

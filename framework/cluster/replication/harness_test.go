@@ -117,6 +117,12 @@ type station struct {
 func newNetwork(t *testing.T, names ...id.Station) *network {
 	t.Helper()
 	testenv.Parallel(t)
+	return newSerialNetwork(t, names...)
+}
+
+// newSerialNetwork is like newNetwork, but does not call t.Parallel, which synctest forbids.
+func newSerialNetwork(t *testing.T, names ...id.Station) *network {
+	t.Helper()
 	n := &network{t: t, registry: clustertest.NewMemory(), disk: storagetest.NewMemory(), stations: map[id.Station]*station{}}
 	for _, name := range names {
 		n.join(name)

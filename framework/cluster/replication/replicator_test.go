@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/replication"
@@ -89,8 +90,10 @@ func TestCatchUpWithBusyHome(t *testing.T) {
 }
 
 // TestFileTransferDoesNotBlock checks that other objects keep replicating while a replica downloads a file.
-func TestFileTransferDoesNotBlock(t *testing.T) {
-	n := newNetwork(t, "s1", "s2")
+func TestFileTransferDoesNotBlock(t *testing.T) { synctest.Test(t, fileTransferDoesNotBlock) }
+
+func fileTransferDoesNotBlock(t *testing.T) {
+	n := newSerialNetwork(t, "s1", "s2")
 	n.fetches = make(chan chan struct{}, 10)
 	n.create("s1", "photos", "other")
 	home, replica := n.stations["s1"], n.stations["s2"]

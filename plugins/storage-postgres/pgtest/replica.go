@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"testing"
 	"time"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // Replica starts a streaming replica of s that is removed when the test ends. From then on, s confirms a commit only after the
@@ -21,7 +23,7 @@ func (s *Server) Replica(t testing.TB, port int) *Server {
 
 	Exec(t, s.URL("postgres"), `ALTER SYSTEM SET synchronous_standby_names = '*'`, `SELECT pg_reload_conf()`)
 	const isSynchronous = `SELECT count(*) > 0 FROM pg_stat_replication WHERE sync_state = 'sync' AND state = 'streaming'`
-	for deadline := time.Now().Add(5 * time.Minute); !Query[bool](t, s.URL("postgres"), isSynchronous); {
+	for deadline := time.Now().Add(testenv.Patience); !Query[bool](t, s.URL("postgres"), isSynchronous); {
 		if time.Now().After(deadline) {
 			t.Fatalf("the replica did not become synchronous:\n%s", r.Log())
 		}

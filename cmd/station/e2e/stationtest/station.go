@@ -39,7 +39,7 @@ const Connections = 64
 const Strict = testenv.Soak
 
 // Patience is how long a test waits for an expected event.
-const Patience = testenv.Patience
+var Patience = testenv.Patience
 
 // BundledScripts returns a read-only folder with only the bundled scripts. The checkout's own folder may contain a developer's scripts.
 var BundledScripts = sync.OnceValues(func() (string, error) {
