@@ -27,7 +27,7 @@ func (l *live) build(station id.Station, at hlc.Time, epoch uint64, tx *transact
 	stamp := hlc.Stamp{Time: at, Station: station}
 	c := storage.Commit{
 		Incarnation: max(l.info.Incarnation, 1), Sequence: l.info.Sequence + 1, Stamp: stamp,
-		Entries: tx.entries, Version: tx.version, Working: tx.working,
+		Entries: tx.entries, Version: tx.version,
 	}
 	c.Due = l.due(tx)
 	for _, was := range tx.touched.Changes {
@@ -65,8 +65,5 @@ func (l *live) applied(c *storage.Commit) {
 	}
 	if c.Version != nil {
 		l.info.Head, l.info.Hash = c.Version.Number, c.Version.Hash
-	}
-	if c.Working > 0 {
-		l.info.Working = c.Working
 	}
 }

@@ -82,7 +82,7 @@ func (o *object) applyCommit(ctx context.Context, c storage.Commit) (*pending, e
 		return nil, err
 	}
 	l := o.live
-	c.Object, c.Version, c.Working = o.id, nil, 0
+	c.Object, c.Version = o.id, nil
 	c.Incarnation, c.Sequence, c.Position = max(l.info.Incarnation, 1), l.info.Sequence+1, max(c.Position, lineage.NoData)
 	var err error
 	c.State, err = l.missing(c.State)
@@ -192,7 +192,6 @@ func (l *live) reset(name id.Object, stamp hlc.Stamp, versions []storage.Version
 			commits[i].Version = &versions[i]
 		}
 	}
-	commits[len(commits)-1].Working = l.info.Working
 	return commits
 }
 

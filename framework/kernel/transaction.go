@@ -33,9 +33,8 @@ type transaction struct {
 	written       int64                  // file bytes written
 	uploads       []string               // uploads that the script created
 	version       *storage.Version
-	working       uint64 // the version in the script file, or 0 if unchanged
-	deletesObject bool   // the commit starts a new, empty incarnation
-	updatesDue    bool   // recompute the due time, even if the jobs are paused
+	deletesObject bool // the commit starts a new, empty incarnation
+	updatesDue    bool // recompute the due time, even if the jobs are paused
 
 	// The remaining fields are used only by calls.
 	task          *task
@@ -66,7 +65,7 @@ const ChangeOverhead = 256
 func (tx *transaction) changesData() bool { return len(tx.touched.Changes)+len(tx.files.Changes) > 0 }
 
 func (tx *transaction) empty() bool {
-	return len(tx.touched.Changes)+len(tx.entries)+len(tx.files.Changes) == 0 && tx.version == nil && tx.working == 0
+	return len(tx.touched.Changes)+len(tx.entries)+len(tx.files.Changes) == 0 && tx.version == nil
 }
 
 // live returns the state that the call operates on. For a detached call, this is the call's snapshot.

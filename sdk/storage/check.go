@@ -42,8 +42,6 @@ func (t *Tip) Check(c *Commit, failed bool) error {
 		// Gaps are allowed: in a cluster, versions may have been created and removed while this station was offline.
 		return errs.New(errs.Invalid, "", "Object %q is already at version %d, so version %d cannot be added.",
 			c.Object, t.Head, c.Version.Number)
-	case c.Working > t.Head && (c.Version == nil || c.Working != c.Version.Number):
-		return errs.New(errs.Invalid, "", "The script file of object %q cannot hold version %d, which does not exist.", c.Object, c.Working)
 	}
 	return nil
 }
@@ -81,7 +79,7 @@ func CheckCommit(c *Commit) error {
 		if v.Number == 0 || v.Hash != Hash(v.Text) || !validYear(v.Time) {
 			return errs.New(errs.Invalid, "", "Version %d of object %q has an invalid number, time or hash.", v.Number, c.Object)
 		}
-		if err := CheckUses(v.Uses); err != nil {
+		if err := CheckVersion(v); err != nil {
 			return err
 		}
 	}
@@ -151,6 +149,8 @@ func hasDuplicate(n int, name func(i int) string) bool {
 	}
 	return len(seen) != n
 }
+
+func validHash(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }
 
 func validStamp(s hlc.Stamp) bool {
 	_, err := id.ParseStation(string(s.Station))

@@ -35,6 +35,7 @@ type Version struct {
 	Hash    string        `json:"hash,omitempty"`
 	Uses    []storage.Use `json:"uses,omitempty"`
 	Text    []byte        `json:"text,omitempty"`
+	Path    string        `json:"path,omitempty"`
 	NoHosts bool          `json:"no_hosts,omitempty"`
 }
 

@@ -101,10 +101,6 @@ func withSessions(sessions string) func(*storage.Commit) {
 	return func(c *storage.Commit) { c.Sessions = sessions }
 }
 
-func withWorking(n uint64) func(*storage.Commit) {
-	return func(c *storage.Commit) { c.Working = n }
-}
-
 // withState replaces a commit's state changes.
 func withState(list ...storage.StateChange) func(*storage.Commit) {
 	return func(c *storage.Commit) { c.State = list }

@@ -212,23 +212,6 @@ func checkTombstoneExpiry(s *subject) {
 	s.verifyDurable()
 }
 
-// checkWorking checks that a commit can record which version the script file holds, whether or not the commit adds a version,
-// and that the recorded value persists until another commit changes it.
-func checkWorking(s *subject) {
-	s.must(s.make("a", 1, withVersion(1, "one")))
-	s.verify("after a new version that does not set Working")
-	s.must(s.make("a", 2, withVersion(2, "two"), withWorking(2)))
-	s.verifyDurable()
-	s.must(s.make("a", 3, withWorking(1), withState(), withEntries()), s.make("a", 4, withVersion(3, "three")))
-	s.rejected("Working set to a version that does not exist", s.make("a", 5, withWorking(4)), invalid)
-	s.rejected("Working set beyond the commit's own version", s.make("a", 5, withVersion(4, "four"), withWorking(5)), invalid)
-	s.verifyDurable()
-	s.must(s.make("a", 5, withIncarnation(2)))
-	s.verify("in a new incarnation")
-	s.must(s.make("a", 6, withIncarnation(3), withVersion(4, "four"), withWorking(4)))
-	s.verifyDurable()
-}
-
 // checkSessions checks that Sessions persists until another commit sets it or a new incarnation starts.
 func checkSessions(s *subject) {
 	s.must(s.make("a", 1, withSessions("1/0/0/")))

@@ -71,7 +71,6 @@ var checks = []check{
 	{"Incarnations", checkIncarnations},
 	{"Tombstones", checkTombstones},
 	{"TombstoneExpiry", checkTombstoneExpiry},
-	{"Working", checkWorking},
 	{"Sessions", checkSessions},
 	{"Due", checkDue},
 	{"InvalidCommits", checkInvalid},

@@ -88,11 +88,15 @@ func ParseEntry(cols [][]byte, how Verdict) (e storage.Entry, ok bool) {
 	return e, true
 }
 
-// noHosts is the encoding of Version.NoHosts.
-const noHosts = " no-hosts"
+// The encodings of Version.NoHosts and Version.Path.
+const (
+	noHosts    = " no-hosts"
+	pathPrefix = " path="
+)
 
-// AppendVersion appends the columns of a version, without its source code. Module dependencies and Version.NoHosts follow the hash:
-// "<hash> lib_text@3 lib_time@1!2 no-hosts", where "!2" is Use.Skips.
+// AppendVersion appends the columns of a version, without its source code. Uses, NoHosts and Path follow the hash if they are set:
+// "<hash> lib_text@3=<hash> lib_time@1!2=<hash> no-hosts path=shop/cart.lua", where "!2" is Use.Skips. The path comes last because it
+// may contain spaces.
 func AppendVersion(b []byte, v *storage.Version) []byte {
 	b = append(AppendNumber(b, v.Number), '\t')
 	b = append(AppendTime(b, v.Time), '\t')
@@ -105,9 +109,15 @@ func AppendVersion(b []byte, v *storage.Version) []byte {
 		if u.Skips > 0 {
 			b = AppendNumber(append(b, '!'), u.Skips)
 		}
+		if u.Hash != "" {
+			b = append(append(b, '='), u.Hash...)
+		}
 	}
 	if v.NoHosts {
 		b = append(b, noHosts...)
+	}
+	if v.Path != "" {
+		b = Append(append(b, pathPrefix...), v.Path)
 	}
 	return b
 }
@@ -118,12 +128,15 @@ func ParseVersion(cols [][]byte) (v storage.Version, ok bool) {
 	t, ok2 := ParseTime(cols[1])
 	author, ok3 := Parse(cols[2])
 	message, ok4 := Parse(cols[3])
-	last, marked := bytes.CutSuffix(cols[4], []byte(noHosts))
+	last, escaped, _ := bytes.Cut(cols[4], []byte(pathPrefix))
+	path, ok5 := Parse(escaped)
+	last, marked := bytes.CutSuffix(last, []byte(noHosts))
 	hash, rest, more := bytes.Cut(last, []byte(" "))
-	if !ok1 || !ok2 || !ok3 || !ok4 || len(hash) != 64 || n == 0 {
+	if !ok1 || !ok2 || !ok3 || !ok4 || !ok5 || len(hash) != 64 || n == 0 {
 		return v, false
 	}
-	v = storage.Version{Number: n, Time: t, Author: string(author), Message: string(message), Hash: string(hash), NoHosts: marked}
+	v = storage.Version{Number: n, Time: t, Author: string(author), Message: string(message), Hash: string(hash)}
+	v.Path, v.NoHosts = string(path), marked
 	for more {
 		var text []byte
 		text, rest, more = bytes.Cut(rest, []byte(" "))
@@ -133,13 +146,14 @@ func ParseVersion(cols [][]byte) (v storage.Version, ok bool) {
 		}
 		v.Uses = append(v.Uses, use)
 	}
-	return v, storage.CheckUses(v.Uses) == nil
+	return v, storage.CheckVersion(&v) == nil
 }
 
 func parseUse(text []byte) (u storage.Use, ok bool) {
+	text, hash, _ := bytes.Cut(text, []byte("="))
 	module, numbers, _ := bytes.Cut(text, []byte("@"))
 	version, skips, skipping := bytes.Cut(numbers, []byte("!"))
-	u.Module = id.Object(module)
+	u.Module, u.Hash = id.Object(module), string(hash)
 	u.Version, ok = ParseNumber(version)
 	if ok && skipping {
 		u.Skips, ok = ParseNumber(skips)
