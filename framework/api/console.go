@@ -70,7 +70,7 @@ func (x consoleHandler) openObject(ctx context.Context, _ id.Object, p args) err
 		x.seeOther(x.linkTo(object))
 		return nil
 	}
-	declared, err := x.Sources.DeclaredBy(ctx, object)
+	declared, err := x.Sources.Access.DeclaredBy(ctx, object)
 	if err != nil {
 		return err
 	}

@@ -227,7 +227,7 @@ func parseReply(w *apitypes.Reply) (sources.Reply, error) {
 
 // runDryRun runs a call, discards its changes and returns the report.
 func (x callHandler) runDryRun(ctx context.Context, t sources.DryRun) (*apitypes.DryRunResult, error) {
-	run, err := x.Sources.DryRun(ctx, t)
+	run, err := x.Sources.Runner.DryRun(ctx, t)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 
 // metadata serves GET /api/objects/{id}.
 func (x sourceHandler) metadata(ctx context.Context, object id.Object, _ args) (*apitypes.MetadataResponse, error) {
-	m, err := x.Sources.Metadata(ctx, operator, object)
+	m, err := x.Sources.Reader.Metadata(ctx, operator, object)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func toReplica(r *membership.Replica) apitypes.Replica {
 // Test failures are reported in a successful response, but a draft that would be rejected on save causes an error.
 func (x sourceHandler) test(ctx context.Context, object id.Object, _ args) (*apitypes.TestReport, error) {
 	if x.r.Method != http.MethodPost || x.r.ContentLength == 0 { // the alias ?test=true is a GET
-		report, err := x.Sources.Test(ctx, object, x.scope())
+		report, err := x.Sources.Runner.Test(ctx, object, x.scope())
 		return toTestReport(&report), err
 	}
 	if err := x.allowSourceChange(object); err != nil { // the draft of a module is checked against other objects
@@ -91,7 +91,7 @@ func (x sourceHandler) test(ctx context.Context, object id.Object, _ args) (*api
 	if err != nil {
 		return nil, err
 	}
-	report, err := x.Sources.TestDraft(ctx, p, x.scope())
+	report, err := x.Sources.Runner.TestDraft(ctx, p, x.scope())
 	return toTestReport(&report), err
 }
 

@@ -15,7 +15,7 @@ func (x objectHandler) migrations(ctx context.Context, object id.Object, _ args)
 	if err != nil {
 		return nil, err
 	}
-	declared, err := x.Sources.Declared(ctx, s.Script)
+	declared, err := x.Sources.Access.Declared(ctx, s.Script)
 	if err != nil {
 		return nil, err
 	}

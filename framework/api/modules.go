@@ -25,7 +25,7 @@ func toModule(m *sources.Module) apitypes.Module {
 
 // allowSourceChange prevents a token that is limited to specific objects from changing a module, because any object may use the module.
 func (x sourceHandler) allowSourceChange(object id.Object) error {
-	if x.scope() == "" || !x.Sources.IsModule(object) {
+	if x.scope() == "" || !sources.IsModule(object) {
 		return nil
 	}
 	return errs.New(errs.Forbidden, "out_of_scope",

@@ -114,8 +114,8 @@ func (x invoker) readFormFile(c *model.Call, body *formBody, part *multipart.Par
 	ctx, cancel := x.detached()
 	defer cancel()
 	if !x.usesDraft { // a draft may have different handlers
-		if err := x.Sources.CheckHandler(ctx, c.Object, c.Method, c.Route); err != nil {
-			return x.Sources.CallerError(err, *c)
+		if err := x.Sources.Access.CheckHandler(ctx, c.Object, c.Method, c.Route); err != nil {
+			return x.Sources.Access.CallerError(err, *c)
 		}
 	}
 	stored, err := x.stageFile(ctx, c.Object, io.MultiReader(bytes.NewReader(first), file))

@@ -8,17 +8,17 @@ import (
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/framework/server/config"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 func init() { api.OpenParts = openParts }
 
 func openParts(
-	ctx context.Context, station id.Station, data string, log *slog.Logger, scripts *scriptdir.Folder, store any, plugins observe.Plugins,
+	ctx context.Context, station id.Station, data string, log *slog.Logger, scripts string, store any, plugins observe.Plugins,
 ) (api.Parts, func(), error) {
 	c := server.Config{Station: station, Version: "test", Domain: api.TestDomain, Data: data, Log: log, Limits: config.DefaultLimits()}
-	s, err := server.Open(ctx, c, scripts, store.(server.Store), plugins)
+	c.Scripts, c.Watch = scripts, true
+	s, err := server.Open(ctx, c, store.(server.Store), plugins)
 	if err != nil {
 		return api.Parts{}, nil, err
 	}

@@ -262,7 +262,7 @@ function f() end`).Handler.(*frontend)
 	wantKind(t, "setting a job's key", err, errs.Invalid, "bad_key")
 	err = stateOf(h).removeValue(t.Context(), model.StateChange{Object: "a", Key: key})
 	wantKind(t, "deleting a job's key", err, errs.Invalid, "bad_key")
-	m, err := h.Sources.Metadata(t.Context(), operator, "a")
+	m, err := h.Sources.Reader.Metadata(t.Context(), operator, "a")
 	if err != nil || strings.Join(m.Keys, " ") != "k" {
 		t.Errorf("the metadata has the keys %q, %v", m.Keys, err)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -300,8 +300,8 @@ func (r *reader) checkManifest(m *Manifest) error {
 
 func validPath(s section, path string) bool {
 	if s.folder == objectsFolder {
-		return scriptdir.IsPathOf(path, s.id)
+		return scriptpath.IsPathOf(path, s.id)
 	}
-	module, _, err := scriptdir.Name(path)
-	return err == nil && module == s.id && scriptdir.IsModule(path)
+	module, _, err := scriptpath.Name(path)
+	return err == nil && module == s.id && scriptpath.IsModule(path)
 }

@@ -102,7 +102,7 @@ func (m *Manager) readStaged(ctx context.Context, at span, use func(io.Reader) e
 // importStaged imports one object from the staged file.
 func (m *Manager) importStaged(ctx context.Context, in intent) (done sources.Imported, err error) {
 	err = m.readStaged(ctx, in.Export, func(r io.Reader) (err error) {
-		done, err = m.Sources.Restore(ctx, m.Store, in.Restoration, r)
+		done, err = m.Sources.Archives.Restore(ctx, m.Store, in.Restoration, r)
 		return err
 	})
 	return done, err
@@ -188,7 +188,7 @@ func (m *Manager) finishReplacing(ctx context.Context, record json.RawMessage) e
 		m.Log.Error("the record of an interrupted restore is damaged", "error", err, "what_to_do", advice)
 		return nil
 	}
-	exists, err := m.Sources.Exists(ctx, in.Object)
+	exists, err := m.Sources.Archives.Exists(ctx, in.Object)
 	if err == nil && !exists {
 		err = m.needRoom(ctx, in.Room) // otherwise each attempt would fill the disk
 	}

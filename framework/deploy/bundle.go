@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/compile"
 	"github.com/dbbasic/station/framework/sources"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -41,12 +41,12 @@ func parseBundle(files map[string]string) ([]sources.File, error) {
 	owners := map[id.Object]string{}
 	size := 0
 	for _, name := range names {
-		object, _, _ := scriptdir.Name(name)
-		if !scriptdir.IsPathOf(name, object) && !scriptdir.IsModule(name) {
+		object, _, _ := scriptpath.Name(name)
+		if !scriptpath.IsPathOf(name, object) && !scriptpath.IsModule(name) {
 			continue
 		}
 		if other, taken := owners[object]; taken {
-			return nil, badBundle("%v.", scriptdir.Twice{Object: object, Path: name, Other: other})
+			return nil, badBundle("%v.", scriptpath.Twice{Object: object, Path: name, Other: other})
 		}
 		owners[object] = name
 		source := []byte(files[name])
@@ -60,7 +60,7 @@ func parseBundle(files map[string]string) ([]sources.File, error) {
 		all = append(all, sources.File{Path: name, Source: source})
 	}
 	for _, name := range names {
-		object, _, err := scriptdir.Name(name)
+		object, _, err := scriptpath.Name(name)
 		switch {
 		case owners[object] == name || embedded[name]:
 		case path.Ext(name) == ".lua" && err != nil:

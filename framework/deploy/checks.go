@@ -81,7 +81,7 @@ func (p *Plan) addProblem(check Check, s *sources.Step, name, message string, li
 // check runs a plan's tests and performs dry runs of its migrations. All of the plan's scripts must have loaded. An undo skips the tests:
 // its scripts have been in service before, and a failing test must not block an operator who is trying to recover from a problem.
 func (m *Manager) check(ctx context.Context, p *Plan) error {
-	objects := m.Sources.TestObjects("", p.steps) // a deployment needs a token for the whole station
+	objects := m.Sources.Runner.TestObjects("", p.steps) // a deployment needs a token for the whole station
 	for i := range p.steps {
 		s := &p.steps[i]
 		if s.Script == nil {
@@ -115,7 +115,7 @@ func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step, i
 func (m *Manager) pastMigrations(ctx context.Context, running, next sources.Served) (past []string, err error) {
 	var names [2][]string
 	for i, script := range []*sources.Script{running.Script, next.Script} {
-		declared, err := m.Sources.Declared(ctx, script)
+		declared, err := m.Sources.Access.Declared(ctx, script)
 		if err != nil {
 			return nil, err
 		}
@@ -137,7 +137,7 @@ func (m *Manager) pastMigrations(ctx context.Context, running, next sources.Serv
 }
 
 func (m *Manager) runTests(ctx context.Context, p *Plan, s *sources.Step, objects scripttest.Objects) error {
-	report, err := m.Sources.TestScript(ctx, s.Served, objects)
+	report, err := m.Sources.Runner.TestScript(ctx, s.Served, objects)
 	if errs.Is(err, errs.Source) {
 		p.addProblem(TestCheck, s, "", errs.From(err).Text(), errs.From(err).Line)
 		return nil

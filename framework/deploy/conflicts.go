@@ -99,7 +99,7 @@ func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, s
 // rollbackConflict returns the conflict that arises when a deployment would replace the older module versions that a rolled-back object
 // uses. Pulling does not resolve this conflict because a project can hold only one version of each module.
 func (m *Manager) rollbackConflict(ctx context.Context, p *Plan, server sources.Served) (Conflict, error) {
-	v, err := m.Sources.Stored(ctx, server.Object, server.Version)
+	v, err := m.Sources.Reader.Stored(ctx, server.Object, server.Version)
 	if err != nil {
 		return Conflict{}, err
 	}
@@ -108,7 +108,7 @@ func (m *Manager) rollbackConflict(ctx context.Context, p *Plan, server sources.
 		if use.Skips == 0 {
 			continue
 		}
-		older, err := m.Sources.Stored(ctx, use.Module, use.Version)
+		older, err := m.Sources.Reader.Stored(ctx, use.Module, use.Version)
 		if err != nil {
 			return Conflict{}, err
 		}
@@ -149,7 +149,7 @@ func (m *Manager) source(ctx context.Context, object id.Object, number uint64) (
 	if number == 0 {
 		return nil, nil
 	}
-	v, err := m.Sources.Stored(ctx, object, number)
+	v, err := m.Sources.Reader.Stored(ctx, object, number)
 	return v.Text, err
 }
 
@@ -157,7 +157,7 @@ func (m *Manager) source(ctx context.Context, object id.Object, number uint64) (
 // have changed only other files or modules.
 func (m *Manager) lastChange(ctx context.Context, s sources.Served, name, text string) (found storage.Version, err error) {
 	const maxSearched = 100
-	list, err := m.Sources.Versions(ctx, storage.VersionsQuery{Object: s.Object, Before: s.Version + 1, Limit: maxSearched})
+	list, err := m.Sources.Reader.Versions(ctx, storage.VersionsQuery{Object: s.Object, Before: s.Version + 1, Limit: maxSearched})
 	if err != nil {
 		return found, err
 	}

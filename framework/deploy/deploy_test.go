@@ -216,7 +216,7 @@ func TestHostNamesMove(t *testing.T) {
 	}
 	owners := func() (all []id.Object) {
 		for _, name := range []string{"a.example", "b.example"} {
-			object, err := s.Sources.Site(t.Context(), name)
+			object, err := s.Sources.Sites.Site(t.Context(), name)
 			must(t, err)
 			all = append(all, object)
 		}

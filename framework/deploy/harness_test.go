@@ -18,7 +18,6 @@ import (
 	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/framework/server/config"
 	"github.com/dbbasic/station/framework/sources"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
@@ -76,15 +75,14 @@ func (s *station) start() {
 	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	db := &store{storagetest.Queued{Storage: s.disk.New()}}
 	must(t, db.Configure(t.Context(), plugin.Config{Station: "here", DataDir: "data"}))
-	folder, err := scriptdir.OpenFolder(s.scripts, log)
-	must(t, err)
 	c := server.Config{Station: "here", Data: t.TempDir(), Log: log, Limits: config.DefaultLimits()}
-	s.Server, err = server.Open(t.Context(), c, folder, db, noPlugins{})
+	c.Scripts, c.Watch = s.scripts, true
+	var err error
+	s.Server, err = server.Open(t.Context(), c, db, noPlugins{})
 	must(t, err)
 	s.stop = func() {
 		s.Close()
 		s.disk.Crash()
-		must(t, folder.Close())
 	}
 }
 

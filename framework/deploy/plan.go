@@ -11,7 +11,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -145,7 +145,7 @@ func (m *Manager) current(ctx context.Context, files []sources.File) (*history, 
 		objects = append(objects, objectOf(f.Path))
 	}
 	for _, s := range m.Registry.Sources() {
-		if scriptdir.IsModule(s.Path) {
+		if scriptpath.IsModule(s.Path) {
 			objects = append(objects, s.Object)
 		}
 	}
@@ -156,7 +156,7 @@ func (m *Manager) current(ctx context.Context, files []sources.File) (*history, 
 }
 
 func objectOf(path string) id.Object {
-	object, _, _ := scriptdir.Name(path) // the path has been validated
+	object, _, _ := scriptpath.Name(path) // the path has been validated
 	return object
 }
 
@@ -277,7 +277,7 @@ func (m *Manager) reverse(ctx context.Context, p *Plan, h *history) error {
 			p.set.Remove = append(p.set.Remove, c.Path)
 			continue
 		}
-		v, err := m.Sources.Stored(ctx, c.Object, c.Before)
+		v, err := m.Sources.Reader.Stored(ctx, c.Object, c.Before)
 		switch {
 		case errs.Is(err, errs.NotFound) && c.Action == Relink: // the object has been deleted
 		case errs.Is(err, errs.NotFound):

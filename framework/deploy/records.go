@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -75,7 +75,7 @@ type Change struct {
 }
 
 // IsModule reports whether the change concerns a module or an embedded file in lib/.
-func (c *Change) IsModule() bool { return scriptdir.IsModule(c.Path) }
+func (c *Change) IsModule() bool { return scriptpath.IsModule(c.Path) }
 
 // state is the record that holds the cumulative result of all deployments. Every deployment rewrites it, so concurrent deployments in a
 // cluster conflict on this record and are serialized.
@@ -227,7 +227,7 @@ func parseExport(data []byte) (h history, err error) {
 
 // isSourceOf reports whether path is a valid path for the given object or module.
 func isSourceOf(path string, object id.Object) bool {
-	return scriptdir.IsPathOf(path, object) || scriptdir.IsModule(path) && objectOf(path) == object
+	return scriptpath.IsPathOf(path, object) || scriptpath.IsModule(path) && objectOf(path) == object
 }
 
 // Import restores the records that Export returned. renumber maps a version in the backup to its number on this station, or to 0 if

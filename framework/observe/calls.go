@@ -24,7 +24,7 @@ func (v *Views) Calls(ctx context.Context, object id.Object, requestID string) (
 	if err != nil {
 		return nil, err
 	}
-	rules, err := v.Sources.Redaction(ctx, object)
+	rules, err := v.Redaction(ctx, object)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (v *Views) RedactedPath(ctx context.Context, object id.Object, method, path
 	if path == "/" {
 		return path
 	}
-	rules, err := v.Sources.Redaction(ctx, object)
+	rules, err := v.Redaction(ctx, object)
 	if err != nil || rules.Unknown {
 		return "/" + redact.Mask
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/framework/server/config"
 	"github.com/dbbasic/station/framework/sources"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/workspace/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
@@ -76,10 +76,10 @@ func (b *fixture) start() {
 	b.t.Helper()
 	c := server.Config{Station: "s1", Version: "test", Log: slog.New(slog.NewTextHandler(b.t.Output(), nil))}
 	c.Limits = config.DefaultLimits()
-	scripts, err := scriptdir.OpenFolder(b.dir, c.Log)
-	b.must(err)
+	c.Scripts, c.Watch = b.dir, true
+	var err error
 	s := store{&storagetest.Queued{Storage: b.memory.Open(b.t, plugin.Config{Station: "s1", DataDir: "d"})}, b}
-	b.Server, err = server.Open(context.Background(), c, scripts, s, noPlugins{})
+	b.Server, err = server.Open(context.Background(), c, s, noPlugins{})
 	b.must(err)
 }
 

@@ -37,6 +37,8 @@ type Options struct {
 	Cluster   Cluster
 	Listeners *events.Quota
 
+	// Redaction returns the redaction rules that an object's script declares.
+	Redaction func(ctx context.Context, object id.Object) (Redaction, error)
 	// Checks report health problems in other parts of this station. They must not wait for an object or load one.
 	Checks []func(ctx context.Context) []health.Reason
 	// MoreMetrics holds functions that add metrics from components in higher layers.
@@ -50,12 +52,11 @@ type Plugins interface {
 	Reports(ctx context.Context) []pluginhost.Report
 }
 
-// Sources is the part of *sources.Manager that the views use.
+// Sources is the part of *sources.Index that the views use.
 type Sources interface {
 	Count() int
 	CheckInService(object id.Object) error
 	Current(object id.Object) (s model.Source, isModule bool, err error)
-	Redaction(ctx context.Context, object id.Object) (Redaction, error)
 }
 
 // Cluster is the part of membership.Cluster that the views use.

@@ -17,7 +17,7 @@ type Versions func(context.Context, storage.VersionsQuery) ([]storage.Version, e
 // CodeAt returns the version that was live at a time, or 0 if the current version has the same code. It returns errs.NotFound if the
 // object had no script yet.
 func CodeAt(ctx context.Context, versions Versions, object id.Object, current uint64, at time.Time) (uint64, error) {
-	sameModule := func(a, b storage.Use) bool { return a.Module == b.Module && a.Version == b.Version }
+	sameModule := func(a, b storage.Use) bool { return a.Module == b.Module && a.Hash == b.Hash }
 	var live storage.Version
 	for q := (storage.VersionsQuery{Object: object, Limit: storage.MaxPage, Before: current + 1}); q.Before > 1; {
 		page, err := versions(ctx, q)
@@ -42,7 +42,7 @@ func CodeAt(ctx context.Context, versions Versions, object id.Object, current ui
 	return 0, errs.New(errs.NotFound, "no_such_version", "%q had no script at that time. Choose a later time.", object)
 }
 
-// Code gives ApplyWithCode access to an object's script.
+// Code holds the operations that ApplyWithCode performs on an object's script.
 type Code struct {
 	// Version is the version to roll back to.
 	Version uint64

@@ -29,7 +29,7 @@ func (s *Server) openAudit(ctx context.Context) error {
 	return nil
 }
 
-// auditFile implements sources.Options.FileChanged. The station cannot tell who edited a file, so it names itself as the actor.
+// auditFile implements workspace.Options.OnEdit. The station cannot tell who edited a file, so it names itself as the actor.
 func (s *Server) auditFile(object id.Object, path string, version uint64) {
 	e := audit.Entry{Actor: token.StationName, Via: "file", Action: "source.remove", Object: object, Target: path, Outcome: audit.OK}
 	if version > 0 {

@@ -173,7 +173,7 @@ func (s *Server) servePeers(ctx context.Context, forwarded http.Handler) {
 	node.Serve(cluster.Service{
 		API:      forwarded,
 		Invoke:   s.invokeForPeer,
-		Versions: s.Sources.VersionsBetween,
+		Versions: s.Sources.Reader.VersionsBetween,
 		Follow:   s.Sources.AwaitVersion,
 		Report:   s.member.Report,
 		Calls:    s.Monitor.CallCounts,
@@ -192,7 +192,7 @@ func (s *Server) servePeers(ctx context.Context, forwarded http.Handler) {
 func (s *Server) invokeForPeer(ctx context.Context, c model.Call) (model.Result, error) {
 	r, err := s.Kernel.Invoke(ctx, c)
 	if err != nil {
-		return model.Result{}, s.Sources.CallerError(err, c)
+		return model.Result{}, s.Sources.Access.CallerError(err, c)
 	}
 	return r, nil
 }

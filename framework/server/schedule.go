@@ -25,7 +25,7 @@ func (s *Server) createBackupSchedule() {
 		Table:    s.scheduleTable,
 		Create:   s.createScheduledBackup,
 		IsEmpty: func(ctx context.Context) bool {
-			all, err := s.Sources.Inventory(ctx)
+			all, err := s.Sources.Archives.Inventory(ctx)
 			return err == nil && len(all) == 0 // after an error, the backup fails too and reports it
 		},
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/server/config"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/transport"
@@ -31,6 +30,7 @@ type Config struct {
 	Version    string // the binary's version
 	Data       string // folder; created if it does not exist
 	Scripts    string // folder; must exist
+	Watch      bool
 	Domain     string // the station's own host name
 	Storage    config.Plugin
 	Lease      time.Duration   // how long the lease on shared storage lasts; unused for other storage
@@ -74,13 +74,6 @@ func Run(ctx context.Context, c Config) error {
 		return fmt.Errorf("data folder: %w", err)
 	}
 	c.Data = data
-	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log) // report an unusable folder before listening
-	if err == nil {
-		err = scripts.Close()
-	}
-	if err != nil {
-		return err
-	}
 	sockets, err := openSockets(ctx, c.Transports)
 	if err != nil {
 		return err
@@ -110,11 +103,6 @@ func Run(ctx context.Context, c Config) error {
 // run runs a station until ctx ends, or until it must restart because its cluster membership changed. The sockets stay open
 // during a restart, so that clients wait instead of being refused.
 func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*listen.Socket) (restart bool, err error) {
-	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log)
-	if err != nil {
-		return false, err
-	}
-	defer scripts.Close() //nolint:errcheck // read-only
 	me, err := loadIdentity(ctx, &c)
 	if err != nil {
 		return false, err
@@ -142,7 +130,7 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 			restart, err = true, nil // the restart interrupted startup
 		}
 	}()
-	s, err := Open(ctx, c, scripts, &store, plugins)
+	s, err := Open(ctx, c, &store, plugins)
 	if err != nil {
 		return false, err
 	}

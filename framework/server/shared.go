@@ -23,7 +23,6 @@ import (
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/scheduler"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -154,12 +153,7 @@ func (st *sharedStation) serve(ctx context.Context, guard *leaseGuard, term *lea
 	defer c.stop(nil)
 	context.AfterFunc(term.Context(), func() { c.stop(errNotActive) })
 
-	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log)
-	if err != nil {
-		return err
-	}
-	defer scripts.Close() //nolint:errcheck // read-only
-	s, err := Open(ctx, c, scripts, store, st.plugins)
+	s, err := Open(ctx, c, store, st.plugins)
 	if err != nil {
 		return err
 	}

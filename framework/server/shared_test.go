@@ -20,7 +20,6 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/server/config"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
@@ -61,10 +60,9 @@ func TestNoEffectsWithoutLease(t *testing.T) {
 		checks.Add(1)
 		return false
 	}}
-	scripts, err := scriptdir.OpenFolder(dir, c.Log)
-	must(err)
+	c.Scripts = dir
 	store := &memoryStore{storagetest.Queued{Storage: storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "d"})}}
-	s, err := Open(t.Context(), c, scripts, store, noPlugins{})
+	s, err := Open(t.Context(), c, store, noPlugins{})
 	must(err)
 	defer s.Close()
 	call := func(method string) string {

@@ -58,7 +58,7 @@ const transportsFolder = "transports"
 
 // hostNames returns the names for which a transport may obtain certificates.
 func (s *Server) hostNames(ctx context.Context) ([]string, error) {
-	names, err := s.Sources.HostNames(ctx)
+	names, err := s.Sources.Sites.HostNames(ctx)
 	if err == nil && s.Domain != "" {
 		names = slices.Insert(names, 0, s.Domain)
 	}

@@ -16,29 +16,36 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
+// Access reads the declarations of scripts, and uses them to decide who may call an object and see its errors.
+type Access struct {
+	index  *Index
+	kernel *kernel.Dispatcher
+	log    *slog.Logger
+}
+
 // Admit checks whether an external request may reach an object, before the request body is read. route is as in model.Call.
 // Operators may call everything; other callers may call only what the script declares in `object.access`. A missing object
 // and a private object produce the same error, so visitors cannot discover which objects exist.
-func (o *Manager) Admit(ctx context.Context, caller id.Caller, object id.Object, method, route string) error {
+func (a *Access) Admit(ctx context.Context, caller id.Caller, object id.Object, method, route string) error {
 	if caller.Has(id.RoleOperator) {
 		return nil
 	}
-	s, err := o.Find(object)
+	s, err := a.index.Find(object)
 	if err != nil {
 		return model.NotPublic(route)
 	}
 	if s.OutOfService() != nil { // the script cannot be read, so it is unknown whether the object is public
 		return errs.New(errs.Unavailable, "out_of_service", "The object %q is out of service.", object)
 	}
-	return o.admitScript(ctx, s.Script, caller, object, method, route)
+	return a.admitScript(ctx, s.Script, caller, object, method, route)
 }
 
 // admitScript checks a caller who is not an operator against the `object.access` of a script.
-func (o *Manager) admitScript(ctx context.Context, script *Script, caller id.Caller, object id.Object, method, route string) error {
-	d, err := o.Declared(ctx, script)
+func (a *Access) admitScript(ctx context.Context, script *Script, caller id.Caller, object id.Object, method, route string) error {
+	d, err := a.Declared(ctx, script)
 	switch {
 	case err != nil:
-		return o.CallerError(err, model.Call{Object: object, Method: method, Caller: caller})
+		return a.CallerError(err, model.Call{Object: object, Method: method, Caller: caller})
 	case d.Late:
 		return errs.New(errs.Busy, "", "The station is busy. Try again.")
 	}
@@ -62,12 +69,12 @@ func (o *Manager) admitScript(ctx context.Context, script *Script, caller id.Cal
 
 // Readers returns the origins that `object.cors` allows to read the object's responses. For a private object the list is
 // empty, so that the object's existence stays hidden.
-func (o *Manager) Readers(ctx context.Context, object id.Object) ([]string, error) {
-	s, err := o.Find(object)
+func (a *Access) Readers(ctx context.Context, object id.Object) ([]string, error) {
+	s, err := a.index.Find(object)
 	if err != nil || !s.Shares {
 		return nil, nil //nolint:nilerr // a missing object allows no origins
 	}
-	d, err := o.Declared(ctx, s.Script)
+	d, err := a.Declared(ctx, s.Script)
 	if err != nil || !d.Access.Some() {
 		return nil, err
 	}
@@ -76,16 +83,16 @@ func (o *Manager) Readers(ctx context.Context, object id.Object) ([]string, erro
 
 // ErrorPage renders the `object.error_page` template. It returns nil if there is no template, or if the caller has no access to
 // any of the object's routes.
-func (o *Manager) ErrorPage(ctx context.Context, caller id.Caller, object id.Object, values []model.Field) ([]byte, error) {
-	s, err := o.Find(object)
+func (a *Access) ErrorPage(ctx context.Context, caller id.Caller, object id.Object, values []model.Field) ([]byte, error) {
+	s, err := a.index.Find(object)
 	if err != nil {
 		return nil, nil //nolint:nilerr // a missing object has no error page
 	}
-	return o.errorPage(ctx, s.Script, caller, values)
+	return a.errorPage(ctx, s.Script, caller, values)
 }
 
-func (o *Manager) errorPage(ctx context.Context, script *Script, caller id.Caller, values []model.Field) ([]byte, error) {
-	d, err := o.Declared(ctx, script)
+func (a *Access) errorPage(ctx context.Context, script *Script, caller id.Caller, values []model.Field) ([]byte, error) {
+	d, err := a.Declared(ctx, script)
 	if err != nil || d.ErrorPage == "" || !d.Access.Some() && !caller.Has(id.RoleOperator) {
 		return nil, err
 	}
@@ -94,7 +101,7 @@ func (o *Manager) errorPage(ctx context.Context, script *Script, caller id.Calle
 
 // CallerError logs a call's error and returns the part of the error that the caller may see. Only operators see script errors
 // in detail. An error raised with fail() reaches every caller, without the line number and traceback.
-func (o *Manager) CallerError(err error, c model.Call) error {
+func (a *Access) CallerError(err error, c model.Call) error {
 	e := *errs.From(err)
 	level := slog.LevelDebug // the caller's fault, or a failure that the supervisor logs once for all calls
 	if kernel.IsUnexpected(&e) {
@@ -103,7 +110,7 @@ func (o *Manager) CallerError(err error, c model.Call) error {
 	if model.QuotesPath(&e) {
 		err = errors.New(e.CodeOf())
 	}
-	o.Log.Log(context.Background(), level, "call failed",
+	a.log.Log(context.Background(), level, "call failed",
 		"object", c.Object, "method", c.Method, "request_id", c.RequestID, "code", e.CodeOf(), "error", err)
 	if !c.Caller.Has(id.RoleOperator) || e.Kind == errs.Refused {
 		e.Line, e.Traceback = 0, ""
@@ -115,17 +122,17 @@ func (o *Manager) CallerError(err error, c model.Call) error {
 }
 
 // CheckHandler returns an error unless the object has a handler for the method and route. The API calls it before accepting uploads.
-func (o *Manager) CheckHandler(ctx context.Context, object id.Object, method, route string) error {
-	s, err := o.Find(object)
+func (a *Access) CheckHandler(ctx context.Context, object id.Object, method, route string) error {
+	s, err := a.index.Find(object)
 	if err == nil {
 		err = s.OutOfService()
 	}
 	if err != nil {
 		return err
 	}
-	d, err := o.Declared(ctx, s.Script)
+	d, err := a.Declared(ctx, s.Script)
 	if err == nil && d.Routes == nil { // the script did not load
-		waited := o.Kernel.Occupy(ctx, func(pass func()) {
+		waited := a.kernel.Occupy(ctx, func(pass func()) {
 			var vm *luahost.VM
 			if vm, err = s.Script.Load(pass); err == nil {
 				vm.Close()

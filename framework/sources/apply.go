@@ -20,9 +20,7 @@ func (o *Manager) Apply(ctx context.Context, set ChangeSet) (Plan, error) {
 	if err := set.validate(); err != nil {
 		return nil, err
 	}
-	shared := set.embedded()
-	o.Folder.Expect(shared)
-	o.loadSharedTexts(ctx, shared)
+	o.workspace.SaveShared(ctx, set.embedded())
 	plan, err := o.applyHere(ctx, set)
 	for began := time.Now(); mustWait(err) && time.Since(began) < aloneTime && timeutil.Sleep(ctx, followPause); {
 		plan, err = o.applyHere(ctx, set)
@@ -37,13 +35,13 @@ func mustWait(err error) bool {
 	return errors.Is(err, errBehind) || errors.Is(err, errFrozen) || err != nil && errs.From(err).Code == registry.CodeStaleBase
 }
 
-// AwaitPlan waits briefly for the other stations to apply the steps of a plan. A peer that is too slow catches up later.
+// AwaitPlan waits briefly for the workspace and the other stations to apply the steps of a plan. A peer that is too slow catches up later.
 func (o *Manager) AwaitPlan(ctx context.Context, plan Plan) {
 	ctx, cancel := context.WithTimeout(ctx, aloneTime)
 	defer cancel()
 	_ = forEachParallel(ctx, plan, func(ctx context.Context, s Step) error { // fails only when ctx is done
 		if s.Action != Keep {
-			o.AwaitPeers(ctx, s.Object, s.Version)
+			o.await(ctx, s.Object, s.Version)
 		}
 		return nil
 	})
@@ -92,7 +90,7 @@ func (o *Manager) lockAll() (unlock func()) {
 
 // lagsBehind reports whether this station has yet to apply a change that the cluster made to any module or to a script in the set.
 func (o *Manager) lagsBehind(set ChangeSet) bool {
-	if o.Registry == nil || !o.watching {
+	if o.Registry == nil || o.started.IsZero() {
 		return false
 	}
 	mentioned := map[string]bool{}
@@ -100,33 +98,9 @@ func (o *Manager) lagsBehind(set ChangeSet) bool {
 		mentioned[path] = true
 	}
 	for _, s := range o.Registry.Sources() {
-		here, _ := o.Lookup(s.Object) // zero if it is not in service
-		switch {
-		case s.Deleted, !mentioned[s.Path] && !isModule(s.Object) && len(s.Version.Uses) == 0:
-		case s.Removed && here.Version > 0, !s.Removed && here.Version < s.Version.Number && o.storedError(s.Object).Kind != Refused:
+		if !s.Deleted && (mentioned[s.Path] || IsModule(s.Object) || len(s.Version.Uses) > 0) && o.Behind(s.Object) {
 			return true
 		}
 	}
 	return false
-}
-
-// takeOut takes an object or module out of service and removes its file. Its data and versions are kept. The caller holds the lock.
-func (o *Manager) takeOut(ctx context.Context, at location) error {
-	info, err := o.Kernel.Info(ctx, at.object)
-	if err != nil {
-		return err
-	}
-	if err := o.withdraw(ctx, at, info); err != nil {
-		return err
-	}
-	if err := o.removeSeen(ctx, at, info); err != nil {
-		return err
-	}
-	if info.Working != info.Head && info.Hash != "" { // otherwise the missing file would be restored
-		if err := o.Kernel.SetWorking(ctx, at.object, info.Head); err != nil {
-			return err
-		}
-	}
-	o.remove(at)
-	return nil
 }

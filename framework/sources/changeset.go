@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -24,14 +24,14 @@ type ChangeSet struct {
 	Author  string   // as in Publication
 	Message string
 
-	ifMatch  string // as in Publication, for a set with one file
-	ifAbsent bool   // likewise
+	ifAbsent bool // as in Publication, for a set with one file
 }
 
 // File is a script, a module, or an embedded file in lib/.
 type File struct {
-	Path   string // relative to the scripts folder
-	Source []byte // includes the files that are embedded from the script's own folder; see compile.Join
+	Path    string // relative to the scripts folder
+	Source  []byte // includes the files that are embedded from the script's own folder; see compile.Join
+	IfMatch string // as in Publication
 	// Holds, if not nil, lists the stored module versions that the script must use instead of the newest ones, for example after a
 	// rollback.
 	Holds []storage.Use
@@ -99,7 +99,7 @@ func (o *Manager) Check(ctx context.Context, set ChangeSet) (Plan, error) {
 	if err := set.validate(); err != nil {
 		return nil, err
 	}
-	unloaded := o.peekShared(set.embedded())
+	unloaded := o.workspace.ReadShared(set.embedded())
 	o.linking.RLock()
 	c := o.newPlanner()
 	o.linking.RUnlock()
@@ -113,13 +113,13 @@ func (set *ChangeSet) validate() error {
 	}
 	seen := map[id.Object]string{}
 	for _, path := range append(set.paths(), set.Remove...) {
-		object, _, _ := scriptdir.Name(path) // an invalid name fails both checks below
-		if !scriptdir.IsModule(path) && (!scriptdir.IsPathOf(path, object) || isModule(object)) {
+		object, _, _ := scriptpath.Name(path) // an invalid name fails both checks below
+		if !scriptpath.IsModule(path) && !scriptpath.IsPathOf(path, object) {
 			return errs.New(errs.Invalid, "bad_path",
 				"%q is not a valid path for a script or module. Use a path such as shop.lua or lib/money.lua.", textutil.Clip(path, 64))
 		}
 		if other, twice := seen[object]; twice {
-			return errs.New(errs.Invalid, "bad_path", "%v.", scriptdir.Twice{Object: object, Path: path, Other: other})
+			return errs.New(errs.Invalid, "bad_path", "%v.", scriptpath.Twice{Object: object, Path: path, Other: other})
 		}
 		seen[object] = path
 	}
@@ -155,12 +155,9 @@ type planner struct {
 func (o *Manager) newPlanner() *planner {
 	c := &planner{o: o, all: map[id.Object]Served{}, present: o.modules}
 	c.next = modules{newest: maps.Clone(o.modules.newest), versions: maps.Clone(o.modules.versions)}
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	o.all.Scan(func(object id.Object, s Served) bool {
-		c.all[object] = s
-		return true
-	})
+	for _, s := range o.listed() {
+		c.all[s.Object] = s
+	}
 	return c
 }
 
@@ -171,7 +168,7 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 		if err != nil {
 			return nil, err
 		}
-		if set.ifMatch != "" && set.ifMatch != s.BeforeHash {
+		if f.IfMatch != "" && f.IfMatch != s.BeforeHash {
 			return nil, notNewest(s.Object, s.Before)
 		}
 		if _, exists := c.all[s.Object]; exists && set.ifAbsent {
@@ -192,21 +189,21 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 	for _, s := range steps {
 		// Ignore the error of an object outside the set if that object already failed to load with the newest modules. Otherwise, it would
 		// block all later changes to those modules.
-		stuck := s.Err != nil && c.o.storedError(s.Object).Kind == Refused
+		stuck := s.Err != nil && c.o.Errors.Of(s.Object).Kind == Refused
 		if !s.outside || !stuck {
 			plan = append(plan, *s)
 		}
 	}
 	slices.SortFunc(plan, func(a, b Step) int {
 		switch {
-		case isModule(a.Object) == isModule(b.Object):
+		case IsModule(a.Object) == IsModule(b.Object):
 			return strings.Compare(a.Path, b.Path)
-		case isModule(a.Object):
+		case IsModule(a.Object):
 			return -1
 		}
 		return 1
 	})
-	return plan, c.o.checkHosts(ctx, plan)
+	return plan, c.o.Sites.checkHosts(ctx, plan)
 }
 
 // step returns a step that leaves a source as it is.
@@ -221,12 +218,12 @@ func (c *planner) step(object id.Object) *Step {
 
 // save returns the step for a file in the set. If the file is a module, save also adds it to c.next.
 func (c *planner) save(ctx context.Context, f File) (*Step, error) {
-	object, module, _ := scriptdir.Name(f.Path)
+	object, module, _ := scriptpath.Name(f.Path)
 	s := c.step(object)
 	at := location{object, module, cmp.Or(s.Path, f.Path)} // a script that is in service keeps its path
 	s.Served, s.holds = at.served(s.Before, storage.Hash(f.Source), f.Source), f.Holds
 	if module != "" && at.path != f.Path {
-		s.Err = errs.New(errs.Source, "", "%s: %v", f.Path, scriptdir.Twice{Object: object, Path: f.Path, Other: at.path})
+		s.Err = errs.New(errs.Source, "", "%s: %v", f.Path, scriptpath.Twice{Object: object, Path: f.Path, Other: at.path})
 		return s, nil
 	}
 	if s.Hash == s.BeforeHash {
@@ -242,14 +239,14 @@ func (c *planner) save(ctx context.Context, f File) (*Step, error) {
 	}
 	s.Err = luahost.CheckText(at.path, f.Source)
 	if module != "" {
-		c.next.newest[module], c.next.versions[object] = luahost.CompileModule(module, f.Source), s.Version
+		c.next.newest[module], c.next.versions[object] = luahost.CompileModule(module, f.Source), s.use()
 	}
 	return s, nil
 }
 
 // remove returns the step that takes a source out of service, or nil if it is not in service.
 func (c *planner) remove(path string) *Step {
-	object, module, _ := scriptdir.Name(path)
+	object, module, _ := scriptpath.Name(path)
 	was, there := c.all[object]
 	if !there || module != "" && was.Path != path {
 		return nil
@@ -269,7 +266,7 @@ func (c *planner) users(steps []*Step) (users []*Step) {
 	}
 	changes := func(u storage.Use) bool { return c.next.versions[u.Module] != c.present.versions[u.Module] }
 	for object, was := range c.all {
-		if !mentioned[object] && slices.ContainsFunc(was.uses, changes) && !c.next.holds(was.uses) && !c.o.fileIsRefused(was) {
+		if !mentioned[object] && slices.ContainsFunc(was.uses, changes) && !c.next.holds(was.uses) && !c.o.Errors.fileIsRefused(object) {
 			s := c.step(object)
 			s.outside = true
 			users = append(users, s)
@@ -314,7 +311,7 @@ func (c *planner) load(ctx context.Context, s *Step) error {
 	}
 	for _, name := range s.program.names {
 		module := luahost.ModuleID(name)
-		if !slices.Contains(was.uses, storage.Use{Module: module, Version: c.next.versions[module]}) {
+		if !slices.Contains(was.uses, c.next.versions[module]) {
 			s.Modules = append(s.Modules, luahost.ModulePath(name))
 		}
 	}
@@ -322,39 +319,6 @@ func (c *planner) load(ctx context.Context, s *Step) error {
 		s.Action, s.Version = Relink, s.Before+1
 	}
 	s.Held = c.present.holds(was.uses)
-	return nil
-}
-
-// checkHosts sets an error on each step whose script declares a host name that would belong to another object after the plan.
-func (o *Manager) checkHosts(ctx context.Context, plan Plan) error {
-	if !o.watching { // see claimNames
-		return nil
-	}
-	if err := o.sites.settle(ctx); err != nil {
-		return err
-	}
-	changing := map[id.Object]bool{}
-	for i := range plan {
-		changing[plan[i].Object] = plan[i].Action != Keep
-	}
-	owners := map[string]id.Object{}
-	for i := range plan {
-		s := &plan[i]
-		if s.Action == Keep || s.Err != nil {
-			continue
-		}
-		s.Err = o.checkDomain(s.program, s.hosts)
-		for _, name := range s.hosts {
-			owner := owners[name]
-			if present := o.sites.find(name); owner == "" && !changing[present] {
-				owner = present
-			}
-			if owner != "" && owner != s.Object {
-				s.Err = s.program.nameTaken(name, owner)
-			}
-			owners[name] = s.Object
-		}
-	}
 	return nil
 }
 

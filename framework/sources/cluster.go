@@ -1,6 +1,7 @@
 package sources
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -10,7 +11,6 @@ import (
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -31,7 +31,7 @@ const (
 // catchUp prepares an object for the source s if this station has missed earlier changes. It deletes the incarnations
 // that have ended according to the registry, and stores the missed versions that precede s.
 func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
-	if o.Registry == nil {
+	if !o.usesRegistry() {
 		return nil
 	}
 	if err := o.Registry.PersistHome(s.Object); err != nil {
@@ -75,37 +75,6 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 	return nil
 }
 
-// VersionsBetween serves a History request from another station.
-func (o *Manager) VersionsBetween(ctx context.Context, object id.Object, after, before uint64) (all []storage.Version, err error) {
-	var numbers []uint64
-	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
-		if after < v.Number && v.Number < before {
-			numbers = append(numbers, v.Number)
-		}
-		return v.Number <= after
-	})
-	for size := 0; err == nil && len(numbers) > 0 && size < manyBytes; numbers = numbers[:len(numbers)-1] {
-		var v storage.Version
-		v, err = o.Store.Version(ctx, object, numbers[len(numbers)-1])
-		all, size = append(all, v), size+len(v.Text)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return all, nil
-}
-
-// AwaitVersion waits until this station runs at least the given version of an object. If version is 0, it waits
-// until the object is deleted.
-func (o *Manager) AwaitVersion(ctx context.Context, object id.Object, version uint64) {
-	for {
-		s, err := o.Lookup(object)
-		if version == 0 && err != nil || version > 0 && err == nil && s.Version >= version || !timeutil.Sleep(ctx, followPause) {
-			return
-		}
-	}
-}
-
 // follow applies registry changes to the local objects until ctx is done.
 func (o *Manager) follow(ctx context.Context) {
 	open := map[id.Object]registry.Source{} // changes that have not been applied yet
@@ -122,7 +91,7 @@ func (o *Manager) follow(ctx context.Context) {
 		var mu sync.Mutex
 		for _, modules := range []bool{true, false} { // modules first, because objects depend on modules
 			some := slices.DeleteFunc(slices.Collect(maps.Values(open)), func(s registry.Source) bool {
-				return isModule(s.Object) != modules
+				return IsModule(s.Object) != modules
 			})
 			_ = forEachParallel(ctx, some, func(ctx context.Context, s registry.Source) error { // fails only when ctx is done
 				if err := o.followOne(ctx, s); err != nil {
@@ -142,11 +111,9 @@ func (o *Manager) follow(ctx context.Context) {
 // followOne applies the newest source from the registry to one object or module.
 func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 	at := locationOf(s.Object, s.Path)
-	if served, err := o.Lookup(s.Object); err == nil {
-		if !s.Deleted && !s.Removed && served.Version == s.Version.Number && served.Hash == s.Version.Hash {
-			return nil
-		}
-		at = locationOf(s.Object, served.Path)
+	served, _ := o.Lookup(s.Object)
+	if !s.Deleted && !s.Removed && served.Version == s.Version.Number && served.Hash == s.Version.Hash {
+		return nil
 	}
 	defer o.lock(at)()
 	if err := o.checkNotImporting(s.Object); err != nil {
@@ -160,67 +127,31 @@ func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 	switch {
 	case err != nil:
 		return err
-	case s.Removed:
-		return o.followRemoval(ctx, at, s)
 	case s.Deleted && lineage.IncarnationOf(info.Incarnation) < s.Incarnation:
-		if err := o.removeStored(ctx, at); err != nil {
-			return err
-		}
 		return o.storeDeletion(ctx, at)
 	case s.Deleted, info.Head > s.Version.Number: // this station has just published a newer version
 		return nil
-	case info.Hash != "" && lineage.IncarnationOf(info.Incarnation) < s.Incarnation: // this station missed the deletion
-		if err := o.removeStored(ctx, at); err != nil {
+	case s.Removed, s.Version.Path == "":
+		if err := o.store(ctx, s); err != nil {
 			return err
 		}
+		return o.load(ctx, storage.ObjectInfo{Object: s.Object, Head: s.Version.Number, Hash: s.Version.Hash})
 	}
-	return o.applySource(ctx, at, s, nil, o.fileHolds(at, info, s.Version.Hash))
-}
-
-// followRemoval takes an object or module out of service after its script was removed on another station.
-func (o *Manager) followRemoval(ctx context.Context, at location, s registry.Source) error {
-	if err := o.catchUp(ctx, s); err != nil {
-		return err
-	}
-	if err := o.Kernel.Publish(ctx, kernel.Publication{Object: at.object, Version: storage.Version(s.Version)}); err != nil {
-		return err
-	}
-	if err := o.removeStored(ctx, at); err != nil {
-		return err
-	}
-	o.remove(at)
-	return nil
-}
-
-// removeStored removes the script file of an object that was removed or deleted on another station. A file that matches no
-// stored version is kept, because it is the only copy of that edit.
-func (o *Manager) removeStored(ctx context.Context, at location) error {
-	file, unread := o.Folder.Read(at.path)
-	if unread == nil {
-		number, err := o.numberOf(ctx, at.object, file.Hash)
-		if err != nil {
-			return err
-		}
-		if number == 0 {
-			o.skipFile(at, "it was edited here, but removed on another station")
-			return nil
-		}
-	}
-	return o.removeFile(at.path, file, unread)
+	return o.applySource(ctx, at, s, nil)
 }
 
 // adoptAll registers the sources that this station had before joining the cluster, and any sources that the registry has lost.
 func (o *Manager) adoptAll(ctx context.Context) {
 	all := o.Logged()
-	modules := slices.DeleteFunc(slices.Clone(all), func(object id.Object) bool { return !isModule(object) })
-	objects := slices.DeleteFunc(all, isModule)
+	modules := slices.DeleteFunc(slices.Clone(all), func(object id.Object) bool { return !IsModule(object) })
+	objects := slices.DeleteFunc(all, IsModule)
 	for _, object := range append(modules, objects...) { // modules first, because objects depend on modules
 		for s, err := o.Lookup(object); err == nil && s.Version > 0; s, err = o.Lookup(object) {
 			head, known := o.Registry.Source(object)
 			if known && s.Version <= head.Version.Number {
 				break
 			}
-			err := o.registerObject(ctx, locationOf(object, s.Path))
+			err := o.register(ctx, object)
 			if err == nil && head.Deleted { // the object was either imported after the deletion, or is about to be deleted here
 				break
 			}
@@ -234,29 +165,24 @@ func (o *Manager) adoptAll(ctx context.Context) {
 	}
 }
 
-// registerObject registers a local object with the cluster, which makes this station the object's home.
-func (o *Manager) registerObject(ctx context.Context, at location) error {
-	return o.registerSource(ctx, at, false)
-}
-
-// registerSource is like registerObject. If removed is set, the object stays out of service on all stations.
-func (o *Manager) registerSource(ctx context.Context, at location, removed bool) error {
+// register registers a local object with the cluster, which makes this station the object's home.
+func (o *Manager) register(ctx context.Context, object id.Object) error {
 	if o.Registry == nil {
 		return nil
 	}
-	info, err := o.Kernel.Info(ctx, at.object)
+	info, err := o.Kernel.Info(ctx, object)
 	if err != nil {
 		return err
 	}
-	v, err := o.Store.Version(ctx, at.object, info.Head)
+	v, err := o.Store.Version(ctx, object, info.Head)
 	if err != nil {
 		return err
 	}
 	return o.Registry.Adopt(ctx, registry.Source{
-		Object:      at.object,
-		Path:        at.path,
+		Object:      object,
+		Path:        cmp.Or(v.Path, o.PathOf(object)),
 		Incarnation: lineage.IncarnationOf(info.Incarnation),
-		Removed:     removed,
+		Removed:     o.catalog.isRemoved(object, v.Number),
 		Version:     registry.Version(v),
 	})
 }

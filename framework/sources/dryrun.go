@@ -37,10 +37,10 @@ func maxDryRuns() int { return max(1, runtime.GOMAXPROCS(0)/2) }
 // DryRun runs a call without changing anything. If the call itself fails, its error is reported in the result. DryRun returns
 // errs.Source for a draft that could not be saved, errs.NotFound or errs.Invalid for a job that cannot run, and any error
 // from Options.RecordedCall.
-func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, error) {
+func (r *Runner) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, error) {
 	select {
-	case o.dryRuns <- struct{}{}:
-		defer func() { <-o.dryRuns }()
+	case r.dryRuns <- struct{}{}:
+		defer func() { <-r.dryRuns }()
 	case <-ctx.Done():
 		e := errs.Wrap(errs.Busy, "sources.DryRun", ctx.Err(), "Too many dry runs are in progress. Try again later.")
 		e.RetryAfter = time.Second
@@ -49,16 +49,16 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, er
 	run := kernel.DryRun{Call: t.Call, Job: t.Job}
 	if t.Replay != "" {
 		var err error
-		run.Call, run.Memo, err = o.RecordedCall(t.Call.Object, t.Replay)
+		run.Call, run.Memo, err = r.m.RecordedCall(t.Call.Object, t.Replay)
 		if err != nil {
 			return nil, err
 		}
 		run.Call.RequestID = t.Call.RequestID
 	}
-	runs, _ := o.Lookup(t.Call.Object) // zero for a new object
+	runs, _ := r.m.Lookup(t.Call.Object) // zero for a new object
 	if t.Draft != nil {
 		var err error
-		if runs, err = o.loadDraft(ctx, *t.Draft); err != nil {
+		if runs, err = r.loadDraft(ctx, *t.Draft); err != nil {
 			return nil, err
 		}
 		run.Draft = runs.Script
@@ -67,9 +67,9 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, er
 		run.Responses = append(run.Responses, replyResponse(&t.Replies[i]))
 	}
 	result := &model.DryRunResult{Call: run.Call, Version: runs.Version}
-	result.Err = o.admitDryRun(ctx, &run, runs.Script)
+	result.Err = r.admitDryRun(ctx, &run, runs.Script)
 	if result.Err == nil {
-		result = o.Kernel.Try(ctx, run)
+		result = r.m.Kernel.Try(ctx, run)
 	}
 	c := result.Call
 	if t.Job != "" {
@@ -79,10 +79,10 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, er
 		c.Caller = id.Caller{Roles: []string{id.RoleOperator}} // only operators can dry-run jobs
 	}
 	if result.Err != nil {
-		result.Err = o.CallerError(result.Err, c)
+		result.Err = r.m.Access.CallerError(result.Err, c)
 	}
 	if t.Replay != "" {
-		live, err := o.DeclaredBy(ctx, t.Call.Object)
+		live, err := r.m.Access.DeclaredBy(ctx, t.Call.Object)
 		if err != nil {
 			return nil, err
 		}
@@ -92,22 +92,22 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, er
 	if t.Draft != nil {
 		result.Warnings = runs.Script.Warnings()
 		result.ErrorPage = func(values []model.Field) ([]byte, error) {
-			return o.errorPage(ctx, runs.Script, result.Call.Caller, values)
+			return r.m.Access.errorPage(ctx, runs.Script, result.Call.Caller, values)
 		}
 	}
 	return result, nil
 }
 
 // admitDryRun is like Admit, but for a dry run, whose script may be a draft.
-func (o *Manager) admitDryRun(ctx context.Context, t *kernel.DryRun, draft *Script) error {
+func (r *Runner) admitDryRun(ctx context.Context, t *kernel.DryRun, draft *Script) error {
 	c := &t.Call
 	switch {
 	case !c.Visitor:
 		return nil
 	case t.Draft != nil:
-		return o.admitScript(ctx, draft, c.Caller, c.Object, c.Method, c.Route)
+		return r.m.Access.admitScript(ctx, draft, c.Caller, c.Object, c.Method, c.Route)
 	}
-	return o.Admit(ctx, c.Caller, c.Object, c.Method, c.Route)
+	return r.m.Access.Admit(ctx, c.Caller, c.Object, c.Method, c.Route)
 }
 
 func replyResponse(r *Reply) outgoing.Response {

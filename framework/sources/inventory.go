@@ -4,9 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -17,15 +15,15 @@ type Listed struct {
 	Module bool
 }
 
-// Inventory returns all objects and modules that have stored data, sorted by ID. Unlike Page, it includes those whose files have been
+// Inventory returns all objects and modules that have stored data, sorted by ID. Unlike Page, it includes those that have been
 // removed. In a cluster, it also includes those that this station has not received yet.
-func (o *Manager) Inventory(ctx context.Context) ([]Listed, error) {
+func (a *Archives) Inventory(ctx context.Context) ([]Listed, error) {
 	var heads map[id.Object]storage.ObjectInfo
-	if err := Retry(ctx, func() (err error) { heads, err = o.listHeads(ctx); return err }); err != nil {
+	if err := Retry(ctx, func() (err error) { heads, err = listHeads(ctx, a.m.Store); return err }); err != nil {
 		return nil, err
 	}
-	if o.Registry != nil {
-		for _, s := range o.Registry.Sources() {
+	if a.m.Registry != nil {
+		for _, s := range a.m.Registry.Sources() {
 			if _, stored := heads[s.Object]; !stored {
 				heads[s.Object] = storage.ObjectInfo{}
 			}
@@ -33,50 +31,44 @@ func (o *Manager) Inventory(ctx context.Context) ([]Listed, error) {
 	}
 	var all []Listed
 	for _, object := range slices.Sorted(maps.Keys(heads)) {
-		if o.hasData(object, heads[object]) {
-			all = append(all, Listed{Object: object, Module: isModule(object)})
+		if a.hasData(object, heads[object]) {
+			all = append(all, Listed{Object: object, Module: IsModule(object)})
 		}
 	}
 	return all, nil
 }
 
 // Exists reports whether Inventory would list an object or module.
-func (o *Manager) Exists(ctx context.Context, object id.Object) (bool, error) {
-	page, err := o.Store.Objects(ctx, storage.ObjectsQuery{Prefix: string(object), Limit: 1})
+func (a *Archives) Exists(ctx context.Context, object id.Object) (bool, error) {
+	page, err := a.m.Store.Objects(ctx, storage.ObjectsQuery{Prefix: string(object), Limit: 1})
 	var info storage.ObjectInfo
 	if len(page) > 0 && page[0].Object == object {
 		info = page[0]
 	}
-	return o.hasData(object, info), err
+	return a.hasData(object, info), err
 }
 
-func (o *Manager) hasData(object id.Object, info storage.ObjectInfo) bool {
-	if o.Registry != nil {
-		if s, known := o.Registry.Source(object); known {
+func (a *Archives) hasData(object id.Object, info storage.ObjectInfo) bool {
+	if a.m.Registry != nil {
+		if s, known := a.m.Registry.Source(object); known {
 			return !s.Deleted
 		}
 	}
-	s, _ := o.Lookup(object)
+	s, _ := a.m.Lookup(object)
 	return info.Hash != "" || s.Version > 0 || s.OutOfService() != nil
 }
 
-// FileOf returns the file path of a stored object or module and reports whether the file has been removed.
-func (o *Manager) FileOf(ctx context.Context, object id.Object) (file string, removed bool, err error) {
-	defer o.lock(location{object: object})() // waits for a change in progress
-	if s, err := o.Lookup(object); err == nil {
+// FileOf returns the script path of a stored object or module and reports whether it is out of service.
+func (a *Archives) FileOf(ctx context.Context, object id.Object) (file string, removed bool, err error) {
+	defer a.m.lock(location{object: object})() // waits for a change in progress
+	if s, err := a.m.Lookup(object); err == nil {
 		return s.Path, false, nil
 	}
-	if o.Registry != nil {
-		if s, known := o.Registry.Source(object); known {
+	if a.m.Registry != nil {
+		if s, known := a.m.Registry.Source(object); known {
 			return s.Path, s.Removed, nil
 		}
 	}
-	if path := o.placementOf(object).Path; path != "" {
-		return path, true, nil
-	}
-	if name, ok := strings.CutPrefix(string(object), "lib_"); ok { // versions refer to a module by ID, so its folder does not matter
-		return luahost.ModulePath(name), true, nil
-	}
-	file, err = o.oldPath(ctx, object)
-	return file, true, err
+	at, err := lastLocation(ctx, a.m.Store, object)
+	return at.path, true, err
 }

@@ -1,20 +1,18 @@
-// Package sources puts scripts into service as objects. It keeps the script files, the stored versions and, in a cluster, the
-// registry consistent with each other. It also provides the features that depend on an object's script: metadata, access
-// checks, tests and dry runs. DESIGN.md describes what each file contains.
+// Package sources puts the stored scripts into service as objects. Storage decides which code is live; in a cluster, the registry orders
+// the changes. The package never touches the file system. It also provides the features that depend on an object's script: metadata, access
+// checks, tests and dry runs. DESIGN.md describes its types.
 package sources
 
 import (
-	"bytes"
 	"context"
 	"hash/maphash"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/btree"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/kernel"
@@ -22,9 +20,8 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/reserved"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/framework/sources/scripttest"
-	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -37,16 +34,14 @@ type Options struct {
 	Log      *slog.Logger
 	Limits   luahost.Limits
 	Settings luahost.Settings
-	Folder   *scriptdir.Folder // the scripts folder
-	Domain   string            // the station's own host name, which no object may declare
+	Domain   string // the station's own host name, which no object may declare
 
 	// ServeTest serves the requests that script tests send.
 	ServeTest scripttest.ServeFunc
 	// RecordedCall returns a failed call for a dry run to replay.
 	RecordedCall func(object id.Object, requestID string) (model.Call, model.Memo, error)
 
-	// Catalog records each script's path and whether the script has been removed. It is set only on shared storage, where another station
-	// may take over and need this information. It is nil in a cluster.
+	// Catalog records which objects and modules are out of service. It is required.
 	Catalog *reserved.Table
 
 	Registry *registry.Registry // the cluster's source registry
@@ -57,9 +52,6 @@ type Options struct {
 
 	// Changes, if not nil, is notified when an object is saved or deleted.
 	Changes *changefeed.Feed
-	// FileChanged, if not nil, is called after a change to a script file puts a version into service. A version of 0 means that the file
-	// was removed and the object is now out of service. FileChanged is not called for a new station's initial scripts.
-	FileChanged func(object id.Object, path string, version uint64)
 }
 
 // Store is the read-only part of storage that the Manager uses.
@@ -71,14 +63,24 @@ type Store interface {
 	State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
 }
 
-// Manager tracks the objects in service and the modules. It is safe for concurrent use.
+// Manager stores new versions and puts them into service. Its fields provide the other features. It is safe for concurrent use.
 type Manager struct {
 	Options
-	heads         map[id.Object]storage.ObjectInfo // storage info for all objects; set only during startup
-	retryDeadline time.Time                        // until this time, startup waits and retries after a storage failure
-	watching      bool                             // startup has finished
-	began         time.Time                        // when startup finished
-	joined        bool                             // files that were here at startup create no objects; see leftover
+	*Index
+
+	Access   *Access
+	Archives *Archives
+	Errors   *Errors
+	Reader   *Reader
+	Runner   *Runner
+	Sites    *Sites
+
+	// These fields do not change after Start.
+	catalog   catalog
+	workspace Workspace
+	fresh     bool      // storage had no versions at startup
+	founding  bool      // until Start, a cluster's founder numbers its versions without the registry
+	started   time.Time // zero before Start
 
 	switching sync.Mutex // held from a change of modules until the objects have switched to them; acquired before linking
 
@@ -86,18 +88,10 @@ type Manager struct {
 	locks       locks        // held while an object's source changes
 	modules     modules      // guarded by linking
 	moduleTests sync.Map     // *Script by module path; caches withTests until any module changes
-	sites       sites
 
-	frozen atomic.Pointer[Release] // see Freeze; nil while saves are allowed
-
-	exports, imports, testRuns, dryRuns chan struct{} // semaphores
-
-	mu           sync.RWMutex
-	all          btree.Map[id.Object, Served] // objects and modules
-	sourceErrors map[id.Object]SourceError
-	unsure       map[id.Object]string // hashes of sources that were written to disk but might not have been committed
-	foreign      map[id.Object]bool   // see setForeign
-	importing    map[id.Object]bool   // objects reserved by an import
+	frozen    atomic.Pointer[Release] // see Freeze; nil while saves are allowed
+	stale     sync.Map                // set of the IDs that must be loaded again, because storage failed
+	importing sync.Map                // set of the IDs that an import has reserved
 }
 
 // New returns a Manager without objects. Call Open to load them.
@@ -105,34 +99,23 @@ func New(o Options) *Manager {
 	if o.AwaitPeers == nil {
 		o.AwaitPeers = func(context.Context, id.Object, uint64) {}
 	}
-	if o.FileChanged == nil {
-		o.FileChanged = func(id.Object, string, uint64) {}
+	m := &Manager{
+		Options: o,
+		Index:   &Index{changes: o.Changes},
+		Errors:  newErrors(o),
+		catalog: catalog{table: o.Catalog, registry: o.Registry},
+		modules: modules{newest: luahost.Modules{}, versions: map[id.Object]storage.Use{}},
 	}
-	return &Manager{
-		Options:      o,
-		modules:      modules{newest: luahost.Modules{}, versions: map[id.Object]uint64{}},
-		sites:        newSites(),
-		exports:      make(chan struct{}, MaxExports),
-		imports:      make(chan struct{}, MaxImports),
-		testRuns:     make(chan struct{}, TestRuns),
-		dryRuns:      make(chan struct{}, maxDryRuns()),
-		sourceErrors: map[id.Object]SourceError{},
-		unsure:       map[id.Object]string{},
-		foreign:      map[id.Object]bool{},
-		importing:    map[id.Object]bool{},
-	}
+	m.workspace = noWorkspace{m.Errors}
+	m.Access = &Access{index: m.Index, kernel: o.Kernel, log: o.Log}
+	m.Archives = &Archives{m: m, exports: make(chan struct{}, MaxExports), imports: make(chan struct{}, MaxImports)}
+	m.Reader = &Reader{index: m.Index, access: m.Access, errors: m.Errors, store: o.Store}
+	m.Runner = &Runner{m: m, testRuns: make(chan struct{}, TestRuns), dryRuns: make(chan struct{}, maxDryRuns())}
+	m.Sites = newSites(o, m.Index, m.Access)
+	return m
 }
 
-// Served is an object in service, or a module.
-type Served struct {
-	model.Source
-	Script  *Script // nil for a module
-	Shares  bool    // the script might set object.cors
-	uses    []storage.Use
-	hasFile bool // the file has been seen since the station started
-}
-
-// location identifies the script file of an object or module.
+// location identifies an object or module and the path of its script.
 type location struct {
 	object id.Object
 	module string // module name; empty for an object
@@ -140,8 +123,16 @@ type location struct {
 }
 
 func locationOf(object id.Object, path string) location {
-	_, module, _ := scriptdir.Name(path) // the path has already been validated
+	_, module, _ := scriptpath.Name(path) // the path has already been validated
 	return location{object, module, path}
+}
+
+// usualLocation returns the location of an object or module that is not in a subfolder.
+func usualLocation(object id.Object) location {
+	if name, ok := strings.CutPrefix(string(object), "lib_"); ok {
+		return location{object, name, luahost.ModulePath(name)}
+	}
+	return location{object: object, path: string(object) + ".lua"}
 }
 
 // served returns the list entry for a version of the script.
@@ -149,133 +140,89 @@ func (at location) served(version uint64, hash string, text []byte) Served {
 	return Served{Source: model.Source{Object: at.object, Path: at.path, Version: version, Hash: hash, Text: text}}
 }
 
-// serve puts a version into service.
-func (o *Manager) serve(at location, version uint64, hash string, uses []storage.Use, p *Script) {
-	o.Kernel.Serve(at.object, kernel.Source{Version: version, Program: p})
-	o.list(at, version, hash, uses, p)
-}
-
-// list records a version that was put into service.
-func (o *Manager) list(at location, version uint64, hash string, uses []storage.Use, p *Script) {
-	s := at.served(version, hash, p.text)
-	s.uses, s.Script = uses, p
-	s.Shares = o.mentions(s, "cors")
-	defer o.putSite(s)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	was, _ := o.all.Get(at.object)
-	s.hasFile = was.hasFile
-	o.all.Set(at.object, s)
-	if was.OutOfService() != nil && s.OutOfService() == nil {
-		o.Log.Info("object is back in service", "object", at.object, "path", at.path, "version", version)
+// serve puts a stored version into service. p is the version's script or, for a module, a stub that requires the module.
+func (o *Manager) serve(ctx context.Context, at location, v storage.Version, p *Script) {
+	was, _ := o.Lookup(at.object)
+	s := at.served(v.Number, v.Hash, v.Text)
+	s.uses = v.Uses
+	// Older versions are logged at debug level; otherwise starting or joining a cluster would log one line per object.
+	level := slog.LevelInfo
+	if o.started.IsZero() || v.Time.Before(o.started) || was.Version == v.Number {
+		level = slog.LevelDebug
 	}
-	o.Changes.Touch(at.object)
+	if at.module != "" {
+		o.setModule(s, p.modules[at.module])
+		o.Log.Log(ctx, level, "module is live", "module", at.module, "path", at.path, "version", v.Number)
+	} else {
+		o.setObject(s, p)
+		o.Log.Log(ctx, level, "script is live", "object", at.object, "path", at.path, "version", v.Number)
+	}
+	if was.OutOfService() != nil {
+		o.Log.Info("object is back in service", "object", at.object, "path", at.path, "version", v.Number)
+	}
+	o.Errors.clear(inStorage, at.object)
+	o.workspace.Changed(at.object, at.path)
 }
 
-// mentions reports whether a word might occur in a script or in one of its modules. Callers use it to avoid loading a script: if the word
-// does not occur, the script cannot declare a field with that name.
-func (o *Manager) mentions(s Served, word string) bool {
-	return bytes.Contains(s.Text, []byte(word)) || slices.ContainsFunc(s.uses, func(u storage.Use) bool {
-		module, err := o.Lookup(u.Module)
-		return err != nil || module.Version != u.Version || bytes.Contains(module.Text, []byte(word))
-	})
+// setObject makes an object run p.
+func (o *Manager) setObject(s Served, p *Script) {
+	s.Script, s.Shares = p, o.mentions(s, "cors")
+	o.Kernel.Serve(s.Object, kernel.Source{Version: s.Version, Program: p})
+	o.put(s)
+	o.Sites.putSite(s)
 }
 
-// sawFile records that the file of an object or module exists. Only a file that was seen can later count as removed.
-func (o *Manager) sawFile(object id.Object) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if s, ok := o.all.Get(object); ok && !s.hasFile {
-		s.hasFile = true
-		o.all.Set(object, s)
+// serveError lists an object or module that has no version to run, and makes it fail with the given error. s.Text is nil if the source is
+// not at fault.
+func (o *Manager) serveError(s Served, why error) {
+	switch {
+	case IsModule(s.Object):
+		o.setModule(s, luahost.Module{
+			Err: errs.Wrap(errs.Source, "sources", why, "The module %s is out of service: %s", s.Path, errs.From(why).Text()),
+		})
+	case s.Text == nil:
+		o.setObject(s, o.failing(nil, outOfService(s.Object, why)))
+	default:
+		o.setObject(s, o.failing(s.Text, why))
 	}
 }
 
-// drop removes an object or module from the list and notifies the change feed.
-func (o *Manager) drop(object id.Object) {
-	o.mu.Lock()
-	o.all.Delete(object)
-	o.mu.Unlock()
-	o.dropSite(object)
-	o.Changes.Touch(object)
-}
-
-// Lookup returns an object in service, or a module. It returns errs.NotFound if neither exists, and errs.Invalid for a
-// malformed ID.
-func (o *Manager) Lookup(object id.Object) (Served, error) {
-	o.mu.RLock()
-	s, ok := o.all.Get(object)
-	o.mu.RUnlock()
-	if ok {
-		return s, nil
+// unserve stops serving an object or module, and reports whether it was listed. It does not change storage.
+func (o *Manager) unserve(object id.Object) (was Served, listed bool) {
+	was, err := o.Lookup(object)
+	if err != nil {
+		return was, false
 	}
-	if _, err := id.ParseObject(string(object)); err != nil {
-		return s, err
+	if was.Script == nil {
+		o.dropModule(was)
 	}
-	return s, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
+	o.Kernel.Withdraw(object)
+	o.drop(object)
+	o.Sites.dropSite(object)
+	o.Errors.clear(inStorage, object)
+	o.workspace.Changed(object, was.Path)
+	return was, true
 }
 
-// Find is like Lookup, but returns errs.NotFound for a module.
-func (o *Manager) Find(object id.Object) (Served, error) {
-	s, err := o.Lookup(object)
-	if err == nil && s.Script == nil {
-		return Served{}, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
+// remove is like unserve, but logs the removal.
+func (o *Manager) remove(object id.Object) {
+	switch was, listed := o.unserve(object); {
+	case !listed:
+	case was.Script == nil:
+		o.Log.Info("module was removed", "module", locationOf(object, was.Path).module, "path", was.Path)
+	default:
+		o.Log.Info("script was removed; its object is out of service, but keeps its data", "object", object, "path", was.Path)
 	}
-	return s, err
 }
 
-// HasLog implements logs.Objects.
-func (o *Manager) HasLog(object id.Object) error {
-	_, err := o.Lookup(object)
-	return err
-}
+// usesRegistry reports whether changes must go through the cluster's registry.
+func (o *Manager) usesRegistry() bool { return o.Registry != nil && !o.founding }
 
-// Logged implements logs.Objects.
-func (o *Manager) Logged() []id.Object {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	return o.all.Keys()
-}
-
-// Count returns the number of objects in service.
-func (o *Manager) Count() (n int) {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	o.all.Scan(func(_ id.Object, s Served) bool {
-		if s.Script != nil {
-			n++
-		}
-		return true
-	})
-	return n
-}
-
-// PathOf returns the path of an object's script, or an empty string if the object is not in service.
-func (o *Manager) PathOf(object id.Object) string {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	s, _ := o.all.Get(object)
-	return s.Path
-}
-
-// Page returns a page of the objects in a scope, in ID order, and reports whether more follow. A limit of 0 means no limit.
-func (o *Manager) Page(q storage.ObjectsQuery, only token.Scope) (page []model.Source, more bool) {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	o.all.Ascend(max(id.Object(q.Prefix), q.After), func(object id.Object, s Served) bool {
-		switch {
-		case !strings.HasPrefix(string(object), q.Prefix):
-			return false
-		case object == q.After || s.Script == nil || !only.Contains(object):
-			return true
-		case q.Limit > 0 && len(page) == q.Limit:
-			more = true
-			return false
-		}
-		page = append(page, s.Source)
-		return true
-	})
-	return page, more
+// await waits until the workspace and the other stations have followed a change. Version 0 means that the object is out of service. The
+// caller must not hold any lock.
+func (o *Manager) await(ctx context.Context, object id.Object, version uint64) {
+	o.workspace.Update(ctx, object)
+	o.AwaitPeers(ctx, object, version)
 }
 
 // lock serializes changes to an object's source. Locking a module locks all sources, because a module change may
@@ -303,14 +250,20 @@ func (l *locks) of(object id.Object) *sync.Mutex {
 	return &l[maphash.String(seed, string(object))%uint64(len(l))]
 }
 
-// CheckInService returns the error that Find would return.
-func (o *Manager) CheckInService(object id.Object) error {
-	_, err := o.Find(object)
-	return err
-}
+// loaders is the number of objects that are put into service concurrently.
+const loaders = 32
 
-// Current returns the source of an object or module. It returns the same errors as Lookup.
-func (o *Manager) Current(object id.Object) (s model.Source, isModule bool, err error) {
-	served, err := o.Lookup(object)
-	return served.Source, served.Script == nil, err
+// forEachParallel calls do for each element, with at most loaders calls at a time. It returns the first error.
+func forEachParallel[T any](ctx context.Context, all []T, do func(context.Context, T) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(loaders)
+	for _, one := range all {
+		g.Go(func() error {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			return do(ctx, one)
+		})
+	}
+	return g.Wait()
 }

@@ -29,7 +29,7 @@ type Metadata struct {
 	Keys        []string // state keys in byte order, at most MaxCounted
 	MoreKeys    bool     // the state has more keys than Keys lists
 
-	SourceError *SourceError // the problem with the script file; nil if the file is in service
+	SourceError *SourceError // nil if the newest code is in service
 }
 
 const (
@@ -41,38 +41,16 @@ const (
 	MaxDeclared = 64 << 10
 )
 
-// SourceError explains why an object does not run the content of its script file.
-type SourceError struct {
-	Kind    SourceErrorKind
-	Time    time.Time // when the error first occurred, with microsecond precision
-	Hash    string    // hash of the file's content; empty if unknown
-	File    string    // the script or module with the error, relative to the scripts folder
-	Line    int       // 0 if the error has no line number
-	Message string
-	Serving uint64 // the version that stays in service; 0 if none
-}
-
-// SourceErrorKind classifies a SourceError.
-type SourceErrorKind string
-
-// The kinds of source errors.
-const (
-	Refused  SourceErrorKind = "refused"  // the file does not compile or load, or the object already has another file
-	Conflict SourceErrorKind = "conflict" // the file is an edit of a version that is no longer the newest
-	Pending  SourceErrorKind = "pending"  // the edit could not be stored or the object could not be read; the station will retry
-	Behind   SourceErrorKind = "behind"   // the file could not be replaced by the newest version
-)
-
 // Metadata returns the declarations and a summary of the stored data for an object or module. It bypasses the object's
 // mailbox, so it works even while calls are hanging.
-func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Object) (Metadata, error) {
-	s, err := o.Lookup(object)
+func (r *Reader) Metadata(ctx context.Context, caller id.Caller, object id.Object) (Metadata, error) {
+	s, err := r.index.Lookup(object)
 	if err != nil {
 		return Metadata{}, err
 	}
 	m := Metadata{Object: object, Path: s.Path, Version: s.Version, Hash: s.Hash}
 	if s.Script != nil {
-		d, err := o.Declared(ctx, s.Script)
+		d, err := r.access.Declared(ctx, s.Script)
 		if err != nil {
 			return Metadata{}, err
 		}
@@ -81,7 +59,7 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 			m.Routes = d.Routes.Patterns
 		}
 	}
-	if t := o.SourceError(s); t.Kind != "" {
+	if t := r.errors.Of(object); t.Kind != "" {
 		if !caller.Has(id.RoleOperator) { // as in CallerError
 			t.Line = 0
 		}
@@ -90,14 +68,14 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 	if s.OutOfService() != nil {
 		return m, nil //nolint:nilerr // the object's stored data might be unreadable
 	}
-	if err := model.EachVersion(ctx, o.Store, object, func(*storage.Version) bool { m.Versions++; return false }); err != nil {
+	if err := model.EachVersion(ctx, r.store, object, func(*storage.Version) bool { m.Versions++; return false }); err != nil {
 		return Metadata{}, err
 	}
-	m.Entries, m.MoreEntries, err = o.countEntries(ctx, object)
+	m.Entries, m.MoreEntries, err = r.countEntries(ctx, object)
 	if err != nil {
 		return Metadata{}, err
 	}
-	m.Keys, m.MoreKeys, err = o.keys(ctx, object)
+	m.Keys, m.MoreKeys, err = r.keys(ctx, object)
 	return m, err
 }
 
@@ -105,11 +83,11 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 const logPages = 16
 
 // countEntries counts an object's log entries up to MaxCounted, and reports whether there are more.
-func (o *Manager) countEntries(ctx context.Context, object id.Object) (count uint64, more bool, err error) {
+func (r *Reader) countEntries(ctx context.Context, object id.Object) (count uint64, more bool, err error) {
 	q := storage.LogsQuery{Object: object}
 	for range logPages {
 		q.Limit = MaxCounted - int(count)
-		page, err := o.Store.Logs(ctx, q)
+		page, err := r.store.Logs(ctx, q)
 		if err != nil {
 			return 0, false, err
 		}
@@ -126,11 +104,11 @@ func (o *Manager) countEntries(ctx context.Context, object id.Object) (count uin
 const keyPages = 4
 
 // keys returns the first keys of an object's state, and reports whether there are more.
-func (o *Manager) keys(ctx context.Context, object id.Object) (keys []string, more bool, err error) {
+func (r *Reader) keys(ctx context.Context, object id.Object) (keys []string, more bool, err error) {
 	q := storage.StateQuery{Object: object, After: keyspace.Last}
 	for range keyPages {
 		q.Limit = MaxCounted - len(keys)
-		page, err := o.Store.State(ctx, q)
+		page, err := r.store.State(ctx, q)
 		if err != nil {
 			return nil, false, err
 		}
@@ -155,7 +133,7 @@ type Details struct {
 const detailsTime = time.Second
 
 // Details returns the details of the listed objects, in the same order.
-func (o *Manager) Details(ctx context.Context, list []model.Source) ([]Details, error) {
+func (r *Reader) Details(ctx context.Context, list []model.Source) ([]Details, error) {
 	all := make([]Details, len(list))
 	loading, cancel := context.WithTimeout(ctx, detailsTime)
 	defer cancel()
@@ -163,14 +141,14 @@ func (o *Manager) Details(ctx context.Context, list []model.Source) ([]Details, 
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range list {
 		g.Go(func() (err error) {
-			s, gone := o.Find(list[i].Object)
+			s, gone := r.index.Find(list[i].Object)
 			if gone != nil || s.OutOfService() != nil {
 				return nil //nolint:nilerr // the object has no details
 			}
-			if d, late := o.Declared(loading, s.Script); late == nil {
+			if d, late := r.access.Declared(loading, s.Script); late == nil {
 				all[i].Description = d.Description
 			}
-			all[i].Changed, err = o.Saved(ctx, s)
+			all[i].Changed, err = r.Saved(ctx, s)
 			return err
 		})
 	}

@@ -1,14 +1,13 @@
 package sources
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -16,18 +15,14 @@ import (
 // modules holds the modules that scripts may require. Modules are versioned like objects. Each version of an object
 // pins the versions of its modules, so that the version's behavior does not change later.
 type modules struct {
-	newest   luahost.Modules      // copy-on-write, so scripts may keep a reference
-	versions map[id.Object]uint64 // version numbers of the modules in newest
-	changed  bool                 // a module has changed, so refused scripts might load now
-	edited   bool                 // a module was edited on this station, so this station must relink the objects
+	newest   luahost.Modules           // copy-on-write, so scripts may keep a reference
+	versions map[id.Object]storage.Use // versions of the modules in newest
+	changed  bool                      // a module has changed since the last relink
+	edited   bool                      // a module was edited on this station, so this station must relink the objects
 }
 
-func isModule(object id.Object) bool { return strings.HasPrefix(string(object), "lib_") }
-
-// mentionsRequire reports whether a script might refer to a module. It is a cheap check that avoids compiling the script.
-func mentionsRequire(text []byte) bool {
-	return bytes.Contains(text, []byte("require")) || bytes.Contains(text, []byte("embed"))
-}
+// IsModule reports whether an ID refers to a module or to an embedded file in lib/. The module or file need not exist.
+func IsModule(object id.Object) bool { return strings.HasPrefix(string(object), "lib_") }
 
 // requiring returns a stub script that requires text as a module. The stub loads only if the module is valid.
 func (o *Manager) requiring(at location, text []byte) *Script {
@@ -37,78 +32,56 @@ func (o *Manager) requiring(at location, text []byte) *Script {
 	return p
 }
 
-// loadSharedTexts puts embedded files from lib/ into service if no script has embedded them yet.
-func (o *Manager) loadSharedTexts(ctx context.Context, paths []string) {
-	for _, path := range o.lacking(paths) {
-		o.changed(ctx, path)
-		o.Folder.Again(path, 0) // triggers relink
-	}
+// setModule adds a module, or replaces the module with the same ID.
+func (o *Manager) setModule(s Served, module luahost.Module) {
+	was, _ := o.Lookup(s.Object) // zero for a new module
+	o.dropModule(was)
+	o.modules.newest[locationOf(s.Object, s.Path).module] = module
+	o.modules.versions[s.Object] = s.use()
+	o.put(s)
 }
 
-// lacking returns the module paths that exist on disk but are not in service.
-func (o *Manager) lacking(paths []string) []string {
-	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
-		object, _, _ := scriptdir.Name(path)
-		s, err := o.Lookup(object)
-		return err == nil && s.Path == path || !o.Folder.Has(path)
-	})
+// use returns the pin for this version of a module.
+func (s *Served) use() storage.Use {
+	return storage.Use{Module: s.Object, Version: s.Version, Hash: s.Hash}
 }
 
-// setModule adds a module, or replaces the module with the same name.
-func (o *Manager) setModule(at location, module luahost.Module, text []byte, version uint64) {
-	now := at.served(version, storage.Hash(text), text)
-	if was, err := o.Lookup(at.object); err == nil && was.Version == version && was.Hash == now.Hash {
-		return
-	}
+// dropModule replaces the maps in o.modules with copies that lack a module. Objects that use the module keep their pinned version.
+func (o *Manager) dropModule(s Served) {
 	m := &o.modules
 	m.newest, m.versions = maps.Clone(m.newest), maps.Clone(m.versions)
-	m.newest[at.module], m.versions[at.object] = module, version
+	delete(m.newest, locationOf(s.Object, s.Path).module)
+	delete(m.versions, s.Object)
 	m.changed = true
 	o.moduleTests.Clear()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	was, _ := o.all.Get(at.object)
-	now.hasFile = was.hasFile
-	o.all.Set(at.object, now)
-	o.Changes.Touch(at.object)
-}
-
-// dropModule removes a module. Objects that use the module keep their pinned version.
-func (o *Manager) dropModule(at location) {
-	m := &o.modules
-	m.newest, m.versions = maps.Clone(m.newest), maps.Clone(m.versions)
-	delete(m.newest, at.module)
-	delete(m.versions, at.object)
-	m.changed = true
-	o.moduleTests.Clear()
-	o.drop(at.object)
-	o.Log.Info("module was removed", "module", at.module, "path", at.path)
 }
 
 // have reports whether all versions in uses are the newest module versions.
 func (m *modules) have(uses []storage.Use) bool {
-	return !slices.ContainsFunc(uses, func(u storage.Use) bool { return m.versions[u.Module] != u.Version })
+	return !slices.ContainsFunc(uses, func(u storage.Use) bool {
+		newest := m.versions[u.Module]
+		return newest.Version != u.Version || newest.Hash != u.Hash
+	})
 }
 
 // uses returns the versions of the modules that a script is linked with. The script must have been compiled.
 func (m *modules) uses(s *Script) (uses []storage.Use) {
 	for _, name := range s.names {
-		module := luahost.ModuleID(name)
-		uses = append(uses, storage.Use{Module: module, Version: m.versions[module]})
+		uses = append(uses, m.versions[luahost.ModuleID(name)])
 	}
 	slices.SortFunc(uses, func(a, b storage.Use) int { return strings.Compare(string(a.Module), string(b.Module)) })
 	return uses
 }
 
-// modulesOf returns the modules that a stored version pins and their source code, both keyed by module name. Modules that
+// modulesOf returns the modules that a stored version pins and their local versions, both keyed by module name. Modules that
 // this station lacks are omitted, which can happen for an imported object. Loading the script then reports them as missing.
 func (o *Manager) modulesOf(
 	ctx context.Context, text []byte, uses []storage.Use,
-) (all luahost.Modules, texts map[string][]byte, err error) {
-	all, texts = luahost.Modules{}, map[string][]byte{}
+) (all luahost.Modules, versions map[string]storage.Version, err error) {
+	all, versions = luahost.Modules{}, map[string]storage.Version{}
 	p, err := luahost.Compile(text)
 	if err != nil {
-		return all, texts, nil //nolint:nilerr // loading the script reports the error
+		return all, versions, nil //nolint:nilerr // loading the script reports the error
 	}
 	for todo := p.Requires(); len(todo) > 0; todo = todo[1:] {
 		name := todo[0]
@@ -116,27 +89,35 @@ func (o *Manager) modulesOf(
 		if _, known := all[name]; known || i < 0 {
 			continue
 		}
-		v, err := o.Store.Version(ctx, uses[i].Module, uses[i].Version)
+		v, err := o.moduleVersion(ctx, uses[i])
 		switch {
-		case transient(err):
+		case retryable.Storage(err):
 			return nil, nil, err
-		case err != nil: // the version is lost or damaged
+		case err != nil: // the version is missing or damaged
 			continue
 		}
 		module := luahost.CompileModule(name, v.Text)
-		all[name], texts[name] = module, v.Text
+		all[name], versions[name] = module, v
 		if module.Err == nil {
 			todo = append(todo, module.Program.Requires()...)
 		}
 	}
-	return all, texts, nil
+	return all, versions, nil
 }
 
-// headUses returns the module versions that the newest version of an object uses.
-func (o *Manager) headUses(ctx context.Context, object id.Object) ([]storage.Use, error) {
-	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
-	if err != nil || len(list) == 0 {
-		return nil, err
+// moduleVersion returns a local version that has the text that u pins, or errs.NotFound. The hash identifies the text. The number is only a
+// hint, because an imported version has the numbers of another station.
+func (o *Manager) moduleVersion(ctx context.Context, u storage.Use) (storage.Version, error) {
+	if s, _ := o.Lookup(u.Module); s.Version > 0 && s.Hash == u.Hash {
+		return storage.Version{Number: s.Version, Hash: s.Hash, Text: s.Text}, nil
 	}
-	return list[0].Uses, nil
+	v, err := o.Store.Version(ctx, u.Module, u.Version)
+	if retryable.Storage(err) || err == nil && v.Hash == u.Hash {
+		return v, err
+	}
+	v, err = findVersion(ctx, o.Store, u.Module, func(v *storage.Version) bool { return v.Hash == u.Hash })
+	if err != nil {
+		return v, err
+	}
+	return o.Store.Version(ctx, u.Module, v.Number) // there is no version 0
 }

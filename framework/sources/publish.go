@@ -3,7 +3,6 @@ package sources
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"maps"
 	"slices"
 	"time"
@@ -14,16 +13,17 @@ import (
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/luahost/compile"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/reserved"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Publish stores a script and its embedded files as the newest version, puts that version into service and updates the script
-// file. Calls in progress finish on the old version. After an error, the old version keeps running. If the error is
+// Publish stores a script and its embedded files as the newest version, and puts that version into service.
+// Calls in progress finish on the old version. After an error, the old version keeps running. If the error is
 // errs.Unknown, the new version might have been stored anyway. For a module, Publish also updates the objects that use it.
 func (o *Manager) Publish(ctx context.Context, p Publication) (Published, error) {
 	if err := reserved.Check(p.Object); err != nil {
@@ -33,7 +33,7 @@ func (o *Manager) Publish(ctx context.Context, p Publication) (Published, error)
 		return Published{}, errs.New(errs.Invalid, "bad_body",
 			`Only a draft can include modules. To save a script together with its modules, use "station deploy".`)
 	}
-	if o.IsModule(p.Object) {
+	if IsModule(p.Object) {
 		f, err := o.moduleFile(p)
 		if err != nil {
 			return Published{}, err
@@ -74,8 +74,7 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 		return Published{}, err
 	}
 	_, shared := luahost.Embeds(p.Text)
-	o.Folder.Expect(shared)
-	o.loadSharedTexts(ctx, shared)
+	o.workspace.SaveShared(ctx, shared)
 	for began := time.Now(); ; {
 		done, err := o.publish(ctx, p, build)
 		if errors.Is(err, errBehind) && time.Since(began) < missedTime && timeutil.Sleep(ctx, followPause) {
@@ -85,7 +84,7 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 			continue
 		}
 		if err == nil {
-			o.AwaitPeers(ctx, p.Object, done.Version)
+			o.await(ctx, p.Object, done.Version)
 			return done, nil
 		}
 		if o.Registry == nil || p.IfMatch != "" || errs.From(err).CodeOf() != registry.CodeStaleBase || ctx.Err() != nil {
@@ -98,7 +97,7 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 var errBehind = errs.New(errs.Unavailable, "", "This station has not received the newest version of the object yet. Try again.")
 
 // withTexts combines a script with its embedded files. Each file comes from the first place that has it: the request, the
-// newest version, or the scripts folder.
+// newest version, or the workspace.
 func (o *Manager) withTexts(at location, p Publication, newest storage.ObjectInfo) ([]byte, error) {
 	s, err := o.Lookup(at.object)
 	own, _ := luahost.Embeds(p.Text)
@@ -108,7 +107,21 @@ func (o *Manager) withTexts(at location, p Publication, newest storage.ObjectInf
 	if s.Version == 0 {
 		s.Text = nil // the object's current source does not load
 	}
-	source := o.Folder.Source(at.path, p.Text, s.Text, p.Files)
+	_, known := luahost.Split(s.Text)
+	unsaved, sameScript := o.workspace.Embedded(at.path, p.Text)
+	if sameScript { // the author is saving the script file, and evidently wants the files beside it too
+		known = nil
+	}
+	known = append(known, unsaved...)
+	source := compile.Join(p.Text, compile.Collect(at.path, own, func(name, path string) ([]byte, string) {
+		if text, sent := p.Files[name]; sent {
+			return []byte(text), ""
+		}
+		if i := slices.IndexFunc(known, func(f luahost.File) bool { return f.Name == name }); i >= 0 {
+			return known[i].Text, known[i].Problem
+		}
+		return nil, "the station has no file " + path + "; send it together with the script"
+	}))
 	sent := slices.Sorted(maps.Keys(p.Files))
 	if i := slices.IndexFunc(sent, func(name string) bool { return !slices.Contains(own, name) }); i >= 0 {
 		if _, err := luahost.CompileFile(at.path, source); err == nil { // otherwise install reports the error
@@ -150,10 +163,11 @@ func (o *Manager) publish(ctx context.Context, p Publication, build buildFunc) (
 		return Published{}, err
 	}
 	v.Author, v.Message, v.Hash = p.Author, p.Message, storage.Hash(v.Text)
-	done, err := o.install(ctx, at, at.edit(info.Head, v), script, false)
+	done, err := o.install(ctx, at, at.edit(info.Head, v), script)
 	if err != nil {
 		return Published{}, err
 	}
+	o.Errors.supersede(at.object)
 	return Published{Version: done.Version.Number, Hash: done.Version.Hash, Created: done.Created}, nil
 }
 
@@ -186,11 +200,10 @@ func (o *Manager) locateObject(ctx context.Context, object id.Object) (location,
 		return location{}, errs.New(errs.Conflict, "module_conflict", "%q is the module %s, not an object.", object, s.Path)
 	case err == nil:
 		return location{object: object, path: s.Path}, nil
-	case isModule(object):
+	case IsModule(object):
 		return location{}, errs.New(errs.Conflict, "module_conflict", "The ID %q is reserved for modules. Choose another ID.", object)
 	}
-	path, err := o.oldPath(ctx, object)
-	return location{object: object, path: path}, err
+	return lastLocation(ctx, o.Store, object)
 }
 
 // locate returns the current or future location of a publication's script. It returns errs.Invalid if p.Path does not
@@ -200,21 +213,14 @@ func (o *Manager) locate(ctx context.Context, p Publication) (location, error) {
 	if err != nil || p.Path == "" || p.Path == at.path {
 		return at, err
 	}
-	if !scriptdir.IsPathOf(p.Path, p.Object) {
+	if !scriptpath.IsPathOf(p.Path, p.Object) {
 		return at, errs.New(errs.Invalid, "bad_path",
 			"%q is not a valid script path for %q. Use the ID followed by .lua; you can replace any _ with /. "+
 				"Hidden folders are not allowed.",
 			textutil.Clip(p.Path, 64), p.Object)
 	}
-	files := o.Folder.Twins(p.Object) // includes files that are not in service
-	if _, err := o.Lookup(p.Object); err == nil {
-		files = append(files, scriptdir.Twin{Path: at.path})
-	}
-	for _, file := range files {
-		if file.Path != p.Path {
-			return at, errs.New(errs.Conflict, "path_mismatch",
-				"The script for %q is already at %s. Omit the path, or rename that file first.", p.Object, file.Path)
-		}
+	if o.PathOf(p.Object) != "" {
+		return at, errs.New(errs.Conflict, "path_mismatch", "The script for %q is already at %s. Omit the path.", p.Object, at.path)
 	}
 	at.path = p.Path
 	return at, nil
@@ -222,6 +228,7 @@ func (o *Manager) locate(ctx context.Context, p Publication) (location, error) {
 
 // edit returns an edit of the given base version, stamped with the current time.
 func (at location) edit(base uint64, v storage.Version) registry.Edit {
+	v.Path = at.path
 	v.Time = time.Now().UTC().Truncate(time.Microsecond)
 	return registry.Edit{Object: at.object, Path: at.path, Base: base, Version: v}
 }
@@ -229,7 +236,7 @@ func (at location) edit(base uint64, v storage.Version) registry.Edit {
 // install validates an edit, stores it as the newest version and serves it. p is the edited script or, for a module, a stub that requires
 // the module. Unless the edit lists its modules, p must be linked with the newest modules. install returns errs.Source if p does not load
 // and errs.Conflict if the edit is not based on the newest version. It can also return an error from storage or the registry.
-func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
+func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *Script) (registry.Published, error) {
 	if o.frozen.Load() != nil {
 		return registry.Published{}, errFrozen
 	}
@@ -237,7 +244,7 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 	if err != nil { // a script that does not load never becomes a version
 		return registry.Published{}, err
 	}
-	release, err := o.claimNames(ctx, at, p, names, fromFile)
+	release, err := o.Sites.claimNames(ctx, at, p, names)
 	if err != nil {
 		return registry.Published{}, err
 	}
@@ -248,6 +255,8 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 	if err := o.checkModulesCurrent(e.Version.Uses); err != nil {
 		return registry.Published{}, err
 	}
+	was, _ := o.Lookup(at.object)
+	e.Always = was.unreadable != nil // replaces a lost text
 	done, err := o.nextVersion(ctx, e)
 	if err != nil {
 		return done, err
@@ -255,7 +264,7 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 	if !slices.Equal(done.Version.Uses, e.Version.Uses) { // another station has saved the same text with other modules
 		p = nil
 	}
-	if err := o.applySource(ctx, at, done.Source, p, fromFile); err != nil && o.Registry != nil {
+	if err := o.applySource(ctx, at, done.Source, p); err != nil && o.usesRegistry() {
 		return done, errs.Wrap(errs.Unknown, "sources", err, "The cluster has the new version, but this station could not store it yet.")
 	} else if err != nil {
 		return done, err
@@ -268,7 +277,7 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 
 // nextVersion assigns a version number to an edit. In a cluster, the registry assigns the number.
 func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Published, error) {
-	if o.Registry != nil {
+	if o.usesRegistry() {
 		return o.Registry.Publish(ctx, e)
 	}
 	info, err := o.Kernel.Info(ctx, e.Object)
@@ -281,151 +290,42 @@ func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Pu
 		Version:     registry.Version{Number: info.Head, Hash: info.Hash},
 	}
 	if info.Hash == e.Version.Hash {
-		head.Version.Uses, err = o.headUses(ctx, e.Object)
+		v, err := headOf(ctx, o.Store, e.Object)
 		if err != nil {
 			return registry.Published{}, err
 		}
+		head.Version.Uses, head.Version.Path = v.Uses, v.Path
 	}
 	return registry.Next(head, e)
 }
 
-// applySource stores the newest source of an object or module and puts that source into service. Unless fromFile is set,
-// the script file is updated too. If p is nil, the script runs with the module versions that s pins.
-func (o *Manager) applySource(ctx context.Context, at location, s registry.Source, p *Script, fromFile bool) (err error) {
-	if err := o.catchUp(ctx, s); err != nil {
-		return err
-	}
+// applySource stores the newest source of an object or module and puts that source into service. If p is nil, the script runs with the
+// module versions that s pins.
+func (o *Manager) applySource(ctx context.Context, at location, s registry.Source, p *Script) (err error) {
 	v := storage.Version(s.Version)
-	switch {
-	case p != nil:
-	case at.module != "":
-		p = o.requiring(at, v.Text)
-	default:
+	if p == nil {
 		if err := o.checkModulesStored(v.Uses); err != nil {
 			return err
 		}
-		if p, err = o.pinned(ctx, at.path, v.Text, v.Uses); err != nil {
+		if p, err = o.programOf(ctx, at, v); err != nil {
 			return err
 		}
 	}
-	publication := kernel.Publication{Object: at.object, Version: v, FromFile: fromFile}
-	if at.module == "" {
-		publication.Program = p
+	err = o.store(ctx, s)
+	if err == nil {
+		err = o.catalog.setRemoved(ctx, at.object, 0)
 	}
-	if err := o.recordPath(ctx, at, v.Number); err != nil {
-		return err
-	}
-	inFile, err := o.store(ctx, at, publication)
 	if err != nil {
-		return err
+		return o.markStale(at.object, err)
 	}
-	o.listVersion(ctx, at, v, p)
-	if fromFile {
-		return nil
-	}
-	if inFile {
-		o.setForeign(at.object, false)
-		o.sawFile(at.object)
-		o.clearError(at)
-	} else if err := o.syncFile(ctx, at); err != nil {
-		o.Log.Warn("cannot update the script file until storage is available; retrying", "object", at.object, "path", at.path, "error", err)
-		o.Folder.Again(at.path, retryPause)
-	}
+	o.serve(ctx, at, v, p)
 	return nil
 }
 
-// listVersion records and logs a version that was put into service.
-func (o *Manager) listVersion(ctx context.Context, at location, v storage.Version, p *Script) {
-	if at.module != "" {
-		o.setModule(at, p.modules[at.module], v.Text, v.Number)
-		o.logSaved(ctx, v.Time, "module is live", "module", at.module, "path", at.path, "version", v.Number)
-		return
-	}
-	was, _ := o.Lookup(at.object)
-	o.list(at, v.Number, v.Hash, v.Uses, p)
-	if was.Version != v.Number {
-		o.logSaved(ctx, v.Time, "script is live", "object", at.object, "path", at.path, "version", v.Number)
-	}
-}
-
-// store writes a version to the script file, then commits the version as the working version. If the station crashes between
-// the two steps, it finds an edited file at the next startup and accepts the edit. inFile is false if the file was left unchanged.
-func (o *Manager) store(ctx context.Context, at location, p kernel.Publication) (inFile bool, err error) {
-	if p.FromFile {
-		return true, o.Kernel.Publish(ctx, p)
-	}
-	change, inFile, err := o.writeFile(ctx, at, p.Version)
-	if err != nil {
-		return false, err
-	}
-	p.FromFile = inFile
-	err = o.Kernel.Publish(ctx, p)
-	unknown := errs.Is(err, errs.Unknown)
-	if unknown { // the object must end up running the file's content, whether or not the commit was stored
-		o.mu.Lock()
-		o.unsure[at.object] = p.Version.Hash
-		o.mu.Unlock()
-		o.Folder.Again(at.path, retryPause)
-	}
-	if change == nil {
-		return inFile, err
-	}
-	end := change.Keep
-	if err != nil && !unknown {
-		end = change.Undo
-	}
-	if failed := end(); failed != nil {
-		o.Log.Error("cannot finish saving a script to the scripts folder", "object", at.object, "path", at.path, "error", failed)
-	}
-	return inFile, err
-}
-
-// writeFile writes a version to the script file before the version is stored. The file is left unchanged if it might hold
-// an unsaved edit. It is also left unchanged if the newest version is not the working version, because a crash would then
-// cause a conflict. See reconcile.
-func (o *Manager) writeFile(ctx context.Context, at location, v storage.Version) (c *scriptdir.Change, inFile bool, err error) {
-	info, err := o.Kernel.Info(ctx, at.object)
-	if err != nil {
-		return nil, false, err
-	}
-	file, unread := o.Folder.Read(at.path)
-	missing := errors.Is(unread, fs.ErrNotExist)
-	o.mu.RLock()
-	unsure := o.unsure[at.object]
-	o.mu.RUnlock()
-	switch {
-	case unread == nil && file.Hash == v.Hash:
-		return nil, true, nil
-	case unread != nil && !missing:
-		return nil, false, nil
-	case unsure != "" && file.Hash == unsure:
-	case info.Hash != "" && info.Working != info.Head:
-		return nil, false, nil
-	case !missing && file.Hash != info.Hash:
-		if broken, err := o.logBrokenText(ctx, at, file, v.Number); !broken || err != nil {
-			return nil, false, err
-		}
-	}
-	c, err = o.Folder.Change(at.path, file.Text, v.Text)
-	return c, err == nil, nil // reconcile retries and reports the error
-}
-
-// syncFile reads an object's file and reconciles the object with that file.
-func (o *Manager) syncFile(ctx context.Context, at location) error {
-	file, unread := o.Folder.Read(at.path)
-	info, err := o.info(ctx, at.object)
-	if err != nil {
+// store stores a source, after any versions that this station has missed. It does not put the source into service.
+func (o *Manager) store(ctx context.Context, s registry.Source) error {
+	if err := o.catchUp(ctx, s); err != nil {
 		return err
 	}
-	return o.syncScript(ctx, at, file, unread, info)
-}
-
-// logSaved logs a message about a version at info level if the version was saved while this station was running. Older
-// versions are logged at debug level; otherwise starting or joining a cluster would log one line per object.
-func (o *Manager) logSaved(ctx context.Context, saved time.Time, message string, args ...any) {
-	if !o.watching || saved.Before(o.began) {
-		o.Log.DebugContext(ctx, message, args...)
-		return
-	}
-	o.Log.InfoContext(ctx, message, args...)
+	return o.Kernel.Publish(ctx, kernel.Publication{Object: s.Object, Version: storage.Version(s.Version)})
 }

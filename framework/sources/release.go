@@ -2,9 +2,6 @@ package sources
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -31,7 +28,9 @@ func (o *Manager) NewRelease(ctx context.Context, plan Plan, author, message str
 		if err := o.checkNotImporting(s.Object); err != nil {
 			return nil, err
 		}
-		v := storage.Version{Number: s.Version, Time: now, Author: author, Message: message, Hash: s.Hash, Uses: s.uses, Text: s.Text}
+		v := storage.Version{
+			Number: s.Version, Time: now, Author: author, Message: message, Path: s.Path, Hash: s.Hash, Uses: s.uses, Text: s.Text,
+		}
 		switch was, _ := o.Lookup(s.Object); {
 		case s.Action == Keep:
 			continue
@@ -49,7 +48,7 @@ func (o *Manager) NewRelease(ctx context.Context, plan Plan, author, message str
 			Removed: s.Action == Remove,
 			Version: registry.Version(v),
 		})
-		r.gainers[s.Object] = slices.ContainsFunc(s.hosts, func(name string) bool { return o.sites.find(name) != s.Object })
+		r.gainers[s.Object] = slices.ContainsFunc(s.hosts, func(name string) bool { return o.Sites.find(name) != s.Object })
 	}
 	return r, nil
 }
@@ -60,24 +59,7 @@ func (o *Manager) newestVersion(ctx context.Context, object id.Object) (storage.
 	if err != nil || info.Hash == "" {
 		return storage.Version{Number: info.Head}, err
 	}
-	return o.Stored(ctx, object, info.Head)
-}
-
-// All returns the objects and modules that have a version in service, in ID order.
-func (o *Manager) All() (all []Served) {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	return slices.DeleteFunc(o.all.Values(), func(s Served) bool { return s.Version == 0 })
-}
-
-// Fingerprint returns a hash that changes whenever a version goes into or out of service. It is the same on all stations of a
-// cluster that have received the same changes.
-func (o *Manager) Fingerprint() string {
-	h := sha256.New()
-	for _, s := range o.All() {
-		_, _ = fmt.Fprintln(h, s.Object, s.Version, s.Hash) // writing to a hash cannot fail
-	}
-	return hex.EncodeToString(h.Sum(nil))
+	return o.Reader.Stored(ctx, object, info.Head)
 }
 
 // frozenTime is how long a save waits for a release to finish.
@@ -122,9 +104,8 @@ func (o *Manager) ApplyRelease(ctx context.Context, r *Release) error {
 }
 
 func (o *Manager) applyRelease(ctx context.Context, r *Release) error {
-	o.sites.moving.Store(true)
-	defer o.sites.moving.Store(false)
-	defer o.relinkLater() // retries refused scripts
+	o.Sites.moving.Store(true)
+	defer o.Sites.moving.Store(false)
 	var gainers, others, removals []registry.Source
 	for _, s := range r.Sources {
 		switch {
@@ -132,7 +113,7 @@ func (o *Manager) applyRelease(ctx context.Context, r *Release) error {
 			removals = append(removals, s)
 		case r.gainers[s.Object]:
 			gainers = append(gainers, s)
-		case !isModule(s.Object):
+		case !IsModule(s.Object):
 			others = append(others, s)
 		default:
 			o.modules.edited = true
@@ -161,8 +142,8 @@ func (o *Manager) applyRelease(ctx context.Context, r *Release) error {
 			return err
 		}
 	}
-	if o.watching {
-		_ = o.sites.settle(ctx) // only avoids a false alarm about a moving host name; see setHostNames
+	if o.Sites.started {
+		_ = o.Sites.settle(ctx) // only avoids a false alarm about a moving host name; see setHostNames
 	}
 	return nil
 }
@@ -174,43 +155,15 @@ func (o *Manager) releaseOne(ctx context.Context, s registry.Source) error {
 	case err != nil:
 	case !s.Follows(info.Head, info.Hash): // the object has been deleted since, or the cluster has moved on
 	case s.Removed:
-		err = o.prune(ctx, at)
+		err = o.takeOut(ctx, s.Object)
 	default:
-		err = o.applySource(ctx, at, s, nil, o.fileHolds(at, info, s.Version.Hash))
+		err = o.applySource(ctx, at, s, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.Path, err)
 	}
+	o.Errors.supersede(s.Object)
 	return nil
-}
-
-// fileHolds reports whether an object's file already contained the new version's text when it was last read. If so, the new version differs
-// from the current one only in the modules that it uses.
-func (o *Manager) fileHolds(at location, info storage.ObjectInfo, hash string) bool {
-	return info.Working > 0 && info.Working == info.Head && info.Hash == hash && o.Folder.Has(at.path)
-}
-
-// prune is like takeOut, but does not fail if the file cannot be removed. A failure would cause the release to be retried, which would
-// block all saves for as long as the scripts folder is read-only.
-func (o *Manager) prune(ctx context.Context, at location) error {
-	err := o.takeOut(ctx, at)
-	if err == nil || errs.From(err).Code != "file_not_removable" {
-		return err
-	}
-	o.Log.Error("cannot remove a pruned script's file; delete it manually, or the script will be back in service after a restart",
-		"path", at.path, "error", errors.Unwrap(err))
-	o.remove(at)
-	return nil
-}
-
-// releasedPath returns the path that an unfinished release assigns to an object, or an empty string.
-func (o *Manager) releasedPath(object id.Object) string {
-	if r := o.frozen.Load(); r != nil {
-		if i := slices.IndexFunc(r.Sources, func(s registry.Source) bool { return s.Object == object }); i >= 0 {
-			return r.Sources[i].Path
-		}
-	}
-	return ""
 }
 
 // Behind reports whether this station has yet to apply the registry's newest change to an object or module.
@@ -218,12 +171,15 @@ func (o *Manager) Behind(object id.Object) bool {
 	if o.Registry == nil {
 		return false
 	}
-	newest, known := o.Registry.Source(object)
+	newest, _ := o.Registry.Source(object)
 	served, err := o.Lookup(object)
 	if newest.Removed || newest.Deleted {
 		return err == nil && served.Version > 0 && served.Version <= newest.Version.Number
 	}
-	return known && served.Version < newest.Version.Number
+	if served.unreadable != nil && served.Hash == newest.Version.Hash { // the version arrived, but storage has lost it
+		return false
+	}
+	return newest.Version.Path != "" && served.Version < newest.Version.Number
 }
 
 // checkModulesStored returns errBehind if a version pins a module version that this station has not received yet.

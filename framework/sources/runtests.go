@@ -20,19 +20,25 @@ const (
 	TestTime = 30 * time.Second // time limit for all tests of one script, including time spent waiting to start
 )
 
+// Runner runs tests and dry runs, on live scripts or on drafts. It changes nothing.
+type Runner struct {
+	m                 *Manager
+	testRuns, dryRuns chan struct{} // semaphores
+}
+
 // Test runs the tests of a module or of an object's current script, without reading or changing the object. Failed tests appear in
 // the report, not in the error. The tests can call only the objects in scope.
-func (o *Manager) Test(ctx context.Context, object id.Object, scope token.Scope) (scripttest.Report, error) {
-	s, err := o.lookupWithTests(object)
+func (r *Runner) Test(ctx context.Context, object id.Object, scope token.Scope) (scripttest.Report, error) {
+	s, err := r.lookupWithTests(object)
 	if err != nil {
 		return scripttest.Report{}, err
 	}
-	return o.TestScript(ctx, s, o.TestObjects(scope, nil))
+	return r.TestScript(ctx, s, r.TestObjects(scope, nil))
 }
 
 // Warnings returns the likely mistakes in a module or in an object's current script, or nil if there is no such source.
-func (o *Manager) Warnings(object id.Object) []model.Warning {
-	s, err := o.lookupWithTests(object)
+func (r *Runner) Warnings(object id.Object) []model.Warning {
+	s, err := r.lookupWithTests(object)
 	if err != nil {
 		return nil
 	}
@@ -40,43 +46,43 @@ func (o *Manager) Warnings(object id.Object) []model.Warning {
 }
 
 // lookupWithTests is like Lookup, but for a module it also sets Script so that the module's tests can run. See withTests.
-func (o *Manager) lookupWithTests(object id.Object) (Served, error) {
-	s, err := o.Lookup(object)
+func (r *Runner) lookupWithTests(object id.Object) (Served, error) {
+	s, err := r.m.Lookup(object)
 	if err != nil || s.Script != nil {
 		return s, err
 	}
-	o.linking.RLock()
-	defer o.linking.RUnlock()
-	script, ok := o.moduleTests.Load(s.Path)
+	r.m.linking.RLock()
+	defer r.m.linking.RUnlock()
+	script, ok := r.m.moduleTests.Load(s.Path)
 	if !ok {
-		script, _ = o.moduleTests.LoadOrStore(s.Path, o.withTests(s, o.modules.newest).Script)
+		script, _ = r.m.moduleTests.LoadOrStore(s.Path, r.withTests(s, r.m.modules.newest).Script)
 	}
 	s.Script = script.(*Script)
 	return s, nil
 }
 
 // TestDraft is like Test, but for an unsaved source. It can also return any error from Draft.
-func (o *Manager) TestDraft(ctx context.Context, p Publication, scope token.Scope) (scripttest.Report, error) {
-	load := o.loadDraft
-	if o.IsModule(p.Object) {
-		load = o.draftModule
+func (r *Runner) TestDraft(ctx context.Context, p Publication, scope token.Scope) (scripttest.Report, error) {
+	load := r.loadDraft
+	if IsModule(p.Object) {
+		load = r.draftModule
 	}
 	s, err := load(ctx, p)
 	if err != nil {
 		return scripttest.Report{}, err
 	}
-	return o.TestScript(ctx, s, o.TestObjects(scope, nil))
+	return r.TestScript(ctx, s, r.TestObjects(scope, nil))
 }
 
 // loadDraft calls Draft in a script slot.
-func (o *Manager) loadDraft(ctx context.Context, p Publication) (s Served, err error) {
-	waited := o.Kernel.Occupy(ctx, func(func()) { s, err = o.Draft(ctx, p) })
+func (r *Runner) loadDraft(ctx context.Context, p Publication) (s Served, err error) {
+	waited := r.m.Kernel.Occupy(ctx, func(func()) { s, err = r.Draft(ctx, p) })
 	return s, cmp.Or(waited, err)
 }
 
 // TestObjects returns the scripts of the objects in scope as they will be after the plan is applied. The plan may be nil.
-func (o *Manager) TestObjects(scope token.Scope, plan Plan) scripttest.Objects {
-	next := o.All()
+func (r *Runner) TestObjects(scope token.Scope, plan Plan) scripttest.Objects {
+	next := r.m.All()
 	for i := range plan {
 		next = append(next, plan[i].Served)
 	}
@@ -94,20 +100,20 @@ func (o *Manager) TestObjects(scope token.Scope, plan Plan) scripttest.Objects {
 // Isolated returns a minimal Manager for serving a test's HTTP request. The Manager knows only the declarations of one loaded script, and
 // supports only the access checks and error pages that the API needs.
 func Isolated(object id.Object, vm *luahost.VM) *Manager {
-	o := &Manager{Options: Options{Log: slog.New(slog.DiscardHandler)}}
+	o := New(Options{Log: slog.New(slog.DiscardHandler)})
 	s := Served{Source: model.Source{Object: object, Version: 1}, Script: &Script{Limits: vm.Limits()}, Shares: true}
-	s.Script.declared.Store(o.declarations(vm))
-	o.all.Set(object, s)
+	s.Script.declared.Store(o.Access.declarations(vm))
+	o.put(s)
 	return o
 }
 
 // TestScript is like Test, but accepts any script, such as the script of a Step. The tests can call the given objects.
-func (o *Manager) TestScript(ctx context.Context, s Served, others scripttest.Objects) (scripttest.Report, error) {
+func (r *Runner) TestScript(ctx context.Context, s Served, others scripttest.Objects) (scripttest.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(TestTime, s.Script.Limits.Time))
 	defer cancel()
 	select {
-	case o.testRuns <- struct{}{}:
-		defer func() { <-o.testRuns }()
+	case r.testRuns <- struct{}{}:
+		defer func() { <-r.testRuns }()
 	case <-ctx.Done():
 		e := errs.Wrap(errs.Busy, "sources.Test", ctx.Err(), "Tests are already running for %d other scripts. Try again later.", TestRuns)
 		e.RetryAfter = time.Second
@@ -115,11 +121,11 @@ func (o *Manager) TestScript(ctx context.Context, s Served, others scripttest.Ob
 	}
 	var report scripttest.Report
 	var err error
-	waited := o.Kernel.Occupy(ctx, func(pass func()) {
+	waited := r.m.Kernel.Occupy(ctx, func(pass func()) {
 		load := func() (*luahost.VM, error) { return s.Script.Load(pass) }
 		report, err = scripttest.Run(ctx, load, scripttest.Options{
-			Object: s.Object, Station: o.Kernel.Station, Version: s.Version, Limits: o.Kernel.Limits, Pass: pass,
-			Serve: o.ServeTest, Others: others,
+			Object: s.Object, Station: r.m.Kernel.Station, Version: s.Version, Limits: r.m.Kernel.Limits, Pass: pass,
+			Serve: r.m.ServeTest, Others: others,
 		})
 		report.Warnings = s.Script.Warnings()
 	})

@@ -38,8 +38,8 @@ type Script struct {
 	lint     sync.Once
 	warnings []model.Warning
 
-	declared atomic.Pointer[Declared]       // cached by Manager.Declared
-	saved    atomic.Pointer[time.Time]      // cached by Manager.Saved
+	declared atomic.Pointer[Declared]       // cached by Access.Declared
+	saved    atomic.Pointer[time.Time]      // cached by Reader.Saved
 	recorded atomic.Bool                    // see Recorded
 	history  atomic.Pointer[history.Policy] // see History
 }
@@ -66,6 +66,14 @@ func (o *Manager) pinned(ctx context.Context, file string, text []byte, uses []s
 		p.modules, _, err = o.modulesOf(ctx, text, uses)
 	}
 	return p, err
+}
+
+// programOf returns the Script for a stored version or, for a module, a stub that requires it. Errors come from storage.
+func (o *Manager) programOf(ctx context.Context, at location, v storage.Version) (*Script, error) {
+	if at.module != "" {
+		return o.requiring(at, v.Text), nil
+	}
+	return o.pinned(ctx, at.path, v.Text, v.Uses)
 }
 
 // failing returns a Script that fails every call with err.
@@ -197,19 +205,19 @@ type Declared struct {
 
 // Declared returns the declarations of a script. The first call loads the script in a script slot and caches the
 // result. A script that does not load declares nothing. A timeout is not cached, because the machine may just be busy.
-func (o *Manager) Declared(ctx context.Context, s *Script) (*Declared, error) {
+func (a *Access) Declared(ctx context.Context, s *Script) (*Declared, error) {
 	if d := s.declared.Load(); d != nil {
 		return d, nil
 	}
 	d := &Declared{}
 	var err error
-	waited := o.Kernel.Occupy(ctx, func(pass func()) {
+	waited := a.kernel.Occupy(ctx, func(pass func()) {
 		var vm *luahost.VM
 		if vm, err = s.Load(pass); err != nil {
 			return
 		}
 		defer vm.Close()
-		d = o.declarations(vm)
+		d = a.declarations(vm)
 	})
 	switch {
 	case waited != nil:
@@ -224,7 +232,7 @@ func (o *Manager) Declared(ctx context.Context, s *Script) (*Declared, error) {
 }
 
 // declarations reads the declarations of a loaded script.
-func (o *Manager) declarations(vm *luahost.VM) *Declared {
+func (a *Access) declarations(vm *luahost.VM) *Declared {
 	d := &Declared{}
 	d.Fields, d.Methods, d.Routes = vm.Declares(MaxDeclared), vm.Methods(), vm.Routes()
 	d.Description = description(d.Fields)
@@ -236,18 +244,18 @@ func (o *Manager) declarations(vm *luahost.VM) *Declared {
 	var wrong error
 	d.Access, wrong = vm.Access()
 	if wrong != nil {
-		o.Log.Warn("object.access is invalid, so only operators can call the object", "error", wrong)
+		a.log.Warn("object.access is invalid, so only operators can call the object", "error", wrong)
 	}
 	d.Public = d.Routes.Methods("/", d.Access)
 	return d
 }
 
 // Saved returns the time at which the running version of an object was saved.
-func (o *Manager) Saved(ctx context.Context, s Served) (time.Time, error) {
+func (r *Reader) Saved(ctx context.Context, s Served) (time.Time, error) {
 	if t := s.Script.saved.Load(); t != nil {
 		return *t, nil
 	}
-	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: s.Object, Before: s.Version + 1, Limit: 1})
+	list, err := r.store.Versions(ctx, storage.VersionsQuery{Object: s.Object, Before: s.Version + 1, Limit: 1})
 	if err != nil || len(list) == 0 {
 		return time.Time{}, err
 	}
@@ -270,17 +278,17 @@ func description(fields []byte) string {
 
 // DeclaredBy returns the declarations of an object's script, loading the script if necessary. The declarations are empty if
 // the script does not load or the object is not in service.
-func (o *Manager) DeclaredBy(ctx context.Context, object id.Object) (*Declared, error) {
-	s, err := o.Find(object)
+func (a *Access) DeclaredBy(ctx context.Context, object id.Object) (*Declared, error) {
+	s, err := a.index.Find(object)
 	if err != nil {
 		return &Declared{}, nil //nolint:nilerr // see above
 	}
-	return o.Declared(ctx, s.Script)
+	return a.Declared(ctx, s.Script)
 }
 
 // Redaction returns the redaction rules that an object's script declares.
-func (o *Manager) Redaction(ctx context.Context, object id.Object) (observe.Redaction, error) {
-	d, err := o.DeclaredBy(ctx, object)
+func (a *Access) Redaction(ctx context.Context, object id.Object) (observe.Redaction, error) {
+	d, err := a.DeclaredBy(ctx, object)
 	if err != nil {
 		return observe.Redaction{}, err
 	}

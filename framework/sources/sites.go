@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -14,15 +15,21 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// sites maps host names to objects. A script's host names are known only after the script has loaded. Each script that might
+// Sites maps host names to objects. A script's host names are known only after the script has loaded. Each script that might
 // declare host names is therefore resolved once, when it is put into service, and lookups wait until that is done.
-type sites struct {
+type Sites struct {
+	index   *Index
+	access  *Access
+	store   Store
+	log     *slog.Logger
+	domain  string // see Options.Domain
+	started bool   // scripts are being resolved; set by Manager.Start
+
 	mu         sync.RWMutex
 	names      map[string][]id.Object // objects that declare each name; visitors reach the first
 	all        map[id.Object]*site    // objects in service that might have host names
@@ -30,7 +37,6 @@ type sites struct {
 	settled    chan struct{}          // closed when unresolved becomes empty; nil if nothing is unresolved
 	wake       chan struct{}          // wakes resolveSites when unresolved grows
 	known      atomic.Bool            // the scripts found at startup are resolved, so the oldest owner of each name is known
-	refused    map[string][]string    // host names declared by each file that was refused because a name was taken, keyed by path
 
 	moving atomic.Bool // a Release is being applied; a name may briefly have two objects
 
@@ -44,13 +50,17 @@ type site struct {
 	born   time.Time // time of the object's first version; the same on all stations of a cluster
 }
 
-func newSites() sites {
-	return sites{
+func newSites(o Options, index *Index, access *Access) *Sites {
+	return &Sites{
+		index:      index,
+		access:     access,
+		store:      o.Store,
+		log:        o.Log,
+		domain:     o.Domain,
 		names:      map[string][]id.Object{},
 		all:        map[id.Object]*site{},
 		unresolved: map[id.Object]bool{},
 		wake:       make(chan struct{}, 1),
-		refused:    map[string][]string{},
 	}
 }
 
@@ -62,8 +72,7 @@ var lateTime = 10 * time.Second
 
 // Site returns the object that serves a host name or IP address, or an empty ID if there is none. name must be
 // lowercase and have no port. Site returns errs.Unavailable if scripts are still loading.
-func (o *Manager) Site(ctx context.Context, name string) (id.Object, error) {
-	s := &o.sites
+func (s *Sites) Site(ctx context.Context, name string) (id.Object, error) {
 	if object := s.find(name); s.known.Load() && s.isResolved(object) {
 		return object, nil
 	}
@@ -76,8 +85,7 @@ func (o *Manager) Site(ctx context.Context, name string) (id.Object, error) {
 
 // HostNames returns the host names and IP addresses of all sites, in sorted order. It returns errs.Unavailable if scripts are
 // still loading.
-func (o *Manager) HostNames(ctx context.Context) ([]string, error) {
-	s := &o.sites
+func (s *Sites) HostNames(ctx context.Context) ([]string, error) {
 	if err := s.settle(ctx); err != nil {
 		return nil, err
 	}
@@ -87,13 +95,13 @@ func (o *Manager) HostNames(ctx context.Context) ([]string, error) {
 }
 
 // isResolved reports whether an object's host names are known, in which case a lookup need not wait for other scripts.
-func (s *sites) isResolved(object id.Object) bool {
+func (s *Sites) isResolved(object id.Object) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.all[object] != nil && !s.unresolved[object]
 }
 
-func (s *sites) find(name string) id.Object {
+func (s *Sites) find(name string) id.Object {
 	name = strings.TrimSuffix(name, ".")
 	if strings.Contains(name, ":") { // an IPv6 address has many spellings
 		if a, err := netip.ParseAddr(name); err == nil {
@@ -109,7 +117,7 @@ func (s *sites) find(name string) id.Object {
 }
 
 // settle waits until all scripts in service are resolved. It returns errs.Unavailable on timeout.
-func (s *sites) settle(ctx context.Context) error {
+func (s *Sites) settle(ctx context.Context) error {
 	s.mu.RLock()
 	settled := s.settled
 	s.mu.RUnlock()
@@ -131,12 +139,11 @@ func (s *sites) settle(ctx context.Context) error {
 }
 
 // putSite queues an object's new script for resolveSites. The object keeps its current host names until the script is resolved.
-func (o *Manager) putSite(served Served) {
-	if !o.mentions(served, "host") { // the script cannot set object.host
-		o.dropSite(served.Object)
+func (s *Sites) putSite(served Served) {
+	if !s.index.mentions(served, "host") { // the script cannot set object.host
+		s.dropSite(served.Object)
 		return
 	}
-	s := &o.sites
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all[served.Object] == nil {
@@ -154,19 +161,18 @@ func (o *Manager) putSite(served Served) {
 }
 
 // dropSite releases the host names of an object that has left service, or whose script declares none.
-func (o *Manager) dropSite(object id.Object) {
-	s := &o.sites
+func (s *Sites) dropSite(object id.Object) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all[object] != nil {
-		o.setHostNames(object, nil)
+		s.setHostNames(object, nil)
 		delete(s.all, object)
 		s.markResolved(object)
 	}
 }
 
 // markResolved marks an object as resolved, so that lookups stop waiting for it. The caller holds s.mu.
-func (s *sites) markResolved(object id.Object) {
+func (s *Sites) markResolved(object id.Object) {
 	delete(s.unresolved, object)
 	if len(s.unresolved) == 0 && s.settled != nil {
 		close(s.settled)
@@ -175,7 +181,7 @@ func (s *sites) markResolved(object id.Object) {
 }
 
 // resolveSites resolves the host names of scripts as they are put into service, until ctx is done.
-func (o *Manager) resolveSites(ctx context.Context) {
+func (s *Sites) resolveSites(ctx context.Context) {
 	late := map[id.Object]*Script{} // scripts that could not be resolved
 	var retry <-chan time.Time
 	for {
@@ -188,17 +194,17 @@ func (o *Manager) resolveSites(ctx context.Context) {
 			return
 		case <-retry:
 			some, late, retry = late, some, nil
-		case <-o.sites.wake:
-			o.sites.mu.RLock()
-			for object := range o.sites.unresolved {
-				some[object] = o.sites.all[object].script
+		case <-s.wake:
+			s.mu.RLock()
+			for object := range s.unresolved {
+				some[object] = s.all[object].script
 			}
-			o.sites.mu.RUnlock()
+			s.mu.RUnlock()
 		}
 		var mu sync.Mutex
 		// forEachParallel fails only when ctx is done.
 		_ = forEachParallel(ctx, slices.Collect(maps.Keys(some)), func(ctx context.Context, object id.Object) error {
-			if !o.resolveSite(ctx, object, some[object]) {
+			if !s.resolveSite(ctx, object, some[object]) {
 				mu.Lock()
 				defer mu.Unlock()
 				late[object] = some[object]
@@ -209,9 +215,8 @@ func (o *Manager) resolveSites(ctx context.Context) {
 }
 
 // resolveSite assigns an object the host names that its script declares. It returns false if resolution must be retried.
-func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Script) bool {
-	names, born, hidden, err := o.namesOf(ctx, object, script)
-	s := &o.sites
+func (s *Sites) resolveSite(ctx context.Context, object id.Object, script *Script) bool {
+	names, born, hidden, err := s.namesOf(ctx, object, script)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all[object] == nil || s.all[object].script != script || ctx.Err() != nil { // superseded, or shutting down
@@ -219,19 +224,19 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 	}
 	if err != nil {
 		if s.unresolved[object] {
-			o.Log.Warn("cannot load an object's script to read its host names; retrying",
+			s.log.Warn("cannot load an object's script to read its host names; retrying",
 				"object", object, "error", err)
 		}
 		s.markResolved(object)
 		return false
 	}
-	if slices.Contains(names, o.Domain) { // the script is older than the setting, or comes from another station
-		o.Log.Error("an object declares the station's own host name in object.host; the object is not served under that name",
-			"host", o.Domain, "object", object, "what_to_do", "remove the name from the script, or change the domain setting")
-		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == o.Domain })
+	if slices.Contains(names, s.domain) { // the script is older than the setting, or comes from another station
+		s.log.Error("an object declares the station's own host name in object.host; the object is not served under that name",
+			"host", s.domain, "object", object, "what_to_do", "remove the name from the script, or change the domain setting")
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == s.domain })
 	}
 	s.all[object].born, s.all[object].hidden = born, hidden
-	o.setHostNames(object, names)
+	s.setHostNames(object, names)
 	s.markResolved(object)
 	return true
 }
@@ -239,8 +244,8 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 // namesOf returns the host names that an object serves with the given script, and the creation time of the object's first version. hidden
 // is true if the script declares names that the object does not serve. This happens if the object was imported without its host names
 // (Version.NoHosts), and lasts until the script's text changes.
-func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, hidden bool, err error) {
-	d, err := o.Declared(ctx, script)
+func (s *Sites) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, hidden bool, err error) {
+	d, err := s.access.Declared(ctx, script)
 	switch {
 	case err != nil:
 		return nil, born, false, err
@@ -250,7 +255,7 @@ func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script)
 		return nil, born, false, nil
 	}
 	hash, unchanged := storage.Hash(script.text), true
-	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
+	err = model.EachVersion(ctx, s.store, object, func(v *storage.Version) bool {
 		unchanged = unchanged && v.Hash == hash
 		hidden = hidden || unchanged && v.NoHosts
 		born = v.Time
@@ -263,15 +268,15 @@ func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script)
 }
 
 // MayHaveHosts reports whether an object is in service with a script that might declare host names.
-func (o *Manager) MayHaveHosts(object id.Object) bool {
-	o.sites.mu.RLock()
-	defer o.sites.mu.RUnlock()
-	return o.sites.all[object] != nil
+func (s *Sites) MayHaveHosts(object id.Object) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.all[object] != nil
 }
 
 // hidesNames reports whether an object would not serve the host names that p declares. This is the case if the object was imported without
 // its host names and p still has the imported text.
-func (s *sites) hidesNames(object id.Object, p *Script) bool {
+func (s *Sites) hidesNames(object id.Object, p *Script) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	one := s.all[object]
@@ -289,9 +294,8 @@ func (s *Script) hosts() ([]string, error) {
 }
 
 // setHostNames replaces the host names of an object. If several objects declare a name, visitors reach the oldest object. The
-// caller holds o.sites.mu.
-func (o *Manager) setHostNames(object id.Object, names []string) {
-	s := &o.sites
+// caller holds s.mu.
+func (s *Sites) setHostNames(object id.Object, names []string) {
 	one := s.all[object]
 	had := one.names
 	one.names = names
@@ -303,40 +307,30 @@ func (o *Manager) setHostNames(object id.Object, names []string) {
 		slices.SortFunc(have, func(a, b id.Object) int { return cmp.Or(s.all[a].born.Compare(s.all[b].born), cmp.Compare(a, b)) })
 		s.names[name] = have
 		if len(have) > 1 && !s.moving.Load() {
-			o.Log.Error("several objects declare the same name in object.host; visitors reach the oldest one",
+			s.log.Error("several objects declare the same name in object.host; visitors reach the oldest one",
 				"host", name, "found", have[0], "not_found", have[1:],
 				"what_to_do", "remove the name from the other scripts")
 		}
 	}
-	freed := false
 	for _, name := range had {
 		if slices.Contains(names, name) {
 			continue
 		}
-		freed = true
 		s.names[name] = slices.DeleteFunc(s.names[name], func(other id.Object) bool { return other == object })
 		if len(s.names[name]) == 0 {
 			delete(s.names, name)
 		}
-	}
-	if freed {
-		for path := range s.refused {
-			o.Folder.Again(path, 0)
-		}
-		clear(s.refused)
 	}
 }
 
 // claimNames checks that no other object has one of the script's host names, and blocks other saves of scripts with
 // host names until release is called. During startup, no script is refused, and a contested name goes to the older object.
 // claimNames returns errs.Source if a name is taken, and errs.Unavailable if scripts are still loading.
-func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names []string, fromFile bool) (release func(), err error) {
-	s := &o.sites
-	if len(names) == 0 || !o.watching {
-		s.accept(at.path)
+func (s *Sites) claimNames(ctx context.Context, at location, p *Script, names []string) (release func(), err error) {
+	if len(names) == 0 || !s.started {
 		return func() {}, nil
 	}
-	if err := o.checkDomain(p, names); err != nil {
+	if err := s.checkDomain(p, names); err != nil {
 		return nil, err
 	}
 	s.saving.Lock()
@@ -351,84 +345,75 @@ func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names 
 	if s.hidesNames(at.object, p) {
 		names = nil
 	}
-	o.freeNames(at, names)
 	for _, name := range names {
 		if other := s.find(name); other != "" && other != at.object {
-			if fromFile {
-				s.mu.Lock()
-				defer s.mu.Unlock()
-				s.refused[at.path] = names
-			}
 			return nil, p.nameTaken(name, other)
 		}
 	}
-	s.accept(at.path)
 	return s.saving.Unlock, nil
 }
 
-// freeNames releases host names that their current owner is about to give up. There are two cases: the owner's file is gone,
-// as after a rename, or the file no longer declares the name but was refused for claiming another name, as when two scripts
-// swap names. If the file is restored, the owner gets its names back.
-func (o *Manager) freeNames(at location, names []string) {
-	s := &o.sites
-	free := map[location][]string{}
-	for _, name := range names {
-		had, err := o.Lookup(s.find(name))
-		if err == nil && had.Object != at.object && had.hasFile && (!o.Folder.Has(had.Path) || s.releasedName(had.Path, name)) {
-			from := location{object: had.Object, path: had.Path}
-			free[from] = append(free[from], name)
-		}
-	}
-	for from, names := range free {
-		s.mu.Lock()
-		if one := s.all[from.object]; one != nil {
-			o.setHostNames(from.object, slices.DeleteFunc(slices.Clone(one.names), func(name string) bool {
-				return slices.Contains(names, name)
-			}))
-		}
-		s.mu.Unlock()
-		o.Folder.Again(from.path, scriptdir.Quiet)
-	}
-}
-
-// releasedName reports whether the file at path was refused and no longer declares name.
-func (s *sites) releasedName(path, name string) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	names, refused := s.refused[path]
-	return refused && !slices.Contains(names, name)
-}
-
-// accept records that a file is no longer refused.
-func (s *sites) accept(path string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.refused, path)
-}
-
 // checkNames returns an error if an imported script declares a host name that another object already uses.
-func (o *Manager) checkNames(p *Script) error {
+func (s *Sites) checkNames(p *Script) error {
 	names, err := p.hosts()
 	for _, name := range names {
-		if other := o.sites.find(name); other != "" {
+		if other := s.find(name); other != "" {
 			return p.program.HostError(
 				"`object.host` lists %s, which already belongs to the object %s; "+
 					"delete that object first, or remove the name from the script and export the object again",
 				name, other)
 		}
 	}
-	return cmp.Or(err, o.checkDomain(p, names))
+	return cmp.Or(err, s.checkDomain(p, names))
 }
 
 // checkDomain returns an error if a script declares the station's own host name.
-func (o *Manager) checkDomain(p *Script, names []string) error {
-	if !slices.Contains(names, o.Domain) {
+func (s *Sites) checkDomain(p *Script, names []string) error {
+	if !slices.Contains(names, s.domain) {
 		return nil
 	}
-	return p.program.HostError("`object.host` lists %s, which is the station's own host name; use another name for the site", o.Domain)
+	return p.program.HostError("`object.host` lists %s, which is the station's own host name; use another name for the site", s.domain)
 }
 
+// ErrHostTaken is wrapped by the error for a script that declares another object's host name.
+var ErrHostTaken = errors.New("the host name is taken")
+
 func (s *Script) nameTaken(name string, other id.Object) error {
-	return s.program.HostError("`object.host` lists %s, which already belongs to the object %s; remove the name from one of the scripts",
-		name, other)
+	e := *errs.From(s.program.HostError(
+		"`object.host` lists %s, which already belongs to the object %s; remove the name from one of the scripts", name, other))
+	e.Err = ErrHostTaken
+	return &e
+}
+
+// checkHosts sets an error on each step whose script declares a host name that would belong to another object after the plan.
+func (s *Sites) checkHosts(ctx context.Context, plan Plan) error {
+	if !s.started { // see claimNames
+		return nil
+	}
+	if err := s.settle(ctx); err != nil {
+		return err
+	}
+	changing := map[id.Object]bool{}
+	for i := range plan {
+		changing[plan[i].Object] = plan[i].Action != Keep
+	}
+	owners := map[string]id.Object{}
+	for i := range plan {
+		step := &plan[i]
+		if step.Action == Keep || step.Err != nil {
+			continue
+		}
+		step.Err = s.checkDomain(step.program, step.hosts)
+		for _, name := range step.hosts {
+			owner := owners[name]
+			if present := s.find(name); owner == "" && !changing[present] {
+				owner = present
+			}
+			if owner != "" && owner != step.Object {
+				step.Err = step.program.nameTaken(name, owner)
+			}
+			owners[name] = step.Object
+		}
+	}
+	return nil
 }

@@ -5,119 +5,106 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
 	"strings"
+	"sync"
 	"time"
-	"unicode/utf8"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/observe/health"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// refuse reports that a file does not load, and keeps the last good version in service. text is nil if the file cannot
-// be read.
-func (o *Manager) refuse(ctx context.Context, at location, text []byte, info storage.ObjectInfo, why error) error {
-	serving, err := o.serveLastGood(ctx, at, text, info, why)
-	if err != nil {
-		return err
-	}
+// SourceError explains why an object does not run its newest code.
+type SourceError struct {
+	Kind    SourceErrorKind
+	Time    time.Time // when the error first occurred, with microsecond precision
+	Hash    string    // hash of the file's content; empty if unknown
+	File    string    // the script or module with the error, relative to the scripts folder
+	Line    int       // 0 if the error has no line number
+	Message string
+	Serving uint64 // the version that stays in service; 0 if none
+
+	// Superseded means that an operator has saved or removed the object since this error was reported for its file.
+	Superseded bool
+}
+
+// SourceErrorKind classifies a SourceError.
+type SourceErrorKind string
+
+// The kinds of source errors.
+const (
+	Refused  SourceErrorKind = "refused"  // the file does not compile or load, or the object already has another file
+	Conflict SourceErrorKind = "conflict" // the file is an edit of a version that is no longer the newest
+	Pending  SourceErrorKind = "pending"  // the edit could not be stored or the object could not be read; the station will retry
+	Behind   SourceErrorKind = "behind"   // the file could not be replaced by the newest version
+)
+
+// Refusal returns the source error for a script or module that does not load.
+func Refusal(path, hash string, why error) SourceError {
 	e := errs.From(why)
 	file, line, message := luahost.Place(e.Text())
-	t := SourceError{Kind: Refused, File: cmp.Or(file, at.path), Line: cmp.Or(line, e.Line), Message: message, Serving: serving}
-	if text != nil {
-		t.Hash = storage.Hash(text)
-	}
-	o.reportError(ctx, at, t)
-	return nil
+	return SourceError{Kind: Refused, Hash: hash, File: cmp.Or(file, path), Line: cmp.Or(line, e.Line), Message: message}
 }
 
-// reportConflict reports that a file was edited from an outdated version, and leaves the file unchanged. If the file does
-// not load, it is replaced instead.
-func (o *Manager) reportConflict(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) error {
-	if replaced, err := o.replaceBroken(ctx, at, file, info); replaced || err != nil {
-		return err
-	}
-	serving, err := o.serveLastGood(ctx, at, file.Text, info, nil)
-	if err != nil {
-		return err
-	}
-	base := fmt.Sprintf("the file is based on version %d, but the newest version is %d", info.Working, info.Head)
-	if info.Working == 0 {
-		base = fmt.Sprintf("the file differs from the newest version (%d) and may be out of date", info.Head)
-	}
-	message := fmt.Sprintf("%s; merge that version's changes into the file and "+
-		"run \"station save %s %s\" from the station's working directory, or delete the file to restore the newest version",
-		base, at.object, o.Folder.Path(at.path))
-	o.reportError(ctx, at, SourceError{Kind: Conflict, Hash: file.Hash, File: at.path, Serving: serving, Message: message})
-	return nil
+// origin is the code that a source error is about. An object can have one error of each origin.
+type origin int
+
+const (
+	inStorage origin = iota // the stored script is unreadable, or does not load with the newest modules
+	inFile                  // the workspace's file is not in service
+)
+
+// Errors holds the current source errors. They are not stored, because startup finds them again.
+type Errors struct {
+	kernel  *kernel.Dispatcher
+	log     *slog.Logger
+	changes *changefeed.Feed
+
+	mu  sync.RWMutex
+	all [2]map[id.Object]SourceError // indexed by origin
 }
 
-// replaceBroken overwrites a file that fails to load, using the newest version, which was saved elsewhere. It reports
-// whether the file was replaced.
-func (o *Manager) replaceBroken(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) (bool, error) {
-	if broken, err := o.logBrokenText(ctx, at, file, info.Head); !broken || err != nil {
-		return false, err
-	}
-	return true, o.refresh(ctx, at, &file, info)
+func newErrors(o Options) *Errors {
+	return &Errors{kernel: o.Kernel, log: o.Log, changes: o.Changes, all: [2]map[id.Object]SourceError{{}, {}}}
 }
 
-// logBrokenText copies a file that fails to load into the object's log before the file is overwritten, and reports whether
-// a copy was made. A file that is in conflict is skipped, because the author may have started merging it.
-func (o *Manager) logBrokenText(ctx context.Context, at location, file scriptdir.Script, version uint64) (broken bool, err error) {
-	if o.storedError(at.object).Kind == Conflict {
-		return false, nil
-	}
-	p := o.script("", file.Text)
-	if at.module != "" {
-		p = o.requiring(at, file.Text)
-	}
-	if _, err := p.check(); !errs.Is(err, errs.Source) {
-		return false, err
-	}
-	var text any = string(file.Text)
-	if !utf8.Valid(file.Text) {
-		text = file.Text // JSON encodes bytes as base64
-	}
-	message := fmt.Sprintf("%s did not load and was replaced by version %d; this entry contains its previous content", at.path, version)
-	err = o.logToObject(ctx, at.object, storage.Warning, message, map[string]any{"code": "source_replaced", "path": at.path, "text": text})
-	return err == nil, err
-}
-
-func (o *Manager) logToObject(ctx context.Context, object id.Object, level storage.Level, message string, fields map[string]any) error {
+func (e *Errors) logToObject(ctx context.Context, object id.Object, level storage.Level, message string, fields map[string]any) error {
 	text, err := json.Marshal(fields)
 	if err != nil {
 		return err
 	}
-	return o.Kernel.AppendLog(ctx, object, level, message, text)
+	return e.kernel.AppendLog(ctx, object, level, message, text)
 }
 
-// reportError records a source error. It logs each error once, to the station's log and, if possible, to the object's
+// report records a source error. It logs each error once, to the station's log and, if possible, to the object's
 // log.
-func (o *Manager) reportError(ctx context.Context, at location, t SourceError) {
+func (e *Errors) report(ctx context.Context, from origin, at location, t SourceError) {
 	t.Time = time.Now().UTC().Truncate(time.Microsecond)
-	o.mu.Lock()
-	was := o.sourceErrors[at.object]
+	e.mu.Lock()
+	was := e.all[from][at.object]
 	again := was.Kind == t.Kind && was.Hash == t.Hash && was.Message == t.Message
 	if again {
-		t.Time = was.Time
+		t.Time, t.Superseded = was.Time, was.Superseded
 	}
-	o.sourceErrors[at.object] = t
-	o.mu.Unlock()
+	e.all[from][at.object] = t
+	e.mu.Unlock()
 	if again {
 		return
 	}
-	o.Changes.Touch(at.object)
-	log, message := o.Log.Error, map[SourceErrorKind]string{
+	e.changes.Touch(at.object)
+	log, message := e.log.Error, map[SourceErrorKind]string{
 		Refused: "script does not load", Conflict: "script is in conflict",
 		Pending: "object is out of service", Behind: "script file is out of date",
 	}[t.Kind]
 	if t.Kind == Pending && t.Serving > 0 {
-		log, message = o.Log.Warn, "script is not live yet; retrying"
+		log, message = e.log.Warn, "script is not live yet; retrying"
 	}
 	text := t.place() + ": " + t.Message
 	if at.module != "" {
@@ -129,11 +116,11 @@ func (o *Manager) reportError(ctx context.Context, at location, t SourceError) {
 	if t.Kind == Pending {
 		return // the object's log cannot be written without storage
 	}
-	err := o.logToObject(ctx, at.object, storage.Error, text, map[string]any{
+	err := e.logToObject(ctx, at.object, storage.Error, text, map[string]any{
 		"code": "source_" + string(t.Kind), "path": at.path, "file": t.File, "line": t.Line, "serving_version": t.Serving,
 	})
 	if err != nil {
-		o.Log.Warn("cannot write a source error to the object's log", "object", at.object, "error", err)
+		e.log.Warn("cannot write a source error to the object's log", "object", at.object, "error", err)
 	}
 }
 
@@ -145,54 +132,57 @@ func (t *SourceError) place() string {
 	return fmt.Sprintf("%s:%d", t.File, t.Line)
 }
 
-// clearError clears an object's source error once the object is running the code in its file.
-func (o *Manager) clearError(at location) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if _, had := o.sourceErrors[at.object]; had {
-		delete(o.sourceErrors, at.object)
-		o.Changes.Touch(at.object)
+func (e *Errors) clear(from origin, object id.Object) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if _, had := e.all[from][object]; had {
+		delete(e.all[from], object)
+		e.changes.Touch(object)
 	}
-	delete(o.unsure, at.object)
 }
 
-// storedError returns the recorded source error of an object. Kind is empty if there is none.
-func (o *Manager) storedError(object id.Object) SourceError {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	return o.sourceErrors[object]
+// supersede sets Superseded on the error of an object's file, if there is one.
+func (e *Errors) supersede(object id.Object) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if t, has := e.all[inFile][object]; has {
+		t.Superseded = true
+		e.all[inFile][object] = t
+	}
 }
 
-// SourceErrors returns the recorded source errors of all objects and modules. Unlike SourceError, it does not detect
-// two files that map to the same object.
-func (o *Manager) SourceErrors() map[id.Object]SourceError {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	return maps.Clone(o.sourceErrors)
+func (e *Errors) get(from origin, object id.Object) SourceError {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	return e.all[from][object]
 }
 
-// SourceError returns an object's recorded source error, or else an error about a second file that maps to the same
-// object. Kind is empty if there is neither.
-func (o *Manager) SourceError(s Served) SourceError {
-	t := o.storedError(s.Object)
-	if t.Kind != "" {
-		return t
-	}
-	for _, twin := range o.Folder.Twins(s.Object) {
-		if twin.Path != s.Path {
-			left := scriptdir.Twice{Object: s.Object, Path: twin.Path, Other: s.Path}
-			return SourceError{Kind: Refused, Time: twin.Changed, File: twin.Path, Message: left.Error(), Serving: s.Version}
-		}
-	}
-	return t
+// fileIsRefused reports whether an object's file has an edit that does not load.
+func (e *Errors) fileIsRefused(object id.Object) bool {
+	t := e.get(inFile, object)
+	return t.Kind == Refused && t.Hash != "" && !t.Superseded
+}
+
+// Of returns an object's source error. Kind is empty if there is none.
+func (e *Errors) Of(object id.Object) SourceError {
+	return cmp.Or(e.get(inFile, object), e.get(inStorage, object))
+}
+
+// All returns the source errors of all objects and modules.
+func (e *Errors) All() map[id.Object]SourceError {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	all := maps.Clone(e.all[inStorage])
+	maps.Copy(all, e.all[inFile])
+	return all
 }
 
 // maxQuoted is the maximum number of bytes that a health problem quotes from an error message.
 const maxQuoted = 300
 
 // HealthReasons reports the source errors as health problems.
-func (o *Manager) HealthReasons(context.Context) (all []health.Reason) {
-	for object, t := range o.SourceErrors() {
+func (e *Errors) HealthReasons(context.Context) (all []health.Reason) {
+	for object, t := range e.All() {
 		r := health.Reason{Kind: health.ReasonScript, Grade: health.Warning, Object: object, Since: t.Time}
 		serves := fmt.Sprintf("version %d is still running", t.Serving)
 		if t.Serving == 0 {

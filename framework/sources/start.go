@@ -1,22 +1,23 @@
 package sources
 
 import (
-	"cmp"
 	"context"
-	"strings"
+	"fmt"
+	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/reserved"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
-	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
 // storageRetryTime is how long to wait for storage to restart after a crash.
 const storageRetryTime = time.Minute
+
+// retryPause is the delay before retrying a change that storage or the cluster did not accept.
+const retryPause = time.Second
 
 // startRetryTime is how long startup retries an individual object after storage errors. Tests shorten it.
 var startRetryTime = 5 * time.Second
@@ -29,7 +30,7 @@ func Retry(ctx context.Context, f func() error) error {
 
 func retryUntil(ctx context.Context, until time.Time, f func() error) error {
 	err := f()
-	for ; transient(err) && time.Now().Before(until); err = f() {
+	for ; retryable.Storage(err) && time.Now().Before(until); err = f() {
 		if !timeutil.Sleep(ctx, 100*time.Millisecond) {
 			return context.Cause(ctx)
 		}
@@ -37,60 +38,167 @@ func retryUntil(ctx context.Context, until time.Time, f func() error) error {
 	return err
 }
 
-func transient(err error) bool {
-	switch errs.KindOf(err) {
-	case errs.Unavailable, errs.Unknown, errs.OutOfSequence:
-		return err != nil
-	}
-	return false
-}
-
-// Open puts the scripts into service and reconciles every file with its stored versions. An object that is damaged or
-// cannot be written does not block the others. Open returns an error only if the folder cannot be read, storage cannot
-// list its objects, or ctx is done.
+// Open puts the stored scripts into service. A damaged object does not block the others. Open returns an error only if storage cannot list
+// its objects or ctx is done.
 func (o *Manager) Open(ctx context.Context) error {
-	if err := Retry(ctx, func() (err error) { o.heads, err = o.listHeads(ctx); return err }); err != nil {
+	if err := Retry(ctx, func() error { return o.catalog.load(ctx) }); err != nil {
+		return fmt.Errorf("loading the list of removed scripts: %w", err)
+	}
+	var heads map[id.Object]storage.ObjectInfo
+	if err := Retry(ctx, func() (err error) { heads, err = listHeads(ctx, o.Store); return err }); err != nil {
 		return err
 	}
-	if r := o.Registry; r != nil && o.Founder && len(r.Sources()) == 0 { // the founder's objects seed the cluster
-		o.Registry = nil
-		defer func() { o.Registry = r }()
+	o.founding = o.Registry != nil && o.Founder && len(o.Registry.Sources()) == 0
+	o.fresh = true
+	deadline := time.Now().Add(startRetryTime)
+	open := func(ctx context.Context, info storage.ObjectInfo) error {
+		if err := retryUntil(ctx, deadline, func() error { return o.load(ctx, info) }); err != nil && ctx.Err() == nil {
+			o.serveUnreadable(ctx, info, err)
+		}
+		return context.Cause(ctx)
 	}
-	paths, err := o.Folder.All()
-	if err != nil {
-		return err
-	}
-	o.joined = o.Registry != nil && len(o.heads) == 0
-	if o.Catalog != nil {
-		paths, err = o.openCatalog(ctx, paths)
-		if err != nil {
+	var objects []storage.ObjectInfo
+	for _, info := range heads {
+		o.fresh = o.fresh && info.Head == 0
+		if !IsModule(info.Object) {
+			objects = append(objects, info)
+		} else if err := open(ctx, info); err != nil { // modules first, because objects depend on modules
 			return err
 		}
 	}
-	missing, err := o.missing(ctx, paths)
+	o.modules.changed, o.modules.edited = true, true // a crash may have interrupted a relink
+	return forEachParallel(ctx, objects, open)
+}
+
+// Start finishes any interrupted relink. It then follows the cluster's registry and retries failed work until stop is called. Call it after
+// Open, and before the Manager is used concurrently.
+func (o *Manager) Start(ctx context.Context) (stop func()) {
+	o.switchModules(ctx, func() {})
+	o.founding, o.started = false, time.Now()
+	o.Sites.started = true
+	ctx, cancel := context.WithCancel(ctx)
+	resolving, stopResolving := context.WithCancel(context.WithoutCancel(ctx)) // calls outlive ctx and still need host names
+	var all sync.WaitGroup
+	all.Go(func() { o.Sites.resolveSites(resolving) })
+	all.Go(func() { o.retry(ctx) })
+	if o.Registry != nil {
+		all.Go(func() { o.follow(ctx) })
+		all.Go(func() { o.adoptAll(ctx) })
+	}
+	return func() {
+		cancel()
+		stopResolving()
+		all.Wait()
+	}
+}
+
+// retry loads the stale objects and finishes pending relinks until ctx is done.
+func (o *Manager) retry(ctx context.Context) {
+	for timeutil.Sleep(ctx, retryPause) {
+		for key := range o.stale.Range {
+			at := usualLocation(key.(id.Object))
+			unlock := o.lock(at)
+			if err := o.reloadIfStale(ctx, at.object); err != nil {
+				o.Log.Debug("cannot load the stored script yet", "object", at.object, "error", err)
+			}
+			unlock()
+		}
+		if o.modulesChanged() {
+			o.switchModules(ctx, func() {})
+		}
+	}
+}
+
+// markStale schedules a reload of an object if err is not nil, because a failed change might have been stored anyway. It returns err.
+func (o *Manager) markStale(object id.Object, err error) error {
+	if err != nil {
+		o.stale.Store(object, true)
+	}
+	return err
+}
+
+// reloadIfStale loads an object again if markStale was called for it. The caller holds the object's lock.
+func (o *Manager) reloadIfStale(ctx context.Context, object id.Object) error {
+	if _, stale := o.stale.Load(object); !stale {
+		return nil
+	}
+	if err := o.checkNotImporting(object); err != nil {
+		return err
+	}
+	if err := o.catalog.load(ctx); err != nil {
+		return err
+	}
+	info, err := o.Kernel.Info(ctx, object)
 	if err != nil {
 		return err
 	}
-	o.retryDeadline = time.Now().Add(startRetryTime)
-	o.syncChanges(ctx, append(paths, missing...))
-	o.heads, o.retryDeadline = nil, time.Time{}
-	if err := o.endFirstStart(ctx); err != nil {
+	info.Object = object
+	if err := o.load(ctx, info); err != nil {
 		return err
 	}
-	o.modules.changed, o.modules.edited = true, true // a crash may have interrupted a relink
-	if o.Registry != nil {
-		o.relinkLater() // startup must not wait for the registry
-	} else {
-		o.relink(ctx)
+	o.stale.Delete(object)
+	if IsModule(object) {
+		o.modules.edited = true
 	}
-	return context.Cause(ctx)
+	return nil
+}
+
+// load serves what storage holds for an object or module. Except during Open, the caller holds the object's lock.
+func (o *Manager) load(ctx context.Context, info storage.ObjectInfo) error {
+	v, err := o.liveVersion(ctx, info)
+	if err != nil {
+		return err
+	}
+	was, _ := o.Lookup(info.Object)
+	if v.Number == 0 {
+		if was.isStored() {
+			o.remove(info.Object)
+		}
+		return nil
+	}
+	if was.Script != nil && was.Version == v.Number {
+		o.setObject(was, was.Script) // a failed deletion may have withdrawn it from the kernel
+		return nil
+	}
+	at := locationOf(info.Object, v.Path)
+	p, err := o.programOf(ctx, at, v)
+	if err == nil {
+		o.serve(ctx, at, v, p)
+	}
+	return err
+}
+
+// liveVersion returns the version that should be in service, or the zero value if there is none. That is the newest version with a path,
+// unless the object was removed.
+func (o *Manager) liveVersion(ctx context.Context, info storage.ObjectInfo) (storage.Version, error) {
+	if info.Hash == "" || o.catalog.isRemoved(info.Object, info.Head) {
+		return storage.Version{}, nil
+	}
+	v, err := o.Store.Version(ctx, info.Object, info.Head)
+	if err != nil || v.Path != "" {
+		return v, err
+	}
+	v, err = findVersion(ctx, o.Store, info.Object, hasPath)
+	if err != nil || v.Number == 0 || o.catalog.isRemoved(info.Object, v.Number) {
+		return storage.Version{}, err
+	}
+	return o.Store.Version(ctx, info.Object, v.Number)
+}
+
+// serveUnreadable lists an object that storage cannot read as out of service, and schedules another attempt.
+func (o *Manager) serveUnreadable(ctx context.Context, info storage.ObjectInfo, why error) {
+	at, _ := lastLocation(ctx, o.Store, info.Object) // the usual path will do for the report
+	s := at.served(0, info.Hash, nil)
+	s.unreadable = o.markStale(at.object, why)
+	o.serveError(s, why)
+	o.Errors.report(ctx, inStorage, at, SourceError{Kind: Pending, File: at.path, Message: why.Error()})
 }
 
 // listHeads returns the storage info of all objects.
-func (o *Manager) listHeads(ctx context.Context) (map[id.Object]storage.ObjectInfo, error) {
+func listHeads(ctx context.Context, store Store) (map[id.Object]storage.ObjectInfo, error) {
 	all := map[id.Object]storage.ObjectInfo{}
 	for q := (storage.ObjectsQuery{Limit: storage.MaxPage}); ; {
-		page, err := o.Store.Objects(ctx, q)
+		page, err := store.Objects(ctx, q)
 		if err != nil {
 			return nil, err
 		}
@@ -104,71 +212,4 @@ func (o *Manager) listHeads(ctx context.Context) (map[id.Object]storage.ObjectIn
 		}
 		q.After = page[len(page)-1].Object
 	}
-}
-
-// info returns the storage info of an object. During startup it uses the preloaded heads.
-func (o *Manager) info(ctx context.Context, object id.Object) (info storage.ObjectInfo, err error) {
-	if o.heads != nil {
-		info = o.heads[object]
-	} else {
-		info, err = o.Kernel.Info(ctx, object)
-	}
-	info.Object = object
-	return info, err
-}
-
-// missing returns the paths of the script files that must be restored. This includes every object in the registry or the
-// catalog that has no file and was not removed.
-func (o *Manager) missing(ctx context.Context, paths []string) (missing []string, err error) {
-	there := map[id.Object]bool{}
-	for _, path := range paths {
-		object, _, _ := scriptdir.Name(path)
-		there[object] = true
-	}
-	for object, info := range o.heads {
-		source, known := registry.Source{}, false
-		if o.Registry != nil {
-			source, known = o.Registry.Source(object)
-		}
-		if info.Hash == "" || there[object] || o.isRemoved(info) {
-			continue
-		}
-		if path := o.placementOf(object).Path; path != "" {
-			missing = append(missing, path)
-			continue
-		}
-		if !known && (isModule(object) || info.Head == info.Working) {
-			continue
-		}
-		if isModule(object) {
-			missing = append(missing, source.Path)
-			continue
-		}
-		path, err := o.oldPath(ctx, object)
-		if err != nil {
-			return nil, err
-		}
-		if info.Working == 0 { // the station stopped before it wrote the object's first file
-			path = cmp.Or(o.releasedPath(object), source.Path, path)
-		}
-		missing = append(missing, path)
-	}
-	return missing, nil
-}
-
-// readFrom is the message prefix for a version that was read from a file. The file's path follows the prefix.
-const readFrom = "Read from "
-
-// oldPath returns the script path for an object that has no file. If the version messages record the file's former
-// location, on this station or on the station that exported the object, oldPath returns that path.
-func (o *Manager) oldPath(ctx context.Context, object id.Object) (string, error) {
-	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: storage.MaxPage})
-	for _, v := range list {
-		path, ok := strings.CutPrefix(v.Message, readFrom)
-		path, _, _ = strings.Cut(path, " ")
-		if ok && scriptdir.IsPathOf(path, object) { // see changedTexts
-			return path, nil
-		}
-	}
-	return string(object) + ".lua", err
 }

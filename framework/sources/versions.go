@@ -15,18 +15,43 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Source returns the script of an object or module, and the files embedded from the script's own folder, keyed by name.
-func (o *Manager) Source(object id.Object) (model.Source, map[string]string, error) {
-	s, err := o.Lookup(object)
-	if err == nil {
-		err = s.OutOfService() // a missing source must not look like an empty script
+// Reader reads the stored versions and the metadata of objects and modules.
+type Reader struct {
+	index  *Index
+	access *Access
+	errors *Errors
+	store  Store
+}
+
+// findVersion returns the newest version that matches, without its text, or the zero value if there is none.
+func findVersion(ctx context.Context, store Store, object id.Object, match func(*storage.Version) bool) (found storage.Version, err error) {
+	err = model.EachVersion(ctx, store, object, func(v *storage.Version) bool {
+		if match(v) {
+			found = *v
+		}
+		return found.Number > 0
+	})
+	return found, err
+}
+
+func hasPath(v *storage.Version) bool { return v.Path != "" }
+
+// lastLocation returns the location of an object's newest version that has a path, or else the usual location.
+func lastLocation(ctx context.Context, store Store, object id.Object) (location, error) {
+	v, err := findVersion(ctx, store, object, hasPath)
+	if v.Path == "" {
+		return usualLocation(object), err
 	}
-	if err != nil {
-		return model.Source{}, nil, err
+	return locationOf(object, v.Path), nil
+}
+
+// headOf returns an object's newest version without its text, or the zero value if there is none.
+func headOf(ctx context.Context, store Store, object id.Object) (storage.Version, error) {
+	list, err := store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
+	if err != nil || len(list) == 0 {
+		return storage.Version{}, err
 	}
-	var files map[string]string
-	s.Text, files = split(s.Text)
-	return s.Source, files, nil
+	return list[0], nil
 }
 
 // split separates a stored source into the script and its embedded files.
@@ -40,31 +65,31 @@ func split(source []byte) (script []byte, files map[string]string) {
 }
 
 // Versions lists the versions of an object or module without their text, newest first.
-func (o *Manager) Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error) {
-	if _, err := o.Lookup(q.Object); err != nil {
+func (r *Reader) Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error) {
+	if _, err := r.index.Lookup(q.Object); err != nil {
 		return nil, err
 	}
-	return o.Store.Versions(ctx, q)
+	return r.store.Versions(ctx, q)
 }
 
 // Version returns one version, split into script and embedded files as in Source. The version's hash covers both.
-func (o *Manager) Version(ctx context.Context, object id.Object, number uint64) (v storage.Version, files map[string]string, err error) {
-	v, err = o.sourceVersion(ctx, object, number)
+func (r *Reader) Version(ctx context.Context, object id.Object, number uint64) (v storage.Version, files map[string]string, err error) {
+	v, err = r.sourceVersion(ctx, object, number)
 	v.Text, files = split(v.Text)
 	return v, files, err
 }
 
 // sourceVersion returns one version with its embedded files still joined to the script.
-func (o *Manager) sourceVersion(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
-	if _, err := o.Lookup(object); err != nil {
+func (r *Reader) sourceVersion(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
+	if _, err := r.index.Lookup(object); err != nil {
 		return storage.Version{}, err
 	}
-	return o.Stored(ctx, object, number)
+	return r.Stored(ctx, object, number)
 }
 
 // Stored returns one version of an object or module, which need not be in service. The text includes the embedded files.
-func (o *Manager) Stored(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
-	v, err := o.Store.Version(ctx, object, number)
+func (r *Reader) Stored(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
+	v, err := r.store.Version(ctx, object, number)
 	if errs.Is(err, errs.NotFound) {
 		err = errs.New(errs.NotFound, "no_such_version", "The object %q has no version %d.", object, number)
 	}
@@ -72,25 +97,23 @@ func (o *Manager) Stored(ctx context.Context, object id.Object, number uint64) (
 }
 
 // Diff returns a unified diff between two versions. If newest is 0, the latest version is used.
-func (o *Manager) Diff(ctx context.Context, object id.Object, oldest, newest uint64) ([]byte, error) {
-	s, err := o.Lookup(object)
+func (r *Reader) Diff(ctx context.Context, object id.Object, oldest, newest uint64) ([]byte, error) {
+	s, err := r.index.Lookup(object)
 	if err != nil {
 		return nil, err
 	}
 	if newest == 0 {
-		last, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
+		head, err := headOf(ctx, r.store, object)
 		if err != nil {
 			return nil, err
 		}
-		if len(last) > 0 { // otherwise reading the oldest version fails below
-			newest = last[0].Number
-		}
+		newest = head.Number
 	}
-	from, err := o.sourceVersion(ctx, object, oldest)
+	from, err := r.sourceVersion(ctx, object, oldest)
 	if err != nil {
 		return nil, err
 	}
-	to, err := o.sourceVersion(ctx, object, newest)
+	to, err := r.sourceVersion(ctx, object, newest)
 	if err != nil {
 		return nil, err
 	}
@@ -130,4 +153,24 @@ func textsOf(path string, v storage.Version) (all map[string]string, names []str
 		all[name], names = string(t.Text), append(names, name)
 	}
 	return all, names
+}
+
+// VersionsBetween serves a History request from another station.
+func (r *Reader) VersionsBetween(ctx context.Context, object id.Object, after, before uint64) (all []storage.Version, err error) {
+	var numbers []uint64
+	err = model.EachVersion(ctx, r.store, object, func(v *storage.Version) bool {
+		if after < v.Number && v.Number < before {
+			numbers = append(numbers, v.Number)
+		}
+		return v.Number <= after
+	})
+	for size := 0; err == nil && len(numbers) > 0 && size < manyBytes; numbers = numbers[:len(numbers)-1] {
+		var v storage.Version
+		v, err = r.store.Version(ctx, object, numbers[len(numbers)-1])
+		all, size = append(all, v), size+len(v.Text)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/workspace/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/testenv"
 )

@@ -74,18 +74,16 @@ func (r *Registry) Publish(ctx context.Context, e Edit) (done Published, err err
 const CodeStaleBase = "stale_base"
 
 // Next returns the result of applying an edit to head, which is the object's newest source or the zero value. An edit with the same
-// text as head creates no version, regardless of its base version, unless the edit uses different modules. A file that is copied to
+// text as head creates no version, regardless of its base version, unless its modules or its path differ. A file that is copied to
 // all stations at once therefore becomes a single version. Errors: errs.Conflict if the base version is older than the newest
 // version.
 func Next(head Source, e Edit) (Published, error) {
 	v, old := e.Version, head.Version
 	same := old.Hash != "" && v.Hash == old.Hash
 	switch {
-	case same && (e.Base != old.Number || slices.Equal(v.Uses, old.Uses) && !e.Always):
+	case same && (e.Base != old.Number || slices.Equal(v.Uses, old.Uses) && v.Path == old.Path && !e.Always):
 		head.Version.Text = v.Text
-		if head.Removed { // the script was restored
-			head.Removed, head.Path = false, e.Path
-		}
+		head.Removed = false
 		return Published{Source: head}, nil
 	case e.Base < old.Number:
 		return Published{}, errs.New(errs.Conflict, CodeStaleBase,

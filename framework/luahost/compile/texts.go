@@ -112,6 +112,37 @@ func Embeds(file string, script []byte) (own, shared []string) {
 // FolderOf returns the folder that holds a script's own files.
 func FolderOf(file string) string { return strings.TrimSuffix(file, ".lua") }
 
+// Collect returns the files that a script embeds from its own folder, without duplicates. read receives each name and its path in the
+// scripts folder, and returns the content or the reason why there is none. A file that cannot be used has Problem set instead of Text.
+func Collect(script string, names []string, read func(name, path string) (text []byte, problem string)) (files []File) {
+	size := 0
+	for i, name := range names {
+		if slices.Contains(names[:i], name) {
+			continue
+		}
+		path := FolderOf(script) + "/" + name
+		text, problem := read(name, path)
+		size += len(text)
+		switch {
+		case problem != "":
+		case len(text) == 0:
+			problem = EmptyFile(path)
+		case size > MaxTexts:
+			problem = fmt.Sprintf(
+				"adding %s would put the embedded files over their total limit of %d MiB; serve large files with files.response",
+				path, MaxTexts>>20)
+		}
+		if problem != "" {
+			text = nil
+		}
+		files = append(files, File{Name: name, Text: text, Problem: problem})
+	}
+	return files
+}
+
+// EmptyFile returns the error message for an empty file.
+func EmptyFile(path string) string { return path + " is empty" }
+
 // NoFile returns the error message for a missing file.
 func NoFile(path string) string { return "there is no file " + path + " in the scripts folder" }
 

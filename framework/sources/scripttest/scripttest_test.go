@@ -15,6 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/sources/scripttest"
+	"github.com/dbbasic/station/framework/workspace/offline"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -223,7 +224,7 @@ func TestCheckAccess(t *testing.T) {
 	if err := os.WriteFile(path, []byte("object = {\n  access = 'Public' }"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	problems, _, err := scripttest.Scripts{Folder: dir, Script: luahost.DefaultLimits()}.Check(t.Context())
+	problems, _, err := offline.Scripts{Folder: dir, Script: luahost.DefaultLimits()}.Check(t.Context())
 	if err != nil || len(problems) != 1 || !strings.HasPrefix(problems[0].String(), path+":2: ") {
 		t.Errorf("Check = %v, %v; want one problem at line 2", problems, err)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/sources/scripttest"
+	"github.com/dbbasic/station/framework/workspace/offline"
 	"github.com/dbbasic/station/scripts"
 )
 
@@ -70,7 +70,7 @@ func expectNoWarnings(t *testing.T, blocks []stationtest.CodeBlock) {
 			t.Fatal(err)
 		}
 	}
-	problems, _, err := scripttest.Scripts{Folder: folder, Script: luahost.DefaultLimits()}.Check(t.Context())
+	problems, _, err := offline.Scripts{Folder: folder, Script: luahost.DefaultLimits()}.Check(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

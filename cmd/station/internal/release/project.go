@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/luahost/compile"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/workspace/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

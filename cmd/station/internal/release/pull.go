@@ -16,7 +16,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/luahost/compile"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
+	"github.com/dbbasic/station/framework/workspace/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -91,7 +92,7 @@ func (s *Session) fetch() (files []fetched, err error) {
 		paths[f.Path] = true
 	}
 	for _, name := range tree.Removed {
-		object, _, _ := scriptdir.Name(name) // an invalid name matches no local script
+		object, _, _ := scriptpath.Name(name) // an invalid name matches no local script
 		files = append(files, fetched{SourceFile: apitypes.SourceFile{Path: name, ObjectID: object}})
 	}
 	for _, f := range files {
@@ -119,7 +120,7 @@ func (p Project) locate(files []fetched) error {
 		here[script.Object] = script.Path
 	}
 	for _, f := range files {
-		if scriptdir.IsPathOf(f.Path, f.ObjectID) {
+		if scriptpath.IsPathOf(f.Path, f.ObjectID) {
 			there[f.ObjectID] = f.Path
 		}
 	}

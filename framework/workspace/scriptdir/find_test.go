@@ -9,7 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
+	"github.com/dbbasic/station/framework/workspace/scriptdir"
 )
 
 // TestModules checks that Find returns all modules in lib/, whichever part of the folder is selected.
@@ -72,7 +73,7 @@ func TestFind(t *testing.T) {
 		}
 		for _, s := range l.Skipped {
 			why := "skipped "
-			if _, twice := errors.AsType[scriptdir.Twice](s.Err); twice {
+			if _, twice := errors.AsType[scriptpath.Twice](s.Err); twice {
 				why = "twice "
 			}
 			got = append(got, why+s.Path)

@@ -59,7 +59,7 @@ func TestReplace(t *testing.T) {
 	}
 }
 
-// TestUndo checks that Undo restores the old file unless the script was saved in the meantime, and that All removes a staging file left
+// TestUndo checks that undo restores the old file unless the script was saved in the meantime, and that All removes a staging file left
 // by a crash.
 func TestUndo(t *testing.T) {
 	dir := t.TempDir()
@@ -84,7 +84,7 @@ func TestUndo(t *testing.T) {
 	}
 	undo := func(c *Change) {
 		t.Helper()
-		if err := c.Undo(); err != nil {
+		if err := c.undo(); err != nil {
 			t.Error(err)
 		}
 	}
@@ -99,7 +99,7 @@ func TestUndo(t *testing.T) {
 		t.Errorf("file mode = %v, %v; want 0640", info.Mode(), err)
 	}
 	if s, err := f.Read("a.lua"); err != nil || string(s.Text) != "old" {
-		t.Errorf("Read right after Undo = %q, %v; want old", s.Text, err)
+		t.Errorf("Read right after undo = %q, %v; want old", s.Text, err)
 	}
 	c := change([]byte("old"))
 	if err := os.WriteFile(path, []byte("saved"), 0o640); err != nil {

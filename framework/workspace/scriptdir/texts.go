@@ -9,10 +9,10 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/dbbasic/station/framework/luahost/compile"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 )
 
 // A script's source includes the files embedded from the script's own folder (see compile.Join), so changing one of those
@@ -37,7 +37,7 @@ func Embedded(file string, script []byte) (map[string]string, error) {
 	}
 	defer root.Close() //nolint:errcheck // read-only
 	found := map[string]string{}
-	texts, _ := readOwn(root, name, own, nil)
+	texts, _ := readOwn(root, name, own)
 	for _, t := range texts {
 		switch t.Problem {
 		case "":
@@ -50,36 +50,13 @@ func Embedded(file string, script []byte) (map[string]string, error) {
 	return found, nil
 }
 
-// readOwn returns the files that a script embeds from its own folder. Files that are not in the provided map are read
-// from disk. A file that cannot be used has its Problem field set instead of Text.
-func readOwn(root *os.Root, script string, names []string, provided map[string][]byte) (texts []compile.File, parts []part) {
-	size := 0
-	for _, name := range names {
-		if slices.ContainsFunc(texts, func(t compile.File) bool { return t.Name == name }) {
-			continue
-		}
-		file := path.Join(compile.FolderOf(script), name)
-		text, isProvided := provided[name]
-		var at stamp
-		problem := ""
-		switch {
-		case !isProvided:
-			text, at, problem = readEmbedded(root, file)
-		case len(text) == 0:
-			problem = isEmpty(file)
-		}
-		size += len(text)
-		if size > compile.MaxTexts && problem == "" {
-			problem = fmt.Sprintf(
-				"adding %s would put the embedded files over their total limit of %d MiB; serve large files with files.response",
-				file, compile.MaxTexts>>20)
-		}
-		if problem != "" {
-			text = nil
-		}
-		texts = append(texts, compile.File{Name: name, Text: text, Problem: problem})
-		parts = append(parts, part{file, at})
-	}
+// readOwn reads the files that a script embeds from its own folder. See compile.Collect.
+func readOwn(root *os.Root, script string, names []string) (texts []compile.File, parts []part) {
+	texts = compile.Collect(script, names, func(_, path string) ([]byte, string) {
+		text, at, problem := readEmbedded(root, path)
+		parts = append(parts, part{path, at})
+		return text, problem
+	})
 	return texts, parts
 }
 
@@ -94,7 +71,7 @@ func readEmbedded(root *os.Root, name string) (text []byte, at stamp, problem st
 		return nil, at, link + " is a symbolic link, which `embed` does not follow"
 	}
 	if at.info != nil && at.info.Size() == 0 {
-		return nil, at, isEmpty(name)
+		return nil, at, compile.EmptyFile(name)
 	}
 	text, at, err := readText(root, name)
 	switch {
@@ -105,8 +82,6 @@ func readEmbedded(root *os.Root, name string) (text []byte, at stamp, problem st
 	}
 	return text, at, compile.CheckText(name, text)
 }
-
-func isEmpty(name string) string { return name + " is empty" }
 
 // behind returns the parent folder of name that is a symbolic link, or an empty string if there is none.
 func behind(root *os.Root, name string) string {
@@ -131,25 +106,13 @@ func isLink(root *os.Root, name string) bool {
 	return err == nil && info.Mode()&fs.ModeSymlink != 0
 }
 
-// Source joins a script with its embedded files. Each file is looked up in sent, then in present (the current source), and
-// finally on disk. If script matches the file on disk, present is ignored, because the author evidently wants the on-disk
-// versions of the embedded files too.
-func (f *Folder) Source(name string, script, present []byte, sent map[string]string) []byte {
+// Embedded returns the files that a script would embed from its own folder, and reports whether the named file holds that script.
+func (f *Folder) Embedded(name string, script []byte) (files []compile.File, same bool) {
 	own, _ := compile.Embeds(name, script)
-	_, known := compile.Split(present)
-	if len(own) > 0 && holds(f.opened(), name, script) == nil {
-		known = nil
-	}
-	f.await(name, own, nil, known == nil)
-	provided := map[string][]byte{}
-	for _, t := range known {
-		provided[t.Name] = t.Text
-	}
-	for name, text := range sent {
-		provided[name] = []byte(text)
-	}
-	texts, _ := readOwn(f.opened(), name, own, provided)
-	return compile.Join(script, texts)
+	same = len(own) > 0 && holds(f.opened(), name, script) == nil
+	f.await(name, own, nil, same)
+	files, _ = readOwn(f.opened(), name, own)
+	return files, same
 }
 
 // Peek returns the current content of an embedded file in lib/, without watching it.
@@ -181,7 +144,7 @@ func (f *Folder) await(script string, own, shared []string, all bool) {
 	for _, p := range shared {
 		at := stampOf(f.opened(), p)
 		f.mu.Lock()
-		f.track(p, at, !f.watched)
+		f.track(p, at)
 		f.mu.Unlock()
 	}
 }
@@ -191,7 +154,7 @@ func (f *Folder) texts() (names []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for name := range f.files {
-		if !isScript(name) {
+		if !scriptpath.IsScript(name) {
 			names = append(names, name)
 		}
 	}
@@ -205,10 +168,10 @@ func (f *Folder) knows(name string) bool {
 }
 
 // track starts watching an embedded file. The caller holds f.mu.
-func (f *Folder) track(name string, at stamp, old bool) *file {
+func (f *Folder) track(name string, at stamp) *file {
 	s := f.files[name]
 	if s == nil {
-		s = &file{now: at, reported: at, old: old}
+		s = &file{now: at, reported: at}
 		f.files[name] = s
 	}
 	return s
@@ -231,7 +194,7 @@ func (f *Folder) embed(name string, parts []part) {
 	s.texts = nil
 	for _, p := range parts {
 		s.texts = append(s.texts, p.path)
-		if t := f.track(p.path, p.at, s.old); !slices.Contains(t.owners, name) {
+		if t := f.track(p.path, p.at); !slices.Contains(t.owners, name) {
 			t.owners = append(t.owners, name)
 		}
 	}
@@ -260,8 +223,8 @@ func ownTexts(name string, source []byte) (script []byte, texts []compile.File) 
 func (f *Folder) replaceAll(name string, old, text []byte, isStored func(compile.File) bool) (err error) {
 	was, before := ownTexts(name, old)
 	script, texts := ownTexts(name, text)
-	var done []*Change
-	change := func(name string, old, text []byte) error {
+	var done []*change
+	replace := func(name string, old, text []byte) error {
 		c, err := f.change(name, old, text)
 		if err == nil {
 			done = append(done, c)
@@ -271,9 +234,9 @@ func (f *Folder) replaceAll(name string, old, text []byte, isStored func(compile
 	defer func() {
 		for _, c := range done {
 			if err != nil {
-				err = errors.Join(err, c.Undo())
+				err = errors.Join(err, c.undo())
 			} else {
-				err = c.Keep()
+				err = c.keep()
 			}
 		}
 	}()
@@ -285,11 +248,11 @@ func (f *Folder) replaceAll(name string, old, text []byte, isStored func(compile
 		switch {
 		case problem == "" && bytes.Equal(present, t.Text):
 		case i >= 0:
-			err = change(p, before[i].Text, t.Text)
+			err = replace(p, before[i].Text, t.Text)
 		case at.info == nil:
-			err = change(p, nil, t.Text)
+			err = replace(p, nil, t.Text)
 		case problem == "" && isStored != nil && isStored(compile.File{Name: t.Name, Text: present}):
-			err = change(p, present, t.Text)
+			err = replace(p, present, t.Text)
 		default:
 			err = fmt.Errorf("%s has content that is not in any stored version; rename the file", p)
 		}
@@ -303,7 +266,7 @@ func (f *Folder) replaceAll(name string, old, text []byte, isStored func(compile
 		}
 	}
 	if old == nil || !bytes.Equal(was, script) {
-		if err := change(name, was, script); err != nil {
+		if err := replace(name, was, script); err != nil {
 			return err
 		}
 	}
@@ -342,14 +305,8 @@ func (f *Folder) removeTexts(name string, texts []compile.File) error {
 // drop stops tracking a script. A shared embedded file remains watched, because a script may still refer to that file.
 // The caller holds f.mu.
 func (f *Folder) drop(name string) {
-	if !isText(name) {
+	if !scriptpath.IsShared(name) {
 		f.embed(name, nil)
 		delete(f.files, name)
 	}
-}
-
-// isText reports whether name is a valid path for a shared embedded file in lib/.
-func isText(name string) bool {
-	module, shared := strings.CutPrefix(name, "lib/")
-	return shared && compile.IsText(module) && path.Ext(name) != ".lua" && !hidden(name)
 }

@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"slices"
 	"strings"
 
 	"github.com/dbbasic/station/framework/luahost/compile"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 )
 
 // Replace replaces a script and the embedded files in the script's own folder. Each file is replaced by an atomic
@@ -21,14 +21,14 @@ import (
 // leaves that file unchanged and returns ErrNotReplaced. An existing file that is embedded only by the new source is replaced if isStored
 // reports that the file's content would not be lost. isStored may be nil.
 func (f *Folder) Replace(name string, old, text []byte, isStored func(compile.File) bool) error {
-	if _, _, err := Name(name); err != nil {
+	if _, _, err := scriptpath.Name(name); err != nil {
 		return err
 	}
 	return f.replaceAll(name, old, text, isStored)
 }
 
-// Change is a reversible replacement of a script file. The old file is kept next to the new one until Keep or Undo is called.
-type Change struct {
+// change is a reversible replacement of a script file. The old file is kept next to the new one until keep or undo is called.
+type change struct {
 	f         *Folder
 	root      *os.Root
 	name      string
@@ -36,24 +36,8 @@ type Change struct {
 	mode      fs.FileMode
 }
 
-// errSeveral means that Change would have to replace several files, which is not atomic across a crash.
-var errSeveral = errors.New("an embedded file has changed too")
-
-// Change is like Replace, but can be undone. It fails if an embedded file would change too.
-func (f *Folder) Change(name string, old, text []byte) (*Change, error) {
-	if _, _, err := Name(name); err != nil {
-		return nil, err
-	}
-	was, before := compile.Split(old)
-	script, texts := compile.Split(text)
-	if !slices.EqualFunc(before, texts, func(a, b compile.File) bool { return a.Name == b.Name && bytes.Equal(a.Text, b.Text) }) {
-		return nil, errSeveral
-	}
-	return f.change(name, was, script)
-}
-
-func (f *Folder) change(name string, old, text []byte) (*Change, error) {
-	c := &Change{f: f, root: f.opened(), name: name, old: old, text: text, mode: 0o644}
+func (f *Folder) change(name string, old, text []byte) (*change, error) {
+	c := &change{f: f, root: f.opened(), name: name, old: old, text: text, mode: 0o644}
 	info, err := c.root.Lstat(name)
 	switch {
 	case err == nil && !info.Mode().IsRegular():
@@ -70,20 +54,20 @@ func (f *Folder) change(name string, old, text []byte) (*Change, error) {
 		return nil, err
 	}
 	if err := f.replaceWithStaged(c.root, name, old); err != nil {
-		return nil, errors.Join(err, c.Keep())
+		return nil, errors.Join(err, c.keep())
 	}
 	if err := syncFolder(c.root, path.Dir(name)); err != nil {
-		return nil, errors.Join(err, c.Undo())
+		return nil, errors.Join(err, c.undo())
 	}
 	return c, nil
 }
 
-// Keep makes the change permanent by removing the old file.
-func (c *Change) Keep() error { return remove(c.root, draftOf(c.name)) }
+// keep makes the change permanent by removing the old file.
+func (c *change) keep() error { return remove(c.root, draftOf(c.name)) }
 
-// Undo restores the old file. It works even if the disk is full. If the script was edited in the meantime, the edit is
+// undo restores the old file. It works even if the disk is full. If the script was edited in the meantime, the edit is
 // kept.
-func (c *Change) Undo() error {
+func (c *change) undo() error {
 	var err error
 	if c.old == nil {
 		err = c.f.remove(c.name, c.text)
@@ -93,10 +77,10 @@ func (c *Change) Undo() error {
 	if errors.Is(err, ErrNotReplaced) {
 		err = nil
 	}
-	return errors.Join(err, c.Keep())
+	return errors.Join(err, c.keep())
 }
 
-func (c *Change) restore() error {
+func (c *change) restore() error {
 	staged := draftOf(c.name)
 	if _, err := c.root.Lstat(staged); errors.Is(err, fs.ErrNotExist) { // the file system cannot exchange two files
 		if err := writeStaged(c.root, staged, c.old, c.mode); err != nil {
@@ -123,7 +107,7 @@ func (f *Folder) replaceWithStaged(root *os.Root, name string, old []byte) error
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.file(name)
-	s.now, s.reported, s.old = stamp{info}, stamp{info}, false
+	s.now, s.reported = stamp{info}, stamp{info}
 	return nil
 }
 
@@ -132,13 +116,13 @@ const draftMark = ".station"
 // draftOf returns the name of the hidden staging file for a path.
 func draftOf(name string) string { return path.Join(path.Dir(name), "."+path.Base(name)+draftMark) }
 
-// sweep removes the staging files that a crash has left behind.
-func (f *Folder) sweep() {
+// Sweep removes the staging files that a crash has left behind.
+func (f *Folder) Sweep() {
 	root := f.opened()
 	_ = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error { // the callback never fails
 		switch {
 		case err != nil:
-		case d.IsDir() && name != "." && hidden(name):
+		case d.IsDir() && name != "." && scriptpath.IsHidden(name):
 			return fs.SkipDir
 		case isDraft(root, name):
 			if err := remove(root, name); err != nil {
@@ -247,7 +231,7 @@ func syncFolder(root *os.Root, dir string) error {
 // Remove durably removes a script, and then those files in the script's own folder that no other script embeds. Files
 // whose content differs from source are kept. If the script itself differs, Remove returns ErrNotReplaced.
 func (f *Folder) Remove(name string, source []byte) error {
-	if _, _, err := Name(name); err != nil {
+	if _, _, err := scriptpath.Name(name); err != nil {
 		return err
 	}
 	script, texts := ownTexts(name, source)
@@ -273,5 +257,10 @@ func (f *Folder) remove(name string, text []byte) error {
 	if err != nil { // the file was saved just before the rename
 		err = errors.Join(err, moveIntoPlace(root, name, staged))
 	}
+	f.mu.Lock()
+	if s := f.files[name]; s != nil && err == nil {
+		s.reported = stamp{} // Read accepts the removal without waiting for the Quiet period
+	}
+	f.mu.Unlock()
 	return errors.Join(err, remove(root, staged), syncFolder(root, path.Dir(name)))
 }

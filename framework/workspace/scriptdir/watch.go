@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 )
 
 // Quiet is how long a file must be unchanged before it is reported. Editors save in several steps, and the intermediate
@@ -53,9 +55,6 @@ func (f *Folder) Watch(ctx context.Context, notify func(paths []string)) {
 }
 
 func (f *Folder) watch(ctx context.Context, notify func(paths []string)) {
-	f.mu.Lock()
-	f.watched = true
-	f.mu.Unlock()
 	var failed error
 	var pause, took time.Duration
 	for {
@@ -122,7 +121,7 @@ func (f *Folder) listen(notify *fsnotify.Watcher) {
 			if !open {
 				return
 			}
-			if hidden(filepath.Base(e.Name)) {
+			if scriptpath.IsHidden(filepath.Base(e.Name)) {
 				continue
 			}
 		case err, open := <-notify.Errors:
@@ -168,16 +167,12 @@ func (f *Folder) Again(name string, after time.Duration) {
 
 // scan updates the stamps of all files.
 func (f *Folder) scan() error {
-	another, err := f.reopen()
-	if err != nil {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.missAll()
+	if err := f.reopen(); err != nil {
 		return err
 	}
 	now := time.Now()
 	there := map[string]bool{} // scripts, and folders that cannot be read
-	err = walk(f.opened(), ".", func(name string, d fs.DirEntry, err error) {
+	err := walk(f.opened(), ".", func(name string, d fs.DirEntry, err error) {
 		if err == nil && d.IsDir() { // watch known folders again, because they may have been replaced
 			if err := f.add(filepath.Join(f.path, filepath.FromSlash(name))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				f.fallBackToPolling(err)
@@ -186,7 +181,7 @@ func (f *Folder) scan() error {
 		}
 		there[name] = true
 		if err == nil { // otherwise keep the previous stamp
-			f.note(name, f.stampOf(name, d), now, another)
+			f.note(name, f.stampOf(name, d), now)
 		}
 	})
 	if err != nil {
@@ -195,33 +190,21 @@ func (f *Folder) scan() error {
 	for _, name := range f.texts() {
 		if at := stampOf(f.opened(), name); at.info != nil {
 			there[name] = true
-			f.note(name, at, now, another)
+			f.note(name, at, now)
 		}
 	}
-	f.missing(there, now, another)
+	f.missing(there, now)
 	return nil
 }
 
 // missing marks files as missing if the scan did not find them.
-func (f *Folder) missing(there map[string]bool, now time.Time, another bool) {
+func (f *Folder) missing(there map[string]bool, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	bare := true
 	for name, s := range f.files {
 		if s.now.info != nil && !atOrBelow(name, there) {
-			s.now, s.since, s.old = stamp{}, now, another
+			s.now, s.since = stamp{}, now
 		}
-		bare = bare && (s.now.info == nil || !isScript(name))
-	}
-	if bare {
-		f.missAll()
-	}
-}
-
-// missAll marks all missing files as untouched, so that they do not count as removed. The caller holds f.mu.
-func (f *Folder) missAll() {
-	for _, s := range f.files {
-		s.old = s.old || s.now.info == nil
 	}
 }
 
@@ -235,11 +218,11 @@ func (f *Folder) stampOf(name string, d fs.DirEntry) (at stamp) {
 	return at
 }
 
-func (f *Folder) note(name string, at stamp, now time.Time, another bool) {
+func (f *Folder) note(name string, at stamp, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if s := f.file(name); !at.equal(s.now) {
-		s.now, s.since, s.old = at, now, another
+		s.now, s.since = at, now
 	}
 }
 
@@ -292,7 +275,7 @@ func (f *Folder) changed(now time.Time) (paths []string, next time.Time) {
 				continue
 			}
 			paths = append(paths, name)
-			if s.now.info == nil && !s.old {
+			if s.now.info == nil {
 				f.drop(name)
 			}
 		}

@@ -1,4 +1,4 @@
-package scripttest
+package offline
 
 import (
 	"errors"
@@ -9,7 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
+	"github.com/dbbasic/station/framework/workspace/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -17,7 +18,7 @@ import (
 // with or without .lua. Place returns an error if the ID is malformed or another script already uses that ID.
 func (s Scripts) Place(name string) (object id.Object, file string, err error) {
 	name = strings.TrimSuffix(name, ".lua")
-	object, module, err := scriptdir.Name(name)
+	object, module, err := scriptpath.Name(name)
 	switch {
 	case err != nil:
 		return "", "", err

@@ -1,4 +1,5 @@
-package scripttest
+// Package offline checks and tests the scripts in a folder without a running station.
+package offline
 
 import (
 	"cmp"
@@ -14,7 +15,8 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/framework/sources/scripttest"
+	"github.com/dbbasic/station/framework/workspace/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -26,7 +28,7 @@ type Scripts struct {
 	Settings luahost.Settings
 	Script   luahost.Limits // Script.Time is the time limit for each test
 	Kernel   kernel.Limits
-	Serve    ServeFunc // required by Test
+	Serve    scripttest.ServeFunc // required by Test
 }
 
 // Problem describes something wrong with a script on disk: an error that would make a station refuse the script, a failed test, or a likely
@@ -165,8 +167,8 @@ func (f *folder) load(c scriptdir.Script) (*luahost.VM, error) {
 }
 
 // objects returns the scripts that are not modules, for tests to call. Each script is compiled on first use.
-func (f *folder) objects(scripts []scriptdir.Script) Objects {
-	all := Objects{}
+func (f *folder) objects(scripts []scriptdir.Script) scripttest.Objects {
+	all := scripttest.Objects{}
 	for _, c := range scripts {
 		if c.Module != "" {
 			continue
@@ -180,7 +182,7 @@ func (f *folder) objects(scripts []scriptdir.Script) Objects {
 			p, _, err = p.Link(f.modules)
 			return p, err
 		})
-		all[c.Object] = Script{Version: 1, Load: func(pass func()) (*luahost.VM, error) {
+		all[c.Object] = scripttest.Script{Version: 1, Load: func(pass func()) (*luahost.VM, error) {
 			p, err := compile()
 			if err != nil {
 				return nil, err
@@ -220,13 +222,13 @@ func (f *folder) located(path string, line int, message, traceback string) Probl
 type Tested struct {
 	Path    string
 	Problem *Problem // set if the script does not load, in which case no tests ran
-	Report  Report
+	Report  scripttest.Report
 
 	folder *folder
 }
 
 // Failure returns the Problem for a failed test.
-func (t Tested) Failure(r Result) Problem {
+func (t Tested) Failure(r scripttest.Result) Problem {
 	return t.folder.located(t.Path, r.Line, r.Reason, r.Traceback)
 }
 
@@ -256,7 +258,7 @@ func (s Scripts) Test(ctx context.Context, only *regexp.Regexp, each func(Tested
 	for _, c := range withModuleTests(found) {
 		t := Tested{Path: filepath.Join(f.path, c.Path), folder: f}
 		load := func() (*luahost.VM, error) { return f.load(c) }
-		t.Report, err = Run(ctx, load, Options{
+		t.Report, err = scripttest.Run(ctx, load, scripttest.Options{
 			Object: c.Object, Station: "test", Version: 1, Limits: s.Kernel, Only: only, Serve: s.Serve, Others: others,
 		})
 		if ctx.Err() != nil {
@@ -278,7 +280,7 @@ func (s Scripts) Test(ctx context.Context, only *regexp.Regexp, each func(Tested
 }
 
 // nameScriptInLogs replaces the generic script name in the tests' log entries with file.
-func nameScriptInLogs(r Report, file string) {
+func nameScriptInLogs(r scripttest.Report, file string) {
 	quoted, _ := json.Marshal(file) // marshaling a string cannot fail
 	escaped := string(quoted[1 : len(quoted)-1])
 	for _, test := range r.Tests {

@@ -8,12 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/dbbasic/station/framework/luahost/compile"
-	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -44,10 +43,9 @@ type Folder struct {
 	pause time.Duration             // minimum interval between periodic scans
 	add   func(folder string) error // subscribes to file system events for a folder
 
-	mu      sync.Mutex
-	root    *os.Root
-	watched bool             // Watch has started
-	files   map[string]*file // scripts and embedded files; a removed script stays until it is reported
+	mu    sync.Mutex
+	root  *os.Root
+	files map[string]*file // scripts and embedded files; a removed script stays until it is reported
 }
 
 // file is the watch state of a script or embedded file.
@@ -56,7 +54,6 @@ type file struct {
 	since    time.Time // when that stamp was first seen
 	reported stamp     // stamp when last reported; Read accepts only this stamp
 	again    time.Time // when to report the file again if it does not change; zero means no repeat
-	old      bool      // see Untouched
 
 	texts  []string // for a script, the files that it embeds from its own folder
 	owners []string // for an embedded file, the scripts to report when the file changes
@@ -91,24 +88,24 @@ func (f *Folder) opened() *os.Root {
 	return f.root
 }
 
-// reopen reopens the folder if the directory at its path was replaced, and reports whether that happened. Operations in
+// reopen reopens the folder if the directory at its path was replaced. Operations in
 // progress finish in the old directory, which is closed once it is no longer referenced.
-func (f *Folder) reopen() (another bool, err error) {
+func (f *Folder) reopen() error {
 	at, err := os.Stat(f.path)
 	if err != nil {
-		return false, err
+		return err
 	}
 	if was, err := f.opened().Stat("."); err == nil && os.SameFile(was, at) {
-		return false, nil
+		return nil
 	}
 	root, err := os.OpenRoot(f.path)
 	if err != nil {
-		return false, err
+		return err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.root = root
-	return true, nil
+	return nil
 }
 
 // file returns the watch state of a file, creating it if necessary. The caller holds f.mu.
@@ -136,10 +133,17 @@ func (f *Folder) Has(name string) bool {
 	return err != nil || s.info != nil
 }
 
+// Exists reports whether a file existed when it was last reported.
+func (f *Folder) Exists(name string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.files[name]
+	return s != nil && s.reported.info != nil
+}
+
 // All returns the paths of all scripts, which the caller may read immediately. If a script was just written, All first
 // waits for at most the Quiet interval.
 func (f *Folder) All() ([]string, error) {
-	f.sweep()
 	err := f.scan()
 	if wait := f.settleDelay(); err == nil && wait > 0 {
 		time.Sleep(wait)
@@ -152,39 +156,13 @@ func (f *Folder) All() ([]string, error) {
 	defer f.mu.Unlock()
 	var all []string
 	for name, s := range f.files {
-		s.reported, s.old = s.now, true
+		s.reported = s.now
 		if s.owners == nil {
 			all = append(all, name)
 		}
 	}
 	slices.Sort(all)
 	return all, nil
-}
-
-// Leave marks a script as untouched until it is written again.
-func (f *Folder) Leave(name string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.file(name).old = true
-}
-
-// Untouched reports whether a script and its embedded files, present or missing, reached their current state without being
-// edited or removed. This is true if the files are unchanged since the last call to All or Leave, if the whole folder was
-// replaced, or if all scripts are missing, as when a disk is not mounted.
-func (f *Folder) Untouched(name string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	s := f.files[name]
-	return s != nil && s.old && !slices.ContainsFunc(s.texts, func(t string) bool { return !f.files[t].old })
-}
-
-// Forget drops the watch state of a missing script that will not be restored.
-func (f *Folder) Forget(name string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if s := f.files[name]; s != nil && s.now.info == nil {
-		f.drop(name)
-	}
 }
 
 // settleDelay returns the time until all scripts have been unchanged for the Quiet interval. It ignores modification times in the
@@ -200,33 +178,17 @@ func (f *Folder) settleDelay() (wait time.Duration) {
 	return wait
 }
 
-// Twin is one of several scripts that map to the same object.
-type Twin struct {
-	Path    string
-	Changed time.Time
-}
-
-// Twins returns all scripts that map to an object, sorted by path.
-func (f *Folder) Twins(object id.Object) (all []Twin) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for name, s := range f.files {
-		if named, _, err := Name(name); err == nil && named == object && s.now.info != nil && s.owners == nil {
-			all = append(all, Twin{name, s.now.info.ModTime().UTC().Truncate(time.Microsecond)})
-		}
-	}
-	slices.SortFunc(all, func(a, b Twin) int { return strings.Compare(a.Path, b.Path) })
-	return all
-}
-
 // Read returns a script with its embedded files, as they were when last reported. It returns fs.ErrNotExist if the
 // script is missing and ErrChanging if a file is being written. Any other error means that the file cannot be a script.
 func (f *Folder) Read(name string) (Script, error) {
-	if isText(name) {
+	if scriptpath.IsShared(name) {
 		f.await(name, nil, []string{name}, false)
 	}
 	root := f.opened()
 	s, at, err := read(root, name)
+	if errors.Is(err, fs.ErrNotExist) && f.Exists(name) { // editors briefly remove a file while they save it
+		err = fmt.Errorf("%s: %w", name, ErrChanging)
+	}
 	if err != nil {
 		return Script{}, err
 	}
@@ -235,7 +197,7 @@ func (f *Folder) Read(name string) (Script, error) {
 	if len(own)+len(shared) > 0 {
 		f.await(name, own, shared, false)
 	}
-	texts, parts := readOwn(root, name, own, nil)
+	texts, parts := readOwn(root, name, own)
 	all := append([]part{{name, at}}, parts...)
 	for _, p := range all {
 		if !stampOf(root, p.path).equal(p.at) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/luahost/compile"
+	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -23,7 +24,7 @@ type Listing struct {
 	Skipped []Skipped // files that cannot be objects
 }
 
-// Skipped is a script that cannot be an object. Err is a Twice if another script has the same ID.
+// Skipped is a script that cannot be an object. Err is a scriptpath.Twice if another script has the same ID.
 type Skipped struct {
 	Path string
 	Err  error
@@ -55,7 +56,7 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 		case len(s.Text) == 0:
 			err = errors.New("the file is empty; a save may be in progress")
 		case twice:
-			err = Twice{s.Object, name, other}
+			err = scriptpath.Twice{Object: s.Object, Path: name, Other: other}
 		}
 		if err != nil {
 			l.Skipped = append(l.Skipped, Skipped{name, err})
@@ -65,7 +66,7 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 		for _, path := range others {
 			shared[path] = true
 		}
-		texts, _ := readOwn(root, name, own, nil)
+		texts, _ := readOwn(root, name, own)
 		s.Text = compile.Join(s.Text, texts)
 		s.Hash = storage.Hash(s.Text)
 		seen[s.Object] = name
@@ -80,7 +81,7 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 	for _, path := range slices.Sorted(maps.Keys(shared)) {
 		s, _, err := read(root, path)
 		if other, twice := seen[s.Object]; err == nil && twice {
-			err = Twice{s.Object, path, other}
+			err = scriptpath.Twice{Object: s.Object, Path: path, Other: other}
 		}
 		if errors.Is(err, fs.ErrNotExist) { // the script that embeds the file reports the error
 			continue
@@ -152,9 +153,9 @@ func draft(folder, file string) (Listing, string, error) {
 		return Listing{}, "", fmt.Errorf("%s: %w", file, err)
 	}
 	own, shared := compile.Embeds(name, text)
-	texts, _ := readOwn(root, name, own, nil)
+	texts, _ := readOwn(root, name, own)
 	s := Script{Text: compile.Join(text, texts), Shared: shared}
-	s.Object, _, err = Name(name)
+	s.Object, _, err = scriptpath.Name(name)
 	if err != nil {
 		s.Object = "draft"
 	}
@@ -204,7 +205,7 @@ func (l Listing) part(path string) Listing {
 	l.Others = slices.DeleteFunc(slices.Clone(l.Scripts), func(s Script) bool { return !outside(s.Path) })
 	l.Scripts = slices.DeleteFunc(l.Scripts, func(s Script) bool { return outside(s.Path) })
 	l.Skipped = slices.DeleteFunc(l.Skipped, func(s Skipped) bool {
-		twice, _ := errors.AsType[Twice](s.Err)
+		twice, _ := errors.AsType[scriptpath.Twice](s.Err)
 		return outside(s.Path) && outside(twice.Other)
 	})
 	return l
