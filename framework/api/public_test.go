@@ -1,6 +1,7 @@
 package api
 
 import (
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -115,12 +116,24 @@ func publicRateLimit(t *testing.T) {
 	}
 }
 
-// TestClientWithoutAddress checks that call.ip is nil for a client on a Unix socket.
+// TestClientWithoutAddress checks that call.ip is nil for a client on a Unix socket, and that no other client without an address is
+// trusted as a proxy.
 func TestClientWithoutAddress(t *testing.T) {
-	s := open(t, "a.lua", "function GET(_, call) return { ip = call.ip, host = call.host, secure = call.secure } end")
+	s := open(t, "a.lua", "object = { public = true } function GET(_, call) return { ip = call.ip, host = call.host, secure = call.secure } end")
 	r := httptest.NewRequest(http.MethodGet, "http://localhost/objects/a", nil)
 	r.RemoteAddr = "@"
+	s.Handler = s.listen(Serving{}, &net.UnixAddr{})
 	s.send(r).want(t, http.StatusOK, `{"host":"localhost","secure":false}`)
+
+	r.Header = http.Header{"X-Forwarded-For": {"192.0.2.1"}, "X-Forwarded-Proto": {"https"}}
+	for at, want := range map[net.Addr]string{
+		&net.UnixAddr{}: `{"host":"localhost","ip":"192.0.2.1","secure":true}`,
+		&net.TCPAddr{}:  `{"host":"localhost","ip":"0.0.0.0","secure":false}`,
+		nil:             `{"host":"localhost","ip":"0.0.0.0","secure":false}`,
+	} {
+		s.Handler = s.listen(Serving{ObjectsOnly: true}, at)
+		s.send(r).want(t, http.StatusOK, want)
+	}
 }
 
 // TestRateLimitIPv6 checks that all addresses in a /64 count as one client.

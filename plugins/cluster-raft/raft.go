@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Raft implements cluster.Cluster and cluster.Voters.
+// Raft implements cluster.Cluster.
 type Raft struct {
 	log     *slog.Logger
 	version string
@@ -23,10 +23,7 @@ type Raft struct {
 	node    atomic.Pointer[node] // nil before Open
 }
 
-var (
-	_ cluster.Cluster = (*Raft)(nil)
-	_ cluster.Voters  = (*Raft)(nil)
-)
+var _ cluster.Cluster = (*Raft)(nil)
 
 // New returns an unconfigured plugin. version is the plugin version that Info reports.
 func New(log *slog.Logger, version string) *Raft {

@@ -17,6 +17,7 @@ import (
 type Cluster interface {
 	plugin.Plugin
 	Store
+	Voters
 }
 
 // Store is a map from keys to JSON values on which all stations agree. Its methods are linearizable
@@ -62,10 +63,11 @@ type Item struct {
 	Value    json.RawMessage `json:"value"`    // null if the key was deleted
 }
 
-// Voters is an optional interface for a Cluster whose stations vote among themselves, as in Raft. The kernel provides
-// the connections between them. A plugin that relies on an external service such as etcd does not need to implement Voters.
+// Voters manages the consensus group, in which the stations elect a leader, as in Raft. The kernel chooses the members and provides
+// the connections between them.
 type Voters interface {
-	// Open starts Raft. The kernel calls it once, after Configure. Before Open, Change returns errs.Unavailable.
+	// Open joins the consensus group. The kernel calls it once, after Configure. Before Open, Change returns errs.Unavailable.
+	// Open must leave a file in the plugin's folder, because the kernel treats an empty folder as lost data at the next start.
 	Open(ctx context.Context, o Open) error
 
 	// Status reports the state of Raft. It returns within milliseconds.

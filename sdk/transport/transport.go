@@ -32,6 +32,10 @@ type Transport interface {
 	// no host names, use localhost, as in http://localhost/objects/counter. The configuration, not the transport,
 	// determines what clients are allowed to do.
 	//
+	// A request's RemoteAddr must be the IP:port of the client's connection, as in net/http. The station bases call.ip, its
+	// per-client limits and its trust in X-Forwarded-For on that address. Only the clients of a Unix socket need none. If the protocol
+	// hides the address, as a broker does, leave the field empty: such requests count as one untrusted client, 0.0.0.0.
+	//
 	// A request's TLS field must be non-nil if and only if the client's connection is encrypted. If the field is set, the station marks
 	// cookies as Secure. The contents of the field are not sent to the station.
 	//

@@ -62,24 +62,25 @@ const (
 
 // Config is the resolved configuration of a station.
 type Config struct {
-	Station      id.Station
-	Data         string // folder
-	Scripts      string // folder
-	ScriptsNamed bool   // Scripts was set explicitly, so a missing folder is an error
-	Domain       string // the station's own host name or IP address, in canonical form; empty if it has none
-	Env          []string
-	Secrets      []string
-	Outgoing     outgoing.Settings // Outgoing.Secrets is not set
-	Alerts       []string          // email addresses and URLs to notify of critical problems
-	AlertDelay   time.Duration     // how long a problem must be critical before an alert is sent
-	Lease        time.Duration     // how long the lease on shared storage lasts
-	NoJobs       bool              // disables jobs, outgoing requests and emails
-	Cluster      cluster.Settings  // zero if no cluster setting is given
-	Backup       schedule.Settings // zero if backups are not scheduled
-	Limits       Limits
-	Storage      Plugin
-	Transports   []Plugin  // at least one
-	Settings     []Setting // for display, in file order and with secrets masked
+	Station       id.Station
+	Data          string // folder
+	Scripts       string // folder
+	ScriptsNamed  bool   // Scripts was set explicitly, so a missing folder is an error
+	Domain        string // the station's own host name or IP address, in canonical form; empty if it has none
+	Env           []string
+	Secrets       []string
+	Outgoing      outgoing.Settings // Outgoing.Secrets is not set
+	Alerts        []string          // email addresses and URLs to notify of critical problems
+	AlertDelay    time.Duration     // how long a problem must be critical before an alert is sent
+	Lease         time.Duration     // how long the lease on shared storage lasts
+	NoJobs        bool              // disables jobs, outgoing requests and emails
+	Cluster       cluster.Settings  // zero if no cluster setting is given
+	Backup        schedule.Settings // zero if backups are not scheduled
+	Limits        Limits
+	Storage       Plugin
+	ClusterPlugin Plugin    // the cluster plugin, which runs only on cluster members
+	Transports    []Plugin  // at least one
+	Settings      []Setting // for display, in file order and with secrets masked
 }
 
 // Plugin is one plugin that the station runs.

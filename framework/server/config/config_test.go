@@ -56,6 +56,7 @@ func sources(file string, over ...override) config.Sources {
 	return config.Sources{
 		File: file, Over: all,
 		Bundled: map[plugin.Kind]map[string]config.Bundled{
+			plugin.Cluster:   own(plugin.Cluster, "raft"),
 			plugin.Storage:   own(plugin.Storage, "tsv"),
 			plugin.Transport: own(plugin.Transport, "http"),
 		},

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/sdk/plugin"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // width is the line width of the comments in an example file.
@@ -46,6 +47,9 @@ func Example(storage, transport plugin.Info, set map[string]string) []byte {
 	listening.Default = DefaultListen
 	settings := slices.Concat(plugin.Schema{listening}, servingSettings, optionsOf(transport), pluginSettings)
 	exampleBlock(&b, blockTitle(transport), settings, nil)
+	b.WriteByte('\n')
+	comment(&b, "", "The cluster plugin runs only in a cluster. Use the same plugin on all stations.")
+	exampleBlock(&b, `cluster "raft"`, pluginSettings, nil)
 	return []byte(b.String())
 }
 

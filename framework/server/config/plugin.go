@@ -39,7 +39,7 @@ var pluginName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,63}$`)
 
 // plugins reads the plugin blocks. Missing blocks default to the bundled plugins.
 func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
-	var storage *pluginBlock
+	single := map[plugin.Kind]*pluginBlock{} // the storage and cluster blocks
 	var transports []*pluginBlock
 	for _, hb := range body.Blocks {
 		kind := plugin.Kind(hb.Type)
@@ -48,9 +48,9 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 		case hb.Type == limitsBlock, hb.Type == historyBlock, hb.Type == backupBlock:
 		case setting:
 			l.errorAt(hb.TypeRange, "%s is a setting, not a block. Write %[1]s = … instead.", hb.Type)
-		case kind != plugin.Storage && kind != plugin.Transport:
-			l.errorAt(hb.TypeRange, "Unknown block type %q.%s Blocks look like %s.",
-				cut(hb.Type), suggestion(hb.Type, []string{limitsBlock, historyBlock, backupBlock, "storage", "transport"}), blockExamples)
+		case kind != plugin.Storage && kind != plugin.Transport && kind != plugin.Cluster:
+			types := []string{limitsBlock, historyBlock, backupBlock, "storage", "transport", "cluster"}
+			l.errorAt(hb.TypeRange, "Unknown block type %q.%s Blocks look like %s.", cut(hb.Type), suggestion(hb.Type, types), blockExamples)
 		case len(hb.Labels) != 1:
 			l.errorAt(hb.TypeRange, "A block needs exactly one name, as in %s.", pluginExamples)
 		case !pluginName.MatchString(hb.Labels[0]):
@@ -59,14 +59,18 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 				cut(hb.Labels[0]))
 		case kind == plugin.Transport:
 			transports = append(transports, l.plugin(ctx, kind, hb.Labels[0], hb.Body, hb.TypeRange))
-		case storage != nil:
-			l.errorAt(hb.TypeRange, "Only one storage block is allowed, and there is already one on line %d.", storage.at.Start.Line)
+		case single[kind] != nil:
+			l.errorAt(hb.TypeRange, "Only one %s block is allowed, and there is already one on line %d.", kind, single[kind].at.Start.Line)
 		default:
-			storage = l.plugin(ctx, kind, hb.Labels[0], hb.Body, hb.TypeRange)
+			single[kind] = l.plugin(ctx, kind, hb.Labels[0], hb.Body, hb.TypeRange)
 		}
 	}
+	storage, cluster := single[plugin.Storage], single[plugin.Cluster]
 	if storage == nil {
 		storage = l.plugin(ctx, plugin.Storage, "tsv", &hclsyntax.Body{}, hcl.Range{})
+	}
+	if cluster == nil {
+		cluster = l.plugin(ctx, plugin.Cluster, "raft", &hclsyntax.Body{}, hcl.Range{})
 	}
 	// Public transports do not serve the operator, whose commands need a separate "http" transport.
 	isPublic := func(b *pluginBlock) bool { return b.Serving.ObjectsOnly }
@@ -80,6 +84,8 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 		l.out.Transports = append(l.out.Transports, b.Plugin)
 		l.show(b)
 	}
+	l.out.ClusterPlugin = cluster.Plugin
+	l.show(cluster)
 	l.unused(storage)
 }
 
@@ -194,7 +200,7 @@ func (b *pluginBlock) describe(ctx context.Context) {
 // show appends a block's settings to Config.Settings.
 func (l *loader) show(b *pluginBlock) {
 	for _, o := range slices.Concat(settingsOf(b.kind), b.info.Options) {
-		if b.kind == plugin.Storage || b.Serving.ObjectsOnly || !slices.Contains(forVisitors, o.Name) {
+		if b.kind != plugin.Transport || b.Serving.ObjectsOnly || !slices.Contains(forVisitors, o.Name) {
 			s := b.given[o.Name]
 			if o.Secret && s.Value != "" {
 				s.Value = hiddenValue

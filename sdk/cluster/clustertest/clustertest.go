@@ -10,6 +10,7 @@ package clustertest
 import (
 	"context"
 	"encoding/json"
+	"os"
 	"testing"
 	"time"
 
@@ -63,24 +64,23 @@ func newSubject(t testing.TB, fresh func() cluster.Cluster) *subject {
 	return s
 }
 
-// open configures a new plugin in the same folder. If the plugin implements cluster.Voters, the plugin becomes the only voter.
+// open configures a new plugin in the same folder and makes it the only voter.
 func (s *subject) open(bootstrap bool) {
 	s.Helper()
 	s.Cluster = s.fresh()
 	if err := s.Configure(s.Context(), s.config); err != nil {
 		s.Fatalf("Configure: %v", err)
 	}
-	voters, ok := s.Cluster.(cluster.Voters)
-	if !ok {
-		return
-	}
 	if _, err := s.Change(s.Context(), put("early", "early", "1")); !errs.Is(err, errs.Unavailable) {
 		s.Errorf("Change before Open = %v, want errs.Unavailable", err)
 	}
 	network := NewNetwork().Join("1")
 	s.Cleanup(func() { _ = network.Close() })
-	if err := voters.Open(s.Context(), cluster.Open{ID: "1", Bootstrap: bootstrap, Network: network}); err != nil {
+	if err := s.Open(s.Context(), cluster.Open{ID: "1", Bootstrap: bootstrap, Network: network}); err != nil {
 		s.Fatalf("Open: %v", err)
+	}
+	if files, err := os.ReadDir(s.config.DataDir); len(files) == 0 {
+		s.Errorf("Open left no file in DataDir (error: %v); a station treats an empty folder as lost data", err)
 	}
 }
 

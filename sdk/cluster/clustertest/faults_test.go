@@ -3,6 +3,8 @@ package clustertest
 import (
 	"context"
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
@@ -17,6 +19,9 @@ import (
 // inMemory adapts Memory to the plugin interface. The fault function wraps the underlying store.
 type inMemory struct {
 	cluster.Store
+	cluster.Voters
+	dir     string
+	opened  bool
 	folders *sync.Map // maps data folders to *Memory
 	fault   func(cluster.Store) cluster.Store
 }
@@ -29,7 +34,20 @@ func (m *inMemory) Configure(_ context.Context, c plugin.Config) error {
 	}
 	memory, _ := m.folders.LoadOrStore(c.DataDir, NewMemory())
 	m.Store = m.fault(memory.(*Memory).Station())
+	m.dir = c.DataDir
 	return nil
+}
+
+func (m *inMemory) Open(context.Context, cluster.Open) error {
+	m.opened = true
+	return os.WriteFile(filepath.Join(m.dir, "opened"), nil, 0o600)
+}
+
+func (m *inMemory) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
+	if !m.opened {
+		return cluster.Changed{}, errs.New(errs.Unavailable, "", "The store is not open.")
+	}
+	return m.Store.Change(ctx, c)
 }
 
 func (*inMemory) Health(context.Context) plugin.Health    { return plugin.Health{OK: true} }

@@ -25,7 +25,10 @@ type Client struct {
 // is no process, every method returns errs.Unavailable.
 type Calls struct{ process atomic.Pointer[Client] }
 
-var _ votingStore = (*Calls)(nil)
+var (
+	_ cluster.Store  = (*Calls)(nil)
+	_ cluster.Voters = (*Calls)(nil)
+)
 
 // SetProcess directs future calls to process, which may be nil.
 func (c *Calls) SetProcess(process *Client) { c.process.Store(process) }

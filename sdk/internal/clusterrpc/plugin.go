@@ -4,7 +4,6 @@ package clusterrpc
 
 import (
 	"context"
-	"fmt"
 
 	goplugin "github.com/hashicorp/go-plugin"
 	"google.golang.org/grpc"
@@ -27,12 +26,8 @@ var _ goplugin.GRPCPlugin = (*Plugin)(nil)
 
 // GRPCServer serves Impl.
 func (p *Plugin) GRPCServer(_ *goplugin.GRPCBroker, s *grpc.Server) error {
-	impl, ok := p.Impl.(votingStore)
-	if !ok {
-		return fmt.Errorf("%T does not implement cluster.Voters", p.Impl)
-	}
 	pluginrpc.RegisterBase(s, p.Impl)
-	s.RegisterService(service, impl)
+	s.RegisterService(service, p.Impl)
 	return nil
 }
 
@@ -41,11 +36,6 @@ func (p *Plugin) GRPCClient(_ context.Context, _ *goplugin.GRPCBroker, conn *grp
 	c := &Client{Base: pluginrpc.NewBase(conn), conn: conn, dir: p.Dir}
 	c.SetProcess(c)
 	return c, nil
-}
-
-type votingStore interface {
-	cluster.Store
-	cluster.Voters
 }
 
 // opening is the wire form of cluster.Open. Two Unix socket paths replace the network.
@@ -59,18 +49,18 @@ type opening struct {
 // service is the gRPC service for cluster.Store and cluster.Voters.
 var service = pluginrpc.Service(
 	"station.Cluster",
-	pluginrpc.Handle("Change", votingStore.Change),
-	pluginrpc.Handle("Watch", votingStore.Watch),
+	pluginrpc.Handle("Change", cluster.Cluster.Change),
+	pluginrpc.Handle("Watch", cluster.Cluster.Watch),
 	pluginrpc.Handle("Open", open),
-	pluginrpc.Handle("Status", func(s votingStore, ctx context.Context, _ pluginrpc.Nothing) (cluster.Status, error) {
+	pluginrpc.Handle("Status", func(s cluster.Cluster, ctx context.Context, _ pluginrpc.Nothing) (cluster.Status, error) {
 		return s.Status(ctx)
 	}),
-	pluginrpc.Handle("SetMember", func(s votingStore, ctx context.Context, member cluster.Member) (pluginrpc.Nothing, error) {
+	pluginrpc.Handle("SetMember", func(s cluster.Cluster, ctx context.Context, member cluster.Member) (pluginrpc.Nothing, error) {
 		return false, s.SetMember(ctx, member)
 	}),
 )
 
-func open(s votingStore, ctx context.Context, o opening) (pluginrpc.Nothing, error) {
+func open(s cluster.Cluster, ctx context.Context, o opening) (pluginrpc.Nothing, error) {
 	network, err := newNetwork(o.Dial, o.Accept)
 	if err != nil {
 		return false, err

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -136,6 +137,31 @@ func checkTLS(s *station) {
 	}
 	if got, want := encrypted.Load(), s.h.Scheme == "https"; got != want {
 		s.Errorf("Request.TLS is set: got %t, want %t (a station marks cookies as Secure if the field is set)", got, want)
+	}
+}
+
+// checkRemoteAddr checks that a request carries the address of the client's connection, not one that the client claims.
+func checkRemoteAddr(s *station) {
+	ln, err := new(net.ListenConfig).Listen(s.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		s.Fatalf("cannot listen: %v", err)
+	}
+	s.Cleanup(func() { _ = ln.Close() }) // the transport may have closed it
+	s.serveOn(ln, func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RemoteAddr) })
+	var addresses sync.Map
+	client := s.clientOn(func(ctx context.Context, _, _ string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", ln.Addr().String())
+		if err == nil {
+			addresses.Store(conn.LocalAddr().String(), true)
+		}
+		return conn, err
+	})
+	got, err := s.try(client, message{method: "GET", url: "/objects/a", header: http.Header{"X-Forwarded-For": {"192.0.2.1"}}}, waitTimeout)
+	if err != nil {
+		s.Fatalf("request failed: %v", err)
+	}
+	if _, ok := addresses.Load(string(got.body)); !ok {
+		s.Errorf("Request.RemoteAddr is %q, want the IP:port of the client's connection (a station limits clients by address)", got.body)
 	}
 }
 

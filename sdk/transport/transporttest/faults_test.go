@@ -73,6 +73,8 @@ var faults = []struct {
 	{"Requests", `got Host ""`, mutateRequest(func(r *http.Request) { r.Host = "" })},
 	{"Requests", "got a body of 0 bytes", mutateRequest(func(r *http.Request) { r.Body = http.NoBody })},
 	{"TLS", "Request.TLS is set", mutateRequest(func(r *http.Request) { r.TLS = &tls.ConnectionState{} })},
+	{"RemoteAddr", `RemoteAddr is ""`, mutateRequest(func(r *http.Request) { r.RemoteAddr = "" })},
+	{"RemoteAddr", "192.0.2.1", mutateRequest(func(r *http.Request) { r.RemoteAddr = r.Header.Get("X-Forwarded-For") + ":1" })},
 	{"Responses", `200, want "" "" 404`, mutateResponse(func(a *httptest.ResponseRecorder) { a.Code = 200 })},
 	{"Responses", "got header Set-Cookie", mutateResponse(func(a *httptest.ResponseRecorder) { a.Header().Del("Set-Cookie") })},
 	{"Responses", "want 256 bytes", mutateResponse(func(a *httptest.ResponseRecorder) {

@@ -94,6 +94,7 @@ var requirements = []requirement{
 	{"Plugin", checkPlugin, everywhere},
 	{"Requests", checkRequests, everywhere},
 	{"TLS", checkTLS, everywhere},
+	{"RemoteAddr", checkRemoteAddr, onSocket},
 	{"Responses", checkResponses, everywhere},
 	{"Bodies", checkBodies, everywhere},
 	{"ManyClients", checkManyClients, everywhere},

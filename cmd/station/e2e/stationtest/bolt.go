@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var boltProgram = sync.OnceValues(func() (string, error) { return build("./sdk/examples/storage-bolt") })
+var boltProgram = sync.OnceValues(func() (string, error) { return Build("./sdk/examples/storage-bolt") })
 
 // BoltConfigText returns a station.hcl that selects the example storage plugin.
 func BoltConfigText() (string, error) {

@@ -21,12 +21,12 @@ var Binary = sync.OnceValues(func() (string, error) {
 	if path := os.Getenv(BinaryVariable); path != "" {
 		return path, nil
 	}
-	return build("./cmd/station")
+	return Build("./cmd/station")
 })
 
-// build builds a main package in the checkout and returns the executable's path.
+// Build builds a main package in the checkout and returns the executable's path.
 // It uses "go run" because that command caches the linked program, whereas "go build" would link it again for every test package.
-func build(pkg string) (string, error) {
+func Build(pkg string) (string, error) {
 	if err := trackSources(); err != nil {
 		return "", err
 	}
