@@ -122,20 +122,17 @@ func (m *Manager) setIntent(ctx context.Context, in *intent) (err error) {
 }
 
 // Start starts the background task that finishes replacing an object after a crash or a storage failure. The task ends when ctx is
-// done or Close is called.
-func (m *Manager) Start(ctx context.Context) {
+// done or stop is called.
+func (m *Manager) Start(ctx context.Context) (stop func()) {
 	_ = m.Staging.Load(ctx) // the first backup must see the intent record; recoverLoop retries and logs a failure
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { m.recoverLoop(ctx) })
-	m.stop = func() {
+	return func() {
 		cancel()
 		running.Wait()
 	}
 }
-
-// Close stops the background task and waits for it to exit.
-func (m *Manager) Close() { m.stop() }
 
 func (m *Manager) recoverLoop(ctx context.Context) {
 	for pause := retryPause; ctx.Err() == nil; {

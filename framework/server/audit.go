@@ -6,27 +6,20 @@ import (
 
 	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/observe/health"
-	"github.com/dbbasic/station/framework/reserved"
-	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// openAudit sets s.Audit. The caller must close the audit trail even if openAudit fails.
-func (s *Server) openAudit(ctx context.Context) error {
-	table := reserved.NewTable(s.store, s.Kernel.Clock, s.config.Station, "audit")
-	trail := audit.New(table, s.config.Station, s.log)
+// createAudit sets s.Audit. Close stops the trail after the kernel, so that it records the last calls.
+func (s *Server) createAudit() part {
+	trail := audit.New(s.table("audit"), s.config.Station, s.log)
 	s.Audit = audit.Reader{Local: trail, Cluster: s.Cluster}
-	err := sources.Retry(ctx, func() error { return trail.Load(ctx) })
-	if errs.Is(err, errs.Corrupt) { // the sites must keep running
-		s.log.Error("the stored audit trail is damaged; restore the data folder from a backup", "error", err)
-		return nil
+	return part{
+		load:   func(ctx context.Context) error { return s.loadRecords(ctx, "audit entries", trail.Load) },
+		health: s.checkAudit,
+		peers:  s.Audit.PeerHandlers,
 	}
-	if err != nil {
-		return fmt.Errorf("loading the audit trail: %w", err)
-	}
-	return nil
 }
 
 // auditFile implements workspace.Options.OnEdit. The station cannot tell who edited a file, so it names itself as the actor.

@@ -165,11 +165,12 @@ func startNode(
 // and stops if another machine is using the same station key.
 func (s *Server) servePeers(ctx context.Context, forwarded http.Handler) {
 	node := s.member.Node
-	handlers := s.member.Replicator.Handlers()
-	maps.Copy(handlers, s.Views.PeerHandlers())
-	maps.Copy(handlers, s.Audit.PeerHandlers())
-	maps.Copy(handlers, s.Backups.PeerHandlers())
-	maps.Copy(handlers, s.BackupSchedule.PeerHandlers())
+	handlers := s.Views.PeerHandlers()
+	for _, p := range s.parts {
+		if p.peers != nil {
+			maps.Copy(handlers, p.peers())
+		}
+	}
 	node.Serve(cluster.Service{
 		API:      forwarded,
 		Invoke:   s.invokeForPeer,

@@ -11,13 +11,14 @@ import (
 
 // startMigrations allows migrations to run. Unlike jobs, migrations do not wait for the cluster to have a leader. An object's calls are
 // blocked until its migrations finish, so waiting for a leader would block those calls too.
-func (s *Server) startMigrations() {
+func (s *Server) startMigrations(context.Context) (stop func()) {
 	s.Migrations.Start(migrate.Options{
 		Kernel: s.Kernel,
 		Store:  s.store,
 		IsHome: func(object id.Object) bool { return s.member == nil || s.member.Node.Home(object) == s.config.Station },
 		Log:    s.log,
 	})
+	return s.Migrations.Close
 }
 
 // checkMigrations reports migration problems for the health summary.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"path/filepath"
 	"time"
 
@@ -55,11 +56,13 @@ type Config struct {
 	// Syncing is called repeatedly while the station catches up with its peers.
 	Syncing func(replication.SyncProgress)
 
-	// The run function sets the following fields for Open.
-	node    *cluster.Node           // nil on a standalone station
-	founder bool                    // the station is creating a cluster; see foundingFile
-	url     string                  // the operator API's URL; empty if other machines cannot reach it
-	stop    context.CancelCauseFunc // ends the current run
+	// Run sets the following fields.
+	node      *cluster.Node           // nil on a standalone station
+	stopNode  func()                  // further calls do nothing
+	founder   bool                    // the station is creating a cluster; see foundingFile
+	addresses []net.Addr              // one for each transport; nil if it does not listen
+	url       string                  // the operator API's URL; empty if other machines cannot reach it
+	stop      context.CancelCauseFunc // ends the current run
 
 	guard *leaseGuard // nil unless the storage is shared
 }
@@ -79,6 +82,7 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	defer closeSockets(sockets) //nolint:errcheck // already closed after a clean shutdown
+	c.addresses = addresses(sockets)
 	plugins, err := pluginhost.New(c.Log)
 	if err != nil {
 		return err
@@ -114,69 +118,84 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 	}
 	defer storageRun.Stop()
 
-	at := addresses(sockets)
-	c.url = httpURL(ctx, c.Transports, at)
-	stopNode := func() {}
+	c.url = httpURL(ctx, c.Transports, c.addresses)
 	if me != nil {
-		if stopNode, err = startNode(ctx, &c, me, plugins, &store); err != nil {
+		c.stopNode, err = startNode(ctx, &c, me, plugins, &store)
+		if err != nil {
 			return false, err
 		}
+		defer c.stopNode()
 	}
-	defer stopNode()
 	ctx, c.stop = context.WithCancelCause(ctx)
 	defer c.stop(nil)
-	defer func() {
-		if err != nil && context.Cause(ctx) == errRestart { //nolint:errorlint // the cause is never wrapped
-			restart, err = true, nil // the restart interrupted startup
-		}
-	}()
-	s, err := Open(ctx, c, &store, plugins)
+	var running transports
+	err = serve(ctx, c, &store, plugins, frontend{
+		attach: func(s *Server, i int, h http.Handler) error {
+			return running.start(ctx, plugins, c.Transports[i], sockets[i], store.Boot, &c, transport.WithHostNames(h, s.hostNames))
+		},
+		// Close this process's copies of the sockets. Once the transports stop listening, clients are then refused instead of
+		// being left waiting.
+		shutdown: func() error { return closeSockets(sockets) },
+		detach:   running.stop,
+	})
+	if errors.Is(context.Cause(ctx), errRestart) { // an error means only that the restart interrupted startup
+		return true, nil
+	}
+	return false, err
+}
+
+// frontend connects the API to the transports.
+type frontend struct {
+	attach   func(s *Server, i int, h http.Handler) error // passes the requests of transport i to h
+	shutdown func() error                                 // called before detach if the station will not serve again
+	detach   func()                                       // undoes all calls of attach
+}
+
+// serve opens a station's parts and serves clients and peers until ctx ends.
+func serve(ctx context.Context, c Config, store Store, plugins *pluginhost.Host, front frontend) error {
+	s, err := Open(ctx, c, store, plugins)
 	if err != nil {
-		return false, err
+		return err
 	}
 	defer s.Close()
 	if c.founder {
 		if err := endFounding(c.Data); err != nil {
-			return false, err
+			return err
 		}
 	}
 	stopAlerts := s.Views.Watch(ctx, c.Alerts, c.AlertDelay, s.outgoing.Settings)
 	defer stopAlerts()
 	handlerFor := api.New(ctx, c.Log, c.Station, s.Parts)
-	if me != nil {
+	if c.node != nil {
 		s.servePeers(ctx, handlerFor(api.Serving{Stations: true}, nil))
 		defer func() { // runs after the transports stop, while objects still serve other stations
 			s.flush()
-			stopNode()
+			c.stopNode()
 		}()
 		go s.reportSync(ctx, c.Syncing)
 	}
-	var running transports
-	defer running.stop()
+	defer front.detach()
 	for i, t := range c.Transports {
-		handler := transport.WithHostNames(handlerFor(t.Serving, at[i]), s.hostNames)
-		if err := running.start(ctx, plugins, t, sockets[i], store.Boot, &c, handler); err != nil {
-			return false, err
+		if err := front.attach(s, i, handlerFor(t.Serving, c.addresses[i])); err != nil {
+			return err
 		}
 	}
-	stopBackups := s.startBackupSchedule(ctx)
+	stopBackups := background(ctx, s.BackupSchedule.Run)
 	defer stopBackups()
 
 	if c.Ready != nil {
-		c.Ready(c.Station, at)
+		c.Ready(c.Station, c.addresses)
 	}
 	s.tuner.Run(ctx)
 	<-ctx.Done()
-	if context.Cause(ctx) == errRestart { //nolint:errorlint // the cause is never wrapped
-		return true, nil
+	if cause := context.Cause(ctx); errors.Is(cause, errRestart) || errors.Is(cause, errNotActive) {
+		return nil
 	}
-	if me != nil && c.node.Err() != nil {
-		return false, c.node.Err()
+	if c.node != nil && c.node.Err() != nil {
+		return c.node.Err()
 	}
 	c.Log.Info("station is stopping")
-	// Close this process's copies of the sockets. Once the transports stop listening, clients are then refused instead of
-	// being left waiting.
-	return false, closeSockets(sockets)
+	return front.shutdown()
 }
 
 // startStorage runs the storage plugin and connects it to store.

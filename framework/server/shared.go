@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
@@ -36,7 +36,6 @@ import (
 type sharedStation struct {
 	config    Config
 	plugins   *pluginhost.Host
-	addresses []net.Addr
 	candidate *lease.Candidate
 	gates     []*api.Gate            // one for each transport
 	server    atomic.Pointer[Server] // nil while the station is waiting
@@ -59,11 +58,10 @@ func runShared(ctx context.Context, c Config, plugins *pluginhost.Host, sockets 
 		return err
 	}
 	defer lock.Close() //nolint:errcheck // only a lock
-	at := addresses(sockets)
-	c.url = httpURL(ctx, c.Transports, at)
-	st := &sharedStation{config: c, plugins: plugins, addresses: at, candidate: lease.NewCandidate(c.Station, c.Lease, c.Log)}
+	c.url = httpURL(ctx, c.Transports, c.addresses)
+	st := &sharedStation{config: c, plugins: plugins, candidate: lease.NewCandidate(c.Station, c.Lease, c.Log)}
 	if c.Waiting != nil {
-		st.candidate.OnWait = func(s lease.Status) { c.Waiting(s, at) }
+		st.candidate.OnWait = func(s lease.Status) { c.Waiting(s, c.addresses) }
 	}
 	var running transports
 	st.drain = sync.OnceValue(func() error {
@@ -152,34 +150,20 @@ func (st *sharedStation) serve(ctx context.Context, guard *leaseGuard, term *lea
 	ctx, c.stop = context.WithCancelCause(ctx)
 	defer c.stop(nil)
 	context.AfterFunc(term.Context(), func() { c.stop(errNotActive) })
-
-	s, err := Open(ctx, c, store, st.plugins)
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	stopAlerts := s.Views.Watch(ctx, c.Alerts, c.AlertDelay, s.outgoing.Settings)
-	defer stopAlerts()
-	st.server.Store(s)
-	defer st.server.Store(nil)
-	handlerFor := api.New(ctx, c.Log, c.Station, s.Parts)
-	for i, gate := range st.gates {
-		gate.Open(handlerFor(c.Transports[i].Serving, st.addresses[i]), term.Valid)
-		defer gate.Close()
-	}
-	stopBackups := s.startBackupSchedule(ctx)
-	defer stopBackups()
-
-	if c.Ready != nil {
-		c.Ready(c.Station, st.addresses)
-	}
-	s.tuner.Run(ctx)
-	<-ctx.Done()
-	if errors.Is(context.Cause(ctx), errNotActive) {
-		return nil
-	}
-	c.Log.Info("station is stopping")
-	return st.drain()
+	return serve(ctx, c, store, st.plugins, frontend{
+		attach: func(s *Server, i int, h http.Handler) error {
+			st.server.Store(s)
+			st.gates[i].Open(h, term.Valid)
+			return nil
+		},
+		shutdown: st.drain,
+		detach: func() {
+			for _, gate := range st.gates {
+				gate.Close()
+			}
+			st.server.Store(nil)
+		},
+	})
 }
 
 func (st *sharedStation) hostNames(ctx context.Context) ([]string, error) {
@@ -208,13 +192,7 @@ func (st *sharedStation) alertWhileWaiting(ctx context.Context) (stop func()) {
 		},
 		Log: c.Log,
 	})
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() { alerts.Run(ctx) })
-	return func() {
-		cancel()
-		running.Wait()
-	}
+	return background(ctx, alerts.Run)
 }
 
 // leaseGuard ensures that work with external side effects, such as sending an email, runs only while the station holds the lease. Fencing

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/sdk/plugin"
-	"github.com/dbbasic/station/sdk/storage"
 )
 
 // width is the line width of the comments in an example file.

@@ -1,0 +1,56 @@
+package server
+
+import (
+	"context"
+	"slices"
+
+	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/backup/schedule"
+	"github.com/dbbasic/station/framework/observe/health"
+)
+
+func (s *Server) createBackups() part {
+	s.Backups = backup.New(backup.Options{
+		Station:     s.config.Station,
+		Log:         s.log,
+		Store:       s.store,
+		Sources:     s.Sources,
+		Cluster:     s.Cluster,
+		Staging:     s.table("restore"),
+		Deployments: s.Deploy,
+		Disk:        func(ctx context.Context) (*health.Disk, error) { return s.Views.Disk(ctx) },
+	})
+	check := func(ctx context.Context) []health.Reason {
+		return slices.Concat(s.Backups.LossReasons(ctx), s.Backups.HealthReasons(ctx))
+	}
+	return part{start: s.Backups.Start, health: check, peers: s.Backups.PeerHandlers}
+}
+
+// createBackupSchedule sets s.BackupSchedule. A standalone station keeps the schedule's state in storage, and a cluster keeps it in
+// the registry. The schedule runs only while the station serves; see serve.
+func (s *Server) createBackupSchedule() part {
+	local := s.table("backups")
+	o := schedule.Options{
+		Settings: s.config.Backup,
+		ReadOnly: s.outgoing.Off,
+		Station:  s.config.Station,
+		Log:      s.log,
+		Cluster:  s.Cluster,
+		Table:    local,
+		Create:   s.createScheduledBackup,
+		IsEmpty: func(ctx context.Context) bool {
+			all, err := s.Sources.Archives.Inventory(ctx)
+			return err == nil && len(all) == 0 // after an error, the backup fails too and reports it
+		},
+	}
+	if s.member != nil {
+		o.Table = s.member.Node.Registry.Backups()
+	}
+	s.BackupSchedule = schedule.New(o)
+	return part{
+		load:    func(ctx context.Context) error { return s.loadTable(ctx, "backup schedule records", local, o.Table) },
+		health:  s.BackupSchedule.Reasons,
+		metrics: s.BackupSchedule.AddMetrics,
+		peers:   s.BackupSchedule.PeerHandlers,
+	}
+}

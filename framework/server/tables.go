@@ -1,0 +1,51 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/dbbasic/station/framework/reserved"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// table returns a table for the station's own records in its storage. Call it only once for each name.
+func (s *Server) table(name string) *reserved.Table {
+	return reserved.NewTable(s.store, s.Kernel.Clock, s.config.Station, name)
+}
+
+// loadTable prepares records that a standalone station keeps in local, and a cluster in shared, a table in its registry. A new cluster
+// inherits the records of its founder. It ignores those of later members, whose tokens would otherwise gain access to all objects.
+func (s *Server) loadTable(ctx context.Context, what string, local *reserved.Table, shared reserved.Updater) error {
+	switch {
+	case s.member == nil:
+		return s.loadRecords(ctx, what, local.Load)
+	case s.config.founder:
+		return s.loadRecords(ctx, what, func(ctx context.Context) error { return reserved.Move(ctx, local, shared) })
+	}
+	return nil
+}
+
+// loadRecords calls load, and retries transient errors. It only logs damaged records, because the sites must keep running.
+func (s *Server) loadRecords(ctx context.Context, what string, load func(context.Context) error) error {
+	err := sources.Retry(ctx, func() error { return load(ctx) })
+	if errs.Is(err, errs.Corrupt) {
+		s.log.Error("the stored "+what+" are damaged; restore the data folder from a backup", "error", err)
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("loading the %s: %w", what, err)
+	}
+	return nil
+}
+
+func (s *Server) createTokens() part {
+	local := s.table("tokens")
+	var table token.Table = local
+	if s.member != nil {
+		table = s.member.Node.Registry.Tokens()
+	}
+	s.Tokens = token.NewManager(table)
+	return part{load: func(ctx context.Context) error { return s.loadTable(ctx, "tokens", local, table) }}
+}
