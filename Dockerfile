@@ -13,6 +13,8 @@ COPY --from=build /station /usr/local/bin/station
 USER 1000:1000
 WORKDIR /site
 VOLUME /site
+# Code arrives through "station deploy". /site/scripts only fills empty storage.
+ENV STATION_WATCH=false
 # BusyBox wget ignores no_proxy, so "-Y off" keeps the check away from an HTTP proxy.
 HEALTHCHECK CMD wget -Y off -q -O /dev/null http://127.0.0.1:8001/health/ready
 CMD ["station", "serve"]

@@ -155,6 +155,7 @@ var publicCodes = map[string]map[string]string{
 		"outcome_unknown": "The change may or may not have been saved. Check before you send the request again.",
 		"stale_epoch":     "The change was based on an outdated epoch of the object and was not stored. Try again.",
 		"shared_storage":  "A station on shared storage cannot be in a cluster. Start a standby on the same database instead.",
+		"watch_on":        "A station with an explicit watch = true cannot create a cluster. Remove the setting and restart.",
 		"standby":         "The station is not the active station on its shared storage. Try again, or use the active station.",
 		"stopping":        "The station is shutting down. Try again after it has restarted.",
 		"storage_behind":  "Too many changes are waiting to be written to storage. Try again shortly.",

@@ -26,7 +26,7 @@ import (
 )
 
 // clusterFolder returns the folder for a station's cluster data. The folder exists only on cluster members.
-func clusterFolder(data string) string { return filepath.Join(data, "cluster") }
+func clusterFolder(data string) string { return filepath.Join(data, cluster.FolderName) }
 
 // loadIdentity returns the station's cluster identity, or nil for a standalone station. If the station is configured to
 // join or create a cluster, loadIdentity joins or creates the cluster first.
@@ -63,7 +63,7 @@ func archiveOldData(c *Config) error {
 	to := filepath.Join(c.Data, "before-cluster-"+time.Now().UTC().Format("20060102T150405"))
 	moved := false
 	for _, e := range entries {
-		if e.Name() == "cluster" || e.Name() == transportsFolder || strings.HasPrefix(e.Name(), "before-cluster-") {
+		if e.Name() == cluster.FolderName || e.Name() == transportsFolder || strings.HasPrefix(e.Name(), "before-cluster-") {
 			continue
 		}
 		if in, err := os.ReadDir(filepath.Join(c.Data, e.Name())); err == nil && len(in) == 0 { // skip empty folders
@@ -74,11 +74,6 @@ func archiveOldData(c *Config) error {
 		}
 		if err := os.Rename(filepath.Join(c.Data, e.Name()), filepath.Join(to, e.Name())); err != nil {
 			return err
-		}
-		if e.Name() == "scripts" { // recreate the fallback scripts folder, which receives the cluster's scripts
-			if err := os.Mkdir(filepath.Join(c.Data, e.Name()), 0o755); err != nil {
-				return err
-			}
 		}
 		moved = true
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/server/config"
+	"github.com/dbbasic/station/framework/workspace/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/transport"
@@ -30,8 +31,9 @@ type Config struct {
 	Station    id.Station
 	Version    string // the binary's version
 	Data       string // folder; created if it does not exist
-	Scripts    string // folder; must exist
-	Watch      bool
+	Scripts    string // folder; must exist if Watch is set
+	Watch      bool   // keep Scripts and the stored code in sync
+	WatchNamed bool   // Watch was set explicitly, so the station must not turn it off
 	Domain     string // the station's own host name
 	Storage    config.Plugin
 	Lease      time.Duration   // how long the lease on shared storage lasts; unused for other storage
@@ -77,6 +79,13 @@ func Run(ctx context.Context, c Config) error {
 		return fmt.Errorf("data folder: %w", err)
 	}
 	c.Data = data
+	if c.Watch { // report an unusable folder before listening
+		scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log)
+		if err != nil {
+			return err
+		}
+		_ = scripts.Close() // nothing was written
+	}
 	sockets, err := openSockets(ctx, c.Transports)
 	if err != nil {
 		return err
@@ -95,6 +104,10 @@ func Run(ctx context.Context, c Config) error {
 		restart, err = run(ctx, c, plugins, sockets)
 		if restart {
 			c.Log.Info("station is restarting as a cluster member")
+		}
+		if restart && c.Watch && !c.WatchNamed {
+			c.Watch = false
+			c.Log.Info("the scripts folder is no longer watched", "folder", c.Scripts, "hint", "run 'station deploy' to change the code")
 		}
 	}
 	if err != nil && ctx.Err() != nil { // canceled during startup

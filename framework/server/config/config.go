@@ -34,6 +34,8 @@ type Sources struct {
 	Describe func(context.Context, pluginhost.Spec) (plugin.Info, error)
 	// CheckTransport checks the options of a bundled transport together with the files that they name. It may be nil.
 	CheckTransport func(context.Context, Plugin) error
+	// DevCluster is set for the stations of "station cluster dev", which may watch their folder although they are cluster members.
+	DevCluster bool
 }
 
 // Bundled is a plugin that is built into the station binary.
@@ -65,7 +67,9 @@ type Config struct {
 	Station       id.Station
 	Data          string // folder
 	Scripts       string // folder
-	ScriptsNamed  bool   // Scripts was set explicitly, so a missing folder is an error
+	ScriptsNamed  bool   // Scripts was set explicitly
+	Watch         bool   // keep the scripts folder and the stored code in sync
+	WatchNamed    bool   // Watch was set explicitly
 	Domain        string // the station's own host name or IP address, in canonical form; empty if it has none
 	Env           []string
 	Secrets       []string
@@ -125,6 +129,7 @@ func Load(ctx context.Context, src Sources) (*Config, error) {
 		l.backup(body)
 		if src.Describe != nil {
 			l.plugins(ctx, body)
+			l.restrictWatch()
 		}
 	}
 	switch {

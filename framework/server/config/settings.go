@@ -24,7 +24,12 @@ var stationSettings = plugin.Schema{
 	{
 		Name: "scripts", Type: plugin.String, Default: "./scripts",
 		Doc: "The folder that contains the objects' scripts. If this is not set and the default folder does not exist, " +
-			"the station serves the bundled objects from the data folder.",
+			"a station with watch on serves the bundled objects from the data folder.",
+	},
+	{
+		Name: "watch", Type: plugin.Bool, Default: "true",
+		Doc: "Keeps the scripts folder and the stored code in sync, so that a saved file goes live. Turn this off on a server, " +
+			"where the folder then only fills empty storage. It is always off in a cluster and on shared storage.",
 	},
 	{
 		Name: "domain", Type: plugin.String,
@@ -234,6 +239,7 @@ var Overrides = append([]Overridable{
 	{Setting: "station_id", Variable: "STATION_ID", Flag: "station-id", target: forStation},
 	{Setting: "data", Variable: "STATION_DATA", Flag: "data", target: forStation},
 	{Setting: "scripts", Variable: "STATION_SCRIPTS", Flag: "scripts", target: forStation},
+	{Setting: "watch", Variable: "STATION_WATCH", Flag: "watch", target: forStation},
 	{Setting: "domain", Variable: "STATION_DOMAIN", target: forStation},
 	{Setting: "env", Variable: "STATION_ENV", Flag: "env", List: true, target: forStation},
 	{Setting: "secrets", Variable: "STATION_SECRETS", Flag: "secrets", List: true, target: forStation},

@@ -4,6 +4,8 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,6 +41,7 @@ func (l *loader) station(body *hclsyntax.Body) {
 	}
 	c.Station = b.stationID("station_id")
 	c.Data, c.Scripts, c.ScriptsNamed = b.text("data"), b.text("scripts"), b.given["scripts"].From != Default
+	c.Watch, c.WatchNamed = b.text("watch") == "true", b.given["watch"].From != Default
 	c.Domain = b.domain()
 	c.Env, c.Secrets = b.names("env"), b.names("secrets")
 	for _, name := range c.Secrets {
@@ -82,6 +85,32 @@ func (l *loader) station(body *hclsyntax.Body) {
 		}
 		c.Settings = append(c.Settings, s)
 	}
+}
+
+// restrictWatch turns watch off on a station that shares its code with other stations, or reports a problem if watch was set explicitly.
+// The storage block must have been read.
+func (l *loader) restrictWatch() {
+	c := &l.out
+	if !c.Watch || l.src.DevCluster {
+		return
+	}
+	_, err := os.Stat(filepath.Join(c.Data, cluster.FolderName))
+	isMember := err == nil // the station reports an unreadable data folder when it starts
+	var where string
+	switch {
+	case c.Storage.Shared:
+		where = "on shared storage"
+	case isMember || c.Cluster.Join != "" || c.Cluster.Token != "":
+		where = "in a cluster"
+	default:
+		return
+	}
+	i := slices.IndexFunc(c.Settings, func(s Setting) bool { return s.Block == "" && s.Name == "watch" })
+	if c.WatchNamed {
+		l.invalid(c.Settings[i],
+			`A station %s cannot watch its scripts folder. Remove the watch option, and change the code with "station deploy".`, where)
+	}
+	c.Watch, c.Settings[i].Value = false, "false"
 }
 
 // domain reads the station's own host name and returns it in the form that browsers send.

@@ -47,9 +47,9 @@ func (in *installation) steps() []step {
 		steps = append(steps, step{"Create the system user " + userName, createUser})
 	}
 	if in.newSettings != nil {
-		steps = append(steps, step{"Create " + folder + " with an empty scripts folder and the settings file station.hcl", in.createFolder})
+		steps = append(steps, step{"Create " + folder + " with the settings file station.hcl", in.createFolder})
 	} else {
-		steps = append(steps, step{"Keep the settings, scripts and data in " + folder, claimFolder})
+		steps = append(steps, step{"Keep the settings and data in " + folder, claimFolder})
 	}
 	binary := localBinary
 	if in.packaged {
@@ -129,13 +129,6 @@ func (in *installation) createFolder(ctx context.Context) error {
 	}
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return err
-	}
-	// Create an empty scripts folder. Without one, the station would create data/scripts, fill it with the demo objects, and serve those.
-	scripts := filepath.Join(folder, "scripts")
-	if !exists(scripts) && !exists(filepath.Join(folder, "data", "scripts")) {
-		if err := errors.Join(os.Mkdir(scripts, 0o700), os.Lchown(scripts, uid, gid)); err != nil {
-			return err
-		}
 	}
 	err = replaceFile(SettingsFile, in.newSettings, 0o600, func(staged string) error { return os.Lchown(staged, uid, gid) })
 	if err != nil {
