@@ -2,19 +2,12 @@ package outgoing
 
 import (
 	"cmp"
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"io"
 	"mime"
-	"net/textproto"
 	"slices"
-	"strconv"
 	"strings"
-	"unicode/utf8"
-
-	gomail "github.com/wneessen/go-mail"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/storage"
@@ -23,8 +16,9 @@ import (
 const (
 	// MaxAttachments is the maximum number of attachments in an email or files in a multipart form.
 	MaxAttachments = 20
+	// MaxAttached is the maximum total size of an email's attachments in bytes.
+	MaxAttached = 10 << 20
 
-	maxAttached = 10 << 20  // total size of an email's attachments in bytes
 	maxUploaded = 100 << 20 // total size of the stored files in a request in bytes
 	maxFilename = 255       // size limit of a file name or media type in bytes
 
@@ -50,22 +44,22 @@ func TypeOf(filename, stored string) string {
 
 func checkType(text string) error {
 	media, _, err := mime.ParseMediaType(text)
-	if err != nil || !strings.Contains(media, "/") || hasControl(text) || !isASCII(text) || len(text) > maxFilename {
+	if err != nil || !strings.Contains(media, "/") || textutil.HasControl(text) || !textutil.IsASCII(text) || len(text) > maxFilename {
 		return fmt.Errorf("the type must be a media type such as application/pdf, not %q", textutil.Clip(text, 64))
 	}
 	return nil
 }
 
 func (a *Attachment) check() error {
-	if a.Filename == "" || hasControl(a.Filename) || len(a.Filename) > maxFilename {
+	if a.Filename == "" || textutil.HasControl(a.Filename) || len(a.Filename) > maxFilename {
 		return fmt.Errorf("the filename must be one line of UTF-8 text of 1 to %d bytes, not %q",
 			maxFilename, textutil.Clip(a.Filename, 64))
 	}
 	return checkType(a.Type)
 }
 
-// checkAttachments validates the attachments of an email without reading them.
-func (m *Mail) checkAttachments() error {
+// CheckAttachments validates the attachments of an email without reading them.
+func (m *Mail) CheckAttachments() error {
 	var size int64
 	for i := range m.Attachments {
 		a := &m.Attachments[i]
@@ -74,58 +68,11 @@ func (m *Mail) checkAttachments() error {
 		}
 		size += a.Content.length()
 	}
-	if size > maxAttached {
+	if size > MaxAttached {
 		return fmt.Errorf("the attachments total %d bytes, which exceeds the limit of %s; send a link instead",
-			size, textutil.Size(maxAttached))
+			size, textutil.Size(MaxAttached))
 	}
 	return nil
-}
-
-// attach reads the attachments and adds them to the message. They are read up front so that, if a file is missing, sending fails before the
-// mail server is contacted.
-func (m *Mail) attach(ctx context.Context, message *gomail.Msg) error {
-	for _, a := range m.Attachments {
-		content, err := a.Content.ReadAll(ctx, m.Open)
-		if err != nil {
-			return err
-		}
-		media, parameters, err := mime.ParseMediaType(a.Type)
-		if err != nil {
-			return err
-		}
-		switch {
-		case media == "text/calendar" && parameters["method"] != "" && utf8.ValidString(content):
-			// Calendar programs look for an invitation among the body's alternative parts, while other programs need it as an attachment,
-			// so the email includes both. The attachment has a different media type so that the invitation is not displayed twice.
-			delete(parameters, "charset") // the library adds it
-			invitation := gomail.ContentType(mime.FormatMediaType(media, parameters))
-			message.AddAlternativeString(invitation, content, gomail.WithPartEncoding(gomail.EncodingB64))
-			media, parameters = "application/ics", nil
-		case strings.HasPrefix(media, "multipart/"), strings.HasPrefix(media, "message/"): // MIME forbids Base64 for these types
-			media, parameters = unknownType, nil
-		case strings.HasPrefix(media, "text/") && parameters["charset"] == "" && utf8.ValidString(content):
-			parameters["charset"] = "utf-8"
-		case strings.EqualFold(parameters["charset"], "utf-8") && !utf8.ValidString(content): // the default type assumes UTF-8
-			delete(parameters, "charset")
-		}
-		message.SetAttachments(append(message.GetAttachments(), &gomail.File{
-			Header: textproto.MIMEHeader{
-				"Content-Type":        {mime.FormatMediaType(media, parameters)},
-				"Content-Disposition": {contentDisposition(a.Filename)},
-			},
-			Writer: func(w io.Writer) (int64, error) { return io.Copy(w, strings.NewReader(content)) },
-		}))
-	}
-	return nil
-}
-
-// contentDisposition returns the Content-Disposition header of an attachment. An ASCII name is always quoted because some parsers mistake
-// the apostrophe in an unquoted O'Brien.pdf for RFC 2231 syntax and discard the name.
-func contentDisposition(filename string) string {
-	if isASCII(filename) {
-		return "attachment; filename=" + strconv.Quote(filename) // the same as MIME quoting for printable ASCII
-	}
-	return mime.FormatMediaType("attachment", map[string]string{"filename": filename})
 }
 
 // formEscaper escapes a name in a multipart form as browsers do. It also escapes backslashes because parsers handle them inconsistently.

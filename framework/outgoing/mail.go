@@ -1,312 +1,44 @@
 package outgoing
 
 import (
-	"cmp"
-	"context"
-	"errors"
-	"fmt"
-	"maps"
-	"net/mail"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
-	"time"
-	"unicode"
-	"unicode/utf8"
-
-	gomail "github.com/wneessen/go-mail"
-	"golang.org/x/net/http/httpguts"
-	"golang.org/x/net/idna"
-
-	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/sdk/errs"
 )
 
-const (
-	maxRecipients = 50
-	maxHeaders    = 20  // extra headers per email
-	longestName   = 76  // size limit of a header name in bytes
-	longestHeader = 900 // size limit of a subject, address or header value in bytes; the limit for a line in an email is 998
-
-	longestWait = time.Minute // time limit for waiting for a free connection
-	longestMail = time.Minute // time limit for the delivery itself
-
-	// MaxMailTime is the longest that a call to Settings.Mail can take.
-	MaxMailTime = longestWait + longestMail
-)
-
-// Check validates the email. The error text is meant to follow the name of the function that sends the email.
-func (m *Mail) Check() error {
-	_, err := m.message("station@localhost", "check")
-	return err
+// Progress records which recipients the next delivery attempt should skip.
+type Progress struct {
+	Delivered []string          `json:"delivered,omitempty"`
+	Rejected  map[string]string `json:"rejected,omitempty"` // the server's reply for each recipient that it refused permanently
 }
 
-// DropInvalidReplyTo clears ReplyTo if it is not a valid address, and returns the reason. It returns nil if m is unchanged.
-func (m *Mail) DropInvalidReplyTo() error {
-	if m.ReplyTo == "" {
-		return nil
-	}
-	_, err := address(m.ReplyTo)
-	if err != nil {
-		m.ReplyTo = ""
-		return fmt.Errorf("reply_to is %w", err)
-	}
-	return nil
+// Recipients returns the addresses in To, Cc and Bcc, in that order.
+func (m *Mail) Recipients() []string { return slices.Concat(m.To, m.Cc, m.Bcc) }
+
+// undelivered returns the recipients that have not received the email.
+func (m *Mail) undelivered() []string {
+	return slices.DeleteFunc(m.Recipients(), func(to string) bool { return slices.Contains(m.Progress.Delivered, to) })
 }
 
-// message builds the MIME message without its attachments. The same id always produces the same Message-ID.
-func (m *Mail) message(from, id string) (*gomail.Msg, error) {
-	sender, err := address(from)
-	if err != nil {
-		return nil, fmt.Errorf("mail_from is %w", err)
-	}
-	message := gomail.NewMsg(gomail.WithNoDefaultUserAgent())
-	if err := cmp.Or(m.setRecipients(message), m.setHeaders(message), m.checkAttachments()); err != nil {
-		return nil, err
-	}
-	if !utf8.ValidString(m.Subject) {
-		return nil, errors.New("subject is not valid UTF-8; to shorten it, use utf8.sub instead of string.sub")
-	}
-	if hasControl(m.Subject) || len(m.Subject) > longestHeader {
-		return nil, fmt.Errorf("subject must be one line of at most %d bytes", longestHeader)
-	}
-	if !utf8.ValidString(m.Text) || !utf8.ValidString(m.HTML) {
-		return nil, errors.New("text and html must be UTF-8")
-	}
-	message.FromMailAddress(sender)
-	if m.ReplyTo != "" {
-		reply, err := address(m.ReplyTo)
-		if err != nil {
-			return nil, fmt.Errorf("reply_to is %w", err)
-		}
-		message.ReplyToMailAddress(reply)
-	}
-	message.Subject(m.Subject)
-	message.SetMessageIDWithValue(id + "@" + domainOf(sender))
-	if m.Text != "" || m.HTML == "" {
-		message.AddAlternativeString(gomail.TypeTextPlain, m.Text)
-	}
-	if m.HTML != "" {
-		message.AddAlternativeString(gomail.TypeTextHTML, m.HTML)
-	}
-	return message, nil
-}
-
-// setRecipients validates the recipients and adds them to the message. The library does not write the Bcc header.
-func (m *Mail) setRecipients(message *gomail.Msg) error {
-	if n := len(m.Recipients()); n == 0 || n > maxRecipients {
-		return fmt.Errorf("to, cc and bcc together must contain 1 to %d addresses, got %d", maxRecipients, n)
-	}
-	for _, field := range []struct {
-		header gomail.AddrHeader
-		texts  []string
-	}{{gomail.HeaderTo, m.To}, {gomail.HeaderCc, m.Cc}, {gomail.HeaderBcc, m.Bcc}} {
-		var list []*mail.Address
-		for _, text := range field.texts {
-			a, err := address(text)
-			if err != nil {
-				return fmt.Errorf("the %q field contains %w", strings.ToLower(string(field.header)), err)
-			}
-			list = append(list, a)
-		}
-		if len(list) > 0 {
-			message.SetAddrHeaderFromMailAddress(field.header, list...)
-		}
-	}
-	if len(m.To) == 0 { // spam filters distrust an email without this header
-		message.SetGenHeaderPreformatted("To", "undisclosed-recipients:;")
-	}
-	return nil
-}
-
-// reservedMailHeader matches the headers that determine an email's sender, recipients, identity or structure.
-var reservedMailHeader = regexp.MustCompile(
-	`(?i)^(from|sender|to|cc|bcc|reply-to|subject|date|message-id|mime-version|return-path|received|dkim-signature|(content|resent)-.*)$`)
-
-// setHeaders validates the extra headers and adds them to the message.
-func (m *Mail) setHeaders(message *gomail.Msg) error {
-	if len(m.Headers) > maxHeaders {
-		return fmt.Errorf("headers can have at most %d entries, got %d", maxHeaders, len(m.Headers))
-	}
-	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
-		value := m.Headers[name]
+// Summary returns a description that lists the recipients that have not yet received the email, followed by the attachment names.
+func (m *Mail) Summary() string {
+	recipients := m.undelivered()
+	for i, to := range recipients {
 		switch {
-		case !httpguts.ValidHeaderFieldName(name) || len(name) > longestName:
-			return fmt.Errorf("%q is not a valid header name", textutil.Clip(name, 100))
-		case reservedMailHeader.MatchString(name):
-			return fmt.Errorf("the header %s is set by the station and cannot be overridden", name)
-		case hasControl(value) || len(value) > longestHeader:
-			return fmt.Errorf("the header %s must be one line of UTF-8 text of at most %d bytes", name, longestHeader)
-		case isASCII(value): // not folded, because some providers ignore a folded List-Unsubscribe
-			message.SetGenHeaderPreformatted(gomail.Header(name), value)
+		case slices.Contains(m.To, to):
+		case slices.Contains(m.Cc, to):
+			recipients[i] += " (cc)"
 		default:
-			message.SetGenHeader(gomail.Header(name), value)
+			recipients[i] += " (bcc)"
 		}
 	}
-	return nil
+	var names []string
+	for _, a := range m.Attachments {
+		names = append(names, a.Filename)
+	}
+	return "mail to " + strings.Join(recipients, ", ") + withFiles(names)
 }
 
-// Sender returns the entry of MailFrom or MailSenders that matches from, which may be either a complete entry or just its address. An empty
-// from selects MailFrom.
-func (s Settings) Sender(from string) (string, error) {
-	if from == "" {
-		return s.MailFrom, nil
-	}
-	wanted, err := address(from)
-	if err != nil {
-		return "", fmt.Errorf("from is %w", err)
-	}
-	for _, entry := range slices.Concat([]string{s.MailFrom}, s.MailSenders) {
-		allowed, err := address(entry)
-		if err == nil && strings.EqualFold(allowed.Address, wanted.Address) && (wanted.Name == "" || wanted.Name == allowed.Name) {
-			return entry, nil
-		}
-	}
-	return "", fmt.Errorf("%q is not an allowed sender: add it to mail_senders in station.hcl, or use reply_to", textutil.Clip(from, 100))
-}
-
-func domainOf(a *mail.Address) string { return a.Address[strings.LastIndexByte(a.Address, '@')+1:] }
-
-// heloName returns the name with which the station greets the mail server. Strict servers require a fully qualified name, so
-// a machine without one uses the sender's domain.
-func heloName(hostname string, sender *mail.Address) string {
-	if strings.Contains(hostname, ".") {
-		return hostname
-	}
-	return domainOf(sender)
-}
-
-// CheckSender validates a sender address. The error text completes the sentence "mail_from is …".
-func CheckSender(text string) error {
-	_, err := address(text)
-	return err
-}
-
-// ParseSenders validates and normalizes Settings.MailSenders. The value of an environment variable is split at every comma, even within a
-// quoted name, so one sender may be spread over several items. ParseSenders therefore rejoins the items and parses them as one list. The
-// error text is meant to follow the name of the setting.
-func ParseSenders(items []string) (senders []string, err error) {
-	text := strings.Join(items, ",")
-	if text == "" {
-		return nil, nil
-	}
-	list, err := mail.ParseAddressList(text)
-	if err != nil {
-		return nil, errors.New("contains an invalid address; use the form ann@example.com or Ann <ann@example.com>")
-	}
-	for _, a := range list {
-		if err := CheckSender(a.String()); err != nil {
-			return nil, fmt.Errorf("contains %w", err)
-		}
-		senders = append(senders, a.String())
-	}
-	return senders, nil
-}
-
-// address parses an email address with an optional name. It converts the domain to lowercase ASCII, so Müller.de
-// becomes xn--mller-kva.de.
-func address(text string) (*mail.Address, error) {
-	a, err := mail.ParseAddress(text)
-	if err == nil && !hasControl(text+a.Name) && len(text) <= longestHeader { // the parser decodes the name
-		at := strings.LastIndexByte(a.Address, '@') + 1
-		domain := a.Address[at:]
-		if !isASCII(domain) {
-			domain, err = idna.Lookup.ToASCII(domain)
-		}
-		a.Address = a.Address[:at] + strings.ToLower(domain)
-		if err == nil {
-			return a, nil
-		}
-	}
-	return nil, fmt.Errorf("%q, which is not a valid address; use the form ann@example.com or Ann <ann@example.com>",
-		textutil.Clip(text, 100))
-}
-
-func hasControl(s string) bool {
-	return strings.ContainsFunc(s, unicode.IsControl) || !utf8.ValidString(s)
-}
-
-func isASCII(s string) bool {
-	return !strings.ContainsFunc(s, func(r rune) bool { return r > unicode.MaxASCII })
-}
-
-// connections is a semaphore for connections to the mail server. Providers allow only a few at a time.
-var connections = make(chan struct{}, 4)
-
-// Mail sends an email. id determines the Message-ID so that duplicates can be recognized. Mail returns when ctx is done, and
-// times out after MaxMailTime.
-//
-// Mail returns errs.Invalid if the email is invalid, an attached file has changed, or the server rejects the email permanently. It returns
-// errs.Unavailable if sending can be retried. In that case, the server might already have the email if the connection broke at the very
-// end. Delivery succeeds or fails separately for each recipient. The error is errs.Unavailable as long as delivery to any recipient can be
-// retried, and it is a *RecipientError if the attempt changed m's progress.
-func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
-	if s.SMTP == "" {
-		return errs.New(errs.Unavailable, "",
-			"No mail server is configured. Set smtp in station.hcl, or the environment variable STATION_SMTP.")
-	}
-	to, err := readServer(s.SMTP)
-	if err != nil {
-		return errs.New(errs.Unavailable, "", "The smtp setting %s.", err)
-	}
-	from, err := s.Sender(m.From)
-	if err != nil {
-		return unsendable(errs.Invalid, err)
-	}
-	waiting, stop := context.WithTimeout(ctx, longestWait)
-	defer stop()
-	select {
-	case connections <- struct{}{}:
-		defer func() { <-connections }()
-	case <-waiting.Done():
-		return errs.New(errs.Unavailable, "", "The mail server %s is busy with other emails.", to.host)
-	}
-	// Start the delivery timeout only after the wait. Otherwise, a long wait could cause a timeout just as the server accepts the email,
-	// and the retry would deliver it a second time.
-	ctx, cancel := context.WithTimeout(ctx, longestMail)
-	defer cancel()
-	return to.deliver(ctx, m, from, id)
-}
-
-func unsendable(kind errs.Kind, cause error) error {
-	return errs.New(kind, "", "The email cannot be sent: %s.", cause)
-}
-
-// deliver implements Settings.Mail for one server.
-func (s server) deliver(ctx context.Context, m *Mail, from, id string) error {
-	message, err := m.message(from, id)
-	if err != nil {
-		return unsendable(errs.Invalid, err)
-	}
-	err = m.attach(ctx, message)
-	if errors.As(err, new(refusal)) {
-		return unsendable(errs.Invalid, err)
-	}
-	if err != nil {
-		return unsendable(errs.Unavailable, err)
-	}
-	recipients, err := message.GetRecipients() // in the order of m.Recipients
-	if err != nil {
-		return unsendable(errs.Invalid, err)
-	}
-	sender := message.GetFrom()[0]
-	hostname, _ := os.Hostname() // heloName accepts an empty name
-	options := []gomail.Option{gomail.WithHELO(heloName(hostname, sender))}
-	if isASCII(sender.Address + strings.Join(recipients, "")) {
-		options = append(options, gomail.WithoutSMTPUTF8()) // so that servers without SMTPUTF8 can relay the email
-	}
-	envelope := map[string]string{}
-	var unique []string
-	for _, to := range m.pending() {
-		envelope[to] = recipients[slices.Index(m.Recipients(), to)]
-		if !slices.Contains(unique, envelope[to]) {
-			unique = append(unique, envelope[to])
-		}
-	}
-	refused, err := s.send(ctx, message, unique, options...)
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.As(err, new(rejection)) {
-		err = errors.New("the delivery did not finish within one minute") // instead of "use of closed network connection"
-	}
-	return s.outcome(*m, func(to string) error { return cmp.Or(refused[envelope[to]], err) })
+// Pending returns the recipients of the next attempt.
+func (m *Mail) Pending() []string {
+	return slices.DeleteFunc(m.undelivered(), func(to string) bool { return m.Progress.Rejected[to] != "" })
 }

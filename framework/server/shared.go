@@ -20,6 +20,7 @@ import (
 	"github.com/dbbasic/station/framework/observe/alert"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/outgoing/email"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/scheduler"
@@ -223,15 +224,12 @@ func (s *Server) createScheduledBackup(ctx context.Context, w io.Writer) (backup
 
 // sender returns the client that sends HTTP requests and emails on behalf of scripts.
 func (s *Server) sender() scheduler.Sender {
-	if s.config.guard == nil {
-		return s.outgoing
-	}
 	return guardedSender{s.config.guard, s.outgoing}
 }
 
 // guardedSender sends requests and emails only during a term. It cancels any that are in progress when the term ends.
 type guardedSender struct {
-	guard  *leaseGuard
+	guard  *leaseGuard // nil unless the storage is shared
 	client *outgoing.Client
 }
 
@@ -245,7 +243,7 @@ func (g guardedSender) Do(ctx context.Context, r *outgoing.Request) (response ou
 
 // Mail implements scheduler.Sender.
 func (g guardedSender) Mail(ctx context.Context, m *outgoing.Mail, id string) (err error) {
-	if !g.guard.run(ctx, func(ctx context.Context) { err = g.client.Mail(ctx, m, id) }) {
+	if !g.guard.run(ctx, func(ctx context.Context) { err = email.Send(ctx, g.client.Settings, m, id) }) {
 		return errNotActive
 	}
 	return err
@@ -254,6 +252,10 @@ func (g guardedSender) Mail(ctx context.Context, m *outgoing.Mail, id string) (e
 // run calls f with a context that is canceled when the term ends. If the term has already ended, run does not call f. Instead, it waits
 // until storage has stopped and then returns false, so that the caller cannot store the skipped work as a failed attempt.
 func (g *leaseGuard) run(ctx context.Context, f func(context.Context)) bool {
+	if g == nil { // local storage needs no lease
+		f(ctx)
+		return true
+	}
 	if !g.valid() {
 		<-g.aborted.Done()
 		return false

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/outgoing/email"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -87,7 +88,7 @@ func (a *Alerts) sendWithRetries(ctx context.Context, to string, m *message, uni
 func (a *Alerts) send(ctx context.Context, to string, m *message, unique string) (again bool, after time.Duration, err error) {
 	title := string(a.Station) + ": " + m.title
 	if !IsURL(to) {
-		err := a.Outgoing.Mail(ctx, &outgoing.Mail{To: []string{to}, Subject: title, Text: m.title + "\n\n" + m.text}, unique)
+		err := email.Send(ctx, a.Outgoing, &outgoing.Mail{To: []string{to}, Subject: title, Text: m.title + "\n\n" + m.text}, unique)
 		return !errs.Is(err, errs.Invalid), 0, err
 	}
 	at, err := url.Parse(to)

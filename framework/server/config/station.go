@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/framework/cluster"
 	"github.com/dbbasic/station/framework/observe/alert"
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/outgoing/email"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
@@ -147,18 +148,18 @@ func (b *block) outgoing() outgoing.Settings {
 		b.invalid(b.given["outgoing"], "The %v.", err)
 	}
 	if s.SMTP != "" {
-		if err := outgoing.CheckServer(s.SMTP); err != nil {
+		if err := email.CheckServer(s.SMTP); err != nil {
 			b.invalid(b.given["smtp"], "The smtp option %v.", err)
 		} else if s.MailFrom == "" {
 			b.invalid(b.given["smtp"], "The smtp option requires a sender address in mail_from, such as \"Shop <shop@example.com>\".")
 		}
 	}
 	if s.MailFrom != "" {
-		if err := outgoing.CheckSender(s.MailFrom); err != nil {
+		if err := email.CheckSender(s.MailFrom); err != nil {
 			b.invalid(b.given["mail_from"], "The mail_from option is %v.", err)
 		}
 	}
-	senders, err := outgoing.ParseSenders(b.list("mail_senders"))
+	senders, err := email.ParseSenders(b.list("mail_senders"))
 	if err != nil {
 		b.invalid(b.given["mail_senders"], "The mail_senders option %v.", err)
 	}
@@ -178,7 +179,7 @@ func (b *block) alerts() []string {
 			}
 			continue
 		}
-		if outgoing.CheckSender(to) != nil {
+		if email.CheckSender(to) != nil {
 			b.invalid(b.given["alerts"],
 				"Item %d of the alerts option is neither an email address, such as ann@example.com, nor a URL.", i+1)
 		} else if b.text("smtp") == "" && b.src.Describe != nil { // commands that only locate the station do not have its $STATION_SMTP

@@ -13,6 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/outgoing/email"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -39,7 +40,7 @@ func mailSend(L *lua.LState) int {
 		Headers:     mailHeaders(L, function, options.RawGetString("headers")),
 		Attachments: s.attachments(L, function, "attachments", options.RawGetString("attachments")),
 	}
-	dropped := m.DropInvalidReplyTo()
+	dropped := email.DropInvalidReplyTo(&m)
 	if err := s.admitMail(L, &m); err != nil {
 		s.warnMail(L, "an email was not sent", &m, err)
 		return engine.Nothing(L, function, err.Error())
@@ -82,7 +83,7 @@ func (s *Session) warnMail(L *lua.LState, message string, m *outgoing.Mail, caus
 
 // admitMail returns an error if m cannot be sent. Otherwise it counts m toward the rate limit.
 func (s *Session) admitMail(L *lua.LState, m *outgoing.Mail) error {
-	if err := m.Check(); err != nil {
+	if err := email.Check(m); err != nil {
 		return err
 	}
 	size := len(m.Text) + len(m.HTML)
@@ -100,7 +101,7 @@ func (s *Session) admitMail(L *lua.LState, m *outgoing.Mail) error {
 		return s.reportUnsent(errors.New("the station has no mail server: set the STATION_SMTP variable, or smtp in station.hcl"))
 	}
 	if s.Settings.Outgoing.MailFrom != "" { // a test may run without any mail settings
-		if _, err := s.Settings.Outgoing.Sender(m.From); err != nil {
+		if _, err := email.Sender(s.Settings.Outgoing, m.From); err != nil {
 			return s.reportUnsent(err)
 		}
 	}

@@ -1,4 +1,4 @@
-package outgoing
+package email
 
 import (
 	"bytes"
@@ -26,6 +26,8 @@ import (
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
 
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/outgoing/internal/sendtest"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -173,7 +175,7 @@ func serverAt(t *testing.T, setting, address string, roots *x509.CertPool) serve
 	return s
 }
 
-var hello = Mail{To: []string{"ann@example.org"}, Subject: "Hello", Text: "Hello!"}
+var hello = outgoing.Mail{To: []string{"ann@example.org"}, Subject: "Hello", Text: "Hello!"}
 
 // TestMail checks that addresses, subject and body arrive unchanged in any language.
 func TestMail(t *testing.T) {
@@ -182,7 +184,7 @@ func TestMail(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := Mail{
+	m := outgoing.Mail{
 		To: []string{"Zoë <zoe@müller.example>", "用户@example.org"}, ReplyTo: `"Ann, of Sales" <ann@example.org>`,
 		Subject: "Grüße, 世界! " + strings.Repeat("long ", 50), Text: "Hello 世界\n.\nA line with a dot", HTML: "<p>Hello 世界</p>",
 	}
@@ -351,22 +353,22 @@ func TestMailRetry(t *testing.T) {
 // TestMailConnections checks that connections are limited, and that an email that cannot get a connection can be retried.
 func TestMailConnections(t *testing.T) {
 	p := newFakeSMTP(nil).start(t, false)
-	s := Settings{SMTP: "smtp://" + p.address, MailFrom: "shop@example.com"}
+	s := outgoing.Settings{SMTP: "smtp://" + p.address, MailFrom: "shop@example.com"}
 	for range cap(connections) {
 		connections <- struct{}{}
 	}
 	ended, end := context.WithCancel(t.Context())
 	end()
-	if err := s.Mail(ended, &hello, "1"); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "busy") {
+	if err := Send(ended, s, &hello, "1"); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "busy") {
 		t.Errorf("without a free connection: %v", err)
 	}
 	for range cap(connections) {
 		<-connections
 	}
-	if err := s.Mail(t.Context(), &hello, "1"); err != nil || len(p.got) != 1 {
+	if err := Send(t.Context(), s, &hello, "1"); err != nil || len(p.got) != 1 {
 		t.Errorf("%v; the server has %d emails", err, len(p.got))
 	}
-	err := new(Settings).Mail(t.Context(), &hello, "1")
+	err := Send(t.Context(), outgoing.Settings{}, &hello, "1")
 	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "STATION_SMTP") {
 		t.Errorf("without a server: %v", err)
 	}
@@ -376,19 +378,19 @@ func TestMailConnections(t *testing.T) {
 // times out during delivery might be sent twice.
 func TestMailWaitDoesNotShortenDelivery(t *testing.T) {
 	_, s := startMail(t)
-	files := fakeFiles{"a.txt": "a"}
+	files := sendtest.Files{"a.txt": "a"}
 	var deadline time.Time
 	m := hello
-	m.Attachments = []Attachment{{Filename: "a.txt", Type: "text/plain", Content: files.reference("a.txt")}}
+	m.Attachments = []outgoing.Attachment{{Filename: "a.txt", Type: "text/plain", Content: reference(files, "a.txt")}}
 	m.Open = func(ctx context.Context, name string) (string, io.ReadCloser, error) {
 		deadline, _ = ctx.Deadline()
-		return files.open(ctx, name)
+		return files.Open(ctx, name)
 	}
 	for range cap(connections) {
 		connections <- struct{}{}
 	}
 	done := make(chan error)
-	go func() { done <- s.Mail(t.Context(), &m, "1") }()
+	go func() { done <- Send(t.Context(), s, &m, "1") }()
 	time.Sleep(20 * time.Millisecond) // any duration passes
 	freed := time.Now()
 	for range cap(connections) {
@@ -448,46 +450,46 @@ func TestMailCancellation(t *testing.T) {
 // TestMailCheck checks that form input cannot inject headers or add recipients.
 func TestMailCheck(t *testing.T) {
 	good := hello
-	if err := good.Check(); err != nil {
+	if err := Check(&good); err != nil {
 		t.Fatal(err)
 	}
-	for want, change := range map[string]func(m *Mail){
-		"1 to 50 addresses, got 0":                      func(m *Mail) { m.To = nil },
-		"1 to 50 addresses, got 51":                     func(m *Mail) { m.To = slices.Repeat(m.To, 51) },
-		`the "to" field contains "ann"`:                 func(m *Mail) { m.To = []string{"ann"} },
-		`the "to" field contains "a@b.c, d@e.f"`:        func(m *Mail) { m.To = []string{"a@b.c, d@e.f"} },
-		`the "to" field contains "a@b.c\r\nBcc: d@e.f"`: func(m *Mail) { m.To = []string{"a@b.c\r\nBcc: d@e.f"} },
-		`the "to" field contains "a@-bäd-.c"`:           func(m *Mail) { m.To = []string{"a@-bäd-.c"} },
-		`reply_to is "A\r\n B <a@b.c>"`:                 func(m *Mail) { m.ReplyTo = "A\r\n B <a@b.c>" },
-		`reply_to is "=?utf-8?q?A=0D=0AB?= <a@b.c>"`:    func(m *Mail) { m.ReplyTo = "=?utf-8?q?A=0D=0AB?= <a@b.c>" },
-		"subject must be one line":                      func(m *Mail) { m.Subject = "Hello\nBcc: d@e.f" },
-		"subject must be one line of at":                func(m *Mail) { m.Subject = strings.Repeat("x", 901) },
-		"subject must be one line of at mo":             func(m *Mail) { m.Subject = "a\x00b" },
-		`the "bcc" field contains "bob"`:                func(m *Mail) { m.Bcc = []string{"bob"} },
-		"1 to 50 addresses, got 61":                     func(m *Mail) { m.Cc, m.Bcc = slices.Repeat(m.To, 30), slices.Repeat(m.To, 30) },
-		"header X-A must be one line":                   func(m *Mail) { m.Headers = map[string]string{"X-A": "a\r\nBcc: d@e.f"} },
-		`"To: d@e.f" is not a valid header`:             func(m *Mail) { m.Headers = map[string]string{"To: d@e.f": "a"} },
-		"header fROM is set by the station":             func(m *Mail) { m.Headers = map[string]string{"fROM": "d@e.f"} },
-		"header Content-Type is set by":                 func(m *Mail) { m.Headers = map[string]string{"Content-Type": "text/html"} },
-		"header Resent-To is set by":                    func(m *Mail) { m.Headers = map[string]string{"Resent-To": "d@e.f"} },
-		"attachment 1: the filename must be": func(m *Mail) {
-			m.Attachments = []Attachment{{Filename: "a\r\nb", Type: "a/b"}}
+	for want, change := range map[string]func(m *outgoing.Mail){
+		"1 to 50 addresses, got 0":                      func(m *outgoing.Mail) { m.To = nil },
+		"1 to 50 addresses, got 51":                     func(m *outgoing.Mail) { m.To = slices.Repeat(m.To, 51) },
+		`the "to" field contains "ann"`:                 func(m *outgoing.Mail) { m.To = []string{"ann"} },
+		`the "to" field contains "a@b.c, d@e.f"`:        func(m *outgoing.Mail) { m.To = []string{"a@b.c, d@e.f"} },
+		`the "to" field contains "a@b.c\r\nBcc: d@e.f"`: func(m *outgoing.Mail) { m.To = []string{"a@b.c\r\nBcc: d@e.f"} },
+		`the "to" field contains "a@-bäd-.c"`:           func(m *outgoing.Mail) { m.To = []string{"a@-bäd-.c"} },
+		`reply_to is "A\r\n B <a@b.c>"`:                 func(m *outgoing.Mail) { m.ReplyTo = "A\r\n B <a@b.c>" },
+		`reply_to is "=?utf-8?q?A=0D=0AB?= <a@b.c>"`:    func(m *outgoing.Mail) { m.ReplyTo = "=?utf-8?q?A=0D=0AB?= <a@b.c>" },
+		"subject must be one line":                      func(m *outgoing.Mail) { m.Subject = "Hello\nBcc: d@e.f" },
+		"subject must be one line of at":                func(m *outgoing.Mail) { m.Subject = strings.Repeat("x", 901) },
+		"subject must be one line of at mo":             func(m *outgoing.Mail) { m.Subject = "a\x00b" },
+		`the "bcc" field contains "bob"`:                func(m *outgoing.Mail) { m.Bcc = []string{"bob"} },
+		"1 to 50 addresses, got 61":                     func(m *outgoing.Mail) { m.Cc, m.Bcc = slices.Repeat(m.To, 30), slices.Repeat(m.To, 30) },
+		"header X-A must be one line":                   func(m *outgoing.Mail) { m.Headers = map[string]string{"X-A": "a\r\nBcc: d@e.f"} },
+		`"To: d@e.f" is not a valid header`:             func(m *outgoing.Mail) { m.Headers = map[string]string{"To: d@e.f": "a"} },
+		"header fROM is set by the station":             func(m *outgoing.Mail) { m.Headers = map[string]string{"fROM": "d@e.f"} },
+		"header Content-Type is set by":                 func(m *outgoing.Mail) { m.Headers = map[string]string{"Content-Type": "text/html"} },
+		"header Resent-To is set by":                    func(m *outgoing.Mail) { m.Headers = map[string]string{"Resent-To": "d@e.f"} },
+		"attachment 1: the filename must be": func(m *outgoing.Mail) {
+			m.Attachments = []outgoing.Attachment{{Filename: "a\r\nb", Type: "a/b"}}
 		},
-		"attachment 1: the type must be": func(m *Mail) {
-			m.Attachments = []Attachment{{Filename: "a", Type: "a/b;\r\n c=d"}}
+		"attachment 1: the type must be": func(m *outgoing.Mail) {
+			m.Attachments = []outgoing.Attachment{{Filename: "a", Type: "a/b;\r\n c=d"}}
 		},
-		"total 10485761 bytes, which exceeds": func(m *Mail) {
-			m.Attachments = []Attachment{
-				{Filename: "a", Type: "a/b", Content: Text{{File: &File{Size: 10 << 20}}}},
-				{Filename: "b", Type: "a/b", Content: Plain("x")},
+		"total 10485761 bytes, which exceeds": func(m *outgoing.Mail) {
+			m.Attachments = []outgoing.Attachment{
+				{Filename: "a", Type: "a/b", Content: outgoing.Text{{File: &outgoing.File{Size: 10 << 20}}}},
+				{Filename: "b", Type: "a/b", Content: outgoing.Plain("x")},
 			}
 		},
-		"subject is not valid UTF-8":  func(m *Mail) { m.Subject = "Grüße"[:3] },
-		"text and html must be UTF-8": func(m *Mail) { m.Text = "\xff" },
+		"subject is not valid UTF-8":  func(m *outgoing.Mail) { m.Subject = "Grüße"[:3] },
+		"text and html must be UTF-8": func(m *outgoing.Mail) { m.Text = "\xff" },
 	} {
 		m := hello
 		change(&m)
-		if err := m.Check(); err == nil || !strings.Contains(err.Error(), want) {
+		if err := Check(&m); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v; want %q", err, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package outgoing
+package email
 
 import (
 	"errors"
@@ -9,56 +9,19 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"
 )
-
-// Progress records which recipients the next delivery attempt should skip.
-type Progress struct {
-	Delivered []string          `json:"delivered,omitempty"`
-	Rejected  map[string]string `json:"rejected,omitempty"` // the server's reply for each recipient that it refused permanently
-}
 
 // RecipientError reports an attempt that had a final result for some recipients but did not deliver the email to everyone.
 // The caller stores Progress in the Mail before the next attempt.
 type RecipientError struct {
-	Progress Progress
+	Progress outgoing.Progress
 	err      error
 }
 
 func (e *RecipientError) Error() string { return e.err.Error() }
 func (e *RecipientError) Unwrap() error { return e.err }
-
-// Recipients returns the addresses in To, Cc and Bcc, in that order.
-func (m *Mail) Recipients() []string { return slices.Concat(m.To, m.Cc, m.Bcc) }
-
-// undelivered returns the recipients that have not received the email.
-func (m *Mail) undelivered() []string {
-	return slices.DeleteFunc(m.Recipients(), func(to string) bool { return slices.Contains(m.Progress.Delivered, to) })
-}
-
-// Summary returns a description that lists the recipients that have not yet received the email, followed by the attachment names.
-func (m *Mail) Summary() string {
-	recipients := m.undelivered()
-	for i, to := range recipients {
-		switch {
-		case slices.Contains(m.To, to):
-		case slices.Contains(m.Cc, to):
-			recipients[i] += " (cc)"
-		default:
-			recipients[i] += " (bcc)"
-		}
-	}
-	var names []string
-	for _, a := range m.Attachments {
-		names = append(names, a.Filename)
-	}
-	return "mail to " + strings.Join(recipients, ", ") + withFiles(names)
-}
-
-// pending returns the recipients of the next attempt.
-func (m *Mail) pending() []string {
-	return slices.DeleteFunc(m.undelivered(), func(to string) bool { return m.Progress.Rejected[to] != "" })
-}
 
 // rejection is a permanent SMTP error reply that refuses the sender, a recipient or the message.
 type rejection struct{ error }
@@ -74,11 +37,11 @@ func classify(err error) error {
 }
 
 // outcome returns the error of an attempt to send m, given the result for each pending recipient.
-func (s server) outcome(m Mail, result func(to string) error) error {
-	pending := m.pending()
+func (s server) outcome(m outgoing.Mail, result func(to string) error) error {
+	pending := m.Pending()
 	rejected, deferred := map[string]string{}, map[string]string{}
 	maps.Copy(rejected, m.Progress.Rejected)
-	m.Progress = Progress{Delivered: slices.Clone(m.Progress.Delivered), Rejected: rejected}
+	m.Progress = outgoing.Progress{Delivered: slices.Clone(m.Progress.Delivered), Rejected: rejected}
 	for _, to := range pending {
 		err := result(to)
 		if err == nil {
@@ -105,7 +68,7 @@ func (s server) outcome(m Mail, result func(to string) error) error {
 		kind = errs.Unavailable
 	}
 	err := errs.New(kind, "", "%s", strings.Join(sentences, " "))
-	if len(m.pending()) == len(pending) {
+	if len(m.Pending()) == len(pending) {
 		return err
 	}
 	return &RecipientError{Progress: m.Progress, err: err}
