@@ -41,7 +41,6 @@ var publicCodes = map[string]map[string]string{
 		"token_expired":   "The token has expired, so no login link can be created for it.",
 		"too_many_tokens": "The station already has the maximum number of tokens.",
 		"unauthorized":    "The request needs a token.",
-		"upgrade_needed":  "Tokens cannot be created until every station in the cluster supports them.",
 		"cross_origin":    "A request from another site tried to access something that is not public.",
 		"operators_only":  "Only an operator who is connected directly to the station can make this request.",
 		"unknown_host":    "The station does not serve the host name in the request.",

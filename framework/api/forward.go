@@ -17,7 +17,7 @@ import (
 
 // forwardingHeader tells the target station who the caller is and how the request arrived. Only the station-to-station listener
 // reads this header, so clients cannot forge it.
-const forwardingHeader = "X-Passed-On"
+const forwardingHeader = "X-Station-Forwarded"
 
 // forwarding is the JSON value of forwardingHeader.
 type forwarding struct {

@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -51,7 +53,8 @@ func TestIncompatibleBuild(t *testing.T) {
 		"runs version v3, which is incompatible with this station's version v1": {
 			protoForward, "cluster/9", protoStream, "join/9", protoIncompatible,
 		},
-		"runs an earlier version": {protoForward, "cluster/1", protoStream, "join/1"}, // this build does not report its version
+		"runs version v3":         {"station/3", "cluster/4", protoStream, "join/3", protoIncompatible}, // format 3
+		"runs an earlier version": {protoForward, "cluster/1", protoStream, "join/1"},                   // this build does not report its version
 	} {
 		at := listenAs(t, key, "v3", "127.0.0.1:0", protocols...).Addr().String()
 		for _, protocol := range []string{protoRPC, protoJoin} {
@@ -98,4 +101,15 @@ func TestIncompatibleMember(t *testing.T) {
 	b.settings.Listen = at
 	b.start()
 	a.until("the cluster is healthy again", func() bool { return a.Health().OK && a.canForward("station2") })
+}
+
+// TestOldFolder checks that a cluster folder from before format 4 is refused.
+func TestOldFolder(t *testing.T) {
+	folder := t.TempDir()
+	if err := os.WriteFile(filepath.Join(folder, identityFile), []byte(`{"station":"a","seat":"a.1"}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Load(folder); err == nil || !strings.Contains(err.Error(), "older format") {
+		t.Errorf("Load = %v, want a refusal", err)
+	}
 }

@@ -42,7 +42,7 @@ type joinResponse struct {
 	Refused    *errs.Error   `json:"refused,omitempty"`
 	Proof      []byte        `json:"proof,omitempty"`
 	Station    id.Station    `json:"station"`
-	VoterID    string        `json:"seat"`
+	VoterID    string        `json:"voter_id"`
 	Generation uint64        `json:"generation"`
 	Stations   int           `json:"stations"` // number of stations, including the new one
 	Registry   cluster.Delta `json:"registry"`
@@ -81,7 +81,7 @@ func Join(ctx context.Context, folder string, requested id.Station, version stri
 		return nil, err
 	}
 	s.Listen = cmp.Or(s.Listen, DefaultListen)
-	i := &Identity{Listen: s.Listen, Advertise: s.Advertise, Next: toEnter}
+	i := &Identity{Format: registry.Format, Listen: s.Listen, Advertise: s.Advertise, Next: toEnter}
 	at, err := s.address(ctx)
 	if err != nil {
 		return nil, err

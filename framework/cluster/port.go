@@ -27,10 +27,10 @@ import (
 // after any change that older builds would misinterpret. A new operation under /api/ needs no new version, because an older build
 // responds with a 404.
 const (
-	protoForward      = "station/3" // forwarded client requests
-	protoRPC          = "cluster/4" // requests between stations
+	protoForward      = "station/4" // forwarded client requests
+	protoRPC          = "cluster/5" // requests between stations
 	protoStream       = "stream/1"  // large bodies for either kind of request
-	protoJoin         = "join/3"    // a single request from a station that is not a member yet
+	protoJoin         = "join/4"    // a single request from a station that is not a member yet
 	protoIncompatible = "build/1"   // the fallback for builds with no other protocol in common; carries no data
 )
 

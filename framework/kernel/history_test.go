@@ -117,23 +117,6 @@ function DELETE() for _, key in ipairs(state.keys()) do state.delete(key) end en
 	}
 }
 
-// TestHistoryWaitsForTheCluster checks that an object starts recording history only once all stations support it, and keeps recording from
-// then on.
-func TestHistoryWaitsForTheCluster(t *testing.T) {
-	var supported atomic.Bool
-	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{
-		Station: "s1", Limits: kernel.DefaultLimits(), HistorySupported: supported.Load,
-	})
-	s.put(t, "c", counter)
-	for i, now := range []bool{false, true, false} { // a station that has just started may not know the format yet
-		supported.Store(now)
-		s.mustCount(t, "c", "GET")
-		if n := len(history.Of(s.snapshot(t, "c"), "count")); n != i {
-			t.Errorf("after call %d, the history has %d changes, want %d", i+1, n, i)
-		}
-	}
-}
-
 // TestHistoryKeepsTombstones checks that deleting history rows does not cause the object to drop the tombstones that a merge needs.
 func TestHistoryKeepsTombstones(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)

@@ -42,7 +42,7 @@ const (
 // Station is a cluster member's registry entry.
 type Station struct {
 	ID      id.Station `json:"id"`
-	VoterID string     `json:"seat"`              // the station's ID in Raft; see cluster.Open.ID
+	VoterID string     `json:"voter_id"`          // the station's ID in Raft; see cluster.Open.ID
 	Key     []byte     `json:"key"`               // the station's ed25519 public key
 	Address string     `json:"address"`           // HOST:PORT, resolved for each connection
 	Drained bool       `json:"drained,omitempty"` // the station hands over its objects and accepts no new ones

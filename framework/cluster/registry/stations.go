@@ -18,11 +18,7 @@ import (
 )
 
 // Format is the highest registry format that this build supports. See Registry.Format.
-const Format = 3
-
-// HistoryFormat is the format that introduced key history. If a station with an older format were an object's home, it would change keys
-// without recording the changes.
-const HistoryFormat = 3
+const Format = 4
 
 // Format returns the highest format that may be written to the registry. The format is raised only once all stations support the
 // new format, which allows rolling upgrades. A station preserves but ignores items that it does not understand.

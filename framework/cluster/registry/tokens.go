@@ -1,14 +1,6 @@
 package registry
 
-import (
-	"context"
-
-	"github.com/dbbasic/station/sdk/cluster"
-	"github.com/dbbasic/station/sdk/errs"
-)
-
-// tokensFormat is the format that introduced access tokens. A station with an older format would ignore the token in a forwarded request.
-const tokensFormat = 2
+import "context"
 
 // Tokens is the table of access tokens in the registry. It implements token.Table and does not interpret the records.
 type Tokens struct{ Table }
@@ -22,23 +14,10 @@ func (t Tokens) Revision() uint64 { return t.r.tokenChanges.Load() }
 // Sync waits until Records reflects every change committed so far. Errors: errs.Unavailable without a leader.
 func (t Tokens) Sync(ctx context.Context) error { return t.r.Sync(ctx) }
 
-// Update is like Table.Update, but also returns errs.Conflict if a station does not support tokens.
+// Update is like Table.Update, but also writes the cache file.
 func (t Tokens) Update(ctx context.Context, change changeFunc) error {
 	r := t.r
-	if err := r.Sync(ctx); err != nil { // change must not base an error on an outdated cache
-		return err
-	}
-	if err := r.RaiseFormat(ctx); err != nil {
-		return err
-	}
-	err := r.propose(ctx, func(c cluster.Change) error {
-		if r.format < tokensFormat {
-			return errs.New(errs.Conflict, "upgrade_needed",
-				"A station in this cluster runs a version that does not support tokens. Upgrade all stations first.")
-		}
-		return t.stage(c, change)
-	})
-	if err != nil {
+	if err := t.Table.Update(ctx, change); err != nil {
 		return err
 	}
 	// Write the cache file now. A restarted station verifies tokens against that file until it finds a leader, so it would accept a revoked

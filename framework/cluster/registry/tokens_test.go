@@ -13,7 +13,7 @@ import (
 func TestTokensSurviveCrash(t *testing.T) {
 	o := options(t, clustertest.NewMemory(), "s1")
 	r := openWith(t, o)
-	if err := r.Bootstrap(t.Context(), registry.Station{ID: "s1", Key: []byte("1"), Format: 2}, "token"); err != nil {
+	if err := r.Bootstrap(t.Context(), registry.Station{ID: "s1", Key: []byte("1")}, "token"); err != nil {
 		t.Fatal(err)
 	}
 	for _, record := range []json.RawMessage{json.RawMessage(`{"name":"ci"}`), nil} {

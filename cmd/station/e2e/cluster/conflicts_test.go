@@ -27,7 +27,7 @@ func TestConflicts(t *testing.T) {
 	})
 	before := post(c, 0, object).Count
 	change := object + ".station9.1-3"
-	folder := filepath.Join(home.Dir, "data", "cluster", "aside")
+	folder := filepath.Join(home.Dir, "data", "cluster", "conflicts")
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestConflicts(t *testing.T) {
 		t.Helper()
 		run(fmt.Sprintf("station export %s export && mv export %s.tar", object, change))
 		stationtest.Until(t, "the other station stores the conflict", func() bool {
-			_, err := os.Stat(filepath.Join(other.Dir, "data", "cluster", "aside", change+".tar"))
+			_, err := os.Stat(filepath.Join(other.Dir, "data", "cluster", "conflicts", change+".tar"))
 			return err == nil
 		})
 	}
@@ -73,7 +73,7 @@ func TestConflicts(t *testing.T) {
 	run("station cluster conflicts discard --yes " + second)
 	for _, m := range c.Members {
 		stationtest.Until(t, m.ID+" deletes the resolved conflicts", func() bool {
-			files, err := filepath.Glob(filepath.Join(m.Dir, "data", "cluster", "aside", "*.tar"))
+			files, err := filepath.Glob(filepath.Join(m.Dir, "data", "cluster", "conflicts", "*.tar"))
 			return err == nil && len(files) == 0
 		})
 	}

@@ -108,7 +108,7 @@ func restoreOldHome(t *testing.T, c *stationtest.Cluster) {
 	c.AwaitEqual(t, object)
 	for _, m := range c.Members {
 		stationtest.Until(t, m.ID+" stores the conflict", func() bool {
-			files, err := filepath.Glob(filepath.Join(m.Dir, "data", "cluster", "aside", object+".*.tar"))
+			files, err := filepath.Glob(filepath.Join(m.Dir, "data", "cluster", "conflicts", object+".*.tar"))
 			return err == nil && len(files) > 0
 		})
 	}
