@@ -119,7 +119,8 @@ func publicRateLimit(t *testing.T) {
 // TestClientWithoutAddress checks that call.ip is nil for a client on a Unix socket, and that no other client without an address is
 // trusted as a proxy.
 func TestClientWithoutAddress(t *testing.T) {
-	s := open(t, "a.lua", "object = { public = true } function GET(_, call) return { ip = call.ip, host = call.host, secure = call.secure } end")
+	s := open(t, "a.lua", `object = { access = "public" }
+		function GET(_, call) return { ip = call.ip, host = call.host, secure = call.secure } end`)
 	r := httptest.NewRequest(http.MethodGet, "http://localhost/objects/a", nil)
 	r.RemoteAddr = "@"
 	s.Handler = s.listen(Serving{}, &net.UnixAddr{})

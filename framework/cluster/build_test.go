@@ -54,7 +54,7 @@ func TestIncompatibleBuild(t *testing.T) {
 			protoForward, "cluster/9", protoStream, "join/9", protoIncompatible,
 		},
 		"runs version v3":         {"station/3", "cluster/4", protoStream, "join/3", protoIncompatible}, // format 3
-		"runs an earlier version": {protoForward, "cluster/1", protoStream, "join/1"},                   // this build does not report its version
+		"runs an earlier version": {protoForward, "cluster/1", protoStream, "join/1"},                   // reports no version
 	} {
 		at := listenAs(t, key, "v3", "127.0.0.1:0", protocols...).Addr().String()
 		for _, protocol := range []string{protoRPC, protoJoin} {

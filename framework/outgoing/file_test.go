@@ -54,7 +54,9 @@ func TestMultipart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := sendtest.ThroughJSON(t, Request{Method: "POST", URL: Plain(url + "/old"), Header: []Field{{"Content-Type", Plain(media)}}, Body: body})
+	r := sendtest.ThroughJSON(t, Request{
+		Method: "POST", URL: Plain(url + "/old"), Header: []Field{{"Content-Type", Plain(media)}}, Body: body,
+	})
 	r.Open = files.Open
 	response := c.Do(t.Context(), &r)
 	want := "multipart/form-data\n  key|||s3cret:&\n  a%22%0D%0Ab%5C|||1\n" +

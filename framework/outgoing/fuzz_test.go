@@ -15,7 +15,7 @@ func FuzzMultipart(f *testing.F) {
 	f.Add(`a"; filename="b`, "", `c\`, "a/b; c=d", "")
 	f.Add("a\r\nX: y", "", "a", "a/b", "")
 	f.Fuzz(func(t *testing.T, name, value, filename, media, content string) {
-		if textutil.HasControl(formEscaper.Replace(name)) { // browsers also send these characters unchanged, but package multipart refuses them
+		if textutil.HasControl(formEscaper.Replace(name)) { // browsers also send these unchanged, but package multipart refuses them
 			return
 		}
 		file := Attachment{Field: name, Filename: filename, Type: media, Content: Plain(content)}

@@ -466,12 +466,14 @@ func TestMailCheck(t *testing.T) {
 		"subject must be one line of at":                func(m *outgoing.Mail) { m.Subject = strings.Repeat("x", 901) },
 		"subject must be one line of at mo":             func(m *outgoing.Mail) { m.Subject = "a\x00b" },
 		`the "bcc" field contains "bob"`:                func(m *outgoing.Mail) { m.Bcc = []string{"bob"} },
-		"1 to 50 addresses, got 61":                     func(m *outgoing.Mail) { m.Cc, m.Bcc = slices.Repeat(m.To, 30), slices.Repeat(m.To, 30) },
-		"header X-A must be one line":                   func(m *outgoing.Mail) { m.Headers = map[string]string{"X-A": "a\r\nBcc: d@e.f"} },
-		`"To: d@e.f" is not a valid header`:             func(m *outgoing.Mail) { m.Headers = map[string]string{"To: d@e.f": "a"} },
-		"header fROM is set by the station":             func(m *outgoing.Mail) { m.Headers = map[string]string{"fROM": "d@e.f"} },
-		"header Content-Type is set by":                 func(m *outgoing.Mail) { m.Headers = map[string]string{"Content-Type": "text/html"} },
-		"header Resent-To is set by":                    func(m *outgoing.Mail) { m.Headers = map[string]string{"Resent-To": "d@e.f"} },
+		"1 to 50 addresses, got 61": func(m *outgoing.Mail) {
+			m.Cc, m.Bcc = slices.Repeat(m.To, 30), slices.Repeat(m.To, 30)
+		},
+		"header X-A must be one line":       func(m *outgoing.Mail) { m.Headers = map[string]string{"X-A": "a\r\nBcc: d@e.f"} },
+		`"To: d@e.f" is not a valid header`: func(m *outgoing.Mail) { m.Headers = map[string]string{"To: d@e.f": "a"} },
+		"header fROM is set by the station": func(m *outgoing.Mail) { m.Headers = map[string]string{"fROM": "d@e.f"} },
+		"header Content-Type is set by":     func(m *outgoing.Mail) { m.Headers = map[string]string{"Content-Type": "a/b"} },
+		"header Resent-To is set by":        func(m *outgoing.Mail) { m.Headers = map[string]string{"Resent-To": "d@e.f"} },
 		"attachment 1: the filename must be": func(m *outgoing.Mail) {
 			m.Attachments = []outgoing.Attachment{{Filename: "a\r\nb", Type: "a/b"}}
 		},
