@@ -29,10 +29,10 @@ function PUT() return { count = calls } end
 function DELETE() return { count = #files.list() } end`
 
 // publish publishes a version of the object "c".
-func (s *station) publish(t *testing.T, number uint64, text string, fromFile bool) {
+func (s *station) publish(t *testing.T, number uint64, text string) {
 	t.Helper()
 	v := storage.Version{Number: number, Time: time.Now(), Hash: storage.Hash([]byte(text)), Text: []byte(text)}
-	p := kernel.Publication{Object: "c", Version: v, Program: compile(t, text), FromFile: fromFile}
+	p := kernel.Publication{Object: "c", Version: v, Program: compile(t, text)}
 	if err := s.Publish(t.Context(), p); err != nil {
 		t.Fatalf("version %d: %v", number, err)
 	}
@@ -41,8 +41,8 @@ func (s *station) publish(t *testing.T, number uint64, text string, fromFile boo
 // TestDelete checks that a new incarnation keeps only the version numbers, both in memory and in storage.
 func TestDelete(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	s.publish(t, 1, statefulScript, true)
-	s.publish(t, 2, statefulScript+"\n", true)
+	s.publish(t, 1, statefulScript)
+	s.publish(t, 2, statefulScript+"\n")
 	for range 3 {
 		s.mustCount(t, "c", "GET")
 	}
@@ -60,13 +60,13 @@ func TestDelete(t *testing.T) {
 	}
 	stored, err := s.disk.Load(t.Context(), "c")
 	if err != nil || stored.ObjectInfo != warm || stored.Incarnation != 2 || stored.Head != 2 ||
-		stored.Hash != "" || stored.Working != 0 || len(stored.State) > 0 {
+		stored.Hash != "" || len(stored.State) > 0 {
 		t.Errorf("storage has %+v, %v; memory has %+v", stored, err, warm)
 	}
 	if n := len(s.logs(t, "c")); n > 0 {
 		t.Errorf("%d log entries are left", n)
 	}
-	s.publish(t, 3, statefulScript, true)
+	s.publish(t, 3, statefulScript)
 	for method, want := range map[string]int{"PUT": 0, "DELETE": 0} {
 		if got := s.mustCount(t, "c", method); got != want {
 			t.Errorf("%s on the new incarnation returned %d, want %d", method, got, want)
@@ -171,7 +171,7 @@ func TestUnacknowledgedDelete(t *testing.T) {
 // TestDrop checks that deleted objects keep no mailbox, and that a concurrent user of a dropped mailbox gets a new mailbox.
 func TestDrop(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	s.publish(t, 1, statefulScript, true)
+	s.publish(t, 1, statefulScript)
 	had := s.Mailboxes()
 	text := []byte(statefulScript)
 	for n := range 100 {
@@ -206,6 +206,6 @@ func TestDrop(t *testing.T) {
 		s.Drop("c")
 	}
 	writers.Wait()
-	s.publish(t, 2, statefulScript, true)
+	s.publish(t, 2, statefulScript)
 	s.mustCount(t, "c", "GET")
 }

@@ -116,7 +116,7 @@ func TestOthersDoNotWaitForASlowCall(t *testing.T) {
 	slow := s.start("c", "POST")
 	until(t, "the slow call is running", func() bool { return s.Slots() == 1 })
 	s.must(t, "c", "GET")
-	s.publish(t, 2, shop, false)
+	s.publish(t, 2, shop)
 	if n := s.mustCount(t, "c", "GET"); n != 0 {
 		t.Errorf("count in the new version = %d, want 0", n)
 	}

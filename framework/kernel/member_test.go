@@ -365,13 +365,13 @@ func TestPositionsOfOlderData(t *testing.T) {
 		}
 	}
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	s.publish(t, 1, counter, true)
-	s.publish(t, 2, counter+"\n", true)
+	s.publish(t, 1, counter)
+	s.publish(t, 2, counter+"\n")
 	if info, err := s.Info(t.Context(), "c"); err != nil || lineage.PositionOf(info) != 0 || info.Sequence != 2 {
 		t.Errorf("Info without data = %+v, %v; want position 0", info, err)
 	}
 	s.mustCount(t, "c", "GET")
-	s.publish(t, 3, counter, true)
+	s.publish(t, 3, counter)
 	if info, err := s.Info(t.Context(), "c"); err != nil || lineage.PositionOf(info) != lineage.At(0, 2) {
 		t.Errorf("Info after a call = %+v, %v; want position 0/2", info, err)
 	}

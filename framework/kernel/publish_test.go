@@ -14,7 +14,7 @@ import (
 func TestPublish(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	for i, number := range []uint64{1, 1, 4, 1} { // versions 2 and 3 existed only on other stations
-		s.publish(t, number, fmt.Sprintf(`function GET() return { count = %d } end`, number), false)
+		s.publish(t, number, fmt.Sprintf(`function GET() return { count = %d } end`, number))
 		if got, want := s.mustCount(t, "c", "GET"), []int{1, 1, 4, 4}[i]; got != want {
 			t.Errorf("after publishing version %d, version %d is in service, want %d", number, got, want)
 		}
@@ -31,7 +31,7 @@ func TestInternalWorkGoesFirst(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Waiting = 3
 	s := newStation(t, limits, nil)
-	s.publish(t, 1, "function GET() return { count = 1 } end", false)
+	s.publish(t, 1, "function GET() return { count = 1 } end")
 	release, held := make(chan struct{}), make(chan error, 3)
 	go func() { held <- s.Hold(context.Background(), "c", func() { <-release }) }()
 	until(t, "the object is busy", func() bool { return s.Busy("c") })
@@ -83,34 +83,13 @@ func TestOlderVersionDoesNotReplaceANewerOne(t *testing.T) {
 	}
 }
 
-// TestWorking checks that the script file's version number is stored either together with a new version or in a separate commit.
-func TestWorking(t *testing.T) {
+// TestPublishTwice checks that a version that is already stored needs no further commit.
+func TestPublishTwice(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	holds := func(sequence, head, working uint64) {
-		t.Helper()
-		o, err := s.disk.Load(t.Context(), "c")
-		if err != nil || o.Sequence != sequence || o.Head != head || o.Working != working {
-			t.Errorf("after %d commits the newest version is %d and the file holds %d, %v; want %d, %d and %d",
-				o.Sequence, o.Head, o.Working, err, sequence, head, working)
-		}
-	}
-	s.publish(t, 1, "function GET() end", true)
-	holds(1, 1, 1) // one commit stores both the version and the script file's version number
-	s.publish(t, 2, "function GET() return 2 end", false)
-	holds(2, 2, 1)
-	s.publish(t, 2, "function GET() return 2 end", false)
-	holds(2, 2, 1)
-	s.publish(t, 2, "function GET() return 2 end", true)
-	holds(3, 2, 2)
-	s.publish(t, 2, "function GET() return 2 end", true)
-	holds(3, 2, 2)
-	for _, n := range []uint64{0, 3} {
-		wantKind(t, s.SetWorking(t.Context(), "c", n), errs.Invalid)
-	}
 	for range 2 {
-		if err := s.SetWorking(t.Context(), "c", 1); err != nil {
-			t.Fatal(err)
-		}
-		holds(4, 2, 1)
+		s.publish(t, 1, "function GET() end")
+	}
+	if o, err := s.disk.Load(t.Context(), "c"); err != nil || o.Sequence != 1 || o.Head != 1 {
+		t.Errorf("got version %d after %d commits, %v; want version 1 after one commit", o.Head, o.Sequence, err)
 	}
 }

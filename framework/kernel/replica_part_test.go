@@ -133,8 +133,8 @@ func hasBytes(c *storage.Commit) bool {
 func TestReset(t *testing.T) {
 	disk := storagetest.NewMemory()
 	m := newMember(t, disk, "s1")
-	m.publish(t, 1, statefulScript, true)
-	m.publish(t, 2, statefulScript+"\n", true)
+	m.publish(t, 1, statefulScript)
+	m.publish(t, 2, statefulScript+"\n")
 	m.Open("c", 1)
 	m.mustCount(t, "c", "GET")
 	if _, err := m.Yield(t.Context(), "c"); err != nil {
@@ -152,7 +152,7 @@ func TestReset(t *testing.T) {
 		if err != nil || lineage.PositionOf(info) != 0 || lineage.IncarnationOf(info.Incarnation) != incarnation {
 			t.Errorf("%s: Info = %+v, %v", when, info, err)
 		}
-		if incarnation == 1 && (info.Head != 2 || info.Hash != before.Hash || info.Working != before.Working) {
+		if incarnation == 1 && (info.Head != 2 || info.Hash != before.Hash) {
 			t.Errorf("%s: source info = %+v, want that of %+v", when, info, before)
 		}
 		versions, err := m.disk.Versions(t.Context(), storage.VersionsQuery{Object: "c", Limit: 10})
@@ -172,7 +172,7 @@ func TestReset(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("after a deletion", 2)
-	m.publish(t, 3, statefulScript, true)
+	m.publish(t, 3, statefulScript)
 	if _, err := m.call("c", "GET"); err == nil {
 		t.Error("the new incarnation runs in the epoch of the previous one")
 	}

@@ -2,6 +2,7 @@ package storagepostgres
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -70,27 +71,40 @@ func errLeaseLost() error {
 }
 
 // Lease implements storage.Leaser. If the tables do not exist yet, it returns a lease that has never been acquired.
-func (d *database) Lease(ctx context.Context) (storage.Lease, error) {
-	lease, err := d.readLease(ctx)
-	return lease, blameSettings(err)
+func (d *database) Lease(ctx context.Context) (l storage.Lease, err error) {
+	var nanoseconds int64
+	err = d.readUnfenced(ctx, func(row pgx.Row) error {
+		return row.Scan(&l.Epoch, &l.Renewals, &l.Holder, &l.Station, &nanoseconds)
+	}, d.leaseSQL.read)
+	l.Duration = time.Duration(nanoseconds)
+	return l, err
 }
 
-func (d *database) readLease(ctx context.Context) (l storage.Lease, err error) {
+// Peek implements kv.SharedDB.
+func (d *database) Peek(ctx context.Context, key []byte) (value []byte, err error) {
+	err = d.readUnfenced(ctx, func(row pgx.Row) error {
+		if err := row.Scan(&value); !errors.Is(err, pgx.ErrNoRows) {
+			return err
+		}
+		return nil
+	}, d.sql.get, key)
+	return value, err
+}
+
+// readUnfenced reads one row without checking the lease. It reads nothing if the tables do not exist yet.
+func (d *database) readUnfenced(ctx context.Context, scan func(pgx.Row) error, query string, args ...any) error {
 	t, err := d.begin(ctx, d.leases, beginRead)
 	if err != nil {
-		return l, err
+		return blameSettings(err)
 	}
 	defer t.end()
-	var nanoseconds int64
-	t.batch.Queue(d.leaseSQL.read).QueryRow(func(row pgx.Row) error {
-		return row.Scan(&l.Epoch, &l.Renewals, &l.Holder, &l.Station, &nanoseconds)
-	})
+	t.batch.Queue(readSettings)
+	t.batch.Queue(query, args...).QueryRow(scan)
 	t.batch.Queue(`COMMIT`)
 	if err := t.roundTrip(); err != nil && sqlState(err) != undefinedTable {
-		return l, unavailable(err)
+		return blameSettings(unavailable(err))
 	}
-	l.Duration = time.Duration(nanoseconds)
-	return l, nil
+	return nil
 }
 
 // Acquire implements storage.Leaser. It creates the tables when it starts the first epoch. Acquire updates the fence row, which every write

@@ -124,3 +124,18 @@ func TestPgBouncer(t *testing.T) {
 		wantError(t, err, errs.Unavailable, "Add default_query_exec_mode=cache_describe")
 	}
 }
+
+// TestOlderFormat checks that a database in an older format is refused before the lease is taken from its holder.
+func TestOlderFormat(t *testing.T) {
+	t.Parallel()
+	url := sharedServer(t).Database(t)
+	holder := connect(t, url)
+	must(t, holder.Update(func(w kv.Writer) error { return w.Put([]byte("mformat"), []byte("4")) }))
+	s := New(slog.New(slog.DiscardHandler), "test")
+	t.Cleanup(func() { _ = s.Close(context.Background()) })
+	must(t, s.Configure(t.Context(), plugin.Config{Station: "station2", DataDir: t.TempDir(), Options: map[string]string{"url": url}}))
+	if err := storagetest.TakeLease(t.Context(), s); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "station backup") {
+		t.Errorf("got %v, want errs.Invalid with advice to move the data by backup", err)
+	}
+	must(t, holder.Renew(t.Context()))
+}

@@ -104,10 +104,6 @@ func (h *history) next(rnd *rand.Rand, name id.Object, before []storage.Commit) 
 	}
 	if rnd.IntN(5) == 0 {
 		c.Version = version(head+1, fmt.Sprintf("return %d", h.tick))
-		head++
-	}
-	if rnd.IntN(4) == 0 {
-		c.Working = rnd.Uint64N(head + 1)
 	}
 	if rnd.IntN(4) == 0 {
 		c.Forget = hlc.Time(rnd.Uint64N(h.tick)) << 16
@@ -208,7 +204,7 @@ func checkObject(t testing.TB, name id.Object, s *Store, got storage.Object, com
 	for _, c := range commits {
 		if c.Incarnation != want.Incarnation {
 			clear(state)
-			log, versions, want.Hash, want.Working, want.Forgotten = nil, nil, "", 0, 0
+			log, versions, want.Hash, want.Forgotten = nil, nil, "", 0
 		}
 		want.Incarnation, want.Sequence, want.Due = c.Incarnation, c.Sequence, c.Due
 		for _, ch := range c.State {
@@ -218,9 +214,6 @@ func checkObject(t testing.TB, name id.Object, s *Store, got storage.Object, com
 		if c.Version != nil {
 			versions = append(versions, *c.Version)
 			want.Head, want.Hash = c.Version.Number, c.Version.Hash
-		}
-		if c.Working > 0 {
-			want.Working = c.Working
 		}
 		want.Forgotten = max(want.Forgotten, c.Forget)
 	}

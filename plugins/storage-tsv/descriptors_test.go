@@ -154,7 +154,7 @@ func TestImportInvalidatesUploads(t *testing.T) {
 	}
 	commits := h.acked["o1"]
 	c := commits[len(commits)-1]
-	c.Sequence, c.Version, c.State, c.Entries, c.Working = c.Sequence+1, nil, nil, nil, 0
+	c.Sequence, c.Version, c.State, c.Entries = c.Sequence+1, nil, nil, nil
 	file := storage.File{Name: "f", Size: u.Size, Hash: u.Hash, Time: time.Unix(1, 0), Stamp: c.Stamp}
 	c.Files = []storage.FileChange{{Upload: u.ID, File: file}}
 	if err := s.Commit(t.Context(), batchOf(c))[0]; errs.From(err).CodeOf() != "no_upload" {

@@ -12,14 +12,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// formatDue holds the due times of the objects in testdata/format-3. The journal holds commits for "written" and "done".
+// formatDue holds the due times of the objects in testdata/format-4. The journal holds commits for "written" and "done".
 var formatDue = map[id.Object]uint64{"copy": storage.Held, "rests": 1766492872000000, "written": 1766579272000000, "done": 0}
 
-// TestFormat3 opens a checked-in format 3 folder whose objects have due times.
-func TestFormat3(t *testing.T) {
+// TestFormat4 opens a checked-in format 4 folder whose objects have due times.
+func TestFormat4(t *testing.T) {
 	f := newFolder(t)
 	parent := filepath.Dir(f.config.DataDir)
-	if err := errors.Join(os.MkdirAll(parent, 0o700), os.CopyFS(f.config.DataDir, os.DirFS("testdata/format-3"))); err != nil {
+	if err := errors.Join(os.MkdirAll(parent, 0o700), os.CopyFS(f.config.DataDir, os.DirFS("testdata/format-4"))); err != nil {
 		t.Fatal(err)
 	}
 	for _, from := range []string{"the journal", "the files alone"} {
@@ -48,9 +48,9 @@ func dueOf(t *testing.T, s *Store) map[id.Object]uint64 {
 func TestDueFormat(t *testing.T) {
 	row := func(head string) string { return "a\t1\t9\t0\t" + head + "\t\t5\t" }
 	for head, want := range map[string]storage.ObjectInfo{
-		"0 due@1":        {Due: storage.Held},
-		"7 due@12":       {Head: 7, Due: 12},
-		"7 file@6 due@8": {Head: 7, Working: 6, Due: 8},
+		"0 due@1":  {Due: storage.Held},
+		"7 due@12": {Head: 7, Due: 12},
+		"7":        {Head: 7},
 	} {
 		want.Object, want.Incarnation, want.Sequence = "a", 1, 9
 		got, ok := parseRow(bytes.Split([]byte(row(head)), []byte{'\t'}))
@@ -61,7 +61,7 @@ func TestDueFormat(t *testing.T) {
 			t.Errorf("%+v is written as %q, want %q", got, b, row(head))
 		}
 	}
-	for _, head := range []string{"7 due@", "7 due@0", "7 due@x", "7 due@5 due@5", "7 due@5 file@6", "7due@5", " due@5"} {
+	for _, head := range []string{"7 due@", "7 due@0", "7 due@x", "7 due@5 due@5", "", "7 6", "7due@5", " due@5"} {
 		if got, ok := parseRow(bytes.Split([]byte(row(head)), []byte{'\t'})); ok {
 			t.Errorf("%q parses as %+v", head, got)
 		}

@@ -58,7 +58,7 @@ func deleteFirst(t testing.TB, s *Store, commits []storage.Commit) []byte {
 func importCrash(t testing.TB, from *history, archive []byte, replace bool, f crashMode, at int, there, gone *int) bool {
 	commits := slices.Clone(from.acked["o1"])
 	for i := range commits {
-		commits[i].Working, commits[i].Due = 0, storage.Held // archives have no script file, and imported jobs are paused
+		commits[i].Due = storage.Held // imported jobs are paused
 	}
 	rnd := rand.New(rand.NewPCG(uint64(at), uint64(f)))
 	m := newMemFS()

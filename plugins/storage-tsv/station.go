@@ -20,12 +20,31 @@ const (
 	stationFile   = "station.tsv"
 	stationHeader = "name\tvalue\tcrc\n"
 	objectsFile   = "objects.tsv"
-	formatVersion = 3 // formats 1 and 2 were never released
+	formatVersion = 4 // formats 1 to 3 were never released
 )
 
 var objectsTable = table{name: objectsFile, header: objectsHeader, columns: objectsColumns}
 
-// readStation validates the folder's owner and format, and sets s.boot to the stored boot number plus one. If the boot
+// checkFormat refuses a folder in another format. It runs before the folder is locked and repairs nothing, so that a refused folder
+// stays exactly as it was.
+func (s *Store) checkFormat() error {
+	content, err := vfs.ReadAll(s.fs, stationFile)
+	if err != nil {
+		return vfs.UnlessMissing(err)
+	}
+	cols := make([][]byte, 2)
+	for line := range bytes.SplitSeq(content, []byte{'\n'}) {
+		if text.Split(line, cols) == text.Damaged || string(cols[0]) != "format" {
+			continue
+		}
+		if format, ok := text.ParseNumber(cols[1]); ok {
+			return storage.CheckFormat("data folder "+s.dir, format, formatVersion)
+		}
+	}
+	return nil
+}
+
+// readStation validates the folder's owner, and sets s.boot to the stored boot number plus one. If the boot
 // number is lost, numbering continues from the current Unix time in seconds. That value exceeds any realistic boot
 // count, so the boot number still increases and no entry ID is reused.
 func (s *Store) readStation() error {
@@ -35,10 +54,6 @@ func (s *Store) readStation() error {
 	}
 	if st := values["station"]; st != "" && st != string(s.station) {
 		return errs.New(errs.Invalid, "", "The data folder %s belongs to station %q, not to station %q.", s.dir, st, s.station)
-	}
-	if v, ok := text.ParseNumber([]byte(values["format"])); ok && v != formatVersion {
-		return errs.New(errs.Invalid, "", "The data folder %s uses format %d, but this release supports only format %d.",
-			s.dir, v, formatVersion)
 	}
 	high, _ := text.ParseNumber([]byte(values["high"]))
 	s.observe(hlc.Time(high))

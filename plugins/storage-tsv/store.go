@@ -181,7 +181,8 @@ func (s *Store) openFolder(ctx context.Context) (err error) {
 	}
 	lock := func() error { return s.fs.Lock(ctx) }
 	steps := []func() error{
-		lock, s.removeBallast, s.makeFolders, s.readStation, s.readLosses, s.readObjects, s.finishImports, s.readJournal, s.writeStation,
+		s.checkFormat, lock, s.removeBallast, s.makeFolders,
+		s.readStation, s.readLosses, s.readObjects, s.finishImports, s.readJournal, s.writeStation,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {

@@ -150,8 +150,6 @@ func hasDuplicate(n int, name func(i int) string) bool {
 	return len(seen) != n
 }
 
-func validHash(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }
-
 func validStamp(s hlc.Stamp) bool {
 	_, err := id.ParseStation(string(s.Station))
 	return err == nil
@@ -160,6 +158,21 @@ func validStamp(s hlc.Stamp) bool {
 func validYear(t time.Time) bool {
 	y := t.UTC().Year()
 	return y >= 0 && y <= 9999
+}
+
+// CheckFormat returns errs.Invalid, with advice for the operator, unless the stored format is the supported one. The place argument
+// names the data, as in "data folder /srv/data". A store must call CheckFormat before it changes anything.
+func CheckFormat(place string, stored, supported uint64) error {
+	if stored == supported {
+		return nil
+	}
+	advice := "Upgrade the station."
+	if stored < supported {
+		advice = `To move the data, start the release that wrote it and run "station backup create". ` +
+			`Then start this release on empty storage and run "station backup restore" (see "station docs backup").`
+	}
+	return errs.New(errs.Invalid, "", "The %s uses format %d, but this release supports only format %d. %s",
+		place, stored, supported, advice)
 }
 
 // CheckLimit validates a query's Limit. Errors: errs.Invalid.

@@ -63,6 +63,8 @@ func (s *session) Update(f func(kv.Writer) error) error {
 	return nil
 }
 
+func (s *session) Peek(_ context.Context, key []byte) ([]byte, error) { return s.snapshot().Get(key) }
+
 func (s *session) Close() error { return nil }
 
 func (s *session) Lease(context.Context) (storage.Lease, error) {

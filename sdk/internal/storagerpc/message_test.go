@@ -72,7 +72,7 @@ func TestConcatenatedCommits(t *testing.T) {
 func TestDueAlone(t *testing.T) {
 	b := appendDue(nil, 1766492872000000)
 	var now rest
-	var older struct{ Working uint64 }
+	var older struct{ Forget uint64 }
 	err := errors.Join(pluginrpc.Unmarshal(b[1:], &now), pluginrpc.Unmarshal(b[1:], &older))
 	if err != nil || now.Due != 1766492872000000 || int(b[0]) != len(b)-1 {
 		t.Errorf("decoding %x: got %+v, %v; want the original Due", b, now, err)
@@ -82,7 +82,7 @@ func TestDueAlone(t *testing.T) {
 // FuzzCommits checks that any input either fails to decode or yields commits that round-trip.
 func FuzzCommits(f *testing.F) {
 	b, err := EncodeCommits([]storage.Commit{{
-		Object: "a", Working: 1,
+		Object: "a", Forget: 1,
 		State:   []storage.StateChange{{Key: "k", Value: []byte("1")}},
 		Entries: []storage.Entry{{Level: storage.Info}},
 	}})

@@ -132,7 +132,7 @@ func TestReadChecks(t *testing.T) {
 		edit func(p *part, next []part)
 		kind errs.Kind
 	}{
-		"newer format":       {objectPart, func(p *part, _ []part) { column(p, 1, 1, "2") }, errs.Invalid},
+		"newer format":       {objectPart, func(p *part, _ []part) { column(p, 1, 1, "3") }, errs.Invalid},
 		"incarnation 0":      {objectPart, func(p *part, _ []part) { column(p, 3, 1, "0") }, errs.Corrupt},
 		"wrong header line":  {statePart, func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
 		"wrong checksum":     {statePart, func(p *part, _ []part) { p.body[len(p.body)-2] ^= 1 }, errs.Corrupt},

@@ -11,11 +11,18 @@ import (
 //
 // The database stores the lease and follows the rules of storage.Leaser. Update must check the lease atomically with its writes. Whenever
 // Renew would return errs.StaleEpoch, Update or its Writer returns that error too, and nothing is written. View may also return that error.
-// The methods of storage.Leaser are called concurrently with View and Update.
+// Peek and the methods of storage.Leaser are called concurrently with View and Update.
 type SharedDB interface {
 	DB
 	storage.Leaser
+
+	// Peek returns the committed value of a key, or nil if there is none. It works without the lease, even on a new database, and
+	// changes nothing. It fails in the same way as Lease.
+	Peek(ctx context.Context, key []byte) ([]byte, error)
 }
+
+// sharedPlace names the location of a shared database in messages.
+const sharedPlace = "the shared storage"
 
 var _ storage.Leaser = (*Store)(nil)
 
@@ -35,7 +42,7 @@ func (s *Store) lostLease(err error) bool {
 }
 
 // withLeaser calls f with the database and records whether the database responded, so that Health can report it.
-func (s *Store) withLeaser(f func(storage.Leaser) error) error {
+func (s *Store) withLeaser(f func(SharedDB) error) error {
 	s.lifecycle.RLock()
 	defer s.lifecycle.RUnlock()
 	if !s.o.Info.Shared {
@@ -54,9 +61,14 @@ func (s *Store) withLeaser(f func(storage.Leaser) error) error {
 	return err
 }
 
-// Lease implements storage.Leaser.
+// Lease implements storage.Leaser. It returns errs.Invalid if the database has an unsupported format, so that a station neither waits
+// for nor takes a lease that it cannot use.
 func (s *Store) Lease(ctx context.Context) (lease storage.Lease, err error) {
-	err = s.withLeaser(func(db storage.Leaser) error {
+	err = s.withLeaser(func(db SharedDB) error {
+		peek := func(key []byte) ([]byte, error) { return db.Peek(ctx, key) }
+		if err := checkFormat(sharedPlace, peek); err != nil {
+			return err
+		}
 		lease, err = db.Lease(ctx)
 		return err
 	})
@@ -65,13 +77,13 @@ func (s *Store) Lease(ctx context.Context) (lease storage.Lease, err error) {
 
 // Acquire implements storage.Leaser. It also performs the startup work that Configure performs for an unshared database.
 func (s *Store) Acquire(ctx context.Context, seen storage.Lease, c storage.Claim) error {
-	return s.withLeaser(func(db storage.Leaser) error {
+	return s.withLeaser(func(db SharedDB) error {
 		s.write.Lock()
 		defer s.write.Unlock()
 		if err := db.Acquire(ctx, seen, c); err != nil {
 			return err
 		}
-		err := s.change(func(w Writer) error { return s.start(w, "the shared storage") })
+		err := s.change(func(w Writer) error { return s.start(w, sharedPlace) })
 		s.standby.Store(err != nil)
 		s.sweeper.wake()
 		return err
@@ -80,7 +92,7 @@ func (s *Store) Acquire(ctx context.Context, seen storage.Lease, c storage.Claim
 
 // Renew implements storage.Leaser.
 func (s *Store) Renew(ctx context.Context) error {
-	return s.withLeaser(func(db storage.Leaser) error {
+	return s.withLeaser(func(db SharedDB) error {
 		if s.standby.Load() {
 			return errs.New(errs.StaleEpoch, "", "The storage plugin no longer holds the lease.")
 		}
@@ -97,7 +109,7 @@ func (s *Store) Renew(ctx context.Context) error {
 
 // Release implements storage.Leaser.
 func (s *Store) Release(ctx context.Context) error {
-	return s.withLeaser(func(db storage.Leaser) error {
+	return s.withLeaser(func(db SharedDB) error {
 		s.standby.Store(true)
 		return db.Release(ctx)
 	})

@@ -364,14 +364,14 @@ func TestForeignDatabase(t *testing.T) {
 		}
 		return had
 	}
-	format("2")
-	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "uses format 2") {
+	format("4")
+	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "station backup") {
 		t.Errorf("older format: got %v, want errs.Invalid", err)
 	}
-	if had := format("5"); string(had) != "2" {
-		t.Errorf("the rejected database has format %s, want it to still be 2", had)
+	if had := format("6"); string(had) != "4" {
+		t.Errorf("the rejected database has format %s, want it to still be 4", had)
 	}
-	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "uses format 5") {
+	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "uses format 6") {
 		t.Errorf("newer format: got %v, want errs.Invalid", err)
 	}
 }

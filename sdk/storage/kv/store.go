@@ -171,6 +171,9 @@ func asKind(err error, op, format string, args ...any) error {
 
 // start checks the database's format and owner, and increments the boot number.
 func (s *Store) start(w Writer, dir string) error {
+	if err := checkFormat(dir, w.Get); err != nil {
+		return err
+	}
 	m, err := readMeta(w)
 	if err != nil {
 		return err
@@ -179,9 +182,6 @@ func (s *Store) start(w Writer, dir string) error {
 	switch {
 	case err != nil:
 		return err
-	case m[metaFormat] != 0 && m[metaFormat] != formatVersion: // a new database has no format yet
-		return errs.New(errs.Invalid, "", "The database in %s uses format %d, but this version supports only format %d.",
-			dir, m[metaFormat], formatVersion)
 	case !s.o.Info.Shared && station != nil && string(station) != string(s.station):
 		return errs.New(errs.Invalid, "", "The data folder %s belongs to station %q, not to station %q.", dir, station, s.station)
 	}

@@ -77,7 +77,9 @@ func source(number uint64, text string) *storage.Version {
 	}
 	if n := number % 3; n > 0 { // every third version uses no modules
 		v.Uses = []storage.Use{{Module: "lib_dates", Version: number, Skips: number + 1}, {Module: "lib_text", Version: math.MaxUint64}}[:n]
+		v.Uses[0].Hash = storage.Hash([]byte("dates")) // the second module's hash is unknown
 	}
+	v.Path = [...]string{"", "shop/cart.lua", "ü\t\\n path=a@1 no-hosts", "a.lua"}[number%4]
 	return v
 }
 

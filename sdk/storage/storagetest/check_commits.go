@@ -233,6 +233,9 @@ func checkInvalid(s *subject) {
 	entry := func(f func(*storage.Entry)) func(*storage.Commit) {
 		return func(c *storage.Commit) { f(&c.Entries[0]) }
 	}
+	path := func(p string) func(*storage.Commit) {
+		return func(c *storage.Commit) { c.Version = source(2, "two"); c.Version.Path = p }
+	}
 	uses := func(list ...storage.Use) func(*storage.Commit) {
 		return func(c *storage.Commit) { c.Version = source(2, "two"); c.Version.Uses = list }
 	}
@@ -267,6 +270,10 @@ func checkInvalid(s *subject) {
 		"module without a version":    uses(storage.Use{Module: "lib_a"}),
 		"path as module ID":           uses(storage.Use{Module: "../lib_a", Version: 1}),
 		"modules not sorted by ID":    uses(storage.Use{Module: "lib_b", Version: 1}, storage.Use{Module: "lib_a", Version: 1}),
+		"invalid module hash":         uses(storage.Use{Module: "lib_a", Version: 1, Hash: "a b"}),
+		"absolute script path":        path("/a.lua"),
+		"script path containing ..":   path("../a.lua"),
+		"script path .":               path("."),
 		"too many modules":            uses(manyUses()...),
 		"empty file name":             name(""),
 		"201-byte file name":          name(strings.Repeat("n", 201)),

@@ -60,7 +60,7 @@ var badVerb = regexp.MustCompile(`%!.?\(`)
 // TestInjectedFaults breaks a correct store in one way at a time, and expects the named check to fail.
 func TestInjectedFaults(t *testing.T) {
 	testenv.SkipIfRace(t)
-	for _, f := range append(slices.Concat(fileFaults, workingFaults, dueFaults, forgetFaults, cursorFaults), []fault{
+	for _, f := range append(slices.Concat(fileFaults, fieldFaults, dueFaults, forgetFaults, cursorFaults), []fault{
 		{"invalid option schema", "Plugin", func(s storage.Storage) storage.Storage {
 			return optioned{Storage: s, option: plugin.Option{Name: "Color"}}
 		}},
@@ -80,7 +80,6 @@ func TestInjectedFaults(t *testing.T) {
 		}},
 		{"lost commit", "Sequences", func(s storage.Storage) storage.Storage { return &lostCommit{Storage: s} }},
 		{"partial commit", "RoundTrip", func(s storage.Storage) storage.Storage { return halfCommit{s} }},
-		{"version without its modules", "RoundTrip", func(s storage.Storage) storage.Storage { return noUses{s} }},
 		{"log in the wrong order", "RoundTrip", func(s storage.Storage) storage.Storage { return wrongOrder{s} }},
 		{"keys in the wrong order", "RoundTrip", func(s storage.Storage) storage.Storage { return wrongKeys{s} }},
 		{"listed keys in the wrong order", "Lists", func(s storage.Storage) storage.Storage { return wrongPage{s} }},
@@ -286,21 +285,6 @@ func (f noTombstones) Load(ctx context.Context, o id.Object) (storage.Object, er
 	}
 	l.State = live
 	return l, err
-}
-
-// noUses drops the module dependencies of each version.
-type noUses struct{ storage.Storage }
-
-func (f noUses) Commit(ctx context.Context, commits []storage.Commit) []error {
-	commits = slices.Clone(commits)
-	for i := range commits {
-		if v := commits[i].Version; v != nil {
-			bare := *v
-			bare.Uses = nil
-			commits[i].Version = &bare
-		}
-	}
-	return f.Storage.Commit(ctx, commits)
 }
 
 type sameBoot struct{ storage.Storage }

@@ -70,6 +70,9 @@ func stored(t *testing.T, store storage.Storage, object id.Object) string {
 	for _, v := range versions {
 		v, err := store.Version(t.Context(), object, v.Number)
 		must(err)
+		if v.Path != "" {
+			t.Errorf("version %d has the path %q, want none", v.Number, v.Path)
+		}
 		fmt.Fprintf(&b, "version %d %s %s %q %q\n", v.Number, v.Time.UTC().Format(time.RFC3339Nano), v.Author, v.Message, v.Text)
 	}
 	files, err := store.Files(t.Context(), storage.FilesQuery{Object: object, Limit: storage.MaxPage})

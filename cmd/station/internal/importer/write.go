@@ -113,6 +113,7 @@ func (o *object) sources() ([]storage.Version, error) {
 			}
 			at = info.ModTime()
 		}
+		// Path stays empty, because a Python source must never become the current version.
 		versions = append(versions, storage.Version{
 			Number:  number,
 			Time:    at,

@@ -10,7 +10,7 @@ import (
 )
 
 // checkFrozenWriter checks that an open write transaction does not block a renewal or a takeover, and that it cannot commit after the
-// takeover.
+// takeover. The previous holder can still call Peek.
 func checkFrozenWriter(s *subject) {
 	active, ok := s.DB.(kv.SharedDB)
 	if !ok {
@@ -42,6 +42,14 @@ func checkFrozenWriter(s *subject) {
 	err = s.try(rows{"late": "2"}, nil, func(kv.Writer) error { return nil })
 	if !errs.Is(err, errs.StaleEpoch) {
 		s.Errorf("Update after a takeover: got %v, want errs.StaleEpoch", err)
+	}
+	if err := next.Update(func(w kv.Writer) error { return w.Put([]byte("next"), []byte("3")) }); err != nil {
+		s.Errorf("Update by the new holder: %v", err)
+	}
+	for key, want := range map[string]string{"next": "3", "missing": ""} {
+		if got, err := active.Peek(ctx, []byte(key)); err != nil || string(got) != want {
+			s.Errorf("Peek(%q) without the lease: got %q, %v; want %q", key, got, err, want)
+		}
 	}
 	s.close()
 	s.DB = next
