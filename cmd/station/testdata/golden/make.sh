@@ -42,6 +42,7 @@ call PUT shop
 await '"$station" jobs ls shop | grep ^failed'
 call POST shop ada
 halt
+cp -R data ../synced
 serve
 processes="$pid $(pgrep -P "$pid")"
 call POST shop warm
@@ -50,10 +51,8 @@ call DELETE shop
 kill -STOP $processes
 kill -9 $processes
 pid=
-if grep -q 'of eve' data/logs/shop/log.tsv; then
-  echo 'The last commits were flushed before the station was killed. Run this script again.' >&2
-  exit 1
-fi
+grep -q 'of eve' data/journal/*.tsv
+cp -R ../synced/logs ../synced/state data # lose the writes that were not synced, as a power failure would
 cp -R . ../copy
 cd ../copy
 rm out
