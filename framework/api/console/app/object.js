@@ -136,7 +136,7 @@ function Actions({ id, meta, isModule }) {
   const isMounted = useIsMounted();
   const remove = async () => {
     const all = isModule
-      ? 'This deletes its file. Scripts that use it will keep running its last version.'
+      ? 'This deletes the module. Scripts that use it will keep running its last version.'
       : 'This permanently deletes its script, state, files, log and versions. Export it first if you may need them.';
     if (!(await confirmAction(`Delete ${id}?`, all, 'Delete'))) return;
     try {
