@@ -181,10 +181,12 @@ func TestChatSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	front, first, second := c.Members[0], c.Members[1], c.Members[2]
-	if err := os.CopyFS(filepath.Join(front.Scripts(), "lib"), os.DirFS(filepath.Join(bundledScripts(t), "lib"))); err != nil {
+	project := t.TempDir()
+	if err := os.CopyFS(filepath.Join(project, "scripts", "lib"), os.DirFS(filepath.Join(bundledScripts(t), "lib"))); err != nil {
 		t.Fatal(err)
 	}
-	installChat(t, front.Scripts())
+	installChat(t, filepath.Join(project, "scripts"))
+	stationtest.Shell(t, project, front.URL, "station deploy --yes")
 	stationtest.Until(t, "all stations serve the chat", func() bool {
 		return c.Request("GET", first, "/objects/chat", "").Status == 200 && c.Request("GET", second, "/objects/chat", "").Status == 200
 	})

@@ -37,7 +37,7 @@ func TestClusterAlerts(t *testing.T) {
 			return a.Status == http.StatusOK && strings.Contains(strings.ToLower(a.Body), what)
 		})
 	}
-	writeScript(c.Members[1], t, "shop.lua", `function GET() error("no price") end`)
+	c.SaveSource(t, c.Members[1], "shop", `function GET() error("no price") end`)
 	stationtest.Until(t, "the shop fails", func() bool {
 		return c.Request(http.MethodGet, c.Members[0], "/objects/shop", "").Status == http.StatusInternalServerError
 	})

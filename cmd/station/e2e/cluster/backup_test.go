@@ -4,8 +4,6 @@ package cluster_test
 
 import (
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -38,35 +36,26 @@ func TestClusterBackup(t *testing.T) {
 			t.Fatalf("%s: got %d %s, want the count %d", object, a.Status, a.Body, want)
 		}
 	}
-	awaitFile := func(name, want string) { // an empty want means that the file does not exist
+	awaitSource := func(name, want string) { // an empty want means that the script is out of service
 		t.Helper()
 		for _, m := range c.Members {
 			stationtest.Until(t, name+" is up to date on "+m.ID, func() bool {
-				text, _ := os.ReadFile(filepath.Join(m.Scripts(), name))
-				return string(text) == want
+				text, _ := c.Source(m, name)
+				return text == want
 			})
 		}
 	}
 	objects := []string{"a", "b", "c"}
-	module := filepath.Join(c.Members[0].Scripts(), "lib", "step.lua")
-	if err := os.MkdirAll(filepath.Dir(module), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := stationtest.WriteNew(module, "return { size = 1 }"); err != nil {
-		t.Fatal(err)
-	}
-	awaitFile("lib/step.lua", "return { size = 1 }")
+	c.SaveSource(t, c.Members[0], "lib_step", "return { size = 1 }")
+	awaitSource("lib_step", "return { size = 1 }")
 	for i, object := range append(objects, "removed") {
 		c.SaveSource(t, c.Members[0], object, script)
 		c.Move(t, object, c.Members[(i+1)%3])
 		count(object, 1)
 	}
-	awaitFile("removed.lua", script)
-	stationtest.Until(t, "the removed script is out of service", func() bool {
-		_ = os.Remove(filepath.Join(c.Members[0].Scripts(), "removed.lua")) // it may be gone already
-		return c.Request(http.MethodGet, c.Members[2], "/api/objects/removed/source", "").Status == http.StatusNotFound
-	})
-	awaitFile("removed.lua", "")
+	awaitSource("removed", script)
+	mustRun(c.Members[0], "station pull --yes && station deploy --yes && rm scripts/removed.lua && station deploy --prune --yes")
+	awaitSource("removed", "")
 	mustRun(c.Members[2], "station backup create backup.tar")
 	for _, object := range objects {
 		count(object, 2)
@@ -75,14 +64,14 @@ func TestClusterBackup(t *testing.T) {
 
 	checkRestored := func() {
 		t.Helper()
-		awaitFile("lib/step.lua", "return { size = 1 }")
+		awaitSource("lib_step", "return { size = 1 }")
 		for i, object := range objects {
-			awaitFile(object+".lua", script)
+			awaitSource(object, script)
 			c.AwaitEqual(t, object)
 			c.Move(t, object, c.Members[i%len(c.Members)])
 			count(object, 2)
 		}
-		awaitFile("removed.lua", "")
+		awaitSource("removed", "")
 		c.SaveSource(t, c.Members[0], "removed", script)
 		count("removed", 2)
 	}

@@ -3,24 +3,11 @@
 package cluster_test
 
 import (
-	"errors"
 	"net/http"
-	"os"
-	"path/filepath"
-	"testing"
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
-
-// writeScript writes a file to a member's scripts folder.
-func writeScript(m *stationtest.Member, t *testing.T, name, text string) {
-	t.Helper()
-	name = filepath.Join(m.Scripts(), name)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, []byte(text), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // post calls an object on the running stations in round-robin order, starting at index turn, until the result is not retryable.
 func post(c *stationtest.Cluster, turn int, object string) (a stationtest.Result) {

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
@@ -29,7 +29,7 @@ func TestClusterOfThree(t *testing.T) {
 	}{
 		{"increments", countTogether},
 		{"dry runs", dryRunEverywhere},
-		{"files", saveFiles},
+		{"saves", saveEverywhere},
 		{"old files", startWithOldFiles},
 		{"the leader is killed", loseLeader},
 		{"no leader", loseQuorum},
@@ -93,17 +93,17 @@ func countAt(c *stationtest.Cluster, t *testing.T, counter string, objects []str
 	}
 }
 
-// saveFiles writes a script file on one station, and then identical files on all stations.
-func saveFiles(t *testing.T, c *stationtest.Cluster) {
+// saveEverywhere saves a script through one station, and then identical scripts through all stations.
+func saveEverywhere(t *testing.T, c *stationtest.Cluster) {
 	text := "function GET() return 'saved' end"
-	writeScript(c.Members[2], t, "saved.lua", text)
-	stationtest.Within(t, "deploying a file to all stations", c.AwaitSource(t, "saved", text, 1), time.Second)
+	c.SaveSource(t, c.Members[2], "saved", text)
+	stationtest.Within(t, "spreading a script to all stations", c.AwaitSource(t, "saved", text, 1), time.Second)
 
 	user := "local m = require('shared')\nfunction GET() return m.text end"
 	for _, text := range []string{"return { text = 'one' }", "return { text = 'two' }"} {
 		for _, m := range c.Members {
-			writeScript(m, t, "lib/shared.lua", text)
-			writeScript(m, t, "user.lua", user)
+			c.SaveSource(t, m, "lib_shared", text)
+			c.SaveSource(t, m, "user", user)
 		}
 		want := strings.Fields(text)[4]
 		stationtest.Until(t, "all stations return "+want, func() bool {
@@ -112,24 +112,8 @@ func saveFiles(t *testing.T, c *stationtest.Cluster) {
 			})
 		})
 	}
-	awaitFilesLoaded(c, t)
 	c.AwaitSource(t, "lib_shared", "return { text = 'two' }", 2)
 	c.AwaitSource(t, "user", user, 2)
-}
-
-// awaitFilesLoaded waits until every station has loaded all files written so far.
-func awaitFilesLoaded(c *stationtest.Cluster, t *testing.T) {
-	t.Helper()
-	for _, m := range c.Running() {
-		text := fmt.Sprintf("function GET() return %d end", time.Now().UnixNano())
-		writeScript(m, t, "quiet/"+m.ID+".lua", text)
-		stationtest.Until(t, "the last file is on all stations", func() bool {
-			return !slices.ContainsFunc(c.Running(), func(at *stationtest.Member) bool {
-				got, _ := c.Source(at, "quiet_"+m.ID)
-				return got != text
-			})
-		})
-	}
 }
 
 // startWithOldFiles restarts a station with outdated script files, one of which belongs to a deleted object.
@@ -146,18 +130,13 @@ func startWithOldFiles(t *testing.T, c *stationtest.Cluster) {
 	if a := c.Request(http.MethodDelete, c.Members[0], "/api/objects/deleted", ""); a.Status != http.StatusOK {
 		t.Fatalf("DELETE: %d %s", a.Status, a.Body)
 	}
-	for _, name := range []string{"aged.lua", "deleted.lua"} { // as in an older container image
-		writeScript(c.Members[2], t, name, old)
+	image := fstest.MapFS{"aged.lua": {Data: []byte(old)}, "deleted.lua": {Data: []byte(old)}} // as in an older container image
+	if err := os.CopyFS(c.Members[2].Scripts(), image); err != nil {
+		t.Fatal(err)
 	}
 	c.AwaitAllVoting(t)
-	awaitFilesLoaded(c, t)
 	c.AwaitSource(t, "aged", now, 2)
 	c.AwaitSource(t, "deleted", "", 0)
-	stationtest.Until(t, "the files are up to date", func() bool {
-		aged, err := os.ReadFile(filepath.Join(c.Members[2].Scripts(), "aged.lua"))
-		_, gone := os.Stat(filepath.Join(c.Members[2].Scripts(), "deleted.lua"))
-		return err == nil && string(aged) == now && os.IsNotExist(gone)
-	})
 }
 
 // callAll repeatedly calls each station's object through all of the given stations, until stop is called.
@@ -209,8 +188,7 @@ func loseLeader(t *testing.T, c *stationtest.Cluster) {
 	}
 }
 
-// loseQuorum kills two of three stations. The third must keep serving calls, reject saves through the API, and hold edited files as
-// pending.
+// loseQuorum kills two of three stations. The third must keep serving calls, and reject saves until there is a leader again.
 func loseQuorum(t *testing.T, c *stationtest.Cluster) {
 	left := c.Members[1]
 	object, edited := c.CreateCounterAt(t, left, "left"), c.CreateCounterAt(t, left, "edited")
@@ -222,7 +200,6 @@ func loseQuorum(t *testing.T, c *stationtest.Cluster) {
 	c.AwaitSeen(t)
 
 	edit := "function POST() return 'edited' end"
-	writeScript(left, t, edited+".lua", edit)
 	var saves sync.WaitGroup
 	saves.Go(func() {
 		if a := c.PutSource(left, object, edit); a.Status != http.StatusServiceUnavailable {
@@ -240,13 +217,8 @@ func loseQuorum(t *testing.T, c *stationtest.Cluster) {
 	if got, version := c.Source(left, object); got != stationtest.CounterScript || version != 1 {
 		t.Errorf("a rejected save left version %d: %s", version, got)
 	}
-	stationtest.Until(t, "the file is pending", func() bool {
-		return strings.Contains(c.Request(http.MethodGet, left, "/api/objects/"+edited+"", "").Body, `"pending"`)
-	})
-	if a := c.Request(http.MethodPost, left, "/objects/"+edited, ""); a.Count == 0 {
-		t.Errorf("call while a file is pending: %d %s", a.Status, a.Body)
-	}
 	c.Start(t, c.Members[0])
+	c.SaveSource(t, left, edited, edit)
 	c.AwaitSource(t, edited, edit, 2)
 	c.AwaitSource(t, "refused", "", 0)
 }

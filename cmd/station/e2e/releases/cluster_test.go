@@ -3,6 +3,7 @@
 package releases_test
 
 import (
+	"fmt"
 	"net/http"
 	"sync"
 	"testing"
@@ -37,10 +38,10 @@ func TestClusterKilledDuringDeployment(t *testing.T) {
 			all.Wait()
 		})
 		c.AwaitAllVoting(t)
-		got := liveRelease(t, via.URL, via.Scripts())
+		got := liveRelease(t, via.URL)
 		wantOldOrNew(t, got, live, n, err)
 		for _, m := range c.Members {
-			if other := liveRelease(t, m.URL, m.Scripts()); other != got {
+			if other := liveRelease(t, m.URL); other != got {
 				t.Fatalf("%s runs release %d, but %s runs release %d", m.ID, other, via.ID, got)
 			}
 		}
@@ -67,7 +68,7 @@ func TestClusterSerializesDeployments(t *testing.T) {
 	var requests []apitypes.DeployRequest
 	for i, m := range c.Members {
 		c.AwaitSource(t, "only_r0", release(0)["only/r0.lua"], 1)
-		liveRelease(t, m.URL, m.Scripts())
+		liveRelease(t, m.URL)
 		r := request(i + 1)
 		var plan apitypes.DeployPlan
 		must(t, send(client, http.MethodPost, m.URL+"/api/deployments/plan", r, &plan))
@@ -80,7 +81,7 @@ func TestClusterSerializesDeployments(t *testing.T) {
 		all.Go(func() { results[i] = deploy(m.URL, requests[i]) })
 	}
 	all.Wait()
-	live := liveRelease(t, founder.URL, founder.Scripts())
+	live := liveRelease(t, founder.URL)
 	for i, err := range results {
 		if (err == nil) != (live == i+1) {
 			t.Errorf("release %d is live, and deploying release %d returned %v", live, i+1, err)
@@ -93,7 +94,29 @@ func TestClusterSerializesDeployments(t *testing.T) {
 	eventually(t, "deploying", func() error { return deploy(founder.URL, request(5)) })
 	must(t, deploy(c.Members[1].URL, apitypes.DeployRequest{Undo: true, Message: "4"}))
 	c.AwaitAllVoting(t)
-	if got := liveRelease(t, down.URL, down.Scripts()); got != 4 {
+	if got := liveRelease(t, down.URL); got != 4 {
 		t.Errorf("the station that was down runs release %d, want 4", got)
 	}
+}
+
+func TestStoredCodeSurvivesInCluster(t *testing.T) {
+	c := &stationtest.Cluster{T: t, Client: client}
+	var folders []string
+	for i := range 3 {
+		m := &stationtest.Member{ID: fmt.Sprint("station", i+1), Dir: t.TempDir(), Address: stationtest.FreeAddress(t)}
+		m.Advertised = m.Address
+		if i > 0 {
+			m.Join = c.Members[0].Address
+		}
+		c.Members = append(c.Members, m)
+		folders = append(folders, m.Scripts())
+	}
+	restartWithEveryFolder(t, folders, func() (all []*stationtest.Process) {
+		for _, m := range c.Members {
+			c.Start(t, m)
+			all = append(all, m.Process)
+		}
+		c.AwaitAllVoting(t)
+		return all
+	})
 }

@@ -117,8 +117,8 @@ func call(c *http.Client, url, object string) (int, error) {
 }
 
 // liveRelease returns the release that a station is running. It fails the test unless all sources belong to the newest deployment. It then
-// waits until the scripts folder and the responses also match that deployment.
-func liveRelease(t *testing.T, url, scripts string) (n int) {
+// waits until the responses also match that deployment.
+func liveRelease(t *testing.T, url string) (n int) {
 	t.Helper()
 	var tree apitypes.SourceTree
 	eventually(t, "listing the sources", func() error { return send(client, http.MethodGet, url+"/api/sources", nil, &tree) })
@@ -150,14 +150,6 @@ func liveRelease(t *testing.T, url, scripts string) (n int) {
 			return err
 		})
 	}
-	eventually(t, "the scripts folder has the release", func() error {
-		for path, text := range want {
-			if got, err := os.ReadFile(filepath.Join(scripts, path)); string(got) != text {
-				return errors.Join(fmt.Errorf("%s contains %q", path, got), err)
-			}
-		}
-		return nil
-	})
 	return n
 }
 

@@ -14,12 +14,12 @@ import (
 // TestStandbyFinishesDeployment checks that a station with an empty disk completes a deployment that a killed station left unfinished.
 func TestStandbyFinishesDeployment(t *testing.T) {
 	url := pgtest.Database(t)
-	launch := func() (s *stationtest.Station, scripts string) {
-		work, scripts := emptyWorkDir(t)
+	launch := func() *stationtest.Station {
+		work := t.TempDir()
 		must(t, stationtest.WriteNew(filepath.Join(work, "station.hcl"), "lease_seconds = 3600\n"+stationtest.PostgresConfig(url)))
-		return stationtest.LaunchIn(t, work), scripts
+		return stationtest.LaunchIn(t, work)
 	}
-	s, _ := launch()
+	s := launch()
 	must(t, deploy(s.URL, request(1)))
 
 	// Make the database reject changes to one object's record, so that the deployment fails after saving the modules.
@@ -33,8 +33,8 @@ func TestStandbyFinishesDeployment(t *testing.T) {
 	pgtest.ExpireLease(t, url)
 	pgtest.Exec(t, url, `DROP TRIGGER reject ON station.kv`)
 
-	s, scripts := launch()
-	if got := liveRelease(t, s.URL, scripts); got != 2 {
+	s = launch()
+	if got := liveRelease(t, s.URL); got != 2 {
 		t.Errorf("release %d is live, want 2", got)
 	}
 	if !strings.Contains(s.Logs.String(), "finishing an interrupted deployment") {
@@ -42,6 +42,10 @@ func TestStandbyFinishesDeployment(t *testing.T) {
 	}
 	s.Shutdown()
 
-	s, scripts = launch() // the pruned script stays out of service
-	liveRelease(t, s.URL, scripts)
+	s = launch() // the pruned script stays out of service
+	liveRelease(t, s.URL)
+}
+
+func TestStoredCodeSurvivesOnPostgres(t *testing.T) {
+	restartOneStation(t, "lease_seconds = 3600\n"+stationtest.PostgresConfig(pgtest.Database(t)))
 }

@@ -3,7 +3,11 @@
 package releases_test
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -91,8 +95,14 @@ func wantOldOrNew(t *testing.T, got, old, next int, err error) {
 }
 
 func TestKilledDuringDeployment(t *testing.T) {
+	t.Run("watching", func(t *testing.T) { killDuringDeployments(t, true) })
+	t.Run("server", func(t *testing.T) { killDuringDeployments(t, false) })
+}
+
+func killDuringDeployments(t *testing.T, watch bool) {
 	random := testenv.Rand(t)
 	work, scripts := emptyWorkDir(t)
+	must(t, stationtest.WriteNew(filepath.Join(work, "station.hcl"), fmt.Sprintln("watch =", watch)))
 	s := stationtest.LaunchIn(t, work)
 	took := timeDeployment(t, s.URL)
 	kills := testenv.Size(3, 25)
@@ -100,11 +110,26 @@ func TestKilledDuringDeployment(t *testing.T) {
 	for n := 2; n < 2+kills; n++ {
 		err := interrupt(t, s.URL, n, time.Duration(random.Int64N(int64(took))), s.Kill)
 		s = stationtest.LaunchIn(t, work)
-		got := liveRelease(t, s.URL, scripts)
+		got := liveRelease(t, s.URL)
+		if watch {
+			awaitFiles(t, scripts, release(got))
+		}
 		wantOldOrNew(t, got, live, n, err)
 		kept += stationtest.BoolToInt(got == live)
 		resumed += stationtest.BoolToInt(strings.Contains(s.Logs.String(), "finishing an interrupted deployment"))
 		live = got
 	}
 	t.Logf("%d kills within %v: the old release stayed %d times, and the station finished the new one %d times", kills, took, kept, resumed)
+}
+
+func awaitFiles(t *testing.T, scripts string, want map[string]string) {
+	t.Helper()
+	eventually(t, "the scripts folder has the release", func() error {
+		for path, text := range want {
+			if got, err := os.ReadFile(filepath.Join(scripts, path)); string(got) != text {
+				return errors.Join(fmt.Errorf("%s contains %q", path, got), err)
+			}
+		}
+		return nil
+	})
 }

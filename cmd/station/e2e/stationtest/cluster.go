@@ -55,7 +55,7 @@ type Member struct {
 	At         atomic.Pointer[string] // the current URL; safe to read during a restart
 }
 
-// NewCluster starts a cluster of n stations with empty script folders and additional environment variables.
+// NewCluster starts a cluster of n stations with no scripts and with additional environment variables.
 func NewCluster(t *testing.T, n int, env ...string) *Cluster {
 	t.Helper()
 	return (&Cluster{T: t, Client: OneShotClient(), Env: env}).Grow(t, n)
@@ -81,9 +81,6 @@ func (c *Cluster) Add(t *testing.T) *Member {
 	}
 	if up := c.Running(); len(up) > 0 {
 		m.Join = up[0].Advertised
-	}
-	if err := os.Mkdir(m.Scripts(), 0o755); err != nil {
-		t.Fatal(err)
 	}
 	c.Members = append(c.Members, m)
 	c.Start(t, m)
@@ -118,7 +115,7 @@ func (c *Cluster) Start(t *testing.T, m *Member) {
 	})
 }
 
-// Scripts returns the member's scripts folder.
+// Scripts returns the path of the member's scripts folder, which exists only if the test creates it.
 func (m *Member) Scripts() string { return filepath.Join(m.Dir, "scripts") }
 
 // IsUp reports whether the member's station is running.

@@ -67,7 +67,7 @@ func launch(t *testing.T, settings string, scripts map[string]string, flags ...s
 		write(t, filepath.Join(dir, "scripts", path), text)
 	}
 	cmd := stationtest.ServeCommand(t, "", "")
-	cmd.Args = append([]string{cmd.Path, "serve", "--listen", "127.0.0.1:0"}, flags...)
+	cmd.Args = append([]string{cmd.Path, "serve", "--listen", "127.0.0.1:0", "--watch=false"}, flags...)
 	cmd.Args = append(cmd.Args, "--station-id", fmt.Sprint("station", stations.Add(1)))
 	cmd.Dir = dir
 	return station{stationtest.Launch(t, cmd), dir}
@@ -136,8 +136,11 @@ func (s station) fill() {
 		station files put club_notes numbers.txt numbers.txt
 		station state set retired kept 1
 		station rm deleted --yes
+		rm scripts/deleted.lua
+		station deploy --yes
 		rm scripts/retired.lua
-		echo '<h1>Edited</h1>' > scripts/club/notes/page.html`)
+		echo '<h1>Edited</h1>' > scripts/club/notes/page.html
+		station deploy --prune --yes`)
 	s.await("station run club_notes", "Edited")
 	s.await("station run retired", "no object")
 }
@@ -199,7 +202,10 @@ func TestTakeover(t *testing.T) {
 	}
 
 	s = launch(t, settings, nil, "--scripts", "not/yet/there")
-	s.run(`echo '<h1>Again</h1>' > not/yet/there/club/notes/page.html`)
+	s.run(`
+		station pull --yes
+		echo '<h1>Again</h1>' > scripts/club/notes/page.html
+		station deploy --yes`)
 	s.await("station run club_notes", "Again")
 	s.run("station jobs run club_notes reminder")
 	s.await("station state get club_notes reminded", "true")
@@ -288,7 +294,7 @@ func TestMigrateStorage(t *testing.T) {
 		backup := filepath.Join(t.TempDir(), "migration.tar")
 		s.run("station backup create " + backup)
 		s.Shutdown()
-		s = launch(t, settings, nil, "--scripts", t.TempDir())
+		s = launch(t, settings, nil)
 		s.run("station backup restore " + backup)
 		if settings == postgres { // the restored objects must survive a takeover too
 			s.Shutdown()
