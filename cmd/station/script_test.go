@@ -117,7 +117,8 @@ func scriptMailServer(ts *testscript.TestScript, _ bool, args []string) {
 //	mailserver [N]              start an SMTP server that rejects the first N emails and saves the rest in emails/
 //	bolt FILE                   write a settings file that selects the plugin in sdk/examples/storage-bolt
 //
-// The scripts also run on other storage plugins. $STORAGE is the plugin's name, and the conditions [tsv] and [postgres] test for it.
+// The scripts also run on other storage plugins. $STORAGE is the plugin's name, and the conditions [tsv] and [postgres] test for it. The
+// condition [watch] is true if a station on that storage watches its scripts folder.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/script/*.txtar")
 	if err != nil || len(files) == 0 {
@@ -152,6 +153,9 @@ func runScriptsOn(t *testing.T, files []string, storage scriptStorage) {
 		Files:               files,
 		RequireExplicitExec: true,
 		Condition: func(name string) (bool, error) {
+			if name == "watch" {
+				return storage.name != "postgres", nil
+			}
 			if name == "tsv" || name == "postgres" {
 				return name == storage.name, nil
 			}

@@ -205,7 +205,7 @@ func TestTakeover(t *testing.T) {
 	s.run(`
 		station pull --yes
 		echo '<h1>Again</h1>' > scripts/club/notes/page.html
-		station deploy --yes`)
+		station deploy --force --yes`)
 	s.await("station run club_notes", "Again")
 	s.run("station jobs run club_notes reminder")
 	s.await("station state get club_notes reminded", "true")
