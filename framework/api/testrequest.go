@@ -32,7 +32,7 @@ func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestR
 	c := newComponents(Parts{
 		Kernel:    &kernel.Dispatcher{Options: kernel.Options{Limits: site.Limits}}, // only the limits are read
 		Sources:   scripts,
-		Views:     observe.NewViews(observe.Options{Sources: scripts}),
+		Views:     observe.NewViews(observe.Options{Redaction: scripts.Access.Redaction}),
 		Cluster:   &membership.Standalone{},
 		Listeners: events.NewQuota(events.DefaultLimits()),
 	})
