@@ -88,7 +88,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 	original, want := everyKindOfFile(t)
 	for _, pattern := range []string{
 		"state/shop/base.tsv", "state/shop/middle.tsv", "state/shop/state.tsv", "state/shop", "state/station.internal.tokens/state.tsv",
-		"versions/shop/metadata.tsv", "versions/shop/v3.lua", "versions/shop/v4.lua", "versions/lib_m/v1.lua", "versions/lib_m",
+		"versions/shop/metadata.tsv", "versions/shop/v2.lua", "versions/shop/v3.lua", "versions/lib_m/v1.lua", "versions/lib_m",
 		"files/shop/index.tsv", "files/shop/a.txt", "journal/*.tsv", "objects.tsv", "station.tsv", "logs/shop/log.tsv",
 	} {
 		for _, how := range []string{"change", "truncate", "remove"} {

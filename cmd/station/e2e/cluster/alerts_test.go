@@ -50,6 +50,7 @@ func TestClusterAlerts(t *testing.T) {
 	for _, m := range c.Members[1:] {
 		reports(m, "the station station1 is not responding")
 	}
+	time.Sleep(20 * time.Second) // most of the alert delay, which would otherwise use up the timeout of the wait below
 	stationtest.Until(t, "an alert arrives", func() bool { mu.Lock(); defer mu.Unlock(); return len(alerts) > 0 })
 	mu.Lock()
 	defer mu.Unlock()

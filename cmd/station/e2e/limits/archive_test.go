@@ -30,8 +30,8 @@ end
 function DELETE() state.delete("gone") files.delete("gone") log.error("deleted") end
 function GET() return tostring(state.get("number")) end`
 
-// importTraces matches the lines that an import changes: its note in the history, and the number of keys.
-var importTraces = regexp.MustCompile(`(?m)^(.*past\+@|keys\t).*\n`)
+// importTraces matches what an import under another ID changes: its note in the history, the number of keys, and the versions' paths.
+var importTraces = regexp.MustCompile(`(?m)^(.*past\+@|keys\t).*\n| path=.*`)
 
 // parts returns the entries of an archive, except object.tsv, which identifies the commit.
 func parts(t *testing.T, archive []byte) map[string]string {
