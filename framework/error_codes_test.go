@@ -64,7 +64,7 @@ var publicCodes = map[string]map[string]string{
 		"deployment_conflict":   "The release would overwrite a file that was changed on the station. Pull the change, or force it.",
 		"deployment_unfinished": "A deployment is still being applied. The station finishes it as soon as storage allows.",
 		"nothing_to_undo":       "There is no deployment to undo, or its earlier versions are no longer stored.",
-		"past_migration":        "The undo would go back past a migration, which it does not reverse. Force the undo to do it anyway.",
+		"past_migration":        "A deployment, undo or rollback would go back past a migration. Force it to do so anyway.",
 		"plan_changed":          "The station's sources or the release have changed since the plan was made. Nothing was deployed.",
 
 		"cursor_unchanged": "A migration returned the cursor that it was called with, so it would never finish.",

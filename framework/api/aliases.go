@@ -122,6 +122,7 @@ func (x dispatcher) rollbackAlias(object id.Object, c *model.Call) error {
 	request := apitypes.RollbackRequest{
 		VersionID: json.Number(values["version_id"]),
 		Message:   values["message"],
+		Force:     values["force"] == "true",
 	}
 	if isJSON(c.Type) {
 		if err := jsonFields(c.Body, "rollback", &request); err != nil {

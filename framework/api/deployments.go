@@ -72,6 +72,8 @@ func (x deploymentHandler) planDeployment(ctx context.Context, _ id.Object, _ ar
 		Changes:      convertAll(p.Items, toPlannedChange),
 		Conflicts:    convertAll(p.Conflicts, toDeployConflict),
 		Problems:     convertAll(p.Problems, toDeployProblem),
+		ProblemCount: p.ProblemCount,
+		Notes:        orNil(convertAll(p.Notes(), toDeployNote)),
 		Warnings:     toWarnings(p.Warnings),
 		Prunable:     orEmpty(p.Prunable),
 		TestsPassed:  p.Passed,
@@ -211,11 +213,17 @@ func toDeployChange(c *deploys.Change) apitypes.DeployChange {
 func toPlannedChange(item *deploys.Item) apitypes.DeployChange {
 	c := toDeployChange(&item.Change)
 	c.Files, c.Uses, c.Hosts, c.PastMigrations = orNil(item.Files), orNil(item.Uses), orNil(item.Hosts), orNil(item.PastMigrations)
+	c.FinishedMigrations = item.FinishedMigrations
+	if len(item.OrphanedJobs) > 0 {
+		c.OrphanedJobs = item.OrphanedJobs
+	}
 	for _, m := range item.Migrations {
 		c.Migrations = append(c.Migrations, apitypes.DeployMigration(m))
 	}
 	return c
 }
+
+func toDeployNote(n *deploys.Note) apitypes.DeployNote { return apitypes.DeployNote(*n) }
 
 func toDeployConflict(c *deploys.Conflict) apitypes.DeployConflict {
 	return apitypes.DeployConflict{

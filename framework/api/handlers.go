@@ -85,10 +85,11 @@ type sourceHandler struct {
 	*exchange
 	Sources *sources.Manager
 	Store   Store
+	Deploy  *deploys.Manager
 }
 
 func (sourceHandler) bind(x *exchange, c *components) sourceHandler {
-	return sourceHandler{x, c.Sources, c.Store}
+	return sourceHandler{x, c.Sources, c.Store, c.Deploy}
 }
 
 // objectHandler lists objects and reports their status.

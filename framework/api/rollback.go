@@ -40,11 +40,14 @@ func (x sourceHandler) rollbackTo(ctx context.Context, object id.Object, request
 	}
 	p := sources.Publication{Object: object, Message: request.Message, IfMatch: match}
 	p.Author, _ = x.actor()
-	done, err := x.Sources.Rollback(ctx, p, version)
+	done, notes, err := x.Deploy.Rollback(ctx, p, version, request.Force)
 	if err != nil {
 		return nil, err
 	}
 	x.entry.Detail = fmt.Sprintf("version %d, a copy of version %d", done.Version, version)
+	if request.Force {
+		x.entry.Detail += ", forced"
+	}
 	message := fmt.Sprintf("Rolled back to version %d", version) + relinked(done.Published)
 	if len(done.Older) > 0 {
 		message += " with its older " + strings.Join(done.Older, ", ")
@@ -61,5 +64,6 @@ func (x sourceHandler) rollbackTo(ctx context.Context, object id.Object, request
 		ObjectID:     object,
 		Unchanged:    !done.Created,
 		OlderModules: done.Older,
+		Notes:        orNil(convertAll(notes, toDeployNote)),
 	}, nil
 }

@@ -88,6 +88,7 @@ var scriptOperations = []operation{
 		at:      anyStation,
 		needs:   deploy,
 		body:    jsonBody[apitypes.RollbackRequest](),
+		timeout: deployTimeout,
 		serve:   returns(sourceHandler.rollback),
 	},
 }

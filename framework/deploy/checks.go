@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scripttest"
 	"github.com/dbbasic/station/sdk/errs"
@@ -54,16 +52,10 @@ func (p *Problem) String() string {
 	return text + ": " + p.Message
 }
 
-// Migration is the dry run of a pending migration.
-type Migration struct {
-	Name     string
-	Batches  int // batches that the dry run completed
-	Finished bool
-}
-
 // addProblem records a failed check. If the message starts with a file name and line number, that location is used instead of the step's
 // path and the line argument.
 func (p *Plan) addProblem(check Check, s *sources.Step, name, message string, line int) {
+	p.ProblemCount++
 	if len(p.Problems) == maxProblems {
 		return
 	}
@@ -78,19 +70,13 @@ func (p *Plan) addProblem(check Check, s *sources.Step, name, message string, li
 	})
 }
 
-// check runs a plan's tests and performs dry runs of its migrations. All of the plan's scripts must have loaded. An undo skips the tests:
-// its scripts have been in service before, and a failing test must not block an operator who is trying to recover from a problem.
-func (m *Manager) check(ctx context.Context, p *Plan) error {
+// test runs a plan's tests. All of the plan's scripts must have loaded. An undo skips the tests: its scripts have been in service before,
+// and a failing test must not block an operator who is trying to recover from a problem.
+func (m *Manager) test(ctx context.Context, p *Plan) error {
 	objects := m.Sources.Runner.TestObjects("", p.steps) // a deployment needs a token for the whole station
 	for i := range p.steps {
 		s := &p.steps[i]
-		if s.Script == nil {
-			continue
-		}
-		if err := m.tryMigrations(ctx, p, s, &p.Items[i]); err != nil {
-			return err
-		}
-		if p.request.Undo {
+		if s.Script == nil || p.request.Undo {
 			continue
 		}
 		if err := m.runTests(ctx, p, s, objects); err != nil {
@@ -98,42 +84,6 @@ func (m *Manager) check(ctx context.Context, p *Plan) error {
 		}
 	}
 	return nil
-}
-
-func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step, item *Item) error {
-	report, err := migrate.DryRun(ctx, m.Sources.Kernel, s.Object, s.Script)
-	for _, status := range report.Migrations {
-		item.Migrations = append(item.Migrations, Migration{Name: status.Name, Batches: status.Batches, Finished: status.Done})
-		if status.Err != nil {
-			p.addProblem(MigrationCheck, s, status.Name, errs.From(status.Err).Text(), errs.From(status.Err).Line)
-		}
-	}
-	return err
-}
-
-// pastMigrations returns the migrations that might have changed data and are listed in the running script but not in the next one.
-func (m *Manager) pastMigrations(ctx context.Context, running, next sources.Served) (past []string, err error) {
-	var names [2][]string
-	for i, script := range []*sources.Script{running.Script, next.Script} {
-		declared, err := m.Sources.Access.Declared(ctx, script)
-		if err != nil {
-			return nil, err
-		}
-		if declared.Late {
-			return nil, errs.New(errs.Busy, "", "%s took too long to load, so its migrations could not be checked. Try again.", next.Path)
-		}
-		names[i] = declared.Migrations
-	}
-	all, err := m.Migrations.Status(ctx, running.Object, names[0])
-	stopped := false // a migration has failed, so it and the later ones make no progress
-	for _, s := range all {
-		stopped = stopped || s.State == migrate.Failed
-		untouched := stopped && !s.Done && s.Batches == 0
-		if !untouched && slices.Contains(names[0], s.Name) && !slices.Contains(names[1], s.Name) {
-			past = append(past, s.Name)
-		}
-	}
-	return past, err
 }
 
 func (m *Manager) runTests(ctx context.Context, p *Plan, s *sources.Step, objects scripttest.Objects) error {

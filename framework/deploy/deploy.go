@@ -12,12 +12,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/reserved"
+	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -36,6 +38,8 @@ var finishTime = 5 * time.Second
 type Options struct {
 	Sources    *sources.Manager
 	Migrations *migrate.Runner
+	Jobs       *scheduler.Admin
+	Cluster    membership.Cluster
 	Local      *reserved.Table    // holds the records of a standalone station
 	Registry   *registry.Registry // holds the records of a cluster; nil on a standalone station
 	Log        *slog.Logger

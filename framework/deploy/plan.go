@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -30,7 +29,7 @@ type Request struct {
 
 	Undo  bool // restore the sources from before the newest deployment that has not been undone
 	Prune bool // take sources out of service that were deployed earlier but are not in Files
-	Force bool // overwrite conflicts, and let an undo go back past a migration
+	Force bool // overwrite conflicts, and go back past a migration
 
 	Author  string
 	Message string
@@ -49,6 +48,7 @@ type Plan struct {
 	Prunable  []string        // without Request.Prune, the paths that it would take out of service
 
 	Passed, Failed, Skipped int // numbers of tests
+	ProblemCount            int // includes the problems that did not fit in Problems
 
 	request     Request
 	set         sources.ChangeSet
@@ -64,11 +64,10 @@ type Plan struct {
 // Item is a planned Change.
 type Item struct {
 	Change
-	Files          []string    // for an update, the paths of the script and embedded files that differ
-	Uses           []string    // paths of the changed modules that the object uses
-	Hosts          []string    // host names that the new version declares
-	Migrations     []Migration // pending migrations, in order
-	PastMigrations []string    // migrations that an undo goes back past
+	Impact
+	Files []string // for an update, the paths of the script and embedded files that differ
+	Uses  []string // paths of the changed modules that the object uses
+	Hosts []string // host names that the new version declares
 }
 
 // Plan returns what Deploy would do, without changing anything or blocking saves. Conflicts and failed checks are part of the
@@ -97,10 +96,13 @@ func (m *Manager) plan(ctx context.Context, r Request, passed bool) (*Plan, erro
 			p.Warnings = model.MergeWarnings(p.Warnings, p.steps[i].Warnings())
 		}
 	}
+	if err := m.guard(ctx, p, !passed); err != nil {
+		return nil, err
+	}
 	if passed || !p.Ready() {
 		return p, nil
 	}
-	if err := m.check(ctx, p); err != nil {
+	if err := m.test(ctx, p); err != nil {
 		return nil, err
 	}
 	if p.Ready() {
@@ -201,14 +203,11 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 // addItem adds a step to a plan, along with the step's load error and conflicts. running is the source that the step replaces.
 func (m *Manager) addItem(ctx context.Context, p *Plan, s *sources.Step, running sources.Served, mentioned bool) (err error) {
 	item := newItem(s)
-	switch {
-	case s.Err != nil:
+	if s.Err != nil {
 		p.addProblem(LoadCheck, s, "", errs.From(s.Err).Text(), errs.From(s.Err).Line)
-	case p.request.Undo && running.Script != nil && s.Script != nil:
-		item.PastMigrations, err = m.pastMigrations(ctx, running, s.Served)
 	}
 	var conflicts []Conflict
-	if err == nil && mentioned && s.Action != sources.Keep {
+	if mentioned && s.Action != sources.Keep {
 		conflicts, err = m.findConflicts(ctx, p, s, running)
 	}
 	item.Forced = len(conflicts) > 0
@@ -337,7 +336,7 @@ func (p *Plan) Ready() bool { return p.obstacle() == nil }
 // obstacle returns the first reason why the plan cannot be applied, or nil.
 func (p *Plan) obstacle() error {
 	if len(p.Problems) > 0 {
-		return errs.New(errs.Conflict, "checks_failed", "Nothing was deployed, because a check failed. %s", &p.Problems[0])
+		return errs.New(errs.Conflict, "checks_failed", "Nothing was changed, because a check failed. %s", &p.Problems[0])
 	}
 	if p.request.Force {
 		return nil
@@ -345,14 +344,7 @@ func (p *Plan) obstacle() error {
 	if len(p.Conflicts) > 0 {
 		return p.Conflicts[0].err()
 	}
-	for _, item := range p.Items {
-		if len(item.PastMigrations) > 0 {
-			return errs.New(errs.Conflict, "past_migration",
-				"Nothing was undone because the earlier version of %s would run on data that the migration %s has converted. "+
-					"Force the undo if that version can handle the data.", item.Path, strings.Join(item.PastMigrations, ", "))
-		}
-	}
-	return nil
+	return p.pastMigration()
 }
 
 // deployment returns the record for the plan, or nil if nothing changes.

@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // Migrator is the interface through which the kernel runs migrations. Package migrate implements it. Only Await may block.
@@ -38,23 +39,24 @@ func (m inlineMigrator) Await(ctx context.Context, object id.Object) error {
 		if time.Since(began) > migration.DryRunTime {
 			return nil, errs.New(errs.Limit, "dry_run_limit", "The migrations of %q took too long for a dry run.", object)
 		}
-		return m.d.Migrate(ctx, object, name)
+		b, err := m.d.Migrate(ctx, object, name)
+		return b.Pending, err
 	})
 	return err
 }
 
-// Migrate runs one migration.Batch and returns the migrations that are still pending. It returns the same errors as Invoke.
-func (d *Dispatcher) Migrate(ctx context.Context, object id.Object, name string) ([]migration.Marker, error) {
+// Migrate runs one migration.Batch and returns it with its results. It returns the same errors as Invoke.
+func (d *Dispatcher) Migrate(ctx context.Context, object id.Object, name string) (migration.Batch, error) {
 	o, err := d.inService(object)
 	if err != nil {
-		return nil, err
+		return migration.Batch{}, err
 	}
 	c := model.MigrationCall(object, name)
 	c.Deadline = time.Now().Add(d.Limits.MaxTime) // includes queueing time; the script still has the usual time limit
 	t := &task{call: &c, ctx: ctx, deadline: c.Deadline, rank: rankInternal}
 	defer d.dropUploads(t)
 	err = o.do(t)
-	return c.Batch.Pending, err
+	return *c.Batch, err
 }
 
 // afterMigrations waits for the object's migrations and then requeues a task that was rejected with migration.ErrPending. As with loading a
@@ -73,13 +75,13 @@ func (o *object) afterMigrations(t *task, err error) error {
 	return err
 }
 
-// Sandbox calls fn with a dry-run Dispatcher, like the one that Try uses, in which the given object runs a draft. It returns fn's error
-// unless the dry run itself failed.
-func (d *Dispatcher) Sandbox(ctx context.Context, object id.Object, draft Program, fn func(*Dispatcher) error) error {
+// Sandbox calls fn with a dry-run Dispatcher, like the one that Try uses, in which the given object runs a draft. It returns the dry
+// run's commits, and fn's error unless the dry run itself failed.
+func (d *Dispatcher) Sandbox(ctx context.Context, object id.Object, draft Program, fn func(*Dispatcher) error) ([]storage.Commit, error) {
 	p := newDryRun(ctx, d, nil)
 	p.files = true
 	p.kernel.Serve(object, Source{Version: p.versionOf(object) + 1, Program: draft})
 	err := fn(p.kernel)
 	p.close()
-	return cmp.Or(p.failed, err)
+	return p.commits, cmp.Or(p.failed, err)
 }

@@ -103,6 +103,7 @@ func (vm *VM) runBatch(ctx context.Context, o model.Object, r *model.Request) (e
 	if err != nil || len(b.Pending) == 0 || b.Pending[0].Name != b.Name {
 		return err
 	}
+	b.MoreKeys = false // the kernel may run the call again
 	vm.enter(ctx, o, r)
 	defer vm.leave()
 	m, err := engine.Run(vm.VM, func(L *lua.LState) (migration.Marker, error) { return vm.session.RunMigration(L, b.Pending[0]) })
@@ -111,6 +112,9 @@ func (vm *VM) runBatch(ctx context.Context, o model.Object, r *model.Request) (e
 	}
 	if err == nil && m.Done {
 		err = o.Log(storage.Info, "migration "+m.Name+" finished", fmt.Appendf(nil, `{"batches":%d}`, m.Batches))
+	}
+	if err == nil && m.Done && b.MoreKeys {
+		err = o.Log(storage.Warning, "migration "+m.Name+" may have missed keys: its last state.list returned a cursor", nil)
 	}
 	if err != nil {
 		vm.Spend()

@@ -9,9 +9,11 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // Report is the result of a dry run.
@@ -19,9 +21,16 @@ type Report struct {
 	// Migrations lists the migrations that would run, in order. Each state shows how far the dry run got: Done, Failed, Running if the dry
 	// run stopped during the migration, or Pending if it stopped before the migration. The Batches count includes batches that were
 	// committed before the dry run.
-	Migrations []Status
+	Migrations []Result
 	// Stopped is a sentence that explains why the dry run ended early, or "" if it did not. Ending early is not considered a failure.
 	Stopped string
+}
+
+// Result describes the dry run of one migration.
+type Result struct {
+	Status
+	KeysChanged   int  // distinct keys that the migration set or deleted
+	CursorIgnored bool // the migration finished although its last state.list returned a cursor
 }
 
 // DryRun runs a draft's pending migrations on a snapshot of this station's replica without changing anything. The object does not need to
@@ -46,15 +55,18 @@ func dryRun(ctx context.Context, k *kernel.Dispatcher, object id.Object, draft P
 	}
 	limited, stop := context.WithCancel(ctx)
 	defer stop()
-	err = k.Sandbox(limited, object, draft, func(sandbox *kernel.Dispatcher) error {
-		pending, err := sandbox.Migrate(limited, object, "")
+	commits, err := k.Sandbox(limited, object, draft, func(sandbox *kernel.Dispatcher) error {
+		b, err := sandbox.Migrate(limited, object, "")
 		if err != nil {
 			return err
 		}
 		defer time.AfterFunc(limit, stop).Stop() // loading a cold object does not count
-		return report.run(pending, func(name string) ([]migration.Marker, error) { return sandbox.Migrate(limited, object, name) })
+		return report.run(b.Pending, func(name string) (migration.Batch, error) { return sandbox.Migrate(limited, object, name) })
 	})
-	at := slices.IndexFunc(report.Migrations, func(s Status) bool { return s.State == Running })
+	for i, m := range report.Migrations {
+		report.Migrations[i].KeysChanged = countKeys(commits, migration.RequestID(m.Name))
+	}
+	at := slices.IndexFunc(report.Migrations, func(s Result) bool { return s.State == Running })
 	switch {
 	case err == nil:
 	case at < 0 || ctx.Err() != nil:
@@ -69,22 +81,39 @@ func dryRun(ctx context.Context, k *kernel.Dispatcher, object id.Object, draft P
 	return report, nil
 }
 
+// countKeys returns the number of distinct keys that a request's commits change, not counting reserved keys.
+func countKeys(commits []storage.Commit, requestID string) int {
+	keys := map[string]bool{}
+	for i := range commits {
+		if commits[i].RequestID != requestID {
+			continue
+		}
+		for _, change := range commits[i].State {
+			if !keyspace.IsReserved(change.Key) {
+				keys[change.Key] = true
+			}
+		}
+	}
+	return len(keys)
+}
+
 // run runs the pending migrations and records their progress. If an error occurs, the unfinished migration is left in the Running state.
-func (r *Report) run(pending []migration.Marker, batch func(name string) ([]migration.Marker, error)) error {
+func (r *Report) run(pending []migration.Marker, batch func(name string) (migration.Batch, error)) error {
 	for _, m := range pending {
-		r.Migrations = append(r.Migrations, Status{Marker: m, State: Pending})
+		r.Migrations = append(r.Migrations, Result{Status: Status{Marker: m, State: Pending}})
 	}
 	for i := range r.Migrations {
 		s := &r.Migrations[i]
 		for s.State = Running; s.State == Running; {
-			left, err := batch(s.Name)
+			b, err := batch(s.Name)
 			if err != nil {
 				return err
 			}
-			if len(left) > 0 && left[0].Name == s.Name {
-				s.Marker = left[0]
+			if len(b.Pending) > 0 && b.Pending[0].Name == s.Name {
+				s.Marker = b.Pending[0]
 			} else {
 				s.Marker, s.State = migration.Marker{Name: s.Name, Done: true, Batches: s.Batches + 1}, Done
+				s.CursorIgnored = b.MoreKeys
 			}
 		}
 	}

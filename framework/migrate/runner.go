@@ -286,7 +286,7 @@ func (r *Runner) batch(w *worker, name string) ([]migration.Marker, error) {
 			return r.storedPending(w.object, program)
 		}
 	}
-	pending, err := r.Kernel.Migrate(r.ctx, w.object, name)
+	b, err := r.Kernel.Migrate(r.ctx, w.object, name)
 	if r.AfterBatch != nil {
 		r.AfterBatch()
 	}
@@ -295,7 +295,7 @@ func (r *Runner) batch(w *worker, name string) ([]migration.Marker, error) {
 		w.failure = nil
 		r.mu.Unlock()
 	}
-	return pending, err
+	return b.Pending, err
 }
 
 // begin records that a batch is starting and returns the script version that most recently went live. It discards any pending notification

@@ -219,6 +219,19 @@ func (a *Admin) eachFailedJob(ctx context.Context, object id.Object, yield func(
 	return err
 }
 
+// WaitingByFunction counts an object's waiting jobs by the function that they call. It ignores schedules, which change with the script.
+func (a *Admin) WaitingByFunction(ctx context.Context, object id.Object) (map[string]int, error) {
+	counts := map[string]int{}
+	q := storage.StateQuery{Object: object, Prefix: keyspace.Reserved, Limit: math.MaxInt}
+	_, err := a.eachJob(ctx, q, func(j *jobs.Job) bool {
+		if j.Run != "" && j.Schedule == nil && !j.GaveUp {
+			counts[j.Run]++
+		}
+		return !j.GaveUp // waiting jobs precede failed ones
+	})
+	return counts, err
+}
+
 // shortPayload is the maximum size, in bytes, of a payload that is included in a job listing.
 const shortPayload = 1 << 10
 

@@ -11,11 +11,13 @@ func (s *Server) createDeploy() part {
 	s.Deploy = deploy.New(deploy.Options{
 		Sources:    s.Sources,
 		Migrations: s.Migrations,
+		Jobs:       s.Jobs,
+		Cluster:    s.Cluster,
 		Local:      s.table("deployments"),
 		Registry:   s.Sources.Registry,
 		Log:        s.log,
 	})
-	return part{load: s.openSources, start: s.Deploy.Start, health: s.Deploy.HealthReasons}
+	return part{load: s.openSources, start: s.Deploy.Start, health: s.Deploy.HealthReasons, peers: s.Deploy.PeerHandlers}
 }
 
 // openSources puts the scripts into service and finishes any interrupted deployment. On a station that is creating a cluster, it also moves

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -39,11 +40,27 @@ func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (
 	return RolledBack{done, older}, err
 }
 
+// CheckRollback reports what Rollback would do, without changing anything. It returns the same errors as Rollback.
+func (o *Manager) CheckRollback(ctx context.Context, object id.Object, version uint64) (Plan, error) {
+	v, err := o.Reader.sourceVersion(ctx, object, version)
+	if err != nil {
+		return nil, err
+	}
+	o.linking.RLock()
+	uses, _, err := o.restoredUses(ctx, v)
+	o.linking.RUnlock()
+	if err != nil {
+		return nil, err
+	}
+	plan, err := o.Check(ctx, ChangeSet{Files: []File{{Path: o.PathOf(object), Source: v.Text, Holds: uses}}})
+	return plan, cmp.Or(err, plan.explain())
+}
+
 // errUnchanged is returned by a buildFunc if there is nothing to save.
 var errUnchanged = errors.New("the object already runs this code")
 
 // restoredUses returns the module versions that an object needs to run an earlier version again, along with the paths of the modules that
-// are not at their newest version. The caller holds the object's lock.
+// are not at their newest version. The caller holds o.linking.
 func (o *Manager) restoredUses(ctx context.Context, v storage.Version) (uses []storage.Use, older []string, err error) {
 	for _, u := range v.Uses {
 		local, err := o.moduleVersion(ctx, u)

@@ -200,6 +200,7 @@ type Declared struct {
 	ErrorPage   string        // the site's error page template; empty if there is none
 	Description string        // taken from Fields and truncated to maxDescription
 	Migrations  []string      // names in `object.migrations`, in order
+	Functions   []string      // names of the global functions
 	Late        bool          // loading timed out, so all other fields are empty
 }
 
@@ -240,6 +241,7 @@ func (a *Access) declarations(vm *luahost.VM) *Declared {
 	d.Readers, _ = vm.Readers()
 	d.Redact = vm.Redact()
 	d.Migrations = vm.Migrations()
+	d.Functions = vm.Functions()
 	d.ErrorPage = vm.ErrorPage()
 	var wrong error
 	d.Access, wrong = vm.Access()

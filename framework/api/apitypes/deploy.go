@@ -13,7 +13,7 @@ type DeployRequest struct {
 
 	Undo  bool `json:"undo,omitzero"`  // restore the sources from before the newest deployment that has not been undone
 	Prune bool `json:"prune,omitzero"` // take sources out of service that were deployed earlier but are not in Files
-	Force bool `json:"force,omitzero"` // overwrite conflicts, and let an undo go back past a migration
+	Force bool `json:"force,omitzero"` // overwrite conflicts, and go back past a migration
 
 	Message string `json:"message,omitzero"` // at most 1,024 bytes
 	Commit  string `json:"commit,omitzero"`  // the Git commit; at most 128 bytes
@@ -44,10 +44,19 @@ type DeployPlan struct {
 	Warnings  []ScriptWarning  `json:"warnings,omitzero"` // they do not affect Ready; not set for an undo
 	Prunable  []string         `json:"prunable"`          // without Prune: the paths that Prune would take out of service
 
-	// Tests and migrations run only if every script loads and no conflict stops the deployment. An undo runs no tests.
+	ProblemCount int          `json:"problem_count"` // the number of failed checks, which may exceed the length of Problems
+	Notes        []DeployNote `json:"notes,omitzero"`
+
+	// Tests run only if nothing else stops the deployment. An undo runs no tests.
 	TestsPassed  int `json:"tests_passed"`
 	TestsFailed  int `json:"tests_failed"`
 	TestsSkipped int `json:"tests_skipped"`
+}
+
+// DeployNote describes one effect of a deployment or a rollback on migrations or jobs, for all objects that share the effect.
+type DeployNote struct {
+	Warning bool   `json:"warning,omitzero"`
+	Message string `json:"message"`
 }
 
 // The values of DeployChange.Action.
@@ -73,9 +82,11 @@ type DeployChange struct {
 	Uses       []string          `json:"uses,omitzero"`       // paths of the changed modules that the object uses
 	Hosts      []string          `json:"hosts,omitzero"`      // the host names that the new version declares
 	Migrations []DeployMigration `json:"migrations,omitzero"` // pending migrations, in order; also for an unchanged object
-	// PastMigrations names the migrations that an undo would remove from the script. Their changes to the data are not reversed, so the
-	// undo requires Force.
-	PastMigrations []string `json:"past_migrations,omitzero"`
+	// PastMigrations names the migrations that the script would no longer list. Their changes to the data are not reversed, so the
+	// plan requires Force.
+	PastMigrations     []string       `json:"past_migrations,omitzero"`
+	FinishedMigrations []string       `json:"finished_migrations,omitzero"` // listed migrations that have already run
+	OrphanedJobs       map[string]int `json:"orphaned_jobs,omitzero"`       // the number of waiting jobs for each function that disappears
 }
 
 // DeployMigration is the dry run of a pending migration. If the dry run fails, the error is in DeployPlan.Problems.
@@ -83,6 +94,9 @@ type DeployMigration struct {
 	Name     string `json:"name"`
 	Batches  int    `json:"batches"`  // batches that the dry run completed
 	Finished bool   `json:"finished"` // false if the dry run failed, reached a limit, or stopped before this migration
+
+	KeysChanged   int  `json:"keys_changed"`            // distinct keys that the dry run set or deleted
+	CursorIgnored bool `json:"cursor_ignored,omitzero"` // the migration finished although its last state.list returned a cursor
 }
 
 // DeployConflict is a file that has changed on the station since the last deployment and would be overwritten by this one.

@@ -227,6 +227,7 @@ type VersionSource struct {
 type RollbackRequest struct {
 	VersionID json.Number `json:"version_id"` // a string of digits is also accepted
 	Message   string      `json:"message,omitzero"`
+	Force     bool        `json:"force,omitzero"` // go back past a migration
 }
 
 // RolledBack confirms a rollback.
@@ -237,6 +238,8 @@ type RolledBack struct {
 	ObjectID     id.Object `json:"object_id"`
 	Unchanged    bool      `json:"unchanged,omitzero"`     // the live version already had this code, so no version was created
 	OlderModules []string  `json:"older_modules,omitzero"` // paths of the modules for which the object now uses an older version
+
+	Notes []DeployNote `json:"notes,omitzero"`
 }
 
 // Imported confirms an import.

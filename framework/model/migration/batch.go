@@ -42,6 +42,8 @@ type Batch struct {
 	Name string
 	// Pending receives the migrations that are unfinished after the batch, in the script's order.
 	Pending []Marker
+	// MoreKeys is set if the batch's last state.list returned a cursor. A migration that finishes then has probably missed keys.
+	MoreKeys bool
 }
 
 // Pending returns the markers of the named migrations that have not finished, in the order of names. It returns the same errors

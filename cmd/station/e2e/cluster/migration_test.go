@@ -82,3 +82,34 @@ func TestMigrationInAPartition(t *testing.T) {
 	runStation(c, t, &stationtest.Station{Process: other.Process, T: t}, "cluster conflicts apply --yes "+list.Conflicts[0].ConflictID)
 	checkRows()
 }
+
+// TestGuardAwayFromHome changes an object's code on a station that is not its home. Only the home knows that a migration has failed.
+func TestGuardAwayFromHome(t *testing.T) {
+	t.Parallel()
+	c := stationtest.NewCluster(t, 2)
+	other, home := c.Members[0], c.Members[1]
+	save := func(version uint64, text string) {
+		t.Helper()
+		c.SaveSource(t, other, "shop", text)
+		c.AwaitSource(t, "shop", text, version)
+	}
+	post := func(path, body, want string) {
+		t.Helper()
+		if a := c.Request(http.MethodPost, other, path, body); !strings.Contains(a.Body, want) || strings.Contains(a.Body, "incomplete") {
+			t.Fatalf("POST %s %s: got %d %s, want %s", path, body, a.Status, a.Body, want)
+		}
+	}
+	const rollback = "/api/objects/shop/rollback"
+	const migrating = `object.migrations = { "m" } function remind() end function POST() schedule.after(86400, "remind") return "sent" end `
+	post("/api/deployments/plan", `{"files":{"shop.lua":"function GET() end"}}`, `"ready":true`)
+	save(1, "function GET() end")
+	c.Move(t, "shop", home)
+	save(2, migrating+`function m() error("boom") end`)
+	post("/objects/shop", "", "migration_failed")
+	post(rollback, `{"version_id":1}`, `"new_version_id":3`)
+	post(rollback, `{"version_id":2}`, "checks_failed")
+	save(4, migrating+`function m() end`)
+	post("/objects/shop", "", "sent")
+	post(rollback, `{"version_id":1}`, "past_migration")
+	post("/api/deployments/plan", `{"files":{"shop.lua":"function GET() end"}}`, `"past_migrations":["m"],"orphaned_jobs":{"remind":1}`)
+}

@@ -93,7 +93,7 @@ func (m *model) deploy(r apitypes.DeployRequest, s script) bool {
 	switch {
 	case !r.Force && m.script != m.deployed && m.script != s:
 		code = "deployment_conflict"
-	case !r.Force && r.Undo && s.migrations < m.script.migrations:
+	case !r.Force && s.migrations < m.script.migrations:
 		code = "past_migration"
 	case !m.canRun(s):
 		code = "checks_failed"
@@ -148,6 +148,7 @@ func (m *model) pruneScript() {
 		m.restart()
 	}
 	m.wantCode("not_found", http.MethodPost, "/objects/"+m.object, m.randomInput())
-	m.send(http.MethodPost, "/api/deployments", apitypes.DeployRequest{Undo: true}, nil)
+	// The data may have the marker of a migration that the script has dropped.
+	m.send(http.MethodPost, "/api/deployments", apitypes.DeployRequest{Undo: true, Force: true}, nil)
 	m.newVersion()
 }

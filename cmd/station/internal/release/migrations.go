@@ -19,11 +19,14 @@ const (
 // awaitMigrations waits until the migrations of all changed objects have finished or failed, and reports each outcome.
 func (s *Session) awaitMigrations(ctx context.Context, changes []apitypes.DeployChange) error {
 	failures := 0
+	var reported time.Time
+	var outcomes []outcome
+	defer func() { s.printOutcomes(outcomes) }()
 	for _, c := range changes {
 		if len(c.Migrations) == 0 {
 			continue
 		}
-		all, err := s.settledMigrations(ctx, &c)
+		all, err := s.settledMigrations(ctx, &c, &reported)
 		if err != nil {
 			return fmt.Errorf("stopped waiting for the migrations of %s: %w\n"+
 				`they continue on the station; run "station deploy" again to follow them and to finish the deployment`, c.ObjectID, err)
@@ -33,9 +36,10 @@ func (s *Session) awaitMigrations(ctx context.Context, changes []apitypes.Deploy
 			switch {
 			case m.State == "failed":
 				failures++
-				s.report(cli.Red, "FAIL", fmt.Sprintf("migration %s of %s, after %s", m.Name, c.ObjectID, batches(m.Batches)), m.Error)
+				after := ", after " + batches(m.Batches)
+				outcomes = append(outcomes, outcome{"migration " + m.Name + " of ", string(c.ObjectID), after, m.Error})
 			case m.State == "done" && planned:
-				s.printf("Finished the migration %s of %s.", m.Name, c.ObjectID)
+				outcomes = append(outcomes, outcome{"Finished the migration " + m.Name + " of ", string(c.ObjectID), ".", ""})
 			}
 		}
 	}
@@ -46,9 +50,9 @@ func (s *Session) awaitMigrations(ctx context.Context, changes []apitypes.Deploy
 	return nil
 }
 
-// settledMigrations polls an object's migrations until one has failed or none is left to run, reporting progress as it goes.
-func (s *Session) settledMigrations(ctx context.Context, c *apitypes.DeployChange) ([]apitypes.Migration, error) {
-	var reported time.Time
+// settledMigrations polls an object's migrations until one has failed or none is left to run, reporting progress as it goes. reported
+// holds the time of the last report for any object.
+func (s *Session) settledMigrations(ctx context.Context, c *apitypes.DeployChange, reported *time.Time) ([]apitypes.Migration, error) {
 	for {
 		var list apitypes.MigrationList
 		if err := s.Station.Get("/api/objects/"+string(c.ObjectID)+"/migrations", &list); err != nil {
@@ -59,8 +63,8 @@ func (s *Session) settledMigrations(ctx context.Context, c *apitypes.DeployChang
 		case list.Version < c.After: // in a cluster, the object's home may not have switched yet
 		case i < 0 || list.Migrations[i].State == "failed":
 			return list.Migrations, nil
-		case time.Since(reported) >= reportInterval:
-			reported = time.Now()
+		case time.Since(*reported) >= reportInterval:
+			*reported = time.Now()
 			s.printf("Running the migration %s of %s: %s so far.", list.Migrations[i].Name, c.ObjectID, batches(list.Migrations[i].Batches))
 		}
 		select {

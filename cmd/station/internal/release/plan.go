@@ -28,6 +28,7 @@ func (s *Session) printPlan(p *plan) {
 			rows = append(rows, s.changeRow(&c))
 		}
 	}
+	rows = collapseRows(rows)
 	for _, c := range p.static {
 		rows = append(rows, s.staticRows(&c)...)
 	}
@@ -41,20 +42,14 @@ func (s *Session) printPlan(p *plan) {
 	for _, w := range p.Warnings {
 		s.report(cli.Yellow, "WARNING", s.locate(w.File, w.Line, w.Message), "")
 	}
-	for _, problem := range p.Problems {
-		s.printProblem(&problem)
+	s.printProblems(p.Problems)
+	if p.ProblemCount > len(p.Problems) {
+		s.printf("Only the first %d failed checks are shown.", len(p.Problems))
 	}
 	if len(rows) > 0 || !p.Ready {
 		s.printTests(p)
 	}
-	for _, c := range p.Changes {
-		if p.Ready {
-			s.printDryRuns(&c)
-		}
-		for _, name := range c.PastMigrations {
-			s.printf("The migration %s of %s is not reversed, so the older script will run on migrated data.", name, c.ObjectID)
-		}
-	}
+	s.PrintNotes(p.Notes)
 	if p.Undo {
 		s.printf("An undo restores scripts, modules and embedded files. It does not restore static files or data.")
 	}
@@ -130,14 +125,21 @@ func (s *Session) printConflict(c *apitypes.DeployConflict, force bool) {
 
 func formatTime(t apitypes.Time) string { return time.Time(t).UTC().Format("2006-01-02 15:04 UTC") }
 
-func (s *Session) printProblem(p *apitypes.DeployProblem) {
-	what := fmt.Sprintf("%s does not load", p.ObjectID)
-	if p.Name != "" {
-		what = fmt.Sprintf("%s %s of %s", p.Check, p.Name, p.ObjectID)
-	} else if p.Check != apitypes.CheckLoad {
-		what = fmt.Sprintf("%ss of %s", p.Check, p.ObjectID)
+func (s *Session) printProblems(problems []apitypes.DeployProblem) {
+	var all []outcome
+	for _, p := range problems {
+		o := outcome{objects: string(p.ObjectID), failure: s.locate(p.Path, p.Line, p.Message)}
+		switch {
+		case p.Name != "":
+			o.before = p.Check + " " + p.Name + " of "
+		case p.Check == apitypes.CheckLoad:
+			o.after = " does not load"
+		default:
+			o.before = p.Check + "s of "
+		}
+		all = append(all, o)
 	}
-	s.report(cli.Red, "FAIL", what, s.locate(p.Path, p.Line, p.Message))
+	s.printOutcomes(all)
 }
 
 // locate returns message prefixed with the source file's local path and line number. It removes the station's own "path:line:" prefix.
@@ -165,18 +167,14 @@ func (s *Session) printTests(p *plan) {
 	}
 }
 
-// printDryRuns reports how far each dry run of an object's migrations progressed.
-func (s *Session) printDryRuns(c *apitypes.DeployChange) {
-	for _, m := range c.Migrations {
-		outcome := "succeeded"
-		switch {
-		case m.Finished:
-		case m.Batches == 0:
-			outcome = "did not complete a batch within its limits"
-		default:
-			outcome = "reached its limits after " + batches(m.Batches) + ", without an error"
+// PrintNotes prints the effects of a deployment or a rollback on migrations and jobs.
+func (s *Session) PrintNotes(notes []apitypes.DeployNote) {
+	for _, n := range notes {
+		if n.Warning {
+			s.report(cli.Yellow, "WARNING", n.Message, "")
+		} else {
+			s.printf("%s", n.Message)
 		}
-		s.printf("The dry run of the migration %s of %s %s.", m.Name, c.ObjectID, outcome)
 	}
 }
 
@@ -185,7 +183,7 @@ func (p *plan) refusal() error {
 	conflicts := cli.Counted(len(p.Conflicts), "file was", "files were") + " changed on the station since the last deployment"
 	switch {
 	case len(p.Problems) > 0:
-		return cli.Exit(cli.Refused, errors.New(cli.Counted(len(p.Problems), "check", "checks")+" failed, so nothing was changed"))
+		return cli.Exit(cli.Refused, errors.New(cli.Counted(p.ProblemCount, "check", "checks")+" failed, so nothing was changed"))
 	case len(p.Conflicts) > 0 && p.Undo:
 		return errors.New(conflicts + ", so nothing was undone\nadd --force to overwrite the changes")
 	case slices.ContainsFunc(p.Conflicts, func(c apitypes.DeployConflict) bool { return len(c.OlderModules) > 0 }):
@@ -195,6 +193,6 @@ func (p *plan) refusal() error {
 		return errors.New(conflicts + ", so nothing was deployed\n" +
 			`run "station pull" and commit the result to keep the changes, or add --force to overwrite them`)
 	}
-	return errors.New("the deployment ran a migration that an undo does not reverse, so nothing was undone\n" +
-		"add --force if the older script works with the migrated data")
+	return errors.New("a script would go back past a migration, so nothing was changed\n" +
+		"add --force if that script works with the migrated data")
 }

@@ -107,7 +107,6 @@ func TestDeployOrder(t *testing.T) {
 		t.Errorf("requests (-want +got):\n%s", diff)
 	}
 	for _, line := range []string{
-		"reached its limits after 5 batches, without an error",
 		"Running the migration to_cents of shop: 7 batches so far.",
 		"FAIL migration to_cents of shop, after 9 batches\n    shop.lua:3: no price",
 	} {

@@ -4,7 +4,7 @@ import { apiFetch, fetchWithTag, object, jsonOptions } from './api.js';
 import { drafts, saveDraft } from './drafts.js';
 import { useRetry } from './live.js';
 import { versionOf } from './store.js';
-import { toast } from './ui.js';
+import { confirmAction, toast } from './ui.js';
 
 const read = async id => ({ files: {}, ...(await apiFetch(object(id, '/source'))) });
 const emptySource = { source: '', files: {}, version: 0 };
@@ -118,9 +118,16 @@ export function useSource({ id, path, isNew }) {
 }
 
 // rollBack restores an earlier version if the current ETag matches tag. It returns the response and the new ETag.
+// Going back past a migration needs the user's confirmation.
 export async function rollBack(id, version, tag) {
-  const body = { version_id: version };
-  const done = await fetchWithTag(object(id, '/rollback'), jsonOptions('POST', body, { 'If-Match': tag }));
+  const send = force => fetchWithTag(object(id, '/rollback'), jsonOptions('POST', { version_id: version, force }, { 'If-Match': tag }));
+  const done = await send(false).catch(async error => {
+    if (error.code !== 'past_migration') throw error;
+    if (!(await confirmAction('Go back past a migration?', error.message, 'Force the rollback'))) throw error;
+    return send(true);
+  });
+  const { notes } = done.body;
+  if (notes) toast(notes.map(note => note.message).join(' '), { isError: notes.some(note => note.warning) });
   return { ...done.body, tag: done.tag };
 }
 

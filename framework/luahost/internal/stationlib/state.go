@@ -245,6 +245,9 @@ func stateList(L *lua.LState) int {
 		last = key
 		return true
 	})
+	if b := s.Request.Call.Batch; b != nil {
+		b.MoreKeys = next != lua.LNil
+	}
 	L.Push(next)
 	return 2
 }
