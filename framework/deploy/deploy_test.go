@@ -264,7 +264,8 @@ func TestMigrations(t *testing.T) {
 	s.refuse(failing, "checks_failed")
 
 	working := migrating("state.set('price', state.get('price', 0) * 100)")
-	want(t, "dry run", s.plan(working).Items[0].Migrations, []deploy.Migration{{Name: "to_cents", Batches: 1, Finished: true, KeysChanged: 1}})
+	want(t, "dry run", s.plan(working).Items[0].Migrations,
+		[]deploy.Migration{{Name: "to_cents", Batches: 1, Finished: true, KeysChanged: 1}})
 	want(t, "price after the dry run", s.get("a"), 2)
 	s.deploy(working)
 	until(t, "the migration has run", func() bool { return s.get("a") == "201" })

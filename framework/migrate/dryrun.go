@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -29,7 +31,7 @@ type Report struct {
 // Result describes the dry run of one migration.
 type Result struct {
 	Status
-	KeysChanged   int  // distinct keys that the migration set or deleted
+	KeysChanged   int  // distinct keys whose values the migration changed
 	CursorIgnored bool // the migration finished although its last state.list returned a cursor
 }
 
@@ -55,16 +57,24 @@ func dryRun(ctx context.Context, k *kernel.Dispatcher, object id.Object, draft P
 	}
 	limited, stop := context.WithCancel(ctx)
 	defer stop()
+	var before *memtable.State
 	commits, err := k.Sandbox(limited, object, draft, func(sandbox *kernel.Dispatcher) error {
 		b, err := sandbox.Migrate(limited, object, "")
+		if err != nil {
+			return err
+		}
+		err = sandbox.View(limited, object, func(_ context.Context, tx kernel.Tx) error {
+			before = tx.State()
+			return nil
+		})
 		if err != nil {
 			return err
 		}
 		defer time.AfterFunc(limit, stop).Stop() // loading a cold object does not count
 		return report.run(b.Pending, func(name string) (migration.Batch, error) { return sandbox.Migrate(limited, object, name) })
 	})
-	for i, m := range report.Migrations {
-		report.Migrations[i].KeysChanged = countKeys(commits, migration.RequestID(m.Name))
+	if len(report.Migrations) > 0 {
+		report.countKeys(before, commits)
 	}
 	at := slices.IndexFunc(report.Migrations, func(s Result) bool { return s.State == Running })
 	switch {
@@ -81,20 +91,29 @@ func dryRun(ctx context.Context, k *kernel.Dispatcher, object id.Object, draft P
 	return report, nil
 }
 
-// countKeys returns the number of distinct keys that a request's commits change, not counting reserved keys.
-func countKeys(commits []storage.Commit, requestID string) int {
-	keys := map[string]bool{}
-	for i := range commits {
-		if commits[i].RequestID != requestID {
-			continue
-		}
-		for _, change := range commits[i].State {
-			if !keyspace.IsReserved(change.Key) {
-				keys[change.Key] = true
+// countKeys sets KeysChanged by replaying the dry run's commits. Reserved keys and writes of an unchanged value do not count.
+func (r *Report) countKeys(before *memtable.State, commits []storage.Commit) {
+	now := time.Now()
+	written := map[string][]byte{}
+	changed := map[[2]string]bool{} // by request ID and key
+	counts := map[string]int{}      // by request ID
+	for _, c := range commits {
+		for _, change := range c.State {
+			old, found := written[change.Key]
+			if !found {
+				old, _ = before.Value(change.Key, now)
+			}
+			written[change.Key] = change.Value
+			pair := [2]string{c.RequestID, change.Key}
+			if !keyspace.IsReserved(change.Key) && !bytes.Equal(old, change.Value) && !changed[pair] {
+				changed[pair] = true
+				counts[c.RequestID]++
 			}
 		}
 	}
-	return len(keys)
+	for i, m := range r.Migrations {
+		r.Migrations[i].KeysChanged = counts[migration.RequestID(m.Name)]
+	}
 }
 
 // run runs the pending migrations and records their progress. If an error occurs, the unfinished migration is left in the Running state.

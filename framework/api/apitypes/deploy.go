@@ -95,7 +95,7 @@ type DeployMigration struct {
 	Batches  int    `json:"batches"`  // batches that the dry run completed
 	Finished bool   `json:"finished"` // false if the dry run failed, reached a limit, or stopped before this migration
 
-	KeysChanged   int  `json:"keys_changed"`            // distinct keys that the dry run set or deleted
+	KeysChanged   int  `json:"keys_changed"`            // distinct keys that the dry run changed
 	CursorIgnored bool `json:"cursor_ignored,omitzero"` // the migration finished although its last state.list returned a cursor
 }
 
