@@ -63,7 +63,7 @@ var publicCodes = map[string]map[string]string{
 		"checks_failed":         "A script of the release does not load, or one of its tests or migrations failed. Nothing was deployed.",
 		"deployment_conflict":   "The release would overwrite a file that was changed on the station. Pull the change, or force it.",
 		"deployment_unfinished": "A deployment is still being applied. The station finishes it as soon as storage allows.",
-		"nothing_to_undo":       "There is no deployment to undo, or its earlier versions are no longer stored.",
+		"nothing_to_undo":       "There is no deployment to undo, or its earlier versions or static files are no longer stored.",
 		"past_migration":        "A deployment, undo or rollback would go back past a migration. Force it to do so anyway.",
 		"plan_changed":          "The station's sources or the release have changed since the plan was made. Nothing was deployed.",
 

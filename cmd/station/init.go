@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/cmd/station/internal/release"
 	"github.com/dbbasic/station/framework/server/config"
 	"github.com/dbbasic/station/scripts"
 )
@@ -51,8 +52,12 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
 	}
+	name, err := release.DefaultName(dir)
+	if err != nil {
+		return err
+	}
 	example := config.Example(builtins["storage-tsv"]().Info(), builtins["transport-http"]().Info(),
-		map[string]string{"log_retention": "90d"})
+		map[string]string{"project": name, "log_retention": "90d"})
 	left := writeOwn(stdout, dir, config.FileName, example, never)
 	written := writeScripts(stdout, dir, cli.Is(cmd, "examples"))
 	agents := writeIfMissing(stdout, dir, agentsFile, agentsText)

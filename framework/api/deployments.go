@@ -41,7 +41,13 @@ func (x deploymentHandler) readDeployRequest() (deploys.Request, error) {
 	for path, file := range sent.Pulled {
 		pulled[path] = deploys.Pulled(file)
 	}
+	static := map[id.Object]deploys.StaticChange{}
+	for object, c := range sent.Static {
+		static[object] = deploys.StaticChange(c)
+	}
 	return deploys.Request{
+		Project: sent.Project,
+		Static:  static,
 		Files:   sent.Files,
 		Pulled:  pulled,
 		Undo:    sent.Undo,
@@ -76,6 +82,8 @@ func (x deploymentHandler) planDeployment(ctx context.Context, _ id.Object, _ ar
 		Notes:        orNil(convertAll(p.Notes(), toDeployNote)),
 		Warnings:     toWarnings(p.Warnings),
 		Prunable:     orEmpty(p.Prunable),
+		Disowned:     orNil(convertAll(p.Disowned, func(c *deploys.Change) string { return c.Path })),
+		Static:       toStaticChanges(p.Static),
 		TestsPassed:  p.Passed,
 		TestsFailed:  p.Failed,
 		TestsSkipped: p.Skipped,
@@ -179,6 +187,7 @@ func toSourceFile(f *deploys.File) apitypes.SourceFile {
 	return apitypes.SourceFile{
 		Path:         f.Path,
 		ObjectID:     f.Object,
+		Owners:       orNil(f.Owners),
 		Content:      f.Text,
 		Hash:         deploys.HashOf(f.Text),
 		DeployedHash: deploys.HashOf(f.Deployed),
@@ -194,9 +203,19 @@ func toDeployment(d *deploys.Deployment) apitypes.Deployment {
 		Commit:       d.Commit,
 		Undoes:       d.Undoes,
 		UndoneBy:     d.UndoneBy,
+		Project:      d.Project,
+		Static:       toStaticChanges(d.Static),
 		Unfinished:   d.Unfinished,
 		Changes:      convertAll(d.Changes, toDeployChange),
 	}
+}
+
+func toStaticChanges(changes map[id.Object]deploys.StaticChange) map[id.Object]apitypes.StaticChange {
+	all := map[id.Object]apitypes.StaticChange{}
+	for object, c := range changes {
+		all[object] = apitypes.StaticChange(c)
+	}
+	return all
 }
 
 func toDeployChange(c *deploys.Change) apitypes.DeployChange {
@@ -229,6 +248,7 @@ func toDeployConflict(c *deploys.Conflict) apitypes.DeployConflict {
 	return apitypes.DeployConflict{
 		ObjectID:     c.Object,
 		Path:         c.Path,
+		Owners:       c.Owners,
 		Removed:      c.Removed,
 		Author:       c.Author,
 		Timestamp:    apitypes.Time(c.Time),

@@ -56,10 +56,11 @@ func (backupHandler) bind(x *exchange, c *components) backupHandler {
 type deploymentHandler struct {
 	*exchange
 	Deploy *deploys.Manager
+	editor dataedit.Editor
 }
 
 func (deploymentHandler) bind(x *exchange, c *components) deploymentHandler {
-	return deploymentHandler{x, c.Deploy}
+	return deploymentHandler{x, c.Deploy, c.editor}
 }
 
 // clusterHandler serves cluster membership, moves and conflicts.

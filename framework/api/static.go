@@ -72,3 +72,39 @@ func (x fileHandler) deleteStatic(ctx context.Context, object id.Object, _ args)
 	}
 	return &apitypes.StaticChanged{ObjectConfirmation: confirmObject(object, "Deleted the static files"), Count: deleted}, nil
 }
+
+// putManifests serves POST /api/objects/{id}/static/manifests.
+func (x deploymentHandler) putManifests(ctx context.Context, object id.Object, _ args) (*apitypes.StaticChanged, error) {
+	var request apitypes.ManifestsRequest
+	if err := x.readJSON("manifests", &request); err != nil {
+		return nil, err
+	}
+	needed, err := x.Deploy.Manifests(ctx, object)
+	if err != nil {
+		return nil, err
+	}
+	offered := convertAll(request.Manifests, func(m *map[string]string) model.Manifest { return *m })
+	deleted, err := x.editor.KeepManifests(ctx, object, offered, needed)
+	if err != nil {
+		return nil, err
+	}
+	return &apitypes.StaticChanged{ObjectConfirmation: confirmObject(object, "Stored the manifests"), Count: deleted}, nil
+}
+
+// restoreStatic serves POST /api/objects/{id}/static/restore.
+func (x fileHandler) restoreStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticRestored, error) {
+	var request apitypes.RestoreStaticRequest
+	if err := x.readJSON("restore", &request); err != nil {
+		return nil, err
+	}
+	r, err := x.editor.PlanRestore(ctx, object, request.Before, request.After)
+	if request.DryRun {
+		x.entry.Detail = "dry run"
+	} else if err == nil {
+		err = x.editor.Restore(ctx, model.FolderChange{Object: object, RequestID: x.id}, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &apitypes.StaticRestored{Restored: orEmpty(r.Restore), Skipped: orEmpty(r.Skip), Obsolete: orEmpty(r.Obsolete)}, nil
+}

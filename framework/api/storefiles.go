@@ -24,13 +24,20 @@ func (x fileTransfer) listFiles(ctx context.Context, q storage.FilesQuery) (list
 	if err := x.Sources.CheckInService(q.Object); err != nil {
 		return nil, false, err
 	}
-	for limit := cmp.Or(q.Limit, math.MaxInt-1); ; q.After = list[len(list)-1].Name {
+	for limit := cmp.Or(q.Limit, math.MaxInt-1); ; {
 		q.Limit = min(storage.MaxPage, limit+1-len(list)) // the extra file shows whether more follow
 		page, err := x.files.Files(ctx, q)
 		if err != nil {
 			return nil, false, err
 		}
-		list = append(list, page...)
+		for _, f := range page {
+			q.After = f.Name
+			if model.IsKept(f.Name) {
+				q.After = max(f.Name, model.KeptPrefix+"g") // skips all hashes
+			} else {
+				list = append(list, f)
+			}
+		}
 		if len(list) > limit {
 			return list[:limit], true, nil
 		}
@@ -54,7 +61,7 @@ func (x fileTransfer) statFile(ctx context.Context, object id.Object, name strin
 	switch {
 	case err != nil:
 		return storage.File{}, err
-	case len(list) == 0 || list[0].Name != name:
+	case len(list) == 0 || list[0].Name != name || model.IsKept(name):
 		return storage.File{}, kernel.NoSuchFile(name)
 	}
 	return list[0], nil

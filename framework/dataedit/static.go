@@ -6,6 +6,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -34,11 +35,29 @@ func (e Editor) StaticFiles(ctx context.Context, object id.Object) (files []stor
 	return files, err
 }
 
-// PutStatic is like PutFolder, but marks the files as static and deletes nothing.
+// PutStatic is like PutFolder, but marks the files as static and deletes nothing. It keeps the contents of the static files that it
+// replaces. If f.IfAbsent is set, it refuses to replace any other file.
 func (e Editor) PutStatic(ctx context.Context, f model.FolderChange, incarnation uint64, files []storage.FileChange) error {
+	names := make([]string, len(files))
+	for i := range files {
+		names[i] = files[i].Name
+	}
+	if err := e.keep(ctx, f.Object, names); err != nil {
+		e.DiscardFiles(f.Object, files)
+		return err
+	}
 	return e.Kernel.UpdateWithUploads(ctx, f.Object, f.RequestID, uploadsOf(files), func(ctx context.Context, tx kernel.Tx) error {
 		if err := checkIncarnation(tx, f.Object, incarnation); err != nil {
 			return err
+		}
+		for _, name := range names {
+			old, exists, err := tx.File(ctx, name)
+			if err != nil {
+				return err
+			}
+			if f.IfAbsent && exists && !isStatic(tx, &old) {
+				return errs.New(errs.Conflict, "", "The file %q was written during the request. Try again.", name)
+			}
 		}
 		if err := putFiles(ctx, tx, files); err != nil {
 			return err
@@ -52,8 +71,11 @@ func (e Editor) PutStatic(ctx context.Context, f model.FolderChange, incarnation
 	})
 }
 
-// DeleteStatic deletes the named files, skipping any that are not static. It returns the number of files deleted.
+// DeleteStatic deletes the named files, skipping any that are not static, and keeps their contents. It returns the number deleted.
 func (e Editor) DeleteStatic(ctx context.Context, object id.Object, requestID string, names []string) (deleted int, err error) {
+	if err := e.keep(ctx, object, names); err != nil {
+		return 0, err
+	}
 	err = e.Kernel.Update(ctx, object, requestID, func(ctx context.Context, tx kernel.Tx) error {
 		for _, name := range names {
 			f, exists, err := tx.File(ctx, name)

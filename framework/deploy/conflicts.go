@@ -12,11 +12,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Conflict is a file that has changed on the station since it was last deployed and would be overwritten by a deployment.
+// Conflict is a file that has changed on the station since it was last deployed and would be overwritten by a deployment, or a
+// source that the deployment would take from another project.
 type Conflict struct {
 	Object  id.Object
 	Path    string
-	Removed bool // the script or module is no longer in service; the fields below are zero
+	Owners  []string // the other projects that own the source; if there are any, the fields below are zero
+	Removed bool     // the script or module is no longer in service; the fields below are zero
 
 	// The version that last changed the file.
 	Version uint64
@@ -29,6 +31,10 @@ type Conflict struct {
 }
 
 func (c *Conflict) err() error {
+	if len(c.Owners) > 0 {
+		return errs.New(errs.Conflict, "deployment_conflict", "Nothing was deployed because %s belongs to the project %q. "+
+			`Rename the file, correct the "project" setting, or force the deployment to transfer ownership.`, c.Path, c.Owners[0])
+	}
 	author := cmp.Or(c.Author, "an unknown author")
 	what, remedy := "changed on the station by "+author, "Pull the change"
 	switch {

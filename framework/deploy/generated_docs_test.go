@@ -14,7 +14,9 @@ func TestGeneratedDocs(t *testing.T) {
 		{"A deployment's message", docstest.Size(MaxMessage), "`bad_release` (400)"},
 		{"Releases that are checked concurrently", docstest.Count(maxChecks), "Further requests wait"},
 		{"Failed checks that a plan lists", docstest.Count(maxProblems), "The rest are omitted"},
-		{"Deployment records", docstest.Count(MaxKept) + ", and " + docstest.Size(maxKeptSize) + " in total", "The oldest are deleted"},
+		{"Deployment records", docstest.Count(MaxKept) + ", and " + docstest.Size(maxKeptSize) + " in total",
+			"The oldest are deleted, except those of the releases below"},
+		{"Releases per project whose replaced static files are kept", docstest.Count(keptReleases), "`nothing_to_undo` (409)"},
 		{"Sources that `station pull` fetches", docstest.Size(maxTree), "`too_large` (413)"},
 	})
 }

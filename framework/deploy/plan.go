@@ -20,15 +20,19 @@ import (
 const (
 	MaxMessage = 1024
 	MaxCommit  = 128
+	MaxProject = 255
 )
 
 // Request describes a release. Paths are relative to the scripts folder.
 type Request struct {
+	Project string                     // the name of the project; if empty, the release claims no sources
+	Static  map[id.Object]StaticChange // the static files on the station and in the release; other objects keep theirs
+
 	Files  map[string]string // scripts, modules and embedded files by path; empty for an undo
 	Pulled map[string]Pulled // the station's files that the client has seen, by path
 
-	Undo  bool // restore the sources from before the newest deployment that has not been undone
-	Prune bool // take sources out of service that were deployed earlier but are not in Files
+	Undo  bool // restore the sources from before the project's newest deployment that has not been undone
+	Prune bool // take sources out of service that the project deployed earlier but that are not in Files
 	Force bool // overwrite conflicts, and go back past a migration
 
 	Author  string
@@ -47,6 +51,9 @@ type Plan struct {
 	Warnings  []model.Warning // likely mistakes, which do not stop the deployment; not set for an undo
 	Prunable  []string        // without Request.Prune, the paths that it would take out of service
 
+	Disowned []Change                   // shared modules that the project gives up
+	Static   map[id.Object]StaticChange // includes unchanged manifests
+
 	Passed, Failed, Skipped int // numbers of tests
 	ProblemCount            int // includes the problems that did not fit in Problems
 
@@ -55,6 +62,10 @@ type Plan struct {
 	steps       sources.Plan // in the same order as Items
 	state       state        // the state before the deployment
 	fingerprint string       // the station's sources before the deployment
+
+	undone Deployment             // the deployment that an undo reverses; otherwise zero
+	owners map[id.Object][]string // state.Owners after the deployment
+	claims map[id.Object]Claim
 
 	// hotfixes holds the sources that an undo reverts to a version that was edited directly on the station. These sources are not recorded
 	// as deployed, so the next deployment again reports a conflict instead of silently overwriting the edit.
@@ -117,7 +128,9 @@ func (r *Request) validate() error {
 		return badBundle("The deployment's message must be valid UTF-8 and at most %d bytes long.", MaxMessage)
 	case len(r.Commit) > MaxCommit || !utf8.ValidString(r.Commit):
 		return badBundle("The deployment's commit must be valid UTF-8 and at most %d bytes long.", MaxCommit)
-	case r.Undo && (len(r.Files) > 0 || r.Prune):
+	case len(r.Project) > MaxProject || !utf8.ValidString(r.Project):
+		return badBundle("The project's name must be valid UTF-8 and at most %d bytes long.", MaxProject)
+	case r.Undo && (len(r.Files) > 0 || len(r.Static) > 0 || r.Prune):
 		return badBundle("An undo request cannot include files or set prune. It only restores sources that are already on the station.")
 	}
 	return nil
@@ -174,7 +187,7 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 		return err
 	}
 	if p.request.Undo {
-		err = m.reverse(ctx, p, h)
+		err = m.reverse(ctx, p, h, server)
 	} else {
 		p.findPrunable(server)
 	}
@@ -189,6 +202,10 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 		return errPlanChanged
 	}
 	slices.SortFunc(p.steps, func(a, b sources.Step) int { return cmp.Compare(a.Path, b.Path) })
+	if err := p.planStatic(); err != nil {
+		return err
+	}
+	p.planOwners()
 	mentioned := p.mentioned()
 	for i := range p.steps {
 		s := &p.steps[i]
@@ -247,33 +264,35 @@ func (p *Plan) mentioned() map[id.Object]bool {
 	return all
 }
 
-// findPrunable finds the deployed sources that are no longer part of the release.
+// findPrunable finds the project's deployed sources that are no longer part of the release.
 func (p *Plan) findPrunable(server map[id.Object]sources.Served) {
 	inRelease := p.mentioned()
 	for _, object := range slices.Sorted(maps.Keys(p.state.Deployed)) {
 		s, inService := server[object]
 		switch {
-		case inRelease[object]:
+		case inRelease[object] || !p.owns(object):
 		case p.request.Prune:
-			p.set.Remove = append(p.set.Remove, p.state.Deployed[object].Path)
+			p.remove(p.state.Deployed[object].Path, s)
 		case inService:
 			p.Prunable = append(p.Prunable, s.Path)
 		}
 	}
 }
 
-// reverse finds the newest deployment that has not been undone and sets the plan's sources to the versions that preceded it.
-func (m *Manager) reverse(ctx context.Context, p *Plan, h *history) error {
-	i := slices.IndexFunc(h.Deployments, func(d Deployment) bool { return d.Undoes == 0 && d.UndoneBy == 0 })
+// reverse finds the project's newest deployment that has not been undone and sets the plan's sources to the versions that preceded it.
+func (m *Manager) reverse(ctx context.Context, p *Plan, h *history, server map[id.Object]sources.Served) error {
+	i := slices.IndexFunc(h.Deployments, func(d Deployment) bool { return d.Project == p.request.Project && d.inEffect() })
 	if i < 0 {
-		return errs.New(errs.Conflict, "nothing_to_undo", "There is no deployment to undo.")
+		return errs.New(errs.Conflict, "nothing_to_undo",
+			`There is no deployment to undo in the project %q. Check the "project" setting against "station deployments".`,
+			p.request.Project)
 	}
 	d := &h.Deployments[i]
-	p.Undoes, p.hotfixes = d.Number, map[id.Object]bool{}
+	p.Undoes, p.undone, p.hotfixes = d.Number, *d, map[id.Object]bool{}
 	for _, c := range d.Changes {
 		p.hotfixes[c.Object] = c.Forced
 		if c.Action == Create {
-			p.set.Remove = append(p.set.Remove, c.Path)
+			p.remove(c.Path, server[c.Object])
 			continue
 		}
 		v, err := m.Sources.Reader.Stored(ctx, c.Object, c.Before)
@@ -317,7 +336,7 @@ func newItem(s *sources.Step) Item {
 
 // hash returns the plan's ID. Any save on the station changes the ID because the save could affect the results of the checks.
 func (p *Plan) hash() string {
-	parts := []any{p.fingerprint, p.state.Last, p.Undoes}
+	parts := []any{p.fingerprint, p.state.Last, p.Undoes, p.request.Project, p.state.Owners, p.Disowned, p.Static}
 	for i := range p.steps {
 		parts = append(parts, p.Items[i].Change, p.steps[i].Hash)
 	}
@@ -327,7 +346,8 @@ func (p *Plan) hash() string {
 // Changed reports whether Deploy would record a deployment. An undo is recorded even if it changes no sources, because otherwise the next
 // undo would select the same deployment instead of the one before it.
 func (p *Plan) Changed() bool {
-	return p.Undoes > 0 || slices.ContainsFunc(p.Items, func(item Item) bool { return item.Action != Unchanged })
+	return p.Undoes > 0 || len(p.Disowned) > 0 || len(p.Conflicts) > 0 || len(p.staticChanges()) > 0 ||
+		slices.ContainsFunc(p.Items, func(item Item) bool { return item.Action != Unchanged })
 }
 
 // Ready reports whether the plan can be applied.
@@ -359,12 +379,17 @@ func (p *Plan) deployment() *Deployment {
 		Message: p.request.Message,
 		Commit:  p.request.Commit,
 		Undoes:  p.Undoes,
+		Project: p.request.Project,
+		Changes: slices.Clone(p.Disowned),
+		Static:  p.staticChanges(),
+		Claims:  p.claims,
 	}
 	for _, item := range p.Items {
 		if item.Action != Unchanged {
 			d.Changes = append(d.Changes, item.Change)
 		}
 	}
+	slices.SortFunc(d.Changes, func(a, b Change) int { return cmp.Compare(a.Path, b.Path) })
 	return d
 }
 
@@ -376,8 +401,12 @@ func (p *Plan) record(d *Deployment) func(records) (records, error) {
 		if err != nil {
 			return nil, err
 		}
-		if h.State.Last != p.state.Last {
+		if h.State.Last != p.state.Last || !maps.EqualFunc(h.State.Owners, p.state.Owners, slices.Equal) {
 			return nil, errPlanChanged
+		}
+		h.State.Owners = p.owners
+		for object, c := range p.Static {
+			h.State.Static[object] = c.After
 		}
 		mentioned := p.mentioned()
 		maps.DeleteFunc(mentioned, func(object id.Object, _ bool) bool { return p.hotfixes[object] })
@@ -392,6 +421,7 @@ func (p *Plan) record(d *Deployment) func(records) (records, error) {
 		if d != nil {
 			h.State.Last = d.Number
 			h.Deployments = slices.Insert(h.Deployments, 0, *d)
+			h.sort()
 		}
 		return h.encode(old), nil
 	}

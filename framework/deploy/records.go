@@ -19,11 +19,11 @@ import (
 // The keys of the records. A key that ends in a slash is a prefix.
 const (
 	stateKey      = "state"       // state
-	deploymentKey = "deployment/" // followed by the number modulo MaxKept, because the registry never forgets a key; Deployment
+	deploymentKey = "deployment/" // followed by a slot number that is reused, because the registry never forgets a key; Deployment
 	journalKey    = "journal/"    // followed by an object ID; registry.Source. Only on a standalone station.
 )
 
-// Limits on the deployment records. The newest record is always kept.
+// Limits on the deployment records. The newest record and those in history.undoable are always kept.
 const (
 	MaxKept     = 100
 	maxKeptSize = 2 << 20 // bytes
@@ -48,6 +48,11 @@ type Deployment struct {
 	Undoes  uint64    `json:"undoes,omitzero"` // the deployment that this one reversed
 	Changes []Change  `json:"changes"`         // sorted by path; without unchanged sources
 
+	Project string                     `json:"project,omitzero"`
+	Static  map[id.Object]StaticChange `json:"static,omitempty"` // without unchanged manifests
+	Claims  map[id.Object]Claim        `json:"claims,omitempty"`
+
+	key        string // the record's key; empty if it is not stored yet
 	UndoneBy   uint64 `json:"-"` // the deployment that reversed this one
 	Unfinished bool   `json:"-"` // this station does not run all of the new versions yet
 }
@@ -61,6 +66,7 @@ const (
 	Update    Action = "update"
 	Relink    Action = "relink" // only the object's modules change
 	Prune     Action = "prune"
+	Disown    Action = "disown" // the project gives up a module, which stays in service for other projects
 	Unchanged Action = "unchanged"
 )
 
@@ -82,6 +88,9 @@ func (c *Change) IsModule() bool { return scriptpath.IsModule(c.Path) }
 type state struct {
 	Last     uint64                 `json:"last"`     // the number of the newest deployment
 	Deployed map[id.Object]deployed `json:"deployed"` // the sources that were deployed and not pruned
+
+	Owners map[id.Object][]string `json:"owners,omitempty"` // sorted project names; only a module can have several
+	Static map[id.Object]string   `json:"static,omitempty"` // the hash of each object's last deployed manifest
 }
 
 // deployed identifies the last deployed version of a source. Conflicts are detected by comparing with that version.
@@ -98,14 +107,14 @@ type history struct {
 }
 
 func decodeHistory(all records) (*history, error) {
-	h := &history{State: state{Deployed: map[id.Object]deployed{}}}
+	h := &history{State: state{Deployed: map[id.Object]deployed{}, Owners: map[id.Object][]string{}, Static: map[id.Object]string{}}}
 	for key, value := range all {
 		var err error
 		switch {
 		case key == stateKey:
 			err = json.Unmarshal(value, &h.State)
 		case strings.HasPrefix(key, deploymentKey):
-			var d Deployment
+			d := Deployment{key: key}
 			err = json.Unmarshal(value, &d)
 			h.Deployments = append(h.Deployments, d)
 		}
@@ -149,14 +158,24 @@ func (h *history) encode(old records) records {
 			change[key] = nil
 		}
 	}
-	size := 0
+	size, undoable := 0, h.undoable()
+	var added []json.RawMessage
 	for i, d := range h.Deployments {
 		value := mustMarshal(d)
 		size += len(value)
-		if i > 0 && (size > maxKeptSize || h.Deployments[0].Number-d.Number >= MaxKept) {
-			break
+		_, needed := undoable[d.Number]
+		switch {
+		case i > 0 && !needed && (size > maxKeptSize || i >= MaxKept):
+		case d.key == "":
+			added = append(added, value)
+		default:
+			change[d.key] = value
 		}
-		change[deploymentKey+strconv.FormatUint(d.Number%MaxKept, 10)] = value
+	}
+	for slot := 0; len(added) > 0; slot++ {
+		if key := deploymentKey + strconv.Itoa(slot); change[key] == nil {
+			change[key], added = added[0], added[1:]
+		}
 	}
 	maps.DeleteFunc(change, func(key string, value json.RawMessage) bool { return key != stateKey && slices.Equal(value, old[key]) })
 	return change
@@ -253,8 +272,14 @@ func (m *Manager) Import(ctx context.Context, data []byte, renumber func(object 
 		}
 		for object, d := range from.State.Deployed {
 			d.Version = renumber(object, d.Version)
-			h.State.Deployed[object] = d
+			owners := from.State.Owners[object]
+			if scriptpath.IsModule(d.Path) && d.Hash == h.State.Deployed[object].Hash {
+				owners = union(owners, h.State.Owners[object]...)
+			}
+			h.State.Deployed[object], h.State.Owners[object] = d, owners
+			delete(h.State.Static, object)
 		}
+		maps.Copy(h.State.Static, from.State.Static)
 		for _, d := range from.Deployments {
 			if d.Number > h.State.Last {
 				h.Deployments = append(h.Deployments, d)

@@ -29,6 +29,7 @@ type File struct {
 	Object   id.Object
 	Text     string
 	Deployed string // the text as it was last deployed; empty if the file was never deployed
+	Owners   []string
 }
 
 // Tree returns the sources that are in service. It returns errs.Conflict if a source is not valid UTF-8, errs.TooLarge if the sources
@@ -56,7 +57,8 @@ func (m *Manager) Tree(ctx context.Context) (*Tree, error) {
 			return nil, err
 		}
 		for name, text := range filesOf(s.Path, s.Text) {
-			t.Files = append(t.Files, File{Path: name, Object: s.Object, Text: text, Deployed: deployed[name]})
+			f := File{Path: name, Object: s.Object, Text: text, Deployed: deployed[name], Owners: h.State.Owners[s.Object]}
+			t.Files = append(t.Files, f)
 		}
 	}
 	slices.SortStableFunc(t.Files, func(a, b File) int { return cmp.Compare(a.Path, b.Path) })

@@ -30,6 +30,7 @@ type transaction struct {
 	entries   []storage.Entry
 
 	files         memtable.UndoLog[file] // undo log for files
+	showsKept     bool                   // see Tx.ShowKept
 	written       int64                  // file bytes written
 	uploads       []string               // uploads that the script created
 	version       *storage.Version

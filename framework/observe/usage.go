@@ -79,7 +79,7 @@ func measureFiles(ctx context.Context, store Store, object id.Object, u *model.U
 	}
 	u.HasFiles, u.FileCount, u.FileBytes = true, 0, 0
 	for i := range files {
-		if !files[i].Deleted {
+		if !files[i].Deleted && !model.IsKept(files[i].Name) {
 			u.FileCount++
 			u.FileBytes += files[i].Size
 		}

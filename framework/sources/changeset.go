@@ -66,10 +66,16 @@ type Step struct {
 	holds   []storage.Use // see File.Holds
 	program *Script       // Script, or for a module a stub that requires it
 	hosts   []string      // host names that the script declares
+	noHosts bool          // see storage.Version.NoHosts
 }
 
-// Hosts returns the host names that the script declares after the step.
-func (s *Step) Hosts() []string { return s.hosts }
+// Hosts returns the host names that the object serves after the step.
+func (s *Step) Hosts() []string {
+	if s.noHosts {
+		return nil
+	}
+	return s.hosts
+}
 
 // Warnings returns the likely mistakes in the source after the step.
 func (s *Step) Warnings() []model.Warning {
@@ -276,7 +282,7 @@ func (c *planner) users(steps []*Step) (users []*Step) {
 }
 
 // load loads a step's source with the modules in c.next and fills in the rest of the step.
-func (c *planner) load(ctx context.Context, s *Step) error {
+func (c *planner) load(ctx context.Context, s *Step) (err error) {
 	at := locationOf(s.Object, s.Path)
 	if s.Action == Remove || s.Err != nil {
 		return nil //nolint:nilerr // the plan reports s.Err
@@ -319,7 +325,10 @@ func (c *planner) load(ctx context.Context, s *Step) error {
 		s.Action, s.Version = Relink, s.Before+1
 	}
 	s.Held = c.present.holds(was.uses)
-	return nil
+	if len(s.hosts) > 0 {
+		s.noHosts, err = c.o.Sites.inheritsNoHosts(ctx, s.Object, s.Hash)
+	}
+	return err
 }
 
 // maxNamed is the maximum number of objects that an error message lists.

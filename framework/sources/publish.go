@@ -276,7 +276,13 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 }
 
 // nextVersion assigns a version number to an edit. In a cluster, the registry assigns the number.
-func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Published, error) {
+func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (_ registry.Published, err error) {
+	if e.Base > 0 {
+		e.Version.NoHosts, err = o.Sites.inheritsNoHosts(ctx, e.Object, e.Version.Hash)
+		if err != nil {
+			return registry.Published{}, err
+		}
+	}
 	if o.usesRegistry() {
 		return o.Registry.Publish(ctx, e)
 	}

@@ -30,6 +30,7 @@ func (o *Manager) NewRelease(ctx context.Context, plan Plan, author, message str
 		}
 		v := storage.Version{
 			Number: s.Version, Time: now, Author: author, Message: message, Path: s.Path, Hash: s.Hash, Uses: s.uses, Text: s.Text,
+			NoHosts: s.noHosts,
 		}
 		switch was, _ := o.Lookup(s.Object); {
 		case s.Action == Keep:

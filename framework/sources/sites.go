@@ -243,7 +243,7 @@ func (s *Sites) resolveSite(ctx context.Context, object id.Object, script *Scrip
 
 // namesOf returns the host names that an object serves with the given script, and the creation time of the object's first version. hidden
 // is true if the script declares names that the object does not serve. This happens if the object was imported without its host names
-// (Version.NoHosts), and lasts until the script's text changes.
+// (Version.NoHosts), and lasts until the script's text changes or a deployment finds the names unclaimed.
 func (s *Sites) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, hidden bool, err error) {
 	d, err := s.access.Declared(ctx, script)
 	switch {
@@ -254,17 +254,22 @@ func (s *Sites) namesOf(ctx context.Context, object id.Object, script *Script) (
 	case len(d.Hosts) == 0:
 		return nil, born, false, nil
 	}
-	hash, unchanged := storage.Hash(script.text), true
+	newest := true
 	err = model.EachVersion(ctx, s.store, object, func(v *storage.Version) bool {
-		unchanged = unchanged && v.Hash == hash
-		hidden = hidden || unchanged && v.NoHosts
-		born = v.Time
+		hidden = hidden || newest && v.NoHosts
+		born, newest = v.Time, false
 		return false
 	})
 	if hidden {
 		return nil, born, true, err
 	}
 	return d.Hosts, born, false, err
+}
+
+// inheritsNoHosts reports whether a new version with the given hash takes over Version.NoHosts from the newest version.
+func (s *Sites) inheritsNoHosts(ctx context.Context, object id.Object, hash string) (bool, error) {
+	newest, err := s.store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
+	return len(newest) > 0 && newest[0].NoHosts && newest[0].Hash == hash, err
 }
 
 // MayHaveHosts reports whether an object is in service with a script that might declare host names.
@@ -400,7 +405,7 @@ func (s *Sites) checkHosts(ctx context.Context, plan Plan) error {
 	owners := map[string]id.Object{}
 	for i := range plan {
 		step := &plan[i]
-		if step.Action == Keep || step.Err != nil {
+		if step.Action == Keep || step.Err != nil || step.noHosts {
 			continue
 		}
 		step.Err = s.checkDomain(step.program, step.hosts)
@@ -412,6 +417,24 @@ func (s *Sites) checkHosts(ctx context.Context, plan Plan) error {
 			if owner != "" && owner != step.Object {
 				step.Err = step.program.nameTaken(name, owner)
 			}
+			owners[name] = step.Object
+		}
+	}
+	// A script in the set whose host names were withheld gets a version that serves them, provided that they are all unclaimed.
+	claimed := func(name string) bool {
+		present := s.find(name)
+		return owners[name] != "" || present != "" && !changing[present]
+	}
+	for i := range plan {
+		step := &plan[i]
+		if !step.noHosts || step.outside || slices.ContainsFunc(step.hosts, claimed) {
+			continue
+		}
+		step.noHosts = false
+		if step.Action == Keep {
+			step.Action, step.Version = Update, step.Before+1
+		}
+		for _, name := range step.hosts {
 			owners[name] = step.Object
 		}
 	}

@@ -181,6 +181,26 @@ type DeleteStaticRequest struct {
 	Names []string `json:"names"` // names of other files are ignored
 }
 
+// ManifestsRequest offers an object the manifests that its deployments refer to.
+type ManifestsRequest struct {
+	Manifests []map[string]string `json:"manifests,omitzero"` // each maps file names to hashes
+}
+
+// RestoreStaticRequest is a request to bring back an object's static files. The hashes come from the plan of an undo.
+type RestoreStaticRequest struct {
+	Before string `json:"before"` // the current manifest
+	After  string `json:"after"`  // the manifest to restore
+	DryRun bool   `json:"dry_run,omitzero"`
+}
+
+// StaticRestored lists the files that differed from the restored manifest.
+type StaticRestored struct {
+	OK
+	Restored []string `json:"restored"`
+	Skipped  []string `json:"skipped"`  // written or deleted by a script or an operator, and left as they are
+	Obsolete []string `json:"obsolete"` // static files that are not in the manifest; the client deletes them after the undo
+}
+
 // StaticChanged confirms that static files were stored or deleted.
 type StaticChanged struct {
 	ObjectConfirmation

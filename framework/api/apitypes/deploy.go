@@ -5,14 +5,18 @@ import "github.com/dbbasic/station/sdk/id"
 // DeployRequest describes a release. A client sends it twice: first to get a DeployPlan, and then with PlanID set to apply that plan. Paths
 // are slash-separated and relative to the scripts folder.
 type DeployRequest struct {
+	// Project is the name of the project that owns the release. Without it, the release claims no sources.
+	Project string `json:"project,omitzero"`
+	// Static identifies, by object, the static files on the station and in the release. Objects that are not listed keep theirs.
+	Static map[id.Object]StaticChange `json:"static,omitzero"`
 	// Files holds the contents of the project's scripts, modules and embedded files by path. Omit it for an undo.
 	Files map[string]string `json:"files,omitzero"`
 	// Pulled identifies, by path, the files that the client last fetched in a SourceTree. The client has already seen these versions, so
 	// overwriting them does not count as a conflict.
 	Pulled map[string]PulledFile `json:"pulled,omitzero"`
 
-	Undo  bool `json:"undo,omitzero"`  // restore the sources from before the newest deployment that has not been undone
-	Prune bool `json:"prune,omitzero"` // take sources out of service that were deployed earlier but are not in Files
+	Undo  bool `json:"undo,omitzero"`  // restore the sources from before the project's newest deployment that has not been undone
+	Prune bool `json:"prune,omitzero"` // take sources out of service that the project deployed earlier but that are not in Files
 	Force bool `json:"force,omitzero"` // overwrite conflicts, and go back past a migration
 
 	Message string `json:"message,omitzero"` // at most 1,024 bytes
@@ -21,6 +25,12 @@ type DeployRequest struct {
 	// PlanID is the ID of the plan that the user confirmed. The deployment is refused if the plan has changed since then. If PlanID is
 	// omitted, the station plans the request and applies the result without this check.
 	PlanID string `json:"plan_id,omitzero"`
+}
+
+// StaticChange holds the hashes of an object's manifests before and after a deployment. An empty hash means no static files.
+type StaticChange struct {
+	Before string `json:"before"`
+	After  string `json:"after"`
 }
 
 // PulledFile holds the hashes of a SourceFile. Both are omitted for a path in SourceTree.Removed.
@@ -35,7 +45,7 @@ type DeployPlan struct {
 	PlanID string `json:"plan_id"`
 	// Ready reports whether the plan can be applied: it has no problems, and Force is either set or not needed.
 	Ready   bool   `json:"ready"`
-	Changed bool   `json:"changed"`         // false if every source is unchanged; always true for an undo
+	Changed bool   `json:"changed"`         // false if no deployment would be recorded; always true for an undo
 	Undoes  uint64 `json:"undoes,omitzero"` // the deployment that an undo reverses
 
 	Changes   []DeployChange   `json:"changes"`           // sorted by path; includes unchanged sources
@@ -43,6 +53,9 @@ type DeployPlan struct {
 	Problems  []DeployProblem  `json:"problems"`          // the first 100
 	Warnings  []ScriptWarning  `json:"warnings,omitzero"` // they do not affect Ready; not set for an undo
 	Prunable  []string         `json:"prunable"`          // without Prune: the paths that Prune would take out of service
+
+	Disowned []string                   `json:"disowned,omitzero"` // paths of the shared modules that the project gives up
+	Static   map[id.Object]StaticChange `json:"static,omitzero"`   // by object; includes unchanged manifests
 
 	ProblemCount int          `json:"problem_count"` // the number of failed checks, which may exceed the length of Problems
 	Notes        []DeployNote `json:"notes,omitzero"`
@@ -65,6 +78,7 @@ const (
 	DeployUpdate    = "update"
 	DeployRelink    = "relink" // the object's own files are unchanged, but one of its modules changes
 	DeployPrune     = "prune"  // the source is taken out of service; an object keeps its data
+	DeployDisown    = "disown" // the project gives up a module, which stays in service for other projects
 	DeployUnchanged = "unchanged"
 )
 
@@ -73,7 +87,7 @@ type DeployChange struct {
 	ObjectID id.Object `json:"object_id"` // for a module, the ID under which its versions are stored
 	Path     string    `json:"path"`
 	Module   bool      `json:"module,omitzero"`
-	Action   string    `json:"action"`         // create, update, relink, prune or unchanged
+	Action   string    `json:"action"`         // create, update, relink, prune, disown or unchanged
 	Before   uint64    `json:"version_before"` // 0 if the source was not in service
 	After    uint64    `json:"version_after"`  // 0 if the source is pruned
 
@@ -99,10 +113,12 @@ type DeployMigration struct {
 	CursorIgnored bool `json:"cursor_ignored,omitzero"` // the migration finished although its last state.list returned a cursor
 }
 
-// DeployConflict is a file that has changed on the station since the last deployment and would be overwritten by this one.
+// DeployConflict is a file that has changed on the station since the last deployment and would be overwritten by this one, or a
+// source that this one would take from another project.
 type DeployConflict struct {
 	ObjectID  id.Object `json:"object_id"`
 	Path      string    `json:"path"`
+	Owners    []string  `json:"owners,omitzero"`  // the other projects that own the source; the fields below are omitted
 	Removed   bool      `json:"removed,omitzero"` // the file was removed from the station; the fields below are omitted
 	Author    string    `json:"author,omitzero"`  // "station" for an edit in the station's scripts folder
 	Timestamp Time      `json:"timestamp,omitzero"`
@@ -146,6 +162,9 @@ type Deployment struct {
 	UndoneBy     uint64         `json:"undone_by,omitzero"`  // the deployment that reversed this one
 	Unfinished   bool           `json:"unfinished,omitzero"` // the station is still switching objects to this release
 	Changes      []DeployChange `json:"changes"`             // sorted by path; without unchanged sources
+
+	Project string                     `json:"project,omitzero"`
+	Static  map[id.Object]StaticChange `json:"static,omitzero"` // the objects whose static files changed
 }
 
 // DeploymentList is a page of deployments, newest first.
@@ -174,7 +193,8 @@ type SourceFile struct {
 	Path     string    `json:"path"` // relative to the scripts folder
 	ObjectID id.Object `json:"object_id"`
 	Content  string    `json:"content"`
-	Hash     string    `json:"hash"` // of Content
+	Hash     string    `json:"hash"`            // of Content
+	Owners   []string  `json:"owners,omitzero"` // the projects that own the file
 	// DeployedHash is the hash of the file as it was last deployed. It is omitted if the file was never deployed.
 	DeployedHash string `json:"deployed_hash,omitzero"`
 }

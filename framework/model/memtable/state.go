@@ -34,6 +34,9 @@ func (i Item) Bytes(key string) int64 { return int64(KeyBytes(len(key), len(i.Va
 // Changed implements Row.
 func (i Item) Changed() hlc.Stamp { return i.Stamp }
 
+// Exempt implements Row.
+func (Item) Exempt() bool { return false }
+
 // State holds an object's keys. It extends a Table with structures that are derived from the rows and kept up to date on every change: the
 // expiration index, the history index and the query cache. The zero value is an empty state.
 //

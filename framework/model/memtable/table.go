@@ -12,6 +12,8 @@ import (
 type Row interface {
 	// Bytes returns the row's size as counted toward the limits.
 	Bytes(name string) int64
+	// Exempt reports whether the row is left out of the table's length and size, and therefore out of the limits.
+	Exempt() bool
 	// Changed returns the stamp of the row's last change.
 	Changed() hlc.Stamp
 }
@@ -21,6 +23,7 @@ type Table[R Row] struct {
 	rows       btree.Map[string, R]
 	tombstones map[string]hlc.Stamp // stamps of the deleted rows
 	bytes      int64
+	exempt     int // number of exempt rows
 	highest    hlc.Time
 }
 
@@ -36,8 +39,8 @@ func (t *Table[R]) From(name string, yield func(name string, r R) bool) { t.rows
 // Down is like From, but iterates in descending order.
 func (t *Table[R]) Down(name string, yield func(name string, r R) bool) { t.rows.Descend(name, yield) }
 
-// Len returns the number of rows.
-func (t *Table[R]) Len() int { return t.rows.Len() }
+// Len returns the number of rows that are not exempt.
+func (t *Table[R]) Len() int { return t.rows.Len() - t.exempt }
 
 // Bytes returns the total size of the rows.
 func (t *Table[R]) Bytes() int64 { return t.bytes }
@@ -51,18 +54,27 @@ func (t *Table[R]) Tombstones() map[string]hlc.Stamp { return t.tombstones }
 // Put stores a row and returns the previous row, or the zero value if there was none.
 func (t *Table[R]) Put(name string, r R) R {
 	old, had := t.rows.Set(name, r)
-	t.bytes += r.Bytes(name)
+	t.count(name, r, 1)
 	if had {
-		t.bytes -= old.Bytes(name)
+		t.count(name, old, -1)
 	}
 	return old
+}
+
+// count adds a row to the totals if sign is 1, and subtracts it if sign is -1.
+func (t *Table[R]) count(name string, r R, sign int) {
+	if r.Exempt() {
+		t.exempt += sign
+		return
+	}
+	t.bytes += int64(sign) * r.Bytes(name)
 }
 
 // Remove deletes and returns a row. It returns the zero value if the row does not exist.
 func (t *Table[R]) Remove(name string) R {
 	old, had := t.rows.Delete(name)
 	if had {
-		t.bytes -= old.Bytes(name)
+		t.count(name, old, -1)
 	}
 	return old
 }
@@ -125,8 +137,10 @@ func (t *Table[R]) Since(at hlc.Time) (names []string) {
 
 // Copy returns a copy-on-write snapshot of the rows, without the tombstones, in constant time.
 func (t *Table[R]) Copy() Table[R] {
-	return Table[R]{rows: *t.rows.Copy(), bytes: t.bytes, highest: t.highest}
+	return Table[R]{rows: *t.rows.Copy(), bytes: t.bytes, exempt: t.exempt, highest: t.highest}
 }
 
 // Adopt replaces the table's rows with those of a snapshot but keeps the table's tombstones. The snapshot must not be used afterward.
-func (t *Table[R]) Adopt(snapshot *Table[R]) { t.rows, t.bytes = snapshot.rows, snapshot.bytes }
+func (t *Table[R]) Adopt(snapshot *Table[R]) {
+	t.rows, t.bytes, t.exempt = snapshot.rows, snapshot.bytes, snapshot.exempt
+}

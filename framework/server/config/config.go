@@ -70,6 +70,7 @@ type Config struct {
 	ScriptsNamed  bool   // Scripts was set explicitly
 	Watch         bool   // keep the scripts folder and the stored code in sync
 	WatchNamed    bool   // Watch was set explicitly
+	Project       string // empty if the project is named after its folder
 	Domain        string // the station's own host name or IP address, in canonical form; empty if it has none
 	Env           []string
 	Secrets       []string

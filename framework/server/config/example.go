@@ -13,7 +13,7 @@ import (
 const width = 96
 
 // Example returns a settings file that documents every setting of a station with the given bundled plugins. The
-// storage options in set are active; all other settings are commented out and show their defaults. A commented-out
+// top-level settings and storage options in set are active; all others are commented out and show their defaults. A commented-out
 // setting starts with "#", and a comment with "# ".
 func Example(storage, transport plugin.Info, set map[string]string) []byte {
 	var b strings.Builder
@@ -24,7 +24,7 @@ func Example(storage, transport plugin.Info, set map[string]string) []byte {
 		"Relative paths are resolved against the folder that contains this file.")
 	b.WriteByte('\n')
 	for _, o := range stationSettings {
-		example(&b, "", o, nil)
+		example(&b, "", o, set)
 		b.WriteByte('\n')
 	}
 	comment(&b, "", "The limits apply to each object. A size is a whole number of KiB, MiB, GiB or TiB. "+

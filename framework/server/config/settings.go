@@ -37,6 +37,11 @@ var stationSettings = plugin.Schema{
 			"Clients that have a token can reach the API and the console at this host name on any listener.",
 	},
 	{
+		Name: "project", Type: plugin.String,
+		Doc: `The name under which "station deploy" owns this project's scripts and modules on a station. ` +
+			"The default is the name of the project's folder.",
+	},
+	{
 		Name: "env", Type: plugin.List, Default: "[]",
 		Doc: "The environment variables that scripts can read with env.get.",
 	},

@@ -40,6 +40,7 @@ func (l *loader) station(body *hclsyntax.Body) {
 			l.invalid(b.given[name], "The %s option is empty; it must be the path of a folder.", name)
 		}
 	}
+	c.Project = b.text("project")
 	c.Station = b.stationID("station_id")
 	c.Data, c.Scripts, c.ScriptsNamed = b.text("data"), b.text("scripts"), b.given["scripts"].From != Default
 	c.Watch, c.WatchNamed = b.text("watch") == "true", b.given["watch"].From != Default

@@ -39,5 +39,5 @@ func TestClusterCommands(t *testing.T) {
 	run(0, "Deployment 5 is live. It undoes deployment 4.", "station deploy --undo --yes")
 	run(1, "release1", "station pull --yes", "cat scripts/lib/m.lua") // pull waits until its station has the last deployment
 	run(1, "undone by 5", "station deployments")
-	run(2, "logo", "station files get shop 3.txt -")
+	run(2, "logo", "station files get shop 2.txt -")
 }

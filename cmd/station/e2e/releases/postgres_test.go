@@ -49,3 +49,25 @@ func TestStandbyFinishesDeployment(t *testing.T) {
 func TestStoredCodeSurvivesOnPostgres(t *testing.T) {
 	restartOneStation(t, "lease_seconds = 3600\n"+stationtest.PostgresConfig(pgtest.Database(t)))
 }
+
+// TestStandbyUndoesStaticFiles checks that the owners and the replaced contents are in the database.
+func TestStandbyUndoesStaticFiles(t *testing.T) {
+	url, project := pgtest.Database(t), t.TempDir()
+	run := func(want string, lines ...string) {
+		t.Helper()
+		work, _ := emptyWorkDir(t)
+		must(t, stationtest.WriteNew(filepath.Join(work, "station.hcl"), stationtest.PostgresConfig(url)))
+		s := stationtest.LaunchIn(t, work)
+		defer s.Shutdown()
+		out, err := stationtest.RunCommands(t, s, project, strings.Join(lines, " && "))
+		if err != nil || !strings.Contains(out, want) {
+			t.Fatalf("got error %v, want %q in the output:\n%s", err, want, out)
+		}
+	}
+	run("Deployment 2 is live",
+		"mkdir -p scripts files/shop", "echo 'function GET() end' >scripts/shop.lua",
+		"echo first >files/shop/a.txt", "station deploy --yes",
+		"echo second >files/shop/a.txt", "station deploy --yes")
+	run("first", "station deploy --undo --yes", "station files get shop a.txt -")
+	run("belongs to the project", `echo 'project = "other"' >station.hcl`, "! station deploy --yes")
+}

@@ -55,8 +55,8 @@ func deployFlags() *pflag.FlagSet {
 	f.Bool("dry-run", false, "show the plan and run the checks, but change nothing")
 	f.BoolP("yes", "y", false, "answer yes instead of asking")
 	f.Bool("prune", false, "remove scripts and static files that were deployed earlier and are no longer in the project")
-	f.Bool("force", false, "overwrite changes that were made on the station, or go back past a migration")
-	f.Bool("undo", false, "restore the scripts, modules and embedded files from before the last deployment")
+	f.Bool("force", false, "overwrite changes made on the station, take over another project's files, or go back past a migration")
+	f.Bool("undo", false, "restore the code and static files from before the project's last deployment")
 	f.StringP("message", "m", "", "description of the deployment (default: the subject of the Git commit)")
 	f.Uint16P("limit", "n", 10, "maximum number of recent deployments to show (0 for all)")
 	return f

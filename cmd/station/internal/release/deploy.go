@@ -36,12 +36,14 @@ func (s *Session) Deploy(ctx context.Context, o Options) error {
 		s.printf("Deploy to %s", s.Address)
 	}
 	p := &plan{Options: o}
+	if err := s.planStatic(project, p, request); err != nil {
+		return err
+	}
 	if err := s.Station.Post(DeploymentsPath+"/plan", request, &p.DeployPlan); err != nil {
 		return err
 	}
-	if p.Ready {
-		p.static, err = s.planStatic(project, o.Prune)
-		if err != nil {
+	if p.Ready && o.Undo {
+		if err := s.planRestore(p); err != nil {
 			return err
 		}
 	}
@@ -67,7 +69,7 @@ func (s *Session) Deploy(ctx context.Context, o Options) error {
 
 // newRequest returns the request for a deployment, and the project's contents. An undo does not read the project.
 func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRequest, *contents, error) {
-	request := &apitypes.DeployRequest{Undo: o.Undo, Prune: o.Prune, Force: o.Force, Message: o.Message}
+	request := &apitypes.DeployRequest{Project: s.Project.Name, Undo: o.Undo, Prune: o.Prune, Force: o.Force, Message: o.Message}
 	if o.Undo {
 		return request, &contents{}, nil
 	}
@@ -90,6 +92,9 @@ func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p 
 	for i := range p.static {
 		c := &p.static[i]
 		err := s.uploadStatic(c.object, c.early)
+		if err == nil && p.action(c.object) != apitypes.DeployCreate {
+			err = s.restoreStatic(c, false) // before the switch, so that repeating an interrupted undo does not go back further
+		}
 		if isMigrating(err) { // this release may be the fix for a migration that never finishes
 			c.early, c.late = nil, c.uploads()
 		} else if err != nil {
@@ -101,19 +106,37 @@ func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p 
 	}
 	// The remaining files are uploaded after the migrations because an object accepts no other changes while it is migrating.
 	migrationErr := s.awaitMigrations(ctx, p.Changes)
-	uploaded, deleted := 0, 0
-	for _, c := range p.static {
-		if err := s.finishStatic(&c); err != nil {
-			return errors.Join(migrationErr,
-				fmt.Errorf("%w\nthe scripts are live, but not all static files are; run \"station deploy\" again", err))
+	if err := s.finishFiles(p); err != nil {
+		advice := `run "station deploy" again`
+		if p.Undo {
+			advice = "deploy the earlier release from your project, because another undo would go back further"
 		}
-		uploaded += len(c.uploads())
-		deleted += len(c.remove)
-	}
-	if len(p.static) > 0 {
-		s.printf("Static files: %d uploaded, %d deleted.", uploaded, deleted)
+		return errors.Join(migrationErr, fmt.Errorf("%w\nthe scripts are live, but not all static files are; %s", err, advice))
 	}
 	return migrationErr
+}
+
+// finishFiles completes the static files of all objects and prints the totals.
+func (s *Session) finishFiles(p *plan) error {
+	if err := s.storeManifests(p); err != nil {
+		return err
+	}
+	stored, deleted := 0, 0
+	for _, c := range p.static {
+		if err := s.finishStatic(&c); err != nil {
+			return err
+		}
+		stored += len(c.uploads()) + len(c.restore)
+		deleted += len(c.remove)
+	}
+	switch {
+	case stored+deleted == 0:
+	case p.Undo:
+		s.printf("Static files: %d restored, %d deleted.", stored, deleted)
+	default:
+		s.printf("Static files: %d uploaded, %d deleted.", stored, deleted)
+	}
+	return nil
 }
 
 // switchScripts makes the release's scripts live.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 // plan is the station's plan for the sources, together with the changes to static files.
@@ -17,7 +18,8 @@ type plan struct {
 	apitypes.DeployPlan
 	Options
 
-	static []staticChange
+	static    []staticChange
+	manifests map[id.Object][]map[string]string // of the static files on the station and in the project
 }
 
 // printPlan prints the changes, followed by the results of the checks.
@@ -27,6 +29,9 @@ func (s *Session) printPlan(p *plan) {
 		if c.Action != apitypes.DeployUnchanged {
 			rows = append(rows, s.changeRow(&c))
 		}
+	}
+	for _, path := range p.Disowned {
+		rows = append(rows, row{apitypes.DeployDisown, s.Project.local(path), []string{"stays in service for other projects"}})
 	}
 	rows = collapseRows(rows)
 	for _, c := range p.static {
@@ -51,7 +56,7 @@ func (s *Session) printPlan(p *plan) {
 	}
 	s.PrintNotes(p.Notes)
 	if p.Undo {
-		s.printf("An undo restores scripts, modules and embedded files. It does not restore static files or data.")
+		s.printf("This undo restores the code and static files from before deployment %d. It does not restore data.", p.Undoes)
 	}
 }
 
@@ -61,6 +66,9 @@ func (s *Session) changeRow(c *apitypes.DeployChange) row {
 	embedded := slices.DeleteFunc(slices.Clone(c.Files), func(path string) bool { return path == c.Path })
 	if len(embedded) > 0 {
 		r.notes = append(r.notes, "changes "+summarize(embedded))
+	}
+	if c.Action == apitypes.DeployUpdate && len(c.Files) == 0 && len(c.Hosts) > 0 {
+		r.notes = append(r.notes, "starts serving "+summarize(c.Hosts))
 	}
 	if c.Action == apitypes.DeployRelink && len(c.Uses) > 0 {
 		r.notes = append(r.notes, "uses "+summarize(c.Uses))
@@ -86,12 +94,18 @@ func (s *Session) staticRows(c *staticChange) (rows []row) {
 			rows = append(rows, row{actionUpload, f.path, []string{cli.Size(f.size)}})
 		}
 	}
-	if len(c.remove) > maxNamed {
-		return append(rows, row{actionDelete, all, []string{fmt.Sprintf("%d files, such as %s", len(c.remove), c.remove[0])}})
+	add := func(action string, names []string, notes ...string) {
+		if len(names) > maxNamed {
+			rows = append(rows, row{action, all, append(notes, fmt.Sprintf("%d files, such as %s", len(names), names[0]))})
+			return
+		}
+		for _, name := range names {
+			rows = append(rows, row{action, filepath.Join(folder, name), notes})
+		}
 	}
-	for _, name := range c.remove {
-		rows = append(rows, row{action: actionDelete, path: filepath.Join(folder, name)})
-	}
+	add(actionRestore, c.restore)
+	add(actionKeep, c.skip, "changed on the station")
+	add(actionDelete, c.remove)
 	return rows
 }
 
@@ -104,6 +118,15 @@ func (s *Session) report(color, label, headline, details string) {
 }
 
 func (s *Session) printConflict(c *apitypes.DeployConflict, force bool) {
+	if len(c.Owners) > 0 {
+		color, label := cli.Red, "CONFLICT"
+		if force {
+			color, label = cli.Yellow, "TRANSFER"
+		}
+		owners := strings.Join(c.Owners, " and ")
+		s.report(color, label, fmt.Sprintf("%s belongs to the project %s; this is %s", s.Project.local(c.Path), owners, s.Project.Name), "")
+		return
+	}
 	what := "was removed from the station"
 	if !c.Removed {
 		who := "by " + c.Author
@@ -184,6 +207,9 @@ func (p *plan) refusal() error {
 	switch {
 	case len(p.Problems) > 0:
 		return cli.Exit(cli.Refused, errors.New(cli.Counted(p.ProblemCount, "check", "checks")+" failed, so nothing was changed"))
+	case slices.ContainsFunc(p.Conflicts, func(c apitypes.DeployConflict) bool { return len(c.Owners) > 0 }):
+		return errors.New("this would change another project's files, so nothing was changed\n" +
+			`rename your files, correct the "project" setting in station.hcl, or add --force to transfer ownership`)
 	case len(p.Conflicts) > 0 && p.Undo:
 		return errors.New(conflicts + ", so nothing was undone\nadd --force to overwrite the changes")
 	case slices.ContainsFunc(p.Conflicts, func(c apitypes.DeployConflict) bool { return len(c.OlderModules) > 0 }):

@@ -23,8 +23,15 @@ const staticFolder = "files"
 
 // Project describes where a project is located on this machine.
 type Project struct {
+	Name    string
 	Dir     string // contains staticFolder and pulledFile
 	Scripts string // the scripts folder
+}
+
+// DefaultName returns the name of the project in dir if its settings do not name it.
+func DefaultName(dir string) (string, error) {
+	dir, err := filepath.Abs(dir)
+	return filepath.Base(dir), err
 }
 
 // local returns the local path of a file in the scripts folder.

@@ -86,6 +86,10 @@ func (s *Session) fetch() (files []fetched, err error) {
 		return nil, err
 	}
 	paths := map[string]bool{}
+	owned := func(f apitypes.SourceFile) bool { return slices.Contains(f.Owners, s.Project.Name) }
+	if slices.ContainsFunc(tree.Files, owned) { // a folder that the station does not know gets everything
+		tree.Files = slices.DeleteFunc(tree.Files, func(f apitypes.SourceFile) bool { return len(f.Owners) > 0 && !owned(f) })
+	}
 	for _, f := range tree.Files {
 		f.Hash = storage.Hash([]byte(f.Content))
 		files = append(files, fetched{SourceFile: f})

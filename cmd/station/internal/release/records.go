@@ -2,17 +2,20 @@ package release
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
 // Columns lists the headings for the cells that Cells returns.
-var Columns = []string{"deployment", "timestamp", "author", "commit", "changes", "status", "message"}
+var Columns = []string{"deployment", "timestamp", "project", "author", "commit", "changes", "status", "message"}
 
 // Cells returns a deployment's row in the list of deployments.
 func Cells(d *apitypes.Deployment) []string {
 	return []string{
-		fmt.Sprint(d.DeploymentID), d.Timestamp.String(), d.Author, shortCommit(d.Commit), fmt.Sprint(len(d.Changes)), status(d), d.Message,
+		fmt.Sprint(d.DeploymentID), d.Timestamp.String(), d.Project, d.Author, shortCommit(d.Commit),
+		fmt.Sprint(len(d.Changes) + len(d.Static)), status(d), d.Message,
 	}
 }
 
@@ -33,7 +36,8 @@ func status(d *apitypes.Deployment) string {
 func (s *Session) PrintRecord(d *apitypes.Deployment) {
 	s.printf("Deployment %d on %s", d.DeploymentID, s.Address)
 	fields := [][2]string{
-		{"Author:", d.Author}, {"Time:", formatTime(d.Timestamp)}, {"Commit:", d.Commit}, {"Status:", status(d)}, {"Message:", d.Message},
+		{"Project:", d.Project}, {"Author:", d.Author}, {"Time:", formatTime(d.Timestamp)},
+		{"Commit:", d.Commit}, {"Status:", status(d)}, {"Message:", d.Message},
 	}
 	for _, field := range fields {
 		if field[1] != "" {
@@ -47,6 +51,9 @@ func (s *Session) PrintRecord(d *apitypes.Deployment) {
 			versions = fmt.Sprintf("version %d", max(c.Before, c.After))
 		}
 		rows[i] = row{c.Action, c.Path, []string{versions}}
+	}
+	for _, object := range slices.Sorted(maps.Keys(d.Static)) {
+		rows = append(rows, row{apitypes.DeployUpdate, staticFolder + "/" + string(object) + "/", []string{"static files"}})
 	}
 	s.printRows(rows)
 }

@@ -49,9 +49,10 @@ type row struct {
 
 // Actions besides those of apitypes.DeployChange.
 const (
-	actionUpload = "upload"
-	actionDelete = "delete"
-	actionKeep   = "keep"
+	actionUpload  = "upload"
+	actionDelete  = "delete"
+	actionRestore = "restore"
+	actionKeep    = "keep"
 )
 
 var actionColors = map[string]string{
@@ -60,6 +61,7 @@ var actionColors = map[string]string{
 	apitypes.DeployRelink: cli.Cyan,
 	apitypes.DeployPrune:  cli.Red,
 	actionUpload:          cli.Green,
+	actionRestore:         cli.Green,
 	actionDelete:          cli.Red,
 }
 
@@ -70,7 +72,9 @@ func (s *Session) printRows(rows []row) {
 	}
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	width := len(actionUpload)
 	for _, r := range rows {
+		width = max(width, len(r.action))
 		fmt.Fprintf(w, "%s\t%s\n", cli.Visible(r.path, ""), cli.Visible(strings.Join(r.notes, "; "), ""))
 	}
 	_ = w.Flush() // a strings.Builder never fails
@@ -78,7 +82,7 @@ func (s *Session) printRows(rows []row) {
 	lines := strings.Split(table.String(), "\n")
 	fmt.Fprintln(s.Out)
 	for i, r := range rows {
-		action := fmt.Sprintf("%-6s", cli.Visible(r.action, ""))
+		action := fmt.Sprintf("%-*s", width, cli.Visible(r.action, ""))
 		fmt.Fprintf(s.Out, "  %s  %s\n", paint.In(actionColors[r.action], action), strings.TrimRight(lines[i], " "))
 	}
 	fmt.Fprintln(s.Out)

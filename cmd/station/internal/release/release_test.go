@@ -101,7 +101,7 @@ func TestDeployOrder(t *testing.T) {
 	if err := s.Deploy(t.Context(), Options{}); cli.ExitCode(err) != cli.Refused {
 		t.Errorf("got error %v, want exit code %d", err, cli.Refused)
 	}
-	want := fmt.Sprintf("POST %[1]s/plan,GET %[2]s,POST %[2]s,POST %[1]s,GET %[3]s,GET %[3]s,GET %[3]s,POST %[2]s,POST %[2]s/delete",
+	want := fmt.Sprintf("GET %[2]s,POST %[1]s/plan,POST %[2]s,POST %[1]s,GET %[3]s,GET %[3]s,GET %[3]s,POST %[2]s,POST %[2]s/delete",
 		DeploymentsPath, static, migrations)
 	if diff := cmp.Diff(strings.Split(want, ","), station.requests); diff != "" {
 		t.Errorf("requests (-want +got):\n%s", diff)

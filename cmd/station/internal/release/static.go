@@ -15,6 +15,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -120,16 +121,18 @@ type staticChange struct {
 	early  []staticFile // uploaded before the scripts switch
 	late   []staticFile // uploaded afterwards
 	remove []string     // deleted last
+
+	// Only for an undo.
+	pending *apitypes.StaticChange // nil once the files are restored
+	restore []string
+	skip    []string
 }
 
 // compareStatic returns the changes that make the station's static files match the local ones. Files with new names are uploaded before the
 // new scripts go live, so that a new page never refers to a missing file. If the object does not exist yet, they must be uploaded
 // afterward.
-func compareStatic(object id.Object, exists bool, local []staticFile, live []apitypes.File) staticChange {
-	hashes := map[string]string{}
-	for _, f := range live {
-		hashes[f.Name] = f.Hash
-	}
+func compareStatic(object id.Object, exists bool, local []staticFile, live model.Manifest) staticChange {
+	hashes := maps.Clone(live)
 	change := staticChange{object: object}
 	for _, f := range local {
 		hash, known := hashes[f.name]
@@ -156,25 +159,35 @@ func sizeOf(files []staticFile) (size int64) {
 
 func staticPath(object id.Object) string { return "/api/objects/" + string(object) + "/static" }
 
-// planStatic returns the changes to the static files of the project's objects. If an object has no static folder in the project, its files
+// planStatic adds the static files of the project's objects to p and request. If an object has no static folder in the project, its files
 // stay on the station unless prune is true. Such a folder often holds build output, so it may simply be missing from a fresh checkout.
-func (s *Session) planStatic(p *contents, prune bool) (changes []staticChange, err error) {
-	for _, object := range p.objects {
-		local, hasFolder := p.static[object]
-		if !hasFolder && !prune {
+func (s *Session) planStatic(project *contents, p *plan, request *apitypes.DeployRequest) error {
+	p.manifests, request.Static = map[id.Object][]map[string]string{}, map[id.Object]apitypes.StaticChange{}
+	for _, object := range project.objects {
+		local, hasFolder := project.static[object]
+		if !hasFolder && !p.Prune {
 			continue
 		}
 		var live apitypes.FileList
 		err := s.Station.Get(staticPath(object), &live)
 		if err != nil && cli.ExitCode(err) != cli.NotFound {
-			return nil, fmt.Errorf("cannot list the static files of %s: %w", object, err)
+			return fmt.Errorf("cannot list the static files of %s: %w", object, err)
 		}
-		change := compareStatic(object, err == nil, local, live.Files)
+		before, after := model.Manifest{}, model.Manifest{}
+		for _, f := range live.Files {
+			before[f.Name] = f.Hash
+		}
+		for _, f := range local {
+			after[f.name] = f.hash
+		}
+		p.manifests[object] = []map[string]string{before, after}
+		request.Static[object] = apitypes.StaticChange{Before: before.Hash(), After: after.Hash()}
+		change := compareStatic(object, err == nil, local, before)
 		if len(change.early)+len(change.late)+len(change.remove) > 0 {
-			changes = append(changes, change)
+			p.static = append(p.static, change)
 		}
 	}
-	return changes, nil
+	return nil
 }
 
 // uploadStatic uploads files to an object while showing a progress bar.
@@ -219,6 +232,9 @@ func writeTar(w io.Writer, files []staticFile, progress io.Writer) error {
 
 // finishStatic makes the static file changes that must wait until the new scripts are live.
 func (s *Session) finishStatic(c *staticChange) error {
+	if err := s.restoreStatic(c, false); err != nil {
+		return err
+	}
 	if err := s.uploadStatic(c.object, c.late); err != nil {
 		return err
 	}

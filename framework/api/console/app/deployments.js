@@ -56,7 +56,7 @@ const Row = ({ d, isChosen }) =>
     <a href=${linkTo(d.deployment_id)} aria-current=${isChosen ? 'true' : null}>
       <b>${d.deployment_id}</b>
       <span>${d.message || (d.undoes ? `Undo of deployment ${d.undoes}` : 'No message')}</span>
-      <small>${d.unfinished ? 'unfinished, ' : d.undone_by && 'undone, '}<${Time} t=${d.timestamp} /> by ${d.author}</small>
+      <small>${d.project && d.project + ', '}${d.unfinished ? 'unfinished, ' : d.undone_by && 'undone, '}<${Time} t=${d.timestamp} /> by ${d.author}</small>
     </a>
   </li>`;
 
@@ -67,6 +67,7 @@ function Details({ number, listed }) {
   const [diff, diffError, reloadDiff] = useLoad(() => apiFetch(url + '/diff'), [listed?.unfinished]);
   const d = listed || found;
   if (!d) return html`<div>${error ? html`<${Failure} error=${error} reload=${reload} />` : html`<${Loading} />`}</div>`;
+  const withStatic = Object.keys(d.static).join(', ');
   const other = (text, n) => n && html`<dt>${text}</dt><dd><a href=${linkTo(n)}>deployment ${n}</a></dd>`;
   return html`<div class="scroll" tabindex="0" role="region" aria-label="Deployment ${number}">
     ${d.unfinished && html`<p class="banner" role="status">The station is still switching objects to this release.</p>`}
@@ -74,9 +75,11 @@ function Details({ number, listed }) {
       <h2>Deployment ${number}</h2>
       ${d.message && html`<p>${d.message}</p>`}
       <dl>
+        ${d.project && html`<dt>Project</dt><dd>${d.project}</dd>`}
         <dt>Author</dt><dd>${d.author}</dd>
         <dt>Time</dt><dd>${new Date(d.timestamp).toLocaleString()}</dd>
         ${d.commit && html`<dt>Commit</dt><dd>${d.commit}</dd>`} ${other('Undoes', d.undoes)} ${other('Undone by', d.undone_by)}
+        ${withStatic && html`<dt>Static files</dt><dd>changed in ${withStatic}</dd>`}
       </dl>
       <table class="list">
         <thead><tr><th>Source</th><th>Change</th><th>Version before</th><th>Version after</th></tr></thead>

@@ -1,0 +1,74 @@
+package release
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// action returns the plan's action for an object's script, or an empty string if the plan does not list it.
+func (p *plan) action(object id.Object) string {
+	i := slices.IndexFunc(p.Changes, func(c apitypes.DeployChange) bool { return c.ObjectID == object })
+	if i < 0 {
+		return ""
+	}
+	return p.Changes[i].Action
+}
+
+// planRestore adds the static files of an undo to its plan. It fails if the station lacks any of their contents.
+func (s *Session) planRestore(p *plan) error {
+	for _, object := range slices.Sorted(maps.Keys(p.Static)) {
+		manifests := p.Static[object]
+		c := staticChange{object: object, pending: &manifests}
+		switch action := p.action(object); {
+		case action == apitypes.DeployCreate: // its files are out of reach until it is back in service
+		case action == apitypes.DeployPrune || manifests.Before == manifests.After:
+			continue
+		default:
+			err := s.restoreStatic(&c, true)
+			if cli.ExitCode(err) == cli.NotFound { // the object has been deleted
+				continue
+			}
+			if err != nil {
+				return fmt.Errorf("%w\nnothing was undone", err)
+			}
+		}
+		p.static = append(p.static, c)
+	}
+	return nil
+}
+
+// restoreStatic carries out c.pending, if it is set, and notes the affected files in c.
+func (s *Session) restoreStatic(c *staticChange, dryRun bool) error {
+	if c.pending == nil {
+		return nil
+	}
+	request := apitypes.RestoreStaticRequest{Before: c.pending.Before, After: c.pending.After, DryRun: dryRun}
+	var done apitypes.StaticRestored
+	if err := s.Station.Post(staticPath(c.object)+"/restore", request, &done); err != nil {
+		return fmt.Errorf("cannot restore the static files of %s: %w", c.object, err)
+	}
+	c.restore, c.skip, c.remove = done.Restored, done.Skipped, done.Obsolete
+	if !dryRun {
+		c.pending = nil
+	}
+	return nil
+}
+
+// storeManifests sends each object the manifests that a later undo needs. The object then deletes the contents of older releases.
+func (s *Session) storeManifests(p *plan) error {
+	for _, object := range slices.Sorted(maps.Keys(p.Static)) {
+		if p.Undo || p.action(object) == apitypes.DeployPrune {
+			continue
+		}
+		request := apitypes.ManifestsRequest{Manifests: p.manifests[object]}
+		if err := s.Station.Post(staticPath(object)+"/manifests", request, new(apitypes.StaticChanged)); err != nil {
+			return fmt.Errorf("cannot record the static files of %s: %w", object, err)
+		}
+	}
+	return nil
+}
