@@ -38,7 +38,7 @@ func TestRegistry(t *testing.T) {
 		d := &Deployment{Number: last + 1, Time: time.Now().Add(-time.Minute)}
 		var all []registry.Source
 		for _, object := range objects {
-			all = append(all, registry.Source{Object: object, Version: registry.Version{Number: 1, Hash: "hash"}})
+			all = append(all, registry.Source{Object: object, Version: registry.Version{Number: 1, Hash: "hash", Path: "a.lua"}})
 			d.Changes = append(d.Changes, Change{Object: object, Action: Create, After: 1})
 		}
 		return r.Release(ctx, all, (&Plan{state: state{Last: last}}).record(d))

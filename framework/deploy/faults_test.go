@@ -44,7 +44,7 @@ func (s *station) wantOneRelease() (isNew bool) {
 	want(t, "unfinished", list[0].Unfinished, false)
 	want(t, "responses", s.get("a", "relinked", "b", "c", "in_folder", "gone"), responses)
 	until(t, "the files match the release", func() bool {
-		return len(s.Sources.SourceErrors()) == 0 && fmt.Sprint(s.folder()) == fmt.Sprint(release)
+		return len(s.Sources.Errors.All()) == 0 && fmt.Sprint(s.folder()) == fmt.Sprint(release)
 	})
 	for _, c := range list[0].Changes {
 		served, _ := s.Sources.Lookup(c.Object)

@@ -4,12 +4,10 @@ import (
 	"context"
 	"maps"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
-
-// keptReleases is the number of deployments per project whose records and replaced static files are always kept.
-const keptReleases = 5
 
 // StaticChange identifies an object's static files before and after a deployment. See model.Manifest.Hash.
 type StaticChange struct {
@@ -60,11 +58,11 @@ func (p *Plan) staticChanges() map[id.Object]StaticChange {
 // inEffect reports whether d is neither an undo nor undone.
 func (d *Deployment) inEffect() bool { return d.Undoes == 0 && d.UndoneBy == 0 }
 
-// undoable returns, by number, the deployments that the next keptReleases undos of each project would reverse.
+// undoable returns, by number, the deployments that the next model.KeptReleases undos of each project would reverse.
 func (h *history) undoable() map[uint64]Deployment {
 	found, counts := map[uint64]Deployment{}, map[string]int{}
 	for _, d := range h.Deployments {
-		if d.inEffect() && counts[d.Project] < keptReleases {
+		if d.inEffect() && counts[d.Project] < model.KeptReleases {
 			counts[d.Project]++
 			found[d.Number] = d
 		}

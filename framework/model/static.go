@@ -11,6 +11,9 @@ import (
 // replicated and backed up with their object, but are hidden from scripts and operators and do not count toward the limits.
 const KeptPrefix = ".station-kept/"
 
+// KeptReleases is the number of deployments per project whose records and replaced static files are always kept.
+const KeptReleases = 5
+
 // IsKept reports whether a file name is reserved for kept files.
 func IsKept(name string) bool { return strings.HasPrefix(name, KeptPrefix) }
 

@@ -268,8 +268,8 @@ func (s *Sites) namesOf(ctx context.Context, object id.Object, script *Script) (
 
 // inheritsNoHosts reports whether a new version with the given hash takes over Version.NoHosts from the newest version.
 func (s *Sites) inheritsNoHosts(ctx context.Context, object id.Object, hash string) (bool, error) {
-	newest, err := s.store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
-	return len(newest) > 0 && newest[0].NoHosts && newest[0].Hash == hash, err
+	newest, err := headOf(ctx, s.store, object)
+	return newest.NoHosts && newest.Hash == hash, err
 }
 
 // MayHaveHosts reports whether an object is in service with a script that might declare host names.

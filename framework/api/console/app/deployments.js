@@ -56,7 +56,10 @@ const Row = ({ d, isChosen }) =>
     <a href=${linkTo(d.deployment_id)} aria-current=${isChosen ? 'true' : null}>
       <b>${d.deployment_id}</b>
       <span>${d.message || (d.undoes ? `Undo of deployment ${d.undoes}` : 'No message')}</span>
-      <small>${d.project && d.project + ', '}${d.unfinished ? 'unfinished, ' : d.undone_by && 'undone, '}<${Time} t=${d.timestamp} /> by ${d.author}</small>
+      <small>
+        ${d.project && d.project + ', '}${d.unfinished ? 'unfinished, ' : d.undone_by && 'undone, '}
+        <${Time} t=${d.timestamp} /> by ${d.author}
+      </small>
     </a>
   </li>`;
 
