@@ -54,7 +54,7 @@ linters:
   exclusions:
     generated: strict
     rules:
-      - path: _test\.go|/stationtest/|/pgtest/
+      - path: _test\.go|/stationtest/|/pgtest/|/workspacetest/
         linters: [noctx, unparam]
 formatters:
   enable: [gofmt, goimports]

@@ -1,4 +1,4 @@
-package sources
+package sources_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -21,25 +22,25 @@ func declaring(access, text string) string {
 // TestInvalidAccess checks that a script with an invalid object.access cannot be saved in any way, and that the error includes
 // the line number and the valid values.
 func TestInvalidAccess(t *testing.T) {
-	b := newFixture(t, "a.lua", returns("one"), "new.lua", declaring(`"Public"`, "new"))
-	b.settle()
+	b := newWorkspace(t, "a.lua", returns("one"), "new.lua", declaring(`"Public"`, "new"))
+	b.Settle()
 	wrong := declaring(`"Public"`, "two")
 	for _, object := range []id.Object{"a", "other"} {
-		e := errs.From(b.put(object, wrong))
+		e := errs.From(b.Put(object, wrong))
 		if e == nil || e.Kind != errs.Source || e.Line != 2 || !strings.Contains(e.Message, `"Public"; use "public"`) {
 			t.Errorf("saving %s over HTTP: got %+v, want a source error at line 2", object, e)
 		}
 	}
-	b.save("a.lua", wrong)
-	b.settle()
-	if got := b.storedError("a"); got.Kind != Refused || got.File != "a.lua" || got.Line != 2 || got.Serving != 1 {
+	b.Save("a.lua", wrong)
+	b.Settle()
+	if got := b.Errors.Of("a"); got.Kind != sources.Refused || got.File != "a.lua" || got.Line != 2 || got.Serving != 1 {
 		t.Errorf("source error = %+v, want refused at a.lua:2 with version 1 serving", got)
 	}
-	b.expect("a", "one")
-	b.expect("new", "source_invalid")
-	b.wantVersions("a", returns("one"))
-	b.must(b.put("a", returns("three"))) // replaces the file, as it would any file that does not load
-	if got := b.file("a.lua"); got != returns("three") {
+	b.Expect("a", "one")
+	b.Expect("new", "source_invalid")
+	b.WantVersions("a", returns("one"))
+	b.Must(b.Put("a", returns("three"))) // replaces the file, as it would any file that does not load
+	if got := b.File("a.lua"); got != returns("three") {
 		t.Errorf("unexpected file content %q", got)
 	}
 }
@@ -48,38 +49,40 @@ func TestInvalidAccess(t *testing.T) {
 // object keeps running as a private object, but that source cannot be saved as a new version.
 func TestAccessOfOlderVersions(t *testing.T) {
 	old := "object = { access = 'staff only' }\n" + returns("old")
-	b := newFixture(t)
+	b := newWorkspace(t)
 	err := b.Kernel.Publish(t.Context(), kernel.Publication{
-		Object: "a", FromFile: true, Program: b.script("a.lua", []byte(old)),
-		Version: storage.Version{Number: 1, Time: time.Now().UTC(), Author: "station", Hash: storage.Hash([]byte(old)), Text: []byte(old)},
+		Object: "a",
+		Version: storage.Version{
+			Number: 1, Path: "a.lua", Time: time.Now().UTC(), Author: "station", Hash: storage.Hash([]byte(old)), Text: []byte(old),
+		},
 	})
-	b.must(err)
-	b.end()
-	b.write("a.lua", old)
-	b.start()
-	b.expect("a", "old")
+	b.Must(err)
+	b.Crash()
+	b.Write("a.lua", old)
+	b.Boot()
+	b.Expect("a", "old")
 	s, err := b.Find("a")
-	b.must(err)
-	if d, err := b.Declared(t.Context(), s.Script); err != nil || len(d.Public) > 0 {
+	b.Must(err)
+	if d, err := b.Access.Declared(t.Context(), s.Script); err != nil || len(d.Public) > 0 {
 		t.Errorf("Declared = %+v, %v; want no public methods", d, err)
 	}
-	b.must(b.put("a", returns("new")))
-	if _, err = b.rollback("a", 1); !errs.Is(err, errs.Source) {
+	b.Must(b.Put("a", returns("new")))
+	if _, err = b.RollBackTo("a", 1); !errs.Is(err, errs.Source) {
 		t.Errorf("rollback: got %v, want a source error", err)
 	}
-	b.expect("a", "new")
+	b.Expect("a", "new")
 }
 
 // TestSlowLoadIsRetried checks that a load that times out, as on a busy machine, is not cached.
 func TestSlowLoadIsRetried(t *testing.T) {
-	b := newFixture(t)
-	var s *Script
+	b := newServer(t)
+	var s *sources.Script
 	var fast time.Time // the time at which the script stops being slow
 	for tries := 1; ; tries++ {
 		fast = time.Now().Add(luahost.LoadTime + 300*time.Millisecond)
 		const format = "while time.now() < %d.%06d do end object = { access = 'public' } %s"
-		s = b.script("a.lua", fmt.Appendf(nil, format, fast.Unix(), fast.Nanosecond()/1000, returns("")))
-		d, err := b.Declared(t.Context(), s)
+		s = b.NewScript("a.lua", fmt.Appendf(nil, format, fast.Unix(), fast.Nanosecond()/1000, returns("")))
+		d, err := b.Access.Declared(t.Context(), s)
 		if err == nil && d.Late {
 			break
 		}
@@ -88,7 +91,7 @@ func TestSlowLoadIsRetried(t *testing.T) {
 		}
 	}
 	time.Sleep(time.Until(fast))
-	if d, err := b.Declared(t.Context(), s); err != nil || d.Late || len(d.Public) == 0 {
+	if d, err := b.Access.Declared(t.Context(), s); err != nil || d.Late || len(d.Public) == 0 {
 		t.Errorf("second load: got %+v, %v; want public methods", d, err)
 	}
 }

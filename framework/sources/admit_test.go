@@ -1,4 +1,4 @@
-package sources
+package sources_test
 
 import (
 	"fmt"
@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/workspace/workspacetest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -21,12 +23,12 @@ func withAccess(access, text string) string {
 
 // TestAdmit checks which callers may call which methods, and that a private object looks like a missing one.
 func TestAdmit(t *testing.T) {
-	b := newFixture(t,
+	b := newServer(t,
 		"open.lua", withAccess(`"public"`, ""), "post.lua", withAccess(`{ POST = "public" }`, ""),
 		"none.lua", withAccess(`{ PUT = "public" }`, ""),
 		"silent.lua", returns(""), "broken.lua", broken, "lib/m.lua", "object = { access = 'public' }")
 	h := b.Manager
-	missing := h.Admit(t.Context(), id.Caller{}, "missing", "GET", "/")
+	missing := h.Access.Admit(t.Context(), id.Caller{}, "missing", "GET", "/")
 	if !errs.Is(missing, errs.NotFound) || !strings.Contains(missing.Error(), `object.access = "public"`) {
 		t.Errorf("missing object: got %v, want NotFound with a hint about object.access", missing)
 	}
@@ -43,10 +45,10 @@ func TestAdmit(t *testing.T) {
 		{"none", "GET", nil, false}, {"none", "OPTIONS", nil, false}, {"silent", "GET", nil, false}, {"silent", "DELETE", nil, false},
 		{"broken", "GET", nil, false}, {"lib_m", "GET", nil, false}, {"../open", "GET", nil, false}, {"", "GET", nil, false},
 	} {
-		if err := h.Admit(t.Context(), operator, c.object, c.method, "/"); err != nil {
+		if err := h.Access.Admit(t.Context(), operator, c.object, c.method, "/"); err != nil {
 			t.Errorf("%s of %s as an operator: %v", c.method, c.object, err)
 		}
-		err := h.Admit(t.Context(), id.Caller{User: "ada", Roles: []string{"reader"}}, c.object, c.method, "/")
+		err := h.Access.Admit(t.Context(), id.Caller{User: "ada", Roles: []string{"reader"}}, c.object, c.method, "/")
 		switch e := errs.From(err); {
 		case c.admits && err != nil, !c.admits && err == nil:
 			t.Errorf("%s of %s: %v", c.method, c.object, err)
@@ -61,13 +63,13 @@ func TestAdmit(t *testing.T) {
 
 // TestPublicObjectCallsOthers checks that object.access applies only to external calls.
 func TestPublicObjectCallsOthers(t *testing.T) {
-	b := newFixture(t, "a.lua", "object = { access = 'public' } function GET() return (objects.call('silent', 'GET')) end",
+	b := newServer(t, "a.lua", "object = { access = 'public' } function GET() return (objects.call('silent', 'GET')) end",
 		"silent.lua", "function GET(_, call) return { 'inside', tostring(call.ip), tostring(call.cookies.a) } end")
 	h, visitor := b.Manager, id.Caller{}
-	if err := h.Admit(t.Context(), visitor, "silent", "GET", "/"); !errs.Is(err, errs.NotFound) {
+	if err := h.Access.Admit(t.Context(), visitor, "silent", "GET", "/"); !errs.Is(err, errs.NotFound) {
 		t.Errorf("Admit of the private object: got %v, want NotFound", err)
 	}
-	b.must(h.Admit(t.Context(), visitor, "a", "GET", "/"))
+	b.Must(h.Access.Admit(t.Context(), visitor, "a", "GET", "/"))
 	r, err := h.Kernel.Invoke(t.Context(), model.Call{
 		Object: "a", Method: "GET", Caller: visitor, IP: netip.MustParseAddr("192.0.2.1"),
 		Header: []model.Field{{Name: "Cookie", Value: "a=1"}},
@@ -89,7 +91,7 @@ func TestAdmitMatchesRouting(t *testing.T) {
 	fmt.Fprintf(&script, "object.access = { GET = 'public', POST = 'operator', ['GET /admin'] = 'operator', "+
 		"['HEAD /docs/x'] = 'operator', "+
 		"['GET /admin/{path...}'] = 'operator', ['GET /docs/admin/'] = 'operator', ['POST /admin'] = 'public' }")
-	b := newFixture(t, "a.lua", script.String())
+	b := newServer(t, "a.lua", script.String())
 	parts := []string{"", "/", "/.", "/..", "/admin", "/%61dmin", "/Admin", "/admin%2Fx", "/docs", "/x", "/%2e%2e", "/about/us"}
 	admitted, refused := 0, 0
 	for _, first := range parts {
@@ -97,7 +99,7 @@ func TestAdmitMatchesRouting(t *testing.T) {
 			for _, third := range parts {
 				path, some := "/"+strings.TrimPrefix(first+second+third, "/"), false
 				for _, method := range []string{"GET", "HEAD", "POST", "PUT", "OPTIONS"} {
-					err := b.Admit(t.Context(), id.Caller{}, "a", method, path)
+					err := b.Access.Admit(t.Context(), id.Caller{}, "a", method, path)
 					call := model.Call{Object: "a", Method: method, Route: path}
 					r, failed := b.Kernel.Invoke(t.Context(), call)
 					for r.Status == http.StatusTemporaryRedirect { // a redirect runs no handler, so follow it
@@ -125,16 +127,16 @@ func TestAdmitMatchesRouting(t *testing.T) {
 
 // TestAdmitFollowsTheScript checks that a new version's object.access takes effect immediately.
 func TestAdmitFollowsTheScript(t *testing.T) {
-	b := newFixture(t, "a.lua", returns("one"))
-	admits := func() bool { return b.Admit(t.Context(), id.Caller{}, "a", "GET", "/") == nil }
+	b := newServer(t, "a.lua", returns("one"))
+	admits := func() bool { return b.Access.Admit(t.Context(), id.Caller{}, "a", "GET", "/") == nil }
 	if admits() {
 		t.Error("an object without object.access is public")
 	}
-	b.must(b.put("a", withAccess(`"public"`, "two")))
+	b.Must(b.Put("a", withAccess(`"public"`, "two")))
 	if !admits() {
 		t.Error("the object is not public")
 	}
-	b.must(b.put("a", returns("three")))
+	b.Must(b.Put("a", returns("three")))
 	if admits() {
 		t.Error("the object is still public")
 	}
@@ -142,10 +144,12 @@ func TestAdmitFollowsTheScript(t *testing.T) {
 
 // TestAdmitDoesNotAllocate checks that Admit, which runs for every external call, does not allocate.
 func TestAdmitDoesNotAllocate(t *testing.T) {
-	b := newSerialFixture(t, "a.lua", withAccess(`"public"`, "one"))
+	b := workspacetest.Prepare(t, "a.lua", withAccess(`"public"`, "one"))
+	b.Server = true
+	b.Boot()
 	h := b.Manager
 	for _, caller := range []id.Caller{operator, {}} { // enough runs that background allocations round to zero
-		if n := testing.AllocsPerRun(10_000, func() { b.must(h.Admit(t.Context(), caller, "a", "GET", "/")) }); n != 0 {
+		if n := testing.AllocsPerRun(10_000, func() { b.Must(h.Access.Admit(t.Context(), caller, "a", "GET", "/")) }); n != 0 {
 			t.Errorf("%+v: %v allocations", caller, n)
 		}
 	}
@@ -156,7 +160,7 @@ var operator = id.Caller{Roles: []string{id.RoleOperator}}
 // TestCallerError checks that only operators see the details of a script error, and that an error raised with fail() reaches
 // every caller without the line number or traceback.
 func TestCallerError(t *testing.T) {
-	h := New(Options{Log: slog.New(slog.DiscardHandler)})
+	h := sources.New(sources.Options{Log: slog.New(slog.DiscardHandler)})
 	for _, c := range []struct {
 		kind  errs.Kind
 		roles []string
@@ -169,7 +173,7 @@ func TestCallerError(t *testing.T) {
 	} {
 		e := errs.New(c.kind, "", "broken")
 		e.Line, e.Traceback = 7, "at 7"
-		got := errs.From(h.CallerError(e, model.Call{RequestID: "r1", Caller: id.Caller{Roles: c.roles}}))
+		got := errs.From(h.Access.CallerError(e, model.Call{RequestID: "r1", Caller: id.Caller{Roles: c.roles}}))
 		if (got.Line == 7 && got.Traceback == "at 7") != c.shown || got.Kind != c.kind || got.Text() != c.text {
 			t.Errorf("%v for roles %v: got %+v, want details shown = %v", c.kind, c.roles, got, c.shown)
 		}

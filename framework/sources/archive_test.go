@@ -1,4 +1,4 @@
-package sources
+package sources_test
 
 import (
 	"archive/tar"
@@ -15,6 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/workspace/workspacetest"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -36,25 +38,25 @@ return text`,
 // greeter returns a station with the object greet and its modules. Modules that require each other must be saved one at a time.
 func greeter(t *testing.T) *fixture {
 	t.Helper()
-	b := newFixture(t, "lib/text.lua", `return {name = "you"}`)
+	b := newWorkspace(t, "lib/text.lua", `return {name = "you"}`)
 	for i := 4; i < len(greeting); i += 2 {
-		b.save(greeting[i], greeting[i+1])
+		b.Save(greeting[i], greeting[i+1])
 	}
-	b.until("words is a module", func() bool { _, err := b.Lookup("lib_util_words"); return err == nil })
-	b.save("lib/text.lua", greeting[3])
-	b.save("greet.lua", greeting[1])
-	b.expect("greet", "Hello you!")
+	b.Until("words is a module", func() bool { _, err := b.Lookup("lib_util_words"); return err == nil })
+	b.Save("lib/text.lua", greeting[3])
+	b.Save("greet.lua", greeting[1])
+	b.Expect("greet", "Hello you!")
 	return b
 }
 
 // TestImportAddsModules checks that an import adds only the modules that the imported object needs, both as files and as
 // versions. The result lists the added modules and any modules that differ on this station, which are left unchanged.
 func TestImportAddsModules(t *testing.T) {
-	whole := greeter(t).export("greet")
-	b := newFixture(t, "lib/util/mark.lua", `return {mark = "?"}`, "late.lua", `return require "text"`)
-	done, err := b.Import(t.Context(), b.Store.(faultyStore), "hi", bytes.NewReader(whole))
-	b.must(err)
-	want := Imported{
+	whole := greeter(t).Export("greet")
+	b := newWorkspace(t, "lib/util/mark.lua", `return {mark = "?"}`, "late.lua", `return require "text"`)
+	done, err := b.Archives.Import(t.Context(), b.Storage, "hi", bytes.NewReader(whole))
+	b.Must(err)
+	want := sources.Imported{
 		Published: done.Published,
 		Added:     []string{"lib/text.lua", "lib/util/words.lua"},
 		Different: []string{"lib/util/mark.lua"},
@@ -62,53 +64,53 @@ func TestImportAddsModules(t *testing.T) {
 	if d := cmp.Diff(want, done); d != "" {
 		t.Errorf("import result (-want +got):\n%s", d)
 	}
-	b.wantVersions("lib_text", greeting[3])
-	b.until("the script that lacked a module is live", func() bool { s, err := b.Find("late"); return err == nil && s.Version > 0 })
+	b.WantVersions("lib_text", greeting[3])
+	b.Until("the script that lacked a module is live", func() bool { s, err := b.Find("late"); return err == nil && s.Version > 0 })
 	for range 2 {
-		b.expect("hi", "Hello you?")
-		if got := b.file("lib/util/words.lua"); got != greeting[5] {
+		b.Expect("hi", "Hello you?")
+		if got := b.File("lib/util/words.lua"); got != greeting[5] {
 			t.Errorf("module file = %q", got)
 		}
 		if _, err := b.Lookup("lib_other"); err == nil {
 			t.Error("an unused module was imported")
 		}
-		b.restart()
+		b.Restart()
 	}
-	done, err = b.Import(t.Context(), b.Store.(faultyStore), "again", bytes.NewReader(b.export("hi")))
+	done, err = b.Archives.Import(t.Context(), b.Storage, "again", bytes.NewReader(b.Export("hi")))
 	if err != nil || len(done.Added)+len(done.Different) > 0 {
 		t.Errorf("import with all modules present: got %+v, %v; want none added or different", done, err)
 	}
-	b.save("lib/text.lua", strings.Replace(greeting[3], "you", "all", 1))
-	b.expect("hi", "Hello all?")
+	b.Save("lib/text.lua", strings.Replace(greeting[3], "you", "all", 1))
+	b.Expect("hi", "Hello all?")
 }
 
 // TestExportHasTheModulesInUse checks that an export contains the module version that the object runs with, even if the module has since
 // been changed or removed.
 func TestExportHasTheModulesInUse(t *testing.T) {
-	b := newFixture(t, "lib/m.lua", `return {n = 1}`, "a.lua", `local n = require("m").n + 1 function GET() return tostring(n) end`)
-	b.settle()
-	b.save("lib/m.lua", `return {}`)
-	b.until("the module has changed", func() bool { return len(b.versions("lib_m")) == 2 })
-	other := newFixture(t)
-	_, err := other.importAs("changed", b.export("a"))
-	other.must(err)
-	other.expect("changed", "2")
-	b.must(os.Remove(b.path("lib/m.lua")))
-	b.until("the module is removed", func() bool { _, err := b.Lookup("lib_m"); return err != nil })
-	last := newFixture(t)
-	_, err = last.importAs("removed", b.export("a"))
-	last.must(err)
-	last.expect("removed", "2")
+	b := newWorkspace(t, "lib/m.lua", `return {n = 1}`, "a.lua", `local n = require("m").n + 1 function GET() return tostring(n) end`)
+	b.Settle()
+	b.Save("lib/m.lua", `return {}`)
+	b.Until("the module has changed", func() bool { return len(b.Versions("lib_m")) == 2 })
+	other := newWorkspace(t)
+	_, err := other.ImportAs("changed", b.Export("a"))
+	other.Must(err)
+	other.Expect("changed", "2")
+	b.Must(os.Remove(b.Path("lib/m.lua")))
+	b.Until("the module is removed", func() bool { _, err := b.Lookup("lib_m"); return err != nil })
+	last := newWorkspace(t)
+	_, err = last.ImportAs("removed", b.Export("a"))
+	last.Must(err)
+	last.Expect("removed", "2")
 }
 
 // racingExporter saves another version right after the export has started.
 type racingExporter struct {
-	faultyStore
+	workspacetest.FaultyStore
 	save func()
 }
 
 func (h *racingExporter) Export(ctx context.Context, object id.Object) (io.ReadCloser, error) {
-	r, err := h.faultyStore.Export(ctx, object)
+	r, err := h.FaultyStore.Export(ctx, object)
 	h.save()
 	h.save = func() {}
 	return r, err
@@ -116,21 +118,20 @@ func (h *racingExporter) Export(ctx context.Context, object id.Object) (io.ReadC
 
 // TestExportWhileVersionsAreSaved checks that the exported modules belong to the exported version.
 func TestExportWhileVersionsAreSaved(t *testing.T) {
-	b := newFixture(t, "lib/m.lua", `return "with a module"`, "a.lua", returns("without"))
-	b.settle()
-	r, err := b.Export(t.Context(), &racingExporter{b.Store.(faultyStore), func() {
-		b.must(b.put("a", `function GET() return require "m" end`))
+	b := newServer(t, "lib/m.lua", `return "with a module"`, "a.lua", returns("without"))
+	r, err := b.Archives.Export(t.Context(), &racingExporter{b.Storage, func() {
+		b.Must(b.Put("a", `function GET() return require "m" end`))
 	}}, "a")
-	b.must(err)
-	other := newFixture(t)
-	_, err = other.importFrom(t.Context(), "a", r)
-	other.must(errors.Join(err, r.Close()))
-	other.expect("a", "with a module")
-	other.wantVersions("lib_m", `return "with a module"`)
+	b.Must(err)
+	other := newServer(t)
+	_, err = other.ImportFrom(t.Context(), "a", r)
+	other.Must(errors.Join(err, r.Close()))
+	other.Expect("a", "with a module")
+	other.WantVersions("lib_m", `return "with a module"`)
 }
 
 // failingLate is a store that reads an entire import and then fails.
-type failingLate struct{ faultyStore }
+type failingLate struct{ workspacetest.FaultyStore }
 
 func (f failingLate) Import(_ context.Context, _ id.Object, r io.Reader) (storage.ObjectInfo, error) {
 	if _, err := io.Copy(io.Discard, r); err != nil {
@@ -142,8 +143,8 @@ func (f failingLate) Import(_ context.Context, _ id.Object, r io.Reader) (storag
 // TestFailedImportLeavesNoModules checks that an import that fails at any stage leaves no modules behind, and that the next
 // import still adds the modules.
 func TestFailedImportLeavesNoModules(t *testing.T) {
-	whole := greeter(t).export("greet")
-	b := newFixture(t)
+	whole := greeter(t).Export("greet")
+	b := newWorkspace(t)
 	none := func(after string) {
 		t.Helper()
 		for _, module := range []id.Object{"lib_text", "lib_util_words", "lib_util_mark"} {
@@ -151,38 +152,38 @@ func TestFailedImportLeavesNoModules(t *testing.T) {
 				t.Errorf("%s left the module %s behind", after, s.Path)
 			}
 		}
-		if _, err := os.Stat(b.path("lib/text.lua")); !errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Stat(b.Path("lib/text.lua")); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s left a file behind: %v", after, err)
 		}
-		b.wantNothing(after, "x")
+		wantNothing(b, after, "x")
 	}
-	if _, err := b.importAs("x", whole[:len(whole)-2000]); err == nil {
+	if _, err := b.ImportAs("x", whole[:len(whole)-2000]); err == nil {
 		t.Error("a truncated archive was imported")
 	}
 	none("a truncated archive")
-	_, err := b.Import(t.Context(), failingLate{b.Store.(faultyStore)}, "x", bytes.NewReader(whole))
+	_, err := b.Archives.Import(t.Context(), failingLate{b.Storage}, "x", bytes.NewReader(whole))
 	if errs.From(err).CodeOf() != "disk_full" {
 		t.Errorf("got %v, want disk_full", err)
 	}
 	none("a full disk")
-	b.restart()
+	b.Restart()
 	none("a full disk and a restart")
-	_, err = b.importAs("x", whole)
-	b.must(err)
-	b.expect("x", "Hello you!")
+	_, err = b.ImportAs("x", whole)
+	b.Must(err)
+	b.Expect("x", "Hello you!")
 }
 
 // TestImportModulesInACluster checks that all stations receive the imported modules and can run the object.
 func TestImportModulesInACluster(t *testing.T) {
-	whole := greeter(t).export("greet")
-	all := stations(t, clustertest.NewMemory(), 2)
-	_, err := all[1].importAs("hi", whole)
-	all[1].must(err)
+	whole := greeter(t).Export("greet")
+	all := workspaceCluster(t, clustertest.NewMemory(), 2)
+	_, err := all[1].ImportAs("hi", whole)
+	all[1].Must(err)
 	for _, b := range all {
-		b.expect("hi", "Hello you!")
-		b.wantVersions("lib_text", greeting[3])
-		b.until("the module file exists", func() bool { _, err := os.Stat(b.path("lib/util/mark.lua")); return err == nil })
+		b.Expect("hi", "Hello you!")
+		b.WantVersions("lib_text", greeting[3])
 	}
+	all[0].Until("the module file exists", func() bool { _, err := os.Stat(all[0].Path("lib/util/mark.lua")); return err == nil })
 }
 
 // withFiles prepends files to an archive. The files argument alternates between tar headers and contents.
@@ -208,7 +209,7 @@ func withFiles(t *testing.T, rest []byte, files ...any) []byte {
 
 // TestImportRefusesModules checks that an import rejects module entries that no station would have exported.
 func TestImportRefusesModules(t *testing.T) {
-	b := newFixture(t, "lib/a_b.lua", "return 1")
+	b := newWorkspace(t, "lib/a_b.lua", "return 1")
 	plain := buildArchive(t, func(*contents) {})
 	named := func(names ...string) (files []any) {
 		for _, name := range names {
@@ -250,68 +251,33 @@ func TestImportRefusesModules(t *testing.T) {
 		"invalid Lua":   {[]any{tar.Header{Name: "lib/x.lua"}, "\nfunction"}, "source_invalid", "lib/x.lua:2: "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := b.importAs("x", withFiles(t, plain, c.files...))
+			_, err := b.ImportAs("x", withFiles(t, plain, c.files...))
 			if e := errs.From(err); e == nil || e.CodeOf() != c.code || !strings.Contains(e.Text(), c.message) || len(e.Text()) > 300 {
 				t.Errorf("got %.400v, want %s with %q", err, c.code, c.message)
 			}
-			b.wantNothing(name, "x")
+			wantNothing(b, name, "x")
 		})
 	}
 	whole := withFiles(t, plain, named("lib/x.lua", "lib/y.lua")...)
 	for n := 0; n < len(whole)-len(plain); n += 100 {
-		if _, err := b.importAs("x", whole[:n]); errs.From(err).CodeOf() != "bad_archive" {
+		if _, err := b.ImportAs("x", whole[:n]); errs.From(err).CodeOf() != "bad_archive" {
 			t.Errorf("first %d bytes: got %v, want bad_archive", n, err)
 		}
 	}
-	_, err := b.importAs("x", whole)
-	b.must(err)
-	if entries, err := os.ReadDir(b.path("lib")); err != nil || len(entries) != 1 {
+	_, err := b.ImportAs("x", whole)
+	b.Must(err)
+	if entries, err := os.ReadDir(b.Path("lib")); err != nil || len(entries) != 1 {
 		t.Errorf("lib has %v, %v; want one file", entries, err)
 	}
 }
 
 // TestImportNamesWhatDiffers checks that if an imported script does not load, the error names the modules that differ on this station.
 func TestImportNamesWhatDiffers(t *testing.T) {
-	from := newFixture(t, "lib/m.lua", `return {n = 1}`, "a.lua", `local n = require("m").n + 1`)
-	from.settle()
-	b := newFixture(t, "lib/m.lua", `return {}`)
-	_, err := b.importAs("a", from.export("a"))
+	from := newServer(t, "lib/m.lua", `return {n = 1}`, "a.lua", `local n = require("m").n + 1`)
+	b := newServer(t, "lib/m.lua", `return {}`)
+	_, err := b.ImportAs("a", from.Export("a"))
 	if errs.From(err).CodeOf() != "source_invalid" || !strings.Contains(errs.From(err).Text(), "lib/m.lua") {
 		t.Errorf("got %v, want source_invalid that mentions lib/m.lua", err)
 	}
-	b.wantNothing("an import that needs another module", "a")
-}
-
-// FuzzReadModules checks that the rest of an archive begins exactly where its modules end.
-func FuzzReadModules(f *testing.F) {
-	f.Add("lib/a.lua", "return 1", "rest", byte(tar.TypeReg))
-	f.Add("lib/a/b.lua", strings.Repeat("x", 512), strings.Repeat("\x00", 1024), byte(tar.TypeReg))
-	f.Add("lib/../a.lua", "", "", byte(tar.TypeSymlink))
-	f.Add("object.tsv", "x", "y", byte(tar.TypeReg))
-	f.Fuzz(func(t *testing.T, name, text, rest string, kind byte) {
-		var b bytes.Buffer
-		w := tar.NewWriter(&b)
-		if w.WriteHeader(&tar.Header{Name: name, Size: int64(len(text)), Typeflag: kind}) != nil {
-			return
-		}
-		if _, err := io.WriteString(w, text); err != nil || w.Flush() != nil {
-			return
-		}
-		before := b.String()
-		modules, left, err := readModules(strings.NewReader(before + rest))
-		if err != nil {
-			return
-		}
-		got, err := io.ReadAll(left)
-		if err != nil {
-			t.Fatal(err)
-		}
-		want := rest
-		if len(modules) == 0 {
-			want = before + rest
-		}
-		if len(modules) < 2 && string(got) != want { // the rest may itself start with a module
-			t.Errorf("after %d modules: rest = %q, input %q", len(modules), got, before+rest)
-		}
-	})
+	wantNothing(b, "an import that needs another module", "a")
 }

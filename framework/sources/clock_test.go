@@ -1,4 +1,4 @@
-package sources
+package sources_test
 
 import (
 	"bytes"
@@ -23,38 +23,38 @@ func TestClockThatWasAhead(t *testing.T) {
 	call := func(b *fixture, method string) {
 		t.Helper()
 		_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: method, RequestID: "r"})
-		b.must(err)
+		b.Must(err)
 	}
-	from := newFixture(t, "a.lua", keeping, "late.lua", keeping)
-	from.end()
-	from.ahead = year
-	from.start()
+	from := newServer(t, "a.lua", keeping, "late.lua", keeping)
+	from.Crash()
+	from.Ahead = year
+	from.Boot()
 	call(from, "POST")
-	from.ahead = 0 // the clock is corrected while the station runs
+	from.Ahead = 0 // the clock is corrected while the station runs
 	call(from, "PUT")
-	from.restart()
+	from.Restart()
 	call(from, "PUT")
 	call(from, "DELETE")
 	call(from, "POST")
-	from.expect("a", "4")
+	from.Expect("a", "4")
 
-	to := newFixture(t)
-	_, err := to.importAs("a", from.export("a"))
-	to.must(err)
-	to.expect("a", "4")
+	to := newServer(t)
+	_, err := to.ImportAs("a", from.Export("a"))
+	to.Must(err)
+	to.Expect("a", "4")
 	call(to, "PUT")
 	call(to, "DELETE")
-	to.restart()
+	to.Restart()
 	call(to, "POST")
-	to.expect("a", "6")
+	to.Expect("a", "6")
 
 	for _, b := range []*fixture{from, to} { // new objects must have correct timestamps
-		b.save("new.lua", keeping)
-		b.expect("new", "nil")
+		b.Must(b.Put("new", keeping))
+		b.Expect("new", "nil")
 		_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "new", Method: "POST", RequestID: "r"})
-		b.must(err)
+		b.Must(err)
 		seen := stamps{unpack: unpack{map[string][]string{}}}
-		b.must(archive.Read(bytes.NewReader(b.export("new")), &seen))
+		b.Must(archive.Read(bytes.NewReader(b.Export("new")), &seen))
 		if limit := hlc.At(time.Now().Add(hlc.MaxAhead)); len(seen.all) == 0 || seen.all[0] > limit {
 			t.Errorf("timestamps of a new object = %v, want the current time", seen.all)
 		}

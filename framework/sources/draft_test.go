@@ -1,4 +1,4 @@
-package sources
+package sources_test
 
 import (
 	"fmt"
@@ -9,33 +9,34 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // draft returns the result of a draft's GET, or the error that saving the draft would produce.
-func (b *fixture) draft(object id.Object, text string, files map[string]string) string {
-	b.t.Helper()
-	s, err := b.Draft(b.t.Context(), Publication{Object: object, Text: []byte(text), Files: files})
+func draft(b *fixture, object id.Object, text string, files map[string]string) string {
+	b.T.Helper()
+	s, err := b.Runner.Draft(b.T.Context(), sources.Publication{Object: object, Text: []byte(text), Files: files})
 	if err != nil {
 		return errs.From(err).Text()
 	}
 	vm, err := s.Script.Load(nil)
-	b.must(err)
+	b.Must(err)
 	defer vm.Close()
-	r, err := vm.Call(b.t.Context(), kernel.NewScratch("a", b.limits), model.Request{Call: model.Call{Object: object, Method: "GET"}})
-	b.must(err)
+	r, err := vm.Call(b.T.Context(), kernel.NewScratch("a", b.KernelLimits), model.Request{Call: model.Call{Object: object, Method: "GET"}})
+	b.Must(err)
 	return string(r.Body)
 }
 
 // TestDraft checks that a draft has the same modules, files and errors as a save, and changes nothing.
 func TestDraft(t *testing.T) {
-	b := newFixture(t, "a/shop.lua", shows("one", "page.html"), "a/shop/page.html", "page", "a/shop/new.css", "css",
+	b := newWorkspace(t, "a/shop.lua", shows("one", "page.html"), "a/shop/page.html", "page", "a/shop/new.css", "css",
 		"lib/m.lua", "return 'module'", "lib/unused.css", "unused", "lib/latin.css", "caf\xe9",
 		"site.lua", "object = { host = 'shop.example.com', access = 'public' }\n"+returns("site"))
-	b.expect("a_shop", "one page")
-	b.awaitSite("shop.example.com", "site")
-	b.settle()
+	b.Expect("a_shop", "one page")
+	b.AwaitSite("shop.example.com", "site")
+	b.Settle()
 	before := b.Logged()
 	taken := "object = { host = 'shop.example.com', access = 'public' }"
 	for _, x := range []struct {
@@ -67,18 +68,18 @@ func TestDraft(t *testing.T) {
 				"remove the name from one of the scripts",
 		},
 	} {
-		if got := b.draft(x.object, x.text, x.files); got != x.want {
+		if got := draft(b, x.object, x.text, x.files); got != x.want {
 			t.Errorf("%s %q:\ngot  %s\nwant %s", x.object, x.text, got, x.want)
 		}
 	}
-	b.save("lib/unused.css", "not embedded")
-	b.settle()
+	b.Save("lib/unused.css", "not embedded")
+	b.Settle()
 	if d := cmp.Diff(before, b.Logged()); d != "" {
 		t.Errorf("drafts changed what is in service (-before +after):\n%s", d)
 	}
-	b.expect("a_shop", "one page")
-	b.wantVersions("site", "object = { host = 'shop.example.com', access = 'public' }\n"+returns("site"))
-	if got := b.file("a/shop.lua"); got != shows("one", "page.html") {
+	b.Expect("a_shop", "one page")
+	b.WantVersions("site", "object = { host = 'shop.example.com', access = 'public' }\n"+returns("site"))
+	if got := b.File("a/shop.lua"); got != shows("one", "page.html") {
 		t.Errorf("unexpected file content %q", got)
 	}
 }
@@ -86,13 +87,13 @@ func TestDraft(t *testing.T) {
 // TestPathOfNewScript checks that a new script can be saved in a subfolder, and that an invalid path is rejected without writing
 // anything.
 func TestPathOfNewScript(t *testing.T) {
-	b := newFixture(t, "there/already.lua", returns("there"), "a_waiting.lua", "", "a/folder.txt", "x")
-	b.expect("there_already", "there")
+	b := newWorkspace(t, "there/already.lua", returns("there"), "a/folder.txt", "x")
+	b.Expect("there_already", "there")
 	outside := t.TempDir()
-	b.must(os.Symlink(outside, b.path("away")))
+	b.Must(os.Symlink(outside, b.Path("away")))
 	put := func(object id.Object, path string) error {
-		p := Publication{Object: object, Path: path, Text: []byte(returns("new"))}
-		_, drafted := b.Draft(t.Context(), p)
+		p := sources.Publication{Object: object, Path: path, Text: []byte(returns("new"))}
+		_, drafted := b.Runner.Draft(t.Context(), p)
 		_, err := b.Publish(t.Context(), p)
 		if fmt.Sprint(drafted) != fmt.Sprint(err) {
 			t.Errorf("%q: Draft returned %v, but Publish returned %v", path, drafted, err)
@@ -118,24 +119,23 @@ func TestPathOfNewScript(t *testing.T) {
 		{"a_.b", "a/.b.lua", "bad_path"},
 		{"node_modules_b", "node_modules/b.lua", "bad_path"},
 		{"there_already", "there_already.lua", "path_mismatch"},
-		{"a_waiting", "a/waiting.lua", "path_mismatch"},
 	} {
 		if err := put(x.object, x.path); err == nil || errs.From(err).CodeOf() != x.code {
 			t.Errorf("path %q for %s: got %v, want %s", x.path, x.object, err, x.code)
 		}
 	}
-	b.must(put("shop_cart", "shop/cart.lua"))
-	b.must(put("shop_cart", "shop/cart.lua"))
-	b.must(put("there_already", "there/already.lua"))
-	b.must(put("away_x", "away/x.lua"))
+	b.Must(put("shop_cart", "shop/cart.lua"))
+	b.Must(put("shop_cart", "shop/cart.lua"))
+	b.Must(put("there_already", "there/already.lua"))
+	b.Must(put("away_x", "away/x.lua"))
 	if files, err := os.ReadDir(outside); err != nil || len(files) > 0 {
 		t.Errorf("files were written through a symbolic link: %v, %v", files, err)
 	}
-	b.expect("shop_cart", "new")
-	if got := b.file("shop/cart.lua"); got != returns("new") {
+	b.Expect("shop_cart", "new")
+	if got := b.File("shop/cart.lua"); got != returns("new") {
 		t.Errorf("unexpected file content %q", got)
 	}
-	b.restart()
-	b.expect("shop_cart", "new")
-	b.wantVersions("shop_cart", returns("new"))
+	b.Restart()
+	b.Expect("shop_cart", "new")
+	b.WantVersions("shop_cart", returns("new"))
 }

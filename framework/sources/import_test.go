@@ -1,4 +1,4 @@
-package sources
+package sources_test
 
 import (
 	"bytes"
@@ -15,6 +15,8 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/workspace/workspacetest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -26,28 +28,10 @@ import (
 const counting = `function POST() state.set("n", (state.get("n") or 0) + 1) log.info("counted", {n = state.get("n")}) end
 function GET() return tostring(state.get("n") or 0) end`
 
-func (b *fixture) export(object id.Object) []byte {
-	b.t.Helper()
-	r, err := b.Export(b.t.Context(), b.Store.(faultyStore), object)
-	b.must(err)
-	archive, err := io.ReadAll(r)
-	b.must(errors.Join(err, r.Close()))
-	return archive
-}
-
-func (b *fixture) importAs(object id.Object, archive []byte) (Published, error) {
-	return b.importFrom(b.t.Context(), object, bytes.NewReader(archive))
-}
-
-func (b *fixture) importFrom(ctx context.Context, object id.Object, r io.Reader) (Published, error) {
-	done, err := b.Import(ctx, b.Store.(faultyStore), object, r)
-	return done.Published, err
-}
-
-func (b *fixture) post(object id.Object) {
-	b.t.Helper()
-	_, err := b.Kernel.Invoke(b.t.Context(), model.Call{Object: object, Method: "POST", RequestID: "r"})
-	b.must(err)
+func post(b *fixture, object id.Object) {
+	b.T.Helper()
+	_, err := b.Kernel.Invoke(b.T.Context(), model.Call{Object: object, Method: "POST", RequestID: "r"})
+	b.Must(err)
 }
 
 // unpacked returns the contents of an archive, without the object ID, the sequence number and the notes that imports add.
@@ -69,14 +53,22 @@ func (u unpack) Begin(h archive.Header) error {
 	u.add("header", h)
 	return nil
 }
+
 func (u unpack) State(c storage.StateChange) error {
 	if c.Key != history.ImportNote(c.Stamp).Key {
 		u.add("state", c)
 	}
 	return nil
 }
-func (u unpack) Version(v storage.Version) error { u.add("versions", v); return nil }
-func (u unpack) Entry(e storage.Entry) error     { u.add("log", e); return nil }
+
+func (u unpack) Version(v storage.Version) error {
+	v.Path = "" // depends on the object ID
+	u.add("versions", v)
+	return nil
+}
+
+func (u unpack) Entry(e storage.Entry) error { u.add("log", e); return nil }
+
 func (u unpack) File(f storage.File, r io.Reader) error {
 	content, err := io.ReadAll(r)
 	u.add("files", f)
@@ -106,68 +98,68 @@ func (w writtenBy) Entry(e storage.Entry) error {
 
 // TestExportImport checks that an imported object equals the exported object, is live, has a script file and survives a restart.
 func TestExportImport(t *testing.T) {
-	b := newFixture(t, "a.lua", counting)
-	b.must(b.put("a", counting+"\n-- two"))
+	b := newWorkspace(t, "a.lua", counting)
+	b.Must(b.Put("a", counting+"\n-- two"))
 	for range 3 {
-		b.post("a")
+		post(b, "a")
 	}
-	whole := b.export("a")
-	done, err := b.importAs("b", whole)
-	if want := (Published{Version: 2, Hash: storage.Hash([]byte(counting + "\n-- two"))}); err != nil || done != want {
+	whole := b.Export("a")
+	done, err := b.ImportAs("b", whole)
+	if want := (sources.Published{Version: 2, Hash: storage.Hash([]byte(counting + "\n-- two"))}); err != nil || done != want {
 		t.Fatalf("%+v, %v, want %+v", done, err, want)
 	}
-	if got := b.get("b"); got != "3" {
+	if got := b.Get("b"); got != "3" {
 		t.Errorf("GET of the imported object = %q, want 3", got)
 	}
-	if d := cmp.Diff(unpacked(t, whole), unpacked(t, b.export("b"))); d != "" {
+	if d := cmp.Diff(unpacked(t, whole), unpacked(t, b.Export("b"))); d != "" {
 		t.Errorf("archives differ (-exported +imported):\n%s", d)
 	}
-	if got := b.file("b.lua"); got != counting+"\n-- two" {
+	if got := b.File("b.lua"); got != counting+"\n-- two" {
 		t.Errorf("unexpected file content %q", got)
 	}
-	b.post("b")
-	b.post("a")
+	post(b, "b")
+	post(b, "a")
 	for range 2 {
-		b.expect("a", "4")
-		b.expect("b", "4")
-		b.wantVersions("b", counting, counting+"\n-- two")
-		if n := strings.Count(b.entries("b"), "counted"); n != 4 {
-			t.Errorf("the log has %d entries, want 4:\n%s", n, b.entries("b"))
+		b.Expect("a", "4")
+		b.Expect("b", "4")
+		b.WantVersions("b", counting, counting+"\n-- two")
+		if n := strings.Count(b.Entries("b"), "counted"); n != 4 {
+			t.Errorf("the log has %d entries, want 4:\n%s", n, b.Entries("b"))
 		}
-		b.restart()
+		b.Restart()
 	}
-	b.save("b.lua", counting+"\n-- three")
-	b.until("the edit becomes a version", func() bool { return len(b.versions("b")) == 3 })
+	b.Save("b.lua", counting+"\n-- three")
+	b.Until("the edit becomes a version", func() bool { return len(b.Versions("b")) == 3 })
 }
 
 // TestImportOfADeletedObject checks that an object can be deleted and imported repeatedly, and that nothing written after the export
 // survives.
 func TestImportOfADeletedObject(t *testing.T) {
-	b := newFixture(t, "sub/a.lua", counting)
-	b.settle()
-	b.must(b.put("sub_a", counting+"\n-- two"))
-	b.post("sub_a")
-	whole := b.export("sub_a")
+	b := newWorkspace(t, "sub/a.lua", counting)
+	b.Settle()
+	b.Must(b.Put("sub_a", counting+"\n-- two"))
+	post(b, "sub_a")
+	whole := b.Export("sub_a")
 	for round := range 3 {
-		b.must(b.put("sub_a", counting+"\n-- later"))
-		b.post("sub_a")
-		b.must(b.Delete(t.Context(), "sub_a", ""))
+		b.Must(b.Put("sub_a", counting+"\n-- later"))
+		post(b, "sub_a")
+		b.Must(b.Delete(t.Context(), "sub_a", ""))
 		if round == 1 {
-			b.restart()
+			b.Restart()
 		}
-		was := b.info("sub_a")
-		done, err := b.importAs("sub_a", whole)
+		was := b.Info("sub_a")
+		done, err := b.ImportAs("sub_a", whole)
 		if err != nil || done.Version != was.Head+2 || done.Created {
 			t.Fatalf("round %d: import = %+v, %v; the deleted object had version %d", round, done, err, was.Head)
 		}
-		if b.get("sub_a") != "1" || b.file("sub/a.lua") != counting+"\n-- two" {
-			t.Errorf("round %d: GET = %q, file = %q", round, b.get("sub_a"), b.file("sub/a.lua"))
+		if b.Get("sub_a") != "1" || b.File("sub/a.lua") != counting+"\n-- two" {
+			t.Errorf("round %d: GET = %q, file = %q", round, b.Get("sub_a"), b.File("sub/a.lua"))
 		}
 		if round == 2 {
-			b.restart()
+			b.Restart()
 		}
-		got, want := unpacked(t, b.export("sub_a")), map[string][]string{}
-		b.must(archive.Read(bytes.NewReader(whole), writtenBy{unpack{want}, done.Version}))
+		got, want := unpacked(t, b.Export("sub_a")), map[string][]string{}
+		b.Must(archive.Read(bytes.NewReader(whole), writtenBy{unpack{want}, done.Version}))
 		for _, all := range []map[string][]string{got, want} {
 			delete(all, "header")
 			delete(all, "versions") // the version numbers differ
@@ -175,27 +167,27 @@ func TestImportOfADeletedObject(t *testing.T) {
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("round %d: archives differ (-exported +imported):\n%s", round, d)
 		}
-		b.wantVersions("sub_a", counting, counting+"\n-- two")
+		b.WantVersions("sub_a", counting, counting+"\n-- two")
 	}
-	whole = b.export("sub_a") // the object can be exported and imported again
-	b.must(b.Delete(t.Context(), "sub_a", ""))
-	if _, err := b.importAs("sub_a", whole[:len(whole)/2]); errs.From(err).CodeOf() != "bad_archive" || b.get("sub_a") != "not_found" {
-		t.Errorf("truncated archive: got %v, then GET = %q; want bad_archive and not_found", err, b.get("sub_a"))
+	whole = b.Export("sub_a") // the object can be exported and imported again
+	b.Must(b.Delete(t.Context(), "sub_a", ""))
+	if _, err := b.ImportAs("sub_a", whole[:len(whole)/2]); errs.From(err).CodeOf() != "bad_archive" || b.Get("sub_a") != "not_found" {
+		t.Errorf("truncated archive: got %v, then GET = %q; want bad_archive and not_found", err, b.Get("sub_a"))
 	}
-	if _, err := b.importAs("sub_a", whole); err != nil {
+	if _, err := b.ImportAs("sub_a", whole); err != nil {
 		t.Error(err)
 	}
-	b.post("sub_a")
-	b.expect("sub_a", "2")
+	post(b, "sub_a")
+	b.Expect("sub_a", "2")
 }
 
 // TestImportOverExistingID checks that an import with an ID that is already in use is rejected before the archive is read.
 func TestImportOverExistingID(t *testing.T) {
-	b := newFixture(t, "a.lua", counting, "removed.lua", counting, "lib/m.lua", "return {}")
-	b.settle()
-	whole := b.export("a")
-	b.must(os.Remove(b.path("removed.lua")))
-	b.expect("removed", "not_found")
+	b := newWorkspace(t, "a.lua", counting, "removed.lua", counting, "lib/m.lua", "return {}")
+	b.Settle()
+	whole := b.Export("a")
+	b.Must(os.Remove(b.Path("removed.lua")))
+	b.Expect("removed", "not_found")
 	for object, want := range map[id.Object]string{
 		"a": `object_exists: The object "a" already exists, with the script a.lua. ` +
 			`Delete it first with "station rm a", or import under another ID.`,
@@ -204,12 +196,12 @@ func TestImportOverExistingID(t *testing.T) {
 		"lib_m":   `module_conflict: "lib_m" is the module lib/m.lua, not an object.`,
 		"lib_new": `module_conflict: The ID "lib_new" is reserved for modules. Choose another ID.`,
 	} {
-		_, err := b.importFrom(t.Context(), object, forbiddenReader{t})
+		_, err := b.ImportFrom(t.Context(), object, forbiddenReader{t})
 		if e := errs.From(err); e.CodeOf()+": "+e.Text() != want {
 			t.Errorf("import as %q: got %v, want %s", object, err, want)
 		}
 	}
-	if _, err := b.importAs("b", whole); err != nil {
+	if _, err := b.ImportAs("b", whole); err != nil {
 		t.Error(err)
 	}
 }
@@ -223,12 +215,12 @@ func (r forbiddenReader) Read([]byte) (int, error) {
 }
 
 // wantNothing checks that an object is neither in storage nor visible to callers.
-func (b *fixture) wantNothing(after string, object id.Object) {
-	b.t.Helper()
-	o, err := b.Store.(faultyStore).Load(b.t.Context(), object) // bypass the mailbox, which caches the object
-	b.must(err)
-	if o.Sequence != 0 || b.get(object) != "not_found" {
-		b.t.Fatalf("%s left %+v behind; GET = %q", after, o.ObjectInfo, b.get(object))
+func wantNothing(b *fixture, after string, object id.Object) {
+	b.T.Helper()
+	o, err := b.Storage.Load(b.T.Context(), object) // bypass the mailbox, which caches the object
+	b.Must(err)
+	if o.Sequence != 0 || b.Get(object) != "not_found" {
+		b.T.Fatalf("%s left %+v behind; GET = %q", after, o.ObjectInfo, b.Get(object))
 	}
 }
 
@@ -283,9 +275,8 @@ func (c *contents) text(source string) {
 
 // TestImportRefused checks that an invalid or oversized archive is rejected and leaves nothing behind.
 func TestImportRefused(t *testing.T) {
-	b := newFixture(t, "lib/there.lua", "return {}")
-	b.settle()
-	l := quickLimits()
+	b := newServer(t, "lib/there.lua", "return {}")
+	l := workspacetest.QuickLimits()
 	last := hlc.Stamp{Time: ^hlc.Time(0), Station: "s1"}
 	for name, c := range map[string]struct {
 		change  func(*contents)
@@ -306,8 +297,8 @@ func TestImportRefused(t *testing.T) {
 			c.state[0].Value = fmt.Appendf(nil, "%q", strings.Repeat("v", 256<<10))
 		}, "import_too_large", "value"},
 		"boot too far ahead": {func(c *contents) {
-			c.entry.ID.Boot = 2 + maxBootAhead
-		}, "bad_archive", fmt.Sprint("boot ", 2+maxBootAhead)},
+			c.entry.ID.Boot = 2 + sources.MaxBootAhead
+		}, "bad_archive", fmt.Sprint("boot ", 2+sources.MaxBootAhead)},
 		"entry too large": {func(c *contents) { c.entry.Message = strings.Repeat("m", l.Staged+1) }, "import_too_large", "log entry"},
 		"key too long":    {func(c *contents) { c.state[0].Key = strings.Repeat("k", storage.MaxKey+1) }, "bad_archive", ""},
 		"invalid JSON":    {func(c *contents) { c.state[0].Value = []byte("{") }, "bad_archive", "not valid JSON"},
@@ -324,7 +315,7 @@ func TestImportRefused(t *testing.T) {
 		}, "bad_archive", "invalid history entry"},
 		"too many tombstones": {func(c *contents) {
 			c.state = nil
-			for i := range maxTombstoneBytes(l)/(64+storage.MaxKey) + 1 {
+			for i := range sources.MaxTombstoneBytes(l)/(64+storage.MaxKey) + 1 {
 				key := fmt.Sprintf("%0*d", storage.MaxKey, i)
 				c.state = append(c.state, storage.StateChange{Key: key, Deleted: true, Stamp: hlc.Stamp{Time: 1, Station: "s1"}})
 			}
@@ -344,131 +335,131 @@ func TestImportRefused(t *testing.T) {
 			c.file.Hash = strings.Repeat("0", 64) // the file is rejected before its hash is checked
 		}, "import_too_large", "file"},
 	} {
-		_, err := b.importAs("x", buildArchive(t, c.change))
+		_, err := b.ImportAs("x", buildArchive(t, c.change))
 		if e := errs.From(err); e == nil || e.CodeOf() != c.code || !strings.Contains(e.Text(), c.message) {
 			t.Errorf("%s: got %v, want %s with %q", name, err, c.code, c.message)
 		}
-		b.wantNothing(name, "x")
+		wantNothing(b, name, "x")
 	}
 	whole := buildArchive(t, func(*contents) {})
 	for n := range len(whole) / 256 {
-		_, err := b.importAs("x", whole[:n*256])
+		_, err := b.ImportAs("x", whole[:n*256])
 		if n*256 < len(whole)-1024-512+1 && errs.From(err).CodeOf() != "bad_archive" {
 			t.Errorf("first %d of %d bytes: got %v, want bad_archive", n*256, len(whole), err)
 		}
 		if err == nil {
-			b.must(b.Delete(t.Context(), "x", ""))
+			b.Must(b.Delete(t.Context(), "x", ""))
 			break
 		}
 	}
 	broken := errs.New(errs.Unavailable, "gone", "The client is gone.")
-	if _, err := b.importFrom(t.Context(), "y", io.MultiReader(bytes.NewReader(whole), failing{broken})); !errors.Is(err, broken) {
+	if _, err := b.ImportFrom(t.Context(), "y", io.MultiReader(bytes.NewReader(whole), failing{broken})); !errors.Is(err, broken) {
 		t.Errorf("read error after the archive: got %v, want the reader's error", err)
 	}
 	raw := errors.New("broken")
-	if _, err := b.importFrom(t.Context(), "y", io.MultiReader(bytes.NewReader(whole[:2000]), failing{raw})); !errors.Is(err, raw) {
+	if _, err := b.ImportFrom(t.Context(), "y", io.MultiReader(bytes.NewReader(whole[:2000]), failing{raw})); !errors.Is(err, raw) {
 		t.Errorf("read error within the archive: got %v, want the reader's error", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := b.importFrom(ctx, "y", bytes.NewReader(whole)); err == nil {
+	if _, err := b.ImportFrom(ctx, "y", bytes.NewReader(whole)); err == nil {
 		t.Error("a canceled import succeeded")
 	}
-	b.wantNothing("a failed import", "y")
-	if _, err := b.importAs("y", append(bytes.Clone(whole), make([]byte, 10<<10)...)); err != nil {
+	wantNothing(b, "a failed import", "y")
+	if _, err := b.ImportAs("y", append(bytes.Clone(whole), make([]byte, 10<<10)...)); err != nil {
 		t.Errorf("archive padded to a full tar record: %v", err)
 	}
-	b.expect("y", "7")
+	b.Expect("y", "7")
 }
 
 // TestImportAtTheLimits checks that an object with the highest numbers that an archive allows can still be called, saved, exported and
 // deleted, and that the station continues from the archive's boot number. An object slightly below the limits can also be imported again.
 func TestImportAtTheLimits(t *testing.T) {
-	b := newFixture(t)
-	b.settle()
+	b := newServer(t)
 	high := func(less uint64, boot uint64) []byte {
 		return buildArchive(t, func(c *contents) {
-			c.Incarnation, c.Sequence, c.Head = maxNumber-less, maxNumber-less, maxNumber-less
-			c.versions[0].Number = maxNumber - less
-			c.entry.ID.Boot, c.entry.ID.Sequence = boot, maxNumber-less
+			c.Incarnation, c.Sequence, c.Head = sources.MaxNumber-less, sources.MaxNumber-less, sources.MaxNumber-less
+			c.versions[0].Number = sources.MaxNumber - less
+			c.entry.ID.Boot, c.entry.ID.Sequence = boot, sources.MaxNumber-less
 		})
 	}
-	at, err := b.Store.(faultyStore).Boot(t.Context())
-	b.must(err)
+	at, err := b.Storage.Boot(t.Context())
+	b.Must(err)
 	for object, archive := range map[id.Object][]byte{
-		"most": high(0, at.Number+maxBootAhead), "now": high(0, at.Number), "nearly": high(100, at.Number+maxBootAhead),
+		"most": high(0, at.Number+sources.MaxBootAhead), "now": high(0, at.Number), "nearly": high(100, at.Number+sources.MaxBootAhead),
 	} {
-		_, err := b.importAs(object, archive)
-		b.must(err)
+		_, err := b.ImportAs(object, archive)
+		b.Must(err)
 		for i := range 3 {
-			b.post(object)
-			b.expect(object, fmt.Sprint(8+i))
-			b.must(b.put(object, counting+fmt.Sprint("\n--", i)))
-			b.restart()
+			post(b, object)
+			b.Expect(object, fmt.Sprint(8+i))
+			b.Must(b.Put(object, counting+fmt.Sprint("\n--", i)))
+			b.Restart()
 		}
 		versions, err := b.Store.Versions(t.Context(), storage.VersionsQuery{Object: object, Limit: 10})
 		if err != nil || len(versions) != 4 || versions[0].Number != versions[3].Number+3 ||
-			versions[0].Number < maxNumber-97 || versions[0].Number >= 1<<53 {
+			versions[0].Number < sources.MaxNumber-97 || versions[0].Number >= 1<<53 {
 			t.Errorf("versions of %s = %+v, %v", object, versions, err)
 		}
-		whole := b.export(object)
+		whole := b.Export(object)
 		if object == "nearly" {
-			_, err := b.importAs("again", whole)
-			b.must(err)
-			b.post("again")
-			b.expect("again", "11")
+			_, err := b.ImportAs("again", whole)
+			b.Must(err)
+			post(b, "again")
+			b.Expect("again", "11")
 		}
-		b.must(b.Delete(t.Context(), object, ""))
+		b.Must(b.Delete(t.Context(), object, ""))
 	}
-	now, err := b.Store.(faultyStore).Boot(t.Context())
-	if err != nil || now.Number < at.Number+maxBootAhead || now.Number > at.Number+maxBootAhead+20 {
+	now, err := b.Storage.Boot(t.Context())
+	if err != nil || now.Number < at.Number+sources.MaxBootAhead || now.Number > at.Number+sources.MaxBootAhead+20 {
 		t.Errorf("boot number = %d, %v; want it to continue from the archive's", now.Number, err)
 	}
 }
 
 // TestKilledAfterTheImport checks that an import that reached storage before a crash is in service after the restart, with a script file.
 func TestKilledAfterTheImport(t *testing.T) {
-	b := newFixture(t, "a.lua", counting)
-	b.settle()
-	b.post("a")
-	whole := b.export("a")
-	if _, err := b.Store.(faultyStore).Import(t.Context(), "b", bytes.NewReader(whole)); err != nil {
-		t.Fatal(err)
+	b := newWorkspace(t, "a.lua", counting)
+	b.Settle()
+	post(b, "a")
+	whole := b.Export("a")
+	if _, err := b.Archives.Import(t.Context(), crashingImporter{b.Storage, b}, "b", bytes.NewReader(whole)); err == nil {
+		t.Fatal("the import finished")
 	}
-	b.restart()
-	b.expect("b", "1")
-	if got := b.file("b.lua"); got != counting {
+	b.Crash()
+	b.Before.Store(nil)
+	b.Boot()
+	b.Expect("b", "1")
+	if got := b.File("b.lua"); got != counting {
 		t.Errorf("unexpected file content %q", got)
 	}
-	b.wantVersions("b", counting)
+	b.WantVersions("b", counting)
 }
 
 // TestImportReserves checks that an object cannot be saved, deleted or imported again while it is being imported.
 func TestImportReserves(t *testing.T) {
-	b := newFixture(t, "a.lua", counting)
-	b.settle()
-	whole := b.export("a")
+	b := newServer(t, "a.lua", counting)
+	whole := b.Export("a")
 	r, w := io.Pipe()
 	done := make(chan error, 1)
 	go func() {
-		_, err := b.importFrom(t.Context(), "b", r)
+		_, err := b.ImportFrom(t.Context(), "b", r)
 		done <- err
 	}()
 	_, err := w.Write(whole[:1000])
-	b.must(err)
-	_, again := b.importAs("b", whole)
+	b.Must(err)
+	_, again := b.ImportAs("b", whole)
 	for what, err := range map[string]error{
-		"a second import": again, "a save": b.put("b", counting), "a deletion": b.Delete(t.Context(), "b", ""),
+		"a second import": again, "a save": b.Put("b", counting), "a deletion": b.Delete(t.Context(), "b", ""),
 	} {
 		if errs.From(err).CodeOf() != "import_in_progress" {
 			t.Errorf("%s during the import: got %v, want import_in_progress", what, err)
 		}
 	}
-	b.must(b.put("c", counting)) // other objects are not blocked
+	b.Must(b.Put("c", counting)) // other objects are not blocked
 	_, err = w.Write(whole[1000:])
-	b.must(errors.Join(err, w.Close(), <-done))
-	b.must(b.put("b", counting+"\n-- two"))
-	b.wantVersions("b", counting, counting+"\n-- two")
+	b.Must(errors.Join(err, w.Close(), <-done))
+	b.Must(b.Put("b", counting+"\n-- two"))
+	b.WantVersions("b", counting, counting+"\n-- two")
 }
 
 type failing struct{ err error }

@@ -1,4 +1,4 @@
-package sources
+package sources_test
 
 import (
 	"context"
@@ -10,158 +10,85 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/workspace/workspacetest"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// withHost returns the script of a public object. names is the Lua value of object.host.
-func withHost(names, text string) string {
-	return "object.access = 'public'\nobject.host = " + names + "\n" + returns(text)
-}
-
-// wantSite checks which object serves a host name. want is empty if no object should serve the name.
-func (b *fixture) wantSite(name string, want id.Object) {
-	b.t.Helper()
-	if got, err := b.Site(b.t.Context(), name); got != want || err != nil {
-		b.t.Errorf("Site(%s) = %q, %v; want %q\n%s", name, got, err, want, b.log)
-	}
-}
-
-// awaitSite waits until an object serves a host name. A new version starts serving calls slightly before it is listed.
-func (b *fixture) awaitSite(name string, want id.Object) {
-	b.t.Helper()
-	b.until(name+" is "+string(want), func() bool { got, err := b.Site(b.t.Context(), name); return got == want && err == nil })
-}
-
 // TestSiteNames checks that an object gets a host name as soon as a script declaring that name is saved, and releases the name as soon
 // as the declaration is removed.
 func TestSiteNames(t *testing.T) {
-	b := newFixture(t, "shop.lua", withHost("{ 'shop.example.com', '192.168.1.20', '2001:db8::1' }", "one"), "other.lua", returns("other"),
+	b := newWorkspace(t, "shop.lua", withHost("{ 'shop.example.com', '192.168.1.20', '2001:db8::1' }", "one"),
+		"other.lua", returns("other"),
 		"lib/site.lua", "return function(object) object.host, object.access = 'by.example.com', 'public' end",
 		"uses.lua", "require('site')(object)\n"+returns("uses"))
 	for _, name := range []string{"shop.example.com", "shop.example.com.", "192.168.1.20", "2001:db8::1", "2001:db8:0::1"} {
-		b.wantSite(name, "shop")
+		b.WantSite(name, "shop")
 	}
-	b.wantSite("by.example.com", "uses")
-	b.wantSite("other.example.com", "")
+	b.WantSite("by.example.com", "uses")
+	b.WantSite("other.example.com", "")
 
-	b.must(b.put("shop", withHost("'www.example.com'", "two")))
-	b.wantSite("shop.example.com", "")
-	b.wantSite("www.example.com", "shop")
-	_, err := b.rollback("shop", 1)
-	b.must(err)
-	b.wantSite("shop.example.com", "shop")
-	b.wantSite("www.example.com", "")
-	b.settle()
-	b.save("shop.lua", withHost("'www.example.com'", "broken")+" end")
-	b.until("the file is refused", func() bool { return b.storedError("shop").Kind == Refused })
-	b.wantSite("shop.example.com", "shop")
-	b.restart()
-	b.wantSite("shop.example.com", "shop")
+	b.Must(b.Put("shop", withHost("'www.example.com'", "two")))
+	b.WantSite("shop.example.com", "")
+	b.WantSite("www.example.com", "shop")
+	_, err := b.RollBackTo("shop", 1)
+	b.Must(err)
+	b.WantSite("shop.example.com", "shop")
+	b.WantSite("www.example.com", "")
+	b.Settle()
+	b.Save("shop.lua", withHost("'www.example.com'", "broken")+" end")
+	b.Until("the file is refused", func() bool { return b.Errors.Of("shop").Kind == sources.Refused })
+	b.WantSite("shop.example.com", "shop")
+	b.Restart()
+	b.WantSite("shop.example.com", "shop")
 
-	b.must(b.Delete(t.Context(), "shop", ""))
-	b.wantSite("shop.example.com", "")
-	b.must(b.put("other", withHost("'shop.example.com'", "other")))
-	b.wantSite("shop.example.com", "other")
-	b.must(os.Remove(b.path("other.lua")))
-	b.awaitSite("shop.example.com", "")
+	b.Must(b.Delete(t.Context(), "shop", ""))
+	b.WantSite("shop.example.com", "")
+	b.Must(b.Put("other", withHost("'shop.example.com'", "other")))
+	b.WantSite("shop.example.com", "other")
+	b.Must(os.Remove(b.Path("other.lua")))
+	b.AwaitSite("shop.example.com", "")
 }
 
 // TestNameIsTaken checks that a script cannot be saved with another object's host name, and that a file refused for this reason is
 // accepted once the name is free.
 func TestNameIsTaken(t *testing.T) {
-	b := newFixture(t, "shop.lua", withHost("'shop.example.com'", "shop"), "other.lua", returns("other"))
+	b := newWorkspace(t, "shop.lua", withHost("'shop.example.com'", "shop"), "other.lua", returns("other"))
 	taken := withHost("{ 'other.example.com', 'Shop.example.com' }", "taken")
-	e := errs.From(b.put("other", taken))
+	e := errs.From(b.Put("other", taken))
 	const want = "`object.host` lists shop.example.com, which already belongs to the object shop"
 	if e == nil || e.Kind != errs.Source || e.Line != 2 || !strings.Contains(e.Message, want) {
 		t.Errorf("save with a taken name: got %+v, want %q at line 2", e, want)
 	}
-	_, err := b.importAs("copy", b.export("shop")) // a copy does not serve the name
-	b.must(err)
-	b.wantSite("shop.example.com", "shop")
-	_, err = b.Publish(t.Context(), Publication{Object: "blog", Text: []byte(withHost("'blog.example.com'", "")), Message: "[no-hosts]"})
-	b.must(err)
-	b.wantSite("blog.example.com", "blog") // a message cannot turn off the host names
-	b.save("other.lua", taken)
-	b.until("the file is refused", func() bool { return b.storedError("other").Kind == Refused })
-	b.wantSite("other.example.com", "")
-	b.must(b.put("shop", withHost("'shop.example.com'", "again")))
-	b.wantSite("shop.example.com", "shop")
-	b.must(b.put("shop", returns("none")))
-	b.awaitSite("shop.example.com", "other")
-	b.until("the source error is cleared", func() bool { return b.storedError("other").Kind == "" })
-}
-
-// TestNameMoves checks that a renamed script keeps its host name, and that no conflict is logged.
-func TestNameMoves(t *testing.T) {
-	b := newFixture(t, "shop.lua", withHost("'shop.example.com'", "shop"))
-	b.settle()
-	b.must(os.Rename(b.path("shop.lua"), b.path("store.lua")))
-	b.expect("shop", "not_found")
-	b.awaitSite("shop.example.com", "store")
-	if log := b.log.String(); strings.Contains(log, "level=ERROR") {
-		t.Errorf("unexpected error in the log:\n%s", log)
-	}
-}
-
-// TestNameComesBack checks that an object keeps its host name when its file is missing briefly.
-func TestNameComesBack(t *testing.T) {
-	b := newFixture(t, "shop.lua", withHost("'shop.example.com'", "shop"), "c.lua", withHost("'c.example.com'", "c"))
-	b.wantSite("shop.example.com", "shop")
-	b.settle()
-	b.together(func() {
-		b.must(os.Rename(b.path("shop.lua"), b.path("away")))
-		if err := b.put("other", withHost("{ 'shop.example.com', 'c.example.com' }", "other")); !errs.Is(err, errs.Source) {
-			t.Errorf("save with the name of c: got %v, want a source error", err)
-		}
-		b.must(os.Rename(b.path("away"), b.path("shop.lua")))
-	})
-	b.awaitSite("shop.example.com", "shop")
-}
-
-// TestNamesAreSwapped checks that two files that change together can swap host names.
-func TestNamesAreSwapped(t *testing.T) {
-	const x, y = "{ 'x.example.com', 'www.x.example.com' }", "{ 'y.example.com', 'www.y.example.com' }"
-	b := newFixture(t, "a.lua", withHost(x, "a"), "b.lua", withHost(y, "b"))
-	b.settle()
-	b.together(func() {
-		b.write("a.lua", withHost(y, "new a"))
-		b.write("b.lua", withHost(x, "new b"))
-	})
-	b.expect("a", "new a")
-	b.expect("b", "new b")
-	for _, name := range []string{"x.example.com", "www.x.example.com"} {
-		b.awaitSite(name, "b")
-		b.awaitSite(strings.Replace(name, "x.e", "y.e", 1), "a")
-	}
-
-	// Reverting a refused file must not release its names.
-	b.save("a.lua", withHost(x, "refused"))
-	b.until("the file is refused", func() bool { return b.storedError("a").Kind == Refused })
-	b.save("a.lua", withHost(y, "new a"))
-	b.until("the source error is cleared", func() bool { return b.storedError("a").Kind == "" })
-	if err := b.put("c", withHost("'y.example.com'", "c")); !errs.Is(err, errs.Source) {
-		t.Errorf("save with a taken name: got %v, want a source error", err)
-	}
-
-	b.save("d.lua", withHost("'y.example.com'", "d"))
-	b.until("the new file is refused", func() bool { return b.storedError("d").Kind == Refused })
-	b.must(b.put("a", returns("none")))
-	b.awaitSite("y.example.com", "d")
+	_, err := b.ImportAs("copy", b.Export("shop")) // a copy does not serve the name
+	b.Must(err)
+	b.WantSite("shop.example.com", "shop")
+	p := sources.Publication{Object: "blog", Text: []byte(withHost("'blog.example.com'", "")), Message: "[no-hosts]"}
+	_, err = b.Publish(t.Context(), p)
+	b.Must(err)
+	b.WantSite("blog.example.com", "blog") // a message cannot turn off the host names
+	b.Save("other.lua", taken)
+	b.Until("the file is refused", func() bool { return b.Errors.Of("other").Kind == sources.Refused })
+	b.WantSite("other.example.com", "")
+	b.Must(b.Put("shop", withHost("'shop.example.com'", "again")))
+	b.WantSite("shop.example.com", "shop")
+	b.Must(b.Put("shop", returns("none")))
+	b.AwaitSite("shop.example.com", "other")
+	b.Until("the source error is cleared", func() bool { return b.Errors.Of("other").Kind == "" })
 }
 
 // TestNamesSavedAtOnce checks that only one of many concurrent saves with the same host name succeeds.
 func TestNamesSavedAtOnce(t *testing.T) {
-	b := newFixture(t)
+	b := newServer(t)
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	var saved []id.Object
 	for i := range 8 {
 		all.Go(func() {
 			object := id.Object(fmt.Sprint("a", i))
-			err := b.put(object, withHost("'shop.example.com'", "one"))
+			err := b.Put(object, withHost("'shop.example.com'", "one"))
 			if err != nil && !errs.Is(err, errs.Source) {
 				t.Error(err)
 			}
@@ -176,36 +103,36 @@ func TestNamesSavedAtOnce(t *testing.T) {
 	if len(saved) != 1 {
 		t.Fatalf("saved %v, want exactly one", saved)
 	}
-	b.wantSite("shop.example.com", saved[0])
+	b.WantSite("shop.example.com", saved[0])
 }
 
 // TestDuplicateName checks that if two objects declare the same host name at startup, the older object gets it and the clash is logged.
 func TestDuplicateName(t *testing.T) {
-	b := newFixture(t, "z_older.lua", returns("one"))
-	b.must(b.put("a_younger", returns("two")))
-	b.settle()
-	b.end()
-	b.write("z_older.lua", withHost("'shop.example.com'", "older"))
-	b.write("a_younger.lua", withHost("'shop.example.com'", "younger"))
+	b := newWorkspace(t, "z_older.lua", returns("one"))
+	b.Must(b.Put("a_younger", returns("two")))
+	b.Settle()
+	b.Crash()
+	b.Write("z_older.lua", withHost("'shop.example.com'", "older"))
+	b.Write("a_younger.lua", withHost("'shop.example.com'", "younger"))
 	for range 2 {
-		b.log = &lockedLog{}
-		b.start()
-		b.wantSite("shop.example.com", "z_older")
-		log := b.log.String()
+		b.Output = &workspacetest.LockedLog{}
+		b.Boot()
+		b.WantSite("shop.example.com", "z_older")
+		log := b.Output.String()
 		if !strings.Contains(log, "level=ERROR") || !strings.Contains(log, "host=shop.example.com found=z_older not_found=[a_younger]") {
 			t.Errorf("the duplicate name was not logged:\n%s", log)
 		}
-		b.end()
+		b.Crash()
 	}
-	b.start()
-	b.must(b.put("z_older", withHost("'shop.example.com'", "newer")))
-	b.wantSite("shop.example.com", "z_older")
-	b.must(b.Delete(t.Context(), "z_older", ""))
-	b.wantSite("shop.example.com", "a_younger")
+	b.Boot()
+	b.Must(b.Put("z_older", withHost("'shop.example.com'", "newer")))
+	b.WantSite("shop.example.com", "z_older")
+	b.Must(b.Delete(t.Context(), "z_older", ""))
+	b.WantSite("shop.example.com", "a_younger")
 }
 
 // occupy holds the fixture's only script slot until release is called.
-func (b *fixture) occupy() (release func()) {
+func occupy(b *fixture) (release func()) {
 	held, end := make(chan struct{}), make(chan struct{})
 	go func() {
 		_ = b.Kernel.Occupy(context.Background(), func(func()) { close(held); <-end }) // cannot fail without a deadline
@@ -216,42 +143,42 @@ func (b *fixture) occupy() (release func()) {
 
 // TestLookupsLoadNothing checks that host name lookups never load a script, even a script that failed to load earlier.
 func TestLookupsLoadNothing(t *testing.T) {
-	b := newFixture(t, "shop.lua", "if env.get 'SLOW' then while true do end end\n"+withHost("'shop.example.com'", "shop"),
+	b := newServer(t, "shop.lua", "if env.get 'SLOW' then while true do end end\n"+withHost("'shop.example.com'", "shop"),
 		"store.lua", withHost("'store.example.com'", "store"))
-	b.limits.VMs = 1
+	b.KernelLimits.VMs = 1
 	for _, env := range []map[string]string{nil, {"SLOW": "yes"}} {
-		b.end()
-		b.env = env
-		b.start()
-		b.wantSite("store.example.com", "store")
-		release := b.occupy()
+		b.Crash()
+		b.Env = env
+		b.Boot()
+		b.WantSite("store.example.com", "store")
+		release := occupy(b)
 		for i := range 1000 {
-			b.wantSite(fmt.Sprint(i, ".example.com"), "")
+			b.WantSite(fmt.Sprint(i, ".example.com"), "")
 		}
 		release()
 	}
-	if log := b.log.String(); strings.Count(log, "to read its host names") != 1 {
+	if log := b.Output.String(); strings.Count(log, "to read its host names") != 1 {
 		t.Errorf("the load failure of shop was not logged exactly once:\n%s", log)
 	}
 }
 
 // TestNameWhileOthersLoad checks that visitors of one site do not wait for another site's script to load.
 func TestNameWhileOthersLoad(t *testing.T) {
-	b := newFixture(t, "shop.lua", withHost("'shop.example.com'", "shop"), "other.lua", withHost("'other.example.com'", "other"))
-	b.end()
-	b.limits.VMs = 1
-	b.start()
-	b.wantSite("shop.example.com", "shop")
+	b := newServer(t, "shop.lua", withHost("'shop.example.com'", "shop"), "other.lua", withHost("'other.example.com'", "other"))
+	b.Crash()
+	b.KernelLimits.VMs = 1
+	b.Boot()
+	b.WantSite("shop.example.com", "shop")
 	other, err := b.Find("other")
-	b.must(err)
-	release := b.occupy()
+	b.Must(err)
+	release := occupy(b)
 	defer release()
-	other.Script = b.script("other.lua", other.Text)
-	b.putSite(other)
-	b.wantSite("shop.example.com", "shop")
+	other.Script = b.NewScript("other.lua", other.Text)
+	b.Sites.Put(other)
+	b.WantSite("shop.example.com", "shop")
 	ctx, gone := context.WithCancel(t.Context())
 	gone()
-	if object, err := b.Site(ctx, "other.example.com"); !errs.Is(err, errs.Unavailable) {
+	if object, err := b.Sites.Site(ctx, "other.example.com"); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("Site while its script is loading = %q, %v; want Unavailable", object, err)
 	}
 }
@@ -259,52 +186,52 @@ func TestNameWhileOthersLoad(t *testing.T) {
 // TestNameOfLoadingScript checks that a lookup waits for a script that is still loading, and that a script whose load timed out gets its
 // name later.
 func TestNameOfLoadingScript(t *testing.T) {
-	b := newFixture(t, "shop.lua", withHost("'shop.example.com'", "shop"),
+	b := newServer(t, "shop.lua", withHost("'shop.example.com'", "shop"),
 		"late.lua", "while time.now() < tonumber(env.get 'FAST' or 0) do end\n"+withHost("'late.example.com'", "late"))
-	b.wantSite("shop.example.com", "shop")
-	b.end()
-	b.limits.VMs = 1
-	b.start()
+	b.WantSite("shop.example.com", "shop")
+	b.Crash()
+	b.KernelLimits.VMs = 1
+	b.Boot()
 	s, err := b.Find("shop")
-	b.must(err)
-	release := b.occupy()
-	b.dropSite("shop")
-	s.Script = b.script("shop.lua", s.Text)
-	b.putSite(s)
+	b.Must(err)
+	release := occupy(b)
+	b.Sites.Drop("shop")
+	s.Script = b.NewScript("shop.lua", s.Text)
+	b.Sites.Put(s)
 	time.AfterFunc(50*time.Millisecond, release)
-	b.wantSite("shop.example.com", "shop")
+	b.WantSite("shop.example.com", "shop")
 
-	b.end()
+	b.Crash()
 	fast := time.Now().Add(luahost.LoadTime + 300*time.Millisecond)
-	b.env = map[string]string{"FAST": fmt.Sprintf("%d.%06d", fast.Unix(), fast.Nanosecond()/1000)}
-	b.start()
-	b.awaitSite("late.example.com", "late")
+	b.Env = map[string]string{"FAST": fmt.Sprintf("%d.%06d", fast.Unix(), fast.Nanosecond()/1000)}
+	b.Boot()
+	b.AwaitSite("late.example.com", "late")
 }
 
 // TestNamesInCluster checks that a host name works on all stations, and that all stations agree on the name's owner when two stations
 // claim the name concurrently.
 func TestNamesInCluster(t *testing.T) {
-	s := stations(t, clustertest.NewMemory(), 2, "shop.lua", withHost("'shop.example.com'", "shop"))
+	s := serverCluster(t, clustertest.NewMemory(), 2, "shop.lua", withHost("'shop.example.com'", "shop"))
 	for _, b := range s {
-		b.awaitSite("shop.example.com", "shop")
+		b.AwaitSite("shop.example.com", "shop")
 	}
-	if err := s[1].put("other", withHost("'shop.example.com'", "other")); !errs.Is(err, errs.Source) {
+	if err := s[1].Put("other", withHost("'shop.example.com'", "other")); !errs.Is(err, errs.Source) {
 		t.Errorf("save with a taken name on another station: got %v, want a source error", err)
 	}
 
 	older, younger := id.Object("z_older"), id.Object("a_younger")
-	for s[1].locks.of(older) == s[1].locks.of(younger) {
+	for s[1].LockOf(older) == s[1].LockOf(younger) {
 		younger += "r"
 	}
-	s[1].relink(t.Context()) // otherwise a pending relink could block on the lock taken below
-	follows := s[1].locks.of(older)
+	sources.NewEditor(s[1].Manager).Together(t.Context(), func() {}) // otherwise a pending relink could block on the lock taken below
+	follows := s[1].LockOf(older)
 	follows.Lock()
-	s[0].must(s[0].put(older, withHost("'new.example.com'", "older")))
-	s[1].must(s[1].put(younger, withHost("'new.example.com'", "younger")))
+	s[0].Must(s[0].Put(older, withHost("'new.example.com'", "older")))
+	s[1].Must(s[1].Put(younger, withHost("'new.example.com'", "younger")))
 	follows.Unlock()
 	for _, b := range s {
 		want := fmt.Sprintf("host=new.example.com found=%s not_found=[%s]", older, younger)
-		b.until("the log has "+want, func() bool { return strings.Contains(b.log.String(), want) })
-		b.wantSite("new.example.com", older)
+		b.Until("the log has "+want, func() bool { return strings.Contains(b.Output.String(), want) })
+		b.WantSite("new.example.com", older)
 	}
 }

@@ -1,4 +1,4 @@
-package sources
+package sources_test
 
 import (
 	"context"
@@ -11,15 +11,12 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/workspace/workspacetest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
-
-// lose makes storage return err when a version is read.
-func (b *fixture) lose(object id.Object, number uint64, err error) {
-	b.lost.Store(lostVersion{object, number}, err)
-}
 
 var (
 	errDamaged    = errs.New(errs.Corrupt, "", "The text of a version does not match its hash.")
@@ -28,12 +25,12 @@ var (
 )
 
 // summary returns the version, hash and source error of an object.
-func (b *fixture) summary(object id.Object) Metadata {
-	b.t.Helper()
+func summary(b *fixture, object id.Object) sources.Metadata {
+	b.T.Helper()
 	s, err := b.Lookup(object)
-	b.must(err)
-	m := Metadata{Object: object, Version: s.Version, Hash: s.Hash}
-	if t := b.SourceError(s); t.Kind != "" {
+	b.Must(err)
+	m := sources.Metadata{Object: object, Version: s.Version, Hash: s.Hash}
+	if t := b.Errors.Of(object); t.Kind != "" {
 		m.SourceError = &t
 	}
 	return m
@@ -42,63 +39,63 @@ func (b *fixture) summary(object id.Object) Metadata {
 // TestStartWithDamagedObjects checks that startup is not blocked by objects that storage cannot read. Each such object reports the reason
 // and recovers once it is readable.
 func TestStartWithDamagedObjects(t *testing.T) {
-	b := newFixture(t, "damaged.lua", returns("one"), "unread.lua", returns("one"), "good.lua", returns("good"),
+	b := newWorkspace(t, "damaged.lua", returns("one"), "unread.lua", returns("one"), "good.lua", returns("good"),
 		"uses.lua", "require 'm'\n"+returns("uses"), "lib/m.lua", "return {}")
-	b.settle()
-	b.must(b.putUnwritten("damaged", returns("two")))
-	b.must(b.putUnwritten("unread", returns("two")))
-	b.end()
-	b.log = &lockedLog{}
-	b.write("lib/m.lua", "return {1}")
-	b.lose("damaged", 2, errDamaged)
-	b.lose("unread", 2, errUnreadable)
-	b.lose("lib_m", 1, errUnreadable)
-	b.start()
-	b.expect("good", "good")
+	b.Settle()
+	b.Must(b.PutUnwritten("damaged", returns("two")))
+	b.Must(b.PutUnwritten("unread", returns("two")))
+	b.Crash()
+	b.Output = &workspacetest.LockedLog{}
+	b.Write("lib/m.lua", "return {1}")
+	b.Lose("damaged", 2, errDamaged)
+	b.Lose("unread", 2, errUnreadable)
+	b.Lose("lib_m", 1, errUnreadable)
+	b.Boot()
+	b.Expect("good", "good")
 	for object, why := range map[id.Object]error{"damaged": errDamaged, "unread": errUnreadable} {
-		if got := b.get(object); got != "out_of_service" {
+		if got := b.Get(object); got != "out_of_service" {
 			t.Errorf("GET %s = %q, want out_of_service", object, got)
 		}
-		m := b.summary(object)
-		if m.SourceError == nil || m.SourceError.Kind != Pending || m.SourceError.Serving != 0 ||
+		m := summary(b, object)
+		if m.SourceError == nil || m.SourceError.Kind != sources.Pending || m.SourceError.Serving != 0 ||
 			!strings.Contains(m.SourceError.Message, errs.From(why).Text()) {
 			t.Errorf("metadata of %s = %+v, source error = %+v", object, m, m.SourceError)
 		}
-		if !strings.Contains(b.log.String(), "object="+string(object)) {
-			t.Errorf("the station's log does not name %s:\n%s", object, b.log)
+		if !strings.Contains(b.Output.String(), "object="+string(object)) {
+			t.Errorf("the station's log does not name %s:\n%s", object, b.Output)
 		}
 		if page, _ := b.Page(storage.ObjectsQuery{Prefix: string(object)}, ""); len(page) != 1 {
 			t.Errorf("%s is not listed: %v", object, page)
 		}
 	}
-	log := b.log.String()
-	if strings.Count(log, "level=ERROR") != 3 || strings.Contains(log, "level=WARN") ||
+	log := b.Output.String()
+	if strings.Count(log, "level=ERROR") != 4 || strings.Contains(log, "level=WARN") ||
 		strings.Count(log, "object is out of service") != 3 {
-		t.Errorf("want three out-of-service errors and no warnings, got:\n%s", log)
+		t.Errorf("want errors for three objects and one module, and no warnings, got:\n%s", log)
 	}
-	b.lost.Clear()
+	b.Lost.Clear()
 	for range 2 {
-		b.expect("damaged", "two")
-		b.expect("unread", "two")
-		b.expect("uses", "uses")
-		b.restart()
+		b.Expect("damaged", "two")
+		b.Expect("unread", "two")
+		b.Expect("uses", "uses")
+		b.Restart()
 	}
-	if n := strings.Count(b.log.String(), "object is back in service"); n != 3 {
-		t.Errorf("the log has %d recoveries, want 3:\n%s", n, b.log)
+	if n := strings.Count(b.Output.String(), "object is back in service"); n != 4 {
+		t.Errorf("the log has %d recoveries, want 4:\n%s", n, b.Output)
 	}
-	if m := b.summary("damaged"); m.SourceError != nil || m.Version != 2 {
+	if m := summary(b, "damaged"); m.SourceError != nil || m.Version != 2 {
 		t.Errorf("metadata after recovery = %+v, want version 2 without an error", m)
 	}
 }
 
 // awaitOutOfService waits until an object is out of service with a pending source error.
-func (b *fixture) awaitOutOfService(object id.Object) {
-	b.t.Helper()
-	b.until("the object is out of service", func() bool {
-		return b.get(object) == "out_of_service" && b.storedError(object).Kind == Pending
+func awaitOutOfService(b *fixture, object id.Object) {
+	b.T.Helper()
+	b.Until("the object is out of service", func() bool {
+		return b.Get(object) == "out_of_service" && b.Errors.Of(object).Kind == sources.Pending
 	})
 	if s, err := b.Lookup(object); err != nil || errs.From(s.OutOfService()).CodeOf() != model.OutOfService || s.Text != nil {
-		b.t.Errorf("Lookup = %+v, %v; want an out-of-service object without a source", s, err)
+		b.T.Errorf("Lookup = %+v, %v; want an out-of-service object without a source", s, err)
 	}
 }
 
@@ -106,34 +103,34 @@ func (b *fixture) awaitOutOfService(object id.Object) {
 func TestSaveOverLostSource(t *testing.T) {
 	for _, how := range []string{"unchanged", "edited"} {
 		t.Run(how, func(t *testing.T) {
-			b := newFixture(t, "a.lua", returns("one"))
-			b.must(b.putUnwritten("a", returns("two")))
-			b.end()
+			b := newWorkspace(t, "a.lua", returns("one"))
+			b.Must(b.PutUnwritten("a", returns("two")))
+			b.Crash()
 			if how == "edited" {
-				b.write("a.lua", returns("edited"))
+				b.Write("a.lua", returns("edited"))
 			}
-			b.lose("a", 2, errDamaged)
-			b.start()
-			b.awaitOutOfService("a")
+			b.Lose("a", 2, errDamaged)
+			b.Boot()
+			awaitOutOfService(b, "a")
 			newest := storage.Hash([]byte(returns("two")))
-			if m := b.summary("a"); m.Hash != newest || m.Version != 0 {
+			if m := summary(b, "a"); m.Hash != newest || m.Version != 0 {
 				t.Errorf("metadata = %+v, want the newest hash and version 0", m)
 			}
-			_, err := b.Publish(t.Context(), Publication{Object: "a", Text: []byte(returns("three")), IfMatch: newest})
-			b.must(err)
-			b.expect("a", "three")
-			want := SourceErrorKind("")
+			_, err := b.Publish(t.Context(), sources.Publication{Object: "a", Text: []byte(returns("three")), IfMatch: newest})
+			b.Must(err)
+			b.Expect("a", "three")
+			want := sources.SourceErrorKind("")
 			if how == "edited" {
-				want = Conflict // as after any save that races with an edit
+				want = sources.Conflict // as after any save that races with an edit
 			}
-			if got := b.storedError("a"); got.Kind != want || got.Kind != "" && got.Serving != 3 {
+			if got := b.Errors.Of("a"); got.Kind != want || got.Kind != "" && got.Serving != 3 {
 				t.Errorf("source error after the save = %+v", got)
 			}
 			if got, err := b.Lookup("a"); err != nil || got.Version != 3 {
 				t.Errorf("Lookup after the save = %+v, %v; want version 3", got, err)
 			}
-			b.restart()
-			b.expect("a", "three")
+			b.Restart()
+			b.Expect("a", "three")
 		})
 	}
 }
@@ -141,142 +138,136 @@ func TestSaveOverLostSource(t *testing.T) {
 // TestStartWithALostVersion checks that an object is served from its file when storage has damaged or lost the matching version.
 func TestStartWithALostVersion(t *testing.T) {
 	for _, why := range []error{errDamaged, errRowLost} {
-		b := newFixture(t, "a.lua", returns("one"))
-		b.settle()
-		b.lose("a", 1, why)
-		b.restart()
-		b.expect("a", "one")
-		b.settle()
-		if got := b.storedError("a"); got.Kind != "" {
+		b := newWorkspace(t, "a.lua", returns("one"))
+		b.Settle()
+		b.Lose("a", 1, why)
+		b.Restart()
+		b.Expect("a", "one")
+		b.Settle()
+		if got := b.Errors.Of("a"); got.Kind != "" {
 			t.Errorf("%v: unexpected source error %+v", why, got)
 		}
-		b.save("a.lua", returns("two"))
-		b.expect("a", "two")
+		b.Save("a.lua", returns("two"))
+		b.Expect("a", "two")
 	}
 }
 
-// TestStartWithALostRow checks that if even the hash of the working version is lost, the newest version is served and the file is left
-// unchanged.
+// TestStartWithALostRow checks that an outdated file is replaced even if storage has lost the version that the file holds.
 func TestStartWithALostRow(t *testing.T) {
-	b := newFixture(t, "a.lua", returns("one"), "b.lua", returns("one"))
-	b.settle()
-	b.must(b.putUnwritten("a", returns("two")))
-	b.must(b.putUnwritten("b", returns("two")))
-	b.end()
-	b.lose("a", 1, errRowLost)
-	b.lose("b", 1, errDamaged) // its hash is still known
-	b.start()
-	b.expect("a", "two")
-	b.expect("b", "two")
-	b.settle()
-	if got := b.storedError("a"); got.Kind != Conflict || got.Serving != 2 || b.file("a.lua") != returns("one") {
-		t.Errorf("file of a = %q, source error = %+v", b.file("a.lua"), got)
+	b := newWorkspace(t, "a.lua", returns("one"), "b.lua", returns("one"))
+	b.Settle()
+	b.Must(b.PutUnwritten("a", returns("two")))
+	b.Must(b.PutUnwritten("b", returns("two")))
+	b.Crash()
+	b.Lose("a", 1, errRowLost)
+	b.Lose("b", 1, errDamaged)
+	b.Boot()
+	b.Expect("a", "two")
+	b.Expect("b", "two")
+	b.Settle()
+	b.WantFile("a.lua", returns("two"))
+	b.WantFile("b.lua", returns("two"))
+	if got := b.Errors.All(); len(got) > 0 {
+		t.Errorf("unexpected source errors %+v", got)
 	}
-	if got := b.storedError("b"); got.Kind != "" || b.file("b.lua") != returns("two") {
-		t.Errorf("file of b = %q, source error = %+v", b.file("b.lua"), got)
-	}
-	b.must(os.Remove(b.path("a.lua")))
-	b.until("the file is restored", func() bool {
-		text, err := os.ReadFile(b.path("a.lua"))
-		return err == nil && string(text) == returns("two")
-	})
 }
 
 // TestStartWithoutAFile checks that an unreadable object recovers even if it has no script file, and that the object never appears empty
 // in the meantime.
 func TestStartWithoutAFile(t *testing.T) {
-	b := newFixture(t, "good.lua", returns("good"))
-	b.must(b.putUnwritten("a", returns("one")))
-	b.lose("a", 1, errUnreadable)
-	b.restart()
-	b.awaitOutOfService("a")
-	b.lost.Clear()
-	b.expect("a", "one")
-	b.until("the file is written", func() bool { _, err := os.Stat(b.path("a.lua")); return err == nil })
-	b.until("the source error is cleared", func() bool { return b.storedError("a").Kind == "" })
+	b := newWorkspace(t, "good.lua", returns("good"))
+	b.Must(b.PutUnwritten("a", returns("one")))
+	b.Lose("a", 1, errUnreadable)
+	b.Restart()
+	awaitOutOfService(b, "a")
+	b.Lost.Clear()
+	b.Expect("a", "one")
+	b.Until("the file is written", func() bool { _, err := os.Stat(b.Path("a.lua")); return err == nil })
+	b.Until("the source error is cleared", func() bool { return b.Errors.Of("a").Kind == "" })
 }
 
 // TestStartWithAnUnreadableFile checks that an object or module whose file and stored version are both unreadable recovers once storage
 // does.
 func TestStartWithAnUnreadableFile(t *testing.T) {
-	b := newFixture(t, "a.lua", returns("one"), "uses.lua", "require 'm'\n"+returns("uses"), "lib/m.lua", "return {}")
-	b.settle()
-	b.end()
+	b := newWorkspace(t, "a.lua", returns("one"), "uses.lua", "require 'm'\n"+returns("uses"), "lib/m.lua", "return {}")
+	b.Settle()
+	b.Crash()
 	for _, name := range []string{"a.lua", "lib/m.lua"} {
-		b.must(os.Remove(b.path(name)))
-		b.must(os.Symlink(b.dir, b.path(name)))
+		b.Must(os.Remove(b.Path(name)))
+		b.Must(os.Symlink(b.Dir, b.Path(name)))
 	}
-	b.write("uses.lua", "require 'm'\n"+returns("used"))
-	b.lose("a", 1, errUnreadable)
-	b.lose("lib_m", 1, errUnreadable)
-	b.start()
-	b.awaitOutOfService("a")
-	b.awaitOutOfService("uses")
-	if log := b.log.String(); strings.Count(log, "level=ERROR") != 3 || strings.Count(log, "module is out of service") != 1 {
+	b.Write("uses.lua", "require 'm'\n"+returns("used"))
+	b.Lose("a", 1, errUnreadable)
+	b.Lose("lib_m", 1, errUnreadable)
+	b.Boot()
+	awaitOutOfService(b, "a")
+	awaitOutOfService(b, "uses")
+	if log := b.Output.String(); strings.Count(log, "level=ERROR") != 3 || strings.Count(log, "module is out of service") != 1 {
 		t.Errorf("want errors for two objects and one module, got:\n%s", log)
 	}
-	attempts := b.lost.attempts.Load()
-	b.until("all are retried", func() bool { return b.lost.attempts.Load() > attempts+6 })
-	b.awaitOutOfService("a")
-	b.lost.Clear()
-	b.expect("a", "one")
-	b.expect("uses", "used")
+	attempts := b.Lost.Attempts.Load()
+	b.Until("all are retried", func() bool { return b.Lost.Attempts.Load() > attempts+6 })
+	awaitOutOfService(b, "a")
+	b.Lost.Clear()
+	b.Expect("a", "one")
+	b.Expect("uses", "used")
 	for _, object := range []id.Object{"a", "lib_m"} {
-		b.until("the error is about the file", func() bool {
-			got := b.storedError(object)
-			return got.Kind == Refused && got.Serving == 1 && strings.Contains(got.Message, "the file cannot be read")
+		b.Until("the error is about the file", func() bool {
+			got := b.Errors.Of(object)
+			return got.Kind == sources.Refused && got.Serving == 1 && strings.Contains(got.Message, "the file cannot be read")
 		})
 	}
-	b.must(os.Remove(b.path("a.lua")))
-	b.write("a.lua", returns("two"))
-	b.expect("a", "two")
+	b.Must(os.Remove(b.Path("a.lua")))
+	b.Write("a.lua", returns("two"))
+	b.Expect("a", "two")
 }
 
 // TestUnreadableFileError checks that an unreadable file is reported in the same way at startup as it is later, whether or not a stored
 // version loads.
 func TestUnreadableFileError(t *testing.T) {
-	b := newFixture(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
-	b.settle()
+	b := newWorkspace(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
+	b.Settle()
 	text := []byte(broken)
-	b.must(b.Kernel.Publish(t.Context(), kernel.Publication{Object: "none", Version: storage.Version{
-		Number: 1, Time: time.Now().UTC().Truncate(time.Microsecond), Author: "someone", Hash: storage.Hash(text), Text: text,
+	b.Must(b.Kernel.Publish(t.Context(), kernel.Publication{Object: "none", Version: storage.Version{
+		Number: 1, Path: "none.lua",
+		Time: time.Now().UTC().Truncate(time.Microsecond), Author: "someone", Hash: storage.Hash(text), Text: text,
 	}}))
-	b.end()
+	b.Crash()
 	for _, name := range []string{"a.lua", "lib/m.lua", "none.lua"} {
-		b.must(errors.Join(os.RemoveAll(b.path(name)), os.Symlink(b.dir, b.path(name))))
+		b.Must(errors.Join(os.RemoveAll(b.Path(name)), os.Symlink(b.Dir, b.Path(name))))
 	}
-	b.start()
-	b.expect("a", "one")
-	b.expect("none", "out_of_service")
-	for object, serving := range map[id.Object]uint64{"a": 1, "lib_m": 1, "none": 0} {
-		m := b.summary(object)
-		if m.SourceError == nil || m.SourceError.Kind != Refused || m.SourceError.Serving != serving ||
+	b.Boot()
+	b.Expect("a", "one")
+	b.Expect("none", "source_invalid")
+	for object, serving := range map[id.Object]uint64{"a": 1, "lib_m": 1, "none": 1} {
+		m := summary(b, object)
+		if m.SourceError == nil || m.SourceError.Kind != sources.Refused || m.SourceError.Serving != serving ||
 			m.SourceError.File == "" || !strings.Contains(m.SourceError.Message, "the file cannot be read") {
 			t.Errorf("source error of %s = %+v", object, m.SourceError)
 		}
 	}
-	b.must(os.Remove(b.path("none.lua")))
-	b.save("none.lua", returns("fixed"))
-	b.expect("none", "fixed")
-	b.until("the source error is cleared", func() bool { return b.storedError("none").Kind == "" })
+	b.Must(os.Remove(b.Path("none.lua")))
+	b.Save("none.lua", returns("fixed"))
+	b.Expect("none", "fixed")
+	b.Until("the source error is cleared", func() bool { return b.Errors.Of("none").Kind == "" })
 }
 
 // TestStartWithRejectedCommits checks that an object still serves its stored version when storage rejects its commits.
 func TestStartWithRejectedCommits(t *testing.T) {
-	b := newFixture(t, "a.lua", returns("one"), "good.lua", returns("good"))
-	b.settle()
-	b.end()
-	b.before.Store(new(hook(func(batch []storage.Commit) error {
+	b := newWorkspace(t, "a.lua", returns("one"), "good.lua", returns("good"))
+	b.Settle()
+	b.Crash()
+	b.Before.Store(new(hook(func(batch []storage.Commit) error {
 		if slices.ContainsFunc(batch, func(c storage.Commit) bool { return c.Object == "a" }) {
 			return errs.New(errs.StaleEpoch, "", "The object belongs to others.")
 		}
 		return nil
 	})))
-	b.write("a.lua", returns("two"))
-	b.start()
-	b.expect("good", "good")
-	b.expect("a", "one")
-	m := b.summary("a")
+	b.Write("a.lua", returns("two"))
+	b.Boot()
+	b.Expect("good", "good")
+	b.Expect("a", "one")
+	m := summary(b, "a")
 	if m.SourceError == nil || m.SourceError.Serving != 1 || !strings.Contains(m.SourceError.Message, "belongs to others") {
 		t.Errorf("metadata = %+v, source error = %+v", m, m.SourceError)
 	}
@@ -286,26 +277,26 @@ func TestStartWithRejectedCommits(t *testing.T) {
 // accepts changes again.
 func TestStartWithoutStorage(t *testing.T) {
 	full := hook(func([]storage.Commit) error { return errs.New(errs.Unavailable, "", "The disk is full.") })
-	b := newFixture(t)
-	b.end()
-	b.write("a.lua", returns("one"))
-	b.write("b.lua", returns("two"))
-	b.before.Store(&full)
-	b.start()
-	b.awaitOutOfService("a")
-	if got := b.storedError("b"); !strings.Contains(got.Message, "disk is full") {
+	b := newWorkspace(t)
+	b.Crash()
+	b.Write("a.lua", returns("one"))
+	b.Write("b.lua", returns("two"))
+	b.Before.Store(&full)
+	b.Boot()
+	awaitOutOfService(b, "a")
+	if got := b.Errors.Of("b"); !strings.Contains(got.Message, "disk is full") {
 		t.Errorf("unexpected source error %+v", got)
 	}
-	b.before.Store(nil)
-	b.expect("a", "one")
-	b.expect("b", "two")
+	b.Before.Store(nil)
+	b.Expect("a", "one")
+	b.Expect("b", "two")
 }
 
 // TestRetry checks that Retry retries transient storage errors only.
 func TestRetry(t *testing.T) {
 	down := errs.New(errs.Unavailable, "", "down")
 	n := 0
-	err := Retry(t.Context(), func() error {
+	err := sources.Retry(t.Context(), func() error {
 		n++
 		if n < 3 {
 			return down
@@ -317,12 +308,12 @@ func TestRetry(t *testing.T) {
 	}
 	n = 0
 	broken := errs.New(errs.Corrupt, "", "broken")
-	if err := Retry(t.Context(), func() error { n++; return broken }); !errors.Is(err, broken) || n != 1 {
+	if err := sources.Retry(t.Context(), func() error { n++; return broken }); !errors.Is(err, broken) || n != 1 {
 		t.Errorf("%d tries, %v; want 1", n, err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	if err := Retry(ctx, func() error { return down }); !errors.Is(err, context.Canceled) {
+	if err := sources.Retry(ctx, func() error { return down }); !errors.Is(err, context.Canceled) {
 		t.Errorf("with a canceled context: got %v, want Canceled", err)
 	}
 }

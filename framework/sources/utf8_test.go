@@ -1,8 +1,9 @@
-package sources
+package sources_test
 
 import (
 	"testing"
 
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -10,54 +11,55 @@ const latin = "\n-- caf\xe9\n"
 
 // TestNotUTF8 checks that a script or module that is not valid UTF-8 is refused, and that the error includes the line number.
 func TestNotUTF8(t *testing.T) {
-	b := newFixture(t, "a.lua", "require 'm'\n"+returns("one"), "lib/m.lua", "return 1")
+	b := newWorkspace(t, "a.lua", "require 'm'\n"+returns("one"), "lib/m.lua", "return 1")
 	refused := func() {
 		t.Helper()
 		for _, object := range []id.Object{"a", "new", "lib_m", "lib_new"} {
-			b.until(string(object)+" is refused", func() bool {
-				got := b.storedError(object)
-				return got.Kind == Refused && got.Line == 2 && got.Message == "the byte 0xe9 is not valid UTF-8: save the script as UTF-8"
+			b.Until(string(object)+" is refused", func() bool {
+				got := b.Errors.Of(object)
+				return got.Kind == sources.Refused && got.Line == 2 &&
+					got.Message == "the byte 0xe9 is not valid UTF-8: save the script as UTF-8"
 			})
 		}
-		b.expect("a", "one")
-		b.expect("new", "source_invalid")
+		b.Expect("a", "one")
+		b.Expect("new", "source_invalid")
 	}
-	b.save("lib/m.lua", latin+"return 2")
-	b.save("lib/new.lua", latin+"return 2")
-	b.save("a.lua", latin+returns("two"))
-	b.save("new.lua", latin+returns("new"))
+	b.Save("lib/m.lua", latin+"return 2")
+	b.Save("lib/new.lua", latin+"return 2")
+	b.Save("a.lua", latin+returns("two"))
+	b.Save("new.lua", latin+returns("new"))
 	refused()
-	b.restart()
+	b.Restart()
 	refused()
-	b.save("user.lua", "require 'new'\n"+returns("user"))
-	b.expect("user", "source_invalid")
-	b.wantVersions("a", "require 'm'\n"+returns("one"))
+	b.Save("user.lua", "require 'new'\n"+returns("user"))
+	b.Expect("user", "source_invalid")
+	b.WantVersions("a", "require 'm'\n"+returns("one"))
 }
 
 // TestOldVersionNotUTF8 checks that a non-UTF-8 version accepted by an older station is still served unchanged, even after a rollback or
 // an import.
 func TestOldVersionNotUTF8(t *testing.T) {
-	b := newFixture(t, "lib/m.lua", "return 1")
+	b := newWorkspace(t, "lib/m.lua", "return 1")
 	old := latin + "require 'm'\n" + returns("old")
-	_, err := b.Manager.save(t.Context(), Publication{Object: "a", Text: []byte(old)}, b.buildEdit) // Publish would refuse it
-	b.must(err)
-	b.restart()
-	b.expect("a", "old")
-	b.save("lib/m.lua", "return 2")
-	b.until("a uses the newer module", func() bool { return b.info("a").Head == 2 })
-	b.save("a.lua", returns("new"))
-	b.expect("a", "new")
-	_, err = b.rollback("a", 1)
-	b.must(err)
-	b.expect("a", "old")
-	if got := b.file("a.lua"); got != old {
+	_, err := b.PublishUnchecked(t.Context(), sources.Publication{Object: "a", Text: []byte(old)})
+	b.Must(err)
+	b.Restart()
+	b.Expect("a", "old")
+	b.Save("lib/m.lua", "return 2")
+	b.Until("a uses the newer module", func() bool { return b.Info("a").Head == 2 })
+	b.Save("a.lua", returns("new"))
+	b.Expect("a", "new")
+	_, err = b.RollBackTo("a", 1)
+	b.Must(err)
+	b.Expect("a", "old")
+	if got := b.File("a.lua"); got != old {
 		t.Errorf("unexpected file content %q", got)
 	}
-	_, err = b.importAs("b", b.export("a"))
-	b.must(err)
-	b.expect("b", "old")
-	b.restart()
-	b.expect("a", "old")
-	b.expect("b", "old")
-	b.wantVersions("a", old, old, returns("new"), old)
+	_, err = b.ImportAs("b", b.Export("a"))
+	b.Must(err)
+	b.Expect("b", "old")
+	b.Restart()
+	b.Expect("a", "old")
+	b.Expect("b", "old")
+	b.WantVersions("a", old, old, returns("new"), old)
 }

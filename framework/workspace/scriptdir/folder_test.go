@@ -74,26 +74,26 @@ func TestUndo(t *testing.T) {
 			t.Errorf("unexpected folder contents: %v, %v", all, err)
 		}
 	}
-	change := func(old []byte) *Change {
+	replace := func(old []byte) *change {
 		t.Helper()
-		c, err := f.Change("a.lua", old, []byte("new"))
+		c, err := f.change("a.lua", old, []byte("new"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c
 	}
-	undo := func(c *Change) {
+	undo := func(c *change) {
 		t.Helper()
 		if err := c.undo(); err != nil {
 			t.Error(err)
 		}
 	}
-	undo(change(nil))
+	undo(replace(nil))
 	holds("")
 	if err := os.WriteFile(path, []byte("old"), 0o640); err != nil {
 		t.Fatal(err)
 	}
-	undo(change([]byte("old")))
+	undo(replace([]byte("old")))
 	holds("old")
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o640 {
 		t.Errorf("file mode = %v, %v; want 0640", info.Mode(), err)
@@ -101,13 +101,13 @@ func TestUndo(t *testing.T) {
 	if s, err := f.Read("a.lua"); err != nil || string(s.Text) != "old" {
 		t.Errorf("Read right after undo = %q, %v; want old", s.Text, err)
 	}
-	c := change([]byte("old"))
+	c := replace([]byte("old"))
 	if err := os.WriteFile(path, []byte("saved"), 0o640); err != nil {
 		t.Fatal(err)
 	}
 	undo(c)
 	holds("saved")
-	change([]byte("saved"))
+	replace([]byte("saved"))
 	if _, err := f.All(); err != nil {
 		t.Error(err)
 	}

@@ -182,7 +182,7 @@ func TestTogether(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.note(name, at, ms(n), false)
+		f.note(name, at, ms(n))
 	}
 	expect := func(now int, next int, want ...string) {
 		t.Helper()

@@ -1,4 +1,4 @@
-package sources
+package workspace_test
 
 import (
 	"errors"
@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -51,7 +52,7 @@ func (c *changes) text(loads bool) string {
 }
 
 // record records an acknowledged change.
-func (c *changes) record(done Published, text string, rolled bool) {
+func (c *changes) record(done sources.Published, text string, rolled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.elsewhere = true
@@ -59,7 +60,7 @@ func (c *changes) record(done Published, text string, rolled bool) {
 		return
 	}
 	if other, twice := c.acknowledged[done.Version]; twice {
-		c.t.Errorf("version %d was assigned to both %q and %q", done.Version, other, text)
+		c.T.Errorf("version %d was assigned to both %q and %q", done.Version, other, text)
 	}
 	c.acknowledged[done.Version] = text
 	c.rolled[done.Version] = rolled
@@ -67,31 +68,31 @@ func (c *changes) record(done Published, text string, rolled bool) {
 
 // overHTTP makes one change that does not come from the file.
 func (c *changes) overHTTP(r *rand.Rand) {
-	ctx := c.t.Context()
-	p := Publication{Object: "a", Author: "someone"}
+	ctx := c.T.Context()
+	p := sources.Publication{Object: "a", Author: "someone"}
 	switch r.IntN(6) {
 	case 0: // a rollback
 		list, err := c.Store.Versions(ctx, storage.VersionsQuery{Object: "a", Limit: storage.MaxPage})
-		c.must(err)
+		c.Must(err)
 		v, err := c.Store.Version(ctx, "a", list[r.IntN(len(list))].Number)
-		c.must(err)
-		done, err := c.rollback("a", v.Number)
+		c.Must(err)
+		done, err := c.RollBackTo("a", v.Number)
 		if err == nil {
 			c.record(done.Published, string(v.Text), true)
 		} else if !errs.Is(err, errs.NotFound) { // out of service
-			c.t.Errorf("rollback to %d: %v", v.Number, err)
+			c.T.Errorf("rollback to %d: %v", v.Number, err)
 		}
 		return
 	case 1: // a source that does not load
 		p.Text = []byte(c.text(false))
 		if _, err := c.Publish(ctx, p); !errs.Is(err, errs.Source) {
-			c.t.Errorf("source that does not load: got %v, want a source error", err)
+			c.T.Errorf("source that does not load: got %v, want a source error", err)
 		}
 		return
 	case 2: // a change based on a version that does not exist
 		p.Text, p.IfMatch = []byte(c.text(false)), storage.Hash(nil)
 		if _, err := c.Publish(ctx, p); !errs.Is(err, errs.Precondition) {
-			c.t.Errorf("unknown base: got %v, want Precondition", err)
+			c.T.Errorf("unknown base: got %v, want Precondition", err)
 		}
 		return
 	case 3: // a change based on the newest version, which may lose a race
@@ -106,18 +107,18 @@ func (c *changes) overHTTP(r *rand.Rand) {
 	case err == nil:
 		c.record(done, text, false)
 	case p.IfMatch == "" || !errs.Is(err, errs.Precondition):
-		c.t.Errorf("put: %v", err)
+		c.T.Errorf("put: %v", err)
 	}
 }
 
 // toFile makes one random change to the file. It sometimes locks the object first, so that the base of the edit is known.
 func (c *changes) toFile(r *rand.Rand) {
-	path := c.path("a.lua")
+	path := c.Path("a.lua")
 	do := r.IntN(8)
 	var onTop string
 	surely := do == 6 || do < 6 && do != 4 && r.IntN(2) == 0
 	if surely {
-		defer c.lock(location{object: "a"})()
+		defer c.Workspace.Lock("a")()
 		if text, err := os.ReadFile(path); err == nil {
 			onTop = string(text)
 		} else {
@@ -133,24 +134,24 @@ func (c *changes) toFile(r *rand.Rand) {
 	}
 	switch do {
 	case 0, 1, 2:
-		c.save("a.lua", text(true))
+		c.Save("a.lua", text(true))
 	case 3:
-		c.write("a.lua", text(true))
+		c.Write("a.lua", text(true))
 	case 4: // an editor that truncates first
 		text := text(true)
-		c.write("a.lua", "")
+		c.Write("a.lua", "")
 		time.Sleep(time.Duration(r.IntN(60)) * time.Millisecond)
-		c.write("a.lua", text)
+		c.Write("a.lua", text)
 	case 5:
-		c.save("a.lua", text(false))
+		c.Save("a.lua", text(false))
 	case 6:
 		c.removed = onTop
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	case 7:
 		if err := os.Chtimes(path, time.Now(), time.Now()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	}
 }
@@ -158,11 +159,11 @@ func (c *changes) toFile(r *rand.Rand) {
 // inconsistency describes how the file, the newest version, the running version and the source error disagree once the station is idle.
 // It returns "" if they are consistent.
 func (c *changes) inconsistency() string {
-	all := c.versions("a")
+	all := c.Versions("a")
 	newest := all[len(all)-1]
-	text, err := os.ReadFile(c.path("a.lua"))
+	text, err := os.ReadFile(c.Path("a.lua"))
 	s, missing := c.Find("a")
-	kind := c.storedError("a").Kind
+	kind := c.Errors.Of("a").Kind
 	file := string(text)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && missing == nil:
@@ -173,7 +174,8 @@ func (c *changes) inconsistency() string {
 		return fmt.Sprintf("the file exists (%v), but the object does not (%v)", err, missing)
 	case string(s.Text) != newest:
 		return fmt.Sprintf("%q is served, but the newest version is %q", s.Text, newest)
-	case file == newest && kind == "", kind == Refused && !c.written[file].loads, kind == Conflict && file != newest && c.elsewhere:
+	case file == newest && kind == "", kind == sources.Refused && !c.written[file].loads,
+		kind == sources.Conflict && file != newest && c.elsewhere:
 		if file == newest {
 			c.elsewhere = false
 		}
@@ -198,27 +200,27 @@ func (c *changes) base(text string, versions map[string]int) (string, bool) {
 
 // checkHistory compares the versions with the acknowledged saves and the written files.
 func (c *changes) checkHistory() {
-	c.t.Helper()
-	all := c.versions("a")
+	c.T.Helper()
+	all := c.Versions("a")
 	seen := map[string]int{}
 	for i, text := range all {
 		number := uint64(i + 1)
 		if !c.written[text].loads {
-			c.t.Errorf("version %d was never written or does not load: %q", number, text)
+			c.T.Errorf("version %d was never written or does not load: %q", number, text)
 		}
 		if seen[text] > 0 && !c.rolled[number] {
-			c.t.Errorf("version %d duplicates version %d without a rollback: %q", number, seen[text], text)
+			c.T.Errorf("version %d duplicates version %d without a rollback: %q", number, seen[text], text)
 		}
 		if _, acknowledged := c.acknowledged[number]; !acknowledged && i > 0 { // the version came from the file
 			if base, known := c.base(text, seen); known && base != all[i-1] {
-				c.t.Errorf("version %d is based on %q, but follows and therefore reverts %q", number, base, all[i-1])
+				c.T.Errorf("version %d is based on %q, but follows and therefore reverts %q", number, base, all[i-1])
 			}
 		}
 		seen[text] = i + 1
 	}
 	for _, number := range slices.Sorted(maps.Keys(c.acknowledged)) {
 		if number > uint64(len(all)) || all[number-1] != c.acknowledged[number] {
-			c.t.Errorf("version %d was acknowledged as %q, but has a different source", number, c.acknowledged[number])
+			c.T.Errorf("version %d was acknowledged as %q, but has a different source", number, c.acknowledged[number])
 		}
 	}
 }
@@ -230,13 +232,13 @@ func TestRandomChanges(t *testing.T) {
 	seed := testenv.Seed(t)
 	c := &changes{written: map[string]writing{}, acknowledged: map[uint64]string{}, rolled: map[uint64]bool{}}
 	c.written[returns("begin")] = writing{loads: true}
-	c.fixture = newFixture(t, "a.lua", returns("begin"))
-	c.settle()
+	c.fixture = newWorkspace(t, "a.lua", returns("begin"))
+	c.Settle()
 	r := rand.New(rand.NewPCG(seed, 0))
 	for round := range testenv.Size(12, 400) {
-		if c.storedError("a").Kind == Conflict && r.IntN(3) > 0 { // the author discards the edit
-			c.must(os.Remove(c.path("a.lua")))
-			c.until("the conflict is resolved", func() bool { return c.storedError("a").Kind == "" })
+		if c.Errors.Of("a").Kind == sources.Conflict && r.IntN(3) > 0 { // the author discards the edit
+			c.Must(os.Remove(c.Path("a.lua")))
+			c.Until("the conflict is resolved", func() bool { return c.Errors.Of("a").Kind == "" })
 		}
 		var both sync.WaitGroup
 		ways := [][]func(*rand.Rand){{c.toFile}, {c.overHTTP}, {c.overHTTP, c.toFile}}
@@ -252,18 +254,18 @@ func TestRandomChanges(t *testing.T) {
 		both.Wait()
 		switch r.IntN(6) {
 		case 0:
-			c.restart()
+			c.Restart()
 		case 1:
 			c.unwritten()
 		}
-		c.settle()
+		c.Settle()
 		wrong := ""
 		for end := time.Now().Add(testenv.Patience); ; time.Sleep(5 * time.Millisecond) {
 			if wrong = c.inconsistency(); wrong == "" {
 				break
 			}
 			if time.Now().After(end) {
-				t.Fatalf("after round %d: %s\n%s", round, wrong, c.log)
+				t.Fatalf("after round %d: %s\n%s", round, wrong, c.Output)
 			}
 		}
 		if t.Failed() {
@@ -271,21 +273,21 @@ func TestRandomChanges(t *testing.T) {
 		}
 	}
 	c.checkHistory()
-	c.restart()
-	c.until("the object is consistent again", func() bool { return c.inconsistency() == "" })
+	c.Restart()
+	c.Until("the object is consistent again", func() bool { return c.inconsistency() == "" })
 	c.checkHistory()
-	all := c.versions("a")
+	all := c.Versions("a")
 	t.Logf("%d sources, %d acknowledged changes, %d versions", len(c.written), len(c.acknowledged), len(all))
 	if t.Failed() {
-		t.Logf("%s\n%s", strings.Join(all, "\n"), c.log)
+		t.Logf("%s\n%s", strings.Join(all, "\n"), c.Output)
 	}
 }
 
 // unwritten saves a source whose file cannot be written, and restarts the station.
 func (c *changes) unwritten() {
-	c.t.Helper()
+	c.T.Helper()
 	text := c.text(true)
-	c.must(c.putUnwritten("a", text))
-	c.record(Published{Version: c.info("a").Head, Created: true}, text, false)
-	c.restart()
+	c.Must(c.PutUnwritten("a", text))
+	c.record(sources.Published{Version: c.Info("a").Head, Created: true}, text, false)
+	c.Restart()
 }

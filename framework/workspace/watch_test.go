@@ -1,4 +1,4 @@
-package sources
+package workspace_test
 
 import (
 	"fmt"
@@ -35,8 +35,8 @@ func checkout(release, scripts int) map[string]string {
 
 // copyOver updates the folder from one release to the next, one file at a time in random order. It returns the longest pause between two
 // changes.
-func (b *fixture) copyOver(random *rand.Rand, from, to map[string]string) (pause time.Duration) {
-	b.t.Helper()
+func copyOver(b *fixture, random *rand.Rand, from, to map[string]string) (pause time.Duration) {
+	b.T.Helper()
 	var all []string
 	for path := range to {
 		all = append(all, path)
@@ -50,10 +50,10 @@ func (b *fixture) copyOver(random *rand.Rand, from, to map[string]string) (pause
 	last := time.Now()
 	for _, path := range all {
 		if text, stays := to[path]; stays {
-			b.must(os.MkdirAll(filepath.Dir(b.path(path)), 0o755))
-			b.must(os.WriteFile(b.path(path), []byte(text), 0o644))
+			b.Must(os.MkdirAll(filepath.Dir(b.Path(path)), 0o755))
+			b.Must(os.WriteFile(b.Path(path), []byte(text), 0o644))
 		} else {
-			b.must(os.Remove(b.path(path)))
+			b.Must(os.Remove(b.Path(path)))
 		}
 		pause = max(pause, time.Since(last))
 		last = time.Now()
@@ -71,8 +71,8 @@ func TestCheckout(t *testing.T) {
 	for path, text := range files {
 		list = append(list, path, text)
 	}
-	b := newFixture(t, list...)
-	b.settle()
+	b := newWorkspace(t, list...)
+	b.Settle()
 	objects := []id.Object{"moves_about"}
 	for i := range scripts {
 		objects = append(objects, id.Object(fmt.Sprintf("s%d", i)))
@@ -82,9 +82,9 @@ func TestCheckout(t *testing.T) {
 	for release := 1; release <= releases; release++ {
 		before := map[id.Object]uint64{}
 		for _, object := range objects {
-			before[object] = b.info(object).Head
+			before[object] = b.Info(object).Head
 		}
-		logged := len(b.log.String())
+		logged := len(b.Output.String())
 		var wrong sync.Map
 		done := make(chan struct{})
 		var calls sync.WaitGroup
@@ -96,18 +96,18 @@ func TestCheckout(t *testing.T) {
 				default:
 				}
 				object := objects[i%len(objects)]
-				if got := b.get(object); got != fmt.Sprint(release) && got != fmt.Sprint(release-1) {
+				if got := b.Get(object); got != fmt.Sprint(release) && got != fmt.Sprint(release-1) {
 					wrong.Store(object, got)
 				}
 			}
 		})
 		next := checkout(release, scripts)
-		pause := b.copyOver(random, files, next)
+		pause := copyOver(b, random, files, next)
 		files = next
 		for _, object := range objects {
-			b.expect(object, fmt.Sprint(release))
+			b.Expect(object, fmt.Sprint(release))
 		}
-		b.settle()
+		b.Settle()
 		close(done)
 		calls.Wait()
 		if pause > scriptdir.Quiet {
@@ -115,7 +115,7 @@ func TestCheckout(t *testing.T) {
 			continue
 		}
 		for _, object := range objects {
-			if got := b.info(object).Head - before[object]; got != 1 {
+			if got := b.Info(object).Head - before[object]; got != 1 {
 				t.Errorf("release %d created %d versions of %s, want 1", release, got, object)
 			}
 		}
@@ -123,7 +123,7 @@ func TestCheckout(t *testing.T) {
 			t.Errorf("during release %d, %s returned %s", release, object, got)
 			return true
 		})
-		if log := b.log.String()[logged:]; strings.Contains(log, "level=ERROR") || strings.Contains(log, "level=WARN") {
+		if log := b.Output.String()[logged:]; strings.Contains(log, "level=ERROR") || strings.Contains(log, "level=WARN") {
 			t.Errorf("release %d caused errors or warnings:\n%s", release, log)
 		}
 		if t.Failed() {

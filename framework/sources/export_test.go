@@ -1,0 +1,37 @@
+package sources
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/sdk/id"
+)
+
+func init() { startRetryTime, lateTime = 100*time.Millisecond, 100*time.Millisecond }
+
+// Most tests are in package sources_test, because their fixture imports this package.
+const (
+	MaxBootAhead = maxBootAhead
+	MaxNumber    = maxNumber
+)
+
+var (
+	ErrBehind         = errBehind
+	MaxTombstoneBytes = maxTombstoneBytes
+)
+
+func (o *Manager) NewScript(path string, text []byte) *Script { return o.script(path, text) }
+
+func (o *Manager) LockOf(object id.Object) *sync.Mutex { return o.locks.of(object) }
+
+// PublishUnchecked is like Publish, but accepts invalid UTF-8.
+func (o *Manager) PublishUnchecked(ctx context.Context, p Publication) (Published, error) {
+	return o.save(ctx, p, o.buildEdit)
+}
+
+func (r *Runner) Slots() chan struct{} { return r.testRuns }
+
+func (s *Sites) Put(served Served) { s.putSite(served) }
+
+func (s *Sites) Drop(object id.Object) { s.dropSite(object) }
