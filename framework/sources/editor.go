@@ -71,12 +71,6 @@ func (e Editor) head(object id.Object) Head {
 	return h
 }
 
-// HadVersions reports whether storage has ever held a version of an object, even if the object has been deleted since.
-func (e Editor) HadVersions(ctx context.Context, object id.Object) (bool, error) {
-	info, err := e.m.Kernel.Info(ctx, object)
-	return info.Head > 0, err
-}
-
 // ErrOutdated means that the stored code has changed since Editor.Head was called.
 var ErrOutdated = errors.New("the stored code has changed")
 

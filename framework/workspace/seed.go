@@ -56,11 +56,11 @@ func (w *Workspace) seed(ctx context.Context, paths []string) error {
 	var missing []string
 	for _, path := range paths {
 		if object, _, invalid := scriptpath.Name(path); resumed && invalid == nil {
-			had, err := w.editor.HadVersions(ctx, object)
+			info, err := w.Sources.Kernel.Info(ctx, object)
 			if err != nil {
 				return err
 			}
-			if had && w.Sources.Errors.Of(object).Kind != sources.Pending {
+			if info.Head > 0 && w.Sources.Errors.Of(object).Kind != sources.Pending {
 				continue
 			}
 		}

@@ -85,13 +85,14 @@ func (c *comparison) run(ctx context.Context, d direction) (err error) {
 	case file == stored:
 		return c.match(ctx)
 	case stored.Hash == "" && (file == c.base.content || superseded):
-		removed, err := c.w.editor.HadVersions(ctx, c.object) // otherwise storage has lost the object, and the file is the only copy
+		info, err := c.w.Sources.Kernel.Info(ctx, c.object)
 		if err != nil {
 			return err
 		}
-		if removed || superseded {
-			return c.removeFile(ctx)
+		if superseded || info.Head >= max(c.base.Version, 1) { // otherwise storage has lost the object, and the file is the only copy
+			return c.removeFile(ctx, info)
 		}
+	case file == c.base.content && c.head.Version < c.base.Version: // storage has lost the newest versions
 	case stored.Hash == "", file.Hash == stored.Hash && file != c.base.content: // a new or moved file
 	case stored == c.base.content && (!superseded || !c.isBroken(ctx)): // an edit or a removal
 	case file == c.base.content, file.Hash == "":
@@ -125,7 +126,7 @@ func (c *comparison) unreadable(ctx context.Context, why error) error {
 // match records that the file holds the stored code, or that neither exists.
 func (c *comparison) match(ctx context.Context) error {
 	now, was := base{content{c.head.Path, c.head.Hash}, c.head.Version}, c.head.FileError
-	if now.content != c.base.content {
+	if now.content != c.base.content || now.Version < c.base.Version {
 		c.w.bases.set(c.object, now)
 	}
 	switch {
@@ -234,7 +235,12 @@ func (c *comparison) wasEmbedded(ctx context.Context, f luahost.File) bool {
 }
 
 // removeFile removes the file of an object that was deleted or taken out of service.
-func (c *comparison) removeFile(ctx context.Context) error {
+func (c *comparison) removeFile(ctx context.Context, stored storage.ObjectInfo) error {
+	if stored.Hash != "" && c.file.Hash != c.base.Hash { // a deleted object has no log
+		if err := c.logContent(ctx, "had changes that were not stored, and was removed"); err != nil {
+			return err
+		}
+	}
 	err := c.w.folder.Remove(c.path, c.file.Text)
 	if err == nil || errors.Is(err, scriptdir.ErrNotReplaced) || errors.Is(err, fs.ErrNotExist) {
 		return c.match(ctx)
@@ -251,7 +257,7 @@ func (c *comparison) diverged(ctx context.Context) error {
 	}
 	merging := c.head.FileError.Kind == sources.Conflict // the author may have started to merge the file
 	if !merging && c.isBroken(ctx) {
-		if err := c.logContent(ctx); err != nil {
+		if err := c.logContent(ctx, fmt.Sprintf("did not load and was replaced by version %d", c.head.Version)); err != nil {
 			return err
 		}
 		return c.pull(ctx)
@@ -285,13 +291,12 @@ func (c *comparison) halfReplaced(ctx context.Context) bool {
 	return (bytes.Equal(script, oldScript) || bytes.Equal(script, newScript)) && !slices.ContainsFunc(files, edited)
 }
 
-// logContent copies a file that does not load into the object's log, before the file is replaced.
-func (c *comparison) logContent(ctx context.Context) error {
+// logContent copies a file into the object's log, before the file is replaced or removed.
+func (c *comparison) logContent(ctx context.Context, event string) error {
 	var text any = string(c.file.Text)
 	if !utf8.Valid(c.file.Text) {
 		text = c.file.Text // JSON encodes bytes as base64
 	}
-	message := fmt.Sprintf("%s did not load and was replaced by version %d; this entry contains its previous content",
-		c.path, c.head.Version)
+	message := fmt.Sprintf("%s %s; this entry contains its previous content", c.path, event)
 	return c.w.editor.Warn(ctx, c.object, message, map[string]any{"code": "source_replaced", "path": c.path, "text": text})
 }
