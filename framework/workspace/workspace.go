@@ -91,6 +91,13 @@ func Open(ctx context.Context, o Options) (*Workspace, error) {
 	for _, s := range stored {
 		paths = append(paths, s.Path)
 	}
+	for key := range o.Table.Records() {
+		if key == seedingKey { // the workspace finishes the work of an interrupted Seed
+			w.bases.set(seedingKey, base{})
+		} else if object := id.Object(key); o.Sources.PathOf(object) == "" { // a leftover base would remove a restored file
+			paths = append(paths, w.bases.get(object).Path)
+		}
+	}
 	if w.editor.IsFirstStart() {
 		w.OnEdit = func(id.Object, string, uint64) {}
 	}
