@@ -259,7 +259,8 @@ func (f *Folder) remove(name string, text []byte) error {
 	}
 	f.mu.Lock()
 	if s := f.files[name]; s != nil && err == nil {
-		s.reported = stamp{} // Read accepts the removal without waiting for the Quiet period
+		s.now, s.reported = stamp{}, stamp{} // Read accepts the removal without waiting for the Quiet period
+		f.embed(name, nil)
 	}
 	f.mu.Unlock()
 	return errors.Join(err, remove(root, staged), syncFolder(root, path.Dir(name)))
