@@ -117,10 +117,14 @@ func (e Editor) Save(ctx context.Context, edit Edit) (uint64, error) {
 		info.Head = max(info.Head, known.Version.Number)
 	}
 	done, err := m.install(ctx, at, at.edit(info.Head, v), p)
-	if err == nil {
-		m.Errors.clear(inFile, at.object)
+	if err != nil {
+		return 0, err
 	}
-	return done.Version.Number, err
+	if !done.Created && done.Version.Time.Before(m.started) { // a removed file is back, and serve does not announce old versions
+		m.Log.Info("script is live", "object", at.object, "path", at.path, "version", done.Version.Number)
+	}
+	m.Errors.clear(inFile, at.object)
+	return done.Version.Number, nil
 }
 
 // checkBase returns an error unless an edit is based on the newest code and can be stored now. The caller holds the object's lock.
@@ -171,12 +175,14 @@ func (e Editor) Report(ctx context.Context, edit Edit, t SourceError, why error)
 func (e Editor) Resolve(ctx context.Context, object id.Object) error {
 	m := e.m
 	defer m.lock(usualLocation(object))()
+	t := m.Errors.get(inFile, object)
+	heldBack := (t.Kind == Refused || t.Kind == Pending) && t.Hash != "" && !t.Superseded // in a cluster, a broken file starts as Pending
 	switch s, _ := m.Lookup(object); {
 	case !s.isStored():
 		m.remove(object)
 	case IsModule(object): // see checkModuleFiles
 		m.modules.changed, m.modules.edited = true, true
-	case m.Errors.fileIsRefused(object) && !m.modules.have(s.uses):
+	case heldBack && !m.modules.have(s.uses):
 		v, err := headOf(ctx, m.Store, object)
 		if err == nil && (!m.modules.holds(s.uses) || v.Author == "station") { // otherwise an operator chose the modules, not relinkOne
 			err = m.useNewestModules(ctx, s)
