@@ -232,7 +232,8 @@ func (c *planner) save(ctx context.Context, f File) (*Step, error) {
 		s.Err = errs.New(errs.Source, "", "%s: %v", f.Path, scriptpath.Twice{Object: object, Path: f.Path, Other: at.path})
 		return s, nil
 	}
-	if s.Hash == s.BeforeHash {
+	_, stale := c.o.stale.Load(object) // storage may have other code than the index
+	if s.Hash == s.BeforeHash && !stale {
 		return s, nil
 	}
 	info, err := c.o.newest(ctx, object)
