@@ -66,6 +66,9 @@ func (c *moduleChange) serve(ctx context.Context) error {
 
 // hold keeps an object at its current modules until the module has a version after final.
 func (c *moduleChange) hold(ctx context.Context, s Served, final uint64) error {
+	if c.current.Hash == c.was.Hash && slices.Contains(s.uses, c.was.use()) {
+		return nil // its code does not change, and after a crash the hold would skip the module's next version
+	}
 	uses := c.o.modules.holding(s.uses)
 	for i, u := range uses {
 		if u.Module == c.at.object && u.Version < final {
@@ -75,7 +78,7 @@ func (c *moduleChange) hold(ctx context.Context, s Served, final uint64) error {
 	return c.o.repin(ctx, s, uses, "Keeps its modules during a restore")
 }
 
-// release ends the hold on an object that was using the text that the module has kept. s is the object before the hold.
+// release updates the pin of an object that was using the text that the module has kept.
 func (c *moduleChange) release(ctx context.Context, s Served) error {
 	i := slices.IndexFunc(s.uses, func(u storage.Use) bool { return u.Module == c.at.object && u.Version == c.was.Version })
 	if i < 0 {
