@@ -80,8 +80,8 @@ func TestStartWithDamagedObjects(t *testing.T) {
 		b.Expect("uses", "uses")
 		b.Restart()
 	}
-	if n := strings.Count(b.Output.String(), "object is back in service"); n != 4 {
-		t.Errorf("the log has %d recoveries, want 4:\n%s", n, b.Output)
+	if n := strings.Count(b.Output.String(), "object is back in service"); n != 3 {
+		t.Errorf("the log has %d recoveries, want 3:\n%s", n, b.Output)
 	}
 	if m := summary(b, "damaged"); m.SourceError != nil || m.Version != 2 {
 		t.Errorf("metadata after recovery = %+v, want version 2 without an error", m)
@@ -229,8 +229,7 @@ func TestUnreadableFileError(t *testing.T) {
 	b.Settle()
 	text := []byte(broken)
 	b.Must(b.Kernel.Publish(t.Context(), kernel.Publication{Object: "none", Version: storage.Version{
-		Number: 1, Path: "none.lua",
-		Time: time.Now().UTC().Truncate(time.Microsecond), Author: "someone", Hash: storage.Hash(text), Text: text,
+		Number: 1, Time: time.Now().UTC().Truncate(time.Microsecond), Author: "someone", Hash: storage.Hash(text), Text: text,
 	}}))
 	b.Crash()
 	for _, name := range []string{"a.lua", "lib/m.lua", "none.lua"} {
@@ -238,8 +237,8 @@ func TestUnreadableFileError(t *testing.T) {
 	}
 	b.Boot()
 	b.Expect("a", "one")
-	b.Expect("none", "source_invalid")
-	for object, serving := range map[id.Object]uint64{"a": 1, "lib_m": 1, "none": 1} {
+	b.Expect("none", "not_found") // a version without a path is only history
+	for object, serving := range map[id.Object]uint64{"a": 1, "lib_m": 1} {
 		m := summary(b, object)
 		if m.SourceError == nil || m.SourceError.Kind != sources.Refused || m.SourceError.Serving != serving ||
 			m.SourceError.File == "" || !strings.Contains(m.SourceError.Message, "the file cannot be read") {

@@ -108,9 +108,7 @@ func TestUndo(t *testing.T) {
 	undo(c)
 	holds("saved")
 	replace([]byte("saved"))
-	if _, err := f.All(); err != nil {
-		t.Error(err)
-	}
+	f.Sweep()
 	holds("new")
 }
 

@@ -110,7 +110,7 @@ func TestSweep(t *testing.T) {
 			}
 		}()
 	}
-	listed(t, dir)
+	listed(t, dir).Sweep()
 }
 
 // TestCraftedSource checks that a maliciously crafted source, such as one from an archive, can write only the files that the script embeds.
