@@ -121,6 +121,9 @@ func (s *Session) finishFiles(p *plan) error {
 	if err := s.storeManifests(p); err != nil {
 		return err
 	}
+	if err := s.planLeftovers(p); err != nil {
+		return err
+	}
 	stored, deleted := 0, 0
 	for _, c := range p.static {
 		if err := s.finishStatic(&c); err != nil {

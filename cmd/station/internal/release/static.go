@@ -190,6 +190,28 @@ func (s *Session) planStatic(project *contents, p *plan, request *apitypes.Deplo
 	return nil
 }
 
+// planLeftovers plans the deletion of static files that an object had when it was pruned, and that the release lacks. They cannot be
+// listed until the object is back in service.
+func (s *Session) planLeftovers(p *plan) error {
+	for _, object := range slices.Sorted(maps.Keys(p.manifests)) {
+		if p.action(object) != apitypes.DeployCreate {
+			continue
+		}
+		var live apitypes.FileList
+		if err := s.Station.Get(staticPath(object), &live); err != nil {
+			return fmt.Errorf("cannot list the static files of %s: %w", object, err)
+		}
+		change, released := staticChange{object: object}, p.manifests[object][1]
+		for _, f := range live.Files {
+			if released[f.Name] == "" {
+				change.remove = append(change.remove, f.Name)
+			}
+		}
+		p.static = append(p.static, change)
+	}
+	return nil
+}
+
 // uploadStatic uploads files to an object while showing a progress bar.
 func (s *Session) uploadStatic(object id.Object, files []staticFile) error {
 	progress := cli.NewProgress(s.Err, "uploading "+staticFolder+"/"+string(object), sizeOf(files))
