@@ -253,7 +253,7 @@ func isSourceOf(path string, object id.Object) bool {
 // the version was not restored.
 //
 // The station's existing deployment records are kept. If there are any, Import adds only those deployments from the backup whose numbers
-// are higher than the existing ones. Import is idempotent.
+// are higher than the existing ones, and renumbers the versions in the records that both have. Import is idempotent.
 func (m *Manager) Import(ctx context.Context, data []byte, renumber func(object id.Object, version uint64) uint64) error {
 	from, err := parseExport(data)
 	if err != nil {
@@ -283,6 +283,8 @@ func (m *Manager) Import(ctx context.Context, data []byte, renumber func(object 
 		for _, d := range from.Deployments {
 			if d.Number > h.State.Last {
 				h.Deployments = append(h.Deployments, d)
+			} else if own := h.find(d.Number); own != nil && own.Time.Equal(d.Time) {
+				own.Changes = d.Changes
 			}
 		}
 		h.State.Last = max(h.State.Last, from.State.Last)
