@@ -42,6 +42,11 @@ func (p *Plan) planOwners() {
 	for _, path := range p.set.Remove {
 		delete(p.owners, objectOf(path))
 	}
+	for i := range p.steps {
+		if s := &p.steps[i]; s.Action == sources.Remove && !scriptpath.IsModule(s.Path) { // the object keeps the project's data
+			p.owners[s.Object] = p.state.Owners[s.Object]
+		}
+	}
 	for _, c := range p.Disowned {
 		p.owners[c.Object] = p.otherOwners(c.Object)
 	}

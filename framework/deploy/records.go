@@ -270,6 +270,11 @@ func (m *Manager) Import(ctx context.Context, data []byte, renumber func(object 
 		if err != nil {
 			return nil, err
 		}
+		for object, owners := range from.State.Owners {
+			if _, inService := from.State.Deployed[object]; !inService {
+				h.State.Owners[object] = owners
+			}
+		}
 		for object, d := range from.State.Deployed {
 			d.Version = renumber(object, d.Version)
 			owners := from.State.Owners[object]
