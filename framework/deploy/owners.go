@@ -2,9 +2,11 @@ package deploy
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/id"
@@ -78,6 +80,11 @@ func (p *Plan) claim(s *sources.Step) {
 			p.claims[s.Object] = Claim{Joined: true}
 		}
 	case identical && (!p.request.Force || p.request.Undo): // a script has only one owner
+		if !p.request.Undo {
+			message := fmt.Sprintf("this script still belongs to the project %q, which can change or prune it; "+
+				"force the deployment to transfer ownership", others[0])
+			p.Warnings = model.MergeWarnings(p.Warnings, []model.Warning{{File: s.Path, Line: 1, Message: message}})
+		}
 		return
 	default:
 		p.Conflicts = append(p.Conflicts, Conflict{Object: s.Object, Path: s.Path, Owners: others})
