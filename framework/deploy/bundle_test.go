@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/luahost/compile"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -144,7 +145,7 @@ func TestRecordsAreBounded(t *testing.T) {
 	if all := h.Deployments; len(all) != MaxKept || all[0].Number != MaxKept+5 || all[MaxKept-1].Number != 6 {
 		t.Errorf("got %d deployments, from %d to %d", len(all), all[0].Number, all[len(all)-1].Number)
 	}
-	if h = add(Deployment{Number: MaxKept + 6, Message: strings.Repeat("x", maxKeptSize)}); len(h.Deployments) != keptReleases {
+	if h = add(Deployment{Number: MaxKept + 6, Message: strings.Repeat("x", maxKeptSize)}); len(h.Deployments) != model.KeptReleases {
 		t.Errorf("got %d deployments, want only those that are always kept", len(h.Deployments))
 	}
 }
