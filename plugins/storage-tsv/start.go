@@ -101,8 +101,8 @@ func (r *replay) Apply(c *storage.Commit) error {
 		o = &object{id: c.Object, held: c.Incarnation}
 		s.objects.add(o)
 	}
-	if o.tip.Sequence == 0 {
-		o.held = c.Incarnation // keeps the files of an object whose row was lost
+	if o.tip.Sequence == 0 { // keep the files and the newest version of an object whose row was lost
+		o.held, o.tip.Incarnation = c.Incarnation, c.Incarnation
 	}
 	if c.Sequence != o.tip.Sequence+1 {
 		s.log.Warn("commits are missing from the journal", "object", c.Object, "from", o.tip.Sequence+1, "to", c.Sequence-1)
