@@ -70,10 +70,8 @@ func (w *Workspace) seed(ctx context.Context, paths []string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	for _, t := range w.Sources.Errors.All() {
-		if t.Kind == sources.Pending && t.Hash != "" {
-			return errs.New(errs.Unavailable, "", "%s: %s", t.File, t.Message)
-		}
+	if failed := w.pending(); len(failed) > 0 {
+		return errs.New(errs.Unavailable, "", "%s: %s", failed[0].File, failed[0].Message)
 	}
 	return w.bases.put(ctx, map[string]json.RawMessage{seedingKey: nil})
 }

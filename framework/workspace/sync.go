@@ -134,7 +134,8 @@ func (c *comparison) match(ctx context.Context) error {
 		c.w.folder.Again(c.twins[0], 0)
 	case len(c.twins) > 0:
 		twice := scriptpath.Twice{Object: c.object, Path: c.twins[0], Other: c.path}
-		c.w.editor.Report(ctx, c.edit(), sources.SourceError{Kind: sources.Refused, File: twice.Path, Message: twice.Error()}, nil)
+		t := sources.SourceError{Kind: sources.Refused, File: twice.Path, Message: twice.Error()}
+		c.w.editor.Report(ctx, sources.Edit{Object: c.object, Path: twice.Path}, t, nil)
 		return nil
 	}
 	if was.Kind == "" {

@@ -6,11 +6,13 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources"
@@ -50,8 +52,9 @@ type entry struct {
 }
 
 const (
-	parallelism = 32          // number of scripts that are synchronized concurrently
-	retryPause  = time.Second // delay before retrying an edit that storage or the cluster did not accept
+	parallelism    = 32              // number of scripts that are synchronized concurrently
+	retryPause     = time.Second     // delay before retrying an edit that storage or the cluster did not accept
+	startRetryTime = 5 * time.Second // how long Open retries such edits
 )
 
 func newWorkspace(ctx context.Context, o Options) (*Workspace, error) {
@@ -102,9 +105,32 @@ func Open(ctx context.Context, o Options) (*Workspace, error) {
 		w.OnEdit = func(id.Object, string, uint64) {}
 	}
 	w.syncGroup(ctx, paths)
+	if o.Sources.Registry == nil { // in a cluster, edits stay pending until the station has started
+		w.retryPending(ctx)
+	}
 	w.OnEdit = o.OnEdit
 	w.editor.Attach(w)
 	return w, nil
+}
+
+// retryPending keeps trying to store the pending edits for a short time, in case storage is restarting.
+func (w *Workspace) retryPending(ctx context.Context) {
+	for deadline := time.Now().Add(startRetryTime); time.Now().Before(deadline); {
+		var paths []string
+		for _, t := range w.pending() {
+			paths = append(paths, t.File)
+		}
+		if len(paths) == 0 || !timeutil.Sleep(ctx, scriptdir.Quiet) {
+			return
+		}
+		w.syncGroup(ctx, paths)
+	}
+}
+
+// pending returns the errors of the edits that storage has not accepted.
+func (w *Workspace) pending() []sources.SourceError {
+	all := slices.Collect(maps.Values(w.Sources.Errors.All()))
+	return slices.DeleteFunc(all, func(t sources.SourceError) bool { return t.Kind != sources.Pending || t.Hash == "" })
 }
 
 // openFolder opens the folder and returns the paths of its scripts.
