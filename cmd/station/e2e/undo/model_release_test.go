@@ -17,6 +17,7 @@ type project struct {
 }
 
 type deployment struct {
+	id     int // unique within a run
 	before script
 	forced bool // it overwrote a hotfix
 }
@@ -107,7 +108,8 @@ func (m *model) deploy(r apitypes.DeployRequest, s script) bool {
 }
 
 func (m *model) deployScript() {
-	s, d := m.randomScript(), deployment{before: m.script, forced: m.script != m.deployed}
+	s := m.randomScript()
+	d := deployment{id: m.releases, before: m.script, forced: m.script != m.deployed}
 	if m.deploy(apitypes.DeployRequest{Files: m.files(s), Force: !m.oneIn(4)}, s) {
 		m.deployed, m.undoable = s, append(m.undoable, d)
 	}

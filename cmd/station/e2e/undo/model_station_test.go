@@ -128,7 +128,9 @@ func (m *model) replaced(b backup) {
 			c.Version += m.version - b.version
 		}
 	}
-	clear(m.undoable) // the records remain, but their versions are gone
+	for i := range m.undoable { // the records remain, but their versions are gone
+		m.undoable[i].before = script{}
+	}
 }
 
 func (m *model) importObject() {
@@ -152,6 +154,11 @@ func (m *model) restoreBackup() {
 func (m *model) restoreAll(b backup) {
 	m.restore(b, "")
 	m.deployed = b.deployed
+	for i := range min(len(m.undoable), len(b.undoable)) { // the deployments in the backup can be undone again
+		if m.undoable[i].id == b.undoable[i].id {
+			m.undoable[i] = b.undoable[i]
+		}
+	}
 }
 
 func (m *model) restore(b backup, query string) {
