@@ -168,3 +168,27 @@ func TestConsoleDeployments(t *testing.T) {
 	o.waitForText("Runs with lib_money version 2")
 	s.Shutdown()
 }
+
+// TestConsoleRollbackPastMigration checks that a deployment shows its project, and that going back past its migration needs confirmation.
+func TestConsoleRollbackPastMigration(t *testing.T) {
+	t.Parallel()
+	s := launchSites(t, map[string]string{"other": "function GET() end"})
+	for _, script := range []string{
+		"function GET() return 'euros' end",
+		"object.migrations = { 'to_cents' }\nfunction to_cents() end\nfunction GET() return 'cents' end",
+	} {
+		deployFiles(t, s, apitypes.DeployRequest{Project: "bakery", Files: map[string]string{"till.lua": script}})
+	}
+	o := newOperator(t, s.URL)
+	o.open("")
+	o.press("Deployments")
+	o.waitForText("bakery")
+	o.open("o/till/versions/1")
+	o.press("Roll back to version 1")
+	o.waitForText("Go back past a migration?")
+	checkResponse(s, "till", "cents")
+	o.press("Force the rollback")
+	o.waitForText("is not reversed")
+	checkResponse(s, "till", "euros")
+	s.Shutdown()
+}

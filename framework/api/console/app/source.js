@@ -120,7 +120,8 @@ export function useSource({ id, path, isNew }) {
 // rollBack restores an earlier version if the current ETag matches tag. It returns the response and the new ETag.
 // Going back past a migration needs the user's confirmation.
 export async function rollBack(id, version, tag) {
-  const send = force => fetchWithTag(object(id, '/rollback'), jsonOptions('POST', { version_id: version, force }, { 'If-Match': tag }));
+  const send = force =>
+    fetchWithTag(object(id, '/rollback'), jsonOptions('POST', { version_id: version, force }, { 'If-Match': tag }));
   const done = await send(false).catch(async error => {
     if (error.code !== 'past_migration') throw error;
     if (!(await confirmAction('Go back past a migration?', error.message, 'Force the rollback'))) throw error;
