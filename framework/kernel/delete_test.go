@@ -32,10 +32,11 @@ function DELETE() return { count = #files.list() } end`
 func (s *station) publish(t *testing.T, number uint64, text string) {
 	t.Helper()
 	v := storage.Version{Number: number, Time: time.Now(), Hash: storage.Hash([]byte(text)), Text: []byte(text)}
-	p := kernel.Publication{Object: "c", Version: v, Program: compile(t, text)}
+	p := kernel.Publication{Object: "c", Version: v}
 	if err := s.Publish(t.Context(), p); err != nil {
 		t.Fatalf("version %d: %v", number, err)
 	}
+	s.Serve("c", kernel.Source{Version: v.Number, Program: compile(t, text)})
 }
 
 // TestDelete checks that a new incarnation keeps only the version numbers, both in memory and in storage.
@@ -177,7 +178,8 @@ func TestDrop(t *testing.T) {
 	for n := range 100 {
 		name := id.Object(fmt.Sprint("gone", n))
 		v := storage.Version{Number: 1, Time: time.Now(), Hash: storage.Hash(text), Text: text}
-		err := s.Publish(t.Context(), kernel.Publication{Object: name, Version: v, Program: compile(t, statefulScript)})
+		err := s.Publish(t.Context(), kernel.Publication{Object: name, Version: v})
+		s.Serve(name, kernel.Source{Version: v.Number, Program: compile(t, statefulScript)})
 		if err == nil {
 			err = s.Delete(t.Context(), name)
 		}
