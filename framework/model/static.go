@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// KeptPrefix, followed by a hash, is the name of a kept file: a Manifest, or the replaced contents of a static file. Kept files are
+// KeptPrefix and a hash form the name of a kept file: a Manifest, or the replaced contents of a static file. Kept files are
 // replicated and backed up with their object, but are hidden from scripts and operators and do not count toward the limits.
 const KeptPrefix = ".station-kept/"
 

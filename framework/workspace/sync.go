@@ -120,7 +120,7 @@ func (c *comparison) unreadable(ctx context.Context, why error) error {
 	default:
 		c.refuse(ctx, errs.New(errs.Source, "", "the file cannot be read: %v", why))
 	}
-	return nil
+	return nil //nolint:nilerr // the problem has been reported, and only a change can fix it
 }
 
 // match records that the file holds the stored code, or that neither exists.

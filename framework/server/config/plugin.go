@@ -50,7 +50,8 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 			l.errorAt(hb.TypeRange, "%s is a setting, not a block. Write %[1]s = … instead.", hb.Type)
 		case kind != plugin.Storage && kind != plugin.Transport && kind != plugin.Cluster:
 			types := []string{limitsBlock, historyBlock, backupBlock, "storage", "transport", "cluster"}
-			l.errorAt(hb.TypeRange, "Unknown block type %q.%s Blocks look like %s.", cut(hb.Type), suggestion(hb.Type, types), blockExamples)
+			l.errorAt(hb.TypeRange, "Unknown block type %q.%s Blocks look like %s.",
+				cut(hb.Type), suggestion(hb.Type, types), blockExamples)
 		case len(hb.Labels) != 1:
 			l.errorAt(hb.TypeRange, "A block needs exactly one name, as in %s.", pluginExamples)
 		case !pluginName.MatchString(hb.Labels[0]):

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	gocmp "github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources"
@@ -64,7 +63,7 @@ func (b *Station) Versions(object id.Object) []string {
 // WantVersions checks the result of Versions.
 func (b *Station) WantVersions(object id.Object, want ...string) {
 	b.T.Helper()
-	if d := gocmp.Diff(want, b.Versions(object)); d != "" {
+	if d := cmp.Diff(want, b.Versions(object)); d != "" {
 		b.T.Errorf("versions of %s (-want +got):\n%s\n%s", object, d, b.Output)
 	}
 }
