@@ -42,14 +42,17 @@ func deleteFirst(t testing.TB, s *Store, commits []storage.Commit) []byte {
 		}
 	}
 	last := commits[len(commits)-1].Incarnation
-	var b bytes.Buffer
-	if err := archive.WriteAfter(&b, archive.After{Incarnation: last + 2, Sequence: 2}); err != nil {
-		t.Fatal(err)
-	}
-	for i := range commits {
-		if commits[i].Incarnation == last {
+	after := archive.After{Incarnation: last + 2, Sequence: 2}
+	for i, c := range commits {
+		if c.Incarnation == last {
 			commits[i].Incarnation += 2
+		} else if c.Version != nil {
+			after.Head = c.Version.Number // the imported versions then keep their numbers
 		}
+	}
+	var b bytes.Buffer
+	if err := archive.WriteAfter(&b, after); err != nil {
+		t.Fatal(err)
 	}
 	return b.Bytes()
 }
