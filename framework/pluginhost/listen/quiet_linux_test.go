@@ -43,7 +43,11 @@ func TestCloseResetsNoClient(t *testing.T) {
 			})
 		}
 		var closed time.Time
-		for closed.IsZero() || time.Since(closed) < 100*time.Millisecond { // a stopping transport keeps accepting for this long
+		// A stopping transport keeps accepting for 100 ms. A busy machine may pause the test for that long, so also count the attempts.
+		for attempts := 0; attempts < 10 || time.Since(closed) < 100*time.Millisecond; {
+			if !closed.IsZero() {
+				attempts++
+			}
 			_ = l.(*net.TCPListener).SetDeadline(time.Now().Add(20 * time.Millisecond)) // Accept reports any error
 			c, err := l.Accept()
 			if errors.Is(err, os.ErrDeadlineExceeded) {
