@@ -171,6 +171,7 @@ func serve(ctx context.Context, c Config, store Store, plugins *pluginhost.Host,
 		return err
 	}
 	defer s.Close()
+	context.AfterFunc(ctx, s.Kernel.StopLoading)
 	if c.founder {
 		if err := endFounding(c.Data); err != nil {
 			return err
