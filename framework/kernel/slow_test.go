@@ -88,3 +88,27 @@ func TestManyObjectsStayWithinBudget(t *testing.T) {
 		t.Errorf("the heap grew by %d bytes under a budget of %d", grown, budget)
 	}
 }
+
+// TestWarmObjectsAreSmall checks the live heap of a warm object with a small script, and that the warm cache counts it.
+func TestWarmObjectsAreSmall(t *testing.T) {
+	testenv.SkipIfRace(t)
+	const objects, limit = 10_000, 30_000
+	limits := kernel.DefaultLimits()
+	limits.Warm = 1 << 40
+	s := newStation(t, limits, nil)
+	p := compile(t, `function POST() return { count = state.incr("count") } end`)
+	before := heap()
+	for i := range objects {
+		s.Serve(numbered(i), kernel.Source{Version: 1, Program: p})
+		if _, err := s.call(numbered(i), "POST"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	until(t, "the last object is idle", func() bool { return !s.Busy(numbered(objects - 1)) })
+	each := (heap() - before) / objects // includes the test's storage
+	warm, counted := s.Warm(numbered(0))
+	t.Logf("a warm object takes %d bytes, and counts as %d", each, counted/objects)
+	if !warm || each > limit || counted/objects < each*3/4 || counted/objects > each*5/4 {
+		t.Errorf("want at most %d bytes, and a count within 25%% of them", limit)
+	}
+}

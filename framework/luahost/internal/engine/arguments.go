@@ -110,19 +110,19 @@ func Record(L *lua.LState, fields map[string]lua.LValue) *lua.LTable {
 }
 
 // Array returns the array part of a table, which may end in nils. The caller must not modify it.
-func Array(t *lua.LTable) []lua.LValue { return insideTable(t).Array }
+func Array(t *lua.LTable) []lua.LValue { return luavalue.Inside(t).Array }
 
 // Len returns the length of a list. It charges steps for any trailing nils, because gopher-lua has to scan past them.
 func Len(L *lua.LState, t *lua.LTable) int {
 	n := t.Len()
-	Charge(L, (len(insideTable(t).Array)-n)/16)
+	Charge(L, (len(luavalue.Inside(t).Array)-n)/16)
 	return n
 }
 
 // Next returns the key and value that follow key, or LNil at the end of the table. It charges steps for skipping array holes
 // and deleted keys, both of which gopher-lua retains.
 func Next(L *lua.LState, t *lua.LTable, key lua.LValue) (next, value lua.LValue) {
-	in := insideTable(t)
+	in := luavalue.Inside(t)
 	size, from, ok := len(in.Array), 0, key == lua.LNil
 	if n, isNumber := key.(lua.LNumber); isNumber && n >= 1 && n <= lua.LNumber(size) && n == lua.LNumber(int(n)) {
 		from, ok = int(n), true
@@ -157,7 +157,7 @@ type Output struct {
 // Write appends s. When the buffer is full, its capacity doubles, up to the memory limit.
 func (o *Output) Write(s string) {
 	if need := len(o.buf) + len(s); need > cap(o.buf) {
-		room := max(need, min(max(2*cap(o.buf), 64), Of(o.L).limits.Memory))
+		room := max(need, min(max(2*cap(o.buf), 24), Of(o.L).limits.Memory))
 		Reserve(o.L, room)
 		o.buf = append(make([]byte, 0, room), o.buf...)
 	}
@@ -182,10 +182,8 @@ func (o *Output) Value() lua.LValue {
 func Escape(L *lua.LState, s string, replace func(string) string, special string, more int) string {
 	Charge(L, 1+len(s)/16)
 	n := 0
-	for i := range len(s) {
-		if strings.IndexByte(special, s[i]) >= 0 {
-			n++
-		}
+	for i := range len(special) {
+		n += strings.Count(s, special[i:i+1])
 	}
 	if n == 0 {
 		return s

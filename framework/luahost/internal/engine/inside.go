@@ -8,6 +8,8 @@ import (
 	"unsafe"
 
 	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
 // These types mirror the layout of gopher-lua structs, because Protected and memory accounting need their unexported fields.
@@ -70,20 +72,9 @@ type (
 		Value  lua.LValue
 		Closed bool
 	}
-
-	tableInside struct {
-		Metatable lua.LValue
-		Array     []lua.LValue
-		Dict      map[lua.LValue]lua.LValue
-		Strdict   map[string]lua.LValue
-		Keys      []lua.LValue // every key that ever had a value, except those in Array
-		K2i       map[lua.LValue]int
-	}
 )
 
 func inside(L *lua.LState) *threadInside { return (*threadInside)(unsafe.Pointer(L)) }
-
-func insideTable(t *lua.LTable) *tableInside { return (*tableInside)(unsafe.Pointer(t)) }
 
 // word returns the data pointer of an empty or non-empty interface. For an LValue that holds a number or string, the result
 // points to the boxed value.
@@ -96,6 +87,13 @@ func (r *registryInside) thread() *lua.LState { return (*lua.LState)(word(&r.Han
 
 // register returns register n of the running function.
 func (t *threadInside) register(n int) lua.LValue { return t.Reg.Array[t.CurrentFrame.LocalBase+n] }
+
+// setRegister stores the result of an instruction in register n.
+func (t *threadInside) setRegister(n int, v lua.LValue) {
+	at := t.CurrentFrame.LocalBase + n
+	t.Reg.Array[at] = v
+	t.Reg.Top = max(t.Reg.Top, at+1)
+}
 
 // operand returns the register or constant that operand n refers to.
 func (t *threadInside) operand(n int) lua.LValue {
@@ -114,7 +112,7 @@ var _ = func() struct{} {
 	mirrors(thread.FieldByName("currentFrame").Type().Elem(), reflect.TypeFor[frameInside]())
 	mirrors(thread.FieldByName("stack").Elem().Type().Elem(), reflect.TypeFor[stackInside]())
 	mirrors(reflect.TypeFor[lua.Upvalue](), reflect.TypeFor[upvalueInside]())
-	mirrors(reflect.TypeFor[lua.LTable](), reflect.TypeFor[tableInside]())
+	mirrors(reflect.TypeFor[lua.LTable](), reflect.TypeFor[luavalue.TableInside]())
 	return struct{}{}
 }()
 

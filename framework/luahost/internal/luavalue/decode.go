@@ -59,9 +59,9 @@ func (d *decoder) document(into *lua.LTable) (lua.LValue, error) {
 }
 
 // DecodeStored is like Decode, but for JSON that an Encoder produced. It skips validation, which accounts for a third of the
-// decoding time, but still detects most corruption.
-func DecodeStored(L *lua.LState, data []byte, reserve func(n int)) (v lua.LValue, err error) {
-	d := decoder{L: L, data: data, reserve: reserve}
+// decoding time, but still detects most corruption. The tables of the result share their keys through shapes.
+func DecodeStored(L *lua.LState, data []byte, shapes *Shapes, reserve func(n int)) (v lua.LValue, err error) {
+	d := decoder{L: L, shapes: shapes, data: data, reserve: reserve}
 	defer func() {
 		if r := recover(); r != nil || d.err != nil || d.pos != len(data) {
 			v, err = lua.LNil, errors.New("malformed JSON")
@@ -91,6 +91,7 @@ func check(data []byte) error {
 type decoder struct {
 	L       *lua.LState
 	reserve func(n int)
+	shapes  *Shapes // may be nil
 	data    []byte
 	pos     int
 	depth   int
@@ -171,7 +172,7 @@ func (d *decoder) fields(t *lua.LTable) {
 			d.reserve(4 * keyBytes)
 		}
 		start := d.pos
-		key := d.text()
+		key := d.key(t)
 		if d.unique && t.RawGetString(key) != lua.LNil {
 			d.err = fmt.Errorf("ambiguous JSON at byte %d: the key %.64q occurs twice", start+1, key)
 			break
@@ -181,7 +182,7 @@ func (d *decoder) fields(t *lua.LTable) {
 		d.space()
 		v := d.value(nil)
 		d.reserve(keyBytes + len(key))
-		t.RawSetString(key, v)
+		d.shapes.Set(t, key, v)
 	}
 	d.leave()
 }
@@ -199,22 +200,47 @@ func (d *decoder) array() lua.LValue {
 	return t
 }
 
+// plain returns the contents of the next string. It returns false if the string has escapes.
+func (d *decoder) plain() ([]byte, bool) {
+	b := d.data[d.pos+1:]
+	b = b[:bytes.IndexByte(b, '"')]
+	return b, bytes.IndexByte(b, '\\') < 0
+}
+
+// key is like text, but does not allocate if a table with the shape of t has received this key before.
+func (d *decoder) key(t *lua.LTable) string {
+	s := d.shapes.of(Inside(t))
+	if s == nil {
+		return d.text()
+	}
+	if b, ok := d.plain(); ok {
+		for _, next := range s.next {
+			if next.last == string(b) {
+				d.pos += len(b) + 2
+				return next.last
+			}
+		}
+	}
+	return d.text()
+}
+
 func (d *decoder) text() string {
-	from, escaped := d.pos, false
+	if b, ok := d.plain(); ok {
+		d.pos += len(b) + 2
+		d.reserve(len(b) + 18)
+		return string(b)
+	}
+	from := d.pos
 	for d.pos++; d.data[d.pos] != '"'; d.pos++ {
 		if d.data[d.pos] == '\\' {
-			escaped = true
 			d.pos++
 		}
 	}
 	d.pos++
 	d.reserve(d.pos - from + 16)
-	if escaped {
-		var s string
-		_ = json.Unmarshal(d.data[from:d.pos], &s) // already validated
-		return s
-	}
-	return string(d.data[from+1 : d.pos-1])
+	var s string
+	_ = json.Unmarshal(d.data[from:d.pos], &s) // already validated
+	return s
 }
 
 func (d *decoder) number() lua.LValue {
@@ -230,7 +256,7 @@ func (d *decoder) number() lua.LValue {
 	digits := d.data[from:d.pos]
 	if whole {
 		if n, err := strconv.ParseInt(string(digits), 10, 64); err == nil && n >= -MaxWhole && n <= MaxWhole {
-			return lua.LNumber(n)
+			return Whole(n)
 		}
 		d.reserve(len(digits) + 16)
 		return lua.LString(digits)

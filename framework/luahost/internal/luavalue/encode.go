@@ -189,10 +189,10 @@ func (e *Encoder) content(t *lua.LTable) *Error {
 		}
 		return e.array(t, n)
 	}
-	key, value := t.Next(lua.LNil)
+	key, _ := t.Next(lua.LNil)
 	switch {
 	case key != lua.LNil:
-		return e.object(t, key, value)
+		return e.object(t, key)
 	case IsArray(t):
 		e.buf = append(e.buf, "[]"...)
 	case e.Libraries[t] && e.use != ForLog: // json:encode(v) passes the library as its argument
@@ -222,13 +222,17 @@ func (e *Encoder) array(t *lua.LTable, n int) *Error {
 	return nil
 }
 
-// object encodes the fields of t. key and value hold the table's first entry.
-func (e *Encoder) object(t *lua.LTable, key, value lua.LValue) *Error {
+// object encodes the fields of t, whose first key is first.
+func (e *Encoder) object(t *lua.LTable, first lua.LValue) *Error {
 	if IsArray(t) {
-		return errorf("has the key %s but is marked as an array", KeyText(key))
+		return errorf("has the key %s but is marked as an array", KeyText(first))
 	}
 	base := len(e.fields)
-	for ; key != lua.LNil; key, value = t.Next(key) {
+	for _, key := range Inside(t).Keys { // t.Next would look up the position of each key
+		value := t.RawGetH(key)
+		if value == lua.LNil {
+			continue
+		}
 		name, ok := key.(lua.LString)
 		if !ok {
 			return errorf("the key %s is not a string", KeyText(key))

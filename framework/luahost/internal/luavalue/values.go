@@ -63,6 +63,21 @@ func NumberText(f float64) string {
 // IsWhole reports whether f is an integer whose magnitude is at most MaxWhole.
 func IsWhole(f float64) bool { return math.Abs(f) <= MaxWhole && f == math.Trunc(f) }
 
+// Whole returns n as a Lua value. Small numbers, which are the most common, need no allocation.
+func Whole(n int64) lua.LValue {
+	if n >= 0 && n < int64(len(small)) {
+		return small[n]
+	}
+	return lua.LNumber(n)
+}
+
+var small = func() (all [256]lua.LValue) {
+	for n := range all {
+		all[n] = lua.LNumber(n)
+	}
+	return all
+}()
+
 // FormatFloat formats f like C's printf: %g defaults to six digits, and infinities are lowercase.
 func FormatFloat(flags string, verb byte, f float64) string {
 	if math.IsInf(f, 0) || math.IsNaN(f) {
@@ -89,6 +104,10 @@ func Number(v lua.LValue) (float64, bool) {
 
 // ParseNumber parses s as tonumber does.
 func ParseNumber(s string, base int) (float64, bool) {
+	if base == 10 && s != "" && len(s) < 16 && !strings.ContainsFunc(s, func(r rune) bool { return r < '0' || r > '9' }) {
+		n, err := strconv.Atoi(s) // several times faster than the general case
+		return float64(n), err == nil
+	}
 	s = strings.Trim(s, " \t\n\v\f\r")
 	digits, negative := strings.CutPrefix(s, "-")
 	if !negative {

@@ -75,6 +75,7 @@ func withoutPlus(escaped string) string { return strings.ReplaceAll(escaped, "+"
 const (
 	maxTemplate = 256 << 10 // bytes
 	maxSections = 64        // nesting depth
+	maxTokens   = 512       // tokens that a renderer remembers
 )
 
 // tag is a {{…}} tag in a template.
@@ -86,7 +87,7 @@ type tag struct {
 
 func (t tag) String() string { return "{{" + t.sign + textutil.Clip(t.name, 64) + "}}" }
 
-// renderer parses and renders a template in a single pass. A repeated section is parsed again for each item.
+// renderer parses and renders a template in a single pass. It remembers the tokens of a section for the later items.
 type renderer struct {
 	L        *lua.LState // nil in CheckTemplate
 	template string
@@ -94,6 +95,17 @@ type renderer struct {
 	scopes   []lua.LValue // where names are looked up, innermost last
 	sections int          // number of open sections
 	out      engine.Output
+	parsed   []token // the first tokens of the template
+	read     int     // index of the next token
+}
+
+// token is a tag and the text that precedes it.
+type token struct {
+	text  string
+	tag   tag
+	last  bool // the text ends the template, so there is no tag
+	end   int  // byte offset of the next token
+	steps int  // charged each time the token is read
 }
 
 // htmlRender implements html.render(template, values).
@@ -143,14 +155,14 @@ func (r *renderer) fail(at int, format string, args ...any) {
 // run parses the text without producing output.
 func (r *renderer) run(section tag, show bool) {
 	for {
-		text, t, ok := r.next()
+		next := r.next()
 		if show {
-			r.out.Write(text)
+			r.out.Write(next.text)
 		}
-		switch {
-		case !ok && section.sign != "":
+		switch t := next.tag; {
+		case next.last && section.sign != "":
 			r.fail(section.at, "%s is never closed", section)
-		case !ok:
+		case next.last:
 			return
 		case t.sign == "/" && section.sign == "":
 			r.fail(t.at, "%s has no matching opening tag", t)
@@ -169,14 +181,30 @@ func (r *renderer) run(section tag, show bool) {
 	}
 }
 
-// next returns the next tag and the text that precedes it. If a section tag or comment is alone on its line, next consumes
-// the whole line.
-func (r *renderer) next() (text string, t tag, ok bool) {
-	text, rest, found := strings.Cut(r.template[r.at:], "{{")
-	t.at = r.at + len(text)
-	if !found {
-		return text, t, false
+// next consumes the next token and charges for it.
+func (r *renderer) next() (next token) {
+	if r.read < len(r.parsed) {
+		next = r.parsed[r.read]
+	} else {
+		next = r.parse()
+		if len(r.parsed) < maxTokens {
+			r.parsed = append(r.parsed, next)
+		}
 	}
+	r.at, r.read = next.end, r.read+1
+	if r.L != nil {
+		engine.Charge(r.L, next.steps)
+	}
+	return next
+}
+
+// parse returns the token at r.at. If a section tag or comment is alone on its line, the token includes the whole line.
+func (r *renderer) parse() token {
+	text, rest, found := strings.Cut(r.template[r.at:], "{{")
+	if !found {
+		return token{text: text, last: true, end: len(r.template)}
+	}
+	t := tag{at: r.at + len(text)}
 	end := "}}"
 	if strings.HasPrefix(rest, "{") {
 		end = "}}}"
@@ -194,10 +222,6 @@ func (r *renderer) next() (text string, t tag, ok bool) {
 	if t.sign != "" && strings.IndexByte("#^/!", t.sign[0]) >= 0 {
 		text, after, spaces = alone(text, after, r.at == 0 || r.template[r.at-1] == '\n')
 	}
-	if r.L != nil {
-		engine.Charge(r.L, 8+(t.at-r.at+len(inner)+spaces)/16)
-	}
-	r.at = len(r.template) - len(after)
 	switch {
 	case t.sign == "!":
 	case t.sign == ">", t.sign == "=":
@@ -205,7 +229,7 @@ func (r *renderer) next() (text string, t tag, ok bool) {
 	case t.name != "." && (strings.Contains("."+t.name+".", "..") || strings.ContainsAny(t.name, " \t\r\n{}")):
 		r.fail(t.at, "%s has an invalid name", t)
 	}
-	return text, t, true
+	return token{text: text, tag: t, end: len(r.template) - len(after), steps: 8 + (t.at-r.at+len(inner)+spaces)/16}
 }
 
 // alone handles a tag that stands alone on its line: it removes the rest of that line from the text before and after the tag.
@@ -231,9 +255,10 @@ func (r *renderer) section(t tag, show bool) {
 	if show {
 		items = r.items(t)
 	}
-	from := r.at
+	from, read := r.at, r.read
 	for _, item := range items {
-		r.at, r.scopes = from, append(r.scopes, item)
+		r.at, r.read = from, read
+		r.scopes = append(r.scopes, item)
 		r.run(t, true)
 		r.scopes = r.scopes[:len(r.scopes)-1]
 	}

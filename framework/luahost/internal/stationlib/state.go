@@ -42,7 +42,7 @@ func (s *Session) maybeKey(L *lua.LState, function string) (key string, ok bool)
 // value decodes stored JSON into a new Lua value that the script owns.
 func value(L *lua.LState, key string, data []byte) lua.LValue {
 	engine.Charge(L, len(data)/16)
-	v, err := luavalue.DecodeStored(L, data, func(n int) { engine.ReserveMemory(L, n) })
+	v, err := luavalue.DecodeStored(L, data, engine.Of(L).Shapes, func(n int) { engine.ReserveMemory(L, n) })
 	if err != nil {
 		engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.state", err,
 			"The value of state key %q is not valid JSON.", textutil.Clip(key, 64)))
@@ -113,7 +113,12 @@ func (s *Session) eachKey(L *lua.LState, prefix, after string, reverse bool, yie
 
 // keyRow returns the table that represents a key in the results of state.list and state.find.
 func keyRow(L *lua.LState, key string, data []byte) *lua.LTable {
-	return engine.Record(L, map[string]lua.LValue{"key": lua.LString(key), "value": value(L, key, data)})
+	v := value(L, key, data)
+	engine.ReserveMemory(L, engine.TableBytes+len(key))
+	row := L.CreateTable(0, 2)
+	engine.SetField(L, row, "key", lua.LString(key))
+	engine.SetField(L, row, "value", v)
+	return row
 }
 
 func stateGet(L *lua.LState) int {
