@@ -193,8 +193,21 @@ func TestChatSurvivesFailover(t *testing.T) {
 	c.Move(t, "chat", first)
 	room := openChat(t, front.URL)
 	room.talk("hello")
+	// The stations balance their objects, so on a slow machine the chat may have moved in the meantime.
+	isHome := func(m *stationtest.Member) bool {
+		return stationtest.Send(t, c.Client, "GET", front.URL+"/objects/chat", "", nil).Header.Get("X-Station-Id") == m.ID
+	}
+	if isHome(second) {
+		first, second = second, first
+	}
 	room.interrupt("move", func() { c.Move(t, "chat", second) })
-	room.interrupt("failover", second.Kill)
+	room.interrupt("failover", func() {
+		if isHome(first) {
+			second = first
+		}
+		c.Move(t, "chat", second)
+		second.Kill()
+	})
 }
 
 func bundledScripts(t *testing.T) string {
