@@ -42,14 +42,16 @@ func (x consoleHandler) console(_ context.Context, _ id.Object, p args) error {
 		header[name] = []string{value}
 	}
 	header["Content-Type"], header["Cache-Control"] = []string{f.Type}, []string{"no-cache"}
-	header["Vary"], header["Etag"] = []string{"Accept-Encoding"}, []string{f.ETag}
+	header["Etag"] = []string{f.ETag}
+	compress := x.negotiate(int64(len(f.Text)))
+	x.trimGzipTags()
 	if x.clientHasETag(header["Etag"]) {
 		x.send(http.StatusNotModified, nil)
 		return nil
 	}
 	text := f.Text
-	if accepts(x.r.Header["Accept-Encoding"], "gzip") {
-		header["Content-Encoding"] = []string{"gzip"}
+	if compress {
+		markGzipped(header)
 		text = f.Packed
 	}
 	x.send(http.StatusOK, text)

@@ -59,7 +59,7 @@ func TestConsole(t *testing.T) {
 	if head.StatusCode != 200 || head.body != "" || head.Header.Get("Content-Type") != "text/html; charset=utf-8" {
 		t.Errorf("HEAD: got %d %q %q", head.StatusCode, head.Header, head.body)
 	}
-	again := s.do("GET", "/console/-/app/main.js", "", "If-None-Match: "+got.Header.Get("Etag"))
+	again := s.do("GET", "/console/-/app/main.js", "", "Accept-Encoding: gzip", "If-None-Match: "+got.Header.Get("Etag"))
 	if again.StatusCode != 304 || again.body != "" {
 		t.Errorf("cached file: got %d, want 304", again.StatusCode)
 	}

@@ -292,6 +292,7 @@ func TestFileReplaced(t *testing.T) {
 			t.Errorf("%s: the headers are %v", c.header, h)
 		}
 	}
+	s.replaceFile("text/html", "not cached")
 	n := 0
 	s.store.onRead = func() { n++; s.replaceFile("text/html", strings.Repeat("x", n)) }
 	s.callResponder("GET", responseSpec{}).wantError(t, 503, "file_changed")

@@ -153,6 +153,16 @@ func (w *leasedWriter) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
+// SendFile implements fileSender. The download may outlast the lease, because the content is fixed when it starts.
+func (w *leasedWriter) SendFile(status int, path string, from, size int64) bool {
+	sender, ok := w.ResponseWriter.(fileSender)
+	if !ok || w.status != 0 || !w.valid() || !sender.SendFile(status, path, from, size) {
+		return false
+	}
+	w.status = status
+	return true
+}
+
 // FlushError is called by http.ResponseController.
 func (w *leasedWriter) FlushError() error {
 	if err := w.check(); err != nil {

@@ -49,6 +49,7 @@ func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestR
 		Proxies:        []netip.Prefix{netip.PrefixFrom(testVisitor.Addr(), 32)},
 		MaxBody:        listen.DefaultMaxBody,
 		MaxVisitorBody: listen.DefaultMaxVisitorBody,
+		NoCompression:  true, // a test checks what the script returned
 	}}
 	// The buffer does not support flushing, which makes an event stream end after its start event. It needs no size limit of its own
 	// because the test's file size limit already bounds the body.

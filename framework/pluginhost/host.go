@@ -58,6 +58,9 @@ func New(log *slog.Logger) (*Host, error) {
 	return &Host{log: log, run: run, lifeline: r, alive: w, cpus: runtime.GOMAXPROCS(0)}, nil
 }
 
+// TempDir returns a private temporary folder that the plugins can read. Close removes it, and so does the next startup after a crash.
+func (h *Host) TempDir() string { return h.run.path }
+
 // Close makes any remaining plugins exit and removes the socket folder.
 func (h *Host) Close() {
 	_ = h.alive.Close() // plugins exit when the lifeline closes

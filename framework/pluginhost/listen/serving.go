@@ -20,4 +20,5 @@ type Serving struct {
 	MaxVisitorBody     int64 // overrides MaxBody for visitors, unless it is 0
 	UploadsPerClient   int   // concurrent uploads per visitor address; 0 for no limit
 	DownloadsPerClient int   // concurrent downloads per visitor address; 0 for no limit
+	NoCompression      bool  // responses are never compressed
 }

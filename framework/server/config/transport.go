@@ -24,6 +24,7 @@ func (b *pluginBlock) serving() {
 		MaxBody:            number("max_body"),
 		UploadsPerClient:   int(number("max_uploads_per_client")),
 		DownloadsPerClient: int(number("max_downloads_per_client")),
+		NoCompression:      b.text("compress") == "false",
 	}
 	maxBody := b.given["max_body"]
 	if maxBody.From == Default {

@@ -112,6 +112,21 @@ func (c *Caller[Req, Res]) Begin(req *Req, done func(Res, error)) {
 	}
 }
 
+// Release ends a call whose response has arrived, and whose handler is waiting in Call.ReplyAndWait.
+func (c *Caller[Req, Res]) Release(number uint64) {
+	c.out.mu.Lock()
+	if c.err != nil {
+		c.out.mu.Unlock()
+		return
+	}
+	c.out.lanes[0].putCancel(number) // the call has arrived, so any lane will do
+	lead, alone := c.out.lead(), len(c.waiting) == 0
+	c.out.mu.Unlock()
+	if lead {
+		c.out.send(alone)
+	}
+}
+
 // unsent returns the error for a call that never reaches the other side.
 func unsent(err error) error {
 	return &errs.Error{Kind: errs.Unavailable, Op: "link", Err: err}

@@ -43,7 +43,20 @@ type Call[Req, Res any] struct {
 }
 
 // Reply sends the response to the caller. The handler may keep running afterward.
-func (c *Call[Req, Res]) Reply(res *Res, err error) { c.server.reply(c.Context, c.number, res, err) }
+func (c *Call[Req, Res]) Reply(res *Res, err error) {
+	c.server.reply(c.Context, c.number, res, err, false)
+}
+
+// ReplyAndWait is like Reply, but then waits until the caller has canceled the call or passed Number to Caller.Release, or the link has
+// broken. The response must therefore contain Number.
+func (c *Call[Req, Res]) ReplyAndWait(res *Res) {
+	if c.server.reply(c.Context, c.number, res, nil, true) {
+		<-c.Context.Done()
+	}
+}
+
+// Number identifies the call on its link.
+func (c *Call[Req, Res]) Number() uint64 { return c.number }
 
 // ServeBatches is like Serve but serves calls in batches, one batch at a time. The handler do receives all requests
 // that arrived together and returns one result for each request. The handler runs on the reading goroutine, which
@@ -115,7 +128,7 @@ func (s *linkServer[Req, Res]) addToBatch(p part) error {
 	}
 	req, err := s.parse(p)
 	if err != nil {
-		s.reply(s.ctx, p.call, nil, err)
+		s.reply(s.ctx, p.call, nil, err, false)
 		return nil
 	}
 	s.numbers, s.reqs = append(s.numbers, p.call), append(s.reqs, req)
@@ -143,9 +156,9 @@ func (s *linkServer[Req, Res]) runBatch() {
 	}()
 	for i, number := range s.numbers {
 		if err != nil {
-			s.reply(s.ctx, number, nil, err)
+			s.reply(s.ctx, number, nil, err, false)
 		} else {
-			s.reply(s.ctx, number, &results[i], nil)
+			s.reply(s.ctx, number, &results[i], nil, false)
 		}
 	}
 	clear(s.reqs)
@@ -214,15 +227,21 @@ func guard(method string, err *error) {
 
 // reply completes a call. It queues the response once the outbox has space, unless ctx, the call's context, is done
 // first. A call that is waiting for space still counts as running.
-func (s *linkServer[Req, Res]) reply(ctx context.Context, call uint64, res *Res, err error) {
-	out, sent := s.packed(ctx, call, res, err)
+//
+// If hold is set and res is sent, the caller can still cancel the call afterward. The result reports whether that is the case.
+func (s *linkServer[Req, Res]) reply(ctx context.Context, call uint64, res *Res, err error, hold bool) (held bool) {
+	out, field := s.packed(ctx, call, res, err)
+	sent := field != 0
 	s.out.mu.Lock()
 	if s.doBatch == nil {
 		if _, waited := s.running[call]; !waited && sent {
 			out.drop()
 			sent = false
 		}
-		delete(s.running, call)
+		held = hold && sent && field == fieldMessage
+		if !held {
+			delete(s.running, call)
+		}
 		s.calls--
 	}
 	if sent && s.out.closed {
@@ -231,7 +250,7 @@ func (s *linkServer[Req, Res]) reply(ctx context.Context, call uint64, res *Res,
 	}
 	if !sent {
 		s.out.mu.Unlock()
-		return
+		return false
 	}
 	s.out.put(&out)
 	lead, alone := s.out.lead(), s.calls == 0
@@ -239,11 +258,12 @@ func (s *linkServer[Req, Res]) reply(ctx context.Context, call uint64, res *Res,
 	if lead {
 		s.out.send(alone)
 	}
+	return held
 }
 
-// packed encodes a call's response as a part. It returns false if ctx is done or the link has ended.
-func (s *linkServer[Req, Res]) packed(ctx context.Context, call uint64, res *Res, err error) (out sealed, ok bool) {
-	field := protowire.Number(fieldMessage)
+// packed encodes a call's response as a part. The field is fieldMessage or fieldStatus, or 0 if ctx is done or the link has ended.
+func (s *linkServer[Req, Res]) packed(ctx context.Context, call uint64, res *Res, err error) (out sealed, field protowire.Number) {
+	field = fieldMessage
 	if err == nil {
 		out, err = pack(ctx, s.out, &s.method.Result, res)
 	}
@@ -255,11 +275,11 @@ func (s *linkServer[Req, Res]) packed(ctx context.Context, call uint64, res *Res
 			out, err = pack(ctx, s.out, &statusFormat, &why)
 		}
 		if err != nil {
-			return sealed{}, false
+			return sealed{}, 0
 		}
 	}
 	out.part = seal(*out.buffer, field, call, 0)
-	return out, true
+	return out, field
 }
 
 // statusFormat encodes errors in the same way as gRPC.

@@ -91,6 +91,7 @@ type responseWriter struct {
 	status        int
 	body          []byte // buffers the response body while it is small
 	whole         bool   // the handler returned
+	sentFile      bool   // SendFile has sent the response
 	stream        net.Conn
 	connectCalled bool        // connect has been called
 	rest          *chunks     // writes a large or streaming response body
@@ -194,6 +195,9 @@ func (w *responseWriter) WriteHeader(status int) {
 // Write implements http.ResponseWriter.
 func (w *responseWriter) Write(b []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
+	if w.sentFile {
+		return 0, http.ErrContentLength
+	}
 	if w.request.method == http.MethodHead {
 		return len(b), nil
 	}
@@ -222,6 +226,9 @@ func (w *responseWriter) expected(n int) int {
 
 // more sends the response header and switches the response body to the stream.
 func (w *responseWriter) more() error {
+	if w.sentFile {
+		return http.ErrContentLength
+	}
 	if w.rest != nil || w.failed != nil {
 		return w.failed
 	}
@@ -273,6 +280,7 @@ func (w *responseWriter) Close() error { return nil }
 func (w *responseWriter) close() {
 	complete := w.whole && w.failed == nil && (w.rest == nil || w.call.Context.Err() == nil)
 	switch {
+	case w.sentFile:
 	case w.rest != nil && complete:
 		_ = w.rest.Close() // fails only if the client is gone
 	case w.rest == nil && complete:

@@ -67,5 +67,7 @@ func (s *server) serve(ctx context.Context, streams string) (pluginrpc.Nothing, 
 	dial := func(ctx context.Context) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", streams)
 	}
-	return false, s.Impl.Serve(ctx, s.Listener, NewHandler(s.Link, dial))
+	h := NewHandler(s.Link, dial)
+	h.local = true
+	return false, s.Impl.Serve(ctx, s.Listener, h)
 }

@@ -28,6 +28,7 @@ type Handler struct {
 	ended context.Context //nolint:containedctx // canceled when the link breaks, to close the streams
 	dial  func(context.Context) (net.Conn, error)
 	last  atomic.Uint64 // the most recent stream ID
+	local bool          // the other side is this machine's kernel
 }
 
 // NewHandler returns a Handler that uses link. The other side must run Serve on its end of link. The dial function opens
@@ -61,6 +62,7 @@ func (x *forwarding) forward() error {
 	q := request{
 		method: r.Method, target: cmp.Or(r.RequestURI, r.URL.RequestURI()), host: r.Host, remote: r.RemoteAddr,
 		old: !r.ProtoAtLeast(1, 1), secure: r.TLS != nil, header: r.Header, length: r.ContentLength, stream: x.stream,
+		files: x.handler.local,
 	}
 	switch {
 	case r.Body == nil || r.Body == http.NoBody:
@@ -90,9 +92,12 @@ func (x *forwarding) forward() error {
 	for name, values := range a.header {
 		header[name] = values
 	}
-	if a.more {
+	switch {
+	case a.more:
 		x.rest(a.status)
-	} else {
+	case a.file.path != "":
+		x.file(a.status, a.file)
+	default:
 		x.whole(a.status, a.body)
 	}
 	if x.early {
@@ -334,13 +339,21 @@ type paced struct {
 
 // write writes b and reports whether the client has received b and all earlier data in time.
 func (p *paced) write(b []byte) bool {
+	return p.send(int64(len(b)), func() error {
+		_, err := p.w.Write(b)
+		return err
+	})
+}
+
+// send is like write for the n bytes that the given function writes to p.w.
+func (p *paced) send(n int64, write func() error) bool {
 	if p.took > allowance(p.sent) { // the connection may override the deadline on each write
 		return false
 	}
 	began := time.Now()
-	p.sent += int64(len(b))
+	p.sent += n
 	p.setDeadline(began)
-	_, err := p.w.Write(b)
+	err := write()
 	if err == nil && p.flush {
 		err = p.client.Flush()
 	}

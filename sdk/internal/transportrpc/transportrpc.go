@@ -2,7 +2,8 @@
 //
 // A request and its response each cross the link between the two processes in one frame, provided that their bodies are
 // small. A large body or a streaming response uses a stream: a separate connection to the kernel's Unix socket, with
-// HTTP/1.1 chunked encoding. A slow client therefore delays only its own stream.
+// HTTP/1.1 chunked encoding. A slow client therefore delays only its own stream. If a large response body is in a local file, the kernel
+// sends the path instead (file.go).
 //
 // Handler is the transport's side, and Serve is the kernel's. Plugin connects both sides to go-plugin, and Client starts and
 // stops the transport.

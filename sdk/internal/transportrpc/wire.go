@@ -20,6 +20,7 @@ type request struct {
 	length int64  // the body length, or -1 if unknown
 	stream uint64 // the ID of the stream for the request or response body, if one is needed
 	upload bool   // the body is sent over the stream
+	files  bool   // the sender can read a response body from a local file
 }
 
 // Values of request.broken.
@@ -34,6 +35,7 @@ type response struct {
 	status int // 0 if the response was aborted
 	header http.Header
 	body   []byte
+	file   fileRange
 	more   bool   // the body is sent over the stream instead of in this message
 	unread bool   // the handler did not read the request body to the end
 	path   string // the request path in a form that is safe to log; see transport.Transport
@@ -115,7 +117,7 @@ func (r *headerReader) add(value string) {
 }
 
 func sizeOfRequest(q *request) int {
-	return 11*perField + len(q.method) + len(q.target) + len(q.host) + len(q.remote) + len(q.body) + sizeOfHeader(q.header)
+	return 12*perField + len(q.method) + len(q.target) + len(q.host) + len(q.remote) + len(q.body) + sizeOfHeader(q.header)
 }
 
 func appendRequest(b []byte, q *request) ([]byte, error) {
@@ -130,6 +132,7 @@ func appendRequest(b []byte, q *request) ([]byte, error) {
 	b = pluginrpc.AppendNumber(b, 11, q.stream)
 	b = pluginrpc.AppendNumber(b, 12, bit(q.upload))
 	b = pluginrpc.AppendNumber(b, 13, bit(q.secure))
+	b = pluginrpc.AppendNumber(b, 14, bit(q.files))
 	return appendHeader(b, q.header), nil
 }
 
@@ -163,6 +166,8 @@ func parseRequest(b []byte) (q request, err error) {
 			q.upload = r.Number() != 0
 		case 13:
 			q.secure = r.Number() != 0
+		case 14:
+			q.files = r.Number() != 0
 		default:
 			r.Skip()
 		}
@@ -172,7 +177,7 @@ func parseRequest(b []byte) (q request, err error) {
 }
 
 func sizeOfResponse(a *response) int {
-	return 6*perField + len(a.body) + len(a.path) + sizeOfHeader(a.header)
+	return 10*perField + len(a.body) + len(a.file.path) + len(a.path) + sizeOfHeader(a.header)
 }
 
 func appendResponse(b []byte, a *response) ([]byte, error) {
@@ -181,6 +186,10 @@ func appendResponse(b []byte, a *response) ([]byte, error) {
 	b = pluginrpc.AppendNumber(b, 5, bit(a.more))
 	b = pluginrpc.AppendNumber(b, 6, bit(a.unread))
 	b = pluginrpc.AppendText(b, 7, a.path)
+	b = pluginrpc.AppendText(b, 8, a.file.path)
+	b = pluginrpc.AppendNumber(b, 9, uint64(a.file.from))
+	b = pluginrpc.AppendNumber(b, 10, uint64(a.file.size))
+	b = pluginrpc.AppendNumber(b, 11, a.file.call)
 	return appendHeader(b, a.header), nil
 }
 
@@ -202,6 +211,14 @@ func parseResponse(b []byte) (a response, err error) {
 			a.unread = r.Number() != 0
 		case 7:
 			a.path = r.String()
+		case 8:
+			a.file.path = r.String()
+		case 9:
+			a.file.from = int64(r.Number())
+		case 10:
+			a.file.size = int64(r.Number())
+		case 11:
+			a.file.call = r.Number()
 		default:
 			r.Skip()
 		}

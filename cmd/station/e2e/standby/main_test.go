@@ -48,6 +48,7 @@ type machine struct {
 	operator string // URL of the operator listener
 	public   string // URL of the public listener
 
+	env []string // nil for the test's environment
 	dir string
 	*stationtest.Process
 }
@@ -103,7 +104,7 @@ func (m *machine) command(args ...string) *exec.Cmd {
 	binary, err := stationtest.Binary()
 	must(m.t, err)
 	cmd := exec.Command(binary, args...)
-	cmd.Dir = m.dir
+	cmd.Dir, cmd.Env = m.dir, m.env
 	return cmd
 }
 

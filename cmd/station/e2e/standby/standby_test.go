@@ -213,3 +213,19 @@ func TestOlderData(t *testing.T) {
 		t.Errorf("the log does not explain the reload:\n%s", m.Logs)
 	}
 }
+
+// TestFileCacheOnPostgres checks that files are cached on shared storage too, and that a deletion removes the copy.
+func TestFileCacheOnPostgres(t *testing.T) {
+	t.Parallel()
+	cache, m := stationtest.NewFileCache(t), newMachine(t, "a", pgtest.Database(t), longLease)
+	m.env = cache.Env()
+	m.start("download.lua", `function PUT() files.put("f", ("x"):rep(500000)) end
+		function GET() return files.response("f") end
+		function DELETE() files.delete("f") end`).awaitActive()
+	m.await("PUT", "/objects/download", http.StatusNoContent, "")
+	m.await("GET", "/objects/download", http.StatusOK, strings.Repeat("x", 500_000))
+	must(t, os.WriteFile(cache.Await(1)[0], []byte(strings.Repeat("y", 500_000)), 0o600))
+	m.await("GET", "/objects/download", http.StatusOK, strings.Repeat("y", 500_000)) // shows that the copy is sent
+	m.await("DELETE", "/objects/download", http.StatusNoContent, "")
+	cache.Await(0)
+}
