@@ -4,6 +4,7 @@ package bench_test
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -36,6 +37,7 @@ type traffic struct {
 	requests    []request
 	order       []int // indexes into requests; nil repeats the first request
 	connections int
+	host        string // the Host header; empty for the server's address
 }
 
 // only returns traffic that consists of GET requests for one path.
@@ -111,9 +113,9 @@ end
 func driveWrk(t *testing.T, url string, w traffic, d time.Duration) (outcome, error) {
 	t.Helper()
 	var all, order strings.Builder
+	headers := fmt.Sprintf(`{ Host = %q, ["Content-Type"] = "application/json" }`, cmp.Or(w.host, strings.TrimPrefix(url, "http://")))
 	for _, r := range w.requests {
-		fmt.Fprintf(&all, "all[#all + 1] = wrk.format(%q, %q, { [\"Content-Type\"] = \"application/json\" }, [==[%s]==])\n",
-			r.method, r.path, r.body)
+		fmt.Fprintf(&all, "all[#all + 1] = wrk.format(%q, %q, %s, [==[%s]==])\n", r.method, r.path, headers, r.body)
 	}
 	for _, n := range w.order {
 		fmt.Fprint(&order, n+1, " ")
@@ -167,19 +169,16 @@ func driveGo(url string, w traffic, d time.Duration) (outcome, error) {
 	if err := errors.Join(faults...); err != nil {
 		return o, err
 	}
-	if len(all) == 0 {
-		return o, fmt.Errorf("no response within %v", d)
-	}
 	slices.Sort(all)
 	o.p50, o.p99 = all[len(all)/2], all[(len(all)*99+99)/100-1]
 	return o, nil
 }
 
-// sendOver sends requests over connection n until ctx is done, and returns the latency of each response.
+// sendOver sends at least one request over connection n, continues until ctx is done, and returns the latency of each response.
 func sendOver(ctx context.Context, url string, w traffic, n int) (took []time.Duration, err error) {
-	c := caller{addr: strings.TrimPrefix(url, "http://")}
+	c := caller{addr: strings.TrimPrefix(url, "http://"), host: w.host}
 	defer c.close()
-	for i := n * 7919; ctx.Err() == nil; i++ {
+	for i := n * 7919; ctx.Err() == nil || len(took) == 0; i++ {
 		r := w.at(i)
 		began := time.Now()
 		status, body, err := c.call(r)
@@ -198,6 +197,7 @@ func sendOver(ctx context.Context, url string, w traffic, n int) (took []time.Du
 // was closed.
 type caller struct {
 	addr string
+	host string // the Host header; empty for addr
 	conn net.Conn
 	in   *bufio.Reader
 	sent bool // whether the station might have received the last request
@@ -221,8 +221,8 @@ func (c *caller) call(r request) (status int, body []byte, err error) {
 	if err := c.conn.SetDeadline(time.Now().Add(stationtest.Patience)); err != nil {
 		return 0, nil, err
 	}
-	text := r.method + " " + r.path + " HTTP/1.1\r\nHost: " + c.addr + "\r\n"
-	if r.body != "" {
+	text := r.method + " " + r.path + " HTTP/1.1\r\nHost: " + cmp.Or(c.host, c.addr) + "\r\n"
+	if r.method == http.MethodPost {
 		text += "Content-Type: application/json\r\nContent-Length: " + strconv.Itoa(len(r.body)) + "\r\n"
 	}
 	c.sent = true

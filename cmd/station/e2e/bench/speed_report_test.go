@@ -17,9 +17,10 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// report collects the results of TestSpeed as a Markdown table.
+// report collects the results of TestSpeed as Markdown.
 type report struct {
-	rows strings.Builder
+	rows      strings.Builder
+	siteTable string
 }
 
 // rate adds a row with the median throughput, p99 latency and CPU time of a case's runs.
@@ -45,31 +46,47 @@ func (r *report) row(t *testing.T, what, result, p99, cpu string) {
 	fmt.Fprintf(&r.rows, "| `%s` | %s | %s | %s | %s |\n", strings.Split(t.Name(), "/")[1], what, result, p99, cpu)
 }
 
-// end logs the table. If -speed-file is set and no case failed, it also writes the table to that file.
+// end logs the tables. If -speed-file is set and no case failed, it also writes them to that file.
 func (r *report) end(t *testing.T) {
 	t.Helper()
-	text := fmt.Sprintf("%s. Medians of %d runs of %v each, with load from %s.\n\n",
-		machineText(), *speedRuns, *speedTime, generatorName(*speedTime))
-	text += "| Case | Measurement | Result | Latency (p99) | CPU per request |\n|---|---|---:|---:|---:|\n" + r.rows.String()
-	t.Logf("results:\n%s", text)
+	if *speedFile != "" && r.siteTable == "" && r.rows.Len() == 0 {
+		t.Fatalf("%s was not updated, because no case produced a result", *speedFile)
+	}
+	if r.siteTable != "" {
+		publish(t, "## Results for a small site\n", r.siteTable)
+	}
+	if r.rows.Len() > 0 {
+		text := fmt.Sprintf("%s. Medians of %d runs of %v each, with load from %s.\n\n",
+			machineText(), *speedRuns, *speedTime, generatorName(*speedTime))
+		text += "| Case | Measurement | Result | Latency (p99) | CPU per request |\n|---|---|---:|---:|---:|\n"
+		publish(t, "## Results\n", text+r.rows.String())
+	}
+}
+
+func publish(t *testing.T, head, text string) {
+	t.Helper()
+	t.Logf("%s%s", head, text)
 	switch {
 	case *speedFile == "":
-	case t.Failed() || r.rows.Len() == 0:
-		t.Fatalf("%s was not updated, because a case failed or none ran", *speedFile)
+	case t.Failed():
+		t.Errorf("%s was not updated, because a case failed", *speedFile)
 	default:
-		if err := writeSection(*speedFile, "## Results\n", text); err != nil {
+		if err := writeSection(*speedFile, head, text); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// writeSection replaces the last section of a file. It creates the file or the section if necessary.
+// writeSection replaces a section of a Markdown file. It creates the file or the section if necessary.
 func writeSection(file, head, text string) error {
 	was, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	before, _, _ := strings.Cut(string(was), head)
+	before, old, _ := strings.Cut(string(was), head)
+	if _, after, ok := strings.Cut(old, "\n## "); ok {
+		text += "\n## " + after
+	}
 	return os.WriteFile(file, []byte(strings.TrimSpace(before)+"\n\n"+head+"\n"+text), 0o644)
 }
 

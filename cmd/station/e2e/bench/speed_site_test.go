@@ -1,0 +1,299 @@
+//go:build slow || soak
+
+package bench_test
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+var (
+	workerdPath    = flag.String("workerd", "", "compare the site cases with this workerd `program`")
+	pocketBasePath = flag.String("pocketbase", "", "compare the site cases with this PocketBase `program`")
+)
+
+const siteHost = "site.localhost"
+
+// siteCase is one kind of request to the site in testdata/site, which is implemented once per server.
+type siteCase struct {
+	name, what  string
+	connections int
+	request
+	peer  string  // the server that the station is held to
+	least float64 // the minimum ratio of the station's rate to that server's
+}
+
+// siteCases lists the inserts last, because a larger heap makes garbage collection rarer in all later cases.
+func siteCases(ticket string) []siteCase {
+	get := func(path string) request { return request{http.MethodGet, path, ""} }
+	post := func(path, body string) request { return request{http.MethodPost, path, body} }
+	return []siteCase{
+		{"page", "Render 50 of 1,000 records as HTML", 16, get("/page"), "workerd", 1.0},
+		{"list", "Return 100 records as JSON", 16, get("/list"), "workerd", 1.0},
+		{"compute", "Parse, group and sort 150 lines", 16, get("/compute?seed=42"), "PocketBase", 1.5},
+		{"static", "Send a file of 100 kB", 16, get("/files/app.js"), "workerd", 1.3},
+		{"download", "Send a file of 20 MB", 2, get("/files/large.bin"), "workerd", 1.0},
+		{"counter-1", "Increment a counter", 1, post("/counter", ""), "base", 0.9},
+		{"nested", "Write to two objects", 16, post("/order", ""), "base", 0.9},
+		{"insert-1", "Validate and insert 1 kB", 1, post("/tickets", ticket), "base", 0.9},
+		{"insert-64", "Validate and insert 1 kB", 64, post("/tickets", ticket), "base", 0.9},
+	}
+}
+
+// siteData is the content that every server starts with.
+type siteData struct {
+	invoices, ticket string // JSON
+	files            map[string]string
+}
+
+func newSiteData(t *testing.T) siteData {
+	random := rand.New(rand.NewPCG(1, 2))
+	prose := func(size int) string {
+		text := make([]byte, size)
+		for i := range text {
+			text[i] = "etaoinshrdlucmfw   "[random.IntN(19)]
+		}
+		return "A" + string(text[2:]) + "."
+	}
+	encode := func(v map[string]any) string {
+		text, err := json.Marshal(v)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	var invoices []any
+	for n := 1; n <= 1000; n++ {
+		invoice := map[string]any{
+			"n": n, "title": prose(30), "customer": prose(12), "email": fmt.Sprintf("user%d@example.com", n), "status": "paid",
+			"due": fmt.Sprintf("2027-%02d-%02d", n%12+1, n%28+1), "total": 100 + random.IntN(99_900), "note": prose(60),
+		}
+		if n%3 == 0 {
+			invoice["status"] = "open"
+		}
+		if n%7 == 0 {
+			invoice["customer"] = prose(12) + " & Söhne <AG>"
+		}
+		invoices = append(invoices, invoice)
+	}
+	return siteData{
+		invoices: encode(map[string]any{"items": invoices}),
+		ticket:   encode(map[string]any{"title": prose(40), "email": "ada@example.com", "priority": 3, "body": prose(890)}),
+		files:    map[string]string{"app.js": prose(100_000), "large.bin": prose(testenv.Size(1_000_000, 20_000_000))},
+	}
+}
+
+// siteServer is a running implementation of the site.
+type siteServer struct {
+	name, version string
+	on            *subject
+	paths         map[string]string // the paths that this server spells differently
+}
+
+func (s siteServer) traffic(r request, connections int) traffic {
+	if path, ok := s.paths[r.path]; ok {
+		r.path = path
+	}
+	return traffic{requests: []request{r}, connections: connections, host: siteHost}
+}
+
+func (s siteServer) call(r request) (status int, body []byte, err error) {
+	c := caller{addr: strings.TrimPrefix(s.on.url, "http://"), host: siteHost}
+	defer c.close()
+	return c.call(s.traffic(r, 1).requests[0])
+}
+
+func (s siteServer) fetch(t *testing.T, r request) []byte {
+	t.Helper()
+	status, body, err := s.call(r)
+	if err != nil || status != http.StatusOK {
+		t.Fatalf("%s: %s %s: %d %.300s, %v", s.name, r.method, r.path, status, body, err)
+	}
+	return body
+}
+
+// site compares the station with each server that a flag names, and checks that they all give the same responses.
+func (r *report) site(t *testing.T) {
+	data := newSiteData(t)
+	servers := startSiteServers(t, data)
+	head, rule := "| Case | Work | Connections |", "|---|---|---:|"
+	var versions []string
+	for _, s := range servers {
+		s.fetch(t, request{http.MethodPost, "/seed", data.invoices})
+		head, rule, versions = head+" "+s.name+" |", rule+"---:|", append(versions, s.version)
+	}
+	cases := siteCases(data.ticket)
+	for _, c := range cases {
+		want := servers[0].fetch(t, c.request)
+		if name, ok := strings.CutPrefix(c.path, "/files/"); ok && string(want) != data.files[name] {
+			t.Fatalf("%s: the station sent other content than the file's", c.name)
+		}
+		for _, s := range servers[1:] {
+			if got := s.fetch(t, c.request); !sameResponse(want, got) {
+				t.Fatalf("%s: %s returned\n%.400s\ninstead of\n%.400s", c.name, s.name, got, want)
+			}
+		}
+	}
+	r.siteTable = fmt.Sprintf("%s. Medians of %d rounds of %v per server, with load from %s.\n\n%s\n%s\n",
+		machineText()+strings.Join(versions, ""), *speedRuns, *speedTime/2, generatorName(*speedTime/2), head, rule)
+	for _, c := range cases {
+		r.siteTable += fmt.Sprintf("| `%s` | %s | %d |%s\n", c.name, c.what, c.connections, r.compareServers(t, c, servers))
+	}
+}
+
+// compareServers loads the servers in random order, and returns one table cell per server.
+func (r *report) compareServers(t *testing.T, c siteCase, servers []siteServer) (cells string) {
+	rates := make([][]float64, len(servers))
+	for range *speedRuns {
+		for _, i := range rand.Perm(len(servers)) {
+			s := servers[i]
+			m := r.run(t, benchCase{what: c.name + " on " + s.name, on: s.on, traffic: s.traffic(c.request, c.connections), brief: true})
+			rates[i] = append(rates[i], m.rate())
+		}
+	}
+	for i, s := range servers {
+		cells += " " + stationtest.FormatCount(int(stationtest.Median(slices.Clone(rates[i])))) + "/s"
+		if i > 0 {
+			var ratios []float64
+			for round, rate := range rates[i] {
+				ratios = append(ratios, rates[0][round]/rate)
+			}
+			ratio := stationtest.Median(ratios)
+			cells += " (" + times(ratio) + ")"
+			if testenv.Soak && s.name == c.peer && ratio < c.least {
+				t.Errorf("%s: the station reached %.2f of the rate of %s, want at least %v", c.name, ratio, s.name, c.least)
+			}
+		}
+		cells += " |"
+	}
+	return cells
+}
+
+// sameResponse reports whether two bodies are equal, apart from the layout of JSON and the fields that a server generates.
+func sameResponse(want, got []byte) bool {
+	var a, b any
+	if json.Unmarshal(want, &a) != nil || json.Unmarshal(got, &b) != nil {
+		return string(want) == string(got)
+	}
+	return containsJSON(b, a)
+}
+
+func containsJSON(whole, part any) bool {
+	switch part := part.(type) {
+	case map[string]any:
+		fields, _ := whole.(map[string]any)
+		for name, value := range part {
+			if name != "id" && !containsJSON(fields[name], value) {
+				return false
+			}
+		}
+		return true
+	case []any:
+		items, _ := whole.([]any)
+		return slices.EqualFunc(items, part, containsJSON)
+	}
+	return reflect.DeepEqual(whole, part)
+}
+
+// startSiteServers starts the checkout's station, followed by the servers to compare it with.
+func startSiteServers(t *testing.T, data siteData) []siteServer {
+	station := func(name, version string, start func(work string) *stationtest.Station) siteServer {
+		work := t.TempDir()
+		copySite(t, "station", filepath.Join(work, "scripts"), nil)
+		s := start(work)
+		for name, content := range data.files {
+			media := map[string]string{".js": "text/javascript", ".bin": "application/octet-stream"}[filepath.Ext(name)]
+			s.Exchange("PUT", "/api/objects/site/files/"+name, strings.NewReader(content), http.StatusCreated, "Content-Type", media)
+		}
+		return siteServer{name: name, version: version, on: subjectOf(s)}
+	}
+	servers := []siteServer{station("station", "", func(work string) *stationtest.Station { return stationtest.LaunchIn(t, work) })}
+	if *workerdPath != "" {
+		work, addr := t.TempDir(), stationtest.FreeAddress(t)
+		copySite(t, "workerd", work, peerFiles(t, data, "export { report };"))
+		servers = append(servers, startPeer(t, "workerd", *workerdPath, work, addr, "config.capnp", "--socket-addr=http="+addr))
+	}
+	if *pocketBasePath != "" {
+		work, addr := t.TempDir(), stationtest.FreeAddress(t)
+		copySite(t, "pocketbase", filepath.Join(work, "pb_hooks"), peerFiles(t, data, "exports.report = report;"))
+		s := startPeer(t, "PocketBase", *pocketBasePath, work, addr, "--http", addr, "--dir", filepath.Join(work, "data"), "--dev=false")
+		s.paths = map[string]string{
+			"/list":    "/api/collections/invoices/records?perPage=100&sort=-n&skipTotal=1",
+			"/tickets": "/api/collections/tickets/records",
+		}
+		servers = append(servers, s)
+	}
+	if *speedBase != "" {
+		servers = append(servers, station("base", ", base commit "+*speedBase, func(work string) *stationtest.Station {
+			serve := exec.Command(buildCommit(t, *speedBase), "serve", "--listen", "127.0.0.1:0")
+			serve.Dir = work
+			return stationtest.Launch(t, serve)
+		}))
+	}
+	return servers
+}
+
+// peerFiles returns the files that both JavaScript servers need, by path.
+func peerFiles(t *testing.T, data siteData, export string) map[string]string {
+	report, err := os.ReadFile("testdata/site/report.js")
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]string{"report.js": string(report) + export}
+	for name, content := range data.files {
+		files["files/"+name] = content
+	}
+	return files
+}
+
+// copySite copies one server's implementation of the site to dir, and adds files to it.
+func copySite(t *testing.T, server, dir string, files map[string]string) {
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata/site", server))); err != nil {
+		t.Fatal(err)
+	}
+	for name, content := range files {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(content), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// startPeer runs "program serve" in the folder work, and waits until it serves the site at addr.
+func startPeer(t *testing.T, name, program, work, addr string, args ...string) siteServer {
+	version, err := exec.Command(program, "--version").Output()
+	if err != nil {
+		t.Fatalf("%s --version: %v", program, err)
+	}
+	if err := os.Mkdir(filepath.Join(work, "data"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command(program, append([]string{"serve"}, args...)...)
+	cmd.Dir = work
+	stationtest.RunProxy(t, cmd)
+	line, _, _ := strings.Cut(string(version), "\n")
+	words := strings.Fields(line)
+	s := siteServer{
+		name: name, version: ", " + name + " " + words[len(words)-1],
+		on: &subject{url: "http://" + addr, pids: map[string]int{"all": cmd.Process.Pid}},
+	}
+	stationtest.Until(t, name+" serves the site", func() bool {
+		status, _, _ := s.call(request{http.MethodGet, "/page", ""}) // fails until the server listens
+		return status == http.StatusOK
+	})
+	return s
+}
