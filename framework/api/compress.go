@@ -24,7 +24,7 @@ const (
 // if the result depends on the request.
 func (x *exchange) negotiate(size int64) bool {
 	header := x.w.Header()
-	if x.NoCompression || x.simulated || size <= minCompressed || !isText(header.Get("Content-Type")) {
+	if x.NoCompression || size <= minCompressed || !isText(header.Get("Content-Type")) {
 		return false
 	}
 	if header["Content-Encoding"] != nil || header["Content-Range"] != nil || listed(header["Cache-Control"], "no-transform") {
@@ -34,7 +34,7 @@ func (x *exchange) negotiate(size int64) bool {
 		return false
 	}
 	varyByEncoding(header)
-	return accepts(x.r.Header["Accept-Encoding"], "gzip")
+	return !x.simulated && accepts(x.r.Header["Accept-Encoding"], "gzip")
 }
 
 // compress returns the body to send for a generated response, and updates the headers if it compresses the body.
