@@ -30,8 +30,10 @@ func (x *exchange) negotiate(size int64) bool {
 	if header["Content-Encoding"] != nil || header["Content-Range"] != nil || listed(header["Cache-Control"], "no-transform") {
 		return false
 	}
-	if header["Content-Digest"] != nil || header["Repr-Digest"] != nil { // these describe the encoded bytes
-		return false
+	for _, digest := range [...]string{"Content-Digest", "Repr-Digest", "Digest", "Content-Md5"} { // these describe the encoded bytes
+		if header[digest] != nil {
+			return false
+		}
 	}
 	varyByEncoding(header)
 	return !x.simulated && accepts(x.r.Header["Accept-Encoding"], "gzip")
@@ -87,17 +89,19 @@ func addGzipSuffix(header http.Header) {
 	header["Etag"] = []string{tag}
 }
 
-// trimGzipTags removes gzipSuffix from the request's conditions, so that they can be compared with the ETag that the script set. If-Range
-// keeps the suffix and therefore fails, because a part of the compressed body cannot be continued with uncompressed bytes.
+// trimGzipTags removes gzipSuffix from the request's conditions, so that they can be compared with the ETag that the script set. The
+// conditions of a range keep the suffix and therefore fail, because a compressed body cannot be continued with uncompressed bytes.
 func (x *exchange) trimGzipTags() {
 	trim := func(name string) (found bool) {
 		for i, tags := range x.r.Header[name] {
-			x.r.Header[name][i] = strings.ReplaceAll(tags, gzipSuffix, "")
+			x.r.Header[name][i] = strings.TrimSuffix(strings.ReplaceAll(tags, gzipSuffix+`"`, `"`), gzipSuffix)
 			found = found || len(x.r.Header[name][i]) < len(tags)
 		}
 		return found
 	}
-	trim("If-Match")
+	if x.r.Header["Range"] == nil {
+		trim("If-Match")
+	}
 	if x.r.Header["If-None-Match"] != nil && accepts(x.r.Header["Accept-Encoding"], "gzip") {
 		x.hasGzipped = trim("If-None-Match")
 	}
@@ -138,7 +142,8 @@ func isText(contentType string) bool {
 	switch media = strings.TrimSpace(media); media {
 	case "text/event-stream":
 		return false
-	case "application/json", "application/javascript", "application/xml", "application/x-ndjson", "application/wasm":
+	case "application/json", "application/javascript", "application/x-javascript", "application/xml", "application/x-ndjson",
+		"application/wasm":
 		return true
 	}
 	return strings.HasPrefix(media, "text/") || strings.HasSuffix(media, "+json") || strings.HasSuffix(media, "+xml")

@@ -102,7 +102,7 @@ func TestNeverCompressed(t *testing.T) {
 	for _, target := range []string{generatedURL, fileURL} {
 		for _, headers := range []string{
 			`{"Cache-Control":"public, No-Transform"}`, `{"Content-Type":"image/png"}`, `{"Content-Type":"text/event-stream"}`,
-			`{"Content-Digest":"sha-256=:x:"}`,
+			`{"Content-Digest":"sha-256=:x:"}`, `{"Content-MD5":"x"}`,
 		} {
 			s.do("GET", withHeaders(target, headers), "", acceptGzip).wantEncoding(t, false)
 		}
@@ -122,7 +122,7 @@ func TestETagPerEncoding(t *testing.T) {
 	s := openText(t)
 	for _, target := range []string{
 		withHeaders(generatedURL, `{"ETag":"\"v1\"","Vary":"Cookie"}`), withHeaders(generatedURL, `{"ETag":"W/\"v1\""}`), fileURL,
-		"/console/-/app/main.js",
+		withHeaders(generatedURL, `{"ETag":"\"a-gzipped-b\""}`), "/console/-/app/main.js",
 	} {
 		plain, gzipped := s.do("GET", target, "").Header, s.do("GET", target, "", acceptGzip).Header
 		if plain.Get("Etag") == gzipped.Get("Etag") {
@@ -142,6 +142,11 @@ func TestETagPerEncoding(t *testing.T) {
 
 	tag := s.do("GET", fileURL, "", acceptGzip).Header.Get("Etag")
 	s.do("GET", fileURL, "", acceptGzip, "If-Range: "+tag, "Range: bytes=10-").wantEncoding(t, true)
+	if got := s.do("GET", fileURL, "", acceptGzip, "If-Match: "+tag, "Range: bytes=10-"); got.StatusCode != 412 {
+		t.Errorf("got %d for a range of the compressed response, want 412", got.StatusCode)
+	}
+	date := s.do("GET", fileURL, "", acceptGzip).Header.Get("Last-Modified")
+	s.do("GET", fileURL, "", acceptGzip, "If-Range: "+date, "Range: bytes=10-").wantEncoding(t, true)
 	seen := s.do("POST", generatedURL, "", "If-Match: "+tag).Header.Get("X-Conditions")
 	if want := `"` + storage.Hash([]byte(longText)) + `"`; seen != want {
 		t.Errorf("the script saw If-Match: %s, want %s", seen, want)
