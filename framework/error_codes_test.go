@@ -105,7 +105,7 @@ var publicCodes = map[string]map[string]string{
 		"already_replayed":   "The call has already been replayed. Send `\"force\": true` to replay it again.",
 		"file_replaced":      "Other calls kept replacing a file that the dry run was reading. Try again.",
 		"job_mismatch":       "The action does not apply to this job, or the name matches more than one job.",
-		"job_not_a_function": "The job sends a request or an email, but a dry run can only run jobs that call a function.",
+		"job_not_a_function": "The job sends a request, an email or messages, but a dry run can only run jobs that call a function.",
 		"jobs_stopped":       "Jobs are paused for this object or for the whole station.",
 		"not_replayable":     "The station did not record enough of the call to replay it.",
 		"side_effects":       "The failed call had side effects, or another object made it. Send `\"force\": true` to replay it anyway.",

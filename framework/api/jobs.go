@@ -3,9 +3,13 @@ package api
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/model/messages"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -76,6 +80,8 @@ func toJob(j *scheduler.ListedJob) apitypes.Job {
 		Failures: j.Failed,
 		Error:    j.Error,
 		Payload:  orNil(j.Payload),
+
+		QueuedMessages: j.Queued,
 	}
 }
 
@@ -108,7 +114,13 @@ func (x jobHandler) manageJobs(ctx context.Context, object id.Object, _ args) (*
 	result := func(message string) *apitypes.JobResult {
 		return &apitypes.JobResult{ObjectConfirmation: confirmObject(object, message)}
 	}
+	discards := order.Action == scheduler.CancelJob && strings.HasPrefix(sent.Name, messages.JobPrefix)
 	switch {
+	case discards:
+		discarded, left, err := x.Jobs.DiscardMessages(ctx, order, sent.All)
+		return result(fmt.Sprintf("Discarded %s; %d left in the queue", textutil.Count(discarded, "message"), left)), err
+	case sent.All:
+		return nil, errs.New(errs.Invalid, "bad_body", `The option "all" applies only to canceling a job named "%sID".`, messages.JobPrefix)
 	case order.Action == scheduler.ResumeJobs:
 		resumed, err := x.Jobs.Queue.ResumeJobs(ctx, object, x.id)
 		if !resumed {
@@ -121,8 +133,8 @@ func (x jobHandler) manageJobs(ctx context.Context, object id.Object, _ args) (*
 		n, err := x.Jobs.RetryJobs(ctx, object, x.id)
 		return result(fmt.Sprintf("Failed jobs queued for retry: %d", n)), err
 	case order.Action == scheduler.CancelJob && sent.Name == "":
-		n, err := x.Jobs.Queue.CancelFailedJobs(ctx, object, x.id)
-		return result(fmt.Sprintf("Permanently failed jobs canceled: %d", n)), err
+		message, err := x.cancelFailedJobs(ctx, object)
+		return result(message), err
 	case sent.Name == "":
 		return nil, errs.New(errs.Invalid, "bad_body", `The field "name" is missing. Set it to the name of the job.`)
 	}
@@ -139,4 +151,18 @@ func (x jobHandler) manageJobs(ctx context.Context, object id.Object, _ args) (*
 	}
 	response.Run = new(toJobRun(run))
 	return response, err
+}
+
+// cancelFailedJobs cancels an object's permanently failed jobs and describes the result.
+func (x jobHandler) cancelFailedJobs(ctx context.Context, object id.Object) (string, error) {
+	n, err := x.Jobs.Queue.CancelFailedJobs(ctx, object, x.id)
+	if err != nil {
+		return "", err
+	}
+	message := fmt.Sprintf("Permanently failed jobs canceled: %d", n)
+	left, err := x.Jobs.ObjectJobs(ctx, object)
+	if slices.ContainsFunc(left.Jobs, func(j scheduler.ListedJob) bool { return j.State == scheduler.JobFailed && j.Queued > 0 }) {
+		message += ". Failed messages were kept: to discard one, cancel its job by name"
+	}
+	return message, err
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // selectionParams are the parameters that determine what an undo or a restore does.
-var selectionParams = strings.Fields("request_id version at prefix field since until with_code skip_conflicts")
+var selectionParams = strings.Fields("request_id version at prefix field since until with_code skip_conflicts force")
 
 // maxSuggested limits the jobs, requests and prefixes that alternatives name.
 const maxSuggested = 5
@@ -31,6 +31,16 @@ func (r *revertRequest) alternatives(plan *revert.Plan, query url.Values) (all [
 	add := func(operation string, q url.Values, title, caution string) {
 		path := "history/" + operation + "?" + q.Encode()
 		all = append(all, apitypes.RevertAlternative{Title: title, Caution: caution, Command: r.command(operation, q), Path: path})
+	}
+	if slices.ContainsFunc(plan.Conflicts, func(k revert.Key) bool { return k.Messages }) {
+		operation := "undo"
+		if !r.At.IsZero() {
+			operation = "restore"
+		}
+		add(operation, with("force", "true"), "Revert this object anyway", "The other objects keep their side of each message.")
+		if len(plan.Conflicts) == 1 {
+			return all
+		}
 	}
 	later := map[string]bool{}
 	for _, k := range plan.Conflicts {
@@ -87,7 +97,7 @@ func (r *revertRequest) command(operation string, query url.Values) string {
 	for _, name := range selectionParams {
 		flag := "--" + strings.ReplaceAll(strings.TrimSuffix(name, "_id"), "_", "-")
 		for _, value := range query[name] {
-			if name != "with_code" && name != "skip_conflicts" {
+			if name != "with_code" && name != "skip_conflicts" && name != "force" {
 				words = append(words, flag, apitypes.ShellQuote(value))
 			} else if on, _ := boolParam(args{name: value}, name); on {
 				words = append(words, flag)

@@ -3,12 +3,14 @@ package kernel
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/messages"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -96,8 +98,13 @@ func (r *report) key(object id.Object, key string, was, is *live) {
 		value = before
 	}
 	if j, isJob := jobs.Parse(key, value); isJob {
-		if r.room(len(value)) {
+		if !j.Delivers() && r.room(len(value)) {
 			r.Jobs = append(r.Jobs, jobDiff(object, &j, canceled))
+		}
+	} else if m, isMessage := messages.Parse(key, value); isMessage {
+		if r.room(len(value)) {
+			action := fmt.Sprintf("message %s to %s", m.Run, m.Queue.Receiver(object))
+			r.Jobs = append(r.Jobs, model.JobDiff{Object: object, Name: m.Queue.JobName(), Action: action, Due: m.Sent, Payload: m.Value})
 		}
 	} else if key >= keyspace.End && r.room(len(before)+len(after)) {
 		r.State = append(r.State, model.KeyDiff{Object: object, Key: key, Before: before, After: after, Expires: expires, Erased: erased})

@@ -66,10 +66,10 @@ func (tx *transaction) wantsLock() bool {
 	return tx.locked || tx.task.retries > 0 && tx.task.writer
 }
 
-// blocks reports whether the write lock keeps a task in the queue. Jobs always count as writers. Other calls are
+// blocks reports whether the write lock keeps a task in the queue. Jobs and messages always count as writers. Other calls are
 // allowed to start, and wait only if they try to write. The caller holds o.mu.
 func (o *object) blocks(t *task) bool {
-	return o.lock != nil && (t.exclusive || t.data && !t.passesLock || t.call != nil && t.call.Job != nil)
+	return o.lock != nil && (t.exclusive || t.data && !t.passesLock || t.call != nil && (t.call.Job != nil || t.call.Message != nil))
 }
 
 // firstRunnable returns the index of the first queued task that is not blocked, or -1. The caller holds o.mu.

@@ -47,10 +47,12 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 		tx.entries = append(slices.Clone(b.Entries), b.Record(joined))
 		if joined {
 			o.hub.CloseListeners()
-			tx.apply(memtable.WithExpiries(history.Merge(&o.live.state, &tx.touched, migration.WithoutMarkers(b.State))), b.Files)
+			changes := tx.mergeReceipts(migration.WithoutMarkers(b.State))
+			tx.apply(memtable.WithExpiries(history.Merge(&o.live.state, &tx.touched, changes)), b.Files)
 			for _, key := range o.live.state.Jobs().Replaced(tx.Get) {
 				tx.deleteJob(key)
 			}
+			Tx{tx}.RepairQueues()
 		}
 		return tx.save()
 	}})
@@ -78,7 +80,7 @@ func (o *object) touchedSince(ctx context.Context, since hlc.Time) (t lineage.Ch
 }
 
 // withoutReserved returns keys without the reserved ones. Both replicas may have changed the same reserved keys by running the same jobs,
-// so those keys must not prevent a merge.
+// so those keys must not prevent a merge. Receipts are kept, because a merge would apply the same message twice.
 func withoutReserved(keys []string) []string {
-	return slices.DeleteFunc(keys, keyspace.IsReserved)
+	return slices.DeleteFunc(keys, func(key string) bool { return keyspace.IsReserved(key) && !keyspace.IsReceipt(key) })
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"math/rand/v2"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/memtable"
+	"github.com/dbbasic/station/framework/model/messages"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -35,7 +37,7 @@ const maxScratchFiles = 32 << 20
 func NewScratch(name id.Object, l Limits) *Scratch {
 	live := newLive(storage.Object{})
 	live.files = new(memtable.Table[file])
-	d := &Dispatcher{Options: Options{Limits: l}, failureLogLimit: rate.NewLimiter(0, 0)} // there is no station log
+	d := &Dispatcher{Options: Options{Limits: l, Rand: rand.Uint64}, failureLogLimit: rate.NewLimiter(0, 0)} // there is no station log
 	o := &object{id: name, d: d, live: live}
 	return &Scratch{transaction: &transaction{o: o, simulated: true}, data: map[string]string{}}
 }
@@ -131,4 +133,16 @@ func (s *Scratch) TakeJob(j *jobs.Job) {
 		again := j.Next(j.Due)
 		s.putJob(&again)
 	}
+}
+
+// TakeMessage removes and returns the first message of a delivery job, so that a test can apply it. The last message also removes the job.
+func (s *Scratch) TakeMessage(j *jobs.Job) (m messages.Message) {
+	for key, value := range s.o.live.state.Prefixed(j.Delivery.Queue.Prefix()) {
+		m, _ = messages.Parse(key, value) // only Send writes to a Scratch's outbox
+		break
+	}
+	if s.removeMessages(j.Delivery.Queue, []string{m.Key()}) {
+		s.deleteJob(j.Key())
+	}
+	return m
 }

@@ -71,6 +71,7 @@ func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 	o.epoch.Store(epoch)
 	if o.state != stateOpen {
 		o.openings.Add(1)
+		o.stream = "" // a branch may still hold undelivered messages of the previous stream
 		d.Migrator.Wake(name, o.source.Program)
 		if o.source.Program != nil && o.source.Program.HasSchedules() {
 			d.Jobs.Wake(name)

@@ -59,7 +59,7 @@ type FileDiff struct {
 	Before, After *storage.File // nil if the file does not exist
 }
 
-// JobDiff describes a job that would have been scheduled or canceled.
+// JobDiff describes a job that would have been scheduled or canceled, or a message that would have been sent.
 type JobDiff struct {
 	Object    id.Object
 	Cancelled bool

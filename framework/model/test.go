@@ -47,6 +47,6 @@ type TestResponse struct {
 // TestJob is a job that is due in a test.
 type TestJob struct {
 	jobs.Job
-	Call  Call   // the call that runs the job's function
+	Call  Call   // the call that runs the job's function, or that applies the next message of a delivery job
 	Owner Object // the object that scheduled the job
 }

@@ -98,10 +98,15 @@ func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, erro
 	if err != nil {
 		return l, err
 	}
+	lengths, err := a.queueLengths(ctx, object)
+	if err != nil {
+		return l, err
+	}
 	running, ended := a.Scheduler.Runs(object)
 	l.Ended = ended
 	for i := range l.Jobs {
 		j := &l.Jobs[i]
+		j.Queued = lengths[j.Name]
 		if at := slices.IndexFunc(running, func(r JobRun) bool { return r.Key == j.Key }); at >= 0 {
 			j.State, j.Due = JobRunning, running[at].Due
 		}

@@ -64,6 +64,7 @@ type ListedJob struct {
 	Failed  int             // failed attempts; for a schedule, consecutive failures
 	Error   string          // error from the last attempt or scheduled run
 	Payload json.RawMessage // omitted if larger than shortPayload
+	Queued  int             // the number of messages that the job has yet to deliver
 }
 
 // JobRun is one run of a job.

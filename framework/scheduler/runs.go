@@ -34,7 +34,7 @@ type runs struct {
 type run struct {
 	JobRun
 	object id.Object
-	sends  bool // the job sends a request or an email, which cannot be undone
+	sends  bool // the job sends a request, an email or messages, which cannot be undone
 }
 
 func newRuns() *runs {

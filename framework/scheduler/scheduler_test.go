@@ -34,8 +34,10 @@ type machine struct {
 	t           *testing.T
 	disk        *storagetest.Memory
 	runningFile string
-	away        atomic.Bool  // another station runs the objects
-	homeChecks  atomic.Int64 // number of IsHome calls
+	limits      kernel.Limits
+	courier     scheduler.Courier // each run sets Kernel in its own copy
+	away        atomic.Bool       // another station runs the objects
+	homeChecks  atomic.Int64      // number of IsHome calls
 
 	mu  sync.Mutex
 	ran map[string][]time.Time // the start times of each job
@@ -48,6 +50,7 @@ type run struct {
 	storage.Storage
 	queued   *storagetest.Queued
 	dispatch *kernel.Dispatcher
+	admin    *scheduler.Admin
 	loaded   map[id.Object]int
 	ended    atomic.Bool
 	killed   []byte // the content of the running-jobs file when the station was killed
@@ -55,7 +58,10 @@ type run struct {
 }
 
 func newMachine(t *testing.T) *machine {
-	return &machine{t: t, disk: storagetest.NewMemory(), runningFile: filepath.Join(t.TempDir(), "running"), ran: map[string][]time.Time{}}
+	return &machine{
+		t: t, disk: storagetest.NewMemory(), runningFile: filepath.Join(t.TempDir(), "running"), limits: kernel.DefaultLimits(),
+		ran: map[string][]time.Time{},
+	}
 }
 
 // start starts a station that serves the given objects.
@@ -68,8 +74,16 @@ func (m *machine) start(objects ...id.Object) *run {
 	s := scheduler.New()
 	log := slog.New(slog.NewTextHandler(m.t.Output(), nil))
 	r.dispatch = kernel.New(kernel.Options{
-		Station: "s1", Store: r, Log: log, Limits: kernel.DefaultLimits(), Clock: hlc.NewClock(time.Now, 0), Jobs: s,
+		Station: "s1", Store: r, Log: log, Limits: m.limits, Clock: hlc.NewClock(time.Now, 0), Jobs: s,
 	})
+	queue, courier := scheduler.Queue{Kernel: r.dispatch}, m.courier
+	courier.Kernel = r.dispatch
+	r.admin = &scheduler.Admin{
+		Queue: queue, Scheduler: s, Store: r,
+		InService: func(id.Object) error { return nil },
+		Elsewhere: func(id.Object) id.Station { return "" },
+		HasLeader: func() bool { return true },
+	}
 	for _, o := range objects {
 		r.dispatch.Serve(o, kernel.Source{Version: 1, Program: program{r}})
 	}
@@ -78,7 +92,7 @@ func (m *machine) start(objects ...id.Object) *run {
 	go func() {
 		defer close(done)
 		s.Run(ctx, scheduler.Options{
-			Queue: scheduler.Queue{Kernel: r.dispatch}, Store: r, IsHome: m.isHome, RunningJobsFile: m.runningFile, Log: log,
+			Queue: queue, Courier: &courier, Store: r, IsHome: m.isHome, RunningJobsFile: m.runningFile, Log: log,
 		})
 	}()
 	r.stop = func() {

@@ -55,13 +55,14 @@ type RevertPlan struct {
 
 // RevertedKey is a key that an undo or a restore either changes or is unable to change.
 type RevertedKey struct {
-	Key     string `json:"key,omitzero"`     // omitted in a conflict with a job, or with a key that is no longer in the history
+	Key     string `json:"key,omitzero"`     // omitted in a conflict with a job, messages, or a key that is no longer in the history
 	Job     string `json:"job,omitzero"`     // the name of the waiting job that causes a conflict
 	Current Value  `json:"current,omitzero"` // omitted if the key does not exist
 	Target  Value  `json:"target,omitzero"`  // the value to store, which a conflict prevents; omitted if the key is to be deleted
 	Note    string `json:"note,omitzero"`    // human-readable: the reason for a conflict
 
 	LaterRequests []string `json:"later_requests,omitzero"` // the first few requests whose changes cause the conflict
+	Messages      bool     `json:"messages,omitzero"`       // the changes sent or applied messages; "force" overrides this conflict
 }
 
 // CrossedMigration is a migration that ran during or after the reverted changes.

@@ -43,6 +43,8 @@ type Job struct {
 	Failures int    `json:"failures"`         // failed attempts; for a schedule, consecutive failed runs
 	Error    string `json:"error,omitzero"`   // the error from the last attempt
 	Payload  Value  `json:"payload,omitzero"` // omitted if it is larger than 1 KiB
+
+	QueuedMessages int `json:"queued_messages,omitzero"` // the number of messages that the job has yet to deliver
 }
 
 // JobRun is a finished attempt to run a job.
@@ -62,6 +64,7 @@ type JobRun struct {
 type JobRequest struct {
 	Action string `json:"action"`        // run, retry, cancel or resume
 	Name   string `json:"name,omitzero"` // the job's name; if omitted, "retry" and "cancel" apply to all failed jobs
+	All    bool   `json:"all,omitzero"`  // "cancel" discards all messages of a delivery job, instead of only the first
 }
 
 // JobResult is the result of a JobRequest.

@@ -2,9 +2,12 @@ package replication
 
 import (
 	"context"
+	"time"
 
 	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -25,4 +28,30 @@ func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Sta
 		all[c.Station] = o.at
 	}
 	return all
+}
+
+// replicaTimeout limits how long AwaitReplica waits.
+const replicaTimeout = 5 * time.Second
+
+// AwaitReplica waits until another station has stored the durable commits of an object that is open on this station. It returns at once
+// if the cluster has no other station. Errors: errs.Unavailable if the object is not open here, or after replicaTimeout.
+func (c *Replicator) AwaitReplica(ctx context.Context, object id.Object) error {
+	if len(c.Registry.Stations()) == 1 {
+		return nil
+	}
+	own := c.objectState(object)
+	if !own.open {
+		return errs.New(errs.Unavailable, "object_moving", "The object %q is moving to another station.", object)
+	}
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
+	defer cancel()
+	for ctx.Err() == nil {
+		timeutil.Sleep(ctx, batchInterval) // commits wait about this long in the queues
+		for station, at := range c.Positions(ctx, object) {
+			if station != c.Station && at.Session == own.at.Session && at.Position >= own.at.Position {
+				return nil
+			}
+		}
+	}
+	return errs.New(errs.Unavailable, "", "No other station has stored the latest changes to %q. Check \"station cluster ls\".", object)
 }

@@ -1,6 +1,7 @@
 package memtable
 
 import (
+	"iter"
 	"strings"
 	"time"
 
@@ -48,6 +49,7 @@ type State struct {
 	history  historyIndex
 
 	historyTombstones int
+	outboxBytes       int64
 }
 
 // NewState returns the state of a stored object.
@@ -105,12 +107,26 @@ func (s *State) reindex(key string, before, after []byte) {
 		s.history.update(key, before, after)
 		return
 	}
+	if keyspace.IsOutbox(key) {
+		s.outboxBytes += rowBytes(key, after) - rowBytes(key, before)
+	}
 	if expiring, ok := strings.CutPrefix(key, keyspace.Expiry); ok {
 		s.moveExpiry(expiring, parseExpiry(before), parseExpiry(after))
 		key = expiring
 	}
 	s.cache.Invalidate(key)
 }
+
+// rowBytes returns the size of a row, or 0 if value is nil.
+func rowBytes(key string, value []byte) int64 {
+	if value == nil {
+		return 0
+	}
+	return Item{Value: value}.Bytes(key)
+}
+
+// OutboxBytes returns the part of Bytes that undelivered messages take up.
+func (s *State) OutboxBytes() int64 { return s.outboxBytes }
 
 // Copy is like Table.Copy, but first adds to the query cache any blocks that the last query found missing. A detached call queries a
 // snapshot, and the blocks that it caches there are discarded with the snapshot. Without this step, a script that queries only after
@@ -119,7 +135,7 @@ func (s *State) Copy() State {
 	if prefix := s.cache.Missed(); prefix != nil {
 		s.Rows(*prefix, time.Now())
 	}
-	c := State{Table: s.Table.Copy(), cache: s.cache.Copy(), history: s.history}
+	c := State{Table: s.Table.Copy(), cache: s.cache.Copy(), history: s.history, outboxBytes: s.outboxBytes}
 	if s.history.byTime != nil {
 		c.history.byTime = s.history.byTime.Copy()
 	}
@@ -133,6 +149,7 @@ func (s *State) Copy() State {
 func (s *State) Adopt(snapshot *State) {
 	s.Table.Adopt(&snapshot.Table)
 	s.expiries, s.cache, s.history = snapshot.expiries, snapshot.cache, snapshot.history
+	s.outboxBytes = snapshot.outboxBytes
 }
 
 // These constants approximate memory use in bytes beyond what Bytes counts, as measured by the kernel's TestWeightMatchesHeap.
@@ -166,6 +183,13 @@ func (s *State) Jobs() jobs.Table {
 func (s *State) Markers() migration.Table {
 	return func(yield func(key string, value []byte) bool) {
 		s.rows.Ascend(keyspace.Migration, func(key string, i Item) bool { return keyspace.IsMigration(key) && yield(key, i.Value) })
+	}
+}
+
+// Prefixed yields the keys with the given prefix in order, including reserved and expired keys. The state must not change meanwhile.
+func (s *State) Prefixed(prefix string) iter.Seq2[string, []byte] {
+	return func(yield func(key string, value []byte) bool) {
+		s.rows.Ascend(prefix, func(key string, i Item) bool { return strings.HasPrefix(key, prefix) && yield(key, i.Value) })
 	}
 }
 

@@ -167,6 +167,22 @@ func JobsReason(object id.Object, count int, since time.Time, title, failure str
 	}
 }
 
+// MessagesReason reports a delivery job whose first message keeps failing or, if gaveUp is set, has failed permanently.
+func MessagesReason(object id.Object, job string, length int, failure string, gaveUp bool) Reason {
+	r := Reason{
+		Kind:    ReasonMessages,
+		Grade:   Warning,
+		Object:  object,
+		Problem: fmt.Sprintf("The queue %q of %s is stuck, with a length of %d. %s", job, object, length, Ended(failure)),
+		Advice: fmt.Sprintf("Fix the receiver and run \"station jobs retry %s\", or discard the first message with "+
+			"\"station jobs cancel %[1]s '%s'\".", object, job),
+	}
+	if gaveUp {
+		r.Grade = Critical
+	}
+	return r
+}
+
 // PausedJobsReason reports an object whose jobs were paused by a restore or an import and have not been resumed.
 func PausedJobsReason(object id.Object) Reason {
 	return Reason{

@@ -29,6 +29,7 @@ var phrases = []struct {
 	{ReasonMigration, "the object %s has an unfinished migration", "%d objects have unfinished migrations"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
 	{ReasonJobs, "a job for %s has failed permanently", "jobs for %d objects have failed permanently"},
+	{ReasonMessages, "messages from %s are stuck", "messages from %d objects are stuck"},
 	{ReasonJobsOff, "jobs are off on %s", "jobs are off on %d stations"},
 	{ReasonPaused, "jobs for %s are paused", "jobs for %d objects are paused"},
 	{ReasonEmails, "emails from %s were not sent", "emails from %d objects were not sent"},

@@ -19,7 +19,7 @@ var jobCommands = []command{
 	{"ls", "output", listJobs},
 	{"run", "", manageJob},
 	{"retry", "", manageJob},
-	{"cancel", "", manageJob},
+	{"cancel", "all", manageJob},
 	{"resume", "all", resumeJobs},
 }
 
@@ -60,7 +60,7 @@ func manageJobOf(c *call, object string) error {
 		return err
 	}
 	var done apitypes.JobResult
-	body := apitypes.JobRequest{Action: c.Name(), Name: c.arg(1)}
+	body := apitypes.JobRequest{Action: c.Name(), Name: c.arg(1), All: c.Name() == "cancel" && c.is("all")}
 	if err := c.do(request{method: http.MethodPost, path: path + "/jobs", json: body}, &done); err != nil {
 		return err
 	}
@@ -143,6 +143,9 @@ func listObjectJobs(c *call) error {
 	}
 	r := cli.NewRows(c.Command, "state", "name", "action", "due", "failures", "duration", "request_id", "error")
 	for _, j := range list.Jobs {
+		if j.QueuedMessages > 0 {
+			j.Action = "deliver " + cli.Counted(j.QueuedMessages, "message", "messages")
+		}
 		r.Add(j.State, j.Name, j.Action, j.Due.String(), fmt.Sprint(j.Failures), "", "", j.Error)
 	}
 	for _, run := range list.RecentRuns {

@@ -28,9 +28,9 @@ function useJobs(id) {
   return state;
 }
 
-async function manageJob(id, action, name) {
+async function manageJob(id, action, name, all) {
   try {
-    const { message, run } = await send(object(id, '/jobs'), 'POST', { action, name });
+    const { message, run } = await send(object(id, '/jobs'), 'POST', { action, name, all });
     toast(message, { isError: run?.state === 'error' });
   } catch (error) {
     toast(error.message, { isError: true });
@@ -48,7 +48,7 @@ const titleOf = ({ name, action }) => (isGeneratedID(name) ? action : name);
 const tones = { failed: 'err', running: 'ok', waiting: '' };
 
 function Job({ id, job, isSchedule }) {
-  const { name, action, state, due, failures, error, payload } = job;
+  const { name, action, state, due, failures, error, payload, queued_messages: queued } = job;
   const title = titleOf(job);
   const [open, setOpen] = useState(false);
   const isFailed = state === 'failed';
@@ -56,19 +56,27 @@ function Job({ id, job, isSchedule }) {
     if (await confirmAction(`Cancel ${title}?`, 'The job will be deleted. This cannot be undone.', 'Cancel job', 'Keep job'))
       manageJob(id, 'cancel', name);
   };
+  const discard = async all => {
+    const what = all ? `all ${title}` : `the first of the ${title}`;
+    if (await confirmAction(`Discard ${what}?`, 'Discarded messages are never delivered. This cannot be undone.', 'Discard', 'Keep'))
+      manageJob(id, 'cancel', name, all);
+  };
   return html`<tr>
       <th scope="row"><button class="link" aria-expanded=${open} onClick=${() => setOpen(!open)}>${title}</button></th>
       <td><span class=${tones[state]}>${isFailed ? 'failed permanently' : state}</span></td>
       <td>${state === 'waiting' && html`<${Due} t=${due} />`}</td>
       <td class="fill">
+        ${queued && `${count(queued, 'message')} queued `}
         ${failures > 0 && html`<span class="err">${count(failures, 'failure')}</span> `}${error && withoutLocation(error)}
       </td>
       <td class="act">
         <div class="row end" hidden=${!can('write')}>
-          ${can('deploy') && html`<button onClick=${() => tryJob(id, name)}>Try</button>`}
+          ${can('deploy') && !queued && html`<button onClick=${() => tryJob(id, name)}>Try</button>`}
           ${isFailed && html`<button onClick=${once(() => manageJob(id, 'retry', name))}>Retry</button>`}
           ${state === 'waiting' && html`<button onClick=${once(() => manageJob(id, 'run', name))}>Run now</button>`}
-          ${state !== 'running' && !isSchedule && html`<button class="danger" onClick=${cancel}>Cancel</button>`}
+          ${state !== 'running' && !isSchedule && !queued && html`<button class="danger" onClick=${cancel}>Cancel</button>`}
+          ${queued && html`<button class="danger" onClick=${() => discard(false)}>Discard first</button>`}
+          ${queued && html`<button class="danger" onClick=${() => discard(true)}>Discard all</button>`}
         </div>
       </td>
     </tr>

@@ -10,8 +10,8 @@ import { Empty, Failure, Loading, useLoad } from './ui.js';
 
 // The URL parameters of each kind have the same names and formats as in the API.
 const parameters = {
-  undo: ['request_id', 'version', 'prefix', 'field', 'since', 'until', 'skip_conflicts'],
-  restore: ['at', 'prefix', 'field', 'with_code', 'skip_conflicts'],
+  undo: ['request_id', 'version', 'prefix', 'field', 'since', 'until', 'skip_conflicts', 'force'],
+  restore: ['at', 'prefix', 'field', 'with_code', 'skip_conflicts', 'force'],
 };
 const repeatable = ['request_id', 'prefix'];
 
@@ -51,6 +51,7 @@ function Narrow({ kind, selection, onEdit, onSubmit }) {
     ${selection.version && html`${time('since', 'Since')}${time('until', 'Until')}`}
     ${kind === 'restore' && can('deploy') && checkbox('with_code', 'Roll back the script')}
     ${checkbox('skip_conflicts', 'Skip conflicts')}
+    ${selection.force && checkbox('force', 'Revert despite messages')}
     <button>Preview</button>
   </form>`;
 }

@@ -1,0 +1,28 @@
+package model
+
+import (
+	"github.com/dbbasic/station/framework/model/messages"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// MessageMethod is the Method of a call that applies a message.
+const MessageMethod = "MESSAGE"
+
+// Message describes the message that a call applies.
+type Message struct {
+	Sender     id.Object
+	Run        string // name of the global function to call
+	ReceiptKey string
+	Number     uint64
+}
+
+// MessageCall returns the call that applies a message at its receiver. The call has the ID of the request that sent the message.
+func MessageCall(sender id.Object, m *messages.Message) Call {
+	return Call{
+		Object:    m.Queue.Receiver(sender),
+		Method:    MessageMethod,
+		RequestID: m.RequestID,
+		Body:      m.Value,
+		Message:   &Message{Sender: sender, Run: m.Run, ReceiptKey: m.ReceiptKey(), Number: m.Number},
+	}
+}
