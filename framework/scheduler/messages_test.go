@@ -112,7 +112,11 @@ func (v luaVM) Call(ctx context.Context, o model.Object, r model.Request) (model
 			}
 		}
 	}
-	return v.VM.Call(ctx, o, r)
+	result, err := v.VM.Call(ctx, o, r)
+	if err == nil && strings.Contains(string(r.Call.Body), "linger") {
+		err = r.Wait(func() { time.Sleep(time.Second) }) // as http.fetch does
+	}
+	return result, err
 }
 
 // post makes one call that sends the messages from to to, each with pad bytes of padding.
@@ -223,6 +227,30 @@ func TestMessagesKeepTheirOrder(t *testing.T) {
 		n.expect("b", "c", numbers(1, 20))
 		n.expectEmpty("a")
 	})
+}
+
+// TestSlowSender checks that a message arrives even if its queue is emptied, or a later message commits, before its own call ends.
+// https://github.com/MassTransit/MassTransit/issues/4996
+func TestSlowSender(t *testing.T) {
+	for overtaken, want := range map[bool]string{false: "1 2 ", true: "1 3 2 "} {
+		withNetwork(t, func(t *testing.T, n *network) {
+			n.before = func(id.Object, int) { time.Sleep(100 * time.Millisecond) }
+			n.boot()
+			n.send("a", "b", "note", 1, 1)
+			time.Sleep(50 * time.Millisecond)
+			slow := make(chan error)
+			const body = `{"receiver":"b","run":"note","from":2,"to":2,"pad":0,"linger":true}`
+			go func() { slow <- n.call("a", "POST", body) }()
+			time.Sleep(500 * time.Millisecond)
+			if overtaken {
+				n.send("a", "b", "note", 3, 3)
+			}
+			n.check(<-slow)
+			time.Sleep(time.Second)
+			n.expect("b", "a", want)
+			n.expectEmpty("a")
+		})
+	}
 }
 
 // https://github.com/MassTransit/MassTransit/issues/5813

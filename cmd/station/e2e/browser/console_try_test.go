@@ -174,3 +174,33 @@ func TestConsoleRunsJobs(t *testing.T) {
 	o.focus("thank") // a job without a name
 	s.Shutdown()
 }
+
+// TestConsoleManagesMessages discards stuck messages, and then forces the undo of the call that sent them.
+func TestConsoleManagesMessages(t *testing.T) {
+	t.Parallel()
+	s := launchSites(t, map[string]string{"shop": `
+		function POST()
+			state.set("order", 1)
+			for _ = 1, 3 do objects.send("stock", "reserve") end
+		end`})
+	post(s, "shop", `{}`, http.StatusNoContent)
+	o := newOperator(t, s.URL)
+	o.open("o/shop/jobs")
+	o.waitForText("3 messages queued")
+	o.waitForText(`There is no object "stock"`)
+	o.checkAccessibility()
+	do(t, o.ctx, chromedp.EmulateViewport(1400, 900))
+	o.press("Discard first")
+	o.press("Discard")
+	o.waitForText("2 messages queued")
+	o.press("Discard all")
+	o.press("Discard")
+	o.waitForText("Discarded 2 messages")
+
+	o.open("o/shop/history/undo?version=1")
+	o.waitForText("sent or applied messages")
+	o.press("Revert this object anyway…")
+	o.press("Change 1 key (1 deleted)")
+	o.waitForText("To reverse this undo")
+	s.Shutdown()
+}
