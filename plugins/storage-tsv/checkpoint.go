@@ -1,6 +1,7 @@
 package storagetsv
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -32,7 +33,10 @@ func (s *Store) checkpoint(sealed []uint64) error {
 	if err := s.dropSegments(sealed); err != nil {
 		return err
 	}
-	return s.maintainLogs(covered)
+	if err := s.maintainLogs(covered); err != nil {
+		return err
+	}
+	return s.forgetRemoved()
 }
 
 // syncTouched syncs the files that the flusher wrote, then the directories whose entries changed, then their parents.
@@ -96,7 +100,7 @@ func (s *Store) writeRows() error {
 		return err
 	}
 	if s.flusher.rows+len(s.flusher.touched) > 2*s.objects.len()+1024 {
-		return s.rewriteRows()
+		return s.rewriteRows(nil)
 	}
 	var b []byte
 	for o := range s.flusher.touched {
@@ -111,12 +115,14 @@ func (s *Store) writeRows() error {
 	return vfs.SyncFile(s.fs, objectsFile)
 }
 
-func (s *Store) rewriteRows() error {
+// rewriteRows replaces objects.tsv with one row for each flushed object, except those in omit.
+func (s *Store) rewriteRows(omit map[*object]bool) error {
+	all := s.objects.all()
+	slices.SortFunc(all, func(a, b *object) int { return cmp.Compare(a.id, b.id) })
 	b := []byte(objectsHeader)
 	rows := 0
-	for _, n := range s.objects.list() {
-		o := s.objects.get(n)
-		if o.flushed.Incarnation == 0 {
+	for _, o := range all {
+		if o.flushed.generation() == (generation{}) || omit[o] {
 			continue
 		}
 		start := len(b)

@@ -37,6 +37,7 @@ type history struct {
 	tick           uint64
 	bytes          map[string]string // file contents by hash
 	renamed        map[string]int    // number of times each file name was replaced
+	removes        bool              // the workload removes objects
 
 	mode         fsyncMode
 	order        []id.Object // the object of each commit, in journal order
@@ -71,6 +72,7 @@ func newHistory() *history {
 // next returns a random valid commit that follows the commits in before.
 func (h *history) next(rnd *rand.Rand, name id.Object, before []storage.Commit) storage.Commit {
 	h.tick++
+	before = lastLife(before)
 	st := hlc.Stamp{Time: hlc.Time(h.tick) << 16, Station: testStation}
 	c := storage.Commit{Object: name, Incarnation: 1, Sequence: uint64(len(before)) + 1, Stamp: st}
 	head := uint64(0)
@@ -79,6 +81,14 @@ func (h *history) next(rnd *rand.Rand, name id.Object, before []storage.Commit) 
 		if b.Version != nil {
 			head = b.Version.Number
 		}
+	}
+	if h.removes {
+		c.Position = h.tick // tells apart commits with the same sequence number
+		c.Absent = h.tick%5 == 0
+		c.Remove = rnd.IntN(9) == 0
+	}
+	if c.Remove {
+		return c
 	}
 	if rnd.IntN(25) == 0 {
 		c.Incarnation++
@@ -114,6 +124,16 @@ func (h *history) next(rnd *rand.Rand, name id.Object, before []storage.Commit) 
 	return c
 }
 
+// lastLife returns the commits after the last removal.
+func lastLife(commits []storage.Commit) []storage.Commit {
+	for i, c := range slices.Backward(commits) {
+		if c.Remove {
+			return commits[i+1:]
+		}
+	}
+	return commits
+}
+
 func version(number uint64, source string) *storage.Version {
 	sum := sha256.Sum256([]byte(source))
 	hash := hex.EncodeToString(sum[:])
@@ -130,7 +150,9 @@ func (h *history) commit(t testing.TB, s *Store, rnd *rand.Rand) {
 			staged[name] = slices.Clone(h.acked[name])
 		}
 		c := h.next(rnd, name, staged[name])
-		h.addFiles(t, s, rnd, &c)
+		if !c.Remove {
+			h.addFiles(t, s, rnd, &c)
+		}
 		staged[name] = append(staged[name], c)
 		batch = append(batch, c)
 	}
@@ -154,44 +176,44 @@ func (h *history) commit(t testing.TB, s *Store, rnd *rand.Rand) {
 // must have survived. verify then updates the history to match.
 func (h *history) verify(t testing.TB, s *Store) {
 	t.Helper()
-	left := map[id.Object]uint64{}
-	total := 0
+	got := map[id.Object]storage.Object{}
 	for _, name := range []id.Object{"o0", "o1", "o2"} {
-		got, err := s.Load(context.Background(), name)
+		o, err := s.Load(context.Background(), name)
 		if err != nil {
 			t.Fatalf("Load: %v", err)
 		}
-		left[name] = got.Sequence
-		total += int(got.Sequence)
+		got[name] = o
+		h.acked[name], h.unknown[name] = slices.Concat(h.acked[name], h.unknown[name]), nil
 	}
 	least := h.acknowledged
 	if h.cut && h.mode != fsyncAlways {
 		least = h.synced
 	}
-	if total < least || total > len(h.order) {
-		t.Fatalf("%d of %d commits survived, want at least %d", total, len(h.order), least)
-	}
-	for _, name := range h.order[:total] {
-		left[name]--
-	}
-	for name, n := range left {
-		if n != 0 {
-			t.Fatalf("the surviving commits are not the first %d in the journal: %s differs by %d", total, name, int64(n))
+	for !h.endsWith(got) {
+		last := len(h.order) - 1
+		if last < least {
+			t.Fatalf("the store does not hold the first %d or more commits in the journal: %+v", least, got)
 		}
+		name := h.order[last]
+		h.order, h.acked[name] = h.order[:last], h.acked[name][:len(h.acked[name])-1]
 	}
-	h.order, h.acknowledged, h.synced, h.cut = h.order[:total], total, min(h.synced, total), false
-	for _, name := range []id.Object{"o0", "o1", "o2"} {
-		got, err := s.Load(context.Background(), name)
-		if err != nil {
-			t.Fatalf("Load: %v", err)
-		}
-		all := append(slices.Clone(h.acked[name]), h.unknown[name]...)
-		all = all[:got.Sequence]
-		h.acked[name], h.unknown[name] = all, nil
-		checkObject(t, name, s, got, all)
-		h.checkFiles(t, name, s, all)
+	h.acknowledged, h.synced, h.cut = len(h.order), min(h.synced, len(h.order)), false
+	for name, o := range got {
+		checkObject(t, name, s, o, h.acked[name])
+		h.checkFiles(t, name, s, h.acked[name])
 	}
 	wantLoss(t, s, "") // a crash is not a loss
+}
+
+// endsWith reports whether each object is at its last commit in h.acked.
+func (h *history) endsWith(objects map[id.Object]storage.Object) bool {
+	for name, o := range objects {
+		commits := lastLife(h.acked[name])
+		if o.Sequence != uint64(len(commits)) || o.Sequence > 0 && o.Position != commits[o.Sequence-1].Position {
+			return false
+		}
+	}
+	return true
 }
 
 // checkObject checks that an object is exactly the result of its commits.
@@ -201,12 +223,13 @@ func checkObject(t testing.TB, name id.Object, s *Store, got storage.Object, com
 	state := map[string]storage.StateChange{}
 	var log []storage.Entry
 	var versions []storage.Version
-	for _, c := range commits {
+	for _, c := range lastLife(commits) {
 		if c.Incarnation != want.Incarnation {
 			clear(state)
 			log, versions, want.Hash, want.Forgotten = nil, nil, "", 0
 		}
 		want.Incarnation, want.Sequence, want.Due = c.Incarnation, c.Sequence, c.Due
+		want.Position, want.Absent = c.Position, c.Absent
 		for _, ch := range c.State {
 			state[ch.Key] = ch
 		}
@@ -404,7 +427,7 @@ func crashRun(t testing.TB, seed uint64, at int, f crashMode, renamed map[string
 	rnd := rand.New(rand.NewPCG(seed, uint64(at)<<2|uint64(f)))
 	work := rand.New(rand.NewPCG(seed, 0)) // the same workload for every crash point
 	h, m := newHistory(), newMemFS()
-	h.renamed, h.mode = renamed, modeOf(seed)
+	h.renamed, h.mode, h.removes = renamed, modeOf(seed), true
 	m.crashAt = at
 	if s := h.start(t, m); s != nil {
 		h.work(t, s, work, m, 25)

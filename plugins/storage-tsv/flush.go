@@ -32,6 +32,7 @@ type flusher struct {
 	purges []*object // objects that wait for a purge
 
 	oversized map[*object]struct{} // objects whose logs will be trimmed at the next checkpoint
+	removed   map[*object]uint64   // removed objects, each with the last journal segment that can hold its commits
 }
 
 // workQueues holds the work queued for the flusher.
@@ -70,7 +71,7 @@ func (q *queue) popLast(n int) []*object {
 	defer q.mu.Unlock()
 	rest := max(len(q.list)-n, 0)
 	list := slices.Clone(q.list[rest:])
-	q.list = q.list[:rest]
+	q.list = slices.Delete(q.list, rest, len(q.list)) // clears the pointers, which would keep removed objects in memory
 	return list
 }
 
@@ -123,6 +124,11 @@ func (s *Store) startFlusher() {
 	s.flusher.purged = s.now()
 	for _, name := range s.objects.list() { // the limit may have been lowered, or a crash may have interrupted a trim
 		s.queues.unchecked.add(s.objects.get(name))
+	}
+	for _, o := range s.objects.all() {
+		if !o.tip.exists() {
+			s.flusher.removed[o] = s.journal.Last
+		}
 	}
 	if s.manual {
 		return
@@ -312,7 +318,11 @@ func (s *Store) drainDirty() ([]dirty, error) {
 		o.mu.Lock()
 		o.queued = false
 		o.mu.Unlock()
-		list = append(list, dirty{o, o.snapshot()})
+		v := o.snapshot()
+		if !v.exists() {
+			s.flusher.removed[o] = s.journal.Last
+		}
+		list = append(list, dirty{o, v})
 	}
 	return list, nil
 }
@@ -357,10 +367,15 @@ func (s *Store) flushObject(o *object, v view) error {
 		if err := s.wipe(o, older, v.pending); err != nil {
 			return err
 		}
-		o.steps, o.log, o.sizes = [4]int{}, nil, tableSizes{}
+		o.steps, o.log, o.removedLog, o.sizes = [4]int{}, nil, nil, tableSizes{}
 		o.mu.Lock()
-		o.held = v.Incarnation // set before writing, so that a retry does not wipe this attempt's data
+		o.held = v.generation() // set before writing, so that a retry does not wipe this attempt's data
 		o.mu.Unlock()
+	}
+	if !v.exists() {
+		if err := s.removeFolders(o); err != nil {
+			return err
+		}
 	}
 	older := v.all - len(v.pending)
 	// The log must come last, because readers assume that pending log lines are not in the file yet.

@@ -114,7 +114,7 @@ func commitRange(t testing.TB, s *Store, name id.Object, a, b uint64) {
 
 // linesOf returns the journal encoding of a commit.
 func linesOf(c *storage.Commit) []byte {
-	return journal.Append(nil, c, logLines(c.Entries))
+	return journal.Append(nil, c, 0, logLines(c.Entries))
 }
 
 // numberedCommit returns commit n of an object. It sets the keys "n" and "k<n>", and logs one entry.

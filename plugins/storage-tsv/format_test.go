@@ -12,14 +12,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// formatDue holds the due times of the objects in testdata/format-4. The journal holds commits for "written" and "done".
-var formatDue = map[id.Object]uint64{"copy": storage.Held, "rests": 1766492872000000, "written": 1766579272000000, "done": 0}
+// formatDue holds the due times of the objects in testdata/format-5. The journal holds commits for "written" and "done".
+// The folder also has a row for "cart:2", which was removed.
+var formatDue = map[id.Object]uint64{
+	"copy": storage.Held, "rests": 1766492872000000, "written": 1766579272000000, "done": 0, "cart:1": 7,
+}
 
-// TestFormat4 opens a checked-in format 4 folder whose objects have due times.
-func TestFormat4(t *testing.T) {
+// TestFormat5 opens a checked-in format 5 folder whose objects have due times.
+func TestFormat5(t *testing.T) {
 	f := newFolder(t)
 	parent := filepath.Dir(f.config.DataDir)
-	if err := errors.Join(os.MkdirAll(parent, 0o700), os.CopyFS(f.config.DataDir, os.DirFS("testdata/format-4"))); err != nil {
+	if err := errors.Join(os.MkdirAll(parent, 0o700), os.CopyFS(f.config.DataDir, os.DirFS("testdata/format-5"))); err != nil {
 		t.Fatal(err)
 	}
 	for _, from := range []string{"the journal", "the files alone"} {
@@ -54,7 +57,7 @@ func TestDueFormat(t *testing.T) {
 	} {
 		want.Object, want.Incarnation, want.Sequence = "a", 1, 9
 		got, ok := parseRow(bytes.Split([]byte(row(head)), []byte{'\t'}))
-		if !ok || got.tip != (tip{want, 5}) {
+		if !ok || got.tip != (tip{ObjectInfo: want, high: 5}) {
 			t.Errorf("%q parses as %+v, %v", head, got, ok)
 		}
 		if b := appendRow(nil, &got); string(b) != row(head) {

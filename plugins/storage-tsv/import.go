@@ -6,8 +6,6 @@ import (
 	"errors"
 	"io"
 	"path"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/dbbasic/station/plugins/storage-tsv/logfile"
@@ -23,8 +21,8 @@ import (
 // committed by syncing the object's row in objects.tsv, after which the folders are renamed into place.
 //
 // The marker file incoming/{id} exists from before the first write until after the last rename. At startup, the store finishes
-// a marked import if its row exists, and rolls the import back otherwise. The marker holds the sequence number of the deleted
-// object that the import replaces; the imported row has a higher sequence number.
+// a marked import if its row exists, and rolls the import back otherwise. The marker holds the sequence number and life of
+// the deleted or removed object that the import replaces; the imported row has the same life and a higher sequence number.
 
 func (k kind) importDir(name id.Object) string { return k.folder() + "/.import-" + string(name) }
 
@@ -42,10 +40,12 @@ func (s *Store) Import(ctx context.Context, name id.Object, r io.Reader) (storag
 	in := &importer{ctx: ctx, s: s, name: name, newest: logfile.NoTime}
 	in.before = s.objects.get(name)
 	if in.before != nil {
-		in.beforeInfo = in.before.snapshot().ObjectInfo
+		v := in.before.snapshot()
+		in.beforeInfo, in.tip.life = v.ObjectInfo, v.life
 	}
 	read := func() error { return archive.Read(r, in) }
-	for _, step := range []func() error{in.prepare, read, in.syncFiles, in.awaitFlusher, in.commit} {
+	// syncFiles follows awaitFlusher, because it also makes the removal of the previous object's folders durable.
+	for _, step := range []func() error{in.prepare, read, in.awaitFlusher, in.syncFiles, in.commit} {
 		if err := step(); err != nil {
 			return storage.ObjectInfo{}, in.failed(err)
 		}
@@ -94,7 +94,7 @@ type importer struct {
 	s    *Store
 	name id.Object
 
-	before     *object            // deleted object that the import replaces, or nil
+	before     *object            // deleted or removed object that the import replaces, or nil
 	beforeInfo storage.ObjectInfo // metadata of the deleted object being replaced
 
 	tip    tip
@@ -146,7 +146,7 @@ func (in *importer) prepare() error {
 	if err := in.s.fs.Mkdir("incoming"); err != nil {
 		return err
 	}
-	if err := in.write(importMarker(in.name), strings.NewReader(strconv.FormatUint(in.beforeInfo.Sequence, 10))); err != nil {
+	if err := in.write(importMarker(in.name), bytes.NewReader(appendInLife(nil, in.beforeInfo.Sequence, in.tip.life))); err != nil {
 		return err
 	}
 	if err := errors.Join(in.s.fs.SyncDir("incoming"), in.s.fs.SyncDir(".")); err != nil {

@@ -185,7 +185,8 @@ const (
 func (s *Store) maintainLogs(covered []*object) error {
 	defer clear(s.flusher.oversized) // after a failure, the next write to the log triggers a retry
 	written := len(covered)
-	if ids := s.objects.list(); s.logRetention > 0 {
+	if s.logRetention > 0 {
+		ids := s.objects.list()
 		for range min(len(ids), len(ids)/sweepShare+sweepMin) {
 			s.flusher.swept = (s.flusher.swept + 1) % len(ids)
 			covered = append(covered, s.objects.get(ids[s.flusher.swept]))

@@ -27,10 +27,10 @@ var lossesTable = table{name: "losses.tsv", header: "object\tincarnation\tfile\t
 // maxNamed is the number of an object's losses that Losses describes.
 const maxNamed = 10
 
-// owner identifies the incarnation that a file belongs to. It is zero for the files that all objects share.
+// owner identifies the generation that a file belongs to. It is zero for the files that all objects share.
 type owner struct {
-	object      id.Object
-	incarnation uint64
+	object     id.Object
+	generation generation
 }
 
 // loss describes the first damage that was found in a file.
@@ -86,6 +86,9 @@ func (l *losses) keepAccepted(of owner, unreadable map[string]bool) {
 func (s *Store) noteLoss(of owner, file string, status lossStatus, what string) {
 	s.losses.mu.Lock()
 	defer s.losses.mu.Unlock()
+	if of.object != "" && s.objects.get(of.object) == nil {
+		return // a reader has outlived a removed object
+	}
 	old, known := s.losses.byOwner[of][file]
 	if known && (old.status != acceptedContent || old.what == what) {
 		return
@@ -117,17 +120,33 @@ func (s *Store) saveLosses() error {
 	return s.writeLosses()
 }
 
+// ended reports whether an object has been deleted or removed since the given generation.
+func (s *Store) ended(of owner) bool {
+	return s.object(of.object).snapshot().generation().after(of.generation)
+}
+
+// dropEndedLosses durably drops the records of the generations that have ended.
+func (s *Store) dropEndedLosses() error {
+	s.losses.mu.Lock()
+	for of := range s.losses.byOwner {
+		s.losses.unsaved = s.losses.unsaved || s.ended(of)
+	}
+	s.losses.mu.Unlock()
+	return s.saveLosses()
+}
+
 // writeLosses rewrites losses.tsv without the incarnations that have ended. The caller holds s.losses.mu.
 func (s *Store) writeLosses() error {
 	var lines []string
 	for of, files := range s.losses.byOwner {
-		if s.object(of.object).snapshot().Incarnation > of.incarnation {
+		if s.ended(of) {
 			delete(s.losses.byOwner, of)
 			continue
 		}
+		incarnation := appendInLife(nil, of.generation.incarnation, of.generation.life)
 		for file, l := range files {
-			line := fmt.Appendf(nil, "%s\t%d\t%s\t%s\t%s\t%s",
-				of.object, of.incarnation, text.Append(nil, file), text.AppendTime(nil, l.time), l.status, text.Append(nil, l.what))
+			line := fmt.Appendf(nil, "%s\t%s\t%s\t%s\t%s\t%s",
+				of.object, incarnation, text.Append(nil, file), text.AppendTime(nil, l.time), l.status, text.Append(nil, l.what))
 			lines = append(lines, string(text.Seal(line, 0)))
 		}
 	}
@@ -145,13 +164,14 @@ func (s *Store) readLosses() error {
 		return nil
 	}
 	return vfs.UnlessMissing(s.eachRow(t, false, func(r row) (bool, error) {
-		incarnation, ok1 := text.ParseNumber(r.cols[1])
+		incarnation, life, ok1 := parseInLife(r.cols[1])
 		file, ok2 := text.Parse(r.cols[2])
 		found, ok3 := text.ParseTime(r.cols[3])
 		what, ok4 := text.Parse(r.cols[5])
 		ok := ok1 && ok2 && ok3 && ok4
 		if ok {
-			s.losses.put(owner{id.Object(r.cols[0]), incarnation}, string(file), loss{found, lossStatus(r.cols[4]), string(what)})
+			of := owner{id.Object(r.cols[0]), generation{life, incarnation}}
+			s.losses.put(of, string(file), loss{found, lossStatus(r.cols[4]), string(what)})
 		}
 		return ok, nil
 	}))
@@ -194,7 +214,7 @@ func (s *Store) Losses(context.Context) (list []storage.Loss, err error) {
 func (s *Store) unresolved(only id.Object) (list []owner) {
 	for of, files := range s.losses.byOwner {
 		open := slices.ContainsFunc(slices.Collect(maps.Values(files)), func(l loss) bool { return l.status != acceptedContent })
-		if open && (only == "" || only == of.object) && s.object(of.object).snapshot().Incarnation <= of.incarnation {
+		if open && (only == "" || only == of.object) && !s.ended(of) {
 			list = append(list, of)
 		}
 	}

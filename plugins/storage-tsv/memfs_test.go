@@ -132,6 +132,9 @@ func (m *memFS) Remove(name string) error {
 	if m.find(name) == nil {
 		return missing(name)
 	}
+	if len(m.find(name).names) > 0 {
+		return &fs.PathError{Op: "remove", Path: name, Err: syscall.ENOTEMPTY}
+	}
 	if err, _ := m.step("remove", name); err != nil {
 		return err
 	}

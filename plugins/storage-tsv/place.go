@@ -75,12 +75,12 @@ func (in *importer) commit() error {
 	}
 	s.journalMu.Lock()
 	defer s.journalMu.Unlock()
+	s.objects.mu.Lock()
 	o.mu.Lock()
-	o.tip, o.held, o.own, o.flushed, o.log = in.tip, in.tip.Incarnation, max(in.own, o.own), in.tip, nil
+	s.objects.setTip(o, in.tip)
+	o.held, o.own, o.flushed, o.log = in.tip.generation(), max(in.own, o.own), in.tip, nil
 	o.mu.Unlock()
-	if in.before == nil {
-		s.objects.add(o)
-	}
+	s.objects.mu.Unlock()
 	s.queues.unchecked.add(o)
 	s.queues.wake(false)
 	s.observe(max(in.tip.high, hlc.Time(s.high.Load())))
@@ -144,8 +144,8 @@ func (s *Store) finishImports() error {
 		if err != nil {
 			return err
 		}
-		before, _ := text.ParseNumber(marker) // 0 if the object did not exist
-		if o := s.objects.get(name); o == nil || o.tip.Sequence <= before {
+		before, life, _ := parseInLife(marker) // 0 if the object did not exist
+		if o := s.objects.get(name); o == nil || o.tip.life < life || o.tip.Sequence <= before {
 			err = s.dropImport(name)
 			s.log.Warn("rolled back an interrupted import", "object", name, "error", err)
 		} else {

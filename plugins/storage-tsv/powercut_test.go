@@ -117,7 +117,7 @@ func rewrittenRowsAreDurable(t testing.TB) {
 	// A merge appends a row to the rewritten file, although no segment has been removed since.
 	o := s.objects.get("a")
 	o.purging = true
-	if err := errors.Join(s.rewriteRows(), s.mergeObject(o)); err != nil {
+	if err := errors.Join(s.rewriteRows(nil), s.mergeObject(o)); err != nil {
 		t.Fatal(err)
 	}
 	s = memStore(t, m.after(lost, nil), &fatalErr)

@@ -20,30 +20,6 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// Objects implements storage.Storage. It does no I/O.
-func (s *Store) Objects(_ context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error) {
-	if err := s.enter(); err != nil {
-		return nil, err
-	}
-	defer s.leave()
-	if err := storage.CheckLimit(q.Limit); err != nil {
-		return nil, err
-	}
-	ids := s.objects.list()
-	i, _ := slices.BinarySearch(ids, max(q.After, id.Object(q.Prefix)))
-	var list []storage.ObjectInfo
-	for ; i < len(ids) && len(list) < q.Limit; i++ {
-		if ids[i] <= q.After {
-			continue
-		}
-		if !strings.HasPrefix(string(ids[i]), q.Prefix) {
-			break
-		}
-		list = append(list, s.objects.get(ids[i]).snapshot().ObjectInfo)
-	}
-	return list, nil
-}
-
 // Sizes implements storage.Storage.
 func (s *Store) Sizes(ctx context.Context, names []id.Object) ([]int64, error) {
 	if len(names) > storage.MaxPage {
@@ -69,7 +45,11 @@ func (s *Store) Sizes(ctx context.Context, names []id.Object) ([]int64, error) {
 func (s *Store) size(o *object) (size int64, err error) {
 	o.files.Lock()
 	defer o.files.Unlock()
-	for _, c := range o.snapshot().pending {
+	v := o.snapshot()
+	if !v.exists() {
+		return 0, nil
+	}
+	for _, c := range v.pending {
 		for i := range c.state {
 			size += int64(len(c.state[i].Key) + len(c.state[i].Value))
 		}
@@ -93,7 +73,7 @@ func (s *Store) object(name id.Object) *object {
 	if o := s.objects.get(name); o != nil {
 		return o
 	}
-	o := &object{id: name, held: 1} // differs from the tip's incarnation, so no files are read
+	o := &object{id: name}
 	o.tip.Object = name
 	return o
 }
@@ -191,7 +171,7 @@ func (s *Store) Version(_ context.Context, name id.Object, number uint64) (stora
 }
 
 func (s *Store) readVersion(o *object, number uint64) (v storage.Version, err error) {
-	incarnation := o.snapshot().Incarnation
+	of := o.snapshot().generation()
 	list, err := s.versionLines(o, number+1, 1)
 	if err != nil {
 		return v, err
@@ -202,7 +182,7 @@ func (s *Store) readVersion(o *object, number uint64) (v storage.Version, err er
 			v.Text = slices.Clone(v.Text)
 			return v, nil
 		}
-		v.Text, err = s.versionText(o, incarnation, &v)
+		v.Text, err = s.versionText(o, of, &v)
 		if !errors.Is(err, errGone) {
 			return v, err
 		}
@@ -210,19 +190,19 @@ func (s *Store) readVersion(o *object, number uint64) (v storage.Version, err er
 	return v, errs.New(errs.NotFound, "", "Object %q has no version %d.", o.id, number)
 }
 
-// versionText reads a version's source in the given incarnation. On a hash mismatch, it returns errGone if the incarnation
+// versionText reads a version's source in the given generation. On a hash mismatch, it returns errGone if the generation
 // has ended; otherwise it reports the damage and returns errs.Corrupt.
-func (s *Store) versionText(o *object, incarnation uint64, v *storage.Version) ([]byte, error) {
+func (s *Store) versionText(o *object, of generation, v *storage.Version) ([]byte, error) {
 	name := versionPath(o, v.Number)
 	b, err := vfs.ReadAll(s.fs, name)
 	if err != nil || storage.Hash(b) == v.Hash {
 		return b, err
 	}
-	if o.snapshot().Incarnation != incarnation { // wiped between the two reads
+	if o.snapshot().generation() != of { // wiped between the two reads
 		return nil, errGone
 	}
 	s.reportBadContent(o, versionKind, name, "it has an unexpected hash, "+storage.Hash(b))
-	s.noteLoss(owner{o.id, incarnation}, name, lostContent, fmt.Sprintf("the source of version %d is missing or damaged", v.Number))
+	s.noteLoss(owner{o.id, of}, name, lostContent, fmt.Sprintf("the source of version %d is missing or damaged", v.Number))
 	return nil, errs.New(errs.Corrupt, "", "Version %d of object %q is damaged: %s does not match its hash.", v.Number, o.id, name)
 }
 
@@ -359,7 +339,7 @@ type reader struct {
 
 // fileReader returns a reader for a file, starting at offset from. c is nil if the content is missing.
 func (s *Store) fileReader(o *object, g *storage.File, c vfs.File, from int64) (io.ReadCloser, error) {
-	of := owner{o.id, o.snapshot().Incarnation}
+	of := owner{o.id, o.snapshot().generation()}
 	r := &reader{s: s, object: o.id, f: c, at: from, size: g.Size, want: g.Hash, corrupt: func(why string) error {
 		s.reportBadContent(o, fileKind, o.filePath(g.Name), why)
 		s.noteLoss(of, o.filePath(g.Name), lostContent,

@@ -152,7 +152,7 @@ func (s *Store) scrubUnsynced(o *object) error {
 func (s *Store) shrink(o *object, at slot, size int64) error {
 	s.rowsMu.Lock()
 	defer s.rowsMu.Unlock()
-	if r := o.row; r.Incarnation == o.held && r.sizes[at] > size {
+	if r := o.row; r.generation() == o.held && r.sizes[at] > size {
 		copy(r.sizes[:recent], o.sizes[:]) // a merge has synced these files, which may hold the table's lines now
 		r.sizes[at] = size
 		if _, _, err := s.appendLines(objectsTable, text.Seal(appendRow(nil, &r), 0)); err != nil {

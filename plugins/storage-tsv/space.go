@@ -85,9 +85,12 @@ func (s *Store) growBallast() {
 	}
 }
 
-// onlyDeletes reports whether c deletes an object, or deletes keys or files without setting any. The station's own keys, which
+// onlyDeletes reports whether c deletes or removes an object, or deletes keys or files without setting any. The station's own keys, which
 // start with a zero byte, may be set, because a deletion adds to the history. A commit that changes only such keys must mostly delete.
 func (t *tip) onlyDeletes(c *storage.Commit) bool {
+	if c.Remove {
+		return true
+	}
 	if c.Version != nil {
 		return c.Version.Hash == t.Hash // the station stores the script once more before it deletes an object
 	}

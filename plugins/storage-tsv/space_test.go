@@ -76,7 +76,8 @@ func TestDeleteOnFullDisk(t *testing.T) {
 				{Key: "n", Deleted: true, Stamp: c.Stamp},
 			}
 		},
-		"object": func(c *storage.Commit) { c.Incarnation++ },
+		"object":  func(c *storage.Commit) { c.Incarnation++ },
+		"removal": func(c *storage.Commit) { c.Remove, c.Entries = true, nil },
 	} {
 		for _, restart := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s,restart=%v", name, restart), func(t *testing.T) {

@@ -56,7 +56,7 @@ func (s *Store) readJournal() error {
 	}
 	// The rows just read may exist only in the page cache. Make them durable now, because a checkpoint assumes that
 	// they are on disk when it removes journal segments.
-	return s.rewriteRows()
+	return s.rewriteRows(nil)
 }
 
 // Damage implements journal.Reader.
@@ -81,7 +81,7 @@ func (r *replay) Missing(name string) error {
 
 // Apply marks a commit as pending unless it is known to be in the object's files already. Gaps in the sequence numbers
 // are allowed, because journal damage can cause them.
-func (r *replay) Apply(c *storage.Commit) error {
+func (r *replay) Apply(c *storage.Commit, life uint64) error {
 	s := r.s
 	if err := storage.CheckCommit(c); err != nil {
 		return err
@@ -93,25 +93,26 @@ func (r *replay) Apply(c *storage.Commit) error {
 		}
 	}
 	r.boot = max(r.boot, namedBoot(c, s.station))
-	o := s.objects.get(c.Object)
-	if o != nil && (c.Sequence <= o.tip.Sequence || c.Incarnation < o.tip.Incarnation) {
+	o, of := s.object(c.Object), generation{life, c.Incarnation}
+	g := staged{tip: o.tip}
+	if g.tip.generation().after(of) || life == g.tip.life && c.Sequence <= g.tip.Sequence {
 		return nil
 	}
-	if o == nil {
-		o = &object{id: c.Object, held: c.Incarnation}
-		s.objects.add(o)
+	removed := g.tip.life > 0 && !g.tip.exists()
+	if g.tip.Sequence == 0 && !removed { // keep the files and the newest version of an object whose row was lost
+		o.held, g.tip.life, g.tip.Incarnation = of, life, c.Incarnation
 	}
-	if o.tip.Sequence == 0 { // keep the files and the newest version of an object whose row was lost
-		o.held, o.tip.Incarnation = c.Incarnation, c.Incarnation
+	if life > g.tip.life { // the removal was lost from the journal
+		g.tip.startLife(life)
 	}
-	if c.Sequence != o.tip.Sequence+1 {
-		s.log.Warn("commits are missing from the journal", "object", c.Object, "from", o.tip.Sequence+1, "to", c.Sequence-1)
-		s.noteLoss(owner{o.id, c.Incarnation}, "journal", lostLines,
-			fmt.Sprintf("commits %d to %d are missing from the journal", o.tip.Sequence+1, c.Sequence-1))
+	if c.Sequence != g.tip.Sequence+1 {
+		s.log.Warn("commits are missing from the journal", "object", c.Object, "from", g.tip.Sequence+1, "to", c.Sequence-1)
+		s.objects.setTip(o, g.tip) // noteLoss ignores unknown objects
+		s.noteLoss(owner{o.id, of}, "journal", lostLines,
+			fmt.Sprintf("commits %d to %d are missing from the journal", g.tip.Sequence+1, c.Sequence-1))
 	}
-	g := staged{tip: o.tip}
 	g.apply(c, s.station, 0)
-	o.tip = g.tip
+	s.objects.setTip(o, g.tip)
 	o.pending = append(o.pending, g.changes...)
 	if !o.queued {
 		o.queued = true

@@ -20,7 +20,7 @@ const (
 	stationFile   = "station.tsv"
 	stationHeader = "name\tvalue\tcrc\n"
 	objectsFile   = "objects.tsv"
-	formatVersion = 4 // formats 1 to 3 were never released
+	formatVersion = 5 // formats 1 to 4 were never released
 )
 
 var objectsTable = table{name: objectsFile, header: objectsHeader, columns: objectsColumns}
@@ -198,7 +198,7 @@ func (s *Store) rebuildRows(lost bool) error {
 		}
 	}
 	s.rows = uint64(s.objects.len())
-	return s.rewriteRows()
+	return s.rewriteRows(nil)
 }
 
 // expectTables makes a rebuilt row require the tables that the object has now. Their synced size is unknown, so it promises a byte.
@@ -215,9 +215,10 @@ func (s *Store) place(t objectRow) *object {
 	o := s.objects.get(t.Object)
 	if o == nil {
 		o = &object{id: t.Object}
-		s.objects.add(o)
 	}
-	o.tip, o.flushed, o.held = t.tip, t.tip, t.Incarnation
+	t.Object = o.id // shares the string
+	s.objects.setTip(o, t.tip)
+	o.flushed, o.held = t.tip, t.generation()
 	o.row, o.sizes = t, t.sizes
 	s.observe(t.high)
 	return o
@@ -243,10 +244,11 @@ func (s *Store) rebuildFromFiles() error {
 					continue // the folder has only uncommitted uploads
 				}
 			}
-			o := s.objects.get(name)
-			if o == nil {
+			o := s.object(name)
+			if !o.tip.exists() { // the folders of a removed object were gone before its row was written
 				s.log.Warn("row is missing from objects.tsv; rebuilding it from the object's files", "object", n)
-				o = s.place(objectRow{tip: tip{ObjectInfo: storage.ObjectInfo{Object: name, Incarnation: 1, Due: lostDue}}})
+				info := storage.ObjectInfo{Object: name, Incarnation: 1, Due: lostDue}
+				o = s.place(objectRow{tip: tip{ObjectInfo: info, high: o.tip.high, life: o.tip.life}})
 			}
 			if err := s.rebuildHead(o); isFileError(err) {
 				s.log.Error("cannot read the object's versions to rebuild its row", "object", n, "error", err)

@@ -13,7 +13,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,7 +71,7 @@ type Store struct {
 	station id.Station
 	boot    uint64
 	high    atomic.Uint64 // highest stamp time seen, as an hlc.Time
-	rows    uint64        // number of objects in objects.tsv at startup
+	rows    uint64        // minimum number of objects in objects.tsv; guarded by rowsMu
 
 	objects directory
 
@@ -112,6 +111,8 @@ func New(log *slog.Logger, version string) *Store {
 		journal:      journal.Journal{Options: journal.Options{Syncs: plugin.NewDurations()}},
 		damage:       damage{seen: map[string]map[int64]bool{}},
 		losses:       losses{byOwner: map[owner]map[string]loss{}},
+		objects:      newDirectory(),
+		flusher:      flusher{removed: map[*object]uint64{}},
 		importing:    map[id.Object]bool{},
 		uploads:      uploads{byID: map[string]*uploadState{}, held: map[id.Object]int64{}, ready: map[id.Object]bool{}},
 		openFS:       vfs.Open,
@@ -271,7 +272,7 @@ func (s *Store) Close(context.Context) error {
 	var err error
 	if !s.dead.Load() {
 		err = errors.Join(s.round(true), s.dropUploads(func(*uploadState) bool { return true }))
-		if rows := uint64(s.objects.len()); err == nil && rows > s.rows { // so that the next startup notices if the new rows disappear
+		if rows := s.countRows(); err == nil && rows > s.rows { // so that the next startup notices if the new rows disappear
 			s.rows = rows
 			err = s.writeStation()
 		}
@@ -299,47 +300,6 @@ func (s *Store) observe(t hlc.Time) {
 	if uint64(t) > s.high.Load() {
 		s.high.Store(uint64(t))
 	}
-}
-
-// directory is the in-memory index of a store's objects.
-type directory struct {
-	mu     sync.RWMutex
-	byID   map[id.Object]*object
-	sorted []id.Object
-	fresh  []id.Object // not yet merged into sorted
-}
-
-func (d *directory) get(o id.Object) *object {
-	d.mu.RLock()
-	defer d.mu.RUnlock()
-	return d.byID[o]
-}
-
-func (d *directory) add(o *object) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.byID == nil {
-		d.byID = map[id.Object]*object{}
-	}
-	d.byID[o.id] = o
-	d.fresh = append(d.fresh, o.id)
-}
-
-func (d *directory) len() int {
-	d.mu.RLock()
-	defer d.mu.RUnlock()
-	return len(d.byID)
-}
-
-// list returns the sorted object IDs. The returned slice is never modified.
-func (d *directory) list() []id.Object {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.fresh) > 0 {
-		d.sorted, d.fresh = slices.Concat(d.sorted, d.fresh), nil
-		slices.Sort(d.sorted)
-	}
-	return d.sorted
 }
 
 // fsyncMode determines when the journal is synced. In every mode, a commit is durable in the journal before it is
@@ -390,7 +350,7 @@ func (s *Store) opened(took time.Duration) {
 	if s.logRetention > 0 {
 		retention = s.logRetention.String()
 	}
-	found := []any{"path", s.dir, "boot", s.boot, "objects", s.objects.len()}
+	found := []any{"path", s.dir, "boot", s.boot, "objects", s.objects.liveLen()}
 	for _, f := range []struct {
 		name  string
 		count int64
@@ -433,7 +393,7 @@ func (s *Store) Metrics(context.Context) []plugin.Metric {
 			Name:    "objects",
 			Help:    "Number of objects in storage, including modules and deleted objects.",
 			Type:    plugin.Gauge,
-			Samples: plugin.One(float64(s.objects.len())),
+			Samples: plugin.One(float64(s.objects.liveLen())),
 		},
 	}
 }

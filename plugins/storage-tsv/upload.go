@@ -71,6 +71,18 @@ func (u *uploads) forget(upload string) {
 	}
 }
 
+// has reports whether an object has any uploads.
+func (u *uploads) has(name id.Object) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, p := range u.byID {
+		if p.object == name {
+			return true
+		}
+	}
+	return false
+}
+
 // uploadID returns the ID of the nth upload of a boot. Boot numbers increase, so IDs are unique and uploads from
 // earlier runs are recognizable.
 func uploadID(boot, n uint64) string { return fmt.Sprintf("%d-%d", boot, n) }
@@ -225,6 +237,9 @@ func (s *Store) removeUpload(o id.Object, upload string) error {
 		return nil // the upload will be removed after a restart
 	}
 	err := vfs.UnlessMissing(s.fs.Remove(uploadPath(o, upload)))
+	if err == nil && !s.object(o).snapshot().exists() { // nothing else would remove the folder
+		err = s.removeFilesFolder(o)
+	}
 	if err != nil {
 		s.log.Error("cannot remove upload", "file", uploadPath(o, upload), "error", err)
 	}

@@ -225,7 +225,7 @@ func TextName(file, name string) (string, error) {
 	if !shared {
 		return name, nil
 	}
-	if _, err := id.ParseObject(string(ModuleID(module))); err != nil {
+	if object, err := id.ParseObject(string(ModuleID(module))); err != nil || object.IsInstance() {
 		return "", fmt.Errorf("the path '%s' is in lib, so it can contain only a-z, 0-9, '_', '-' and '.': rename the file", shown)
 	}
 	if !IsText(module) {

@@ -21,6 +21,9 @@ func Name(name string) (object id.Object, module string, err error) {
 		module = ""
 	}
 	object, err = id.ParseObject(strings.ReplaceAll(bare, "/", "_"))
+	if object.IsInstance() {
+		return "", module, errors.New("a file name cannot contain a colon, which is reserved for the IDs of instances")
+	}
 	if reserved.Is(object) {
 		object, err = "", reserved.Check(object)
 	}

@@ -82,7 +82,7 @@ type Writer interface {
 	Delete(key []byte) error
 }
 
-// Prefetcher is an optional interface for a Writer whose reads are slow, for example because they cross a network.
+// Prefetcher is an optional interface for a Reader or Writer whose reads are slow, for example because they cross a network.
 type Prefetcher interface {
 	// Prefetch announces that Get is about to be called for each key, so that the database can read them all at once. It
 	// must not change what Get returns.

@@ -174,7 +174,7 @@ func (s *subject) must(batch ...storage.Commit) {
 		if err != nil {
 			s.Fatalf("commit %d of %d (%s %d): %v", i, len(batch), batch[i].Object, batch[i].Sequence, err)
 		}
-		s.model[batch[i].Object] = append(s.model[batch[i].Object], batch[i])
+		s.model.apply(batch[i])
 	}
 }
 

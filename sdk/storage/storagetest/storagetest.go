@@ -73,6 +73,10 @@ var checks = []check{
 	{"TombstoneExpiry", checkTombstoneExpiry},
 	{"Sessions", checkSessions},
 	{"Due", checkDue},
+	{"DueIndex", checkDueIndex},
+	{"Instances", checkInstances},
+	{"Remove", checkRemove},
+	{"RemoveWithStreams", checkRemoveWithStreams},
 	{"InvalidCommits", checkInvalid},
 	{"ConcurrentReads", checkConcurrent},
 	{"CallerOwnsSlices", checkOwnership},
@@ -202,6 +206,8 @@ func checkClosed(s *subject) {
 	_, state := s.State(s.ctx, storage.StateQuery{Object: "a", Limit: 1})
 	_, logs := s.Logs(s.ctx, storage.LogsQuery{Object: "a", Limit: 1})
 	_, objects := s.Objects(s.ctx, storage.ObjectsQuery{Limit: 1})
+	_, due := s.Due(s.ctx, storage.DueQuery{Limit: 1})
+	_, instances := s.Instances(s.ctx, "a")
 	_, sizes := s.Sizes(s.ctx, []id.Object{"a"})
 	_, export := s.Export(s.ctx, "a")
 	_, imported := s.Import(s.ctx, "b", strings.NewReader(""))
@@ -213,7 +219,7 @@ func checkClosed(s *subject) {
 	_, _, file := s.ReadFile(s.ctx, "a", "f", 0)
 	for what, err := range map[string]error{
 		"Commit": results[0], "second commit in a batch": results[1], "Boot": boot, "Load": load,
-		"State": state, "Logs": logs, "Objects": objects, "Sizes": sizes,
+		"State": state, "Logs": logs, "Objects": objects, "Sizes": sizes, "Due": due, "Instances": instances,
 		"Export": export, "Import": imported, "Versions": versions, "Version": version, "WriteFile": write, "ReadUpload": upload,
 		"DropUpload": s.DropUpload(s.ctx, "a", "1-1"), "Files": files, "ReadFile": file,
 	} {

@@ -1,0 +1,150 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/text"
+)
+
+// This file maintains the rows that are derived from the object records. See "Indexes" in DESIGN.md.
+
+// duePrefix is the number of bytes before the object ID in a dueKey.
+const duePrefix = 1 + 8
+
+func dueKey(due uint64, o id.Object) []byte {
+	return append(binary.BigEndian.AppendUint64([]byte{dueTable}, due), o...)
+}
+
+func countKey(script id.Object) []byte { return key(countTable, string(script)) }
+
+// putRecord stores an object's record, or deletes it if the object has no commits. It also moves the object in the due index.
+func putRecord(w Writer, o id.Object, storedDue uint64, rec *record) (err error) {
+	if storedDue != rec.Due && storedDue != 0 {
+		err = w.Delete(dueKey(storedDue, o))
+	}
+	if storedDue != rec.Due && rec.Due != 0 {
+		err = cmp.Or(err, w.Put(dueKey(rec.Due, o), []byte("1")))
+	}
+	if rec.Sequence == 0 {
+		return cmp.Or(err, w.Delete(objectKey(o)))
+	}
+	return cmp.Or(err, w.Put(objectKey(o), rec.encode()))
+}
+
+// Due implements storage.Storage.
+func (s *Store) Due(_ context.Context, q storage.DueQuery) (list []storage.ObjectInfo, err error) {
+	err = s.view(func(r Reader) error {
+		if err := storage.CheckLimit(q.Limit); err != nil {
+			return err
+		}
+		var names []id.Object
+		from := append(dueKey(q.AfterDue, q.After[:min(len(q.After), id.MaxLength)]), 0)
+		err := r.Range(from, after(dueKey(q.Until, "")), false, func(k, _ []byte) bool {
+			names = append(names, id.Object(k[duePrefix:]))
+			return len(names) < q.Limit
+		})
+		if err != nil {
+			return err
+		}
+		list, err = readInfos(r, names)
+		return err
+	})
+	return list, err
+}
+
+// readInfos returns the summaries of objects that must exist.
+func readInfos(r Reader, names []id.Object) (list []storage.ObjectInfo, err error) {
+	if err := prefetch(r, len(names), func(i int) []byte { return objectKey(names[i]) }); err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		rec, err := readRecord(r, name)
+		if err != nil {
+			return nil, err
+		}
+		if rec == nil {
+			return nil, corrupt(name, "its record is missing")
+		}
+		list = append(list, rec.info(name))
+	}
+	return list, nil
+}
+
+// Instances implements storage.Storage.
+func (s *Store) Instances(_ context.Context, script id.Object) (n int64, err error) {
+	err = s.view(func(r Reader) error {
+		if len(script) <= id.MaxLength {
+			n, err = readCount(r, script)
+		}
+		return err
+	})
+	return n, err
+}
+
+func readCount(r Reader, script id.Object) (int64, error) {
+	row, err := r.Get(countKey(script))
+	if err != nil || row == nil {
+		return 0, err
+	}
+	n, ok := parse(row, 1, func(cols [][]byte) (uint64, bool) { return text.ParseNumber(cols[0]) })
+	if !ok {
+		return 0, corrupt(script, "its instance count is unreadable")
+	}
+	return int64(n), nil
+}
+
+// counts holds a transaction's changes to each script's number of instances. It has no zero values.
+type counts map[id.Object]int64
+
+// change accounts for a change to an object's record.
+func (c counts) change(o id.Object, from, to *storage.ObjectInfo) {
+	exists := to.Sequence > 0 && !to.Absent
+	existed := from.Sequence > 0 && !from.Absent
+	if exists == existed || !o.IsInstance() {
+		return
+	}
+	script := o.Script()
+	if exists {
+		c[script]++
+	} else {
+		c[script]--
+	}
+	if c[script] == 0 {
+		delete(c, script)
+	}
+}
+
+// save adds the changes to the stored counts.
+func (c counts) save(w Writer) error {
+	scripts := slices.Collect(maps.Keys(c))
+	if err := prefetch(w, len(scripts), func(i int) []byte { return countKey(scripts[i]) }); err != nil {
+		return err
+	}
+	for _, script := range scripts {
+		n, err := readCount(w, script)
+		if errs.Is(err, errs.Corrupt) {
+			continue // Instances reports the row; failing here would reject the commits of other objects
+		}
+		if err == nil {
+			err = putCount(w, script, n+c[script])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func putCount(w Writer, script id.Object, n int64) error {
+	if n <= 0 {
+		return w.Delete(countKey(script))
+	}
+	return w.Put(countKey(script), sealed(text.AppendNumber(nil, uint64(n))))
+}
