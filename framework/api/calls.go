@@ -90,6 +90,7 @@ func (x callHandler) toCall(c *recorder.EndedCall) apitypes.Call {
 	call := apitypes.Call{
 		RequestID:     c.RequestID,
 		StartedAt:     apitypes.Time(c.Began),
+		Instance:      c.Instance,
 		Method:        c.Method,
 		Path:          c.Path,
 		Query:         c.Query,

@@ -13,8 +13,8 @@ import (
 
 // fileSender is implemented by the http.ResponseWriter for a transport plugin on this machine.
 type fileSender interface {
-	// SendFile responds with size bytes of a local file, starting at the offset from, and returns when the response has ended. If it returns
-	// false, it has had no effect.
+	// SendFile responds with size bytes of a local file, starting at the offset from, and returns when the response has ended. If it
+	// returns false, it has had no effect.
 	SendFile(status int, path string, from, size int64) bool
 }
 

@@ -143,7 +143,7 @@ func TestForward(t *testing.T) {
 	for _, op := range operations {
 		method, path, _ := strings.Cut(op.pattern, " ")
 		rest, onObject := strings.CutPrefix(path, objectPath)
-		if !onObject || method != http.MethodGet && !op.readOnly {
+		if !onObject || method != http.MethodGet && !op.readOnly || op.instance == allInstances { // a cluster has no instances
 			continue
 		}
 		rest = required.Replace(fillPath(rest))

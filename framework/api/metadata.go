@@ -55,6 +55,7 @@ func (x objectHandler) status(ctx context.Context, object id.Object, _ args) (*a
 	for _, u := range x.Views.Usage(ctx, object) {
 		usage[u.Setting] = apitypes.Usage{Used: u.Used, Limit: u.Limit}
 	}
+	all, err := x.instancesStatus(ctx, object)
 	home := x.Cluster.Placement(ctx, object)
 	return &apitypes.ObjectStatus{
 		ObjectID:  object,
@@ -66,6 +67,7 @@ func (x objectHandler) status(ctx context.Context, object id.Object, _ args) (*a
 		HomeSince: apitypes.Time(home.Since),
 		Replicas:  convertAll(home.Replicas, toReplica),
 		Usage:     usage,
+		Instances: all,
 	}, err
 }
 

@@ -23,9 +23,13 @@ type operation struct {
 	at placement
 	// needs is the required access right. An operation that does not set this field is refused for every caller.
 	needs right
-	// scoped indicates that the handler itself limits its work to the objects in x.scope(). It is relevant only to operations that have no
-	// object in their path. If scoped is not set, such an operation is refused for a token that is limited to specific objects.
+	// scoped indicates that the handler itself limits its work to the objects in x.scope(). If scoped is not set, an operation without an
+	// object in its path is refused for a token that is limited to specific objects.
 	scoped bool
+	// instance says whether the object in the path may be an instance.
+	instance instanceUse
+	// editsState marks an operation that changes keys. It is refused for a script with instances, whose keys are its index.
+	editsState bool
 	// body describes the request body. Every POST and PUT must set this field, to noBody if the operation takes no body.
 	body *content
 	// serve is the handler, wrapped by returns or writes.

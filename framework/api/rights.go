@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
@@ -34,6 +35,9 @@ var rights = []right{anyone, show, identified, call, read, write, deploy, admin}
 func (x dispatcher) allowOperation(op *operation, object id.Object) error {
 	if op.scoped && x.Token != nil && x.Token.Has(token.Right(op.needs)) {
 		return nil
+	}
+	if op.instance == allInstances {
+		object = id.Object(instance.Prefix(object) + "*")
 	}
 	return x.allow(op.needs, object)
 }

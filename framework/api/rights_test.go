@@ -18,7 +18,7 @@ func TestHost(t *testing.T) {
 		s.do("GET", "/objects/a", "", "Host: "+name).echoed(t)
 	}
 	for _, name := range []string{
-		"", "evil.example", "localhost.evil.example", "x.evil.localhost", "127.0.0.1.evil.example", "192.168.1.1",
+		"", "evil.example", "localhost.evil.example", "x..evil.localhost", "127.0.0.1.evil.example", "192.168.1.1",
 		"10.0.0.1:80", "0.0.0.0", "[::2]", "127.1", "2130706433", "0x7f.1", "::1", "[::1", "[::1%25eth0]",
 		"[localhost]", "[127.0.0.1]", "localhost:", "localhost:x", "localhost:1:2", "localhost:99999", "localhost.",
 		"[::ffff:127.0.0.1]", "[::ffff:7f00:1]:8001",

@@ -195,6 +195,7 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 		return err
 	}
 	p.set.Message = p.request.Message
+	p.set.Force = p.request.Force
 	if p.steps, err = m.Sources.Check(ctx, p.set); err != nil {
 		return err
 	}

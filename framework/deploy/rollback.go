@@ -22,13 +22,14 @@ func (m *Manager) Rollback(ctx context.Context, to sources.Publication, version 
 	if live.Version > 0 { // a concurrent save may add a migration
 		to.IfMatch = cmp.Or(to.IfMatch, live.Hash)
 	}
+	to.Force = force
 	done, err := m.Sources.Rollback(ctx, to, version)
 	return done, p.Notes(), err
 }
 
 // checkRollback fills in the plan of a rollback, and returns an error if the plan cannot be applied.
 func (m *Manager) checkRollback(ctx context.Context, p *Plan, object id.Object, version uint64) (err error) {
-	p.steps, err = m.Sources.CheckRollback(ctx, object, version)
+	p.steps, err = m.Sources.CheckRollback(ctx, object, version, p.request.Force)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,8 @@
 package kernel
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"log/slog"
 
@@ -45,6 +47,35 @@ func (tx *transaction) logFailure(err error) {
 	}
 	if encErr != nil {
 		tx.o.d.Log.Error("cannot log a script failure", "object", tx.o.id, "error", encErr)
+	}
+	if tx.o.id.IsInstance() && tx.task != nil && level == storage.Error {
+		fields["instance"] = tx.o.id.Name()
+		tx.task.failure = &failure{e.Text(), fields}
+	}
+}
+
+// failure is an instance's script error, for the log of its script.
+type failure struct {
+	message string
+	fields  map[string]any
+}
+
+// logInScript copies an instance's failure to its script's log, which the script's author reads, and which exists even if the instance
+// does not.
+func (d *Dispatcher) logInScript(t *task) {
+	if t.failure == nil || d.dryRun != nil {
+		return
+	}
+	err := d.runInternal(context.WithoutCancel(t.ctx), t.call.Object.Script(), func(_ context.Context, o *object) (*pending, error) {
+		tx := &transaction{o: o, requestID: t.call.RequestID, source: t.source.Version}
+		fields, err := json.Marshal(t.failure.fields)
+		if err := cmp.Or(err, o.checkService(), tx.append(storage.Error, t.failure.message, fields)); err != nil {
+			return nil, err
+		}
+		return tx.save()
+	})
+	if err != nil {
+		d.Log.Debug("cannot copy an instance's failure to its script's log", "object", t.call.Object, "error", err)
 	}
 }
 

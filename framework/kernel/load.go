@@ -84,6 +84,7 @@ func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
 	if err != nil {
 		return model.Status{}, err
 	}
+	defer o.unpin()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// o.live is read only while the object is not busy, because no worker can change o.live then.

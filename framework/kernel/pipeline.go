@@ -27,6 +27,7 @@ type pending struct {
 	done chan struct{} // closed once err is set
 	err  error         // nil if the commit is durable
 
+	created    func() // see Instances.Admit; nil unless the commit creates an instance
 	replicated bool   // the commit comes from another station
 	dueChanged bool   // the commit changes the object's due time
 	sessions   string // the object's write sessions after this commit

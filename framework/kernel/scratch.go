@@ -12,7 +12,9 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/events"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/framework/model/messages"
 	"github.com/dbbasic/station/sdk/errs"
@@ -46,15 +48,29 @@ func NewScratch(name id.Object, l Limits) *Scratch {
 func (s *Scratch) SetNow(t time.Time) { s.clock = t }
 
 // Transact runs a call's script in a new transaction and returns the number of bytes written. As in a real call, if the script fails, its
-// changes are rolled back and the failure is logged.
-func (s *Scratch) Transact(c *model.Call, version uint64, script func() error) (written int64, err error) {
+// changes are rolled back and the failure is logged. p is the policy of the object's script. The script function is told whether the
+// object is an instance that does not exist yet.
+func (s *Scratch) Transact(c *model.Call, version uint64, p *instance.Policy, script func(absent bool) error) (written int64, err error) {
 	if err := checkChain(c, s.o.d.Limits.Depth); err != nil {
 		return 0, err
 	}
 	outer := s.transaction
 	tx := &transaction{o: s.o, requestID: c.RequestID, source: version, clock: s.clock, simulated: true}
 	s.transaction = tx
-	if err = script(); err != nil {
+	run := true
+	if s.o.id.IsInstance() {
+		run, err = tx.admitInstance(c, p)
+	}
+	if run {
+		err = script(tx.absent)
+	}
+	if err == nil {
+		err = tx.checkSelfDeletion()
+	}
+	if err == nil && tx.absent && tx.addsData() {
+		_, err = tx.createInstance(p)
+	}
+	if err != nil {
 		tx.undo()
 		tx.logFailure(err)
 	}
@@ -62,6 +78,27 @@ func (s *Scratch) Transact(c *model.Call, version uint64, script func() error) (
 	s.entries, s.events = append(s.entries, tx.entries...), append(s.events, tx.events...)
 	s.named = nil // the call may have scheduled jobs
 	return int64(tx.staged) + tx.written, err
+}
+
+// Instance is like Tx.Instance.
+func (s *Scratch) Instance() (instance.Record, bool) { return Tx{s.transaction}.Instance() }
+
+// CreateInstance makes an empty instance exist, without calling its create function.
+func (s *Scratch) CreateInstance(p *instance.Policy) error {
+	s.writeUnlimited(keyspace.Instance, instance.Record{}.Value())
+	_, err := s.createInstance(p)
+	return err
+}
+
+// EndInstance deletes an instance's keys and files. Its undelivered messages stay.
+func (s *Scratch) EndInstance() {
+	before := s.o.live.state.Copy()
+	for key := range before.Prefixed("") {
+		if !instance.Outlives(key) {
+			s.writeUnlimited(key, nil)
+		}
+	}
+	s.o.live.files = new(memtable.Table[file])
 }
 
 // Entries returns the log entries, oldest first. They have no IDs.

@@ -46,6 +46,7 @@ type task struct {
 	retries     int      // number of times the call has been rerun
 
 	refusedEmails []string // see transaction.refusedEmails
+	failure       *failure // see logInScript
 
 	memo            model.Memo
 	releaseResponse func() // undoes Dispatcher.reserveResponse, or nil

@@ -12,8 +12,9 @@ import (
 // lock, so reads continue until the commit is submitted. The commit, including its history, must fit in one message to storage (128 MiB).
 func (d *Dispatcher) UpdateLarge(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) (err error) {
 	tx := &transaction{requestID: requestID, large: true}
+	migrating := d.migrationGuard()
 	_, err = d.between(ctx, name, true, 2*d.Limits.MaxTime, func(_ context.Context, o *object) (*pending, error) {
-		if d.Migrator.Running(name) {
+		if migrating(o) {
 			return o.latest, migration.ErrPending
 		}
 		tx.o, tx.detached = o, &detachedCall{snapshot: o.live.copy(), waits: true, sideEffects: true}

@@ -37,7 +37,7 @@ func TestInvalidHosts(t *testing.T) {
 		`object.host = "shop.example.com:8080"`:         `use only the host name, "shop.example.com"`,
 		`object.host = "[2001:db8::1]:8080"`:            `use only the host name, "2001:db8::1"`,
 		`object = {
-			host = "*.example.com" }`: `"*.example.com": use a name such as "shop.example.com"`,
+			host = "*.example.com" }`: `"*.example.com": a wildcard needs`,
 		`object.host = ""`:                                `use a name such as`,
 		`object.host = "192.168.1"`:                       `an address such as "192.168.1.20"`,
 		`object.host = { "a.example", 7 }`:                `contains 7; use a name`,

@@ -96,6 +96,20 @@ func callAsTest(t *testing.T, code string) error {
 	return err
 }
 
+// loadAndCheck returns the first error from loading a script and checking its declarations.
+func loadAndCheck(source string) error {
+	p, err := Compile([]byte(source))
+	if err != nil {
+		return err
+	}
+	vm, err := p.NewVM(testLimits(), nil)
+	if err != nil {
+		return err
+	}
+	defer vm.Close()
+	return vm.Check()
+}
+
 // TestUnknownOptions passes an unknown option in every options table that station.lua describes. It ensures that the functions reject
 // unknown options and that the checker's warnings are accurate.
 func TestUnknownOptions(t *testing.T) {
@@ -118,7 +132,7 @@ func TestUnknownOptions(t *testing.T) {
 	for _, f := range stub.Station().Types[stub.Object].Fields {
 		for value, names := range withUnknownOption(f.Type) {
 			code := "object." + f.Name + " = " + value
-			expectOptions(t, code, load(t, code+" function GET() end").Check(), names)
+			expectOptions(t, code, loadAndCheck(code+" function GET() end"), names)
 			tables++
 		}
 	}

@@ -56,7 +56,7 @@ func (vm *VM) handler(pattern string) lua.LValue {
 // withoutScript responds to a request for which no Lua function runs.
 func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error) {
 	if at.Moved != "" {
-		to := at.Moved
+		to := c.Mount + at.Moved
 		if c.RawQuery != "" {
 			to += "?" + c.RawQuery
 		}

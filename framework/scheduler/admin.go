@@ -36,6 +36,7 @@ type Admin struct {
 // Store is the part of storage that Admin uses to list jobs.
 type Store interface {
 	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
+	Due(ctx context.Context, q storage.DueQuery) ([]storage.ObjectInfo, error)
 	State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
 }
 

@@ -21,11 +21,15 @@ func (s *slowStore) Objects(context.Context, storage.ObjectsQuery) ([]storage.Ob
 	return nil, nil
 }
 
+func (*slowStore) Due(context.Context, storage.DueQuery) ([]storage.ObjectInfo, error) {
+	return nil, nil
+}
+
 // TestProblemsAfterHang checks that one slow scan does not postpone the next one by 15 minutes.
 func TestProblemsAfterHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slowStore{}
-		a := &Admin{Store: s}
+		a := &Admin{Store: s, Scheduler: New()}
 		for range 2 {
 			if _, err := a.Problems(t.Context()); err != nil {
 				t.Fatal(err)

@@ -28,6 +28,7 @@ type runs struct {
 	all     *list.List                    // all finished runs, oldest first
 	bytes   int
 	news    chan struct{} // closed when the next run finishes
+	failed  []id.Object   // see takeFailed
 }
 
 // run is one run of a job.
@@ -81,6 +82,9 @@ func (r *runs) finish(one *run, began bool, err error) {
 	if err != nil {
 		one.Error = textutil.Clip(errs.From(err).Text(), errorSize)
 	}
+	if err != nil && one.object.IsInstance() && len(r.failed) < maxWatched {
+		r.failed = append(r.failed, one.object)
+	}
 	r.ended[one.object] = append(r.ended[one.object], r.all.PushBack(one))
 	r.bytes += one.size()
 	if len(r.ended[one.object]) > keptRuns {
@@ -91,6 +95,15 @@ func (r *runs) finish(one *run, began bool, err error) {
 	}
 	close(r.news)
 	r.news = make(chan struct{})
+}
+
+// takeFailed returns the instances in which a run has failed since the last call.
+func (r *runs) takeFailed() []id.Object {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	failed := r.failed
+	r.failed = nil
+	return failed
 }
 
 // forget removes an object's oldest run.

@@ -23,6 +23,7 @@ type ChangeSet struct {
 	Remove  []string // paths of the scripts and modules to take out of service; their data and versions are kept
 	Author  string   // as in Publication
 	Message string
+	Force   bool // as in Publication
 
 	ifAbsent bool // as in Publication, for a set with one file
 }
@@ -155,6 +156,7 @@ type planner struct {
 	all     map[id.Object]Served
 	present modules // the modules before the change
 	next    modules // the modules after the change
+	force   bool    // see ChangeSet
 }
 
 // newPlanner takes a snapshot of the sources. The caller holds o.linking.
@@ -168,6 +170,7 @@ func (o *Manager) newPlanner() *planner {
 }
 
 func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
+	c.force = set.Force
 	var steps []*Step
 	for _, f := range set.Files {
 		s, err := c.save(ctx, f)
@@ -324,6 +327,11 @@ func (c *planner) load(ctx context.Context, s *Step) (err error) {
 	}
 	if s.Action == Keep && !slices.Equal(s.uses, was.uses) {
 		s.Action, s.Version = Relink, s.Before+1
+	}
+	if s.Err == nil && s.Action != Keep {
+		if s.Err = c.o.checkInstances(ctx, at, s.program, c.force); s.Err != nil && !errs.Is(s.Err, errs.Source) {
+			return s.Err
+		}
 	}
 	s.Held = c.present.holds(was.uses)
 	if len(s.hosts) > 0 {

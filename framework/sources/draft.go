@@ -78,7 +78,7 @@ func (r *Runner) draftModule(ctx context.Context, p Publication) (Served, error)
 	if err != nil {
 		return Served{}, err
 	}
-	plan, err := r.m.Check(ctx, ChangeSet{Files: []File{f}})
+	plan, err := r.m.Check(ctx, ChangeSet{Files: []File{f}, Force: true}) // a draft deletes nothing
 	if err != nil {
 		return Served{}, err
 	}

@@ -55,9 +55,10 @@ func (r *Runner) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, err
 		}
 		run.Call.RequestID = t.Call.RequestID
 	}
-	runs, _ := r.m.Lookup(t.Call.Object) // zero for a new object
+	runs, _ := r.m.Lookup(t.Call.Object.Script()) // zero for a new object
 	if t.Draft != nil {
 		var err error
+		t.Draft.Object = t.Draft.Object.Script()
 		if runs, err = r.loadDraft(ctx, *t.Draft); err != nil {
 			return nil, err
 		}

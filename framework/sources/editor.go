@@ -116,7 +116,7 @@ func (e Editor) Save(ctx context.Context, edit Edit) (uint64, error) {
 	if known := m.registered(at.object); known.Deleted { // this station may never have had the object
 		info.Head = max(info.Head, known.Version.Number)
 	}
-	done, err := m.install(ctx, at, at.edit(info.Head, v), p)
+	done, err := m.install(ctx, at, at.edit(info.Head, v), p, false)
 	if err != nil {
 		return 0, err
 	}

@@ -51,14 +51,26 @@ func (x *Index) Lookup(object id.Object) (Served, error) {
 	if _, err := id.ParseObject(string(object)); err != nil {
 		return s, err
 	}
-	return s, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
+	return s, noSuchObject(object)
 }
 
-// Find is like Lookup, but returns errs.NotFound for a module.
+func noSuchObject(object id.Object) error {
+	return errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
+}
+
+// lookupAny is like Lookup, but also accepts an instance, as Find does.
+func (x *Index) lookupAny(object id.Object) (Served, error) {
+	if object.IsInstance() {
+		return x.findScript(object)
+	}
+	return x.Lookup(object)
+}
+
+// Find is like Lookup, but returns errs.NotFound for a module. For an instance, which need not exist, it returns the entry of the script.
 func (x *Index) Find(object id.Object) (Served, error) {
-	s, err := x.Lookup(object)
+	s, err := x.lookupAny(object)
 	if err == nil && s.Script == nil {
-		return Served{}, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
+		return Served{}, noSuchObject(object)
 	}
 	return s, err
 }
@@ -71,13 +83,13 @@ func (x *Index) CheckInService(object id.Object) error {
 
 // Current returns the source of an object or module. It returns the same errors as Lookup.
 func (x *Index) Current(object id.Object) (s model.Source, isModule bool, err error) {
-	served, err := x.Lookup(object)
+	served, err := x.lookupAny(object)
 	return served.Source, served.Script == nil, err
 }
 
 // HasLog implements logs.Objects.
 func (x *Index) HasLog(object id.Object) error {
-	_, err := x.Lookup(object)
+	_, err := x.lookupAny(object)
 	return err
 }
 

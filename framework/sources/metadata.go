@@ -44,7 +44,7 @@ const (
 // Metadata returns the declarations and a summary of the stored data for an object or module. It bypasses the object's
 // mailbox, so it works even while calls are hanging.
 func (r *Reader) Metadata(ctx context.Context, caller id.Caller, object id.Object) (Metadata, error) {
-	s, err := r.index.Lookup(object)
+	s, err := r.index.lookupAny(object)
 	if err != nil {
 		return Metadata{}, err
 	}
@@ -68,7 +68,7 @@ func (r *Reader) Metadata(ctx context.Context, caller id.Caller, object id.Objec
 	if s.OutOfService() != nil {
 		return m, nil //nolint:nilerr // the object's stored data might be unreadable
 	}
-	if err := model.EachVersion(ctx, r.store, object, func(*storage.Version) bool { m.Versions++; return false }); err != nil {
+	if err := model.EachVersion(ctx, r.store, object.Script(), func(*storage.Version) bool { m.Versions++; return false }); err != nil {
 		return Metadata{}, err
 	}
 	m.Entries, m.MoreEntries, err = r.countEntries(ctx, object)

@@ -86,7 +86,7 @@ func (o *Manager) useNewestModules(ctx context.Context, s Served) error {
 		err = o.checkModuleFiles(p)
 		if err == nil {
 			e := at.edit(info.Head, storage.Version{Author: "station", Message: changed, Hash: s.Hash, Text: s.Text})
-			_, err = o.install(ctx, at, e, p)
+			_, err = o.install(ctx, at, e, p, false)
 		}
 	}
 	if errs.Is(err, errs.Source) {

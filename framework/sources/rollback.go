@@ -41,7 +41,7 @@ func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (
 }
 
 // CheckRollback reports what Rollback would do, without changing anything. It returns the same errors as Rollback.
-func (o *Manager) CheckRollback(ctx context.Context, object id.Object, version uint64) (Plan, error) {
+func (o *Manager) CheckRollback(ctx context.Context, object id.Object, version uint64, force bool) (Plan, error) {
 	v, err := o.Reader.sourceVersion(ctx, object, version)
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (o *Manager) CheckRollback(ctx context.Context, object id.Object, version u
 	if err != nil {
 		return nil, err
 	}
-	plan, err := o.Check(ctx, ChangeSet{Files: []File{{Path: o.PathOf(object), Source: v.Text, Holds: uses}}})
+	plan, err := o.Check(ctx, ChangeSet{Files: []File{{Path: o.PathOf(object), Source: v.Text, Holds: uses}}, Force: force})
 	return plan, cmp.Or(err, plan.explain())
 }
 

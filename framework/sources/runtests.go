@@ -101,8 +101,11 @@ func (r *Runner) TestObjects(scope token.Scope, plan Plan) scripttest.Objects {
 // supports only the access checks and error pages that the API needs.
 func Isolated(object id.Object, vm *luahost.VM) *Manager {
 	o := New(Options{Log: slog.New(slog.DiscardHandler)})
-	s := Served{Source: model.Source{Object: object, Version: 1}, Script: &Script{Limits: vm.Limits()}, Shares: true}
+	s := Served{Source: model.Source{Object: object.Script(), Version: 1}, Script: &Script{Limits: vm.Limits()}, Shares: true}
 	s.Script.declared.Store(o.Access.declarations(vm))
+	policy, err := vm.Instances()
+	s.Script.mayHaveInstances = true
+	s.Script.instances.Store(&instancesResult{policy, err})
 	o.put(s)
 	return o
 }

@@ -48,7 +48,7 @@ func (o *Manager) moduleFile(p Publication) (File, error) {
 // if the module or one of those objects would not load.
 func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Published, error) {
 	f.IfMatch = p.IfMatch
-	set := ChangeSet{Files: []File{f}, Author: p.Author, Message: p.Message, ifAbsent: p.IfAbsent}
+	set := ChangeSet{Files: []File{f}, Author: p.Author, Message: p.Message, Force: p.Force, ifAbsent: p.IfAbsent}
 	if !strings.HasSuffix(f.Path, ".lua") { // a file that no script embeds yet must not be mistaken for an edit of the new version
 		o.workspace.SaveShared(ctx, []string{f.Path})
 	}

@@ -310,6 +310,7 @@ local function new_link(call, account)
   local is_known = login.user(call) and call.roles[1] ~= "operator" and not call.host:find(".localhost", 1, true)
   local host = not is_known and object and object.host
   if type(host) == "table" then host = host[1] end
+  if host and call.instance then host = host:gsub("^%*", call.instance) end
   local address = login.address or host and "https://" .. host or (call.secure and "https://" or "http://") .. call.host
   return address .. "/login/" .. to_segment(account.name) .. "/" .. token, not (login.address or is_known)
 end

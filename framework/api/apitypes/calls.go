@@ -14,6 +14,7 @@ type CallList struct {
 type Call struct {
 	RequestID      string    `json:"request_id"`
 	StartedAt      Time      `json:"started_at"`
+	Instance       string    `json:"instance,omitzero"` // the name of the instance that was called
 	Method         string    `json:"method"`
 	Path           string    `json:"path"` // relative to the object
 	Query          string    `json:"query,omitzero"`

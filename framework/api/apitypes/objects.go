@@ -139,6 +139,8 @@ type ObjectStatus struct {
 
 	// Usage is keyed by the name of the limit's setting: state, file_count or total_file_size. Unknown values are omitted.
 	Usage map[string]Usage `json:"usage"`
+
+	Instances *InstancesStatus `json:"instances,omitzero"` // only for a script with instances
 }
 
 // Usage reports how much of a limit an object uses, in bytes or files.
@@ -160,6 +162,7 @@ type SourceRequest struct {
 	Modules map[string]string `json:"modules,omitzero"` // in a draft only: unsaved modules by path; code is then optional
 	Path    string            `json:"path,omitzero"`    // script file for a new object; defaults to its ID plus ".lua"
 	Message string            `json:"message,omitzero"` // at most 4,096 bytes
+	Force   bool              `json:"force,omitzero"`   // allow a change to `object.instances` that deletes data
 }
 
 // Source is an object's live script.

@@ -68,6 +68,7 @@ const (
 	ReasonMigration ReasonKind = "migration"   // an object's migration has failed, is suspended, or has been running for some time
 	ReasonJobs      ReasonKind = "jobs"        // an object's jobs have failed permanently
 	ReasonMessages  ReasonKind = "messages"    // an object's messages cannot be delivered
+	ReasonInstances ReasonKind = "instances"   // a script's instances cannot be updated, or are near their limit
 	ReasonJobsOff   ReasonKind = "jobs_off"    // a station was started with no_jobs
 	ReasonPaused    ReasonKind = "paused_jobs" // a restored or imported object's jobs have not been resumed
 	ReasonEmails    ReasonKind = "email"       // the station refused to send an object's emails

@@ -1,7 +1,9 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/dbbasic/station/framework/pluginhost"
@@ -222,4 +224,31 @@ func SuspendedReason(object id.Object, name string) Reason {
 			name, object),
 		Advice: "Add the migration back to object.migrations so that it can finish, or restore the object to a time before it started.",
 	}
+}
+
+// GroupInstances replaces the reasons of one kind and grade for the instances of one script with the first of them, and mentions the others
+// in its text. It reorders the list.
+func GroupInstances(all []Reason) (grouped []Reason) {
+	type group struct {
+		script id.Object
+		kind   ReasonKind
+		grade  Grade
+	}
+	slices.SortStableFunc(all, func(a, b Reason) int { return cmp.Compare(a.Object, b.Object) })
+	first, others := map[group]int{}, map[group]int{}
+	for _, r := range all {
+		g := group{r.Object.Script(), r.Kind, r.Grade}
+		if _, seen := first[g]; seen && r.Object.IsInstance() {
+			others[g]++
+			continue
+		}
+		if r.Object.IsInstance() {
+			first[g] = len(grouped)
+		}
+		grouped = append(grouped, r)
+	}
+	for g, n := range others {
+		grouped[first[g]].Problem += fmt.Sprintf(" This also applies to %d more of the instances of %s.", n, g.script)
+	}
+	return grouped
 }

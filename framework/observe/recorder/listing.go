@@ -11,6 +11,7 @@ import (
 type EndedCall struct {
 	CallID    string // unique, unlike RequestID; empty unless the call failed
 	RequestID string
+	Instance  string // the name of the instance that was called, if any
 	Method    string
 	Path      string // see model.Call.Route
 	Query     string // see model.Call.RawQuery

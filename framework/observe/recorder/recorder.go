@@ -68,7 +68,7 @@ func describe(e *kernel.CallEvent) (ended EndedCall, size int) {
 	if n := len(e.Call.Chain); n > 0 {
 		caller = string(e.Call.Chain[n-1])
 	}
-	all := e.Call.RequestID + e.Call.Method + e.Call.Route + e.Call.RawQuery + caller + code + message
+	all := e.Call.RequestID + e.Call.Object.Name() + e.Call.Method + e.Call.Route + e.Call.RawQuery + caller + code + message
 	size = int(unsafe.Sizeof(call{})) + len(all) + overhead
 	for _, name := range e.Call.Redact { // shared with the VM, which the list may outlive
 		size += len(name) + 2*overhead
@@ -79,6 +79,7 @@ func describe(e *kernel.CallEvent) (ended EndedCall, size int) {
 	}
 	return EndedCall{
 		RequestID: next(e.Call.RequestID),
+		Instance:  next(e.Call.Object.Name()),
 		Method:    next(e.Call.Method),
 		Path:      next(e.Call.Route),
 		Query:     next(e.Call.RawQuery),

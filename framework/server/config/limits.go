@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
+	"github.com/dbbasic/station/framework/instances"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
@@ -22,16 +23,18 @@ type Limits struct {
 	Script luahost.Limits // Script.Budget is not set
 	Budget int64          // total memory of all scripts in bytes; see luahost.NewBudget
 
-	Listeners events.Limits
+	Listeners    events.Limits
+	InstanceRate int // see instances.Options
 }
 
 // DefaultLimits returns the limits of a station that has no limits block.
 func DefaultLimits() Limits {
 	return Limits{
-		Kernel:    kernel.DefaultLimits(),
-		Script:    luahost.DefaultLimits(),
-		Budget:    luahost.DefaultBudget,
-		Listeners: events.DefaultLimits(),
+		Kernel:       kernel.DefaultLimits(),
+		Script:       luahost.DefaultLimits(),
+		Budget:       luahost.DefaultBudget,
+		Listeners:    events.DefaultLimits(),
+		InstanceRate: instances.DefaultRate,
 	}
 }
 
@@ -84,6 +87,10 @@ var limitSettings = plugin.Schema{
 	{
 		Name: "listeners_per_client", Type: plugin.Integer, Default: strconv.Itoa(events.DefaultLimits().PerClient), Min: 1, Max: 500_000,
 		Doc: "The maximum number of live-update listeners from a single visitor address.",
+	},
+	{
+		Name: "instances_per_hour", Type: plugin.Integer, Default: strconv.Itoa(instances.DefaultRate), Min: 1, Max: 1_000_000_000,
+		Doc: "The maximum number of instances that requests from a single visitor address can create per hour.",
 	},
 }
 
@@ -143,6 +150,7 @@ func (l *loader) limits(file *hclsyntax.Body) {
 	limits.setCallTime(b.callTime())
 	limits.Listeners.Total = b.count("listeners")
 	limits.Listeners.PerClient = b.count("listeners_per_client")
+	limits.InstanceRate = b.count("instances_per_hour")
 
 	// The budgets that all calls share must be large enough that one call cannot exhaust them, even if it reaches its per-call limit.
 	limits.Budget = max(limits.Budget, 2*int64(script.Memory))

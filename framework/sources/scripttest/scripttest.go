@@ -4,6 +4,7 @@
 package scripttest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -100,9 +102,19 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 	if over(ctx) { // loading used up the remaining time
 		return result, failed(ctx, &result, notRun())
 	}
+	p, err := vm.Instances()
+	if err != nil {
+		return result, failed(ctx, &result, err)
+	}
+	if p != nil {
+		o.Object = id.Object(instance.Prefix(o.Object) + testInstance)
+	}
 	s := newStation(load, o)
 	begun := time.Now()
-	if err := s.migrate(ctx, vm, o.Object); err != nil {
+	if p != nil {
+		err = s.objects[o.Object].CreateInstance(p)
+	}
+	if err := cmp.Or(err, s.migrate(ctx, vm, o.Object)); err != nil {
 		result.Duration, result.Log = time.Since(begun), s.entries(0)
 		return result, failed(ctx, &result, err)
 	}
@@ -130,6 +142,9 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 
 // migrate runs a script's migrations as if the object were new. The migrations share the time limit of a single call.
 func (s *station) migrate(ctx context.Context, vm *luahost.VM, object id.Object) error {
+	if object.IsInstance() { // a new instance skips the migrations
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, s.Limits.Time)
 	defer cancel()
 	_, err := migration.Run(func(name string) ([]migration.Marker, error) {

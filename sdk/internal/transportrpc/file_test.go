@@ -65,7 +65,10 @@ func TestSendFile(t *testing.T) {
 		if status, body, err := download(srv); status != http.StatusOK || err != nil || !bytes.Equal(body, s.content) {
 			t.Errorf("%d bytes: got status %d and %d bytes, %v", size, status, len(body), err)
 		}
-		for _, damage := range []func() error{func() error { return os.Truncate(s.path, 1000) }, func() error { return os.Remove(s.path) }} {
+		for _, damage := range []func() error{
+			func() error { return os.Truncate(s.path, 1000) },
+			func() error { return os.Remove(s.path) },
+		} {
 			if err := damage(); err != nil {
 				t.Fatal(err)
 			}

@@ -171,7 +171,7 @@ func checkWithoutStation(a *agent) {
 	a.fails("objects", args{}, "no station is running")
 	a.fails("check", args{"object": "shop", "code": hello}, "no station is running", "omit the draft")
 	a.ok("docs", args{}, "Lua reference")
-	a.ok("docs", args{"topic": "state.find"}, "state.find{prefix")
+	a.ok("docs", args{"topic": "state.find"}, "state.find{from, prefix")
 	a.ok("docs", args{"topic": "limits", "sections": true}, "limits#calls")
 	a.ok("docs", args{"search": "ttl"}, "state#key-expiration")
 	a.fails("docs", args{"topic": "xyzzy"}, "unknown topic")

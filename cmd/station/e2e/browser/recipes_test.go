@@ -36,6 +36,7 @@ func TestRecipesInBrowser(t *testing.T) {
 		{"feedback", func(v visitor, own, public string) { useWidget(v, s, own, public) }},
 		{"booking", useBooking},
 		{"inventory", useInventory},
+		{"teams", useTeams},
 		{"monitor", useMonitor},
 		{"news", useNews},
 	} {
@@ -66,6 +67,27 @@ func useLinks(v visitor, own, public string) {
 	v.waitForText("Visits: 1")
 	v.press("Remove")
 	v.waitForText("You have no links yet.")
+}
+
+func useTeams(v visitor, _, public string) {
+	v.open(public)
+	v.checkAccessibility()
+	v.fill("Team name", "Acme")
+	v.fill("Your name", "Ada")
+	v.fill("Password", "short")
+	v.press("Create")
+	v.waitForText("at least 8 characters")
+	v.checkAccessibility()
+	v.fill("Password", "correct horse")
+	v.press("Create")
+	v.waitForText("Log in")
+	v.fill("Name", "Ada")
+	v.fill("Password", "correct horse\r")
+	v.waitForText("Notes of acme")
+	v.fill("Your note", "Tea at five")
+	v.press("Send")
+	v.waitForText("Tea at five")
+	v.checkAccessibility()
 }
 
 func useForm(v visitor, own, public string) {

@@ -38,6 +38,8 @@ func TestRecipes(t *testing.T) {
 	t.Run("inventory", func(t *testing.T) { checkInventory(t, s) })
 	t.Run("emails", func(t *testing.T) { checkEmails(t, s, mailServer) })
 	t.Run("orders", func(t *testing.T) { checkOrders(t, s) })
+	t.Run("checkout", func(t *testing.T) { checkCheckout(t, s) })
+	t.Run("teams", func(t *testing.T) { checkTeams(t, s) })
 	t.Run("news", func(t *testing.T) { checkNews(t, s) })
 	s.Shutdown()
 }
@@ -63,7 +65,7 @@ func checkOperatorRoutes(t *testing.T, s *stationtest.Station) {
 		{"contact", "GET", "/messages"}, {"contact", "POST", "/messages"},
 		{"github", "GET", "/"}, {"feedback", "GET", "/"}, {"orders", "GET", "/"},
 		{"monitor", "GET", "/"}, {"monitor", "POST", "/"}, {"news", "POST", "/"},
-		{"queue", "POST", "/"}, {"album", "POST", "/"},
+		{"queue", "POST", "/"}, {"album", "POST", "/"}, {"jazz.concert", "PUT", "/"},
 	} {
 		url := stationtest.SiteURL(route.object, s.PublicURL) + route.path
 		r := stationtest.Send(t, stationtest.LoopbackClient(), route.method, url, "", nil)

@@ -6,18 +6,28 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestTransfersOutliveKills repeatedly kills a station while its objects transfer money by message. The total must stay the same, and
 // each message must be applied once, in order.
 func TestTransfersOutliveKills(t *testing.T) {
+	t.Parallel()
+	t.Run("objects", func(t *testing.T) { transferAndKill(t, "account", "") })
+	t.Run("instances", func(t *testing.T) {
+		transferAndKill(t, "account:", "object.instances = { max = 200, index = 'balance' }\n")
+	})
+}
+
+func transferAndKill(t *testing.T, prefix, header string) {
 	t.Parallel()
 	random := testenv.Rand(t)
 	scripts, data, client := t.TempDir(), t.TempDir(), stationtest.NewClient(t)
@@ -26,9 +36,10 @@ func TestTransfersOutliveKills(t *testing.T) {
 		return request(client, method, fmt.Sprint(url.Load(), path), body)
 	}}
 	for i := range testenv.Size(8, 200) {
-		name := fmt.Sprint("account", i)
+		name := fmt.Sprint(prefix, i)
 		bank.Accounts = append(bank.Accounts, name)
-		if err := stationtest.WriteNew(filepath.Join(scripts, name+".lua"), stationtest.AccountScript); err != nil {
+		file := filepath.Join(scripts, string(id.Object(name).Script())+".lua")
+		if err := os.WriteFile(file, []byte(header+stationtest.AccountScript), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -44,6 +55,12 @@ func TestTransfersOutliveKills(t *testing.T) {
 	}
 	if sum := bank.Audit(t); int64(sum.Sent) < bank.Acknowledged.Load() {
 		t.Errorf("only %d of %d acknowledged transfers exist", sum.Sent, bank.Acknowledged.Load())
+	}
+	if header != "" {
+		stationtest.Until(t, "the index has caught up", func() bool {
+			r := bank.Request(http.MethodGet, "/api/objects/account/state/count?sum=.", "")
+			return strings.Contains(r.Body, fmt.Sprintf(`"count":%d,"sum":0`, len(bank.Accounts)))
+		})
 	}
 	s.Shutdown()
 }

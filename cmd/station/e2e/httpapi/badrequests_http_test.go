@@ -13,7 +13,8 @@ func ids() []badRequest {
 			"", "A", "Target", "TARGET", "target%20", "%20target", "target+", "target%0a", "target%0d%0aX:y", "target%00", "%00",
 			".", "..", "..%2f..%2fetc%2fpasswd", "%2e%2e", "%2e%2e%2ftarget", "target%2f", "%2ftarget", "target%2f..%2ftarget",
 			"target%5c..%5cx", "target\\x",
-			"_target", "-target", ".target", ".hidden", "target;x", "target:x", "target*", "target'", "target%22", "target%3Cscript%3E",
+			"_target", "-target", ".target", ".hidden", "target;x", "target:", "target:x:y",
+			"target*", "target'", "target%22", "target%3Cscript%3E",
 			"target,x", "target%7c", "~target",
 			"t%C3%A4rget", "%D1%82arget", "target%E2%80%AE", "%EF%BB%BFtarget", "%F0%9F%92%A3", "target%FF", "%C0%AE%C0%AE", "%C0%AF",
 			"%E0%80%AF", "%ff%fe", "%252e%252e", "target%2500",
@@ -108,7 +109,7 @@ func methods() []badRequest {
 func hosts() []badRequest {
 	all := each("Host", []string{
 		"", "evil.example", "evil.example:80", "localhost.evil.example", "localhost.", "localhost.:80", "LOCALHOST.EVIL",
-		"x.evil.localhost", "127.0.0.1.evil.example", "127.0.0.1.nip.io", "127-0-0-1.evil.example", "127.0.0.1.", "127.1", "127.0.1",
+		"x..evil.localhost", "127.0.0.1.evil.example", "127.0.0.1.nip.io", "127-0-0-1.evil.example", "127.0.0.1.", "127.1", "127.0.1",
 		"2130706433", "017700000001", "0x7f.0.0.1", "0x7f000001", "127.0.0.01",
 		"0", "0.0.0.0", "[::]", "[::2]", "::1", "[::1", "::1]", "[localhost]", "[127.0.0.1]", "[::1%25lo]", "[::ffff:8.8.8.8]", "10.0.0.1",
 		"169.254.169.254", "192.168.0.1:80", "8.8.8.8", "255.255.255.255",

@@ -80,6 +80,8 @@ func (k testToken) permits(op securedOperation) bool {
 		return true
 	case !slices.Contains(k.rights, op.needs):
 		return false
+	case strings.Contains(op.path, "/objects/{id}/instances"):
+		return k.only == "" || k.only == "shop*"
 	case strings.Contains(op.path, "/objects/{id}"):
 		return k.only != "other*"
 	}

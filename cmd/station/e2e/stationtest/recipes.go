@@ -56,6 +56,7 @@ var WebhookSecrets = map[string]string{
 	"SLACK_SECRET":   "8f742231b10e8888abcd99yyyzzz85a5",
 	"WEBHOOK_SECRET": "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
 	"WAREHOUSE_KEY":  "any",
+	"PAYMENT_KEY":    "any",
 }
 
 // DiscordKey is an arbitrary key, because Discord's documentation shows only public keys.
@@ -74,12 +75,16 @@ func LaunchRecipes(t *testing.T) *Station {
 	t.Helper()
 	work, scripts := WorkDir(t)
 	settings := strings.Replace(DeployBlock(t, "hcl", "0.0.0.0:8080"), "0.0.0.0:8080", "127.0.0.1:0", 1)
+	secrets := "" // several recipes set this list
 	for _, b := range CodeBlocks(t, "docs/recipes") {
 		WriteBlock(t, scripts, b)
-		if b.Language == "hcl" {
+		if names, ok := strings.CutPrefix(b.Text, "secrets = ["); ok {
+			secrets += strings.TrimSuffix(names, "]\n") + ", "
+		} else if b.Language == "hcl" {
 			settings = b.Text + settings
 		}
 	}
+	settings = "secrets = [" + secrets + "]\n" + settings
 	if err := WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
 		t.Fatal(err)
 	}

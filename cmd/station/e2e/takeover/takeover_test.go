@@ -314,3 +314,53 @@ func TestMigrateStorage(t *testing.T) {
 	s.run(`echo 'function GET() return state.get("kept") end' | station save retired -`)
 	s.want("station run retired", "1")
 }
+
+const salon = `object.instances = { max = 500, create = "setup", index = "sold" }
+function setup() state.set("sold", 0) schedule.after(86400, "setup") end
+function POST() state.incr("sold", %d) end`
+
+// eachSalon runs a script's function for all tenants. Each call is to one hundred of them.
+const eachSalon = `function POST(request)
+  for i = request.from, request.from + 99 do
+    assert(select(2, objects[request.action]("salon:" .. i, request.action == "call" and "POST" or {})) < 300)
+  end
+end`
+
+// TestManyTenants deploys a bad release to 500 tenants, undoes it and repairs their data. It then moves them to PostgreSQL.
+func TestManyTenants(t *testing.T) {
+	s := launch(t, "limits { call_time = \"2m\" }\n", nil)
+	project := filepath.Join(s.dir, "project", "scripts")
+	write(t, filepath.Join(project, "each.lua"), eachSalon)
+	short := func(line string) {
+		if out := s.run("cd project\n" + line); strings.Count(out, "\n") > 24 {
+			t.Errorf("%s printed more than a screen:\n%s", line, out)
+		}
+	}
+	deploy := func(step int) {
+		write(t, filepath.Join(project, "salon.lua"), fmt.Sprintf(salon, step))
+		short("station deploy --yes")
+	}
+	each := func(action string) {
+		s.run("for from in 0 100 200 300 400; do station run each POST from:=$from action=" + action + "; done")
+	}
+	const totals = "curl -s $STATION_URL/api/objects/salon/state/count?sum=."
+	deploy(1)
+	each("create")
+	each("call")
+	deploy(-7)
+	each("call")
+	s.await(totals, `"count":500,"sum":-3000`)
+	short("station deploy --undo --yes")
+	short("station undo 'salon:*' --version 2 --yes")
+	s.await(totals, `"count":500,"sum":500`)
+
+	backup := filepath.Join(t.TempDir(), "salons.tar")
+	s.run("station backup create " + backup)
+	s.Shutdown()
+	s = launch(t, stationtest.PostgresConfig(pgtest.Database(t)), nil)
+	s.run("station backup restore " + backup + "\nstation jobs resume --all")
+	s.want("station jobs resume --all", "No jobs are paused.")
+	s.run("station run salon:499 POST")
+	s.await(totals, `"count":500,"sum":501`)
+	s.Shutdown()
+}

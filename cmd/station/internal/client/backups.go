@@ -161,7 +161,7 @@ func (c *call) confirmScheduled(b *apitypes.Backup) (replace bool, err error) {
 		return false, err
 	}
 	if target := cmp.Or(c.text("as"), c.arg(0)); target != "" {
-		if !slices.Contains(existing.Objects, id.Object(target)) {
+		if !slices.Contains(existing.Objects, id.Object(target).Script()) {
 			return false, nil
 		}
 		return true, c.confirmReplace([]string{target}, time.Time(b.Timestamp))

@@ -35,14 +35,21 @@ func printCalls(c *call) error {
 		}
 		return r.Flush()
 	}
-	r := cli.NewRows(c.Command, "started_at", "request_id", "method", "path", "status", "ms", "version", "error")
+	hasInstances := slices.ContainsFunc(list.Calls, func(call apitypes.Call) bool { return call.Instance != "" })
+	row := func(instance string, cells ...string) []string {
+		if hasInstances {
+			return slices.Insert(cells, 2, instance)
+		}
+		return cells
+	}
+	r := cli.NewRows(c.Command, row("instance", "started_at", "request_id", "method", "path", "status", "ms", "version", "error")...)
 	for _, call := range list.Calls {
 		problem := cmp.Or(call.Error, call.Code) // the station records messages only for failed calls
 		if call.FailedCall != nil && call.ReplayWarning != "" {
 			problem = strings.TrimSpace("[side effects] " + problem)
 		}
-		r.Add(call.StartedAt.String(), call.RequestID, call.Method, pathWithQuery(&call),
-			fmt.Sprint(call.Status), fmt.Sprint(call.DurationMS), nonZero(call.SourceVersion), problem)
+		r.Add(row(call.Instance, call.StartedAt.String(), call.RequestID, call.Method, pathWithQuery(&call),
+			fmt.Sprint(call.Status), fmt.Sprint(call.DurationMS), nonZero(call.SourceVersion), problem)...)
 	}
 	if len(list.Calls) == 0 && !c.is("errors") {
 		fmt.Fprintln(c.ErrOrStderr(), "No calls have been recorded since the station started or the object last moved. "+
@@ -75,6 +82,7 @@ func showCall(r *cli.Rows, call *apitypes.Call) {
 	failed := cmp.Or(call.FailedCall, &apitypes.FailedCall{})
 	add("started at", call.StartedAt.String())
 	add("request id", call.RequestID)
+	add("instance", call.Instance)
 	add("method", call.Method)
 	add("path", pathWithQuery(call))
 	add("status", fmt.Sprint(call.Status))

@@ -22,6 +22,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -212,7 +213,7 @@ func (c *call) send(r request) (*http.Response, error) {
 	}
 	req.Header = header
 	if r.site != "" {
-		req.Host = r.site + ".localhost"
+		req.Host = model.LocalHost(id.Object(r.site))
 		if port := req.URL.Port(); port != "" {
 			req.Host += ":" + port
 		}

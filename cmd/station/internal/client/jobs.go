@@ -18,7 +18,7 @@ import (
 var jobCommands = []command{
 	{"ls", "output", listJobs},
 	{"run", "", manageJob},
-	{"retry", "", manageJob},
+	{"retry", "", retryJobs},
 	{"cancel", "all", manageJob},
 	{"resume", "all", resumeJobs},
 }
@@ -27,6 +27,30 @@ const jobsPath = "/api/jobs"
 
 // manageJob runs, retries or cancels a job, depending on the command name.
 func manageJob(c *call) error { return manageJobOf(c, c.arg(0)) }
+
+// retryJobs retries the failed jobs of one object, or of all instances of a script.
+func retryJobs(c *call) error {
+	if !c.selectsInstances() {
+		return manageJob(c)
+	}
+	if len(c.args) > 1 {
+		return cli.Usage("a job's name can be combined only with the ID of one instance")
+	}
+	failing, err := jobSummaries(c)
+	if err != nil {
+		return err
+	}
+	failing = slices.DeleteFunc(failing, func(o apitypes.JobSummary) bool {
+		return o.Failed+o.Retrying == 0 || !strings.HasPrefix(string(o.ObjectID), strings.TrimSuffix(c.arg(0), "*"))
+	})
+	if len(failing) == 0 {
+		fmt.Fprintf(c.OutOrStdout(), "No jobs of %s have failed.\n", c.arg(0))
+	}
+	for _, o := range failing {
+		err = errors.Join(err, manageJobOf(c, string(o.ObjectID)))
+	}
+	return err
+}
 
 // resumeJobs resumes the jobs of one object or of all objects whose jobs are stopped. An error for one object does not affect the others.
 func resumeJobs(c *call) error {

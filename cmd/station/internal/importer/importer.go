@@ -151,6 +151,9 @@ func (o *object) convert(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if object.IsInstance() {
+		return errors.New("its name contains a colon, which marks an instance")
+	}
 	same, err := o.store.Objects(ctx, storage.ObjectsQuery{Prefix: o.name, Limit: 1})
 	if err != nil {
 		return err

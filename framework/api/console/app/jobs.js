@@ -58,7 +58,9 @@ function Job({ id, job, isSchedule }) {
   };
   const discard = async all => {
     const what = all ? `all ${title}` : `the first of the ${title}`;
-    if (await confirmAction(`Discard ${what}?`, 'Discarded messages are never delivered. This cannot be undone.', 'Discard', 'Keep'))
+    if (
+      await confirmAction(`Discard ${what}?`, 'Discarded messages are never delivered. This cannot be undone.', 'Discard', 'Keep')
+    )
       manageJob(id, 'cancel', name, all);
   };
   return html`<tr>

@@ -52,7 +52,7 @@ export const flash = (found, name) => (found.changed?.has(name) ? `flash${found.
 // Pages shows the pagination buttons. cursors is the stack of cursors up to the current page.
 export const Pages = ({ cursors, next, onMove }) =>
   (next || cursors.length > 0) &&
-  html`<nav class="row pages" aria-label="Pages">
+  html`<nav class="row pages" aria-label="Pagination">
     <button disabled=${!cursors.length} onClick=${() => onMove(cursors.slice(0, -1))}>Previous page</button>
     <button disabled=${!next} onClick=${() => onMove([...cursors, next])}>Next page</button>
   </nav>`;

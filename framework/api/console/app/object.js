@@ -14,6 +14,7 @@ import { can, canChange, isLocal } from './session.js';
 // Tabs, by URL segment.
 const tabs = {
   code: ['Code', lazy(() => import('./code.js'), 'Code')],
+  instances: ['Instances', lazy(() => import('./instances.js'), 'Instances')],
   calls: ['Calls', lazy(() => import('./calls.js'), 'Calls')],
   state: ['State', lazy(() => import('./state.js'), 'State')],
   history: ['History', lazy(() => import('./history.js'), 'History')],
@@ -23,7 +24,12 @@ const tabs = {
   versions: ['Versions', lazy(() => import('./versions.js'), 'Versions')],
 };
 const Try = lazy(() => import('./panel.js'), 'Try');
-const objectTabs = can('deploy') ? Object.keys(tabs) : ['state', 'history', 'files', 'jobs', 'log', 'calls', 'code', 'versions'];
+const allTabs = can('deploy')
+  ? Object.keys(tabs)
+  : ['state', 'instances', 'history', 'files', 'jobs', 'log', 'calls', 'code', 'versions'];
+const objectTabs = allTabs.filter(name => name !== 'instances');
+const scriptTabs = allTabs.filter(name => name !== 'history' && name !== 'jobs'); // for a script with instances
+const instanceTabs = ['state', 'history', 'files', 'log', 'jobs'];
 const moduleTabs = ['code', 'log', 'versions']; // modules have no data or calls
 
 // On a phone, the try panel replaces the tab's content.
@@ -31,6 +37,9 @@ const phone = matchMedia('(max-width: 760px)');
 const isPhone = signal(phone.matches);
 phone.addEventListener('change', () => (isPhone.value = phone.matches));
 const showTabs = () => isPhone.value && (tryOpen.value = false);
+
+// scriptOf returns the script of an instance such as cart:7f3a, or '' for any other object.
+const scriptOf = id => id.slice(0, Math.max(id.indexOf(':'), 0));
 
 // usualPath returns the path of a new object or module. In lib/, a name with a dot is a file for embed.
 const usualPath = id => id.replace(/^lib_/, 'lib/') + (/^lib_.*\./.test(id) ? '' : '.lua');
@@ -45,7 +54,9 @@ export function ObjectPage({ id, tab, rest }) {
   const isNew = error?.code === 'not_found';
   if (!meta && !error) return html`<div class="page"><${Loading} /></div>`;
   if (!meta && !isNew) return html`<div class="page"><${Failure} error=${error} reload=${reload} /></div>`;
-  if (isNew && !can('deploy')) return html`<div class="page"><${Empty} title="There is no object named ${id}" /></div>`;
+  const script = scriptOf(id);
+  if (isNew && (script || !can('deploy')))
+    return html`<div class="page"><${Empty} title="There is no object named ${id}" /></div>`;
   if (meta && isNew && tab)
     return html`<div class="page"><${Empty} title="${id} or its script file was deleted">
       <p><a href=${pageOf.object(id)}>Create it again</a></p>
@@ -53,19 +64,20 @@ export function ObjectPage({ id, tab, rest }) {
 
   const path = meta?.source_path || params.value.get('path') || drafts.value[id]?.path || usualPath(id);
   const isModule = path.startsWith('lib/');
-  const names = isNew ? ['code'] : isModule ? moduleTabs : objectTabs;
+  const names = isNew ? ['code'] : isModule ? moduleTabs : script ? instanceTabs : meta.instances ? scriptTabs : objectTabs;
   const at = names.includes(tab) ? tab : names[0];
   const [, Part] = tabs[at];
   const migration = problemsByID.value.get(id)?.find(r => r.kind === 'migration');
-  const showsTry = tryOpen.value && !isModule;
+  const showsTry = tryOpen.value && !isModule && !script;
   const absent = isModule
     ? 'This module does not exist yet. Save it to create it.'
     : 'This object does not exist yet. Save the script to create it.';
+  const about = script ? html`An instance of <a href=${pageOf.object(script, 'instances')}>${script}</a>` : meta?.description;
   return html`<div class="object ${showsTry ? '' : 'alone'}">
     <header>
       <div class="title">
         <h1><${Name} id=${id} path=${path} /></h1>
-        <p>${isNew ? absent : isModule ? html`<${Users} id=${id} />` : meta.description}</p>
+        <p>${isNew ? absent : isModule ? html`<${Users} id=${id} />` : about}</p>
       </div>
       <${Actions} id=${id} meta=${isNew ? null : meta} isModule=${isModule} />
       <nav class="tabs" aria-label="Object sections">
@@ -134,16 +146,18 @@ const hasSite = meta => !!meta?.methods.includes('GET') && (isLocal() || !!meta.
 // meta is null for a new object.
 function Actions({ id, meta, isModule }) {
   const isMounted = useIsMounted();
+  const script = scriptOf(id);
   const remove = async () => {
+    const parts = script ? 'state, history, files and log' : 'script, state, files, log and versions';
     const all = isModule
       ? 'This deletes the module. Scripts that use it will keep running its last version.'
-      : 'This permanently deletes its script, state, files, log and versions. Export it first if you may need them.';
+      : `This permanently deletes its ${parts}. Export it first if you may need them.`;
     if (!(await confirmAction(`Delete ${id}?`, all, 'Delete'))) return;
     try {
       await apiFetch(object(id), { method: 'DELETE', headers: { 'If-Match': `"${meta.hash}"` } });
       saveDraft(id, null);
       toast(`Deleted ${id}.`);
-      if (isMounted.current) go(pageOf.overview);
+      if (isMounted.current) go(script ? pageOf.object(script, 'instances') : pageOf.overview);
     } catch (error) {
       toast(error.message, { isError: true });
     }
@@ -151,12 +165,14 @@ function Actions({ id, meta, isModule }) {
   return html`<div class="row">
     ${
       hasSite(meta) &&
+      !meta.instances &&
       html`<a class="button" href=${pageOf.site(id)} target="_blank" rel="noopener">
       <${Icon} is="open" />Open
     </a>`
     }
     ${
       !isModule &&
+      !script &&
       can('deploy') &&
       html`<button aria-pressed=${tryOpen.value} onClick=${() => (tryOpen.value = !tryOpen.value)}>
       <${Icon} is="side" />Try it

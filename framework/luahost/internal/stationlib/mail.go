@@ -143,6 +143,10 @@ func (s *Session) countRecipients(L *lua.LState, n int) error {
 		return fmt.Errorf("the object is limited to %d email recipients per hour, and this email would bring the total to %d: "+
 			"send it later, or raise emails_per_hour in station.hcl", limit, sum)
 	}
+	if total := instanceEmails * limit; s.Request.Call.Object.IsInstance() && !s.Object.AllowEmails(n, total) {
+		return fmt.Errorf("the instances of a script are limited to %d email recipients per hour in total: "+
+			"send it later, or raise emails_per_hour in station.hcl", total)
+	}
 	sent[now] += n
 	value, err := json.Marshal(sent)
 	if err != nil {
@@ -152,3 +156,6 @@ func (s *Session) countRecipients(L *lua.LState, n int) error {
 	engine.Check(L, s.Object.Set(keyspace.EmailCounts, value))
 	return nil
 }
+
+// instanceEmails is the email limit of all instances of a script together, as a multiple of the limit per object.
+const instanceEmails = 10

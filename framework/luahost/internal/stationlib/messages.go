@@ -30,7 +30,7 @@ func objectsSend(L *lua.LState) int {
 	if err != nil {
 		L.RaiseError("objects.send: '%s' is not a valid object ID", textutil.Clip(address, 64))
 	}
-	if err := checkMessageFunction(name); err != nil {
+	if err := CheckMessageFunction(name); err != nil {
 		L.RaiseError("objects.send: %s", err)
 	}
 	m := messages.Message{Sent: s.now().UTC(), Run: name}
@@ -46,8 +46,8 @@ func objectsSend(L *lua.LState) int {
 	return 0
 }
 
-// checkMessageFunction returns an error if a message must not call the global function with this name.
-func checkMessageFunction(name string) error {
+// CheckMessageFunction returns an error if a message must not call the global function with this name.
+func CheckMessageFunction(name string) error {
 	switch {
 	case !functionName.MatchString(name):
 		return fmt.Errorf("'%s' is not a valid name for a global function", textutil.Clip(name, 64))

@@ -74,7 +74,7 @@ func (s *Session) newTestRequest(L *lua.LState, options *lua.LTable) *http.Reque
 	body, media := s.testBody(L, options)
 	r, err := http.NewRequestWithContext(context.Background(), method, "/", strings.NewReader(body))
 	engine.Check(L, err)
-	r.URL, r.Host = address, string(s.Request.Call.Object)+".localhost"
+	r.URL, r.Host = address, model.LocalHost(s.Request.Call.Object)
 	if media != "" {
 		r.Header.Set("Content-Type", media)
 	}

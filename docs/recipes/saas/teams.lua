@@ -1,0 +1,49 @@
+-- scripts/teams.lua
+object.host = "teams.example.com"
+object.access = { GET = "public", POST = "public" }
+
+local page = embed "page.html"
+route("GET /site.css", embed "lib/site.css")
+
+local function show_form(status, fields)
+  return html.render(page, fields), status, "text/html"
+end
+
+-- On your own machine, teams.localhost leads to acme.team.localhost.
+local function address_of(team, call)
+  local port = call.host:match("^teams%.localhost(.*)")
+  return port and "http://" .. team .. ".team.localhost" .. port or "https://" .. team .. "." .. object.host
+end
+
+function GET()
+  return show_form(200, {})
+end
+
+function POST(request, call)
+  local team = tostring(request.team or ""):lower()
+  local fields = { team = team, name = request.name }
+  if not team:match("^%w[%w-]*%w$") or #team > 40 or team == "www" then
+    fields.error = "Use 2 to 40 letters, digits and hyphens for the team's name."
+    return show_form(422, fields)
+  end
+
+  local result, status = objects.create("team:" .. team, { name = request.name, password = request.password })
+  if status == 201 then
+    return nil, 303, { Location = address_of(team, call) }
+  elseif status == 409 and objects.exists("team:" .. team) then
+    fields.error = "That team name is taken."
+  else
+    fields.error = status == 422 and result.error or "We can't create your team right now. Please try again later."
+  end
+  return show_form(status, fields)
+end
+
+function test_each_name_is_given_out_once()
+  local function sign_up(password)
+    return test.request("POST /", { form = { team = "Acme", name = "Ada", password = password }, visitor = true })
+  end
+  assert(sign_up("short").status == 422)
+  assert(not objects.exists("team:acme"))
+  assert(sign_up("correct horse").status == 303)
+  assert(sign_up("another horse").status == 409)
+end

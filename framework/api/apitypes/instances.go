@@ -1,0 +1,32 @@
+package apitypes
+
+import "github.com/dbbasic/station/sdk/id"
+
+// InstancesStatus describes a script's instances, and the background update that applies new migrations, schedules and options to them.
+type InstancesStatus struct {
+	Count    int64             `json:"count"`
+	Max      int64             `json:"max"`
+	Updating bool              `json:"updating"`
+	Visited  int               `json:"visited"`  // instances that the current or last update has visited
+	Failed   int               `json:"failed"`   // instances that cannot be updated
+	Failures []RefusedInstance `json:"failures"` // the first ten of them
+}
+
+// InstancesVisited is the result of applying an operation to one page of a script's instances.
+type InstancesVisited struct {
+	OK
+	ObjectID   id.Object         `json:"object_id"` // the script
+	Total      int64             `json:"total"`     // the number of instances before this page
+	Changed    int               `json:"changed"`
+	Unchanged  int               `json:"unchanged"`
+	Refused    int               `json:"refused"`
+	Refusals   []RefusedInstance `json:"refusals"`            // the first ten
+	RequestID  string            `json:"request_id,omitzero"` // for an undo, the request ID of its changes in every instance
+	NextCursor string            `json:"next_cursor,omitzero"`
+}
+
+// RefusedInstance is an instance for which an operation failed.
+type RefusedInstance struct {
+	ObjectID id.Object `json:"object_id"`
+	Error    string    `json:"error"`
+}

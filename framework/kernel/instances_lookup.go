@@ -1,0 +1,239 @@
+package kernel
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/model/query"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// An instance has a mailbox only while it is warm, pinned or has listeners. Storage is the list of all instances.
+
+// findInstance is find for an instance, which need not exist.
+func (d *Dispatcher) findInstance(name id.Object) (*object, error) {
+	if err := d.checkHasInstances(name.Script()); errs.Is(err, errs.NotFound) {
+		return nil, NotInService(name)
+	} else if err != nil {
+		return nil, err
+	}
+	return d.pin(name), nil
+}
+
+// checkHasInstances returns errs.NotFound unless a script is in service and sets `object.instances`.
+func (d *Dispatcher) checkHasInstances(script id.Object) error {
+	o, _ := d.lookUp(script)
+	if o == nil {
+		return NotInService(script)
+	}
+	p, err := PolicyOf(o.currentSource().Program)
+	switch {
+	case err != nil:
+		return err
+	case p == nil:
+		return errs.New(errs.NotFound, "", "There is no script %q that sets `object.instances`.", script)
+	case d.StartEpoch != nil:
+		return errs.New(errs.Conflict, "instances_in_cluster", "A cluster cannot run the instances of %q.", script)
+	}
+	return nil
+}
+
+// pin returns an object's mailbox, creating it if necessary. An instance keeps that mailbox until the caller calls unpin.
+func (d *Dispatcher) pin(name id.Object) *object {
+	if !name.IsInstance() {
+		return d.ensure(name)
+	}
+	o, _ := d.lookUp(name)
+	if o != nil {
+		o.mu.Lock()
+	}
+	if o != nil && o.dropped {
+		o.mu.Unlock()
+		o = nil
+	}
+	if o == nil {
+		o = d.locked(name)
+	}
+	defer o.mu.Unlock()
+	o.pins++
+	return o
+}
+
+// unpin undoes pin. A missing instance is evicted right away unless it has a VM, so that requests for unknown names use no memory.
+func (o *object) unpin() {
+	if !o.id.IsInstance() {
+		return
+	}
+	o.mu.Lock()
+	o.pins--
+	cold := o.idle() && (o.live == nil || o.live.info.Sequence == 0 && o.vm.VM == nil && o.d.dryRun == nil)
+	if cold {
+		o.d.warm.drop(o)
+	} else if o.idle() {
+		o.d.warm.markIdle(o)
+	}
+	o.mu.Unlock()
+	if cold {
+		o.forget()
+	}
+	o.d.warm.trim()
+}
+
+// attach passes the script's source to an instance's new mailbox. The caller holds d.mu, so shareSource cannot miss the mailbox.
+func (d *Dispatcher) attach(o *object) {
+	script := o.id.Script()
+	if d.objects[script] != nil {
+		o.source = d.objects[script].currentSource()
+	}
+	if d.instances[script] == nil {
+		d.instances[script] = map[*object]struct{}{}
+	}
+	d.instances[script][o] = struct{}{}
+	o.hub.OnClose = o.forget
+}
+
+// forget removes the mailbox of a cold instance, unless it is in use. The caller must not hold any lock.
+func (o *object) forget() {
+	d := o.d
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.dropped || o.live != nil || !o.idle() || o.hub.HasListeners() {
+		return
+	}
+	o.dropped = true
+	d.warm.drop(o)
+	delete(d.objects, o.id)
+	delete(d.instances[o.id.Script()], o)
+}
+
+// shareSource passes a script's current source to the mailboxes of its instances.
+func (d *Dispatcher) shareSource(script *object) {
+	d.mu.RLock()
+	all := slices.Collect(maps.Keys(d.instances[script.id]))
+	d.mu.RUnlock()
+	for _, o := range all {
+		o.mu.Lock()
+		o.source = script.currentSource() // another change may be in progress
+		o.hub.CloseListeners()
+		o.mu.Unlock()
+	}
+}
+
+// LoadedInstances returns the instances of a script that have a mailbox, whether or not they exist.
+func (d *Dispatcher) LoadedInstances(script id.Object) (names []id.Object) {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	for o := range d.instances[script] {
+		names = append(names, o.id)
+	}
+	return names
+}
+
+// Exists reports whether an object is in service and, for an instance, whether it exists. It does not wait for the object's calls.
+func (d *Dispatcher) Exists(ctx context.Context, name id.Object) (bool, error) {
+	if !name.IsInstance() {
+		_, err := d.find(name)
+		return err == nil, nil
+	}
+	if err := d.checkHasInstances(name.Script()); errs.Is(err, errs.NotFound) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	if o, _ := d.lookUp(name); o != nil {
+		if info, known := o.info(ctx); known {
+			return instance.Exists(info), nil
+		}
+	}
+	page, err := d.Store.Objects(ctx, storage.ObjectsQuery{Prefix: string(name), Limit: 1}) // an exact match sorts first
+	return len(page) > 0 && page[0].Object == name && instance.Exists(page[0]), err
+}
+
+// Exists implements model.Object.
+func (tx *transaction) Exists(ctx context.Context, name id.Object) (exists bool, err error) {
+	if !name.IsInstance() {
+		return tx.o.d.Exists(ctx, name)
+	}
+	tx.o.d.withoutSlot(func() { exists, err = tx.o.d.Exists(ctx, name) })
+	return exists, err
+}
+
+// ListInstances returns a page of the existing instances that q selects. next is the After of the next page, or empty on the last page. A
+// page can be short or even empty although more follow.
+func (d *Dispatcher) ListInstances(ctx context.Context, q storage.ObjectsQuery) (page []id.Object, next id.Object, err error) {
+	stored, err := d.Store.Objects(ctx, q)
+	for _, info := range stored {
+		if instance.Exists(info) {
+			page = append(page, info.Object)
+		}
+	}
+	if len(stored) == q.Limit {
+		next = stored[len(stored)-1].Object
+	}
+	return page, next, err
+}
+
+// ListInstances implements model.Object.
+func (tx *transaction) ListInstances(ctx context.Context, q storage.ObjectsQuery) (page []id.Object, next id.Object, err error) {
+	tx.o.d.withoutSlot(func() { page, next, err = tx.o.d.ListInstances(ctx, q) })
+	return page, next, err
+}
+
+// viewScript is like View for the object of a script with instances. That object runs no calls, so waiting for it cannot deadlock.
+func (tx *transaction) viewScript(ctx context.Context, script id.Object, fn func(context.Context, Tx) error) (err error) {
+	d := tx.o.d
+	if err := d.checkHasInstances(script); err != nil {
+		return err
+	}
+	view := func() { err = d.View(ctx, script, fn) }
+	if tx.task == nil { // no script is running, so there is no slot to release
+		view()
+	} else {
+		d.withoutSlot(view)
+	}
+	return err
+}
+
+// IndexRows implements model.Object.
+func (tx *transaction) IndexRows(ctx context.Context, script id.Object, prefix string) (rows query.Rows, err error) {
+	if o, _ := tx.o.d.lookUp(script); o != nil {
+		if p, _ := PolicyOf(o.currentSource().Program); p != nil && p.Index == "" { // viewScript reports an error
+			return rows, errs.New(errs.NotFound, "", "The script %q does not set `object.instances.index`.", script)
+		}
+	}
+	err = tx.viewScript(ctx, script, func(_ context.Context, index Tx) error {
+		rows, _ = index.Snapshot(prefix)
+		return nil
+	})
+	return rows, err
+}
+
+// scriptFile returns the metadata of a file that an instance lacks, but that its script has.
+func (tx *transaction) scriptFile(ctx context.Context, name string) (f storage.File, found bool, err error) {
+	err = tx.viewScript(ctx, tx.o.id.Script(), func(ctx context.Context, script Tx) (err error) {
+		f, found, err = script.File(ctx, name)
+		return err
+	})
+	if found {
+		if tx.scriptFiles == nil {
+			tx.scriptFiles = map[string]storage.File{}
+		}
+		tx.scriptFiles[name] = f
+	}
+	return f, found, err
+}
+
+// isScriptFile reports whether a file that File has returned belongs to the instance's script.
+func (tx *transaction) isScriptFile(name string) bool {
+	if _, found := tx.scriptFiles[name]; !found {
+		return false
+	}
+	_, own := tx.live().files.Get(name)
+	return !own
+}
