@@ -53,5 +53,5 @@ func (c *Replicator) AwaitReplica(ctx context.Context, object id.Object) error {
 			}
 		}
 	}
-	return errs.New(errs.Unavailable, "", "No other station has stored the latest changes to %q. Check \"station cluster ls\".", object)
+	return errs.New(errs.Unavailable, "", "No other station has stored the latest changes to %q. Check \"station health\".", object)
 }
