@@ -83,7 +83,7 @@ func (x dispatcher) forwardTarget(at placement, readOnly bool, object id.Object,
 		if station != x.station {
 			return station
 		}
-	case at == home || at == syncedHome:
+	case at == home || at == syncedHome || object.IsInstance():
 		return x.Cluster.Elsewhere(object)
 	case at == backupStation && x.forwarded == nil:
 		if to := x.BackupSchedule.Status(x.r.Context()).Station; to != x.station {

@@ -81,15 +81,3 @@ func (m *Manager) Visit(ctx context.Context, prefix string, after id.Object, do 
 	}
 	return s, next, err
 }
-
-// visitAll is like Visit, but covers all pages.
-func (m *Manager) visitAll(ctx context.Context, prefix string, do Action) (all Summary, err error) {
-	for after := id.Object(""); ; {
-		var page Summary
-		page, after, err = m.Visit(ctx, prefix, after, do)
-		all.Add(page)
-		if err != nil || after == "" {
-			return all, err
-		}
-	}
-}

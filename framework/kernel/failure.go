@@ -67,6 +67,9 @@ func (d *Dispatcher) logInScript(t *task) {
 		return
 	}
 	err := d.runInternal(context.WithoutCancel(t.ctx), t.call.Object.Script(), func(_ context.Context, o *object) (*pending, error) {
+		if !o.isOpen() {
+			return nil, errMoving(o.id)
+		}
 		tx := &transaction{o: o, requestID: t.call.RequestID, source: t.source.Version}
 		fields, err := json.Marshal(t.failure.fields)
 		if err := cmp.Or(err, o.checkService(), tx.append(storage.Error, t.failure.message, fields)); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/query"
@@ -13,6 +14,12 @@ import (
 )
 
 // An instance has a mailbox only while it is warm, pinned or has listeners. Storage is the list of all instances.
+
+// Directory lists objects and reads their keys, as storage does.
+type Directory interface {
+	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
+	State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
+}
 
 // findInstance is find for an instance, which need not exist.
 func (d *Dispatcher) findInstance(name id.Object) (*object, error) {
@@ -36,8 +43,6 @@ func (d *Dispatcher) checkHasInstances(script id.Object) error {
 		return err
 	case p == nil:
 		return errs.New(errs.NotFound, "", "There is no script %q that sets `object.instances`.", script)
-	case d.StartEpoch != nil:
-		return errs.New(errs.Conflict, "instances_in_cluster", "A cluster cannot run the instances of %q.", script)
 	}
 	return nil
 }
@@ -83,12 +88,14 @@ func (o *object) unpin() {
 	o.d.warm.trim()
 }
 
-// attach passes the script's source to an instance's new mailbox. The caller holds d.mu, so shareSource cannot miss the mailbox.
+// attach initializes an instance's new mailbox. The caller holds d.mu, so share cannot miss the mailbox.
 func (d *Dispatcher) attach(o *object) {
 	script := o.id.Script()
 	if d.objects[script] != nil {
-		o.source = d.objects[script].currentSource()
+		o.inherit(d.objects[script])
 	}
+	o.session = d.sessions[o.id]
+	delete(d.sessions, o.id)
 	if d.instances[script] == nil {
 		d.instances[script] = map[*object]struct{}{}
 	}
@@ -110,19 +117,38 @@ func (o *object) forget() {
 	d.warm.drop(o)
 	delete(d.objects, o.id)
 	delete(d.instances[o.id.Script()], o)
+	if o.session != (writeSession{}) { // otherwise lineage.MaxSessions evictions would leave a lagging replica without a common ancestor
+		d.sessions[o.id] = o.session
+	}
 }
 
-// shareSource passes a script's current source to the mailboxes of its instances.
-func (d *Dispatcher) shareSource(script *object) {
+// share passes a script's current source and service state to the mailboxes of its instances. It returns those that are not idle.
+func (d *Dispatcher) share(script *object) (working []*object) {
 	d.mu.RLock()
 	all := slices.Collect(maps.Keys(d.instances[script.id]))
 	d.mu.RUnlock()
 	for _, o := range all {
 		o.mu.Lock()
-		o.source = script.currentSource() // another change may be in progress
+		o.inherit(script) // reads the script again, because another change may be in progress
 		o.hub.CloseListeners()
+		if !o.idle() {
+			working = append(working, o)
+		}
 		o.mu.Unlock()
 	}
+	return working
+}
+
+// inherit copies a script's source and service state to one of its instances. The caller holds o.mu, unless the mailbox is new.
+func (o *object) inherit(script *object) {
+	script.mu.Lock()
+	defer script.mu.Unlock()
+	if o.state != script.state || o.opening.Load() != script.opening.Load() {
+		o.since, o.stream = time.Now(), "" // as in Yield and Open
+	}
+	o.source, o.state = script.source, script.state
+	o.epoch.Store(script.epoch.Load())
+	o.opening.Store(script.opening.Load())
 }
 
 // LoadedInstances returns the instances of a script that have a mailbox, whether or not they exist.
@@ -146,12 +172,12 @@ func (d *Dispatcher) Exists(ctx context.Context, name id.Object) (bool, error) {
 	} else if err != nil {
 		return false, err
 	}
-	if o, _ := d.lookUp(name); o != nil {
+	if o, _ := d.lookUp(name); o != nil && o.isOpen() {
 		if info, known := o.info(ctx); known {
 			return instance.Exists(info), nil
 		}
 	}
-	page, err := d.Store.Objects(ctx, storage.ObjectsQuery{Prefix: string(name), Limit: 1}) // an exact match sorts first
+	page, err := d.Directory.Objects(ctx, storage.ObjectsQuery{Prefix: string(name), Limit: 1}) // an exact match sorts first
 	return len(page) > 0 && page[0].Object == name && instance.Exists(page[0]), err
 }
 
@@ -167,7 +193,7 @@ func (tx *transaction) Exists(ctx context.Context, name id.Object) (exists bool,
 // ListInstances returns a page of the existing instances that q selects. next is the After of the next page, or empty on the last page. A
 // page can be short or even empty although more follow.
 func (d *Dispatcher) ListInstances(ctx context.Context, q storage.ObjectsQuery) (page []id.Object, next id.Object, err error) {
-	stored, err := d.Store.Objects(ctx, q)
+	stored, err := d.Directory.Objects(ctx, q)
 	for _, info := range stored {
 		if instance.Exists(info) {
 			page = append(page, info.Object)

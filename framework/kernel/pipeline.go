@@ -28,7 +28,7 @@ type pending struct {
 	err  error         // nil if the commit is durable
 
 	created    func() // see Instances.Admit; nil unless the commit creates an instance
-	replicated bool   // the commit comes from another station
+	replicates bool   // the commit goes to Options.Replicate
 	dueChanged bool   // the commit changes the object's due time
 	sessions   string // the object's write sessions after this commit
 }
@@ -192,7 +192,7 @@ func (p *pipeline) complete(batch []*pending, e BatchEvent) {
 func (p *pipeline) replicateBatch(batch []*pending) {
 	var commits []storage.Commit
 	for _, c := range batch {
-		if c.err == nil && !c.replicated && hasData(&c.commit) {
+		if c.err == nil && c.replicates {
 			commits = append(commits, c.commit)
 			commits[len(commits)-1].Sessions = c.sessions
 		}

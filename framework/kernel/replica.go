@@ -14,13 +14,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// position returns the position to store with a local commit. Commits without data do not advance the position.
-func (l *live) position(c *storage.Commit, epoch uint64) uint64 {
-	at := lineage.PositionOf(l.info)
-	if hasData(c) {
-		at = lineage.At(max(at.Epoch(), epoch), max(at.Number(), lineage.NoData)+1)
-	}
-	return max(uint64(at), lineage.NoData)
+// advances reports whether a transaction's commit is part of the object's replicated history. Replicas need an instance's exact due time,
+// because it decides when they may forget a tombstone, and whether the jobs are paused after a failover.
+func (tx *transaction) advances(c *storage.Commit) bool {
+	return hasData(c) || tx.updatesDue && tx.o.id.IsInstance()
 }
 
 func hasData(c *storage.Commit) bool { return len(c.State)+len(c.Entries)+len(c.Files) > 0 }
@@ -45,6 +42,9 @@ func (o *object) tip(ctx context.Context) (lineage.Tip, error) {
 		Incarnation: lineage.IncarnationOf(l.info.Incarnation),
 		Sessions:    l.info.Sessions,
 		Due:         l.info.Due,
+	}
+	if o.id.IsInstance() { // its deletions are commits, so each station counts them by itself
+		t.Incarnation = 1
 	}
 	last, err := o.d.Store.Logs(ctx, storage.LogsQuery{Object: o.id, Limit: 1})
 	if len(last.Entries) > 0 {
@@ -92,7 +92,10 @@ func (o *object) applyCommit(ctx context.Context, c storage.Commit) (*pending, e
 	o.dropVM() // the script may have cached old data
 	tx := &transaction{o: o}
 	tx.apply(c.State, c.Files)
-	p, err := o.submit(&pending{o: o, live: l, commit: c, size: sizeOf(&c), done: make(chan struct{}), replicated: true}, &c)
+	if o.id.IsInstance() {
+		tx.followLifeCycle(&c)
+	}
+	p, err := o.submit(o.newPending(&c), &c)
 	if err != nil {
 		tx.undo()
 	}
@@ -187,6 +190,7 @@ func (l *live) reset(name id.Object, stamp hlc.Stamp, versions []storage.Version
 			Sequence:    l.info.Sequence + 1 + uint64(i),
 			Stamp:       stamp,
 			Position:    lineage.NoData,
+			Absent:      name.IsInstance(),
 		}
 		if len(versions) > 0 {
 			commits[i].Version = &versions[i]

@@ -30,33 +30,61 @@ type Branch struct {
 // Join merges a branch into an open object as one commit and reports whether the branch was merged. The merge succeeds if the two sides
 // changed different keys and files, have the same migration markers, and have kept their tombstones since they diverged. Otherwise Join
 // commits only the log entries. The branch's jobs are added to the home's jobs, but the branch's schedules are ignored because the home
-// kept running the schedules in the meantime. Join returns the same errors as a call.
+// kept running the schedules in the meantime. For an instance, also see instance.Relation. Join returns the same errors as a call.
 func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined bool, err error) {
 	b.State = slices.DeleteFunc(slices.Clone(b.State), func(c storage.StateChange) bool { return jobs.IsSchedule(c.Key) })
-	err = d.onMailbox(ctx, name, task{rank: rankInternal, data: true, work: func(ctx context.Context, o *object) (*pending, error) {
-		own, err := o.touchedSince(ctx, b.Since)
+	err = d.onMailbox(ctx, name, task{rank: rankInternal, data: true, work: func(ctx context.Context, o *object) (_ *pending, err error) {
+		m := &merge{Branch: b, tx: &transaction{o: o, merges: true}}
+		if m.own, err = o.touchedSince(ctx, b.Since); err != nil {
+			return o.latest, err
+		}
+		if name.IsInstance() {
+			joined, err = m.joinInstance()
+		} else {
+			m.dropIndex()
+			joined, err = m.join()
+		}
 		if err != nil {
+			m.tx.undo()
 			return o.latest, err
 		}
-		tx := &transaction{o: o}
-		markers := migration.Divergence{Home: tx.Get, Changed: o.live.state.Since(b.Since), Branch: b.State}
-		if err := markers.CheckApply(); b.Force && err != nil {
-			return o.latest, err
-		}
-		joined = b.Force || b.Since >= max(o.live.info.Forgotten, b.Forgotten) && lineage.CanMerge(own, b.touched()) && markers.Agrees()
-		tx.entries = append(slices.Clone(b.Entries), b.Record(joined))
-		if joined {
-			o.hub.CloseListeners()
-			changes := tx.mergeReceipts(migration.WithoutMarkers(b.State))
-			tx.apply(memtable.WithExpiries(history.Merge(&o.live.state, &tx.touched, changes)), b.Files)
-			for _, key := range o.live.state.Jobs().Replaced(tx.Get) {
-				tx.deleteJob(key)
-			}
-			Tx{tx}.RepairQueues()
-		}
-		return tx.save()
+		m.tx.entries = append(slices.Clone(m.Entries), b.Record(joined))
+		return m.tx.save()
 	}})
 	return joined, err
+}
+
+// merge is one run of Join.
+type merge struct {
+	Branch
+	tx  *transaction
+	own lineage.ChangeSet // the home's changes since the branch diverged
+}
+
+// join applies the branch unless it conflicts with the home's changes, and reports whether it did.
+func (m *merge) join() (bool, error) {
+	l := m.tx.live()
+	markers := migration.Divergence{Home: m.tx.Get, Changed: l.state.Since(m.Since), Branch: m.State}
+	if err := markers.CheckApply(); m.Force && err != nil {
+		return false, err
+	}
+	joined := m.Force || m.Since >= max(l.info.Forgotten, m.Forgotten) && lineage.CanMerge(m.own, m.touched()) && markers.Agrees()
+	if joined {
+		m.apply(migration.WithoutMarkers(m.State))
+	}
+	return joined, nil
+}
+
+// apply stages the given changes and the branch's files.
+func (m *merge) apply(changes []storage.StateChange) {
+	tx, state := m.tx, &m.tx.live().state
+	tx.o.hub.CloseListeners()
+	changes = tx.mergeReceipts(changes)
+	tx.apply(memtable.WithExpiries(history.Merge(state, &tx.touched, changes)), m.Files)
+	for _, key := range state.Jobs().Replaced(tx.Get) {
+		tx.deleteJob(key)
+	}
+	Tx{tx}.RepairQueues()
 }
 
 func (b *Branch) touched() (t lineage.ChangeSet) {

@@ -61,16 +61,16 @@ func (o *object) awaitOpen(t *task, refused error) error {
 	}
 	ctx, cancel := context.WithDeadline(t.ctx, t.deadline)
 	defer cancel()
-	return o.d.StartEpoch(ctx, o.id)
+	return o.d.StartEpoch(ctx, o.id.Script())
 }
 
-// Open lets an object accept calls. The resulting commits belong to the given epoch.
+// Open lets an object and its instances accept calls. The resulting commits belong to the given epoch.
 func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 	o := d.locked(name)
-	defer o.mu.Unlock()
 	o.epoch.Store(epoch)
-	if o.state != stateOpen {
-		o.openings.Add(1)
+	opens := o.state != stateOpen
+	if opens {
+		o.opening.Store(d.openings.Add(1))
 		o.stream = "" // a branch may still hold undelivered messages of the previous stream
 		d.Migrator.Wake(name, o.source.Program)
 		if o.source.Program != nil && o.source.Program.HasSchedules() {
@@ -78,38 +78,54 @@ func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 		}
 	}
 	o.state = stateOpen
+	o.mu.Unlock()
+	d.share(o)
+	if opens && d.Instances != nil {
+		d.Instances.Opened(name)
+	}
 }
 
-// Yield stops an object so that another station can run it, and returns the object's final tip. Until the next Open,
+// Yield stops an object and its instances so that another station can run them, and returns the object's final tip. Until the next Open,
 // queued and new calls return errs.Unavailable (object_moving). Yield waits until running calls have finished and their
 // commits are durable. If ctx is done first, Yield returns an error and the object stays stopped.
 func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, error) {
-	for _, t := range d.closeMailbox(name) {
-		t.err = errMoving(name)
-		t.unlink()
-		close(t.ended)
-	}
-	if err := d.awaitUnlocked(ctx, name); err != nil {
-		return lineage.Tip{}, err
-	}
-	return d.Tip(ctx, name)
-}
-
-// closeMailbox marks an object as yielded, and removes and returns the queued tasks that may write.
-func (d *Dispatcher) closeMailbox(name id.Object) (refused []*task) {
 	o := d.locked(name)
-	defer o.mu.Unlock()
 	o.state, o.since = stateYielded, time.Now()
 	o.hub.CloseListeners()
 	d.Migrator.Wake(name, nil)
 	d.Observer.ObjectChanged(ObjectEvent{Object: name, Kind: ObjectYielded})
+	o.mu.Unlock()
+	working := append(d.share(o), o)
+	for _, o := range working {
+		o.refuseWriters()
+	}
+	for _, o := range working {
+		if err := d.awaitUnlocked(ctx, o.id); err != nil {
+			return lineage.Tip{}, err
+		}
+		if err := o.awaitDrained(ctx); err != nil {
+			return lineage.Tip{}, tooLate(err, "Storage took too long to save the object's last changes.")
+		}
+	}
+	return d.Tip(ctx, name)
+}
+
+// refuseWriters fails the queued tasks of a yielded object that may write.
+func (o *object) refuseWriters() {
+	var refused []*task
+	o.mu.Lock()
 	o.queue = slices.DeleteFunc(o.queue, func(t *task) bool {
 		if t.writes() {
 			refused = append(refused, t)
 		}
 		return t.writes()
 	})
-	return refused
+	o.mu.Unlock()
+	for _, t := range refused {
+		t.err = errMoving(o.id)
+		t.unlink()
+		close(t.ended)
+	}
 }
 
 // isOpen reports whether calls may currently change the object.

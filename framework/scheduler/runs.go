@@ -138,7 +138,12 @@ const finishTime = 10 * time.Second
 func (s *Scheduler) Finishing(object id.Object) bool {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
-	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return time.Since(one.Started) < finishTime })
+	for name, runs := range s.runs.running { // instances move with their script
+		if name.Script() == object && slices.ContainsFunc(runs, func(one *run) bool { return time.Since(one.Started) < finishTime }) {
+			return true
+		}
+	}
+	return false
 }
 
 // IsSending reports whether a job's request or email is currently being sent.

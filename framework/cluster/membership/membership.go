@@ -88,19 +88,12 @@ type Local struct {
 	Restart  func()                                   // schedules a restart, so that the station loads its new identity
 
 	CannotCluster error // if not nil, the reason why the station cannot create a cluster
-	// CheckScripts, if not nil, returns an error if the station has a script that a cluster cannot run.
-	CheckScripts func() error
 }
 
 // Bootstrap implements Cluster. It fails on a member, because the folder already contains an identity.
 func (l *Local) Bootstrap(ctx context.Context, listen, advertise string) error {
 	if l.CannotCluster != nil {
 		return l.CannotCluster
-	}
-	if l.CheckScripts != nil {
-		if err := l.CheckScripts(); err != nil {
-			return err
-		}
 	}
 	s := l.Settings
 	s.Listen = cmp.Or(listen, s.Listen)

@@ -39,6 +39,9 @@ func (m *Member) Move(ctx context.Context, move Move) (Moved, error) {
 	switch {
 	case from == "":
 		return Moved{}, errs.New(errs.NotFound, "", "There is no object %q.", move.Object)
+	case move.Object.IsInstance():
+		return Moved{}, errs.New(errs.Invalid, "needs_script",
+			"An instance runs where its script runs. Move %q instead.", move.Object.Script())
 	case move.From != "" && move.From != from:
 		return Moved{}, errs.New(errs.Conflict, "home_mismatch",
 			"The object %q runs on station %q, not on %q.", move.Object, from, move.From)

@@ -18,11 +18,12 @@ func (r *Registry) Home(object id.Object) id.Station {
 	return l.Home
 }
 
-// Ownership returns an object's home and epochs. It returns false for an unknown or deleted object.
+// Ownership returns an object's home and epochs. It returns false for an unknown or deleted object. An instance has the ownership of
+// its script.
 func (r *Registry) Ownership(object id.Object) (lineage.Ownership, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	l := r.ownerships[object]
+	l := r.ownerships[object.Script()]
 	return l, l.Home != ""
 }
 

@@ -19,7 +19,7 @@ func (c *Replicator) positionsItem(q *queue) item {
 	}
 	var commits []storage.Commit
 	for name, o := range c.objects {
-		if o.open && o.change > q.announced {
+		if o.change > q.announced && c.object(name.Script()).open {
 			commits = append(commits, storage.Commit{
 				Object:      name,
 				Position:    uint64(o.at.Position),

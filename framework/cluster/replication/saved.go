@@ -12,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -106,6 +107,9 @@ func (c *Replicator) saveBranch(ctx context.Context, object id.Object, own, othe
 		return b, err
 	}
 	content, err := c.readBranch(ctx, b, since)
+	if err == nil && instance.Ends(content.State) { // an instance that was imported since then has older stamps
+		content, err = c.readBranch(ctx, b, lineage.Tip{})
+	}
 	if err != nil {
 		return b, err
 	}

@@ -69,7 +69,7 @@ func (s *snapshot) clear() {
 // The caller holds the pulling lock.
 func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, last storage.Commit) error {
 	object := last.Object
-	unlock, err := c.writing.lock(ctx, object)
+	unlock, err := c.lockWriting(ctx, object)
 	if err != nil {
 		return err
 	}
@@ -102,6 +102,9 @@ func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, las
 		if err != nil {
 			return err
 		}
+	}
+	if position == 0 && object.IsInstance() {
+		return c.Dispatch.Purge(ctx, object, lineage.CommitID{})
 	}
 	if position == 0 { // the sending station has no data
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -69,7 +70,7 @@ func (c *Replicator) storeOne(ctx context.Context, object id.Object, commits []s
 	} else if catchesUp {
 		return true
 	}
-	unlock, err := c.writing.lock(ctx, object)
+	unlock, err := c.lockWriting(ctx, object)
 	if err != nil {
 		return false
 	}
@@ -113,8 +114,7 @@ func (c *Replicator) write(ctx context.Context, object id.Object, before lineage
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o := c.object(object)
-	o.at = commitIDAfter(o.at.Session, &commit)
+	c.setHead(object, commitIDAfter(before.Session, &commit))
 	return nil
 }
 
@@ -162,8 +162,10 @@ func hasBytes(c *storage.Commit) bool {
 }
 
 func (m *coalesced) add(c *storage.Commit) {
-	if !m.any {
-		m.any, m.Commit = true, *c
+	if !m.any || instance.Ends(c.State) { // a deletion drops the earlier changes
+		sessions := cmp.Or(c.Sessions, m.Sessions)
+		*m = coalesced{Commit: *c, any: true}
+		m.Sessions = sessions
 		return
 	}
 	if m.keys == nil {

@@ -22,9 +22,7 @@ func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Sta
 		position, known = at[object]
 		return position, known && err == nil
 	})
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if o := c.objects[object]; o != nil && o.known {
+	if o := c.objectState(object); o.known {
 		all[c.Station] = o.at
 	}
 	return all

@@ -27,9 +27,15 @@ const (
 // errFinishing causes an object to be omitted from the response to a new home. The new home then retries.
 var errFinishing = errors.New("the object is finishing its jobs")
 
+// yielded describes a replica to a new home.
+type yielded struct {
+	lineage.CommitID
+	Instances bool `json:"instances,omitzero"` // the station has instances of this script
+}
+
 // pollReplicas requests the heads of all peers' replicas. Before an epoch starts, it also tells the peers to reject commits from
 // earlier epochs. If the epoch has already started, this station has merely restarted, and waits at most restartTimeout.
-func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l lineage.Ownership) (map[id.Station]lineage.CommitID, error) {
+func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l lineage.Ownership) (map[id.Station]yielded, error) {
 	epoch := l.Epoch
 	if l.IsOpen() {
 		var cancel context.CancelFunc
@@ -37,7 +43,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 		defer cancel()
 		epoch = 0
 	}
-	replicas, start := map[id.Station]lineage.CommitID{}, time.Now()
+	replicas, start := map[id.Station]yielded{}, time.Now()
 	for {
 		var left []id.Station
 		for _, s := range c.Registry.Stations() {
@@ -45,7 +51,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 				left = append(left, s.ID)
 			}
 		}
-		maps.Copy(replicas, fanout.Gather(left, func(station id.Station) (lineage.CommitID, bool) {
+		maps.Copy(replicas, fanout.Gather(left, func(station id.Station) (yielded, bool) {
 			at, err := c.yields(station).request(ctx, object, epoch)
 			position, known := at[object]
 			return position, known && err == nil
@@ -67,7 +73,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 
 // allResponded reports whether pollReplicas can stop waiting. It waits restartTimeout even for inactive stations,
 // because after a partition no peer is known to be active yet. That wait is not repeated for each object.
-func (c *Replicator) allResponded(replicas map[id.Station]lineage.CommitID, start time.Time) bool {
+func (c *Replicator) allResponded(replicas map[id.Station]yielded, start time.Time) bool {
 	active := c.Peers.Active()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,13 +90,13 @@ func (c *Replicator) allResponded(replicas map[id.Station]lineage.CommitID, star
 }
 
 // yields returns the batch that combines yield requests to a station.
-func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]lineage.CommitID] {
+func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]yielded] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.yieldBatches[station]
 	if b == nil {
-		b = &batch[uint64, map[id.Object]lineage.CommitID]{}
-		b.do = func(ctx context.Context, epochs map[id.Object]uint64) (at map[id.Object]lineage.CommitID, err error) {
+		b = &batch[uint64, map[id.Object]yielded]{}
+		b.do = func(ctx context.Context, epochs map[id.Object]uint64) (at map[id.Object]yielded, err error) {
 			ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 			defer cancel()
 			err = c.Peers.Request(ctx, station, yieldPath, epochs, &at)
@@ -103,19 +109,19 @@ func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]lin
 
 // yield stops the given objects for a new home, and returns the heads of their local replicas. An epoch of 0 only queries the head.
 // The result omits objects that do not stop within yieldTimeout, and objects that a later home has already requested.
-func (c *Replicator) yield(ctx context.Context, _ id.Station, epochs map[id.Object]uint64) (map[id.Object]lineage.CommitID, error) {
+func (c *Replicator) yield(ctx context.Context, _ id.Station, epochs map[id.Object]uint64) (map[id.Object]yielded, error) {
 	ctx, cancel := context.WithTimeout(ctx, yieldTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var all errgroup.Group
 	all.SetLimit(maxConcurrentStarts)
-	replicas := make(map[id.Object]lineage.CommitID, len(epochs))
+	replicas := make(map[id.Object]yielded, len(epochs))
 	for object, epoch := range epochs {
 		all.Go(func() error {
 			if at, err := c.yieldOne(ctx, object, epoch); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				replicas[object] = at
+				replicas[object] = yielded{at, lister{c}.count(object) > 0}
 			}
 			return nil
 		})
@@ -124,7 +130,17 @@ func (c *Replicator) yield(ctx context.Context, _ id.Station, epochs map[id.Obje
 }
 
 func (c *Replicator) yieldOne(ctx context.Context, object id.Object, epoch uint64) (lineage.CommitID, error) {
-	unlock, err := c.writing.lock(ctx, object)
+	if object.IsInstance() { // only a query, because an instance yields with its script
+		return c.objectState(object).at, nil
+	}
+	if epoch > 0 {
+		unfence, err := c.fences.Lock(ctx, object)
+		if err != nil {
+			return lineage.CommitID{}, err
+		}
+		defer unfence()
+	}
+	unlock, err := c.lockWriting(ctx, object)
 	if err != nil {
 		return lineage.CommitID{}, err
 	}
