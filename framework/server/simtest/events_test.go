@@ -86,7 +86,7 @@ func (l *listener) Write(message []byte) (int, error) {
 	if err := json.Unmarshal(data, &e); err != nil {
 		return 0, err
 	}
-	_, stored := stateOf(l.at.storage)[writeKey(e.Call)]
+	_, stored := stateOf(l.at.storage, object)[writeKey(e.Call)]
 	j := &l.at.checker
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -74,7 +74,7 @@ func (s *station) peek() content {
 		s.t.Fatal(err)
 	}
 	defer disk.Crash()
-	return contentOf(from)
+	return contentOf(from, object)
 }
 
 // forget stops stations and restarts them with data missing: one station's last commits ("forget"), everything that one

@@ -75,6 +75,9 @@ func (w *world) operate(s step, number int) bool {
 	case "call":
 		w.client(s, number, 20, w.stations...)
 		return true
+	case "instance":
+		w.callInstance(w.lives.requests[s.b], s.a)
+		return true
 	case "listen":
 		at.listen(number)
 		return true
@@ -177,7 +180,12 @@ func (r *run) serveNewest(serving uint64) uint64 {
 	if r.plant == plantNoMigration {
 		next = releases()[0]
 	}
-	r.dispatch.Serve(object, kernel.Source{Version: version, Program: &program{release: next}})
+	var p kernel.Program = &program{release: next}
+	if r.lives != nil {
+		p = r.lives.program
+		r.instances.Serve(object, p)
+	}
+	r.dispatch.Serve(object, kernel.Source{Version: version, Program: p})
 	return version
 }
 

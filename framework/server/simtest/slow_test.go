@@ -15,11 +15,25 @@ var histories = flag.Int64("histories", testenv.Size(2*int64(kinds), 1500), "the
 func TestMoreHistories(t *testing.T) {
 	testenv.SkipIfRace(t)
 	useOneCPU(t)
-	first := int64(kinds)
-	if testenv.Soak {
-		first = int64(testenv.Seed(t))
-	}
+	first := firstSeed(t)
 	for n := range *histories {
 		checkHistory(t, first+n)
 	}
+}
+
+// TestMoreInstanceHistories is TestMoreHistories for TestInstanceHistories.
+func TestMoreInstanceHistories(t *testing.T) {
+	testenv.SkipIfRace(t)
+	useOneCPU(t)
+	first := firstSeed(t)
+	for n := range *histories {
+		checkInstanceHistory(t, first+n)
+	}
+}
+
+func firstSeed(t *testing.T) int64 {
+	if testenv.Soak {
+		return int64(testenv.Seed(t))
+	}
+	return int64(kinds)
 }

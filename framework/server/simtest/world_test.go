@@ -26,6 +26,7 @@ type world struct {
 	stations []*station
 	registry *clustertest.Memory
 	checker  checker
+	lives    *lives // nil unless the object is a script with instances
 	began    time.Time
 	wiping   atomic.Bool // a station's disk is being replaced
 	cloning  atomic.Bool
