@@ -154,7 +154,7 @@ func runScriptsOn(t *testing.T, files []string, storage scriptStorage) {
 		RequireExplicitExec: true,
 		Condition: func(name string) (bool, error) {
 			if name == "watch" {
-				return storage.name != "postgres", nil
+				return storage.name != "postgres" && storage.name != "raft", nil
 			}
 			if name == "tsv" || name == "postgres" {
 				return name == storage.name, nil

@@ -1,0 +1,130 @@
+//go:build slow || soak
+
+package cluster_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+// saas is a cluster in which a site, its tenants and their rooms have three different homes.
+type saas struct {
+	*stationtest.Cluster
+	dir string
+}
+
+const roomScript = `
+object.instances = { max = 3 }
+function POST() files.put("note", "post " .. state.incr("posts")) return { count = state.get("posts") } end
+function PUT() schedule.after(2, "remind") end
+function remind() state.incr("reminded") end
+function GET() return { count = state.get("posts", 0), note = files.get("note"), reminded = state.get("reminded") } end`
+
+func newSaaS(t *testing.T) saas {
+	c := saas{stationtest.NewCluster(t, 3), t.TempDir()}
+	for i, script := range [][2]string{{"site", `
+function POST(request) return objects.create("salon:" .. request.name) end
+function PUT(request) return { found = objects.delete("salon:" .. request.name) } end
+function GET() return { ids = objects.list("salon:"), indexed = state.count{ from = "salon" } } end`,
+	}, {"salon", `
+object.instances = { max = 10, create = "setup", index = "plan" }
+object.mounts = { ["/rooms"] = "room" }
+function setup() state.set("plan", "pro") end`,
+	}, {"room", roomScript}} {
+		c.SaveSource(t, c.Members[0], script[0], script[1])
+		c.Move(t, script[0], c.Members[i])
+	}
+	return c
+}
+
+// want sends a request to the first member, and checks the first response that is not a request to try again.
+func (c saas) want(method, path, body, text string) {
+	c.T.Helper()
+	var r stationtest.Result
+	stationtest.Until(c.T, method+" "+path, func() bool {
+		r = c.Request(method, c.Members[0], path, body)
+		return !r.Retryable() && r.Status != http.StatusTooManyRequests
+	})
+	if got := fmt.Sprint(r.Status, " ", r.Body); !strings.Contains(got, text) {
+		c.T.Fatalf("%s %s: got %s, want %s", method, path, got, text)
+	}
+}
+
+func (c saas) await(path, text string) {
+	c.T.Helper()
+	stationtest.Until(c.T, path+" has "+text, func() bool { return strings.Contains(c.Request("GET", c.Members[0], path, "").Body, text) })
+}
+
+func (c saas) run(line string) {
+	c.T.Helper()
+	if out, err := stationtest.RunCommands(c.T, &stationtest.Station{Process: c.Members[0].Process, T: c.T}, c.dir, line); err != nil {
+		c.T.Fatalf("%s: %v\n%s", line, err, out)
+	}
+}
+
+// TestTenantsAcrossHomes manages tenants and their mounted instances through a station that runs neither.
+func TestTenantsAcrossHomes(t *testing.T) {
+	t.Parallel()
+	c := newSaaS(t)
+	c.want("POST", "/objects/room:ada.lobby", "", "does not exist")
+	c.want("POST", "/objects/site", `{"name":"ada"}`, "201 ")
+	c.want("GET", "/objects/site", "", `"ids":["salon:ada"]`)
+	c.await("/objects/site", `"indexed":1`)
+	lobby := stationtest.SiteURL("ada.salon", c.Members[0].URL) + "/rooms/lobby/"
+	if r := stationtest.Send(t, stationtest.LoopbackClient(), "POST", lobby, "", nil); r.Status != http.StatusOK {
+		t.Fatal(r)
+	}
+	c.want("DELETE", "/api/objects/room", "", "has_instances")
+	c.want("POST", "/api/cluster/move", `{"object_id":"room:ada.lobby","to_station":"station1"}`, "needs_script")
+
+	c.run("station backup create backup.tar")
+	for _, restore := range []string{"room:ada.lobby", ""} {
+		c.want("POST", "/objects/room:ada.lobby", "", `"count":2`)
+		c.run("station backup restore backup.tar --yes " + restore)
+		c.AwaitEqual(t, "room:ada.lobby")
+		c.Move(t, "room", c.Members[1])
+		c.want("GET", "/objects/room:ada.lobby", "", `"count":1,"note":"post 1"`)
+	}
+
+	c.Move(t, "salon", c.Members[2])
+	c.want("PUT", "/objects/site", `{"name":"ada"}`, `"found":true`)
+	c.await("/objects/site", `"indexed":0`)
+	c.await("/api/objects?prefix=salon:", `"count":0`)
+	c.want("POST", "/objects/site", `{"name":"ada"}`, "201 ")
+	c.want("GET", "/objects/room:ada.lobby", "", `"count":0`)
+	c.run("station rm 'salon:*' --yes && station rm salon --yes && station rm room --yes")
+	c.want("GET", "/api/cluster/conflicts", "", `"conflicts":[]`)
+}
+
+// TestInstancesOutliveFailover kills the home of a script with instances, and changes them before it returns and runs them again.
+func TestInstancesOutliveFailover(t *testing.T) {
+	t.Parallel()
+	c := newSaaS(t)
+	home, names := c.Members[2], []string{"room:kept", "room:deleted", "room:reused"}
+	for _, name := range names {
+		c.want("POST", "/objects/"+name, "", `"count":1`)
+		c.want("POST", "/objects/"+name, "", `"count":2`)
+		c.AwaitEqual(t, name)
+	}
+	c.want("PUT", "/objects/room:kept", "", "204 ")
+	c.AwaitEqual(t, "room:kept")
+	home.Kill()
+
+	c.await("/api/objects/room:kept@station1/state", "reminded")
+	c.await("/objects/room:kept", `"count":2,"note":"post 2","reminded":1`)
+	c.want("POST", "/objects/room:new", "", "instance_limit")
+	c.run("station rm room:deleted --yes && station rm room:reused --yes")
+	c.want("POST", "/objects/room:reused", "", `"count":1`)
+	c.want("POST", "/objects/room:new", "", `"count":1`)
+
+	c.AwaitAllVoting(t)
+	c.Move(t, "room", home)
+	c.want("GET", "/objects/room:reused", "", `"count":1,"note":"post 1"`)
+	c.want("GET", "/objects/room:new", "", `"count":1,"note":"post 1"`)
+	c.want("GET", "/objects/room:deleted", "", `"count":0`)
+	c.want("POST", "/objects/room:deleted", "", "instance_limit")
+}
