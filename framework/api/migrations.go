@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"slices"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/migrate"
@@ -23,7 +24,30 @@ func (x objectHandler) migrations(ctx context.Context, object id.Object, _ args)
 		return nil, errs.New(errs.Unavailable, "", "The script of %q took too long to load. Try again.", object)
 	}
 	list, err := x.Migrations.Status(ctx, object, declared.Migrations)
+	if err == nil && slices.ContainsFunc(list, isPending) {
+		err = x.markFailedInstance(ctx, object, declared.Migrations, list)
+	}
 	return &apitypes.MigrationList{ObjectID: object, Version: s.Version, Migrations: convertAll(list, toMigration)}, err
+}
+
+func isPending(s migrate.Status) bool { return s.State == migrate.Pending }
+
+// markFailedInstance marks the migration in list that has failed for an instance, or for one of a script's instances. Package migrate does
+// not know about such failures, because it does not run the migrations of instances.
+func (x objectHandler) markFailedInstance(ctx context.Context, object id.Object, names []string, list []migrate.Status) error {
+	if p, err := x.Instances.Policy(object.Script()); p == nil {
+		return err
+	}
+	s, err := x.Instances.Status(ctx, object.Script())
+	refusal, failed := s.Upgrade.FailureOf(object)
+	if err != nil || !failed || !s.Failing {
+		return err
+	}
+	current, err := x.Migrations.Status(ctx, refusal.Object, names) // the instance may have been repaired since
+	if i := slices.IndexFunc(current, isPending); i >= 0 {
+		list[i].State, list[i].Err = migrate.Failed, errs.New(errs.Script, "", "%s: %s", refusal.Object, refusal.Error)
+	}
+	return err
 }
 
 func toMigration(s *migrate.Status) apitypes.Migration {
