@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/token"
@@ -98,6 +100,9 @@ func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, erro
 	l, err := a.jobsOf(ctx, &info)
 	if err != nil {
 		return l, err
+	}
+	if object.IsInstance() && !instance.Exists(info) && len(l.Jobs) == 0 { // a deleted instance can still have messages to deliver
+		return l, kernel.NotInService(object)
 	}
 	lengths, err := a.queueLengths(ctx, object)
 	if err != nil {
