@@ -12,7 +12,7 @@ import (
 )
 
 // Logs implements storage.Storage. Each entry is keyed by its position in the log and stores the running maximum of the
-// entry times, so binary search finds both ends of a time range. A cursor encodes the direction, the incarnation and
+// entry times, so binary search finds both ends of a time range. A cursor encodes the direction, the object's space and
 // the position of the next entry to examine.
 func (s *Store) Logs(_ context.Context, q storage.LogsQuery) (page storage.LogsPage, err error) {
 	err = s.view(func(r Reader) error {
@@ -124,7 +124,7 @@ func (p *pager) cursor(oldest bool, at uint64) string {
 	if oldest {
 		direction = "o"
 	}
-	return direction + strconv.FormatUint(p.rec.Incarnation, 10) + "." + strconv.FormatUint(at, 10)
+	return direction + strconv.FormatUint(p.rec.space, 10) + "." + strconv.FormatUint(at, 10)
 }
 
 // full reports whether the page must end. A page always examines at least one entry.

@@ -194,8 +194,15 @@ func checkRemoveWithStreams(s *subject) {
 	}
 	defer func() { _ = export.Close() }()
 	staged := s.upload("new")
+	tail := storage.LogsQuery{Object: "a", Oldest: true, Limit: 1, WithCursors: true}
+	tail.Cursor = s.logs(tail).Cursors[0]
 	s.must(s.make("a", 3, withRemove))
 	s.must(s.make("a", 1, withFiles(s.put("f", staged))))
+	if page, err := s.Logs(s.ctx, tail); err == nil {
+		s.equal("entries after a cursor from before the removal", len(page.Entries), 1)
+	} else {
+		s.kind("Logs with a cursor from before the removal", err, invalid)
+	}
 	s.verify("after using an upload that was staged before the removal")
 	s.equal("file opened before the removal", s.read("ReadFile", reader, readErr), "old")
 	if content, err := io.ReadAll(export); err == nil {
