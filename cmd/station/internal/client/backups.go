@@ -164,6 +164,9 @@ func (c *call) confirmScheduled(b *apitypes.Backup) (replace bool, err error) {
 		if !slices.Contains(existing.Objects, id.Object(target).Script()) {
 			return false, nil
 		}
+		if c.selectsInstances() {
+			return true, c.confirm(fmt.Sprintf(discardWarning+"Replace all of %s that are in the backup of %s?", target, backupTime(b)))
+		}
 		return true, c.confirmReplace([]string{target}, time.Time(b.Timestamp))
 	}
 	if len(existing.Objects) == 0 {
