@@ -164,6 +164,27 @@ func TestAutomaticCertificate(t *testing.T) {
 	}
 }
 
+// TestTenantCertificates checks that only existing tenants get certificates, and that a failed order is reported while its tenant exists.
+func TestTenantCertificates(t *testing.T) {
+	s := startAuto(t, "")
+	const salon = `object = { instances = { max = 9, create = 'open' }, host = '*.example.com', access = 'public' } ` +
+		`function open() end function GET() return 'ok' end`
+	s.Fetch(http.MethodPut, "/api/objects/salon/source", strings.NewReader(`{"code": "`+salon+`"}`), http.StatusOK)
+	if _, err := s.visit("ada.example.com", "/"); err == nil || len(s.pebble.ordered()) > 0 {
+		t.Fatalf("a missing tenant: got %v and the orders %v", err, s.pebble.ordered())
+	}
+	stationtest.Shell(t, s.work, s.URL, "station create salon:ada && station create salon:bob")
+	s.mustVisit("ada.example.com", "/")
+
+	s.pebble.validateAt(closedPort, closedPort)
+	if _, err := s.visit("bob.example.com", "/"); err == nil {
+		t.Fatal("got a certificate without a validation")
+	}
+	s.awaitHealth("bob.example.com has no certificate", true)
+	stationtest.Shell(t, s.work, s.URL, "station rm salon:bob --yes")
+	s.awaitHealth("has no certificate", false)
+}
+
 // checkKeyFiles checks that only the owner can read the private keys in dir.
 func checkKeyFiles(t *testing.T, dir string) {
 	t.Helper()
