@@ -44,7 +44,7 @@ func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestR
 		client = testVisitor
 	}
 	r.RemoteAddr = client.String()
-	l := &listener{shared: a, onlySite: site.Object, Serving: Serving{
+	l := &listener{shared: a, testSite: site, Serving: Serving{
 		ObjectsOnly:    visitor,
 		Proxies:        []netip.Prefix{netip.PrefixFrom(testVisitor.Addr(), 32)},
 		MaxBody:        listen.DefaultMaxBody,
