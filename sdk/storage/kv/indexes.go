@@ -85,6 +85,28 @@ func (s *Store) Instances(_ context.Context, script id.Object) (n int64, err err
 		}
 		return err
 	})
+	if errs.Is(err, errs.Corrupt) {
+		s.o.Log.Warn("a script's instance count is damaged; counting its instances again", "object", script)
+		return s.recount(script)
+	}
+	return n, err
+}
+
+// recount rebuilds a script's count from the records of its instances. Commits wait in the meantime.
+func (s *Store) recount(script id.Object) (n int64, err error) {
+	err = s.update(func(w Writer) error {
+		from := objectKey(script + ":")
+		err := scan(w, script, from, after(from), false, parseRecord, func(_ []byte, rec record) bool {
+			if !rec.Absent {
+				n++
+			}
+			return true
+		})
+		if err != nil {
+			return err
+		}
+		return putCount(w, script, n)
+	})
 	return n, err
 }
 
@@ -130,7 +152,7 @@ func (c counts) save(w Writer) error {
 	for _, script := range scripts {
 		n, err := readCount(w, script)
 		if errs.Is(err, errs.Corrupt) {
-			continue // Instances reports the row; failing here would reject the commits of other objects
+			continue // Instances repairs the row; failing here would reject the commits of other objects
 		}
 		if err == nil {
 			err = putCount(w, script, n+c[script])

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/kv"
@@ -72,8 +71,14 @@ func TestDamagedCount(t *testing.T) {
 	if err := f.db.Update(func(w kv.Writer) error { return w.Put([]byte("ncart"), []byte("7")) }); err != nil {
 		t.Fatal(err)
 	}
-	f.must(commit("cart:1", 1, 1), commit("other", 1, 1))
-	if n, err := f.Instances(t.Context(), "cart"); !errs.Is(err, errs.Corrupt) {
-		t.Errorf("Instances = %d, %v; want errs.Corrupt", n, err)
+	remnant := commit("cart:2", 1, 1)
+	remnant.Absent = true
+	f.must(commit("cart", 1, 1), commit("cart:1", 1, 1), remnant, commit("carts:1", 1, 1))
+	if n, err := f.Instances(t.Context(), "cart"); n != 1 || err != nil {
+		t.Errorf("Instances = %d, %v; want 1", n, err)
+	}
+	f.must(commit("cart:3", 1, 1))
+	if n, err := f.Instances(t.Context(), "cart"); n != 2 || err != nil {
+		t.Errorf("after another commit, Instances = %d, %v; want 2", n, err)
 	}
 }
