@@ -131,8 +131,8 @@ func (c *Calls) Of(l *List, requestID string) []EndedCall {
 // Recorded returns a copy of a failed call for a dry run, along with the script's memoized results. The copy has the original
 // request ID and no deadline. If several calls have the same request ID, find describes which one is chosen. Recorded returns
 // errs.NotFound for an unknown call, and errs.Conflict if the call's request was not kept.
-func (c *Calls) Recorded(l *List, requestID string) (model.Call, model.Memo, error) {
-	k, err := c.find(l, requestID)
+func (c *Calls) Recorded(l *List, object id.Object, requestID string) (model.Call, model.Memo, error) {
+	k, err := c.find(l, object, requestID)
 	if err != nil {
 		return model.Call{}, model.Memo{}, err
 	}
@@ -142,10 +142,10 @@ func (c *Calls) Recorded(l *List, requestID string) (model.Call, model.Memo, err
 
 // Replay is like Recorded, but returns the call for a real replay whose new request ID is the "as" argument. Unless force is set, it also
 // returns errs.Conflict if the call was replayed before or has a warning (see Sent.Warning).
-func (c *Calls) Replay(l *List, requestID, as string, force bool) (model.Call, error) {
+func (c *Calls) Replay(l *List, object id.Object, requestID, as string, force bool) (model.Call, error) {
 	c.replaying.Lock()
 	defer c.replaying.Unlock()
-	k, err := c.find(l, requestID)
+	k, err := c.find(l, object, requestID)
 	if err != nil {
 		return model.Call{}, err
 	}
@@ -171,7 +171,7 @@ func (c *Calls) Replay(l *List, requestID, as string, force bool) (model.Call, e
 
 // find returns the replayable call with the given request ID or call ID. If several calls share the request ID, it returns the
 // oldest one that has not been replayed for real, or the newest if all have been. It returns the same errors as Recorded.
-func (c *Calls) find(l *List, requestID string) (*recording, error) {
+func (c *Calls) find(l *List, object id.Object, requestID string) (*recording, error) {
 	err := errs.New(errs.NotFound, "no_such_call",
 		"The object has no recent call %q. The station keeps each object's last %d failed calls and last %[2]d other calls, "+
 			"or fewer if many objects are active.",
@@ -180,7 +180,7 @@ func (c *Calls) find(l *List, requestID string) (*recording, error) {
 	all := c.all(l)
 	for i := range all {
 		old := &all[i]
-		if !old.hasID(requestID) {
+		if !old.hasID(requestID) || object.IsInstance() && old.Instance != object.Name() { // a script's instances share one list
 			continue
 		}
 		why := old.lost()

@@ -51,7 +51,7 @@ func TestReplayedCallIsKept(t *testing.T) {
 	for i := range 10 * recorder.PerObject {
 		add(c, &l, 500, model.Call{RequestID: fmt.Sprint(i)})
 		if i < 2 || i%90 == 0 { // these calls are protected from now on
-			if _, _, err := c.Recorded(&l, fmt.Sprint(i)); err != nil {
+			if _, _, err := c.Recorded(&l, "a", fmt.Sprint(i)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -130,7 +130,7 @@ func TestReplayNeedsWholeRequest(t *testing.T) {
 	add(c, &l, 500, model.Call{RequestID: "upload", Uploads: []model.Uploaded{{Name: "cat.png"}}})
 	body[0] = '!'
 	for range 2 {
-		call, _, err := c.Recorded(&l, "failed")
+		call, _, err := c.Recorded(&l, "a", "failed")
 		if err != nil || string(call.Body) != `{"n":1}` || call.Method != "POST" {
 			t.Fatalf("Recorded = %+v, %v; want the original call", call, err)
 		}
@@ -144,7 +144,7 @@ func TestReplayNeedsWholeRequest(t *testing.T) {
 	for requestID, want := range map[string]string{
 		"ok": "status 200", "large": "65537 bytes", "upload": `"cat.png"`, "other": `no recent call "other"`,
 	} {
-		if _, _, err := c.Recorded(&l, requestID); err == nil || !strings.Contains(errs.From(err).Text(), want) {
+		if _, _, err := c.Recorded(&l, "a", requestID); err == nil || !strings.Contains(errs.From(err).Text(), want) {
 			t.Errorf("%s: got %v, want an error containing %s", requestID, err, want)
 		}
 	}
@@ -159,7 +159,7 @@ func TestReplayHappensOnce(t *testing.T) {
 	var made atomic.Int32
 	for range 20 {
 		wg.Go(func() {
-			if call, err := c.Replay(&l, "night", "day", false); err == nil && call.Method == "POST" {
+			if call, err := c.Replay(&l, "a", "night", "day", false); err == nil && call.Method == "POST" {
 				made.Add(1)
 			} else if !errs.Is(err, errs.Conflict) || !strings.Contains(errs.From(err).Text(), " as day.") {
 				t.Error(err)
@@ -170,10 +170,10 @@ func TestReplayHappensOnce(t *testing.T) {
 	if n := made.Load(); n != 1 {
 		t.Errorf("the call was replayed %d times, want 1", n)
 	}
-	if _, err := c.Replay(&l, "night", "noon", true); err != nil {
+	if _, err := c.Replay(&l, "a", "night", "noon", true); err != nil {
 		t.Error(err)
 	}
-	if _, _, err := c.Recorded(&l, "night"); err != nil {
+	if _, _, err := c.Recorded(&l, "a", "night"); err != nil {
 		t.Errorf("a dry run should always be allowed, got %v", err)
 	}
 	if got := c.Of(&l, "")[0].ReplayedAs; got != "noon" {
@@ -230,7 +230,7 @@ func TestConcurrentUse(t *testing.T) {
 						t.Errorf("unexpected call %+v", e)
 					}
 				}
-				if _, _, err := c.Recorded(l, "r"); err != nil && !errs.Is(err, errs.Conflict) && !errs.Is(err, errs.NotFound) {
+				if _, _, err := c.Recorded(l, "a", "r"); err != nil && !errs.Is(err, errs.Conflict) && !errs.Is(err, errs.NotFound) {
 					t.Error(err)
 				}
 				if n%20 == 19 {
