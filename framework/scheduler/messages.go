@@ -206,13 +206,7 @@ func (q Queue) discard(ctx context.Context, order JobOrder, limit int) (discarde
 			return errs.New(errs.Conflict, "job_mismatch", "The job %q does not deliver messages.", j.Name)
 		}
 		queue := j.Delivery.Queue
-		var keys []string
-		for key := range tx.State().Prefixed(queue.Prefix()) {
-			keys = append(keys, key)
-			if len(keys) == limit {
-				break
-			}
-		}
+		keys := tx.State().PrefixedKeys(queue.Prefix(), limit)
 		tx.DeleteJob(j.Key())
 		if !tx.RemoveMessages(queue, keys) {
 			tx.PutJob(new(jobs.NewDelivery(queue, time.Now())))

@@ -186,6 +186,15 @@ func (s *State) Markers() migration.Table {
 	}
 }
 
+// PrefixedKeys returns the first keys that Prefixed yields. limit must be positive.
+func (s *State) PrefixedKeys(prefix string, limit int) (keys []string) {
+	s.Prefixed(prefix)(func(key string, _ []byte) bool {
+		keys = append(keys, key)
+		return len(keys) < limit
+	})
+	return keys
+}
+
 // Prefixed yields the keys with the given prefix in order, including reserved and expired keys. The state must not change meanwhile.
 func (s *State) Prefixed(prefix string) iter.Seq2[string, []byte] {
 	return func(yield func(key string, value []byte) bool) {
