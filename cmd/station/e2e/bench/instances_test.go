@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
@@ -21,15 +23,17 @@ const cartScript = `object.instances = { max = 1000000 } function POST() return 
 type carts struct {
 	*stationtest.Station
 	scripts, data string
+	flags         []string
 	client        *http.Client
 }
 
-func launchCarts(t *testing.T, n int) *carts {
-	s := &carts{scripts: t.TempDir(), data: t.TempDir(), client: stationtest.NewClient(t)}
+func launchCarts(t *testing.T, n int, flags ...string) *carts {
+	s := &carts{scripts: t.TempDir(), data: t.TempDir(), flags: flags, client: stationtest.NewClient(t)}
 	if err := stationtest.WriteNew(filepath.Join(s.scripts, "cart.lua"), cartScript); err != nil {
 		t.Fatal(err)
 	}
-	s.Station = stationtest.Launch(t, stationtest.ServeCommand(t, s.scripts, s.data))
+	s.launch(t)
+	began := time.Now()
 	var clients sync.WaitGroup
 	for c := range stationtest.Connections {
 		clients.Go(func() {
@@ -39,14 +43,34 @@ func launchCarts(t *testing.T, n int) *carts {
 		})
 	}
 	clients.Wait()
-	s.restart()
+	created := time.Now()
+	s.Shutdown()
+	stopped := time.Now()
+	s.launch(t)
+	t.Logf("%d instances: creation %v, shutdown %v, startup %v", n, created.Sub(began), stopped.Sub(created), time.Since(stopped))
 	return s
+}
+
+func (s *carts) launch(t *testing.T, flags ...string) {
+	cmd := stationtest.ServeCommand(t, s.scripts, s.data)
+	cmd.Args = slices.Concat(cmd.Args, s.flags, flags)
+	s.Station = stationtest.Launch(t, cmd)
+}
+
+func (s *carts) save(script string) {
+	s.Fetch("PUT", "/api/objects/cart/source", strings.NewReader(fmt.Sprintf(`{"code": %q, "force": true}`, script)), http.StatusOK)
+}
+
+func (s *carts) status() *apitypes.InstancesStatus {
+	var status apitypes.ObjectStatus
+	s.GetJSON("/api/objects/cart/status", &status)
+	return status.Instances
 }
 
 // restart leaves the station with no loaded instances and no unfinished writes.
 func (s *carts) restart() {
 	s.Shutdown()
-	s.Station = stationtest.Launch(s.T, stationtest.ServeCommand(s.T, s.scripts, s.data))
+	s.launch(s.T)
 }
 
 func (s *carts) write(i int) {
@@ -87,26 +111,42 @@ func TestInstanceCosts(t *testing.T) {
 	s.Shutdown()
 }
 
-// TestSaveWithManyInstances checks that the time until a new version is live does not depend on the number of instances.
+// TestSaveWithManyInstances checks that the time until a new version is live does not depend on the number of instances. It then lets all
+// instances expire at once.
 func TestSaveWithManyInstances(t *testing.T) {
-	size := testenv.Size(500, 100_000)
-	few, many := launchCarts(t, testenv.Size(10, 1000)), launchCarts(t, size)
-	save := func(s *carts, version int) float64 {
+	few, many := launchCarts(t, testenv.Size(10, 1000)), launchCarts(t, testenv.Size(500, 100_000))
+	compareSaves(t, few, many, cartScript)
+	for _, s := range []*carts{few, many} {
+		began, n := time.Now(), s.status().Count
+		s.save(cartScript + " object.instances.expire = 1")
+		for left := n; left > 0; left -= n / 10 {
+			stationtest.Until(t, "another tenth has expired", func() bool { return s.status().Count <= left-n/10 })
+		}
+		t.Logf("%d instances: expiration %v", n, time.Since(began))
+		s.Shutdown()
+	}
+}
+
+// compareSaves compares the time from saving a script to the first response of the new version.
+func compareSaves(t *testing.T, few, many *carts, script string) {
+	compareCarts(t, "a save (ms)", few, many, testenv.Size(3, 21), func(s *carts, turn int) float64 {
 		start := time.Now()
-		body := fmt.Sprintf(`{"code": "%s -- %d"}`, cartScript, version)
-		s.Fetch("PUT", "/api/objects/cart/source", strings.NewReader(body), http.StatusOK)
-		s.write(version)
-		return time.Since(start).Seconds()
+		s.save(fmt.Sprint(script, " -- ", turn))
+		s.write(turn)
+		return time.Since(start).Seconds() * 1000
+	})
+}
+
+// compareCarts measures both stations in turns. The median with many instances must be at most twice that with few.
+func compareCarts(t *testing.T, what string, few, many *carts, turns int, measure func(s *carts, turn int) float64) {
+	var small, large []float64
+	for turn := range turns {
+		small = append(small, measure(few, turn))
+		large = append(large, measure(many, turn))
 	}
-	var ratios []float64
-	for version := range 9 {
-		ratios = append(ratios, save(many, version)/save(few, version))
+	base, got := stationtest.Median(small), stationtest.Median(large)
+	t.Logf("%s: %.1f with few instances, %.1f with many (%.2f times)", what, base, got, got/base)
+	if stationtest.Strict && got > 2*base {
+		t.Errorf("%s: the limit is 2 times", what)
 	}
-	ratio := stationtest.Median(ratios)
-	t.Logf("a save takes %.2f times as long with %d instances", ratio, size)
-	if stationtest.Strict && ratio > 2 {
-		t.Error("the limit is 2")
-	}
-	few.Shutdown()
-	many.Shutdown()
 }
