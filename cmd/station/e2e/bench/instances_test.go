@@ -34,6 +34,17 @@ func launchCarts(t *testing.T, n int, flags ...string) *carts {
 	}
 	s.launch(t)
 	began := time.Now()
+	s.writeAll(n)
+	created := time.Now()
+	s.Shutdown()
+	stopped := time.Now()
+	s.launch(t)
+	t.Logf("%d instances: creation %v, shutdown %v, startup %v", n, created.Sub(began), stopped.Sub(created), time.Since(stopped))
+	return s
+}
+
+// writeAll writes to the first n instances.
+func (s *carts) writeAll(n int) {
 	var clients sync.WaitGroup
 	for c := range stationtest.Connections {
 		clients.Go(func() {
@@ -43,12 +54,6 @@ func launchCarts(t *testing.T, n int, flags ...string) *carts {
 		})
 	}
 	clients.Wait()
-	created := time.Now()
-	s.Shutdown()
-	stopped := time.Now()
-	s.launch(t)
-	t.Logf("%d instances: creation %v, shutdown %v, startup %v", n, created.Sub(began), stopped.Sub(created), time.Since(stopped))
-	return s
 }
 
 func (s *carts) launch(t *testing.T, flags ...string) {
