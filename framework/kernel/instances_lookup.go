@@ -52,6 +52,7 @@ func (d *Dispatcher) pin(name id.Object) *object {
 	if !name.IsInstance() {
 		return d.ensure(name)
 	}
+	script, _ := d.lookUp(name.Script())
 	o, _ := d.lookUp(name)
 	if o != nil {
 		o.mu.Lock()
@@ -65,6 +66,9 @@ func (d *Dispatcher) pin(name id.Object) *object {
 	}
 	defer o.mu.Unlock()
 	o.pins++
+	if script != nil {
+		o.inherit(script) // see shareLater
+	}
 	return o
 }
 
@@ -122,6 +126,15 @@ func (o *object) forget() {
 	}
 }
 
+// shareLater is like share, but does not wait, so that a save takes no longer with many warm instances. Each task inherits through pin.
+func (d *Dispatcher) shareLater(script *object) {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	if len(d.instances[script.id]) > 0 {
+		go d.share(script)
+	}
+}
+
 // share passes a script's current source and service state to the mailboxes of its instances. It returns those that are not idle.
 func (d *Dispatcher) share(script *object) (working []*object) {
 	d.mu.RLock()
@@ -130,7 +143,6 @@ func (d *Dispatcher) share(script *object) (working []*object) {
 	for _, o := range all {
 		o.mu.Lock()
 		o.inherit(script) // reads the script again, because another change may be in progress
-		o.hub.CloseListeners()
 		if !o.idle() {
 			working = append(working, o)
 		}
@@ -143,10 +155,17 @@ func (d *Dispatcher) share(script *object) (working []*object) {
 func (o *object) inherit(script *object) {
 	script.mu.Lock()
 	defer script.mu.Unlock()
-	if o.state != script.state || o.opening.Load() != script.opening.Load() {
+	if script.dropped { // a newer mailbox may have taken its place
+		return
+	}
+	moved := o.state != script.state || o.opening.Load() != script.opening.Load()
+	if moved || o.served != script.served {
+		o.hub.CloseListeners()
+	}
+	if moved {
 		o.since, o.stream = time.Now(), "" // as in Yield and Open
 	}
-	o.source, o.state = script.source, script.state
+	o.source, o.served, o.state = script.source, script.served, script.state
 	o.epoch.Store(script.epoch.Load())
 	o.opening.Store(script.opening.Load())
 }

@@ -122,6 +122,9 @@ type ConflictDetails struct {
 	DeletedKeys  []string `json:"deleted_keys"`
 	Files        []File   `json:"files"`
 	DeletedFiles []string `json:"deleted_files"`
+
+	DeletesInstance bool `json:"deletes_instance,omitzero"` // applying the conflict deletes the instance
+	SendsMessages   int  `json:"sends_messages,omitzero"`   // the number of messages that applying the conflict sends
 }
 
 // ConflictResolved confirms that a conflict was applied or discarded.

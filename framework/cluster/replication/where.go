@@ -44,7 +44,10 @@ func (c *Replicator) AwaitReplica(ctx context.Context, object id.Object) error {
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
-		timeutil.Sleep(ctx, batchInterval) // commits wait about this long in the queues
+		timeutil.Sleep(ctx, batchInterval)                             // commits wait about this long in the queues
+		if l, _ := c.Registry.Ownership(object); l.Epoch > own.epoch { // the peers no longer accept this station's commits
+			return c.moved(object)
+		}
 		for station, at := range c.Positions(ctx, object) {
 			if station != c.Station && at.Session == own.at.Session && at.Position >= own.at.Position {
 				return nil

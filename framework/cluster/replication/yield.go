@@ -30,7 +30,16 @@ var errFinishing = errors.New("the object is finishing its jobs")
 // yielded describes a replica to a new home.
 type yielded struct {
 	lineage.CommitID
-	Instances bool `json:"instances,omitzero"` // the station has instances of this script
+	Instances bool   `json:"instances,omitzero"` // the station has instances of this script
+	Synced    uint64 `json:"synced,omitzero"`    // see object.synced
+}
+
+func (c *Replicator) describe(object id.Object, at lineage.CommitID) yielded {
+	return yielded{CommitID: at, Instances: lister{c}.count(object) > 0, Synced: c.objectState(object).synced}
+}
+
+func anySynced(stations map[id.Station]yielded, epoch uint64) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(stations)), func(y yielded) bool { return y.Synced == epoch })
 }
 
 // pollReplicas requests the heads of all peers' replicas. Before an epoch starts, it also tells the peers to reject commits from
@@ -121,7 +130,7 @@ func (c *Replicator) yield(ctx context.Context, _ id.Station, epochs map[id.Obje
 			if at, err := c.yieldOne(ctx, object, epoch); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				replicas[object] = yielded{at, lister{c}.count(object) > 0}
+				replicas[object] = c.describe(object, at)
 			}
 			return nil
 		})

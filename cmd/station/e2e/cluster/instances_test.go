@@ -128,3 +128,35 @@ func TestInstancesOutliveFailover(t *testing.T) {
 	c.want("GET", "/objects/room:deleted", "", `"count":0`)
 	c.want("POST", "/objects/room:deleted", "", "instance_limit")
 }
+
+// TestReturnWithUnreplicatedTenants brings back a home that has a new tenant, and a room of a tenant whose name has a new owner by then.
+func TestReturnWithUnreplicatedTenants(t *testing.T) {
+	t.Parallel()
+	c := newSaaS(t)
+	old := c.Members[2]
+	c.want("POST", "/objects/site", `{"name":"ada"}`, "201 ")
+	c.Move(t, "salon", old)
+	c.want("POST", "/objects/room:ada.lobby", "", `"count":1`)
+	c.AwaitEqual(t, "room:ada.lobby")
+	c.Members[0].Kill()
+	c.Members[1].Kill()
+	for _, path := range []string{"/objects/room:ada.private", "/api/objects/salon:bob/create", "/objects/room:bob.lobby"} {
+		if r := c.Request("POST", old, path, ""); r.Status >= http.StatusMultipleChoices {
+			t.Fatalf("%s: %v", path, r)
+		}
+	}
+	old.Kill()
+	c.Start(t, c.Members[0])
+	c.Start(t, c.Members[1])
+	c.Move(t, "salon", c.Members[0])
+	c.Move(t, "room", c.Members[1])
+	c.want("DELETE", "/api/objects/salon:ada", "", "200 ")
+	c.want("POST", "/objects/site", `{"name":"ada"}`, "201 ")
+
+	c.Members[1].Kill() // so that the rooms open again while the old home responds
+	c.Start(t, old)
+	c.Start(t, c.Members[1])
+	c.await("/objects/room:bob.lobby", `"count":1`)
+	c.await("/health/summary", "room:ada.private")
+	c.want("GET", "/objects/room:ada.private", "", `"count":0`)
+}

@@ -44,7 +44,7 @@ function Change({ c, done }) {
     done();
   };
   const apply = async () => {
-    const text = `This overwrites the current values of these keys and files in ${c.object_id}.`;
+    const text = `This overwrites current values in ${c.object_id}, and carries out any deletion or messages in the conflict.`;
     if (await confirmAction('Apply these changes?', text, 'Apply')) {
       run(() => send(urlOf(c) + '/apply', 'POST'), `Changes applied to ${c.object_id}.`);
     }
@@ -75,6 +75,8 @@ function Content({ c }) {
   const file = name => [name, 'files', { file: name }];
   const rows = [
     ...Object.entries(change.state).map(([name, value]) => [key(name), JSON.stringify(value, null, 2)]),
+    ...(change.deletes_instance ? [[[c.object_id, 'state'], 'permanently deleted']] : []),
+    ...(change.sends_messages ? [[['messages', 'jobs'], `${number(change.sends_messages)} to send`]] : []),
     ...change.deleted_keys.map(name => [key(name), 'deleted']),
     ...change.files.map(({ name, size }) => [file(name), `file, ${bytes(size)}`]),
     ...change.deleted_files.map(name => [file(name), 'deleted']),
