@@ -44,6 +44,9 @@ func (x dispatcher) checkRate() error {
 	if !x.ObjectsOnly || x.Rate == 0 || x.Caller.Has(id.RoleOperator) {
 		return nil
 	}
+	if isSocketMessage(x.r) {
+		return x.messages.admit(x.r.Context(), x.Client)
+	}
 	return x.limiter.admit(x.r.Context(), x.Client)
 }
 

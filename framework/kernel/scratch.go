@@ -27,7 +27,8 @@ import (
 // objects. Fetch is never called because test.answer supplies the responses.
 type Scratch struct {
 	*transaction
-	data map[string]string // file contents by hash
+	data   map[string]string // file contents by hash
+	inCall bool              // Transact is running
 }
 
 var _ model.Object = (*Scratch)(nil)
@@ -54,9 +55,9 @@ func (s *Scratch) Transact(c *model.Call, version uint64, p *instance.Policy, sc
 	if err := checkChain(c, s.o.d.Limits.Depth); err != nil {
 		return 0, err
 	}
-	outer := s.transaction
+	outer, nested := s.transaction, s.inCall
 	tx := &transaction{o: s.o, requestID: c.RequestID, source: version, clock: s.clock, simulated: true}
-	s.transaction = tx
+	s.transaction, s.inCall = tx, true
 	run := true
 	if s.o.id.IsInstance() {
 		run, err = tx.admitInstance(c, p)
@@ -74,11 +75,23 @@ func (s *Scratch) Transact(c *model.Call, version uint64, p *instance.Policy, sc
 		tx.undo()
 		tx.logFailure(err)
 	}
-	s.transaction = outer
+	s.transaction, s.inCall = outer, nested
+	s.o.hub.Publish(tx.events, nil)
 	s.entries, s.events = append(s.entries, tx.entries...), append(s.events, tx.events...)
 	s.named = nil // the call may have scheduled jobs
 	return int64(tx.staged) + tx.written, err
 }
+
+// Publish implements model.Object. The test function never commits, so its own events are delivered immediately.
+func (s *Scratch) Publish(e events.Event) error {
+	if !s.inCall {
+		s.o.hub.Publish([]events.Event{e}, nil)
+	}
+	return s.transaction.Publish(e)
+}
+
+// Subscribe adds a listener to the given topics.
+func (s *Scratch) Subscribe(l *events.Listener, topics []string) { s.o.hub.Subscribe(l, topics) }
 
 // Instance is like Tx.Instance.
 func (s *Scratch) Instance() (instance.Record, bool) { return Tx{s.transaction}.Instance() }
@@ -92,6 +105,7 @@ func (s *Scratch) CreateInstance(p *instance.Policy) error {
 
 // EndInstance deletes an instance's keys and files. Its undelivered messages stay.
 func (s *Scratch) EndInstance() {
+	s.o.hub.ObjectDeleted()
 	before := s.o.live.state.Copy()
 	for key := range before.Prefixed("") {
 		if !instance.Outlives(key) {

@@ -42,6 +42,7 @@ type TestResponse struct {
 	Status int
 	Header http.Header
 	Body   []byte
+	Opened *Call // the call that accepted a WebSocket, or nil; its Listener is subscribed, and Body is the start value
 }
 
 // TestJob is a job that is due in a test.

@@ -20,6 +20,7 @@
 --   login:resets:10.0.0.7   the number of such requests from one IP address
 
 local login = {}
+local events = events -- a script may use this name for a global of its own
 
 -- Optional settings that a site can override.
 login.address = nil -- the URL that visitors use, such as "http://192.168.1.20:8080"
@@ -79,12 +80,18 @@ local function browser_of(call)
   return account and account.browsers[crypto.sha256(token)], account, token
 end
 
+-- Event topics, whose listeners are disconnected when a session ends or an account changes.
+local function session_topic(hash) return "login:session:" .. hash end
+local function account_topic(name) return "login:account:" .. crypto.sha256(key_of(name)) end -- a name can be longer than a topic
+
 -- Returns the logged-in user's name (as spelled when the account was added) and role, or nil if no user is logged in.
 function login.user(call)
-  local browser, account = browser_of(call)
+  local browser, account, token = browser_of(call)
   local now = time.now()
   if not browser or browser.ends < now then return nil end
-  if browser.ends < now + session_ttl - day then -- extend the session at most once a day
+  events.attach(session_topic(crypto.sha256(token)))
+  events.attach(account_topic(account.name))
+  if browser.ends < now + session_ttl - day and not call.listener then -- extend the session once a day; a socket cannot set cookies
     browser.ends = now + session_ttl
     save(account)
     call.cookies.login = call.cookies.login
@@ -97,13 +104,17 @@ end
 function login.enter(call, name, password)
   local account, token = existing(trim(text(name))), crypto.random_token() -- accepts every name that login.add accepts
   local _, _, former = browser_of(call)
-  if former then account.browsers[crypto.sha256(former)] = nil end
+  local function forget(hash)
+    account.browsers[hash] = nil
+    events.close(session_topic(hash))
+  end
+  if former then forget(crypto.sha256(former)) end
   local count, oldest = 0, nil
   for hash, browser in pairs(account.browsers) do
     count = count + 1
     if not oldest or browser.ends < account.browsers[oldest].ends then oldest = hash end
   end
-  if count == max_browsers then account.browsers[oldest] = nil end
+  if count == max_browsers then forget(oldest) end
 
   local proof = password and crypto.hmac_sha256(token, normalized(password))
   account.browsers[crypto.sha256(token)] = { ends = time.now() + session_ttl, proof = proof }
@@ -143,6 +154,7 @@ route("POST /logout", function(_, call)
   if browser then
     browser.ends = 0
     save(account)
+    events.close(session_topic(crypto.sha256(token)))
     -- Chrome keeps even no-store pages in its back/forward cache until a cookie changes, and the login cookie does not change.
     call.cookies.logout = { value = crypto.sha256(token):sub(1, 8), max_age = 60 }
   end
@@ -227,6 +239,7 @@ local function set_password(call, account, password)
   account.password, account.browsers, account.link = crypto.hash_password(password), {}, nil
   state.erase(key_of(account.name)) -- so that the old password and sessions do not stay in the history
   save(account)
+  events.close(account_topic(account.name))
   login.enter(call, account.name, password)
 end
 
@@ -275,10 +288,14 @@ function login.add(name, password, role)
   return true
 end
 
-function login.remove(name) state.erase(key_of(name)) end
+function login.remove(name)
+  state.erase(key_of(name))
+  events.close(account_topic(name))
+end
 
 function login.set_role(name, role)
   local account = existing(name)
+  if account.role ~= role_of(role) then events.close(account_topic(name)) end
   account.role = role_of(role)
   save(account)
 end

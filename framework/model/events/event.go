@@ -10,13 +10,26 @@ import (
 type Event struct {
 	Topic string
 	Data  []byte // JSON without line breaks
+	Kind  Kind
 }
+
+// Kind says what an Event does. Except for Close, it is also the event's name in the stream.
+type Kind string
+
+// The kinds of events.
+const (
+	Update Kind = ""      // from events.publish
+	Reply  Kind = "reply" // ends a listener's message; Data is empty if the function returned nothing
+	Close  Kind = "close" // ends the topic's listeners
+)
 
 // Limits on events.
 const (
 	MaxData   = 64 << 10 // bytes in Event.Data
 	MaxTopic  = 256      // bytes in a topic
 	MaxTopics = 16       // topics in one subscription
+
+	MaxListenerData = 2 << 10 // bytes in Options.Data
 )
 
 // Published is an event together with the object that published it.
@@ -40,11 +53,14 @@ type Recording struct {
 	bytes int
 }
 
-// Add records the events of one call. It is safe for concurrent use.
+// Add records the updates of one call. It is safe for concurrent use.
 func (r *Recording) Add(object id.Object, events []Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range events {
+		if e.Kind != Update {
+			continue
+		}
 		r.bytes += len(e.Topic) + len(e.Data)
 		if len(r.Events) == maxRecorded || r.bytes > maxRecordedBytes {
 			r.Omitted++

@@ -29,7 +29,7 @@ func subscribe(h *Hub, topics ...string) *Listener {
 func want(t *testing.T, l *Listener, text string, closed bool) {
 	t.Helper()
 	synctest.Wait()
-	messages, gotClosed := l.take()
+	messages, gotClosed := l.Take()
 	if got := string(bytes.Join(messages, nil)); got != text || gotClosed != closed {
 		t.Errorf("got %.100q and closed = %v, want %.100q and %v", got, gotClosed, text, closed)
 	}

@@ -35,18 +35,24 @@ func testRequest(L *lua.LState) int {
 	s := during(L, "test")
 	options := L.OptTable(2, L.NewTable())
 	onlyOptions(L, testRequestName, options, "query", "form", "json", "body", "files", "headers", "cookies", "visitor", "browser")
+	r := s.newTestRequest(L, nameArg(L, 1, testRequestName, "the request"), options)
+	response, cookies := s.serveTest(L, testRequestName, r, options)
+	return engine.Return(L, testResponseTable(L, &response, cookies))
+}
+
+// serveTest sends a request from the browser that the options select. It returns the response and the cookies that the response set.
+func (s *Session) serveTest(L *lua.LState, function string, r *http.Request, options *lua.LTable) (model.TestResponse, *lua.LTable) {
 	visitor := options.RawGetString("visitor")
 	if visitor != lua.LNil && visitor.Type() != lua.LTBool {
-		L.RaiseError("%s: visitor must be true or false, not %s", testRequestName, luavalue.Shown(visitor))
+		L.RaiseError("%s: visitor must be true or false, not %s", function, luavalue.Shown(visitor))
 	}
-	browser := textOption(L, testRequestName, "browser", options.RawGetString("browser"))
+	browser := textOption(L, function, "browser", options.RawGetString("browser"))
 	if len(browser) > maxBrowserName {
-		L.RaiseError("%s: browser must be a name of at most %d bytes", testRequestName, maxBrowserName)
+		L.RaiseError("%s: browser must be a name of at most %d bytes", function, maxBrowserName)
 	}
-	r := s.newTestRequest(L, options)
-	s.requireTest(L, testRequestName)
+	s.requireTest(L, function)
 	if s.test.answering {
-		L.RaiseError("%s cannot be called from the function that was passed to test.answer", testRequestName)
+		L.RaiseError("%s cannot be called from the function that was passed to test.answer", function)
 	}
 	s.addTestCookies(L, r, browser, options)
 
@@ -55,14 +61,19 @@ func testRequest(L *lua.LState) int {
 		return s.Request.Test.Station.Serve(r.WithContext(ctx), visitor == lua.LTrue)
 	})
 	engine.Check(L, err)
-	t := testResponseTable(L, &response)
-	t.RawSetString("cookies", s.storeTestCookies(L, browser, response.Header))
-	return engine.Return(L, t)
+	if response.Opened != nil {
+		if len(s.test.sockets) == maxTestSockets {
+			response.Opened.Listener.Close()
+			L.RaiseError("%s: a test can open at most %d sockets", function, maxTestSockets)
+		}
+		s.test.sockets = append(s.test.sockets, &testSocket{opened: response.Opened})
+	}
+	runCloseFunctions(L)
+	return response, s.storeTestCookies(L, browser, response.Header)
 }
 
 // newTestRequest returns the request that the arguments of test.request describe, without cookies.
-func (s *Session) newTestRequest(L *lua.LState, options *lua.LTable) *http.Request {
-	line := nameArg(L, 1, testRequestName, "the request")
+func (s *Session) newTestRequest(L *lua.LState, line string, options *lua.LTable) *http.Request {
 	method, target, _ := strings.Cut(line, " ")
 	address, err := url.ParseRequestURI(target)
 	if !slices.Contains(routes.Methods, method) || !strings.HasPrefix(target, "/") || err != nil {
@@ -179,8 +190,8 @@ func writeTestFile(L *lua.LState, w *multipart.Writer, field string, v lua.LValu
 	engine.Check(L, err)
 }
 
-// testResponseTable converts a response to a table with the fields status, headers, body and json.
-func testResponseTable(L *lua.LState, r *model.TestResponse) *lua.LTable {
+// testResponseTable converts a response to a table with the fields status, headers, cookies, body and json.
+func testResponseTable(L *lua.LState, r *model.TestResponse, cookies *lua.LTable) *lua.LTable {
 	var fields []model.Field
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 		for _, value := range r.Header[name] {
@@ -190,6 +201,7 @@ func testResponseTable(L *lua.LState, r *model.TestResponse) *lua.LTable {
 	engine.Reserve(L, len(r.Body))
 	body := string(r.Body)
 	t := engine.Record(L, map[string]lua.LValue{"status": lua.LNumber(r.Status), "headers": headers(L, fields), "body": lua.LString(body)})
+	t.RawSetString("cookies", cookies)
 	media := r.Header.Get("Content-Type")
 	if err := addJSON(L, t, media, body); err != nil || !IsJSON(media) {
 		engine.Note(L, fmt.Sprintf("%s received status %d without JSON", testRequestName, r.Status))

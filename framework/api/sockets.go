@@ -1,0 +1,118 @@
+package api
+
+import (
+	"crypto/subtle"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/transport"
+)
+
+const (
+	messagesPerRequest = 20 // an address may send this many times as many WebSocket messages as requests
+	closeAttempts      = 10 // attempts to call a close function while its object is busy, one second apart
+)
+
+// isSocketMessage reports whether a request carries a WebSocket message; see transport.ListenerHeader.
+func isSocketMessage(r *http.Request) bool {
+	return r.Method == http.MethodPost && r.Header[transport.ListenerHeader] != nil
+}
+
+// isInsecureSocket reports whether a page that was loaded over HTTP uses a WebSocket over HTTPS. senderOf cannot tell, because
+// Chromium sends no Fetch Metadata for a WebSocket.
+func (x *exchange) isInsecureSocket() bool {
+	return x.Secure && strings.HasPrefix(first(x.r, "Origin"), "http:") && (transport.IsWebSocket(x.r) || isSocketMessage(x.r))
+}
+
+// isForeignSocket reports whether another site opens a WebSocket although applyCORS has not allowed its origin. Browsers leave this check
+// to the server.
+func (x *exchange) isForeignSocket() bool {
+	return x.Sender != sameOrigin && transport.IsWebSocket(x.r) && x.w.Header()["Access-Control-Allow-Origin"] == nil
+}
+
+// socketSecret returns the value of transport.ListenerHeader for a listener.
+func socketSecret(object id.Object, l *events.Listener) string {
+	return string(object) + " " + l.ID + " " + l.Secret
+}
+
+// receiveMessage calls a listener's message function. The secret alone selects and authorizes the call, so a message never reaches a route.
+func (x dispatcher) receiveMessage() error {
+	secret := first(x.r, transport.ListenerHeader)
+	name, rest, _ := strings.Cut(secret, " ")
+	listenerID, _, _ := strings.Cut(rest, " ")
+	object, err := id.ParseObject(name)
+	if err != nil {
+		return model.ErrListenerClosed
+	}
+	if home := x.Cluster.Elsewhere(object); home != "" {
+		return x.forward(x.r.Context(), x.Cluster, home, object)
+	}
+	found := x.Kernel.Listeners(object, listenerID)
+	if len(found) != 1 || subtle.ConstantTimeCompare([]byte(secret), []byte(socketSecret(object, found[0]))) != 1 {
+		return model.ErrListenerClosed
+	}
+	query, err := parseFields(x.r.URL.RawQuery, "query")
+	if err != nil {
+		return err
+	}
+	calls := invoker{}.bind(x.exchange, x.components)
+	c := model.ListenerCall(calls.newCall(object, query), model.SocketMethod, found[0], nil)
+	if err := x.readContent(&c, c.Type); err != nil {
+		return err
+	}
+	x.invoked = true
+	ctx, cancel := x.detached()
+	defer cancel()
+	if _, err := calls.callObject(ctx, &c); err != nil {
+		return err
+	}
+	x.send(http.StatusAccepted, nil)
+	return nil
+}
+
+// unsubscribe ends the subscription of the call c, and returns once its close function has run.
+func (x dispatcher) unsubscribe(c model.Call) {
+	c.Listener.Depart(func() { x.callClose(model.ListenerCall(c, model.CloseMethod, c.Listener, nil)) })
+}
+
+// endStream is like unsubscribe, but does not wait, so that the client can reconnect. The listener counts toward the limits until
+// its close function has run, which bounds the backlog. An expired listener makes room for its successor instead, and lingers.
+func (x dispatcher) endStream(c model.Call, expired bool, release func()) {
+	switch {
+	case expired:
+		release()
+		time.AfterFunc(events.Linger, func() { x.unsubscribe(c) })
+	case c.Listener.OnClose == "":
+		c.Listener.Close()
+		release()
+	default:
+		go func() {
+			defer release()
+			x.unsubscribe(c)
+		}()
+	}
+}
+
+// callClose calls a close function, unless the object has stopped running on this station. The request may have ended.
+func (x dispatcher) callClose(c model.Call) {
+	c.RequestID = id.NewRequest()
+	ctx, cancel := x.detached()
+	defer cancel()
+	for attempt := 1; x.stopped.Err() == nil && x.Cluster.Elsewhere(c.Object) == ""; attempt++ {
+		_, err := x.runner.Invoke(ctx, c)
+		if !errs.Is(err, errs.Busy) && !errs.Is(err, errs.Unavailable) {
+			return // the kernel logs a script's failure
+		}
+		if attempt == closeAttempts {
+			x.log.Warn("cannot call the close function of a listener", "object", c.Object, "error", err)
+			return
+		}
+		timeutil.Sleep(x.stopped, time.Second)
+	}
+}
