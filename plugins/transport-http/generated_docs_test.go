@@ -26,6 +26,8 @@ func TestGeneratedDocs(t *testing.T) {
 			"Memory for all connections, beyond " + docstest.Size(ordinaryCost) + " each", docstest.Size(sharedMemory),
 			"`unavailable` (503), or the connection is closed",
 		},
+		{"WebSocket message from a client", docstest.Size(transport.MaxMessage), "Close code 1009"},
+		{"Messages per second from one WebSocket", docstest.Count(messageRate), "Further messages wait"},
 		{"Client's part of a TLS handshake", docstest.Size(handshakeBytes), closed},
 		{"Concurrent requests on an HTTP/2 connection", docstest.Count(maxStreams), "The client waits or opens another connection"},
 		{"Time that a TLS handshake waits for a new certificate", docstest.Duration(orderWait), "The handshake fails; the order continues"},

@@ -421,3 +421,38 @@ function test_guessing_the_current_password_is_rate_limited()
   test.advance(15 * 60)
   assert(change("laptop", "correct horse", "battery staple").status == 303 and #state.keys("login:wrong") == 0)
 end
+
+route("GET /live", function(_, call)
+  if not login.user(call) then fail(401, "login", "Please log in.") end
+  return events.subscribe("news", nil, { message = "whoami" })
+end)
+route("POST /become", function(request, call) login.enter(call, request.name, "correct horse") end)
+function whoami(_, call) return (login.user(call)) end
+
+function test_closes_the_sockets_of_users_who_lose_access()
+  login.add("Ada")
+  login.add("Bob")
+  local function connect(name, browser)
+    test.request("POST /become", { form = { name = name }, browser = browser })
+    return assert(test.connect("/live", { browser = browser, visitor = true }))
+  end
+  local phone, laptop, bob = connect("Ada", "phone"), connect("Ada", "laptop"), connect("Bob", "bob")
+  test.request("POST /logout", { browser = "phone" })
+  assert(not phone:is_open() and laptop:send{} == "Ada")
+  assert(select(2, test.connect("/live", { browser = "phone" })).status == 401)
+
+  local passwords = { current_password = "correct horse", new_password = "battery staple" }
+  for i, withdraw in ipairs{
+    function() test.request("POST /login/password", { form = passwords, browser = "laptop" }) end,
+    function() connect("Bob", "phone") end,
+    function() login.set_role("ada", "trainer") end,
+    function() login.remove("ADA") end,
+  } do
+    phone = connect("Ada", "phone")
+    withdraw()
+    events.publish("news", "private")
+    assert(not phone:is_open() and #phone:events() == 0 and #bob:events() == 1, i)
+  end
+  test.advance(2 * 86400) -- the session is due to be extended
+  assert(bob:send{} == "Bob")
+end

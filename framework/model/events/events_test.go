@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"net/netip"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -155,4 +156,28 @@ func TestQuotaLeavesFileDescriptors(t *testing.T) {
 	if got := NewQuota(Limits{Total: 1 << 30}).Limit(); uint64(got) > files.Cur/4 {
 		t.Errorf("the limit is %d listeners for %d file descriptors", got, files.Cur)
 	}
+}
+
+// TestCloseTopic checks that a closed listener is absent at once, and receives only the earlier updates and its reply.
+func TestCloseTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var h Hub
+		ada, bob := subscribe(&h, "all", "ada"), subscribe(&h, "all")
+		disk := make(chan error)
+		h.Publish([]Event{
+			{Topic: "all", Data: []byte("1")},
+			{Topic: "ada", Kind: Close},
+			{Topic: "all", Data: []byte("2")},
+			{Topic: ada.ID, Data: []byte("3"), Kind: Reply},
+		}, func() error { return <-disk })
+		again := subscribe(&h, "all", "ada")
+		if got := h.Listeners("all"); ada.Present() || !slices.Equal(got, []*Listener{bob, again}) {
+			t.Errorf("got the listeners %v", got)
+		}
+		want(t, ada, "", false)
+		disk <- nil
+		want(t, ada, "data: 1\n\nevent: reply\ndata: 3\n\n", true)
+		want(t, bob, "data: 1\n\ndata: 2\n\n", false)
+		want(t, again, "", false)
+	})
 }

@@ -64,6 +64,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("growth", r.queryGrowth)
 	t.Run("post", r.post)
 	t.Run("nested", r.nested)
+	t.Run("sockets", r.sockets)
 	t.Run("site", r.site)
 	t.Run("forwarded", r.forwarded)
 	t.Run("replicated", r.replicated)

@@ -153,10 +153,11 @@ func useLivePage(v visitor, own, public string) {
 
 func useChat(v visitor, _, public string) {
 	v.open(public)
+	v.checkAccessibility()
+	v.fill("Your name", "Ada\r")
 	v.waitForText("Connected")
-	v.fill("Your name", "Ada")
 	v.fill("Your message", " \r")
-	v.waitForText("Please enter your name and a message.")
+	v.waitForText("Please enter a message.")
 	v.checkAccessibility()
 	v.fill("Your message", strings.Repeat("long", 50)+"\r")
 	v.waitForText("Ada: long")

@@ -1,0 +1,142 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/coder/websocket"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+const socketRoom = `object.instances = { max = 1000 }
+object.access = "public"
+object.cors = { "https://friend.example" }
+local calls = 0
+function GET(request, call)
+  for i = 1, tonumber(request.attach or 0) do events.attach("t" .. i) end
+  if request.plain then return events.subscribe(request.plain, ("x"):rep(200000) .. "end") end
+  local start = { opened = state.incr("opened"), cookie = call.cookies.a or "none" }
+  return events.subscribe("all", start, { data = request.name, message = request.run or "said", close = "left" })
+end
+function POST() return { present = #events.listeners("all"), left = state.get("left", 0) } end
+function PUT() state.set("ballast", ("x"):rep(200000)) end
+function said(m, call)
+  calls = calls + 1
+  if m.count then events.publish("all", { count = state.incr("count") }) end
+  if m.kick then events.close(call.listener.id) end
+  if m.fail then fail(409, "no_way", "Not today.") end
+  if m.cookie then call.cookies.a = "b" end
+  if m.delete then objects.delete(call.object) end
+  if m.me then return call.listener.data .. " " .. calls .. " " .. (call.cookies.a or "none") .. " " .. #call.roles end
+  if m.long then return ("x"):rep(70000) end
+  return m.echo, m.status
+end
+function left(_, call)
+  state.incr("left")
+  events.publish("all", { left = call.listener.data })
+end`
+
+func TestWebSockets(t *testing.T) {
+	s := stationtest.StartWithScripts(t, "room", socketRoom)
+	room := func(name string) string { return stationtest.SiteURL(name+".room", s.URL) }
+	join := func(t *testing.T, in, name string) stationtest.Socket {
+		return stationtest.Connect(t, room(in)+"?name="+name).Want("opened")
+	}
+	t.Run("messages are ordered transactions", func(t *testing.T) {
+		ada, bob := join(t, "order", "ada"), join(t, "order", "bob")
+		for i := range 20 {
+			ada.Send(`{"count": 1, "kick": 1, "fail": 1}`).Send(fmt.Sprintf(`{"count": 1, "echo": "r%d"}`, i)).Send("{}")
+		}
+		for i := range 20 {
+			count := fmt.Sprintf(`{"count":%d}`, i+1)
+			ada.Want(`"code":"no_way"`, count, fmt.Sprintf(`"r%d"`, i))
+			bob.Want(count)
+		}
+		ada.Send(`{"kick": 1, "echo": "bye"}`).Want("bye", "closed 1012")
+		bob.Want(`{"left":"ada"}`)
+	})
+	t.Run("errors keep the socket open", func(t *testing.T) {
+		ada := join(t, "errors", "ada")
+		for message, want := range map[string]string{
+			"": "bad_json", "{": "bad_json", "[]": "JSON object", `{"status": 400}`: "call fail", `{"cookie": 1}`: "cannot set cookies",
+			`{"long": 1}`: "event_limit", `{"echo": "` + strings.Repeat("x", 64<<10-12) + `"}`: `xx"`,
+		} {
+			ada.Send(message).Want(want)
+		}
+		ada.Send(`{"echo": false}`).Want("false")
+		stationtest.Connect(t, room("errors")+"?plain=all").Send("{}").Want("xend", "no_message_function")
+	})
+	t.Run("invalid subscriptions", func(t *testing.T) {
+		for query, want := range map[string]string{
+			"plain=listener:A": "reserved", "name=" + strings.Repeat("x", 2048): "2 KiB", "attach=17": "at most 16 topics",
+			"run=print": "global function", "run=POST": "global function",
+		} {
+			r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", room("invalid")+"?"+query, "", nil)
+			if !strings.Contains(r.Body, want) {
+				t.Errorf("%.20s: got %s, want %q", query, r, want)
+			}
+		}
+	})
+	t.Run("bad frames close only their socket", func(t *testing.T) {
+		bob := join(t, "frames", "bob")
+		join(t, "frames", "large").Send(strings.Repeat(" ", 64<<10+1)).Want("closed 1009")
+		bob.Want("large")
+		join(t, "frames", "latin").Send("\xff").Want("closed 1007")
+		bob.Want("latin")
+		binary := join(t, "frames", "binary")
+		if err := binary.Write(t.Context(), websocket.MessageBinary, []byte("{}")); err != nil {
+			t.Fatal(err)
+		}
+		binary.Want("closed 1003")
+		bob.Want("binary")
+	})
+	t.Run("origins", func(t *testing.T) {
+		site, client := room("origins"), stationtest.LoopbackClient()
+		for _, origin := range []string{"https://evil.example", "null", room("other")} {
+			header := map[string]string{"Upgrade": "websocket", "Origin": origin}
+			if r := stationtest.Send(t, client, "GET", site, "", header); r.Status != http.StatusForbidden {
+				t.Errorf("%s: got %s", origin, r)
+			}
+		}
+		insecure := map[string]string{"Upgrade": "websocket", "Origin": s.URL, "X-Forwarded-For": "192.0.2.1", "X-Forwarded-Proto": "https"}
+		if r := stationtest.Send(t, client, "GET", s.URL+"/objects/room:origins", "", insecure); !strings.Contains(r.Body, "object.cors") {
+			t.Errorf("an HTTP page and an HTTPS socket: got %s", r)
+		}
+		friend := stationtest.Connect(t, site+"?name=f", "Origin", "https://friend.example", "Cookie", "a=secret")
+		friend.Send(`{"me": 1}`).Want(`{"cookie":"none","opened":1}`, "none 0")
+		stationtest.Connect(t, site+"?name=o", "Origin", site, "Cookie", "a=secret").Send(`{"me": 1}`).Want("secret", "secret 1")
+		r := stationtest.Send(t, client, "GET", site, "", map[string]string{"Upgrade": "websocket"})
+		if r.Status != http.StatusUpgradeRequired || r.Header.Get("Station-Listener") != "" {
+			t.Errorf("an incomplete handshake: got %s, %v", r, r.Header)
+		}
+	})
+	t.Run("close does not bring back a deleted instance", func(t *testing.T) {
+		join(t, "deleted", "ada").Send(`{"delete": 1}`).Want("closed 1012")
+		stationtest.Until(t, "all close functions have run", func() bool {
+			return strings.Contains(string(s.Fetch("GET", "/metrics", nil, http.StatusOK)), "\nstation_listeners 0\n")
+		})
+		s.Fetch("GET", "/api/objects/room:deleted/state", nil, http.StatusNotFound)
+	})
+	last := join(t, "last", "ada")
+	s.Shutdown()
+	last.Want("closed 1012")
+}
+
+func TestSocketOutlivesEviction(t *testing.T) {
+	work := stationtest.WorkDirWith(t, "room", socketRoom)
+	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), `limits { warm_memory = "1MiB" }`); err != nil {
+		t.Fatal(err)
+	}
+	s := stationtest.LaunchIn(t, work)
+	ada := stationtest.Connect(t, s.URL+"/objects/room:a?name=ada")
+	ada.Send(`{"me": 1}`).Send(`{"me": 1}`).Want("opened", "ada 1", "ada 2")
+	for i := range 12 {
+		s.Fetch("PUT", fmt.Sprintf("/objects/room:%d", i), nil, http.StatusNoContent)
+	}
+	ada.Send(`{"me": 1}`).Want("ada 1") // the script's locals are gone, but the listener's data is not
+	s.Shutdown()
+}
