@@ -142,7 +142,7 @@ func TestAttacksInBrowser(t *testing.T) {
 	for _, from := range hostilePages(operator, visitors, foreign.URL) {
 		t.Run(from.name, func(t *testing.T) {
 			for _, p := range recorded.sendAll(t, ctx, from.address, victims, "") {
-				public := strings.HasPrefix(p.target, "shop")
+				public := strings.HasPrefix(p.target, "shop") && p.way != "web socket" // a foreign socket needs object.cors
 				switch {
 				case p.target == "console" && p.opensTab && p.status == http.StatusOK: // only displays the console
 				case strings.Contains(p.caller, "operator"):

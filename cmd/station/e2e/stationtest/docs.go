@@ -210,7 +210,7 @@ func LaunchIn(t *testing.T, work string) *Station {
 func Shell(t *testing.T, dir, url, line string) (out string) {
 	t.Helper()
 	if stream, ok := strings.CutPrefix(line, "curl -N "); ok {
-		return firstEvent(t, stream)
+		return firstEvent(t, strings.Trim(stream, "'"))
 	}
 	file := strings.HasPrefix(line, "cat ")
 	station, err := Binary()
