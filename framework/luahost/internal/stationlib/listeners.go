@@ -119,7 +119,8 @@ func (s *Session) RunListener(L *lua.LState) (reply []byte, err error) {
 	}
 	value, status := s.callListener(L, fn, message)
 	if status != lua.LNil {
-		engine.Abort(L, errs.New(errs.Script, "", "The function %s must return only a reply. To send an error, call fail.", c.From.OnMessage))
+		engine.Abort(L, errs.New(errs.Script, "",
+			"The function %s must return only a reply. To send an error, call fail.", c.From.OnMessage))
 	}
 	if value != lua.LNil {
 		reply = s.eventData(L, value, "the reply of "+c.From.OnMessage)
