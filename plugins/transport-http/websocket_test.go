@@ -119,3 +119,18 @@ func TestSocketTimeouts(t *testing.T) {
 		})
 	}
 }
+
+// TestSocketEmptyFragments covers https://github.com/websockets/ws/pull/2329.
+func TestSocketEmptyFragments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ws, _ := dialPipe(t, websocket.DialOptions{})
+		began := time.Now()
+		w, err := ws.Writer(t.Context(), websocket.MessageText)
+		for i := 0; i < 300_000 && err == nil; i++ {
+			_, err = w.Write(nil)
+		}
+		if took := time.Since(began); err != nil || took < time.Second {
+			t.Errorf("the fragments took %v (%v), want them throttled", took, err)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -19,6 +20,7 @@ local calls = 0
 function GET(request, call)
   for i = 1, tonumber(request.attach or 0) do events.attach("t" .. i) end
   if request.plain then return events.subscribe(request.plain, ("x"):rep(200000) .. "end") end
+  if request.header then return events.subscribe("all", "bare"), 200, { [request.header] = "chat" } end
   local start = { opened = state.incr("opened"), cookie = call.cookies.a or "none" }
   return events.subscribe("all", start, { data = request.name, message = request.run or "said", close = "left" })
 end
@@ -93,6 +95,34 @@ func TestWebSockets(t *testing.T) {
 		}
 		binary.Want("closed 1003")
 		bob.Want("binary")
+	})
+	t.Run("an incomplete message does not run", func(t *testing.T) {
+		bob, ada := join(t, "cut", "bob"), join(t, "cut", "ada")
+		w, err := ada.Writer(t.Context(), websocket.MessageText)
+		if err == nil {
+			_, err = fmt.Fprint(w, `{"count": 1}`)
+		}
+		ada.CloseRead(t.Context())
+		flushErr := ada.Ping(t.Context())
+		if err := errors.Join(err, flushErr, ada.CloseNow()); err != nil {
+			t.Fatal(err)
+		}
+		bob.Want(`{"left":"ada"}`)
+	})
+	t.Run("headers from the script", func(t *testing.T) {
+		url, client := room("headers")+"?header=", stationtest.LoopbackClient()
+		if r := stationtest.Send(t, client, "HEAD", url+"Station-Listener", "", nil); r.Status != http.StatusInternalServerError {
+			t.Errorf("the script has set Station-Listener: %s, %v", r, r.Header)
+		}
+		options := &websocket.DialOptions{HTTPClient: client, Subprotocols: []string{"chat"}}
+		ws, _, err := websocket.Dial(t.Context(), url+"Sec-WebSocket-Protocol", options) //nolint:bodyclose // the socket owns the body
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer ws.CloseNow() //nolint:errcheck // the test is over
+		if _, start, err := ws.Read(t.Context()); string(start) != `"bare"` {
+			t.Errorf("another subprotocol got the frame %s, %v", start, err)
+		}
 	})
 	t.Run("origins", func(t *testing.T) {
 		site, client := room("origins"), stationtest.LoopbackClient()
