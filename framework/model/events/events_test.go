@@ -181,3 +181,20 @@ func TestCloseTopic(t *testing.T) {
 		want(t, again, "", false)
 	})
 }
+
+// TestHubOutlivesCloseFunctions checks that an evicted instance keeps its hub for as long as a close function could miss a deletion.
+func TestHubOutlivesCloseFunctions(t *testing.T) {
+	var h Hub
+	unused := false
+	h.OnClose = func() { unused = !h.HasListeners() }
+	l := &Listener{Options: Options{OnClose: "left"}}
+	h.Subscribe(l, []string{"a"})
+	l.Depart(func() {
+		if unused {
+			t.Error("the hub was released before the close function")
+		}
+	})
+	if !unused {
+		t.Error("the hub was not released")
+	}
+}

@@ -22,6 +22,7 @@ function GET(request, call)
   if request.plain then return events.subscribe(request.plain, ("x"):rep(200000) .. "end") end
   if request.header then return events.subscribe("all", "bare"), 200, { [request.header] = "chat" } end
   local start = { opened = state.incr("opened"), cookie = call.cookies.a or "none" }
+  if request.delete then objects.delete(call.object) end
   return events.subscribe("all", start, { data = request.name, message = request.run or "said", close = "left" })
 end
 function POST() return { present = #events.listeners("all"), left = state.get("left", 0) } end
@@ -146,6 +147,7 @@ func TestWebSockets(t *testing.T) {
 	})
 	t.Run("close does not bring back a deleted instance", func(t *testing.T) {
 		join(t, "deleted", "ada").Send(`{"delete": 1}`).Want("closed 1012")
+		join(t, "deleted", "bob&delete=1").Want("closed 1012")
 		stationtest.Until(t, "all close functions have run", func() bool {
 			return strings.Contains(string(s.Fetch("GET", "/metrics", nil, http.StatusOK)), "\nstation_listeners 0\n")
 		})
