@@ -135,6 +135,8 @@ type scriptStorage struct {
 
 	// beforeServe may change the flags of each serve command.
 	beforeServe func(ts *testscript.TestScript, args []string) []string
+	// front may start a second station, which then receives the requests. first is the command of the script's own station.
+	front func(ts *testscript.TestScript, first *exec.Cmd) *stationtest.Process
 }
 
 // runScripts runs test scripts on the default storage.
@@ -203,6 +205,7 @@ type sessionKey struct{}
 // session holds a test script's station process. The process is nil until the script runs serve.
 type session struct {
 	*stationtest.Process
+	front   *stationtest.Process // see scriptStorage.front
 	storage scriptStorage
 }
 
@@ -235,6 +238,9 @@ func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
 	if s.Process != nil {
 		ts.Fatalf("a station is already running")
 	}
+	if s.front != nil {
+		s.front.Kill()
+	}
 	if s.storage.beforeServe != nil {
 		args = s.storage.beforeServe(ts, args)
 	}
@@ -256,6 +262,11 @@ func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
 		r.Kill()
 		ts.Logf("the station's log:\n%s", r.Logs)
 	})
+	if s.storage.front != nil {
+		s.front = s.storage.front(ts, cmd)
+		r.URL, r.PublicURL = s.front.URL, s.front.PublicURL
+		ts.Setenv("STATION_URL", r.URL)
+	}
 	ts.Setenv("URL", r.URL)
 	ts.Setenv("ADDR", strings.TrimPrefix(r.URL, "http://"))
 	ts.Setenv("PUBLIC_URL", r.PublicURL)

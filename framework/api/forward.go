@@ -75,16 +75,14 @@ func (x dispatcher) acceptForwarded() error {
 	return nil
 }
 
-// forwardTarget returns the station that must serve an operation, or "" for the local station. A read of "id@station" uses the
-// named station's replica, but a write ignores the station in the address.
-func (x dispatcher) forwardTarget(at placement, readOnly bool, object id.Object, station id.Station) id.Station {
+// forwardTarget returns the station that must serve an operation other than an object's home, or "". A read of "id@station"
+// uses the named station's replica, but a write ignores the station in the address.
+func (x dispatcher) forwardTarget(at placement, readOnly bool, station id.Station) id.Station {
 	switch {
 	case station != "" && readOnly:
 		if station != x.station {
 			return station
 		}
-	case at == home || at == syncedHome || object.IsInstance():
-		return x.Cluster.Elsewhere(object)
 	case at == backupStation && x.forwarded == nil:
 		if to := x.BackupSchedule.Status(x.r.Context()).Station; to != x.station {
 			return to

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// Gate is the handler for one listener of a station on shared storage. While the station holds the lease, the Gate passes requests through.
+// Gate is the handler for one listener of a station on shared storage. While the station holds its lease, the Gate passes requests through.
 // Otherwise, it serves only health checks and responds to everything else with 503.
 type Gate struct {
 	listener  *listener
@@ -92,7 +92,7 @@ func (g *Gate) serveClosed(x *exchange) error {
 		return nil
 	}
 	x.r.Pattern = redact.Unmatched(x.path()) // only the scripts know which parts of a path are secret
-	e := errs.New(errs.Unavailable, "standby", "This station is not active, so nothing was changed. Try again shortly.")
+	e := errs.New(errs.Unavailable, "no_lease", "This station is not active, so nothing was changed. Try again shortly.")
 	e.RetryAfter = time.Second
 	if operator {
 		e.Message = g.candidate.Status().String() + " Nothing was changed."

@@ -14,7 +14,7 @@ import (
 
 func newTestGate(s Serving) *Gate {
 	log := slog.New(slog.DiscardHandler)
-	return NewGate(log, "b", "station.example.com", s, lease.NewCandidate("b", time.Second, log))
+	return NewGate(log, "b", "station.example.com", s, lease.NewCandidate("b", time.Second, t.TempDir(), log))
 }
 
 func TestClosedGate(t *testing.T) {
@@ -30,13 +30,13 @@ func TestClosedGate(t *testing.T) {
 		{false, "GET", "http://localhost/health/summary", 200, reason},
 		{false, "POST", "http://localhost/objects/counter", 503, reason},
 		{false, "POST", "http://localhost/health", 503, reason},
-		{false, "GET", "http://shop.localhost/health", 503, `"code":"standby"`},
-		{false, "GET", "http://rebound.example.com/health/summary", 503, `"code":"standby"`},
+		{false, "GET", "http://shop.localhost/health", 503, `"code":"no_lease"`},
+		{false, "GET", "http://rebound.example.com/health/summary", 503, `"code":"no_lease"`},
 		{true, "GET", "http://10.0.0.5/health", 200, `"ready":false`},
 		{true, "GET", "http://10.0.0.5/health/ready", 503, `"code":"not_ready"`},
 		{true, "GET", "http://station.example.com/health/ready", 503, `"code":"not_ready"`},
-		{true, "GET", "http://10.0.0.5/health/summary", 503, `"code":"standby"`},
-		{true, "GET", "http://shop.example.com/health", 503, `"code":"standby"`},
+		{true, "GET", "http://10.0.0.5/health/summary", 503, `"code":"no_lease"`},
+		{true, "GET", "http://shop.example.com/health", 503, `"code":"no_lease"`},
 	} {
 		gate := newTestGate(Serving{ObjectsOnly: c.public})
 		gate.Open(http.NotFoundHandler(), func() bool { return false })
@@ -46,7 +46,7 @@ func TestClosedGate(t *testing.T) {
 		if w.Code != c.status || !strings.Contains(body, c.contains) || c.contains != reason && strings.Contains(body, reason) {
 			t.Errorf("%+v: got %d %s", c, w.Code, body)
 		}
-		if strings.Contains(body, `"standby"`) && w.Header().Get("Retry-After") != "1" {
+		if strings.Contains(body, `"no_lease"`) && w.Header().Get("Retry-After") != "1" {
 			t.Errorf("%+v: Retry-After is missing", c)
 		}
 	}

@@ -129,6 +129,7 @@ type Cluster interface {
 type Reader struct {
 	Local   *Trail
 	Cluster Cluster
+	Shared  *Shared // nil unless the storage is shared
 }
 
 const (
@@ -147,10 +148,15 @@ func (r Reader) Read(ctx context.Context, q Query) Page {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	stations := r.Cluster.Stations()
-	if len(stations) == 1 && len(q.Cursor) == 1 { // on shared storage, the cursor may come from the previously active station
-		q.Cursor = Cursor{stations[0]: slices.Collect(maps.Values(q.Cursor))[0]}
+	if r.Shared != nil {
+		r.Local.Flush(ctx)
+		stations = []id.Station{sharedName}
 	}
 	parts := fanout.Gather(stations, func(station id.Station) (p part, ok bool) {
+		if r.Shared != nil {
+			p, err := r.Shared.read(ctx, r.Shared.table.Object(), q)
+			return p, err == nil
+		}
 		if station == r.Local.station {
 			return r.Local.read(&q), true
 		}
@@ -159,7 +165,7 @@ func (r Reader) Read(ctx context.Context, q Query) Page {
 	})
 
 	page := Page{Follow: Cursor{}}
-	trailOf := map[id.Station]id.Station{} // on shared storage, one trail holds the entries of all stations that have been active
+	trailOf := map[id.Station]id.Station{} // on shared storage, one trail holds the entries of all stations
 	for _, station := range stations {
 		p, responded := parts[station]
 		page.Entries = append(page.Entries, p.Entries...)

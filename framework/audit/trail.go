@@ -85,7 +85,14 @@ func (b *batch) put(seq int64, e *Entry) {
 
 // New returns an empty Trail. The caller must call Load before recording anything, and Close when done.
 func New(table Table, station id.Station, log *slog.Logger) *Trail {
-	t := &Trail{
+	t := newTrail(table, station, log)
+	go t.write()
+	return t
+}
+
+// newTrail returns a Trail that stores nothing until commit is called.
+func newTrail(table Table, station id.Station, log *slog.Logger) *Trail {
+	return &Trail{
 		table:   table,
 		station: station,
 		log:     log,
@@ -97,8 +104,6 @@ func New(table Table, station id.Station, log *slog.Logger) *Trail {
 		counts:  map[string]int{},
 		next:    newBatch(),
 	}
-	go t.write()
-	return t
 }
 
 // Load reads the stored entries. If it returns errs.Corrupt, the trail is usable but lacks the entries that could not be read.
@@ -163,11 +168,27 @@ func (t *Trail) add(e *Entry) *batch {
 	e.Seq = max(e.Time.UnixMicro(), t.newest()+1)
 	t.next.put(e.Seq, e)
 	t.insert(e)
+	return t.schedule()
+}
+
+// schedule tells the writer to commit, and returns the batch that it will store. The caller holds t.mu.
+func (t *Trail) schedule() *batch {
 	select {
 	case t.wake <- struct{}{}:
 	default:
 	}
 	return t.next
+}
+
+// Flush waits for an attempt to store the entries recorded so far, or until ctx is done. Err reports the outcome.
+func (t *Trail) Flush(ctx context.Context) {
+	t.mu.Lock()
+	b := t.schedule()
+	t.mu.Unlock()
+	select {
+	case <-b.done:
+	case <-ctx.Done():
+	}
 }
 
 // newest returns the highest sequence number, or 0. The caller holds t.mu.

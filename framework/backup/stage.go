@@ -163,6 +163,9 @@ func (m *Manager) recoverLoop(ctx context.Context) {
 // replacement. It then discards the staged file. It never deletes an existing object, which may have changed since the interruption. The
 // caller holds m.staging.
 func (m *Manager) settle(ctx context.Context) error {
+	if !m.hasStaging() {
+		return nil
+	}
 	err := m.Staging.Load(ctx)
 	if err != nil {
 		return err
@@ -226,8 +229,16 @@ func (m *Manager) checkNotRecreated(ctx context.Context, in intent) error {
 	return errs.New(errs.Conflict, "object_exists", "A new object has taken its ID. Delete that object with \"station rm %s\".", in.Object)
 }
 
+// hasStaging reports whether this station is responsible for Staging.
+func (m *Manager) hasStaging() bool {
+	return m.Homes == nil || m.Cluster.Home(m.Staging.Object()) == m.Station
+}
+
 // replacing returns the object that the intent record names, or "". It does no I/O.
 func (m *Manager) replacing() id.Object {
+	if !m.hasStaging() {
+		return ""
+	}
 	var in intent
 	_ = json.Unmarshal(m.Staging.Record(intentKey), &in) // usually there is no record, and finishReplacing reports a damaged one
 	return in.Object

@@ -9,6 +9,7 @@ import (
 // Info is one station's view of the cluster, including the station itself. A standalone station is its own leader.
 type Info struct {
 	Leader  id.Station // empty if there is currently no leader
+	Shared  bool       // the stations share their storage, so they have shards, and Leader is merely the oldest one
 	Members []Member   // sorted by ID
 }
 
@@ -26,6 +27,7 @@ type Member struct {
 	Address    string // HOST:PORT at which peers reach the station; empty for a standalone station
 	Voter      bool   // the station is a Raft voter
 	Homes      int    // number of objects that have this station as their home
+	Shards     int    // number of shards that the station owns; see Info.Shared
 	TakingOver int    // number of objects in Homes that the station is still taking over from a peer
 
 	Drained bool          // the station hands over its objects and accepts no new ones

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -172,7 +173,7 @@ func (n *Node) serveJoin(conn *tls.Conn, known func()) {
 			level = slog.LevelInfo
 		}
 		n.log.Log(ctx, level, "rejected a join request", "from", conn.RemoteAddr(), "error", err)
-		got = joinResponse{Refused: wireError(err)}
+		got = joinResponse{Refused: fanout.WireError(err)}
 		got.Refused.Op = ""
 	}
 	_ = json.NewEncoder(conn).Encode(got) // if this fails, the station retries

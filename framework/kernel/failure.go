@@ -9,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -66,20 +67,40 @@ func (d *Dispatcher) logInScript(t *task) {
 	if t.failure == nil || d.dryRun != nil {
 		return
 	}
-	err := d.runInternal(context.WithoutCancel(t.ctx), t.call.Object.Script(), func(_ context.Context, o *object) (*pending, error) {
+	log := d.LogFailure
+	if d.Shards != nil {
+		log = d.Scripts.LogFailure
+	}
+	fields, err := json.Marshal(t.failure.fields)
+	if err == nil {
+		f := InstanceFailure{RequestID: t.call.RequestID, Version: t.source.Version, Message: t.failure.message, Fields: fields}
+		err = log(context.WithoutCancel(t.ctx), t.call.Object.Script(), f)
+	}
+	if err != nil {
+		d.Log.Debug("cannot copy an instance's failure to its script's log", "object", t.call.Object, "error", err)
+	}
+}
+
+// InstanceFailure is the log entry of an instance's failed call.
+type InstanceFailure struct {
+	RequestID string
+	Version   uint64
+	Message   string
+	Fields    []byte
+}
+
+// LogFailure writes an instance's failure to the log of its script, which must run on this station.
+func (d *Dispatcher) LogFailure(ctx context.Context, script id.Object, f InstanceFailure) error {
+	return d.runInternal(ctx, script, func(_ context.Context, o *object) (*pending, error) {
 		if !o.isOpen() {
 			return nil, errMoving(o.id)
 		}
-		tx := &transaction{o: o, requestID: t.call.RequestID, source: t.source.Version}
-		fields, err := json.Marshal(t.failure.fields)
-		if err := cmp.Or(err, o.checkService(), tx.append(storage.Error, t.failure.message, fields)); err != nil {
+		tx := &transaction{o: o, requestID: f.RequestID, source: f.Version}
+		if err := cmp.Or(o.checkService(), tx.append(storage.Error, f.Message, f.Fields)); err != nil {
 			return nil, err
 		}
 		return tx.save()
 	})
-	if err != nil {
-		d.Log.Debug("cannot copy an instance's failure to its script's log", "object", t.call.Object, "error", err)
-	}
 }
 
 // reportFailure writes a script failure to the station's log, which may be the only log that the script's author reads.

@@ -236,24 +236,31 @@ func (tx *transaction) viewScript(ctx context.Context, script id.Object, fn func
 	if err := d.checkHasInstances(script); err != nil {
 		return err
 	}
-	view := func() { err = d.View(ctx, script, fn) }
-	if tx.task == nil { // no script is running, so there is no slot to release
-		view()
-	} else {
-		d.withoutSlot(view)
-	}
+	tx.block(func() { err = d.View(ctx, script, fn) })
 	return err
 }
 
+// block calls wait without holding a slot.
+func (tx *transaction) block(wait func()) {
+	if tx.task == nil { // no script is running, so there is no slot to release
+		wait()
+	} else {
+		tx.o.d.withoutSlot(wait)
+	}
+}
+
 // IndexRows implements model.Object.
-func (tx *transaction) IndexRows(ctx context.Context, script id.Object, prefix string) (rows query.Rows, err error) {
+func (tx *transaction) IndexRows(ctx context.Context, script id.Object, prefix string) (rows query.Index, err error) {
 	if o, _ := tx.o.d.lookUp(script); o != nil {
 		if p, _ := PolicyOf(o.currentSource().Program); p != nil && p.Index == "" { // viewScript reports an error
 			return rows, errs.New(errs.NotFound, "", "The script %q does not set `object.instances.index`.", script)
 		}
 	}
+	if d := tx.o.d; d.isAway(script) {
+		return d.remoteIndex(script), d.checkHasInstances(script)
+	}
 	err = tx.viewScript(ctx, script, func(_ context.Context, index Tx) error {
-		rows, _ = index.Snapshot(prefix)
+		rows.Rows, _ = index.Snapshot(prefix)
 		return nil
 	})
 	return rows, err
@@ -261,10 +268,14 @@ func (tx *transaction) IndexRows(ctx context.Context, script id.Object, prefix s
 
 // scriptFile returns the metadata of a file that an instance lacks, but that its script has.
 func (tx *transaction) scriptFile(ctx context.Context, name string) (f storage.File, found bool, err error) {
-	err = tx.viewScript(ctx, tx.o.id.Script(), func(ctx context.Context, script Tx) (err error) {
-		f, found, err = script.File(ctx, name)
-		return err
-	})
+	if d := tx.o.d; d.isAway(tx.o.id.Script()) {
+		tx.block(func() { f, found, err = d.storedFile(ctx, tx.o.id.Script(), name) })
+	} else {
+		err = tx.viewScript(ctx, tx.o.id.Script(), func(ctx context.Context, script Tx) (err error) {
+			f, found, err = script.File(ctx, name)
+			return err
+		})
+	}
 	if found {
 		if tx.scriptFiles == nil {
 			tx.scriptFiles = map[string]storage.File{}

@@ -18,6 +18,7 @@ type task struct {
 	object     *object                                                // the object whose mailbox holds the task
 	caller     *object                                                // the local object whose call is waiting for this task, or nil
 	data       bool                                                   // the work function may change the object's data
+	readOnly   bool                                                   // work commits nothing, so it can run on a copy; see doAway
 	memoryOnly bool                                                   // the work function can run without loading a cold object
 	rank       rank
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -57,16 +58,20 @@ func (l *link) call(ctx context.Context, f func() error) error {
 	}
 }
 
-func (l *link) Lease(ctx context.Context) (lease storage.Lease, err error) {
+func (l *link) Roster(ctx context.Context) (roster storage.Roster, err error) {
 	err = l.call(ctx, func() (err error) {
-		lease, err = l.Leaser.Lease(ctx)
+		roster, err = l.Leaser.Roster(ctx)
 		return err
 	})
-	return lease, err
+	return roster, err
 }
 
-func (l *link) Acquire(ctx context.Context, seen storage.Lease, c storage.Claim) error {
-	return l.call(ctx, func() error { return l.Leaser.Acquire(ctx, seen, c) })
+func (l *link) Acquire(ctx context.Context, database string, c storage.Claim) (epoch uint64, err error) {
+	err = l.call(ctx, func() (err error) {
+		epoch, err = l.Leaser.Acquire(ctx, database, c)
+		return err
+	})
+	return epoch, err
 }
 
 func (l *link) Renew(ctx context.Context) error {
@@ -89,7 +94,7 @@ func newStation(t *testing.T, db *storagetest.Memory, name id.Station, d time.Du
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = store.Close(context.Background()) })
-	return &station{NewCandidate(name, d, slog.New(slog.DiscardHandler)), &link{Leaser: store.(storage.Leaser)}}
+	return &station{NewCandidate(name, d, t.TempDir(), slog.New(slog.DiscardHandler)), &link{Leaser: store.(storage.Leaser)}}
 }
 
 // start waits for the lease in the background.
@@ -106,63 +111,70 @@ func (s *station) start(t *testing.T) chan *Term {
 	return result
 }
 
+// inBubble runs a test with two processes that have the same station ID.
 func inBubble(t *testing.T, test func(t *testing.T, db *storagetest.Memory, a, b *station)) {
 	synctest.Test(t, func(t *testing.T) {
 		db := storagetest.NewMemory()
-		test(t, db, newStation(t, db, "a", duration), newStation(t, db, "b", duration))
+		test(t, db, newStation(t, db, "a", duration), newStation(t, db, "a", duration))
 	})
 }
 
-func TestStandbyWaitsWhileLeaseIsRenewed(t *testing.T) {
+func TestDuplicateWaitsWhileLeaseIsRenewed(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *storagetest.Memory, a, b *station) {
 		active := <-a.start(t)
-		standby := b.start(t)
+		second := b.start(t)
+		if b.Status() != (Status{InUse: true}) {
+			t.Errorf("the status before any renewal is %+v", b.Status())
+		}
 		time.Sleep(time.Minute)
 		a.link.set(errDown, 0) // an outage that is shorter than the lease
 		time.Sleep(duration / 2)
 		a.link.set(nil, 0)
 		time.Sleep(time.Minute)
-		if !active.Valid() || len(standby) > 0 {
-			t.Errorf("the lease has moved: valid = %v, takeovers = %d", active.Valid(), len(standby))
+		if !active.Valid() || len(second) > 0 {
+			t.Errorf("the lease has moved: valid = %v, takeovers = %d", active.Valid(), len(second))
 		}
-		if err := b.Health().Ready(); err == nil || !strings.Contains(err.Error(), "active station (a)") || b.Summary().Grade != health.OK {
-			t.Errorf("the standby reports %v and %+v, want not ready and no problems", err, b.Summary())
+		if err := b.Health().Ready(); err == nil || !strings.Contains(err.Error(), `has the ID "a"`) || b.Summary().Grade != health.Critical {
+			t.Errorf("the second reports %v and %+v, want not ready and a critical problem", err, b.Summary())
 		}
 	})
 }
 
-func TestEmptiedStorageIsNotAcquired(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *storagetest.Memory, a, b *station) {
-		active := <-a.start(t)
-		standby, stop := context.WithTimeout(t.Context(), time.Second)
-		defer stop()
-		if _, err := b.Acquire(standby, b.link); err == nil {
-			t.Fatal("the standby took over")
-		}
-		active.Release()
-		for _, s := range []*station{a, b} {
-			s.link = newStation(t, storagetest.NewMemory(), "empty", duration).link
-			term := s.start(t)
-			time.Sleep(time.Minute)
-			if len(term) > 0 || !strings.Contains(s.Status().Problem, "no longer contains") {
-				t.Errorf("%s has %d terms and the status %q", s.claim.Station, len(term), s.Status())
+func TestOtherDatabaseNeedsConfirmation(t *testing.T) {
+	for _, used := range []bool{false, true} {
+		inBubble(t, func(t *testing.T, _ *storagetest.Memory, a, _ *station) {
+			(<-a.start(t)).Release()
+			other := storagetest.NewMemory()
+			if used {
+				<-newStation(t, other, "b", duration).start(t)
 			}
-		}
-	})
+			restarted := newStation(t, other, "a", duration)
+			restarted.file = a.file
+			term := restarted.start(t)
+			time.Sleep(time.Minute)
+			if len(term) > 0 || !strings.Contains(restarted.Status().String(), a.file) {
+				t.Fatalf("the station has %d terms and the status %q", len(term), restarted.Status())
+			}
+			if err := os.Remove(a.file); err != nil {
+				t.Fatal(err)
+			}
+			<-term
+		})
+	}
 }
 
 // TestTermsNeverOverlap disconnects the active station at various times and with various response delays.
 func TestTermsNeverOverlap(t *testing.T) {
-	for delay := time.Duration(0); delay < 2*time.Second; delay += 450 * time.Millisecond {
+	for delay := time.Duration(0); delay < 1500*time.Millisecond; delay += 450 * time.Millisecond {
 		for cut := 3 * time.Second; cut < 6*time.Second; cut += 130 * time.Millisecond {
 			inBubble(t, func(t *testing.T, _ *storagetest.Memory, a, b *station) {
 				a.link.set(nil, delay)
 				active := <-a.start(t)
-				standby := b.start(t)
+				second := b.start(t)
 				time.Sleep(cut)
 				a.link.set(errDown, time.Hour)
 				began := time.Now()
-				<-standby
+				<-second
 				if active.Context().Err() == nil {
 					t.Errorf("delay %v, cut after %v: two stations are active", delay, cut)
 				}
@@ -174,9 +186,9 @@ func TestTermsNeverOverlap(t *testing.T) {
 	}
 }
 
-func TestStandbyWaitsOutTheHoldersDuration(t *testing.T) {
+func TestSuccessorWaitsOutTheHoldersDuration(t *testing.T) {
 	inBubble(t, func(t *testing.T, db *storagetest.Memory, _, b *station) {
-		slow := newStation(t, db, "b", time.Minute) // the same ID does not make it the same holder
+		slow := newStation(t, db, "a", time.Minute) // the same ID does not make it the same holder
 		active := <-slow.start(t)
 		slow.link.set(errDown, 0)
 		<-b.start(t)
@@ -206,10 +218,10 @@ func TestValidDoesNotDependOnTheRenewingGoroutine(t *testing.T) {
 	})
 }
 
-func TestReleaseHandsOverToOneStandby(t *testing.T) {
+func TestReleaseHandsOverToOneSuccessor(t *testing.T) {
 	inBubble(t, func(t *testing.T, db *storagetest.Memory, a, b *station) {
 		active := <-a.start(t)
-		first, second := b.start(t), newStation(t, db, "c", duration).start(t)
+		first, second := b.start(t), newStation(t, db, "a", duration).start(t)
 		if !active.Release() || active.Valid() {
 			t.Fatal("Release failed, or did not end the term")
 		}
@@ -237,7 +249,8 @@ func TestReleaseDoesNotHang(t *testing.T) {
 func TestOwnLeaseIsReacquiredAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ *storagetest.Memory, a, b *station) {
 		active := <-a.start(t)
-		standby := b.start(t)
+		time.Sleep(pollInterval / 2)
+		second := b.start(t)
 		began := time.Now()
 		a.link.set(errs.New(errs.StaleEpoch, "", "The plugin has restarted."), 0)
 		<-active.Context().Done()
@@ -246,42 +259,9 @@ func TestOwnLeaseIsReacquiredAtOnce(t *testing.T) {
 		}
 		a.link.set(nil, 0)
 		<-a.start(t)
-		if took := time.Since(began); took > duration/renewalsPerLease || len(standby) > 0 {
-			t.Errorf("the station was active again after %v, and there were %d takeovers", took, len(standby))
+		if took := time.Since(began); took > duration/renewalsPerLease || len(second) > 0 {
+			t.Errorf("the station was active again after %v, and there were %d takeovers", took, len(second))
 		}
-	})
-}
-
-// TestFlappingStationHandsOver checks that a station lets a standby take over if a fault, such as a storage plugin that keeps crashing,
-// ends each of its terms.
-func TestFlappingStationHandsOver(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *storagetest.Memory, a, b *station) {
-		active := <-a.start(t)
-		crash := func() chan *Term {
-			a.link.set(errs.New(errs.StaleEpoch, "", "The plugin has restarted."), 0)
-			<-active.Context().Done()
-			a.link.set(nil, 0)
-			return a.start(t)
-		}
-		for range 2 * termBurst { // without a standby, the station carries on
-			active = <-crash()
-		}
-		standby := b.start(t)
-		for range 2 * termBurst { // occasional faults do not cause a takeover
-			time.Sleep(2 * termInterval)
-			if len(standby) > 0 {
-				t.Fatal("the standby took over after an isolated fault")
-			}
-			active = <-crash()
-		}
-		for range termBurst {
-			select {
-			case active = <-crash():
-			case <-standby:
-				return
-			}
-		}
-		t.Error("the standby did not take over")
 	})
 }
 

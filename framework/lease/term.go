@@ -19,16 +19,18 @@ const (
 
 var (
 	errExpired  = errs.New(errs.Unavailable, "", "The lease could not be renewed in time.")
+	errRevoked  = errs.New(errs.Unavailable, "", "The database no longer has this station's lease.")
 	errReleased = errors.New("the lease was released")
 )
 
-// Term is an uninterrupted period during which a station holds the lease. A Term that has ended never resumes.
+// Term is an uninterrupted period during which a station holds its lease. A Term that has ended never resumes.
 type Term struct {
 	candidate *Candidate
 	store     storage.Leaser
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
 	deadline  atomic.Pointer[time.Time]
+	probation time.Time     // the station is Unreliable until then
 	stopped   chan struct{} // closed when the renewals have stopped
 }
 
@@ -36,12 +38,15 @@ type Term struct {
 func (c *Candidate) startTerm(store storage.Leaser, sent time.Time) *Term {
 	t := &Term{candidate: c, store: store, stopped: make(chan struct{})}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
+	if !c.terms.Allow() {
+		t.probation = time.Now().Add(termInterval)
+	}
 	t.extend(sent)
 	go t.keep()
 	return t
 }
 
-// extend sets the term's deadline to one lease duration after sent, the time just before the request was sent. A standby can see the
+// extend sets the term's deadline to one lease duration after sent, the time just before the request was sent. A peer can see the
 // updated lease and start its timer at any time after that, so measuring from the response could let two terms overlap.
 func (t *Term) extend(sent time.Time) { t.deadline.Store(new(sent.Add(t.candidate.claim.Duration))) }
 
@@ -97,7 +102,7 @@ func (t *Term) renew() error {
 	return err
 }
 
-// Release ends the term and lets a standby take over without waiting. It reports whether storage confirmed the release. If the term has
+// Release ends the term and lets the other stations take over without waiting. It reports whether storage confirmed the release. If the term has
 // already ended, Release does not contact storage and returns false.
 func (t *Term) Release() bool {
 	valid := t.Valid()

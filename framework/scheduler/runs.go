@@ -139,12 +139,26 @@ func (s *Scheduler) Finishing(object id.Object) bool {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
 	for name, runs := range s.runs.running { // instances move with their script
-		if name.Script() == object && slices.ContainsFunc(runs, func(one *run) bool { return time.Since(one.Started) < finishTime }) {
+		if name.Script() == object && slices.ContainsFunc(runs, (*run).isFinishing) {
 			return true
 		}
 	}
 	return false
 }
+
+// AllFinishing is like Finishing for all objects, but lists each instance separately.
+func (s *Scheduler) AllFinishing() (all []id.Object) {
+	s.runs.mu.Lock()
+	defer s.runs.mu.Unlock()
+	for name, runs := range s.runs.running {
+		if slices.ContainsFunc(runs, (*run).isFinishing) {
+			all = append(all, name)
+		}
+	}
+	return all
+}
+
+func (r *run) isFinishing() bool { return time.Since(r.Started) < finishTime }
 
 // IsSending reports whether a job's request or email is currently being sent.
 func (s *Scheduler) IsSending(object id.Object, j jobs.Job) bool {

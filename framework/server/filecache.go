@@ -29,7 +29,7 @@ func (o cacheObserver) Committed(e kernel.BatchEvent) {
 
 // ObjectChanged implements kernel.Observer.
 func (o cacheObserver) ObjectChanged(e kernel.ObjectEvent) {
-	if e.Kind == kernel.ObjectReset {
+	if e.Kind == kernel.ObjectReset || e.Kind == kernel.ObjectYielded {
 		o.cache.ForgetObject(e.Object)
 	}
 	o.Observer.ObjectChanged(e)

@@ -19,7 +19,7 @@ func (s *Server) table(name string) *reserved.Table {
 // inherits the records of its founder. It ignores those of later members, whose tokens would otherwise gain access to all objects.
 func (s *Server) loadTable(ctx context.Context, what string, local *reserved.Table, shared reserved.Updater) error {
 	switch {
-	case s.member == nil:
+	case s.config.node == nil:
 		return s.loadRecords(ctx, what, local.Load)
 	case s.config.founder:
 		return s.loadRecords(ctx, what, func(ctx context.Context) error { return reserved.Move(ctx, local, shared) })
@@ -43,8 +43,8 @@ func (s *Server) loadRecords(ctx context.Context, what string, load func(context
 func (s *Server) createTokens() part {
 	local := s.table("tokens")
 	var table token.Table = local
-	if s.member != nil {
-		table = s.member.Node.Registry.Tokens()
+	if s.config.node != nil {
+		table = s.config.node.Registry.Tokens()
 	}
 	s.Tokens = token.NewManager(table)
 	return part{load: func(ctx context.Context) error { return s.loadTable(ctx, "tokens", local, table) }}

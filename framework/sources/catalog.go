@@ -16,7 +16,10 @@ import (
 // A record holds the number of the newest version at the time of the removal. Storing a later version therefore puts the object back into
 // service atomically. In a cluster, the registry overrides the table for every version that it knows.
 type catalog struct {
-	table    *reserved.Table
+	table interface {
+		reserved.Updater
+		Record(key string) json.RawMessage
+	}
 	registry *registry.Registry // nil on a standalone station
 }
 
@@ -36,6 +39,9 @@ func (c catalog) setRemoved(ctx context.Context, object id.Object, head uint64) 
 	var record json.RawMessage
 	if head > 0 {
 		record = strconv.AppendUint(nil, head, 10)
+	}
+	if _, shared := c.table.(registry.Table); shared && bytes.Equal(c.table.Record(string(object)), record) {
+		return nil // saves a round trip for each source
 	}
 	return c.table.Update(ctx, func(records map[string]json.RawMessage) (map[string]json.RawMessage, error) {
 		if bytes.Equal(records[string(object)], record) {

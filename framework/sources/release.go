@@ -43,6 +43,9 @@ func (o *Manager) NewRelease(ctx context.Context, plan Plan, author, message str
 		case s.outside:
 			v.Author, v.Message = "station", changedUses(was.uses, s.uses)
 		}
+		if err := o.checkHome(ctx, s.Object); err != nil {
+			return nil, err
+		}
 		r.Sources = append(r.Sources, registry.Source{
 			Object:  s.Object,
 			Path:    s.Path,

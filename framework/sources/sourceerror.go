@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/athome"
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/observe/health"
@@ -63,7 +63,7 @@ const (
 
 // Errors holds the current source errors. They are not stored, because startup finds them again.
 type Errors struct {
-	kernel  *kernel.Dispatcher
+	change  athome.Action[homeChange]
 	log     *slog.Logger
 	changes *changefeed.Feed
 
@@ -71,8 +71,8 @@ type Errors struct {
 	all [2]map[id.Object]SourceError // indexed by origin
 }
 
-func newErrors(o Options) *Errors {
-	return &Errors{kernel: o.Kernel, log: o.Log, changes: o.Changes, all: [2]map[id.Object]SourceError{{}, {}}}
+func newErrors(o *Manager) *Errors {
+	return &Errors{change: o.change, log: o.Log, changes: o.Changes, all: [2]map[id.Object]SourceError{{}, {}}}
 }
 
 func (e *Errors) logToObject(ctx context.Context, object id.Object, level storage.Level, message string, fields map[string]any) error {
@@ -80,7 +80,7 @@ func (e *Errors) logToObject(ctx context.Context, object id.Object, level storag
 	if err != nil {
 		return err
 	}
-	return e.kernel.AppendLog(ctx, object, level, message, text)
+	return e.change(ctx, object, homeChange{Entry: &storage.Entry{Level: level, Message: message, Fields: text}})
 }
 
 // report records a source error. It logs each error once, to the station's log and, if possible, to the object's

@@ -41,8 +41,8 @@ func sharedServer(t *testing.T) *pgtest.Server {
 	return s
 }
 
-// standby opens a database without acquiring the lease. The database stays open until the test ends. The options are name-value pairs.
-func standby(t *testing.T, url string, options ...string) kv.SharedDB {
+// unleased opens a database without acquiring the lease. The database stays open until the test ends. The options are name-value pairs.
+func unleased(t *testing.T, url string, options ...string) kv.SharedDB {
 	t.Helper()
 	db, err := open(values(t, url, options...))
 	must(t, err)
@@ -50,10 +50,10 @@ func standby(t *testing.T, url string, options ...string) kv.SharedDB {
 	return db
 }
 
-// connect is like standby, but also takes the lease.
+// connect is like unleased, but also takes the lease.
 func connect(t *testing.T, url string, options ...string) kv.SharedDB {
 	t.Helper()
-	db := standby(t, url, options...)
+	db := unleased(t, url, options...)
 	must(t, storagetest.TakeLease(t.Context(), db))
 	return db
 }
@@ -135,10 +135,10 @@ func TestConnectionErrors(t *testing.T) {
 		{"no server", "postgres://hush:hush@127.0.0.1:1/hush", "connection refused", errs.Unavailable},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			wantError(t, storagetest.TakeLease(t.Context(), standby(t, c.url)), c.kind, c.want)
+			wantError(t, storagetest.TakeLease(t.Context(), unleased(t, c.url)), c.kind, c.want)
 		})
 	}
-	wantError(t, storagetest.TakeLease(t.Context(), standby(t, url, "schema", "pg_shop")), errs.Invalid, "pg_shop")
+	wantError(t, storagetest.TakeLease(t.Context(), unleased(t, url, "schema", "pg_shop")), errs.Invalid, "pg_shop")
 }
 
 func TestURLWithNewline(t *testing.T) {
@@ -194,7 +194,7 @@ func TestTLS(t *testing.T) {
 	byName := strings.Replace(byAddress, "127.0.0.1", "localhost", 1)
 	trust := "&sslrootcert=" + filepath.Join(s.Dir, "data/server.crt")
 	for _, url := range []string{byName, byAddress + trust} {
-		_, err = standby(t, url).Lease(t.Context())
+		_, err = unleased(t, url).Roster(t.Context())
 		wantError(t, err, errs.Invalid, "TLS certificate")
 	}
 	must(t, put(connect(t, byName+trust), "a", "1"))

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -21,7 +20,6 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/kv"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func openStore(t *testing.T, url string) *kv.Store {
@@ -65,42 +63,10 @@ func TestRoundTrips(t *testing.T) {
 	})
 }
 
-// startPgBouncer runs PgBouncer in transaction mode with a single server connection, and returns its address.
-func startPgBouncer(t *testing.T, s *pgtest.Server) string {
-	t.Helper()
-	port, err := testenv.FreePort()
-	must(t, err)
-	address := fmt.Sprint("127.0.0.1:", port)
-	must(t, s.WriteFile("users.txt", fmt.Appendf(nil, "%q %q\n", pgtest.User, pgtest.Password)))
-	must(t, s.WriteFile("pgbouncer.ini", fmt.Appendf(nil, `[databases]
-* = host=127.0.0.1 port=%d
-[pgbouncer]
-listen_addr = 127.0.0.1
-listen_port = %d
-unix_socket_dir =
-auth_type = scram-sha-256
-auth_file = users.txt
-pool_mode = transaction
-default_pool_size = 1
-`, s.Port, port)))
-	// The shell stops PgBouncer when the shell's standard input closes, which happens even if the test binary is killed.
-	cmd := s.Command("/bin/sh", "-c", `"$0" pgbouncer.ini & read -r _; kill -KILL $!`, testenv.Program(t, "pgbouncer"))
-	cmd.Stderr = t.Output()
-	input, err := cmd.StdinPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	t.Cleanup(func() { must(t, errors.Join(input.Close(), cmd.Wait())) })
-	until(t, "PgBouncer listens", func() bool {
-		conn, err := net.Dial("tcp", address)
-		return err == nil && conn.Close() == nil
-	})
-	return address
-}
-
 func TestPgBouncer(t *testing.T) {
 	t.Parallel()
 	server := sharedServer(t)
-	url := strings.Replace(server.Database(t), server.Address(), startPgBouncer(t, server), 1)
+	url := strings.Replace(server.Database(t), server.Address(), server.PgBouncer(t, 1), 1)
 	s := openStore(t, url+"&default_query_exec_mode=cache_describe")
 	var wg sync.WaitGroup
 	for _, object := range []id.Object{"a", "b", "c", "d"} {
@@ -119,8 +85,8 @@ func TestPgBouncer(t *testing.T) {
 
 	// Without default_query_exec_mode, the second client collides with the first client's prepared statements, unless PgBouncer tracks
 	// them.
-	_, _ = standby(t, url, "schema", "other").Lease(t.Context()) // prepares the statements
-	if _, err := standby(t, url, "schema", "other").Lease(t.Context()); err != nil {
+	_, _ = unleased(t, url, "schema", "other").Roster(t.Context()) // prepares the statements
+	if _, err := unleased(t, url, "schema", "other").Roster(t.Context()); err != nil {
 		wantError(t, err, errs.Unavailable, "Add default_query_exec_mode=cache_describe")
 	}
 }

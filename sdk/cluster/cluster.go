@@ -65,6 +65,9 @@ type Item struct {
 
 // Voters manages the consensus group, in which the stations elect a leader, as in Raft. The kernel chooses the members and provides
 // the connections between them.
+//
+// A plugin that sets plugin.Info.Shared keeps its data in the stations' database and has no group. Every station opens it with Bootstrap,
+// it needs no folder, Status names the station itself as Leader without setting Leads, and SetMember is never called.
 type Voters interface {
 	// Open joins the consensus group. The kernel calls it once, after Configure. Before Open, Change returns errs.Unavailable.
 	// Open must leave a file in the plugin's folder, because the kernel treats an empty folder as lost data at the next start.

@@ -40,8 +40,9 @@ type Station struct {
 	ClusterAddress string         `json:"cluster_address"` // HOST:PORT that other stations connect to; empty if standalone
 	IsLeader       bool           `json:"is_master"`
 	IsVoter        bool           `json:"is_voter"`
-	Homes          int            `json:"homes"`       // number of objects whose home is this station
-	TakingOver     int            `json:"taking_over"` // number of objects that are still moving to this station
+	Homes          int            `json:"homes"`           // number of objects whose home is this station
+	Shards         *int           `json:"shards,omitzero"` // only on shared storage
+	TakingOver     int            `json:"taking_over"`     // number of objects that are still moving to this station
 	IsDrained      bool           `json:"is_drained"`
 	IsSyncing      bool           `json:"is_syncing"`  // the station is still catching up after startup
 	LagSeconds     float64        `json:"lag_seconds"` // age of the oldest change that this station has not yet replicated

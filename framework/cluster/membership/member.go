@@ -88,6 +88,11 @@ func (m *Member) Elsewhere(object id.Object) id.Station {
 	return ""
 }
 
+// Route implements Cluster.
+func (m *Member) Route(_ context.Context, object id.Object) (id.Station, func(), error) {
+	return m.Elsewhere(object), func() {}, nil
+}
+
 // IsHome implements Cluster.
 func (m *Member) IsHome(object id.Object) bool {
 	return m.Node.IsHome(object)

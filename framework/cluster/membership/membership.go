@@ -1,5 +1,6 @@
 // Package membership provides a single cluster interface for both members and standalone stations. Member implements
-// the interface on top of the peer network and the replicator. Standalone implements it for a station without peers.
+// the interface on top of the peer network and the replicator. Standalone implements it for a station without peers, and
+// Shared for the stations on shared storage.
 package membership
 
 import (
@@ -39,6 +40,9 @@ type Cluster interface {
 	Home(object id.Object) id.Station
 	// Elsewhere returns an object's home, or "" if the home is this station.
 	Elsewhere(object id.Object) id.Station
+	// Route is Elsewhere for a request. On shared storage, it waits briefly for a home that is moving or unreachable, and an object that
+	// runs here stays until done is called. done may be called more than once. Errors: errs.Unavailable.
+	Route(ctx context.Context, object id.Object) (elsewhere id.Station, done func(), err error)
 	// IsHome reports whether this station runs an object right now. It returns false while the station is cut off from its peers.
 	IsHome(object id.Object) bool
 	// AwaitHome waits until this station, the object's home, has received all commits from previous homes. The wait is bounded by
@@ -78,7 +82,7 @@ type Cluster interface {
 	AddMetrics(p *metrics.Page)
 }
 
-// Local describes this station. Both implementations need all of its fields.
+// Local describes this station. The implementations need all of its fields.
 type Local struct {
 	Station  id.Station
 	Version  string // version of the binary

@@ -74,6 +74,11 @@ func (s *Standalone) Home(id.Object) id.Station { return s.Station }
 // Elsewhere returns "", because every object runs on this station.
 func (s *Standalone) Elsewhere(id.Object) id.Station { return "" }
 
+// Route returns "", like Elsewhere.
+func (s *Standalone) Route(context.Context, id.Object) (id.Station, func(), error) {
+	return "", func() {}, nil
+}
+
 // IsHome returns true.
 func (s *Standalone) IsHome(id.Object) bool { return true }
 

@@ -69,7 +69,7 @@ func (r *Registry) PersistHome(object id.Object) error {
 func (r *Registry) write(revision uint64) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
-	if r.written >= revision {
+	if r.written >= revision || r.file == "" {
 		return nil
 	}
 	n := r.Snapshot()

@@ -20,6 +20,19 @@ type changeFunc = func(records map[string]json.RawMessage) (map[string]json.RawM
 // Backups returns the table that holds the state of scheduled backups.
 func (r *Registry) Backups() Table { return Table{r, backupKey} }
 
+// Catalog returns the table of the removed scripts that have no Source yet. Only stations on shared storage use it.
+func (r *Registry) Catalog() Table { return Table{r, catalogKey} }
+
+// Record returns one cached record, or nil if there is none.
+func (t Table) Record(name string) json.RawMessage {
+	t.r.mu.RLock()
+	defer t.r.mu.RUnlock()
+	if value := t.r.items[t.prefix+name].Value; !isDeleted(value) {
+		return value
+	}
+	return nil
+}
+
 // Records returns the cached records by name.
 func (t Table) Records() map[string]json.RawMessage {
 	t.r.mu.RLock()

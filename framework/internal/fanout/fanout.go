@@ -42,3 +42,12 @@ func Gather[Response any](stations []id.Station, request func(id.Station) (Respo
 	wg.Wait()
 	return all
 }
+
+// WireError prepares an error for JSON encoding by flattening its cause into text.
+func WireError(err error) *errs.Error {
+	e := *errs.From(err)
+	if e.Err != nil {
+		e.Op, e.Err = e.Error(), nil
+	}
+	return &e
+}

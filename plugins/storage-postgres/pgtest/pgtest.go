@@ -258,11 +258,11 @@ func (s *Server) Database(t testing.TB) string {
 	return url
 }
 
-// ExpireLease frees the lease of a killed station so that another station can take over immediately. Tests can then use a long lease, which
+// ExpireLease ends the lease of a killed station so that another station can take over immediately. Tests can then use a long lease, which
 // does not expire by accident on a slow machine.
 func ExpireLease(t testing.TB, url string) {
 	t.Helper()
-	Exec(t, url, `UPDATE station.lease SET holder = '', station = '', duration_ns = 0`)
+	Exec(t, url, `UPDATE station.lease SET duration_ns = 0, priority = 0`)
 }
 
 // Exec runs SQL statements on a new connection.

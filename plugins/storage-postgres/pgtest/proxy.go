@@ -10,7 +10,7 @@ import (
 
 // Proxy relays TCP connections to a server and simulates network failures.
 type Proxy struct {
-	server     *Server
+	server     string // HOST:PORT
 	listener   net.Listener
 	noRequests atomic.Bool
 	noReplies  atomic.Bool
@@ -20,10 +20,16 @@ type Proxy struct {
 // NewProxy starts a proxy that runs until the test ends.
 func NewProxy(t testing.TB, s *Server) *Proxy {
 	t.Helper()
+	return NewProxyTo(t, s.Address())
+}
+
+// NewProxyTo is like NewProxy for any TCP address.
+func NewProxyTo(t testing.TB, address string) *Proxy {
+	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
-	p := &Proxy{server: s, listener: listener}
+	p := &Proxy{server: address, listener: listener}
 	ctx := t.Context()
 	go func() {
 		for {
@@ -42,7 +48,7 @@ func (p *Proxy) Address() string { return p.listener.Addr().String() }
 
 // Redirect rewrites one of the server's URLs so that connections go through the proxy.
 func (p *Proxy) Redirect(url string) string {
-	return strings.Replace(url, p.server.Address(), p.Address(), 1)
+	return strings.Replace(url, p.server, p.Address(), 1)
 }
 
 // Drop sets whether the proxy silently discards the clients' requests and the server's replies. A connection that has
@@ -59,7 +65,7 @@ func (p *Proxy) relay(ctx context.Context, client net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	context.AfterFunc(ctx, func() { _ = client.Close() })
-	server, err := net.Dial("tcp", p.server.Address())
+	server, err := net.Dial("tcp", p.server)
 	if err != nil {
 		return
 	}

@@ -79,7 +79,7 @@ func (s *subject) open(bootstrap bool) {
 	if err := s.Open(s.Context(), cluster.Open{ID: "1", Bootstrap: bootstrap, Network: network}); err != nil {
 		s.Fatalf("Open: %v", err)
 	}
-	if files, err := os.ReadDir(s.config.DataDir); len(files) == 0 {
+	if files, err := os.ReadDir(s.config.DataDir); len(files) == 0 && !s.Info().Shared {
 		s.Errorf("Open left no file in DataDir (error: %v); a station treats an empty folder as lost data", err)
 	}
 }

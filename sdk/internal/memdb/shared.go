@@ -1,7 +1,10 @@
 package memdb
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
+	"slices"
 	"sync"
 
 	"github.com/tidwall/btree"
@@ -13,9 +16,9 @@ import (
 
 // shared is a database that several stores open at the same time.
 type shared struct {
-	mu    sync.Mutex
-	tree  *btree.Map[string, []byte]
-	lease storage.Lease
+	mu     sync.Mutex
+	tree   *btree.Map[string, []byte]
+	roster storage.Roster
 }
 
 // OpenShared opens the shared database with the given name. It is independent of the databases that Open returns.
@@ -39,7 +42,36 @@ type session struct {
 
 var errStale = errs.New(errs.StaleEpoch, "", "This session does not hold the lease.")
 
-func (s *session) holdsLease() bool { return s.epoch == s.lease.Epoch && s.lease.Holder != "" }
+// lease returns the lease with the given epoch, or nil. The caller holds s.mu.
+func (s *shared) lease(epoch uint64) *storage.Lease {
+	for i := range s.roster.Leases {
+		if l := &s.roster.Leases[i]; l.Epoch == epoch {
+			return l
+		}
+	}
+	return nil
+}
+
+// remove removes the lease with the given epoch. The caller holds s.mu.
+func (s *shared) remove(epoch uint64) {
+	s.roster.Leases = slices.DeleteFunc(s.roster.Leases, func(l storage.Lease) bool { return l.Epoch == epoch })
+}
+
+// sharedTx records the keys that a transaction changes, so that its commit keeps the concurrent changes to other keys.
+type sharedTx struct {
+	*Tx
+	changed []string
+}
+
+func (t *sharedTx) Put(key, value []byte) error {
+	t.changed = append(t.changed, string(key))
+	return t.Tx.Put(key, value)
+}
+
+func (t *sharedTx) Delete(key []byte) error {
+	t.changed = append(t.changed, string(key))
+	return t.Tx.Delete(key)
+}
 
 func (s *session) snapshot() *Tx {
 	s.mu.Lock()
@@ -50,16 +82,22 @@ func (s *session) snapshot() *Tx {
 func (s *session) View(f func(kv.Reader) error) error { return f(s.snapshot()) }
 
 func (s *session) Update(f func(kv.Writer) error) error {
-	t := s.snapshot()
+	t := &sharedTx{Tx: s.snapshot()}
 	if err := f(t); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.holdsLease() {
+	if s.lease(s.epoch) == nil {
 		return errStale
 	}
-	s.tree = t.Tree
+	for _, key := range t.changed {
+		if value, ok := t.Tree.Get(key); ok {
+			s.tree.Set(key, value)
+		} else {
+			s.tree.Delete(key)
+		}
+	}
 	return nil
 }
 
@@ -67,38 +105,69 @@ func (s *session) Peek(_ context.Context, key []byte) ([]byte, error) { return s
 
 func (s *session) Close() error { return nil }
 
-func (s *session) Lease(context.Context) (storage.Lease, error) {
+func (s *session) Roster(context.Context) (storage.Roster, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.lease, nil
+	r := s.roster
+	r.Leases = slices.Clone(r.Leases)
+	return r, nil
 }
 
-func (s *session) Acquire(_ context.Context, seen storage.Lease, c storage.Claim) error {
+var errChanged = errs.New(errs.Conflict, "", "The leases have changed.")
+
+func (s *session) Acquire(_ context.Context, database string, c storage.Claim) (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lease != seen {
-		return errs.New(errs.Conflict, "", "The lease has changed.")
+	if _, held := s.roster.Of(c.Station); held || database != "" && database != s.roster.Database {
+		return 0, errChanged
 	}
-	s.epoch = seen.Epoch + 1
-	s.lease = storage.Lease{Claim: c, Epoch: s.epoch}
+	s.roster.Database = cmp.Or(s.roster.Database, rand.Text())
+	s.roster.Epoch++
+	s.epoch = s.roster.Epoch
+	s.roster.Leases = append(s.roster.Leases, storage.Lease{Claim: c, Epoch: s.epoch})
+	return s.epoch, nil
+}
+
+func (s *session) Own(_ context.Context, share storage.Share) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lease(s.epoch) == nil {
+		return errStale
+	}
+	for _, l := range s.roster.Leases {
+		for i, word := range l.Shards {
+			if l.Epoch != s.epoch && word&share.Shards[i] != 0 {
+				return errChanged
+			}
+		}
+	}
+	s.lease(s.epoch).Share = share
+	return nil
+}
+
+func (s *session) Revoke(_ context.Context, seen storage.Lease) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.lease(seen.Epoch); l == nil || l.Renewals != seen.Renewals {
+		return errChanged
+	}
+	s.remove(seen.Epoch)
 	return nil
 }
 
 func (s *session) Renew(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.holdsLease() {
+	if s.lease(s.epoch) == nil {
 		return errStale
 	}
-	s.lease.Renewals++
+	s.lease(s.epoch).Renewals++
 	return nil
 }
 
 func (s *session) Release(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.holdsLease() {
-		s.lease.Claim = storage.Claim{}
-	}
+	s.remove(s.epoch)
 	return nil
 }

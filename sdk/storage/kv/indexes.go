@@ -22,7 +22,15 @@ func dueKey(due uint64, o id.Object) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{dueTable}, due), o...)
 }
 
-func countKey(script id.Object) []byte { return key(countTable, string(script)) }
+// counter identifies a row that counts instances. A shared database has one for each shard, so that no two stations write the same row.
+type counter struct {
+	script id.Object
+	shard  uint16
+}
+
+func (c counter) key() []byte {
+	return binary.BigEndian.AppendUint16(key(countTable, string(c.script)+":"), c.shard)
+}
 
 // putRecord stores an object's record, or deletes it if the object has no commits. It also moves the object in the due index.
 func putRecord(w Writer, o id.Object, storedDue uint64, rec *record) (err error) {
@@ -80,10 +88,17 @@ func readInfos(r Reader, names []id.Object) (list []storage.ObjectInfo, err erro
 // Instances implements storage.Storage.
 func (s *Store) Instances(_ context.Context, script id.Object) (n int64, err error) {
 	err = s.view(func(r Reader) error {
-		if len(script) <= id.MaxLength {
-			n, err = readCount(r, script)
+		if len(script) > id.MaxLength {
+			return nil
 		}
-		return err
+		var damage error
+		err := r.Range(counter{script, 0}.key(), counter{script, storage.ShardCount}.key(), false, func(_, row []byte) bool {
+			var some int64
+			some, damage = parseCount(script, row)
+			n += some
+			return damage == nil
+		})
+		return cmp.Or(err, damage)
 	})
 	if errs.Is(err, errs.Corrupt) {
 		s.o.Log.Warn("a script's instance count is damaged; counting its instances again", "object", script)
@@ -110,11 +125,15 @@ func (s *Store) recount(script id.Object) (n int64, err error) {
 	return n, err
 }
 
-func readCount(r Reader, script id.Object) (int64, error) {
-	row, err := r.Get(countKey(script))
+func readCount(r Reader, at counter) (int64, error) {
+	row, err := r.Get(at.key())
 	if err != nil || row == nil {
 		return 0, err
 	}
+	return parseCount(at.script, row)
+}
+
+func parseCount(script id.Object, row []byte) (int64, error) {
 	n, ok := parse(row, 1, func(cols [][]byte) (uint64, bool) { return text.ParseNumber(cols[0]) })
 	if !ok {
 		return 0, corrupt(script, "its instance count is unreadable")
@@ -123,39 +142,42 @@ func readCount(r Reader, script id.Object) (int64, error) {
 }
 
 // counts holds a transaction's changes to each script's number of instances. It has no zero values.
-type counts map[id.Object]int64
+type counts map[counter]int64
 
-// change accounts for a change to an object's record.
-func (c counts) change(o id.Object, from, to *storage.ObjectInfo) {
+// count adds a change of an object's record to c.
+func (s *Store) count(c counts, o id.Object, from, to *storage.ObjectInfo) {
 	exists := to.Sequence > 0 && !to.Absent
 	existed := from.Sequence > 0 && !from.Absent
 	if exists == existed || !o.IsInstance() {
 		return
 	}
-	script := o.Script()
-	if exists {
-		c[script]++
-	} else {
-		c[script]--
+	at := counter{script: o.Script()}
+	if s.o.Info.Shared {
+		at.shard = uint16(storage.ShardOf(o))
 	}
-	if c[script] == 0 {
-		delete(c, script)
+	if exists {
+		c[at]++
+	} else {
+		c[at]--
+	}
+	if c[at] == 0 {
+		delete(c, at)
 	}
 }
 
 // save adds the changes to the stored counts.
 func (c counts) save(w Writer) error {
-	scripts := slices.Collect(maps.Keys(c))
-	if err := prefetch(w, len(scripts), func(i int) []byte { return countKey(scripts[i]) }); err != nil {
+	counters := slices.Collect(maps.Keys(c))
+	if err := prefetch(w, len(counters), func(i int) []byte { return counters[i].key() }); err != nil {
 		return err
 	}
-	for _, script := range scripts {
-		n, err := readCount(w, script)
+	for _, at := range counters {
+		n, err := readCount(w, at)
 		if errs.Is(err, errs.Corrupt) {
 			continue // Instances repairs the row; failing here would reject the commits of other objects
 		}
 		if err == nil {
-			err = putCount(w, script, n+c[script])
+			err = putCount(w, at, n+c[at])
 		}
 		if err != nil {
 			return err
@@ -164,9 +186,9 @@ func (c counts) save(w Writer) error {
 	return nil
 }
 
-func putCount(w Writer, script id.Object, n int64) error {
+func putCount(w Writer, at counter, n int64) error {
 	if n <= 0 {
-		return w.Delete(countKey(script))
+		return w.Delete(at.key())
 	}
-	return w.Put(countKey(script), sealed(text.AppendNumber(nil, uint64(n))))
+	return w.Put(at.key(), sealed(text.AppendNumber(nil, uint64(n))))
 }

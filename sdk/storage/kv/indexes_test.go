@@ -68,7 +68,7 @@ func TestRemoveLeavesNoRows(t *testing.T) {
 
 func TestDamagedCount(t *testing.T) {
 	f, _ := countingFixture(t)
-	if err := f.db.Update(func(w kv.Writer) error { return w.Put([]byte("ncart"), []byte("7")) }); err != nil {
+	if err := f.db.Update(func(w kv.Writer) error { return w.Put([]byte("ncart:\x00\x00"), []byte("7")) }); err != nil {
 		t.Fatal(err)
 	}
 	remnant := commit("cart:2", 1, 1)

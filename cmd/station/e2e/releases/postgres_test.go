@@ -11,8 +11,8 @@ import (
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
 )
 
-// TestStandbyFinishesDeployment checks that a station with an empty disk completes a deployment that a killed station left unfinished.
-func TestStandbyFinishesDeployment(t *testing.T) {
+// TestSuccessorFinishesDeployment checks that a station with an empty disk completes a deployment that a killed station left unfinished.
+func TestSuccessorFinishesDeployment(t *testing.T) {
 	url := pgtest.Database(t)
 	launch := func() *stationtest.Station {
 		work := t.TempDir()
@@ -34,11 +34,11 @@ func TestStandbyFinishesDeployment(t *testing.T) {
 	pgtest.Exec(t, url, `DROP TRIGGER reject ON station.kv`)
 
 	s = launch()
+	stationtest.Until(t, "the deployment is finished", func() bool {
+		return !strings.Contains(string(s.Fetch("GET", "/api/deployments", nil, 200)), `"unfinished":true`)
+	})
 	if got := liveRelease(t, s.URL); got != 2 {
 		t.Errorf("release %d is live, want 2", got)
-	}
-	if !strings.Contains(s.Logs.String(), "finishing an interrupted deployment") {
-		t.Error("the deployment was not left unfinished")
 	}
 	s.Shutdown()
 
@@ -50,8 +50,8 @@ func TestStoredCodeSurvivesOnPostgres(t *testing.T) {
 	restartOneStation(t, "lease_seconds = 3600\n"+stationtest.PostgresConfig(pgtest.Database(t)))
 }
 
-// TestStandbyUndoesStaticFiles checks that the owners and the replaced contents are in the database.
-func TestStandbyUndoesStaticFiles(t *testing.T) {
+// TestSuccessorUndoesStaticFiles checks that the owners and the replaced contents are in the database.
+func TestSuccessorUndoesStaticFiles(t *testing.T) {
 	url, project := pgtest.Database(t), t.TempDir()
 	run := func(want string, lines ...string) {
 		t.Helper()

@@ -22,9 +22,9 @@ func onPostgres(t *testing.T, url string) storage {
 	return storage{flags: []string{"--config", config}, freeLease: func() { pgtest.ExpireLease(t, url) }}
 }
 
-// TestStandbyFinishesRestore kills a station after a restore has deleted an object, and checks that a station with an empty disk finishes
+// TestSuccessorFinishesRestore kills a station after a restore has deleted an object, and checks that a station with an empty disk finishes
 // restoring that object.
-func TestStandbyFinishesRestore(t *testing.T) {
+func TestSuccessorFinishesRestore(t *testing.T) {
 	t.Parallel()
 	url := pgtest.Database(t)
 	shared := onPostgres(t, url)

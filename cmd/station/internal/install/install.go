@@ -54,10 +54,6 @@ func Run(ctx context.Context, stdout io.Writer, name string) error {
 			return fmt.Errorf("%w\nfix the problem and run this command again to continue", err)
 		}
 	}
-	if in.link == "" {
-		fmt.Fprintln(stdout, "\nThe station is running as a standby. To log in, run \"station token link\" on the active station.")
-		return nil
-	}
 	fmt.Fprintf(stdout, "\nThe station is running. Open this link within 15 minutes to log in. It works only once:\n%s\n", in.link)
 	return nil
 }

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/lease"
 	disk "github.com/dbbasic/station/sdk/storage/folder"
 )
 
@@ -221,13 +220,9 @@ func isActive(ctx context.Context) bool {
 	return exec.CommandContext(ctx, "systemctl", "is-active", "--quiet", service).Run() == nil
 }
 
-// loginLink waits for the station, creates the admin token if it is missing, and returns a login link for the token. The link is empty if
-// the station is a standby because a standby cannot access the tokens.
+// loginLink waits for the station, creates the admin token if it is missing, and returns a login link for the token.
 func loginLink(ctx context.Context, binary string) (string, error) {
 	tokens, err := awaitTokens(ctx, binary)
-	if errors.Is(err, errStandby) {
-		return "", nil
-	}
 	if err != nil {
 		return "", err
 	}
@@ -241,8 +236,6 @@ func loginLink(ctx context.Context, binary string) (string, error) {
 	return strings.TrimSpace(string(link)), err
 }
 
-var errStandby = errors.New("the station is a standby")
-
 // awaitTokens returns the station's tokens as soon as the station responds.
 func awaitTokens(ctx context.Context, binary string) ([]apitypes.Token, error) {
 	deadline := time.Now().Add(startTimeout)
@@ -253,8 +246,6 @@ func awaitTokens(ctx context.Context, binary string) ([]apitypes.Token, error) {
 			var list apitypes.TokenList
 			err = json.Unmarshal(text, &list)
 			return list.Tokens, err
-		case strings.Contains(err.Error(), lease.IsStandby):
-			return nil, errStandby
 		case !isActive(ctx) && ctx.Err() == nil:
 			return nil, errors.New("the service failed to start; " + logHint)
 		case time.Now().After(deadline):

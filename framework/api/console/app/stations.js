@@ -11,7 +11,8 @@ import { can } from './session.js';
 export function Stations() {
   const all = stations.value;
   if (!all) return html`<div class="page"><${Loading} /></div>`;
-  if (all.length === 1 && !all[0].cluster_address) return html`<${Standalone} s=${all[0]} />`;
+  const shared = isShared(all[0]);
+  if (all.length === 1 && !all[0].cluster_address && !shared) return html`<${Standalone} s=${all[0]} />`;
   return html`<div class="page stations">
     <h1>${count(all.length, 'station')}</h1>
     <div class="sideways">
@@ -21,7 +22,7 @@ export function Stations() {
             <th>Station</th>
             <th>Status</th>
             <th class="num wide">Objects</th>
-            <th class="num wide">Lag</th>
+            <th class="num wide">${shared ? 'Share' : 'Lag'}</th>
             <th class="num wide">CPU</th>
             <th class="num wide">Memory</th>
             <th class="wide">Version</th>
@@ -33,11 +34,14 @@ export function Stations() {
         </tbody>
       </table>
     </div>
-    <${Conflicts} all=${all} />
-    <${Homes} all=${all} />
+    ${!shared && html`<${Conflicts} all=${all} /><${Homes} all=${all} />`}
     <${Plugins}><small>on ${station.value?.station_id} · Disk: <${Disk} /></small><//>
   </div>`;
 }
+
+// On shared storage, stations have shards instead of replicas, and an object cannot be moved.
+const isShared = s => s.shards !== undefined;
+const shardCount = 1024;
 
 // ---- status ----
 const problemLabels = {
@@ -57,7 +61,7 @@ function stateOf(s, all) {
   const [problem] = problemsOf(s).filter(r => problemLabels[r.kind]);
   if (problem?.state === 'critical') return ['err', problemLabels[problem.kind]];
   if (s.is_drained) {
-    const left = s.homes + all.reduce((sum, other) => sum + other.taking_over, 0); // takeovers still need this replica
+    const left = (s.shards ?? s.homes) + all.reduce((sum, other) => sum + other.taking_over, 0); // takeovers need this replica
     return left ? ['warn', `draining, ${number(left)} left`] : ['', 'drained, safe to stop'];
   }
   if (s.is_syncing) return ['warn', 'syncing'];
@@ -80,14 +84,15 @@ const objectCount = s =>
   objects.value?.length === s.metrics.object_count ? objects.value.filter(o => o.home === s.station_id).length : s.homes;
 
 function Row({ s, all }) {
-  const about = [s.is_master && 'leader', s.station_id === station.value?.station_id && 'this station']
+  const about = [s.is_master && !isShared(s) && 'leader', s.station_id === station.value?.station_id && 'this station']
     .filter(Boolean)
     .join(', ');
+  const lag = s.is_active ? `${s.lag_seconds.toFixed(s.lag_seconds ? 1 : 0)} s` : '–';
   return html`<tr>
     <th scope="row"><b>${s.station_id}</b> <small>${about}</small><br /><small>${s.cluster_address}</small></th>
     <td class="how"><${State} s=${s} all=${all} /></td>
     <td class="num wide">${number(objectCount(s))}</td>
-    <td class="num wide">${s.is_active ? `${s.lag_seconds.toFixed(s.lag_seconds ? 1 : 0)} s` : '–'}</td>
+    <td class="num wide">${isShared(s) ? percent((100 * s.shards) / shardCount) : lag}</td>
     <td class="num wide">${s.is_active ? percent(s.metrics.cpu_percent) : '–'}</td>
     <td class="num wide">${s.is_active ? percent(s.metrics.memory_percent) : '–'}</td>
     <td class="wide">${s.version}</td>
@@ -115,9 +120,10 @@ function Actions({ s }) {
     if (await confirmAction(`Drain ${station_id}?`, text, 'Drain')) clusterAction('drain', { station_id });
   };
   const remove = async () => {
-    const text =
-      `Do this only if ${station_id} is permanently gone. The other stations will take over its objects and disconnect from it. ` +
-      'Any changes that it has not replicated will be lost. It can rejoin only as a new station, with an empty data folder.';
+    const text = isShared(s)
+      ? `This removes ${station_id} from the list. No data is lost, and the station joins again if you start it.`
+      : `Do this only if ${station_id} is permanently gone. The other stations will take over its objects and disconnect from it. ` +
+        'Any changes that it has not replicated will be lost. It can rejoin only as a new station, with an empty data folder.';
     if (await confirmAction(`Remove ${station_id} from the cluster?`, text, 'Remove')) clusterAction('remove', { station_id });
   };
   return html`

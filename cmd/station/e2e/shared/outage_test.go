@@ -1,6 +1,6 @@
 //go:build external
 
-package standby_test
+package shared_test
 
 import (
 	"fmt"
@@ -27,48 +27,13 @@ function remind()
   if state.get("go") then state.incr("runs") else schedule.after(1, "remind") end
 end`
 
-func TestStandby(t *testing.T) {
-	t.Parallel()
-	database := pgtest.Database(t)
-	a := newMachine(t, "a", database, longLease).start("ledger.lua", ledgerScript, "reminder.lua", reminderScript).awaitActive()
-	b := newMachine(t, "b", database, longLease).start().awaitStandby()
-
-	for _, c := range []struct {
-		method, url string
-		status      int
-		text        string
-	}{
-		{"GET", a.public + "/health/ready", 200, `"ready":true`},
-		{"GET", b.public + "/health/ready", 503, "Only the operator can see the details."},
-		{"GET", b.public + "/health", 200, `"ready":false`},
-		{"POST", b.public + ledgerPath + "?id=1", 503, `"code":"standby"`},
-		{"POST", a.public + ledgerPath + "?id=1", 200, `"count":1`},
-		{"POST", a.operator + "/objects/reminder", 204, ""},
-	} {
-		if r := send(oneShot, c.method, c.url); r.Status != c.status || !strings.Contains(r.Body, c.text) {
-			t.Errorf("%s %s: got %s, want %d %s", c.method, c.url, r, c.status, c.text)
-		}
-	}
-	stationtest.Until(t, "the commands find the standby", func() bool { return b.command("health").Run() == nil })
-	b.wantOutput(true, "This station is a standby, and will take over if the active station (a) stops.", "health")
-	b.wantOutput(false, "This station is a standby", "token", "ls", "--output", "json")
-	b.wantOutput(false, "each station needs its own data folder", "serve", "--config", stationtest.PostgresFlags(t, database)[1],
-		"--data", "data", "--listen", "127.0.0.1:0")
-	a.wantOutput(false, "cannot be in a cluster", "cluster", "init")
-
-	must(t, a.Stop())
-	b.await("GET", ledgerPath, 200, `"count":1`)
-	b.await("PUT", "/objects/reminder", 204, "")
-	b.await("GET", "/objects/reminder", 200, `"runs":1`)
-}
-
 func TestWrongSettingsStopTheStation(t *testing.T) {
 	t.Parallel()
 	database := pgtest.Database(t)
 	for want, m := range map[string]*machine{
 		"rejected the user name or password": newMachine(t, "a", strings.Replace(database, pgtest.Password, "wrong", 1), ""),
 		"does not exist":                     newMachine(t, "a", strings.Replace(database, "/test", "/missing", 1), ""),
-		"cannot be in a cluster":             newMachine(t, "a", database, `join_token = "0123456789abcdef0123456789abcdef"`),
+		"form a cluster by themselves":       newMachine(t, "a", database, `join_token = "0123456789abcdef0123456789abcdef"`),
 	} {
 		m.start()
 		stationtest.Until(t, "the station exits", func() bool { return stationtest.Exited(m.Cmd.Process.Pid) })
@@ -99,7 +64,7 @@ func TestOutage(t *testing.T) {
 	must(t, m.Stop())
 }
 
-// TestPartition silently drops the traffic between the active station and the database.
+// TestPartition silently drops the traffic between a station and the database.
 func TestPartition(t *testing.T) {
 	t.Parallel()
 	server, err := pgtest.Shared()
@@ -179,6 +144,8 @@ func TestDroppedSchema(t *testing.T) {
 	m.awaitActive()
 	pgtest.Exec(t, database, "ALTER SCHEMA station RENAME TO saved")
 	m.await("GET", ledgerPath, 503, "no longer contains")
+	must(t, m.Stop())
+	m.restart().await("GET", ledgerPath, 503, "database-id")
 	pgtest.Exec(t, database, "ALTER SCHEMA saved RENAME TO station") // fails if the station has created the schema again
 	m.awaitActive()
 }

@@ -1,9 +1,10 @@
 //go:build external
 
-// Package standby_test tests stations that share a PostgreSQL database: takeovers, outages and failovers.
-package standby_test
+// Package shared_test tests stations that share a PostgreSQL database: takeovers, outages and failovers.
+package shared_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -11,11 +12,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 func TestMain(m *testing.M) { stationtest.Main(m) }
@@ -48,13 +53,18 @@ type machine struct {
 	operator string // URL of the operator listener
 	public   string // URL of the public listener
 
+	port  string        // address of the cluster port
+	peers *pgtest.Proxy // the other stations connect through it
+
 	env []string // nil for the test's environment
 	dir string
 	*stationtest.Process
 }
 
 func newMachine(t *testing.T, id, database, settings string) *machine {
+	port := stationtest.FreeAddress(t)
 	return &machine{
+		port: port, peers: pgtest.NewProxyTo(t, port),
 		t: t, id: id, database: database, settings: settings,
 		operator: "http://" + stationtest.FreeAddress(t), public: "http://" + stationtest.FreeAddress(t),
 	}
@@ -76,8 +86,15 @@ func (m *machine) start(scripts ...string) *machine {
 	config := fmt.Sprintf("station_id = %q\n%s\n%s", m.id, m.settings, stationtest.PostgresConfig(m.database))
 	config += fmt.Sprintf("transport \"http\" {\n  listen = %q\n}\n", strings.TrimPrefix(m.operator, "http://"))
 	config += fmt.Sprintf("transport \"http\" {\n  listen = %q\n  serves = \"objects\"\n}\n", strings.TrimPrefix(m.public, "http://"))
+	config += fmt.Sprintf("cluster_listen = %q\nadvertise = %q\n", m.port, m.peers.Address())
 	must(m.t, stationtest.WriteNew(filepath.Join(m.dir, "station.hcl"), config))
 
+	return m.restart()
+}
+
+// restart starts a station on the disk of the previous one.
+func (m *machine) restart() *machine {
+	m.t.Helper()
 	p, _, err := stationtest.Spawn(m.command("serve"))
 	must(m.t, err)
 	m.Process = p
@@ -136,13 +153,28 @@ func (m *machine) await(method, path string, status int, text string) (body stri
 func (m *machine) awaitActive() *machine {
 	m.t.Helper()
 	m.await("GET", "/health/ready", http.StatusOK, "")
+	stationtest.Until(m.t, "the commands find the station", func() bool { return m.command("ls").Run() == nil })
 	return m
 }
 
-func (m *machine) awaitStandby() *machine {
-	m.t.Helper()
-	m.await("GET", "/health/ready", http.StatusServiceUnavailable, "is a standby")
-	return m
+// awaitOwners waits until each of the stations sees that they, and no others, share all shards, and have stopped moving them.
+func awaitOwners(owners ...*machine) {
+	t := owners[0].t
+	t.Helper()
+	for _, m := range owners {
+		stationtest.Until(t, fmt.Sprintf("%s sees %d stations share all shards", m.id, len(owners)), func() bool {
+			var list apitypes.StationList
+			_ = json.Unmarshal([]byte(send(oneShot, "GET", m.operator+"/api/cluster/stations").Body), &list) // empty after an error
+			total, found := 0, 0
+			for _, s := range list.Stations {
+				owner := slices.ContainsFunc(owners, func(o *machine) bool { return o.id == string(s.StationID) })
+				if owner && s.IsActive && *s.Shards > storage.ShardCount/len(owners)*4/5 {
+					total, found = total+*s.Shards, found+1
+				}
+			}
+			return total == storage.ShardCount && found == len(owners)
+		})
+	}
 }
 
 // freeze stops the kernel, and optionally its plugins, until thaw is called.
@@ -166,11 +198,14 @@ func (m *machine) freeze(plugins bool) (thaw func()) {
 
 var oneShot = stationtest.OneShotClient()
 
-// send sends a request without a body. The status is 0 if no complete response arrives.
-func send(c *http.Client, method, url string) stationtest.Response {
-	req, err := http.NewRequest(method, url, nil)
+// send sends a request with an optional JSON body. The status is 0 if no complete response arrives.
+func send(c *http.Client, method, url string, content ...string) stationtest.Response {
+	req, err := http.NewRequest(method, url, strings.NewReader(strings.Join(content, "")))
 	if err != nil {
 		return stationtest.Response{Body: err.Error()}
+	}
+	if req.ContentLength > 0 {
+		req.Header.Set("Content-Type", "application/json")
 	}
 	resp, err := c.Do(req)
 	if err != nil {

@@ -1,0 +1,107 @@
+//go:build external
+
+package shared_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+)
+
+func TestSecondStation(t *testing.T) {
+	t.Parallel()
+	database := pgtest.Database(t)
+	a := newMachine(t, "a", database, longLease).start("ledger.lua", ledgerScript, "reminder.lua", reminderScript).awaitActive()
+	a.await("POST", "/objects/reminder", 204, "")
+	if isListening(a.port) {
+		t.Error("a lone station has opened its cluster port")
+	}
+	inspector := newMachine(t, "inspector", database, longLease+"no_jobs = true").start().awaitActive()
+	b := newMachine(t, "b", database, longLease).start().awaitActive()
+	awaitOwners(a, b)
+	for i, m := range []*machine{a, b, inspector} {
+		if r := send(oneShot, "POST", m.public+ledgerPath+"?id=1"); !strings.Contains(r.Body, fmt.Sprintf(`"count":%d`, i+1)) {
+			t.Errorf("write %d got %s", i+1, r)
+		}
+	}
+	b.wantOutput(true, "SHARDS", "cluster", "members")
+	b.wantOutput(false, "each station needs its own data folder", "serve", "--config", stationtest.PostgresFlags(t, database)[1],
+		"--data", "data", "--listen", "127.0.0.1:0")
+	a.wantOutput(false, "form a cluster by themselves", "cluster", "init")
+	a.wantOutput(false, "still holds its lease", "cluster", "remove", "b")
+	a.wantOutput(false, "cannot be moved", "cluster", "move", "ledger", "b")
+	a.wantOutput(false, "incompatible", "serve", "--config", os.DevNull, "--data", t.TempDir(), "--listen", "127.0.0.1:0",
+		"--cluster-listen", "127.0.0.1:0", "--join", a.port, "--join-token", strings.Repeat("x", 32))
+
+	must(t, a.Stop())
+	awaitOwners(b)
+	b.await("PUT", "/objects/reminder", 204, "")
+	b.await("GET", "/objects/reminder", 200, `"runs":1`)
+	must(t, b.Stop())
+	inspector.await("GET", ledgerPath, 200, `"count":3`)
+	if body := inspector.await("GET", "/health/summary", 200, "no_jobs"); strings.Contains(body, "has died") {
+		t.Errorf("a station that was stopped counts as dead: %s", body)
+	}
+}
+
+// drainedPair starts two stations, of which front has no shards. Each request to front therefore involves both.
+func drainedPair(t *testing.T, settings string, scripts ...string) (front, home *machine) {
+	database := pgtest.Database(t)
+	home = newMachine(t, "home", database, longLease+settings).start(scripts...).awaitActive()
+	front = newMachine(t, "front", database, longLease+settings).start().awaitActive()
+	awaitOwners(front, home)
+	front.wantOutput(true, "can be stopped safely", "cluster", "drain")
+	awaitOwners(home)
+	return front, home
+}
+
+func (m *machine) write(name, text string) {
+	m.t.Helper()
+	must(m.t, os.WriteFile(filepath.Join(m.dir, name), []byte(text), 0o600))
+}
+
+// TestHomeDies checks the time between a station's death and the end of its lease, and what the station leaves behind.
+func TestHomeDies(t *testing.T) {
+	t.Parallel()
+	front, home := drainedPair(t, "", "ledger.lua", ledgerScript)
+	home.wantOutput(true, "", "token", "create", "early", "--can", "read")
+	home.Kill()
+	front.await("GET", ledgerPath, 503, "home_down")
+	front.await("GET", "/health/summary", 200, "cannot reach station home")
+	front.write("refused.lua", "function GET() return 'refused' end")
+	front.wantOutput(false, "Nothing was changed", "save", "ledger", "refused.lua")
+	front.wantOutput(true, "", "token", "create", "late", "--can", "read")
+
+	pgtest.Exec(t, home.database, `UPDATE station.lease SET duration_ns = 0 WHERE station = 'home'`)
+	front.await("GET", ledgerPath, 200, `"count":0`)
+	front.wantOutput(true, "Version 2", "save", "ledger", "refused.lua")
+	if trail := front.await("GET", "/api/audit?action=token.create", 200, `"late"`); strings.Count(trail, `"token.create"`) != 2 {
+		t.Errorf("the audit trail should have both tokens once: %s", trail)
+	}
+	front.await("GET", "/health/summary", 200, "Station home has died")
+	front.await("GET", "/api/cluster/stations", 200, `"count":2,"active_count":1`)
+	front.wantOutput(true, "Removed", "cluster", "remove", "home")
+	front.await("GET", "/api/cluster/stations", 200, `"count":1`)
+}
+
+// TestInterruptedFirstStart kills the station that is filling an empty database, while a second one is waiting for its turn.
+func TestInterruptedFirstStart(t *testing.T) {
+	t.Parallel()
+	database := pgtest.Database(t)
+	must(t, newMachine(t, "a", database, longLease).start().awaitActive().Stop())
+	pgtest.Exec(t, database, `ALTER TABLE station.kv ADD CONSTRAINT stuck CHECK (key <> 'oreminder')`)
+	scripts := []string{"ledger.lua", ledgerScript, "reminder.lua", reminderScript}
+	a := newMachine(t, "a", database, longLease).start(scripts...)
+	stationtest.Until(t, "the first start is stuck", func() bool { return strings.Contains(a.Logs.String(), "stuck") })
+	b := newMachine(t, "b", database, longLease).start(scripts...)
+	stationtest.Until(t, "b has a lease", func() bool { return pgtest.Query[int](t, database, `SELECT count(*) FROM station.lease`) == 2 })
+	a.Kill()
+	pgtest.Exec(t, database, `ALTER TABLE station.kv DROP CONSTRAINT stuck`, `UPDATE station.lease SET duration_ns = 0 WHERE station = 'a'`)
+	b.await("GET", ledgerPath, 200, `"count":0`)
+	b.await("GET", "/objects/reminder", 200, `"runs":0`)
+}
