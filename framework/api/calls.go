@@ -1,7 +1,9 @@
 package api
 
 import (
+	"bytes"
 	"context"
+	"io"
 	"slices"
 	"time"
 
@@ -33,8 +35,18 @@ func (x callHandler) calls(ctx context.Context, object id.Object, p args) (*apit
 // caller.
 func (x callHandler) makeCall(ctx context.Context, object id.Object, _ args) (*apitypes.CallResult, error) {
 	var sent apitypes.CallRequest
-	if _, err := x.readStrictJSON("call", &sent); err != nil {
+	body, err := x.readStrictJSON("call", &sent)
+	if err != nil {
 		return nil, err
+	}
+	home, done, err := x.Cluster.Route(ctx, x.Views.ReplayTarget(ctx, object, sent.Replay))
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	if home != "" {
+		x.r.Body, x.r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+		return nil, x.forward(x.r.Context(), x.Cluster, home, object)
 	}
 	if sent.Replay == "" && sent.Method == "" {
 		return nil, errs.New(errs.Invalid, "bad_body",

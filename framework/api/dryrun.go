@@ -37,7 +37,7 @@ func (x callHandler) try(ctx context.Context, _ id.Object, _ args) (*apitypes.Dr
 	if err := x.allow(deploy, object); err != nil {
 		return nil, err
 	}
-	if home := x.Cluster.Elsewhere(object); home != "" {
+	if home := x.Cluster.Elsewhere(x.Views.ReplayTarget(ctx, object, w.Replay)); home != "" {
 		x.r.Body, x.r.ContentLength = io.NopCloser(bytes.NewReader(sent)), int64(len(sent))
 		return nil, x.forward(ctx, x.Cluster, home, object)
 	}

@@ -17,12 +17,15 @@ type Redaction struct {
 	Unknown bool          // the script did not load in time
 }
 
-// Calls returns the recent calls to an object on this station, redacted and newest first. If requestID is not empty, it returns
+// Calls returns the recent calls to an object, redacted and newest first. If requestID is not empty, it returns
 // only the calls with that request ID or call ID.
 func (v *Views) Calls(ctx context.Context, object id.Object, requestID string) ([]recorder.EndedCall, error) {
 	calls, err := v.Monitor.RecentCalls(object, requestID)
 	if err != nil {
 		return nil, err
+	}
+	if v.Shared {
+		calls = v.sharedCalls(ctx, callsRequest{object, requestID})
 	}
 	rules, err := v.Redaction(ctx, object)
 	if err != nil {

@@ -92,6 +92,14 @@ func parseCursor(s string) (m cursor, err error) {
 // Changes returns the changes made on any station after a cursor. If there are none yet, it waits for one. Only the last change
 // to each key is included. An invalid cursor results in errs.Invalid (bad_cursor).
 func (v *Views) Changes(ctx context.Context, q ChangesQuery) (Changes, error) {
+	if v.Shared {
+		return v.sharedChanges(ctx, q)
+	}
+	return v.localChanges(ctx, "", q)
+}
+
+// localChanges is Changes for the commits that this station stores.
+func (v *Views) localChanges(ctx context.Context, _ id.Station, q ChangesQuery) (Changes, error) {
 	last := v.Monitor.Changes.Follow()
 	var at cursor
 	if q.Cursor != "" {
@@ -112,7 +120,7 @@ func (v *Views) Changes(ctx context.Context, q ChangesQuery) (Changes, error) {
 		at.change, at.time = page.Last, time.Now().Unix()
 		c.Next = at.String()
 		left := time.Until(until)
-		if len(c.Objects)+len(c.State)+len(c.Files)+len(c.Jobs)+len(c.Entries) > 0 || left <= 0 {
+		if !c.isEmpty() || left <= 0 {
 			return c, nil
 		}
 		if page.More == nil {
@@ -122,9 +130,17 @@ func (v *Views) Changes(ctx context.Context, q ChangesQuery) (Changes, error) {
 		case <-page.More:
 		case <-time.After(left):
 		case <-ctx.Done():
-			return c, errs.Wrap(errs.Timeout, "observe.Changes", context.Cause(ctx), "The request timed out while waiting for changes.")
+			return c, errChangesTimeout(ctx)
 		}
 	}
+}
+
+func (c *Changes) isEmpty() bool {
+	return len(c.Objects)+len(c.State)+len(c.Files)+len(c.Jobs)+len(c.Entries) == 0
+}
+
+func errChangesTimeout(ctx context.Context) error {
+	return errs.Wrap(errs.Timeout, "observe.Changes", context.Cause(ctx), "The request timed out while waiting for changes.")
 }
 
 // resetCursor returns a reset event for a client whose cursor has expired.

@@ -87,6 +87,8 @@ const (
 	topObjectsPath = "/stats/top"
 	sumsPath       = "/stats/sums"
 	queuesPath     = "/queues"
+	changesPath    = "/changes"
+	callsPath      = "/calls"
 	healthPath     = "/health/reasons"
 )
 
@@ -96,6 +98,8 @@ func (v *Views) PeerHandlers() map[string]fanout.Handler {
 		topObjectsPath: peerHandler(v.localTopObjects),
 		sumsPath:       peerHandler(v.localSums),
 		queuesPath:     peerHandler(v.localQueues),
+		changesPath:    fanout.Typed(v.localChanges),
+		callsPath:      peerHandler(v.localCalls),
 		healthPath:     peerHandler(v.localHealth),
 	}
 }

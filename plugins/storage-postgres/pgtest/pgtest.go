@@ -303,3 +303,13 @@ func must(t testing.TB, err error) {
 		t.Fatal(err)
 	}
 }
+
+// PID returns the process ID of the running server. Its sessions are child processes.
+func (s *Server) PID(t testing.TB) (pid int) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(s.Dir, "data", "postmaster.pid"))
+	must(t, err)
+	_, err = fmt.Sscan(string(text), &pid)
+	must(t, err)
+	return pid
+}

@@ -107,20 +107,22 @@ func (s *Store) Instances(_ context.Context, script id.Object) (n int64, err err
 	return n, err
 }
 
-// recount rebuilds a script's count from the records of its instances. Commits wait in the meantime.
+// recount counts the records of a script's instances, and rebuilds the rows that this store owns. Commits wait in the meantime.
 func (s *Store) recount(script id.Object) (n int64, err error) {
 	err = s.update(func(w Writer) error {
-		from := objectKey(script + ":")
-		err := scan(w, script, from, after(from), false, parseRecord, func(_ []byte, rec record) bool {
-			if !rec.Absent {
-				n++
-			}
+		found, from := counts{}, objectKey(script+":")
+		err := scan(w, script, from, after(from), false, parseRecord, func(k []byte, rec record) bool {
+			s.count(found, id.Object(k[1:]), &storage.ObjectInfo{}, &rec.ObjectInfo)
 			return true
 		})
-		if err != nil {
-			return err
+		for shard := 0; shard < storage.ShardCount && err == nil; shard++ {
+			at := counter{script, uint16(shard)}
+			n += found[at]
+			if !s.o.Info.Shared || s.shards.Load().Has(shard) {
+				err = putCount(w, at, found[at])
+			}
 		}
-		return putCount(w, script, n)
+		return err
 	})
 	return n, err
 }

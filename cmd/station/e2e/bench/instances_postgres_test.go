@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
@@ -75,9 +76,7 @@ func seedCarts(t *testing.T, url string, n int) *carts {
 	ctx, store := t.Context(), storagepostgres.New(slog.New(slog.DiscardHandler), "test")
 	options := map[string]string{"url": url, "timeout": "5m"}
 	must(store.Configure(ctx, plugin.Config{Station: "seed", DataDir: t.TempDir(), Options: options}))
-	lease, err := store.Lease(ctx)
-	must(err)
-	must(store.Acquire(ctx, lease, storage.Claim{Holder: "seed", Station: "seed", Duration: time.Hour}))
+	must(storagetest.TakeLease(ctx, store))
 	first, err := store.Load(ctx, "cart:0")
 	must(err)
 	c := storage.Commit{

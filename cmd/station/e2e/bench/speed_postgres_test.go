@@ -4,7 +4,13 @@ package bench_test
 
 import (
 	"fmt"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
@@ -14,7 +20,12 @@ import (
 // minPostgresRate is the minimum throughput of the counter on PostgreSQL with 64 connections, relative to storage-tsv.
 const minPostgresRate = 0.5
 
-func init() { postgresCases = comparePostgres }
+func init() {
+	postgresCases = func(t *testing.T, r *report) {
+		comparePostgres(t, r)
+		t.Run("capacity", r.capacity)
+	}
+}
 
 // comparePostgres benchmarks the counter on both storage plugins. PostgreSQL runs with its default settings, so both plugins sync every
 // commit to the same disk.
@@ -47,4 +58,82 @@ func comparePostgres(t *testing.T, r *report) {
 			}
 		})
 	}
+}
+
+// workScript computes for about a millisecond, and then writes.
+const workScript = `object.instances = { max = 10000 }
+function GET()
+  local sum = 0
+  for i = 1, 12000 do sum = (sum + i) % 97 end
+  return { sum = sum, count = state.incr("count") }
+end`
+
+// capacity sends each station the same requests, for 600 instances. All stations share this machine, so the throughput cannot grow.
+// Instead, it measures the CPU time of the busiest station, which would limit stations on separate machines.
+func (r *report) capacity(t *testing.T) {
+	server := pgtest.New(t)
+	config := "lease_seconds = 60\ncluster_listen = \"127.0.0.1:0\"\n" + stationtest.PostgresConfig(server.Database(t))
+	var stations []*stationtest.Station
+	var busiest []time.Duration
+	for _, n := range testenv.Size([]int{1, 2}, []int{1, 3, 6}) {
+		for len(stations) < n {
+			work := stationtest.WorkDirWith(t, "work.lua", workScript)
+			own := fmt.Sprintf("station_id = \"s%d\"\n", len(stations))
+			if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), own+config); err != nil {
+				t.Fatal(err)
+			}
+			stations = append(stations, stationtest.LaunchIn(t, work))
+		}
+		driveAll(t, server, stations, *speedWarm)
+		var most, database []time.Duration
+		for range *speedRuns {
+			cpu := driveAll(t, server, stations, *speedTime)
+			most, database = append(most, slices.Max(cpu[1:])), append(database, cpu[0])
+		}
+		busiest = append(busiest, stationtest.Median(most))
+		r.row(t, fmt.Sprintf("The busiest of %d stations on PostgreSQL, per request to any of them", n), "", "", brief(stationtest.Median(most)))
+		r.row(t, "The database in the same runs", "", "", brief(stationtest.Median(database)))
+	}
+	if testenv.Soak && busiest[2] > busiest[0]/3 {
+		t.Errorf("the busiest of six stations needs %v per request, want at most a third of %v", busiest[2], busiest[0])
+	}
+}
+
+// driveAll loads all stations at once. It returns the CPU time per request of the database, followed by that of each station.
+func driveAll(t *testing.T, server *pgtest.Server, stations []*stationtest.Station, d time.Duration) (cpu []time.Duration) {
+	sample := func() []time.Duration {
+		sessions, err := stationtest.Children(server.PID(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		all := []time.Duration{0}
+		for _, c := range sessions {
+			all[0] += stationtest.CPUTime(map[string]int{"session": c.PID})
+		}
+		for _, s := range stations {
+			all = append(all, stationtest.CPUTime(s.PIDs()))
+		}
+		return all
+	}
+	before, random := sample(), testenv.Rand(t)
+	var completed atomic.Int64
+	var clients sync.WaitGroup
+	for _, s := range stations {
+		load := traffic{connections: testenv.Size(2, 32), order: random.Perm(600)}
+		for i := range load.order {
+			load.requests = append(load.requests, request{http.MethodGet, fmt.Sprint("/objects/work:", i), ""})
+		}
+		clients.Go(func() {
+			o, err := drive(t, s.URL, load, d)
+			if err != nil {
+				t.Errorf("invalid run: %v", err)
+			}
+			completed.Add(int64(o.completed))
+		})
+	}
+	clients.Wait()
+	for i, after := range sample() {
+		cpu = append(cpu, (after-before[i])/time.Duration(max(completed.Load(), 1)))
+	}
+	return cpu
 }

@@ -4,9 +4,12 @@ package shared_test
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
@@ -104,4 +107,95 @@ func TestInterruptedFirstStart(t *testing.T) {
 	pgtest.Exec(t, database, `ALTER TABLE station.kv DROP CONSTRAINT stuck`, `UPDATE station.lease SET duration_ns = 0 WHERE station = 'a'`)
 	b.await("GET", ledgerPath, 200, `"count":0`)
 	b.await("GET", "/objects/reminder", 200, `"runs":0`)
+}
+
+const cartScript = `object.instances = { max = 20, index = "n" }
+function POST() log.info("added"); return { n = state.incr("n") } end
+function PUT() error("broken") end
+function PATCH() return state.find{ from = "cart", after = "nonsense", sort = "." } end
+function GET()
+  local count, sum = state.count{ from = "cart", sum = "." }
+  local rows, groups = state.find{ from = "cart", limit = 3 }, state.group{ from = "cart", by = "." }
+  return table.concat({ count, sum, #rows, #groups, files.get("logo") }, " ")
+end`
+
+// TestInstancesOnTwoStations checks everything that connects a script with its instances on another station.
+func TestInstancesOnTwoStations(t *testing.T) {
+	t.Parallel()
+	database := pgtest.Database(t)
+	a := newMachine(t, "a", database, longLease).start("cart.lua", cartScript).awaitActive()
+	b := newMachine(t, "b", database, longLease).start().awaitActive()
+	awaitOwners(a, b)
+	send(oneShot, "PUT", a.operator+"/api/objects/cart/files/logo", "picture")
+	stream, err := http.Get(a.operator + "/api/changes?logs=true")
+	must(t, err)
+	defer func() { _ = stream.Body.Close() }()
+	var feed stationtest.LockedBuffer
+	go func() { _, _ = io.Copy(&feed, stream.Body) }()
+	stationtest.Until(t, "the feed covers both stations", func() bool { return strings.Contains(feed.String(), ",b.") })
+
+	carts := map[string]string{} // one on each station
+	for i := range 10 {
+		carts[send(oneShot, "POST", fmt.Sprint(a.operator, "/objects/cart:", i)).Header.Get("X-Station-Id")] = fmt.Sprint("cart:", i)
+	}
+	if len(carts) != 2 {
+		t.Fatalf("the instances did not spread: %v", carts)
+	}
+	var racers sync.WaitGroup
+	for i := 10; i < 60; i++ {
+		racers.Go(func() { send(oneShot, "POST", fmt.Sprint(a.operator, "/objects/cart:", i)) })
+	}
+	racers.Wait()
+	a.await("GET", "/api/objects?prefix=cart:", 200, `"count":20`)
+	for _, cart := range carts {
+		b.await("GET", "/objects/"+cart, 200, "20 20 3 1 picture")
+		b.await("PATCH", "/objects/"+cart, 400, "bad_cursor")
+		failed := send(oneShot, "PUT", b.operator+"/objects/"+cart).Header.Get("X-Request-Id")
+		a.await("GET", "/api/objects/cart/logs", 200, failed)
+		a.await("GET", "/api/objects/cart/calls", 200, failed)
+		a.wantOutput(false, "broken", "replay", "cart", failed)
+		b.wantOutput(false, "broken", "replay", "cart", failed, "--live")
+		stationtest.Until(t, "the feed has the log of "+cart, func() bool {
+			send(oneShot, "PUT", b.operator+"/objects/"+cart)
+			return strings.Contains(feed.String(), `"object_id":"`+cart+`"`)
+		})
+	}
+	b.wantOutput(false, "20 instances", "rm", "cart", "--yes")
+	b.wantOutput(true, "", "rm", "cart:*", "--yes")
+	b.wantOutput(true, "", "rm", "cart", "--yes")
+	a.await("GET", "/api/objects/cart", 404, "")
+}
+
+// TestImportThroughAnotherStation also deletes an object, which both stations apply, and creates it again.
+func TestImportThroughAnotherStation(t *testing.T) {
+	t.Parallel()
+	front, home := drainedPair(t, "", "big.lua", `function POST() files.put("f", ("x"):rep(3e6)); schedule.after(3600, "f") end
+		function f() end
+		function GET() return { size = #files.get("f") } end`)
+	front.await("POST", "/objects/big", 204, "")
+	front.wantOutput(true, "", "export", "big", "big.tar")
+	front.wantOutput(false, "already exists", "import", "big.tar")
+	for range 3 {
+		front.wantOutput(true, "", "rm", "big", "--yes")
+		front.wantOutput(true, "waiting jobs: 1", "import", "big.tar")
+		home.await("GET", "/objects/big", 200, `"size":3000000`)
+	}
+}
+
+func TestScheduledBackupRunsOnce(t *testing.T) {
+	t.Parallel()
+	folder := t.TempDir()
+	front, home := drainedPair(t, fmt.Sprintf("backup {\n to = %q\n min_free = 0\n}", folder), "ledger.lua", ledgerScript)
+	backups := func() int {
+		found, err := filepath.Glob(filepath.Join(folder, "*.tar*"))
+		must(t, err)
+		return len(found)
+	}
+	stationtest.Until(t, "there is a backup", func() bool { return backups() > 0 })
+	front.await("POST", ledgerPath+"?id=1", 200, `"count":1`)
+	home.wantOutput(true, "", "backup", "restore", "--at", "latest", "--yes") // front reads it, and sends it back to home
+	front.await("GET", ledgerPath, 200, `"count":0`)
+	if n := backups(); n != 1 {
+		t.Errorf("the stations made %d backups", n)
+	}
 }
