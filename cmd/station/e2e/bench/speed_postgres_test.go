@@ -5,6 +5,7 @@ package bench_test
 import (
 	"fmt"
 	"net/http"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -24,6 +25,9 @@ func init() {
 	postgresCases = func(t *testing.T, r *report) {
 		comparePostgres(t, r)
 		t.Run("capacity", r.capacity)
+		if *speedBase != "" {
+			t.Run("postgres-base", r.postgresBase)
+		}
 	}
 }
 
@@ -77,7 +81,7 @@ func (r *report) capacity(t *testing.T) {
 	var busiest []time.Duration
 	for _, n := range testenv.Size([]int{1, 2}, []int{1, 3, 6}) {
 		for len(stations) < n {
-			work := stationtest.WorkDirWith(t, "work.lua", workScript)
+			work := stationtest.WorkDirWith(t, "work", workScript)
 			own := fmt.Sprintf("station_id = \"s%d\"\n", len(stations))
 			if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), own+config); err != nil {
 				t.Fatal(err)
@@ -91,7 +95,7 @@ func (r *report) capacity(t *testing.T) {
 			most, database = append(most, slices.Max(cpu[1:])), append(database, cpu[0])
 		}
 		busiest = append(busiest, stationtest.Median(most))
-		r.row(t, fmt.Sprintf("The busiest of %d stations on PostgreSQL, per request to any of them", n), "", "", brief(stationtest.Median(most)))
+		r.row(t, fmt.Sprintf("Busiest station of %d on PostgreSQL, per request to any station", n), "", "", brief(stationtest.Median(most)))
 		r.row(t, "The database in the same runs", "", "", brief(stationtest.Median(database)))
 	}
 	if testenv.Soak && busiest[2] > busiest[0]/3 {
@@ -136,4 +140,20 @@ func driveAll(t *testing.T, server *pgtest.Server, stations []*stationtest.Stati
 		cpu = append(cpu, (after-before[i])/time.Duration(max(completed.Load(), 1)))
 	}
 	return cpu
+}
+
+// postgresBase compares one station on PostgreSQL with an earlier commit.
+func (r *report) postgresBase(t *testing.T) {
+	const maxRatio = 1.15
+	server := pgtest.New(t)
+	serve := exec.Command(buildCommit(t, *speedBase), "serve", "--listen", "127.0.0.1:0", "--data", "data", "--scripts", "scripts")
+	serve.Dir, serve.Args = stationtest.WorkDirWith(t), append(serve.Args, stationtest.PostgresFlags(t, server.Database(t))...)
+	stations := [2]*stationtest.Station{
+		stationtest.Launch(t, serve), stationtest.Start(t, t.TempDir(), stationtest.PostgresFlags(t, server.Database(t))...),
+	}
+	r.comparePairs(t, "CPU time of the counter on PostgreSQL, relative to commit "+*speedBase, testenv.Size(1, 20), maxRatio,
+		func(i int) measured {
+			what := []string{*speedBase, "the checkout"}[i]
+			return r.run(t, benchCase{what: what, on: subjectOf(stations[i]), traffic: only(stationtest.CounterPath, 64), brief: true})
+		})
 }

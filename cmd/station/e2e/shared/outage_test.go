@@ -196,3 +196,14 @@ func TestFileCacheOnPostgres(t *testing.T) {
 	m.await("DELETE", "/objects/download", http.StatusNoContent, "")
 	cache.Await(0)
 }
+
+// TestLeaseNeedsTheRegistry checks that a station stops serving if it could miss a revoked token.
+func TestLeaseNeedsTheRegistry(t *testing.T) {
+	t.Parallel()
+	database := pgtest.Database(t)
+	m := newMachine(t, "a", database, "").start("ledger.lua", ledgerScript).awaitActive()
+	pgtest.Exec(t, database, "ALTER TABLE station.registry RENAME revision TO hidden")
+	m.await("GET", ledgerPath, 503, "no_lease")
+	pgtest.Exec(t, database, "ALTER TABLE station.registry RENAME hidden TO revision")
+	m.awaitActive()
+}

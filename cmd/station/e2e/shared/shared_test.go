@@ -47,9 +47,8 @@ func TestSecondStation(t *testing.T) {
 	b.await("GET", "/objects/reminder", 200, `"runs":1`)
 	must(t, b.Stop())
 	inspector.await("GET", ledgerPath, 200, `"count":3`)
-	if body := inspector.await("GET", "/health/summary", 200, "no_jobs"); strings.Contains(body, "has died") {
-		t.Errorf("a station that was stopped counts as dead: %s", body)
-	}
+	inspector.await("GET", "/health/summary", 200, "no_jobs")
+	inspector.await("GET", "/api/cluster/stations", 200, `"count":1`) // a station that was stopped is not listed as dead
 }
 
 // drainedPair starts two stations, of which front has no shards. Each request to front therefore involves both.
@@ -185,7 +184,7 @@ func TestImportThroughAnotherStation(t *testing.T) {
 func TestScheduledBackupRunsOnce(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()
-	front, home := drainedPair(t, fmt.Sprintf("backup {\n to = %q\n min_free = 0\n}", folder), "ledger.lua", ledgerScript)
+	front, home := drainedPair(t, fmt.Sprintf("backup {\n to = %q\n min_free = \"1MiB\"\n}", folder), "ledger.lua", ledgerScript)
 	backups := func() int {
 		found, err := filepath.Glob(filepath.Join(folder, "*.tar*"))
 		must(t, err)
