@@ -101,6 +101,10 @@ func (m *fakeMember) Elsewhere(object id.Object) id.Station {
 	return ""
 }
 
+func (m *fakeMember) Route(_ context.Context, object id.Object) (id.Station, func(), error) {
+	return m.Elsewhere(object), func() {}, nil
+}
+
 func (*fakeMember) AwaitHome(context.Context, id.Object) error { return nil }
 
 func (m *fakeMember) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error {

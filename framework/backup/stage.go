@@ -99,12 +99,8 @@ func (m *Manager) readStaged(ctx context.Context, at span, use func(io.Reader) e
 	return use(bufio.NewReaderSize(io.LimitReader(r, at.Size), int(min(at.Size, bufferSize))))
 }
 
-// importStaged imports one object from the staged file. An instance is imported at its home.
+// importStaged imports one object from the staged file.
 func (m *Manager) importStaged(ctx context.Context, in intent) (done sources.Imported, err error) {
-	if home := m.Cluster.Elsewhere(in.Object); home != "" && in.Object.IsInstance() {
-		err = m.Cluster.Request(ctx, home, importPath, in, &done)
-		return done, err
-	}
 	err = m.readStaged(ctx, in.Export, func(r io.Reader) (err error) {
 		done, err = m.Sources.Archives.Restore(ctx, m.Store, in.Restoration, r)
 		return err

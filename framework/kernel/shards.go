@@ -7,6 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/query"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -76,11 +77,13 @@ func (o *object) doAway(t *task) (err error) {
 // followPause is the delay before a nested call to a moving object is sent again.
 const followPause = 10 * time.Millisecond
 
-// invokeAtHome is like invoke, but follows an object whose shard is moving.
+// invokeAtHome is like invoke, but follows an object whose shard is moving. Only errs.Unavailable promises that the callee had no
+// effect; see task.outcome.
 func (tx *transaction) invokeAtHome(c model.Call) (model.Result, error) {
 	for {
 		r, err := tx.invoke(c)
-		if tx.o.d.Shards == nil || !isMoving(err) || tx.slotless || time.Until(c.Deadline) < 2*followPause {
+		moved := tx.o.d.Shards != nil && errs.Is(err, errs.Unavailable) && isMoving(err)
+		if !moved || tx.slotless || time.Until(c.Deadline) < 2*followPause {
 			return r, err
 		}
 		tx.o.d.withoutSlot(func() { time.Sleep(followPause) })

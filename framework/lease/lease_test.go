@@ -134,7 +134,8 @@ func TestDuplicateWaitsWhileLeaseIsRenewed(t *testing.T) {
 		if !active.Valid() || len(second) > 0 {
 			t.Errorf("the lease has moved: valid = %v, takeovers = %d", active.Valid(), len(second))
 		}
-		if err := b.Health().Ready(); err == nil || !strings.Contains(err.Error(), `has the ID "a"`) || b.Summary().Grade != health.Critical {
+		err := b.Health().Ready()
+		if err == nil || !strings.Contains(err.Error(), `has the ID "a"`) || b.Summary().Grade != health.Critical {
 			t.Errorf("the second reports %v and %+v, want not ready and a critical problem", err, b.Summary())
 		}
 	})

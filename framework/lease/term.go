@@ -102,7 +102,7 @@ func (t *Term) renew() error {
 	return err
 }
 
-// Release ends the term and lets the other stations take over without waiting. It reports whether storage confirmed the release. If the term has
+// Release ends the term and lets the peers take over without waiting. It reports whether storage confirmed the release. If the term has
 // already ended, Release does not contact storage and returns false.
 func (t *Term) Release() bool {
 	valid := t.Valid()

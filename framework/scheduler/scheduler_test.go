@@ -37,6 +37,7 @@ type machine struct {
 	limits      kernel.Limits
 	courier     scheduler.Courier // each run sets Kernel in its own copy
 	away        atomic.Bool       // another station runs the objects
+	departed    atomic.Bool       // the objects belong to another station on shared storage
 	homeChecks  atomic.Int64      // number of IsHome calls
 
 	mu  sync.Mutex
@@ -72,6 +73,7 @@ func (m *machine) start(objects ...id.Object) *run {
 		m.t.Fatal(err)
 	}
 	s := scheduler.New()
+	s.Owns = func(id.Object) bool { return !m.departed.Load() }
 	log := slog.New(slog.NewTextHandler(m.t.Output(), nil))
 	r.dispatch = kernel.New(kernel.Options{
 		Station: "s1", Store: r, Log: log, Limits: m.limits, Clock: hlc.NewClock(time.Now, 0), Jobs: s,
@@ -311,6 +313,27 @@ func TestNotHome(t *testing.T) {
 }
 
 // TestOutOfService checks that the scheduler backs off while an object is out of service, and runs the object's job afterward.
+func TestAlarmsMoveWithTheirObjects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMachine(t)
+		r := m.start("a")
+		r.add("a", time.Second, "count", "one")
+		m.departed.Store(true)
+		r.admin.Scheduler.Moved()
+		time.Sleep(time.Minute / 2)
+		if checks := m.homeChecks.Load(); checks > 0 {
+			t.Errorf("a departed object was checked %d times", checks)
+		}
+		m.departed.Store(false)
+		r.admin.Scheduler.Moved()
+		time.Sleep(time.Second)
+		if got := r.done("a"); got != "one 1" {
+			t.Errorf("ran %q after the arrival, want the job once", got)
+		}
+		r.stop()
+	})
+}
+
 func TestOutOfService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)

@@ -37,7 +37,7 @@ func (o *Manager) changeHere(ctx context.Context, object id.Object, c homeChange
 // checkHome returns an error unless an object's home responds and has stored the registry's newest change. The registry holds only one
 // version of each source, so a further change would otherwise leave a gap. checkHome does nothing unless the storage is shared.
 func (o *Manager) checkHome(ctx context.Context, object id.Object) error {
-	if o.Homes == nil {
+	if !o.Shared {
 		return nil
 	}
 	newest := o.registered(object)
@@ -81,27 +81,36 @@ func (o *Manager) CatchUp(ctx context.Context) error {
 }
 
 // importAtHome implements Import and Restore. how is nil for an import.
-func (a *Archives) importAtHome(ctx context.Context, to Importer, object id.Object, how *Restoration, r io.Reader) (done Imported, err error) {
-	if a.m.Homes == nil {
+func (a *Archives) importAtHome(
+	ctx context.Context, to Importer, object id.Object, how *Restoration, r io.Reader,
+) (done Imported, err error) {
+	if a.m.Homes == nil || !a.m.Shared && !object.IsInstance() { // on Raft, an import makes this station the home
 		return a.importHere(ctx, to, object, how, r)
 	}
 	err = a.routedImport(ctx, object, how, r, func(result Imported) { done = result })
 	return done, err
 }
 
-// importShared imports an object whose home is this station.
-func (a *Archives) importShared(ctx context.Context, object id.Object, how *Restoration, r io.Reader, emit func(Imported)) error {
-	if err := a.syncRegistry(ctx); err != nil {
-		return err
-	}
-	info, err := a.m.Kernel.Info(ctx, object)
-	if err == nil && info.Hash != "" && info.Head > a.m.registered(object).Version.Number {
-		err = a.m.register(ctx, object) // an earlier home died right after importing it
-	}
-	if err != nil {
-		return err
+// importRouted imports an object whose home is this station.
+func (a *Archives) importRouted(ctx context.Context, object id.Object, how *Restoration, r io.Reader, emit func(Imported)) error {
+	if !object.IsInstance() {
+		if err := a.registerOrphan(ctx, object); err != nil {
+			return err
+		}
 	}
 	done, err := a.importHere(ctx, a.m.Importer, object, how, r)
 	emit(done)
 	return err
+}
+
+// registerOrphan registers an object whose previous home died right after importing it.
+func (a *Archives) registerOrphan(ctx context.Context, object id.Object) error {
+	if err := a.syncRegistry(ctx); err != nil {
+		return err
+	}
+	info, err := a.m.Kernel.Info(ctx, object)
+	if err != nil || info.Hash == "" || info.Head <= a.m.registered(object).Version.Number {
+		return err
+	}
+	return a.m.register(ctx, object)
 }

@@ -1,4 +1,4 @@
-// Package athome runs operations at an object's home. On shared storage, only that station may change the object.
+// Package athome runs operations at an object's home. Only that station may change the object, or is sure to have its current data.
 package athome
 
 import (
@@ -13,9 +13,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Homes connects the stations on shared storage.
+// Homes connects the stations of a cluster.
 type Homes interface {
-	// Route returns an object's home, or "" if that is this station. The object then stays here until done is called.
+	// Route returns an object's home, or "" if that is this station. On shared storage, the object then stays here until done is called.
 	Route(ctx context.Context, object id.Object) (elsewhere id.Station, done func(), err error)
 	// Handle sets the handler for a path. It must not be called once the station serves its peers.
 	Handle(path string, h http.Handler)
@@ -23,14 +23,21 @@ type Homes interface {
 	Post(ctx context.Context, to id.Station, path string, body io.Reader) (io.ReadCloser, error)
 }
 
-// Operation works on an object, and passes any number of results to emit. Q and A are encoded as JSON. The body is streamed, and may be nil.
+// Operation works on an object, and passes its results to emit. Q and A are encoded as JSON. The body is streamed, and may be nil.
 type Operation[Q, A any] func(ctx context.Context, object id.Object, q Q, body io.Reader, emit func(A)) error
 
 // request is the start of a request. The operation's body follows.
 type request[Q any] struct {
 	Object id.Object
 	Query  Q
+	Hops   int // how often the request has been sent
 }
+
+// maxHops lets two former homes pass a request on. It ends a loop between stations that disagree on the home.
+const maxHops = 3
+
+// router runs a request here, or passes it on.
+type router[Q, A any] func(ctx context.Context, q request[Q], body io.Reader, emit func(A)) error
 
 // reply is one JSON value in a response. Only the last one can have an error.
 type reply[A any] struct {
@@ -45,16 +52,21 @@ func Register[Q, A any](homes Homes, path string, run Operation[Q, A]) Operation
 	if homes == nil {
 		return run
 	}
-	routed := func(ctx context.Context, object id.Object, q Q, body io.Reader, emit func(A)) error {
-		home, done, err := homes.Route(ctx, object)
+	route := func(ctx context.Context, q request[Q], body io.Reader, emit func(A)) error {
+		home, done, err := homes.Route(ctx, q.Object)
 		if err != nil {
 			return err
 		}
 		defer done()
 		if home == "" {
-			return run(ctx, object, q, body, emit)
+			return run(ctx, q.Object, q.Query, body, emit)
 		}
-		head, err := json.Marshal(request[Q]{object, q})
+		q.Hops++
+		if q.Hops > maxHops {
+			return errs.New(errs.Unavailable, "home_unknown",
+				"The stations do not yet agree on which of them runs %q. Nothing was changed, so you can try again.", q.Object)
+		}
+		head, err := json.Marshal(q)
 		if err != nil {
 			return err
 		}
@@ -69,8 +81,10 @@ func Register[Q, A any](homes Homes, path string, run Operation[Q, A]) Operation
 		defer response.Close() //nolint:errcheck // read-only
 		return receive(response, home, emit)
 	}
-	homes.Handle(path, Operation[Q, A](routed)) // the object may have moved on
-	return routed
+	homes.Handle(path, router[Q, A](route)) // the object may have moved on
+	return func(ctx context.Context, object id.Object, q Q, body io.Reader, emit func(A)) error {
+		return route(ctx, request[Q]{Object: object, Query: q}, body, emit)
+	}
 }
 
 // Func is an Operation that has no body and one result.
@@ -105,7 +119,8 @@ func receive[A any](response io.Reader, home id.Station, emit func(A)) error {
 	for in := json.NewDecoder(response); ; {
 		var r reply[A]
 		if err := in.Decode(&r); err != nil {
-			return errs.Wrap(errs.Unknown, "athome", err, "Lost the connection to station %q. The change may or may not have been made.", home)
+			return errs.Wrap(errs.Unknown, "athome", err,
+				"Lost the connection to station %q. The change may or may not have been made.", home)
 		}
 		if !r.Last {
 			emit(r.Result)
@@ -120,7 +135,7 @@ func receive[A any](response io.Reader, home id.Station, emit func(A)) error {
 }
 
 // ServeHTTP runs the operation for another station.
-func (run Operation[Q, A]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (route router[Q, A]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	send := func(r reply[A]) { // if this fails, the other station reports an unknown outcome
 		_ = json.NewEncoder(w).Encode(r)
 		_ = http.NewResponseController(w).Flush()
@@ -129,7 +144,7 @@ func (run Operation[Q, A]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	in := json.NewDecoder(r.Body)
 	err := in.Decode(&q)
 	if err == nil {
-		err = run(r.Context(), q.Object, q.Query, io.MultiReader(in.Buffered(), r.Body), func(a A) { send(reply[A]{Result: a}) })
+		err = route(r.Context(), q, io.MultiReader(in.Buffered(), r.Body), func(a A) { send(reply[A]{Result: a}) })
 	}
 	last := reply[A]{Last: true}
 	if err != nil {

@@ -84,8 +84,8 @@ func (s *Store) Roster(ctx context.Context) (roster storage.Roster, err error) {
 	return roster, err
 }
 
-// epochSpaces is the number of spaces that each epoch can allocate: 100,000 a second for more than a year.
-const epochSpaces = 1 << 42
+// epochSpaces is the number of spaces that each epoch can allocate. A store gives up its lease once it has used half of them.
+const epochSpaces = 1 << 36
 
 // Acquire implements storage.Leaser. It also performs the startup work that Configure performs for an unshared database.
 func (s *Store) Acquire(ctx context.Context, database string, c storage.Claim) (epoch uint64, err error) {

@@ -36,7 +36,8 @@ func withSharers(t *testing.T, test func(t *testing.T, a, b sharer)) {
 				Open: func(string, plugin.Values) (kv.DB, error) { return s.db, nil },
 			})
 			s.Small()
-			s.ok(s.Configure(t.Context(), plugin.Config{Station: station, DataDir: "/db", Options: map[string]string{"log_retention": "1h"}}))
+			options := map[string]string{"log_retention": "1h"}
+			s.ok(s.Configure(t.Context(), plugin.Config{Station: station, DataDir: "/db", Options: options}))
 			t.Cleanup(func() { s.ok(s.Close(context.Background())) })
 			synctest.Wait()
 			s.SweepManually()

@@ -68,11 +68,13 @@ func comparePostgres(t *testing.T, r *report) {
 const workScript = `object.instances = { max = 10000 }
 function GET()
   local sum = 0
-  for i = 1, 12000 do sum = (sum + i) % 97 end
+  for i = 1, 8000 do sum = (sum + i) % 97 end
   return { sum = sum, count = state.incr("count") }
 end`
 
-// capacity sends each station the same requests, for 600 instances. All stations share this machine, so the throughput cannot grow.
+var workInstances = testenv.Size(20, 600)
+
+// capacity sends each station the same requests, for many instances. All stations share this machine, so the throughput cannot grow.
 // Instead, it measures the CPU time of the busiest station, which would limit stations on separate machines.
 func (r *report) capacity(t *testing.T) {
 	server := pgtest.New(t)
@@ -89,6 +91,9 @@ func (r *report) capacity(t *testing.T) {
 			stations = append(stations, stationtest.LaunchIn(t, work))
 		}
 		driveAll(t, server, stations, *speedWarm)
+		for i := range workInstances { // the shards have moved by now, so this loads each instance at its home
+			stations[0].Fetch(http.MethodGet, fmt.Sprint("/objects/work:", i), nil, http.StatusOK)
+		}
 		var most, database []time.Duration
 		for range *speedRuns {
 			cpu := driveAll(t, server, stations, *speedTime)
@@ -123,7 +128,7 @@ func driveAll(t *testing.T, server *pgtest.Server, stations []*stationtest.Stati
 	var completed atomic.Int64
 	var clients sync.WaitGroup
 	for _, s := range stations {
-		load := traffic{connections: testenv.Size(2, 32), order: random.Perm(600)}
+		load := traffic{connections: testenv.Size(2, 16), order: random.Perm(workInstances)}
 		for i := range load.order {
 			load.requests = append(load.requests, request{http.MethodGet, fmt.Sprint("/objects/work:", i), ""})
 		}
@@ -136,6 +141,7 @@ func driveAll(t *testing.T, server *pgtest.Server, stations []*stationtest.Stati
 		})
 	}
 	clients.Wait()
+	t.Logf("%d stations served %d requests", len(stations), completed.Load())
 	for i, after := range sample() {
 		cpu = append(cpu, (after-before[i])/time.Duration(max(completed.Load(), 1)))
 	}

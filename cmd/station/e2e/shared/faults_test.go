@@ -183,7 +183,8 @@ func (w *workload) verify() {
 			Count  int
 			Writes map[string]struct{ Count, Jobs int }
 		}
-		must(t, json.Unmarshal([]byte(w.machines[0].await("PUT", fmt.Sprint("/objects/counter:", counter), 200, `"settled":true`)), &stored))
+		body := w.machines[0].await("PUT", fmt.Sprint("/objects/counter:", counter), 200, `"settled":true`)
+		must(t, json.Unmarshal([]byte(body), &stored))
 		now := time.Since(w.began)
 		history := []porcupine.Operation{{Input: false, Output: stored.Count, Call: int64(now), Return: int64(now)}}
 		for _, op := range ops {
@@ -196,7 +197,8 @@ func (w *workload) verify() {
 				t.Errorf("counter %d: %+v was stored as %+v", counter, op, write)
 			}
 			if op.status == http.StatusOK {
-				history = append(history, porcupine.Operation{Input: op.id != "", Output: op.count, Call: int64(op.began), Return: int64(op.ended)})
+				history = append(history,
+					porcupine.Operation{Input: op.id != "", Output: op.count, Call: int64(op.began), Return: int64(op.ended)})
 			}
 		}
 		if !porcupine.CheckOperations(counterModel, history) {
@@ -272,8 +274,8 @@ func (w *workload) isolate(victim, other *machine) {
 	victim.peers.Drop(false, false)
 }
 
-// TestFaults checks that no station or database fault causes a lost write, a duplicate write or a stale read. The primary alternates between
-// two ports.
+// TestFaults checks that no station or database fault causes a lost write, a duplicate write or a stale read. The primary alternates
+// between two ports.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	primary := pgtest.New(t)

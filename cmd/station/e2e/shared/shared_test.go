@@ -5,12 +5,14 @@ package shared_test
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
@@ -197,4 +199,23 @@ func TestScheduledBackupRunsOnce(t *testing.T) {
 	if n := backups(); n != 1 {
 		t.Errorf("the stations made %d backups", n)
 	}
+}
+
+func TestSlowClientDoesNotBlockAHandover(t *testing.T) {
+	t.Parallel()
+	front, home := drainedPair(t, "", "ledger.lua", ledgerScript)
+	conn, err := net.Dial("tcp", strings.TrimPrefix(home.operator, "http://"))
+	must(t, err)
+	defer func() { _ = conn.Close() }()
+	_, err = fmt.Fprintf(conn, "POST %s?id=1 HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n", ledgerPath)
+	must(t, err)
+	go func() { // fast enough for the limit on slow bodies, and slow enough for the size limit
+		for err := error(nil); err == nil; time.Sleep(time.Second) {
+			_, err = fmt.Fprintf(conn, "1000\r\n%4096s\r\n", "")
+		}
+	}()
+	front.wantOutput(true, "", "cluster", "drain", "--undo")
+	awaitOwners(front, home)
+	send(oneShot, "POST", home.operator+"/api/cluster/drain")
+	awaitOwners(front)
 }
