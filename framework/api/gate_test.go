@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/lease"
 )
 
-func newTestGate(s Serving) *Gate {
+func newTestGate(t *testing.T, s Serving) *Gate {
 	log := slog.New(slog.DiscardHandler)
 	return NewGate(log, "b", "station.example.com", s, lease.NewCandidate("b", time.Second, t.TempDir(), log))
 }
@@ -38,7 +38,7 @@ func TestClosedGate(t *testing.T) {
 		{true, "GET", "http://10.0.0.5/health/summary", 503, `"code":"no_lease"`},
 		{true, "GET", "http://shop.example.com/health", 503, `"code":"no_lease"`},
 	} {
-		gate := newTestGate(Serving{ObjectsOnly: c.public})
+		gate := newTestGate(t, Serving{ObjectsOnly: c.public})
 		gate.Open(http.NotFoundHandler(), func() bool { return false })
 		w := httptest.NewRecorder()
 		gate.ServeHTTP(w, httptest.NewRequest(c.method, c.url, nil))
@@ -56,7 +56,7 @@ func TestGateWithholdsResponsesAfterTheLease(t *testing.T) {
 	var valid bool
 	serve := func(h http.HandlerFunc) (w *httptest.ResponseRecorder, aborted any) {
 		defer func() { aborted = recover() }()
-		gate := newTestGate(Serving{})
+		gate := newTestGate(t, Serving{})
 		valid, w = true, httptest.NewRecorder()
 		gate.Open(h, func() bool { return valid })
 		gate.ServeHTTP(w, httptest.NewRequest("GET", "http://localhost/objects/counter", nil))

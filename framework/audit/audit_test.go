@@ -247,25 +247,36 @@ func TestReadCluster(t *testing.T) {
 	})
 }
 
-// TestPagingAfterTakeover reads a trail on shared storage, which contains the entries of a station that is no longer active.
-func TestPagingAfterTakeover(t *testing.T) {
-	m := newTable()
-	a, _ := open(t, m, "a")
-	a.Record(edit("0"))
-	a.Record(edit("1"))
-	follow := Reader{Local: a, Cluster: cluster{"a": a}}.Read(t.Context(), Query{Limit: 1}).Follow
-	b, _ := open(t, m, "b")
-	b.Record(edit("2"))
-	r := Reader{Local: b, Cluster: cluster{"b": b}}
+func (*table) Object() id.Object { return "station.audit" }
+
+// TestSharedTrail moves a shared trail from a to b and back. A cursor must be valid on both, and a repeated batch must be stored once.
+func TestSharedTrail(t *testing.T) {
+	m, log := newTable(), slog.New(slog.DiscardHandler)
+	start := func(station id.Station) Reader {
+		shared := NewShared(m, nil, log)
+		trail := New(shared, station, log)
+		t.Cleanup(trail.Close)
+		return Reader{Local: trail, Cluster: cluster{}, Shared: shared}
+	}
+	a, b := start("a"), start("b")
+	a.Local.Record(edit("0"))
+	a.Local.Record(edit("1"))
+	first := a.Read(t.Context(), Query{Limit: 1})
+	a.Shared.Vacate(func(id.Object) bool { return true })
+
+	b.Local.Record(edit("2"))
+	if err := b.Shared.append(t.Context(), m.Object(), []*Entry{&first.Entries[0]}); err != nil {
+		t.Fatal(err)
+	}
+	if got := targets(b.Read(t.Context(), Query{Oldest: true, Limit: 9, Cursor: first.Follow}).Entries); got != "2" {
+		t.Errorf("following on b with a's cursor returned %q, want 2", got)
+	}
 	got, q := "", Query{Limit: 1}
 	for range 3 {
-		page := r.Read(t.Context(), q)
+		page := a.Read(t.Context(), q)
 		got, q.Cursor = got+targets(page.Entries), page.Next
 	}
 	if got != "210" {
-		t.Errorf("got the entries %s, want 210", got)
-	}
-	if got := targets(r.Read(t.Context(), Query{Oldest: true, Limit: 9, Cursor: follow}).Entries); got != "2" {
-		t.Errorf("following with the first station's cursor returned %q, want 2", got)
+		t.Errorf("back on a: got the entries %s, want 210", got)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/dbbasic/station/framework/internal/athome"
-	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -17,10 +16,16 @@ import (
 // sharedName takes the place of a station's ID in the cursors of a shared trail.
 const sharedName = "shared"
 
+// SharedTable is a Table that is stored in an object, and so has a home.
+type SharedTable interface {
+	Table
+	Object() id.Object
+}
+
 // Shared is the single trail of the stations on shared storage, which outlives each of them. The home of its table numbers and stores all
 // entries. Shared is the Table of each station's own Trail, which then only batches and retries that station's entries.
 type Shared struct {
-	table  *reserved.Table
+	table  SharedTable
 	log    *slog.Logger
 	append athome.Action[[]*Entry]
 	read   athome.Func[Query, part]
@@ -30,7 +35,7 @@ type Shared struct {
 }
 
 // NewShared returns the trail that is stored in table.
-func NewShared(table *reserved.Table, homes athome.Homes, log *slog.Logger) *Shared {
+func NewShared(table SharedTable, homes athome.Homes, log *slog.Logger) *Shared {
 	s := &Shared{table: table, log: log}
 	s.append = athome.RegisterAction(homes, "/audit/append", s.appendHere)
 	s.read = athome.RegisterFunc(homes, "/audit/read", s.readHere)
