@@ -40,7 +40,10 @@ func (x objectHandler) markFailedInstance(ctx context.Context, object id.Object,
 	}
 	s, err := x.Instances.Status(ctx, object.Script())
 	refusal, failed := s.Upgrade.FailureOf(object)
-	if err != nil || !failed || !s.Failing {
+	if err != nil || !failed {
+		return err
+	}
+	if failing, err := x.Instances.Failing(ctx, object.Script()); !failing {
 		return err
 	}
 	current, err := x.Migrations.Status(ctx, refusal.Object, names) // the instance may have been repaired since
