@@ -50,7 +50,12 @@ func (x dispatcher) receiveMessage() error {
 	if err != nil {
 		return model.ErrListenerClosed
 	}
-	if home := x.Cluster.Elsewhere(object); home != "" {
+	home, done, err := x.findHome(object)
+	if err != nil {
+		return err
+	}
+	defer done()
+	if home != "" {
 		return x.forward(x.r.Context(), x.Cluster, home, object)
 	}
 	found := x.Kernel.Listeners(object, listenerID)

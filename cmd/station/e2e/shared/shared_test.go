@@ -219,3 +219,17 @@ func TestSlowClientDoesNotBlockAHandover(t *testing.T) {
 	send(oneShot, "POST", home.operator+"/api/cluster/drain")
 	awaitOwners(front)
 }
+
+// TestSocketAcrossAHandover checks that an open WebSocket does not keep its object from moving, and is told to reconnect.
+func TestSocketAcrossAHandover(t *testing.T) {
+	t.Parallel()
+	front, home := drainedPair(t, "", "room.lua", `
+		function GET() return events.subscribe("chat", { started = true }, { message = "said" }) end
+		function said() return { count = state.incr("count") } end`)
+	socket := stationtest.Connect(t, front.operator+"/objects/room").Want("started").Send("{}").Want(`"count":1`)
+	front.wantOutput(true, "", "cluster", "drain", "--undo")
+	awaitOwners(front, home)
+	home.wantOutput(true, "can be stopped safely", "cluster", "drain")
+	socket.Want("closed 1012")
+	stationtest.Connect(t, home.operator+"/objects/room").Want("started").Send("{}").Want(`"count":2`)
+}
