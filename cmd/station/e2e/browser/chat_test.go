@@ -128,12 +128,7 @@ func TestChatInTwoBrowsers(t *testing.T) {
 // TestChatSurvivesFailover checks that the chat keeps working through a forwarding station while the room's home changes.
 func TestChatSurvivesFailover(t *testing.T) {
 	t.Parallel()
-	for kind, start := range map[string]func(*testing.T, int, ...string) *stationtest.Cluster{"raft": stationtest.NewCluster} {
-		t.Run(kind, func(t *testing.T) { checkChatFailover(t, start(t, 3)) })
-	}
-}
-
-func checkChatFailover(t *testing.T, c *stationtest.Cluster) {
+	c := stationtest.NewCluster(t, 3)
 	front, first, second := c.Members[0], c.Members[1], c.Members[2]
 	ada, bob := newVisitor(t), newVisitor(t)
 	deployChat(t, t.TempDir(), front.URL)
