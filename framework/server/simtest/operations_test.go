@@ -183,7 +183,7 @@ func (r *run) serveNewest(serving uint64) uint64 {
 	var p kernel.Program = &program{release: next}
 	if r.lives != nil {
 		p = r.lives.program
-		r.instances.Serve(object, p)
+		r.instances.Serve(object, kernel.Source{Version: version, Program: p})
 	}
 	r.dispatch.Serve(object, kernel.Source{Version: version, Program: p})
 	return version
