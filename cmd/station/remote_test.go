@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -34,7 +35,7 @@ func (s *denyingStation) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *denyingStation) take() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := strings.Join(s.received, ",")
+	all := strings.Join(slices.Compact(s.received), ",") // a command may send several requests
 	if len(s.received) > 0 && all == "" {
 		all = "no token"
 	}
