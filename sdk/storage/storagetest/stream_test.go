@@ -18,7 +18,7 @@ import (
 func TestPluginExitsMidStream(t *testing.T) {
 	s := newSubject(t, t, maker(NewMemory()))
 	s.must(s.make("a", 1, withFiles(s.put("f", s.upload(strings.Repeat("x", 20<<20))))))
-	impl := &watched{Storage: s.Storage, wrote: make(chan error, 1)}
+	impl := &watched{Storage: s.Storage, began: make(chan struct{}), wrote: make(chan error, 1)}
 	client, disconnect := connect(t, impl)
 	_, r, err := client.ReadFile(t.Context(), "a", "f", 0)
 	if err != nil {
@@ -31,6 +31,7 @@ func TestPluginExitsMidStream(t *testing.T) {
 	_, err = client.WriteFile(t.Context(), "a", readerFunc(func(b []byte) (int, error) {
 		sent += len(b)
 		if sent > 1<<20 {
+			<-impl.began
 			disconnect()
 		}
 		return len(b), nil
@@ -51,7 +52,7 @@ func TestPluginExitsMidStream(t *testing.T) {
 func TestCallerCancelsMidStream(t *testing.T) {
 	s := newSubject(t, t, maker(NewMemory()))
 	s.must(s.make("a", 1, withFiles(s.put("f", s.upload(strings.Repeat("x", 20<<20))))))
-	impl := &watched{Storage: s.Storage, wrote: make(chan error, 1), closed: make(chan struct{})}
+	impl := &watched{Storage: s.Storage, began: make(chan struct{}), wrote: make(chan error, 1), closed: make(chan struct{})}
 	client := Connect(t, impl)
 	ctx, cancel := context.WithCancel(t.Context())
 	_, r, err := client.ReadFile(ctx, "a", "f", 0)
@@ -62,6 +63,7 @@ func TestCallerCancelsMidStream(t *testing.T) {
 	_, err = client.WriteFile(ctx, "a", readerFunc(func(b []byte) (int, error) {
 		n++
 		if n == 3 {
+			<-impl.began // an earlier cancellation would never reach WriteFile
 			cancel()
 			return 0, ctx.Err()
 		}
@@ -86,11 +88,13 @@ func TestCallerCancelsMidStream(t *testing.T) {
 // watched reports how the plugin's side of a stream ended.
 type watched struct {
 	storage.Storage
+	began  chan struct{} // closed when WriteFile is called
 	wrote  chan error
 	closed chan struct{}
 }
 
 func (w *watched) WriteFile(ctx context.Context, o id.Object, r io.Reader) (storage.Upload, error) {
+	close(w.began)
 	u, err := w.Storage.WriteFile(ctx, o, r)
 	w.wrote <- err
 	return u, err
