@@ -19,7 +19,8 @@ type content struct {
 // base is what an object's file and its stored code contained when they last matched.
 type base struct {
 	content
-	Version uint64 `json:"version"`
+	Version uint64  `json:"version"`
+	Pushing content `json:"pushing,omitzero"` // an edit that was about to be stored; it is the true base if storage has it
 }
 
 // bases stores the base of each object. Changes are buffered, so that many files need only one commit. If a crash loses a change, the file

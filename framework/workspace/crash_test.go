@@ -11,9 +11,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// rejectBases fails the commits to the workspace's table, as if the station had crashed just before them.
+// rejectBases fails the commits that record a new base, as if the station had crashed just before them.
 var rejectBases = new(hook(func(batch []storage.Commit) error {
-	if slices.ContainsFunc(batch, func(c storage.Commit) bool { return strings.HasSuffix(string(c.Object), "workspace") }) {
+	if slices.ContainsFunc(batch, func(c storage.Commit) bool {
+		return strings.HasSuffix(string(c.Object), "workspace") && !strings.Contains(string(c.State[0].Value), "pushing")
+	}) {
 		return errs.New(errs.Invalid, "", "The station has crashed.")
 	}
 	return nil
@@ -49,6 +51,20 @@ func TestKilledBeforeTheBase(t *testing.T) {
 			b.WantFile("a.lua", returns("one"))
 			b.Expect("a", "one")
 		})
+	}
+}
+
+func TestEditAfterALostBase(t *testing.T) {
+	for _, next := range []string{"one", "three"} {
+		b := newWorkspace(t, "a.lua", returns("one"))
+		b.Before.Store(rejectBases)
+		b.Save("a.lua", returns("two"))
+		b.Expect("a", "two")
+		b.Crash()
+		b.Before.Store(nil)
+		b.Write("a.lua", returns(next))
+		b.Boot()
+		b.WantServed("a", next)
 	}
 }
 

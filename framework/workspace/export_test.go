@@ -24,6 +24,6 @@ func (w *Workspace) IsSettled(path string) bool {
 
 // StoreBase records that a file once matched a version, which need not exist.
 func (w *Workspace) StoreBase(ctx context.Context, object id.Object, path, text string, version uint64) error {
-	w.bases.set(object, base{content{path, storage.Hash([]byte(text))}, version})
+	w.bases.set(object, base{content: content{path, storage.Hash([]byte(text))}, Version: version})
 	return w.bases.save(ctx)
 }

@@ -75,6 +75,10 @@ func (c *comparison) run(ctx context.Context, d direction) (err error) {
 		return c.unreadable(ctx, err)
 	}
 	file, stored := content{c.file.Path, c.file.Hash}, content{c.head.Path, c.head.Hash}
+	if stored.Hash != "" && stored == c.base.Pushing {
+		c.base = base{content: stored, Version: c.head.Version}
+		c.w.bases.set(c.object, c.base)
+	}
 	superseded := c.head.FileError.Superseded && c.head.FileError.Hash == file.Hash
 	switch {
 	case c.head.Unreadable != nil:
@@ -125,8 +129,8 @@ func (c *comparison) unreadable(ctx context.Context, why error) error {
 
 // match records that the file holds the stored code, or that neither exists.
 func (c *comparison) match(ctx context.Context) error {
-	now, was := base{content{c.head.Path, c.head.Hash}, c.head.Version}, c.head.FileError
-	if now.content != c.base.content || now.Version < c.base.Version {
+	now, was := base{content: content{c.head.Path, c.head.Hash}, Version: c.head.Version}, c.head.FileError
+	if now.content != c.base.content || now.Version < c.base.Version || c.base.Pushing.Hash != "" {
 		c.w.bases.set(c.object, now)
 	}
 	switch {
@@ -155,6 +159,13 @@ func (c *comparison) edit() sources.Edit {
 func (c *comparison) push(ctx context.Context) error {
 	if scriptpath.IsScript(c.path) {
 		c.w.SaveShared(ctx, c.file.Shared)
+	}
+	if c.base.Hash != "" && c.file.Hash != "" { // new files are exempt, because a first start would need twice as many commits
+		c.base.Pushing = content{c.file.Path, c.file.Hash}
+		c.w.bases.set(c.object, c.base)
+		if err := c.w.bases.save(ctx); err != nil {
+			return err
+		}
 	}
 	edit := c.edit()
 	edit.Message = "Read from " + c.path + c.changedFiles()

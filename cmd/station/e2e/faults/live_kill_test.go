@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -41,14 +40,7 @@ func TestKilledWhileSaving(t *testing.T) {
 		s.Kill()
 	}
 	s.start()
-	stationtest.Until(t, fmt.Sprintf("save %d is live", n), func() bool {
-		// If the file changed again and the kill came before the base of the previous save was stored, the author must save it once more.
-		if strings.Contains(s.Logs.String(), "script is in conflict") {
-			inFile, _ := s.fileVersion()
-			s.put(inFile)
-		}
-		return s.respondsWith(n)
-	})
+	stationtest.Until(t, fmt.Sprintf("save %d is live", n), func() bool { return s.respondsWith(n) })
 	s.Shutdown()
 	all := s.versions()
 	t.Logf("%d saves became %d versions", n+1, len(all))
