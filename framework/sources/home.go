@@ -71,13 +71,30 @@ func (o *Manager) CatchUp(ctx context.Context) error {
 	if err := o.Registry.Sync(ctx); err != nil {
 		return err
 	}
+	o.awaitSources(ctx)
+	return nil
+}
+
+// Refresh is like CatchUp, but waits for the sources only once for each revision of the registry. It is cheap enough to call for every
+// request.
+func (o *Manager) Refresh(ctx context.Context) error {
+	if err := o.Registry.Sync(ctx); err != nil {
+		return err
+	}
+	if revision := o.Registry.Revision(); revision != o.refreshed.Load() {
+		o.awaitSources(context.WithoutCancel(ctx))
+		o.refreshed.Store(revision)
+	}
+	return nil
+}
+
+func (o *Manager) awaitSources(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, missedTime)
 	defer cancel()
 	for _, s := range o.Registry.Sources() {
 		for o.Behind(s.Object) && timeutil.Sleep(ctx, followPause) {
 		}
 	}
-	return nil
 }
 
 // importAtHome implements Import and Restore. how is nil for an import.

@@ -183,6 +183,19 @@ func TestImportThroughAnotherStation(t *testing.T) {
 	}
 }
 
+// TestReadYourWritesAcrossStations sends consecutive requests to different stations, as a load balancer does.
+func TestReadYourWritesAcrossStations(t *testing.T) {
+	t.Parallel()
+	front, home := drainedPair(t, "")
+	for i := range 10 {
+		name := fmt.Sprint("reader", i)
+		home.wantOutput(true, "", "token", "create", name, "--can", "read")
+		if r := send(oneShot, "GET", front.operator+"/api/tokens"); !strings.Contains(r.Body, name) {
+			t.Fatalf("the other station does not list the token %s: %s", name, r)
+		}
+	}
+}
+
 func TestScheduledBackupRunsOnce(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()
