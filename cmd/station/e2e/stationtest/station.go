@@ -101,6 +101,7 @@ func Spawn(cmd *exec.Cmd) (r *Process, ready chan string, err error) {
 	r = &Process{Cmd: cmd, Done: make(chan struct{}), Logs: &LockedBuffer{}}
 	cmd.Stderr = r.Logs
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	endWithTest(cmd.SysProcAttr)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, nil, err

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package stationtest
+
+import "syscall"
+
+// endWithTest does nothing on this system.
+func endWithTest(*syscall.SysProcAttr) {}
