@@ -32,8 +32,7 @@ function DELETE() return { count = #files.list() } end`
 func (s *station) publish(t *testing.T, number uint64, text string) {
 	t.Helper()
 	v := storage.Version{Number: number, Time: time.Now(), Hash: storage.Hash([]byte(text)), Text: []byte(text)}
-	p := kernel.Publication{Object: "c", Version: v}
-	if err := s.Publish(t.Context(), p); err != nil {
+	if err := s.Publish(t.Context(), "c", v); err != nil {
 		t.Fatalf("version %d: %v", number, err)
 	}
 	s.Serve("c", kernel.Source{Version: v.Number, Program: compile(t, text)})
@@ -178,7 +177,7 @@ func TestDrop(t *testing.T) {
 	for n := range 100 {
 		name := id.Object(fmt.Sprint("gone", n))
 		v := storage.Version{Number: 1, Time: time.Now(), Hash: storage.Hash(text), Text: text}
-		err := s.Publish(t.Context(), kernel.Publication{Object: name, Version: v})
+		err := s.Publish(t.Context(), name, v)
 		s.Serve(name, kernel.Source{Version: v.Number, Program: compile(t, statefulScript)})
 		if err == nil {
 			err = s.Delete(t.Context(), name)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -93,7 +94,7 @@ type InstanceFailure struct {
 func (d *Dispatcher) LogFailure(ctx context.Context, script id.Object, f InstanceFailure) error {
 	return d.runInternal(ctx, script, func(_ context.Context, o *object) (*pending, error) {
 		if !o.isOpen() {
-			return nil, errMoving(o.id)
+			return nil, model.MovingError(o.id)
 		}
 		tx := &transaction{o: o, requestID: f.RequestID, source: f.Version}
 		if err := cmp.Or(o.checkService(), tx.append(storage.Error, f.Message, f.Fields)); err != nil {

@@ -196,8 +196,8 @@ func (d *Dispatcher) Exists(ctx context.Context, name id.Object) (bool, error) {
 			return instance.Exists(info), nil
 		}
 	}
-	page, err := d.Directory.Objects(ctx, storage.ObjectsQuery{Prefix: string(name), Limit: 1}) // an exact match sorts first
-	return len(page) > 0 && page[0].Object == name && instance.Exists(page[0]), err
+	info, err := storage.FindObject(ctx, d.Directory.Objects, name)
+	return instance.Exists(info), err
 }
 
 // Exists implements model.Object.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -21,24 +22,19 @@ const (
 )
 
 // errUnstarted rejects a task for an object that has not been opened yet.
-var errUnstarted = errs.New(errs.Unavailable, "object_moving",
+var errUnstarted = errs.New(errs.Unavailable, model.ObjectMoving,
 	"This station is still taking over the object. Nothing was changed. Try again shortly.")
-
-func errMoving(name id.Object) error {
-	return errs.New(errs.Unavailable, "object_moving",
-		"The object %q is moving to another station. Nothing was changed. Try again shortly.", name)
-}
 
 // isMoving reports whether a call was rejected because another station runs the object, or soon will. The call is
 // counted in that station's stats.
-func isMoving(err error) bool { return err != nil && errs.From(err).CodeOf() == "object_moving" }
+func isMoving(err error) bool { return err != nil && errs.From(err).CodeOf() == model.ObjectMoving }
 
 // errNotOpen returns the error for a task that the object's serviceState rejects. The caller holds o.mu.
 func (o *object) errNotOpen() error {
 	if o.state == stateUnstarted {
 		return errUnstarted
 	}
-	return errMoving(o.id)
+	return model.MovingError(o.id)
 }
 
 // awaitOpen opens an object that rejected a task with errUnstarted. If awaitOpen returns nil, the task can be enqueued again.
@@ -48,7 +44,7 @@ func (o *object) awaitOpen(t *task, refused error) error {
 	}
 	if o.d.Peers != nil {
 		if home := o.d.Peers.Home(o.id); home != "" && home != o.d.Station {
-			return errMoving(o.id)
+			return model.MovingError(o.id)
 		}
 	}
 	// StartEpoch needs the object's state. Load the state in a separate task first, so that the time spent loading does not count toward
@@ -122,7 +118,7 @@ func (o *object) refuseWriters() {
 	})
 	o.mu.Unlock()
 	for _, t := range refused {
-		t.err = errMoving(o.id)
+		t.err = model.MovingError(o.id)
 		t.unlink()
 		close(t.ended)
 	}

@@ -64,7 +64,7 @@ func (o *object) enter(t *task) bool {
 // doAway is do for an object whose home is another station. A task that only reads gets a temporary copy from storage.
 func (o *object) doAway(t *task) (err error) {
 	if !t.readOnly {
-		return errMoving(o.id)
+		return model.MovingError(o.id)
 	}
 	away := &object{d: o.d, id: o.id, source: o.currentSource()}
 	away.live, err = away.read(t.ctx)
@@ -133,9 +133,5 @@ func (d *Dispatcher) storedInfo(ctx context.Context, name id.Object) (storage.Ob
 			return info, nil
 		}
 	}
-	page, err := d.Store.Objects(ctx, storage.ObjectsQuery{Prefix: string(name), Limit: 1}) // an exact match sorts first
-	if len(page) == 0 || page[0].Object != name {
-		return storage.ObjectInfo{Object: name}, err
-	}
-	return page[0], err
+	return storage.FindObject(ctx, d.Store.Objects, name)
 }

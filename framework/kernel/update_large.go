@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -53,7 +54,7 @@ func (tx *transaction) finishLarge(failure error) (*pending, error) {
 	case stale: // despite the lock, so storage has failed or the object was deleted
 		return o.latest, errUnstoredState(nil)
 	case !o.isOpen():
-		return o.latest, errMoving(o.id)
+		return o.latest, model.MovingError(o.id)
 	}
 	tx.detached = nil
 	tx.postdateEntries()

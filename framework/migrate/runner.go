@@ -375,5 +375,5 @@ func (r *Runner) settle(w *worker, name string, err error) (pause time.Duration,
 // to retry such an error, because the kernel calls Wake or Await when either condition changes.
 func cannotRunHere(err error) bool {
 	e := errs.From(err)
-	return e.Kind == errs.NotFound || e.Kind == errs.Source || e.Code == "object_moving" || e.Code == model.OutOfService
+	return e.Kind == errs.NotFound || e.Kind == errs.Source || e.Code == model.ObjectMoving || e.Code == model.OutOfService
 }

@@ -33,13 +33,9 @@ func (f *instanceScan) scan(ctx context.Context, a *Admin, end time.Time) error 
 		if time.Now().After(end) {
 			return nil
 		}
-		page, err := a.Store.Objects(ctx, storage.ObjectsQuery{Prefix: string(object), Limit: 1})
+		info, err := storage.FindObject(ctx, a.Store.Objects, object)
 		if err != nil {
 			return err
-		}
-		info := storage.ObjectInfo{Object: object}
-		if len(page) > 0 && page[0].Object == object {
-			info = page[0]
 		}
 		if err := f.check(ctx, a, &info); err != nil {
 			return err

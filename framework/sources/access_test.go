@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
@@ -50,11 +49,8 @@ func TestInvalidAccess(t *testing.T) {
 func TestAccessOfOlderVersions(t *testing.T) {
 	old := "object = { access = 'staff only' }\n" + returns("old")
 	b := newWorkspace(t)
-	err := b.Kernel.Publish(t.Context(), kernel.Publication{
-		Object: "a",
-		Version: storage.Version{
-			Number: 1, Path: "a.lua", Time: time.Now().UTC(), Author: "station", Hash: storage.Hash([]byte(old)), Text: []byte(old),
-		},
+	err := b.Kernel.Publish(t.Context(), "a", storage.Version{
+		Number: 1, Path: "a.lua", Time: time.Now().UTC(), Author: "station", Hash: storage.Hash([]byte(old)), Text: []byte(old),
 	})
 	b.Must(err)
 	b.Crash()

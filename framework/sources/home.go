@@ -6,7 +6,6 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/timeutil"
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -25,7 +24,7 @@ type homeChange struct {
 func (o *Manager) changeHere(ctx context.Context, object id.Object, c homeChange) error {
 	switch {
 	case c.Version != nil:
-		return o.Kernel.Publish(ctx, kernel.Publication{Object: object, Version: *c.Version})
+		return o.Kernel.Publish(ctx, object, *c.Version)
 	case c.Incarnation > 0:
 		return o.Kernel.DeleteBefore(ctx, object, c.Incarnation)
 	case c.Entry != nil:

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/workspace/workspacetest"
@@ -228,9 +227,9 @@ func TestUnreadableFileError(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
 	b.Settle()
 	text := []byte(broken)
-	b.Must(b.Kernel.Publish(t.Context(), kernel.Publication{Object: "none", Version: storage.Version{
+	b.Must(b.Kernel.Publish(t.Context(), "none", storage.Version{
 		Number: 1, Time: time.Now().UTC().Truncate(time.Microsecond), Author: "someone", Hash: storage.Hash(text), Text: text,
-	}}))
+	}))
 	b.Crash()
 	for _, name := range []string{"a.lua", "lib/m.lua", "none.lua"} {
 		b.Must(errors.Join(os.RemoveAll(b.Path(name)), os.Symlink(b.Dir, b.Path(name))))

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/workspace/scriptdir"
@@ -477,9 +476,9 @@ func TestImported(t *testing.T) {
 		if object == "lua" {
 			path = "lua.lua"
 		}
-		b.Must(b.Kernel.Publish(ctx, kernel.Publication{Object: object, Version: storage.Version{
+		b.Must(b.Kernel.Publish(ctx, object, storage.Version{
 			Number: 1, Path: path, Time: time.Now(), Hash: storage.Hash([]byte(text)), Text: []byte(text),
-		}}))
+		}))
 	}
 	for range 2 {
 		b.Restart()

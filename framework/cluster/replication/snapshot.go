@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/kernelside"
@@ -76,7 +77,7 @@ func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, las
 	defer unlock()
 	now := c.objectState(object)
 	if epoch < now.yielded {
-		return c.moved(object)
+		return model.MovingError(object)
 	}
 	position := lineage.Position(last.Position)
 	download := lineage.Replica{Position: position, Sessions: lineage.ParseSessions(last.Sessions, position)}

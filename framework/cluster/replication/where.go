@@ -6,6 +6,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -39,14 +40,14 @@ func (c *Replicator) AwaitReplica(ctx context.Context, object id.Object) error {
 	}
 	own := c.objectState(object)
 	if !own.open {
-		return errs.New(errs.Unavailable, "object_moving", "The object %q is moving to another station.", object)
+		return model.MovingError(object)
 	}
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
 		timeutil.Sleep(ctx, batchInterval)                             // commits wait about this long in the queues
 		if l, _ := c.Registry.Ownership(object); l.Epoch > own.epoch { // the peers no longer accept this station's commits
-			return c.moved(object)
+			return model.MovingError(object)
 		}
 		for station, at := range c.Positions(ctx, object) {
 			if station != c.Station && at.Session == own.at.Session && at.Position >= own.at.Position {

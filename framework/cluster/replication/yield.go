@@ -12,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -75,7 +76,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case now.Home != l.Home || now.Epoch != l.Epoch:
-			return nil, c.moved(object)
+			return nil, model.MovingError(object)
 		}
 	}
 }
@@ -159,7 +160,7 @@ func (c *Replicator) yieldOne(ctx context.Context, object id.Object, epoch uint6
 	if epoch == 0 || epoch < o.yielded || !o.open {
 		defer c.mu.Unlock()
 		if epoch > 0 && epoch < o.yielded {
-			return lineage.CommitID{}, c.moved(object)
+			return lineage.CommitID{}, model.MovingError(object)
 		}
 		o.yielded = max(o.yielded, epoch)
 		return o.at, nil
