@@ -62,12 +62,11 @@ func (x dispatcher) receiveMessage() error {
 	if len(found) != 1 || subtle.ConstantTimeCompare([]byte(secret), []byte(socketSecret(object, found[0]))) != 1 {
 		return model.ErrListenerClosed
 	}
-	query, err := parseFields(x.r.URL.RawQuery, "query")
+	calls := invoker{}.bind(x.exchange, x.components)
+	c, err := calls.listenerCall(object, model.SocketMethod, found[0])
 	if err != nil {
 		return err
 	}
-	calls := invoker{}.bind(x.exchange, x.components)
-	c := model.ListenerCall(calls.newCall(object, query), model.SocketMethod, found[0], nil)
 	if err := x.readContent(&c, c.Type); err != nil {
 		return err
 	}
@@ -81,43 +80,58 @@ func (x dispatcher) receiveMessage() error {
 	return nil
 }
 
-// unsubscribe ends the subscription of the call c, and returns once its close function has run.
-func (x dispatcher) unsubscribe(c model.Call) {
-	c.Listener.Depart(func() { x.callClose(model.ListenerCall(c, model.CloseMethod, c.Listener, nil)) })
+// listenerCall returns a call to one of a listener's functions, without its body. It parses the request again, because a stream must not
+// keep the call that opened it: the parsed fields can take many times the memory that the transport has charged for them.
+func (x invoker) listenerCall(object id.Object, method string, from *events.Listener) (model.Call, error) {
+	query, err := parseFields(x.r.URL.RawQuery, "query")
+	return model.ListenerCall(x.newCall(object, query), method, from, nil), err
+}
+
+// unsubscribe ends a subscription, and returns once its close function has run.
+func (x dispatcher) unsubscribe(object id.Object, l *events.Listener) {
+	l.Depart(func() {
+		if err := x.callClose(object, l); err != nil {
+			x.log.Warn("cannot call the close function of a listener", "object", object, "error", err)
+		}
+	})
 }
 
 // endStream is like unsubscribe, but does not wait, so that the client can reconnect. The listener counts toward the limits until
 // its close function has run, which bounds the backlog. An expired listener makes room for its successor instead, and lingers.
-func (x dispatcher) endStream(c model.Call, expired bool, release func()) {
+func (x dispatcher) endStream(object id.Object, l *events.Listener, expired bool, release func()) {
 	switch {
 	case expired:
 		release()
-		time.AfterFunc(events.Linger, func() { x.unsubscribe(c) })
-	case c.Listener.OnClose == "":
-		c.Listener.Close()
+		time.AfterFunc(events.Linger, func() { x.unsubscribe(object, l) })
+	case l.OnClose == "":
+		l.Close()
 		release()
 	default:
 		go func() {
 			defer release()
-			x.unsubscribe(c)
+			x.unsubscribe(object, l)
 		}()
 	}
 }
 
 // callClose calls a close function, unless the object has stopped running on this station. The request may have ended.
-func (x dispatcher) callClose(c model.Call) {
+func (x dispatcher) callClose(object id.Object, l *events.Listener) error {
+	c, err := invoker{}.bind(x.exchange, x.components).listenerCall(object, model.CloseMethod, l)
+	if err != nil {
+		return err
+	}
 	c.RequestID = id.NewRequest()
 	ctx, cancel := x.detached()
 	defer cancel()
-	for attempt := 1; x.stopped.Err() == nil && x.Cluster.Elsewhere(c.Object) == ""; attempt++ {
+	for attempt := 1; x.stopped.Err() == nil && x.Cluster.Elsewhere(object) == ""; attempt++ {
 		_, err := x.runner.Invoke(ctx, c)
 		if !errs.Is(err, errs.Busy) && !errs.Is(err, errs.Unavailable) {
-			return // the kernel logs a script's failure
+			return nil // the kernel logs a script's failure
 		}
 		if attempt == closeAttempts {
-			x.log.Warn("cannot call the close function of a listener", "object", c.Object, "error", err)
-			return
+			return err
 		}
 		timeutil.Sleep(x.stopped, time.Second)
 	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -77,4 +78,26 @@ func TestSocketMessageRate(t *testing.T) {
 			t.Errorf("the messages and a request took %v, want 2s", took)
 		}
 	})
+}
+
+// TestStreamDropsItsCall checks that an open stream does not keep the parsed query, which is 16 times as large as this URL.
+func TestStreamDropsItsCall(t *testing.T) {
+	const streams = 50
+	s := open(t, "room.lua", socketScript)
+	url := "/objects/room?" + strings.Repeat("&a", maxFields)
+	liveHeap := func() int64 {
+		runtime.GC()
+		runtime.GC() // empties the pools
+		var stats runtime.MemStats
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	s.follow(t, url).want(event{name: "start", data: "null"})
+	before := liveHeap()
+	for range streams {
+		s.follow(t, url).want(event{name: "start", data: "null"})
+	}
+	if each := (liveHeap() - before) / streams; each > 8*int64(len(url)) {
+		t.Errorf("a stream holds %d bytes for a URL of %d", each, len(url))
+	}
 }
