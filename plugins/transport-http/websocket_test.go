@@ -2,10 +2,12 @@ package transporthttp
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,7 +30,7 @@ func (l pipeListener) Close() error { close(l); return nil }
 func (pipeListener) Addr() net.Addr { return &net.UnixAddr{} }
 
 // dialPipe opens a socket to a station that pings every 25 s and replies to every message. ended is closed when the stream ends.
-func dialPipe(t *testing.T, options websocket.DialOptions) (ws *websocket.Conn, ended chan struct{}) {
+func dialPipe(t *testing.T, options websocket.DialOptions, configure ...func(*handler)) (ws *websocket.Conn, ended chan struct{}) {
 	t.Helper()
 	ended, replies := make(chan struct{}), make(chan string, 1)
 	station := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -58,7 +60,12 @@ func dialPipe(t *testing.T, options websocket.DialOptions) (ws *websocket.Conn, 
 	})
 	ln, log := make(pipeListener, 1), slog.New(slog.DiscardHandler)
 	conns := limitConns(ln, 1)
-	server := newServer(log, &handler{log: log, station: station, stopping: t.Context(), counts: conns.counts})
+	conns.log = log
+	h := &handler{log: log, station: station, stopping: t.Context(), counts: conns.counts}
+	for _, f := range configure {
+		f(h)
+	}
+	server := newServer(log, h)
 	go server.Serve(conns) //nolint:errcheck // ends with Close
 	near, far := net.Pipe()
 	ln <- far
@@ -131,6 +138,49 @@ func TestSocketEmptyFragments(t *testing.T) {
 		}
 		if took := time.Since(began); err != nil || took < time.Second {
 			t.Errorf("the fragments took %v (%v), want them throttled", took, err)
+		}
+	})
+}
+
+// TestSocketAccessLog checks that a socket gets one entry, however many messages it carries.
+func TestSocketAccessLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		ws, _ := dialPipe(t, websocket.DialOptions{}, func(h *handler) {
+			h.log, h.accessLog = slog.New(slog.NewTextHandler(&log, nil)), true
+		})
+		sendErr := ws.Write(t.Context(), websocket.MessageText, []byte("{}"))
+		_, _, readErr := ws.Read(t.Context())
+		if err := errors.Join(sendErr, readErr, ws.Close(websocket.StatusNormalClosure, "")); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "status=101 bytes=2 ") {
+			t.Errorf("logged %q", got)
+		}
+	})
+}
+
+// TestSocketMemoryLimit checks that a message is refused if its buffer does not fit in the budget.
+func TestSocketMemoryLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c *conn
+		ws, _ := dialPipe(t, websocket.DialOptions{}, func(h *handler) {
+			station := h.station
+			h.station = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				c = connOf(r)
+				station.ServeHTTP(w, r)
+			})
+		})
+		synctest.Wait()
+		held := 0
+		for c.charge(bufferCost, refuseAt) == nil {
+			held += bufferCost
+		}
+		defer c.refund(held)
+		sendErr := ws.Write(t.Context(), websocket.MessageText, []byte("{}"))
+		if _, _, err := ws.Read(t.Context()); websocket.CloseStatus(err) != websocket.StatusTryAgainLater {
+			t.Errorf("got %v, %v; want the close code 1013", sendErr, err)
 		}
 	})
 }
