@@ -72,6 +72,8 @@ func (x dispatcher) receiveMessage() error {
 		return err
 	}
 	x.invoked = true
+	c.From.Calls.Lock()
+	defer c.From.Calls.Unlock()
 	ctx, cancel := x.detached()
 	defer cancel()
 	if _, err := calls.callObject(ctx, &c); err != nil {
@@ -81,20 +83,22 @@ func (x dispatcher) receiveMessage() error {
 	return nil
 }
 
-// unsubscribe ends the subscription of the call c, and returns once its close function has run.
+// unsubscribe ends the subscription of the call c, after any running message, and returns once its close function has run.
 func (x dispatcher) unsubscribe(c model.Call) {
+	c.Listener.Calls.Lock()
+	defer c.Listener.Calls.Unlock()
 	c.Listener.Depart(func() { x.callClose(model.ListenerCall(c, model.CloseMethod, c.Listener, nil)) })
 }
 
-// endStream is like unsubscribe, but does not wait, so that the client can reconnect. The listener counts toward the limits until
-// its close function has run, which bounds the backlog. An expired listener makes room for its successor instead, and lingers.
+// endStream is like unsubscribe, but does not wait for a close function, so that the client can reconnect. The listener counts toward the
+// limits until that function has run, which bounds the backlog. An expired listener makes room for its successor instead, and lingers.
 func (x dispatcher) endStream(c model.Call, expired bool, release func()) {
 	switch {
 	case expired:
 		release()
 		time.AfterFunc(events.Linger, func() { x.unsubscribe(c) })
 	case c.Listener.OnClose == "":
-		c.Listener.Close()
+		x.unsubscribe(c)
 		release()
 	default:
 		go func() {

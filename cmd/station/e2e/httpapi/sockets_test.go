@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coder/websocket"
 
@@ -36,6 +38,10 @@ function said(m, call)
   if m.delete then objects.delete(call.object) end
   if m.me then return call.listener.data .. " " .. calls .. " " .. (call.cookies.a or "none") .. " " .. #call.roles end
   if m.long then return ("x"):rep(70000) end
+  if m.join then return events.subscribe("other") end
+  if m.url then assert(http.fetch{ url = m.url, method = m.method, timeout = 10 }) end
+  if m.say then events.publish("all", m.say) end
+  if m.close then events.close(events.listeners("all")[2].id) end
   return m.echo, m.status
 end
 function left(_, call)
@@ -67,6 +73,7 @@ func TestWebSockets(t *testing.T) {
 		for message, want := range map[string]string{
 			"": "bad_json", "{": "bad_json", "[]": "JSON object", `{"status": 400}`: "call fail", `{"cookie": 1}`: "cannot set cookies",
 			`{"long": 1}`: "event_limit", `{"echo": "` + strings.Repeat("x", 64<<10-12) + `"}`: `xx"`,
+			`{"join": 1}`: "cannot return a subscription",
 		} {
 			ada.Send(message).Want(want)
 		}
@@ -156,6 +163,54 @@ func TestWebSockets(t *testing.T) {
 	last := join(t, "last", "ada")
 	s.Shutdown()
 	last.Want("closed 1012")
+}
+
+// TestSocketEndsDuringMessage checks that a slow message never takes effect after its socket's close function.
+func TestSocketEndsDuringMessage(t *testing.T) {
+	gate := make(chan struct{})
+	slow := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		for range 2 { // the test learns of the request, and then allows the response
+			select {
+			case gate <- struct{}{}:
+			case <-r.Context().Done():
+			}
+		}
+	}))
+	t.Cleanup(slow.Close)
+	work := stationtest.WorkDirWith(t, "room", socketRoom)
+	settings := fmt.Sprintf("outgoing = [%q]\nlimits { call_time = \"60s\" }", slow.Listener.Addr())
+	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
+		t.Fatal(err)
+	}
+	s := stationtest.LaunchIn(t, work)
+	for i, c := range []struct {
+		method           string
+		kicked, finishes bool
+	}{{"GET", true, false}, {"POST", true, true}, {"GET", false, true}} {
+		room := fmt.Sprintf("%s/objects/room:%d?name=", s.URL, i)
+		bob := stationtest.Connect(t, room+"bob").Want("opened")
+		ada := stationtest.Connect(t, room+"ada").Want("opened")
+		ada.Send(fmt.Sprintf(`{"url": %q, "method": %q, "say": "late"}`, slow.URL, c.method))
+		select {
+		case <-gate:
+		case <-time.After(stationtest.Patience):
+			t.Fatal("the message did not send its request")
+		}
+		if c.kicked {
+			bob.Send(`{"close": 1, "echo": "kicked"}`).Want("kicked")
+		} else if err := ada.CloseNow(); err != nil {
+			t.Fatal(err)
+		}
+		for range 8 { // the station notices the disconnect when a write fails
+			bob.Send(`{"say": "meanwhile"}`).Want("meanwhile")
+		}
+		<-gate
+		if c.finishes {
+			bob.Want("late")
+		}
+		bob.Want(`{"left":"ada"}`)
+	}
+	s.Shutdown()
 }
 
 func TestSocketOutlivesEviction(t *testing.T) {

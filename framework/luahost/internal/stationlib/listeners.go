@@ -122,6 +122,10 @@ func (s *Session) RunListener(L *lua.LState) (reply []byte, err error) {
 		engine.Abort(L, errs.New(errs.Script, "",
 			"The function %s must return only a reply. To send an error, call fail.", c.From.OnMessage))
 	}
+	if t, ok := value.(*lua.LTable); ok && t.Metatable == subscriptionMeta {
+		engine.Abort(L, errs.New(errs.Script, "",
+			"The function %s cannot return a subscription. To change its topics, the client must reconnect.", c.From.OnMessage))
+	}
 	if value != lua.LNil {
 		reply = s.eventData(L, value, "the reply of "+c.From.OnMessage)
 	}
