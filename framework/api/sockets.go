@@ -71,6 +71,8 @@ func (x dispatcher) receiveMessage() error {
 		return err
 	}
 	x.invoked = true
+	c.From.Calls.Lock()
+	defer c.From.Calls.Unlock()
 	ctx, cancel := x.detached()
 	defer cancel()
 	if _, err := calls.callObject(ctx, &c); err != nil {
@@ -87,8 +89,10 @@ func (x invoker) listenerCall(object id.Object, method string, from *events.List
 	return model.ListenerCall(x.newCall(object, query), method, from, nil), err
 }
 
-// unsubscribe ends a subscription, and returns once its close function has run.
+// unsubscribe ends a subscription, after any running message, and returns once its close function has run.
 func (x dispatcher) unsubscribe(object id.Object, l *events.Listener) {
+	l.Calls.Lock()
+	defer l.Calls.Unlock()
 	l.Depart(func() {
 		if err := x.callClose(object, l); err != nil {
 			x.log.Warn("cannot call the close function of a listener", "object", object, "error", err)
@@ -96,15 +100,15 @@ func (x dispatcher) unsubscribe(object id.Object, l *events.Listener) {
 	})
 }
 
-// endStream is like unsubscribe, but does not wait, so that the client can reconnect. The listener counts toward the limits until
-// its close function has run, which bounds the backlog. An expired listener makes room for its successor instead, and lingers.
+// endStream is like unsubscribe, but does not wait for a close function, so that the client can reconnect. The listener counts toward the
+// limits until that function has run, which bounds the backlog. An expired listener makes room for its successor instead, and lingers.
 func (x dispatcher) endStream(object id.Object, l *events.Listener, expired bool, release func()) {
 	switch {
 	case expired:
 		release()
 		time.AfterFunc(events.Linger, func() { x.unsubscribe(object, l) })
 	case l.OnClose == "":
-		l.Close()
+		x.unsubscribe(object, l)
 		release()
 	default:
 		go func() {
