@@ -15,12 +15,19 @@ local opening_hours = { -- 13.5 means 13:30
 object.schedules = { { cron = "0 18 * * *", tz = zone, run = "send_summary" } } -- every day at 18:00
 
 local login = require "login"
+local validate = require "station.validate"
 local page = embed "page.html"
 local bookings_page = embed "bookings.html"
 route("GET /site.css", embed "lib/site.css")
 
 local DAY = 24 * 3600
 local DATE, CLOCK = "%A, %B %-d", "%H:%M"
+local BOOKING = {
+  at = { type = "integer", message = "Please choose a time." },
+  name = { max = 100 },
+  phone = { max = 50, pattern = "%D*%d.*", message = "Please enter your phone number." },
+  email = { type = "email", optional = true },
+}
 
 -- Formats t in the salon's time zone. The default layout shows the date and time. Returns nil if t is nil.
 local function format_time(t, layout)
@@ -90,24 +97,18 @@ function GET(request)
 end
 
 function POST(request, call)
-  local at = tonumber(request.at)
-  local name = tostring(request.name or "")
-  local phone = tostring(request.phone or "")
-  local email = tostring(request.email or ""):lower():match("^[^%s@]+@[^%s@]+$")
-
+  local booking, _, problem = validate(request, BOOKING)
   local _, available = available_slots()
-  if #name + #phone + #(email or "") > 300 then
-    return render(request, "Your details are too long. Please shorten them.")
+  if not booking or not available[booking.at] then
+    return render(request, problem) -- render explains that the time is not available
   end
-  if not available[at] or not name:find("%S") or not phone:find("%d") then
-    return render(request, "Please enter your name and phone number.")
-  end
+  local at, email = booking.at, booking.email and booking.email:lower()
   local ip = call.ip or "unknown"
   if has_reached_limit("ip", ip) or (email and has_reached_limit("email", email)) then
     return render(request, "You already have ten upcoming appointments. Please call us to book more.")
   end
 
-  state.set("booking:" .. at, { at = at, name = name, phone = phone, email = email, ip = ip })
+  state.set("booking:" .. at, { at = at, name = booking.name, phone = booking.phone, email = email, ip = ip })
   if email then
     schedule.after(0, "notify_customer", { at = at }, { name = "notify " .. at })
   end

@@ -2,6 +2,8 @@
 object.instances = { max = 10000, expire = 7 * 86400 }
 object.access = "public"
 
+local validate = require "station.validate"
+
 local keep = 50 -- the number of messages that are stored and shown
 local max_users = 100
 
@@ -23,11 +25,9 @@ end
 
 -- Every connection starts with the stored messages and the users, and then receives each change.
 route("GET /events", function(request)
-  local name = request.name
-  if type(name) ~= "string" or not name:match("%S") or #name > 100 then
-    fail(422, "bad_name", "Please enter a short name.")
-  end
-  local present = users(name)
+  local user, _, problem = validate(request, { name = { max = 100 } })
+  if not user then fail(422, "bad_name", problem) end
+  local present = users(user.name)
   if #present > max_users then fail(409, "room_full", "This room is full.") end
   events.publish("room", { users = present })
 
@@ -36,20 +36,18 @@ route("GET /events", function(request)
     table.insert(messages, 1, row.value)
   end
   return events.subscribe("room", { messages = messages, keep = keep, users = present },
-    { data = { name = name }, message = "said", close = "left" })
+    { data = user, message = "said", close = "left" })
 end)
 
 function said(request, call)
-  local text = request.text
-  if type(text) ~= "string" or not text:match("%S") then
-    fail(422, "empty_message", "Please enter a message.")
-  elseif #text > 2000 then
-    fail(422, "long_message", "Your message is too long. Please shorten it.")
+  local input, _, problem = validate(request, { text = { max = 2000, label = "Your message" } })
+  if not input then
+    fail(422, "bad_message", problem)
   elseif state.incr("sent:" .. tostring(call.ip), 1, { ttl = 60 }) > 20 then
     fail(429, "too_many_messages", "You've sent too many messages. Please wait a minute.")
   end
 
-  local message = { number = state.incr("total"), name = call.listener.data.name, text = text }
+  local message = { number = state.incr("total"), name = call.listener.data.name, text = input.text }
   state.set(key(message.number), message)
   state.delete(key(message.number - keep))
   events.publish("room", message)

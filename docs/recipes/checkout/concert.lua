@@ -2,14 +2,16 @@
 object.instances = { max = 1000 }
 object.access = { GET = "public" }
 
+local validate = require "station.validate"
+
 -- Sets the number of seats, and the price of a seat in cents.
 function PUT(request)
-  local seats, price = tonumber(request.seats), tonumber(request.price)
-  if not seats or not price then
-    fail(422, "bad_concert", "The fields seats and price must be numbers.")
+  local concert, _, problem = validate(request, { seats = { type = "integer", min = 0 }, price = { type = "integer", min = 0 } })
+  if not concert then
+    fail(422, "bad_concert", problem)
   end
-  state.set("seats", seats)
-  state.set("price", price)
+  state.set("seats", concert.seats)
+  state.set("price", concert.price)
 end
 
 function GET()

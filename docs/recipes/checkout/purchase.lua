@@ -2,7 +2,10 @@
 object.instances = { max = 100000, index = "order" }
 object.access = { GET = "public", PUT = "public" }
 
+local validate = require "station.validate"
 local api_key = assert(env.secret("PAYMENT_KEY"))
+
+local ORDER = { concert = { max = 60, pattern = "%w[%w-]*" }, seats = { type = "integer", min = 1, max = 10 }, card = {} }
 
 local function set_status(status)
   local order = state.get("order")
@@ -18,15 +21,13 @@ end
 -- Starts the purchase. Repeating the request changes nothing.
 function PUT(request)
   if not state.get("order") then
-    local concert, seats, card = "concert:" .. tostring(request.concert), tonumber(request.seats), request.card
-    if not concert:match("^concert:%w[%w-]*$") or not objects.exists(concert) then
-      fail(404, "no_concert", "There is no such concert.")
-    elseif not seats or seats % 1 ~= 0 or seats < 1 or seats > 10 or type(card) ~= "string" or #card > 200 then
-      fail(422, "bad_order", "Choose 1 to 10 seats and a card.")
-    end
-    state.set("order", { concert = concert, seats = seats, status = "reserving" })
-    state.set("card", card)
-    objects.send(concert, "reserve", { seats = seats })
+    local input, _, problem = validate(request, ORDER)
+    if not input then fail(422, "bad_order", problem) end
+    local concert = "concert:" .. input.concert
+    if not objects.exists(concert) then fail(404, "no_concert", "There is no such concert.") end
+    state.set("order", { concert = concert, seats = input.seats, status = "reserving" })
+    state.set("card", input.card)
+    objects.send(concert, "reserve", { seats = input.seats })
   end
   return GET(), 202
 end

@@ -6,11 +6,19 @@ local login = require "login"
 login.address = "http://club.localhost:8001"
 login.send_emails = true
 
+local validate = require "station.validate"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 
 local IMPORT_BATCH = 500 -- members per job
 local INVOICE_BATCH, INVOICE_PAUSE = 50, 60 -- 50 emails every 60 seconds
+
+local EMAIL = { type = "email", max = 100 } -- login.add allows at most 100 characters
+local ROW = {
+  name = { max = 80 },
+  email = EMAIL,
+  fee = { max = 9, pattern = "%d+%.?%d?%d?", message = "The fee must be an amount such as 24.50." },
+}
 
 -- Wraps a handler so that only logged-in users can call it. The handler receives the user as its third argument.
 local function for_members(handler)
@@ -32,19 +40,6 @@ local function for_treasurers(handler)
   end)
 end
 
-local function text(value)
-  return utf8.sub(tostring(value or ""), 1, 80)
-end
-
--- Validates an address. login.add allows at most 100 characters, and mail.send rejects misplaced dots.
-local function is_email(email)
-  return #email <= 100 and email:find("^[%w.'+_-]+@[%w.-]+$") and not ("." .. email .. "."):find("[.@][.@]")
-end
-
-local function is_fee(fee)
-  return fee:find("^%d+%.?%d?%d?$") and tonumber(fee) < 1000000
-end
-
 local function euros(cents)
   return string.format("%.2f", cents / 100)
 end
@@ -55,18 +50,16 @@ end
 
 -- Makes an account a treasurer, and returns a link for choosing its password.
 function PUT(request, call)
-  local email = tostring(request.email)
-  if not is_email(email) then
-    fail(422, "email_required", "Pass the treasurer's address as the field email.")
-  end
-  login.add(email) -- does nothing if the account exists
-  login.set_role(email, "treasurer")
-  local link = login.link(call, email)
+  local treasurer, _, problem = validate(request, { email = EMAIL })
+  if not treasurer then fail(422, "email_required", problem) end
+  login.add(treasurer.email) -- does nothing if the account exists
+  login.set_role(treasurer.email, "treasurer")
+  local link = login.link(call, treasurer.email)
   return link
 end
 
 GET = for_members(function(request, _, user)
-  local q = text(request.q)
+  local q = utf8.sub(tostring(request.q or ""), 1, 80)
   local values = {
     user = user,
     q = q,
@@ -96,7 +89,9 @@ end))
 route("POST /profile", for_members(function(request, call, user)
   local key = "member:" .. user.email
   local member = state.get(key) or fail(404, "not_a_member", "You are not on the member list.")
-  member.city = text(request.city)
+  local profile, _, problem = validate(request, { city = { max = 80, default = "" } })
+  if not profile then fail(422, "bad_profile", problem) end
+  member.city = profile.city
   if call.files.photo then
     member.photo = member.photo or crypto.uuid()
     member.photo_version = (member.photo_version or 0) + 1 -- an open page reloads an image only if its URL changes
@@ -121,16 +116,15 @@ route("POST /import", for_treasurers(function(_, call)
 
   local batch, seen = {}, {}
   for i, row in ipairs(rows) do
-    local name, email, fee = text(row.name), (row.email or ""):lower(), text(row.fee)
-    if not (name:find("%S") and is_email(email) and is_fee(fee)) then
-      fail(422, "bad_row", "Row " .. i + 1 .. " needs a name, a valid email address and a fee such as 24.50.")
-    end
+    local member, _, message = validate(row, ROW)
+    if not member then fail(422, "bad_row", "Row " .. i + 1 .. ": " .. message) end
+    local email = member.email:lower()
     if seen[email] then
       fail(422, "duplicate_email", "Rows " .. seen[email] .. " and " .. i + 1 .. " have the same email address. Please change one.")
     end
     seen[email] = i + 1
     rows[i] = false -- frees the row, because 30,000 rows and `seen` do not fit in memory together
-    table.insert(batch, { name = name, email = email, cents = math.floor(tonumber(fee) * 100 + 0.5) })
+    table.insert(batch, { name = member.name, email = email, cents = math.floor(tonumber(member.fee) * 100 + 0.5) })
     if #batch == IMPORT_BATCH or i == #rows then
       schedule.after(0, "import_members", { rows = batch })
       batch = {}

@@ -9,38 +9,33 @@ object.access = {
 local owner = "you@example.com" -- receives the messages
 local zone = "Europe/Berlin" -- time zone for the message list
 
+local validate = require "station.validate"
 local page = embed "page.html"
 local messages_page = embed "messages.html"
 route("GET /site.css", embed "lib/site.css")
 
--- Returns an error message, or nil if the message is acceptable.
-local function validate(email, text, ip)
-  if not email:match("^%S+@%S+$") then
-    return "Please enter a valid email address."
-  elseif not text:match("%S") then
-    return "Please enter a message."
-  elseif #email + #text > 10000 then
-    return "Your message is too long. Please shorten it."
-  elseif state.incr("sent:" .. tostring(ip), 1, { ttl = 3600 }) > 5 then -- five messages per hour
-    return "You've sent too many messages. Please try again in an hour."
-  end
-end
+local MESSAGE = {
+  email = { type = "email", label = "Your email" },
+  text = { max = 10000, label = "Your message" },
+}
 
 function GET(request)
   return html.render(page, { sent = request.sent }), 200, "text/html"
 end
 
 function POST(request, call)
-  local email = tostring(request.email or "")
-  local text = tostring(request.text or "")
-  local err = validate(email, text, call.ip)
-  if err then
-    return html.render(page, { error = err, email = email, text = text }), 422, "text/html"
+  local message, _, problem = validate(request, MESSAGE)
+  if message and state.incr("sent:" .. tostring(call.ip), 1, { ttl = 3600 }) > 5 then -- five messages per hour
+    problem = "You've sent too many messages. Please try again in an hour."
+  end
+  if problem then
+    local values = { error = problem, email = tostring(request.email or ""), text = tostring(request.text or "") }
+    return html.render(page, values), 422, "text/html"
   end
 
-  local key = string.format("message:%08d", state.incr("total"))
-  state.set(key, { email = email, text = text, time = time.now() })
-  mail.send{ to = owner, reply_to = email, subject = "New message from your website", text = text }
+  message.time = time.now()
+  state.set(string.format("message:%08d", state.incr("total")), message)
+  mail.send{ to = owner, reply_to = message.email, subject = "New message from your website", text = message.text }
 
   -- Redirect so that reloading the page does not send the message again.
   return nil, 303, { Location = "?sent=yes" }

@@ -5,6 +5,7 @@ local categories = { "Coffee", "Equipment", "Tea" }
 local separator, decimal_mark = ";", "," -- for exports; use "," and "." if Excel displays 2.50 rather than 2,50
 
 local login = require "login"
+local validate = require "station.validate"
 local list_page = embed "list.html"
 local form_page = embed "form.html"
 route("GET /site.css", embed "lib/site.css")
@@ -13,6 +14,13 @@ local PREFIX = "item:"
 local FIELDS = { "number", "name", "category", "price", "stock" }
 local PAGE_SIZE = 50
 local BOM = "\239\187\191" -- tells Excel that a file is encoded in UTF-8
+local ITEM = {
+  number = { max = 30, trim = true, label = "The item number" },
+  name = { max = 150, trim = true, label = "The name" },
+  category = { one_of = categories, trim = true, label = "The category" },
+  price = { max = 10, trim = true, pattern = "%d+[.,]?%d?%d?", message = "Please enter a price such as 2.50." },
+  stock = { type = "integer", min = 0, max = 999999999, label = "The stock" },
+}
 
 -- Wraps a handler so that only logged-in users can call it.
 local function require_login(handler)
@@ -49,23 +57,13 @@ end
 
 -- Converts a form or a CSV row to an item. If the input is invalid, returns nil and an error message.
 local function parse_item(input)
-  local number, name = text(input.number):upper(), text(input.name)
-  local category = one_of(categories, text(input.category))
-  local price, stock = text(input.price):gsub(",", "."), text(input.stock)
-  if number == "" or utf8.len(number) > 30 then
-    return nil, "Please enter an item number of up to 30 characters."
-  elseif name == "" or utf8.len(name) > 150 then
-    return nil, "Please enter a name of up to 150 characters."
-  elseif not category then
-    return nil, "The category must be one of: " .. table.concat(categories, ", ") .. "."
-  elseif #price > 10 or not price:find("^%d+%.?%d?%d?$") then
-    return nil, "Please enter a price such as 2.50."
-  elseif #stock > 9 or not stock:find("^%d+$") then
-    return nil, "Please enter the stock as a whole number."
+  local item, _, problem = validate(input, ITEM)
+  if item then
+    local price = item.price:gsub(",", ".")
+    item.number = item.number:upper()
+    item.price = math.floor(tonumber(price) * 100 + 0.5) -- in cents, so that queries can sort and sum prices
   end
-  -- Store numbers as numbers, so that queries can sort and sum them. Prices are in cents.
-  local cents = math.floor(tonumber(price) * 100 + 0.5)
-  return { number = number, name = name, category = category, price = cents, stock = tonumber(stock) }
+  return item, problem
 end
 
 local function category_options(selected)

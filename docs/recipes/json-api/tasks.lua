@@ -1,4 +1,8 @@
 -- scripts/tasks.lua
+local validate = require "station.validate"
+
+local TASK = { text = { max = 5000 }, done = { type = "boolean", default = false } }
+
 local function find_task(id)
   local task = state.get("task:" .. tostring(id))
   if not task then
@@ -21,17 +25,18 @@ function GET(request)
 end
 
 function POST(request, call)
-  if type(request.text) ~= "string" or #request.text > 5000 then
-    fail(422, "bad_text", "The text field must be a string of at most 5,000 bytes.")
-  end
-  local task = { id = string.format("%08d", state.incr("total")), text = request.text, done = false }
+  local task, _, problem = validate(request, TASK)
+  if not task then fail(422, "bad_task", problem) end
+  task.id = string.format("%08d", state.incr("total"))
   state.set("task:" .. task.id, task)
   return task, 201, { Location = call.path .. "?id=" .. task.id }
 end
 
 function PATCH(request)
   local task = find_task(request.id)
-  task.done = request.done == true
+  local changes, _, problem = validate(request, TASK, { partial = true })
+  if not changes then fail(422, "bad_task", problem) end
+  for field, value in pairs(changes) do task[field] = value end
   state.set("task:" .. task.id, task)
   return task
 end

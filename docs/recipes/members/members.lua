@@ -2,6 +2,7 @@
 object.access = { GET = "public", POST = "public" } -- each handler checks that the user is logged in
 
 local login = require "login"
+local validate = require "station.validate"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 
@@ -19,12 +20,10 @@ function POST(request, call)
   if not name then
     return login.page(call)
   end
-  local text = tostring(request.text or "")
-  if #text > 3000 then
-    fail(422, "too_long", "Your note is too long. Please shorten it.")
-  end
+  local note, _, problem = validate(request, { text = { max = 3000, label = "Your note" } })
+  if not note then fail(422, "bad_note", problem) end
   local key = string.format("note:%08d", state.incr("notes"))
-  state.set(key, { from = name, text = text })
+  state.set(key, { from = name, text = note.text })
   return nil, 303, { Location = "/" }
 end
 

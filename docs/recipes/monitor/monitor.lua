@@ -5,8 +5,11 @@ object.schedules = { { every = 60, run = "check_all" } }
 local owner = "you@example.com" -- receives the alerts
 local zone = "Europe/Berlin"
 
+local validate = require "station.validate"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
+
+local SITE = { url = { max = 195, pattern = "https?://%S+", message = "Enter an https:// or http:// URL of at most 195 characters." } }
 
 local function url_from_key(key)
   return key:match("^site:(.*)")
@@ -64,13 +67,12 @@ function GET()
 end
 
 function POST(request)
-  local key = "site:" .. tostring(request.remove or request.url)
   if request.remove then
-    state.delete(key)
-  elseif not key:match("^site:https?://%S+$") or #key > 200 then
-    return render("Enter a URL that starts with https:// or http:// and has at most 195 characters.")
+    state.delete("site:" .. tostring(request.remove))
   else
-    state.set(key, { failures = 0 })
+    local site, _, problem = validate(request, SITE)
+    if not site then return render(problem) end
+    state.set("site:" .. site.url, { failures = 0 })
     check_all()
   end
   return nil, 303, { Location = "/" }

@@ -5,8 +5,11 @@ object.schedules = { { every = 1800, run = "refresh_all" } }
 local zone = "Europe/Berlin"
 
 local feed = require "feed"
+local validate = require "station.validate"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
+
+local SOURCE = { url = { max = 195, pattern = "https?://%S+", message = "Enter an https:// or http:// URL of at most 195 characters." } }
 
 local function url_from_key(key)
   return key:match("^feed:(.*)")
@@ -86,13 +89,12 @@ function GET(_, call)
 end
 
 function POST(request)
-  local key = "feed:" .. tostring(request.remove or request.url)
   if request.remove then
-    state.delete(key)
-  elseif not key:match("^feed:https?://%S+$") or #key > 200 then
-    fail(422, "bad_address", "Enter an https:// or http:// URL of at most 195 characters.")
+    state.delete("feed:" .. tostring(request.remove))
   else
-    state.set(key, { entries = json.array() })
+    local source, _, problem = validate(request, SOURCE)
+    if not source then fail(422, "bad_address", problem) end
+    state.set("feed:" .. source.url, { entries = json.array() })
     refresh_all()
   end
   return nil, 303, { Location = "/" }

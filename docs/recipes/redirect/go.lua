@@ -1,27 +1,22 @@
 -- scripts/go.lua
 object.access = { ["GET /{code}"] = "public" } -- only the operator can open the admin page at /
 
+local validate = require "station.validate"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
+
+local LINK = {
+  code = { max = 100, pattern = "[%w-]+", message = "The short name must consist of 1 to 100 letters, digits and hyphens." },
+  url = { max = 4000, pattern = "https?://%S+", message = "Enter a URL that starts with https:// or http://, of up to 4,000 characters." },
+}
 
 local function render(form, err)
   local links = state.list{ prefix = "link:", limit = 1000 }
   for _, link in ipairs(links) do
     link.code = link.key:match("^link:(.*)")
   end
-  local values = { links = links, code = form.code, url = form.url, error = err }
+  local values = { links = links, code = tostring(form.code or ""), url = tostring(form.url or ""), error = err }
   return html.render(page, values), err and 422 or 200, "text/html"
-end
-
--- Returns an error message, or nil if the link can be added.
-local function validate(code, url)
-  if not code:match("^[%w-]+$") or #code > 100 then
-    return "The short name can contain only letters, digits and hyphens, up to 100 characters."
-  elseif not url:match("^https?://%S+$") then
-    return "Enter a URL that starts with https:// or http://."
-  elseif state.get("link:" .. code) then
-    return "That short name is already in use. Please choose another."
-  end
 end
 
 function GET()
@@ -32,12 +27,11 @@ function POST(request)
   if request.remove then
     state.delete("link:" .. tostring(request.remove))
   else
-    local code, url = tostring(request.code), tostring(request.url)
-    local err = validate(code, url)
-    if err then
-      return render({ code = code, url = url }, err)
+    local link, _, problem = validate(request, LINK)
+    if not link or state.get("link:" .. link.code) then
+      return render(request, problem or "That short name is already in use. Please choose another.")
     end
-    state.set("link:" .. code, { url = url, visits = 0 })
+    state.set("link:" .. link.code, { url = link.url, visits = 0 })
   end
   return nil, 303, { Location = "/" }
 end

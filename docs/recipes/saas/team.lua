@@ -4,6 +4,7 @@ object.host = "*.teams.example.com"
 object.access = { GET = "public", POST = "public" } -- each handler checks that the user is logged in
 
 local login = require "login"
+local validate = require "station.validate"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 
@@ -30,14 +31,12 @@ function POST(request, call)
   if not name then
     return login.page(call)
   end
-  local text = tostring(request.text or "")
-  if #text > 3000 then
-    fail(422, "too_long", "Your note is too long. Please shorten it.")
-  end
+  local note, _, problem = validate(request, { text = { max = 3000, label = "Your note" } })
+  if not note then fail(422, "bad_note", problem) end
   local summary = state.get("summary")
   summary.notes = summary.notes + 1
   state.set("summary", summary)
-  state.set(string.format("note:%08d", summary.notes), { from = name, text = text })
+  state.set(string.format("note:%08d", summary.notes), { from = name, text = note.text })
   return nil, 303, { Location = "/" }
 end
 

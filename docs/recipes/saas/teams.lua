@@ -2,8 +2,11 @@
 object.host = "teams.example.com"
 object.access = { GET = "public", POST = "public" }
 
+local validate = require "station.validate"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
+
+local TEAM = { team = { max = 40, pattern = "%w[%w-]*%w", message = "Use 2 to 40 letters, digits and hyphens for the team's name." } }
 
 local function show_form(status, fields)
   return html.render(page, fields), status, "text/html"
@@ -22,8 +25,9 @@ end
 function POST(request, call)
   local team = tostring(request.team or ""):lower()
   local fields = { team = team, name = request.name }
-  if not team:match("^%w[%w-]*%w$") or #team > 40 or team == "www" then
-    fields.error = "Use 2 to 40 letters, digits and hyphens for the team's name."
+  local _, _, problem = validate(fields, TEAM)
+  if problem or team == "www" then
+    fields.error = problem or "That team name is taken."
     return show_form(422, fields)
   end
 

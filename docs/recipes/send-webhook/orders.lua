@@ -1,20 +1,19 @@
 -- scripts/orders.lua
 object.access = { POST = "public" }
 
+local validate = require "station.validate"
 local api_key = assert(env.secret("WAREHOUSE_KEY"))
 
 function POST(request)
-  local item = tostring(request.item or "")
-  if item == "" or #item > 200 then
-    fail(422, "bad_item", "The item field is required and must be at most 200 bytes long.")
-  end
+  local order, _, problem = validate(request, { item = { max = 200 } })
+  if not order then fail(422, "bad_item", problem) end
 
   local id = string.format("order-%06d", state.incr("total"))
-  state.set(id, { item = item, status = "sent" })
+  state.set(id, { item = order.item, status = "sent" })
   http.send{
     url = "https://warehouse.example.com/orders",
     headers = { Authorization = "Bearer " .. api_key },
-    json = { order = id, item = item },
+    json = { order = id, item = order.item },
     name = id,
     done = "record_result",
   }

@@ -2,6 +2,7 @@
 object.access = { POST = "public", ["GET /widget.js"] = "public" } -- only the operator can open the report
 object.cors = "https://example.com" -- the website that embeds the widget
 
+local validate = require "station.validate"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 route("GET /widget.js", embed "widget.js")
@@ -12,12 +13,10 @@ function GET()
 end
 
 function POST(request)
-  local path = tostring(request.page):match("^/[%w%p]*$")
-  if not path or #path > 200 then
-    fail(422, "bad_page", "The page field must be a URL path of at most 200 characters.")
-  end
+  local vote, _, problem = validate(request, { page = { pattern = "/[%w%p]*" }, helpful = { type = "boolean" } })
+  if not vote then fail(422, "bad_vote", problem) end
 
-  local votes = state.get(path)
+  local votes = state.get(vote.page)
   if not votes then
     if state.count{ prefix = "/" } >= 1000 then
       fail(409, "too_many_pages", "This widget has reached its limit of 1,000 pages.")
@@ -25,9 +24,9 @@ function POST(request)
     votes = { yes = 0, no = 0 }
   end
 
-  local choice = request.helpful == "Yes" and "yes" or "no"
+  local choice = vote.helpful and "yes" or "no"
   votes[choice] = votes[choice] + 1
-  state.set(path, votes)
+  state.set(vote.page, votes)
   return votes
 end
 

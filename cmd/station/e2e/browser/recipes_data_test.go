@@ -51,7 +51,7 @@ func useInventory(v visitor, own, _ string) {
 	v.waitForText("Back")
 	v.checkAccessibility()
 	v.press("Save")
-	v.waitForText("Please enter an item number")
+	v.waitForText("The item number can't be blank.")
 	v.checkAccessibility()
 	v.fill("Number", "T1")
 	v.fill("Name", "Thé vert "+strings.Repeat("long", 30))
