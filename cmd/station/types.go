@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -40,14 +42,21 @@ func writeTypes(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+	modules, err := luahost.ModuleStubs()
+	if err != nil {
+		return err
+	}
 	dir := folderOf(args)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the folder %s does not exist; create it, or choose a different one", dir)
 	}
 	force := func([]byte) bool { return cli.Is(cmd, "force") }
-	ours := func(old []byte) bool { return force(old) || bytes.HasPrefix(old, []byte(luahost.StubHead+"\n")) }
+	ours := func(old []byte) bool { return force(old) || bytes.HasPrefix(old, []byte(luahost.StubHead)) }
 	err = errors.Join(writeOwn(cmd.OutOrStdout(), dir, stubFolder+"/station.lua", luahost.Stub(), ours),
 		writeOwn(cmd.OutOrStdout(), dir, ".luarc.json", settings, force))
+	for _, name := range slices.Sorted(maps.Keys(modules)) {
+		err = errors.Join(err, writeOwn(cmd.OutOrStdout(), dir, stubFolder+"/"+name, modules[name], ours))
+	}
 	if errors.Is(err, errDifferentContent) {
 		err = fmt.Errorf("%w\nMove the existing file, or use --force to overwrite it", err)
 	}
