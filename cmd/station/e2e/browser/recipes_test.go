@@ -34,6 +34,7 @@ func TestRecipesInBrowser(t *testing.T) {
 		{"members", useMembers},
 		{"club", useClub},
 		{"feedback", func(v visitor, own, public string) { useWidget(v, s, own, public) }},
+		{"conduit", useRealWorld},
 		{"booking", useBooking},
 		{"inventory", useInventory},
 		{"teams", useTeams},
