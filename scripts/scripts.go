@@ -5,11 +5,9 @@ package scripts
 import "embed"
 
 // Files holds the scripts and their embedded files, by path. Each file is listed explicitly so that a developer's experiments in this
-// folder do not end up in the binary. The login module's tests are left out because they spend several seconds hashing passwords and
-// would slow down "station test" in every project.
+// folder do not end up in the binary.
 //
-//go:embed lib/error.html lib/site.css lib/login.lua
-//go:embed lib/login/accounts.html lib/login/change.html lib/login/form.html lib/login/layout.html lib/login/password.html
+//go:embed lib/error.html lib/site.css
 //go:embed advanced/blog.lua advanced/blog/edit.html advanced/blog/layout.html advanced/blog/list.html advanced/blog/post.html
 //go:embed basics/counter.lua basics/counter_demo.lua basics/counter_image.lua basics/image_gallery.lua basics/user_profile.lua
 //go:embed basics/counter_demo/page.html basics/counter_image/image.svg basics/counter_image/page.html basics/image_gallery/page.html

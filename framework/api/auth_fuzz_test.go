@@ -6,8 +6,6 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"net/url"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -198,7 +196,7 @@ func FuzzLoginModule(f *testing.F) {
 	f.Add("a/b\\c~2F%2F?#", "$SECRET x ada", "/\\evil.example")
 	f.Add(" Zoë ", " ", "/\t/evil.example")
 	f.Add("accounts", "\x00 \x00", "https://evil.example")
-	scripts := []string{"club.lua", `local login = require "login"
+	scripts := []string{"club.lua", `local login = require "station.login"
 		object.access, login.address = "public", "http://club.localhost"
 		route("POST /invite", function(r, call)
 			if not login.add(r.name) then return nil, 422 end
@@ -207,13 +205,6 @@ func FuzzLoginModule(f *testing.F) {
 		end)
 		route("POST /remove", function(r) login.remove(r.name) end)
 		function GET(_, call) return login.user(call) and "member" or "visitor" end`}
-	pages, err := filepath.Glob("../../scripts/lib/login/*")
-	must(f, err)
-	for _, path := range append(pages, "../../scripts/lib/login.lua", "../../scripts/lib/site.css") {
-		text, err := os.ReadFile(path)
-		must(f, err)
-		scripts = append(scripts, strings.TrimPrefix(path, "../../scripts/"), string(text))
-	}
 	public := open(f, scripts...).at(Serving{ObjectsOnly: true})
 	const site = "Host: club.localhost"
 

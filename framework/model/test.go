@@ -16,6 +16,8 @@ type Test struct {
 	Ahead   time.Duration // how far test.advance has moved the clock
 	JobTime time.Time     // while test.advance runs a job, the time at which the clock is stopped; otherwise zero
 
+	Counters any // the script runtime's attempt counters, which a test must not share with real calls
+
 	// Answer passes an object's outgoing request to the test's mock function. The script runtime sets Answer when the test function starts.
 	// An error means that the test has already failed, and it aborts the call.
 	Answer func(from Object, r *outgoing.Request) (outgoing.Response, error)

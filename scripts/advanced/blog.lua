@@ -9,7 +9,7 @@ object = {
   access = "public", -- see `station docs access`
 }
 
-local login = require "login"
+local login = require "station.login"
 login.layout = embed "layout.html"
 local pages = { list = embed "list.html", post = embed "post.html", edit = embed "edit.html" }
 object.error_page = embed "lib/error.html"

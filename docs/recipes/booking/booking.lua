@@ -14,7 +14,7 @@ local opening_hours = { -- 13.5 means 13:30
 
 object.schedules = { { cron = "0 18 * * *", tz = zone, run = "send_summary" } } -- every day at 18:00
 
-local login = require "login"
+local login = require "station.login"
 local page = embed "page.html"
 local bookings_page = embed "bookings.html"
 route("GET /site.css", embed "lib/site.css")

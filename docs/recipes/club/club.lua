@@ -2,7 +2,7 @@
 object.access = { GET = "public", POST = "public" } -- each handler checks the user's role; PUT is only for the operator
 object.migrations = { "add_last_names" }
 
-local login = require "login"
+local login = require "station.login"
 login.address = "http://club.localhost:8001"
 login.send_emails = true
 

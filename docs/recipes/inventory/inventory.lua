@@ -4,7 +4,7 @@ object.access = { GET = "public", POST = "public" } -- each handler checks that 
 local categories = { "Coffee", "Equipment", "Tea" }
 local separator, decimal_mark = ";", "," -- for exports; use "," and "." if Excel displays 2.50 rather than 2,50
 
-local login = require "login"
+local login = require "station.login"
 local list_page = embed "list.html"
 local form_page = embed "form.html"
 route("GET /site.css", embed "lib/site.css")

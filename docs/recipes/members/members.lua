@@ -1,7 +1,7 @@
 -- scripts/members.lua
 object.access = { GET = "public", POST = "public" } -- each handler checks that the user is logged in
 
-local login = require "login"
+local login = require "station.login"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 

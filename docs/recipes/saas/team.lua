@@ -3,7 +3,7 @@ object.instances = { max = 5000, create = "setup", index = "summary" }
 object.host = "*.teams.example.com"
 object.access = { GET = "public", POST = "public" } -- each handler checks that the user is logged in
 
-local login = require "login"
+local login = require "station.login"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 

@@ -237,6 +237,9 @@ func TextName(file, name string) (string, error) {
 // IsText reports whether a module is a text file for `embed`.
 func IsText(module string) bool { return strings.Contains(module, ".") }
 
+// IsBundled reports whether a module name is reserved for the modules that ship in the binary.
+func IsBundled(module string) bool { return strings.HasPrefix(module, "station/") }
+
 // ModulePath returns the path of a module relative to the scripts folder.
 func ModulePath(name string) string {
 	if IsText(name) {

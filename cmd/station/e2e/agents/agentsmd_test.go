@@ -83,7 +83,7 @@ func TestInstructionsAreTrue(t *testing.T) {
 	}
 	script := "local default_rows, max_rows = " + numbers[0] + ", " + strings.ReplaceAll(numbers[1], ",", "") + "\n"
 
-	script += "local login = require 'login'\nfunction test_names()\n"
+	script += "local login = require 'station.login'\nfunction test_names()\n"
 	libraries := regexp.MustCompile(`Other libraries: .*`).FindString(text)
 	names := regexp.MustCompile("`([a-z]+)`").FindAllStringSubmatch(libraries, -1)
 	names = append(names, regexp.MustCompile("`([a-z]+\\.[a-z_]+)").FindAllStringSubmatch(text, -1)...)

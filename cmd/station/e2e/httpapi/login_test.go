@@ -37,7 +37,7 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, a := range attackCases {
-		const script = "object.access = 'public'\nlocal login = require 'login'\nfunction GET(_, call) return login.page(call) end\n"
+		const script = "object.access = 'public'\nlocal login = require 'station.login'\nfunction GET(_, call) return login.page(call) end\n"
 		host := fmt.Sprintf("object.host = %q\n", stationtest.ExampleHost(a.object))
 		if err := stationtest.WriteNew(filepath.Join(scripts, a.object+".lua"), host+script); err != nil {
 			t.Fatal(err)
@@ -145,24 +145,4 @@ func pageTime(t *testing.T, site string) time.Duration {
 		took[i] = time.Since(began)
 	}
 	return stationtest.Median(took)
-}
-
-// TestLoginWithFullState checks that a password is not checked when the state is too full to record the attempt.
-func TestLoginWithFullState(t *testing.T) {
-	t.Parallel()
-	s, site, cookie := stationtest.LaunchClub(t)
-	keys := 0
-	batches := []string{"count=25&size=250000", "count=1&size=250000", "count=1&size=10000", "count=1&size=400", "count=1&size=0"}
-	for _, batch := range batches {
-		for status := http.StatusNoContent; status == http.StatusNoContent; keys++ {
-			body := fmt.Sprintf("key=%d-&%s", keys, batch)
-			status = stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/fill", body, nil).Status
-		}
-	}
-	wrong := stationtest.LogIn(t, site, "ada", "wrong horse", "192.0.2.1", cookie)
-	correct := stationtest.LogIn(t, site, "ada", "correct horse", "192.0.2.1", cookie)
-	if wrong.Status != http.StatusInternalServerError || correct.Status != wrong.Status {
-		t.Errorf("a wrong password got %s, the correct one %s", wrong, correct)
-	}
-	s.Shutdown()
 }

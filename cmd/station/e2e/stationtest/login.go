@@ -11,20 +11,16 @@ import (
 
 const clubScript = `
 object.access, object.host = "public", "club.example"
-local login = require "login"
+local login = require "station.login"
 
 function GET(_, call)
   local name = login.user(call)
   if not name then return login.page(call) end
   return "<h1>Notes of " .. name .. '</h1><form method="post" action="/logout"><button>Log out</button></form>', 200, "text/html"
 end
-route("GET /bills", GET)
+route("GET /bills", GET)`
 
-route("POST /fill", function(request)
-  for i = 1, request.count do state.set(request.key .. i, ("x"):rep(request.size)) end
-end)`
-
-// LaunchClub starts a station with a site that uses login.lua, and adds the member ada. It returns the site's URL and ada's cookie.
+// LaunchClub starts a station with a site that uses station.login, and adds the member ada. It returns the site's URL and ada's cookie.
 func LaunchClub(t *testing.T) (s *Station, site, cookie string) {
 	t.Helper()
 	work, scripts := WorkDir(t)
@@ -40,10 +36,10 @@ func LaunchClub(t *testing.T) (s *Station, site, cookie string) {
 	return s, ExampleSite("club", s.PublicURL), AddMember(t, LoopbackClient(), s, "club", "ada")
 }
 
-// MemberLink matches the invitation link on a page of login.lua.
+// MemberLink matches the invitation link on a page of station.login.
 var MemberLink = regexp.MustCompile(`<a href="https?://[^/]*(/login/[^"]*)`)
 
-// AddMember adds a member with the password "correct horse" to a site that uses login.lua, and returns the session cookie.
+// AddMember adds a member with the password "correct horse" to a site that uses station.login, and returns the session cookie.
 func AddMember(t *testing.T, c *http.Client, s *Station, object, name string) (cookie string) {
 	t.Helper()
 	page := Send(t, c, "POST", SiteURL(object, s.URL)+"/login/accounts", "action=add&name="+name, nil)
