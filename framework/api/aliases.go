@@ -47,6 +47,9 @@ var flagAliases = []flagAlias{
 	{method: "GET", flag: "test", pattern: "POST /api/objects/{id}/test"},
 }
 
+// hasAliases reports whether a call is for /objects/{id} itself. The routes below that path and on a site receive every parameter.
+func (x *exchange) hasAliases() bool { return x.Site == "" && x.routePath() == "/" }
+
 // IsAliasFlag reports whether a query parameter of /objects/{id} selects an API operation, so that it never reaches the script.
 func IsAliasFlag(method, name, value string) bool {
 	alias, _ := findFlagAlias(method, []model.Field{{Name: name, Value: value}}) // a single flag cannot cause a conflict

@@ -20,14 +20,13 @@ func (x dispatcher) servePublic() error {
 	if path := x.path(); path == "/health" || path == "/health/ready" {
 		return x.run(x.routes.byPattern(path), "", "", nil)
 	}
-	name, err := x.objectName()
-	if err != nil {
+	if x.Mount == "" {
 		host, _ := hostName(x.r.Host)
 		return errs.New(errs.NotFound, "no_such_path",
 			"There is nothing at %q, because no script lists %q in `object.host`. Public objects are at /objects/{id}.",
 			clip(x.r.URL.Path), clip(host))
 	}
-	object, err := id.ParseObject(name)
+	object, err := id.ParseObject(x.objectName())
 	if err != nil {
 		return err
 	}

@@ -114,7 +114,7 @@ func (x *exchange) admit(object id.Object) error {
 		return err
 	}
 	if bypasses {
-		return model.NotPublic("/")
+		return model.NotPublic(x.routePath())
 	}
 	return refusal
 }

@@ -56,13 +56,13 @@ func TestOrigin(t *testing.T) {
 func TestPaths(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for _, path := range []string{
-		"/", "/object", "//objects", "/objects/a//", "/objects/a/b", "/objects/a/b/", "/objects//a",
+		"/", "/object", "//objects", "/objects/a/b", "/objects/a/b/",
 		"/./objects", "/healthy", "/health/", "/Objects", "/objects%2fa", "*",
 	} {
 		s.do("GET", path, "").wantError(t, 404, "no_such_path")
 	}
 	for _, path := range []string{
-		"/objects/", "/objects/..", "/objects/A", "/objects/a%2fb", "/objects/a%2f", "/objects//", "/objects/a%00",
+		"/objects/", "/objects/..", "/objects/A", "/objects/a%2fb", "/objects/a%2f", "/objects//", "/objects//a", "/objects/a%00",
 	} {
 		s.do("GET", path, "").wantError(t, 400, "bad_object_id")
 	}

@@ -18,11 +18,18 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
+// rootHandler is a global function such as GET, with the route that it stands for.
+type rootHandler struct {
+	fn      *lua.LFunction
+	pattern string
+}
+
 // find returns the function that handles a request, and reports whether the payload may select an action instead. The route
-// table is consulted, and the match is returned as the third result, only if neither a global method function nor an action applies.
+// table is consulted only if neither a global method function nor an action applies.
 func (vm *VM) find(c *model.Call) (fn *lua.LFunction, acts bool, at routes.Match) {
 	if c.Route == "" || c.Route == "/" {
-		fn, acts = vm.handlers[c.Method], c.Method == "POST" && len(vm.actions) > 0
+		root := vm.handlers[c.Method]
+		fn, at.Pattern, acts = root.fn, root.pattern, c.Method == "POST" && len(vm.actions) > 0
 	}
 	if fn == nil && !acts {
 		at = vm.session.Routes.Match(c.Method, cmp.Or(c.Route, "/"))
@@ -53,7 +60,7 @@ func (vm *VM) handler(pattern string) lua.LValue {
 	return vm.session.Handlers.RawGetString(pattern)
 }
 
-// withoutScript responds to a request for which no Lua function runs.
+// withoutScript responds to a request that has no handler.
 func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error) {
 	if at.Moved != "" {
 		to := c.Mount + at.Moved
@@ -61,9 +68,6 @@ func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error
 			to += "?" + c.RawQuery
 		}
 		return model.Result{Status: http.StatusTemporaryRedirect, Header: []model.Field{{Name: "Location", Value: to}}}, nil
-	}
-	if text, ok := vm.handler(at.Pattern).(lua.LString); ok {
-		return vm.session.Text(at.Pattern, text), nil
 	}
 	path := cmp.Or(c.Route, "/")
 	methods := vm.methods(path)

@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/redact"
 	"github.com/dbbasic/station/framework/observe/recorder"
+	"github.com/dbbasic/station/sdk/errs"
 )
 
 // urlHeaders are the request headers in which browsers and proxies pass along a page's URL, such as a login link.
@@ -59,6 +60,9 @@ func redactPageURL(names redact.Names, table *routes.Table, address string) stri
 	u, err := url.Parse(address)
 	if err != nil {
 		return redact.Mask
+	}
+	if strings.HasPrefix(u.Path, "/objects/") { // the object's patterns do not line up with such a path
+		table = nil
 	}
 	origin := url.URL{Scheme: u.Scheme, Host: u.Host}
 	masked := origin.String() + redactPath(names, table, "GET", u.EscapedPath())
@@ -109,6 +113,11 @@ func redactSending(names redact.Names, s *model.OutgoingRequest) {
 // RedactDryRun masks a dry run's response and everything that the call would have logged, changed and sent.
 func RedactDryRun(names redact.Names, t *model.DryRunResult) {
 	t.Result.Header, t.Result.Body = RedactMessage(names, t.Result.Header, t.Result.Body)
+	if e := errs.From(t.Err); e != nil && e.Body != nil {
+		masked := *e
+		masked.Body = names.JSON(e.Body)
+		t.Err = &masked
+	}
 	redactSending(names, t.PendingRequest)
 	for i := range t.Log {
 		t.Log[i].Fields = names.JSON(t.Log[i].Fields)

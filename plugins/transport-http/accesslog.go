@@ -52,13 +52,10 @@ func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whol
 	h.log.LogAttrs(context.Background(), slog.LevelInfo, "request", attrs...)
 }
 
-// objectOf returns the object ID in /objects/{id} or /api/objects/{id}/…, or "" for any other path.
+// objectOf returns the object ID in /objects/{id}/… or /api/objects/{id}/…, or "" for any other path.
 func objectOf(path string) id.Object {
 	var address string
-	if rest, ok := strings.CutPrefix(path, "/objects/"); ok {
-		address = strings.TrimSuffix(rest, "/")
-	}
-	if rest, ok := strings.CutPrefix(path, "/api/objects/"); ok {
+	if rest, ok := strings.CutPrefix(strings.TrimPrefix(path, "/api"), "/objects/"); ok {
 		address, _, _ = strings.Cut(rest, "/")
 	}
 	object, _, err := id.ParseAddress(address)
@@ -73,7 +70,7 @@ func shownPath(r *http.Request, w *response) string {
 	switch {
 	case r.Pattern != "":
 		return r.Pattern
-	case w.status == 0 && r.URL.Path != "/" && !strings.HasPrefix(r.URL.Path, "/objects/"):
+	case w.status == 0 && r.URL.Path != "/" && r.URL.Path != "/objects/"+string(objectOf(r.URL.Path)):
 		return unredactedPath // the client disconnected before the station could redact the path
 	}
 	return r.URL.Path

@@ -73,7 +73,7 @@ func (g generator) value() any {
 		switch g.IntN(8) {
 		case 0:
 		case 1:
-			object[name] = pick[any](g, []any{g.scalar()}, map[string]any{"z": g.scalar()})
+			object[name] = pick[any](g, []any{g.scalar()}, []any{g.scalar(), []any{g.scalar()}, g.scalar()}, map[string]any{"z": g.scalar()})
 		default:
 			object[name] = g.scalar()
 		}
@@ -86,7 +86,7 @@ func (g generator) field() string {
 }
 
 func (g generator) condition() []any {
-	operator := pick(g, "=", "!=", "!=", "<", "<=", ">", ">=", "in", "is", "is not")
+	operator := pick(g, "=", "!=", "!=", "<", "<=", ">", ">=", "in", "contains", "is", "is not")
 	value := g.operand()
 	switch operator {
 	case "is", "is not":
@@ -143,6 +143,9 @@ func holds(condition []any, value any) bool {
 		return !equal(operand)
 	case "in":
 		return slices.ContainsFunc(operand.([]any), equal)
+	case "contains":
+		list, _ := v.([]any)
+		return slices.ContainsFunc(list, func(item any) bool { return reflect.DeepEqual(item, operand) })
 	case "<":
 		return byType == 0 && order < 0
 	case "<=":

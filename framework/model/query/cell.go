@@ -74,10 +74,11 @@ func splitField(name string) ([]string, error) {
 
 // FieldName returns the name by which a query refers to a top-level member of a JSON object.
 func FieldName(member string) string {
-	if member == "*" {
-		return `\*`
+	name := strings.NewReplacer(`\`, `\\`, ".", `\.`).Replace(member)
+	if name == AllFields || strings.HasPrefix(name, "-") { // see CheckSort
+		return `\` + name
 	}
-	return strings.NewReplacer(`\`, `\\`, ".", `\.`).Replace(member)
+	return name
 }
 
 // get returns the field's value in a JSON document. The result shares memory with the document.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sort"
 	"strings"
+
+	"github.com/tidwall/gjson"
 )
 
 // columnOverhead approximates the bytes of memory that a column uses in addition to its contents.
@@ -115,6 +117,25 @@ func (c *column) among(list []string) (s rowSet) {
 		if _, found := slices.BinarySearch(list, c.cell(code)); found {
 			s.add(c.rows(code, code+1))
 		}
+	}
+	return s
+}
+
+// withItem returns the rows whose cell is an array that has the given item, which is a cell. It adds its cost to steps.
+func (c *column) withItem(item string, steps *int) (s rowSet) {
+	const array = string(rune(tableCell)) + "["
+	var cell []byte
+	for code := c.search(array); code < c.distinct() && strings.HasPrefix(c.cell(code), array); code++ {
+		*steps += 1 + len(c.cell(code))/16
+		gjson.Parse(c.cell(code)[1:]).ForEach(func(_, v gjson.Result) bool {
+			*steps += 2
+			cell = appendExact(cell[:0], v)
+			if string(cell) != item {
+				return true
+			}
+			s.add(c.rows(code, code+1))
+			return false
+		})
 	}
 	return s
 }

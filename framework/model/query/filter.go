@@ -28,12 +28,13 @@ type Filter struct {
 	within     *projection
 }
 
-// condition selects the rows whose cell is in a range or a list.
+// condition selects the rows whose cell is in a range or a list, or is an array with a given item.
 type condition struct {
 	field    *projection
 	from, to string   // the range from <= cell < to; used if list is nil
 	list     []string // sorted
 	negated  bool
+	item     string // if not empty, the cell of the item, which replaces the range and the list
 }
 
 // NewFilter parses a filter. where is either empty or JSON that holds one condition, such as ["total", ">=", 100], or an array of
@@ -135,6 +136,8 @@ func (c *condition) parse(parts []gjson.Result) (err error) {
 	switch operator {
 	case "=", "!=":
 		c.list, c.negated = []string{cell}, operator == "!="
+	case "contains":
+		c.item = cell
 	case "<":
 		c.from, c.to = cell[:1], cell
 	case "<=":
@@ -147,7 +150,7 @@ func (c *condition) parse(parts []gjson.Result) (err error) {
 	return nil
 }
 
-var operators = []string{"=", "!=", "<", "<=", ">", ">=", "in", "is", "is not"}
+var operators = []string{"=", "!=", "<", "<=", ">", ">=", "in", "contains", "is", "is not"}
 
 // checkOperand validates a value that may come from a visitor. It rejects null because ["token", "=", null] would otherwise select every
 // row that has no token.
@@ -186,6 +189,8 @@ func (f *Filter) match(b *block, prefix string, m *meter) (rowSet, error) {
 		col := b.column(c.field, &m.steps)
 		m.steps += 8 + 4*min(len(c.list), col.distinct()) + len(col.cells)/1024
 		switch {
+		case c.item != "":
+			rows.intersect(col.withItem(c.item, &m.steps))
 		case c.list == nil:
 			rows.intersect(col.between(c.from, c.to))
 		case c.negated:

@@ -10,6 +10,7 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model/keyspace"
 )
 
@@ -43,6 +44,16 @@ type Page struct {
 
 // ErrCursor is returned for a cursor that is malformed or belongs to a query with a different sort field.
 var ErrCursor = errors.New("the cursor does not belong to this query")
+
+// CheckSort rejects a sort field such as "-name". Other systems use that syntax for descending order, and it would sort by a missing field.
+func CheckSort(field string) error {
+	name, found := strings.CutPrefix(field, "-")
+	if !found {
+		return nil
+	}
+	return fmt.Errorf(`sort: a field cannot start with "-"; for descending order, use sort = %q, reverse = true `+
+		`(order=desc in the API, --reverse in commands)`, textutil.Clip(name, 64))
+}
 
 // Find returns a page of the rows that pass the filter, along with the cursor for the next page. The cursor is empty on the last page.
 // Possible errors are ErrCursor, an error for an invalid sort field, and any error from budget.
@@ -133,6 +144,9 @@ type merge struct {
 }
 
 func (r Rows) startMerge(p Page, m *meter) (*merge, error) {
+	if err := CheckSort(p.Sort); err != nil {
+		return nil, err
+	}
 	var by *projection
 	after, err := parseCursor(p.After, p.Sort)
 	if err != nil {

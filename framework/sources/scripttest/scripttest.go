@@ -180,7 +180,10 @@ func failed(ctx context.Context, result *Result, err error) error {
 	}
 	result.Outcome, result.Reason, result.Code = Failed, e.Text(), e.CodeOf()
 	result.Line, result.Traceback = e.Line, e.Traceback
-	if e.Kind == errs.Refused {
+	switch {
+	case e.Body != nil:
+		result.Reason = fmt.Sprintf("fail(%d): %s", e.HTTPStatus(), e.Text())
+	case e.Kind == errs.Refused:
 		result.Reason = fmt.Sprintf("fail(%d, %q): %s", e.HTTPStatus(), e.CodeOf(), e.Text())
 	}
 	return nil

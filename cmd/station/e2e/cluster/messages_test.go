@@ -69,3 +69,30 @@ function GET() return { count = state.get("bytes", 0) } end`)
 		t.Errorf("got %v, want 3 MiB", r)
 	}
 }
+
+// TestRoutesBetweenStations reaches the routes of an object on another station, with a request, objects.call and a WebSocket.
+func TestRoutesBetweenStations(t *testing.T) {
+	t.Parallel()
+	const script = `
+route("POST /items/{id}", function(request, call) fail(409, { at = call.station, id = request.id, sender = call.sender }) end)
+route("POST /order", function() return objects.call("stock", "POST /items/8") end)
+route("GET /live", function() return events.subscribe("all", "started", { message = "said" }) end)
+function said(_, call) return call.station end`
+	c := stationtest.NewCluster(t, 2)
+	front := c.Members[0]
+	for i, name := range []string{"shop", "stock"} {
+		c.SaveSource(t, front, name, script)
+		c.AwaitSource(t, name, script, 1)
+		c.Move(t, name, c.Members[i])
+	}
+	for path, want := range map[string]string{
+		"/objects/stock/items/7": `{"at":"station2","id":"7"}`,
+		"/objects/shop/order":    `{"at":"station2","id":"8","sender":"shop"}`,
+	} {
+		stationtest.Until(t, path+" returns "+want, func() bool {
+			r := c.Request(http.MethodPost, front, path, "")
+			return r.Status == http.StatusConflict && r.Body == want
+		})
+	}
+	stationtest.Connect(t, front.URL+"/objects/stock/live").Want("started").Send("{}").Want("station2")
+}

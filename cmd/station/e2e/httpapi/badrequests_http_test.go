@@ -39,9 +39,8 @@ func ids() []badRequest {
 // paths returns requests for paths that do not exist.
 func paths() []badRequest {
 	all := each("path", []string{
-		"/", "//", "///", "/object", "/Objects", "/OBJECTS", "/objects/target//", "/objects/target/x", "//objects", "//objects/target",
-		"/objects//target", "/./objects", "/./objects/target",
-		"/../objects/target", "/objects/../objects/target", "/objects/./target", "/objects/target/..", "/objects/target/.", "/x/../objects",
+		"/", "//", "///", "/object", "/Objects", "/OBJECTS", "/objects/target/x", "//objects", "//objects/target",
+		"/./objects", "/./objects/target", "/../objects/target", "/x/../objects",
 		"/objects%2ftarget", "/objects%2Ftarget", "/%6fbjects", "/%6fbjects/target",
 		"/objects%00", "/objects%20", "/objects;x", "/%2e%2e/objects", "/%2e%2e%2f%2e%2e%2fetc%2fpasswd", "/..%2fobjects", "/..;/objects",
 		"/.;/objects/target", "/\\objects", "/%5cobjects", "/objects\\target", "/%c0%ae%c0%ae/objects",
@@ -49,6 +48,8 @@ func paths() []badRequest {
 		"/debug/pprof/", "/scripts/target.lua", "/data/state/target/state.tsv",
 		"/" + strings.Repeat("a/", 1000), "/" + strings.Repeat("../", 1000) + "etc/passwd", "/%F0%9F%92%A3", "/%ff",
 	}, func(text string) badRequest { return bad("", getOf(text), 404, "no_such_path") })
+	all = append(all, each("path", []string{"/objects//target", "/objects/../objects/target", "/objects/./target"},
+		func(text string) badRequest { return bad("", getOf(text), 400, "bad_object_id") })...)
 	return append(all, bad("a script in a path", getOf("/<script>alert(1)</script>"), 404, "no_such_path"))
 }
 

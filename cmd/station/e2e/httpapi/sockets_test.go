@@ -25,6 +25,7 @@ function GET(request, call)
   if request.delete then objects.delete(call.object) end
   return events.subscribe("all", start, { data = request.name, message = request.run or "said", close = "left" })
 end
+route("GET /live", GET)
 function POST() return { present = #events.listeners("all"), left = state.get("left", 0) } end
 function PUT() state.set("ballast", ("x"):rep(200000)) end
 function said(m, call)
@@ -32,6 +33,7 @@ function said(m, call)
   if m.count then events.publish("all", { count = state.incr("count") }) end
   if m.kick then events.close(call.listener.id) end
   if m.fail then fail(409, "no_way", "Not today.") end
+  if m.table then fail(409, { why = "no" }) end
   if m.cookie then call.cookies.a = "b" end
   if m.delete then objects.delete(call.object) end
   if m.me then return call.listener.data .. " " .. calls .. " " .. (call.cookies.a or "none") .. " " .. #call.roles end
@@ -61,6 +63,10 @@ func TestWebSockets(t *testing.T) {
 		}
 		ada.Send(`{"kick": 1, "echo": "bye"}`).Want("bye", "closed 1012")
 		bob.Want(`{"left":"ada"}`)
+	})
+	t.Run("a route at the shared address", func(t *testing.T) {
+		ada := stationtest.Connect(t, s.URL+"/objects/room:shared/live?name=ada", "Cookie", "a=b", "Origin", "https://friend.example")
+		ada.Want(`"cookie":"none"`).Send(`{"me": 1}`).Want(`"ada `).Send(`{"table": 1}`).Want(`{"why":"no"}`)
 	})
 	t.Run("errors keep the socket open", func(t *testing.T) {
 		ada := join(t, "errors", "ada")

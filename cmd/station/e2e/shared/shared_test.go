@@ -238,8 +238,9 @@ func TestSocketAcrossAHandover(t *testing.T) {
 	t.Parallel()
 	front, home := drainedPair(t, "", "room.lua", `
 		function GET() return events.subscribe("chat", { started = true }, { message = "said" }) end
+		route("GET /live", GET)
 		function said() return { count = state.incr("count") } end`)
-	socket := stationtest.Connect(t, front.operator+"/objects/room").Want("started").Send("{}").Want(`"count":1`)
+	socket := stationtest.Connect(t, front.operator+"/objects/room/live").Want("started").Send("{}").Want(`"count":1`)
 	front.wantOutput(true, "", "cluster", "drain", "--undo")
 	awaitOwners(front, home)
 	home.wantOutput(true, "can be stopped safely", "cluster", "drain")

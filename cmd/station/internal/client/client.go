@@ -188,10 +188,6 @@ func (c *call) readBody(resp *http.Response) ([]byte, error) {
 
 // send sends a request and returns the response regardless of its status.
 func (c *call) send(r request) (*http.Response, error) {
-	if r.site != "" && c.token != "" && c.isRemote { // a proxy would route the token to a different host
-		return nil, cli.Usage(`a remote station serves a site's paths only at the site's own host name; ` +
-			`request the path there, or use "station try" for a dry run`)
-	}
 	header := r.header.Clone()
 	if header == nil {
 		header = http.Header{}

@@ -77,12 +77,11 @@ func (c *call) buildRequest(r request) (_ request, err error) {
 		r.method, rest = strings.ToUpper(rest[0]), rest[1:]
 	}
 	if len(rest) > 0 && strings.HasPrefix(rest[0], "/") {
-		r.path, rest = rest[0], rest[1:]
-		r.site = c.args[0]
-		if !api.IsHostName(r.site) {
-			const format = "cannot request %s from %q; a site needs an ID of at most 63 characters, without a dot or @STATION"
-			return r, cli.Usage(format, cli.Visible(r.path, ""), r.site)
+		// A remote station's proxy would route a request for the site, and its token, to a different host.
+		if r.site != "" || api.IsHostName(c.args[0]) && (c.token == "" || !c.isRemote) {
+			r.site, r.path = c.args[0], ""
 		}
+		r.path, rest = r.path+rest[0], rest[1:]
 	}
 	var fields []field
 	hasFile := false
@@ -128,10 +127,16 @@ func (c *call) buildRequest(r request) (_ request, err error) {
 	if err == nil && (bare || hasData) {
 		err = r.addQuery(fields)
 	}
-	if err == nil && r.site == "" && r.method == "POST" && rollback {
+	if err == nil && r.hasAliases() && r.method == "POST" && rollback {
 		err = cli.Usage(`a POST with action=rollback is handled by the station and never reaches the object; use "station rollback"`)
 	}
 	return r, err
+}
+
+// hasAliases reports whether r is for /objects/ID itself, where the station intercepts some parameters.
+func (r *request) hasAliases() bool {
+	path, _, _ := strings.Cut(r.path, "?")
+	return r.site == "" && strings.Count(strings.TrimSuffix(path, "/"), "/") == 2
 }
 
 func (f field) isRollback() bool {
@@ -153,7 +158,7 @@ var commandsFor = map[string]string{
 func (r *request) addQuery(fields []field) error {
 	for _, f := range fields {
 		name, text := cli.Visible(f.name, ""), cli.Visible(f.text, "")
-		if r.site == "" && api.IsAliasFlag(r.method, f.name, f.text) {
+		if r.hasAliases() && api.IsAliasFlag(r.method, f.name, f.text) {
 			use := "send it in a JSON body"
 			if command := commandsFor[f.name]; command != "" {
 				use = fmt.Sprintf("use \"station %s\" instead, or %s", command, use)

@@ -90,7 +90,7 @@ func (c *call) queryPath(operation string) (string, error) {
 
 // conditionPattern splits a condition at its first operator. It also matches unsupported operators such as ==, so that the station can
 // reject them. Otherwise, "a==1" would silently compare a with the value "=1".
-var conditionPattern = regexp.MustCompile(`(?s)^(.+?)([!~<>=]*[<>=]|\s(?:in|is not|is)\s)(.*)$`)
+var conditionPattern = regexp.MustCompile(`(?s)^(.+?)([!~<>=]*[<>=]|\s(?:in|contains|is not|is)\s)(.*)$`)
 
 // parseWhere converts the value of --where to a list of conditions in the API's format.
 func parseWhere(text string) ([]json.RawMessage, error) {

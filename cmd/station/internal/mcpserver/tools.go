@@ -166,7 +166,7 @@ type queryArgs struct {
 	Key       string `json:"key,omitempty" jsonschema:"Read only this key."`
 	Delimiter string `json:"delimiter,omitempty" jsonschema:"For an overview, group the keys up to this delimiter, such as a colon."`
 	Prefix    string `json:"prefix,omitempty" jsonschema:"Select only keys that start with this."`
-	Where     string `json:"where,omitempty" jsonschema:"A condition as JSON text, such as [\"total\", \">=\", 100], or a list of them."`
+	Where     string `json:"where,omitempty" jsonschema:"JSON for a condition or a list: [[\"n\",\">=\",1],[\"tags\",\"contains\",\"a\"]]"`
 	Search    string `json:"search,omitempty" jsonschema:"Select only rows that contain all of these words."`
 	Sort      string `json:"sort,omitempty" jsonschema:"The field to sort by. Default: the key."`
 	Order     string `json:"order,omitempty" jsonschema:"asc (default) or desc."`

@@ -5,7 +5,7 @@ import { setParams } from './route.js';
 import { toast } from './ui.js';
 import { asJSON, titleOf } from './table.js';
 
-const operators = ['=', '!=', '<', '<=', '>', '>=', 'in', 'is', 'is not'];
+const operators = ['=', '!=', '<', '<=', '>', '>=', 'in', 'contains', 'is', 'is not'];
 const testsForNull = operator => operator.startsWith('is');
 
 // conditionsOf parses the where parameter. An invalid value becomes one condition, so that the user can remove it.
@@ -36,7 +36,7 @@ function NewCondition({ fields, onAdd, onClose }) {
   return html`<form ref=${form} class="bar" onSubmit=${submit} onKeyDown=${event => event.key === 'Escape' && onClose()}>
     <select name="field" aria-label="Field">${fields.map(f => html`<option key=${f} value=${f}>${titleOf(f)}</option>`)}</select>
     <select name="operator" aria-label="Operator" onChange=${event => setOperator(event.target.value)}>
-      ${operators.map(name => html`<option value=${name}>${testsForNull(name) ? `${name} null` : name}</option>`)}
+      ${operators.map(name => html`<option value=${name}>${testsForNull(name) ? `${name} null` : name.replace('contains', 'contains item')}</option>`)}
     </select>
     <input name="value" class="grow" aria-label="Compare with" placeholder='open, 12, "12" or ["a", "b"]' required
       disabled=${testsForNull(operator)} autocomplete="off" autocapitalize="none" spellcheck="false" />

@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost/compile"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 	"github.com/dbbasic/station/framework/luahost/internal/stub"
+	"github.com/dbbasic/station/framework/model/query"
 )
 
 // checkCall checks a call against the function's description.
@@ -26,6 +27,12 @@ func (c *checker) checkCall(e *ast.FuncCallExpr) {
 	if f == nil {
 		return
 	}
+	if name == "fail" {
+		if len(e.Args) == 2 && !isScalar(c.valueOf(e.Args[1])) { // fail(status, table)
+			return
+		}
+		f = &stub.Function{Params: f.Params}
+	}
 	if len(e.Args) < f.Required() && !endsWithList(e.Args) {
 		c.warn(e.Line(), "%s needs more arguments: use %[1]s(%s)", name, strings.Join(requiredNames(f), ", "))
 		return
@@ -34,6 +41,7 @@ func (c *checker) checkCall(e *ast.FuncCallExpr) {
 		c.checkValue(name, arg, f.Params[i].Type)
 		c.checkNumber(name, f, i, arg)
 		c.checkSearch(name, arg, f.Params[i].Type)
+		c.checkSort(name, arg, f.Params[i].Type)
 	}
 	if extra, ok := item(e.Args, len(f.Params)).(*ast.TableExpr); ok && len(extra.Fields) > 0 && !f.Variadic() {
 		if option, ok := stringOf(extra.Fields[0].Key); ok {
@@ -58,12 +66,12 @@ func (c *checker) checkNumber(name string, f *stub.Function, i int, arg ast.Expr
 
 // checkSearch reports a query that has the "search" option but not the "within" option.
 func (c *checker) checkSearch(name string, arg ast.Expr, t *stub.Type) {
-	query, ok := arg.(*ast.TableExpr)
+	options, ok := arg.(*ast.TableExpr)
 	if !ok || t.Field("within") == nil {
 		return
 	}
 	searches := false
-	for _, f := range query.Fields {
+	for _, f := range options.Fields {
 		option, isConstant := stringOf(f.Key)
 		if !isConstant || option == "within" {
 			return
@@ -73,6 +81,21 @@ func (c *checker) checkSearch(name string, arg ast.Expr, t *stub.Type) {
 	}
 	if searches {
 		c.warn(arg.Line(), `%s: search requires within, which is a list of fields, or "*" for all fields`, name)
+	}
+}
+
+// checkSort reports a query whose "sort" option is written as "-name".
+func (c *checker) checkSort(name string, arg ast.Expr, t *stub.Type) {
+	options, ok := arg.(*ast.TableExpr)
+	if !ok || t.Field("sort") == nil {
+		return
+	}
+	for _, f := range options.Fields {
+		option, _ := stringOf(f.Key)
+		field, _ := stringOf(c.valueOf(f.Value))
+		if err := query.CheckSort(field); option == "sort" && err != nil {
+			c.warn(f.Value.Line(), "%s: %s", name, err)
+		}
 	}
 }
 

@@ -130,6 +130,8 @@ func (c *checker) checkDeclarations(value ast.Expr) {
 func (c *checker) checkDeclaration(line int, name string, value ast.Expr) {
 	object := c.api.Types[stub.Object]
 	switch t := object.Field(name); {
+	case name == "before":
+		c.noteHandler(value)
 	case t != nil:
 		c.checkValue("object."+name, value, t)
 	case !c.fieldsRead[field{c.global("object"), name}]:

@@ -68,6 +68,10 @@ func (t *testSocket) send(L *lua.LState) int {
 	}
 	e := errs.From(err)
 	L.Push(lua.LNil)
+	if e.Body != nil {
+		L.Push(JSONValue(L, e.Body))
+		return 2
+	}
 	L.Push(engine.Record(L, map[string]lua.LValue{"code": lua.LString(e.CodeOf()), "error": lua.LString(e.Text())}))
 	return 2
 }
