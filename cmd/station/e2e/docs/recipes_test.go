@@ -51,7 +51,11 @@ func checkScriptTests(t *testing.T, s *stationtest.Station) {
 		if name == nil || !strings.Contains(b.Text, "function test_") {
 			continue
 		}
-		r := stationtest.Send(t, stationtest.LoopbackClient(), "POST", s.URL+"/api/objects/"+name[1]+"/test", "", nil)
+		var r stationtest.Response
+		stationtest.Until(t, "the tests finish within the time limit", func() bool { // some hash many passwords
+			r = stationtest.Send(t, stationtest.LoopbackClient(), "POST", s.URL+"/api/objects/"+name[1]+"/test", "", nil)
+			return !strings.Contains(r.Body, `"time_limit"`)
+		})
 		if r.Status != http.StatusOK || !strings.Contains(r.Body, `"failed":0`) {
 			t.Errorf("the tests of %s failed: %s", name[1], r)
 		}
