@@ -51,5 +51,24 @@ func writeTypes(cmd *cobra.Command, args []string) error {
 	if errors.Is(err, errDifferentContent) {
 		err = fmt.Errorf("%w\nMove the existing file, or use --force to overwrite it", err)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return copyBundledModules(dir)
+}
+
+// copyBundledModules puts the source of the station.NAME modules next to the stub, where the language server resolves `require`.
+func copyBundledModules(dir string) error {
+	files := luahost.BundledFiles()
+	return fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		text, err := fs.ReadFile(files, name)
+		if err != nil {
+			return err
+		}
+		_, err = writeFile(dir, stubFolder+"/"+name, text, func([]byte) bool { return true })
+		return err
+	})
 }

@@ -7,6 +7,14 @@ local login = require "station.login"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 
+-- Optional single sign-on. The provider returns to the sign-up site, which relays to the team.
+if env.get("SSO_ISSUER") then
+  login.provider("sso", {
+    label = "SSO", issuer = env.get("SSO_ISSUER"), client_id = env.get("SSO_CLIENT_ID"), secret = "SSO_SECRET",
+    relay = env.get("SSO_RELAY") or "https://teams.example.com",
+  })
+end
+
 -- Creates the team and its first admin.
 function setup(request)
   local ok, problem = login.add(request.name, request.password or "", "admin")

@@ -5,6 +5,9 @@ object.access = { GET = "public", POST = "public" }
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 
+local relay = require "station.login.relay"
+relay("team", "*.teams.example.com") -- passes single sign-on callbacks on to the teams
+
 local function show_form(status, fields)
   return html.render(page, fields), status, "text/html"
 end

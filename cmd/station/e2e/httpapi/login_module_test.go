@@ -3,6 +3,7 @@
 package httpapi_test
 
 import (
+	"os"
 	"os/exec"
 	"regexp"
 	"testing"
@@ -17,7 +18,8 @@ func TestLoginModule(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(station, "test", "--timeout", "5m", "--scripts", "framework/luahost/testdata/login")
-	cmd.Dir = stationtest.Root
+	cmd.Args = append(cmd.Args, "--secrets", "OIDC_SECRET")
+	cmd.Dir, cmd.Env = stationtest.Root, append(os.Environ(), "OIDC_SECRET=a-client-secret-for-tests")
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`(?m)^[1-9]\d* passed, 0 failed`).Match(out) {
 		t.Fatalf("%v\n%s", err, out)

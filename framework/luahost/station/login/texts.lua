@@ -37,6 +37,16 @@ return {
   origin_hidden = "Your browser did not say which website sent this form, so it was not accepted. " ..
     "The website's owner can fix this by using HTTPS, or by changing the referrer policy from no-referrer to same-origin.",
 
+  -- OpenID Connect
+  provider_log_in = "Log in with {provider}",
+  provider_connect = "Connect your {provider} account",
+  provider_connected = "You can log in with {provider}.",
+  provider_down = "{provider} is not available at the moment. Please try again later.",
+  provider_failed = "Logging in with {provider} failed. Please try again.",
+  provider_unknown = "Your {provider} account is not connected to an account here. " ..
+    "Log in another way to connect it, or ask for an invitation.",
+  provider_taken = "Your {provider} account is already connected to another account here.",
+
   -- The email with a password link
   email_subject = "Choose your password",
   email_text = "Open this link to choose a password:\n\n{link}\n\n" ..

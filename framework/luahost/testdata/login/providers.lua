@@ -1,0 +1,156 @@
+-- Tests for login.provider. TestLoginModule runs them.
+
+object.access = "public"
+
+local login, provider = require "station.login", require "provider"
+
+login.provider("id", { issuer = provider.issuer, client_id = "club", secret = "OIDC_SECRET" })
+login.provider("open", {
+  issuer = provider.issuer, client_id = "club", secret = "OIDC_SECRET", account = function(claims) return claims.email, "guest" end,
+})
+route("GET /me", function(_, call) return login.user(call) or "nobody" end)
+route("POST /become", function(request, call) login.enter(call, request.name) end)
+
+local function send(browser, request, options)
+  options = options or {}
+  options.browser, options.visitor = browser, true
+  return test.request(request, options)
+end
+local function me(browser) return send(browser, "GET /me").body end
+
+-- Starts an attempt and logs in at the provider. Returns the callback's query and the attempt's cookies.
+local function authorize(browser, request, subject, changes, options)
+  provider.start()
+  local response = send(browser, request, options)
+  assert(response.status == 303, response.body)
+  return provider.authorize(response.headers.location, subject, changes), response.cookies
+end
+
+local function finish(browser, query, cookies) return send(browser, "GET /login/with/id/done", { query = query, cookies = cookies }) end
+local function log_in(browser, subject, changes) return finish(browser, (authorize(browser, "GET /login/with/id", subject, changes))) end
+
+-- Adds an account, and connects it to a subject through a session.
+local function connect(name, subject)
+  login.add(name)
+  send(name, "POST /become", { form = { name = name } })
+  return finish(name, (authorize(name, "POST /login/with/id", subject))).status
+end
+
+local function link_token(name) return login.link({ cookies = {}, roles = {}, host = "club.example" }, name):match("[^/]+$") end
+
+function test_a_member_connects_an_identity_and_logs_in()
+  assert(connect("ada", "1") == 303 and send("ada", "GET /login").body:find("You can log in with Id.", 1, true))
+  for back, to in pairs{ ["/notes?page=2"] = "/notes?page=2", ["//evil.example"] = "/", [("\1"):rep(400)] = "/" } do
+    local query = authorize("phone", "GET /login/with/id", "1", nil, { query = { back = back } })
+    assert(finish("phone", query).headers.location == to and me("phone") == "ada")
+  end
+  assert(connect("bob", "1") == 409)
+end
+
+function test_an_attempt_stores_nothing()
+  authorize("first", "GET /login/with/id", "1")
+  local before = json.encode(state.all())
+  authorize("second", "GET /login/with/id", "1")
+  assert(json.encode(state.all()) == before)
+end
+
+function test_refuses_an_unknown_identity_whatever_its_email()
+  login.add("ada@example.com")
+  local claims = { email = "ada@example.com", email_verified = true }
+  assert(log_in("eve", "2", claims).status == 403)
+  local function sign_up()
+    return send("eve", "GET /login/with/open/done", { query = authorize("eve", "GET /login/with/open", "2", claims) })
+  end
+  assert(sign_up().status == 403 and me("eve") == "nobody")
+  claims.email = "eve@example.com"
+  assert(sign_up().status == 303 and me("eve") == "eve@example.com" and login.account("eve@example.com").role == "guest")
+end
+
+function test_only_a_post_from_the_site_connects_an_identity()
+  connect("ada", "1")
+  assert(log_in("ada", "2").status == 403, "following a link should not connect")
+  assert(send("ada", "POST /login/with/id", { headers = { Origin = "https://evil.example" } }).status == 401)
+
+  local query, cookies = authorize("eve", "GET /login/with/id", "2")
+  local attempt = json.decode(crypto.base64_decode(cookies.login_id))
+  attempt.name = "ada"
+  assert(finish("forger", query, { login_id = crypto.base64(json.encode(attempt)) }).status == 401, "an edited cookie should not connect")
+end
+
+function test_an_invitation_connects_an_identity_once()
+  login.add("ada")
+  local invitation = { form = { name = "ada", token = link_token("ada") } }
+  local first = authorize("ada", "POST /login/with/id", "1", nil, invitation)
+  local second = authorize("eve", "POST /login/with/id", "2", nil, invitation)
+  assert(finish("ada", first).status == 303 and me("ada") == "ada")
+  assert(finish("eve", second).status == 410 and me("eve") == "nobody")
+
+  assert(send("ada", "POST /login/ada/" .. link_token("ada"), { form = { password = "correct horse" } }).status == 303)
+  assert(log_in("phone", "1").status == 403, "recovering an account should disconnect its identities")
+end
+
+function test_refuses_a_replayed_callback()
+  connect("ada", "1")
+  local query, cookies = authorize("phone", "GET /login/with/id", "1")
+  assert(finish("phone", query).status == 303)
+  assert(finish("phone", query).status == 401 and finish("eve", query, cookies).status == 401 and me("eve") == "nobody")
+end
+
+function test_refuses_a_wrong_state()
+  connect("ada", "1")
+  local query, exchanges = authorize("phone", "GET /login/with/id", "1"), provider.exchanges
+  authorize("other", "GET /login/with/id", "1")
+  assert(finish("other", query).status == 401 and finish("new", query).status == 401)
+  assert(finish("phone", { code = query.code }).status == 401 and finish("phone", { state = query.state }).status == 401)
+  for _, cookie in ipairs{ "?", crypto.base64("1"), crypto.base64('{"seed":{}}') } do
+    assert(finish("new", query, { login_id = cookie }).status == 401)
+  end
+  assert(provider.exchanges == exchanges and finish("phone", query).status == 303)
+end
+
+function test_refuses_wrong_claims()
+  connect("ada", "1")
+  for _, changes in ipairs{
+    { nonce = "0" }, { nonce = false }, { aud = "shop" }, { aud = { "club", "shop" }, azp = "shop" }, { iss = "https://evil.example" },
+    { exp = math.floor(time.now()) - 120 }, { exp = false }, { sub = false },
+  } do
+    assert(log_in("phone", "1", changes).status == 401 and me("phone") == "nobody", json.encode(changes))
+  end
+  assert(log_in("phone", "1").status == 303)
+end
+
+function test_refuses_a_removed_user_whose_name_was_reused()
+  connect("ada", "1")
+  login.remove("ada")
+  assert(#state.keys("login:identity:") == 0)
+  connect("bob", "2")
+  state.erase("login:user:bob") -- as an older copy of the module removes an account
+  for name, subject in pairs{ ada = "1", bob = "2" } do
+    login.add(name, nil, "admin")
+    assert(log_in("former", subject).status == 403 and me("former") == "nobody")
+  end
+end
+
+function test_limits_failures_per_address()
+  local query = authorize("eve", "GET /login/with/id", "1")
+  query.code = "forged"
+  for _ = 1, 10 do assert(finish("eve", query).status == 401) end
+  assert(finish("eve", query).status == 429 and provider.exchanges == 10)
+end
+
+function test_refuses_a_provider_with_another_name()
+  test.answer(function() return { json = { issuer = "https://evil.example" } } end)
+  assert(send("ada", "GET /login/with/id").status == 502)
+end
+
+function test_refuses_bad_options()
+  for want, options in pairs{
+    ["no option 'scope'"] = { scope = "x" },
+    ["secret are required"] = { client_id = "x" },
+    ["issuer must be an https URL"] = { client_id = "x", secret = "X", issuer = "http://localhost:1@evil.example" },
+    ["relay must be"] = { client_id = "x", secret = "X", issuer = "https://id.example", relay = "https://teams.example/" },
+  } do
+    local _, err = pcall(login.provider, "new", options)
+    assert(err:find(want, 1, true), err)
+  end
+end
