@@ -22,7 +22,8 @@ import Provider from "oidc-provider"
 
 const server = createServer().listen(0, "127.0.0.1", () => {
 	const issuer = "http://127.0.0.1:" + server.address().port
-	const client = { client_id: "teams", client_secret: process.env.SSO_SECRET, redirect_uris: ["http://teams.localhost/login/with/sso/done"] }
+	const callback = "http://teams.localhost/login/with/sso/done"
+	const client = { client_id: "teams", client_secret: process.env.SSO_SECRET, redirect_uris: [callback] }
 	server.on("request", new Provider(issuer, { clients: [client], pkce: { required: () => true } }).callback())
 	console.log("issuer " + issuer)
 })

@@ -15,7 +15,8 @@ import (
 )
 
 // launchWithServer starts a station whose scripts can reach a test server. In the scripts, SERVER stands for that server's URL.
-func launchWithServer(t *testing.T, scripts map[string]string, serve func(*stationtest.Station, http.ResponseWriter, *http.Request),
+func launchWithServer(
+	t *testing.T, scripts map[string]string, serve func(*stationtest.Station, http.ResponseWriter, *http.Request),
 ) *stationtest.Station {
 	t.Helper()
 	var station atomic.Pointer[stationtest.Station]
@@ -28,7 +29,12 @@ func launchWithServer(t *testing.T, scripts map[string]string, serve func(*stati
 		}
 	}
 	cmd := stationtest.ServeCommand(t, folder, t.TempDir())
-	cmd.Args = append(cmd.Args, "--secrets", "CLIENT_SECRET")
+	config := filepath.Join(t.TempDir(), "station.hcl")
+	const settings = "transport \"http\" {\n  listen = \"127.0.0.1:0\"\n  serves = \"objects\"\n}\n"
+	if err := stationtest.WriteNew(config, settings); err != nil {
+		t.Fatal(err)
+	}
+	cmd.Args = append(cmd.Args, "--config", config, "--secrets", "CLIENT_SECRET")
 	cmd.Env = append(cmd.Environ(), "STATION_OUTGOING=127.0.0.0/8", "CLIENT_SECRET=a-client-secret-for-tests")
 	station.Store(stationtest.Launch(t, cmd))
 	return station.Load()
@@ -84,13 +90,15 @@ func TestLoginCountsEachGuessOnce(t *testing.T) {
 
 var tenantScripts = map[string]string{
 	"team.lua": `
-		object.instances, object.host, object.access = { max = 10 }, "*.teams.example", "public"
+		object.instances, object.host, object.access = { max = 10, create = "setup" }, "*.teams.example", "public"
 		local login = require "station.login"
 		login.provider("sso", { issuer = "SERVER", client_id = "teams", secret = "CLIENT_SECRET", relay = "https://teams.example" })
+		function setup() state.set("writes", 0) end
 		function PUT() state.incr("writes") end`,
 	"teams.lua": `
 		object.host, object.access = "teams.example", "public"
-		require "station.login.relay"("team", "*.teams.example")`,
+		require "station.login.relay"("team", "*.teams.example")
+		function POST() objects.create("team:acme") objects.create("team:other") end`,
 }
 
 // TestLoginRelay checks that a provider's callback works only at the tenant that started the login.
@@ -110,9 +118,7 @@ func TestLoginRelay(t *testing.T) {
 		}
 		w.WriteHeader(http.StatusBadRequest)
 	})
-	for _, team := range []string{"acme", "other"} {
-		stationtest.Send(t, c, "PUT", s.URL+"/objects/team:"+team, "", nil)
-	}
+	stationtest.Send(t, c, "POST", s.URL+"/objects/teams", "", nil)
 	start := stationtest.Send(t, c, "GET", stationtest.SiteURL("acme.team", s.URL)+"/login/with/sso", "", nil)
 	login, err := url.Parse(start.Header.Get("Location"))
 	if err != nil || login.Query().Get("redirect_uri") != "https://teams.example/login/with/sso/done" {
@@ -120,13 +126,15 @@ func TestLoginRelay(t *testing.T) {
 	}
 	cookie, _, _ := strings.Cut(start.Header.Get("Set-Cookie"), ";")
 	digest, _, _ := strings.Cut(login.Query().Get("state"), ".")
-	callback := func(tenant string) string { return "/login/with/sso/done?code=the-code&state=" + digest + "." + url.QueryEscape(tenant) }
+	callback := func(tenant string) string {
+		return "/login/with/sso/done?code=the-code&state=" + digest + "." + url.QueryEscape(tenant)
+	}
 
-	port := s.URL[strings.LastIndex(s.URL, ":"):]
+	port := s.PublicURL[strings.LastIndex(s.PublicURL, ":"):]
 	for tenant, want := range map[string]string{
 		"acme": "http://acme.team.localhost" + port + callback("acme"), "missing": "", "evil.example/": "", "acme@evil.example": "", "": "",
 	} {
-		r := stationtest.Send(t, c, "GET", stationtest.SiteURL("teams", s.URL)+callback(tenant), "", nil)
+		r := stationtest.Send(t, c, "GET", stationtest.SiteURL("teams", s.PublicURL)+callback(tenant), "", nil)
 		if r.Header.Get("Location") != want || want == "" && r.Status != http.StatusNotFound {
 			t.Errorf("the relay to %q: got %s to %q, want %q", tenant, r, r.Header.Get("Location"), want)
 		}
@@ -147,7 +155,7 @@ func TestLoginRelay(t *testing.T) {
 		}
 	}
 
-	for _, object := range []string{"teams", "team:acme"} {
+	for _, object := range []string{"teams", "team"} {
 		calls := stationtest.Send(t, c, "GET", s.URL+"/api/objects/"+object+"/calls", "", nil).Body
 		if !strings.Contains(calls, digest) || strings.Contains(calls, "the-code") {
 			t.Errorf("the recorded calls of %s should show the state but not the code: %s", object, calls)

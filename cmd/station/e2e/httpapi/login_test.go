@@ -37,7 +37,8 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, a := range attackCases {
-		const script = "object.access = 'public'\nlocal login = require 'station.login'\nfunction GET(_, call) return login.page(call) end\n"
+		const script = "object.access = 'public'\nlocal login = require 'station.login'\n" +
+			"function GET(_, call) return login.page(call) end\n"
 		host := fmt.Sprintf("object.host = %q\n", stationtest.ExampleHost(a.object))
 		if err := stationtest.WriteNew(filepath.Join(scripts, a.object+".lua"), host+script); err != nil {
 			t.Fatal(err)

@@ -101,7 +101,9 @@ end
 function test_revoking_a_token_closes_its_sockets()
   login.add("ada")
   local first, second = login.issue("ada"), login.issue("ada")
-  local function connect(token) return assert(test.connect("/live", { headers = { Authorization = "Bearer " .. token }, visitor = true })) end
+  local function connect(token)
+    return assert(test.connect("/live", { headers = { Authorization = "Bearer " .. token }, visitor = true }))
+  end
   local revoked, other = connect(first), connect(second)
   send("DELETE /session", "Bearer " .. first)
   assert(not revoked:is_open() and other:is_open())
