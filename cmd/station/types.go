@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -42,23 +40,35 @@ func writeTypes(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	modules, err := luahost.ModuleStubs()
-	if err != nil {
-		return err
-	}
 	dir := folderOf(args)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the folder %s does not exist; create it, or choose a different one", dir)
 	}
 	force := func([]byte) bool { return cli.Is(cmd, "force") }
-	ours := func(old []byte) bool { return force(old) || bytes.HasPrefix(old, []byte(luahost.StubHead)) }
+	ours := func(old []byte) bool { return force(old) || bytes.HasPrefix(old, []byte(luahost.StubHead+"\n")) }
 	err = errors.Join(writeOwn(cmd.OutOrStdout(), dir, stubFolder+"/station.lua", luahost.Stub(), ours),
 		writeOwn(cmd.OutOrStdout(), dir, ".luarc.json", settings, force))
-	for _, name := range slices.Sorted(maps.Keys(modules)) {
-		err = errors.Join(err, writeOwn(cmd.OutOrStdout(), dir, stubFolder+"/"+name, modules[name], ours))
-	}
 	if errors.Is(err, errDifferentContent) {
 		err = fmt.Errorf("%w\nMove the existing file, or use --force to overwrite it", err)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return copyBundledModules(dir)
+}
+
+// copyBundledModules puts the source of the station.NAME modules next to the stub, where the language server resolves `require`.
+func copyBundledModules(dir string) error {
+	files := luahost.BundledFiles()
+	return fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		text, err := fs.ReadFile(files, name)
+		if err != nil {
+			return err
+		}
+		_, err = writeFile(dir, stubFolder+"/"+name, text, func([]byte) bool { return true })
+		return err
+	})
 }

@@ -8,6 +8,9 @@ route("GET /site.css", embed "lib/site.css")
 
 local TEAM = { team = { max = 40, pattern = "%w[%w-]*%w", message = "Use 2 to 40 letters, digits and hyphens for the team's name." } }
 
+local relay = require "station.login.relay"
+relay("team", "*.teams.example.com") -- passes single sign-on callbacks on to the teams
+
 local function show_form(status, fields)
   return html.render(page, fields), status, "text/html"
 end
