@@ -3,6 +3,7 @@
 export default [
 ["call.method","","string the request's HTTP method, whichever function handles it"],
 ["call.path","","string as sent by the client, without the query"],
+["call.route","","string the pattern of the route that handles the request, such as \"GET /items/{id}\"; use it in object.before"],
 ["call.raw_query","","string as sent by the client, without the \"?\""],
 ["call.query","","table<string, string[]>"],
 ["call.form","","table<string, string[]>"],
@@ -24,7 +25,7 @@ export default [
 ["call.deadline","","number Unix time in seconds, like time.now()"],
 ["call.job","","{ key: string, name: string, due: number, attempt: integer } set only in jobs"],
 ["call.instance","","string the name of the instance, such as \"7f3a\" in \"cart:7f3a\"; set only in a script with `object.instances`"],
-["call.sender","","string the ID of the object that sent the message; set only in a function that objects.send names"],
+["call.sender","","string the ID of the object that used objects.call, objects.create or objects.send; nil for a client"],
 ["call.listener","","station.listener set only in the message and close functions of events.subscribe"],
 ["state.get","(key, default?)","Returns the value of a key, or `default` if the key does not exist."],
 ["state.set","(key, value, options?)","Sets a key to any JSON value; nil deletes the key. The key expires after `ttl` seconds, or is permanent if you omit the options."],
