@@ -811,6 +811,13 @@ local list = {} for i = 1, 2e4 do list[i] = i end
 while true do state.count{ where = { ".", "in", list } } end
 end
 
+--- state_count_contains step_limit time_limit
+function GET(request, call)
+local list = {} for i = 1, 2e4 do list[i] = 0 end
+state.set("k", list)
+while true do state.count{ where = { ".", "contains", 1 } } end
+end
+
 --- state_search_expands step_limit time_limit
 function GET(request, call)
 local v = ("\239\183\186"):rep(5e4) state.set("k", { v })
