@@ -88,7 +88,7 @@ func TestInstructionsAreTrue(t *testing.T) {
 	names := regexp.MustCompile("`([a-z]+)`").FindAllStringSubmatch(libraries, -1)
 	names = append(names, regexp.MustCompile("`([a-z]+\\.[a-z_]+)").FindAllStringSubmatch(text, -1)...)
 	for _, name := range names {
-		if name[1] != "object.access" {
+		if !strings.HasPrefix(name[1], "object.") { // a script sets these fields itself
 			script += "  assert(" + name[1] + ", '" + name[1] + " does not exist')\n"
 		}
 	}
