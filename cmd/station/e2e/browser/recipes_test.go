@@ -34,6 +34,7 @@ func TestRecipesInBrowser(t *testing.T) {
 		{"members", useMembers},
 		{"club", useClub},
 		{"feedback", func(v visitor, own, public string) { useWidget(v, s, own, public) }},
+		{"conduit", useRealWorld},
 		{"booking", useBooking},
 		{"inventory", useInventory},
 		{"teams", useTeams},
@@ -99,7 +100,7 @@ func useForm(v visitor, own, public string) {
 	v.fill("Your email", "ada@example.com")
 	v.fill("Your message", " ")
 	v.press("Send")
-	v.waitForText("Please enter a message.")
+	v.waitForText("Your message can't be blank.")
 	v.checkAccessibility()
 	v.fill("Your message", "A <b>bold</b> question\nand "+strings.Repeat("more", 50))
 	v.press("Send")
@@ -157,7 +158,7 @@ func useChat(v visitor, _, public string) {
 	v.fill("Your name", "Ada\r")
 	v.waitForText("Connected")
 	v.fill("Your message", " \r")
-	v.waitForText("Please enter a message.")
+	v.waitForText("Your message can't be blank.")
 	v.checkAccessibility()
 	v.fill("Your message", strings.Repeat("long", 50)+"\r")
 	v.waitForText("Ada: long")

@@ -3,6 +3,7 @@
 package httpapi_test
 
 import (
+	"os"
 	"os/exec"
 	"regexp"
 	"testing"
@@ -10,14 +11,15 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestLoginModule runs scripts/lib/login_test.lua, which is not part of the binary.
+// TestLoginModule runs the script tests of station.login.
 func TestLoginModule(t *testing.T) {
 	station, err := stationtest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(station, "test", "--timeout", "5m", "scripts/lib/login.lua")
-	cmd.Dir = stationtest.Root
+	cmd := exec.Command(station, "test", "--timeout", "5m", "--scripts", "framework/luahost/testdata/login")
+	cmd.Args = append(cmd.Args, "--secrets", "OIDC_SECRET")
+	cmd.Dir, cmd.Env = stationtest.Root, append(os.Environ(), "OIDC_SECRET=a-client-secret-for-tests")
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`(?m)^[1-9]\d* passed, 0 failed`).Match(out) {
 		t.Fatalf("%v\n%s", err, out)
