@@ -88,7 +88,7 @@ func TestInstructionsAreTrue(t *testing.T) {
 	names := regexp.MustCompile("`([a-z]+)`").FindAllStringSubmatch(libraries, -1)
 	names = append(names, regexp.MustCompile("`([a-z]+\\.[a-z_]+)").FindAllStringSubmatch(text, -1)...)
 	for _, name := range names {
-		if name[1] != "object.access" {
+		if name[1] != "object.access" && name[1] != "object.before" && name[1] != "call.route" { // traps.lua checks these
 			script += "  assert(" + name[1] + ", '" + name[1] + " does not exist')\n"
 		}
 	}

@@ -1,5 +1,6 @@
 -- These tests check the statements in AGENTS.md. The Go test defines default_rows and max_rows.
 object.access = { GET = "public", ["GET /admin"] = "operator" }
+object.before = function(request, call) return request.show and call.route end
 
 route("GET /text", function() return "<p>" end)
 route("GET /admin", function() return "secret" end)
@@ -15,6 +16,7 @@ function test_page_sizes()
 end
 
 function test_access()
+  assert(test.request("GET /text?show=1").body == "GET /text")
   assert(test.request("GET /text", { visitor = true }).status == 200)
   assert(test.request("GET /admin", { visitor = true }).status == 404)
   assert(test.request("GET /admin").status == 200)
