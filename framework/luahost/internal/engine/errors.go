@@ -97,9 +97,18 @@ func (f *frameInside) line() int { return f.Fn.Proto.DbgSourcePositions[max(f.Pc
 // place returns the position of a Lua function as a message prefix, such as "shop.lua:12: ".
 func (f *frameInside) place() string { return fmt.Sprintf("%s:%d: ", f.Fn.Proto.SourceName, f.line()) }
 
-// Place returns the position of the function at a stack level, or "" if it is not a Lua function. As in Lua 5.1,
-// level 0 is the running Go function, level 1 is its caller, and frames replaced by tail calls still count.
+// Place returns the position of the function at a stack level, or "" if it is not a Lua function.
 func Place(L *lua.LState, level int) string {
+	f := frameAt(L, level)
+	if f == nil || f.Fn.IsG {
+		return ""
+	}
+	return f.place()
+}
+
+// frameAt returns the frame at a stack level, or nil. As in Lua 5.1, level 0 is the running Go function, level 1 is its caller, and frames
+// replaced by tail calls still count.
+func frameAt(L *lua.LState, level int) *frameInside {
 	f := inside(L).CurrentFrame
 	for ; level > 0 && f != nil; f = f.Parent {
 		level--
@@ -107,10 +116,10 @@ func Place(L *lua.LState, level int) string {
 			level -= f.TailCall
 		}
 	}
-	if level != 0 || f == nil || f.Fn.IsG {
-		return ""
+	if level != 0 {
+		return nil
 	}
-	return f.place()
+	return f
 }
 
 // traceback returns a thread's current line number (0 if unknown) and a stack trace. The trace covers the thread and all the

@@ -40,9 +40,33 @@ func (c *checker) checkCall(e *ast.FuncCallExpr) {
 			c.warn(extra.Line(), "%s", f.ExtraOption(name, option))
 		}
 	}
-	if name == "route" {
+	switch name {
+	case "route":
 		c.noteHandler(item(e.Args, 1))
+	case "require":
+		c.checkRequire(e)
+	case "os.getenv":
+		c.warn(e.Line(), "os.getenv always returns nil%s", compile.Hint(name))
 	}
+}
+
+// checkRequire reports an optional module that is missing, unless the code is prepared for that.
+func (c *checker) checkRequire(e *ast.FuncCallExpr) {
+	name, isConstant := stringOf(item(e.Args, 0))
+	if isConstant && !c.protected[e] && !compile.IsStandard(name) && c.moduleFile(name) == nil {
+		c.warn(e.Line(), "the module '%s' is missing or does not load, so this `require` fails if it runs", name)
+	}
+}
+
+// moduleFile returns the file that `require` loads for a name, or nil.
+func (c *checker) moduleFile(name string) *file {
+	canonical, _ := compile.ModuleName(name)
+	for _, candidate := range compile.Candidates(canonical) {
+		if f := c.files[compile.ModulePath(candidate)]; f != nil {
+			return f
+		}
+	}
+	return nil
 }
 
 // checkNumber reports a string that cannot be converted to the number that parameter i requires. The usual cause is swapped arguments.
@@ -136,7 +160,7 @@ func (c *checker) checkField(e *ast.AttrGetExpr) {
 
 func (c *checker) checkMember(line int, library, name string) {
 	members := c.api.Libraries[library]
-	if !slices.Contains(members, name) {
+	if !slices.Contains(members, name) && !c.fieldsSet[field{c.global(library), name}] {
 		hint := cmp.Or(compile.Hint(library+"."+name), ": "+compile.Alternatives(name, members))
 		c.warn(line, "%s.%s does not exist%s", library, name, hint)
 	}
@@ -178,8 +202,7 @@ func (c *checker) checkRequestField(e ast.Expr) {
 // recognizes only modules in the usual form, which start with `local M = {}`, end with `return M`, and otherwise use M only in expressions
 // such as M.name.
 func (c *checker) checkExport(line int, module, name string) {
-	canonical, _ := compile.ModuleName(module)
-	f := c.files[compile.ModulePath(canonical)]
+	f := c.moduleFile(module)
 	if f == nil {
 		return
 	}

@@ -84,7 +84,9 @@ type index struct {
 	uses       map[node][]node   // the functions that each function may call
 	handlers   map[ast.Expr]bool // arguments of route, which does not call them
 	probed     map[ast.Expr]bool // expressions that are only tested for nil, as in `table.unpack or unpack`
+	protected  map[ast.Expr]bool // calls within the arguments of pcall or xpcall
 	fieldsRead map[field]bool
+	fieldsSet  map[field]bool
 }
 
 // field identifies a variable's field that is accessed by a constant name.
@@ -103,7 +105,9 @@ func newIndex() *index {
 		uses:       map[node][]node{},
 		handlers:   map[ast.Expr]bool{},
 		probed:     map[ast.Expr]bool{},
+		protected:  map[ast.Expr]bool{},
 		fieldsRead: map[field]bool{},
+		fieldsSet:  map[field]bool{},
 	}
 }
 
@@ -145,6 +149,7 @@ type walker struct {
 	locals    map[string]*variable // the visible locals
 	innermost *variable
 	within    *function
+	inPcall   bool
 }
 
 // declare declares a local. The value argument is nil if the local's value is unknown.
@@ -268,7 +273,9 @@ func (w *walker) assign(target, value ast.Expr) {
 			return
 		}
 		w.keys[name] = true
-		if w.container(target.Object, name) == w.global("_G") {
+		v := w.container(target.Object, name)
+		w.fieldsSet[field{v, name}] = true
+		if v == w.global("_G") {
 			w.global(name).assign(located{value, w.file})
 		}
 	}
@@ -391,7 +398,13 @@ func (w *walker) call(e *ast.FuncCallExpr) {
 		}
 	}
 	w.exprs(e.Func, e.Receiver)
+	outer := w.inPcall
+	w.inPcall = outer || nameOf(e.Func) == "pcall" || nameOf(e.Func) == "xpcall"
 	w.exprs(e.Args...)
+	w.inPcall = outer
+	if outer {
+		w.protected[e] = true
+	}
 	w.file.calls = append(w.file.calls, e)
 }
 

@@ -22,8 +22,9 @@ const maxMessage = 1024
 
 // Source is a script or a module that compiles.
 type Source struct {
-	Path string // relative to the scripts folder
-	Text []byte
+	Path  string // relative to the scripts folder
+	Text  []byte
+	Quiet bool // the file defines names, but gets no warnings
 }
 
 // Check returns the warnings for a script or module and for the modules that it requires. The script or module must be the first source.
@@ -48,9 +49,13 @@ func Check(sources []Source, embedded func(name string) string) []model.Warning 
 	}
 	c.atLoad = c.reachableAtLoad()
 	g := c.global("_G")
+	computesGlobals := g.reads != g.indexed || c.global("setfenv").reads > 0
 	for _, f := range files {
+		if f.Quiet {
+			continue
+		}
 		c.file = f
-		c.complete = g.reads == g.indexed && (!isModule(sources[0].Path) || strings.HasSuffix(f.Path, "_test.lua"))
+		c.complete = !computesGlobals && (!isModule(sources[0].Path) || strings.HasSuffix(f.Path, "_test.lua"))
 		each(c, f.reads, c.checkRead)
 		each(c, f.writes, c.checkWrite)
 		each(c, f.topLevel, c.checkLocal)
@@ -71,7 +76,7 @@ type checker struct {
 	file     *file
 
 	// complete reports whether all code that can define or use the file's globals is known. It is false for a module that is checked
-	// without a script, and for code that uses _G with computed names.
+	// without a script, and for code that uses _G with computed names or setfenv.
 	complete bool
 
 	atLoad        map[node]bool        // the functions that may run while the script loads

@@ -34,9 +34,14 @@ func timeArg(L *lua.LState) time.Time {
 		return of(L).now()
 	}
 	engine.RejectNil(L, 1, "a time such as time.now()")
-	t, ok := timeOf(engine.Float(L, 1))
+	return timeAt(L, 1)
+}
+
+// timeAt returns argument n as a time.
+func timeAt(L *lua.LState, n int) time.Time {
+	t, ok := timeOf(engine.Float(L, n))
 	if !ok {
-		L.ArgError(1, "the time is outside the years 0 to 9999")
+		L.ArgError(n, "the time is outside the years 0 to 9999")
 	}
 	return t
 }
@@ -83,20 +88,30 @@ func zoneOf(L *lua.LState, function string, v lua.LValue) *time.Location {
 // timeFormat implements time.format(t, layout, zone), where layout is a strftime format.
 func timeFormat(L *lua.LState) int {
 	t, layout, zone := timeArg(L), engine.String(L, 2), zoneOf(L, "time.format", L.Get(3))
+	return formatTime(L, t.In(zone), layout)
+}
+
+func formatTime(L *lua.LState, t time.Time, layout string) int {
 	engine.Reserve(L, 16*len(layout)) // %+ expands to 28 bytes
 	engine.Charge(L, 16+2*len(layout))
-	return engine.Return(L, lua.LString(strftime.Format(layout, t.In(zone))))
+	return engine.Return(L, lua.LString(strftime.Format(layout, t)))
 }
 
 // timeParts implements time.parts(t, zone), which returns the local date and time with the field names of Lua's
 // os.date.
 func timeParts(L *lua.LState) int {
 	t := timeArg(L).In(zoneOf(L, "time.parts", L.Get(2)))
-	return engine.Return(L, engine.Record(L, map[string]lua.LValue{
+	parts := partsOf(t)
+	parts["zone"] = lua.LString(t.Location().String())
+	return engine.Return(L, engine.Record(L, parts))
+}
+
+func partsOf(t time.Time) map[string]lua.LValue {
+	return map[string]lua.LValue{
 		"year": lua.LNumber(t.Year()), "month": lua.LNumber(t.Month()), "day": lua.LNumber(t.Day()),
 		"hour": lua.LNumber(t.Hour()), "min": lua.LNumber(t.Minute()), "sec": lua.LNumber(t.Second()),
-		"wday": lua.LNumber(t.Weekday() + 1), "yday": lua.LNumber(t.YearDay()), "zone": lua.LString(t.Location().String()),
-	}))
+		"wday": lua.LNumber(t.Weekday() + 1), "yday": lua.LNumber(t.YearDay()),
+	}
 }
 
 // timeFrom implements time.from(parts). Out-of-range parts are normalized as in Lua's os.time: May 32 becomes June 1.
