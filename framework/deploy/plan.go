@@ -196,6 +196,7 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 	}
 	p.set.Message = p.request.Message
 	p.set.Force = p.request.Force
+	p.set.AllowUnused = true
 	if p.steps, err = m.Sources.Check(ctx, p.set); err != nil {
 		return err
 	}

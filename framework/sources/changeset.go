@@ -25,6 +25,9 @@ type ChangeSet struct {
 	Message string
 	Force   bool // as in Publication
 
+	// AllowUnused turns a module's load error into a warning if the module compiles and no script requires it.
+	AllowUnused bool
+
 	ifAbsent bool // as in Publication, for a set with one file
 }
 
@@ -67,6 +70,7 @@ type Step struct {
 	holds   []storage.Use // see File.Holds
 	program *Script       // Script, or for a module a stub that requires it
 	hosts   []string      // host names that the script declares
+	unused  error         // why an unused module does not load; see ChangeSet.AllowUnused
 	noHosts bool          // see storage.Version.NoHosts
 }
 
@@ -82,6 +86,9 @@ func (s *Step) Hosts() []string {
 func (s *Step) Warnings() []model.Warning {
 	if s.program == nil {
 		return nil
+	}
+	if s.unused != nil && !s.program.quiet.Has(s.Path) {
+		return []model.Warning{luahost.UnusedWarning(s.Path, s.unused)}
 	}
 	return s.program.Warnings()
 }
@@ -194,6 +201,9 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 	if err := forEachParallel(ctx, steps, c.load); err != nil {
 		return nil, err
 	}
+	if set.AllowUnused {
+		c.allowUnused(steps)
+	}
 	var plan Plan
 	for _, s := range steps {
 		// Ignore the error of an object outside the set if that object already failed to load with the newest modules. Otherwise, it would
@@ -213,6 +223,26 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 		return 1
 	})
 	return plan, c.o.Sites.checkHosts(ctx, plan)
+}
+
+// allowUnused clears the load errors of the modules that no script requires. A script that requires a changed module always has a step.
+func (c *planner) allowUnused(steps []*Step) {
+	failed := map[string]*Step{}
+	for _, s := range steps {
+		if name := locationOf(s.Object, s.Path).module; name != "" && s.Err != nil && s.program != nil && c.next.newest[name].Err == nil {
+			failed[name] = s
+		}
+	}
+	for _, s := range steps {
+		if len(failed) > 0 && s.program != nil && !IsModule(s.Object) {
+			for name := range s.program.required() {
+				delete(failed, name)
+			}
+		}
+	}
+	for _, s := range failed {
+		s.Err, s.unused = nil, s.Err
+	}
 }
 
 // step returns a step that leaves a source as it is.
@@ -268,15 +298,17 @@ func (c *planner) remove(path string) *Step {
 	return s
 }
 
-// users returns a step for each object that uses a changed module and does not already have one in steps.
+// users returns a step for each object that uses a changed module or gains a module, and does not already have one in steps.
 func (c *planner) users(steps []*Step) (users []*Step) {
 	mentioned := map[id.Object]bool{}
 	for _, s := range steps {
 		mentioned[s.Object] = true
 	}
 	changes := func(u storage.Use) bool { return c.next.versions[u.Module] != c.present.versions[u.Module] }
+	lacked, lacks := c.present.lacking(), c.next.lacking()
 	for object, was := range c.all {
-		if !mentioned[object] && slices.ContainsFunc(was.uses, changes) && !c.next.holds(was.uses) && !c.o.Errors.fileIsRefused(object) {
+		affected := slices.ContainsFunc(was.uses, changes) || lacks(was) && !lacked(was)
+		if !mentioned[object] && affected && !c.next.holds(was.uses) && !c.o.Errors.fileIsRefused(object) {
 			s := c.step(object)
 			s.outside = true
 			users = append(users, s)

@@ -102,12 +102,11 @@ func (e Editor) Save(ctx context.Context, edit Edit) (uint64, error) {
 		return 0, err
 	}
 	v := storage.Version{Author: "station", Message: edit.Message, Hash: storage.Hash(edit.Text), Text: edit.Text}
-	p, err := m.programOf(ctx, at, v)
-	if err == nil && at.module == "" && edit.Base != "" {
-		err = m.checkModuleFiles(p)
-	}
-	if err != nil {
-		return 0, err
+	p := m.unsaved(at, edit.Text)
+	if at.module == "" && edit.Base != "" {
+		if err := m.checkModuleFiles(p); err != nil {
+			return 0, err
+		}
 	}
 	info, err := m.Kernel.Info(ctx, at.object)
 	if err != nil {
@@ -148,13 +147,11 @@ func (e Editor) checkBase(ctx context.Context, edit Edit) error {
 func (e Editor) Together(ctx context.Context, save func()) { e.m.switchModules(ctx, save) }
 
 // Check returns errs.Source if an edit does not load.
-func (e Editor) Check(ctx context.Context, edit Edit) error {
+func (e Editor) Check(edit Edit) error {
 	e.m.linking.RLock()
-	p, err := e.m.programOf(ctx, locationOf(edit.Object, edit.Path), storage.Version{Text: edit.Text})
+	p := e.m.unsaved(locationOf(edit.Object, edit.Path), edit.Text)
 	e.m.linking.RUnlock()
-	if err == nil {
-		_, err = p.check()
-	}
+	_, err := p.check()
 	return err
 }
 

@@ -38,9 +38,10 @@ func (o *Manager) modulesChanged() bool {
 func (o *Manager) relinkObjects(ctx context.Context) error {
 	m := &o.modules
 	var all []Served
+	lacks := m.lacking()
 	for _, s := range o.All() {
 		stuck := o.Errors.get(inStorage, s.Object).Kind == Refused // the running script did not load with the newest modules
-		if m.edited && !m.have(s.uses) || stuck {
+		if m.edited && (!m.have(s.uses) || lacks(s)) || stuck {
 			all = append(all, s)
 		}
 	}

@@ -78,10 +78,37 @@ func (w *Workspace) syncGroup(ctx context.Context, paths []string) {
 				objects = append(objects, object)
 			}
 		}
-		for _, module := range w.modulesInOrder(objects) {
-			w.sync(ctx, module, bothWays)
-		}
+		w.syncModules(ctx, w.modulesInOrder(objects))
 		w.syncScripts(ctx, slices.DeleteFunc(objects, sources.IsModule))
+	})
+}
+
+// syncModules synchronizes modules in the given order, except that a module that does not load waits for the others. It may need one of
+// them under a computed name.
+func (w *Workspace) syncModules(ctx context.Context, modules []id.Object) {
+	for before := 0; len(modules) != before && ctx.Err() == nil; {
+		before = len(modules)
+		var waiting []id.Object
+		for _, module := range modules {
+			if before > 1 && w.hasBrokenEdit(module) {
+				waiting = append(waiting, module)
+			} else {
+				w.sync(ctx, module, bothWays)
+			}
+		}
+		modules = waiting
+	}
+	for _, module := range modules {
+		w.sync(ctx, module, bothWays) // reports the error
+	}
+}
+
+// hasBrokenEdit reports whether a module's file differs from the stored code and does not load.
+func (w *Workspace) hasBrokenEdit(module id.Object) bool {
+	return slices.ContainsFunc(w.filesOf(module), func(path string) bool {
+		file, err := w.folder.Read(path) // sync reports the error
+		return err == nil && file.Hash != w.editor.Head(module).Hash &&
+			w.editor.Check(sources.Edit{Object: module, Path: path, Text: file.Text}) != nil
 	})
 }
 
@@ -122,7 +149,7 @@ func (w *Workspace) modulesInOrder(objects []id.Object) (sorted []id.Object) {
 		delete(pending, module)
 		for _, path := range w.filesOf(module) {
 			file, _ := w.folder.Read(path) // sync reports this error and the next
-			if p, err := luahost.Compile(file.Text); err == nil {
+			if p, err := luahost.CompileFile(path, file.Text); err == nil {
 				for _, name := range p.Requires() {
 					add(luahost.ModuleID(name))
 				}

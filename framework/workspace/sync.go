@@ -98,7 +98,7 @@ func (c *comparison) run(ctx context.Context, d direction) (err error) {
 		}
 	case file == c.base.content && c.head.Version < c.base.Version: // storage has lost the newest versions
 	case stored.Hash == "", file.Hash == stored.Hash && file != c.base.content: // a new or moved file
-	case stored == c.base.content && (!superseded || !c.isBroken(ctx)): // an edit or a removal
+	case stored == c.base.content && (!superseded || !c.isBroken()): // an edit or a removal
 	case file == c.base.content, file.Hash == "":
 		return c.pull(ctx)
 	default:
@@ -268,7 +268,7 @@ func (c *comparison) diverged(ctx context.Context) error {
 		return c.pull(ctx)
 	}
 	merging := c.head.FileError.Kind == sources.Conflict // the author may have started to merge the file
-	if !merging && c.isBroken(ctx) {
+	if !merging && c.isBroken() {
 		if err := c.logContent(ctx, fmt.Sprintf("did not load and was replaced by version %d", c.head.Version)); err != nil {
 			return err
 		}
@@ -285,8 +285,8 @@ func (c *comparison) diverged(ctx context.Context) error {
 	return nil
 }
 
-func (c *comparison) isBroken(ctx context.Context) bool {
-	return errs.Is(c.w.editor.Check(ctx, c.edit()), errs.Source)
+func (c *comparison) isBroken() bool {
+	return errs.Is(c.w.editor.Check(c.edit()), errs.Source)
 }
 
 // halfReplaced reports whether the script and its embedded files are a mix of the base and the newest version, which means that the station

@@ -14,13 +14,18 @@ import (
 )
 
 // Name maps a path in the scripts folder to an object ID: the path without .lua, with each "/" replaced by "_". For a
-// file in lib/, Name also returns the module name. The module name of an embedded file includes its extension.
+// file in lib/, Name also returns the module name. The module name of an embedded file includes its extension. The name of a Lua
+// module keeps its capital letters, but the ID is in lowercase.
 func Name(name string) (object id.Object, module string, err error) {
 	bare := strings.TrimSuffix(name, ".lua")
 	if module, _ = strings.CutPrefix(bare, "lib/"); module == bare {
 		module = ""
 	}
-	object, err = id.ParseObject(strings.ReplaceAll(bare, "/", "_"))
+	flat := strings.ReplaceAll(bare, "/", "_")
+	if module != "" {
+		flat = string(compile.ModuleID(module))
+	}
+	object, err = id.ParseObject(flat)
 	if object.IsInstance() {
 		return "", module, errors.New("a file name cannot contain a colon, which is reserved for the IDs of instances")
 	}

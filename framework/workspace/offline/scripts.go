@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -88,7 +89,13 @@ func (f *folder) check(c scriptdir.Script) (problems []Problem) {
 		}
 	}
 	var refusal Problem
-	if err != nil {
+	switch {
+	case err == nil:
+	case f.isUnused(c) && f.modules.ThirdParty().Has(c.Path):
+	case f.isUnused(c):
+		w := luahost.UnusedWarning(c.Path, err)
+		return []Problem{{Path: filepath.Join(f.path, w.File), Message: w.Message, Warning: true}}
+	default:
 		refusal = f.problem(filepath.Join(f.path, c.Path), err)
 		problems = append(problems, refusal)
 	}
@@ -96,13 +103,18 @@ func (f *folder) check(c scriptdir.Script) (problems []Problem) {
 	if err != nil { // reported above
 		return problems
 	}
-	for _, w := range program.Warnings() {
+	for _, w := range program.Warnings(f.modules.ThirdParty()...) {
 		p := Problem{Path: filepath.Join(f.path, w.File), Line: w.Line, Message: w.Message, Warning: true}
 		if p.Path != refusal.Path || p.Line != refusal.Line {
 			problems = append(problems, p)
 		}
 	}
 	return problems
+}
+
+// isUnused reports whether c is a module that compiles, and that neither a script nor a module's test file requires.
+func (f *folder) isUnused(c scriptdir.Script) bool {
+	return f.modules[c.Module].Program != nil && luahost.CheckText(c.Path, c.Text) == nil && !f.required()[c.Module]
 }
 
 // Objects returns the IDs of the scripts and modules, and the folder to which their paths are relative.
@@ -118,6 +130,7 @@ func (s Scripts) Objects() (objects []id.Object, folder string, err error) {
 type folder struct {
 	path     string
 	modules  luahost.Modules
+	required func() map[string]bool // see requiredBy
 	settings luahost.Settings
 	limits   luahost.Limits
 }
@@ -132,7 +145,23 @@ func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 	for _, m := range found.Modules {
 		f.modules[m.Module] = luahost.CompileModule(m.Module, m.Text)
 	}
+	f.required = sync.OnceValue(func() map[string]bool { return f.requiredBy(slices.Concat(found.Scripts, found.Others)) })
 	return found, f, nil
+}
+
+// requiredBy returns the names of the modules that the scripts cannot do without. A module's test file counts as a script.
+func (f *folder) requiredBy(scripts []scriptdir.Script) map[string]bool {
+	required := map[string]bool{}
+	for _, c := range scripts {
+		if c.Module != "" && !strings.HasSuffix(c.Module, "_test") {
+			continue
+		}
+		required[c.Module] = true
+		if p, err := luahost.CompileFile(c.Path, c.Text); err == nil { // check reports the error
+			maps.Copy(required, p.Required(f.modules))
+		}
+	}
+	return required
 }
 
 // link compiles a script under the given file name and links its modules. The file name may be empty.
@@ -265,6 +294,7 @@ func (s Scripts) Test(ctx context.Context, only *regexp.Regexp, each func(Tested
 			return errStopped
 		}
 		switch {
+		case errs.Is(err, errs.Source) && f.isUnused(c): // Check warns about it
 		case errs.Is(err, errs.Source):
 			wrong := f.problem(t.Path, err)
 			t.Problem = &wrong
