@@ -103,6 +103,11 @@ var leakPaths = []leakPath{
 		_LOADED.string.leaked = 1
 		getfenv(0).leaked = 1
 		setfenv(1, { leaked = 1 })
+		setfenv(0, { leaked = 1 })
+		setfenv(print, { leaked = 1 })
+		getfenv(print).leaked = 1
+		debug.getmetatable("").__index.leaked = 1
+		debug.getmetatable(_G).__index.leaked = 1
 		loadstring("leaked = 1")()
 		newproxy(true)
 		module("leaked")
@@ -113,7 +118,7 @@ var leakPaths = []leakPath{
 				"dofile", "newproxy", "module", "leaked", "io", "os" } do
 				seen[#seen + 1] = type(_G[name])
 			end
-			return { seen, tostring(string.leaked), tostring(string.dump), tostring(("").leaked) }`},
+			return { seen, tostring(string.leaked), tostring(string.dump), tostring(("").leaked), tostring(getfenv(print).leaked) }`},
 	{name: "metatables of call", attack: `getmetatable(call).__index = { leaked = 1 }
 		setmetatable(call, { __index = { leaked = 1 } })
 		getmetatable(call.headers).__index = { leaked = 1 }
@@ -169,6 +174,10 @@ var leakPaths = []leakPath{
 	{name: "a coroutine that writes later", visible: true, persists: true, top: `local co`,
 		attack: `co = coroutine.create(function() coroutine.yield() state.set("late", call.method or "nothing") end) coroutine.resume(co)`,
 		probe:  `if co then coroutine.resume(co) end return tostring(state.get("late"))`},
+	{name: "a function's environment", visible: true, persists: true, top: `local function f() return leaked end`,
+		attack: `setfenv(f, { leaked = 1 })`, probe: `return tostring(f())`},
+	{name: "a member added to a library", visible: true, persists: true, top: `string.own = {}`,
+		attack: `string.own.leaked = 1`, probe: `return tostring(("").own.leaked)`},
 	{name: "a replaced function", visible: true, persists: true, top: `local f = function() return "before" end`,
 		attack: `f = function() return call.request_id end`,
 		probe:  `return f() == "before"`},

@@ -12,8 +12,9 @@ import (
 // TestHints checks that errors about names from other environments suggest the station's equivalent.
 func TestHints(t *testing.T) {
 	for body, message := range map[string]string{
-		"os.time()":                     "attempt to index global 'os' (a nil value). Use time.now().",
-		"os.execute('ls')":              "attempt to index global 'os' (a nil value). The os library is not available.",
+		"io.open('x')":                  "attempt to call field 'open' (a nil value). Use files.get() and files.put().",
+		"load('x')":                     "attempt to call global 'load' (a nil value). Use require for modules.",
+		"os.execute('ls')":              "attempt to call field 'execute' (a nil value). Scripts cannot reach the operating system.",
 		"json.parse('{}')":              "attempt to call field 'parse' (a nil value). Use json.decode().",
 		"return JSON.stringify({})":     "attempt to index global 'JSON' (a nil value). Use json.encode().",
 		"string.split('a,b', ',')":      "attempt to call field 'split' (a nil value). Use string.gmatch()",

@@ -114,7 +114,8 @@ func TestSandbox(t *testing.T) {
 			t.Errorf("%s: got %q, %v; want a script error", body, r.Body, err)
 		}
 	}
-	for _, name := range strings.Fields(`io os debug package channel load loadstring loadfile dofile module getfenv setfenv
+	for _, name := range strings.Fields(`io.open io.stdout os.execute os.exit os.remove debug.getinfo debug.getregistry debug.setmetatable
+		debug.getupvalue debug.sethook package.loaded package.loadlib channel load loadstring loadfile dofile module
 		newproxy collectgarbage _printregs string.dump math.__index`) {
 		want(t, newFake(), "return tostring("+name+")", "nil")
 	}

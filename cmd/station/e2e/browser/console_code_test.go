@@ -206,10 +206,10 @@ func (o operator) waitForNoText(text string) {
 // TestConsoleWarnings checks that the editor shows the checker's warnings below their lines, for the live script and for a draft.
 func TestConsoleWarnings(t *testing.T) {
 	t.Parallel()
-	s := launchSites(t, map[string]string{"clock": "function GET()\n  return os.time()\nend"})
+	s := launchSites(t, map[string]string{"clock": "function GET()\n  return os.exit()\nend"})
 	o := newOperator(t, s.URL)
 	o.open("o/clock")
-	o.waitForText("return os.time()" + "os.time does not exist. Use time.now()." + "end") // the editor's text has no line breaks
+	o.waitForText("return os.exit()" + "os.exit does not exist. Scripts cannot reach the operating system." + "end") // without line breaks
 
 	o.write("Script", `function get() return html.render(embed "page.html") end`)
 	o.waitForText("there is no file clock/page.html")

@@ -27,6 +27,7 @@ var selfContained = []string{
 	"docs/how-to/configure.md",
 	"docs/how-to/debugging.md",
 	"docs/how-to/export-import.md",
+	"docs/how-to/libraries.md",
 	"docs/how-to/migrations.md",
 	"docs/how-to/tenants.md",
 	"docs/how-to/testing.md",

@@ -46,7 +46,7 @@ func (c *checker) checkCall(e *ast.FuncCallExpr) {
 	case "require":
 		c.checkRequire(e)
 	case "os.getenv":
-		c.warn(e.Line(), "os.getenv always returns nil%s", compile.Hint(name))
+		c.warn(e.Line(), "os.getenv always returns nil. Use env.get().")
 	}
 }
 
