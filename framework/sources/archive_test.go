@@ -232,7 +232,7 @@ func TestImportRefusesModules(t *testing.T) {
 		"hidden folder":        {named("lib/.git/x.lua"), "bad_archive", "lib/NAME.lua"},
 		"not a script":         {named("lib/readme"), "bad_archive", "lib/NAME.lua"},
 		"no name":              {[]any{tar.Header{Name: "lib/"}, ""}, "bad_archive", "lib/NAME.lua"},
-		"uppercase name":       {named("lib/X.lua"), "bad_archive", "lib/NAME.lua"},
+		"uppercase name":       {named("lib/X.css"), "bad_archive", "lib/NAME.lua"},
 		"name with a dot":      {named("lib/a.b.lua"), "bad_archive", "lib/NAME.lua"},
 		"name with a newline":  {named("lib/a\nb.lua"), "bad_archive", `\n`},
 		"long name":            {named("lib/" + strings.Repeat("x", 100_000) + ".lua"), "bad_archive", "…"},

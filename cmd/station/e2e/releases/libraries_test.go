@@ -45,9 +45,9 @@ func TestPublishedLibraries(t *testing.T) {
 	s.Shutdown()
 	s = stationtest.LaunchIn(t, work)
 	compare(s, "app")
-	stationtest.Shell(t, work, s.URL, "station export app -o app.tar && station backup create backup.tar.gz")
+	stationtest.Shell(t, work, s.URL, "station export app && station backup create backup.tar")
 	s.Shutdown()
-	for _, command := range []string{"station import app app.tar", "station backup restore backup.tar.gz"} {
+	for _, command := range []string{"station import app.tar", "station backup restore backup.tar"} {
 		other, _ := emptyWorkDir(t)
 		s = stationtest.LaunchIn(t, other)
 		stationtest.Shell(t, work, s.URL, command)

@@ -13,10 +13,15 @@ import (
 // OS returns the part of Lua's os library that does not reach the operating system. It uses UTC and the same clock as time.now.
 func OS() engine.Library {
 	return engine.Library{Name: "os", Functions: functions{
-		"time": osTime, "date": osDate, "clock": timeNow,
+		"time": osTime, "date": osDate, "clock": timeNow, "getenv": osGetenv,
 		"difftime": func(L *lua.LState) int { return engine.Return(L, lua.LNumber(engine.Float(L, 1)-engine.Float(L, 2))) },
-		"getenv":   func(L *lua.LState) int { return engine.Return(L, lua.LNil) },
 	}}
+}
+
+// osGetenv implements os.getenv(name), which finds no variables.
+func osGetenv(L *lua.LState) int {
+	engine.String(L, 1)
+	return engine.Return(L, lua.LNil)
 }
 
 // osTime implements os.time(parts). Unlike time.from, it ignores unknown fields and defaults to noon.
