@@ -66,8 +66,8 @@ func TestAdditions(t *testing.T) {
 		}
 	}
 	for _, source := range []string{
-		"string.rep = print", "string.rep = nil", "rawset(table, 'insert', print)", "math.pi = 3", "string[1] = 1", "rawset(string, nil, 1)",
-		"table.insert(string, 1)", "state.x = 1", "rawset(os, 'execute', print)", "package.config = ''",
+		"string.rep = print", "string.rep = nil", "rawset(table, 'insert', print)", "math.pi = 3", "string[1] = 1",
+		"table.insert(string, 1)", "state.x = 1", "rawset(os, 'execute', print)", "package.config = ''", "rawset(string, nil, 1)",
 	} {
 		p, err := Compile([]byte(source))
 		if err == nil {
@@ -77,6 +77,15 @@ func TestAdditions(t *testing.T) {
 			t.Errorf("%s: got %v, want a read-only error", source, err)
 		}
 	}
+}
+
+// TestRareGlobals checks that the globals that VMs share through a metatable behave like the others.
+func TestRareGlobals(t *testing.T) {
+	vm := load(t, "os, package = 1, 2 rawset(_G, 'io', 3) function GET() return { os, package, io, rawget(_G, 'setfenv') == setfenv } end")
+	if r, err := vm.Call(t.Context(), newFake(), request("GET")); err != nil || string(r.Body) != "[1,2,3,true]" {
+		t.Errorf("got %s, %v", r.Body, err)
+	}
+	want(t, newFake(), "return { type(os), type(io), (pcall(function() os = 1 end)), rawget(_G, nil) }", `["table","table",false]`)
 }
 
 // TestLibraryFeaturesAreMetered checks that environments, added members and os.date count toward the limits.

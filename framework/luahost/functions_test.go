@@ -14,14 +14,16 @@ import (
 func each(visit func(name string, v lua.LValue)) {
 	vm := engine.New(environment(), DefaultLimits().Limits)
 	defer vm.Close()
-	vm.Globals.ForEach(func(key, v lua.LValue) {
+	global := func(key, v lua.LValue) {
 		visit(key.String(), v)
 		if front, ok := v.(*lua.LTable); ok && key.String() != "_G" {
 			front.Metatable.(*lua.LTable).RawGetString("__index").(*lua.LTable).ForEach(func(field, v lua.LValue) {
 				visit(key.String()+"."+field.String(), v)
 			})
 		}
-	})
+	}
+	vm.Globals.ForEach(global)
+	vm.Globals.Metatable.(*lua.LTable).RawGetString("__index").(*lua.LTable).ForEach(global) // see engine.Library.Rare
 }
 
 // functions returns the sorted names of all functions available to scripts, such as "fail" and "state.get".

@@ -12,7 +12,7 @@ import (
 
 // OS returns the part of Lua's os library that does not reach the operating system. It uses UTC and the same clock as time.now.
 func OS() engine.Library {
-	return engine.Library{Name: "os", Functions: functions{
+	return engine.Library{Name: "os", Rare: true, Functions: functions{
 		"time": osTime, "date": osDate, "clock": timeNow, "getenv": osGetenv,
 		"difftime": func(L *lua.LState) int { return engine.Return(L, lua.LNumber(engine.Float(L, 1)-engine.Float(L, 2))) },
 	}}
