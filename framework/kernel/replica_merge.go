@@ -41,8 +41,7 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 		if name.IsInstance() {
 			joined, err = m.joinInstance()
 		} else {
-			m.dropIndex()
-			joined, err = m.join()
+			joined, err = m.joinScript()
 		}
 		if err != nil {
 			m.tx.undo()
