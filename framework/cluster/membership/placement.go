@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -26,7 +26,7 @@ func (m *Member) Placement(ctx context.Context, object id.Object) Placement {
 		}
 		c := Replica{Station: s.ID}
 		if own, responded := at[s.ID]; responded && known {
-			c.Known, c.Missing = true, missing(own, newest)
+			c.Known, c.Missing = true, own.Missing(newest)
 		}
 		home.Replicas = append(home.Replicas, c)
 	}
@@ -60,13 +60,13 @@ func (m *Member) awaitReplica(ctx context.Context, object id.Object, station id.
 	if _, known := m.Node.Registry.Station(station); !known {
 		return errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", station)
 	}
-	for first := (lineage.CommitID{}); ; {
+	for first := (replication.Head{}); ; {
 		l, _ := m.Node.Registry.Ownership(object)
 		at := m.Replicator.Positions(ctx, object)
 		if first.Position == 0 {
 			first = at[l.Home]
 		}
-		if own, known := at[station]; known && first.Position > 0 && missing(own, first) == 0 {
+		if own, known := at[station]; known && first.Position > 0 && own.Missing(first) == 0 {
 			return nil
 		}
 		select {
@@ -76,13 +76,4 @@ func (m *Member) awaitReplica(ctx context.Context, object id.Object, station id.
 		case <-time.After(pollInterval):
 		}
 	}
-}
-
-// missing returns the minimum number of commits that a replica lacks, given the replica's head (own) and the home's head (at).
-func missing(own, at lineage.CommitID) uint64 {
-	n := at.Position.Number() - min(at.Position.Number(), own.Position.Number())
-	if own.Session != at.Session {
-		n = max(n, 1)
-	}
-	return n
 }

@@ -7,24 +7,23 @@ import (
 	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Positions returns the heads of an object's replicas on this station and on the reachable peers.
-func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Station]lineage.CommitID {
+// Positions describes an object's replicas on this station and on the reachable peers.
+func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Station]Head {
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	all := fanout.Gather(c.Peers.Active(), func(station id.Station) (position lineage.CommitID, known bool) {
-		var at map[id.Object]lineage.CommitID
+	all := fanout.Gather(c.Peers.Active(), func(station id.Station) (position Head, known bool) {
+		var at map[id.Object]Head
 		// Bypass the batch, where a request for the same object may carry an epoch.
 		err := c.Peers.Request(ctx, station, yieldPath, map[id.Object]uint64{object: 0}, &at)
 		position, known = at[object]
 		return position, known && err == nil
 	})
 	if o := c.objectState(object); o.known {
-		all[c.Station] = o.at
+		all[c.Station] = c.describe(object, o.at)
 	}
 	return all
 }

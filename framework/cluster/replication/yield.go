@@ -28,24 +28,34 @@ const (
 // errFinishing causes an object to be omitted from the response to a new home. The new home then retries.
 var errFinishing = errors.New("the object is finishing its jobs")
 
-// yielded describes a replica to a new home.
-type yielded struct {
+// Head describes a replica to another station.
+type Head struct {
 	lineage.CommitID
 	Instances bool   `json:"instances,omitzero"` // the station has instances of this script
 	Synced    uint64 `json:"synced,omitzero"`    // see object.synced
 }
 
-func (c *Replicator) describe(object id.Object, at lineage.CommitID) yielded {
-	return yielded{CommitID: at, Instances: lister{c}.count(object) > 0, Synced: c.objectState(object).synced}
+// Missing returns the minimum number of commits that a replica lacks, given the home's head. A script's replica lacks at least one until
+// its station has caught up with the script's instances.
+func (h Head) Missing(home Head) uint64 {
+	n := home.Position.Number() - min(home.Position.Number(), h.Position.Number())
+	if h.Session != home.Session || home.Instances && h.Synced < home.Synced {
+		n = max(n, 1)
+	}
+	return n
 }
 
-func anySynced(stations map[id.Station]yielded, epoch uint64) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(stations)), func(y yielded) bool { return y.Synced == epoch })
+func (c *Replicator) describe(object id.Object, at lineage.CommitID) Head {
+	return Head{CommitID: at, Instances: lister{c}.count(object) > 0, Synced: c.objectState(object).synced}
+}
+
+func anySynced(stations map[id.Station]Head, epoch uint64) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(stations)), func(y Head) bool { return y.Synced == epoch })
 }
 
 // pollReplicas requests the heads of all peers' replicas. Before an epoch starts, it also tells the peers to reject commits from
 // earlier epochs. If the epoch has already started, this station has merely restarted, and waits at most restartTimeout.
-func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l lineage.Ownership) (map[id.Station]yielded, error) {
+func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l lineage.Ownership) (map[id.Station]Head, error) {
 	epoch := l.Epoch
 	if l.IsOpen() {
 		var cancel context.CancelFunc
@@ -53,7 +63,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 		defer cancel()
 		epoch = 0
 	}
-	replicas, start := map[id.Station]yielded{}, time.Now()
+	replicas, start := map[id.Station]Head{}, time.Now()
 	for {
 		var left []id.Station
 		for _, s := range c.Registry.Stations() {
@@ -61,7 +71,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 				left = append(left, s.ID)
 			}
 		}
-		maps.Copy(replicas, fanout.Gather(left, func(station id.Station) (yielded, bool) {
+		maps.Copy(replicas, fanout.Gather(left, func(station id.Station) (Head, bool) {
 			at, err := c.yields(station).request(ctx, object, epoch)
 			position, known := at[object]
 			return position, known && err == nil
@@ -83,7 +93,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 
 // allResponded reports whether pollReplicas can stop waiting. It waits restartTimeout even for inactive stations,
 // because after a partition no peer is known to be active yet. That wait is not repeated for each object.
-func (c *Replicator) allResponded(replicas map[id.Station]yielded, start time.Time) bool {
+func (c *Replicator) allResponded(replicas map[id.Station]Head, start time.Time) bool {
 	active := c.Peers.Active()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,13 +110,13 @@ func (c *Replicator) allResponded(replicas map[id.Station]yielded, start time.Ti
 }
 
 // yields returns the batch that combines yield requests to a station.
-func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]yielded] {
+func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]Head] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.yieldBatches[station]
 	if b == nil {
-		b = &batch[uint64, map[id.Object]yielded]{}
-		b.do = func(ctx context.Context, epochs map[id.Object]uint64) (at map[id.Object]yielded, err error) {
+		b = &batch[uint64, map[id.Object]Head]{}
+		b.do = func(ctx context.Context, epochs map[id.Object]uint64) (at map[id.Object]Head, err error) {
 			ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 			defer cancel()
 			err = c.Peers.Request(ctx, station, yieldPath, epochs, &at)
@@ -119,13 +129,13 @@ func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]yie
 
 // yield stops the given objects for a new home, and returns the heads of their local replicas. An epoch of 0 only queries the head.
 // The result omits objects that do not stop within yieldTimeout, and objects that a later home has already requested.
-func (c *Replicator) yield(ctx context.Context, _ id.Station, epochs map[id.Object]uint64) (map[id.Object]yielded, error) {
+func (c *Replicator) yield(ctx context.Context, _ id.Station, epochs map[id.Object]uint64) (map[id.Object]Head, error) {
 	ctx, cancel := context.WithTimeout(ctx, yieldTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var all errgroup.Group
 	all.SetLimit(maxConcurrentStarts)
-	replicas := make(map[id.Object]yielded, len(epochs))
+	replicas := make(map[id.Object]Head, len(epochs))
 	for object, epoch := range epochs {
 		all.Go(func() error {
 			if at, err := c.yieldOne(ctx, object, epoch); err == nil {
