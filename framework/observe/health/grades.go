@@ -77,6 +77,7 @@ const (
 	ReasonScript    ReasonKind = "script"      // an object's running version differs from its script file
 	ReasonHistory   ReasonKind = "history"     // less than a day of an object's changes fits into its history
 	ReasonAudit     ReasonKind = "audit"       // the audit trail cannot be stored
-	ReasonReplicas  ReasonKind = "replication" // a station's replicas are behind, or there are conflicts
+	ReasonReplicas  ReasonKind = "replication" // a station's replicas are behind
+	ReasonConflicts ReasonKind = "conflicts"   // changes could not be merged
 	ReasonCPU       ReasonKind = "cpu"         // a station's CPUs are saturated
 )

@@ -40,6 +40,7 @@ var phrases = []struct {
 	{ReasonHistory, "the history of %s covers less than a day", "the history of %d objects covers less than a day"},
 	{ReasonAudit, "the audit trail on %s cannot be stored", "the audit trail on %d stations cannot be stored"},
 	{ReasonReplicas, "the replicas on %s are behind", "the replicas on %d stations are behind"},
+	{ReasonConflicts, "the object %s has a conflict", "%d objects have conflicts"},
 	{ReasonCPU, "CPU usage on %s is high", "CPU usage on %d stations is high"},
 }
 

@@ -157,6 +157,6 @@ func TestReturnWithUnreplicatedTenants(t *testing.T) {
 	c.Start(t, old)
 	c.Start(t, c.Members[1])
 	c.await("/objects/room:bob.lobby", `"count":1`)
-	c.await("/health/summary", "room:ada.private")
+	c.await("/health/summary", "object room:ada.private has a conflict")
 	c.want("GET", "/objects/room:ada.private", "", `"count":0`)
 }
