@@ -230,17 +230,33 @@ func (a *Admin) eachFailedJob(ctx context.Context, object id.Object, yield func(
 	return err
 }
 
-// WaitingByFunction counts an object's waiting jobs by the function that they call. It ignores schedules, which change with the script.
-func (a *Admin) WaitingByFunction(ctx context.Context, object id.Object) (map[string]int, error) {
-	counts := map[string]int{}
-	q := storage.StateQuery{Object: object, Prefix: keyspace.Reserved, Limit: math.MaxInt}
-	_, err := a.eachJob(ctx, q, func(j *jobs.Job) bool {
-		if j.Run != "" && j.Schedule == nil && !j.GaveUp {
-			counts[j.Run]++
+// WaitingByFunction counts the waiting jobs of an object and its instances by the function that they call. It ignores schedules, which
+// change with the script. It reads one page of instances, and reports whether there may be more.
+func (a *Admin) WaitingByFunction(ctx context.Context, object id.Object) (counts map[string]int, more bool, err error) {
+	page, err := a.Store.Objects(ctx, storage.ObjectsQuery{Prefix: instance.Prefix(object), Limit: storage.MaxPage})
+	if err != nil {
+		return nil, false, err
+	}
+	names := []id.Object{object}
+	for _, info := range page {
+		if info.Due != 0 {
+			names = append(names, info.Object)
 		}
-		return !j.GaveUp // waiting jobs precede failed ones
-	})
-	return counts, err
+	}
+	counts = map[string]int{}
+	for _, name := range names {
+		q := storage.StateQuery{Object: name, Prefix: keyspace.Reserved, Limit: math.MaxInt}
+		_, err := a.eachJob(ctx, q, func(j *jobs.Job) bool {
+			if j.Run != "" && j.Schedule == nil && !j.GaveUp {
+				counts[j.Run]++
+			}
+			return !j.GaveUp // waiting jobs precede failed ones
+		})
+		if err != nil {
+			return nil, false, err
+		}
+	}
+	return counts, len(page) == storage.MaxPage, nil
 }
 
 // shortPayload is the maximum size, in bytes, of a payload that is included in a job listing.
