@@ -13,7 +13,7 @@ const tones = { ok: 'ok', warning: 'warn', critical: 'bad' };
 
 // where returns the page for investigating a problem.
 function where({ kind, object_id, advice }) {
-  if (!object_id || kind === 'restore' || object_id.startsWith('station.internal.')) return pageOf.stations;
+  if (!object_id || ['restore', 'conflicts'].includes(kind) || object_id.startsWith('station.internal.')) return pageOf.stations;
   if (kind === 'full') return pageOf.object(object_id, advice.includes('limits.state') ? 'state' : 'files');
   const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', jobs: 'jobs', paused_jobs: 'jobs', email: 'log' };
   return pageOf.object(object_id, parts[kind] || 'code');
