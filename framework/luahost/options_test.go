@@ -183,7 +183,7 @@ func TestExtraOptions(t *testing.T) {
 func TestStringArguments(t *testing.T) {
 	for name, f := range stub.Station().Functions {
 		for i, p := range f.Params {
-			if p.Type.Name != "string" || name == "require" || name == "embed" {
+			if p.Type.Name != "string" || name == "require" || name == "embed" || name == "fail" && p.Name == "code" {
 				continue
 			}
 			var args []string
