@@ -1,6 +1,7 @@
 package observe
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -128,7 +129,7 @@ func (v *Views) localReasons(ctx context.Context) []health.Reason {
 	}
 	for i := range all {
 		r := &all[i]
-		r.Station = v.Station
+		r.Station = cmp.Or(r.Station, v.Station)
 		if r.Kind == health.ReasonCluster && !v.Cluster.HasLeader() { // without a leader, jobs do not run and scripts cannot be saved
 			r.Grade = health.Critical
 		}

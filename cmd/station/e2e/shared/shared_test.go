@@ -77,12 +77,15 @@ func TestHomeDies(t *testing.T) {
 	home.Kill()
 	front.await("GET", ledgerPath, 503, "home_down")
 	front.await("GET", "/health/summary", 200, "cannot reach station home")
+	front.await("GET", "/health/summary", 200, "The station home is not responding")
+	front.await("GET", "/health/ready", 503, "has no shards")
 	front.write("refused.lua", "function GET() return 'refused' end")
 	front.wantOutput(false, "Nothing was changed", "save", "ledger", "refused.lua")
 	front.wantOutput(true, "", "token", "create", "late", "--can", "read")
 
 	pgtest.Exec(t, home.database, `UPDATE station.lease SET duration_ns = 0 WHERE station = 'home'`)
 	front.await("GET", ledgerPath, 200, `"count":0`)
+	front.awaitActive()
 	front.wantOutput(true, "Version 2", "save", "ledger", "refused.lua")
 	if trail := front.await("GET", "/api/audit?action=token.create", 200, `"late"`); strings.Count(trail, `"token.create"`) != 2 {
 		t.Errorf("the audit trail should have both tokens once: %s", trail)
