@@ -141,10 +141,10 @@ func driveAll(t *testing.T, server *pgtest.Server, stations []*stationtest.Stati
 		})
 	}
 	clients.Wait()
-	t.Logf("%d stations served %d requests", len(stations), completed.Load())
 	for i, after := range sample() {
 		cpu = append(cpu, (after-before[i])/time.Duration(max(completed.Load(), 1)))
 	}
+	t.Logf("served %d requests; CPU time per request: database %v, stations %v", completed.Load(), cpu[0], cpu[1:])
 	return cpu
 }
 
