@@ -36,7 +36,9 @@ func (n store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, e
 		switch {
 		case over && sent:
 			return done, errs.Wrap(errs.Unknown, "cluster.Change", err,
-				"The cluster leader became unreachable. The change may or may not have been applied.")
+				"The cluster did not confirm the change in time, so it may or may not have been applied.")
+		case over && n.shared != nil: // there is no leader to blame
+			return done, err
 		case over:
 			return done, noLeader(err)
 		}

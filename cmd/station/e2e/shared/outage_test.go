@@ -56,6 +56,10 @@ func TestOutage(t *testing.T) {
 	if r := send(oneShot, "POST", m.operator+ledgerPath+"?id=2"); r.Status != http.StatusServiceUnavailable {
 		t.Errorf("a write during the outage got %s, want 503", r)
 	}
+	r := send(oneShot, "POST", m.operator+"/api/tokens", `{"name":"late","can":["read"]}`)
+	if r.Status < http.StatusServiceUnavailable || strings.Contains(r.Body, "leader") {
+		t.Errorf("a new token during the outage got %s, want the database's error", r)
+	}
 	server.Start(t)
 	m.awaitActive() // without a write, as behind a load balancer
 	m.await("POST", ledgerPath+"?id=3", 200, `"count":2`)
