@@ -98,7 +98,7 @@ func TestLibraryFeaturesAreMetered(t *testing.T) {
 	limits.Memory, limits.Steps = 2<<20, 500_000
 	for _, c := range []struct{ top, body, code string }{
 		{"", "local all = {} for i = 1, 100 do all[i] = setfenv(function() end, { ('x'):rep(1e5) .. i }) end", "memory_limit"},
-		{"string.all = {}", "for i = 1, 100 do string.all[i] = ('x'):rep(1e5) .. i end", "memory_limit"},
+		{"for i = 1, 100 do string['m' .. i] = {} end", "for i = 1, 100 do string['m' .. i][1] = ('x'):rep(1e5) .. i end", "memory_limit"},
 		{"rawset(_G, 'all', {})", "for i = 1, 100 do all[i] = ('x'):rep(1e5) .. i end", "memory_limit"},
 		{"local function f() " + assignments.String() + "end",
 			"local all = {} for i = 1, 500 do all[i] = {} setfenv(f, all[i])() end", "memory_limit"},
