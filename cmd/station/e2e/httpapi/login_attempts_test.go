@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestLoginCountsOversizedAttempts sends fields large enough to push the error page over the response limit, which would roll back
-// the count of failed attempts.
+// TestLoginCountsOversizedAttempts sends fields large enough to push the error page over the response limit. The attempts
+// must still count.
 func TestLoginCountsOversizedAttempts(t *testing.T) {
 	t.Parallel()
 	s, site, _ := stationtest.LaunchClub(t)

@@ -234,6 +234,8 @@ function test_pages_use_the_site_layout()
 end
 
 function test_a_site_replaces_texts_and_templates()
+  local _, err = pcall(function() login.texts.login = "Anmelden" end)
+  assert(err:find("login.texts has no field 'login'", 1, true), err)
   login.texts.log_in = "An<melden"
   assert(login.page(visitor()):find("<button>An&lt;melden</button>", 1, true))
   login.texts = { language = "de", name_taken = "{name} gibt es schon." }
@@ -242,8 +244,6 @@ function test_a_site_replaces_texts_and_templates()
   login.templates.form = "<p>{{texts.name}} {{back}}</p>"
   assert(login.page(visitor()):find("<p>Name /notes?page=2</p>", 1, true))
 
-  local _, err = pcall(function() login.texts.login = "Anmelden" end)
-  assert(err:find("login.texts has no field 'login'", 1, true), err)
   login.templates = { from = "" }
   _, err = pcall(login.page, visitor())
   assert(err:find("login.templates has no field 'from'", 1, true), err)
