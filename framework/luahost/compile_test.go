@@ -87,6 +87,7 @@ func TestScriptsMayDefineReservedNames(t *testing.T) {
 		"for _, crypto in ipairs({}) do local x = crypto end",
 		"repeat local objects = true until objects",
 		"\xef\xbb\xbflocal x = 1",
+		"#!/usr/bin/env lua\nlocal x = 1",
 		"local x = " + strings.Repeat("1 + ", 500) + "1",
 	} {
 		load(t, source)

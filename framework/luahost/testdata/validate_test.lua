@@ -38,7 +38,7 @@ end
 function test_blank_values()
   for _, kind in ipairs{ "string", "email", "number", "integer", "boolean", "date" } do
     same(one(nil, { type = kind }), "X can't be blank.")
-    for _, blank in ipairs{ "", " \r\n", json.null } do
+    for _, blank in ipairs{ "", " \r\n", "\194\160 \226\128\131\227\128\128", json.null } do
       same(one(blank, { type = kind }), "X can't be blank.")
       same(one(blank, { type = kind, optional = true }), nil)
       same(one(blank, { type = kind, default = false }), false)
@@ -63,12 +63,14 @@ end
 function test_strings()
   same(one(" a\tb\r\n", {}), " a\tb\r\n")
   same(one(" a b ", { trim = true, max = 3 }), "a b")
+  same(one("\194\160à\194\160à\227\128\128", { trim = true }), "à\194\160à")
+  same(one("abc\r\nd", { max = 5 }), "abc\r\nd")
   same(one("né😀", { min = 3, max = 3 }), "né😀")
   same(one("éé", { min = 3 }), "X must be at least 3 characters long.")
   same(one(("a"):rep(201), {}), "X must be at most 200 characters long.")
   same(one("a" .. (" "):rep(200000) .. "b ", { trim = true }), "X must be at most 200 characters long.")
   refuses({}, "X must be text.", { 5, true, {}, { "a" } })
-  refuses({}, "X can't contain unreadable characters.", { "\255", "a\195", "\237\160\128", "a\0", "\27[0m" })
+  refuses({}, "X can't contain unreadable characters.", { "\255", "a\195", "\237\160\128", "a\0", "\27[0m", "\194\155" })
 end
 
 function test_patterns_match_the_whole_string()
@@ -83,10 +85,11 @@ end
 
 function test_emails()
   same(one(" O'Neil+tea@mail.Example.org ", { type = "email" }), "O'Neil+tea@mail.Example.org")
+  same(one("a-.-b@xn--bcher-kva.k12.de\194\160", { type = "email" }), "a-.-b@xn--bcher-kva.k12.de")
   refuses({ type = "email" }, "X must be a valid email address.", {
     "ada", "ada@example", "@example.org", ".a@example.org", "a.@example.org", "a..b@example.org", "a@example..org", "a@example.org.",
     "a@-example.org", "a@b@example.org", "a b@example.org", "Ada <a@example.org>", "a@example.org,b@example.org",
-    "a@example.org\nBcc: b@example.org", "é@example.org", 5, {},
+    "a@example.org\nBcc: b@example.org", "é@example.org", "a@mail.-example.org", "a@example-.org", 5, {},
   })
   same(one(("a"):rep(250) .. "@b.co", { type = "email" }), "X must be at most 254 characters long.")
 end

@@ -117,6 +117,7 @@ func TestLoginRelay(t *testing.T) {
 			exchanges.Add(1) // counts only if the exchange does not hold the write lock
 		}
 		w.WriteHeader(http.StatusBadRequest)
+		fmt.Fprint(w, `{"error":"invalid_grant"}`)
 	})
 	stationtest.Send(t, c, "POST", s.URL+"/objects/teams", "", nil)
 	start := stationtest.Send(t, c, "GET", stationtest.SiteURL("acme.team", s.URL)+"/login/with/sso", "", nil)
@@ -153,6 +154,14 @@ func TestLoginRelay(t *testing.T) {
 		if r.Status != http.StatusUnauthorized || exchanges.Load() != attempt.exchanges {
 			t.Errorf("%+v: got %s after %d exchanges", attempt, r, exchanges.Load())
 		}
+	}
+
+	denied := "/login/with/sso/done?error=access_denied&state=" + digest + ".acme"
+	r = stationtest.Send(t, c, "GET", stationtest.SiteURL("teams", s.PublicURL)+denied, "", nil)
+	stationtest.Send(t, c, "GET", r.Header.Get("Location"), "", map[string]string{"Cookie": cookie})
+	logs := stationtest.Shell(t, t.TempDir(), s.URL, "station logs team:acme")
+	if !strings.Contains(logs, "the provider sent no code: access_denied") {
+		t.Errorf("the tenant's log should show the provider's error: %s", logs)
 	}
 
 	for _, object := range []string{"teams", "team"} {

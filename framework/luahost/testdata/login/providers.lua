@@ -8,6 +8,9 @@ login.provider("id", { issuer = provider.issuer, client_id = "club", secret = "O
 login.provider("open", {
   issuer = provider.issuer, client_id = "club", secret = "OIDC_SECRET", account = function(claims) return claims.email, "guest" end,
 })
+login.provider("google", {
+  issuer = "https://accounts.google.com", client_id = "club", secret = "OIDC_SECRET", account = function() return "ada" end,
+})
 route("GET /me", function(_, call) return login.user(call) or "nobody" end)
 route("POST /become", function(request, call) login.enter(call, request.name) end)
 
@@ -112,7 +115,7 @@ function test_refuses_wrong_claims()
   connect("ada", "1")
   for _, changes in ipairs{
     { nonce = "0" }, { nonce = false }, { aud = "shop" }, { aud = { "club", "shop" }, azp = "shop" }, { iss = "https://evil.example" },
-    { exp = math.floor(time.now()) - 120 }, { exp = false }, { sub = false },
+    { exp = math.floor(time.now()) - 120 }, { exp = false }, { sub = false }, { iss = false }, { iss = "accounts.google.com" },
   } do
     assert(log_in("phone", "1", changes).status == 401 and me("phone") == "nobody", json.encode(changes))
   end
@@ -141,6 +144,36 @@ end
 function test_refuses_a_provider_with_another_name()
   test.answer(function() return { json = { issuer = "https://evil.example" } } end)
   assert(send("ada", "GET /login/with/id").status == 502)
+end
+
+local function sign_up_with(name, subject, changes)
+  local path = "GET /login/with/" .. name
+  return send("new", path .. "/done", { query = authorize("new", path, subject, changes) }).status
+end
+
+function test_accepts_both_spellings_of_googles_issuer()
+  provider.discovery.issuer = "https://accounts.google.com"
+  assert(sign_up_with("google", "1", { iss = "accounts.google.com" }) == 303)
+  assert(sign_up_with("google", "1", { iss = "https://accounts.google.com" }) == 303 and me("new") == "ada")
+end
+
+function test_sends_the_secret_in_the_form_if_the_header_is_refused()
+  provider.form_only = true
+  assert(connect("ada", "1") == 303)
+end
+
+function test_fetches_the_profile_if_the_token_has_no_email()
+  provider.discovery.userinfo_endpoint = provider.issuer .. "/userinfo"
+  provider.userinfo = { sub = "1", email = "ada@example.com" }
+  assert(sign_up_with("open", "2") == 401, "the profile of another subject should be refused")
+  assert(sign_up_with("open", "1") == 303 and me("new") == "ada@example.com")
+end
+
+function test_uses_only_rsa_signing_keys()
+  table.insert(provider.keys.keys, 1, { kty = "RSA", use = "enc", alg = "RSA-OAEP", e = "AQAB", n = ("_"):rep(344) })
+  assert(connect("ada", "1") == 303)
+  provider.keys = {}
+  assert(log_in("phone", "1").status == 401)
 end
 
 function test_refuses_bad_options()

@@ -39,17 +39,25 @@ local modulus = table.concat{
 
 local codes = {}
 
+-- A test can change these documents. It can also set provider.form_only, to refuse Basic authentication.
+provider.discovery = {
+  issuer = provider.issuer, authorization_endpoint = provider.issuer .. "/auth", token_endpoint = provider.issuer .. "/token",
+  jwks_uri = provider.issuer .. "/keys",
+}
+provider.keys = { keys = { { kty = "RSA", e = "AQAB", n = modulus } } }
+provider.userinfo = {}
+
 local function answer(request)
-  local path = request.url:sub(#provider.issuer + 1)
-  if path == "/.well-known/openid-configuration" then
-    local at = provider.issuer
-    return { json = { issuer = at, authorization_endpoint = at .. "/auth", token_endpoint = at .. "/token", jwks_uri = at .. "/keys" } }
-  elseif path == "/keys" then
-    return { json = { keys = { { kty = "RSA", e = "AQAB", n = modulus } } } }
+  local path = request.url:match("^https://[^/]+(.*)")
+  if path == "/.well-known/openid-configuration" then return { json = provider.discovery } end
+  if path == "/keys" then return { json = provider.keys } end
+  if path == "/userinfo" then return { json = request.headers.authorization and provider.userinfo } end
+  if provider.form_only and (request.headers.authorization or not request.form.client_secret) then
+    return { status = 401, json = { error = "invalid_client" } }
   end
   provider.exchanges = provider.exchanges + 1
   local token = codes[request.form.code[1]]
-  return token and { json = { id_token = token } } or { status = 400, json = { error = "invalid_grant" } }
+  return token and { json = { id_token = token, access_token = "access" } } or { status = 400, json = { error = "invalid_grant" } }
 end
 
 function provider.start() test.answer(answer) end
