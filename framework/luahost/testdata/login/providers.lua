@@ -115,7 +115,7 @@ function test_refuses_wrong_claims()
   connect("ada", "1")
   for _, changes in ipairs{
     { nonce = "0" }, { nonce = false }, { aud = "shop" }, { aud = { "club", "shop" }, azp = "shop" }, { iss = "https://evil.example" },
-    { exp = math.floor(time.now()) - 120 }, { exp = false }, { sub = false }, { iss = false }, { iss = "accounts.google.com" },
+    { exp = math.floor(time.now()) - 120 }, { exp = false }, { sub = false },
   } do
     assert(log_in("phone", "1", changes).status == 401 and me("phone") == "nobody", json.encode(changes))
   end
@@ -152,6 +152,7 @@ local function sign_up_with(name, subject, changes)
 end
 
 function test_accepts_both_spellings_of_googles_issuer()
+  assert(sign_up_with("open", "1", { iss = "accounts.google.com" }) == 401 and sign_up_with("open", "1", { iss = false }) == 401)
   provider.discovery.issuer = "https://accounts.google.com"
   assert(sign_up_with("google", "1", { iss = "accounts.google.com" }) == 303)
   assert(sign_up_with("google", "1", { iss = "https://accounts.google.com" }) == 303 and me("new") == "ada")
