@@ -18,6 +18,7 @@ import (
 const transfers = `object.access = "public"
 function GET(request)
   if request.file then return files.response(request.file) end
+  if request.refuse then fail(400, { ("x"):rep(1e5) }) end
   return ("x"):rep(tonumber(request.size or 1))
 end
 POST = GET`
@@ -139,6 +140,15 @@ func TestRefusedResponseOfWrite(t *testing.T) {
 	s := open(t, "a.lua", transfers)
 	must(t, s.Handler.(*frontend).visitors.acquire(share{}, downloadSlots, maxDownloads, 0))
 	s.at(Serving{ObjectsOnly: true}).do("POST", "/objects/a?size=100000", "").wantError(t, 504, "outcome_unknown")
+}
+
+// TestLargeFailureNeedsQuota checks that the table passed to fail counts toward the same limits as any other response.
+func TestLargeFailureNeedsQuota(t *testing.T) {
+	s := open(t, "a.lua", transfers)
+	public, visitors := s.at(Serving{ObjectsOnly: true}), &s.Handler.(*frontend).visitors
+	public.do("GET", "/objects/a?refuse=yes", "").wantStatus(t, 400)
+	must(t, visitors.acquire(share{}, downloadSlots, maxDownloads, 0))
+	public.do("GET", "/objects/a?refuse=yes", "").wantStatus(t, 429)
 }
 
 func TestGreedyClientsLeaveRoom(t *testing.T) {

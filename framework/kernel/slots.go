@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/dbbasic/station/sdk/errs"
 )
 
 // slots limits the number of scripts that run concurrently. A long-running script yields its slot periodically. Only
@@ -93,7 +95,11 @@ const smallResponse = 32 << 10
 // Limits.Responses. The reservation lasts until the call's context is done, that is, until the response is sent or abandoned.
 // A call that reaches its deadline while waiting continues without a reservation, because its work is already done.
 func (d *Dispatcher) reserveResponse(t *task) {
-	size := min(int64(len(t.result.Body)), int64(d.Limits.Responses))
+	body := t.result.Body
+	if t.err != nil {
+		body = errs.From(t.err).Body
+	}
+	size := min(int64(len(body)), int64(d.Limits.Responses))
 	if size <= smallResponse || t.caller != nil || t.ctx.Done() == nil {
 		return
 	}
