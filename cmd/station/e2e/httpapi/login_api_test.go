@@ -105,6 +105,7 @@ var tenantScripts = map[string]string{
 func TestLoginRelay(t *testing.T) {
 	t.Parallel()
 	c := stationtest.LoopbackClient()
+	code := strings.Repeat("the-code", 9) // several blocks of the cipher
 	var exchanges atomic.Int64
 	s := launchWithServer(t, tenantScripts, func(s *stationtest.Station, w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -113,7 +114,8 @@ func TestLoginRelay(t *testing.T) {
 			fmt.Fprintf(w, endpoints, "http://"+r.Host)
 			return
 		}
-		if stationtest.Send(t, c, "PUT", s.URL+"/objects/team:acme", "", nil).Status == http.StatusNoContent {
+		wrote := stationtest.Send(t, c, "PUT", s.URL+"/objects/team:acme", "", nil).Status == http.StatusNoContent
+		if wrote && r.PostFormValue("code") == code {
 			exchanges.Add(1) // counts only if the exchange does not hold the write lock
 		}
 		w.WriteHeader(http.StatusBadRequest)
@@ -126,29 +128,41 @@ func TestLoginRelay(t *testing.T) {
 	}
 	cookie, _, _ := strings.Cut(start.Header.Get("Set-Cookie"), ";")
 	digest, _, _ := strings.Cut(login.Query().Get("state"), ".")
-	callback := func(tenant string) string {
-		return "/login/with/sso/done?code=the-code&state=" + digest + "." + url.QueryEscape(tenant)
+	callback := func(code, tenant string) string {
+		return "/login/with/sso/done?code=" + url.QueryEscape(code) + "&state=" + digest + "." + url.QueryEscape(tenant)
 	}
 
-	port := s.PublicURL[strings.LastIndex(s.PublicURL, ":"):]
-	for tenant, want := range map[string]string{
-		"acme": "http://acme.team.localhost" + port + callback("acme"), "missing": "", "evil.example/": "", "acme@evil.example": "", "": "",
-	} {
-		r := stationtest.Send(t, c, "GET", stationtest.SiteURL("teams", s.PublicURL)+callback(tenant), "", nil)
-		if r.Header.Get("Location") != want || want == "" && r.Status != http.StatusNotFound {
-			t.Errorf("the relay to %q: got %s to %q, want %q", tenant, r, r.Header.Get("Location"), want)
+	relay := stationtest.SiteURL("teams", s.PublicURL)
+	for _, tenant := range []string{"missing", "evil.example/", "acme@evil.example", ""} {
+		r := stationtest.Send(t, c, "GET", relay+callback(code, tenant), "", nil)
+		if r.Header.Get("Location") != "" || r.Status != http.StatusNotFound {
+			t.Errorf("the relay to %q: got %s to %q", tenant, r, r.Header.Get("Location"))
 		}
 	}
-	r := stationtest.Send(t, c, "GET", "http://teams.example"+port+callback("acme"), "", nil)
-	if want := "https://acme.teams.example" + port + callback("acme"); r.Header.Get("Location") != want {
-		t.Errorf("the public relay: got %s to %q, want %q", r, r.Header.Get("Location"), want)
+	port := s.PublicURL[strings.LastIndex(s.PublicURL, ":"):]
+	relayed := func(relay, tenant, site string) (sealed string) {
+		location := stationtest.Send(t, c, "GET", relay+callback(code, tenant), "", nil).Header.Get("Location")
+		to, err := url.Parse(location)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sealed = to.Query().Get("code")
+		if location != site+port+callback(sealed, tenant) || strings.Contains(location, "the-code") {
+			t.Errorf("the relay to %q: got %q, want %s with an encrypted code", tenant, location, site)
+		}
+		return sealed
 	}
+	own := relayed("http://teams.example"+port, "acme", "https://acme.teams.example")
+	stolen := relayed(relay, "other", "http://other.team.localhost")
 
 	for _, attempt := range []struct {
-		site, state string
-		exchanges   int64
-	}{{"other", "acme", 0}, {"other", "other", 0}, {"acme", "other", 0}, {"acme", "acme", 1}} {
-		address := stationtest.SiteURL(attempt.site+".team", s.URL) + callback(attempt.state)
+		site, state, code string
+		exchanges         int64
+	}{
+		{"other", "acme", stolen, 0}, {"other", "other", stolen, 0}, {"acme", "other", own, 0},
+		{"acme", "acme", stolen, 0}, {"acme", "acme", own, 1},
+	} {
+		address := stationtest.SiteURL(attempt.site+".team", s.URL) + callback(attempt.code, attempt.state)
 		r := stationtest.Send(t, c, "GET", address, "", map[string]string{"Cookie": cookie})
 		if r.Status != http.StatusUnauthorized || exchanges.Load() != attempt.exchanges {
 			t.Errorf("%+v: got %s after %d exchanges", attempt, r, exchanges.Load())

@@ -89,6 +89,12 @@ function test_an_invitation_connects_an_identity_once()
   assert(log_in("phone", "1").status == 403, "recovering an account should disconnect its identities")
 end
 
+function test_a_new_password_disconnects_identities()
+  connect("ada", "1")
+  assert(login.set_password({ cookies = {} }, "ada", "correct horse"))
+  assert(log_in("eve", "1").status == 403 and me("eve") == "nobody")
+end
+
 function test_refuses_a_replayed_callback()
   connect("ada", "1")
   local query, cookies = authorize("phone", "GET /login/with/id", "1")
