@@ -13,13 +13,6 @@ route("GET /site.css", embed "lib/site.css")
 local IMPORT_BATCH = 500 -- members per job
 local INVOICE_BATCH, INVOICE_PAUSE = 50, 60 -- 50 emails every 60 seconds
 
-local EMAIL = { type = "email", max = 100 } -- login.add allows at most 100 characters
-local ROW = {
-  name = { max = 80 },
-  email = EMAIL,
-  fee = { max = 9, pattern = "%d+%.?%d?%d?", message = "The fee must be an amount such as 24.50." },
-}
-
 -- Wraps a handler so that only logged-in users can call it. The handler receives the user as its third argument.
 local function for_members(handler)
   return function(request, call)
@@ -50,7 +43,7 @@ end
 
 -- Makes an account a treasurer, and returns a link for choosing its password.
 function PUT(request, call)
-  local treasurer, _, problem = validate(request, { email = EMAIL })
+  local treasurer, _, problem = validate(request, { email = { type = "email", max = 100 } }) -- the limit of login.add
   if not treasurer then fail(422, "email_required", problem) end
   login.add(treasurer.email) -- does nothing if the account exists
   login.set_role(treasurer.email, "treasurer")
@@ -104,6 +97,12 @@ route("POST /profile", for_members(function(request, call, user)
   return nil, 303, { Location = "/" }
 end))
 
+-- Checks a row by hand, because validate would use up most of the call's time limit on 30,000 rows.
+local function is_member(name, email, fee)
+  local is_email = #email <= 100 and email:find("^[%w.'+_-]+@[%w.-]+$") and not ("." .. email .. "."):find("[.@][.@]")
+  return is_email and name:find("%S") and fee:find("^%d+%.?%d?%d?$") and tonumber(fee) < 1000000
+end
+
 -- Validates the whole file, and then stores its rows in jobs, because one call cannot write 30,000 keys.
 route("POST /import", for_treasurers(function(_, call)
   local upload = call.files.file or fail(422, "file_required", "Please choose a CSV file.")
@@ -116,15 +115,16 @@ route("POST /import", for_treasurers(function(_, call)
 
   local batch, seen = {}, {}
   for i, row in ipairs(rows) do
-    local member, _, message = validate(row, ROW)
-    if not member then fail(422, "bad_row", "Row " .. i + 1 .. ": " .. message) end
-    local email = member.email:lower()
+    local name, email, fee = utf8.sub(row.name or "", 1, 80), (row.email or ""):lower(), row.fee or ""
+    if not is_member(name, email, fee) then
+      fail(422, "bad_row", "Row " .. i + 1 .. " needs a name, a valid email address and a fee such as 24.50.")
+    end
     if seen[email] then
       fail(422, "duplicate_email", "Rows " .. seen[email] .. " and " .. i + 1 .. " have the same email address. Please change one.")
     end
     seen[email] = i + 1
     rows[i] = false -- frees the row, because 30,000 rows and `seen` do not fit in memory together
-    table.insert(batch, { name = member.name, email = email, cents = math.floor(tonumber(member.fee) * 100 + 0.5) })
+    table.insert(batch, { name = name, email = email, cents = math.floor(tonumber(fee) * 100 + 0.5) })
     if #batch == IMPORT_BATCH or i == #rows then
       schedule.after(0, "import_members", { rows = batch })
       batch = {}
