@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -88,7 +89,7 @@ func TestInstructionsAreTrue(t *testing.T) {
 	names := regexp.MustCompile("`([a-z]+)`").FindAllStringSubmatch(libraries, -1)
 	names = append(names, regexp.MustCompile("`([a-z]+\\.[a-z_]+)").FindAllStringSubmatch(text, -1)...)
 	for _, name := range names {
-		if name[1] != "object.access" && name[1] != "object.before" && name[1] != "call.route" { // traps.lua checks these
+		if !slices.Contains([]string{"object.access", "object.before", "call.route", "io.open"}, name[1]) { // traps.lua checks these
 			script += "  assert(" + name[1] + ", '" + name[1] + " does not exist')\n"
 		}
 	}

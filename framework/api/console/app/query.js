@@ -7,6 +7,7 @@ import { asJSON, titleOf } from './table.js';
 
 const operators = ['=', '!=', '<', '<=', '>', '>=', 'in', 'contains', 'is', 'is not'];
 const testsForNull = operator => operator.startsWith('is');
+const labelOf = operator => (testsForNull(operator) ? `${operator} null` : operator.replace('contains', 'contains item'));
 
 // conditionsOf parses the where parameter. An invalid value becomes one condition, so that the user can remove it.
 function conditionsOf(where = '[]') {
@@ -36,7 +37,7 @@ function NewCondition({ fields, onAdd, onClose }) {
   return html`<form ref=${form} class="bar" onSubmit=${submit} onKeyDown=${event => event.key === 'Escape' && onClose()}>
     <select name="field" aria-label="Field">${fields.map(f => html`<option key=${f} value=${f}>${titleOf(f)}</option>`)}</select>
     <select name="operator" aria-label="Operator" onChange=${event => setOperator(event.target.value)}>
-      ${operators.map(name => html`<option value=${name}>${testsForNull(name) ? `${name} null` : name.replace('contains', 'contains item')}</option>`)}
+      ${operators.map(name => html`<option value=${name}>${labelOf(name)}</option>`)}
     </select>
     <input name="value" class="grow" aria-label="Compare with" placeholder='open, 12, "12" or ["a", "b"]' required
       disabled=${testsForNull(operator)} autocomplete="off" autocapitalize="none" spellcheck="false" />

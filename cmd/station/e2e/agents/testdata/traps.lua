@@ -23,7 +23,7 @@ function test_access()
 end
 
 function test_language()
-  assert(os == nil and io == nil and load == nil)
+  assert(io.open == nil and load == nil)
   assert(not pcall(function() counter = 1 end))
 end
 
