@@ -73,7 +73,8 @@ func (g generator) value() any {
 		switch g.IntN(8) {
 		case 0:
 		case 1:
-			object[name] = pick[any](g, []any{g.scalar()}, []any{g.scalar(), []any{g.scalar()}, g.scalar()}, map[string]any{"z": g.scalar()})
+			object[name] = pick[any](g,
+				[]any{g.scalar()}, []any{g.scalar(), []any{g.scalar()}, g.scalar()}, map[string]any{"z": g.scalar()})
 		default:
 			object[name] = g.scalar()
 		}
