@@ -66,7 +66,11 @@ export function parseError(text) {
 export const withoutLocation = text => parseError(text).message;
 
 // idOf converts a script path to an object or module ID.
-export const idOf = path => path.replace(/^lib\/.*\.lua$/, p => p.toLowerCase()).replace(/\.lua$/, '').replaceAll('/', '_');
+export const idOf = path =>
+  path
+    .replace(/^lib\/.*\.lua$/, p => p.toLowerCase())
+    .replace(/\.lua$/, '')
+    .replaceAll('/', '_');
 
 export function Time({ t }) {
   const at = new Date(t);
