@@ -120,6 +120,16 @@ func TestImageAndRetries(t *testing.T) {
 // TestImageQueueTime checks that a call that waits too long in the queue fails with errs.Busy rather than a timeout.
 func TestImageQueueTime(t *testing.T) {
 	const never = 24 * time.Hour
+	// An earlier test's task frees its slot just after it returns, and the fake clock would not wait for that.
+	resize, err := imaging.Resize(nil, imaging.Info{Type: imaging.PNG, Width: 1, Height: 1}, imaging.Options{})
+	if err == nil {
+		err = resize.Admit(t.Context(), "other", netip.Addr{})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	resize.Close()
+
 	for _, c := range []struct {
 		name               string
 		busyFor, deadline  time.Duration
