@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -221,6 +223,44 @@ func TestBackupDuringRestore(t *testing.T) {
 	creating.Wait()
 	if createErr != nil || len(manifest.Objects) != 2 {
 		t.Errorf("a backup that started during the restore: got %v and %v, want both objects", manifest.Objects, createErr)
+	}
+}
+
+// TestBackupDuringMigration saves a version with a migration while a backup is between two instances. The restored script must know the
+// format of both.
+func TestBackupDuringMigration(t *testing.T) {
+	const script = `object.instances = { max = 2 }
+function POST() state.set("price", 5) end
+function GET() return state.get("price") / %d end
+`
+	s := open(t, "a.lua", fmt.Sprintf(script, 1))
+	s.do("POST", "/objects/a:1", "").wantStatus(t, 204)
+	s.do("POST", "/objects/a:2", "").wantStatus(t, 204)
+	s.do("PUT", "/api/objects/a:1/files/f", strings.Repeat("x", 4<<20)).wantStatus(t, 201) // exceeds the backup's buffer
+
+	r, w := io.Pipe()
+	go func() {
+		_, err := s.parts.Backups.Create(t.Context(), w)
+		w.CloseWithError(err)
+	}()
+	var file strings.Builder
+	_, err := io.CopyN(&file, r, 1)
+	must(t, err)
+	cents, err := json.Marshal(map[string]string{"code": fmt.Sprintf(script, 100) + `object.migrations = { "cents" }
+function cents() state.set("price", state.get("price") * 100) end`})
+	must(t, err)
+	s.do("PUT", "/api/objects/a/source", string(cents)).wantStatus(t, 200)
+	s.do("GET", "/objects/a:2", "").wantStatus(t, 200)
+	_, err = io.Copy(&file, r)
+	must(t, err)
+
+	restored := open(t)
+	_, err = restored.parts.Backups.Restore(t.Context(), strings.NewReader(file.String()), backup.RestoreOptions{})
+	must(t, err)
+	for _, name := range []string{"a:1", "a:2"} {
+		if got := restored.do("GET", "/objects/"+name, ""); strings.TrimSpace(got.body) != "5" {
+			t.Errorf("%s: got %d %s, want the price 5", name, got.StatusCode, got.body)
+		}
 	}
 }
 
