@@ -64,7 +64,12 @@ func Seed(t testing.TB) uint64 {
 // Rand returns a random number generator seeded by Seed. It is safe for concurrent use.
 func Rand(t testing.TB) *rand.Rand {
 	t.Helper()
-	return rand.New(&lockedSource{source: rand.NewPCG(Seed(t), 0)})
+	return RandFrom(Seed(t))
+}
+
+// RandFrom is like Rand, but uses the given seed.
+func RandFrom(seed uint64) *rand.Rand {
+	return rand.New(&lockedSource{source: rand.NewPCG(seed, 0)})
 }
 
 type lockedSource struct {

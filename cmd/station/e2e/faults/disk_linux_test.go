@@ -121,30 +121,38 @@ func TestDeleteOnFullDisk(t *testing.T) {
 func smallDisk(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
+	if err := mountDisk(t, dir, 4<<20); err != nil {
 		t.Skipf("cannot mount a small file system here (requires root): %v", err)
+	}
+	return dir
+}
+
+// mountDisk mounts a file system at dir until the test ends. The size is in bytes.
+func mountDisk(t *testing.T, dir string, size int) error {
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+strconv.Itoa(size)); err != nil {
+		return err
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 2); err != nil { // MNT_DETACH
 			t.Error(err)
 		}
 	})
-	return dir
+	return nil
 }
 
-// leaveFree fills a file system until only the given number of bytes remain free.
-func leaveFree(t *testing.T, dir string, bytes int64) {
+// leaveFree fills a file system until only the given number of bytes remain free. It returns the path of the file that it wrote.
+func leaveFree(t *testing.T, dir string, bytes int64) (path string) {
 	t.Helper()
 	var disk syscall.Statfs_t
 	if err := syscall.Statfs(dir, &disk); err != nil {
 		t.Fatal(err)
 	}
-	if fill := int64(disk.Bavail)*disk.Bsize - bytes; fill > 0 {
-		err := os.WriteFile(filepath.Join(dir, "fill-"+time.Now().Format(time.RFC3339Nano)), make([]byte, fill), 0o600)
-		if err != nil && !errors.Is(err, syscall.ENOSPC) { // the station writes too
-			t.Fatal(err)
-		}
+	path = filepath.Join(dir, "fill-"+time.Now().Format(time.RFC3339Nano))
+	err := os.WriteFile(path, make([]byte, max(0, int64(disk.Bavail)*disk.Bsize-bytes)), 0o600)
+	if err != nil && !errors.Is(err, syscall.ENOSPC) { // the station writes too
+		t.Fatal(err)
 	}
+	return path
 }
 
 // TestFolderInUse starts a second station on a data folder that is in use. The new station must wait, report which process holds

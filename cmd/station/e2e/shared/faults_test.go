@@ -246,7 +246,7 @@ func (w *workload) restart(victim, _ *machine) {
 }
 
 func (w *workload) freeze(victim, other *machine) {
-	thaw := victim.freeze(w.random.IntN(2) == 0)
+	thaw := victim.Freeze(w.t, w.random.IntN(2) == 0)
 	w.awaitService(other, "a freeze", 10*time.Second)
 	var late sync.WaitGroup // these requests wait in the frozen station, whose memory is now stale
 	for i := range 2 * counters {

@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
@@ -175,25 +174,6 @@ func awaitOwners(owners ...*machine) {
 			return total == storage.ShardCount && found == len(owners)
 		})
 	}
-}
-
-// freeze stops the kernel, and optionally its plugins, until thaw is called.
-func (m *machine) freeze(plugins bool) (thaw func()) {
-	pids := []int{m.Cmd.Process.Pid}
-	if plugins {
-		children, err := stationtest.Children(m.Cmd.Process.Pid)
-		must(m.t, err)
-		for _, c := range children {
-			pids = append(pids, c.PID)
-		}
-	}
-	signal := func(s syscall.Signal) {
-		for _, pid := range pids {
-			_ = syscall.Kill(pid, s) // a plugin may have exited
-		}
-	}
-	signal(syscall.SIGSTOP)
-	return func() { signal(syscall.SIGCONT) }
 }
 
 var oneShot = stationtest.OneShotClient()

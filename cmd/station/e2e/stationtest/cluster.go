@@ -42,6 +42,11 @@ type Cluster struct {
 	Client  *http.Client
 	Env     []string // additional environment variables of the stations, as NAME=VALUE
 	Network *Network // proxies traffic between stations; nil unless the test needs partitions
+
+	// Flags replaces the flags that make the stations form a Raft cluster. It may be nil.
+	Flags func(m *Member) []string
+	// NewDir returns the folder of a new member. The default is T.TempDir.
+	NewDir func() string
 }
 
 // Member is one machine of a Cluster. The same Member is reused when its station restarts.
@@ -74,7 +79,10 @@ func (c *Cluster) Grow(t *testing.T, n int) *Cluster {
 // Add starts a new member, which joins through the first running member.
 func (c *Cluster) Add(t *testing.T) *Member {
 	t.Helper()
-	m := &Member{ID: fmt.Sprintf("station%d", len(c.Members)+1), Dir: c.T.TempDir(), Address: FreeAddress(t)}
+	if c.NewDir == nil {
+		c.NewDir = c.T.TempDir
+	}
+	m := &Member{ID: fmt.Sprintf("station%d", len(c.Members)+1), Dir: c.NewDir(), Address: FreeAddress(t)}
 	m.Advertised = m.Address
 	if c.Network != nil {
 		m.Advertised = c.Network.add(t, m.Address)
@@ -94,11 +102,11 @@ func (c *Cluster) Start(t *testing.T, m *Member) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(path, "serve", "--listen", "127.0.0.1:0",
-		"--cluster-listen", m.Address, "--join", m.Join, "--join-token", "the-token-of-these-tests")
-	if m.Advertised != m.Address {
-		cmd.Args = append(cmd.Args, "--advertise", m.Advertised)
+	flags := c.Flags
+	if flags == nil {
+		flags = raftFlags
 	}
+	cmd := exec.Command(path, append([]string{"serve", "--listen", "127.0.0.1:0"}, flags(m)...)...)
 	cmd.Dir = m.Dir
 	cmd.Env = append(os.Environ(), c.Env...)
 	m.Process, err = Run(cmd)
@@ -113,6 +121,14 @@ func (c *Cluster) Start(t *testing.T, m *Member) {
 			c.T.Logf("the log of %s:\n%s", m.ID, now.Logs)
 		}
 	})
+}
+
+func raftFlags(m *Member) []string {
+	flags := []string{"--cluster-listen", m.Address, "--join", m.Join, "--join-token", "the-token-of-these-tests"}
+	if m.Advertised != m.Address {
+		flags = append(flags, "--advertise", m.Advertised)
+	}
+	return flags
 }
 
 // Scripts returns the path of the member's scripts folder, which exists only if the test creates it.

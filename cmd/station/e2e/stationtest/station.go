@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -140,6 +142,22 @@ func (r *Process) Signal(sig syscall.Signal) error {
 func (r *Process) Kill() {
 	_ = r.Signal(syscall.SIGKILL) // there is no fallback if SIGKILL fails
 	<-r.Done
+}
+
+// Freeze stops the kernel, and optionally its plugins, until thaw is called.
+func (r *Process) Freeze(t *testing.T, plugins bool) (thaw func()) {
+	t.Helper()
+	pids := []int{r.Cmd.Process.Pid}
+	if plugins {
+		pids = slices.AppendSeq(pids, maps.Values(PluginsOf(t, pids[0])))
+	}
+	signal := func(s syscall.Signal) {
+		for _, pid := range pids {
+			_ = syscall.Kill(pid, s) // a plugin may have exited
+		}
+	}
+	signal(syscall.SIGSTOP)
+	return func() { signal(syscall.SIGCONT) }
 }
 
 // Stop sends SIGTERM, and returns an error unless the process exits with status 0.

@@ -1,0 +1,381 @@
+//go:build slow || external || soak
+
+package faults_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// These values are also in testdata/shop.
+const (
+	initialStock = 200
+	cartExpiry   = 2 * time.Second
+)
+
+const shopDiskSize = 128 << 20
+
+// shopRun drives the application in testdata/shop through faults, and records what its clients were told. Releases with migrations and
+// backups run all the time, so the faults interrupt them too.
+type shopRun struct {
+	t      *testing.T
+	random *rand.Rand
+	*stationtest.Cluster
+
+	// longestFault bounds the duration of a fault. It decides whether other stations take over.
+	longestFault time.Duration
+	// lossy is set if Raft stations fail over, which can turn acknowledged writes into conflicts.
+	lossy  bool
+	killed map[*stationtest.Process]bool
+
+	lastID, responses atomic.Int64
+	// attempted is the newest release that was sent to a station, and live the newest that was acknowledged.
+	attempted, live atomic.Int64
+
+	mu      sync.Mutex
+	shops   []string // only those whose creation was acknowledged
+	writes  []shopWrite
+	backups []shopBackup
+}
+
+// outcome is what a client knows about its request.
+type outcome string
+
+const (
+	applied outcome = "applied"
+	refused outcome = "refused"
+	unknown outcome = "unknown"
+)
+
+// shopWrite is a request that changes a shop.
+type shopWrite struct {
+	kind     string // "orders", "transfers" or "checkout"
+	id, shop string
+	outcome  outcome
+	count    int // the number in the response
+}
+
+// shopBackup is a backup that a station has sent completely.
+type shopBackup struct {
+	archive string
+	before  []shopWrite // the writes that had ended when it began
+}
+
+// shopFault disrupts a station or its database until end is called. end may be nil. A station that it kills is restarted afterward.
+type shopFault func(victim *stationtest.Member) (end func())
+
+// eachSeed runs a test with one seed, or with 20 in a soak test. The seed fixes the faults and the mix of requests, but not their timing.
+func eachSeed(t *testing.T, test func(s *shopRun)) {
+	t.Parallel()
+	first := testenv.Seed(t)
+	for i := range testenv.Size[uint64](1, 20) {
+		t.Run(fmt.Sprint("seed=", first+i), func(t *testing.T) {
+			t.Parallel()
+			c := &stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), NewDir: func() string { return shopDisk(t, t.TempDir()) }}
+			c.Client.Timeout = 20 * time.Second // a fault must not wait for a station that another fault has frozen
+			test(&shopRun{
+				t: t, random: testenv.RandFrom(first + i), Cluster: c, longestFault: 2 * time.Second, killed: map[*stationtest.Process]bool{},
+			})
+		})
+	}
+}
+
+// shopDisk mounts a file system that the test can fill at dir, and returns dir. That requires root, so other users get no full disks.
+func shopDisk(t *testing.T, dir string) string {
+	if err := mountDisk(t, dir, shopDiskSize); err != nil {
+		t.Logf("the disk will not fill up: %v", err)
+	}
+	return dir
+}
+
+// run applies each fault twice in random order, sometimes two at once, and then checks the result.
+func (s *shopRun) run(faults ...shopFault) {
+	faults = append(faults, s.kill, s.killPlugin, s.freeze, s.restart)
+	plan := testenv.RandFrom(s.random.Uint64()) // not shared with the clients, whose timing would change the faults
+	stop := s.startClients()
+	for range 2 {
+		plan.Shuffle(len(faults), func(a, b int) { faults[a], faults[b] = faults[b], faults[a] })
+		for left := faults; len(left) > 0; {
+			together := min(len(left), len(s.Members), 1+plan.IntN(3)/2)
+			s.disrupt(plan, left[:together])
+			left = left[together:]
+		}
+	}
+	s.awaitResponses(100)
+	stop()
+	for _, m := range s.Members { // only stored data counts
+		s.kill(m)
+	}
+	s.startKilled()
+	s.verify()
+}
+
+// disrupt applies faults to different stations for a random time.
+func (s *shopRun) disrupt(plan *rand.Rand, faults []shopFault) {
+	s.awaitResponses(100)
+	victims := plan.Perm(len(s.Members))
+	var ends []func()
+	for i, fault := range faults {
+		if end := fault(s.Members[victims[i]]); end != nil {
+			ends = append(ends, end)
+		}
+	}
+	time.Sleep(time.Duration(plan.Int64N(int64(s.longestFault))))
+	var ending sync.WaitGroup // a station that is stopping may wait for the end of the other fault
+	for _, end := range ends {
+		ending.Go(end)
+	}
+	ending.Wait()
+	s.startKilled()
+}
+
+func (s *shopRun) startKilled() {
+	for _, m := range s.Members {
+		if m.IsUp() {
+			continue
+		}
+		if !s.killed[m.Process] {
+			s.t.Errorf("%s exited by itself", m.ID)
+		}
+		s.Start(s.t, m)
+	}
+}
+
+func (s *shopRun) awaitResponses(n int64) {
+	s.t.Helper()
+	goal := s.responses.Load() + n
+	stationtest.Until(s.t, "the shops serve requests", func() bool { return s.responses.Load() >= goal })
+}
+
+func (s *shopRun) kill(victim *stationtest.Member) func() {
+	s.t.Logf("killing %s", victim.ID)
+	s.killed[victim.Process] = true
+	victim.Kill()
+	return nil
+}
+
+func (s *shopRun) restart(victim *stationtest.Member) func() {
+	s.t.Logf("stopping %s", victim.ID)
+	s.killed[victim.Process] = true
+	stopped := make(chan error, 1)
+	go func() { stopped <- victim.Stop() }() // it may have to wait until another fault has ended
+	return func() {
+		if err := <-stopped; err != nil {
+			s.t.Errorf("%s: %v", victim.ID, err)
+		}
+	}
+}
+
+func (s *shopRun) killPlugin(victim *stationtest.Member) func() {
+	plugins := stationtest.PluginsOf(s.t, victim.Cmd.Process.Pid)
+	if len(plugins) > 0 { // a station that has lost its lease restarts all of them
+		name := slices.Sorted(maps.Keys(plugins))[s.random.IntN(len(plugins))]
+		s.t.Logf("killing %s on %s", name, victim.ID)
+		_ = syscall.Kill(plugins[name], syscall.SIGKILL) // it may have exited
+	}
+	return nil
+}
+
+func (s *shopRun) freeze(victim *stationtest.Member) func() {
+	s.t.Logf("freezing %s", victim.ID)
+	return victim.Freeze(s.t, s.random.IntN(2) == 0)
+}
+
+func (s *shopRun) fillDisk(victim *stationtest.Member) func() {
+	s.t.Logf("filling the disk of %s", victim.ID)
+	return s.fill(victim.Dir)
+}
+
+// fill fills a file system from shopDisk until end is called. As on a real disk, a station can still use the space that it frees.
+func (s *shopRun) fill(dir string) (end func()) {
+	var disk syscall.Statfs_t
+	s.must(syscall.Statfs(dir, &disk))
+	if int64(disk.Blocks)*disk.Bsize != shopDiskSize {
+		return nil
+	}
+	filler := leaveFree(s.t, dir, 0)
+	return func() {
+		if err := os.Remove(filler); err != nil {
+			s.t.Error(err)
+		}
+	}
+}
+
+// repeat calls each function over and over, in a goroutine of its own, until stop is called or the test ends.
+func (s *shopRun) repeat(steps ...func()) (stop func()) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	var running sync.WaitGroup
+	for _, step := range steps {
+		running.Go(func() {
+			for ctx.Err() == nil {
+				step()
+			}
+		})
+	}
+	s.t.Cleanup(running.Wait)
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// startClients deploys the first release, opens two shops and starts the clients.
+func (s *shopRun) startClients() (stop func()) {
+	stationtest.Until(s.t, "the shop is open", func() bool {
+		if s.live.Load() == 0 {
+			s.deploy()
+		} else {
+			s.open()
+		}
+		return len(s.shops) == 2
+	})
+	every := func(average time.Duration, step func()) func() {
+		return func() {
+			time.Sleep(time.Duration(s.random.Int64N(int64(2 * average))))
+			step()
+		}
+	}
+	order := every(50*time.Millisecond, func() { s.write("orders") })
+	transfer := every(50*time.Millisecond, func() { s.write("transfers") })
+	return s.repeat(order, order, order, transfer, transfer, transfer, s.shopper("cart:a"), s.shopper("cart:b"),
+		every(2*time.Second, s.open), every(1500*time.Millisecond, s.deploy), every(1500*time.Millisecond, s.backUp))
+}
+
+// send sends a request to any station, and classifies the response as a client would.
+func (s *shopRun) send(method, path string, body any) (stationtest.Result, outcome) {
+	text, err := json.Marshal(body)
+	if err != nil {
+		panic(err)
+	}
+	r := s.Request(method, s.Members[s.random.IntN(len(s.Members))], path, string(text))
+	var failure struct{ Code string }
+	_ = json.Unmarshal([]byte(r.Body), &failure) // the code stays empty in other responses
+	switch {
+	case r.Status == http.StatusOK || r.Status == http.StatusCreated || r.Status == http.StatusNoContent:
+		return r, applied
+	case r.Retryable() || r.Status == http.StatusTooManyRequests || failure.Code == "sold_out" || failure.Code == "empty":
+		return r, refused
+	case r.Status == 0 || r.Status == http.StatusGatewayTimeout:
+		return r, unknown
+	case r.Status == http.StatusNotFound && s.lossy: // the shop's creation is missing after a failover
+		return r, refused
+	}
+	s.t.Errorf("%s %s returned %d %s", method, path, r.Status, r.Body)
+	return r, unknown
+}
+
+func (s *shopRun) anyShop() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.shops[s.random.IntN(len(s.shops))]
+}
+
+func (s *shopRun) record(w shopWrite) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.writes = append(s.writes, w)
+}
+
+func (s *shopRun) open() {
+	name := fmt.Sprint("shop:s", s.lastID.Add(1))
+	if _, result := s.send("POST", "/objects/ledger", map[string]any{"to": name}); result == applied {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.shops = append(s.shops, name)
+	}
+}
+
+func (s *shopRun) write(kind string) {
+	w := shopWrite{kind: kind, id: fmt.Sprint("w", s.lastID.Add(1)), shop: s.anyShop()}
+	r, result := s.send("POST", "/objects/"+w.shop+"/"+kind, map[string]any{"id": w.id, "to": s.anyShop(), "count": 1 + s.random.IntN(5)})
+	w.outcome, w.count = result, r.Count
+	s.record(w)
+	if result == applied || r.Status == http.StatusConflict {
+		s.responses.Add(1)
+	}
+}
+
+// shopper returns the step of a client that fills a cart, sometimes leaves it until it expires, and checks out. The cart must hold what
+// the client has put into it, and may be empty only after cartExpiry.
+func (s *shopRun) shopper(cart string) func() {
+	var items int
+	var changed time.Time // when the last write began
+	return func() {
+		pause := 50 * time.Millisecond
+		if s.random.IntN(30) == 0 {
+			pause = cartExpiry + time.Duration(s.random.Int64N(int64(time.Second)))
+		}
+		time.Sleep(pause)
+		began, w := time.Now(), shopWrite{kind: "items", id: fmt.Sprint("w", s.lastID.Add(1)), shop: s.anyShop()}
+		if s.random.IntN(3) == 0 {
+			w.kind = "checkout"
+		}
+		r, result := s.send("POST", "/objects/"+cart+"/"+w.kind, map[string]any{"id": w.id, "to": w.shop})
+		found, left := r.Count-1, r.Count
+		if w.kind == "checkout" {
+			found, left = r.Count, 0
+			w.outcome = result
+			s.record(w)
+		}
+		switch {
+		case result == unknown: // it may also run later, so the rest of the test uses another cart
+			cart, items = fmt.Sprint(cart[:len("cart:a")], w.id), 0
+		case result == applied || r.Status == http.StatusConflict:
+			expired := found == 0 && time.Since(changed) >= cartExpiry
+			if found != items && !expired && !s.lossy {
+				s.t.Errorf("%s had %d items, want %d; it was changed %v ago", cart, found, items, time.Since(changed))
+			}
+			items, changed = left, began
+		}
+	}
+}
+
+func (s *shopRun) deploy() {
+	n := s.attempted.Add(1)
+	files := map[string]string{"lib/release.lua": fmt.Sprint("return ", n)}
+	for _, name := range []string{"shop.lua", "cart.lua", "ledger.lua"} {
+		text, err := os.ReadFile(filepath.Join("testdata", "shop", name))
+		if err != nil {
+			s.t.Error(err)
+		}
+		files[name] = string(text)
+	}
+	if _, result := s.send("POST", "/api/deployments", apitypes.DeployRequest{Files: files}); result == applied {
+		s.live.Store(n)
+	}
+}
+
+func (s *shopRun) backUp() {
+	s.mu.Lock()
+	before := slices.Clip(s.writes)
+	s.mu.Unlock()
+	r := s.Request("GET", s.Members[s.random.IntN(len(s.Members))], "/api/backup", "")
+	if r.Status == http.StatusOK {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.backups = append(s.backups, shopBackup{r.Body, before})
+	}
+}
+
+func (s *shopRun) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
