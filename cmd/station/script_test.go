@@ -133,6 +133,8 @@ type scriptStorage struct {
 	config string   // if not empty, written to station.hcl in each script's folder
 	env    []string // additional variables for the scripts
 
+	conditions map[string]bool // additional conditions for the scripts
+
 	// beforeServe may change the flags of each serve command.
 	beforeServe func(ts *testscript.TestScript, args []string) []string
 	// front may start a second station, which then receives the requests. first is the command of the script's own station.
@@ -155,6 +157,9 @@ func runScriptsOn(t *testing.T, files []string, storage scriptStorage) {
 		Files:               files,
 		RequireExplicitExec: true,
 		Condition: func(name string) (bool, error) {
+			if holds, ok := storage.conditions[name]; ok {
+				return holds, nil
+			}
 			if name == "watch" {
 				return storage.name != "postgres" && storage.name != "raft", nil
 			}

@@ -1,0 +1,36 @@
+package main_test
+
+import (
+	"path/filepath"
+	"testing"
+)
+
+// TestGolden checks that the data of every release is still readable. TestGoldenOnPostgres covers the database.
+func TestGolden(t *testing.T) {
+	for _, archive := range []string{"standalone", "member", "backup", "export"} {
+		t.Run(archive, func(t *testing.T) {
+			t.Parallel()
+			readGolden(t, archive, func(*testing.T) []string { return nil })
+		})
+	}
+}
+
+// readGolden runs testdata/golden/read.txtar on each release's archive with the given name. env returns additional variables for one run.
+func readGolden(t *testing.T, archive string, env func(*testing.T) []string) {
+	files, err := filepath.Glob("testdata/golden/*/" + archive + ".tar.gz")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no release has the archive %q (%v)", archive, err)
+	}
+	conditions := map[string]bool{"standalone": false, "member": false, "backup": false, "export": false, "postgres": false}
+	conditions[archive] = true
+	for _, file := range files {
+		t.Run(filepath.Base(filepath.Dir(file)), func(t *testing.T) {
+			path, err := filepath.Abs(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			storage := scriptStorage{conditions: conditions, env: append(env(t), "GOLDEN="+path)}
+			runScriptsOn(t, []string{"testdata/golden/read.txtar"}, storage)
+		})
+	}
+}

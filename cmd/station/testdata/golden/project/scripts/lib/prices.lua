@@ -1,0 +1,1 @@
+return { total = function(n) return n * 10 end }

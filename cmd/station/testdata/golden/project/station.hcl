@@ -1,0 +1,6 @@
+project = "golden"
+watch   = false
+
+history {
+  keep = "36500d"
+}
