@@ -72,7 +72,7 @@ func runGuestbook(t *testing.T, work string, blocks []stationtest.CodeBlock) {
 		t.Fatal(err)
 	}
 	stationtest.Until(t, "the script is live", func() bool {
-		return stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/objects/guestbook").Status == http.StatusOK
+		return stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/api/objects/guestbook/source").Status == http.StatusOK
 	})
 	checkCommands(t, s, work, blocks)
 	s.Shutdown()
