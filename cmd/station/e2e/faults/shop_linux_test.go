@@ -104,12 +104,12 @@ func shopDisk(t *testing.T, dir string) string {
 	return dir
 }
 
-// run applies each fault twice in random order, sometimes two at once, and then checks the result.
-func (s *shopRun) run(faults ...shopFault) {
+// run applies the common faults and the given ones once per round, in random order and sometimes two at once. It then checks the result.
+func (s *shopRun) run(rounds int, faults ...shopFault) {
 	faults = append(faults, s.kill, s.killPlugin, s.freeze, s.restart)
 	plan := testenv.RandFrom(s.random.Uint64()) // not shared with the clients, whose timing would change the faults
 	stop := s.startClients()
-	for range 2 {
+	for range rounds {
 		plan.Shuffle(len(faults), func(a, b int) { faults[a], faults[b] = faults[b], faults[a] })
 		for left := faults; len(left) > 0; {
 			together := min(len(left), len(s.Members), 1+plan.IntN(3)/2)
@@ -160,7 +160,8 @@ func (s *shopRun) startKilled() {
 func (s *shopRun) awaitResponses(n int64) {
 	s.t.Helper()
 	goal := s.responses.Load() + n
-	stationtest.Until(s.t, "the shops serve requests", func() bool { return s.responses.Load() >= goal })
+	took := stationtest.Until(s.t, "the shops serve requests", func() bool { return s.responses.Load() >= goal })
+	s.t.Logf("%d responses took %v", n, took.Round(time.Millisecond))
 }
 
 func (s *shopRun) kill(victim *stationtest.Member) func() {

@@ -47,6 +47,6 @@ func TestShopOnPostgres(t *testing.T) {
 			server.Kill(s.t)
 			return func() { server.Start(s.t) }
 		}
-		s.run(fillDatabase, killDatabase)
+		s.run(1, fillDatabase, killDatabase)
 	})
 }

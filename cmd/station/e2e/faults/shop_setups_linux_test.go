@@ -22,7 +22,7 @@ func TestShopOnOneStation(t *testing.T) {
 			s.startKilled()
 			return end
 		}
-		s.run(s.fillDisk, killOnFullDisk)
+		s.run(2, s.fillDisk, killOnFullDisk)
 	})
 }
 
@@ -35,7 +35,7 @@ func TestShopOnRaft(t *testing.T) {
 			s.move([]string{"shop", "cart", "ledger"}[s.random.IntN(3)], to)
 			return nil
 		}
-		s.run(s.fillDisk, move)
+		s.run(1, s.fillDisk, move)
 	})
 }
 
@@ -55,7 +55,7 @@ func TestShopOnRaftWithFailovers(t *testing.T) {
 				heal()
 			}
 		}
-		s.run(s.fillDisk, isolateShops)
+		s.run(1, s.fillDisk, isolateShops)
 	})
 }
 
