@@ -15,14 +15,15 @@ type InstancesStatus struct {
 // InstancesVisited is the result of applying an operation to one page of a script's instances.
 type InstancesVisited struct {
 	OK
-	ObjectID   id.Object         `json:"object_id"` // the script
-	Total      int64             `json:"total"`     // the number of instances before this page
-	Changed    int               `json:"changed"`
-	Unchanged  int               `json:"unchanged"`
-	Refused    int               `json:"refused"`
-	Refusals   []RefusedInstance `json:"refusals"`            // the first ten
-	RequestID  string            `json:"request_id,omitzero"` // for an undo, the request ID of its changes in every instance
-	NextCursor string            `json:"next_cursor,omitzero"`
+	ObjectID    id.Object         `json:"object_id"` // the script
+	Total       int64             `json:"total"`     // the number of instances before this page
+	Changed     int               `json:"changed"`
+	Unchanged   int               `json:"unchanged"`
+	Refused     int               `json:"refused"`
+	Refusals    []RefusedInstance `json:"refusals"`              // the first ten
+	RequestID   string            `json:"request_id,omitzero"`   // for an undo, the request ID of its changes in every instance
+	DeletedKeys int               `json:"deleted_keys,omitzero"` // for an undo, the number of keys that it deletes
+	NextCursor  string            `json:"next_cursor,omitzero"`
 }
 
 // RefusedInstance is an instance for which an operation failed.

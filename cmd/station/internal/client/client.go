@@ -106,6 +106,9 @@ const objectsPath = "/api/objects"
 
 // objectPath returns the API path of the object that an argument names, as ID or ID@STATION.
 func objectPath(arg string) (string, error) {
+	if err := refuseWildcard(arg); err != nil {
+		return "", err
+	}
 	if _, _, err := id.ParseAddress(arg); err != nil {
 		return "", cli.Exit(cli.Misused, err)
 	}
