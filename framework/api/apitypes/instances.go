@@ -23,6 +23,7 @@ type InstancesVisited struct {
 	Refusals    []RefusedInstance `json:"refusals"`              // the first ten
 	RequestID   string            `json:"request_id,omitzero"`   // for an undo, the request ID of its changes in every instance
 	DeletedKeys int               `json:"deleted_keys,omitzero"` // for an undo, the number of keys that it deletes
+	Skipped     int               `json:"skipped,omitzero"`      // for an undo, the number of conflicts that it skips
 	NextCursor  string            `json:"next_cursor,omitzero"`
 }
 
