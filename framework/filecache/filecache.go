@@ -7,6 +7,7 @@
 package filecache
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -36,6 +37,7 @@ const (
 // Cache is safe for concurrent use.
 type Cache struct {
 	dir      string
+	folder   fs.FileInfo // identifies dir
 	size     int64
 	log      *slog.Logger
 	warnings rate.Sometimes
@@ -73,8 +75,11 @@ type Copy struct {
 
 // New returns a cache that keeps at most size bytes in dir, which must exist. An empty dir means the system's temporary folder.
 func New(dir string, size int64, log *slog.Logger) *Cache {
+	dir = cmp.Or(dir, os.TempDir())
+	folder, _ := os.Lstat(dir) // after an error, every write fails and logs a warning
 	return &Cache{
 		dir:      dir,
+		folder:   folder,
 		size:     size,
 		log:      log,
 		warnings: rate.Sometimes{Interval: time.Minute},
@@ -189,6 +194,10 @@ func (c *Cache) fill(ctx context.Context, to *Copy, r Request) {
 
 // write stores content in a new file. After an error, the file is deleted.
 func (c *Cache) write(content io.Reader, r Request) (path string, size int64, err error) {
+	// If the folder was deleted, another user can create one with the same name, and replace a copy with a link to any file.
+	if now, err := os.Lstat(c.dir); err != nil || !os.SameFile(now, c.folder) {
+		return "", 0, &fs.PathError{Op: "open", Path: c.dir, Err: cmp.Or(err, errors.New("the folder was replaced; restart the station"))}
+	}
 	f, err := os.CreateTemp(c.dir, "file-")
 	if err != nil {
 		return "", 0, err

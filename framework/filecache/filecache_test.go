@@ -200,6 +200,18 @@ func TestDamagedFolder(t *testing.T) {
 	}
 }
 
+// TestReplacedFolder checks that the cache does not use a folder that another user may control.
+func TestReplacedFolder(t *testing.T) {
+	r := newRig(t)
+	if err := errors.Join(os.Rename(r.dir, r.dir+"-old"), os.Mkdir(r.dir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if r.Get(t.Context(), r.request("o", "f", "content")) != nil || !strings.Contains(r.log.String(), "the folder was replaced") {
+		t.Errorf("want a warning instead of a copy:\n%s", &r.log)
+	}
+	r.wantFiles(0)
+}
+
 // TestDuringAFill checks that concurrent requests share one read, that they can stop waiting, and that a deletion is not missed.
 func TestDuringAFill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
