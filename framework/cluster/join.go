@@ -172,7 +172,7 @@ func (n *Node) serveJoin(conn *tls.Conn, known func()) {
 		if errs.Is(err, errs.Unavailable) { // the station will retry
 			level = slog.LevelInfo
 		}
-		n.log.Log(ctx, level, "rejected a join request", "from", conn.RemoteAddr(), "error", err)
+		n.port.joinLog.Do(func() { n.log.Log(ctx, level, "rejected a join request", "from", conn.RemoteAddr(), "error", err) })
 		got = joinResponse{Refused: fanout.WireError(err)}
 		got.Refused.Op = ""
 	}
@@ -207,6 +207,9 @@ func (n *Node) authenticateJoin(ctx context.Context, conn *tls.Conn, a joinReque
 
 // admit adds a station to the registry. The leader then adds the station's voter ID to Raft.
 func (n *Node) admit(ctx context.Context, a joinRequest, key []byte) (joinResponse, error) {
+	if len(key) == 0 { // every certificate with another type of key would match this station; see keyOf
+		return joinResponse{}, errs.New(errs.Forbidden, "", "The station has no Ed25519 key, or was removed from the cluster.")
+	}
 	if needs := n.Registry.Format(); a.Format < needs {
 		return joinResponse{}, errs.New(errs.Conflict, "old_version",
 			"This station's version is too old for the cluster. Install the version that the other stations run.")

@@ -44,6 +44,36 @@ func TestJoinIsRefused(t *testing.T) {
 	}
 }
 
+// TestRejectedJoinsDoNotFloodTheLog checks that a client without the token cannot fill the disk.
+func TestRejectedJoinsDoNotFloodTheLog(t *testing.T) {
+	t.Parallel()
+	a := bootstrap(t)
+	settings := local(a.port.Addr().String())
+	settings.Token = "another token, as long"
+	const attempts = 30
+	for range attempts {
+		if _, err := requestJoin(t.Context(), a.certificate, settings, joinRequest{}); !errs.Is(err, errs.Forbidden) {
+			t.Fatalf("got %v, want Forbidden", err)
+		}
+	}
+	a.logged.mu.Lock()
+	defer a.logged.mu.Unlock()
+	if n := strings.Count(a.logged.b.String(), "rejected a join request"); n == 0 || n == attempts {
+		t.Errorf("%d attempts caused %d log entries", attempts, n)
+	}
+}
+
+// TestRejoinAfterRemoval checks that a request that races with its station's removal adds no station. That station would have no key, and
+// would match any client whose key is not an Ed25519 key.
+func TestRejoinAfterRemoval(t *testing.T) {
+	t.Parallel()
+	a := bootstrap(t)
+	_, err := a.handleRejoin(t.Context(), "station2", joinRequest{Format: registry.Format, Address: "127.0.0.1:1"})
+	if _, member, _ := a.Registry.StationByKey(nil); member || !errs.Is(err, errs.Forbidden) {
+		t.Errorf("got %v, want Forbidden; a client without a key is a member: %v", err, member)
+	}
+}
+
 // TestLongStationID checks that a station whose ID is too long can neither create nor join a cluster.
 func TestLongStationID(t *testing.T) {
 	long, folder := id.Station(strings.Repeat("s", maxIDBytes+1)), filepath.Join(t.TempDir(), "cluster")

@@ -17,6 +17,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/kernelside"
@@ -159,7 +161,8 @@ type port struct {
 	net.Listener
 	tls             *tls.Config
 	unauthenticated *unauthenticatedConns
-	removed         sync.Map // keys of removed stations that have tried to connect
+	removed         sync.Map       // keys of removed stations that have tried to connect
+	joinLog         rate.Sometimes // limits the log entries that unauthenticated clients can cause
 	streams         *kernelside.Streams
 	raftConns       chan net.Conn // incoming connections for the plugin
 
@@ -188,6 +191,7 @@ func (n *Node) openPort(ln net.Listener) *port {
 		node:            n,
 		Listener:        ln,
 		unauthenticated: newUnauthenticatedConns(),
+		joinLog:         rate.Sometimes{First: 10, Interval: time.Minute},
 		streams:         kernelside.NewStreams(),
 		raftConns:       make(chan net.Conn),
 		conns:           map[*conn]struct{}{},
