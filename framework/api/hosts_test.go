@@ -54,6 +54,7 @@ func TestSiteHasOnlyItsOwnNames(t *testing.T) {
 		{public, proxied, "GET", "[::ffff:192.0.2.9]/", 404},
 		{public, proxied, "GET", "[2001:db8:0::9]/", 404},
 		{public, proxied, "GET", "2001:db8::9:80/", 403},
+		{public, local, "GET", "ap\u0130.localhost/", 403}, // the lowercase form of this letter is i
 	} {
 		host, path, _ := strings.Cut(c.target, "/")
 		r := httptest.NewRequestWithContext(t.Context(), c.method, "/"+path, http.NoBody)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
@@ -159,6 +160,10 @@ func (x *exchange) checkHost() error {
 
 // hostName returns a Host header value without the port and any IPv6 brackets, and reports whether the header is valid.
 func hostName(s string) (string, bool) {
+	// An absolute request target can contain any character, and case folding turns some into ASCII, such as the Kelvin sign into k.
+	if strings.ContainsFunc(s, func(r rune) bool { return r > unicode.MaxASCII }) {
+		return "", false
+	}
 	name, port := s, ""
 	if i := strings.LastIndexByte(s, ':'); i > strings.LastIndexByte(s, ']') {
 		name, port = s[:i], s[i+1:]
