@@ -115,7 +115,10 @@ func TestLoginRelay(t *testing.T) {
 			return
 		}
 		wrote := stationtest.Send(t, c, "PUT", s.URL+"/objects/team:acme", "", nil).Status == http.StatusNoContent
-		if wrote && r.PostFormValue("code") == code {
+		if got := r.PostFormValue("code"); got != code {
+			t.Errorf("the provider received the forged code %q", got)
+		}
+		if wrote {
 			exchanges.Add(1) // counts only if the exchange does not hold the write lock
 		}
 		w.WriteHeader(http.StatusBadRequest)
@@ -161,7 +164,7 @@ func TestLoginRelay(t *testing.T) {
 		exchanges         int64
 	}{
 		{"other", "acme", stolen, 0}, {"other", "other", stolen, 0}, {"acme", "other", own, 0},
-		{"acme", "acme", stolen, 0}, {"acme", "acme", own, 1},
+		{"acme", "acme", stolen, 0}, {"acme", "acme", own[:len(own)-4], 0}, {"acme", "acme", code, 0}, {"acme", "acme", own, 1},
 	} {
 		address := stationtest.SiteURL(attempt.site+".team", s.URL) + callback(attempt.code, attempt.state)
 		r := stationtest.Send(t, c, "GET", address, "", map[string]string{"Cookie": cookie})

@@ -194,3 +194,10 @@ function test_refuses_bad_options()
     assert(err:find(want, 1, true), err)
   end
 end
+
+function test_reports_why_a_token_cannot_be_checked()
+  provider.start()
+  local options = { name = "id", issuer = provider.issuer, client_id = "", secret = "OIDC_SECRET" }
+  local _, problem = require("station.login.oidc").finish({ object = "club" }, options, "seed", "/", provider.authorize("", "1").code)
+  assert(problem:find("audience is empty") and not problem:find("RSA"), problem)
+end
