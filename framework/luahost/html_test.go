@@ -129,7 +129,7 @@ func TestHTMLRenderErrors(t *testing.T) {
 		{"{{}}", "{}", "{{}} has an invalid name"},
 		{"{{a b}}", "{}", "{{a b}} has an invalid name"},
 		{"{{a..b}}", "{}", "has an invalid name"},
-		{"{{>header}}", "{}", "{{> is not available"},
+		{"{{>header}}", "{}", "{{> is not available: render the partial with html.render"},
 		{"{{=<% %>=}}", "{}", "{{= is not available"},
 		{"x\n{{a}}", "{ a = { 1 } }", "line 2 of the template: {{a}} is a table"},
 		{"{{&a}}", "{ a = print }", "line 1 of the template: {{&a}} is a function"},

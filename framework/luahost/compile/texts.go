@@ -146,15 +146,22 @@ func EmptyFile(path string) string { return path + " is empty" }
 // NoFile returns the error message for a missing file.
 func NoFile(path string) string { return "there is no file " + path + " in the scripts folder" }
 
+// staticAdvice ends the error for a file that is probably an image, a font or a download.
+const staticAdvice = `; put images and other static files in files/ID/ (see "station docs first-site#add-images")`
+
 // CheckText returns the reason why text cannot be embedded, or "" if the text is acceptable.
 func CheckText(path string, text []byte) string {
 	if len(text) > MaxSource {
-		return fmt.Sprintf("%s is too large to embed: the limit is %s", path, textutil.Size(MaxSource))
+		return fmt.Sprintf("%s is too large to embed: the limit is %s", path, textutil.Size(MaxSource)) + staticAdvice
 	}
-	if at := luavalue.InvalidUTF8(string(text)); at >= 0 {
-		return fmt.Sprintf("%s is not valid UTF-8: line %d contains the byte %#x", path, 1+bytes.Count(text[:at], []byte("\n")), text[at])
+	at := luavalue.InvalidUTF8(string(text))
+	switch {
+	case at < 0:
+		return ""
+	case bytes.IndexByte(text, 0) >= 0:
+		return path + " is not UTF-8 text" + staticAdvice
 	}
-	return ""
+	return fmt.Sprintf("%s is not valid UTF-8: line %d contains the byte %#x", path, 1+bytes.Count(text[:at], []byte("\n")), text[at])
 }
 
 // embedCall holds the argument and line number of an `embed` call.

@@ -224,8 +224,10 @@ func (r *renderer) parse() token {
 	}
 	switch {
 	case t.sign == "!":
-	case t.sign == ">", t.sign == "=":
-		r.fail(t.at, "{{%s is not available: templates do not support partials or custom delimiters", t.sign)
+	case t.sign == ">":
+		r.fail(t.at, "{{> is not available: render the partial with html.render, and insert the result with {{{name}}}")
+	case t.sign == "=":
+		r.fail(t.at, "{{= is not available: templates do not support custom delimiters")
 	case t.name != "." && (strings.Contains("."+t.name+".", "..") || strings.ContainsAny(t.name, " \t\r\n{}")):
 		r.fail(t.at, "%s has an invalid name", t)
 	}
