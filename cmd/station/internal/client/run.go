@@ -11,6 +11,7 @@ import (
 	"mime/multipart"
 	"net/http"
 	"net/textproto"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -96,6 +97,7 @@ func (c *call) buildRequest(r request) (_ request, err error) {
 		if f.file == "-" && slices.ContainsFunc(fields, func(o field) bool { return o.file == "-" }) {
 			return r, cli.Usage("standard input can be attached only once")
 		}
+		c.warnIfCurlUpload(f)
 		fields = append(fields, f)
 	}
 	if !named && (hasData || hasFile) {
@@ -131,6 +133,18 @@ func (c *call) buildRequest(r request) (_ request, err error) {
 		err = cli.Usage(`a POST with action=rollback is handled by the station and never reaches the object; use "station rollback"`)
 	}
 	return r, err
+}
+
+// warnIfCurlUpload warns about KEY=@FILE, which attaches a file in curl but is an ordinary string here.
+func (c *call) warnIfCurlUpload(f field) {
+	path, ok := strings.CutPrefix(f.text, "@")
+	if !ok {
+		return
+	}
+	if info, err := os.Stat(path); err == nil && !info.IsDir() {
+		name, path := cli.Visible(f.name, ""), cli.Visible(path, "")
+		c.warn(fmt.Sprintf("%s=@%s sends a string; to attach the file, use %[1]s@%[2]s", name, path))
+	}
 }
 
 // hasAliases reports whether r is for /objects/ID itself, where the station intercepts some parameters.

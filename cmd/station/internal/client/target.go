@@ -67,6 +67,11 @@ func findTarget(cmd *cobra.Command, own Locate) (target, error) {
 		return linked, err
 	}
 	at, from, err := own(cmd)
+	if err != nil && cmd.Flags().Lookup("remote") != nil {
+		if link, linkErr := remote.FindLink(); linkErr == nil {
+			err = fmt.Errorf("%w\nto use %s, which this folder is linked to, add --remote", err, link.Origin)
+		}
+	}
 	return target{at: at, from: from}, err
 }
 

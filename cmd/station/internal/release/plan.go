@@ -84,7 +84,7 @@ func (s *Session) changeRow(c *apitypes.DeployChange) row {
 
 // staticRows describes the changes to an object's static files.
 func (s *Session) staticRows(c *staticChange) (rows []row) {
-	folder := filepath.Join(s.Project.Dir, staticFolder, string(c.object))
+	folder := filepath.Join(s.Project.Dir, StaticFolder, string(c.object))
 	all := folder + string(filepath.Separator)
 	uploads := c.uploads()
 	if len(uploads) > maxNamed {

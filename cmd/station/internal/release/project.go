@@ -18,13 +18,13 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// staticFolder is the folder in a project that holds the static files, with a subfolder for each object.
-const staticFolder = "files"
+// StaticFolder is the folder in a project that holds the static files, with a subfolder for each object.
+const StaticFolder = "files"
 
 // Project describes where a project is located on this machine.
 type Project struct {
 	Name    string
-	Dir     string // contains staticFolder and pulledFile
+	Dir     string // contains StaticFolder and pulledFile
 	Scripts string // the scripts folder
 }
 
@@ -79,7 +79,7 @@ func (p Project) read() (*contents, error) {
 	if len(c.sources) == 0 {
 		return nil, fmt.Errorf(`there are no scripts in %s; create one with "station new"`, p.Scripts)
 	}
-	c.static, err = readStatic(filepath.Join(p.Dir, staticFolder), c.objects)
+	c.static, err = readStatic(filepath.Join(p.Dir, StaticFolder), c.objects)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (p Project) gitCommit(ctx context.Context) (hash, subject string) {
 	}
 	hash, subject, _ = strings.Cut(head, " ")
 	scripts, err := git(p.Scripts, "status", "--porcelain", "--", ".")
-	static, _ := git(p.Dir, "status", "--porcelain", "--", staticFolder) // fails if only the scripts folder is a repository
+	static, _ := git(p.Dir, "status", "--porcelain", "--", StaticFolder) // fails if only the scripts folder is a repository
 	if err != nil || scripts != "" || static != "" {
 		return hash + dirtySuffix, ""
 	}

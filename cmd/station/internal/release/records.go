@@ -53,7 +53,7 @@ func (s *Session) PrintRecord(d *apitypes.Deployment) {
 		rows[i] = row{c.Action, c.Path, []string{versions}}
 	}
 	for _, object := range slices.Sorted(maps.Keys(d.Static)) {
-		rows = append(rows, row{apitypes.DeployUpdate, staticFolder + "/" + string(object) + "/", []string{"static files"}})
+		rows = append(rows, row{apitypes.DeployUpdate, StaticFolder + "/" + string(object) + "/", []string{"static files"}})
 	}
 	s.printRows(rows)
 }

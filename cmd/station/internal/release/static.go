@@ -214,7 +214,7 @@ func (s *Session) planLeftovers(p *plan) error {
 
 // uploadStatic uploads files to an object while showing a progress bar.
 func (s *Session) uploadStatic(object id.Object, files []staticFile) error {
-	progress := cli.NewProgress(s.Err, "uploading "+staticFolder+"/"+string(object), sizeOf(files))
+	progress := cli.NewProgress(s.Err, "uploading "+StaticFolder+"/"+string(object), sizeOf(files))
 	defer progress.Clear()
 	for batch := range slices.Chunk(files, staticBatch) {
 		in, out := io.Pipe()
