@@ -17,6 +17,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
@@ -192,10 +193,15 @@ func (c *Cache) fill(ctx context.Context, to *Copy, r Request) {
 	to.Path, to.Size, to.cost = path, size, size+overhead
 }
 
+// sameFolder also compares the owners, because a new folder often gets the inode number of a deleted one.
+func sameFolder(a, b fs.FileInfo) bool {
+	return os.SameFile(a, b) && a.Sys().(*syscall.Stat_t).Uid == b.Sys().(*syscall.Stat_t).Uid
+}
+
 // write stores content in a new file. After an error, the file is deleted.
 func (c *Cache) write(content io.Reader, r Request) (path string, size int64, err error) {
 	// If the folder was deleted, another user can create one with the same name, and replace a copy with a link to any file.
-	if now, err := os.Lstat(c.dir); err != nil || !os.SameFile(now, c.folder) {
+	if now, err := os.Lstat(c.dir); err != nil || !sameFolder(now, c.folder) {
 		return "", 0, &fs.PathError{Op: "open", Path: c.dir, Err: cmp.Or(err, errors.New("the folder was replaced; restart the station"))}
 	}
 	f, err := os.CreateTemp(c.dir, "file-")

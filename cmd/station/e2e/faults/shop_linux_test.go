@@ -258,6 +258,9 @@ func (s *shopRun) startClients() (stop func()) {
 		every(2*time.Second, s.open), every(1500*time.Millisecond, s.deploy), every(1500*time.Millisecond, s.backUp))
 }
 
+// shopRefusals lists the expected error codes. A deployment is refused if an interrupted one finishes while it is being checked.
+var shopRefusals = []string{"sold_out", "empty", "plan_changed"}
+
 // send sends a request to any station, and classifies the response as a client would.
 func (s *shopRun) send(method, path string, body any) (stationtest.Result, outcome) {
 	text, err := json.Marshal(body)
@@ -270,7 +273,7 @@ func (s *shopRun) send(method, path string, body any) (stationtest.Result, outco
 	switch {
 	case r.Status == http.StatusOK || r.Status == http.StatusCreated || r.Status == http.StatusNoContent:
 		return r, applied
-	case r.Retryable() || r.Status == http.StatusTooManyRequests || failure.Code == "sold_out" || failure.Code == "empty":
+	case r.Retryable() || r.Status == http.StatusTooManyRequests || slices.Contains(shopRefusals, failure.Code):
 		return r, refused
 	case r.Status == 0 || r.Status == http.StatusGatewayTimeout:
 		return r, unknown
