@@ -222,6 +222,9 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 		}
 		return 1
 	})
+	if c.o.started.IsZero() { // see install
+		return plan, nil
+	}
 	return plan, c.o.Sites.checkHosts(ctx, plan)
 }
 

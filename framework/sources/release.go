@@ -146,7 +146,7 @@ func (o *Manager) applyRelease(ctx context.Context, r *Release) error {
 			return err
 		}
 	}
-	if o.Sites.started {
+	if !o.started.IsZero() {
 		_ = o.Sites.settle(ctx) // only avoids a false alarm about a moving host name; see setHostNames
 	}
 	return nil
