@@ -7,17 +7,21 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Rollback publishes an older version again, even if the source is not valid UTF-8. An object also reverts to the module versions that it
-// used at the time, and is then held (see modules.holds). If the object or module is already running that code, no version is created.
-// Rollback ignores p.Text and p.Files. It returns errs.Conflict if this station lacks a module text that the version used.
+// Rollback publishes an older version again. An object also reverts to the module versions that it used at the time, and is then held (see
+// modules.holds). If the object or module is already running that code, no version is created. Rollback ignores p.Text and p.Files. It
+// returns errs.Source if the source is not valid UTF-8, and errs.Conflict if this station lacks a module text that the version used.
 func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (RolledBack, error) {
 	v, err := o.Reader.sourceVersion(ctx, p.Object, version)
 	if err != nil {
+		return RolledBack{}, err
+	}
+	if err := luahost.CheckText(o.PathOf(p.Object), v.Text); err != nil {
 		return RolledBack{}, err
 	}
 	p.Text = v.Text

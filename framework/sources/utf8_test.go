@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -36,8 +37,8 @@ func TestNotUTF8(t *testing.T) {
 	b.WantVersions("a", "require 'm'\n"+returns("one"))
 }
 
-// TestOldVersionNotUTF8 checks that a non-UTF-8 version accepted by an older station is still served unchanged, even after a rollback or
-// an import.
+// TestOldVersionNotUTF8 checks that a non-UTF-8 version accepted by an older station is still served unchanged, even after an import,
+// but that a rollback to it is refused.
 func TestOldVersionNotUTF8(t *testing.T) {
 	b := newWorkspace(t, "lib/m.lua", "return 1")
 	old := latin + "require 'm'\n" + returns("old")
@@ -47,11 +48,6 @@ func TestOldVersionNotUTF8(t *testing.T) {
 	b.Expect("a", "old")
 	b.Save("lib/m.lua", "return 2")
 	b.Until("a uses the newer module", func() bool { return b.Info("a").Head == 2 })
-	b.Save("a.lua", returns("new"))
-	b.Expect("a", "new")
-	_, err = b.RollBackTo("a", 1)
-	b.Must(err)
-	b.Expect("a", "old")
 	if got := b.File("a.lua"); got != old {
 		t.Errorf("unexpected file content %q", got)
 	}
@@ -61,5 +57,10 @@ func TestOldVersionNotUTF8(t *testing.T) {
 	b.Restart()
 	b.Expect("a", "old")
 	b.Expect("b", "old")
-	b.WantVersions("a", old, old, returns("new"), old)
+	b.Save("a.lua", returns("new"))
+	b.Expect("a", "new")
+	if _, err = b.RollBackTo("a", 1); !errs.Is(err, errs.Source) {
+		t.Errorf("the rollback returned %v, want errs.Source", err)
+	}
+	b.WantVersions("a", old, old, returns("new"))
 }
