@@ -24,6 +24,7 @@ func TestAddedModuleIsLinked(t *testing.T) {
 	const probe = "local ok, v = pcall(require, 'kit.extra') "
 	b := newWorkspace(t, "lib/kit.lua", byName, "lib/m.lua", probe+"return ok and v or 'none'",
 		"direct.lua", probe+"function GET() return ok and v or 'none' end",
+		"commented.lua", "local ok, v = pcall( -- optional\n require, 'kit.extra') function GET() return ok and v or 'none' end",
 		"indirect.lua", "local m = require 'm' function GET() return m end",
 		"computed.lua", "local ok, v = pcall((require 'kit'), 'extra') function GET() return ok and v or 'none' end")
 	expect := func(want string, version uint64) {
