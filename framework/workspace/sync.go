@@ -74,40 +74,75 @@ func (c *comparison) run(ctx context.Context, d direction) (err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return c.unreadable(ctx, err)
 	}
-	file, stored := content{c.file.Path, c.file.Hash}, content{c.head.Path, c.head.Hash}
+	stored := content{c.head.Path, c.head.Hash}
 	if stored.Hash != "" && stored == c.base.Pushing {
 		c.base = base{content: stored, Version: c.head.Version}
 		c.w.bases.set(c.object, c.base)
 	}
-	superseded := c.head.FileError.Superseded && c.head.FileError.Hash == file.Hash
-	switch {
-	case c.head.Unreadable != nil:
-		lost := errs.Is(c.head.Unreadable, errs.Corrupt) || errs.Is(c.head.Unreadable, errs.NotFound)
-		if !lost || file.Hash == "" || file.Hash != stored.Hash && c.base.Hash != stored.Hash {
-			return nil // sources reports the problem
-		}
-	case file == stored:
+	switch decide(content{c.file.Path, c.file.Hash}, c.head, c.base, c.isBroken) {
+	case doNothing:
+		return nil
+	case doMatch:
 		return c.match(ctx)
-	case stored.Hash == "" && (file == c.base.content || superseded):
+	case doPull:
+		return c.pull(ctx)
+	case doDiverge:
+		return c.diverged(ctx)
+	case doRemove:
 		info, err := c.w.Sources.Kernel.Info(ctx, c.object)
 		if err != nil {
 			return err
 		}
-		if superseded || info.Head >= max(c.base.Version, 1) { // otherwise storage has lost the object, and the file is the only copy
+		if isSuperseded(c.head, c.file.Hash) || info.Head >= max(c.base.Version, 1) {
 			return c.removeFile(ctx, info)
-		}
-	case file == c.base.content && c.head.Version < c.base.Version: // storage has lost the newest versions
-	case stored.Hash == "", file.Hash == stored.Hash && file != c.base.content: // a new or moved file
-	case stored == c.base.content && (!superseded || !c.isBroken()): // an edit or a removal
-	case file == c.base.content, file.Hash == "":
-		return c.pull(ctx)
-	default:
-		return c.diverged(ctx)
+		} // otherwise storage has lost the object, and the file is the only copy
+	case doPush:
 	}
 	if d == pullOnly {
 		return sources.ErrOutdated
 	}
 	return c.push(ctx)
+}
+
+// action is the result of a comparison.
+type action string
+
+const (
+	doNothing action = "nothing"
+	doMatch   action = "match"
+	doPush    action = "push"
+	doPull    action = "pull"
+	doRemove  action = "remove"
+	doDiverge action = "diverge"
+)
+
+// decide implements the table in DESIGN.md. isBroken reports whether the file fails to load; it is slow, so decide rarely calls it.
+func decide(file content, head sources.Head, was base, isBroken func() bool) action {
+	stored, superseded := content{head.Path, head.Hash}, isSuperseded(head, file.Hash)
+	switch {
+	case head.Unreadable != nil:
+		lost := errs.Is(head.Unreadable, errs.Corrupt) || errs.Is(head.Unreadable, errs.NotFound)
+		if !lost || file.Hash == "" || file.Hash != stored.Hash && was.Hash != stored.Hash {
+			return doNothing // sources reports the problem
+		}
+	case file == stored:
+		return doMatch
+	case stored.Hash == "" && (file == was.content || superseded):
+		return doRemove
+	case file == was.content && head.Version < was.Version: // storage has lost the newest versions
+	case stored.Hash == "", file.Hash == stored.Hash && file != was.content: // a new or moved file
+	case stored == was.content && (!superseded || !isBroken()): // an edit or a removal
+	case file == was.content, file.Hash == "":
+		return doPull
+	default:
+		return doDiverge
+	}
+	return doPush
+}
+
+// isSuperseded reports whether the stored code has been saved or removed since an error was reported for the file with the given hash.
+func isSuperseded(head sources.Head, hash string) bool {
+	return head.FileError.Superseded && head.FileError.Hash == hash
 }
 
 // unreadable handles a file that exists but cannot be read.
