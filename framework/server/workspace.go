@@ -15,7 +15,7 @@ func (s *Server) workspacePart() part {
 			load: func(ctx context.Context) error { return workspace.Seed(ctx, o) },
 			start: func(ctx context.Context) func() {
 				stored := s.Sources.All()
-				return background(ctx, func(context.Context) { workspace.WarnIfIgnored(o.Folder, stored, s.log) })
+				return background(ctx, func(ctx context.Context) { workspace.WarnIfIgnored(ctx, o.Folder, stored, s.log) })
 			},
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"slices"
 
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scriptpath"
@@ -78,21 +77,20 @@ func (w *Workspace) seed(ctx context.Context, paths []string) error {
 
 // WarnIfIgnored logs a warning if the folder holds code that is not in service, so that an operator who copied files to a server learns why
 // nothing changed. stored is the result of sources.Index.All.
-func WarnIfIgnored(folder string, stored []sources.Served, log *slog.Logger) {
-	found, err := scriptdir.List(folder)
-	if err != nil { // a server needs no folder
-		log.Debug("cannot compare the scripts folder with the stored code", "error", err)
-		return
-	}
+func WarnIfIgnored(ctx context.Context, folder string, stored []sources.Served, log *slog.Logger) {
 	live := map[content]bool{}
 	for _, s := range stored {
 		live[content{s.Path, s.Hash}] = true
 	}
-	for _, file := range slices.Concat(found.Scripts, found.Modules) {
-		if !live[content{file.Path, storage.Hash(file.Text)}] {
+	_, err := scriptdir.ListUntil(folder, func(file scriptdir.Script) bool {
+		differs := !live[content{file.Path, storage.Hash(file.Text)}]
+		if differs {
 			log.Warn("the scripts folder differs from the stored code and is ignored",
 				"folder", folder, "first_difference", file.Path, "what_to_do", `to change the code, run "station deploy"`)
-			return
 		}
+		return differs || ctx.Err() != nil
+	})
+	if err != nil { // a server needs no folder
+		log.Debug("cannot compare the scripts folder with the stored code", "error", err)
 	}
 }

@@ -32,7 +32,12 @@ type Skipped struct {
 
 // List reads all scripts in a folder and the files in lib/ that the scripts embed. The embedded parameter
 // lists additional files to read from lib/.
-func List(folder string, embedded ...string) (l Listing, err error) {
+func List(folder string, embedded ...string) (Listing, error) {
+	return ListUntil(folder, func(Script) bool { return false }, embedded...)
+}
+
+// ListUntil is like List, but passes each file to stop, and reads no more files once stop returns true.
+func ListUntil(folder string, stop func(Script) bool, embedded ...string) (l Listing, err error) {
 	root, err := openRoot(folder)
 	if err != nil {
 		return l, err
@@ -42,9 +47,10 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 	for _, path := range embedded {
 		shared[path] = true
 	}
+	stopped := false
 	err = walk(root, ".", func(name string, d fs.DirEntry, err error) {
 		var s Script
-		if err == nil && d.IsDir() {
+		if stopped || err == nil && d.IsDir() {
 			return
 		}
 		if err == nil {
@@ -74,11 +80,15 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 		if s.Module != "" {
 			l.Modules = append(l.Modules, s)
 		}
+		stopped = stop(s)
 	})
 	if err != nil {
 		return l, fmt.Errorf("scripts folder %s: %w", folder, err)
 	}
 	for _, path := range slices.Sorted(maps.Keys(shared)) {
+		if stopped {
+			break
+		}
 		s, _, err := read(root, path)
 		if other, twice := seen[s.Object]; err == nil && twice {
 			err = scriptpath.Twice{Object: s.Object, Path: path, Other: other}
@@ -92,6 +102,7 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 		}
 		seen[s.Object] = path
 		l.Modules = append(l.Modules, s)
+		stopped = stop(s)
 	}
 	slices.SortFunc(l.Scripts, func(a, b Script) int { return strings.Compare(string(a.Object), string(b.Object)) })
 	return l, nil

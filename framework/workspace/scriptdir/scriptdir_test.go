@@ -68,6 +68,13 @@ func TestScan(t *testing.T) {
 	}
 }
 
+func TestListUntil(t *testing.T) {
+	l, err := scriptdir.ListUntil(folder(t, "a.lua", "b.lua", "c.lua"), func(s scriptdir.Script) bool { return s.Path == "b.lua" })
+	if err != nil || len(l.Scripts) != 2 {
+		t.Errorf("found %+v, %v; want a.lua and b.lua", l, err)
+	}
+}
+
 func TestTwoScriptsWithOneID(t *testing.T) {
 	l, err := scriptdir.List(folder(t, "a_b.lua", "a/b.lua"))
 	if err != nil || len(l.Scripts) != 1 || len(l.Skipped) != 1 || l.Scripts[0].Path != "a/b.lua" {
