@@ -168,8 +168,13 @@ func TestRemoved(t *testing.T) {
 	down.start()
 	for _, m := range []*member{runs, down} {
 		m.until("the removal is logged", func() bool { return m.logged.has("delete its cluster folder if you want it to join again") })
-		if !m.Removed() || m.logged.has(`"peer is not responding" station=station1`) { // the other peer really was down
-			t.Errorf("%s does not know that it was removed, or reports station1 as down", m.me.Station)
+		if !m.Removed() {
+			t.Errorf("%s does not know that it was removed", m.me.Station)
+		}
+		for _, up := range []*member{a, runs} { // the third station really was down
+			if m.logged.has(`"peer is not responding" station=` + string(up.me.Station)) {
+				t.Errorf("%s reports %s as down", m.me.Station, up.me.Station)
+			}
 		}
 	}
 }
