@@ -129,3 +129,17 @@ func TestCachedDownloadsOverHTTPS(t *testing.T) {
 		}
 	}
 }
+
+// TestTemporaryFolderDeleted checks that a station that has lost the sockets for large responses is not ready.
+func TestTemporaryFolderDeleted(t *testing.T) {
+	t.Parallel()
+	cache, work := stationtest.NewFileCache(t), stationtest.WorkDirWith(t, "download", downloadScript)
+	cmd := stationtest.ServeCommand(t, filepath.Join(work, "scripts"), filepath.Join(work, "data"))
+	cmd.Env = cache.Env()
+	s, c := stationtest.Launch(t, cmd), stationtest.NewClient(t)
+	cache.Delete()
+	stationtest.Until(t, "the station reports the missing folder", func() bool {
+		got := stationtest.Send(t, c, "GET", s.URL+"/health", "", nil)
+		return strings.Contains(got.Body, `"ready":false`) && strings.Contains(got.Body, "without the temporary folder")
+	})
+}

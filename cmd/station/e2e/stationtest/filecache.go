@@ -26,6 +26,14 @@ func NewFileCache(t *testing.T) FileCache {
 // Env returns the environment for a station that uses the folder.
 func (c FileCache) Env() []string { return append(os.Environ(), "TMPDIR="+c.dir) }
 
+// Delete deletes the folder.
+func (c FileCache) Delete() {
+	c.t.Helper()
+	if err := os.RemoveAll(c.dir); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
 // Await waits until the cache holds n copies, and returns their paths.
 func (c FileCache) Await(n int) (paths []string) {
 	c.t.Helper()
