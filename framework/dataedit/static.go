@@ -36,7 +36,7 @@ func (e Editor) StaticFiles(ctx context.Context, object id.Object) (files []stor
 }
 
 // PutStatic is like PutFolder, but marks the files as static and deletes nothing. It keeps the contents of the static files that it
-// replaces. If f.IfAbsent is set, it refuses to replace any other file.
+// replaces. If f.IfAbsent is set, it returns errs.Conflict rather than change the content of any other file.
 func (e Editor) PutStatic(ctx context.Context, f model.FolderChange, incarnation uint64, files []storage.FileChange) error {
 	names := make([]string, len(files))
 	for i := range files {
@@ -50,13 +50,14 @@ func (e Editor) PutStatic(ctx context.Context, f model.FolderChange, incarnation
 		if err := checkIncarnation(tx, f.Object, incarnation); err != nil {
 			return err
 		}
-		for _, name := range names {
+		for i, name := range names {
 			old, exists, err := tx.File(ctx, name)
 			if err != nil {
 				return err
 			}
-			if f.IfAbsent && exists && !isStatic(tx, &old) {
-				return errs.New(errs.Conflict, "", "The file %q was written during the request. Try again.", name)
+			if f.IfAbsent && exists && !isStatic(tx, &old) && old.Hash != files[i].Hash {
+				return errs.New(errs.Conflict, "", "The file %q was written by a script or an operator, and would be lost. "+
+					"Remove the file from your project, or force the deployment to overwrite it.", name)
 			}
 		}
 		if err := putFiles(ctx, tx, files); err != nil {

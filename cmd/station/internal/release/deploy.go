@@ -91,7 +91,7 @@ func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRe
 func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p *plan) error {
 	for i := range p.static {
 		c := &p.static[i]
-		err := s.uploadStatic(c.object, c.early)
+		err := s.uploadStatic(c.object, c.early, p.Force)
 		if err == nil && p.action(c.object) != apitypes.DeployCreate {
 			err = s.restoreStatic(c, false) // before the switch, so that repeating an interrupted undo does not go back further
 		}
@@ -126,7 +126,7 @@ func (s *Session) finishFiles(p *plan) error {
 	}
 	stored, deleted := 0, 0
 	for _, c := range p.static {
-		if err := s.finishStatic(&c); err != nil {
+		if err := s.finishStatic(&c, p.Force); err != nil {
 			return err
 		}
 		stored += len(c.uploads()) + len(c.restore)

@@ -212,8 +212,12 @@ func (s *Session) planLeftovers(p *plan) error {
 	return nil
 }
 
-// uploadStatic uploads files to an object while showing a progress bar.
-func (s *Session) uploadStatic(object id.Object, files []staticFile) error {
+// uploadStatic uploads files to an object while showing a progress bar. Only force overwrites a file that is not static.
+func (s *Session) uploadStatic(object id.Object, files []staticFile, force bool) error {
+	path := staticPath(object)
+	if force {
+		path += "?force=true"
+	}
 	progress := cli.NewProgress(s.Err, "uploading "+staticFolder+"/"+string(object), sizeOf(files))
 	defer progress.Clear()
 	for batch := range slices.Chunk(files, staticBatch) {
@@ -223,7 +227,7 @@ func (s *Session) uploadStatic(object id.Object, files []staticFile) error {
 			defer close(done)
 			_ = out.CloseWithError(writeTar(out, batch, progress)) // never fails
 		}()
-		err := s.Station.PostTar(staticPath(object), in, new(apitypes.StaticChanged))
+		err := s.Station.PostTar(path, in, new(apitypes.StaticChanged))
 		_ = in.Close() // stops the goroutine, and never fails
 		<-done
 		if err != nil {
@@ -253,11 +257,11 @@ func writeTar(w io.Writer, files []staticFile, progress io.Writer) error {
 }
 
 // finishStatic makes the static file changes that must wait until the new scripts are live.
-func (s *Session) finishStatic(c *staticChange) error {
+func (s *Session) finishStatic(c *staticChange, force bool) error {
 	if err := s.restoreStatic(c, false); err != nil {
 		return err
 	}
-	if err := s.uploadStatic(c.object, c.late); err != nil {
+	if err := s.uploadStatic(c.object, c.late, force); err != nil {
 		return err
 	}
 	for names := range slices.Chunk(c.remove, staticBatch) {
