@@ -5,6 +5,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,7 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -103,8 +103,13 @@ func write(t *testing.T, name, text string) {
 // serve runs a station until the test ends, and returns its URL.
 func serve(t *testing.T, work string) string {
 	t.Helper()
-	cmd := exec.Command("./station", "serve")
+	// The shell stops the station when its standard input closes, which happens even if the test binary is killed.
+	cmd := exec.Command("/bin/sh", "-c", `exec 3<&0; (read -r _ <&3; kill $$) >&- 2>&- & exec ./station serve`)
 	cmd.Dir, cmd.Stderr = work, t.Output()
+	lifeline, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -113,8 +118,7 @@ func serve(t *testing.T, work string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		if err := cmd.Wait(); err != nil {
+		if err := errors.Join(lifeline.Close(), cmd.Wait()); err != nil {
 			t.Errorf("the station exited with %v", err)
 		}
 	})

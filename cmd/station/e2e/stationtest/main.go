@@ -46,9 +46,13 @@ func Main(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
+	stopWatchdog, err := startWatchdog(buildDir)
+	if err != nil {
+		panic(err)
+	}
 	code := testenv.Main(m, testenv.Size(6, 1)) // tests mostly wait for other processes, but soak tests are timing-sensitive
-	if err := os.RemoveAll(buildDir); err != nil {
-		fmt.Fprintln(os.Stderr, err)
+	if err := stopWatchdog(); err != nil {
+		fmt.Fprintln(os.Stderr, "cleaning up after the tests:", err)
 	}
 	os.Exit(code)
 }
