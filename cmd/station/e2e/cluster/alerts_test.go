@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +25,9 @@ func TestClusterAlerts(t *testing.T) {
 		var message struct{ Text string }
 		if err := json.NewDecoder(r.Body).Decode(&message); err != nil {
 			t.Error(err)
+		}
+		if strings.Contains(message.Text, "almost full") && !strings.Contains(message.Text, "not responding") {
+			return // the test machine is low on disk space
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -55,8 +59,9 @@ func TestClusterAlerts(t *testing.T) {
 	stationtest.Until(t, "an alert arrives", func() bool { mu.Lock(); defer mu.Unlock(); return len(alerts) > 0 })
 	mu.Lock()
 	defer mu.Unlock()
-	const want = "station2: The station station1 is not responding.\n- Station station1 is not responding. Restart it"
-	if len(alerts) != 1 || !strings.HasPrefix(alerts[0], want) {
-		t.Errorf("got alerts %q, want one that starts with %q", alerts, want)
+	want := regexp.MustCompile(`^station2: (The disks? .* and t|T)he station station1 is not responding\.\n(- The disk .*\n)*` +
+		`- Station station1 is not responding\. Restart it`)
+	if len(alerts) != 1 || !want.MatchString(alerts[0]) {
+		t.Errorf("got alerts %q, want one that matches %s", alerts, want)
 	}
 }
