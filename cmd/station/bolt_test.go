@@ -3,7 +3,6 @@
 package main_test
 
 import (
-	"path/filepath"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
@@ -16,7 +15,7 @@ var boltScripts = []string{"data", "exported", "follow", "logquery", "logs", "ne
 func TestScriptsOnBolt(t *testing.T) {
 	var files []string
 	for _, name := range boltScripts {
-		files = append(files, filepath.Join("testdata/script", name+".txtar"))
+		files = append(files, scriptFile(name))
 	}
 	runScriptsOn(t, files, scriptStorage{name: "bolt", config: stationtest.BoltConfig(t)})
 }

@@ -94,7 +94,18 @@ func scriptMailServer(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv("STATION_MAIL_FROM", "Shop <shop@example.com>")
 }
 
-// TestScripts runs each of testdata/script/*.txtar in its own folder. A PATH such as //shop.localhost/cart addresses
+// slowScripts lists the long scenarios, which only TestScriptsSlow runs. Each feature also has a test that runs without a build tag.
+var slowScripts = strings.Fields(`
+	attach backup_copy backup_deleted backup_failures backup_modules backup_renumber backup_schedule backup_scriptless basics_gallery
+	basics_profile broken_release carried check deploy_guard deploy_host_withheld deploy_hotfixes deploy_migration deploy_owners
+	deploy_owners_moved deploy_owners_pruned deploy_static deploy_static_pruned deploy_story deploy_undo_restored deploy_undo_static
+	failedjobs history_limits import instances_changes instances_repair instances_reuse jobs loss messages_restored modules_save moved
+	remote_logout replay_once requests restored saves stored stored_code swap tests twins undo_conflicts undo_migrations upkeep watch
+`)
+
+func scriptFile(name string) string { return filepath.Join("testdata/script", name+".txtar") }
+
+// TestScripts runs each of testdata/script/*.txtar, except slowScripts, in its own folder. A PATH such as //shop.localhost/cart addresses
 // the site of the object "shop". In addition to testscript's built-in commands, the scripts can use:
 //
 //	bundled [FOLDER...]         copy the bundled scripts, or only these folders, into scripts/
@@ -123,6 +134,13 @@ func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/script/*.txtar")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scripts (%v)", err)
+	}
+	for _, name := range slowScripts {
+		i := slices.Index(files, scriptFile(name))
+		if i < 0 {
+			t.Fatalf("slowScripts lists %q, but there is no such script", name)
+		}
+		files = slices.Delete(files, i, i+1)
 	}
 	runScripts(t, files)
 }

@@ -66,6 +66,7 @@ function GET() return state.all() end`
 // TestRequests checks that a request is retried with the same idempotency key, and that the callback receives the last
 // response.
 func TestRequests(t *testing.T) {
+	t.Parallel()
 	p := &fakeServer{keys: map[string][]string{}}
 	a := newFixture(t, client, p)
 	a.call("POST")
@@ -93,6 +94,7 @@ func TestRequests(t *testing.T) {
 
 // TestSlowServer checks that hundreds of requests to a slow server do not delay the object's other jobs.
 func TestSlowServer(t *testing.T) {
+	t.Parallel()
 	a := newFixture(t, `
 		function POST()
 			for _ = 1, 200 do http.send{ url = "https://a.example/slow" } end

@@ -159,6 +159,7 @@ func (a fixture) logged(t *testing.T) map[string]bool {
 // TestSend checks that emails are sent alongside the object's other jobs, and are retried after a temporary failure. An email
 // that is still being sent at shutdown is sent at the next startup.
 func TestSend(t *testing.T) {
+	t.Parallel()
 	sender := &fakeMailer{sent: map[string][]string{}}
 	a := newFixture(t, writer, sender)
 	a.call("POST")

@@ -38,6 +38,7 @@ func (expiringProgram) Call(_ context.Context, o model.Object, _ model.Request) 
 // TestSweep checks that expired keys are deleted from storage within a minute, even after a restart with no calls to the object, and that
 // the station leaves the object cold until then.
 func TestSweep(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
 		r := m.start()
@@ -94,6 +95,7 @@ func TestSweep(t *testing.T) {
 
 // TestSweepStopped checks that keys and history also expire in an object that is out of service, and in one whose jobs are paused.
 func TestSweepStopped(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
 		r := m.start()

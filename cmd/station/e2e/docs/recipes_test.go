@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package docs_test
 
 import (
@@ -254,5 +256,3 @@ func signStandard(t *testing.T, at, body string) map[string]string {
 	current := base64.StdEncoding.EncodeToString(stationtest.Signed(key, message))
 	return map[string]string{"Webhook-Id": "msg_1", "Webhook-Timestamp": at, "Webhook-Signature": "v1," + rotated + " v1," + current}
 }
-
-var scriptName = regexp.MustCompile(`^-- scripts/((?:lib/)?[a-z0-9_]+)\.lua\n`)
