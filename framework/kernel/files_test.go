@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
@@ -258,14 +259,16 @@ func TestFilesHoldNoSlot(t *testing.T) {
 
 // TestFileWriteTimeout checks that a slow file write fails only the call that made the write.
 func TestFileWriteTimeout(t *testing.T) {
-	limits := kernel.DefaultLimits()
-	limits.Time = time.Second // long enough for the next call
-	s, w := newDrive(t, limits, nil)
-	w.hold, w.writing = make(chan struct{}), make(chan struct{}, 1)
-	_, err := s.ops("a=1", "")
-	wantTimeout(t, err)
-	close(w.hold)
-	s.mustSee(t, "")
+	synctest.Test(t, func(t *testing.T) {
+		limits := kernel.DefaultLimits()
+		limits.Time = time.Second
+		s, w := newDrive(t, limits, nil)
+		w.hold, w.writing = make(chan struct{}), make(chan struct{}, 1)
+		_, err := s.ops("a=1", "")
+		wantTimeout(t, err)
+		close(w.hold)
+		s.mustSee(t, "")
+	})
 }
 
 func TestFileLimits(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
@@ -120,20 +121,22 @@ func TestLogQueryWaitsForPendingCommits(t *testing.T) {
 
 // TestLogQueryEndsAtTheDeadline checks that an unacknowledged commit does not block a query beyond the call's deadline.
 func TestLogQueryEndsAtTheDeadline(t *testing.T) {
-	g := newGate()
-	limits := kernel.DefaultLimits()
-	limits.Time = time.Second // long enough for the first call to start
-	s := newStation(t, limits, func(m *storagetest.Memory) { m.OnCommit = g.hook })
-	s.put(t, "diary", diary)
-	note := s.start("diary", "POST", field("n", "1"))
-	await(t, g.entered)
-	_, err := s.call("diary", "GET")
-	if errs.From(err).HTTPStatus() < 500 { // the call's own log entry is not acknowledged either
-		t.Errorf("got %v, want a server error", err)
-	}
-	g.verdict <- nil
-	g.verdict <- nil
-	_ = await(t, note)
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate()
+		limits := kernel.DefaultLimits()
+		limits.Time = time.Second
+		s := newStation(t, limits, func(m *storagetest.Memory) { m.OnCommit = g.hook })
+		s.put(t, "diary", diary)
+		note := s.start("diary", "POST", field("n", "1"))
+		await(t, g.entered)
+		_, err := s.call("diary", "GET")
+		if errs.From(err).HTTPStatus() < 500 { // the call's own log entry is not acknowledged either
+			t.Errorf("got %v, want a server error", err)
+		}
+		g.verdict <- nil
+		g.verdict <- nil
+		_ = await(t, note)
+	})
 }
 
 // TestLogQueryAfterAFailedCommit checks that a query fails if the script's state is ahead of the stored log.
