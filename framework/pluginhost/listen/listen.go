@@ -218,7 +218,7 @@ func (s *Socket) Close() error { return s.close() }
 
 func (s *Socket) shutdown() error {
 	if s.made == nil {
-		_ = quiet(s.File) // if the system does not support socket filters, a client might lose a request
+		_ = quiet(s.File) // newer Linux versions require CAP_NET_ADMIN; without the filter, a client might lose a request
 		return s.File.Close()
 	}
 	err := s.File.Close()

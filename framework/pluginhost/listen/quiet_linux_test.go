@@ -10,11 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 )
 
 // TestCloseResetsNoClient checks that every client that manages to connect while the socket is being closed gets a response.
 func TestCloseResetsNoClient(t *testing.T) {
+	skipWithoutFilters(t)
 	for range 10 {
 		s, err := listen.Open(t.Context(), parse(t, "127.0.0.1:0"))
 		if err != nil {
@@ -74,5 +77,22 @@ func TestCloseResetsNoClient(t *testing.T) {
 		if n := reset.Load(); n > 0 {
 			t.Fatalf("%d of %d clients connected but got no response", n, connected.Load())
 		}
+	}
+}
+
+// skipWithoutFilters skips the test if this process may not attach a filter to a TCP socket.
+func skipWithoutFilters(t *testing.T) {
+	t.Helper()
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	err = errors.Join(unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll), unix.Close(fd))
+	if errors.Is(err, unix.EPERM) {
+		t.Skip("on this version of Linux, a filter on a TCP socket requires CAP_NET_ADMIN")
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
