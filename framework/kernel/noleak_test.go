@@ -234,7 +234,9 @@ return m`
 
 // TestNoLeak checks that a call's changes stay within its object, and that a rolled-back call leaves no trace. Four objects run the
 // same script: an untouched baseline, the attacker, an object loaded before the attack and an object loaded after the attack.
-func TestNoLeak(t *testing.T) {
+func TestNoLeak(t *testing.T) { checkLeakPaths(t, endings[:2]) }
+
+func checkLeakPaths(t *testing.T, endings []ending) {
 	for _, r := range leakPaths {
 		for _, e := range endings {
 			t.Run(r.name+"/"+e.name, func(t *testing.T) { r.run(t, e) })

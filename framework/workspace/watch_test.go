@@ -62,10 +62,10 @@ func copyOver(b *fixture, random *rand.Rand, from, to map[string]string) (pause 
 	return pause
 }
 
-// TestCheckout checks that when a module and 100 scripts that need its new version change together, each object gets one new version and
+// TestCheckout checks that when a module and many scripts that need its new version change together, each object gets one new version and
 // responds throughout, without errors or warnings.
 func TestCheckout(t *testing.T) {
-	const scripts = 100
+	scripts := testenv.Size(25, 100)
 	files := checkout(0, scripts)
 	var list []string
 	for path, text := range files {

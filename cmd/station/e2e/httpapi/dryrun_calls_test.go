@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package httpapi_test
 
 import (

@@ -1,3 +1,5 @@
+//go:build external
+
 // Package install_test tests "station install" in a disposable sandbox that mirrors the machine.
 package install_test
 

@@ -1,3 +1,5 @@
+//go:build slow || external || soak
+
 // Package releases_test tests that a deployment is atomic, even under load or when stations are killed.
 package releases_test
 

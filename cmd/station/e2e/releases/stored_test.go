@@ -1,3 +1,5 @@
+//go:build slow || external || soak
+
 package releases_test
 
 import (
