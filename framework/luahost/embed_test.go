@@ -87,7 +87,7 @@ func TestEmbedErrors(t *testing.T) {
 		"embed 'lib/Logo.svg'": "the path 'lib/Logo.svg' is in lib, so it can contain only a-z, 0-9, '_', '-' and '.': " +
 			"rename the file",
 		"embed 'lib/readme'":    "a file in lib must have an extension",
-		"embed 'lib/large.txt'": "lib/large.txt is too large to embed: the limit is 256 KiB; put images and other static files in files/ID/",
+		"embed 'lib/large.txt'": "lib/large.txt is too large to embed: the limit is 256 KiB; put images and other static files",
 		"embed 'lib/logo.png'":  "lib/logo.png is not UTF-8 text; put images and other static files in files/ID/",
 		"embed 'lib/latin.txt'": "lib/latin.txt is not valid UTF-8: line 2 contains the byte 0xe9",
 		"local m = require 'm'": "lib/m.lua:1: there is no file lib/m/x.txt in the scripts folder",

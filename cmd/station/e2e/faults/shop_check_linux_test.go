@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -303,8 +302,9 @@ func (s *shopRun) verifyBackup(work string, before []shopWrite) {
 		}
 		return err
 	})
-	lost := slices.IndexFunc(before, func(w shopWrite) bool { return w.kind != "checkout" && w.outcome == applied && !shops[w.shop].has(w) })
-	if lost >= 0 {
-		s.t.Errorf("a backup lacks %+v", before[lost])
+	for _, w := range before {
+		if w.kind != "checkout" && w.outcome == applied && !shops[w.shop].has(w) { // a checkout may still have been on its way
+			s.t.Fatalf("a backup lacks %+v", w)
+		}
 	}
 }

@@ -90,7 +90,11 @@ func eachSeed(t *testing.T, test func(s *shopRun)) {
 			c := &stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), NewDir: func() string { return shopDisk(t, t.TempDir()) }}
 			c.Client.Timeout = 20 * time.Second // a fault must not wait for a station that another fault has frozen
 			test(&shopRun{
-				t: t, random: testenv.RandFrom(first + i), Cluster: c, longestFault: 2 * time.Second, killed: map[*stationtest.Process]bool{},
+				t:            t,
+				random:       testenv.RandFrom(first + i),
+				Cluster:      c,
+				longestFault: 2 * time.Second,
+				killed:       map[*stationtest.Process]bool{},
 			})
 		})
 	}
