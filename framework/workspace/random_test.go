@@ -172,6 +172,8 @@ func (c *changes) inconsistency() string {
 		return ""
 	case err != nil || missing != nil:
 		return fmt.Sprintf("the file exists (%v), but the object does not (%v)", err, missing)
+	case s.Version == 0 && kind == sources.Refused && !c.written[file].loads: // a broken file came after a removal, and calls get its error
+		return ""
 	case string(s.Text) != newest:
 		return fmt.Sprintf("%q is served, but the newest version is %q", s.Text, newest)
 	case file == newest && kind == "", kind == sources.Refused && !c.written[file].loads,
