@@ -380,6 +380,36 @@ func replayIsDurable(t testing.TB) {
 	wantCommits(t, s, "a", 1, 2, 3)
 }
 
+// TestReadRowsAreDurable kills the process before it has synced the row that lets a merge remove state.tsv. The next process trusts that
+// row and removes the file, so a power failure must not bring back the earlier row, which would report the file as lost.
+func TestReadRowsAreDurable(t *testing.T) { readRowsAreDurable(t) }
+
+func readRowsAreDurable(t testing.TB) {
+	m := newMemFS()
+	start := func() *Store {
+		s, _ := memStart(t, m, fsyncAlways)
+		s.levels.recent = 1
+		return s
+	}
+	s := start()
+	commitRange(t, s, "a", 1, 3)
+	m.crashWhen(func(op, name string) bool { return op == "sync" && name == objectsFile && m.find("state/a/middle.tsv") != nil })
+	_ = s.round(true) // crashes
+	m = m.after(killed, nil)
+	s = start()
+	wantCommits(t, s, "a", 1, 2, 3)
+	if err := s.round(false); err != nil || m.find("state/a/state.tsv") != nil {
+		t.Fatalf("state.tsv was not merged again: %v", err)
+	}
+	if err := m.SyncDir("state/a"); err != nil {
+		t.Fatal(err)
+	}
+	m = m.after(lost, nil)
+	s = start()
+	wantCommits(t, s, "a", 1, 2, 3)
+	wantLoss(t, s, "")
+}
+
 // TestClosedLogIsNotLost checks that a rotated log file survives a power failure under one of its two names, whether or not
 // the process restarts after the rename.
 func TestClosedLogIsNotLost(t *testing.T) { closedLogIsNotLost(t) }

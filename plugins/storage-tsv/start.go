@@ -51,11 +51,11 @@ func (s *Store) readJournal() error {
 		s.boot = r.boot + 1
 		s.log.Warn("stored boot number is out of date; continuing from the one in the journal", "path", s.dir, "boot", s.boot)
 	}
-	if r.Segments == 0 {
-		return nil
-	}
 	// The rows just read may exist only in the page cache. Make them durable now, because a checkpoint assumes that
-	// they are on disk when it removes journal segments.
+	// they are on disk when it removes journal segments, and so does a merge when it removes a table.
+	if r.Segments == 0 {
+		return vfs.SyncFile(s.fs, objectsFile)
+	}
 	return s.rewriteRows(nil)
 }
 

@@ -234,6 +234,7 @@ func syncWorkloads(t *testing.T) []workload {
 		{"TestCutOffStaysAway", truncationIsDurable},
 		{"TestSegmentWithoutBatchStaysAway", emptySegmentRemovalIsDurable},
 		{"TestReplayedStays", replayIsDurable},
+		{"TestReadRowsAreDurable", readRowsAreDurable},
 		{"TestRemovedStaysAway", removedStaysAway},
 		{"TestClosedLogIsNotLost", closedLogIsNotLost},
 		{"TestLossLastsUntilAccepted", func(tb testing.TB) { lossLastsUntilAccepted(t, tb) }},
