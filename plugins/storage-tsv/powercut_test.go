@@ -393,7 +393,9 @@ func readRowsAreDurable(t testing.TB) {
 	}
 	s := start()
 	commitRange(t, s, "a", 1, 3)
-	m.crashWhen(func(op, name string) bool { return op == "sync" && name == objectsFile && m.find("state/a/middle.tsv") != nil })
+	m.crashWhen(func(op, name string) bool {
+		return op == "sync" && name == objectsFile && m.find("state/a/middle.tsv") != nil
+	})
 	_ = s.round(true) // crashes
 	m = m.after(killed, nil)
 	s = start()
