@@ -264,9 +264,9 @@ func TestYield(t *testing.T) {
 	m.put(t, "other", `function GET() return {} end`)
 	m.Open("slow", 1)
 	m.Open("other", 1)
-	hold := make(chan struct{})
-	go m.Hold(context.Background(), "other", func() { <-hold }) //nolint:errcheck // it cannot fail
-	until(t, "the other object is held", func() bool { return m.Busy("other") })
+	held, hold := make(chan struct{}), make(chan struct{})
+	go m.Hold(context.Background(), "other", func() { close(held); <-hold }) //nolint:errcheck // it cannot fail
+	<-held
 	runs := m.start("slow", "GET")
 	until(t, "the call waits for the other object", func() bool { return m.Awaits("slow") })
 	waits := m.start("slow", "PUT")
