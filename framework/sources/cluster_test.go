@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -63,6 +65,35 @@ func TestResetReplica(t *testing.T) {
 	if got := lineage.IncarnationOf(b.Info("a").Incarnation); got != 2 {
 		t.Errorf("incarnation = %d, want 2", got)
 	}
+}
+
+// TestRemovalDuringRegistration checks that a script stays out of service if it is removed while its station is registering it.
+func TestRemovalDuringRegistration(t *testing.T) {
+	shared := clustertest.NewMemory()
+	var registering atomic.Bool
+	removed := make(chan struct{})
+	delay := sync.OnceFunc(func() {
+		registering.Store(true)
+		select {
+		case <-removed:
+		case <-time.After(200 * time.Millisecond): // the removal waits for the registration, as it should
+		}
+	})
+	shared.OnChange = func(c cluster.Change) {
+		if c.Put["source/a"] != nil {
+			delay()
+		}
+	}
+	b := serverCluster(t, shared, 1, "a.lua", returns("one"))[0]
+	b.Until("the registration has begun", registering.Load)
+	_, err := b.Apply(t.Context(), sources.ChangeSet{Remove: []string{"a.lua"}})
+	close(removed)
+	b.Must(err)
+	b.Until("the script is registered", func() bool { _, known := b.Registry.Source("a"); return known })
+	if s, _ := b.Registry.Source("a"); !s.Removed {
+		t.Error("the registry has the script in service")
+	}
+	b.Expect("a", "not_found")
 }
 
 // TestSameSaveOnAllStations checks that a script or module that is saved on all stations at once becomes a single version.

@@ -10,6 +10,9 @@ import (
 
 // Memory is an in-memory cluster store shared by the stations in one process.
 type Memory struct {
+	// OnChange, if not nil, is called before each change, and may block to delay it. Set it before the first change.
+	OnChange func(cluster.Change)
+
 	state *cluster.State
 
 	mu       sync.Mutex
@@ -61,6 +64,9 @@ func (s *Station) Change(_ context.Context, c cluster.Change) (cluster.Changed, 
 	data, err := c.Encode()
 	if err != nil {
 		return cluster.Changed{}, err
+	}
+	if s.memory.OnChange != nil {
+		s.memory.OnChange(c)
 	}
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
