@@ -99,9 +99,7 @@ func TestDeleteBetweenCalls(t *testing.T) {
 			g.verdict <- nil
 			s.mustCount(t, "c", "GET")
 			await(t, g.entered)
-			hold := make(chan struct{})
-			go s.Hold(context.Background(), "c", func() { <-hold }) //nolint:errcheck // Hold cannot fail here
-			until(t, "the mailbox is held", func() bool { return s.Busy("c") })
+			release := s.holdMailbox(t, "c")
 			queued := func(n int) {
 				t.Helper()
 				until(t, "the next task is queued", func() bool { return s.Queued("c") == n })
@@ -114,7 +112,7 @@ func TestDeleteBetweenCalls(t *testing.T) {
 			queued(2)
 			behind := s.start("c", "GET")
 			queued(3)
-			close(hold)
+			release()
 			until(t, "all three have run", func() bool { return !s.Busy("c") })
 			if o := await(t, before); o.err != nil || count(t, o.result) != 1 {
 				t.Errorf("the earlier call returned %s, %v; want count 1", o.result.Body, o.err)

@@ -201,6 +201,15 @@ func (g *commitGate) hook(_ context.Context, c []storage.Commit) error {
 	return <-g.verdict
 }
 
+// holdMailbox keeps an object's tasks from running until release is called.
+func (s *station) holdMailbox(t *testing.T, object id.Object) (release func()) {
+	t.Helper()
+	held, released := make(chan struct{}), make(chan struct{})
+	go s.Hold(context.Background(), object, func() { close(held); <-released }) //nolint:errcheck // it cannot fail
+	await(t, held)
+	return func() { close(released) }
+}
+
 // hold starts a call that blocks until the gate opens, because the call reads the object's log while a log entry is in flight.
 func (s *station) hold(t *testing.T, g *commitGate, object id.Object) <-chan outcome {
 	t.Helper()

@@ -195,16 +195,14 @@ func TestFailedCommitBeforeAQueuedCall(t *testing.T) {
 	s.put(t, "c", counter)
 	first := s.start("c", "GET")
 	await(t, g.entered)
-	hold := make(chan struct{})
-	go s.Hold(context.Background(), "c", func() { <-hold }) //nolint:errcheck // it cannot fail
-	until(t, "the mailbox is held", func() bool { return s.Busy("c") })
+	release := s.holdMailbox(t, "c")
 	second := s.start("c", "GET")
 	until(t, "the second call waits", func() bool { return s.Queued("c") == 1 })
 	g.verdict <- errs.New(errs.Unavailable, "", "disk full")
 	if o := await(t, first); errs.From(o.err).HTTPStatus() != 503 {
 		t.Errorf("got %v, want a 503", o.err)
 	}
-	close(hold)
+	release()
 	await(t, g.entered)
 	g.verdict <- nil
 	if o := await(t, second); o.err != nil || count(t, o.result) != 1 {

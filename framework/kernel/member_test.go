@@ -264,9 +264,7 @@ func TestYield(t *testing.T) {
 	m.put(t, "other", `function GET() return {} end`)
 	m.Open("slow", 1)
 	m.Open("other", 1)
-	held, hold := make(chan struct{}), make(chan struct{})
-	go m.Hold(context.Background(), "other", func() { close(held); <-hold }) //nolint:errcheck // it cannot fail
-	<-held
+	release := m.holdMailbox(t, "other")
 	runs := m.start("slow", "GET")
 	until(t, "the call waits for the other object", func() bool { return m.Awaits("slow") })
 	waits := m.start("slow", "PUT")
@@ -292,7 +290,7 @@ func TestYield(t *testing.T) {
 		yielded <- tip
 	}()
 	until(t, "Yield waits", func() bool { return m.Queued("slow") == 1 })
-	close(hold)
+	release()
 	if o := await(t, runs); o.err != nil {
 		t.Errorf("the running call failed: %v", o.err)
 	}

@@ -32,9 +32,7 @@ func TestInternalWorkGoesFirst(t *testing.T) {
 	limits.Waiting = 3
 	s := newStation(t, limits, nil)
 	s.publish(t, 1, "function GET() return { count = 1 } end")
-	release, held := make(chan struct{}), make(chan error, 3)
-	go func() { held <- s.Hold(context.Background(), "c", func() { <-release }) }()
-	until(t, "the object is busy", func() bool { return s.Busy("c") })
+	release, held := s.holdMailbox(t, "c"), make(chan error, 2)
 	queued := 0
 	waits := func() {
 		t.Helper()
@@ -57,7 +55,7 @@ func TestInternalWorkGoesFirst(t *testing.T) {
 		})
 	}()
 	waits()
-	close(release)
+	release()
 	for range cap(held) {
 		if err := await(t, held); err != nil {
 			t.Error(err)

@@ -70,12 +70,10 @@ func TestFreeMailboxUsesCallersGoroutine(t *testing.T) {
 	if !runs("c") {
 		t.Error("the task of a free object ran on another goroutine")
 	}
-	held, release := make(chan struct{}), make(chan struct{})
-	go func() { _ = s.Hold(context.Background(), "c", func() { close(held); <-release }) }() // it cannot fail
-	await(t, held)
+	release := s.holdMailbox(t, "c")
 	go func() {
 		until(t, "the task is queued", func() bool { return s.Queued("c") == 1 })
-		close(release)
+		release()
 	}()
 	if runs("c") {
 		t.Error("a queued task ran on its caller's goroutine")
