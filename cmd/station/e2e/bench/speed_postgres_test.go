@@ -58,7 +58,7 @@ func comparePostgres(t *testing.T, r *report) {
 			ratio := stationtest.Median(ratios)
 			r.addValue(t, "Throughput on PostgreSQL with "+connectionsLabel(n)+", relative to storage-tsv", times(ratio))
 			if testenv.Soak && n == 64 && ratio < minPostgresRate {
-				t.Errorf("PostgreSQL reached %.2f of the rate of storage-tsv, want at least %v", ratio, minPostgresRate)
+				r.missTarget("PostgreSQL reached %.2f of the rate of storage-tsv, want at least %v", ratio, minPostgresRate)
 			}
 		})
 	}
@@ -104,7 +104,7 @@ func (r *report) capacity(t *testing.T) {
 		r.row(t, "The database in the same runs", "", "", brief(stationtest.Median(database)))
 	}
 	if testenv.Soak && busiest[2] > busiest[0]/3 {
-		t.Errorf("the busiest of six stations needs %v per request, want at most a third of %v", busiest[2], busiest[0])
+		r.missTarget("the busiest of six stations needs %v per request, want at most a third of %v", busiest[2], busiest[0])
 	}
 }
 

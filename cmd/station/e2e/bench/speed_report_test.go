@@ -21,6 +21,12 @@ import (
 type report struct {
 	rows      strings.Builder
 	siteTable string
+	missed    []string
+}
+
+// missTarget fails TestSpeed once the results have been published. A slow result is still a valid one.
+func (r *report) missTarget(format string, args ...any) {
+	r.missed = append(r.missed, fmt.Sprintf(format, args...))
 }
 
 // rate adds a row with the median throughput, p99 latency and CPU time of a case's runs.
@@ -46,7 +52,7 @@ func (r *report) row(t *testing.T, what, result, p99, cpu string) {
 	fmt.Fprintf(&r.rows, "| `%s` | %s | %s | %s | %s |\n", strings.Split(t.Name(), "/")[1], what, result, p99, cpu)
 }
 
-// end logs the tables. If -speed-file is set and no case failed, it also writes them to that file.
+// end logs the tables and reports the missed targets. If -speed-file is set and every run was valid, it writes the tables there.
 func (r *report) end(t *testing.T) {
 	t.Helper()
 	if *speedFile != "" && r.siteTable == "" && r.rows.Len() == 0 {
@@ -60,6 +66,9 @@ func (r *report) end(t *testing.T) {
 			machineText(), *speedRuns, *speedTime, generatorName(*speedTime))
 		text += "| Case | Measurement | Result | Latency (p99) | CPU per request |\n|---|---|---:|---:|---:|\n"
 		publish(t, "## Results\n", text+r.rows.String())
+	}
+	for _, missed := range r.missed {
+		t.Errorf("missed a target: %s", missed)
 	}
 }
 

@@ -62,7 +62,7 @@ func (r *report) sockets(t *testing.T) {
 	ratio := stationtest.Median(ratios)
 	r.addValue(t, "CPU per WebSocket message with a reply", fmt.Sprintf("%s (%.2f× hello)", brief(stationtest.Median(costs)), ratio))
 	if testenv.Soak && (each > 100 || ratio > 2.5) {
-		t.Errorf("got %d KiB per socket and %.2f times the CPU of hello, want at most 100 and 2.5", each, ratio)
+		r.missTarget("got %d KiB per socket and %.2f times the CPU of hello, want at most 100 and 2.5", each, ratio)
 	}
 	other.Shutdown()
 	s.Shutdown()

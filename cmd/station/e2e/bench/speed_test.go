@@ -21,8 +21,8 @@ import (
 // These flags control how long TestSpeed runs. CI uses short runs, which only check that each case works and that its counts are correct.
 // "make bench" uses long ones.
 var (
-	speedTime = flag.Duration("speed-time", testenv.Size(100*time.Millisecond, 10*time.Second), "duration of each TestSpeed run")
-	speedWarm = flag.Duration("speed-warm", testenv.Size(30*time.Millisecond, 5*time.Second), "warm-up time before each TestSpeed run")
+	speedTime = flag.Duration("speed-time", testenv.Size(100*time.Millisecond, 4*time.Second), "duration of each TestSpeed run")
+	speedWarm = flag.Duration("speed-warm", testenv.Size(30*time.Millisecond, 2*time.Second), "warm-up time before each TestSpeed run")
 	speedRuns = flag.Int("speed-runs", testenv.Size(1, 5), "number of runs per TestSpeed case")
 	speedFile = flag.String("speed-file", "", "rewrite the Results section of this `file`, such as docs/reference/benchmarks.md")
 )
