@@ -123,9 +123,11 @@ func (m *model) replaced(b backup) {
 	m.data = b.clone()
 	m.imported()
 	m.newVersion()
-	for i := range m.history {
-		if c := &m.history[i]; c.Version != 0 {
-			c.Version += m.version - b.version
+	for _, changes := range [][]change{m.history, m.lost} {
+		for i := range changes {
+			if c := &changes[i]; c.Version != 0 {
+				c.Version += m.version - b.version
+			}
 		}
 	}
 	for i := range m.undoable { // the records remain, but their versions are gone
