@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
@@ -87,20 +86,6 @@ func (s *shopRun) get(url string, v any) error {
 	return json.Unmarshal([]byte(r.Body), v)
 }
 
-// eventually waits until try succeeds. Otherwise, it fails the test with try's last error.
-func (s *shopRun) eventually(what string, try func() error) {
-	s.t.Helper()
-	for began := time.Now(); ; time.Sleep(200 * time.Millisecond) {
-		err := try()
-		if err == nil {
-			return
-		}
-		if time.Since(began) > stationtest.Patience {
-			s.t.Fatalf("timed out waiting until %s: %v", what, err)
-		}
-	}
-}
-
 // readAll reads the ledger and all shops that it lists.
 func (s *shopRun) readAll() (ledger ledgerState, shops map[string]shopState, err error) {
 	url := s.Members[s.random.IntN(len(s.Members))].URL + "/objects/"
@@ -135,7 +120,7 @@ func (s *shopRun) verify() {
 
 func (s *shopRun) verifyInvariants() {
 	var shops map[string]shopState
-	s.eventually("all messages and jobs are done", func() error {
+	stationtest.Eventually(s.t, "all messages and jobs are done", func() error {
 		ledger, all, err := s.readAll()
 		if err != nil {
 			return err
@@ -158,7 +143,7 @@ func (s *shopRun) verifyInvariants() {
 			s.t.Errorf("the shop disagrees with its client about %+v", w)
 		}
 	}
-	s.eventually("health has no critical problem", func() error {
+	stationtest.Eventually(s.t, "health has no critical problem", func() error {
 		var health apitypes.HealthSummary
 		if err := s.get(s.Members[0].URL+"/health/summary", &health); err != nil || health.State == "critical" {
 			return errors.Join(err, fmt.Errorf("%+v", health.Problems))
@@ -203,7 +188,7 @@ func (s *shopRun) checkSettled(ledger ledgerState, shops map[string]shopState) e
 
 // verifyConflicts checks that the replicas converge, and that each acknowledged order and transfer is in its shop or in a conflict.
 func (s *shopRun) verifyConflicts() {
-	s.eventually("each acknowledged write is present or kept as a conflict", func() error {
+	stationtest.Eventually(s.t, "each acknowledged write is present or kept as a conflict", func() error {
 		ledger, shops, err := s.readAll()
 		if err != nil {
 			return err
@@ -288,13 +273,13 @@ func (s *shopRun) verifyBackup(work string, before []shopWrite) {
 	shops := map[string]shopState{}
 	for _, name := range ledger.Shops {
 		var shop shopState
-		s.eventually("the restored shop has migrated", func() error { return s.get(station.URL+"/objects/"+name, &shop) })
+		stationtest.Eventually(s.t, "the restored shop has migrated", func() error { return s.get(station.URL+"/objects/"+name, &shop) })
 		if err := shop.check(); err != nil {
 			s.t.Errorf("%s in a backup: %v", name, err)
 		}
 		shops[name] = shop
 	}
-	s.eventually("the restored index matches the shops", func() error {
+	stationtest.Eventually(s.t, "the restored index matches the shops", func() error {
 		var now ledgerState
 		err := s.get(station.URL+"/objects/ledger", &now)
 		if err == nil && !maps.EqualFunc(now.Index, shops, func(stock int, shop shopState) bool { return stock == shop.Stock }) {

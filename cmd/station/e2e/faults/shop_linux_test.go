@@ -43,6 +43,7 @@ type shopRun struct {
 	// lossy is set if Raft stations fail over, which can turn acknowledged writes into conflicts.
 	lossy  bool
 	killed map[*stationtest.Process]bool
+	disks  map[string]bool // the folders that have a file system of their own
 
 	lastID, responses atomic.Int64
 	// attempted is the newest release that was sent to a station, and live the newest that was acknowledged.
@@ -87,24 +88,29 @@ func eachSeed(t *testing.T, test func(s *shopRun)) {
 	for i := range testenv.Size[uint64](1, 20) {
 		t.Run(fmt.Sprint("seed=", first+i), func(t *testing.T) {
 			t.Parallel()
-			c := &stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), NewDir: func() string { return shopDisk(t, t.TempDir()) }}
+			c := &stationtest.Cluster{T: t, Client: stationtest.OneShotClient()}
 			c.Client.Timeout = 20 * time.Second // a fault must not wait for a station that another fault has frozen
-			test(&shopRun{
+			s := &shopRun{
 				t:            t,
 				random:       testenv.RandFrom(first + i),
 				Cluster:      c,
 				longestFault: 2 * time.Second,
 				killed:       map[*stationtest.Process]bool{},
-			})
+				disks:        map[string]bool{},
+			}
+			c.NewDir = func() string { return s.mountDisk(t.TempDir()) }
+			test(s)
 		})
 	}
 }
 
-// shopDisk mounts a file system that the test can fill at dir, and returns dir. That requires root, so other users get no full disks.
-func shopDisk(t *testing.T, dir string) string {
-	if err := mountDisk(t, dir, shopDiskSize); err != nil {
-		t.Logf("the disk will not fill up: %v", err)
+// mountDisk mounts a file system that the test can fill at dir, and returns dir. That requires root, so other users get no full disks.
+func (s *shopRun) mountDisk(dir string) string {
+	err := mountDisk(s.t, dir, shopDiskSize)
+	if err != nil {
+		s.t.Logf("the disk will not fill up: %v", err)
 	}
+	s.disks[dir] = err == nil
 	return dir
 }
 
@@ -207,11 +213,9 @@ func (s *shopRun) fillDisk(victim *stationtest.Member) func() {
 	return s.fill(victim.Dir)
 }
 
-// fill fills a file system from shopDisk until end is called. As on a real disk, a station can still use the space that it frees.
+// fill fills a file system from mountDisk until end is called. As on a real disk, a station can still use the space that it frees.
 func (s *shopRun) fill(dir string) (end func()) {
-	var disk syscall.Statfs_t
-	s.must(syscall.Statfs(dir, &disk))
-	if int64(disk.Blocks)*disk.Bsize != shopDiskSize {
+	if !s.disks[dir] {
 		return nil
 	}
 	filler := leaveFree(s.t, dir, 0)

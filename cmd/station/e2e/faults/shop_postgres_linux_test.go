@@ -25,7 +25,7 @@ func TestShopOnPostgres(t *testing.T) {
 		s.must(os.Mkdir(tables, 0o700))
 		owner, err := os.Stat(server.Dir)
 		s.must(err)
-		shopDisk(s.t, tables)
+		s.mountDisk(tables)
 		s.must(os.Chown(tables, int(owner.Sys().(*syscall.Stat_t).Uid), -1))
 		pgtest.Exec(s.t, url, fmt.Sprintf("CREATE TABLESPACE small LOCATION '%s'", tables),
 			"ALTER ROLE CURRENT_USER SET default_tablespace = small")

@@ -89,20 +89,6 @@ func deploy(url string, r apitypes.DeployRequest) error {
 	return send(client, http.MethodPost, url+"/api/deployments", r, &apitypes.Deployed{})
 }
 
-// eventually calls try until it succeeds. Retrying is necessary because a cluster refuses requests while it elects a leader.
-func eventually(t *testing.T, what string, try func() error) {
-	t.Helper()
-	last := ""
-	stationtest.Until(t, what, func() bool {
-		err := try()
-		if err != nil && err.Error() != last {
-			last = err.Error()
-			t.Logf("%s: not yet: %v", what, err)
-		}
-		return err == nil
-	})
-}
-
 // call calls an object and returns the number of the release that it is running. It returns an error if the call fails or the response
 // mixes releases.
 func call(c *http.Client, url, object string) (int, error) {
@@ -123,7 +109,7 @@ func call(c *http.Client, url, object string) (int, error) {
 func liveRelease(t *testing.T, url string) (n int) {
 	t.Helper()
 	var tree apitypes.SourceTree
-	eventually(t, "listing the sources", func() error { return send(client, http.MethodGet, url+"/api/sources", nil, &tree) })
+	stationtest.Eventually(t, "listing the sources", func() error { return send(client, http.MethodGet, url+"/api/sources", nil, &tree) })
 	var list apitypes.DeploymentList
 	must(t, send(client, http.MethodGet, url+"/api/deployments", nil, &list))
 	last := list.Deployments[0]
@@ -144,7 +130,7 @@ func liveRelease(t *testing.T, url string) (n int) {
 		}
 	}
 	for _, object := range lasting() {
-		eventually(t, "calling "+object, func() error {
+		stationtest.Eventually(t, "calling "+object, func() error {
 			got, err := call(client, url, object)
 			if err == nil && got != n {
 				err = fmt.Errorf("got release %d, want %d", got, n) // the object's home may be another station

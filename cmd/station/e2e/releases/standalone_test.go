@@ -32,7 +32,7 @@ func deployUnderLoad(t *testing.T, urls ...string) {
 	objects := lasting()
 	for _, url := range urls { // a deployment waits only briefly for the other stations
 		for _, object := range objects {
-			eventually(t, "calling "+object, func() error { _, err := call(client, url, object); return err })
+			stationtest.Eventually(t, "calling "+object, func() error { _, err := call(client, url, object); return err })
 		}
 	}
 	var calls atomic.Int64
@@ -69,7 +69,7 @@ func deployUnderLoad(t *testing.T, urls ...string) {
 func interrupt(t *testing.T, url string, n int, delay time.Duration, kill func()) error {
 	r := request(n)
 	var plan apitypes.DeployPlan
-	eventually(t, "planning", func() error { return send(client, http.MethodPost, url+"/api/deployments/plan", r, &plan) })
+	stationtest.Eventually(t, "planning", func() error { return send(client, http.MethodPost, url+"/api/deployments/plan", r, &plan) })
 	r.PlanID = plan.PlanID
 	result := make(chan error, 1)
 	go func() { result <- deploy(url, r) }()
@@ -124,7 +124,7 @@ func killDuringDeployments(t *testing.T, watch bool) {
 
 func awaitFiles(t *testing.T, scripts string, want map[string]string) {
 	t.Helper()
-	eventually(t, "the scripts folder has the release", func() error {
+	stationtest.Eventually(t, "the scripts folder has the release", func() error {
 		for path, text := range want {
 			if got, err := os.ReadFile(filepath.Join(scripts, path)); string(got) != text {
 				return errors.Join(fmt.Errorf("%s contains %q", path, got), err)

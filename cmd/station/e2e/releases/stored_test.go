@@ -42,8 +42,9 @@ func restartWithEveryFolder(t *testing.T, folders []string, start func() []*stat
 		awaitSources(t, s.URL, release(0))
 	}
 	live := 1
-	eventually(t, "deploying", func() error { return deploy(running[0].URL, request(0)) }) // adopts the scripts, so that they can be pruned
-	eventually(t, "deploying", func() error { return deploy(running[0].URL, request(live)) })
+	// The first deployment adopts the scripts, so that they can be pruned.
+	stationtest.Eventually(t, "deploying", func() error { return deploy(running[0].URL, request(0)) })
+	stationtest.Eventually(t, "deploying", func() error { return deploy(running[0].URL, request(live)) })
 	stopAll(t, running)
 
 	for _, c := range []struct {
@@ -76,12 +77,12 @@ func restartWithEveryFolder(t *testing.T, folders []string, start func() []*stat
 				return strings.Count(s.Logs.String(), ignoredWarning) >= c.warnings
 			})
 		}
-		eventually(t, "saving a script that needs the stored modules", func() error {
+		stationtest.Eventually(t, "saving a script that needs the stored modules", func() error {
 			body := map[string]string{"code": relinked}
 			return send(client, http.MethodPut, running[0].URL+"/api/objects/relinked/source", body, new(any))
 		})
 		live++
-		eventually(t, "deploying", func() error { return deploy(running[0].URL, request(live)) })
+		stationtest.Eventually(t, "deploying", func() error { return deploy(running[0].URL, request(live)) })
 		stopAll(t, running)
 		for _, s := range running {
 			if got := strings.Count(s.Logs.String(), ignoredWarning); got != c.warnings {
@@ -97,7 +98,7 @@ func restartWithEveryFolder(t *testing.T, folders []string, start func() []*stat
 // awaitSources waits until a station has exactly the given files.
 func awaitSources(t *testing.T, url string, want map[string]string) {
 	t.Helper()
-	eventually(t, "the station has the sources", func() error {
+	stationtest.Eventually(t, "the station has the sources", func() error {
 		var tree apitypes.SourceTree
 		if err := send(client, http.MethodGet, url+"/api/sources", nil, &tree); err != nil {
 			return err
