@@ -307,9 +307,11 @@ func (s *Supervisor) pingLoop(ctx context.Context, p *Plugin) error {
 			continue
 		}
 		misses = 0
-		if _, err := os.Stat(s.host.run.path); err != nil && s.spec.Kind == plugin.Transport { // it connects again for each stream
-			health.OK = false
-			health.Problem = "Large requests and responses fail without the temporary folder (" + err.Error() + "). Restart the station."
+		if s.spec.Kind == plugin.Transport { // it connects again for each stream
+			if _, err := os.Stat(s.host.run.path); err != nil {
+				health.OK = false
+				health.Problem = "Large requests and responses fail without the temporary folder (" + err.Error() + "). Restart the station."
+			}
 		}
 		for i := range health.Certificates {
 			c := &health.Certificates[i]
