@@ -310,7 +310,8 @@ func (s *Supervisor) pingLoop(ctx context.Context, p *Plugin) error {
 		if s.spec.Kind == plugin.Transport { // it connects again for each stream
 			if _, err := os.Stat(s.host.run.path); err != nil {
 				health.OK = false
-				health.Problem = "Large requests and responses fail without the temporary folder (" + err.Error() + "). Restart the station."
+				health.Problem = fmt.Sprintf("Large requests and responses fail without the temporary folder (%v). "+
+					"Restart the station.", err)
 			}
 		}
 		for i := range health.Certificates {
