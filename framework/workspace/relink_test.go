@@ -17,6 +17,7 @@ func aloneAndInCluster(t *testing.T, test func(s []*fixture)) {
 	for _, s := range [][]*fixture{{newWorkspace(t, files...)}, workspaceCluster(t, clustertest.NewMemory(), 2, files...)} {
 		for _, b := range s {
 			b.Has("lib_m", "a", "other")
+			sources.NewEditor(b.Manager).Together(t.Context(), func() {}) // otherwise, its first relink could race with the test's edits
 		}
 		test(s)
 	}
