@@ -201,13 +201,13 @@ func (g *commitGate) hook(_ context.Context, c []storage.Commit) error {
 	return <-g.verdict
 }
 
-// holdMailbox keeps an object's tasks from running until release is called.
-func (s *station) holdMailbox(t *testing.T, object id.Object) (release func()) {
+// holdMailbox keeps an object's tasks from running until release is called, which returns a channel for the result of Hold.
+func (s *station) holdMailbox(t *testing.T, object id.Object) (release func() <-chan error) {
 	t.Helper()
-	held, released := make(chan struct{}), make(chan struct{})
-	go s.Hold(context.Background(), object, func() { close(held); <-released }) //nolint:errcheck // it cannot fail
+	held, released, result := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	go func() { result <- s.Hold(context.Background(), object, func() { close(held); <-released }) }()
 	await(t, held)
-	return func() { close(released) }
+	return func() <-chan error { close(released); return result }
 }
 
 // hold starts a call that blocks until the gate opens, because the call reads the object's log while a log entry is in flight.

@@ -55,7 +55,9 @@ func TestInternalWorkGoesFirst(t *testing.T) {
 		})
 	}()
 	waits()
-	release()
+	if err := await(t, release()); err != nil {
+		t.Error(err)
+	}
 	for range cap(held) {
 		if err := await(t, held); err != nil {
 			t.Error(err)
