@@ -137,6 +137,7 @@ func TestTemporaryFolderDeleted(t *testing.T) {
 	cmd := stationtest.ServeCommand(t, filepath.Join(work, "scripts"), filepath.Join(work, "data"))
 	cmd.Env = cache.Env()
 	s, c := stationtest.Launch(t, cmd), stationtest.NewClient(t)
+	stationtest.Send(t, c, "GET", s.URL+"/health", "", nil) // once the transport responds, its socket exists
 	cache.Delete()
 	stationtest.Until(t, "the station reports the missing folder", func() bool {
 		got := stationtest.Send(t, c, "GET", s.URL+"/health", "", nil)
