@@ -41,14 +41,14 @@ func (o *Manager) relinkObjects(ctx context.Context) error {
 	lacks := m.lacking()
 	for _, s := range o.All() {
 		stuck := o.Errors.get(inStorage, s.Object).Kind == Refused // the running script did not load with the newest modules
-		if m.edited && (!m.have(s.uses) || lacks(s)) || stuck {
+		if (m.edited || m.resuming) && (!m.have(s.uses) || lacks(s)) || stuck {
 			all = append(all, s)
 		}
 	}
 	if err := forEachParallel(ctx, all, o.relinkOne); err != nil {
 		return err
 	}
-	m.changed, m.edited = false, false
+	m.changed, m.edited, m.resuming = false, false, false
 	return nil
 }
 

@@ -17,7 +17,6 @@ func aloneAndInCluster(t *testing.T, test func(s []*fixture)) {
 	for _, s := range [][]*fixture{{newWorkspace(t, files...)}, workspaceCluster(t, clustertest.NewMemory(), 2, files...)} {
 		for _, b := range s {
 			b.Has("lib_m", "a", "other")
-			sources.NewEditor(b.Manager).Together(t.Context(), func() {}) // otherwise, its first relink could race with the test's edits
 		}
 		test(s)
 	}
@@ -51,6 +50,23 @@ func TestBrokenScriptKeepsItsModules(t *testing.T) {
 		b.Save("a.lua", calls("new"))
 		expectAll(s, "a", "new")
 	})
+}
+
+// TestRestartDuringAnEdit checks that a member's first relink does not pair an old script with a module that a peer has just saved.
+func TestRestartDuringAnEdit(t *testing.T) {
+	s := workspaceCluster(t, clustertest.NewMemory(), 2, "lib/m.lua", exports("old"), "other.lua", callsAny)
+	expectAll(s, "other", "old")
+	s[1].Restart()
+	editor := sources.NewEditor(s[0].Manager)
+	editor.Together(t.Context(), func() {
+		edit := sources.Edit{Object: "lib_m", Path: "lib/m.lua", Base: s[0].Info("lib_m").Hash, Text: []byte(exports("new"))}
+		_, err := editor.Save(t.Context(), edit)
+		s[0].Must(err)
+		s[1].Until("the module arrives", func() bool { return len(s[1].Versions("lib_m")) == 2 })
+		sources.NewEditor(s[1].Manager).Together(t.Context(), func() {}) // relinks now instead of within a second
+		s[1].WantVersions("other", callsAny)
+	})
+	expectAll(s, "other", "new")
 }
 
 // TestRestoredFileGetsTheNewestModules checks that an object picks up the newest modules when a broken edit to its file is reverted.
