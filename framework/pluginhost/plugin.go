@@ -50,6 +50,9 @@ func (h *Host) start(ctx context.Context, s Spec) (*Plugin, error) {
 	if err := s.Command.check(); err != nil {
 		return nil, failed(err)
 	}
+	if _, err := os.Stat(h.run.path); err != nil {
+		return nil, failed(fmt.Errorf("the station's temporary folder is gone (%w); restart the station", err))
+	}
 	link, theirs, err := kernelside.NewLink()
 	if err != nil {
 		return nil, failed(err)

@@ -74,6 +74,18 @@ func TestLongTemporaryFolder(t *testing.T) {
 	supervise(t, h, "ok", s.Use(config))
 }
 
+// TestStartWithoutTemporaryFolder checks that the error names the missing folder instead of blaming the plugin's handshake.
+func TestStartWithoutTemporaryFolder(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	if err := os.RemoveAll(h.TempDir()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := h.Describe(t.Context(), spec("ok")); err == nil || !strings.Contains(err.Error(), "temporary folder is gone") {
+		t.Errorf("Describe: %v", err)
+	}
+}
+
 func supervise(t *testing.T, h *pluginhost.Host, how string, use pluginhost.Use) *pluginhost.Supervisor {
 	t.Helper()
 	s, err := h.Supervise(t.Context(), spec(how), use)
