@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -327,6 +328,38 @@ func TestUploadEndsWithItsToken(t *testing.T) {
 		s.send(r).wantError(t, 401, "invalid_token")
 		s.do("GET", "/api/objects/a/files/f", "").wantError(t, 404, "no_such_file")
 	})
+}
+
+// afterWrite is a ResponseWriter that calls a function after each write.
+type afterWrite struct {
+	http.ResponseWriter
+	call func()
+}
+
+func (w afterWrite) Write(b []byte) (int, error) {
+	defer w.call()
+	return w.ResponseWriter.Write(b)
+}
+
+// TestDownloadEndsWithItsToken checks that a client cannot keep its access by reading a download slowly.
+func TestDownloadEndsWithItsToken(t *testing.T) {
+	for _, target := range []string{"/api/objects/a/files/f", "/objects/a", "/api/objects/a/export", "/api/backup"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := open(t, "a.lua", `function GET() return files.response("f") end`)
+			s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 8*streamChunkSize))
+			s.do("GET", target, "").wantStatus(t, 200) // fills the file cache
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost"+target, nil)
+			r.Header.Set("Authorization", "Bearer "+s.newToken("t", "admin", ""))
+			w := httptest.NewRecorder()
+			revoke := sync.OnceFunc(func() {
+				s.do("DELETE", "/api/tokens/t", "").wantStatus(t, 200)
+				time.Sleep(2 * time.Second)
+			})
+			if got := s.sendThrough(afterWrite{w, revoke}, w, r); !got.broken || len(got.body) != streamChunkSize {
+				t.Errorf("%s: got %d with %d bytes, aborted = %v", target, got.StatusCode, len(got.body), got.broken)
+			}
+		})
+	}
 }
 
 func TestOwnHostName(t *testing.T) {
