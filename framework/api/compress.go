@@ -64,7 +64,7 @@ func (x *exchange) compress(status int, body []byte) []byte {
 // mayLeakByLength reports whether another site could have sent the request with the user's credentials. That site could then guess a secret
 // in the response from its compressed length (BREACH: Gluck, Harris and Prado, 2013).
 func (x *exchange) mayLeakByLength() bool {
-	if site := first(x.r, "Sec-Fetch-Site"); site == "same-origin" || site == "none" {
+	if isFromOwnPage(x.r) { // "none" is not enough, because another site can redirect a request that the user started
 		return false
 	}
 	return x.Token != nil || x.r.Header["Cookie"] != nil || x.r.Header["Authorization"] != nil

@@ -91,7 +91,7 @@ func TestBREACH(t *testing.T) {
 			if site != "" {
 				headers = append(headers, "Sec-Fetch-Site: "+site)
 			}
-			s.do("GET", "/", "", headers...).wantEncoding(t, credentials == "" || site == "same-origin" || site == "none")
+			s.do("GET", "/", "", headers...).wantEncoding(t, credentials == "" || site == "same-origin")
 			s.do("GET", "/?stored=1", "", headers...).wantEncoding(t, true)
 		}
 	}
